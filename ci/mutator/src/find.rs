@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use proc_macro2::Span;
+use proc_macro2::{Span, TokenStream};
 use syn::{
     BinOp, Block, Expr, Stmt,
     spanned::Spanned as _,
@@ -34,6 +34,8 @@ pub enum Change {
     Fail,
     /// A statement is left out.
     Skip,
+    /// Two statements change places. The second one begins this many bytes after the first.
+    Swap(usize),
 }
 
 impl Change {
@@ -44,19 +46,29 @@ impl Change {
             Self::Fulfil => "always true:",
             Self::Fail => "always false:",
             Self::Skip => "left out:",
+            Self::Swap(_) => "swapped:",
         }
     }
 
     /// The text before and behind the changed code.
-    pub fn around(self, number: usize) -> [String; 2] {
+    pub fn around(self, number: usize, code: &str) -> [String; 2] {
         let acts = format!("::failpoints::mutation::acts({number})");
         match self {
             Self::Negate => ["((".to_owned(), format!(") ^ {acts})")],
             Self::Fulfil => ["((".to_owned(), format!(") || {acts})")],
             Self::Fail => ["((".to_owned(), format!(") && !{acts})")],
             Self::Skip => [format!("if !{acts} {{ "), " }".to_owned()],
+            Self::Swap(second) => {
+                let [first, second] = [&code[..second], &code[second..]].map(one_line);
+                [format!("if {acts} {{ {second} {first} }} else {{ "), " }".to_owned()]
+            }
         }
     }
+}
+
+/// Statements in one line, without their comments.
+fn one_line(code: &str) -> String {
+    code.parse::<TokenStream>().expect("the statements are Rust").to_string()
 }
 
 /// All possible mutations of a file.
@@ -74,6 +86,23 @@ impl Finder {
     fn add(&mut self, span: Span, change: Change) {
         let lines = [span.start().line, span.end().line];
         self.found.push(Mutation { place: span.byte_range(), lines, change });
+    }
+
+    /// Neighbours can change places if one of them waits: other tasks and power losses then see their order. The
+    /// pairs do not overlap, because each mutation surrounds its code.
+    fn add_swaps(&mut self, mut statements: &[Stmt]) {
+        while let [first, second, rest @ ..] = statements {
+            statements = &statements[1..];
+            if let (Stmt::Expr(one, Some(_)), Stmt::Expr(other, Some(_))) = (first, second)
+                && may_be_left_out(one)
+                && may_be_left_out(other)
+                && (waits(one) || waits(other))
+            {
+                let both = first.span().join(second.span()).expect("the statements are in one file");
+                self.add(both, Change::Swap(second.span().byte_range().start - both.byte_range().start));
+                statements = rest;
+            }
+        }
     }
 
     /// A part of a larger condition can be left out.
@@ -161,7 +190,18 @@ impl<'ast> Visit<'ast> for Finder {
                 self.add(statement.span(), Change::Skip);
             }
         }
+        self.add_swaps(&block.stmts);
         visit::visit_block(self, block);
+    }
+}
+
+/// Whether a chain of calls contains an `await`.
+fn waits(expression: &Expr) -> bool {
+    match expression {
+        Expr::Await(_) => true,
+        Expr::Try(inner) => waits(&inner.expr),
+        Expr::MethodCall(call) => waits(&call.receiver),
+        _ => false,
     }
 }
 
@@ -189,7 +229,7 @@ mod tests {
     /// The file with the mutation at a position.
     fn mutated(text: &str, position: usize) -> String {
         let mutation = &mutations(text).expect("the text is Rust")[position];
-        let [before, behind] = mutation.change.around(7);
+        let [before, behind] = mutation.change.around(7, &text[mutation.place.clone()]);
         let Range { start, end } = mutation.place;
         format!("{}{before}{}{behind}{}", &text[..start], &text[start..end], &text[end..])
     }
@@ -203,6 +243,15 @@ mod tests {
         assert_eq!(all[1], text.replace("ready()", &format!("((ready()) || {acts})")));
         assert_eq!(all[2], text.replace("x < 3", &format!("((x < 3) ^ {acts})")));
         assert_eq!(all[3], text.replace("self.sync(x).await?;", &format!("if !{acts} {{ self.sync(x).await?; }}")));
+    }
+
+    #[test]
+    fn neighbours_change_places_if_one_of_them_waits() {
+        let pair = "b(); // Why.\n c().await.context(x)?;";
+        let text = format!("fn f() {{ a(); {pair} d(); }}");
+        assert_eq!(mutations(&text).expect("the text is Rust").len(), 5, "four are left out, and one pair is swapped");
+        let swapped = "if ::failpoints::mutation::acts(7) { c () . await . context (x) ?; b () ; }";
+        assert_eq!(mutated(&text, 4), format!("fn f() {{ a(); {swapped} else {{ {pair} }} d(); }}"));
     }
 
     #[test]

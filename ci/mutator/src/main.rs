@@ -48,8 +48,11 @@ const ATTEMPTS: usize = 12;
 /// The file that lists the mutations.
 const LIST: &str = "node/release/src/test_defects.rs";
 
-/// Files of the store that do nothing in a simulation.
-const LEFT_OUT: [&str; 8] = ["main.rs", "defects.rs", "fact", "fact.rs", "site.rs", "test", "command", "log.rs"];
+/// Beginnings of the names of files and folders that only test or describe the store.
+const LEFT_OUT: [&str; 4] = ["defects.rs", "fact", "site.rs", "test"];
+
+/// The command line of the production program, which no simulation runs.
+const COMMAND_LINE: [&str; 3] = ["src/main.rs", "src/command.rs", "src/command"];
 
 /// Statements with these words only report what the store does.
 const REPORTS: [&str; 3] = ["Fact::", ".emit", "facts."];
@@ -79,7 +82,9 @@ fn main() -> anyhow::Result<()> {
         let text = fs::read_to_string(&file)?;
         for mutation in find::mutations(&text).with_context(|| format!("cannot parse {}", file.display()))? {
             let code = text[mutation.place.clone()].split_whitespace().collect::<Vec<_>>().join(" ");
-            if mutation.change == Change::Skip && REPORTS.iter().any(|word| code.contains(word)) {
+            if matches!(mutation.change, Change::Skip | Change::Swap(_))
+                && REPORTS.iter().any(|word| code.contains(word))
+            {
                 continue;
             }
             all.push(Chosen { file: name.clone(), mutation, code });
@@ -131,6 +136,7 @@ fn gets_mutations(file: &Path) -> bool {
     file.extension().is_some_and(|kind| kind == "rs")
         && parts.iter().any(|part| part == "src")
         && !parts.iter().any(|part| is_left_out(part))
+        && !COMMAND_LINE.iter().any(|path| file.starts_with(path))
 }
 
 fn target(repository: &Path) -> PathBuf {
@@ -164,7 +170,7 @@ fn mix(state: u64) -> u64 {
 fn write(copy: &Path, texts: &BTreeMap<PathBuf, String>, chosen: &[Chosen]) -> anyhow::Result<()> {
     let mut insertions: BTreeMap<&PathBuf, Vec<(usize, usize, String)>> = BTreeMap::new();
     for (number, Chosen { file, mutation, .. }) in (1..).zip(chosen) {
-        let [before, behind] = mutation.change.around(number);
+        let [before, behind] = mutation.change.around(number, &texts[file][mutation.place.clone()]);
         let length = mutation.place.len();
         let all = insertions.entry(file).or_default();
         // At one place, the text behind code comes first. Of texts before code, that of the longest code does, and
@@ -223,4 +229,19 @@ fn build(copy: &Path, repository: &Path, package: &str, more: &[&str]) -> anyhow
         "cargo cannot build {package}; its messages are above"
     );
     Ok(refused)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_code_that_simulations_run_gets_mutations() {
+        for file in ["engine/src/log.rs", "src/store/peer/log.rs", "src/wire/command.rs"] {
+            assert!(gets_mutations(Path::new(file)), "{file}");
+        }
+        for file in ["src/command/up.rs", "src/pd/tests.rs", "src/store/fact/raft.rs", "tests/up.rs"] {
+            assert!(!gets_mutations(Path::new(file)), "{file}");
+        }
+    }
 }
