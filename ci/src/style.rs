@@ -17,10 +17,11 @@ const VAGUE_NAMES: [&str; 8] = ["util", "utils", "common", "helper", "helpers", 
 
 /// The files that may have global state: programs, and code that changes the whole process, such as
 /// the panic hook. `redraw.rs` has state for each thread, and a run has a thread of its own.
-const GLOBAL_STATE: [&str; 9] = [
+const GLOBAL_STATE: [&str; 10] = [
     "sim/src/fork.rs",
     "failpoints/src/mutation.rs",
-    "scenarios/src/mutations/search.rs",
+    "failpoints/src/watch.rs",
+    "scenarios/src/forks.rs",
     "ci/",
     "sim/harness/src/cli/campaign/interrupt.rs",
     "sim/harness/src/seed/redraw.rs",

@@ -52,6 +52,7 @@
 //! | [`defect`](Defect) | the tables of historic defects |
 //! | `points` | the failpoints of one node: hits, actions, pauses |
 //! | [`mutation`] | switches for small wrong changes of a build made for them |
+//! | `mutation`, `watch` | switches for searches that fork a run |
 //! | `absent` | the same without the feature `points` |
 
 mod action;
@@ -64,6 +65,8 @@ mod absent;
 pub mod mutation;
 #[cfg(feature = "points")]
 mod points;
+#[cfg(feature = "points")]
+pub mod watch;
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -238,7 +241,8 @@ macro_rules! mark {
 /// Whether a historic defect acts here: `defect!(points, defect::ID)`, or `defect!(points,
 /// defect::ID, condition)`.
 ///
-/// The condition is evaluated only if the defect is on. The registry counts how often the code is
+/// The condition is evaluated only if the defect is on or watched, so it must change nothing.
+/// The registry counts how often the code is
 /// reached while the defect is on, and how often the result is true.
 #[cfg(feature = "points")]
 #[macro_export]

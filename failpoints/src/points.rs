@@ -171,7 +171,7 @@ impl Points {
         let Some(board) = &self.board else { return false };
         let Some(slot) = board.defects.find(defect.key(), |slot| slot.defect.id() == defect.id()) else { return false };
         if !slot.enabled.load(Ordering::Acquire) {
-            return false;
+            return crate::watch::acts(defect, condition);
         }
         slot.reached.fetch_add(1, Ordering::Relaxed);
         let acts = condition();

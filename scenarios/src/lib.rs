@@ -26,6 +26,7 @@
 //! | [`budget`] | how much a plan may take away for good |
 //! | [`baseline`] | the raft-rs baseline, against which the benchmark measures speed |
 //! | [`program`] | the program `reenact` |
+//! | `forks` | one run of a plan that serves many defects |
 //! | `mutations` | searches for small wrong changes that a program puts into the store |
 //! | `bench` | its command that measures speed |
 
@@ -40,6 +41,7 @@ pub mod cluster;
 pub mod cluster_state;
 pub mod describe;
 pub mod event;
+mod forks;
 mod mutations;
 pub mod nemesis;
 pub mod pattern;

@@ -20,7 +20,7 @@ use crate::{
     catalog, check,
     cluster_state::ClusterState,
     event::{ClientEvent, Topic},
-    mutations, pattern,
+    forks, mutations, pattern,
     plan::{Action, Plan, Setup, knobs},
     run, sim_env,
     sim_env::ContentHash,
@@ -221,6 +221,10 @@ impl System for Store {
 
     fn may_shrink(original: &Plan, smaller: &Plan) -> bool {
         Excess::of(smaller).is_within(&Excess::of(original))
+    }
+
+    fn try_defects(plan: &Plan, defects: &[String]) -> Option<Vec<defects::Tried>> {
+        Some(forks::try_defects(plan, defects))
     }
 
     fn mutations(wanted: &Mutations) -> defects::Ended {

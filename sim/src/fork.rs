@@ -119,7 +119,7 @@ fn read_all(pipe: i32) -> Vec<u8> {
 
 /// Ends a child with its report.
 pub fn end_child(report: &[u8]) -> ! {
-    // SAFETY: the report has this length. A pipe takes a short one at once.
+    // SAFETY: the report has this length. The call returns when the parent has read enough of it.
     unsafe {
         libc::write(TO_PARENT.load(Relaxed), report.as_ptr().cast(), report.len());
         libc::_exit(0);

@@ -139,6 +139,21 @@ fn two_defects_that_one_checker_finds_have_two_fingerprints() {
 }
 
 #[test]
+fn searches_that_share_their_runs_find_what_separate_searches_find() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let findings = |jobs: &str| {
+        let mut args = vec!["defects", "--bases", "1", "--json", "--jobs", jobs];
+        args.extend(["tikv-994", "tikv-4716", "tikv-18030"].iter().flat_map(|defect| ["--defect", defect]));
+        let json: serde_json::Value = serde_json::from_str(&stdout(&reenact(folder.path(), &args), 0)).expect("JSON");
+        let rows = json["rows"].as_array().expect("a list").iter();
+        rows.map(|row| row["searches"][0]["found"].clone()).collect::<Vec<_>>()
+    };
+    let shared = findings("1");
+    assert_eq!(shared.iter().filter(|found| found.is_object()).count(), 3, "{shared:?}");
+    assert_eq!(shared, findings("3"));
+}
+
+#[test]
 fn a_shrunk_plan_needs_each_of_its_steps() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let run = ["run", "--defect", "tikv-17403", "--seeds", "1..5", "--fail-fast", "--json", "--out", "kept"];

@@ -178,6 +178,12 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
         losses::explain(plan)
     }
 
+    /// Runs a plan with each of these defects, one at a time, if the system has a faster way than separate runs.
+    fn try_defects(plan: &Plan<Self>, defects: &[String]) -> Option<Vec<defects::Tried>> {
+        let _ = (plan, defects);
+        None
+    }
+
     /// Searches for small wrong changes that a program has put into the system, for `defects --mutations`.
     fn mutations(_: &Mutations) -> defects::Ended {
         Err(input::Refused("--mutations: this system has no build with mutations".to_owned()).into())

@@ -5,32 +5,24 @@
 //! number of seeds and processor seconds, and the checker that noticed the defect. A later build
 //! can repeat the searches of a result file, which shows whether a checker has stopped working.
 //!
-//! Each search has a process of its own, which measures its processor time. The found seeds do not
-//! depend on the number of parallel searches.
+//! Searches from the same seed share processes, because a system may serve many defects with one run.
+//! Each search counts the processor time that it would need alone. The found seeds do not depend on the
+//! number of processes.
 
+mod processes;
 mod report;
 mod search;
 
-pub use search::{CONTROLS, with_other_details};
+pub use search::{CONTROLS, Tried, with_other_details};
 
-use std::{
-    path::PathBuf,
-    process::{Command, Stdio},
-    sync::{Mutex, PoisonError},
-};
+use std::path::PathBuf;
 
 use self::{
+    processes::{Task, search_all},
     report::{Expected, Results, Row},
-    search::Search,
 };
 use crate::{
-    cli::{
-        campaign::keep,
-        exit, input,
-        output::{self, progress},
-        run::jobs,
-        worker,
-    },
+    cli::{campaign::keep, exit, input, output, run::jobs, worker},
     plan::vocabulary,
     scenario,
     system::System,
@@ -84,13 +76,13 @@ pub struct Args {
     /// Makes this process search for a part of them
     #[arg(long, hide = true, requires = "mutations")]
     part: Option<usize>,
-    /// Makes this process do a single search from this seed
+    /// Makes this process search from this seed
     #[arg(long, hide = true)]
     from: Option<u64>,
-    /// Limits the runs of the single search
+    /// Limits the runs of its searches
     #[arg(long, hide = true)]
     runs: Option<u64>,
-    /// Makes the single search accept this checker only
+    /// Makes its searches accept this checker only
     #[arg(long, hide = true)]
     by: Option<String>,
     /// Gives the version of the results its name in the command `zoo`
@@ -132,15 +124,6 @@ impl Mutations {
     }
 }
 
-/// A search to do.
-struct Task {
-    defect: String,
-    first: u64,
-    seconds: u64,
-    runs: Option<u64>,
-    by: Option<String>,
-}
-
 /// `zoo`: the earlier name of the command.
 pub fn zoo<S: System>(args: Args) -> anyhow::Result<u8> {
     output::hint("the command `zoo` is now called `defects`");
@@ -154,10 +137,11 @@ pub fn defects<S: System>(args: Args) -> anyhow::Result<u8> {
         return S::mutations(&Mutations { count, seed, seconds, jobs: jobs(args.jobs), json, part });
     }
     let mut defects = input::defects::<S>(&args.defect)?;
-    if let (Some(first), [defect]) = (args.from, &defects[..]) {
+    if let Some(first) = args.from {
         worker::end_with_parent();
-        let search = search::search::<S>(defect, first, args.seconds, args.runs, args.by.as_deref())?;
-        output::print(&format!("{}\n", serde_json::to_string(&search)?));
+        for search in search::search::<S>(&defects, first, args.seconds, args.runs, args.by.as_deref())? {
+            output::print(&format!("{}\n", serde_json::to_string(&search)?));
+        }
         return Ok(exit::PASSED);
     }
     if defects.is_empty() {
@@ -264,58 +248,4 @@ fn check_errors(errors: Vec<anyhow::Error>) -> anyhow::Result<()> {
         }
         None => Ok(()),
     }
-}
-
-/// Does the searches in processes of their own. Returns the results in the order of the tasks, and
-/// the errors of searches that failed.
-fn search_all(tasks: Vec<Task>, jobs: usize) -> (Vec<Option<Search>>, Vec<anyhow::Error>) {
-    let bar = progress::bar(tasks.len() as u64);
-    let next = Mutex::new(tasks.iter().enumerate());
-    let done = Mutex::new(Vec::new());
-    std::thread::scope(|scope| {
-        for _ in 0..jobs.min(tasks.len()) {
-            scope.spawn(|| {
-                loop {
-                    let next = next.lock().unwrap_or_else(PoisonError::into_inner).next();
-                    let Some((number, task)) = next else { return };
-                    let result = search_in_process(task);
-                    done.lock().unwrap_or_else(PoisonError::into_inner).push((number, result));
-                    bar.inc(1);
-                }
-            });
-        }
-    });
-    bar.finish_and_clear();
-    let mut done = done.into_inner().unwrap_or_else(PoisonError::into_inner);
-    done.sort_by_key(|(number, _)| *number);
-    let (mut searches, mut errors) = (Vec::new(), Vec::new());
-    for (_, result) in done {
-        match result {
-            Ok(search) => searches.push(Some(search)),
-            Err(error) => {
-                searches.push(None);
-                errors.push(error);
-            }
-        }
-    }
-    (searches, errors)
-}
-
-fn search_in_process(task: &Task) -> anyhow::Result<Search> {
-    let mut command = Command::new("/proc/self/exe");
-    command.args(["defects", "--defect", &task.defect, "--from", &task.first.to_string()]);
-    command.args(["--seconds", &task.seconds.to_string()]);
-    if let Some(runs) = task.runs {
-        command.args(["--runs", &runs.to_string()]);
-    }
-    if let Some(by) = &task.by {
-        command.args(["--by", by]);
-    }
-    let output = command.stdin(Stdio::null()).output()?;
-    let text = String::from_utf8_lossy(&output.stdout);
-    serde_json::from_str(text.trim()).map_err(|_| {
-        let stderr = String::from_utf8_lossy(&output.stderr);
-        let last = stderr.lines().last().unwrap_or_default();
-        anyhow::anyhow!("the search for {} from seed {} failed: {}: {last}", task.defect, task.first, output.status)
-    })
 }

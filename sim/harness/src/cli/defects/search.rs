@@ -1,4 +1,4 @@
-//! One search: random plans with one defect, seed after seed, in this process.
+//! Searches in this process: random plans with one defect at a time, seed after seed.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,6 +8,7 @@ use crate::{
     run::{Redraw, RunOptions},
     scenario::GenerateOptions,
     system::System,
+    verdict::Verdict,
 };
 
 /// The result of a search.
@@ -46,41 +47,79 @@ pub fn with_other_details(control: u64) -> RunOptions {
     RunOptions { redraw, ..RunOptions::default() }
 }
 
-/// Runs plans from the seed `first` on until the defect is found, or until `seconds` or `runs` are
+/// The run of a plan with one defect.
+#[derive(Clone, Debug)]
+pub struct Tried {
+    /// The verdict.
+    pub verdict: Verdict,
+    /// The processor seconds that this run would need alone.
+    pub cpu_seconds: f64,
+}
+
+/// For each defect, runs plans from the seed `first` on until it is found, or until `seconds` or `runs` are
 /// used up. With `by`, only a failure that this checker reports counts.
 pub fn search<S: System>(
-    defect: &str,
+    defects: &[String],
     first: u64,
     seconds: u64,
     runs: Option<u64>,
     by: Option<&str>,
-) -> anyhow::Result<Search> {
-    let mut search = Search { first, runs: 0, cpu_seconds: 0.0, found: None, fails_sound: Vec::new() };
-    let began = meter::cpu_seconds()?;
-    let run = |plan: &Plan<S>| S::run(plan, &RunOptions::default()).verdict;
-    let fails_anyway = |plan: &Plan<S>| {
-        (0..=CONTROLS).any(|control| S::run(plan, &with_other_details(control)).verdict.class.is_violation())
+) -> anyhow::Result<Vec<Search>> {
+    let search = Search { first, runs: 0, cpu_seconds: 0.0, found: None, fails_sound: Vec::new() };
+    let mut searches = vec![search; defects.len()];
+    let is_open = |search: &Search| {
+        search.found.is_none() && search.cpu_seconds < seconds as f64 && runs.is_none_or(|runs| search.runs < runs)
     };
     for seed in first.. {
-        search.cpu_seconds = meter::cpu_seconds()? - began;
-        if search.cpu_seconds >= seconds as f64 || runs.is_some_and(|runs| search.runs >= runs) {
+        let open = defects.iter().cloned().zip(&mut searches).filter(|(_, search)| is_open(search));
+        let (defects, open): (Vec<String>, Vec<&mut Search>) = open.unzip();
+        if open.is_empty() {
             break;
         }
-        search.runs += 1;
         let sound = (S::swarm().generate)(seed, &GenerateOptions::default());
-        let verdict = run(&Plan { defects: vec![defect.to_owned()], ..sound.clone() });
-        if !verdict.class.is_violation() {
-            continue;
-        }
-        if fails_anyway(&sound) {
-            search.fails_sound.push(seed);
-            continue;
-        }
-        if by.is_none_or(|by| by == verdict.check) {
-            search.found = Some(Finding { seed, check: verdict.check, fingerprint: verdict.fingerprint });
-            search.cpu_seconds = meter::cpu_seconds()? - began;
-            break;
+        let mut control = None;
+        for (search, Tried { verdict, cpu_seconds }) in open.into_iter().zip(try_each(&sound, &defects)?) {
+            search.runs += 1;
+            search.cpu_seconds += cpu_seconds;
+            if !verdict.class.is_violation() {
+                continue;
+            }
+            let (fails_sound, cpu_seconds) = match control {
+                Some(known) => known,
+                None => *control.insert(timed(|| fails_anyway(&sound))?),
+            };
+            search.cpu_seconds += cpu_seconds;
+            if fails_sound {
+                search.fails_sound.push(seed);
+            } else if by.is_none_or(|by| by == verdict.check) {
+                search.found = Some(Finding { seed, check: verdict.check, fingerprint: verdict.fingerprint });
+            }
         }
     }
-    Ok(search)
+    Ok(searches)
+}
+
+/// Runs a plan with each defect. A single defect shares its run with no other, so it needs no fork.
+fn try_each<S: System>(sound: &Plan<S>, defects: &[String]) -> anyhow::Result<Vec<Tried>> {
+    if defects.len() > 1
+        && let Some(tried) = S::try_defects(sound, defects)
+    {
+        return Ok(tried);
+    }
+    let alone = |defect: &String| {
+        let plan = Plan { defects: vec![defect.clone()], ..sound.clone() };
+        let (outcome, cpu_seconds) = timed(|| S::run(&plan, &RunOptions::default()))?;
+        Ok(Tried { verdict: outcome.verdict, cpu_seconds })
+    };
+    defects.iter().map(alone).collect()
+}
+
+fn fails_anyway<S: System>(sound: &Plan<S>) -> bool {
+    (0..=CONTROLS).any(|control| S::run(sound, &with_other_details(control)).verdict.class.is_violation())
+}
+
+/// Unlike [`meter::timed`], it does not round up, so that the times of many short runs add up.
+fn timed<T>(run: impl FnOnce() -> T) -> anyhow::Result<(T, f64)> {
+    let before = meter::cpu_seconds()?;
+    Ok((run(), meter::cpu_seconds()? - before))
 }
