@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::*;
+use crate::wire::recovery::RemoveFailedStores;
 use crate::{
     region::{Epoch, Peer, PeerId, Role, StoreId},
     release::Release,
