@@ -259,8 +259,14 @@ impl Operators {
         let operator = self.running.remove(&region)?;
         if let Some(OperatorStep::Merge(target)) = operator.steps.last()
             && outcome != "done"
+            && let Some(other) = self.running.get(&target.id)
         {
-            self.running.remove(&target.id);
+            // The target's part ends by itself if the target splits. It may have another operator by now.
+            let waits = other.steps == [OperatorStep::WaitForMerge] && other.origin == target.epoch;
+            mark!(self.points, site::MERGE_TARGET_HAS_ANOTHER_OPERATOR, !waits);
+            if waits {
+                self.running.remove(&target.id);
+            }
         }
         if matches!(operator.steps[..], [OperatorStep::WaitForMerge]) {
             return None;

@@ -8,6 +8,8 @@ failpoints::sites! {
         /// An operator adds a replica to a store that the administrator removes. The placement
         /// driver gives the operator up.
         OPERATOR_TARGET_LEAVES: Mark = "operator-target-leaves";
+        /// A merge fails, and its target has another operator by then. That operator goes on.
+        MERGE_TARGET_HAS_ANOTHER_OPERATOR: Mark = "merge-target-has-another-operator";
         /// A store sends a heartbeat, but has no record. The record was deleted before the store
         /// heard that it is a tombstone.
         STORE_WITHOUT_A_RECORD: Mark = "store-without-a-record";
