@@ -111,7 +111,7 @@ struct DirectRequest<'a>(&'a AtomicBool);
 
 impl<'a> DirectRequest<'a> {
     fn begin(flag: &'a AtomicBool) -> Option<DirectRequest<'a>> {
-        (!flag.swap(true, Ordering::Relaxed)).then_some(DirectRequest(flag))
+        (!flag.swap(true, Ordering::Relaxed)).then(|| DirectRequest(flag))
     }
 }
 
@@ -464,5 +464,19 @@ async fn allocate_timestamps(
             // If the caller has gone, its timestamp stays unused.
             let _ = reply.send(range.clone().map(|first| first + number as u64));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_second_caller_does_not_end_a_direct_request() {
+        let flag = AtomicBool::new(false);
+        let first = DirectRequest::begin(&flag).expect("no request is in progress");
+        assert!((0..2).all(|_| DirectRequest::begin(&flag).is_none()));
+        drop(first);
+        assert!(DirectRequest::begin(&flag).is_some());
     }
 }
