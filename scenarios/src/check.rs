@@ -3,15 +3,7 @@
 //! Every checker sees the events of its topics and the state that all checkers share
 //! ([`CheckContext`]). It never sees the cluster.
 //!
-//! Some facts have no checker. Steps of plans wait for them, and reports show them:
-//!
-//! | facts | judged instead |
-//! |---|---|
-//! | work that begins or goes on, such as `snapshot-generating`, `merge-waits` and `force-leader-asks` | its result, and `converges`: whether it ever ends |
-//! | refusals and failed attempts, such as `cache-load-refused` and `demotion-refused` | the same, because each of them is allowed at times |
-//! | the view of one component, such as `placement-surplus-of-unhealthy` and `cache-unexpected-state` | the events of the component that really knows |
-//! | connections between processes | `registered-stores-are-reachable` and `retries-are-bounded` |
-//! | questions for a vote or a read index | the answers |
+//! `docs/checkers.md` lists the facts and fields that no checker reads, with the reasons.
 
 pub mod cache;
 pub mod client;

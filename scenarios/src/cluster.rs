@@ -26,7 +26,9 @@ use parking_lot::Mutex;
 use sorted_vector_map::SortedVectorMap;
 use tracing::Instrument as _;
 
-pub use options::{client_options, disk_config, link, log_cut_threshold, operator_options, safe_point_distance};
+pub use options::{
+    client_options, disk_config, link, log_cut_threshold, operator_options, safe_point_distance, scan_limit,
+};
 
 use crate::{
     event::{FileLeft, SimulatorEvent},

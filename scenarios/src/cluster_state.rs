@@ -5,6 +5,7 @@
 //! until nothing is missing or the time limit has passed. Then it reports what is missing.
 
 mod abstract_states;
+mod dead_files;
 mod housekeeping;
 mod ranges;
 

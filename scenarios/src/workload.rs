@@ -23,19 +23,16 @@ use node::{
 };
 
 use crate::{
-    cluster::{Cluster, PD_ADDRESS, client_options},
+    cluster::{Cluster, PD_ADDRESS, client_options, scan_limit},
     event::{
         ClientEvent, Edit, OpOutcome, Request, ScanPart, SeenVersion,
         client::{SNAPSHOT, value_digest},
     },
-    plan::{Key, Workload},
+    plan::{Key, Knobs, Workload},
     sim_env::{ContentHash, Handle, Recorder},
 };
 
 use self::operation::{Draw, Operation, key};
-
-/// The limit of keys in one scan. It exceeds the range of any scan.
-const SCAN_LIMIT: u64 = 1_000;
 
 /// The keys at which the key space is split into this many regions.
 pub fn borders(workload: &Workload, regions: u64) -> Vec<Key> {
@@ -56,7 +53,7 @@ pub fn start(cluster: &Arc<Cluster>, over: &Arc<AtomicBool>) {
         cluster.start_other(&name, move |handle, env| {
             let client = Client::new(&env, PD_ADDRESS, client_options(&plan.knobs));
             let draw = Draw::new(number, plan.setup.workload.clone(), handle.stream("operations"));
-            let log = Log { handle, recorder: recorder.clone(), client: number as u32, next: 0 };
+            let log = Log::new(handle, recorder.clone(), number as u32, &plan.knobs);
             work(client, draw, log, env, over.clone(), |_| {})
         });
     }
@@ -180,7 +177,7 @@ async fn scan_regions(
         if pause > Duration::ZERO {
             log.handle.clock().sleep(pause).await;
         }
-        match client.scan_region_at(start.clone(), end.clone(), SCAN_LIMIT, at, by).await {
+        match client.scan_region_at(start.clone(), end.clone(), log.scan_limit, at, by).await {
             Ok(scanned) => {
                 let end = scanned.next.clone().unwrap_or_else(|| end.clone());
                 let seen = scanned.pairs.iter().map(|pair| seen(pair.key.clone(), &pair.got)).collect();
@@ -230,15 +227,21 @@ fn failed(error: &Error) -> OpOutcome {
 
 /// Records the operations of one client.
 pub(crate) struct Log {
-    pub handle: Handle,
-    pub recorder: Arc<Recorder>,
+    handle: Handle,
+    recorder: Arc<Recorder>,
     /// The number of the client.
-    pub client: u32,
+    client: u32,
     /// The number of operations that the client has begun.
-    pub next: u64,
+    next: u64,
+    /// The most keys in one part of a scan.
+    scan_limit: u64,
 }
 
 impl Log {
+    pub fn new(handle: Handle, recorder: Arc<Recorder>, client: u32, knobs: &Knobs) -> Self {
+        Self { handle, recorder, client, next: 0, scan_limit: scan_limit(knobs) }
+    }
+
     fn invoked(&mut self, ask: Request) -> u64 {
         self.next += 1;
         let op = u64::from(self.client) << 40 | self.next;

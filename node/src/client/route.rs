@@ -15,6 +15,7 @@ use crate::{
     env::Instant,
     pd,
     region::{Peer, Region},
+    store::fact::lifecycle::Fact,
     wire::kv::{Answer, Ask, ReadBy, Reason, Refusal, Request, Response},
 };
 
@@ -87,11 +88,12 @@ impl Inner {
 
     /// Sends a request to the leader of the region. Replica reads go to any peer.
     pub(super) async fn attempt(&self, cached: &CachedRegion, ask: Ask) -> Attempt {
-        let by_replica = match &ask {
-            Ask::Get(get) => get.by() == ReadBy::Replica,
-            Ask::Scan(scan) => scan.by() == ReadBy::Replica,
-            _ => false,
+        let by = match &ask {
+            Ask::Get(get) => Some(get.by()),
+            Ask::Scan(scan) => Some(scan.by()),
+            _ => None,
         };
+        let (by_replica, began) = (by == Some(ReadBy::Replica), self.env.now());
         let peer = if by_replica { cached.any_peer(self.env.rng.next_u64()) } else { cached.peer() };
         let Some(peer) = peer else {
             self.cache.lock().forget(cached.region.id);
@@ -101,7 +103,10 @@ impl Inner {
         let request = Request { region, epoch, store: peer.store, ask: Some(ask) };
         match self.connections.call(peer.store, request.encode_to_vec().into(), self.options.attempt).await {
             Ok(body) => match Response::decode(body).ok().and_then(|response| response.answer) {
-                Some(Answer::Error(refusal)) => self.learn(cached, peer, refusal, by_replica),
+                Some(Answer::Error(refusal)) => {
+                    self.emit_refusal(peer, by, &refusal, began);
+                    self.learn(cached, peer, refusal, by_replica)
+                }
                 Some(answer) => Attempt::Answered(answer),
                 None => Attempt::Unknown(format!("store {} sent an invalid answer", peer.store)),
             },
@@ -113,6 +118,26 @@ impl Inner {
                 if error.is_unknown() { Attempt::Unknown(cause) } else { Attempt::RetryLater(cause) }
             }
         }
+    }
+
+    fn emit_refusal(&self, peer: Peer, by: Option<ReadBy>, refusal: &Refusal, began: Instant) {
+        let request = match by {
+            Some(ReadBy::Replica) => "replica-read",
+            Some(_) => "read",
+            None => "command",
+        };
+        let reason = match refusal.reason() {
+            Reason::NotLeader => "not-leader",
+            Reason::Unknown => "unknown",
+            _ => "other",
+        };
+        self.env.emit(Fact::RefusalReceived {
+            store: peer.store,
+            request: request.into(),
+            reason: reason.into(),
+            leader: refusal.leader.map_or(0, |leader| leader.store),
+            waited_ns: self.env.now().since(began).as_nanos() as u64,
+        });
     }
 
     /// Updates the cache from a refusal and decides whether to retry.

@@ -79,8 +79,9 @@ events::facts! { component "placement";
     /// The placement driver forgot all regions after an unsafe recovery, because stores may have
     /// lost their newest versions.
     RegionsForgotten "placement-regions-forgotten" { regions: u64 }
-    // Nothing emits this fact. The swarm picks from all facts at random, so removing one would
-    // change its plans.
-    /// The placement driver accepted or refused a command of the cluster's administrator.
+    /// The placement driver carries out a command of the cluster's administrator: `remove-tombstones`.
     Commanded "placement-commanded" { command: Text, outcome: Text }
+    /// The placement driver has answered the administrator's command about a store: `remove`, `destroy`, `up` or
+    /// `tombstone`. The changed record comes before this fact.
+    StoreCommanded "placement-store-commanded" { store: StoreId, command: Text, accepted: bool }
 }

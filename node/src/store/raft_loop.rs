@@ -286,6 +286,7 @@ impl RaftLoop {
             }
             StoreMsg::Tick(tick) => return self.on_store_tick(*tick),
             StoreMsg::Stop => {
+                self.ctx.env.emit(super::fact::lifecycle::Fact::Stopping { store: self.ctx.store });
                 self.stopping = true;
                 return;
             }

@@ -3,12 +3,14 @@
 use node::fact::Digest;
 
 mod content_equals_engine;
+mod decisions_have_reasons;
 mod epoch_current;
 mod legal_transitions;
 mod pending_regions_load;
 mod snapshot_reads_engine;
 
 pub use content_equals_engine::CACHE_CONTENT_EQUALS_ENGINE;
+pub use decisions_have_reasons::CACHE_DECISIONS_HAVE_REASONS;
 pub use epoch_current::CACHE_EPOCH_CURRENT;
 pub use legal_transitions::LEGAL_CACHE_TRANSITIONS;
 pub use pending_regions_load::PENDING_REGIONS_LOAD;

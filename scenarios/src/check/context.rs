@@ -1,13 +1,16 @@
 //! The state that all checkers share.
 //!
 //! The harness updates it before any checker sees an event. It holds only state that several
-//! checkers need: the clocks, the files, the operations of clients, the reference data of regions,
-//! and the entries that unsafe recovery lost.
+//! checkers need: the knobs, the clocks, the files, the processes with their peers, the records of the
+//! placement driver, the operations of clients, the reference data of regions, and the entries that
+//! unsafe recovery lost.
 
 pub mod client_ops;
 pub mod cuts;
 pub mod files;
 pub mod keys;
+pub mod processes;
+pub mod records;
 
 use std::sync::Arc;
 
@@ -21,12 +24,15 @@ use node::{
 use super::{CheckSpec, Store, reference::Reference};
 use crate::{
     event::{Body, Event, EventSource, Header, NodeId, SimulatorEvent},
+    plan::{Knobs, Plan},
     site,
 };
 
 pub use client_ops::ClientOps;
 pub use cuts::Cuts;
 pub use files::Files;
+pub use processes::Processes;
+pub use records::Records;
 
 /// The marks of the checkers. They have no failpoints.
 const MARKS: Catalog = Catalog { sites: &[site::check::TABLE], defects: &[] };
@@ -34,7 +40,10 @@ const MARKS: Catalog = Catalog { sites: &[site::check::TABLE], defects: &[] };
 pub struct CheckContext {
     header: Header,
     clocks: Vec<Option<ClockSegment>>,
+    knobs: Option<Knobs>,
     files: Files,
+    processes: Processes,
+    records: Records,
     client_ops: ClientOps,
     cuts: Cuts,
     /// `None` if no checker of the run needs it.
@@ -56,7 +65,10 @@ impl harness::system::Context<Store> for CheckContext {
         let reference = with_reference.then(|| Reference::new(header.whole));
         CheckContext {
             clocks: vec![None; header.nodes.len()],
+            knobs: None,
             files: Files::default(),
+            processes: Processes::default(),
+            records: Records::default(),
             client_ops: ClientOps::default(),
             cuts: Cuts::default(),
             reference,
@@ -65,9 +77,15 @@ impl harness::system::Context<Store> for CheckContext {
         }
     }
 
+    fn configure(&mut self, plan: &Plan) {
+        self.knobs = Some(plan.knobs.clone());
+    }
+
     #[inline]
     fn on(&mut self, event: &Event) {
+        self.processes.on(event);
         match &event.body {
+            Body::Node(Fact::Placement(fact)) => self.records.on(fact),
             Body::Node(Fact::Apply(apply::Fact::Applied { region, index, term, kind, command, .. })) => {
                 if let Some(reference) = &mut self.reference {
                     reference.apply(*region, *index, *term, kind.as_str(), command);
@@ -116,6 +134,19 @@ impl CheckContext {
 
     pub fn client_ops(&self) -> &ClientOps {
         &self.client_ops
+    }
+
+    /// The knobs of the plan. Event files have none, so the rules that need them judge only runs.
+    pub fn knobs(&self) -> Option<&Knobs> {
+        self.knobs.as_ref()
+    }
+
+    pub fn processes(&self) -> &Processes {
+        &self.processes
+    }
+
+    pub fn records(&self) -> &Records {
+        &self.records
     }
 
     pub fn files(&self) -> &Files {

@@ -2,11 +2,15 @@
 
 mod caches_keep_their_limits;
 mod errors_match_faults;
+mod failed_log_ends_process;
+mod files_durable_before_use;
 mod no_crash_loop;
 mod no_panic;
 
 pub use caches_keep_their_limits::CACHES_KEEP_THEIR_LIMITS;
 pub use errors_match_faults::ERRORS_MATCH_FAULTS;
+pub use failed_log_ends_process::FAILED_LOG_ENDS_PROCESS;
+pub use files_durable_before_use::FILES_DURABLE_BEFORE_USE;
 pub use no_crash_loop::NO_CRASH_LOOP;
 pub use no_panic::NO_PANIC;
 

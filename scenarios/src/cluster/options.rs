@@ -165,6 +165,11 @@ pub fn client_options(knobs: &Knobs) -> client::Options {
     }
 }
 
+/// The most keys for which a client asks in one part of a scan.
+pub fn scan_limit(knobs: &Knobs) -> u64 {
+    knobs.get(knobs::CLIENT_SCAN_LIMIT)
+}
+
 /// The options of the operator's client. It waits at least as long as a client with default settings, and
 /// long enough for the slowest network and disk. A shorter timeout would end an attempt whose raft
 /// messages were lost or wait on a slow link, and the client could not tell the result of a write.
@@ -200,7 +205,7 @@ mod tests {
         let machines = (disk_config(&plan.knobs), link(&plan.knobs));
         let processes =
             (store(&plan, "store-1", 0, "8.1.0"), placement(&plan, PD_ADDRESS), client_options(&plan.knobs));
-        format!("{machines:?} {processes:?}")
+        format!("{machines:?} {processes:?} {}", scan_limit(&plan.knobs))
     }
 
     #[test]

@@ -20,7 +20,7 @@ use node::{
     store::fact::{raft, region, snapshot},
 };
 
-use super::{ClusterState, ranges::Ranges};
+use super::{ClusterState, dead_files::DeadFiles, ranges::Ranges};
 use crate::event::{Body, ClientEvent, Event, Exit, NodeId, SimulatorEvent};
 
 /// The housekeeping goals of one plan.
@@ -40,6 +40,8 @@ pub struct Goals {
     pub balances_leaders: bool,
     /// Whether the engines delete obsolete files at once.
     pub deletes_files: bool,
+    /// Whether stores look for dead segments of their raft logs soon.
+    pub purges_logs: bool,
     /// The most applied entries that a raft log keeps, if leaders cut it soon.
     pub log_entries_max: Option<u64>,
     /// Whether idle regions hibernate soon.
@@ -52,6 +54,7 @@ pub struct Goals {
 #[derive(Debug, Default)]
 pub(super) struct Housekeeping {
     engines: BTreeMap<NodeId, EngineFiles>,
+    dead_files: BTreeMap<NodeId, DeadFiles>,
     /// Regions whose state in a cache is about to change.
     caches: BTreeMap<(NodeId, RegionId), String>,
     /// The stores in service, and whether each is columnar.
@@ -91,6 +94,12 @@ impl Housekeeping {
     #[inline]
     pub(super) fn on(&mut self, event: &Event) {
         self.now_ns = event.time_ns;
+        match &event.body {
+            Body::Node(Fact::RaftLog(fact)) => self.dead_files.entry(event.node).or_default().raft_log(fact),
+            Body::Node(Fact::Engine(fact)) => self.dead_files.entry(event.node).or_default().engine(fact),
+            Body::Simulator(change) => self.dead_files.entry(event.node).or_default().simulator(change),
+            _ => {}
+        }
         match &event.body {
             Body::Node(Fact::Engine(engine::Fact::VersionInstalled { tables, blobs })) => {
                 self.engines.entry(event.node).or_default().in_use = tables + blobs;
@@ -236,6 +245,7 @@ impl ClusterState {
                 }
             }
         }
+        left.extend(self.dead_files(goals));
         left.extend(self.abandoned_data());
         left.extend(self.abandoned_logs());
         left.extend(self.idle_work(&regions, goals));
@@ -249,6 +259,20 @@ impl ClusterState {
             left.extend(
                 self.uneven("leaders", &regions, |region, store| self.leader(region.id) == self.node_of(store)),
             );
+        }
+        left
+    }
+
+    fn dead_files(&self, goals: &Goals) -> Vec<String> {
+        let mut left = Vec::new();
+        for (node, files) in &self.housekeeping.dead_files {
+            let name = &self.names[usize::from(*node)];
+            if let Some(number) = files.segment().filter(|_| goals.purges_logs) {
+                left.push(format!("dead segment left: {name} keeps segment {number} of its raft log"));
+            }
+            if let Some(path) = files.engine_file().filter(|_| goals.deletes_files) {
+                left.push(format!("dead file left: {name} keeps {path}"));
+            }
         }
         left
     }

@@ -408,7 +408,7 @@ impl Operator {
         let name = |key: &Bytes| format!("key {}", String::from_utf8_lossy(key));
         // Checkers see each reader as a client, because its operations follow each other.
         let readers = (first..).zip(keys.chunks(keys.len().div_ceil(READERS).max(1))).map(|(client, keys)| {
-            let mut log = Log { handle: self.handle.clone(), recorder: recorder.clone(), client, next: 0 };
+            let mut log = Log::new(self.handle.clone(), recorder.clone(), client, &plan.knobs);
             async move {
                 let mut known = BTreeMap::new();
                 for key in keys {
@@ -461,7 +461,7 @@ impl Operator {
             let stream = self.handle.stream(&format!("work {number}"));
             let draw = workload::operation::Draw::new(number, workload.clone(), stream);
             let (handle, recorder) = (self.handle.clone(), self.cluster.recorder().clone());
-            let log = Log { handle, recorder, client: number as u32, next: 0 };
+            let log = Log::new(handle, recorder, number as u32, &plan.knobs);
             let done = |lasted| {
                 took.lock().push(lasted);
                 mark!(self.env.points, site::CLIENTS_WOULD_ASK_AGAIN, lasted > options.attempt);

@@ -155,6 +155,8 @@ harness::knobs! {
 
     /// How long a client waits for one response.
     CLIENT_TIMEOUT "client.timeout": Nanos = Nanos::secs(1), Nanos::millis(1) => Nanos::secs(600);
+    /// The most keys in one answer to a scan. The client asks again for the rest.
+    CLIENT_SCAN_LIMIT "client.scan-limit": u64 = 1_000, 1 => 1_000_000;
     /// How long a client tries one operation, with all its attempts.
     CLIENT_DEADLINE "client.deadline": Nanos = Nanos::secs(5), Nanos::millis(1) => Nanos::secs(600);
 }

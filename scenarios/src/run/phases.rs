@@ -209,6 +209,7 @@ async fn keep_house(
         balances_regions: knobs.get(knobs::PD_BALANCE_REGIONS),
         balances_leaders: knobs.get(knobs::PD_BALANCE_LEADERS),
         deletes_files: !cluster.plan().steps.iter().any(stays),
+        purges_logs: knobs.get(knobs::RAFT_LOG_PURGE_TICK).duration() <= CUT_SOON,
         log_entries_max: log_entries_max(knobs),
         hibernates: hibernates_soon(knobs),
         collects_within_ns: collects_within(knobs),

@@ -7,9 +7,9 @@ use crate::{
     plan::{FactSpec, Nanos, Node, On, builder::one_of},
 };
 
-/// Facts that occur in less than a tenth of the plans. A group that waits for one of them rarely
-/// begins.
-pub const RARE: [&str; 33] = [
+/// Facts that occur in less than a tenth of the plans, or that say nothing about the state of a
+/// process. No group waits for them.
+pub const RARE: [&str; 36] = [
     "cache-collection-held",
     "cache-historical-removed",
     "cache-load-failed",
@@ -26,12 +26,14 @@ pub const RARE: [&str; 33] = [
     "placement-lost-the-store",
     "placement-release-refused",
     "placement-rule-removed",
+    "placement-store-commanded",
     "placement-surplus-of-unhealthy",
     "placement-tombstone-has-peers",
     "raft-log-moved",
     "raft-log-moving",
     "recovery-plan-refused",
     "recovery-report-ignored",
+    "refusal-received",
     "release-refused",
     "snapshot-apply-failed",
     "snapshot-asked-before-flush",
@@ -42,6 +44,7 @@ pub const RARE: [&str; 33] = [
     "snapshot-reused",
     "snapshot-statistics-unreadable",
     "store-restoring",
+    "store-stopping",
     "vote-taken-over",
 ];
 

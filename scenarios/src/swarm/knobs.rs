@@ -63,6 +63,7 @@ fn raft_and_clients(draw: &mut KnobDraw) {
     draw.one_in(2, knobs::RAFT_LOG_GC_ENTRIES, |stream| one_of(stream, &[4, 8, 16, 32, 64, 1_000_000]));
     draw.one_in(2, knobs::RAFT_LOG_GC_TICK, |stream| ms(stream, 100, 1_000));
     draw.one_in(4, knobs::RAFT_LOG_SEGMENT, |stream| Size::kib(one_of(stream, &[4, 16, 64])));
+    draw.one_in(3, knobs::RAFT_LOG_CACHE, |stream| Size::kib(one_of(stream, &[1, 16])));
     draw.one_in(4, knobs::RAFT_KEPT_ENTRIES, |stream| one_of(stream, &[0, 1, 4, 16]));
     draw.one_in(8, knobs::RAFT_PROPOSALS, |stream| one_of(stream, &[4, 16, 64]));
     draw.one_in(8, knobs::RAFT_UNCOMMITTED, |stream| Size::kib(one_of(stream, &[32, 128])));
@@ -71,6 +72,7 @@ fn raft_and_clients(draw: &mut KnobDraw) {
     draw.one_in(8, knobs::APPLY_BATCH, |stream| Size(one_of(stream, &[1_024, 16_384, 65_536])));
     draw.one_in(4, knobs::MERGE_GAP, |stream| one_of(stream, &[1, 8, 1_024]));
     draw.one_in(2, knobs::RAFT_STALE_PEER_TICK, |stream| ms(stream, 200, 3_000));
+    draw.one_in(3, knobs::CLIENT_SCAN_LIMIT, |stream| one_of(stream, &[2, 4, 16]));
     draw.one_in(4, knobs::CLIENT_TIMEOUT, |stream| ms(stream, 50, 500));
     draw.one_in(6, knobs::CLIENT_DEADLINE, |stream| ms(stream, 500, 4_000));
 }

@@ -42,10 +42,8 @@ pub const EXCLUDED: &[(&str, &str)] = &[
 ];
 
 /// Knobs that no plan sets, with the reasons.
-pub const KNOBS_LEFT: &[(&str, &str)] = &[
-    ("disk.capacity", "a store with a full disk stays down; the disk fault `enospc` ends by itself"),
-    ("raft.log-cache", "it affects only the use of memory"),
-];
+pub const KNOBS_LEFT: &[(&str, &str)] =
+    &[("disk.capacity", "a store with a full disk stays down; the disk fault `enospc` ends by itself")];
 
 /// The most disk errors that may stop one store.
 const STOPS_PER_STORE: usize = 2;

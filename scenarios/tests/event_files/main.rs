@@ -9,7 +9,10 @@
 mod availability;
 mod cache;
 mod client;
+mod decisions;
+mod durability;
 mod format;
+mod peers;
 mod placement;
 mod process;
 mod properties;
@@ -24,12 +27,16 @@ use std::{
     path::PathBuf,
 };
 
-use harness::event::file::{Reader, write_event, write_header};
+use harness::{
+    event::file::{Reader, write_event, write_header},
+    plan::Vocabulary,
+};
 use run_builder::RunBuilder;
 use scenarios::{
     Store,
     check::{self, Checks},
     event::{Event, Header},
+    plan::Plan,
 };
 
 /// A list of events for one checker.
@@ -39,6 +46,23 @@ pub struct Case {
     rule: Option<&'static str>,
     name: &'static str,
     events: Vec<Event>,
+    /// Whether the checkers know the plan of the events.
+    has_plan: bool,
+}
+
+/// The plan of such events. Its knobs have their default values, but the cache is on.
+const PLAN: &str = "reenact = 1\nscenario = \"hand-written\"\nseed = \"1\"\n\
+                    cluster = { stores = 3, release = \"8.1.0\" }\nknobs = { \"cache.enabled\" = true }\n";
+
+/// Two lists of events of a run with a plan. `build` learns whether its list must break the rule.
+pub fn pair(check: &'static str, rule: &'static str, build: impl Fn(&mut RunBuilder, bool)) -> [Case; 2] {
+    let both = [violates(check, rule, rule, |run| build(run, true)), passes(check, rule, |run| build(run, false))];
+    both.map(|case| Case { has_plan: true, ..case })
+}
+
+fn with_plan(checks: Checks, has_plan: bool) -> Checks {
+    let plan = || Plan::parse(PLAN, &Vocabulary::of::<Store>()).expect("the plan is valid");
+    if has_plan { checks.with_plan(&plan()) } else { checks }
 }
 
 /// Events that a checker must report by this rule.
@@ -55,7 +79,7 @@ pub fn violates(
 pub fn passes(check: &'static str, name: &'static str, build: impl FnOnce(&mut RunBuilder)) -> Case {
     let mut run = RunBuilder::new();
     build(&mut run);
-    Case { check, rule: None, name, events: run.events() }
+    Case { check, rule: None, name, events: run.events(), has_plan: false }
 }
 
 fn cases() -> Vec<Case> {
@@ -70,6 +94,9 @@ fn cases() -> Vec<Case> {
         placement::cases(),
         recovery::cases(),
         process::cases(),
+        decisions::cases(),
+        durability::cases(),
+        peers::cases(),
     ];
     all.into_iter().flatten().collect()
 }
@@ -100,10 +127,10 @@ fn read(file: &[u8]) -> (Header, Vec<Event>) {
 #[test]
 fn checkers_report_violations() {
     let mut wrong = Vec::new();
-    for Case { check, rule, name, events } in cases() {
+    for Case { check, rule, name, events, has_plan } in cases() {
         let Some(rule) = rule else { continue };
         let only = Checks::only(&RunBuilder::header(), &[check]).expect("the table has this checker");
-        match run(only, &events).violations().first() {
+        match run(with_plan(only, has_plan), &events).violations().first() {
             None => wrong.push(format!("{check} does not report: {name}")),
             Some(found) if !found.fingerprint().starts_with(&format!("{check}/{rule}")) => {
                 wrong.push(format!("{check} does not report {rule}: {name}: {found}"));
@@ -117,8 +144,8 @@ fn checkers_report_violations() {
 #[test]
 fn checkers_accept_legal_events() {
     let mut wrong = Vec::new();
-    for Case { check, name, events, .. } in cases().into_iter().filter(|case| case.rule.is_none()) {
-        let checks = run(Checks::all(&RunBuilder::header()), &events);
+    for Case { check, name, events, has_plan, .. } in cases().into_iter().filter(|case| case.rule.is_none()) {
+        let checks = run(with_plan(Checks::all(&RunBuilder::header()), has_plan), &events);
         wrong.extend(checks.violations().iter().map(|violation| format!("{check}: {name}: {violation}")));
         if checks.tallies().iter().any(|tally| tally.check == check && tally.reached == 0) {
             wrong.push(format!("{check} judges nothing: {name}"));

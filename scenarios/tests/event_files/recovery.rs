@@ -43,12 +43,12 @@ fn stores_lost(run: &mut RunBuilder, stores: &[u16]) {
     for &store in stores {
         run.fact(0, Placement::RecoveryStoreFailed { store: store.into() });
     }
-    recovery_begins(run);
+    recovery_begins(run, 1);
 }
 
-fn recovery_begins(run: &mut RunBuilder) {
-    run.fact(0, Placement::RecoveryBegun { step: 1, failed: 2, limit_ms: 40_000 });
-    stage(run, "collect-report", 1, "");
+fn recovery_begins(run: &mut RunBuilder, step: u64) {
+    run.fact(0, Placement::RecoveryBegun { step, failed: 2, limit_ms: 40_000 });
+    stage(run, "collect-report", step, "");
 }
 
 fn stage(run: &mut RunBuilder, stage: &'static str, step: u64, cause: &'static str) {
@@ -101,7 +101,7 @@ fn losses() -> Vec<Case> {
             for store in [1, 2] {
                 run.fact(0, Placement::RecoveryStoreFailed { store });
             }
-            recovery_begins(run);
+            recovery_begins(run, 1);
             run.start(1).log_recovered(1, 6, 7, 6).peer_recovered(1, 7, (5, 5), (7, 6));
             force_leader_entered(run);
         }),
@@ -203,25 +203,25 @@ fn ends() -> Vec<Case> {
     let check = "recovery-ends";
     vec![
         violates(check, "gave-up", "the recovery exceeds its time limit", |run| {
-            recovery_begins(run);
+            recovery_begins(run, 1);
             stage(run, "force-leader", 2, "");
             stage(run, "exit-force-leader", 3, "the time limit has passed");
         }),
         violates(check, "gave-up", "the recovery fails in its last stage", |run| {
-            recovery_begins(run);
+            recovery_begins(run, 1);
             stage(run, "exit-force-leader", 2, "");
             let (outcome, cause) = ("failed".into(), "the time limit has passed".into());
             run.fact(0, Placement::RecoveryEnded { outcome, step: 3, cause });
         }),
         violates(check, "not-ended", "the run ends before the recovery", |run| {
-            recovery_begins(run);
+            recovery_begins(run, 1);
             run.simulator(0, SimulatorEvent::ConvergeEnded { reasons: Vec::new() });
         }),
         passes(check, "a recovery finishes, and a restart interrupts the next one", |run| {
             recovers(run);
             failed_peers_removed(run);
             recovery_finishes(run);
-            recovery_begins(run);
+            recovery_begins(run, 10);
             run.fact(0, Placement::Started { stores: 1, regions: 1 });
             run.simulator(0, SimulatorEvent::ConvergeEnded { reasons: Vec::new() });
         }),
@@ -271,7 +271,7 @@ fn finished() -> Vec<Case> {
             failed_peers_removed(run);
             recovery_finishes(run);
             // The placement driver forgets the next recovery before it demotes any peer.
-            recovery_begins(run);
+            recovery_begins(run, 10);
             run.changed(3, &with_peers(&region(1, "", "", 1), 5, &[(13, 3), (12, 2)]), "conf-change", 9);
             run.fact(0, Placement::Started { stores: 3, regions: 1 });
             run.simulator(0, SimulatorEvent::ConvergeEnded { reasons: Vec::new() });

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     event::{Event, Header, NodeId},
+    plan::Plan,
     system::{Context as _, System, Topic as _},
     verdict::{self, Class},
 };
@@ -228,6 +229,13 @@ impl<S: System> Checks<S> {
             |spec: &'static CheckSpec<S>| Running { spec, check: (spec.make)(), has_reported: false, events: 0 };
         let checks = specs.into_iter().map(running).collect();
         Self { context, checks, subscribers, violations: Vec::new(), finished: false }
+    }
+
+    /// Lets the checkers compare the events with the settings of their plan.
+    #[must_use]
+    pub fn with_plan(mut self, plan: &Plan<S>) -> Self {
+        self.context.configure(plan);
+        self
     }
 
     /// Passes an event to the checkers that subscribe to its topic, and returns the first new

@@ -137,7 +137,7 @@ impl<S: System> EventRecorder<S> {
     pub fn new(plan: &Plan<S>, header: &Header, options: &RunOptions) -> Result<Arc<Self>, UnknownCheck> {
         let checks: Checks<S> = match options.without_any_check {
             true => Checks::none(header),
-            false => Checks::without(header, &options.without_checks)?,
+            false => Checks::without(header, &options.without_checks)?.with_plan(plan),
         };
         let file = options.events.is_some().then(|| {
             let mut bytes = Vec::new();

@@ -296,6 +296,11 @@ pub trait Context<S: System>: Send {
     /// The state before the first event. `checks` are the checkers of this run.
     fn new(header: &Header, checks: &[&'static CheckSpec<S>]) -> Self;
 
+    /// Takes the settings of the plan, before the first event. An event file has no plan.
+    fn configure(&mut self, plan: &Plan<S>) {
+        let _ = plan;
+    }
+
     /// Updates the state with an event.
     fn on(&mut self, event: &Event<S>);
 

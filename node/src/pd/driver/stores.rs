@@ -17,36 +17,45 @@ use crate::{
     env::Instant,
     pd::{fact::Fact, site, storage::StorageChange, timestamps::nanos},
     region::StoreId,
-    wire::placement::{Answer, Ids, RemoveStore, StoreState},
+    wire::placement::{Answer, Ids, RemoveStore, Store, StoreState},
 };
 
 impl Driver {
     /// Starts to drain a store.
     pub(super) fn remove_store(&mut self, request: RemoveStore) -> Result<Answer, Refused> {
-        if let Some(record) = self.stores.remove(request.store, request.is_destroyed)? {
-            self.save_store(record);
-        }
-        Ok(done())
+        let changed = self.stores.remove(request.store, request.is_destroyed);
+        self.answer_command(request.store, if request.is_destroyed { "destroy" } else { "remove" }, changed)
     }
 
     /// Stops draining a store and takes it back into service.
     pub(super) fn up_store(&mut self, id: StoreId) -> Result<Answer, Refused> {
-        if let Some(record) = self.stores.up(id)? {
-            self.save_store(record);
-        }
-        Ok(done())
+        let changed = self.stores.up(id);
+        self.answer_command(id, "up", changed)
     }
 
     /// Makes a silent store a tombstone, even if it still has peers.
     pub(super) fn force_tombstone(&mut self, id: StoreId, now: Instant, wall_ns: u64) -> Result<Answer, Refused> {
-        if let Some(record) = self.stores.force_tombstone(id, now, self.options.store_disconnected, wall_ns)? {
-            self.save_store(record);
+        let changed = self.stores.force_tombstone(id, now, self.options.store_disconnected, wall_ns);
+        self.answer_command(id, "tombstone", changed)
+    }
+
+    /// Saves the record that a command has changed, and reports the command.
+    fn answer_command(
+        &mut self,
+        store: StoreId,
+        command: &'static str,
+        changed: Result<Option<Store>, Refused>,
+    ) -> Result<Answer, Refused> {
+        if let Ok(Some(record)) = &changed {
+            self.save_store(record.clone());
         }
-        Ok(done())
+        self.effects.facts.push(Fact::StoreCommanded { store, command: command.into(), accepted: changed.is_ok() });
+        changed.map(|_| done())
     }
 
     /// Deletes the records of all empty tombstone stores. Returns their ids.
     pub(super) fn remove_tombstones(&mut self) -> Answer {
+        self.effects.facts.push(Fact::Commanded { command: "remove-tombstones".into(), outcome: "accepted".into() });
         let tombstones = self.stores.all().filter(|(_, entry)| entry.state() == StoreState::Tombstone);
         let tombstones: Vec<StoreId> = tombstones.map(|(id, _)| id).collect();
         Answer::Ids(Ids { ids: tombstones.into_iter().filter(|&id| self.delete_store(id)).collect() })

@@ -11,6 +11,8 @@ events::facts! { component "store";
     /// The configured lease is longer than the safe one, so the store uses the safe one. Both are
     /// measured by the store's own clock.
     LeaseTooLong "lease-too-long" { store: StoreId, wanted_ns: u64, safe_ns: u64 }
+    /// The store begins to shut down, and drops the requests that it has.
+    Stopping "store-stopping" { store: StoreId }
     /// The store has shut down cleanly.
     Stopped "store-stopped" { store: StoreId }
     /// The store ends because of a fatal error, such as a failed sync, a full disk or corrupt data.
@@ -39,6 +41,10 @@ events::facts! { component "store";
     PlacementReconnected "placement-reconnected" { address: Text, cause: Text }
     /// The placement driver is unreachable.
     PlacementUnreachable "placement-unreachable" { cause: Text }
+    /// A store has refused the `request` of a client: a `read`, a `replica-read` or a `command`. `reason` is
+    /// `not-leader`, `unknown` if the store has dropped the request, or `other`. `leader` is the store that the
+    /// refusal names, or 0.
+    RefusalReceived "refusal-received" { store: StoreId, request: Text, reason: Text, leader: StoreId, waited_ns: u64 }
     /// The release cannot read the format of a file: `blob-header`, `manifest-tag` or `raft-log`.
     /// The versions of `raft-log` are 1 for the old layout and 2 for the new one. The store ends
     /// without having changed anything.

@@ -52,8 +52,8 @@ impl Files {
                 files.insert(to.as_str().into(), File { has_durable_name: false, ..file });
             }
             SimulatorEvent::DirSynced { path } => {
-                for (name, file) in files.iter_mut() {
-                    file.has_durable_name |= directory(name) == path.as_str();
+                for (name, file) in files.iter_mut().filter(|(_, file)| !file.has_durable_name) {
+                    file.has_durable_name = directory(name) == path.as_str();
                 }
             }
             SimulatorEvent::DiskCrashed { kept, gone, back } => {
@@ -75,7 +75,7 @@ impl Files {
 }
 
 /// The directory of a path; empty for the root.
-fn directory(path: &str) -> &str {
+pub fn directory(path: &str) -> &str {
     path.rsplit_once('/').map_or("", |(directory, _)| directory)
 }
 

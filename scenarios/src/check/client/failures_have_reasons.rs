@@ -1,0 +1,97 @@
+//! Checks that stores refuse requests, and clients give up, only for a reason.
+//!
+//! A client repeats a refused request, and a failed read is always linearizable. So histories show neither.
+
+use std::collections::BTreeMap;
+
+use harness::verdict::Class;
+use node::{
+    client,
+    fact::Fact,
+    store::fact::{lifecycle, raft},
+};
+
+use super::super::{Check, CheckContext, CheckSpec, Judged, Store, Violation};
+use crate::{
+    event::{Body, ClientEvent, Event, NodeId, OpOutcome, Request, Topic},
+    plan::{Knobs, knobs},
+};
+
+pub const FAILURES_HAVE_REASONS: CheckSpec<Store> = CheckSpec {
+    name: "failures-have-reasons",
+    family: "client",
+    class: Class::Liveness,
+    property: "A running store drops no read, a leader does not redirect to itself, and clients try until their deadline.",
+    source: "TiKV's region errors",
+    topics: &[Topic::Store, Topic::Raft, Topic::Client],
+    make: || Box::new(FailuresHaveReasons::default()),
+};
+
+#[derive(Default)]
+struct FailuresHaveReasons {
+    /// The beginning of each read of one key, in true time.
+    reads_ns: BTreeMap<u64, u64>,
+    /// When each store last won an election.
+    elected_ns: BTreeMap<NodeId, u64>,
+    judged: u64,
+}
+
+impl Check<Store> for FailuresHaveReasons {
+    fn on(&mut self, event: &Event, context: &CheckContext) -> Judged {
+        let Some(knobs) = context.knobs() else { return Ok(()) };
+        match &event.body {
+            Body::Node(Fact::Store(lifecycle::Fact::RefusalReceived { store, request, reason, leader, waited_ns })) => {
+                self.judged += 1;
+                let node = context.processes().node_of(*store);
+                let process = node.and_then(|node| context.processes().get(node));
+                let since_ns = process.and_then(|process| process.serves_since_ns);
+                let has_served = since_ns.is_some_and(|since_ns| since_ns + waited_ns < event.time_ns);
+                if reason.as_str() == "unknown" && request.as_str() != "command" && has_served {
+                    return Err(Violation::new(
+                        "read-dropped",
+                        format!("store {store} drops a {request}, but runs on"),
+                    ));
+                }
+                // A leader gives up a read after an election timeout, by a clock that may run fast. A peer also
+                // refuses the reads that it holds when its role changes, even to that of the leader.
+                let elected_ns = node.and_then(|node| self.elected_ns.get(&node));
+                let is_new = elected_ns.is_some_and(|elected_ns| elected_ns + waited_ns >= event.time_ns);
+                let timeout_ns = knobs.get(knobs::RAFT_TICK).0 * knobs.get(knobs::RAFT_ELECTION_TICKS);
+                if leader == store && !is_new && 2 * waited_ns < timeout_ns {
+                    let detail =
+                        format!("store {store} refuses a {request} as {reason}, but names itself as the leader");
+                    return Err(Violation::new("redirect-to-itself", detail));
+                }
+            }
+            Body::Node(Fact::Raft(raft::Fact::RoleChanged { role, .. })) if role.as_str() == "leader" => {
+                self.elected_ns.insert(event.node, event.time_ns);
+            }
+            Body::Client(ClientEvent::Invoked { op, ask: Request::Get { .. }, .. }) => {
+                self.reads_ns.insert(*op, event.time_ns);
+            }
+            Body::Client(ClientEvent::Returned { op, outcome, .. }) => {
+                let Some(took_ns) = self.reads_ns.remove(op).map(|begun_ns| event.time_ns - begun_ns) else {
+                    return Ok(());
+                };
+                self.judged += 1;
+                if matches!(outcome, OpOutcome::Failed { .. }) && u128::from(took_ns) < patience_ns(knobs) {
+                    let detail = format!("read {op} fails after {} ms, before its deadline", took_ns / 1_000_000);
+                    return Err(Violation::new("gave-up-early", detail));
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn reached(&self) -> u64 {
+        self.judged
+    }
+}
+
+/// The least time for which a client tries. It begins no pause that would end after its deadline, and a request to
+/// the placement driver has a deadline of its own.
+fn patience_ns(knobs: &Knobs) -> u128 {
+    let options = client::Options::default();
+    knobs.get(knobs::CLIENT_DEADLINE).duration().min(options.pd.deadline).saturating_sub(options.pause_max).as_nanos()
+}
