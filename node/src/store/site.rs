@@ -95,6 +95,8 @@ failpoints::sites! {
         SPLIT_WHILE_CLOSING: Mark = "split-while-closing";
         /// A split replaces a peer whose record is still being written.
         SPLIT_REPLACES_A_PEER_IN_WRITING: Mark = "split-replaces-a-peer-in-writing";
+        /// A split replaces an uninitialized peer that has a client's request in its inbox.
+        SPLIT_REPLACES_A_PEER_WITH_A_REQUEST: Mark = "split-replaces-a-peer-with-a-request";
         /// Apply has merged a neighbour into a region whose peer is being removed.
         MERGE_WHILE_CLOSING: Mark = "merge-while-closing";
         /// The source's log on another store may not have all entries that a merge needs.

@@ -238,9 +238,13 @@ impl RaftLoop {
             let count = old.inbox.len() as u64;
             self.ctx.env.emit(raft::Fact::MessagesLeftBehind { region: id, peer: me, count });
         }
-        // The inbox is dropped with the peer. With the defect, the peer still handles it.
+        // Clients get a refusal, and other messages are dropped. With the defect, the peer still handles them.
         if !old.inbox.is_empty() && defect!(self.ctx.env.points, crate::defects::TIKV_17469) {
             self.replaced_peers.push(old);
+        } else {
+            let has_request = old.inbox.iter().any(|msg| matches!(msg, StoreMsg::Request(..)));
+            mark!(self.ctx.env.points, site::SPLIT_REPLACES_A_PEER_WITH_A_REQUEST, has_request);
+            old.inbox.drain(..).for_each(|msg| self.reject_undelivered(msg));
         }
         Some(hard)
     }
