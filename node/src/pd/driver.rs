@@ -185,6 +185,7 @@ impl Driver {
             Ask::PutStore(record) => {
                 self.check_release(&record)?;
                 if let Some(record) = self.stores.register(record, now)? {
+                    self.recovery.on_registered(record.id, self.stores.get(record.id)?.is_tiflash());
                     self.save_store(record);
                 }
                 Ok(done())

@@ -161,12 +161,7 @@ impl Recovery {
         self.stores = StoreSets { failed: failed.iter().copied().collect(), ..StoreSets::default() };
         self.reports.clear();
         self.destroyed.clear();
-        for (store, is_tiflash) in live {
-            self.reports.insert(store, None);
-            if is_tiflash {
-                self.stores.tiflash.insert(store);
-            }
-        }
+        live.for_each(|(store, is_tiflash)| self.wait_for(store, is_tiflash));
         self.deadline = now + limit;
         self.error = None;
         for &store in failed {
@@ -175,6 +170,21 @@ impl Recovery {
         let limit_ms = u64::try_from(limit.as_millis()).unwrap_or(u64::MAX);
         self.effects.facts.push(Fact::RecoveryBegun { step: self.step + 1, failed: failed.len() as u64, limit_ms });
         self.enter_stage(Stage::CollectReport, Plans::new());
+    }
+
+    /// Adds a store that registers during the recovery. A region may already list it, so it can receive a peer.
+    pub(super) fn on_registered(&mut self, store: StoreId, is_tiflash: bool) {
+        if self.is_running() && !self.reports.contains_key(&store) {
+            mark!(self.points, site::STORE_JOINS_A_RECOVERY);
+            self.wait_for(store, is_tiflash);
+        }
+    }
+
+    fn wait_for(&mut self, store: StoreId, is_tiflash: bool) {
+        self.reports.insert(store, None);
+        if is_tiflash {
+            self.stores.tiflash.insert(store);
+        }
     }
 
     /// Handles the heartbeat of a store: records its report and returns its next plan, if there is

@@ -60,6 +60,8 @@ failpoints::sites! {
         MERGE_REMOVES_EMPTY_REPLICA_FIRST: Mark = "merge-removes-empty-replica-first";
         /// An unsafe recovery begins, and an earlier one or the administrator has given up other stores.
         RECOVERY_AFTER_EARLIER_LOSSES: Mark = "recovery-after-earlier-losses";
+        /// A new store registers during an unsafe recovery.
+        STORE_JOINS_A_RECOVERY: Mark = "store-joins-a-recovery";
         /// A region is too large, but has only one key.
         LARGE_REGION_HAS_ONE_KEY: Mark = "large-region-has-one-key";
     }

@@ -341,6 +341,11 @@ impl RaftLoop {
         }
     }
 
+    /// Refuses the requests that a removed peer has not handled, and drops its other messages.
+    fn reject_inbox(&mut self, peer: &mut Peer) {
+        peer.inbox.drain(..).for_each(|msg| self.reject_undelivered(msg));
+    }
+
     fn reject_undelivered(&mut self, msg: StoreMsg) {
         match msg {
             StoreMsg::Request(request, responder) => responder.send(region_not_found(request.region)),

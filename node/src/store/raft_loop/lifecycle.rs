@@ -244,7 +244,7 @@ impl RaftLoop {
         } else {
             let has_request = old.inbox.iter().any(|msg| matches!(msg, StoreMsg::Request(..)));
             mark!(self.ctx.env.points, site::SPLIT_REPLACES_A_PEER_WITH_A_REQUEST, has_request);
-            old.inbox.drain(..).for_each(|msg| self.reject_undelivered(msg));
+            self.reject_inbox(&mut old);
         }
         Some(hard)
     }
@@ -338,6 +338,7 @@ impl RaftLoop {
     /// Removes a peer that apply has closed: writes its tombstone, then cleans its range.
     pub(super) fn destroy(&mut self, id: RegionId) {
         let Some(mut peer) = self.peers.remove(&id) else { return };
+        self.reject_inbox(&mut peer);
         self.incoming_snapshots.remove(&id);
         let reason = peer.closing.unwrap_or("removed");
         let target = peer.merged_into.as_ref().map(|merged_into| merged_into.target.clone());

@@ -239,9 +239,7 @@ impl RaftLoop {
                 cache.invalidate(&peer.region, cache::Event::DestroyPeer);
             }
             peer.close(&mut self.ctx, "merged");
-            for msg in std::mem::take(&mut peer.inbox) {
-                self.reject_undelivered(msg);
-            }
+            self.reject_inbox(&mut peer);
             let target = self.peers.get(&id).map(|peer| (*peer.region).clone()).unwrap_or_default();
             self.ctx.log.log.clear(source.id, source_peer);
             let commit = peer.merging.as_ref().map_or(peer.state.applied_index, |merging| merging.state.commit);
@@ -362,7 +360,8 @@ impl RaftLoop {
     }
 
     fn destroy_source(&mut self, source: RegionId, target: &Arc<Region>) {
-        let Some(peer) = self.peers.remove(&source) else { return };
+        let Some(mut peer) = self.peers.remove(&source) else { return };
+        self.reject_inbox(&mut peer);
         let expected = peer.merged_into.as_ref().map(|merged_into| merged_into.target.clone()).unwrap_or_default();
         let commit = peer.merging.as_ref().map_or(peer.state.applied_index, |merging| merging.state.commit);
         let merge = MergeState { target: expected, min_index: 0, commit };
