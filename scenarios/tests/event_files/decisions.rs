@@ -27,6 +27,13 @@ fn stores() -> Vec<[Case; 2]> {
             run.fact(0, Fact::StoreCommanded { store: 1, command, accepted: true });
             run.fact(0, Fact::StoreCommanded { store: 1, command: "up".into(), accepted: false });
         }),
+        pair("store-commands-take-effect", "destroyed-is-up", |run, is_wrong| {
+            put(run, 1, "offline", "8.1.0");
+            let command = if is_wrong { "destroy" } else { "remove" }.into();
+            run.fact(0, Fact::StoreCommanded { store: 1, command, accepted: true });
+            put(run, 1, "up", "8.1.0");
+            run.fact(0, Fact::StoreCommanded { store: 1, command: "up".into(), accepted: true });
+        }),
         pair("store-commands-take-effect", "deleted-early", |run, is_wrong| {
             put(run, 1, "tombstone", "8.1.0");
             run.wait_ms(86_400_000 * if is_wrong { 29 } else { 30 }).fact(0, Fact::StoreDeleted { store: 1 });
@@ -38,6 +45,12 @@ fn stores() -> Vec<[Case; 2]> {
         pair("releases-follow-the-table", "admitted", |run, is_wrong| {
             put(run, 1, "up", "8.1.0");
             put(run, 1, "up", if is_wrong { node::release::RELEASES[0].name } else { "8.5.0" });
+        }),
+        pair("releases-follow-the-table", "wrong-wire", |run, is_wrong| {
+            put(run, 1, "up", "8.1.0");
+            let version = if is_wrong { node::release::WIRE_SINGLE } else { node::release::WIRE_BATCHED }.into();
+            run.fact(2, lifecycle::Fact::Identified { store: 2 });
+            run.fact(1, lifecycle::Fact::WireNegotiated { store: 2, version });
         }),
         pair("releases-follow-the-table", "refused", |run, is_wrong| {
             let release = if is_wrong { "8.5.0" } else { node::release::RELEASES[0].name }.into();
@@ -72,6 +85,10 @@ fn operators() -> Vec<[Case; 2]> {
         pair("operators-have-reasons", "two-operators", |run, is_wrong| {
             run.fact(0, created(1)).fact(0, created(if is_wrong { 1 } else { 2 }));
         }),
+        pair("operators-have-reasons", "second-removal", |run, is_wrong| {
+            run.fact(0, created(1)).fact(0, created(2)).fact(0, Fact::RemovalAsked { region: 1, peer: 13, store: 3 });
+            run.fact(0, Fact::RemovalAsked { region: if is_wrong { 1 } else { 2 }, peer: 22, store: 2 });
+        }),
         pair("operators-have-reasons", "early-timeout", |run, is_wrong| {
             run.fact(0, created(1)).wait_ms(if is_wrong { 1_000 } else { 20_000 });
             run.fact(0, Fact::OperatorEnded { region: 1, kind: "remove-peer".into(), outcome: "timeout".into() });
@@ -86,6 +103,16 @@ fn caches() -> Vec<[Case; 2]> {
             transitions(run, &["none", "pending", "loading", "active"]);
             let why = if is_wrong { "overlaps" } else { "cached" }.into();
             run.fact(1, cache::Fact::LoadRefused { region: 1, version: 1, cause: "manual".into(), why });
+        }),
+        pair(CHECK, "replaced-by-itself", |run, is_wrong| {
+            transitions(run, &["none", "pending"]);
+            let again = if is_wrong { 1 } else { 2 };
+            for (from, to, version, cause) in
+                [("pending", "removed", 1, "replaced"), ("none", "pending", again, "auto")]
+            {
+                let (from, to, cause) = (from.into(), to.into(), cause.into());
+                run.fact(1, cache::Fact::Transition { region: 1, from, to, version, cause });
+            }
         }),
         pair(CHECK, "inactive-serves", |run, is_wrong| {
             transitions(run, &["none", "pending", "loading", if is_wrong { "evicting" } else { "active" }]);

@@ -9,7 +9,7 @@ use scenarios::event::OpOutcome;
 
 use super::{
     Case, pair,
-    run_builder::{RunBuilder, region},
+    run_builder::{RunBuilder, region, with_peers},
 };
 
 pub fn cases() -> Vec<Case> {
@@ -54,6 +54,17 @@ fn states() -> Vec<[Case; 2]> {
         pair("peers-act-in-their-state", "leader-misses-leader", |run, is_wrong| {
             let node = if is_wrong { 1 } else { 2 };
             persisted(boot(run), 1).fact(node, raft::Fact::StaleSuspected { region: 1, peer: 10 + u64::from(node) });
+        }),
+        pair("peers-act-in-their-state", "acts-asleep", |run, is_wrong| {
+            persisted(boot(run), 1).fact(1, raft::Fact::Hibernated { region: 1, peer: 11 });
+            if !is_wrong {
+                run.fact(1, raft::Fact::Woken { region: 1, peer: 11, reason: "request".into() });
+            }
+            run.fact(1, raft::Fact::Proposed { region: 1, peer: 11, term: 6, kind: "write".into() });
+        }),
+        pair("peers-act-in-their-state", "no-epoch", |run, is_wrong| {
+            let saved = with_peers(&region(1, "", "", 1), u64::from(!is_wrong), &[(11, 1)]);
+            persisted(run, 1).state_written(1, &saved, "normal", 6, 5);
         }),
         pair("survivors-keep-their-votes", "survivor-demoted", |run, is_wrong| {
             boot(run).fact(0, placement::Fact::RecoveryStoreFailed { store: 3 });
