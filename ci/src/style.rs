@@ -17,7 +17,8 @@ const VAGUE_NAMES: [&str; 8] = ["util", "utils", "common", "helper", "helpers", 
 
 /// The files that may have global state: programs, and code that changes the whole process, such as
 /// the panic hook. `redraw.rs` has state for each thread, and a run has a thread of its own.
-const GLOBAL_STATE: [&str; 10] = [
+const GLOBAL_STATE: [&str; 11] = [
+    "sim/src/allocator.rs",
     "sim/src/fork.rs",
     "failpoints/src/mutation.rs",
     "failpoints/src/watch.rs",

@@ -169,7 +169,8 @@ impl Points {
     /// Called by [`defect!`](crate::defect). Whether `defect` is on and `condition` is true.
     pub fn defect_acts(&self, defect: &'static Defect, condition: impl FnOnce() -> bool) -> bool {
         let Some(board) = &self.board else { return false };
-        let Some(slot) = board.defects.find(defect.key(), |slot| slot.defect.id() == defect.id()) else { return false };
+        let is_same = |slot: &DefectSlot| std::ptr::eq(slot.defect, defect) || slot.defect.id() == defect.id();
+        let Some(slot) = board.defects.find(defect.key(), is_same) else { return false };
         if !slot.enabled.load(Ordering::Acquire) {
             return crate::watch::acts(defect, condition);
         }
@@ -249,18 +250,13 @@ struct Slots<T> {
 
 impl<T> Slots<T> {
     fn new(entries: impl Iterator<Item = (u64, &'static str, T)>) -> Self {
-        let mut names = Vec::new();
-        let mut slots = Vec::new();
-        for (key, name, slot) in entries {
-            assert!(!names.contains(&name), "two entries of the failpoint tables are called `{name}`; rename one");
-            names.push(name);
-            slots.push((key, slot));
-        }
-        let mut index = vec![None; (slots.len() * 2).next_power_of_two()];
+        let (names, slots): (Vec<_>, Vec<_>) = entries.map(|(key, name, slot)| (name, (key, slot))).unzip();
+        let mut index: Vec<Option<usize>> = vec![None; (slots.len() * 2).next_power_of_two()];
         let mask = index.len() - 1;
-        for (number, (key, _)) in slots.iter().enumerate() {
+        for (number, ((key, _), &name)) in slots.iter().zip(&names).enumerate() {
             let mut at = *key as usize & mask;
-            while index[at].is_some() {
+            while let Some(other) = index[at] {
+                assert!(names[other] != name, "two entries of the failpoint tables are called `{name}`; rename one");
                 at = (at + 1) & mask;
             }
             index[at] = Some(number);

@@ -1,6 +1,6 @@
 //! `defects --mutations`: the share of small wrong changes that random plans find.
 //!
-//! A program chooses the changes, so no plan and no checker is made for them. It makes a build of the
+//! A program chooses the changes by a seed, so a new seed gives unknown ones. It makes a build of the
 //! store that contains all of them, switched off. That build then searches; see `search`.
 
 mod search;

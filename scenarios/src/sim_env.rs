@@ -10,6 +10,8 @@ use crate::Store;
 pub use sim::run::{ActiveFault, Actor, RunConfig, run};
 // Processes that go on with a run in several ways.
 pub use sim::fork;
+// The allocator of programs.
+pub use sim::Allocator;
 // Worlds without a plan, for the baseline.
 pub use sim::{End, World};
 // Processes and how they end.

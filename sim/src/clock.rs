@@ -22,7 +22,7 @@ use std::{
     time::Duration,
 };
 
-use parking_lot::Mutex;
+use spin::Mutex;
 
 use crate::{
     event::{ClockChange, ClockEvent, Event},

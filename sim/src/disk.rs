@@ -22,7 +22,7 @@ use std::{
 
 use env::IoBytes;
 use harness::survival::{OtherLoss, PowerLoss};
-use parking_lot::{Mutex, RwLock};
+use spin::{Mutex, RwLock};
 
 use crate::{
     event::{DescribedFile, DiskEvent, DiskOp, Event, FileDescriber},

@@ -8,7 +8,7 @@
 
 use std::{
     cmp::Reverse,
-    collections::{BTreeSet, BinaryHeap},
+    collections::BinaryHeap,
     future::Future,
     pin::Pin,
     sync::Arc,
@@ -16,7 +16,7 @@ use std::{
 };
 
 use madsim::time::{Duration, Instant, Sleep, TimeHandle};
-use parking_lot::Mutex;
+use spin::Mutex;
 
 use crate::{
     clock::ClockCell,
@@ -58,9 +58,9 @@ struct Wakeup {
     waker: Waker,
     sleep: Sleep,
     origin: Instant,
-    /// Times at which madsim will wake the driver. madsim sets a timer with each poll of a sleep
-    /// and never removes one.
-    armed: BTreeSet<u64>,
+    /// Times at which madsim will wake the driver, the latest first. madsim sets a timer with each poll of a
+    /// sleep and never removes one. Each time belongs to a queued event, so the first event is never later.
+    armed: Vec<u64>,
     /// The driver sleeps until this time. It is 0 while the driver runs.
     until_ns: u64,
 }
@@ -69,9 +69,11 @@ impl Wakeup {
     /// Makes madsim wake the driver at a time in the future.
     fn set(&mut self, at_ns: u64) {
         self.until_ns = at_ns;
-        if at_ns == u64::MAX || !self.armed.insert(at_ns) {
+        if at_ns == u64::MAX || self.armed.last() == Some(&at_ns) {
             return;
         }
+        debug_assert!(self.armed.last().is_none_or(|&armed_ns| at_ns < armed_ns));
+        self.armed.push(at_ns);
         // A new sleep lasts at least a millisecond; `reset` accepts earlier deadlines.
         Pin::new(&mut self.sleep).reset(self.origin + Duration::from_nanos(at_ns));
         if Pin::new(&mut self.sleep).poll(&mut Context::from_waker(&self.waker)).is_ready() {
@@ -141,38 +143,25 @@ impl EventQueue {
         SimSleep { state }
     }
 
-    fn pop_ready(&self, now_ns: u64) -> Option<QueuedEvent> {
+    /// The next event that is due. Without one, the driver sleeps until the first event.
+    fn next_for_driver(&self, now_ns: u64, waker: &Waker) -> Option<QueuedEvent> {
         let mut state = self.state.lock();
-        if state.next_ns().is_some_and(|at_ns| at_ns <= now_ns) { state.pop() } else { None }
-    }
-
-    /// The driver runs now, so new events need no wakeup.
-    fn driver_wakes(&self, waker: &Waker) {
-        let mut state = self.state.lock();
+        let next_ns = state.next_ns().unwrap_or(u64::MAX);
+        // The driver is one task, so its waker stays the same.
         let wakeup = state.wakeup.get_or_insert_with(|| Wakeup {
             waker: waker.clone(),
             sleep: self.time.sleep(Duration::ZERO),
             origin: self.time.now_instant() - self.time.elapsed(),
-            armed: BTreeSet::new(),
+            armed: Vec::new(),
             until_ns: 0,
         });
-        wakeup.until_ns = 0;
-        wakeup.waker.clone_from(waker);
-    }
-
-    /// Puts the driver to sleep until the first event. Returns false if an event is ready now.
-    fn driver_sleeps(&self, now_ns: u64) -> bool {
-        let mut state = self.state.lock();
-        let next_ns = state.next_ns().unwrap_or(u64::MAX);
         if next_ns <= now_ns {
-            return false;
+            wakeup.until_ns = 0;
+            return state.pop();
         }
-        let wakeup = state.wakeup.as_mut().expect("the driver has run");
-        while wakeup.armed.first().is_some_and(|&at_ns| at_ns <= now_ns) {
-            wakeup.armed.pop_first();
-        }
+        while wakeup.armed.pop_if(|at_ns| *at_ns <= now_ns).is_some() {}
         wakeup.set(next_ns);
-        true
+        None
     }
 
     /// Removes all events at the end of the simulation.
@@ -244,16 +233,11 @@ impl Future for Driver {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         let queue = &self.core.queue;
-        queue.driver_wakes(context.waker());
         // True time does not pass while a task is polled.
         let now_ns = queue.now_ns();
-        loop {
-            while let Some(event) = queue.pop_ready(now_ns) {
-                self.core.dispatch(event);
-            }
-            if queue.driver_sleeps(now_ns) {
-                return Poll::Pending;
-            }
+        while let Some(event) = queue.next_for_driver(now_ns, context.waker()) {
+            self.core.dispatch(event);
         }
+        Poll::Pending
     }
 }

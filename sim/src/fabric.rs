@@ -21,7 +21,7 @@ use std::{
 
 use bytes::Bytes;
 use harness::report::MessageEnd;
-use parking_lot::Mutex;
+use spin::Mutex;
 
 use crate::{
     event::{ConnectionChange, ConnectionEvent, Direction, Event, FrameEvent},

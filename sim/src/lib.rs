@@ -104,6 +104,7 @@
 // The build script explains how to set this flag.
 #![cfg(madsim)]
 
+mod allocator;
 mod caller;
 pub mod clock;
 pub mod cluster;
@@ -125,6 +126,7 @@ pub mod world;
 pub use harness::seed::{self, Seed, Stream};
 
 pub use crate::{
+    allocator::Allocator,
     event::{Event, Observer, TraceStep},
     latency::Latency,
     process::{Exit, Handle, Process, ProcessFailure, ProcessId},

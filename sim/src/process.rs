@@ -25,7 +25,7 @@ use std::{
 };
 
 use madsim::runtime::NodeHandle;
-use parking_lot::Mutex;
+use spin::Mutex;
 
 use crate::{
     clock::{ClockCell, ClockControl},

@@ -18,7 +18,7 @@ use harness::{
     Outcome, Plan, RunOptions, Seed, System,
     event::Header,
     plan::When,
-    recorder::EventRecorder,
+    recorder::{EventRecorder, Stamp},
     run::{Ended, Failure},
     system::Setup as _,
 };
@@ -113,6 +113,8 @@ where
     };
     let wants_frames = options.record.is_some() || options.report;
     let world = if wants_frames { world.describe_frames(config.describe_frame) } else { world };
+    let hashes = !options.without_hash || wants_frames || options.redraw.is_some();
+    let world = if hashes { world } else { world.without_hash() };
     let losses = Arc::new(Losses::new(options.losses.clone()));
     let world = world.losses(losses.clone());
     let ended = {
@@ -129,15 +131,16 @@ where
             }
         })
     };
+    let simulated_ns = u64::try_from(ended.simulated.as_nanos()).unwrap_or(u64::MAX);
+    let (steps, trace_hash) = (ended.trace.steps, if hashes { ended.trace.hash } else { 0 });
     if matches!(ended.end, End::Finished(Ok(()))) {
-        recorder.finish(recorder::stamp(ended.trace.stamp()));
+        let time_ns = ended.trace.last.last().map_or(simulated_ns, |step| step.true_ns);
+        recorder.finish(Stamp { step: steps, time_ns });
     }
     recorder.report_costs();
     let mut recorded = recorder.recorded();
     let events = recorded.file.take();
     let lines = ended.trace.lines().map(|lines| lines.join("\n") + "\n").unwrap_or_default();
-    let simulated_ns = u64::try_from(ended.simulated.as_nanos()).unwrap_or(u64::MAX);
-    let (steps, trace_hash) = (ended.trace.steps, ended.trace.hash);
     let judged_by_system: &[_] = if S::MANAGES_PROCESSES { &[] } else { &ended.failures };
     // A process that has failed is often the reason why the run did not end as it should.
     let failure = failed::failure(&ended.refused_calls, judged_by_system, &config.nodes).or(failure(ended.end));

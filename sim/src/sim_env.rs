@@ -12,7 +12,7 @@ use std::{
 
 use bytes::Bytes;
 use env::{BoxFuture, Env, EventSink, Instant, IoBytes, NamedEvent, Open, Points, Stat, Task};
-use parking_lot::Mutex;
+use spin::Mutex;
 use tracing::Instrument as _;
 
 use crate::{

@@ -14,7 +14,7 @@ use std::{
 };
 
 use madsim::runtime::NodeHandle;
-use parking_lot::Mutex;
+use spin::Mutex;
 
 use crate::{
     clock::{ClockCell, Segment, WALL_ORIGIN_NS},
@@ -43,6 +43,8 @@ pub(crate) struct Core {
     pub(crate) losses: Arc<Losses>,
     pub(crate) frame_describer: Option<FrameDescriber>,
     pub(crate) file_describer: Option<FileDescriber>,
+    /// Whether the trace hashes and keeps its steps.
+    pub(crate) hashing: bool,
     over: AtomicBool,
 }
 
@@ -64,6 +66,7 @@ impl Core {
             losses,
             frame_describer,
             file_describer,
+            hashing: world.hashing,
             over: AtomicBool::new(false),
         });
         core.node.spawn(Driver::new(core.clone()));
@@ -73,17 +76,23 @@ impl Core {
     /// Numbers, hashes and keeps a step, and calls the observers. Returns the stamp of the step, or
     /// `None` if the simulation has ended.
     pub(crate) fn step(&self, process: ProcessId, incarnation: u32, event: Event) -> Option<Stamp> {
-        if self.over.load(Ordering::Relaxed) {
-            return None;
+        let stamp = self.count_step()?;
+        let step = TraceStep { number: stamp.step, true_ns: stamp.true_ns, process, incarnation, event };
+        if self.hashing {
+            self.tracer.hash(&step);
         }
-        let mut step = TraceStep { number: 0, true_ns: self.queue.now_ns(), process, incarnation, event };
-        self.tracer.number(&mut step);
         for observer in &self.observers {
             observer.observe(&step);
         }
-        let stamp = step.stamp();
-        self.tracer.keep(step);
+        if self.hashing {
+            self.tracer.keep(step);
+        }
         Some(stamp)
+    }
+
+    /// Only numbers a step.
+    pub(crate) fn count_step(&self) -> Option<Stamp> {
+        (!self.over.load(Ordering::Relaxed)).then(|| self.tracer.number(self.queue.now_ns()))
     }
 
     pub(crate) fn stamp(&self) -> Stamp {

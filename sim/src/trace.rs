@@ -16,7 +16,7 @@ use std::{
     },
 };
 
-use parking_lot::Mutex;
+use spin::Mutex;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::event::{Cause, Event, ProcessEvent, Stamp, TraceStep};
@@ -181,11 +181,16 @@ impl Tracer {
         }
     }
 
-    /// Numbers and hashes a step.
-    pub(crate) fn number(&self, step: &mut TraceStep) {
-        step.number = self.steps.load(Relaxed) + 1;
-        self.steps.store(step.number, Relaxed);
-        self.newest_ns.store(step.true_ns, Relaxed);
+    /// The stamp of a new step.
+    pub(crate) fn number(&self, true_ns: u64) -> Stamp {
+        let step = self.steps.load(Relaxed) + 1;
+        self.steps.store(step, Relaxed);
+        self.newest_ns.store(true_ns, Relaxed);
+        Stamp { step, true_ns }
+    }
+
+    /// Adds a step to the hash and to the record.
+    pub(crate) fn hash(&self, step: &TraceStep) {
         let mut mixer = Mixer(self.hash.load(Relaxed));
         mix(&mut mixer, step);
         self.hash.store(mixer.value(), Relaxed);

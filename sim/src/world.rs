@@ -17,9 +17,10 @@ use std::{
 };
 
 use madsim::{Config, runtime::Runtime};
-use parking_lot::Mutex;
+use spin::Mutex;
 
 use crate::{
+    allocator,
     disk::{DiskConfig, Losses},
     entropy::{self, RefusedCall},
     event::{Direction, FileDescriber, FrameDescriber, Observer},
@@ -37,6 +38,7 @@ pub struct World {
     time_limit: Duration,
     pub(crate) observers: Vec<Arc<dyn Observer>>,
     pub(crate) recording: bool,
+    pub(crate) hashing: bool,
     pub(crate) disk_config: DiskConfig,
     pub(crate) losses: Arc<Losses>,
     pub(crate) frame_describer: Option<FrameDescriber>,
@@ -149,6 +151,7 @@ impl World {
             time_limit: Duration::from_secs(3600),
             observers: Vec::new(),
             recording: false,
+            hashing: true,
             disk_config: DiskConfig::default(),
             losses: Arc::default(),
             frame_describer: None,
@@ -182,6 +185,12 @@ impl World {
     #[must_use]
     pub fn disks(mut self, config: DiskConfig) -> Self {
         self.disk_config = config;
+        self
+    }
+
+    /// Only counts the steps of the trace. Observers see no facts.
+    pub(crate) fn without_hash(mut self) -> Self {
+        self.hashing = false;
         self
     }
 
@@ -237,15 +246,14 @@ impl World {
     /// only once, not for each test.
     fn run_boxed(self, body: Test) -> WorldOutcome<()> {
         entropy::install();
+        let name = format!("world-{}", self.seed);
+        let run = move || allocator::reusing(|| self.run_here(body));
         if fork::runs_here() {
-            return self.run_here(body);
+            return run();
         }
         #[expect(clippy::disallowed_methods, reason = "this is the one thread that a run has")]
-        let thread = thread::Builder::new()
-            .name(format!("world-{}", self.seed))
-            .stack_size(8 << 20)
-            .spawn(move || self.run_here(body))
-            .expect("the host can start a thread");
+        let thread =
+            thread::Builder::new().name(name).stack_size(8 << 20).spawn(run).expect("the host can start a thread");
         thread.join().expect("`run_here` catches all panics")
     }
 

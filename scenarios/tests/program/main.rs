@@ -193,3 +193,16 @@ fn the_canary_fails() {
     let fuzz = reenact(folder.path(), &["fuzz", "--plan", "quiet.toml", "--seeds", "1..1", "--corpus", "c"]);
     assert!(stdout(&fuzz, 0).contains("1: 1 pass"), "the campaign continues only if the canary fails");
 }
+
+#[test]
+fn a_campaign_keeps_a_failure_with_the_hash_of_its_trace() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    write(folder.path(), "plan.toml", include_str!("../runs/compaction-drops-a-key.toml"));
+    let fuzz = ["fuzz", "--plan", "plan.toml", "--seeds", "1..2", "--no-shrink", "--corpus", "c"];
+    let text = stdout(&reenact(folder.path(), &fuzz), 1);
+    let kept = text.lines().find_map(|line| line.strip_prefix("  kept in ")).expect("a failure is kept");
+    let plan = format!("{kept}/original.toml");
+    let replayed = stdout(&reenact(folder.path(), &["replay", &plan]), 1);
+    let (_, hash) = replayed.split_once(", trace ").expect("the report has the hash");
+    assert!(read(folder.path(), &plan).contains(&format!("trace = \"{}\"", &hash[..16])), "{replayed}");
+}

@@ -28,6 +28,17 @@ fn a_printed_and_parsed_plan_gives_the_same_trace() {
 }
 
 #[test]
+fn a_run_without_a_hash_differs_in_nothing_else() {
+    let random = (1..=5).map(|seed| (scenarios::swarm::SWARM.generate)(seed, &GenerateOptions::default()));
+    for plan in random.chain([parse(include_str!("compaction-drops-a-key.toml"))]) {
+        let mut hashed = run::run(&plan, &RunOptions::default());
+        assert_ne!(hashed.trace_hash, 0);
+        (hashed.trace_hash, hashed.verdict.trace) = (0, 0);
+        assert_eq!(run::run(&plan, &RunOptions { without_hash: true, ..RunOptions::default() }), hashed);
+    }
+}
+
+#[test]
 #[expect(clippy::disallowed_methods, reason = "the test reads events from its own temporary folder")]
 fn checkers_miss_a_key_that_no_client_reads() {
     let defective = parse(include_str!("compaction-drops-a-key.toml"));

@@ -11,7 +11,7 @@ use std::{
 
 use disks::{COMMITTED_AFTER, Disk, DiskModel, Item, Name, WRITTEN_AFTER, cut};
 use harness::survival::{Lost, OtherLoss, PowerLoss, Survivors};
-use parking_lot::Mutex;
+use spin::Mutex;
 
 use super::{
     Inode,

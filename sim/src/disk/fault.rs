@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use parking_lot::Mutex;
+use spin::Mutex;
 
 use harness::event::path_matches as matches;
 

@@ -6,7 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use parking_lot::Mutex;
+use spin::Mutex;
 
 use super::{Call, Disk, Errno, Inode, fault::Fault, file::Content, names::NameStatus};
 use crate::{event::DiskOp, trace};
@@ -99,7 +99,9 @@ impl File {
         cell.written_bytes.fetch_add(len, Ordering::Relaxed);
         call.event.offset = offset;
         call.event.done = len;
-        call.event.digest = trace::digest(data);
+        if self.disk.core.hashing {
+            call.event.digest = trace::digest(data);
+        }
         Ok(offset)
     }
 

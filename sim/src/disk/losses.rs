@@ -1,7 +1,7 @@
 //! The power losses of a run, which an explanation of a failure repeats with other choices.
 
 use harness::survival::{OtherLosses, PowerLoss};
-use parking_lot::Mutex;
+use spin::Mutex;
 
 use super::{CrashKeep, DiskCell};
 

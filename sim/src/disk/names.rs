@@ -56,7 +56,7 @@ pub(crate) struct NameStatus {
 
 /// The directory of a path.
 pub(crate) fn parent(path: &str) -> &str {
-    path.rfind('/').map_or("", |slash| &path[..slash])
+    path.bytes().rposition(|byte| byte == b'/').map_or("", |slash| &path[..slash])
 }
 
 /// Whether a path is relative, without empty parts, `.` and `..`.
@@ -75,7 +75,23 @@ fn children<'a>(tree: &'a Tree, dir: &'a str) -> impl Iterator<Item = (&'a Arc<s
     let from: std::ops::Bound<&str> = std::ops::Bound::Excluded(dir);
     tree.range::<str, _>((from, std::ops::Bound::Unbounded))
         .take_while(move |(path, _)| dir.is_empty() || path.starts_with(dir))
-        .filter(move |(path, _)| inside(path) && parent(path) == dir)
+        .filter(move |(path, _)| inside(path) && parent(path).len() == dir.len())
+}
+
+/// The names in a directory that differ between two trees, each with its new node, if it has one.
+fn differences(old: &Tree, new: &Tree, dir: &str) -> Vec<(Arc<str>, Option<Node>)> {
+    let mut old = children(old, dir).peekable();
+    let mut differences = Vec::new();
+    for (path, node) in children(new, dir) {
+        while let Some((gone, _)) = old.next_if(|(other, _)| *other < path) {
+            differences.push((gone.clone(), None));
+        }
+        if old.next_if(|(other, _)| *other == path).is_none_or(|(_, other)| !other.is(node)) {
+            differences.push((path.clone(), Some(node.clone())));
+        }
+    }
+    differences.extend(old.map(|(gone, _)| (gone.clone(), None)));
+    differences
 }
 
 impl Names {
@@ -167,14 +183,12 @@ impl Names {
             _ => true,
         });
         self.pending = kept;
-        let gone: Vec<_> = children(&self.durable, dir).map(|(path, _)| path.clone()).collect();
-        for path in gone {
-            if !self.visible.contains_key(&path) {
-                self.durable.remove(&path);
-            }
+        for (path, node) in differences(&self.durable, &self.visible, dir) {
+            match node {
+                Some(node) => self.durable.insert(path, node),
+                None => self.durable.remove(&path),
+            };
         }
-        let there: Vec<_> = children(&self.visible, dir).map(|(path, node)| (path.clone(), node.clone())).collect();
-        self.durable.extend(there);
     }
 
     /// All files that exist or that a crash may bring back, in the order of their paths.

@@ -12,7 +12,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use parking_lot::Mutex;
+use spin::Mutex;
 
 use super::{Delivery, link::LinkCell};
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use spin::Mutex;
 
 use crate::{
     latency::Latency,

@@ -7,7 +7,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use parking_lot::Mutex;
+use spin::Mutex;
 
 use super::{Arrival, Attempt, Backlog, Broken, Connection, Delivery, Listening};
 use crate::{event_queue::QueuedEvent, process::Incarnation, simulation::Core};

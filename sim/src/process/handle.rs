@@ -90,10 +90,18 @@ impl Handle {
     /// Records an event of this incarnation in the trace and returns its stamp. Returns `None` if
     /// the incarnation is dead; the event is then not recorded.
     pub fn record(&self, fact: SystemEvent) -> Option<Stamp> {
+        self.record_with(|| fact)
+    }
+
+    /// Like [`record`](Handle::record), but builds the event only if the trace needs it.
+    pub(crate) fn record_with(&self, fact: impl FnOnce() -> SystemEvent) -> Option<Stamp> {
         if !self.incarnation.is_alive() {
             return None;
         }
-        self.core.step(self.incarnation.process, self.incarnation.number, Event::System(fact))
+        if !self.core.hashing {
+            return self.core.count_step();
+        }
+        self.core.step(self.incarnation.process, self.incarnation.number, Event::System(fact()))
     }
 
     /// The stamp of the newest step of the simulation.

@@ -52,11 +52,13 @@ impl<S: System> Recorder<S> {
 
     /// Records a fact that a process reports.
     pub fn fact(&self, handle: &Handle, fact: S::Fact) {
-        let digest = S::fact_digest(&fact);
-        let detail = self.detailed.then(|| Arc::new(fact.clone()) as Arc<dyn Debug + Send + Sync>);
-        let name = S::fact_name(&fact);
+        let event = || SystemEvent {
+            name: S::fact_name(&fact),
+            digest: S::fact_digest(&fact),
+            detail: self.detailed.then(|| Arc::new(fact.clone()) as Arc<dyn Debug + Send + Sync>),
+        };
         // The facts of a dead incarnation have no stamp.
-        if let Some(at) = handle.record(SystemEvent { name, digest, detail }) {
+        if let Some(at) = handle.record_with(event) {
             self.events.record(node_id(handle.id()), handle.incarnation(), stamp(at), Body::Node(fact));
         }
     }
@@ -89,7 +91,7 @@ impl<S: System> Recorder<S> {
 }
 
 /// Converts a stamp to the type of the harness.
-pub(super) fn stamp(at: Stamp) -> harness::recorder::Stamp {
+fn stamp(at: Stamp) -> harness::recorder::Stamp {
     harness::recorder::Stamp { step: at.step, time_ns: at.true_ns }
 }
 

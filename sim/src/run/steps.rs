@@ -15,7 +15,7 @@ use harness::{
     plan::{Action as _, Nanos, When},
     recorder::StepRunner,
 };
-use parking_lot::Mutex;
+use spin::Mutex;
 
 use super::Run;
 use crate::{ProcessId, disk::FaultGuard, fabric::RuleGuard};

@@ -57,6 +57,7 @@ use crate::{
         worker::Job,
     },
     plan::{Plan, Vocabulary},
+    run::RunOptions,
     system::System,
     verdict::Class,
 };
@@ -269,8 +270,9 @@ impl<S: System> Campaign<S> {
             self.reporter.begins(is_counted.then(|| left().count() as u64));
 
             let source = &self.source;
-            let jobs =
-                left().take_while(|_| !is_over() && !may_shrink()).map(|seed| Job::new(seed, &source.plan(seed)));
+            let options = RunOptions { without_hash: !self.reporter.prints_hashes(), ..RunOptions::default() };
+            let job = |seed| Job { options: options.clone(), ..Job::new(seed, &source.plan(seed)) };
+            let jobs = left().take_while(|_| !is_over() && !may_shrink()).map(job);
             let mut trouble = None;
             let mut results = Results {
                 folder: &self.folder,

@@ -7,7 +7,8 @@
 //! A failure counts only if it repeats in a fresh process. If it does not, the outcome is a failure
 //! of Reenact itself. The pool can also repeat some of the runs that pass. If another program kills
 //! a worker, for example because memory is short, the pool tries once more. If that worker is
-//! killed too, the first outcome stands and is marked as unconfirmed.
+//! killed too, the first outcome stands and is marked as unconfirmed. A run that fails without the hash of its
+//! trace is repeated twice with it, so that two hashes can be compared.
 //!
 //! The pool starts workers from `/proc/self/exe`, because a rebuild replaces the file of the
 //! program. Workers are in a process group of their own, so Ctrl-C in a terminal reaches only this
@@ -33,7 +34,7 @@ use signal_hook::consts::SIGKILL;
 use self::process::Worker;
 use crate::{
     cli::{
-        campaign::interrupt,
+        campaign::{coverage, interrupt},
         worker::{Job, Reply},
     },
     report::RunHistory,
@@ -147,16 +148,22 @@ impl Pool {
 
     /// Runs a job, and repeats it in a fresh process if necessary. `None` if the pool was stopped.
     fn run_job(&self, worker: &mut Option<Worker>, job: &Job, stop: &AtomicBool) -> std::io::Result<Option<Done>> {
-        let Some(first) = self.attempt_unless_killed(worker, job, stop)? else { return Ok(None) };
+        let mut job = job.clone();
+        job.options.without_hash &= !self.is_repeated(job.number);
+        let Some(first) = self.attempt_unless_killed(worker, &job, stop)? else { return Ok(None) };
+        // A system may hash its trace anyway, and a lost worker has no trace.
+        let lacks_hash = job.options.without_hash && first.outcome.trace_hash == 0 && first.outcome.stats.steps > 0;
+        job.options.without_hash = false;
+        if lacks_hash && coverage::is_kept(first.outcome.verdict.class) {
+            return Ok(self.run_job(worker, &job, stop)?.map(|hashed| compared_without_hash(first, hashed)));
+        }
         let has_failed = is_failure(first.outcome.verdict.class);
         if first.is_killed || !(self.confirm && has_failed || self.is_repeated(job.number)) {
             return Ok(Some(first));
         }
         *worker = None;
-        let mut job = job.clone();
         job.options.report |= self.report && has_failed;
         let second = self.attempt_unless_killed(worker, &job, stop)?;
-        *worker = None;
         Ok(second.map(|second| compared(first, second)))
     }
 
@@ -253,6 +260,16 @@ fn is_failure(class: Class) -> bool {
     class.is_violation() || class == Class::Harness
 }
 
+/// The result of a job that failed without a hash, and then ran with one.
+fn compared_without_hash(first: Done, hashed: Done) -> Done {
+    let is_settled = ends_alike(&first.outcome, &hashed.outcome) || hashed.outcome.verdict.check == NOT_REPEATABLE;
+    if is_settled { hashed } else { compared(first, hashed) }
+}
+
+fn ends_alike(Outcome { verdict: a, .. }: &Outcome, Outcome { verdict: b, .. }: &Outcome) -> bool {
+    (a.class, &a.fingerprint, a.step) == (b.class, &b.fingerprint, b.step)
+}
+
 /// The result of a job that ran in two processes.
 fn compared(first: Done, second: Done) -> Done {
     if second.is_killed {
@@ -261,9 +278,7 @@ fn compared(first: Done, second: Done) -> Done {
         return Done { stderr, is_unconfirmed: true, ..first };
     }
     let (a, b) = (&first.outcome, &second.outcome);
-    let is_same = (a.verdict.class, &a.verdict.fingerprint, a.verdict.step, a.trace_hash)
-        == (b.verdict.class, &b.verdict.fingerprint, b.verdict.step, b.trace_hash);
-    if is_same {
+    if ends_alike(a, b) && a.trace_hash == b.trace_hash {
         return Done { history: second.history.or(first.history), ..first };
     }
     let describe = |Outcome { verdict, trace_hash, .. }: &Outcome| {
@@ -287,6 +302,15 @@ mod tests {
     fn done(detail: &str, trace_hash: u64) -> Done {
         let outcome = Outcome { trace_hash, ..Outcome::harness("check", detail) };
         Done::new(3, outcome, "text".to_owned())
+    }
+
+    #[test]
+    fn a_failure_without_a_hash_must_repeat_with_one() {
+        let both = compared_without_hash(done("broken", 0), done("broken", 7));
+        assert_eq!((both.outcome.verdict.check.as_str(), both.outcome.trace_hash), ("check", 7));
+        let mut passes = done("", 7);
+        passes.outcome.verdict.class = Class::Pass;
+        assert_eq!(compared_without_hash(done("broken", 0), passes).outcome.verdict.check, NOT_REPEATABLE);
     }
 
     #[test]

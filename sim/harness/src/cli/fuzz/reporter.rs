@@ -104,6 +104,11 @@ impl Reporter {
         }
     }
 
+    /// Whether the output has the hash of each run's trace.
+    pub fn prints_hashes(&self) -> bool {
+        self.is_json
+    }
+
     /// The last run has finished.
     pub fn ends(&self) {
         self.bar.borrow().finish_and_clear();
