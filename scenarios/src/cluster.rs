@@ -27,7 +27,7 @@ use sorted_vector_map::SortedVectorMap;
 use tracing::Instrument as _;
 
 pub use options::{
-    client_options, disk_config, final_work, link, log_cut_threshold, operator_options, safe_point_distance, scan_limit,
+    client_options, disk_config, link, log_cut_threshold, operator_options, safe_point_distance, scan_limit,
 };
 
 use crate::{

@@ -165,11 +165,6 @@ pub fn client_options(knobs: &Knobs) -> client::Options {
     }
 }
 
-/// How long clients work after the cluster has converged.
-pub fn final_work(knobs: &Knobs) -> Duration {
-    knobs.get(knobs::CLIENT_FINAL_WORK).duration()
-}
-
 /// The most keys for which a client asks in one part of a scan.
 pub fn scan_limit(knobs: &Knobs) -> u64 {
     knobs.get(knobs::CLIENT_SCAN_LIMIT)
@@ -210,7 +205,7 @@ mod tests {
         let machines = (disk_config(&plan.knobs), link(&plan.knobs));
         let processes =
             (store(&plan, "store-1", 0, "8.1.0"), placement(&plan, PD_ADDRESS), client_options(&plan.knobs));
-        format!("{machines:?} {processes:?} {:?}", (scan_limit(&plan.knobs), final_work(&plan.knobs)))
+        format!("{machines:?} {processes:?} {}", scan_limit(&plan.knobs))
     }
 
     #[test]

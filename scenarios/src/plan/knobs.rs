@@ -159,6 +159,4 @@ harness::knobs! {
     CLIENT_SCAN_LIMIT "client.scan-limit": u64 = 1_000, 1 => 1_000_000;
     /// How long a client tries one operation, with all its attempts.
     CLIENT_DEADLINE "client.deadline": Nanos = Nanos::secs(5), Nanos::millis(1) => Nanos::secs(600);
-    /// How long clients work after the cluster has converged.
-    CLIENT_FINAL_WORK "client.final-work": Nanos = Nanos::secs(1), Nanos::millis(1) => Nanos::secs(60);
 }

@@ -22,7 +22,7 @@ use harness::run::Failure;
 use node::pd::{span, timestamp_at};
 
 use crate::{
-    cluster::{Cluster, OPERATOR, final_work, log_cut_threshold, safe_point_distance},
+    cluster::{Cluster, OPERATOR, log_cut_threshold, safe_point_distance},
     cluster_state::Goals,
     event::SimulatorEvent,
     nemesis::{self, AdminClient, AdminCommand, Latencies, Nemesis, Unanswered, ValueBytes},
@@ -40,8 +40,8 @@ const POLL: Duration = Duration::from_millis(100);
 /// How long the cluster has to stay converged before it counts as at rest.
 const QUIET: Duration = Duration::from_millis(500);
 
-/// How long clients have to work so that their speed is judged. Their first operations also look for routes.
-const TIMED_WORK: Duration = Duration::from_secs(1);
+/// How long clients work after the cluster has converged.
+const WORK: Duration = Duration::from_secs(1);
 
 /// How long an operation may take without the network and the disks.
 const SERVED_WITHIN: Duration = Duration::from_millis(8);
@@ -164,9 +164,8 @@ async fn converge(cluster: &Arc<Cluster>, admin: &AdminClient) {
     if has_converged {
         // Checkers judge the answers. The operations have deadlines of their own.
         let took = Latencies::default();
-        let lasting = final_work(&cluster.plan().knobs);
-        let _ = admin.carry_out(AdminCommand::Work { lasting, took: took.clone() }).await;
-        if let Some(reason) = slow_answers(&mut took.lock(), &cluster.plan().knobs).filter(|_| lasting >= TIMED_WORK) {
+        let _ = admin.carry_out(AdminCommand::Work { lasting: WORK, took: took.clone() }).await;
+        if let Some(reason) = slow_answers(&mut took.lock(), &cluster.plan().knobs) {
             cluster.record(operator, SimulatorEvent::ConvergeEnded { reasons: vec![reason.into()] });
         }
         rest(cluster, deadline_ns).await;

@@ -75,9 +75,6 @@ fn raft_and_clients(draw: &mut KnobDraw) {
     draw.one_in(3, knobs::CLIENT_SCAN_LIMIT, |stream| one_of(stream, &[2, 4, 16]));
     draw.one_in(4, knobs::CLIENT_TIMEOUT, |stream| ms(stream, 50, 500));
     draw.one_in(6, knobs::CLIENT_DEADLINE, |stream| ms(stream, 500, 4_000));
-    // A whole second is a ninth of a run's steps, and a healthy cluster behaves alike in most plans.
-    draw.knobs.set(knobs::CLIENT_FINAL_WORK, Nanos::millis(100));
-    draw.one_in(5, knobs::CLIENT_FINAL_WORK, |_| Nanos::secs(1));
 }
 
 fn network_and_disks(draw: &mut KnobDraw) {
