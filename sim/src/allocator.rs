@@ -1,6 +1,6 @@
 //! An allocator that makes simulations faster.
 //!
-//! A run allocates and frees millions of small blocks. While it lasts, its thread keeps freed blocks in one list
+//! A run allocates and frees many small blocks. While it lasts, its thread keeps freed blocks in one list
 //! for each size, and reuses them. All blocks come from the system's allocator, and return to it after the run. So any
 //! thread may free any block.
 //!

@@ -53,7 +53,7 @@ pub struct RunOptions {
     /// Other choices for power losses. The outcome then describes all of them.
     #[serde(default)]
     pub losses: Option<OtherLosses>,
-    /// Allows the run to save the time for the hash of its trace. The hash is then 0.
+    /// Lets the run skip the hash of its trace, which saves time. The hash is then 0.
     #[serde(default)]
     pub without_hash: bool,
 }
