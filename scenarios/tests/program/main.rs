@@ -202,7 +202,8 @@ fn a_campaign_keeps_a_failure_with_the_hash_of_its_trace() {
     let text = stdout(&reenact(folder.path(), &fuzz), 1);
     let kept = text.lines().find_map(|line| line.strip_prefix("  kept in ")).expect("a failure is kept");
     let plan = format!("{kept}/original.toml");
-    let replayed = stdout(&reenact(folder.path(), &["replay", &plan]), 1);
+    let replayed = stdout(&reenact(folder.path(), &["replay", &plan]), 0);
+    assert!(replayed.starts_with("safety, as recorded: "), "{replayed}");
     let (_, hash) = replayed.split_once(", trace ").expect("the report has the hash");
     assert!(read(folder.path(), &plan).contains(&format!("trace = \"{}\"", &hash[..16])), "{replayed}");
 }
