@@ -406,7 +406,8 @@ impl Member {
                 // A refused release must not change the disk.
                 Store::check_release(&env, &options).await?;
                 Store::export_raft_log(&env, &options::store(plan, name, wipes, &from)).await?;
-                *self.exporting.lock() = None;
+                // A step that waits for the end of the export may have changed the release again.
+                self.exporting.lock().take_if(|release| *release == from);
             }
             Store::start(env, options).await
         };
@@ -424,6 +425,11 @@ impl Member {
                 return Err(error.to_string());
             }
         };
+        // A step that waits for this start may have replaced the incarnation, which runs until its next `await`.
+        if !handle.is_alive() {
+            mark!(points, site::RELEASE_CHANGES_AS_A_STORE_STARTS, *self.release.lock() != release);
+            return Ok(());
+        }
         self.earlier_releases.lock().clear();
         let store_handle = store.handle();
         if let Some(live) = self.live.lock().as_mut().filter(|live| live.handle.incarnation() == handle.incarnation()) {
