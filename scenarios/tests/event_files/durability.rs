@@ -36,6 +36,12 @@ pub fn cases() -> Vec<Case> {
             run.wait_ms(if is_wrong { 1_000 } else { 61_000 });
             run.fact(1, snapshot::Fact::RemovingFile { region: 1, term: 6, index: 9, path, reason });
         }),
+        pair("usable-snapshots-stay", "received-in-vain", |run, is_wrong| {
+            let (region, term, index, reason) = (1, 6, 9, "stale".into());
+            run.fact(1, snapshot::Fact::Receiving { region, term, index, from_store: 2 });
+            run.wait_ms(if is_wrong { 1_000 } else { 61_000 });
+            run.fact(1, snapshot::Fact::CollectWanted { region, term, index, reason, registered: true });
+        }),
     ];
     all.into_iter().flatten().collect()
 }

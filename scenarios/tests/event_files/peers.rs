@@ -29,6 +29,14 @@ fn refusals() -> Vec<[Case; 2]> {
             let node = if is_wrong { 2 } else { 1 };
             boot(run).fact(node, lifecycle::Fact::Stopping { store: node.into() }).fact(0, refusal("unknown", 0));
         }),
+        pair("failures-have-reasons", "command-dropped", |run, is_wrong| {
+            let (request, reason) = ("command".into(), "unknown".into());
+            let dropped =
+                lifecycle::Fact::RefusalReceived { store: 1, request, reason, leader: 0, waited_ns: 2_000_000 };
+            let steps_down = raft::Fact::RoleChanged { region: 1, peer: 11, term: 7, role: "follower".into() };
+            // The leader steps down before the request, or during it.
+            boot(run).wait_ms(100).fact(1, steps_down).wait_ms(if is_wrong { 100 } else { 0 }).fact(0, dropped);
+        }),
         pair("failures-have-reasons", "redirect-to-itself", |run, is_wrong| {
             run.fact(0, refusal("not-leader", if is_wrong { 1 } else { 2 }));
         }),

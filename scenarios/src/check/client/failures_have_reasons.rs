@@ -8,7 +8,7 @@ use harness::verdict::Class;
 use node::{
     client,
     fact::Fact,
-    store::fact::{lifecycle, raft},
+    store::fact::{lifecycle, raft, region},
 };
 
 use super::super::{Check, CheckContext, CheckSpec, Judged, Store, Violation};
@@ -21,9 +21,9 @@ pub const FAILURES_HAVE_REASONS: CheckSpec<Store> = CheckSpec {
     name: "failures-have-reasons",
     family: "client",
     class: Class::Liveness,
-    property: "A running store drops no read, a leader does not redirect to itself, and clients try until their deadline.",
+    property: "A store drops no read, and a command only if a peer changes. No leader redirects to itself, and clients try until their deadline.",
     source: "TiKV's region errors",
-    topics: &[Topic::Store, Topic::Raft, Topic::Client],
+    topics: &[Topic::Store, Topic::Raft, Topic::Region, Topic::Client],
     make: || Box::new(FailuresHaveReasons::default()),
 };
 
@@ -33,6 +33,8 @@ struct FailuresHaveReasons {
     reads_ns: BTreeMap<u64, u64>,
     /// When each store last won an election.
     elected_ns: BTreeMap<NodeId, u64>,
+    /// When a peer of each store last changed its role or its region, or closed. It then drops its proposals.
+    changed_ns: BTreeMap<NodeId, u64>,
     judged: u64,
 }
 
@@ -46,25 +48,40 @@ impl Check<Store> for FailuresHaveReasons {
                 let process = node.and_then(|node| context.processes().get(node));
                 let since_ns = process.and_then(|process| process.serves_since_ns);
                 let has_served = since_ns.is_some_and(|since_ns| since_ns + waited_ns < event.time_ns);
-                if reason.as_str() == "unknown" && request.as_str() != "command" && has_served {
-                    return Err(Violation::new(
-                        "read-dropped",
-                        format!("store {store} drops a {request}, but runs on"),
-                    ));
+                let happened = |times_ns: &BTreeMap<NodeId, u64>| {
+                    node.and_then(|node| times_ns.get(&node)).is_some_and(|at_ns| at_ns + waited_ns >= event.time_ns)
+                };
+                if reason.as_str() == "unknown" && has_served {
+                    if request.as_str() != "command" {
+                        let detail = format!("store {store} drops a {request}, but runs on");
+                        return Err(Violation::new("read-dropped", detail));
+                    }
+                    if !happened(&self.changed_ns) {
+                        let detail = format!("store {store} drops a command, but none of its peers has changed");
+                        return Err(Violation::new("command-dropped", detail));
+                    }
                 }
                 // A leader gives up a read after an election timeout, by a clock that may run fast. A peer also
                 // refuses the reads that it holds when its role changes, even to that of the leader.
-                let elected_ns = node.and_then(|node| self.elected_ns.get(&node));
-                let is_new = elected_ns.is_some_and(|elected_ns| elected_ns + waited_ns >= event.time_ns);
                 let timeout_ns = knobs.get(knobs::RAFT_TICK).0 * knobs.get(knobs::RAFT_ELECTION_TICKS);
-                if leader == store && !is_new && 2 * waited_ns < timeout_ns {
+                if leader == store && !happened(&self.elected_ns) && 2 * waited_ns < timeout_ns {
                     let detail =
                         format!("store {store} refuses a {request} as {reason}, but names itself as the leader");
                     return Err(Violation::new("redirect-to-itself", detail));
                 }
             }
-            Body::Node(Fact::Raft(raft::Fact::RoleChanged { role, .. })) if role.as_str() == "leader" => {
-                self.elected_ns.insert(event.node, event.time_ns);
+            Body::Node(Fact::Raft(raft::Fact::RoleChanged { role, .. })) => {
+                self.changed_ns.insert(event.node, event.time_ns);
+                if role.as_str() == "leader" {
+                    self.elected_ns.insert(event.node, event.time_ns);
+                }
+            }
+            // Apply drops the proposals of a merged or removed peer before the raft loop closes the peer.
+            Body::Node(
+                Fact::Raft(raft::Fact::PeerClosed { .. })
+                | Fact::Region(region::Fact::StateWritten { .. } | region::Fact::ConfChanged { .. }),
+            ) => {
+                self.changed_ns.insert(event.node, event.time_ns);
             }
             Body::Client(ClientEvent::Invoked { op, ask: Request::Get { .. }, .. }) => {
                 self.reads_ns.insert(*op, event.time_ns);

@@ -1,6 +1,6 @@
-//! Checks that the collector keeps a generated snapshot while a follower can use it.
+//! Checks that the collector keeps a snapshot while a follower can use it.
 //!
-//! The leader would build the snapshot again, so only its disk notices.
+//! The leader would build and send the snapshot again, so only disks and the network notice.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,23 +8,26 @@ use harness::verdict::Class;
 use node::{
     fact::Fact,
     region::RegionId,
-    store::fact::{raft, snapshot},
+    store::{
+        fact::{apply, raft, region, snapshot},
+        state::{INIT_INDEX, INIT_TERM},
+    },
 };
 
 use super::super::{Check, CheckContext, CheckSpec, Judged, Store, Violation};
 use crate::{
     check::snapshot::name::{self, Key},
     event::{Body, Event, NodeId, Topic},
-    plan::knobs,
+    plan::{Knobs, knobs},
 };
 
 pub const USABLE_SNAPSHOTS_STAY: CheckSpec<Store> = CheckSpec {
     name: "usable-snapshots-stay",
     family: "snapshot",
     class: Class::Safety,
-    property: "The collector deletes a generated snapshot only if it is old or the raft log has moved past it.",
+    property: "The collector deletes a snapshot only if it is old or the raft log has moved past it.",
     source: "TiKV's snapshot GC",
-    topics: &[Topic::Snapshot, Topic::Serving],
+    topics: &[Topic::Snapshot, Topic::Serving, Topic::Applied, Topic::Region, Topic::Raft],
     make: || Box::new(UsableSnapshotsStay::default()),
 };
 
@@ -34,6 +37,10 @@ struct UsableSnapshotsStay {
     begun_ns: BTreeMap<(NodeId, Key), u64>,
     /// The regions whose raft log may have been compacted.
     compacted: BTreeSet<RegionId>,
+    /// When each store first began to receive each snapshot, in true time.
+    receiving_ns: BTreeMap<(NodeId, Key), u64>,
+    /// The greatest term and the greatest index at which the raft log of a peer may begin.
+    reached: BTreeMap<(NodeId, RegionId), (u64, u64)>,
     judged: u64,
 }
 
@@ -44,7 +51,20 @@ impl Check<Store> for UsableSnapshotsStay {
             Body::Node(Fact::Raft(raft::Fact::Proposed { region, kind, .. })) if kind.as_str() == "compact-log" => {
                 self.compacted.insert(*region);
             }
+            Body::Node(
+                Fact::Apply(apply::Fact::Applied { region, term, index, .. })
+                | Fact::Raft(raft::Fact::PeerRecovered { region, truncated_term: term, truncated_index: index, .. }),
+            ) => self.reach(node, (*region, *term, *index)),
+            Body::Node(Fact::Region(region::Fact::StateWritten { region, term, index, .. })) => {
+                self.reach(node, (region.id, *term, *index));
+            }
             Body::Node(Fact::Snapshot(fact)) => match fact {
+                snapshot::Fact::Receiving { region, term, index, .. } => {
+                    self.receiving_ns.entry((node, (*region, *term, *index))).or_insert(event.time_ns);
+                }
+                snapshot::Fact::CollectWanted { region, term, index, reason, .. } if reason.as_str() != "leftover" => {
+                    return self.wants_to_remove((*region, *term, *index), event, context);
+                }
                 snapshot::Fact::Generating { region, term, index, .. } => {
                     self.begun_ns.entry((node, (*region, *term, *index))).or_insert(event.time_ns);
                 }
@@ -74,6 +94,27 @@ impl UsableSnapshotsStay {
         self.begun_ns.range((node, (region, 0, 0))..=(node, (region, u64::MAX, u64::MAX))).next().is_some()
     }
 
+    fn reach(&mut self, node: NodeId, (region, term, index): Key) {
+        let reached = self.reached.entry((node, region)).or_default();
+        *reached = (reached.0.max(term), reached.1.max(index));
+    }
+
+    /// Judges the decision about a received snapshot. The snapshot is usually still in use, and then stays.
+    fn wants_to_remove(&mut self, key: Key, event: &Event, context: &CheckContext) -> Judged {
+        let received = self.receiving_ns.get(&(event.node, key));
+        let received = received.filter(|_| !self.begun_ns.contains_key(&(event.node, key)));
+        let Some((begun_ns, knobs)) = received.zip(context.knobs()) else { return Ok(()) };
+        self.judged += 1;
+        let (region, term, index) = key;
+        let reached = self.reached.get(&(event.node, region)).copied().unwrap_or_default();
+        let is_passed = term < reached.0.max(INIT_TERM) || index <= reached.1.max(INIT_INDEX);
+        if is_passed || is_old(event.time_ns - begun_ns, knobs) {
+            return Ok(());
+        }
+        let detail = format!("the collector gives up the new snapshot of region {region} at index {index}");
+        Err(Violation::new("received-in-vain", detail))
+    }
+
     fn removing(&mut self, path: &str, reason: &str, event: &Event, context: &CheckContext) -> Judged {
         let Some(name) = name::parse(path).filter(|name| !name.received) else { return Ok(()) };
         let Some((begun_ns, knobs)) = self.begun_ns.get(&(event.node, name.key)).zip(context.knobs()) else {
@@ -81,11 +122,15 @@ impl UsableSnapshotsStay {
         };
         self.judged += 1;
         let (age_ns, limit) = (event.time_ns - begun_ns, knobs.get(knobs::SNAPSHOT_GC_TIMEOUT));
-        // The clock of the store may run fast.
-        if 2 * age_ns >= limit.0 || (reason == "stale" && self.compacted.contains(&name.key.0)) {
+        if is_old(age_ns, knobs) || (reason == "stale" && self.compacted.contains(&name.key.0)) {
             return Ok(());
         }
         let detail = format!("{path} is removed as {reason} after {} ms, not {limit}", age_ns / 1_000_000);
         Err(Violation::new("removed-early", detail).at(reason))
     }
+}
+
+/// Whether a snapshot may be old by the clock of its store, which may run fast.
+fn is_old(age_ns: u64, knobs: &Knobs) -> bool {
+    2 * age_ns >= knobs.get(knobs::SNAPSHOT_GC_TIMEOUT).0
 }
