@@ -169,6 +169,9 @@ fn disk_rule(kind: DiskFault, path: Option<&str>, count: Option<u64>, delay: Opt
         DiskFault::Stall => (Fault::Stall(delay.unwrap_or(STALL).duration()), &[]),
         DiskFault::WriteEio => (Fault::Error(libc_errno::EIO), &[DiskOp::Write, DiskOp::Append]),
         DiskFault::SyncEio => (Fault::Error(libc_errno::EIO), &[DiskOp::Sync]),
+        DiskFault::NameEio => {
+            (Fault::Error(libc_errno::EIO), &[DiskOp::Create, DiskOp::Rename, DiskOp::Remove, DiskOp::SyncDir])
+        }
         DiskFault::NoSpace => (Fault::Error(libc_errno::ENOSPC), &[DiskOp::Write, DiskOp::Append, DiskOp::Create]),
         DiskFault::Rot => (Fault::Rot { sectors_per_million: ROTTEN_PER_MILLION }, &[]),
         DiskFault::MisdirectedWrite => (Fault::MisdirectedWrite, &[]),

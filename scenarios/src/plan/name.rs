@@ -35,7 +35,7 @@ harness::closed_list! {
 
     /// A fault of a disk.
     DiskFault, "kind of disk fault",
-        "read-eio|short-read|stall|write-eio|sync-eio|enospc|rot|misdirected-write|lost-write|false-sync" {
+        "read-eio|short-read|stall|write-eio|sync-eio|name-eio|enospc|rot|misdirected-write|lost-write|false-sync" {
         /// A read fails with EIO.
         ReadEio = "read-eio",
         /// A read returns fewer bytes than requested.
@@ -46,6 +46,8 @@ harness::closed_list! {
         WriteEio = "write-eio",
         /// A sync fails with EIO.
         SyncEio = "sync-eio",
+        /// A call that creates, renames or removes a file, or syncs a directory, fails with EIO.
+        NameEio = "name-eio",
         /// A write fails with ENOSPC.
         NoSpace = "enospc",
         /// A read returns altered bytes.
@@ -73,7 +75,7 @@ impl Key {
 impl DiskFault {
     /// Whether a store stops when it meets the fault.
     pub fn stops_store(self) -> bool {
-        matches!(self, Self::ReadEio | Self::WriteEio | Self::SyncEio | Self::NoSpace)
+        matches!(self, Self::ReadEio | Self::WriteEio | Self::SyncEio | Self::NameEio | Self::NoSpace)
     }
 }
 

@@ -26,7 +26,7 @@ use crate::{
     cluster_state::Goals,
     event::SimulatorEvent,
     nemesis::{self, AdminClient, AdminCommand, Latencies, Nemesis, Unanswered, ValueBytes},
-    plan::{Action, Key, Keys, Knobs, Nanos, Ratio, Size, Step, knobs},
+    plan::{Action, DiskFault, Key, Keys, Knobs, Nanos, Ratio, Size, Step, knobs},
     sim_env::{Run, Steps},
     workload,
 };
@@ -40,7 +40,8 @@ const POLL: Duration = Duration::from_millis(100);
 /// How long the cluster has to stay converged before it counts as at rest.
 const QUIET: Duration = Duration::from_millis(500);
 
-/// How long clients work after the cluster has converged.
+/// How long clients work after the cluster has converged. Less time saves little, and leaves too few operations
+/// for [`slow_answers`].
 const WORK: Duration = Duration::from_secs(1);
 
 /// How long an operation may take without the network and the disks.
@@ -197,9 +198,12 @@ async fn keep_house(
     deadline_ns: u64,
 ) -> Result<(), Vec<String>> {
     let knobs = &cluster.plan().knobs;
-    let stays = |step: &Step| {
-        matches!(&step.action, Action::Failpoint { site, action, .. }
-            if site.as_str() == node::engine::site::BEFORE_REMOVE.name() && action.as_str().contains("return"))
+    // If the engine cannot delete a file, the file stays until the next start.
+    let stays = |step: &Step| match &step.action {
+        Action::Failpoint { site, action, .. } => {
+            site.as_str() == node::engine::site::BEFORE_REMOVE.name() && action.as_str().contains("return")
+        }
+        action => matches!(action, Action::DiskFault { kind: DiskFault::NameEio, .. }),
     };
     let mut goals = Goals {
         safe_point_above: 0,

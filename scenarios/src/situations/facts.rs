@@ -9,7 +9,7 @@ use crate::{
 
 /// Facts that occur in less than a tenth of the plans, or that say nothing about the state of a
 /// process. No group waits for them.
-pub const RARE: [&str; 36] = [
+pub const RARE: [&str; 37] = [
     "cache-collection-held",
     "cache-historical-removed",
     "cache-load-failed",
@@ -21,6 +21,7 @@ pub const RARE: [&str; 36] = [
     "engine-stopped",
     "format-refused",
     "frame-not-understood",
+    "log-conflict",
     "messages-left-behind",
     "placement-commanded",
     "placement-lost-the-store",

@@ -8,7 +8,11 @@ use super::{commands::admin_command, facts, failpoints, focus::Focus, step_group
 use crate::plan::{
     Action, Cluster, Endpoint, Nanos, Node, On, Sides,
     builder::{one_of, partition},
+    knobs,
 };
+
+/// Patterns for the kinds of files that a store has.
+pub const FILES: [&str; 7] = ["snap/*", "*.table", "*.blob", "engine/*.log", "*MANIFEST*", "*CURRENT*", "raft*"];
 
 /// One random fault of a process.
 pub fn process_fault(focus: &Focus<'_>, node: &Node, stream: &mut Stream) -> Steps {
@@ -116,6 +120,30 @@ pub fn lead_and_fail(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGroup
     Some(vec![(Nanos::ZERO, lead), (Nanos::millis(stream.range(50..=1_500)), fault)].into())
 }
 
+/// A leader is cut off from its followers but not from its clients, so its log conflicts with that of the next
+/// leader. It loses power while it replaces the entries, or while it deletes the segments that hold the old ones.
+pub fn power_loss_after_a_conflict(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGroup> {
+    let (node, key) = (focus.store(stream), focus.key(stream));
+    let lasting = Nanos(focus.election_timeout().0 * stream.range(2..=3));
+    let cut = partition(slice::from_ref(&node), &focus.others(&node), Some(lasting));
+    let lead = Action::TransferLeader { key: key.clone(), to: node.clone() };
+    let steps = vec![(Nanos::ZERO, lead), (Nanos::millis(stream.range(50..=300)), cut)];
+    let conflict = On::new("log-conflict", Nanos(lasting.0 + Nanos::secs(1).0)).by(&node);
+    let lost = Action::Bounce { node: node.clone(), keep: keep(stream), down: any_duration(stream) };
+    let purge = focus.plan.knobs.get(knobs::RAFT_LOG_PURGE_TICK).min(Nanos::secs(1));
+    let then = match stream.below(3) {
+        0 => vec![(conflict, vec![(Nanos::micros(stream.range(0..=2_000)), lost)])],
+        _ => {
+            let compact = |node| (Nanos::millis(20), Action::CompactLog { node, key: Some(key.clone()) });
+            let event = if purge < Nanos::secs(1) { "file-removed" } else { "file-synced" };
+            let mut on = On::new(event, Nanos(2 * purge.0)).by(&node).with("path", "raft*");
+            on.nth = stream.range(1..=3);
+            vec![(conflict, focus.others(&node).into_iter().map(compact).collect()), (on, one(lost))]
+        }
+    };
+    Some(StepGroup { steps, then })
+}
+
 /// A store crashes repeatedly and soon returns each time. Meanwhile, two other stores may be cut
 /// off from each other.
 pub fn repeated_crashes(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGroup> {
@@ -176,8 +204,7 @@ pub fn power_loss_at_file_event(focus: &Focus<'_>, stream: &mut Stream) -> Optio
     let magnitude = stream.range(1..=most);
     on.nth = stream.range(1..=if restarts { magnitude.div_ceil(4) } else { magnitude });
     if event != "dir-synced" && stream.ratio(1, 2) {
-        let files = ["snap/*", "*.table", "*.blob", "*.log", "*MANIFEST*", "*CURRENT*", "raft*"];
-        on = on.with(field, one_of(stream, &files));
+        on = on.with(field, one_of(stream, &FILES));
         on.nth = stream.range(1..=3);
     }
     let lost = Action::Bounce { node, keep: keep(stream), down: Nanos::millis(stream.range(1..=800)) };

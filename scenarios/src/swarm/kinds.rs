@@ -5,7 +5,7 @@ use harness::Stream;
 use crate::{
     plan::{
         Action, Cluster, DiskFault, Endpoint, Key, Keys, Nanos, Node, Ratio, Release, Sides, SignedNanos,
-        builder::restart,
+        builder::{one_of, restart},
     },
     situations::{
         cached, commands, elections, failpoints, faults,
@@ -36,6 +36,7 @@ pub const KINDS: &[Kind] = &[
     }),
     shock("crash", |focus, stream| one(Action::Crash { node: focus.store(stream), keep: keep(stream) })),
     shock("power-loss", faults::power_loss_at_file_event),
+    shock("power-loss-after-a-conflict", faults::power_loss_after_a_conflict),
     shock("clock-step-and-restart", |focus, stream| {
         let node = focus.process(stream);
         let back = SignedNanos(-(Nanos::millis(stream.range(1_000..=60_000)).0 as i64));
@@ -107,6 +108,7 @@ pub const KINDS: &[Kind] = &[
     }),
     shock("write-eio", |focus, stream| disk(focus, stream, DiskFault::WriteEio, None)),
     shock("sync-eio", |focus, stream| disk(focus, stream, DiskFault::SyncEio, None)),
+    shock("name-eio", |focus, stream| disk(focus, stream, DiskFault::NameEio, None)),
     shock("enospc", |focus, stream| disk(focus, stream, DiskFault::NoSpace, None)),
     kind("unreadable-stats", |focus, stream| {
         one(Action::UnreadableStats { node: focus.store(stream), lasting: Some(fault_duration(stream)) })
@@ -291,5 +293,7 @@ fn partition(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGroup> {
 fn disk(focus: &Focus<'_>, stream: &mut Stream, kind: DiskFault, delay: Option<Nanos>) -> Option<StepGroup> {
     let count = Some(stream.range(1..=10));
     let node = focus.store(stream);
-    one(Action::DiskFault { node, kind, path: None, count, delay, lasting: Some(fault_duration(stream)) })
+    // Without a path, nearly every fault would hit the raft log, which has most of the calls.
+    let path = stream.ratio(2, 3).then(|| one_of(stream, &faults::FILES).to_owned());
+    one(Action::DiskFault { node, kind, path, count, delay, lasting: Some(fault_duration(stream)) })
 }

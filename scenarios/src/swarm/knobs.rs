@@ -1,7 +1,8 @@
 //! The knobs of a plan of the swarm.
 //!
 //! Each knob is set in some of the plans, to a value that takes effect within a few simulated
-//! seconds. In one of five plans, one or two knobs get extreme values.
+//! seconds. Some code needs several knobs together, such as small segments and frequent purges of the raft log. So
+//! one of four plans sets most knobs of an area. In one of five plans, one or two knobs get extreme values.
 
 use harness::{
     Seed, Stream,
@@ -14,13 +15,21 @@ use crate::plan::{Between, Knobs, Nanos, Plan, PlanBuilder, Ratio, Size, builder
 struct KnobDraw {
     knobs: Knobs,
     root: Seed,
+    /// Whether the plan sets most knobs of the current area.
+    is_dense: bool,
 }
 
 impl KnobDraw {
-    /// Sets the knob in one of `one_in` plans.
+    fn area(&mut self, name: &str) -> &mut Self {
+        self.is_dense = self.root.split("area").split(name).stream().ratio(1, 4);
+        self
+    }
+
+    /// Sets the knob in one of `one_in` plans, or in most of those in which its area is dense.
     fn one_in<T: KnobType>(&mut self, one_in: u64, knob: Knob<T>, value: impl FnOnce(&mut Stream) -> T) {
         let mut stream = self.root.split(knob.name()).stream();
-        if stream.ratio(1, one_in) {
+        let (chance, of) = if self.is_dense { (3, 4) } else { (1, one_in) };
+        if stream.ratio(chance, of) {
             let value = value(&mut stream);
             self.knobs.set(knob, value);
         }
@@ -28,12 +37,12 @@ impl KnobDraw {
 }
 
 pub(super) fn draw(builder: &PlanBuilder) -> Knobs {
-    let mut draw = KnobDraw { knobs: Knobs::default(), root: builder.seed("knobs") };
-    raft_and_clients(&mut draw);
+    let mut draw = KnobDraw { knobs: Knobs::default(), root: builder.seed("knobs"), is_dense: false };
     network_and_disks(&mut draw);
-    storage(&mut draw);
-    cache(&mut draw);
-    placement(&mut draw, &builder.plan);
+    raft_and_clients(draw.area("raft"));
+    storage(draw.area("storage"));
+    cache(draw.area("cache"));
+    placement(draw.area("placement"), &builder.plan);
     let mut extremes = builder.stream("extremes");
     if extremes.ratio(1, 5) {
         extreme(&mut draw.knobs, &mut extremes);

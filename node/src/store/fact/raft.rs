@@ -43,6 +43,8 @@ events::facts! { component "raft";
     /// A peer is about to acknowledge entries up to `index`, which have to be durable by now. A
     /// leader acknowledges its own entries to itself.
     Acknowledged "append-acknowledged" { region: RegionId, peer: PeerId, term: u64, index: u64 }
+    /// A peer drops its entries from `index` to `last_index`, because they conflict with those of the leader.
+    LogConflict "log-conflict" { region: RegionId, peer: PeerId, index: u64, last_index: u64 }
     /// A peer has learned that the entries up to `index` are committed.
     Committed "committed" { region: RegionId, peer: PeerId, term: u64, index: u64 }
     /// A leader has proposed an entry. `kind` is `normal`, `conf-change`, `split`, `compact-log`,

@@ -105,7 +105,11 @@ impl Peer {
         }
         let entries = ready.take_entries();
         let last = entries.last().map_or(0, |entry| entry.index);
-        if !entries.is_empty() {
+        if let Some(index) = entries.first().map(|entry| entry.index) {
+            let last_index = self.log().last_index();
+            if index <= last_index {
+                ctx.env.emit(Fact::LogConflict { region, peer: me, index, last_index });
+            }
             self.raw.mut_store().append(&entries);
             ctx.log.log.append(region, me, entries);
             written = true;
