@@ -1,9 +1,10 @@
 //! The swarm: random plans over everything that can happen to the store.
 //!
-//! The swarm re-enacts no history. Each kind of fault and of admin command occurs in half of the
-//! plans, with a weight of its own. A few kinds in large numbers reach states that a mixture of all
-//! kinds never reaches. Each kind draws from random streams that are named after it, so a new kind
-//! does not change the others.
+//! The swarm re-enacts no history. A plan has a half, a quarter or an eighth of all kinds of faults and admin
+//! commands, each with a weight of its own. With many kinds, the cluster seldom serves its clients. A few kinds in
+//! large numbers reach states that a mixture of all kinds never reaches.
+//!
+//! Each kind draws from random streams that are named after it, so a new kind does not change the others.
 //!
 //! Steps that belong together form a group. Most groups are `situations`. A group
 //! begins at a time, or when a process reports a fact.
@@ -84,12 +85,13 @@ pub fn generate(seed: u64) -> Plan {
     let mut groups = topology::groups(&changes, &focus, &schedule, &builder);
     // The number of groups of a kind with the greatest weight.
     let most_often = one_of(&mut builder.stream("density"), &[1, 2, 4, 6]);
+    let share = (1, one_of(&mut builder.stream("variety"), &[2, 2, 4, 8]));
     for kind in KINDS {
         let mut stream = builder.seed("kind").split(kind.name).stream();
         let rounds = theme.into_iter().flat_map(|theme| theme.rounds(kind.name));
         let mut starts: Vec<Start> = rounds.map(|round| schedule.draw_round(round, &mut stream)).collect();
         let is_fixed = !starts.is_empty();
-        let (chance, of) = theme.map_or((1, 2), |theme| theme.step_chance(kind.name));
+        let (chance, of) = theme.map_or(share, |theme| theme.step_chance(kind.name));
         if !is_fixed && stream.ratio(chance, of) {
             let weight = stream.range(1..=100);
             let repeats = theme.is_some_and(|theme| theme.repeats(kind.name));

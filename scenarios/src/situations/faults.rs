@@ -123,12 +123,17 @@ pub fn lead_and_fail(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGroup
 /// A leader is cut off from its followers but not from its clients, so its log conflicts with that of the next
 /// leader. It loses power while it replaces the entries, or while it deletes the segments that hold the old ones.
 pub fn power_loss_after_a_conflict(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGroup> {
+    if focus.plan.setup.cluster.stores.min(focus.plan.knobs.get(knobs::PD_REPLICAS)) < 3 {
+        return None;
+    }
     let (node, key) = (focus.store(stream), focus.key(stream));
     let lasting = Nanos(focus.election_timeout().0 * stream.range(2..=3));
     let cut = partition(slice::from_ref(&node), &focus.others(&node), Some(lasting));
     let lead = Action::TransferLeader { key: key.clone(), to: node.clone() };
-    let steps = vec![(Nanos::ZERO, lead), (Nanos::millis(stream.range(50..=300)), cut)];
-    let conflict = On::new("log-conflict", Nanos(lasting.0 + Nanos::secs(1).0)).by(&node);
+    // The command appends an entry even if no client writes.
+    let (at, append) = (Nanos::millis(stream.range(50..=300)), Action::ComputeHash { key: key.clone() });
+    let steps = vec![(Nanos::ZERO, lead), (at, cut), (at, append)];
+    let conflict = On::new("log-conflict", Nanos(lasting.0 + Nanos::secs(2).0)).by(&node);
     let lost = Action::Bounce { node: node.clone(), keep: keep(stream), down: any_duration(stream) };
     let purge = focus.plan.knobs.get(knobs::RAFT_LOG_PURGE_TICK).min(Nanos::secs(1));
     let then = match stream.below(3) {

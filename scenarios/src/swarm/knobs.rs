@@ -82,7 +82,7 @@ fn raft_and_clients(draw: &mut KnobDraw) {
     draw.one_in(4, knobs::MERGE_GAP, |stream| one_of(stream, &[1, 8, 1_024]));
     draw.one_in(2, knobs::RAFT_STALE_PEER_TICK, |stream| ms(stream, 200, 3_000));
     draw.one_in(3, knobs::CLIENT_SCAN_LIMIT, |stream| one_of(stream, &[2, 4, 16]));
-    draw.one_in(4, knobs::CLIENT_TIMEOUT, |stream| ms(stream, 50, 500));
+    draw.one_in(2, knobs::CLIENT_TIMEOUT, |stream| ms(stream, 50, 500));
     draw.one_in(6, knobs::CLIENT_DEADLINE, |stream| ms(stream, 500, 4_000));
 }
 

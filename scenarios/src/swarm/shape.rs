@@ -50,8 +50,10 @@ fn workload(stream: &mut Stream) -> Workload {
     let rate = stream.range(least..=most);
     // A busy cluster takes long to simulate, so it is busy for a short time.
     let seconds = if rate > 200 { 2..=4 } else { 3..=7 };
+    // A client waits for each answer, so one region without a leader soon stops a few clients altogether.
+    let is_crowded = rate > 200 || stream.ratio(1, 2);
     Workload {
-        clients: if rate > 200 { stream.range(4..=16) } else { stream.range(1..=6) },
+        clients: if is_crowded { stream.range(4..=16) } else { stream.range(1..=6) },
         rate,
         keys: one_of(stream, &[4, 4, 16, 16, 64, 64, 128, 512]),
         value_bytes: one_of(stream, &[[16, 64], [16, 1_024], [256, 4_096], [16, 16_384]]),

@@ -110,3 +110,20 @@ fn a_store_loses_power_right_after_operations_on_its_files() {
     assert_eq!(outcome.verdict.class, Class::Pass, "{:?}", outcome.verdict);
     assert_eq!(outcome.stats.faults_fired.get("bounce"), Some(&2), "{:?}", outcome.stats.faults_fired);
 }
+
+#[test]
+fn stores_survive_errors_of_file_names() {
+    let outcome = run::run(&parse(include_str!("names-fail.toml")), &RunOptions::default());
+    assert_eq!(outcome.verdict.class, Class::Pass, "{:?}", outcome.verdict);
+}
+
+#[test]
+fn random_plans_reach_conflicts_of_raft_logs() {
+    let plans = (1..).map(scenarios::swarm::generate).filter(|plan| plan.to_string().contains("log-conflict"));
+    let has_conflict = |plan: &Plan| {
+        let facts = run::run(plan, &RunOptions::default()).stats.coverage.facts;
+        facts.get("log-conflict").is_some_and(|count| *count > 0)
+    };
+    let reached = plans.take(30).filter(has_conflict).count();
+    assert!(reached >= 6, "only {reached} of the 30 plans that wait for a conflict reach one");
+}
