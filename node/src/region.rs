@@ -167,9 +167,8 @@ impl End {
 /// incoming half of a joint configuration needs a majority.
 pub fn has_majority(region: &Region, is_lost: impl Fn(&Peer) -> bool, only_incoming: bool) -> bool {
     let quorum = |roles: [Role; 2]| {
-        let voters = region.peers.iter().filter(|peer| roles.contains(&peer.role()));
-        let (lost, left): (Vec<&Peer>, Vec<&Peer>) = voters.partition(|peer| is_lost(peer));
-        lost.len() < left.len()
+        let voters = || region.peers.iter().filter(|peer| roles.contains(&peer.role()));
+        2 * voters().filter(|peer| is_lost(peer)).count() < voters().count()
     };
     quorum([Role::Voter, Role::IncomingVoter]) && (only_incoming || quorum([Role::Voter, Role::DemotingVoter]))
 }

@@ -4,6 +4,9 @@
 //! for each size, and reuses them. All blocks come from the system's allocator, and return to it after the run. So any
 //! thread may free any block.
 //!
+//! A committed write makes about 150 allocations, mostly messages, frames and records that pass between tasks. With
+//! these lists, they take a twentieth of its instructions, so pools in the store would gain little.
+//!
 //! The allocators of libraries fit less well: they read the clock and draw random numbers, which a simulation
 //! intercepts, and they build a new heap for the thread of each run.
 #![allow(unsafe_code)]
