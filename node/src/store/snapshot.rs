@@ -28,6 +28,7 @@ mod tests;
 use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use failpoints::mark;
 use parking_lot::Mutex;
 use sorted_vector_map::{SortedVectorMap, SortedVectorSet};
 
@@ -43,6 +44,9 @@ pub use file::{FAMILIES, Files, Key, Meta, Side};
 /// The number of failed attempts after which a store stops building a snapshot. It starts again
 /// when a follower needs one.
 pub const ATTEMPTS_MAX: u64 = 5;
+
+/// The pause between two attempts to delete an unfinished snapshot.
+const DISCARD_PAUSE: Duration = Duration::from_millis(100);
 
 /// The settings of the snapshot manager.
 #[derive(Clone, Debug)]
@@ -450,8 +454,25 @@ impl Manager {
         }
     }
 
-    /// Deletes the files of an unfinished snapshot. The lock file goes last.
-    async fn discard(&self, files: &Files) -> Result<(), Error> {
+    /// Deletes the files of an unfinished snapshot. If that fails, a task goes on trying: the lock file refuses
+    /// every other attempt at this snapshot.
+    async fn discard(&self, files: &Files) {
+        let Err(error) = self.remove_unfinished(files).await else { return };
+        mark!(self.inner.env.points, site::UNFINISHED_SNAPSHOT_STAYS);
+        tracing::warn!(%error, "cannot delete an unfinished snapshot");
+        let (manager, files) = (self.clone(), files.clone());
+        self.inner.env.spawn("snapshot-discard", async move {
+            loop {
+                manager.inner.env.sleep(DISCARD_PAUSE).await;
+                if manager.remove_unfinished(&files).await.is_ok() {
+                    return;
+                }
+            }
+        });
+    }
+
+    /// The lock file goes last.
+    async fn remove_unfinished(&self, files: &Files) -> Result<(), Error> {
         for family in FAMILIES {
             let path = files.table(family);
             self.remove_file(files.key, &file::temporary(&path), "failed").await?;
@@ -461,7 +482,8 @@ impl Manager {
     }
 
     /// Writes the meta file, which completes the snapshot. The tables are durable before that, and
-    /// the meta file gets its name only when its content is durable.
+    /// the meta file gets its name only when its content is durable. The caller syncs that name. After an
+    /// error, the lock file still exists.
     async fn commit(&self, files: &Files, meta: &Meta, lock: &dyn crate::env::File) -> Result<(), Error> {
         let path = files.meta();
         let temporary = file::temporary(&path);
@@ -471,7 +493,6 @@ impl Manager {
         lock.append(content).await.map_err(|error| Error::io("write", &temporary, error))?;
         lock.sync().await.map_err(|error| Error::io("sync", &temporary, error))?;
         self.rename(&temporary, &path).await?;
-        self.sync_dir().await?;
         self.completed(files.side, files.key, bytes);
         Ok(())
     }

@@ -89,16 +89,16 @@ pub async fn build(
         _ => Error::io("create", &lock_path, error),
     })?;
     let result = write(manager, region, &files, view, cancelled, lock).await;
-    if result.is_err() {
-        // Files that cannot be deleted now are deleted at the next start. Report the first error.
-        let _ = manager.discard(&files).await;
+    match result {
+        Ok(_) => manager.sync_dir().await?,
+        Err(_) => manager.discard(&files).await,
     }
     drop(registration);
     result.map(|meta| Built { key, meta, reused: false })
 }
 
 /// Checks the files of a complete snapshot against its meta file.
-async fn reuse(manager: &Manager, files: &Files) -> Result<Meta, Error> {
+pub(super) async fn reuse(manager: &Manager, files: &Files) -> Result<Meta, Error> {
     let meta = manager.meta(files).await?;
     verify(manager, files, &meta).await?;
     Ok(meta)

@@ -8,10 +8,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use failpoints::point;
+use failpoints::{mark, point};
 use prost::Message;
 
-use super::{Error, FAMILIES, Files, Key, Manager, Side, Use, build, fail_if_fired, file, site};
+use super::{Error, FAMILIES, Files, Key, Manager, Meta, Side, Use, build, fail_if_fired, file, site};
 use crate::{
     env::{Connection, File, FrameReceiver, Open},
     fact::Text,
@@ -66,12 +66,7 @@ async fn receive(
     if header.meta.tables.len() != FAMILIES.len() {
         return Err(Error::Transfer("the header does not list one table per column family".to_owned()));
     }
-    // The files may exist, if the sender missed the last answer or another replica has sent them.
-    let is_present = manager.exists(Side::Received, key).await?
-        && match manager.meta(&files).await {
-            Ok(meta) => meta == header.meta && build::verify(manager, &files, &meta).await.is_ok(),
-            Err(_) => false,
-        };
+    let is_present = is_present(manager, &files, &header.meta).await?;
     if !is_present {
         let lock_path = file::temporary(&files.meta());
         let lock = env.disk.open(&lock_path, Open::CreateNew).await;
@@ -80,12 +75,13 @@ async fn receive(
             _ => Error::io("create", &lock_path, error),
         })?;
         if let Err(error) = receive_tables(manager, &files, &header, from, &*lock).await {
-            // Files that cannot be deleted now are deleted at the next start. Report the first
-            // error.
-            let _ = manager.discard(&files).await;
+            manager.discard(&files).await;
             return Err(error);
         }
     }
+    // Files that were present need this sync, too: it may have failed for them.
+    mark!(env.points, site::SNAPSHOT_ARRIVES_AGAIN, is_present);
+    manager.sync_dir().await?;
     env.emit(Fact::Received { region, term, index });
     let _ = point!(env.points, site::BEFORE_DELIVER).await;
     if !deliver(header) {
@@ -93,6 +89,22 @@ async fn receive(
     }
     drop(registration);
     Ok(())
+}
+
+/// Whether the files exist with this content. They may, if the sender missed the last answer or another replica has
+/// sent them. The peer may be about to apply them, so only damaged files are received again.
+async fn is_present(manager: &Manager, files: &Files, sent: &Meta) -> Result<bool, Error> {
+    if !manager.exists(files.side, files.key).await? {
+        return Ok(false);
+    }
+    match build::reuse(manager, files).await {
+        Ok(meta) => Ok(meta.digest == sent.digest && meta.region == sent.region),
+        Err(error @ Error::Io { .. }) => {
+            mark!(manager.inner.env.points, site::RECEIVED_SNAPSHOT_IS_UNREADABLE);
+            Err(error)
+        }
+        Err(_) => Ok(false),
+    }
 }
 
 /// A table that is being received.

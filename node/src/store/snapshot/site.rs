@@ -38,6 +38,12 @@ failpoints::sites! {
 
         /// A table of a snapshot is empty, and the engine would not delete a copy of it.
         EMPTY_TABLE_IS_NOT_COPIED: Mark = "empty-table-is-not-copied";
+        /// The disk refuses to delete the files of an unfinished snapshot.
+        UNFINISHED_SNAPSHOT_STAYS: Mark = "unfinished-snapshot-stays";
+        /// A store is sent a snapshot whose files it has.
+        SNAPSHOT_ARRIVES_AGAIN: Mark = "snapshot-arrives-again";
+        /// A store is sent a snapshot whose files it has, and the disk refuses to read them.
+        RECEIVED_SNAPSHOT_IS_UNREADABLE: Mark = "received-snapshot-is-unreadable";
         /// The engine fails while the region worker cleans a range.
         ENGINE_FAILS_TO_CLEAN: Mark = "engine-fails-to-clean";
     }
