@@ -94,6 +94,14 @@ impl Housekeeping {
     #[inline]
     pub(super) fn on(&mut self, event: &Event) {
         self.now_ns = event.time_ns;
+        // If the disk refuses to delete a file, the file may stay until the next start.
+        if let Body::Simulator(SimulatorEvent::DiskError { op, path, injected: true, .. }) = &event.body
+            && op.as_str() == "remove"
+        {
+            let given_up = SimulatorEvent::FileRemoved { path: path.clone() };
+            self.dead_files.entry(event.node).or_default().simulator(&given_up);
+            self.simulator(event.node, &given_up);
+        }
         match &event.body {
             Body::Node(Fact::RaftLog(fact)) => self.dead_files.entry(event.node).or_default().raft_log(fact),
             Body::Node(Fact::Engine(fact)) => self.dead_files.entry(event.node).or_default().engine(fact),

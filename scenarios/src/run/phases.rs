@@ -26,7 +26,7 @@ use crate::{
     cluster_state::Goals,
     event::SimulatorEvent,
     nemesis::{self, AdminClient, AdminCommand, Latencies, Nemesis, Unanswered, ValueBytes},
-    plan::{Action, DiskFault, Key, Keys, Knobs, Nanos, Ratio, Size, Step, knobs},
+    plan::{Action, Key, Keys, Knobs, Nanos, Ratio, Size, Step, knobs},
     sim_env::{Run, Steps},
     workload,
 };
@@ -198,12 +198,9 @@ async fn keep_house(
     deadline_ns: u64,
 ) -> Result<(), Vec<String>> {
     let knobs = &cluster.plan().knobs;
-    // If the engine cannot delete a file, the file stays until the next start.
-    let stays = |step: &Step| match &step.action {
-        Action::Failpoint { site, action, .. } => {
-            site.as_str() == node::engine::site::BEFORE_REMOVE.name() && action.as_str().contains("return")
-        }
-        action => matches!(action, Action::DiskFault { kind: DiskFault::NameEio, .. }),
+    let stays = |step: &Step| {
+        matches!(&step.action, Action::Failpoint { site, action, .. }
+            if site.as_str() == node::engine::site::BEFORE_REMOVE.name() && action.as_str().contains("return"))
     };
     let mut goals = Goals {
         safe_point_above: 0,

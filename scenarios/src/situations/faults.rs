@@ -12,7 +12,7 @@ use crate::plan::{
 };
 
 /// Patterns for the kinds of files that a store has.
-pub const FILES: [&str; 7] = ["snap/*", "*.table", "*.blob", "engine/*.log", "*MANIFEST*", "*CURRENT*", "raft*"];
+pub const FILES: [&str; 7] = ["snap*", "*.table", "*.blob", "engine/*.log", "*MANIFEST*", "*CURRENT*", "raft*"];
 
 /// One random fault of a process.
 pub fn process_fault(focus: &Focus<'_>, node: &Node, stream: &mut Stream) -> Steps {

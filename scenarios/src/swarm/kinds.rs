@@ -4,7 +4,7 @@ use harness::Stream;
 
 use crate::{
     plan::{
-        Action, Cluster, DiskFault, Endpoint, Key, Keys, Nanos, Node, Ratio, Release, Sides, SignedNanos,
+        Action, Cluster, DiskFault, Endpoint, Key, Keys, Nanos, Node, On, Ratio, Release, Sides, SignedNanos,
         builder::{one_of, restart},
     },
     situations::{
@@ -290,10 +290,27 @@ fn partition(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGroup> {
     one(Action::Partition { sides: Sides(sides), symmetric: stream.ratio(2, 3), lasting: Some(fault_duration(stream)) })
 }
 
+/// Without a path, nearly every fault hits the raft log, which has most of the calls. Other files are written
+/// seldom and briefly, so half of their faults begin when such a file is created.
 fn disk(focus: &Focus<'_>, stream: &mut Stream, kind: DiskFault, delay: Option<Nanos>) -> Option<StepGroup> {
-    let count = Some(stream.range(1..=10));
-    let node = focus.store(stream);
-    // Without a path, nearly every fault would hit the raft log, which has most of the calls.
-    let path = stream.ratio(2, 3).then(|| one_of(stream, &faults::FILES).to_owned());
-    one(Action::DiskFault { node, kind, path, count, delay, lasting: Some(fault_duration(stream)) })
+    let (node, count, lasting) = (focus.store(stream), Some(stream.range(1..=10)), Some(fault_duration(stream)));
+    let fault = |path: Option<&str>| Action::DiskFault {
+        node: node.clone(),
+        kind,
+        path: path.map(str::to_owned),
+        count,
+        delay,
+        lasting,
+    };
+    let files = one_of(stream, &faults::FILES);
+    match stream.below(3) {
+        0 => one(fault(None)),
+        1 if kind == DiskFault::NameEio => one(fault(Some(one_of(stream, &["snap", "engine", files])))),
+        1 => one(fault(Some(files))),
+        _ => {
+            let mut created = On::new("file-created", Nanos::secs(2)).by(&node).with("path", files);
+            created.nth = stream.range(1..=4);
+            Some(StepGroup { steps: Vec::new(), then: vec![(created, vec![(Nanos::ZERO, fault(Some(files)))])] })
+        }
+    }
 }
