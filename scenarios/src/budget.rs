@@ -109,11 +109,20 @@ impl Losses {
     ///
     /// The placement driver replaces a lost TiFlash replica and never gives it up (pd#9624). Unsafe
     /// recovery does give it up, but only in the regions that it recovers. It recovers all of them
-    /// if at most one store with voters remains.
+    /// if at most one store with voters remains, and a region needs more than one.
+    pub fn tiflash_limit_of(&self, plan: &Plan) -> Option<u64> {
+        self.tiflash_limit_with(&plan.setup.cluster, plan.knobs.get(knobs::PD_REPLICAS) > 1)
+    }
+
+    /// Like [`Losses::tiflash_limit_of`], for a cluster whose regions have several voters.
     pub fn tiflash_limit(&self, cluster: &Cluster) -> Option<u64> {
+        self.tiflash_limit_with(cluster, true)
+    }
+
+    fn tiflash_limit_with(&self, cluster: &Cluster, has_several_voters: bool) -> Option<u64> {
         let lost = self.lost.iter().filter(|node| Cluster::is_tiflash(node)).count() as u64;
         let given_up = self.given_up.iter().filter(|node| !Cluster::is_tiflash(node)).count();
-        let recovers_all = given_up > 0 && given_up + 1 >= self.stores(cluster);
+        let recovers_all = given_up > 0 && given_up + 1 >= self.stores(cluster) && has_several_voters;
         (lost > 0 && !recovers_all).then(|| cluster.tiflash.saturating_sub(lost))
     }
 
@@ -146,7 +155,7 @@ impl Excess {
         Self {
             voters: unrecovered.saturating_sub(minority) + usize::from(is_all_lost),
             stores: if is_recovered { 0 } else { replicas.saturating_sub(remaining) },
-            tiflash: losses.tiflash_limit(cluster).map_or(0, |limit| losses.tiflash_replicas.saturating_sub(limit)),
+            tiflash: losses.tiflash_limit_of(plan).map_or(0, |limit| losses.tiflash_replicas.saturating_sub(limit)),
             recovery_timeout: losses.recovery_timeout,
         }
     }
@@ -171,12 +180,13 @@ mod tests {
 
     use super::*;
 
-    fn excess(cluster: &str, steps: &str) -> (usize, usize, u64) {
+    fn excess(cluster: &str, replicas: u64, steps: &str) -> (usize, usize, u64) {
         let text = format!(
             "reenact = 1\nscenario = \"hand-written\"\nseed = \"7\"\ncluster = {{ {cluster}, release = \"8.1.0\" }}\nsteps = [{steps}]\n"
         );
-        let plan = Plan::parse(&text, &Vocabulary::of::<crate::Store>())
+        let mut plan = Plan::parse(&text, &Vocabulary::of::<crate::Store>())
             .unwrap_or_else(|error| panic!("{}", error.render("test", &text)));
+        plan.knobs.set(knobs::PD_REPLICAS, replicas);
         let Excess { voters, stores, tiflash, .. } = Excess::of(&plan);
         (voters, stores, tiflash)
     }
@@ -207,10 +217,12 @@ mod tests {
             ("stores = 3", remove.to_owned() + up, (0, 0, 0)),
             ("stores = 3, tiflash = 2", table.to_owned() + tiflash, (0, 0, 1)),
             ("stores = 3, tiflash = 3", table.to_owned() + tiflash, (0, 0, 0)),
-            ("stores = 3, tiflash = 2", two + recover + table + tiflash, (0, 0, 0)),
+            ("stores = 3, tiflash = 2", two.clone() + recover + table + tiflash, (0, 0, 0)),
         ] {
-            assert_eq!(excess(cluster, &steps), expected, "{cluster}: {steps}");
+            assert_eq!(excess(cluster, 3, &steps), expected, "{cluster}: {steps}");
         }
+        // A sole voter on the remaining store needs no recovery, so its region keeps the lost TiFlash replica.
+        assert_eq!(excess("stores = 3, tiflash = 2", 1, &(two + recover + table + tiflash)), (0, 0, 1));
     }
 
     /// A bug of sorted_vector_map. Once it is mended, [`Losses::has_unrecovered`] can be shorter.

@@ -107,7 +107,7 @@ pub(super) fn apply(plan: &Plan, changes: &[TopologyChange], mut groups: Vec<Sch
         };
         groups.iter_mut().for_each(|group| group.group.retain(may_stay));
     }
-    if let Some(limit) = losses.tiflash_limit(&plan.setup.cluster) {
+    if let Some(limit) = losses.tiflash_limit_of(plan) {
         for action in groups.iter_mut().flat_map(|group| group.group.actions_mut()) {
             if let Action::SetTiflashReplica { count, .. } = action {
                 *count = limit.min(*count);
