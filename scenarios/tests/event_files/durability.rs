@@ -40,7 +40,7 @@ pub fn cases() -> Vec<Case> {
             let (region, term, index, reason) = (1, 6, 9, "stale".into());
             run.fact(1, snapshot::Fact::Receiving { region, term, index, from_store: 2 });
             run.wait_ms(if is_wrong { 1_000 } else { 61_000 });
-            run.fact(1, snapshot::Fact::CollectWanted { region, term, index, reason, registered: true });
+            run.fact(1, snapshot::Fact::CollectWanted { region, term, index, reason, registered: false });
         }),
     ];
     all.into_iter().flatten().collect()
