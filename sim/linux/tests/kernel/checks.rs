@@ -1,6 +1,6 @@
 //! Rules of the machine that have no equal on the real kernel.
 
-use std::{os::unix::net::UnixListener, path::Path};
+use std::os::unix::net::UnixListener;
 
 use linux::{
     disk::{self, Disk, DiskModel, Timed},
@@ -25,8 +25,8 @@ pub const ALL: [(&str, Check); 5] = [
 
 /// The real kernel lets programs connect to a socket even if they may only read its file system.
 fn nothing_leads_out() -> Vec<String> {
-    let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("socket-{}", std::process::id()));
-    let listener = UnixListener::bind(&path).expect("Cargo's folder is writable");
+    let path = super::visible_folder().join(format!("socket-{}", std::process::id()));
+    let listener = UnixListener::bind(&path).expect("the folder is writable");
     listener.set_nonblocking(true).expect("it is a socket");
     let answers = machine::run_isolated(&format!("{} {}", programs::CONNECT, path.display()), &[]);
     let answers = answers.unwrap_or_else(|error| error.to_string());

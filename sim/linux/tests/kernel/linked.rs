@@ -34,7 +34,6 @@ pub fn program(name: &str) -> Option<Program> {
     NAMES.contains(&name).then(|| Program { path: path(name), arguments, input: String::new(), environment })
 }
 
-/// The machine does not see `/tmp`.
 fn path(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_TARGET_TMPDIR")).join(name)
+    super::visible_folder().join(name)
 }

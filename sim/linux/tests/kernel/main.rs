@@ -14,7 +14,7 @@ mod programs;
 mod wire;
 
 use std::io::Write as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 
 use linux::kernel::call as calls;
@@ -98,6 +98,15 @@ fn run_on_the_real_kernel(name: &str, folder: &Path) -> String {
     child.stdin.take().expect("it is piped").write_all(name.as_bytes()).expect("the program reads its name");
     let output = child.wait_with_output().expect("the program ends");
     String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+/// A folder for files that the machine has to see. The machine has a `/tmp` of its own, which may hide Cargo's folder.
+fn visible_folder() -> PathBuf {
+    let folder = Path::new(env!("CARGO_TARGET_TMPDIR"));
+    let folder =
+        if folder.starts_with("/tmp") { PathBuf::from(format!("/var{}", folder.display())) } else { folder.into() };
+    std::fs::create_dir_all(&folder).expect("the folder is writable");
+    folder
 }
 
 /// Shows the first line that differs.
