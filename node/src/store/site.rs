@@ -111,6 +111,8 @@ failpoints::sites! {
         RECOVERY_REMOVED_MERGE_SOURCE: Mark = "recovery-removed-merge-source";
         /// The target of a merge has left the store before its peer was created there.
         MERGE_TARGET_WAS_NEVER_CREATED: Mark = "merge-target-was-never-created";
+        /// The target of a merge was never created on this store, and has been merged itself.
+        MERGE_TARGET_IS_GONE: Mark = "merge-target-is-gone";
         /// A snapshot contains a merge whose source still has to create the target by a split.
         SOURCE_STILL_HAS_TO_SPLIT: Mark = "source-still-has-to-split";
         /// A snapshot replaces both regions of a merge, and apply waits for one of them.

@@ -40,6 +40,7 @@ use crate::{
         command::CommitMerge,
         kv::Reason,
         peer::{ExtraMessage, Nothing, PeerMessage, RegionMerged},
+        placement,
     },
 };
 
@@ -406,14 +407,27 @@ impl RaftLoop {
     }
 
     /// Asks the placement driver whether the target's peer was removed before it was created on
-    /// this store. If so, the target will never remove this peer.
+    /// this store, or whether the whole target is gone. If so, the target will never remove this peer.
     fn check_target_removed(&mut self, id: RegionId, target: Region, expected: PeerId) {
         let Some(me) = self.peers.get(&id).filter(|peer| peer.closing.is_none()).map(|peer| peer.me.id) else { return };
+        // For a moment, the placement driver may not know a target that exists. Its peer needs the source only if a
+        // split creates it here: a snapshot would contain the merge.
+        let may_split_off = self.peers.values().map(|peer| &peer.region).any(|region| {
+            let is_older = region.is_initialized() && region.epoch.version < target.epoch.version;
+            region.id != id && is_older && region.overlaps(&target)
+        });
         let (pd, mailbox) = (self.services.pd.clone(), self.ctx.mailbox.clone());
+        let points = self.ctx.env.points.clone();
         self.ctx.env.spawn("target-check", async move {
-            let Ok(known) = pd.region_by_id(target.id).await else { return };
-            let known = known.region;
-            if known.epoch.conf_ver > target.epoch.conf_ver && known.peer(expected).is_none() {
+            let is_removed = match pd.region_by_id(target.id).await.map(|known| known.region) {
+                Ok(known) => known.epoch.conf_ver > target.epoch.conf_ver && known.peer(expected).is_none(),
+                Err(error) => {
+                    let is_gone = error.reason() == Some(placement::Reason::RegionNotFound) && !may_split_off;
+                    mark!(points, site::MERGE_TARGET_IS_GONE, is_gone);
+                    is_gone
+                }
+            };
+            if is_removed {
                 mailbox.send(StoreMsg::TargetRemoved(id, me, Box::new(target)));
             }
         });
