@@ -250,7 +250,8 @@ fn a_kept_failure_that_still_exists_is_ongoing_without_a_seed_that_finds_it() {
 fn a_rebuild_does_not_end_a_running_campaign() {
     let folder = folder();
     let program = folder.path().join("program");
-    std::fs::copy(PROGRAM, &program).expect("the folder is writable");
+    // If this process wrote the file, a child of another test could inherit it, and the program would be busy.
+    assert!(Command::new("cp").arg(PROGRAM).arg(&program).status().expect("cp starts").success());
     // Each panic needs a new worker.
     let args = fuzz(&["passes.toml", "panics.toml"], &["--seeds", "1..12"]);
     let mut child = Command::new(&program)
