@@ -105,6 +105,8 @@ failpoints::sites! {
         ENTRIES_OF_AN_EARLIER_MERGE: Mark = "entries-of-an-earlier-merge";
         /// The target of a merge has left the store, and an unsafe recovery decides that the merge has failed.
         RECOVERY_ROLLS_BACK_A_MERGE: Mark = "recovery-rolls-back-a-merge";
+        /// Only lost stores had the target of a merge, and an unsafe recovery decides that the merge has failed.
+        MERGE_TARGET_IS_LOST: Mark = "merge-target-is-lost";
         /// The target of a merge was merged into another region first.
         MERGE_TARGET_MERGED_FIRST: Mark = "merge-target-merged-first";
         /// The target commits a merge, but an unsafe recovery has removed the source's peer on this store.

@@ -385,6 +385,12 @@ impl Peer {
         self.is_force_leader() && (self.recovery.demotion.is_some() || self.recovery.failed)
     }
 
+    /// Whether the peer is a force leader, and all other peers of its region are lost.
+    pub fn is_sole_survivor(&self) -> bool {
+        let ForceLeader::Leading { lost } = &self.recovery.force_leader else { return false };
+        self.region.peers.iter().all(|peer| peer.id == self.me.id || lost.contains(self.id(), peer))
+    }
+
     /// Continues a demotion after a membership change has taken effect.
     pub fn recovery_conf_changed(&mut self, ctx: &mut PollContext) {
         let Some(demotion) = &self.recovery.demotion else { return };
