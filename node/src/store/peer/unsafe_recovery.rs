@@ -99,6 +99,8 @@ pub(super) struct Recovery {
     /// Whether the last demotion failed. The force leader then stays, so that the next step can try
     /// again.
     failed: bool,
+    /// Whether the last demotion named all other peers: their stores are lost, or the recovery has destroyed them.
+    is_alone: bool,
 }
 
 impl Recovery {
@@ -373,6 +375,8 @@ impl Peer {
         let voters = failed.iter().filter(|peer| peer.role() != Role::Learner).count() as u64;
         let learners = failed.len() as u64 - voters;
         ctx.env.emit(Fact::DemotionStarted { region, peer, voters, learners });
+        let is_failed = |other: &PeerMeta| failed.iter().any(|failed| failed.id == other.id);
+        self.recovery.is_alone = self.region.peers.iter().all(|other| other.id == peer || is_failed(other));
         self.recovery.demotion = Some(Demotion { failed, leaves_joint_first, proposed: false, continues: false });
         // A force leader leaves a joint configuration at its next tick. The demotion follows.
         if !leaves_joint_first || !self.is_force_leader() {
@@ -385,10 +389,9 @@ impl Peer {
         self.is_force_leader() && (self.recovery.demotion.is_some() || self.recovery.failed)
     }
 
-    /// Whether the peer is a force leader, and all other peers of its region are lost.
+    /// Whether the peer was asked to demote all other peers of its region.
     pub fn is_sole_survivor(&self) -> bool {
-        let ForceLeader::Leading { lost } = &self.recovery.force_leader else { return false };
-        self.region.peers.iter().all(|peer| peer.id == self.me.id || lost.contains(self.id(), peer))
+        self.has_to_demote() && self.recovery.is_alone
     }
 
     /// Continues a demotion after a membership change has taken effect.

@@ -87,9 +87,9 @@ impl RaftLoop {
         let expected = state.target.epoch;
         let has_target = || self.peers.get(&state.target.id).is_some_and(|target| target.region.is_initialized());
         match merge::check_target(expected, self.target_state(state.target.id, expected)) {
-            // The target had the same stores as the source. So only lost stores had its data, and no peer can commit
+            // The target had the same stores as the source. So no other store has a peer of both, and none can commit
             // the merge. The recovery has applied all splits before it demotes.
-            TargetCheck::Wait if peer.has_to_demote() && peer.is_sole_survivor() && !has_target() => {
+            TargetCheck::Wait if peer.is_sole_survivor() && !has_target() => {
                 mark!(self.ctx.env.points, site::MERGE_TARGET_IS_LOST);
                 self.peers.get_mut(&source).expect("it was found above").request_rollback(&mut self.ctx, true);
                 self.busy.push_back(source);
