@@ -24,7 +24,7 @@ use node::{
     region::{Region, RegionId},
     store::fact::region,
 };
-use sorted_vector_map::SortedVectorMap;
+use sorted_vector_map::{SortedVectorMap, SortedVectorSet};
 
 use harness::verdict::Class;
 
@@ -95,6 +95,8 @@ impl KeySpaceCovered {
     /// Forgets the ranges that only lost stores and destroyed peers knew. The next regions may get
     /// the same versions.
     fn forget_lost_versions(&mut self, context: &CheckContext) {
+        let left: SortedVectorSet<RegionId> = context.cuts().surviving_regions().map(|region| region.id).collect();
+        self.versions.values_mut().for_each(|regions| regions.retain(|id, _| left.contains(id)));
         for region in context.cuts().newest_surviving_regions() {
             for (_, regions) in self.versions.range_mut(region.epoch.version + 1..) {
                 regions.remove(&region.id);
