@@ -29,6 +29,8 @@ failpoints::sites! {
 
         /// A compaction cannot read a table that it has just written.
         COMPACTION_OUTPUT_IS_UNREADABLE: Mark = "compaction-output-is-unreadable";
+        /// A compaction fails before it has finished a blob file.
+        BLOB_FILE_IS_UNFINISHED: Mark = "blob-file-is-unfinished";
         /// A compaction keeps a tombstone, because a table beside it or above it has the same key.
         TOMBSTONE_HIDES_A_NEIGHBOUR: Mark = "tombstone-hides-a-neighbour";
         /// The engine replaces a manifest, and has created no other file since that manifest.

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes};
-use failpoints::point;
+use failpoints::{mark, point};
 
 use super::{BlobFile, BlobMeta, FOOTER_MAGIC, HEAD, Index, PLAIN, checksum, put_header};
 use crate::{
@@ -106,11 +106,13 @@ pub(crate) struct BlobWriter<'a> {
     family: Family,
     open: Option<BlobFileBuilder>,
     done: Vec<Arc<BlobFile>>,
+    /// The path of the file that could not be finished.
+    failed: Option<String>,
 }
 
 impl<'a> BlobWriter<'a> {
     pub(crate) fn new(shared: &'a Shared, family: Family) -> BlobWriter<'a> {
-        BlobWriter { shared, family, open: None, done: Vec::new() }
+        BlobWriter { shared, family, open: None, done: Vec::new(), failed: None }
     }
 
     /// Whether a value of this length goes to a blob file.
@@ -132,7 +134,9 @@ impl<'a> BlobWriter<'a> {
 
     async fn end(&mut self) -> Result<(), Error> {
         if let Some(open) = self.open.take() {
-            self.done.push(open.finish(self.shared).await?);
+            let path = open.path.clone();
+            let finished = open.finish(self.shared).await.inspect_err(|_| self.failed = Some(path))?;
+            self.done.push(finished);
         }
         Ok(())
     }
@@ -144,8 +148,12 @@ impl<'a> BlobWriter<'a> {
         Ok(std::mem::take(&mut self.done))
     }
 
-    /// Deletes the finished files. Call this only if the manifest does not list them.
+    /// Deletes all files, also an unfinished one. Call this only if the manifest does not list them.
     pub(crate) fn discard(&self) {
         self.done.iter().for_each(|file| file.mark_obsolete());
+        if let Some(path) = self.failed.as_ref().or(self.open.as_ref().map(|open| &open.path)) {
+            mark!(self.shared.env.points, site::BLOB_FILE_IS_UNFINISHED);
+            self.shared.obsolete_files.add(path.clone());
+        }
     }
 }
