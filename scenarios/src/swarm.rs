@@ -1,8 +1,8 @@
 //! The swarm: random plans over everything that can happen to the store.
 //!
-//! The swarm re-enacts no history. A plan has a half, a quarter or an eighth of all kinds of faults and admin
-//! commands, each with a weight of its own. With many kinds, the cluster seldom serves its clients. A few kinds in
-//! large numbers reach states that a mixture of all kinds never reaches.
+//! The swarm re-enacts no history. A plan without a theme has a half, a quarter or an eighth of all kinds of
+//! faults and admin commands, each with a weight of its own. With many kinds, the cluster seldom serves its clients.
+//! A few kinds in large numbers reach states that a mixture of all kinds never reaches.
 //!
 //! Each kind draws from random streams that are named after it, so a new kind does not change the others.
 //!

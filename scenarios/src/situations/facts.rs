@@ -8,7 +8,7 @@ use crate::{
 };
 
 /// Facts that occur in less than a tenth of the plans, or that say nothing about the state of a
-/// process. No group waits for them.
+/// process. Groups that wait for a random fact leave them out.
 pub const RARE: [&str; 37] = [
     "cache-collection-held",
     "cache-historical-removed",
