@@ -5,7 +5,7 @@
 
 mod named;
 
-use std::{collections::BTreeSet, fmt, path::Path};
+use std::{collections::BTreeSet, fmt, path::Path, time::Duration};
 
 use failpoints::Points;
 use serde::{Serialize, de::DeserializeOwned};
@@ -25,7 +25,7 @@ use crate::{
     registry::List,
     renamed::Renamed,
     report::Subject,
-    run::{LeftOut, Outcome, RunOptions},
+    run::{Coverage, LeftOut, Outcome, RunOptions},
     scenario::Scenario,
     trigger::PatternSpec,
 };
@@ -63,6 +63,20 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
 
     /// Runs one plan. The outcome depends on the plan and on nothing else.
     fn run(plan: &Plan<Self>, options: &RunOptions) -> Outcome;
+
+    /// The same, in a worker process that is killed after the real time `limit`. A system can end the run a little
+    /// earlier, and say what was busy.
+    fn run_within(plan: &Plan<Self>, options: &RunOptions, limit: Duration) -> Outcome {
+        let _ = limit;
+        Self::run(plan, options)
+    }
+
+    /// Lines for the summary of some runs with one setup: what they judged, and what they did not. `coverage` is
+    /// the sum over the runs.
+    fn summary(setup: &Self::Setup, coverage: &Coverage) -> Vec<String> {
+        let _ = (setup, coverage);
+        Vec::new()
+    }
 
     /// The names of the processes, if the setup is [`Named`]. Steps can name them.
     fn processes() -> &'static [&'static str] {
@@ -224,6 +238,12 @@ pub trait Setup: Clone + fmt::Debug + PartialEq + Eq + Send + Sync + 'static {
     /// Everything with a network address: processes and clients.
     fn endpoints(&self) -> Vec<String> {
         self.nodes()
+    }
+
+    /// Failures that the team knows. Each is a text that a part of the fingerprint matches, in which `*` stands for
+    /// any text. Commands report them as known, and do not fail because of them.
+    fn known_failures(&self) -> &[String] {
+        &[]
     }
 
     /// Simpler setups, each with the change in words. No change may undo another, or shrinking
