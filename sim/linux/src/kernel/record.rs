@@ -7,6 +7,13 @@
 
 use super::{End, Kernel, RECORD_BYTES};
 
+/// The beginning of the note that a signal ends a process of a cluster. The number of the signal and the path of the
+/// program follow.
+pub const DIED: &str = "died of signal ";
+
+/// The harness of a cluster gets the turn when the record has this size, so that it can enforce its limits.
+const READ_AT_BYTES: usize = 16 << 20;
+
 /// The kind of an entry. The comments say what `a`, `b`, `c` and the payload are.
 #[repr(u32)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,6 +84,9 @@ impl Kernel {
             return None;
         }
         self.recorded = end as u64;
+        if self.settings.cluster && end > READ_AT_BYTES {
+            self.schedule.harness_ns = self.schedule.harness_ns.min(self.schedule.now_ns);
+        }
         Some(at)
     }
 }

@@ -4,13 +4,14 @@
 //! from there, and runs the handlers itself; see `frames`.
 
 use super::{
-    frames, groups, maps, raw,
+    files, frames, groups, maps, raw,
     signals::{Action, Context, FAULTS},
     start, turn, users,
     waits::{self, Signals},
 };
 use crate::kernel::{
     INTERRUPT, call,
+    record::{DIED, Kind},
     schedule::{NEVER, State},
     signal::{CHILD, Effect, FREE, FROM_TERMINALS, KILL, Notice, PIPE, STOP, bit},
 };
@@ -451,6 +452,14 @@ pub fn break_pipe() {
 /// A signal ends this process.
 pub fn die(signal: u32) -> ! {
     maps::record_changes();
+    if turn::kernel().settings.cluster {
+        // Only its parent would learn the cause.
+        let mut path = [0u8; 256];
+        let (link, place) = (c"/proc/self/exe".as_ptr() as usize, path.as_mut_ptr() as usize);
+        let length = raw::syscall3(call::READLINK, link, place, path.len()).max(0) as usize;
+        let digits = [b'0' + (signal / 10) as u8, b'0' + (signal % 10) as u8, b' '];
+        files::push_as_is(Kind::Note, [0; 3], &[DIED.as_bytes(), &digits, &path[..length]]);
+    }
     turn::leave();
     let default = Action { handler: 0, flags: RESTORER, restorer: 0, mask: 0 };
     raw::syscall4(call::RT_SIGACTION, signal as usize, &raw const default as usize, 0, 8);
