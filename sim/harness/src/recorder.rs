@@ -25,7 +25,7 @@ pub use effects::IdleStep;
 
 use self::{coverage::Counters, effects::Effects, ring::LogRing, timeline::Timeline, waiting::WaitingStep};
 use crate::{
-    check::{Checks, UnknownCheck, Violation},
+    check::{Checks, Tally, UnknownCheck, Violation},
     costs::Costs,
     event::{Body, Event, Header, NodeId, SimulatorEvent, file},
     plan::{Action as _, FactSpec, Plan},
@@ -330,6 +330,11 @@ impl<S: System> EventRecorder<S> {
     /// Adds to a cost of the run, such as the number of messages.
     pub fn add_cost(&self, name: &str, amount: u64) {
         *self.inner.lock().costs.entry(name.to_owned()).or_default() += amount;
+    }
+
+    /// The numbers of each checker so far.
+    pub fn tallies(&self) -> Vec<Tally> {
+        self.inner.lock().checks.tallies()
     }
 
     /// The record of the run.

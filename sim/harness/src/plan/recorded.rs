@@ -51,7 +51,11 @@ impl Recorded {
         };
         compare("class", self.class.to_string(), now.class.to_string());
         compare("check", format!("`{}`", self.check), format!("`{}`", now.check));
-        compare("fingerprint", format!("`{}`", self.fingerprint), format!("`{}`", now.fingerprint));
+        // A later build may tell more failures apart, with further clauses at the end.
+        let is_refined = self.build != build && now.fingerprint.starts_with(&format!("{}: ", self.fingerprint));
+        if !is_refined {
+            compare("fingerprint", format!("`{}`", self.fingerprint), format!("`{}`", now.fingerprint));
+        }
         if self.build == build {
             compare("step", self.step.to_string(), now.step.to_string());
             compare("trace", format!("{:016x}", self.trace), format!("{:016x}", now.trace));

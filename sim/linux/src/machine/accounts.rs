@@ -43,6 +43,11 @@ const ACCOUNTS: [(&str, u32, &str); 38] = [
     ("nobody", 65534, "/nonexistent"),
 ];
 
+/// The names of all users, with their numbers.
+pub fn users() -> impl Iterator<Item = (&'static str, u32)> {
+    ACCOUNTS.iter().map(|(name, id, _)| (*name, *id))
+}
+
 /// The files, by path.
 pub fn files() -> [(&'static str, String); 5] {
     let lines = |line: fn(&(&str, u32, &str)) -> String| ACCOUNTS.iter().map(line).collect::<String>();

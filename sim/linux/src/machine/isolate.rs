@@ -251,6 +251,13 @@ pub fn end_all_others() {
     }
 }
 
+/// Stops every other process of the namespace. Only its first process may do this.
+pub fn stop_all_others() {
+    assert_eq!(std::process::id(), 1, "the process is isolated");
+    // SAFETY: the call takes numbers.
+    unsafe { libc::kill(-1, libc::SIGSTOP) };
+}
+
 /// Interrupts a thread, which then finds out whether it waits in a loop.
 pub fn interrupt(tid: u32) {
     // SAFETY: the call takes numbers. The thread may have ended, which does no harm.

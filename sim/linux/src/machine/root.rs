@@ -51,14 +51,7 @@ pub fn make(system: &Path, here: &[PathBuf], is_simulated: bool) -> io::Result<(
     let files = inside(super::HERE);
     isolate::mount(nothing, &files, "tmpfs", 0, "mode=755")?;
     for path in here {
-        let path = fs::canonicalize(path)?;
-        let target = files.join(path.file_name().unwrap_or_default());
-        if path.is_dir() {
-            fs::create_dir(&target)?
-        } else {
-            fs::write(&target, "")?
-        }
-        isolate::mount(&path, &target, "", libc::MS_BIND | libc::MS_REC, "")?;
+        show(path, &files)?;
     }
     // Programs can see this time.
     fs::File::open(&files)?.set_modified(SystemTime::UNIX_EPOCH + Duration::from_nanos(EPOCH_NS))?;
@@ -92,6 +85,25 @@ pub fn make(system: &Path, here: &[PathBuf], is_simulated: bool) -> io::Result<(
     }
     std::os::unix::fs::chroot(place)?;
     std::env::set_current_dir("/")
+}
+
+/// Makes a file or a folder of the user visible in `files`, under its name. If it does not exist, it is an empty folder.
+fn show(path: &Path, files: &Path) -> io::Result<()> {
+    let real = fs::canonicalize(path);
+    let name = path.file_name().or_else(|| real.as_ref().ok()?.file_name());
+    let target = files.join(name.unwrap_or_default());
+    let Ok(real) = real else { return fs::create_dir(target) };
+    // A link within the folder stays one, so that a script finds the files beside its target.
+    let folder = path.parent().and_then(|folder| fs::canonicalize(folder).ok()).filter(|_| path.is_symlink());
+    if let Some(inside) = folder.and_then(|folder| real.strip_prefix(folder).ok()) {
+        return symlink(Path::new(".").join(inside), target);
+    }
+    if real.is_dir() {
+        fs::create_dir(&target)?
+    } else {
+        fs::write(&target, "")?
+    }
+    isolate::mount(&real, &target, "", libc::MS_BIND | libc::MS_REC, "")
 }
 
 /// All users can make files in the folder, but each removes only those of its own.

@@ -82,6 +82,8 @@ pub struct Wire {
     pub bytes: u64,
     /// The number of messages between hosts, also of those that were lost, and their bytes.
     pub sent: [u64; 2],
+    /// For each host, the hosts to which it has sent bytes, as bits.
+    contacts: [u64; 64],
 }
 
 impl Wire {
@@ -114,6 +116,7 @@ impl Wire {
             log: None,
             bytes: 0,
             sent: [0; 2],
+            contacts: [0; 64],
         })
     }
 
@@ -227,6 +230,17 @@ impl Wire {
     fn count(&mut self, from: u32, to: u32, bytes: u64) {
         if from != to && bytes > 0 {
             self.sent = [self.sent[0] + 1, self.sent[1] + bytes];
+            self.contacts[from as usize] |= 1u64.checked_shl(to).unwrap_or(0);
         }
+    }
+
+    /// Whether one of two hosts has sent bytes to the other since the last [`Wire::forget_contacts`].
+    pub fn have_talked(&self, one: u32, other: u32) -> bool {
+        (self.contacts[one as usize] >> other | self.contacts[other as usize] >> one) & 1 != 0
+    }
+
+    /// Forgets which hosts have talked.
+    pub fn forget_contacts(&mut self) {
+        self.contacts = [0; 64];
     }
 }
