@@ -21,6 +21,11 @@ pub type Judged = Result<(), Box<Violation>>;
 
 /// One property.
 pub trait Check<S: System>: Send {
+    /// Learns the names of the processes, before the first event.
+    fn begin(&mut self, header: &Header) {
+        let _ = header;
+    }
+
     /// Judges an event. After an error the checker sees no further event.
     fn on(&mut self, event: &Event<S>, context: &S::Context) -> Judged;
 
@@ -225,8 +230,11 @@ impl<S: System> Checks<S> {
             }
         }
         let context = S::Context::new(header, &specs);
-        let running =
-            |spec: &'static CheckSpec<S>| Running { spec, check: (spec.make)(), has_reported: false, events: 0 };
+        let running = |spec: &'static CheckSpec<S>| {
+            let mut check = (spec.make)();
+            check.begin(header);
+            Running { spec, check, has_reported: false, events: 0 }
+        };
         let checks = specs.into_iter().map(running).collect();
         Self { context, checks, subscribers, violations: Vec::new(), finished: false }
     }

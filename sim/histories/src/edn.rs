@@ -12,7 +12,7 @@ pub enum EdnError {
     #[error("the text ends before its {0}")]
     Incomplete(&'static str),
     /// Another character than expected.
-    #[error("column {column}: expected {expected}, found `{found}`")]
+    #[error("column {column}: expected {expected}, found `{}`", found.escape_debug())]
     Unexpected {
         /// The column, from 1.
         column: usize,
@@ -206,9 +206,28 @@ impl<'a> Edn<'a> {
         Ok(Value::Map(entries))
     }
 
-    /// Reads a set, or the value after a tag.
+    /// Reads the rest of a regular expression. Its escapes are not those of texts.
+    fn pattern(&mut self) -> Result<(), EdnError> {
+        let mut is_escaped = false;
+        let end = self.rest().bytes().skip(1).position(|byte| {
+            let ends = byte == b'"' && !is_escaped;
+            is_escaped = byte == b'\\' && !is_escaped;
+            ends
+        });
+        self.at += end.ok_or(EdnError::Incomplete("closing quote"))? + 2;
+        Ok(())
+    }
+
+    /// Reads a set, or the value after a tag. Clojure also prints `##Inf`, `#'name` and `#"pattern"`, which are names.
     fn tagged(&mut self, depth: usize) -> Result<Value, EdnError> {
+        let began = self.at;
         self.at += 1;
+        if self.rest().starts_with(['#', '\'', '"']) {
+            if self.word().is_empty() {
+                self.pattern()?;
+            }
+            return Ok(Value::Name(self.text[began..self.at].into()));
+        }
         if self.rest().starts_with('{') {
             let mut values = self.values('}', depth)?;
             values.sort_unstable();

@@ -6,6 +6,7 @@ use crate::value::Value;
 
 /// The beginning or the end of an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Event {
     /// The client.
     pub process: Value,
@@ -15,14 +16,15 @@ pub struct Event {
     pub function: Function,
     /// The key, if the event names it apart from the value.
     pub key: Option<Value>,
-    /// The argument, or the result of a read.
-    pub value: Value,
+    /// The argument, or the result of a read, if the event has the field.
+    pub value: Option<Value>,
     /// The time, if it is known.
     pub time: Option<i64>,
 }
 
 /// A moment in the life of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Phase {
     /// It begins.
     Invoke,
@@ -36,6 +38,7 @@ pub enum Phase {
 
 /// An operation that can be judged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Function {
     /// Returns the value.
     Read,
@@ -65,6 +68,12 @@ pub enum EventError {
     /// A time that is no number.
     #[error("the time `{0}` is not a whole number; leave the time out, or write nanoseconds")]
     Time(Value),
+    /// A change without its argument.
+    #[error("the operation has no `value`; add what it writes, or `null` if it removes the key")]
+    NoValue,
+    /// The first answer to a read, in a history in which none has a result.
+    #[error("no answer to a read has a `value`; add what each read returns, or `null` if the key is absent")]
+    NoResult,
 }
 
 impl Phase {
@@ -94,8 +103,19 @@ impl Function {
 }
 
 impl Event {
+    /// An event of a history with a single key. `value` is the argument, or the result of a read.
+    pub fn new(process: Value, phase: Phase, function: Function, value: Value) -> Event {
+        Event { process, phase, function, key: None, value: Some(value), time: None }
+    }
+
+    /// The same event for this key. An answer needs none.
+    #[must_use]
+    pub fn with_key(self, key: Value) -> Event {
+        Event { key: Some(key), ..self }
+    }
+
     /// The event with these fields, or `None` for an event of the nemesis.
-    pub fn of(fields: Vec<(Value, Value)>) -> Result<Option<Event>, EventError> {
+    pub(crate) fn of(fields: Vec<(Value, Value)>) -> Result<Option<Event>, EventError> {
         let [mut process, mut phase, mut function, mut key, mut value, mut time] = [const { None }; 6];
         for (name, field) in fields {
             match name.word() {
@@ -109,7 +129,7 @@ impl Event {
             }
         }
         let process = process.ok_or(EventError::Missing("process"))?;
-        if is_nemesis(&process) {
+        if is_nemesis(&process, phase.as_ref(), function.as_ref()) {
             return Ok(None);
         }
         let phase = phase.ok_or(EventError::Missing("type"))?;
@@ -124,17 +144,16 @@ impl Event {
             phase: Phase::named(&phase).ok_or(EventError::Phase(phase))?,
             function: Function::named(&function).ok_or(EventError::Function(function))?,
             key,
-            value: value.unwrap_or(Value::Nil),
+            value,
             time,
         }))
     }
 }
 
-/// Whether a process injects faults. Jepsen names all processes except clients by keywords.
-pub fn is_nemesis(process: &Value) -> bool {
-    match process {
-        Value::Name(_) => true,
-        Value::Text(text) => text.trim_start_matches(':') == "nemesis",
-        _ => false,
-    }
+/// Whether an event is one of a process that injects faults.
+///
+/// Jepsen names such processes by keywords, and gives their events the type `info`. A client may be a keyword, too.
+pub fn is_nemesis(process: &Value, phase: Option<&Value>, function: Option<&Value>) -> bool {
+    let is_fault = phase.and_then(Phase::named) == Some(Phase::Info) && function.and_then(Function::named).is_none();
+    process.word() == Some("nemesis") || (matches!(process, Value::Name(_)) && is_fault)
 }

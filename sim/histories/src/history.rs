@@ -2,11 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::{
-    event::{Event, Function, Phase},
-    growth::Growth,
-    value::Value,
-};
+pub use crate::event::{Event, Function, Phase};
+use crate::{growth::Growth, value::Value};
 
 /// The operations of a file.
 #[derive(Clone, Debug, Default)]
@@ -128,7 +125,18 @@ pub enum HistoryError {
     NotText(Value),
 }
 
-/// Collects events.
+/// Makes a history of events.
+///
+/// ```
+/// use histories::{Value, history::{Builder, Event, Function, Phase}};
+///
+/// let mut builder = Builder::default();
+/// for (line, phase) in [(1, Phase::Invoke), (2, Phase::Ok)] {
+///     let write = Event::new(Value::Integer(0), phase, Function::Write, Value::Integer(7));
+///     builder.push(write, line).expect("the answer follows its operation");
+/// }
+/// assert_eq!(builder.finish().expect("the values fit").operations.len(), 1);
+/// ```
 #[derive(Default)]
 pub struct Builder {
     drafts: Vec<Draft>,
@@ -153,9 +161,10 @@ struct Draft {
 }
 
 impl Builder {
-    /// Adds the next event.
+    /// Adds the next event. Errors and explanations name it by `line`.
     pub fn push(&mut self, event: Event, line: u64) -> Result<(), HistoryError> {
         let Event { process: name, phase, function, key, value, time } = event;
+        let value = value.unwrap_or(Value::Nil);
         let moment = Moment { event: self.events, line, time };
         self.events += 1;
         if let Some(last) = self.last.replace(moment) {

@@ -8,10 +8,14 @@
 //!  file --lines--> text --maps, log, json--> events --history--> operations
 //!       --problem--> fingerprints and gates --search--> an order, or none --verdict--> violation
 //! ```
+//!
+//! [`reader::read`] makes a history of a file, and [`history::Builder`] of events in memory. [`judge`] decides, and
+//! [`Explainer`] puts the result into words.
 
 mod configurations;
 pub mod edn;
 mod event;
+pub mod explain;
 mod fingerprint;
 mod growth;
 pub mod history;
@@ -26,4 +30,4 @@ mod value;
 pub mod verdict;
 mod window;
 
-pub use self::{history::History, value::Value, verdict::judge};
+pub use self::{explain::Explainer, history::History, value::Value, verdict::judge};

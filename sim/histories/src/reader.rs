@@ -17,7 +17,7 @@ use self::{
     maps::{Maps, Notation},
 };
 use crate::{
-    event::{Event, EventError},
+    event::{Event, EventError, Function, Phase},
     history::{Builder, History, HistoryError},
     lines::{LineError, Lines},
     value::Value,
@@ -117,11 +117,33 @@ enum Format {
     Log,
 }
 
+/// Notices values that stand in a field of another name. They would all count as `nil`, and agree with each other.
+#[derive(Default)]
+struct Values {
+    has_result: bool,
+    /// The first answer to a read that has no value. Some programs leave out a field that is `null`.
+    without_result: Option<u64>,
+}
+
+impl Values {
+    fn check(&mut self, event: &Event, line: u64) -> Result<(), ReadError> {
+        match (event.phase, event.function, &event.value) {
+            (Phase::Ok, Function::Read, Some(_)) => self.has_result = true,
+            (Phase::Ok, Function::Read, None) => self.without_result = self.without_result.or(Some(line)),
+            (Phase::Invoke, function, None) if function != Function::Read => {
+                return Err(ReadError::event(line, EventError::NoValue));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
 /// Reads a history.
 pub fn read(from: impl BufRead) -> Result<Recorded, ReadError> {
     let mut lines = Lines::new(from);
     let mut recorded = Recorded::default();
-    let mut builder = Builder::default();
+    let (mut builder, mut values) = (Builder::default(), Values::default());
     let (mut format, mut first) = (None, 0);
     while lines.advance().map_err(|cause| ReadError::Line { line: lines.number, cause })? {
         let (line, text) = (lines.number, lines.text());
@@ -134,7 +156,10 @@ pub fn read(from: impl BufRead) -> Result<Recorded, ReadError> {
         }
         let Recorded { nemesis, others, cut, .. } = &mut recorded;
         let mut take = |event: Option<Event>, line| match event {
-            Some(event) => builder.push(event, line).map_err(|cause| ReadError::History { line, cause }),
+            Some(event) => {
+                values.check(&event, line)?;
+                builder.push(event, line).map_err(|cause| ReadError::History { line, cause })
+            }
             None => {
                 *nemesis += 1;
                 Ok(())
@@ -145,6 +170,7 @@ pub fn read(from: impl BufRead) -> Result<Recorded, ReadError> {
             None => {}
             Some(Format::Maps(maps)) => maps.read(&lines, take)?,
             Some(Format::Log) => match log::line(text) {
+                Ok(Line::Event(Event { value: None, .. })) if !lines.is_ended && line > first => *cut = Some(line),
                 Ok(Line::Event(event)) => take(Some(event), line)?,
                 Ok(Line::Nemesis) => take(None, line)?,
                 Ok(Line::Other) => *others += 1,
@@ -160,6 +186,9 @@ pub fn read(from: impl BufRead) -> Result<Recorded, ReadError> {
     }
     if matches!(format, Some(Format::Log)) && !lines.is_ended {
         recorded.unended = Some(lines.number - 1);
+    }
+    if let Some(line) = values.without_result.filter(|_| !values.has_result) {
+        return Err(ReadError::event(line, EventError::NoResult));
     }
     recorded.history = builder.finish().map_err(|(line, cause)| ReadError::History { line, cause })?;
     if recorded.history.events == 0 && recorded.nemesis == 0 && (recorded.others > 0 || recorded.cut.is_some()) {

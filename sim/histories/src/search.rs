@@ -51,7 +51,11 @@ pub fn search(problem: &Problem, budget: &mut u64) -> Found {
         let new = known.insert(position.head(), &position.done);
         // So the budget also limits the time.
         let cost = std::mem::take(&mut known.comparisons) / COMPARISONS + if new.is_some() { size } else { 0 };
-        let Some(left) = budget.checked_sub(cost) else { return Found::Undecided };
+        let Some(left) = budget.checked_sub(cost) else {
+            // The rest pays for no state. A caller that still had it would try again for ever.
+            *budget = 0;
+            return Found::Undecided;
+        };
         *budget = left;
         frames.extend(new.map(|configuration| Frame { configuration, next: None }));
         loop {

@@ -53,7 +53,7 @@ impl fmt::Display for Value {
             Value::Nil => to.write_str("nil"),
             Value::Bool(value) => write!(to, "{value}"),
             Value::Integer(value) => write!(to, "{value}"),
-            Value::Number(text) | Value::Name(text) => to.write_str(text),
+            Value::Number(text) | Value::Name(text) => write!(to, "{}", text.escape_debug()),
             Value::Text(text) => write!(to, "{text:?}"),
             Value::List(values) => separated(to, "[", values, "]"),
             Value::Set(values) => separated(to, "#{", values, "}"),

@@ -11,6 +11,7 @@ mod history;
 mod page;
 
 use std::{
+    fmt::Display,
     fs::File,
     io::{BufRead, BufReader},
     path::{Path, PathBuf},
@@ -70,13 +71,25 @@ pub fn check<S: System>(args: Args) -> anyhow::Result<u8> {
 }
 
 fn judge<S: System>(file: &Path, args: &Args) -> anyhow::Result<u8> {
-    let name = file.display().to_string();
+    let name = one_line(file.display());
+    // The name begins a line, where CI takes some signs for a command.
+    let name = if name.starts_with(|first: char| first.is_alphanumeric() || "./_".contains(first)) {
+        name
+    } else {
+        format!("./{name}")
+    };
     let refused = |error| input::Refused(format!("cannot read the events {name}: {error}"));
     let mut from = BufReader::new(File::open(file).map_err(refused)?);
     if has_events(from.fill_buf().map_err(refused)?) {
         return events::judge::<S>(&name, from, args);
     }
     history::judge(&name, from, &args.history)
+}
+
+/// A text with escapes for its control characters.
+fn one_line(text: impl Display) -> String {
+    let escaped = |next: char| if next.is_control() { next.escape_debug().to_string() } else { next.to_string() };
+    text.to_string().chars().map(escaped).collect()
 }
 
 /// Whether a file that begins with these bytes is one of events. A history has other fields.

@@ -30,7 +30,7 @@ fn a_history_is_judged_and_a_violation_is_explained() {
     assert_contains(&bad, &["bad.jsonl: 3 operations, 2 clients: not linearizable\n", "up to line 6", "reads 1"]);
     assert_contains(&bad, &["writes 1", "line 1 to 2", "writes 2", "line 3 to 4", "Page: bad.html"]);
     let page = read(folder.path(), "bad.html");
-    assert_contains(&page, &["<rect", "impossible", "&lt;i&gt;&amp; reads 1"]);
+    assert_contains(&page, &["<rect", "impossible", "process &quot;&lt;i&gt;&amp;&quot; reads 1"]);
     assert!(!page.contains("<i>&"), "names are escaped");
 
     assert_contains(&check(&["open.jsonl"], 4), &["nothing to judge"]);
@@ -56,4 +56,37 @@ fn several_files_have_a_line_each_and_the_most_important_status() {
     assert_contains(&all, &["good.jsonl: 3 ", "error: wrong.jsonl: line 1: the operation `\"txn\"` cannot be judged"]);
     assert_contains(&all, &["error: cannot read the events absent.jsonl"]);
     assert_contains(&check(&["bad.jsonl", "good.jsonl", "--html", "page.html"], 2), &["one by one"]);
+}
+
+#[test]
+fn a_read_of_nil_is_judged_unless_the_user_ignores_it() {
+    let folder = folder();
+    write(folder.path(), "nil.jsonl", &with_read(0).replace("\"value\": 0", "\"value\": null"));
+    assert_contains(&output(folder.path(), &["check", "nil.jsonl"], 1), &["reads nil", "add --ignore-nil-reads"]);
+    assert_contains(&output(folder.path(), &["check", "nil.jsonl", "--ignore-nil-reads"], 4), &["nothing to judge"]);
+    write(folder.path(), "bad.jsonl", &with_read(1));
+    assert_contains(&output(folder.path(), &["check", "bad.jsonl", "--ignore-nil-reads"], 1), &["reads 1"]);
+}
+
+#[test]
+fn no_text_of_a_file_begins_a_line_or_controls_the_terminal() {
+    let folder = folder();
+    let text = r#""::stop\u001b[1m\r\n::stop""#;
+    let operation = |f: &str, value: &str| {
+        let event = |phase| format!("{{:process {text} :type :{phase} :f :{f} :key {text} :value {value}}}\n");
+        event("invoke") + &event("ok")
+    };
+    let files = [
+        ("texts.edn", operation("write", text) + &operation("read", ":a\u{1b}b"), 1),
+        ("::stop\n::stop.edn", operation("write", "1") + &operation("read", "1"), 0),
+        ("function.edn", "{:process 0 :type :invoke :f :a\u{1b}b}\n".to_owned(), 2),
+        ("escape.edn", "{:process \"\\\u{1b}\"}\n".to_owned(), 2),
+        ("events.jsonl", format!("{{\"reenact_events\":2,\"nodes\":[\"node\"],\"sources\":[{text}]}}\n"), 2),
+    ];
+    for (name, content, status) in files {
+        write(folder.path(), name, &content);
+        let printed = output(folder.path(), &["check", name], status);
+        assert!(!printed.contains(|sign: char| sign.is_control() && sign != '\n'), "{printed:?}");
+        assert!(!printed.lines().any(|line| line.trim_start().trim_start_matches('"').starts_with("::")), "{printed}");
+    }
 }

@@ -9,6 +9,9 @@ use crate::{
     value::Value,
 };
 
+/// The names under which Jepsen logs events, before and since version 0.3.12. A colon, a dash or a space follows.
+const LOGGERS: [&str; 2] = ["jepsen.util", "jepsen.print"];
+
 /// A line of a log.
 pub enum Line {
     /// An event of a client.
@@ -33,30 +36,39 @@ pub enum LogError {
 /// Reads a line.
 pub fn line(text: &str) -> Result<Line, LogError> {
     let Some((process, name, rest)) = phase(text) else { return Ok(Line::Other) };
-    if is_nemesis(&process) {
+    let mut rest = Edn::new(rest);
+    let function = rest.peek().map(|_| rest.value());
+    if is_nemesis(&process, Some(&name), function.as_ref().and_then(|function| function.as_ref().ok())) {
         return Ok(Line::Nemesis);
     }
     let phase = Phase::named(&name).ok_or(EventError::Phase(name))?;
-    let mut rest = Edn::new(rest);
-    let function = match rest.peek() {
-        Some(_) => rest.value()?,
-        None => return Err(EventError::Missing("f").into()),
-    };
+    let function = function.ok_or(EventError::Missing("f"))??;
     let function = Function::named(&function).ok_or(EventError::Function(function))?;
-    let value = if rest.peek().is_some() { rest.value()? } else { Value::Nil };
+    let value = rest.peek().map(|_| rest.value()).transpose()?;
     Ok(Line::Event(Event { process, phase, function, key: None, value, time: None }))
 }
 
 /// Finds the process and the type of an event, and returns them with the text behind them.
 fn phase(text: &str) -> Option<(Value, Value, &str)> {
-    // Jepsen's logger ends its own part of the line in one of these ways.
-    let logged = ["jepsen.util - ", "jepsen.util: "].into_iter().find_map(|mark| Some(text.split_once(mark)?.1));
-    let event = logged.unwrap_or(text).trim_start();
-    let (process, rest) = event.split_once(char::is_whitespace)?;
+    event(text).or_else(|| {
+        let logged = LOGGERS.into_iter().filter_map(|logger| Some(text.split_once(logger)?.1));
+        let logged = logged.max_by_key(|rest| rest.len())?;
+        event(logged.strip_prefix(':').or(logged.strip_prefix(" - ")).unwrap_or(logged).trim_start())
+    })
+}
+
+/// The same for a text that begins with the process.
+fn event(text: &str) -> Option<(Value, Value, &str)> {
+    let (process, rest) = text.split_once(char::is_whitespace)?;
     let rest = rest.trim_start();
     let (name, rest) = rest.split_once(char::is_whitespace).unwrap_or((rest, ""));
     let process = Edn::new(process).value().ok()?;
-    let is_process =
-        matches!(&process, Value::Integer(_)) || matches!(&process, Value::Name(name) if name.starts_with(':'));
-    (is_process && name.starts_with(':')).then(|| (process, Value::Name(name.into()), rest))
+    let phase = Value::Name(name.into());
+    let is_event = match &process {
+        Value::Integer(_) => true,
+        // Jepsen also logs maps, with a keyword at the beginning of each line.
+        Value::Name(keyword) => keyword.starts_with(':') && Phase::named(&phase).is_some() && !rest.is_empty(),
+        _ => false,
+    };
+    (is_event && name.starts_with(':')).then_some((process, phase, rest))
 }

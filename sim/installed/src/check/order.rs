@@ -5,9 +5,13 @@ use std::collections::BTreeMap;
 use harness::{
     Event,
     check::{Check, Judged, Violation},
-    event::Body,
+    event::{Body, Header, NodeId},
 };
-use histories::verdict::{Settings, Verdict, judge};
+use histories::{
+    Explainer, Value,
+    history::{self, Builder, Phase},
+    verdict::{Settings, Verdict, judge},
+};
 
 use crate::{
     facts::{Answer, Fact, Function, Operation},
@@ -18,35 +22,49 @@ use crate::{
 const BUDGET: u64 = 5_000_000;
 
 /// Collects the operations as a history, and judges it at the end.
+///
+/// A client may have several operations at a time, so each operation is a process of the history.
 #[derive(Default)]
 pub struct Order {
-    /// The events in the form that the command `check` reads.
-    lines: String,
-    /// The open operations.
-    open: BTreeMap<u64, (Function, String)>,
+    /// The lines of this history are the numbers of the events.
+    history: Builder,
+    /// The client and the function of each process.
+    processes: BTreeMap<Value, (NodeId, history::Function)>,
+    /// The names of the machines and clients.
+    nodes: Vec<String>,
     reached: u64,
 }
 
 impl Check<Installed> for Order {
+    fn begin(&mut self, header: &Header) {
+        self.nodes.clone_from(&header.nodes);
+    }
+
     fn on(&mut self, event: &Event<Installed>, (): &()) -> Judged {
-        match &event.body {
+        let next = match &event.body {
             Body::Client(Operation::Begins { number, function, key, value }) => {
-                self.open.insert(*number, (*function, key.clone()));
-                self.line(*number, "invoke", *function, key, value);
+                let function = match function {
+                    Function::Read => history::Function::Read,
+                    Function::Write => history::Function::Write,
+                    Function::Cas => history::Function::CompareAndSet,
+                    Function::Append => history::Function::Append,
+                };
+                self.processes.insert(process(*number), (event.node, function));
+                history::Event::new(process(*number), Phase::Invoke, function, parse(value)?).with_key(parse(key)?)
             }
             Body::Client(Operation::Ends { number, answer, value }) => {
-                let Some((function, key)) = self.open.remove(number) else { return Ok(()) };
-                let answer = match answer {
-                    Answer::Ok => "ok",
-                    Answer::Fail => "fail",
-                    Answer::Info => "info",
+                let Some((_, function)) = self.processes.get(&process(*number)) else { return Ok(()) };
+                let phase = match answer {
+                    Answer::Ok => Phase::Ok,
+                    Answer::Fail => Phase::Fail,
+                    Answer::Info => Phase::Info,
                 };
-                self.line(*number, answer, function, &key, value);
+                history::Event::new(process(*number), phase, *function, parse(value)?)
             }
             Body::Node(Fact::HistoryEnded {}) => return self.judge(),
-            _ => {}
-        }
-        Ok(())
+            _ => return Ok(()),
+        };
+        self.history.push(next, event.seq).map_err(unreadable)
     }
 
     fn reached(&self) -> u64 {
@@ -55,34 +73,79 @@ impl Check<Installed> for Order {
 }
 
 impl Order {
-    /// Each operation is a client of its own, since a program may have several at a time.
-    fn line(&mut self, client: u64, kind: &str, function: Function, key: &str, value: &str) {
-        let name = function.as_str();
-        let line = format!(r#"{{"process":{client},"type":"{kind}","f":"{name}","key":{key},"value":{value}}}"#);
-        self.lines.push_str(&line);
-        self.lines.push('\n');
-    }
-
     fn judge(&mut self) -> Judged {
-        let history = match histories::reader::read(self.lines.as_bytes()) {
-            Ok(recorded) => recorded.history,
-            Err(error) => return Err(Violation::new("unreadable", format!("the operations: {error}")).inconclusive()),
+        let history = std::mem::take(&mut self.history).finish().map_err(|(_, error)| unreadable(error))?;
+        let violation = match judge(&history, &Settings { budget: BUDGET, initial: None }) {
+            Verdict::Nothing => return Ok(()),
+            Verdict::Undecided(_) => {
+                return Err(Violation::new("undecided", "the search for an order took too long").inconclusive());
+            }
+            Verdict::Linearizable => None,
+            Verdict::Violation(violation) => Some(violation),
         };
         self.reached += history.operations.len() as u64;
-        match judge(&history, &Settings { budget: BUDGET, initial: None }) {
-            Verdict::Nothing | Verdict::Linearizable => Ok(()),
-            Verdict::Undecided(_) => {
-                Err(Violation::new("undecided", "the search for an order took too long").inconclusive())
-            }
-            Verdict::Violation(violation) => {
-                let say = |position: usize| {
-                    let operation = &history.operations[position];
-                    let key = history.keys[operation.key].as_ref().map(ToString::to_string).unwrap_or_default();
-                    format!("client {}: {key}: {:?}", history.processes[operation.process], operation.action)
-                };
-                let detail = format!("no order of the operations explains this one: {}", say(violation.operation));
-                Err(Violation::new("no-order", detail).without_place_in(violation.order.into_iter().map(say).collect()))
-            }
+        let Some(violation) = violation else { return Ok(()) };
+        let client = |process: &Value| self.nodes[usize::from(self.processes[process].0)].clone();
+        let explainer = Explainer::with_clients(&history, client);
+        let order = violation.order.iter().map(|position| explainer.operation(*position)).collect();
+        let (answer, _) = history.operations[violation.operation].ended.expect("a violation is an answer");
+        let violation = Violation::new("no-order", explainer.objection(&violation));
+        Err(violation.against(answer.line, "no order explains this answer").without_place_in(order))
+    }
+}
+
+fn process(operation: u64) -> Value {
+    Value::Integer(operation.cast_signed())
+}
+
+/// A key or value as the client has printed it.
+fn parse(json: &str) -> Result<Value, Box<Violation>> {
+    serde_json::from_str(json).map_err(unreadable)
+}
+
+fn unreadable(error: impl std::fmt::Display) -> Box<Violation> {
+    Violation::new("unreadable", format!("the operations: {error}")).inconclusive()
+}
+
+#[cfg(test)]
+mod tests {
+    use harness::check::Checks;
+
+    use super::*;
+
+    /// Judges operations on one key that follow each other: client, function, argument, answer and result.
+    fn judged(operations: &[(NodeId, Function, &str, Answer, &str)]) -> Checks<Installed> {
+        let header = Header::new(["server", "client-1", "client-2"].map(str::to_owned).to_vec(), "");
+        let mut checks = Checks::only(&header, &["linearizable"]).expect("the table has this checker");
+        let mut bodies = Vec::new();
+        for (number, &(node, function, argument, answer, result)) in (1..).zip(operations) {
+            let (key, value) = ("\"k1\"".to_owned(), argument.to_owned());
+            bodies.push((node, Body::Client(Operation::Begins { number, function, key, value })));
+            bodies.push((node, Body::Client(Operation::Ends { number, answer, value: result.to_owned() })));
+        }
+        bodies.push((0, Body::Node(Fact::HistoryEnded {})));
+        for (seq, (node, body)) in (1..).zip(bodies) {
+            checks.on(&Event { seq, time_ns: seq, node, incarnation: 1, body });
+        }
+        checks
+    }
+
+    #[test]
+    fn a_violation_names_the_clients_of_its_operations() {
+        let checks =
+            judged(&[(2, Function::Write, "7", Answer::Ok, "7"), (1, Function::Read, "null", Answer::Ok, "null")]);
+        let [violation] = checks.violations() else { panic!("{:?}", checks.violations()) };
+        assert_eq!(violation.detail, "client-1 reads nil on key \"k1\", which no order of the operations explains");
+        assert_eq!(violation.order, ["client-2 writes 7 on key \"k1\""]);
+        assert_eq!(violation.contradicts[0].seq, 4);
+    }
+
+    #[test]
+    fn operations_count_as_judged_only_if_a_read_has_a_result() {
+        for (answer, reached) in [(Answer::Ok, 2), (Answer::Info, 0)] {
+            let checks =
+                judged(&[(1, Function::Write, "7", Answer::Ok, "7"), (1, Function::Read, "null", answer, "7")]);
+            assert_eq!((checks.violations(), checks.tallies()[0].reached), (&[][..], reached));
         }
     }
 }

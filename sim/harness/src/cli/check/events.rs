@@ -8,7 +8,10 @@ use std::io::BufRead;
 
 use crate::{
     check::Checks,
-    cli::{check::Args, exit, input, output},
+    cli::{
+        check::{Args, one_line},
+        exit, input, output,
+    },
     event::file::{FileError, Reader, VERSION},
     plan::Nanos,
     system::System,
@@ -16,7 +19,7 @@ use crate::{
 
 /// Checks the events of the file `name`, and prints the result.
 pub fn judge<S: System>(name: &str, from: impl BufRead, args: &Args) -> anyhow::Result<u8> {
-    let refused = |error: FileError| input::Refused(format!("{name}: {error}"));
+    let refused = |error: FileError| input::Refused(format!("{name}: {}", one_line(error)));
     let reader = Reader::<S, _>::new(from).map_err(refused)?;
     if reader.version() != VERSION {
         output::hint(&format!("{name} has version {} of the format; Reenact now writes {VERSION}", reader.version()));
@@ -38,10 +41,11 @@ pub fn judge<S: System>(name: &str, from: impl BufRead, args: &Args) -> anyhow::
     }
     for violation in checks.violations() {
         let node = violation.node.and_then(|node| nodes.get(usize::from(node)));
-        let node = node.map(|node| format!(" at {node}")).unwrap_or_default();
+        let node = node.map(|node| format!(" at {}", one_line(node))).unwrap_or_default();
         let seq = violation.seq.map_or_else(|| "end of the file".to_owned(), |seq| format!("event {seq}"));
-        text.push_str(&format!("{}: {violation}\n  {seq}, {}{node}\n", violation.class, Nanos(violation.time_ns)));
-        text.push_str(&format!("  fingerprint: {}\n", violation.fingerprint()));
+        let (class, time) = (violation.class, Nanos(violation.time_ns));
+        text.push_str(&format!("{class}: {}\n  {seq}, {time}{node}\n", one_line(violation)));
+        text.push_str(&format!("  fingerprint: {}\n", one_line(violation.fingerprint())));
     }
     output::print(&text);
     let violations = checks.violations();

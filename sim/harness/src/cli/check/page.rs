@@ -1,13 +1,13 @@
 //! The page of a history that is not linearizable: the operations on a time line.
 
 use histories::{
-    History,
+    Explainer, History,
+    explain::action,
     history::{Action, Moment, Operation},
     verdict::Violation,
 };
 use maud::{Markup, PreEscaped, html};
 
-use super::history::{Place, client, done, sentence};
 use crate::report::page::document;
 
 /// The style of the time line.
@@ -21,7 +21,7 @@ const SIZE: (usize, usize) = (42, 30);
 
 /// The page as HTML.
 pub fn page(name: &str, history: &History, violation: &Violation) -> String {
-    let place = Place::of(history);
+    let explainer = Explainer::new(history);
     let key = history.operations[violation.operation].key;
     let is_shown = |position: &usize| {
         let operation = &history.operations[*position];
@@ -29,7 +29,7 @@ pub fn page(name: &str, history: &History, violation: &Violation) -> String {
     };
     let prefix: Vec<usize> = (0..history.operations.len()).filter(is_shown).collect();
     let shown = &prefix[prefix.len().saturating_sub(OPERATIONS)..];
-    let sentence = sentence(history, violation);
+    let sentence = explainer.sentence(violation);
     let order = violation.order.iter().map(|position| &history.operations[*position]);
     let page = html! {
         style { (PreEscaped(STYLE)) }
@@ -48,14 +48,14 @@ pub fn page(name: &str, history: &History, violation: &Violation) -> String {
                         " The first " (prefix.len() - shown.len()) " operations are left out."
                     }
                 }
-                (time_line(history, shown, violation))
+                (time_line(history, &explainer, shown, violation))
             }
             section aria-labelledby="order" {
                 h2 #order { "A valid order of the operations before" }
                 ol {
-                    @for operation in order { li { (described(history, operation, place)) } }
+                    @for operation in order { li { (described(&explainer, operation)) } }
                     li.violation {
-                        (described(history, &history.operations[violation.operation], place)) ": has no place"
+                        (described(&explainer, &history.operations[violation.operation])) ": has no place"
                     }
                 }
             }
@@ -65,15 +65,15 @@ pub fn page(name: &str, history: &History, violation: &Violation) -> String {
     document(&format!("Not linearizable: {name}"), &page).into_string()
 }
 
-fn described(history: &History, operation: &Operation, place: Place) -> Markup {
+fn described(explainer: &Explainer<'_>, operation: &Operation) -> Markup {
     html! {
-        time { (place.of_moment(operation.invoked)) } " "
-        b { (client(&history.processes[operation.process])) } " " (done(operation))
+        time { (explainer.place(operation.invoked)) } " "
+        b { (explainer.client(operation.process)) } " " (action(&operation.action))
     }
 }
 
 /// A row for each client, and a bar for each operation. Events are at equal distances.
-fn time_line(history: &History, shown: &[usize], violation: &Violation) -> Markup {
+fn time_line(history: &History, explainer: &Explainer<'_>, shown: &[usize], violation: &Violation) -> Markup {
     let (step, height) = SIZE;
     let operations = || shown.iter().map(|position| (*position, &history.operations[*position]));
     let ended = |operation: &Operation| operation.ended.map(|(end, _)| end).filter(|end| end.event <= violation.event);
@@ -87,7 +87,7 @@ fn time_line(history: &History, shown: &[usize], violation: &Violation) -> Marku
     let width = step * events.len();
     html! {
         div.timeline {
-            div.clients { @for name in &clients { div { (client(&history.processes[*name])) } } }
+            div.clients { @for name in &clients { div { (explainer.client(*name)) } } }
             div.bars {
                 svg width=(width) height=(height * clients.len()) role="img" aria-label="The operations of each client" {
                     @for row in 0..clients.len() {
@@ -97,7 +97,7 @@ fn time_line(history: &History, shown: &[usize], violation: &Violation) -> Marku
                         @let row = clients.partition_point(|client| *client < operation.process);
                         @let (begin, end) = (x(operation.invoked), ended(operation).map_or(width, x));
                         g.operation.impossible[position == violation.operation].open[ended(operation).is_none()] {
-                            title { (done(operation)) }
+                            title { (action(&operation.action)) }
                             rect x=(begin) y=(row * height + 4) width=(end - begin) height=(height - 8) rx="4" {}
                             text x=(end - 5) y=(row * height + 19) { (label(&operation.action, end - begin)) }
                         }
