@@ -9,6 +9,7 @@
 //! | `settings` | clusters, workloads and knobs in which situations occur |
 //! | `focus` | the store and the key that most steps concern |
 //! | `step_group` | steps that belong together |
+//! | `regions` | corrects commands that could have no effect |
 //! | `facts` | the facts for which steps wait |
 //! | `failpoints` | failpoints, and slow components |
 //! | `faults` | faults of processes and of the network |
@@ -29,6 +30,7 @@ pub mod failpoints;
 pub mod faults;
 pub mod focus;
 pub mod recovery;
+mod regions;
 pub mod releases;
 pub mod settings;
 pub mod snapshots;

@@ -224,7 +224,7 @@ impl Operator {
             Action::Merge { key, into } => {
                 done(client.merge(&key.bytes(), into.as_ref().map(Key::bytes).as_ref()).await)
             }
-            Action::TransferLeader { key, to } => done(client.transfer_to_store(&key.bytes(), self.store(to)?).await),
+            Action::TransferLeader { key, to } => self.transfer(&key.bytes(), to).await,
             Action::AddPeer { key, store, learner } => {
                 done(client.add_peer(&key.bytes(), self.store(store)?, *learner).await)
             }
@@ -263,6 +263,23 @@ impl Operator {
         let number = self.cluster.id(node.as_str()).number() as u16;
         let store = self.cluster.recorder().with_state(|state| state.store_of(number));
         store.ok_or_else(|| format!("{node} has not started yet"))
+    }
+
+    /// The process that leads the region of a key.
+    fn leader(&self, key: &Bytes) -> Option<String> {
+        let leader = self.cluster.recorder().with_state(|state| {
+            let region = state.regions().into_iter().find(|region| region.contains(key))?;
+            state.leader(region.id)
+        })?;
+        Some(crate::cluster::names(self.cluster.plan())[usize::from(leader)].clone())
+    }
+
+    /// Many situations begin by making sure that a store leads. If it does already, they lack nothing.
+    async fn transfer(&self, key: &Bytes, to: &Node) -> Result<(), String> {
+        match self.client.transfer_to_store(key, self.store(to)?).await {
+            Err(_) if self.leader(key).as_deref() == Some(to.as_str()) => Err(format!("{to} leads the region already")),
+            result => done(result),
+        }
     }
 
     async fn remove_peer(&self, key: &Bytes, store: u64) -> Result<(), String> {
@@ -373,14 +390,7 @@ impl Operator {
     /// Loads the region of a key into the cache of a store, or evicts it. Without a store, the
     /// leader does it.
     fn cache(&self, node: Option<&Node>, key: Bytes, load: bool) -> Result<(), String> {
-        let leader = || {
-            let leader = self.cluster.recorder().with_state(|state| {
-                let region = state.regions().into_iter().find(|region| region.contains(&key))?;
-                state.leader(region.id)
-            });
-            let leader = leader.ok_or_else(|| "the region has no leader".to_owned())?;
-            Ok::<_, String>(crate::cluster::names(self.cluster.plan())[usize::from(leader)].clone())
-        };
+        let leader = || self.leader(&key).ok_or_else(|| "the region has no leader".to_owned());
         let node = node.map_or_else(leader, |node| Ok(node.as_str().to_owned()))?;
         self.on_store(&node, move |store| async move { store.cache(key, load) })
     }

@@ -156,8 +156,11 @@ pub fn spread_replicas(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGro
 pub fn repeated_transfers(focus: &Focus<'_>, stream: &mut Stream) -> Option<StepGroup> {
     let key = focus.key(stream);
     let step_ms = stream.range(100..=1_500);
-    let to = |stream: &mut Stream| Action::TransferLeader { key: key.clone(), to: focus.store(stream) };
-    let steps: Steps = (0..stream.range(2..=5)).map(|turn| (Nanos::millis(turn * step_ms), to(stream))).collect();
+    let (mut steps, mut to) = (Steps::new(), focus.store(stream));
+    for turn in 0..stream.range(2..=5) {
+        steps.push((Nanos::millis(turn * step_ms), Action::TransferLeader { key: key.clone(), to: to.clone() }));
+        to = stream.pick(&focus.others(&to))?.clone();
+    }
     Some(steps.into())
 }
 

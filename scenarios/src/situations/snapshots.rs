@@ -21,11 +21,9 @@ pub fn interrupted_snapshot(focus: &Focus<'_>, merges: bool, stream: &mut Stream
     let (node, others) = one_and_others(focus, stream);
     let leader = if merges { stream.pick(&others).unwrap_or(&node) } else { &node };
     let last = focus.plan.setup.workload.keys - 1;
-    let lead = |at_ms, number| {
-        (Nanos::millis(at_ms), Action::TransferLeader { key: Key::numbered(number), to: leader.clone() })
-    };
-    // The first transfer fails if the store has not yet recovered from an earlier step.
-    let mut steps: Steps = vec![lead(0, 0), lead(0, last), lead(250, 0), lead(250, last)];
+    // An earlier transfer fails if the store has not yet recovered from an earlier step.
+    let lead = |number| (Nanos::millis(250), Action::TransferLeader { key: Key::numbered(number), to: leader.clone() });
+    let mut steps: Steps = vec![lead(0), lead(last)];
     let cut_ms = stream.range(400..=600);
     let tick_ms = focus.plan.knobs.get(knobs::RAFT_TICK).0 / 1_000_000;
     let away_ms = match merges {

@@ -2,6 +2,7 @@
 
 use harness::Stream;
 
+use super::regions;
 use crate::plan::{Action, Keep, Nanos, On, PlanBuilder, When, builder::one_of};
 
 /// Steps, each with the time since the beginning of the group.
@@ -98,6 +99,8 @@ pub fn delayed(by: Nanos, steps: Steps) -> Steps {
 /// Adds the steps of all groups to the plan. Steps that others wait for, or that wait for a fact,
 /// come first. The rest follows in the order of time.
 pub fn place(builder: &mut PlanBuilder, groups: impl Iterator<Item = (Start, StepGroup)>) {
+    let mut groups: Vec<_> = groups.collect();
+    regions::aim(&builder.plan.setup, &mut groups);
     let mut timed = Vec::new();
     for (start, StepGroup { steps, then }) in groups {
         let (when, wait) = match start {

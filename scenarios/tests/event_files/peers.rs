@@ -93,6 +93,15 @@ fn delays() -> Vec<[Case; 2]> {
         pair("work-waits-for-no-tick", "late/a follower", |run, is_wrong| {
             read(boot(run), if is_wrong { 50 } else { 0 })
         }),
+        // A message arrives while the region worker removes the files of a snapshot. That excuses only the next read.
+        pair("work-waits-for-no-tick", "late/a follower", |run, is_wrong| {
+            boot(run).snapshot_applied(2, 5, 5);
+            for wait_ms in [50, if is_wrong { 50 } else { 0 }] {
+                run.fact(2, raft::Fact::MessagesHandled { region: 1, peer: 12, count: 1, instance: 1 })
+                    .wait_ms(wait_ms);
+                run.fact(2, raft::Fact::ReadServed { region: 1, peer: 12, term: 6, by: "replica".into(), applied: 5 });
+            }
+        }),
         pair("work-waits-for-no-tick", "late/a hibernated", |run, is_wrong| {
             boot(run).fact(1, raft::Fact::Hibernated { region: 1, peer: 11 });
             run.fact(1, lifecycle::Fact::Connected { store: 3 });

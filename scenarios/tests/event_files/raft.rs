@@ -371,6 +371,15 @@ fn leads_at_rest(run: &mut RunBuilder) {
     }
 }
 
+/// A read waits for apply. The leader serves a read, revokes its lease, and serves another one after `wait_ms`.
+fn overtaken(run: &mut RunBuilder, wait_ms: u64) {
+    lease(run, 1, 6, 500);
+    run.fact(1, raft::Fact::LeaseReadWaits { region: 1, peer: 11, index: 5 });
+    read_by(run, 1, "lease");
+    run.fact(1, raft::Fact::LeaseRevoked { region: 1, peer: 11, term: 6, reason: "transfer".into() });
+    read_by(run.wait_ms(wait_ms), 1, "lease");
+}
+
 fn leases() -> Vec<Case> {
     vec![
         violates("one-lease", "two-leases", "a second leader gets a lease too early", |run| {
@@ -407,6 +416,16 @@ fn leases() -> Vec<Case> {
             run.fact(1, raft::Fact::LeaseReadWaits { region: 1, peer: 11, index: 5 });
             run.fact(1, raft::Fact::LeaseRevoked { region: 1, peer: 11, term: 6, reason: "transfer".into() });
             read_by(run, 1, "lease");
+        }),
+        passes("lease-covers-reads", "a new read overtakes one that has waited, and then the lease ends", |run| {
+            overtaken(run, 0);
+        }),
+        violates("lease-covers-reads", "read-without-lease", "more reads follow the lease than have waited", |run| {
+            overtaken(run, 0);
+            read_by(run, 1, "lease");
+        }),
+        violates("lease-covers-reads", "read-without-lease", "the read that waited was served long ago", |run| {
+            overtaken(run, 50);
         }),
         violates("lease-begins-with-commit", "lease-begins-late", "a lease counts from a later proposal", |run| {
             run.appended(1, 6, 8, 6, 40).wait_ms(20).committed(1, 6, 8);

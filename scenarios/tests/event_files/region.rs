@@ -8,7 +8,7 @@ use node::{
     region::{Region, Role},
     store::fact::{lifecycle, raft, region as fact},
 };
-use scenarios::event::SimulatorEvent;
+use scenarios::event::{Exit, SimulatorEvent};
 
 use super::{
     Case, passes,
@@ -68,6 +68,21 @@ fn restarts() -> Vec<Case> {
         violates(check, "region-went-back", "a store finds a region as it was before a split", move |run| {
             stop(run);
             run.start(1).state_recovered(1, &region(1, "", "", 1), "normal", 0, 0);
+        }),
+        violates(check, "region-went-back", "only the simulator reports the stop, and a change is forgotten", |run| {
+            let before = region(1, "", "", 1);
+            run.changed(1, &with_peers(&before, 2, &[(11, 1), (12, 2)]), "conf-change", 7);
+            run.simulator(1, SimulatorEvent::ProcessExited { cause: Exit::Stopped });
+            run.start(1).state_recovered(1, &before, "normal", 0, 0);
+        }),
+        passes(check, "a removed store ends without a shutdown", move |run| {
+            run.changed(1, &region(1, "", "m", 2), "split", 7).fact(1, lifecycle::Fact::Retired { store: 1 });
+            run.simulator(1, SimulatorEvent::ProcessExited { cause: Exit::Stopped });
+            run.start(1).state_recovered(1, &region(1, "", "", 1), "normal", 0, 0);
+            started(run);
+            run.simulator(1, SimulatorEvent::ProcessExited { cause: Exit::Stopped });
+            run.start(1).state_recovered(1, &region(1, "", "m", 2), "normal", 0, 0);
+            started(run);
         }),
         passes(check, "a crash took a peer back to the time before its first snapshot", move |run| {
             let empty = Arc::new(Region { id: 1, peers: Vec::new(), ..Region::default() });

@@ -26,6 +26,9 @@ pub const LEASE_COVERS_READS: CheckSpec<Store> = CheckSpec {
     make: || Box::new(LeaseCoversReads::default()),
 };
 
+/// The limit for one poll of the raft loop, which waits for nothing.
+const POLL_NS: u64 = 5_000_000;
+
 #[derive(Default)]
 struct LeaseCoversReads {
     leases: SortedVectorMap<(NodeId, RegionId, PeerId), Lease>,
@@ -37,7 +40,13 @@ struct Lease {
     /// The end by the clock of the holder, and the event that renewed it.
     until: Option<(Instant, u64)>,
     /// Reads that were allowed, and wait until the holder has applied an entry.
-    waiting: Vec<u64>,
+    waiting: Vec<Waiting>,
+}
+
+struct Waiting {
+    index: u64,
+    /// When the holder was first seen to have applied the entry. It serves the read in the same poll.
+    ready_ns: Option<u64>,
 }
 
 impl LeaseCoversReads {
@@ -80,15 +89,24 @@ impl Check<Store> for LeaseCoversReads {
                 }
                 raft::Fact::LeaseReadWaits { region, peer, index } => {
                     self.judge(event, *region, *peer, context)?;
-                    self.leases.entry((node, *region, *peer)).or_default().waiting.push(*index);
+                    self.leases
+                        .entry((node, *region, *peer))
+                        .or_default()
+                        .waiting
+                        .push(Waiting { index: *index, ready_ns: None });
                 }
                 raft::Fact::ReadServed { region, peer, by, applied, .. } if by.as_str() == "lease" => {
-                    let lease = self.leases.entry((node, *region, *peer)).or_default();
-                    match lease.waiting.iter().position(|index| index <= applied) {
-                        Some(position) => {
-                            lease.waiting.remove(position);
-                        }
-                        None => return self.judge(event, *region, *peer, context),
+                    let judged = self.judge(event, *region, *peer, context);
+                    let waiting = &mut self.leases.entry((node, *region, *peer)).or_default().waiting;
+                    for read in waiting.iter_mut().filter(|read| read.index <= *applied) {
+                        read.ready_ns.get_or_insert(event.time_ns);
+                    }
+                    waiting.retain(|read| read.ready_ns.is_none_or(|ready_ns| event.time_ns <= ready_ns + POLL_NS));
+                    // New reads overtake the waiting ones within a poll, and their facts look the same. So only a read
+                    // that the lease does not cover counts as one that has waited.
+                    match waiting.iter().position(|read| read.ready_ns.is_some()) {
+                        Some(position) if judged.is_err() => drop(waiting.remove(position)),
+                        _ => return judged,
                     }
                 }
                 _ => {}

@@ -66,6 +66,9 @@ struct Causes {
     persisted: Option<Cause>,
     /// Anything that a read on a follower can wait for: a message, apply or a snapshot.
     progress: Option<Cause>,
+    /// The region worker has applied a snapshot, and the raft loop may not know it yet. The worker first removes the
+    /// files, so messages cannot end the wait of a read.
+    removes_snapshot: bool,
     generated: Option<Cause>,
 }
 
@@ -118,11 +121,12 @@ impl WorkWaitsForNoTick {
         match fact {
             Fact::Apply(apply::Fact::Persisted { region, .. }) => {
                 let causes = self.causes(node, *region);
-                (causes.persisted, causes.progress) = (Some(now), Some(now));
+                (causes.persisted, causes.progress, causes.removes_snapshot) = (Some(now), Some(now), false);
             }
             Fact::Raft(raft::Fact::MessagesHandled { region, .. }) => self.causes(node, *region).progress = Some(now),
-            // The region worker still removes files before it tells the raft loop.
-            Fact::Snapshot(snapshot::Fact::Applied { region, .. }) => self.causes(node, *region).progress = None,
+            Fact::Snapshot(snapshot::Fact::Applied { region, .. }) => {
+                self.causes(node, *region).removes_snapshot = true
+            }
             Fact::Snapshot(snapshot::Fact::Generated { region, .. }) => {
                 self.causes(node, *region).generated = Some(now)
             }
@@ -150,7 +154,11 @@ impl WorkWaitsForNoTick {
                 (self.causes(node, *source).persisted?, Effect::Local("the store creates the child of a split"))
             }
             Fact::Raft(raft::Fact::ReadServed { region, .. }) if !context.processes().replica(node, *region)?.leads => {
-                (self.causes(node, *region).progress?, Effect::Local("a follower serves a read"))
+                let causes = self.causes(node, *region);
+                if std::mem::take(&mut causes.removes_snapshot) {
+                    causes.progress = None;
+                }
+                (causes.progress?, Effect::Local("a follower serves a read"))
             }
             Fact::Snapshot(snapshot::Fact::Sending { region, .. }) => {
                 (self.causes(node, *region).generated.take()?, Effect::Remote("a leader sends its new snapshot"))

@@ -2,7 +2,8 @@
 //!
 //! A store that has shut down cleanly finds each region at least as its peer last knew it, also if it
 //! starts as another release. It may find a newer state, which apply has written and the peer has not
-//! handled. If its disk lost power, was emptied or had a fault, the checker judges nothing.
+//! handled. If its disk lost power, was emptied or had a fault, the checker judges nothing. The store or the simulator
+//! may report the shutdown.
 
 use std::sync::Arc;
 
@@ -16,7 +17,7 @@ use sorted_vector_map::{SortedVectorMap, SortedVectorSet};
 use harness::verdict::Class;
 
 use super::super::{Check, CheckContext, CheckSpec, Judged, Store, Violation};
-use crate::event::{Body, Event, NodeId, SimulatorEvent, Topic};
+use crate::event::{Body, Event, Exit, NodeId, SimulatorEvent, Topic};
 
 pub const CLEAN_RESTART_KEEPS_REGIONS: CheckSpec<Store> = CheckSpec {
     name: "clean-restart-keeps-regions",
@@ -24,7 +25,7 @@ pub const CLEAN_RESTART_KEEPS_REGIONS: CheckSpec<Store> = CheckSpec {
     class: Class::Safety,
     property: "After a clean restart, also as another release, a store has the regions that it had before.",
     source: "tikv#18003, tikv#18263",
-    topics: &[Topic::Region, Topic::Store, Topic::Disk],
+    topics: &[Topic::Region, Topic::Store, Topic::Disk, Topic::Process],
     make: || Box::new(CleanRestartKeepsRegions::default()),
 };
 
@@ -42,6 +43,8 @@ struct Written {
     removed: SortedVectorSet<RegionId>,
     /// The store has shut down cleanly, and its disk is as it left it.
     has_stopped: bool,
+    /// The store has learned of its removal. Then its process may end without an error, and without a shutdown.
+    is_retired: bool,
     /// The regions that the store has found since its start.
     found: SortedVectorSet<RegionId>,
 }
@@ -71,8 +74,18 @@ impl Check<Store> for CleanRestartKeepsRegions {
                 Ok(())
             }
             Body::Node(Fact::Store(lifecycle::Fact::Stopped { .. })) => {
+                self.store(event).stop();
+                Ok(())
+            }
+            Body::Node(Fact::Store(lifecycle::Fact::Retired { .. })) => {
+                self.store(event).is_retired = true;
+                Ok(())
+            }
+            Body::Simulator(SimulatorEvent::ProcessExited { cause }) => {
                 let store = self.store(event);
-                (store.has_stopped, store.found) = (true, SortedVectorSet::new());
+                if !std::mem::take(&mut store.is_retired) && *cause == Exit::Stopped {
+                    store.stop();
+                }
                 Ok(())
             }
             Body::Node(Fact::Region(region::Fact::StateRecovered { region, peer, state, .. })) => {
@@ -125,6 +138,12 @@ impl Check<Store> for CleanRestartKeepsRegions {
 
     fn reached(&self) -> u64 {
         self.judged
+    }
+}
+
+impl Written {
+    fn stop(&mut self) {
+        (self.has_stopped, self.found) = (true, SortedVectorSet::new());
     }
 }
 
