@@ -38,9 +38,9 @@ pub struct Args {
     /// Simulated time of each run; more time gives steadier figures
     #[arg(long, value_name = "TIME", default_value = "20s", value_parser = |text: &str| text.parse::<Nanos>())]
     simulated: Nanos,
-    /// Number of times that each measurement is repeated; the result is the median
-    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..))]
-    repeat: u64,
+    /// Number of times that each measurement is repeated; the result is the median [default: 3; with a system file, 5]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    pub repeat: Option<u64>,
     /// Measures only the baseline: raft-rs on the simulated network
     #[arg(long)]
     baseline: bool,
@@ -50,6 +50,12 @@ pub struct Args {
     /// Prints a JSON array
     #[arg(long)]
     json: bool,
+}
+
+impl Args {
+    fn repeat(&self) -> u64 {
+        self.repeat.unwrap_or(3)
+    }
 }
 
 /// One figure.
@@ -144,7 +150,7 @@ impl Bench {
     fn compare(&mut self, plan: &Plan) -> anyhow::Result<Comparison> {
         let mut shape = Shape::of(plan);
         let (mut full, mut baseline, mut ratios) = (Vec::new(), Vec::new(), Vec::new());
-        for _ in 0..self.args.repeat {
+        for _ in 0..self.args.repeat() {
             let taken = self.full(plan, &RunOptions::default())?;
             if let Some((outcome, seconds)) = &taken {
                 // The run reads every key once at the end, and a read is not a proposal.
@@ -164,7 +170,7 @@ impl Bench {
     fn checks(&mut self, plan: &Plan) -> anyhow::Result<(Option<f64>, Option<f64>)> {
         let unchecked = RunOptions { without_any_check: true, ..RunOptions::default() };
         let (mut shares, mut operations) = (Vec::new(), Vec::new());
-        for _ in 0..self.args.repeat {
+        for _ in 0..self.args.repeat() {
             let with = self.full(plan, &RunOptions::default())?;
             let without = self.full(plan, &unchecked)?;
             if let (Some((with, with_seconds)), Some((_, without_seconds))) = (with, without) {
@@ -178,7 +184,7 @@ impl Bench {
     /// Simulated seconds per processor second.
     fn idle(&mut self, plan: &Plan) -> anyhow::Result<Option<f64>> {
         let mut rates = Vec::new();
-        for _ in 0..self.args.repeat {
+        for _ in 0..self.args.repeat() {
             if let Some((outcome, seconds)) = self.full(plan, &RunOptions::default())? {
                 rates.push(outcome.stats.simulated_ns as f64 / 1e9 / seconds);
             }
@@ -238,7 +244,7 @@ impl Baseline {
 /// The figures of the baseline in several shapes.
 fn baseline_figures(args: &Args) -> anyhow::Result<Vec<Figure>> {
     let mut turns = shape::BASELINES.map(|_| Vec::new());
-    for _ in 0..args.repeat {
+    for _ in 0..args.repeat() {
         for (turns, &shape) in turns.iter_mut().zip(&shape::BASELINES) {
             turns.push(Baseline::measure(&shape::baseline(shape, args.simulated.duration()))?);
         }

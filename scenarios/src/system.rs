@@ -102,6 +102,7 @@ const SITES: &[SiteTable] = &{
 
 impl System for Store {
     const COMMAND: &'static str = "cargo reenact";
+    const NAME: &'static str = "store";
     const MANAGES_PROCESSES: bool = true;
 
     type Setup = Setup;

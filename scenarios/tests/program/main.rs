@@ -7,6 +7,7 @@
 
 mod documents;
 mod released;
+mod systems;
 
 use std::{
     collections::BTreeSet,

@@ -8,7 +8,7 @@ use std::{
 use harness::plan::Vocabulary;
 use scenarios::{Store, plan::Plan};
 
-use crate::{reenact, stdout};
+use crate::{read, reenact, stdout, write};
 
 /// A copy of the files that this commit wrote, because commands may change them.
 fn files_of(commit: &str) -> tempfile::TempDir {
@@ -98,4 +98,37 @@ fn the_command_zoo_reads_its_results() {
     // No search is as fast as that, so the command reads the file and runs nothing.
     let hint = hints(folder.path(), &["zoo", "--compare", "zoo.json", "--within", "0"], 4);
     assert_eq!(hint, "hint: the command `zoo` is now called `defects`\n");
+}
+
+#[test]
+fn plans_and_states_of_installed_programs_stay_readable() {
+    let folder = files_of("605ba12");
+    let run = |args: &[&str], status| stdout(&reenact(folder.path(), args), status);
+    assert!(run(&["list", "steps", "faults-2.toml", "--json"], 0).contains("\"power-loss\""));
+    assert!(run(&["plan", "redis.toml", "--seed", "1"], 0).contains("do = \"power-loss\""));
+    assert!(run(&["open", "faults-2.state", "--only-files", "--out", "disk"], 0).contains("The files of `primary`"));
+    assert!(folder.path().join("disk/appendonlydir").is_dir());
+    // The plan runs with a program that every machine has.
+    let plan = read(folder.path(), "plan-1.toml");
+    let (start, rest) = plan.split_once("command = ").expect("the plan has a program");
+    let (_, end) = rest.split_once("[run]").expect("the plan has limits");
+    write(folder.path(), "sleeps.toml", &format!("{start}command = 'sleep infinity'\n[run]{end}"));
+    assert!(run(&["replay", "sleeps.toml"], 0).starts_with("pass: sleeps.toml"));
+}
+
+#[test]
+fn a_corpus_of_installed_programs_keeps_its_failures_in_a_merge() {
+    let folder = files_of("605ba12");
+    let run = |args: &[&str]| stdout(&reenact(folder.path(), args), 0);
+    assert_eq!(
+        run(&["corpus", "merge", "corpus-redis", "--corpus", "all"]),
+        "corpus-redis: 2 failures, 2 of them new; 3 seeds added\n"
+    );
+    for corpus in ["corpus-redis", "all"] {
+        let list = run(&["corpus", "list", "--corpus", corpus]);
+        assert!(list.contains("programs-go-on") && !list.contains("note:"), "{list}");
+        assert!(run(&["corpus", "show", "programs", "--corpus", corpus]).contains("Reproduce: cargo reenact replay "));
+        assert!(run(&["report", corpus]).starts_with("2 new, "));
+        assert!(read(folder.path(), &format!("{corpus}/index.html")).contains("Promised: "));
+    }
 }

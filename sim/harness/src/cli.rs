@@ -1,7 +1,9 @@
-//! The command line of a system under test.
+//! The command line of one or several systems under test.
 //!
 //! The `main` function of a program calls [`main`] and gets every command. Plans run in worker
 //! processes of the same program, so an abort or an endless loop affects only one run.
+//!
+//! The files that a command names say which system it is about. Without any, it is about the first one.
 //!
 //! | module | contents |
 //! |---|---|
@@ -10,12 +12,13 @@
 //! | `campaign` | many runs: worker processes, totals, kept failures |
 //! | `output` | tables and reports, for people and for CI servers |
 //! | `input`, `seeds`, `exit` | plan files, ranges of seeds, exit statuses |
+//! | `tested` | tells system files from scenarios |
 //! | `called` | the command that started the program, for lines to copy |
 //! | `meter` | processor time and memory |
 
 pub mod called;
 mod campaign;
-mod check;
+pub(crate) mod check;
 mod compare;
 mod corpus;
 pub mod defects;
@@ -33,13 +36,17 @@ mod report;
 mod run;
 mod seeds;
 mod shrink;
+mod tested;
 mod worker;
 
-use std::{io::Write, panic::AssertUnwindSafe, process::ExitCode};
+use std::{panic::AssertUnwindSafe, path::Path, process::ExitCode, sync::Arc};
 
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use crate::system::System;
+use crate::{
+    any::{AnySystem, Systems},
+    system::System,
+};
 
 /// Commands that only one system has.
 pub trait Commands: Subcommand {
@@ -60,13 +67,13 @@ impl Commands for NoCommands {
 /// Finds bugs in a simulated system. Saves each failure as a plan that repeats it exactly
 #[derive(Parser)]
 #[command(name = "reenact", version, after_help = exit::HELP)]
-struct Cli<C: Subcommand> {
+struct Cli {
     #[command(subcommand)]
-    command: Command<C>,
+    command: Command,
 }
 
 #[derive(Subcommand)]
-enum Command<C: Subcommand> {
+enum Command {
     /// Runs scenarios with many seeds, and keeps the plans that fail
     Run(run::Args),
     /// Runs plans from files, and compares the outcomes with the recorded ones
@@ -96,8 +103,6 @@ enum Command<C: Subcommand> {
     /// The earlier name of `defects`
     #[command(hide = true)]
     Zoo(defects::Args),
-    #[command(flatten)]
-    Own(C),
     /// Runs the plans that arrive on standard input
     #[command(hide = true)]
     Worker(worker::Args),
@@ -105,7 +110,12 @@ enum Command<C: Subcommand> {
 
 /// The command line of a system, for tests of its names and groups.
 pub fn command<S: System, C: Commands>() -> clap::Command {
-    Cli::<C>::command().bin_name(S::command()).mut_subcommand("list", list::with_names::<S>)
+    command_of::<C>(&[AnySystem::of::<S>()])
+}
+
+/// The same for a program with several systems.
+pub fn command_of<C: Commands>(systems: &[&'static AnySystem]) -> clap::Command {
+    Program::new::<C>(systems).command()
 }
 
 /// The `main` function of a system.
@@ -115,39 +125,100 @@ pub fn main<S: System>() -> ExitCode {
 
 /// The `main` function of a system with commands of its own.
 pub fn main_with<S: System, C: Commands>() -> ExitCode {
-    let matches = command::<S, C>().get_matches();
-    let command = match Cli::<C>::from_arg_matches(&matches) {
-        Ok(cli) => cli.command,
-        Err(error) => error.exit(),
-    };
-    // Without this, a panic would exit with 101, which says that cargo could not build the program.
-    let status = std::panic::catch_unwind(AssertUnwindSafe(|| match command {
-        Command::Run(args) => run::run::<S>(args),
-        Command::Replay(args) => replay::replay::<S>(args),
-        Command::Report(args) => report::report::<S>(args),
-        Command::Explain(args) => explain::explain::<S>(args),
-        Command::Plan(args) => plan::plan::<S>(args),
-        Command::List(args) => list::list::<S>(args),
-        Command::Check(args) => check::check::<S>(args),
-        Command::Determinism(args) => determinism::determinism::<S>(args),
-        Command::Compare(args) => compare::compare::<S>(args),
-        Command::Fuzz(args) => fuzz::fuzz::<S>(args),
-        Command::Corpus(args) => corpus::corpus::<S>(args),
-        Command::Shrink(args) => shrink::shrink::<S>(args),
-        Command::Defects(args) => defects::defects::<S>(args),
-        Command::Zoo(args) => defects::zoo::<S>(args),
-        Command::Own(command) => command.run(),
-        Command::Worker(args) => worker::serve::<S>(args),
-    }));
-    ExitCode::from(match status {
-        Ok(Ok(status)) => status,
-        Ok(Err(error)) => {
-            // If standard error is closed, only the exit status reports the error.
-            let _ = anstream::stderr().write_all(format!("error: {error:#}\n").as_bytes());
-            if error.is::<input::Refused>() { exit::USAGE } else { exit::VOID }
+    main_of::<C>(&[AnySystem::of::<S>()])
+}
+
+/// The `main` function of a program with several systems. Each needs a [`System::NAME`].
+pub fn main_of<C: Commands>(systems: &[&'static AnySystem]) -> ExitCode {
+    let program = Program::new::<C>(systems);
+    program.serve(&program.command().get_matches())
+}
+
+/// The `main` function of a system that shares its program with another command line. Returns `None`, and does
+/// nothing, unless the command is one of `C`, or names a system file, a plan or a corpus of this system.
+pub fn main_if_named<S: System, C: Commands>() -> Option<ExitCode> {
+    Program::new::<C>(&[AnySystem::of::<S>()]).serve_if_named()
+}
+
+/// The systems of a program, and its own commands.
+struct Program {
+    systems: Systems,
+    add_own: fn(clap::Command) -> clap::Command,
+    run_own: fn(&ArgMatches) -> anyhow::Result<u8>,
+}
+
+impl Program {
+    fn new<C: Commands>(systems: &[&'static AnySystem]) -> Self {
+        Self {
+            systems: Systems::new(systems),
+            add_own: C::augment_subcommands,
+            run_own: |matches| C::from_arg_matches(matches).unwrap_or_else(|error| error.exit()).run(),
         }
-        Err(_) => exit::VOID,
-    })
+    }
+
+    fn command(&self) -> clap::Command {
+        let common = Cli::command().bin_name(&self.systems.first().command);
+        let about = common.get_about().cloned().unwrap_or_default();
+        // clap takes the description of the own commands for that of the program.
+        let all = (self.add_own)(common).about(about).long_about(None);
+        all.mut_subcommand("list", |list| list::with_names(list, self.systems))
+    }
+
+    fn serve_if_named(&self) -> Option<ExitCode> {
+        let matches = self.command().try_get_matches().ok()?;
+        let (name, mut own) = matches.subcommand()?;
+        own = own.subcommand().map_or(own, |(_, inner)| inner);
+        let system = self.systems.first();
+        let is_named = |value: &Path| match name {
+            "worker" => value == system.name,
+            _ if value.is_dir() => corpus::system_of(self.systems, value).is_some(),
+            _ => input::is_about(self.systems, value),
+        };
+        let names = ["scenarios", "scenario", "before", "files", "file", "system", "plan", "from", "corpus", "tests"];
+        let mut values = names.iter().filter_map(|id| own.try_get_raw(id).ok()?).flatten();
+        let is_ours = !Command::has_subcommand(name) || name != "check" && values.any(|value| is_named(value.as_ref()));
+        is_ours.then(|| self.serve(&matches))
+    }
+
+    fn serve(&self, matches: &ArgMatches) -> ExitCode {
+        // Without this, a panic would exit with 101, which says that cargo could not build the program.
+        ExitCode::from(match std::panic::catch_unwind(AssertUnwindSafe(|| self.run(matches))) {
+            Ok(Ok(status)) => status,
+            Ok(Err(error)) => {
+                output::print_error(&format!("error: {error:#}"));
+                if error.is::<input::Refused>() { exit::USAGE } else { exit::VOID }
+            }
+            Err(_) => exit::VOID,
+        })
+    }
+
+    fn run(&self, matches: &ArgMatches) -> anyhow::Result<u8> {
+        if matches.subcommand_name() != Some("worker") {
+            // If the caller ignores this signal, nobody can wait for a child. A handler undoes that, also in children.
+            signal_hook::flag::register(signal_hook::consts::SIGCHLD, Arc::default())?;
+        }
+        if !matches.subcommand_name().is_some_and(Command::has_subcommand) {
+            return (self.run_own)(matches);
+        }
+        let systems = self.systems;
+        match Cli::from_arg_matches(matches).unwrap_or_else(|error| error.exit()).command {
+            Command::Run(args) => run::run(systems, args),
+            Command::Replay(args) => replay::replay(systems, args),
+            Command::Report(args) => report::report(systems, args),
+            Command::Explain(args) => explain::explain(systems, args),
+            Command::Plan(args) => plan::plan(systems, args),
+            Command::List(args) => list::list(systems, args),
+            Command::Check(args) => systems.first().typed.check(args),
+            Command::Determinism(args) => determinism::determinism(systems, args),
+            Command::Compare(args) => compare::compare(systems, args),
+            Command::Fuzz(args) => fuzz::fuzz(systems, args),
+            Command::Corpus(args) => corpus::corpus(systems, args),
+            Command::Shrink(args) => shrink::shrink(systems, args),
+            Command::Defects(args) => defects::search_for(systems, args),
+            Command::Zoo(args) => defects::search_as_zoo(systems, args),
+            Command::Worker(args) => worker::serve(systems, args),
+        }
+    }
 }
 
 #[cfg(test)]

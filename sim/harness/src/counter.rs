@@ -3,9 +3,7 @@
 //! The step `add` raises the counter and syncs it to a disk. The step `crash` restarts the process
 //! from that disk. With a defect, the process does not sync, and a crash loses additions.
 //!
-//! The counter is part of the library because that makes builds faster. Much of the harness is
-//! generic, so the compiler translates it again for each system. It reuses the code that does not
-//! depend on the system, but only if the library itself needs that code for some system.
+//! The functions that use generic code are inlined, so that the compiler translates them only for the tests.
 
 use std::{
     collections::BTreeSet,
@@ -100,6 +98,7 @@ impl System for Counter {
 
     harness::small_system!();
 
+    #[inline]
     fn run(plan: &Plan<Self>, options: &RunOptions) -> Outcome {
         if plan.test_defects.iter().any(|defect| defect == IS_SLOW) {
             std::thread::sleep(Duration::from_millis(500));
@@ -184,6 +183,7 @@ impl System for Counter {
 }
 
 /// The command line of the counter.
+#[inline]
 pub fn main() -> ExitCode {
     crate::cli::main::<Counter>()
 }

@@ -23,6 +23,7 @@
 //! | [`verdict`] | classes and fingerprints of outcomes |
 //! | [`registry`] | the tables of a system as `list` shows them |
 //! | [`renamed`] | old names, which plans and event files may still have |
+//! | [`any`] | systems and plans without their types |
 //! | [`cli`] | the command line |
 //! | [`shrink`] | finds a smaller plan that fails in the same way |
 //! | [`seed`] | seeds, named splits and random streams |
@@ -33,6 +34,7 @@
 //! The harness knows no store and no simulator, so a system may run in any way, as long as its runs
 //! repeat exactly.
 
+pub mod any;
 pub mod check;
 pub mod cli;
 pub mod costs;

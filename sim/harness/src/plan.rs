@@ -35,17 +35,21 @@ pub use self::{
     field::{Context, Field, Fields, Spot},
     knobs::{Between, Knob, KnobSpec, KnobType, KnobValue, Knobs},
     name::{Endpoint, Node, Nodes, PointAction, Sides, Site},
-    parse::read_file,
+    parse::{is_plan, read_file},
     quantity::{Nanos, Ratio, SignedNanos, Size},
     recorded::Recorded,
     step::{FactValue, On, Step, When},
     vocabulary::{FactSpec, FieldKind, Vocabulary, Words},
 };
 
+pub(crate) use self::{parse::text_of, print::comment};
 use crate::system::System;
 
 /// The version of the text form.
 pub const FORMAT: i64 = 1;
+
+/// The key with the name of the system that a plan tests.
+pub(crate) const TESTS: &str = "tests";
 
 /// Everything that a run depends on.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -60,9 +60,17 @@ pub fn lists<S: System>() -> Vec<List> {
     lists
 }
 
+/// Stands for a system file in lines to copy.
+pub(crate) const SYSTEM_FILE: &str = "SYSTEM.toml";
+
+/// The command that runs plans of the system.
+fn run<S: System>() -> String {
+    if S::NEEDS_SYSTEM_FILE { format!("{} run {SYSTEM_FILE}", S::command()) } else { format!("{} run", S::command()) }
+}
+
 fn all_scenarios<S: System>() -> Vec<Entry> {
     let entry = |scenario: &'static scenario::Scenario<S>| {
-        let entry = Entry::new(scenario.name, scenario.doc, format!("{} run {}", S::command(), scenario.name));
+        let entry = Entry::new(scenario.name, scenario.doc, format!("{} {}", run::<S>(), scenario.name));
         scenario.histories.iter().fold(entry, |entry, history| entry.with(history.name, history.doc))
     };
     scenario::all::<S>().map(entry).collect()
@@ -71,7 +79,7 @@ fn all_scenarios<S: System>() -> Vec<Entry> {
 /// Historic defects, with the scenario that re-enacts each and the checker that must catch it.
 pub fn defects<S: System>() -> Vec<Entry> {
     let entry = |defect: &'static failpoints::Defect| {
-        let entry = Entry::new(defect.id(), defect.doc(), format!("{} run --defect {}", S::command(), defect.id()))
+        let entry = Entry::new(defect.id(), defect.doc(), format!("{} --defect {}", run::<S>(), defect.id()))
             .with("upstream", defect.upstream())
             .with("mechanism", defect.mechanism());
         match scenario::of_defect::<S>(defect.id()) {
@@ -84,7 +92,7 @@ pub fn defects<S: System>() -> Vec<Entry> {
 
 fn checks<S: System>() -> Vec<Entry> {
     let entry = |check: &crate::check::CheckSpec<S>| {
-        Entry::new(check.name, check.property, format!("{} run --without-check {}", S::command(), check.name))
+        Entry::new(check.name, check.property, format!("{} --without-check {}", run::<S>(), check.name))
             .with("family", check.family)
             .with("class", check.class.as_str())
             .with("source", check.source)

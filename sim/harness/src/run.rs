@@ -28,6 +28,13 @@ use crate::{
 pub const WORKER_DEFECTS: &[&str] =
     &["worker-aborts", "worker-allocates", "worker-hangs", "worker-overflows-stack", "worker-panics"];
 
+/// The name that reports show instead of a checker if a run has used up its real time. Where such a run stops
+/// depends on the machine, so two of them count as equal.
+pub const RUN_TIMEOUT: &str = "run-timeout";
+
+/// The name that reports show instead of a checker if no fault of a plan did anything.
+pub(crate) const FAULTS_TOOK_EFFECT: &str = "faults-took-effect";
+
 /// How a run is observed. Only `redraw` and `losses` change the run itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunOptions {
@@ -213,7 +220,7 @@ impl Outcome {
                 other(Class::Unarmed, "triggers-reached", format!("the run never reached `{name}`"))
             }
             (None, None, None) if recorded.is_idle => {
-                other(Class::Unarmed, "faults-took-effect", "no fault of the plan did anything".to_owned())
+                other(Class::Unarmed, FAULTS_TOOK_EFFECT, "no fault of the plan did anything".to_owned())
             }
             (None, None, None) => Verdict::pass(steps, simulated_ns, trace_hash),
         };

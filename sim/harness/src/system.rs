@@ -26,7 +26,7 @@ use crate::{
     renamed::Renamed,
     report::Subject,
     run::{Coverage, LeftOut, Outcome, RunOptions},
-    scenario::Scenario,
+    scenario::{GenerateOptions, Scenario},
     trigger::PatternSpec,
 };
 
@@ -35,6 +35,21 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
     /// The command with which cargo starts the program: `cargo reenact`. If it is empty, lines to
     /// copy have the path of the program instead.
     const COMMAND: &'static str;
+
+    /// The name by which plans and corpora say that they belong to this system. Only a program with several
+    /// systems needs it.
+    const NAME: &'static str = "";
+
+    /// Whether the system has no plans without a system file. See [`System::read_setup`].
+    const NEEDS_SYSTEM_FILE: bool = false;
+
+    /// The default of `--run-timeout`.
+    const RUN_TIMEOUT: Duration = Duration::from_secs(120);
+
+    /// Variables of the environment without which the workers of earlier builds do not serve this system. The
+    /// command `compare` sets them to an empty text.
+    #[doc(hidden)]
+    const EARLIER_WORKER_VARIABLES: &'static [&'static str] = &[];
 
     /// The command that started the program, for lines to copy.
     fn command() -> String {
@@ -64,8 +79,8 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
     /// Runs one plan. The outcome depends on the plan and on nothing else.
     fn run(plan: &Plan<Self>, options: &RunOptions) -> Outcome;
 
-    /// The same, in a worker process that is killed after the real time `limit`. A system can end the run a little
-    /// earlier, and say what was busy.
+    /// The same, in a worker process. The run should end after the real time `limit`, and say what was busy. The
+    /// worker is killed a few seconds later.
     fn run_within(plan: &Plan<Self>, options: &RunOptions, limit: Duration) -> Outcome {
         let _ = limit;
         Self::run(plan, options)
@@ -163,6 +178,12 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
         Vec::new()
     }
 
+    /// The same for the setup of a system file.
+    fn left_out_for(setup: &Self::Setup) -> Vec<LeftOut> {
+        let _ = setup;
+        Self::left_out()
+    }
+
     /// Names that have changed. Plans and event files may still have the old ones.
     fn renamed() -> &'static [Renamed] {
         &[]
@@ -180,11 +201,21 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
         true
     }
 
-    /// Reads the setup of plans from a file that people write, for the command `compare`. Returns `None` if a name
-    /// on the command line is that of no such file, as always if the system has none.
+    /// Reads the setup of plans from a file that people write, a *system file*. Returns `None` if a name on the
+    /// command line is that of no such file, as always if the system has none.
     fn read_setup(name: &Path) -> Option<Result<Self::Setup, input::Refused>> {
         let _ = name;
         None
+    }
+
+    /// Makes the plan of a scenario and a seed for the setup of a system file.
+    fn generate_for(
+        setup: &Self::Setup,
+        scenario: &Scenario<Self>,
+        seed: u64,
+        options: &GenerateOptions,
+    ) -> Plan<Self> {
+        Plan { setup: setup.clone(), ..(scenario.generate)(seed, options) }
     }
 
     /// Explains the failure of a plan, with further runs if that helps. Reports show these lines.

@@ -27,7 +27,8 @@ pub enum Class {
     Unarmed,
     /// A checker ran out of its budget.
     Inconclusive,
-    /// Reenact itself failed: a bug, a lost worker process, or a trace that does not repeat.
+    /// The run has no verdict: its set-up is wrong, its worker process was lost, its trace does not repeat, or
+    /// Reenact has a bug.
     Harness,
 }
 
@@ -114,7 +115,7 @@ impl Verdict {
         }
     }
 
-    /// A failure of Reenact itself, without a trace.
+    /// A run without a verdict and without a trace.
     pub fn harness(check: &str, detail: impl Into<String>) -> Self {
         Self::new(Class::Harness, check, detail, 0, 0, 0)
     }

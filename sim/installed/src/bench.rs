@@ -1,6 +1,10 @@
 //! `bench`: measures how much processor time the simulated machines need, next to the real kernel.
 
-use std::{thread, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    thread,
+    time::Duration,
+};
 
 use harness::{
     Plan, RunOptions, System as _,
@@ -10,12 +14,12 @@ use harness::{
 use linux::machine::{MachineError, native::RealKernel};
 
 use crate::{
-    program,
     run::{
         self, Purpose, World,
         commands::{command, operations},
     },
     system::Installed,
+    system_file,
 };
 
 /// The time that servers on the real kernel get to start.
@@ -24,35 +28,35 @@ const START: Duration = Duration::from_secs(1);
 /// Arguments of `bench`.
 #[derive(clap::Args)]
 pub struct Args {
-    /// Number of times that each measurement is repeated; the result is the median
-    #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..))]
-    repeat: u64,
+    /// The system file
+    #[arg(value_name = "SYSTEM.toml")]
+    pub system: PathBuf,
+    /// Number of times that each measurement is repeated; the result is the median [default: 5]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    pub repeat: Option<u64>,
 }
 
-impl Args {
-    /// Measures and prints the times.
-    pub fn measure(&self) -> Result<u8, Refused> {
-        let system = program::named().ok_or_else(|| Refused("name a system file after `bench`".to_owned()))?;
-        let mut plan = Plan::<Installed>::new(Installed::swarm().name, 1, system);
-        let (mut simulated, mut real) = (Vec::new(), Vec::new());
-        for seed in 1..=self.repeat {
-            plan.seed = seed;
-            let seconds =
-                |purpose| run::measure(&plan, purpose).map_err(|error| Refused(format!("cannot measure: {error}")));
-            simulated.push(seconds(Purpose::Measure)?);
-            real.push(seconds(Purpose::MeasureRealKernel)?);
-        }
-        let figure = |seconds| median(seconds).expect("there is at least one measurement");
-        let (simulated, real) = (figure(simulated), figure(real));
-        output::print(&format!(
-            "The processor time of servers and clients, without faults:\n\
-             simulated machines  {simulated:>7.2} s\n\
-             real kernel         {real:>7.2} s, all programs on one address\n\
-             ratio               {:>7.2}\n",
-            simulated / real.max(0.001)
-        ));
-        Ok(exit::PASSED)
+/// Measures and prints the times of a system file.
+pub fn measure(file: &Path, repeat: Option<u64>) -> Result<u8, Refused> {
+    let mut plan = Plan::<Installed>::new(Installed::swarm().name, 1, system_file::read(file).map_err(Refused)?);
+    let (mut simulated, mut real) = (Vec::new(), Vec::new());
+    for seed in 1..=repeat.unwrap_or(5) {
+        plan.seed = seed;
+        let seconds =
+            |purpose| run::measure(&plan, purpose).map_err(|error| Refused(format!("cannot measure: {error}")));
+        simulated.push(seconds(Purpose::Measure)?);
+        real.push(seconds(Purpose::MeasureRealKernel)?);
     }
+    let figure = |seconds| median(seconds).expect("there is at least one measurement");
+    let (simulated, real) = (figure(simulated), figure(real));
+    output::print(&format!(
+        "The processor time of servers and clients, without faults:\n\
+         simulated machines  {simulated:>7.2} s\n\
+         real kernel         {real:>7.2} s, all programs on one address\n\
+         ratio               {:>7.2}\n",
+        simulated / real.max(0.001)
+    ));
+    Ok(exit::PASSED)
 }
 
 /// Runs a plan in this isolated process. Returns the processor time.

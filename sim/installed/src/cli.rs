@@ -14,7 +14,7 @@ pub enum Commands {
 impl harness::cli::Commands for Commands {
     fn run(self) -> anyhow::Result<u8> {
         match self {
-            Self::Bench(args) => Ok(args.measure()?),
+            Self::Bench(args) => Ok(bench::measure(&args.system, args.repeat)?),
             Self::Open(args) => Ok(args.open()?),
         }
     }

@@ -24,7 +24,8 @@
 //! | `cli` | the commands that only installed programs have |
 //! | `bench` | compares the processor time with that of the real kernel |
 //! | `open` | starts a real program on the disk of a failure |
-//! | `program` | recognises system files among the arguments of a command |
+//! | `system_file` | finds and reads the system file that a command names |
+//! | `program` | the `main` functions |
 
 mod bench;
 mod check;
@@ -39,8 +40,11 @@ mod run;
 mod steps;
 mod swarm;
 mod system;
+mod system_file;
 
 pub use self::{
-    program::{alone, main},
+    bench::measure as bench,
+    open::Args as OpenArgs,
+    program::{alone, inside, main, system},
     system::Installed,
 };

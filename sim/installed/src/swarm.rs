@@ -8,7 +8,6 @@ use harness::{
 
 use crate::{
     description::Description,
-    program,
     steps::{Action, DiskFault, kinds},
     system::Installed,
 };
@@ -18,8 +17,11 @@ pub const FAULTS: Scenario<Installed> = Scenario {
     name: "faults",
     doc: "Random faults, then time to recover, and questions to every machine.",
     histories: &[],
-    generate,
+    generate: |seed, options| generate(&Description::parse(IDLE, ".").expect("the text is valid"), seed, options),
 };
+
+/// The system of a program that asks for a plan without a system file. No command does.
+const IDLE: &str = "node.server.command = 'sleep infinity'";
 
 /// The kinds of steps that random plans have.
 pub fn drawn(system: &Description) -> Vec<&'static str> {
@@ -39,8 +41,8 @@ pub fn drawn(system: &Description) -> Vec<&'static str> {
 /// The most steps of a random plan.
 const STEPS_MAX: u64 = 8;
 
-fn generate(seed: u64, options: &GenerateOptions) -> Plan<Installed> {
-    let system = &program::named().expect("the command names a system file");
+/// The plan of a seed.
+pub fn generate(system: &Description, seed: u64, options: &GenerateOptions) -> Plan<Installed> {
     let mut plan = Plan::new(FAULTS.name, seed, system.clone());
     plan.defects.clone_from(&options.defects);
     let stream = &mut Seed::new(seed).split("faults").stream();

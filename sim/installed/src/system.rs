@@ -1,10 +1,10 @@
 //! Installed programs as a system for the harness.
 
-use std::path::Path;
+use std::{path::Path, time::Duration};
 
 use failpoints::Catalog;
 use harness::{
-    Outcome, Plan, RunOptions, Scenario, System,
+    GenerateOptions, Outcome, Plan, RunOptions, Scenario, System,
     check::CheckSpec,
     cli::input::Refused,
     event::{Event, Value},
@@ -17,9 +17,10 @@ use crate::{
     check,
     description::Description,
     facts::{Fact, Operation},
-    program, run,
+    run,
     steps::{Action, kinds},
-    swarm::{FAULTS, drawn},
+    swarm::{self, FAULTS, drawn},
+    system_file,
 };
 
 failpoints::defects! {
@@ -36,6 +37,11 @@ pub struct Installed;
 
 impl System for Installed {
     const COMMAND: &'static str = "cargo reenact";
+    const NAME: &'static str = "installed";
+    const NEEDS_SYSTEM_FILE: bool = true;
+    /// Real programs take longer than simulated ones.
+    const RUN_TIMEOUT: Duration = Duration::from_secs(600);
+    const EARLIER_WORKER_VARIABLES: &'static [&'static str] = &["REENACT_SYSTEM"];
     const MANAGES_PROCESSES: bool = true;
 
     type Setup = Description;
@@ -86,19 +92,31 @@ impl System for Installed {
     }
 
     fn read_setup(name: &Path) -> Option<Result<Description, Refused>> {
-        program::compared(name).map(|system| system.map_err(Refused))
+        system_file::is_named(name).then(|| system_file::read(name).map_err(Refused))
+    }
+
+    fn generate_for(system: &Description, _: &Scenario<Self>, seed: u64, options: &GenerateOptions) -> Plan<Self> {
+        swarm::generate(system, seed, options)
     }
 
     fn left_out() -> Vec<LeftOut> {
-        let drawn = program::named().as_ref().map(drawn).unwrap_or_default();
-        let left = kinds().into_iter().filter(|kind| !drawn.contains(kind));
-        let reason = "the system file does not ask for it, or the system has no use for it";
-        left.map(|kind| LeftOut { target: Target::Step, name: kind, reason }).collect()
+        left_out(&[])
+    }
+
+    fn left_out_for(system: &Description) -> Vec<LeftOut> {
+        left_out(&drawn(system))
     }
 
     fn timeline_facts() -> &'static [&'static str] {
         &["silent", "ended", "alarm", "power-lost", "judged"]
     }
+}
+
+/// The kinds of steps that are not drawn.
+fn left_out(drawn: &[&str]) -> Vec<LeftOut> {
+    let left = kinds().into_iter().filter(|kind| !drawn.contains(kind));
+    let reason = "the system file does not ask for it, or the system has no use for it";
+    left.map(|kind| LeftOut { target: Target::Step, name: kind, reason }).collect()
 }
 
 /// The rules for what a power loss leaves, if the step does not say it.

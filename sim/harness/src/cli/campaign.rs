@@ -6,6 +6,7 @@
 //! | `tally` | totals by scenario, for `run` |
 //! | `coverage` | totals of a campaign, for `fuzz` |
 //! | `keep` | writes the plan and the report of a failure |
+//! | `known` | failures that a team knows |
 //! | `intervals` | sets of seeds |
 //! | `interrupt` | signals that stop the program |
 
@@ -13,6 +14,7 @@ pub mod coverage;
 pub mod interrupt;
 pub mod intervals;
 pub mod keep;
+pub mod known;
 pub mod pool;
 pub mod tally;
 

@@ -11,19 +11,19 @@ use comfy_table::{CellAlignment, Table, presets};
 use indicatif::ProgressBar;
 
 use crate::{
+    any::{AnyPlan, Systems},
     cli::{
         campaign::pool::Pool,
         exit, input,
         output::{self, progress},
         run::PoolArgs,
         seeds::Seeds,
+        tested::Tested,
         worker::Job,
     },
     costs::{Change, Comparison, RUNS_MIN, TIME, WAITING},
-    plan::Plan,
     run::Outcome,
     scenario::GenerateOptions,
-    system::{Setup, System},
     verdict::Class,
 };
 
@@ -46,7 +46,7 @@ Exit status:
 pub struct Args {
     /// The earlier build: this program, compiled from other code. Or the first of two system files
     #[arg(value_name = "PROGRAM")]
-    before: PathBuf,
+    before: Option<PathBuf>,
     /// Scenarios to run, after the second system file if there are two [default: all]
     scenarios: Vec<String>,
     /// Seeds to run, both ends included
@@ -63,14 +63,16 @@ pub struct Args {
 }
 
 /// Compares the costs, and prints them.
-pub fn compare<S: System>(mut args: Args) -> anyhow::Result<u8> {
-    let sides = sides::<S>(&args.before, &mut args.scenarios)?;
-    args.per.as_deref().map(input::fact::<S>).transpose()?;
-    let plans = input::plans::<S>(&args.scenarios, &args.seeds, &GenerateOptions::default())?;
+pub fn compare(systems: Systems, args: Args) -> anyhow::Result<u8> {
+    let missing = "name an earlier PROGRAM, or name two system files, such as `compare redis-7.toml redis-8.toml`";
+    let before = args.before.ok_or_else(|| input::Refused(missing.to_owned()))?;
+    let (sides, tested, scenarios) = sides(systems, &before, &args.scenarios)?;
+    input::names("fact", args.per.as_slice(), tested.system.vocabulary.facts.iter().map(|fact| fact.name))?;
+    let plans = tested.plans(scenarios, args.seeds, &GenerateOptions::default());
     let bar = progress::bar(2 * plans.len() as u64);
     let [before, now] = &sides;
-    let earlier = before.run(&plans, args.pool.pool(false), &bar)?;
-    let latest = now.run(&plans, args.pool.pool(false), &bar)?;
+    let earlier = before.run(&plans, args.pool.pool(tested.system, false), &bar)?;
+    let latest = now.run(&plans, args.pool.pool(tested.system, false), &bar)?;
     bar.finish_and_clear();
 
     let passes = |outcome: &Outcome| matches!(outcome.verdict.class, Class::Pass | Class::Unarmed);
@@ -124,21 +126,21 @@ pub fn compare<S: System>(mut args: Args) -> anyhow::Result<u8> {
 }
 
 /// One of the two things that are compared.
-struct Side<S: System> {
+struct Side {
     /// Its name in the output.
     name: String,
     /// The program that runs the plans, if it is not this one.
     program: Option<&'static Path>,
     /// The setup of the plans, if they do not have it already.
-    setup: Option<S::Setup>,
+    setup: Option<AnyPlan>,
 }
 
-impl<S: System> Side<S> {
+impl Side {
     /// Runs all plans. Returns an error if none of them can run.
-    fn run(&self, plans: &[Plan<S>], pool: Pool, bar: &ProgressBar) -> anyhow::Result<Vec<Outcome>> {
+    fn run(&self, plans: &[AnyPlan], pool: Pool, bar: &ProgressBar) -> anyhow::Result<Vec<Outcome>> {
         let mut outcomes = BTreeMap::new();
         let jobs = (0..).zip(plans).map(|(number, plan)| match &self.setup {
-            Some(setup) => Job::new(number, &Plan { setup: setup.clone(), ..plan.clone() }),
+            Some(setup) => Job::new(number, &plan.system.typed.with_setup(plan, setup)),
             None => Job::new(number, plan),
         });
         let done = Pool { program: self.program, ..pool }.run(jobs, |done| {
@@ -164,32 +166,33 @@ impl<S: System> Side<S> {
     }
 }
 
-/// Both sides of the comparison: two builds, or two system files. Takes the second file out of the names of scenarios.
-fn sides<S: System>(before: &Path, scenarios: &mut Vec<String>) -> Result<[Side<S>; 2], input::Refused> {
-    let second = scenarios.first().map(PathBuf::from);
-    let now = second.as_deref().and_then(S::read_setup).transpose()?;
-    if now.is_some() {
-        scenarios.remove(0);
-    }
+/// Both sides of the comparison: two builds, or two system files. The plans are drawn for the second one, with
+/// these scenarios.
+fn sides(
+    systems: Systems,
+    before: &Path,
+    names: &[String],
+) -> Result<([Side; 2], Tested, Vec<&'static str>), input::Refused> {
     let name = |path: &Path| path.display().to_string();
-    let Some(earlier) = S::read_setup(before).transpose()? else {
+    let Some(Tested { file: Some((_, earlier)), .. }) = Tested::read(systems, before)? else {
         let program = std::fs::metadata(before)
             .and_then(|_| std::path::absolute(before))
             .map_err(|error| input::Refused(format!("cannot find the earlier build {}: {error}", name(before))))?;
-        let program: Option<&'static Path> = Some(Box::leak(program.into_boxed_path()));
-        return Ok([
-            Side { name: "the earlier build".to_owned(), program, setup: now.clone() },
-            Side { name: "this build".to_owned(), program: None, setup: now },
-        ]);
+        let (tested, scenarios) = Tested::of_names(systems, names)?;
+        let side = |name: &str, program| Side { name: name.to_owned(), program, setup: None };
+        let sides = [side("the earlier build", Some(&*Box::leak(program.into_boxed_path()))), side("this build", None)];
+        return Ok((sides, tested, scenarios));
     };
-    let Some((now, second)) = now.zip(second.as_deref()) else {
-        let found = second.map(|second| format!(", not {}", name(&second))).unwrap_or_default();
+    let second = names.first().map(|second| Tested::read(systems, Path::new(second))).transpose()?.flatten();
+    let Some(tested) = second.filter(|second| second.system.is(earlier.system)) else {
+        let found = names.first().map(|second| format!(", not {second}")).unwrap_or_default();
         let why = format!("name the system file to compare with {} behind it{found}", name(before));
         return Err(input::Refused(why));
     };
-    let names = [name(before), name(second)];
+    let scenarios = names[1..].iter().map(|name| input::scenario_of(tested.system, name)).collect::<Result<_, _>>()?;
+    let machines = [Some(&earlier), tested.setup()].map(|setup| setup.map_or(&[][..], |setup| &setup.body.endpoints));
+    let names = [name(before), names[0].clone()];
     for (here, there) in [(0, 1), (1, 0)] {
-        let machines = [&earlier, &now].map(Setup::endpoints);
         if let Some(machine) = machines[here].iter().find(|machine| !machines[there].contains(machine)) {
             let (here, there) = (&names[here], &names[there]);
             let why = "the same faults need the same machines";
@@ -197,7 +200,9 @@ fn sides<S: System>(before: &Path, scenarios: &mut Vec<String>) -> Result<[Side<
         }
     }
     let [one, other] = names;
-    Ok([Side { name: one, program: None, setup: Some(earlier) }, Side { name: other, program: None, setup: Some(now) }])
+    let sides =
+        [Side { name: one, program: None, setup: Some(earlier) }, Side { name: other, program: None, setup: None }];
+    Ok((sides, tested, scenarios))
 }
 
 /// Prints all costs. Returns whether one of them has grown by more than the limit, in percent. `None` if there are too

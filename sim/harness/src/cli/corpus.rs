@@ -7,7 +7,7 @@
 //! | `folder` | the files of a corpus, its campaigns, and its lock |
 //! | `shard` | the finished seeds of one part of a campaign |
 //! | `failure` | one failure |
-//! | `sorted` | the status of failures: new, ongoing, rare or resolved |
+//! | `sorted` | the status of failures: new, ongoing, known, rare or resolved |
 //! | `reader` | reads files that may be damaged |
 //! | `prune`, `merge` | the commands that change a corpus |
 
@@ -31,16 +31,34 @@ use self::{
     sorted::{Overview, Sorted},
 };
 use crate::{
+    any::{AnySystem, Systems},
     cli::{
         called, exit,
         input::Refused,
         output::{self, counted},
+        tested::Tested,
     },
-    system::System,
 };
 
 /// The folder of the corpus unless `--corpus` names another one.
 pub const DEFAULT: &str = "target/reenact/corpus";
+
+/// The corpus of a command: the named one, or one for each system file.
+pub fn dir(named: Option<&Path>, system_file: Option<&Path>) -> PathBuf {
+    match (named, system_file) {
+        (Some(named), _) => named.to_owned(),
+        (None, Some(file)) => Path::new("target/reenact/corpus-of").join(file.file_stem().unwrap_or_default()),
+        (None, None) => DEFAULT.into(),
+    }
+}
+
+/// The system whose campaign or failures a folder has, if it is a corpus.
+pub fn system_of(systems: Systems, dir: &Path) -> Option<&'static AnySystem> {
+    let (folder, reader) = (Folder::open(systems, dir).ok()?, &mut Reader::read_only());
+    let of_campaign = folder.header(reader).ok()?.and_then(|header| header.identity.system(systems));
+    of_campaign
+        .or_else(|| folder.failures(reader).ok()?.iter().find_map(|failure| Some(failure.plans().next()?.1.system)))
+}
 
 /// The hash in names of failures and sources: FNV-1a. Corpora have its values, so it must not change.
 pub fn hash(text: &str) -> u64 {
@@ -56,7 +74,7 @@ pub struct Args {
 
 #[derive(clap::Subcommand)]
 enum Command {
-    /// Lists all failures: new, ongoing, rare and resolved ones
+    /// Lists all failures: new, ongoing, known, rare and resolved ones
     List(ListArgs),
     /// Shows one failure with commands that repeat it
     Show(ShowArgs),
@@ -74,10 +92,31 @@ pub struct CorpusArg {
     corpus: PathBuf,
 }
 
+/// The arguments that name a corpus, by its folder or by its system file.
+#[derive(clap::Args)]
+pub struct NamedCorpus {
+    /// The system file of the campaign
+    #[arg(value_name = "SYSTEM.toml")]
+    system: Option<PathBuf>,
+    /// Folder of the corpus [default: target/reenact/corpus, or target/reenact/corpus-of/SYSTEM]
+    #[arg(long, value_name = "DIR")]
+    corpus: Option<PathBuf>,
+}
+
+impl NamedCorpus {
+    fn dir(&self, systems: Systems) -> Result<PathBuf, Refused> {
+        if let Some(folder) = self.system.as_ref().filter(|path| path.is_dir()) {
+            return Err(Refused(format!("{} is a folder; name a corpus with --corpus", folder.display())));
+        }
+        self.system.as_deref().map(|file| Tested::of_file(systems, Some(file))).transpose()?;
+        Ok(dir(self.corpus.as_deref(), self.system.as_deref()))
+    }
+}
+
 #[derive(clap::Args)]
 struct ListArgs {
     #[command(flatten)]
-    corpus: CorpusArg,
+    corpus: NamedCorpus,
     /// Prints one JSON object
     #[arg(long)]
     json: bool,
@@ -89,23 +128,23 @@ struct ShowArgs {
     #[arg(value_name = "FAILURE")]
     name: String,
     #[command(flatten)]
-    corpus: CorpusArg,
+    corpus: NamedCorpus,
 }
 
 /// Runs a subcommand.
-pub fn corpus<S: System>(args: Args) -> anyhow::Result<u8> {
+pub fn corpus(systems: Systems, args: Args) -> anyhow::Result<u8> {
     match args.command {
-        Command::List(args) => list::<S>(&args.corpus.corpus, args.json),
-        Command::Show(args) => show::<S>(&args.corpus.corpus, &args.name),
-        Command::Prune(args) => prune::prune::<S>(&args),
-        Command::Merge(args) => merge::merge::<S>(&args),
+        Command::List(args) => list(systems, &args.corpus.dir(systems)?, args.json),
+        Command::Show(args) => show(systems, &args.corpus.dir(systems)?, &args.name),
+        Command::Prune(args) => prune::prune(systems, &args),
+        Command::Merge(args) => merge::merge(systems, &args),
     }
 }
 
-fn list<S: System>(dir: &Path, is_json: bool) -> anyhow::Result<u8> {
-    let folder = Folder::open(dir)?;
+fn list(systems: Systems, dir: &Path, is_json: bool) -> anyhow::Result<u8> {
+    let folder = Folder::open(systems, dir)?;
     let mut reader = Reader::read_only();
-    let overview = Overview::<S>::of(&folder, &mut reader)?;
+    let overview = Overview::of(&folder, &mut reader)?;
     if is_json {
         let summary = overview.summary.as_ref().map(
             |summary| json!({ "campaign": summary.campaign, "seeds": summary.seeds, "end": summary.end.to_string() }),
@@ -131,7 +170,7 @@ fn list<S: System>(dir: &Path, is_json: bool) -> anyhow::Result<u8> {
     Ok(exit::PASSED)
 }
 
-fn table<S: System>(failures: &[Sorted<S>]) -> String {
+fn table(failures: &[Sorted]) -> String {
     let mut table = Table::new();
     table.load_preset(presets::NOTHING);
     table.set_header(["status", "class", "seeds", "steps", "shrunk", "failure"]);
@@ -158,10 +197,10 @@ fn table<S: System>(failures: &[Sorted<S>]) -> String {
     format!("{}\n", table.trim_fmt())
 }
 
-fn show<S: System>(dir: &Path, name: &str) -> anyhow::Result<u8> {
-    let folder = Folder::open(dir)?;
+fn show(systems: Systems, dir: &Path, name: &str) -> anyhow::Result<u8> {
+    let folder = Folder::open(systems, dir)?;
     let mut reader = Reader::read_only();
-    let overview = Overview::<S>::of(&folder, &mut reader)?;
+    let overview = Overview::of(&folder, &mut reader)?;
     print_notes(&reader);
     let Sorted { failure, status, count } = find(&overview.failures, name, dir)?;
     let record = &failure.record;
@@ -175,35 +214,36 @@ fn show<S: System>(dir: &Path, name: &str) -> anyhow::Result<u8> {
         output::print("not confirmed: the workers that repeated the run were killed\n");
     }
     match std::fs::read_to_string(failure.folder.join(REPORT)) {
-        Ok(report) => output::print(&report),
-        Err(_) => {
-            output::print(&format!("{}: {} seed {}\n  {}\n", record.class, record.scenario, record.seed, record.detail))
-        }
+        Ok(report) => output::print_guarded(&report),
+        Err(_) => output::print_guarded(&format!(
+            "{}: {} seed {}\n  {}\n",
+            record.class, record.scenario, record.seed, record.detail
+        )),
     }
     let (original, shrunk) = (failure.folder.join(ORIGINAL), failure.folder.join(SHRUNK));
     if failure.shrunk.is_some()
         && let Ok(plan) = std::fs::read_to_string(&shrunk)
     {
-        output::print(&format!("\n{plan}\n"));
+        output::print_guarded(&format!("\n{plan}\n"));
     }
     output::print(&format!("{}\n", failure.reproduce()));
-    if failure.shrunk.is_none() && failure.original.is_some() {
-        let (command, original, shrunk) = (S::command(), called::word(&original), called::word(&shrunk));
+    if let (None, Some(plan)) = (&failure.shrunk, &failure.original) {
+        let (command, original, shrunk) = (&plan.system.command, called::word(&original), called::word(&shrunk));
         output::print(&format!("Shrink:    {command} shrink {original} -o {shrunk}\n"));
     }
     Ok(exit::PASSED)
 }
 
 /// Finds a failure by its folder, its fingerprint, or the beginning of either.
-fn find<'a, S: System>(failures: &'a [Sorted<S>], name: &str, dir: &Path) -> Result<&'a Sorted<S>, Refused> {
+fn find<'a>(failures: &'a [Sorted], name: &str, dir: &Path) -> Result<&'a Sorted, Refused> {
     let name = name.trim_end_matches('/').rsplit_once("failures/").map_or(name, |(_, name)| name).trim_end_matches('/');
-    let names = |sorted: &Sorted<S>| [sorted.failure.name(), sorted.failure.record.fingerprint.clone()];
+    let names = |sorted: &Sorted| [sorted.failure.name(), sorted.failure.record.fingerprint.clone()];
     if let Some(found) = failures.iter().find(|sorted| names(sorted).iter().any(|known| known == name)) {
         return Ok(found);
     }
     let list =
-        |failures: &[&Sorted<S>]| failures.iter().map(|sorted| sorted.failure.name()).collect::<Vec<_>>().join(", ");
-    let begins = |sorted: &&Sorted<S>| names(sorted).iter().any(|known| known.starts_with(name));
+        |failures: &[&Sorted]| failures.iter().map(|sorted| sorted.failure.name()).collect::<Vec<_>>().join(", ");
+    let begins = |sorted: &&Sorted| names(sorted).iter().any(|known| known.starts_with(name));
     match failures.iter().filter(begins).collect::<Vec<_>>()[..] {
         [one] => Ok(one),
         [] if failures.is_empty() => Err(Refused(format!("{} has no failures", dir.display()))),
@@ -230,6 +270,6 @@ pub fn unusable(error: anyhow::Error) -> anyhow::Error {
 /// Prints the problems of files that could not be read.
 fn print_notes(reader: &Reader) {
     for note in &reader.notes {
-        output::print(&format!("note: {note}\n"));
+        output::print(&format!("note: {}\n", output::text::inline(note)));
     }
 }

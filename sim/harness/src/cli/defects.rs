@@ -22,9 +22,8 @@ use self::{
     report::{Expected, Results, Row},
 };
 use crate::{
-    cli::{campaign::keep, exit, input, output, run::jobs, worker},
-    plan::vocabulary,
-    scenario,
+    any::{AnySystem, Systems},
+    cli::{campaign::keep, exit, input, output, run::jobs, tested::Tested, worker},
     system::System,
 };
 
@@ -43,6 +42,9 @@ const STRIDE: u64 = 1_000_000;
 #[derive(clap::Args)]
 #[command(after_help = HELP)]
 pub struct Args {
+    /// Searches with this system file
+    #[arg(value_name = "SYSTEM.toml")]
+    system: Option<PathBuf>,
     /// Searches for this defect only; repeatable
     #[arg(long, value_name = "ID")]
     defect: Vec<String>,
@@ -125,27 +127,37 @@ impl Mutations {
 }
 
 /// `zoo`: the earlier name of the command.
-pub fn zoo<S: System>(args: Args) -> anyhow::Result<u8> {
+pub fn zoo<S: System>(args: Args) -> Ended {
+    search_as_zoo(Systems::new(&[AnySystem::of::<S>()]), args)
+}
+
+pub(super) fn search_as_zoo(systems: Systems, args: Args) -> anyhow::Result<u8> {
     output::hint("the command `zoo` is now called `defects`");
-    defects::<S>(Args { is_zoo: true, ..args })
+    search_for(systems, Args { is_zoo: true, ..args })
 }
 
 /// Searches for the defects and prints the results.
-pub fn defects<S: System>(args: Args) -> anyhow::Result<u8> {
+pub fn defects<S: System>(args: Args) -> Ended {
+    search_for(Systems::new(&[AnySystem::of::<S>()]), args)
+}
+
+pub(super) fn search_for(systems: Systems, args: Args) -> anyhow::Result<u8> {
+    let tested = Tested::of_file(systems, args.system.as_deref())?;
+    let system = tested.system;
     if let Some(count) = args.mutations {
         let Args { seed, seconds, json, part, .. } = args;
-        return S::mutations(&Mutations { count, seed, seconds, jobs: jobs(args.jobs), json, part });
+        return system.typed.mutations(&Mutations { count, seed, seconds, jobs: jobs(args.jobs), json, part });
     }
-    let mut defects = input::defects::<S>(&args.defect)?;
+    let mut defects = input::defects_of(system, &args.defect)?;
     if let Some(first) = args.from {
         worker::end_with_parent();
-        for search in search::search::<S>(&defects, first, args.seconds, args.runs, args.by.as_deref())? {
+        for search in search::search(&tested, &defects, first, args.seconds, args.runs, args.by.as_deref())? {
             output::print(&format!("{}\n", serde_json::to_string(&search)?));
         }
         return Ok(exit::PASSED);
     }
     if defects.is_empty() {
-        defects = vocabulary::defects::<S>().map(|defect| defect.id().to_owned()).collect();
+        defects = system.defects.iter().map(|defect| defect.id().to_owned()).collect();
     }
     if let Some(file) = &args.compare {
         let refused = |problem: String| input::Refused(format!("{}: {problem}", file.display()));
@@ -153,7 +165,7 @@ pub fn defects<S: System>(args: Args) -> anyhow::Result<u8> {
             .map_err(|error| input::Refused(format!("cannot read {}: {error}", file.display())))?;
         let before: Results = serde_json::from_str(&text)
             .map_err(|error| refused(format!("this is not a result of the command `defects`: {error}")))?;
-        before.check::<S>(&args.defect).map_err(refused)?;
+        before.check(system, &args.defect).map_err(refused)?;
         return compare(&before, &defects, &args);
     }
     if let Some(out) = &args.out {
@@ -161,6 +173,7 @@ pub fn defects<S: System>(args: Args) -> anyhow::Result<u8> {
     }
     let mut results = Results::new(args.seconds);
     let task = |defect: &String, base: u64| Task {
+        system: args.system.clone(),
         defect: defect.clone(),
         first: base * STRIDE + 1,
         seconds: args.seconds,
@@ -169,7 +182,7 @@ pub fn defects<S: System>(args: Args) -> anyhow::Result<u8> {
     };
     let (searches, mut errors) = search_all(defects.iter().map(|defect| task(defect, 0)).collect(), jobs(args.jobs));
     for (defect, search) in defects.iter().zip(searches) {
-        let expected = scenario::of_defect::<S>(defect).map(|(_, history)| history.check.to_owned());
+        let expected = system.scenario_of(defect).map(|(_, history)| history.check.to_owned());
         results.rows.push(Row { defect: defect.clone(), expected, searches: search.into_iter().collect() });
     }
     let found: Vec<usize> = (0..results.rows.len()).filter(|row| results.rows[*row].is_found()).collect();
@@ -183,7 +196,7 @@ pub fn defects<S: System>(args: Args) -> anyhow::Result<u8> {
     }
     match args.json {
         true => output::print(&format!("{}\n", results.json(serde_json::to_string, args.is_zoo)?)),
-        false => output::print(&results.table::<S>()),
+        false => output::print(&results.table(system)),
     }
     if let Some(out) = &args.out {
         keep::write(out, &(results.json(serde_json::to_string_pretty, args.is_zoo)? + "\n"))?;
@@ -202,6 +215,7 @@ fn compare(before: &Results, defects: &[String], args: &Args) -> anyhow::Result<
         return Ok(exit::NOTHING);
     }
     let task = |(row, expected): &(&Row, Expected<'_>)| Task {
+        system: args.system.clone(),
         defect: row.defect.clone(),
         first: expected.first,
         seconds: args.seconds,

@@ -13,18 +13,18 @@ use std::{
 };
 
 use crate::{
+    any::{AnyPlan, AnySystem, Systems},
     cli::{
         campaign::pool::Pool,
         exit, input,
         output::{self, progress},
         run::PoolArgs,
         seeds::Seeds,
+        tested::Tested,
         worker::Job,
     },
-    plan::Plan,
     run::{Outcome, RunOptions},
     scenario::GenerateOptions,
-    system::System,
     verdict::Class,
 };
 
@@ -35,14 +35,14 @@ const HELP: &str = "\
 Exit status:
   0  all traces are equal
   2  wrong usage
-  3  traces differ, or Reenact itself failed
-  4  nothing ran";
+  3  traces differ, or runs have no verdict";
 
 /// Arguments of `determinism`.
 #[derive(clap::Args)]
 #[command(after_help = HELP)]
 pub struct Args {
-    /// Scenarios to run [default: all]
+    /// Scenarios to run, or a system file [default: all scenarios]
+    #[arg(value_name = "SCENARIO|SYSTEM.toml")]
     scenarios: Vec<String>,
     /// Seeds to run, both ends included
     #[arg(long, value_name = "A..B", default_value = "1..20")]
@@ -58,25 +58,21 @@ pub struct Args {
 }
 
 impl Args {
-    fn pool(&self) -> Pool {
-        Pool { leak_entropy: self.leak_entropy, ..self.pool.pool(false) }
+    fn pool(&self, system: &'static AnySystem) -> Pool {
+        Pool { leak_entropy: self.leak_entropy, ..self.pool.pool(system, false) }
     }
 }
 
 /// Compares the traces, and shows the first difference of each plan.
-pub fn determinism<S: System>(args: Args) -> anyhow::Result<u8> {
-    let generate = GenerateOptions { defects: input::defects::<S>(&args.defect)? };
-    let plans = input::plans::<S>(&args.scenarios, &args.seeds, &generate)?;
-    let plans: Vec<String> = plans.iter().map(Plan::to_string).collect();
-    if plans.is_empty() {
-        output::print("nothing ran: this program has no scenarios\n");
-        return Ok(exit::NOTHING);
-    }
+pub fn determinism(systems: Systems, args: Args) -> anyhow::Result<u8> {
+    let (tested, scenarios) = Tested::of_names(systems, &args.scenarios)?;
+    let generate = GenerateOptions { defects: input::defects_of(tested.system, &args.defect)? };
+    let plans = tested.plans(scenarios, args.seeds, &generate);
     let bar = progress::bar(2 * plans.len() as u64);
     let run = |order: Vec<usize>| -> std::io::Result<BTreeMap<u64, Outcome>> {
         let mut outcomes = BTreeMap::new();
-        let job = |i: usize| Job { number: i as u64, plan: plans[i].clone(), options: RunOptions::default() };
-        args.pool().run(order.into_iter().map(job), |done| {
+        let job = |i: usize| Job::new(i as u64, &plans[i]);
+        args.pool(tested.system).run(order.into_iter().map(job), |done| {
             outcomes.insert(done.number, done.outcome);
             bar.inc(1);
             ControlFlow::Continue(())
@@ -102,9 +98,10 @@ pub fn determinism<S: System>(args: Args) -> anyhow::Result<u8> {
         let describe = |outcome: &Outcome| {
             format!("{} at step {}, trace {:016x}", outcome.verdict.class, outcome.verdict.step, outcome.trace_hash)
         };
-        output::print(&format!(
-            "differs: {}\n  first:  {}\n  second: {}\n{}",
-            plan.lines().skip(1).take(3).collect::<Vec<_>>().join(", "),
+        output::print_guarded(&format!(
+            "differs: scenario = \"{}\", seed = \"{}\"\n  first:  {}\n  second: {}\n{}",
+            plan.scenario,
+            plan.seed,
             describe(a),
             describe(b),
             first_difference(&args, plan)?
@@ -115,20 +112,20 @@ pub fn determinism<S: System>(args: Args) -> anyhow::Result<u8> {
         "{equal} of {total} plans gave equal traces in two processes, {steps} steps each, all together {traces:016x}\n"
     ));
     if failed > 0 {
-        output::print(&format!("In {failed} of them, Reenact itself failed; the command `run` shows why.\n"));
+        output::print(&format!("{failed} of them have no verdict; the command `run` shows why.\n"));
     }
     Ok(if differing + failed > 0 { exit::VOID } else { exit::PASSED })
 }
 
 /// Records the trace of the plan twice, and describes the first difference.
-fn first_difference(args: &Args, plan: &str) -> anyhow::Result<String> {
+fn first_difference(args: &Args, plan: &AnyPlan) -> anyhow::Result<String> {
     let folder = std::env::temp_dir().join(format!("reenact-determinism-{}", std::process::id()));
     std::fs::create_dir_all(&folder)?;
     let paths = [folder.join("first.jsonl"), folder.join("second.jsonl")];
     for path in &paths {
         let options = RunOptions { record: Some(path.clone()), ..RunOptions::default() };
-        let job = Job { number: 0, plan: plan.to_owned(), options };
-        args.pool().run([job].into_iter(), |_| ControlFlow::Continue(()))?;
+        let job = Job { options, ..Job::new(0, plan) };
+        args.pool(plan.system).run([job].into_iter(), |_| ControlFlow::Continue(()))?;
     }
     let text = compare(&paths[0], &paths[1]);
     std::fs::remove_dir_all(&folder)?;

@@ -7,10 +7,9 @@
 pub const PASSED: u8 = 0;
 /// A checker found a violation.
 pub const VIOLATION: u8 = 1;
-/// Wrong usage, or a file that cannot be read.
+/// Wrong usage, a file that cannot be read, or a failure that cannot be kept.
 pub const USAGE: u8 = 2;
-/// A result that proves nothing: unarmed or inconclusive runs, or a failure of Reenact itself. It
-/// takes precedence over [`VIOLATION`].
+/// A result that proves nothing: runs that are unarmed or have no verdict. [`VIOLATION`] takes precedence.
 pub const VOID: u8 = 3;
 /// Nothing ran.
 pub const NOTHING: u8 = 4;
@@ -25,9 +24,9 @@ pub const INTERRUPTED: u8 = 130;
 pub const HELP: &str = "\
 Exit status:
   0    no violation
-  1    a violation was found
-  2    wrong usage, or a file that cannot be read
-  3    the runs prove nothing, or Reenact itself failed
+  1    a violation was found, even if other runs prove nothing
+  2    wrong usage, a file that cannot be read, or a failure that cannot be kept
+  3    the runs prove nothing: they tested too little, or reached no verdict
   4    nothing ran
   130  interrupted
 Commands that use other statuses explain them in their own help.";

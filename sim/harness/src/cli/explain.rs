@@ -6,18 +6,20 @@
 use std::{collections::BTreeMap, ops::ControlFlow, path::PathBuf};
 
 use crate::{
+    any::{AnyPlan, Systems},
     cli::{
         campaign::{interrupt, pool::Pool},
         exit, input,
-        output::{self, progress},
+        output::{
+            self, progress,
+            text::{continued, inline},
+        },
         report::{self, others},
         run::PoolArgs,
         worker::Job,
     },
-    plan::{Plan, Vocabulary},
-    report::{RunHistory, page::Share, sentence},
+    report::{RunHistory, page::Share},
     run::{Outcome, Redraw, RunOptions},
-    system::System,
 };
 
 /// The greatest number of moments to try.
@@ -27,7 +29,7 @@ const HELP: &str = "\
 Exit status:
   0    the page was written
   2    wrong usage, or a plan that cannot be read
-  3    the plan does not fail, or Reenact itself failed
+  3    the plan does not fail, or its run has no verdict
   130  interrupted";
 
 /// Arguments of `explain`.
@@ -48,12 +50,12 @@ pub struct Args {
 }
 
 /// Runs the plan many times, prints how often it still fails, and writes the page.
-pub fn explain<S: System>(args: Args) -> anyhow::Result<u8> {
-    let plan = input::plan_file::<S>(&args.file, &Vocabulary::of::<S>())?;
+pub fn explain(systems: Systems, args: Args) -> anyhow::Result<u8> {
+    let plan = input::any_plan_file(systems, &args.file)?;
     let out = args.out.clone().unwrap_or_else(|| args.file.with_extension("html"));
     input::out_file("--out", &out)?;
     interrupt::listen()?;
-    let pool = args.pool.pool(false);
+    let pool = args.pool.pool(plan.system, false);
     let Some((outcome, history)) = others::run(&pool, &plan)? else { return Ok(exit::INTERRUPTED) };
     if !outcome.verdict.class.is_violation() {
         output::print(&format!(
@@ -68,7 +70,7 @@ pub fn explain<S: System>(args: Args) -> anyhow::Result<u8> {
     if interrupt::happened() {
         return Ok(exit::INTERRUPTED);
     }
-    output::print(&format!("{}\n\n{}", sentence::<S>(&outcome), text(&curve, &history)));
+    output::print(&format!("{}\n\n{}", continued(&plan.system.sentence(&outcome), ""), text(&curve, &history)));
     others.curve = curve;
     report::write(&out, &args.file, &plan, &outcome, &history, &others)?;
     output::print(&format!("Page: {}\n", out.display()));
@@ -76,9 +78,9 @@ pub fn explain<S: System>(args: Args) -> anyhow::Result<u8> {
 }
 
 /// How often the plan fails in the same way if chance decides anew after each moment that matters.
-fn curve<S: System>(
+fn curve(
     pool: &Pool,
-    plan: &Plan<S>,
+    plan: &AnyPlan,
     failing: &Outcome,
     history: &RunHistory,
     runs: u64,
@@ -87,7 +89,7 @@ fn curve<S: System>(
     let bar = progress::bar(times.len() as u64 * runs);
     let jobs = (0..times.len() as u64 * runs).map(|number| {
         let redraw = Some(Redraw { at_ns: times[(number / runs) as usize], seed: number % runs + 1 });
-        Job { number, plan: plan.to_string(), options: RunOptions { redraw, ..RunOptions::default() } }
+        Job { options: RunOptions { redraw, ..RunOptions::default() }, ..Job::new(number, plan) }
     });
     let mut shares: BTreeMap<u64, Share> =
         times.iter().map(|time_ns| (*time_ns, Share { time_ns: *time_ns, runs: 0, failed: 0 })).collect();
@@ -131,7 +133,7 @@ fn text(curve: &[Share], history: &RunHistory) -> String {
             (Some(moment), None) => moment.text.clone(),
             (None, _) => String::new(),
         };
-        let event: String = event.chars().take(90).collect();
+        let event: String = inline(&event).chars().take(90).collect();
         text.push_str(&format!("  {:>3}%  {}  {event}\n", failed * 100 / runs, seconds(*time_ns)));
     }
     let is_certain = |share: &Share| share.failed == share.runs;

@@ -29,21 +29,26 @@ use std::{
 
 use anyhow::Context;
 
-use self::{reporter::Reporter, shard::Shard, source::Source};
+use self::{
+    reporter::{Conclusion, Reporter},
+    shard::Shard,
+    source::Source,
+};
 use crate::{
+    any::{AnyPlan, Systems},
     cli::{
         campaign::{
-            self,
             coverage::{
                 self, Ran, Totals,
                 gaps::{self, Gap},
             },
-            interrupt,
+            interrupt, known,
             pool::{Done, Pool},
         },
         corpus::{
+            self,
             failure::Record,
-            folder::{Folder, Header, Identity, Novelty, SavedFailure},
+            folder::{Folder, Header, Novelty, SavedFailure},
             reader::Reader,
             shard::Writer,
             sorted::Overview,
@@ -56,9 +61,7 @@ use crate::{
         seeds::Seeds,
         worker::Job,
     },
-    plan::{Plan, Vocabulary},
     run::RunOptions,
-    system::System,
     verdict::Class,
 };
 
@@ -82,11 +85,11 @@ A failure counts only if it repeats in a fresh process. Each new failure is shru
 at most half of the time. The rest is shrunk after the last run.
 
 Exit status, for all runs of the campaign so far:
-  0    every run passed
+  0    every run passed, or ended in a known failure
   1    a run failed: a checker reported a violation
   2    wrong usage, or a corpus that cannot be used
-  3    the campaign proves nothing: Reenact itself failed, the canary passed, too many runs were unarmed, or 200 runs
-       of random plans never reached some knob, fault or kind of step
+  3    no run failed, but the campaign proves nothing: a run has no verdict, the canary passed, too many runs were
+       unarmed, all ended in known failures, or 200 runs of random plans never reached some knob, fault or kind of step
   4    no seed was left to run
   130  interrupted";
 
@@ -94,6 +97,9 @@ Exit status, for all runs of the campaign so far:
 #[derive(clap::Args)]
 #[command(after_help = HELP)]
 pub struct Args {
+    /// Tests the installed programs of this system file
+    #[arg(value_name = "SYSTEM.toml")]
+    system: Option<PathBuf>,
     /// Real time after which no further run begins [default: until interrupted]
     #[arg(long, value_name = "M", value_parser = minutes, conflicts_with = "seeds")]
     minutes: Option<Duration>,
@@ -104,9 +110,9 @@ pub struct Args {
     /// CI server
     #[arg(long, value_name = "I/N|auto")]
     shard: Option<String>,
-    /// Folder for failures and finished seeds
-    #[arg(long, value_name = "DIR", default_value = crate::cli::corpus::DEFAULT)]
-    corpus: PathBuf,
+    /// Folder for failures and finished seeds [default: target/reenact/corpus, or target/reenact/corpus-of/SYSTEM]
+    #[arg(long, value_name = "DIR")]
+    corpus: Option<PathBuf>,
     /// Switches on a historic defect; repeatable
     #[arg(long, value_name = "ID")]
     defect: Vec<String>,
@@ -115,7 +121,7 @@ pub struct Args {
     plan: Vec<PathBuf>,
     #[command(flatten)]
     pool: PoolArgs,
-    /// Begins a new campaign if the corpus belongs to another build or to other plans
+    /// Begins a new campaign if the corpus belongs to another build, system file or other plans
     #[arg(long)]
     new_build: bool,
     /// Does not shrink failures
@@ -143,33 +149,34 @@ fn minutes(text: &str) -> Result<Duration, String> {
 }
 
 /// Runs the campaign and prints the results.
-pub fn fuzz<S: System>(args: Args) -> anyhow::Result<u8> {
-    let vocabulary = Vocabulary::of::<S>();
+pub fn fuzz(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let shard = shard(args.shard.as_deref())?;
-    let source = Source::<S>::new(&args.plan, input::defects::<S>(&args.defect)?, &vocabulary)?;
-    let identity = Identity { build: campaign::build(), source: source.name(), defects: source.defects.clone() };
+    let source = Source::new(systems, args.system.as_deref(), &args.plan, &args.defect)?;
+    let (system, identity) = (source.tested.system, source.identity());
     let server = args.server.server()?;
     interrupt::listen()?;
     let reporter = Reporter::new(args.json);
 
-    let folder = Folder::create(&args.corpus)?;
+    let folder = Folder::create(systems, &corpus::dir(args.corpus.as_deref(), args.system.as_deref()))?;
     let mut reader = Reader::repairing();
     let entered = folder.lock().map_err(anyhow::Error::from).and_then(|lock| {
         let header = folder.enter(&identity, args.new_build, &lock, &mut reader)?;
         // Renames damaged failures while the lock keeps other processes away.
-        folder.failures::<S>(&mut reader)?;
+        folder.failures(&mut reader)?;
         let writer = folder.shard(&header, shard, &mut reader)?;
         Ok((header, writer))
     });
     reader.notes.iter().for_each(|note| reporter.note(note));
     let (header, writer) = entered.map_err(unusable)?;
 
-    let pool = Pool { repeat_one_of: REPEAT_ONE_OF, report: true, ..args.pool.pool(true) };
+    let pool = Pool { repeat_one_of: REPEAT_ONE_OF, report: true, ..args.pool.pool(system, true) };
     let mut campaign = Campaign { folder, header, shard, source, pool, writer, reporter };
     campaign.reporter.started(&campaign.folder, &campaign.header, shard, campaign.writer.state.done.len());
     let canary = match &args.canary {
-        Some(file) => Some(input::plan_file(file, &vocabulary)?),
-        None => S::canary().map(|text| Plan::parse(text, &vocabulary)).transpose().context("the canary is invalid")?,
+        Some(file) => Some(input::any_plan_file(systems, file)?),
+        None => {
+            system.canary.map(|text| system.typed.parse(system, text)).transpose().context("the canary is invalid")?
+        }
     };
     if let Some(canary) = canary
         && !campaign.fails(&canary)?
@@ -197,21 +204,21 @@ fn shard(text: Option<&str>) -> Result<Shard, Refused> {
 }
 
 /// A running campaign.
-struct Campaign<S: System> {
+struct Campaign {
     folder: Folder,
     header: Header,
     shard: Shard,
-    source: Source<S>,
+    source: Source,
     pool: Pool,
     writer: Writer,
     reporter: Reporter,
 }
 
-impl<S: System> Campaign<S> {
+impl Campaign {
     /// Whether a plan fails with one of a few seeds.
-    fn fails(&self, plan: &Plan<S>) -> anyhow::Result<bool> {
+    fn fails(&self, plan: &AnyPlan) -> anyhow::Result<bool> {
         let mut fails = false;
-        let jobs = (1..=CANARY_SEEDS).map(|seed| Job::new(seed, &Plan { seed, ..plan.clone() }));
+        let jobs = (1..=CANARY_SEEDS).map(|seed| Job::new(seed, &AnyPlan { seed, ..plan.clone() }));
         Pool { jobs: 1, repeat_one_of: 0, ..self.pool }.run(jobs, |done| {
             fails |= done.outcome.verdict.class.is_violation();
             if fails { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
@@ -225,7 +232,7 @@ impl<S: System> Campaign<S> {
         if self.shard.index > 1 || self.writer.state.has_replayed {
             return Ok(());
         }
-        let mut known = self.folder.failures::<S>(&mut Reader::read_only())?;
+        let mut known = self.folder.failures(&mut Reader::read_only())?;
         known.retain(|failure| {
             let Record { class, campaign, .. } = &failure.record;
             class.is_violation() && *campaign != self.header.number
@@ -314,42 +321,46 @@ impl<S: System> Campaign<S> {
     /// Prints the results, and returns the exit status.
     fn conclude(&self, server: &Server) -> anyhow::Result<u8> {
         let mut reader = Reader::read_only();
-        let overview = Overview::<S>::of(&self.folder, &mut reader).map_err(unusable)?;
+        let overview = Overview::of(&self.folder, &mut reader).map_err(unusable)?;
         reader.notes.iter().for_each(|note| self.reporter.note(note));
         // A shard reports its own runs. A process without shards reports all runs of the campaign.
         let totals = match &overview.summary {
             Some(summary) if self.shard.count == 1 => &summary.totals,
             _ => &self.writer.state.totals,
         };
-        let gaps = if self.source.is_random() { gaps::gaps::<S>(totals) } else { Vec::new() };
+        let tested = &self.source.tested;
+        let gaps = if self.source.is_random() { gaps::gaps(tested.system, tested.setup(), totals) } else { Vec::new() };
         let status = match interrupt::happened() {
             true => exit::INTERRUPTED,
             false => status(totals, &gaps),
         };
-        self.reporter.report(&overview, totals, &gaps, self.shard, status);
-        let cases = cases::cases(&overview, totals, &holes(totals, &gaps), S::canary().is_some());
-        server.report(TITLE, &reporter::text(&overview, totals, &gaps, status), &cases)?;
+        let summary = &tested.system.typed.summary(&self.source.plan(0), &totals.coverage());
+        let known = &self.header.identity.known;
+        let conclusion = Conclusion { overview: &overview, totals, gaps: &gaps, summary, known, status };
+        self.reporter.report(&conclusion, self.shard);
+        let cases = cases::cases(&overview, totals, &holes(totals, &gaps), tested.system.canary.is_some());
+        server.report(TITLE, &reporter::text(&conclusion), &cases)?;
         Ok(status)
     }
 }
 
 /// Takes the results of runs, in the order in which they finish.
-struct Results<'a, S: System> {
+struct Results<'a> {
     folder: &'a Folder,
     header: &'a Header,
-    source: &'a Source<S>,
+    source: &'a Source,
     pool: Pool,
     writer: &'a mut Writer,
     reporter: &'a Reporter,
 }
 
-impl<S: System> Results<'_, S> {
+impl Results<'_> {
     /// Writes a finished run to the disk, and reports it.
     fn add(&mut self, done: &Done) -> anyhow::Result<Option<SavedFailure>> {
         let plan = self.source.plan(done.number);
         let is_failure = coverage::is_kept(done.outcome.verdict.class);
         let is_twice = !is_failure && !done.is_unconfirmed && self.pool.is_repeated(done.number);
-        let ran = Ran::new(&plan, &done.outcome, is_twice);
+        let ran = Ran::new(&plan, &done.outcome, is_twice, &self.header.identity.known);
         let kept = match is_failure {
             false => None,
             true => match self.folder.keep(&plan, done, self.header) {
@@ -375,13 +386,14 @@ fn holes<'a>(totals: &Totals, gaps: &'a [Gap]) -> Vec<&'a Gap> {
 fn status(totals: &Totals, gaps: &[Gap]) -> u8 {
     let is_void = totals.count(Class::Harness) + totals.count(Class::Inconclusive) > 0
         || totals.unarmed().next().is_some()
-        || !holes(totals, gaps).is_empty();
+        || !holes(totals, gaps).is_empty()
+        || known::hide_everything(&totals.known, totals.count(Class::Pass), 0);
     if totals.runs == 0 {
         exit::NOTHING
+    } else if totals.failed() > 0 {
+        exit::VIOLATION
     } else if is_void {
         exit::VOID
-    } else if Class::ALL.iter().any(|class| class.is_violation() && totals.count(*class) > 0) {
-        exit::VIOLATION
     } else {
         exit::PASSED
     }

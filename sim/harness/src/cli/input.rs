@@ -5,8 +5,10 @@
 use std::path::Path;
 
 use crate::{
+    any::{AnyPlan, AnySystem, Systems},
     cli::{output, seeds::Seeds},
-    plan::{Plan, Vocabulary, error::nearest, vocabulary},
+    plan::{Place, Plan, PlanError, Vocabulary, error::nearest, text_of, vocabulary},
+    renamed::Renamed,
     scenario::{self, GenerateOptions, Scenario},
     system::System,
 };
@@ -52,18 +54,50 @@ pub fn is_same(one: &Path, other: &Path) -> bool {
 
 /// Reads a plan from a file. Prints a hint for each old name in it.
 pub fn plan_file<S: System>(path: &Path, vocabulary: &Vocabulary) -> Result<Plan<S>, Refused> {
+    read_plan(path, |text| Ok((Plan::parse(text, vocabulary)?, Plan::<S>::old_names(text))))
+}
+
+/// The same for a plan of any of the systems.
+pub(crate) fn any_plan_file(systems: Systems, path: &Path) -> Result<AnyPlan, Refused> {
+    read_plan(path, |text| {
+        let plan = systems.parse(text)?;
+        let old_names = plan.system.typed.old_names(text);
+        Ok((plan, old_names))
+    })
+    .map_err(|refused| match super::tested::Tested::read(systems, path) {
+        Ok(Some(tested)) if path.is_file() => {
+            let (file, word) = (path.display(), super::called::word(path));
+            Refused(format!("{file} is a system file, not a plan; `{} run {word}` tests it", tested.system.command))
+        }
+        _ => refused,
+    })
+}
+
+fn read_plan<P>(
+    path: &Path,
+    parse: impl FnOnce(&str) -> Result<(P, Vec<(Place, &'static Renamed)>), PlanError>,
+) -> Result<P, Refused> {
     let file = path.display().to_string();
     let bytes = std::fs::read(path).map_err(|error| Refused(format!("cannot read the plan {file}: {error}")))?;
-    let text = String::from_utf8_lossy(&bytes);
-    let plan = Plan::<S>::parse_bytes(&bytes, vocabulary).map_err(|error| Refused(error.render(&file, &text)))?;
+    let refused = |error: PlanError| Refused(error.render(&file, &String::from_utf8_lossy(&bytes)));
+    let (plan, old_names) = text_of(&bytes).and_then(parse).map_err(refused)?;
     let mut hinted = Vec::new();
-    for (place, renamed) in Plan::<S>::old_names(&text) {
+    for (place, renamed) in old_names {
         if !hinted.contains(&renamed) {
             output::hint(&format!("{file}:{place}: {renamed}"));
             hinted.push(renamed);
         }
     }
     Ok(plan)
+}
+
+/// Whether a file is a plan or a system file of one of the systems. It may have errors.
+pub(crate) fn is_about(systems: Systems, path: &Path) -> bool {
+    let Some(text) = path.is_file().then(|| std::fs::read_to_string(path).ok()).flatten() else { return false };
+    match crate::plan::is_plan(&text) {
+        true => matches!(systems.of_plan(&text), Ok(Some(_))),
+        false => !matches!(super::tested::Tested::read(systems, path), Ok(None)),
+    }
 }
 
 /// Finds a scenario by name.
@@ -86,37 +120,53 @@ pub fn plans<S: System>(
     Ok(scenarios.into_iter().flat_map(of).collect())
 }
 
+/// Checks the name of a scenario.
+pub(crate) fn scenario_of(system: &AnySystem, name: &str) -> Result<&'static str, Refused> {
+    let known = || system.scenarios.iter().map(|(name, _)| *name);
+    known().find(|known| *known == name).ok_or_else(|| unknown("scenario", name, known()))
+}
+
 /// Checks the name of a fact that processes report.
 pub fn fact<S: System>(name: &str) -> Result<(), Refused> {
-    let facts = S::facts();
-    match facts.iter().any(|fact| fact.name == name) {
-        true => Ok(()),
-        false => Err(unknown("fact", name, facts.iter().map(|fact| fact.name))),
-    }
+    names("fact", &[name.to_owned()], S::facts().iter().map(|fact| fact.name)).map(drop)
 }
 
 /// Checks the ids of historic defects, and drops repeated ones.
 pub fn defects<S: System>(ids: &[String]) -> Result<Vec<String>, Refused> {
-    let known: Vec<&str> = vocabulary::defects::<S>().map(|defect| defect.id()).collect();
-    let mut defects: Vec<String> = Vec::new();
-    for id in ids {
-        if !known.contains(&id.as_str()) {
-            return Err(unknown("defect", id, known.iter().copied()));
-        }
-        if !defects.contains(id) {
-            defects.push(id.clone());
-        }
-    }
-    Ok(defects)
+    names("defect", ids, vocabulary::defects::<S>().map(|defect| defect.id()))
+}
+
+/// The same for any system.
+pub(crate) fn defects_of(system: &AnySystem, ids: &[String]) -> Result<Vec<String>, Refused> {
+    names("defect", ids, system.defects.iter().map(|defect| defect.id()))
 }
 
 /// Checks the names of checkers.
-pub fn checks<S: System>(names: &[String]) -> Result<(), Refused> {
-    let known = || S::checks().iter().map(|spec| spec.name);
-    match names.iter().find(|name| known().all(|known| known != name.as_str())) {
-        Some(name) => Err(unknown("checker", name, known())),
-        None => Ok(()),
+pub fn checks<S: System>(checkers: &[String]) -> Result<(), Refused> {
+    names("checker", checkers, S::checks().iter().map(|spec| spec.name)).map(drop)
+}
+
+/// Checks names of one kind, and drops repeated ones.
+pub(crate) fn names<'a>(
+    what: &str,
+    names: &[String],
+    known: impl Iterator<Item = &'a str>,
+) -> Result<Vec<String>, Refused> {
+    let (known, mut distinct): (Vec<&str>, _) = (known.collect(), Vec::new());
+    for name in names {
+        if !known.contains(&name.as_str()) {
+            return Err(unknown(what, name, known.into_iter()));
+        }
+        if !distinct.contains(name) {
+            distinct.push(name.clone());
+        }
     }
+    Ok(distinct)
+}
+
+/// The error of a command that has found a failure, and cannot write its files.
+pub(crate) fn not_kept(error: anyhow::Error) -> anyhow::Error {
+    Refused(format!("cannot keep the failure: {error:#}; make room, or name another path with --out")).into()
 }
 
 fn unknown<'a>(what: &str, word: &str, known: impl Iterator<Item = &'a str>) -> Refused {

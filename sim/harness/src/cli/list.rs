@@ -1,11 +1,18 @@
 //! `list`: shows the tables of the system, such as its scenarios and checkers.
 
+use std::path::PathBuf;
+
 use clap::builder::PossibleValuesParser;
 
 use crate::{
-    cli::{exit, output},
-    registry::{self, Entry},
-    system::System,
+    any::{AnySystem, Systems},
+    cli::{
+        called, exit,
+        input::{self, Refused},
+        output,
+        tested::Tested,
+    },
+    registry::{Entry, SYSTEM_FILE},
 };
 
 /// Arguments of `list`.
@@ -13,27 +20,64 @@ use crate::{
 pub struct Args {
     /// The list to show
     what: String,
-    /// Prints a JSON array
+    /// Shows the list for this system file or plan [default: for every system of the program]
+    #[arg(value_name = "SYSTEM.toml")]
+    system: Option<PathBuf>,
+    /// Prints a JSON array, for one system
     #[arg(long)]
     json: bool,
 }
 
 /// Adds the names of the lists to the command, so that the help text shows them.
-pub fn with_names<S: System>(command: clap::Command) -> clap::Command {
-    let names = PossibleValuesParser::new(registry::lists::<S>().into_iter().map(|list| list.name));
-    command.mut_arg("what", |what| what.value_parser(names))
+pub fn with_names(command: clap::Command, systems: Systems) -> clap::Command {
+    let mut names = Vec::new();
+    for list in systems.iter().flat_map(|system| system.typed.lists()) {
+        if !names.contains(&list.name) {
+            names.push(list.name);
+        }
+    }
+    // `mut_arg` would move the argument behind the system file.
+    command
+        .mut_args(|arg| if arg.get_id() == "what" { arg.value_parser(PossibleValuesParser::new(&names)) } else { arg })
 }
 
 /// Prints one list.
-pub fn list<S: System>(args: Args) -> anyhow::Result<u8> {
-    let list = registry::lists::<S>().into_iter().find(|list| list.name == args.what);
-    let entries = (list.expect("clap accepts only the names of lists").entries)();
-    let text = match args.json {
-        true => format!("{}\n", serde_json::to_string_pretty(&entries)?),
-        false => entries.iter().map(show).collect(),
+pub fn list(systems: Systems, args: Args) -> anyhow::Result<u8> {
+    let mut file = SYSTEM_FILE.to_owned();
+    let chosen: Vec<&AnySystem> = match &args.system {
+        None => systems.iter().collect(),
+        Some(path) => match Tested::of_file(systems, Some(path)) {
+            Ok(tested) => {
+                file = called::word(path);
+                vec![tested.system]
+            }
+            Err(refused) => vec![input::any_plan_file(systems, path).map_err(|_| refused)?.system],
+        },
     };
-    output::print(&text);
+    let mut lists: Vec<_> =
+        chosen.iter().filter_map(|system| Some((system.name, entries(system, &args.what)?))).collect();
+    if lists.is_empty() {
+        return Err(Refused(format!("the system of this file has no list `{}`; leave out the file", args.what)).into());
+    }
+    for entry in lists.iter_mut().flat_map(|(_, entries)| entries) {
+        entry.line = entry.line.replace(SYSTEM_FILE, &file);
+    }
+    if args.json {
+        output::print(&format!("{}\n", serde_json::to_string_pretty(&lists[0].1)?));
+        return Ok(exit::PASSED);
+    }
+    lists.retain(|(_, entries)| !entries.is_empty());
+    for (name, entries) in &lists {
+        let title =
+            if lists.len() > 1 { format!("=== {} of the system `{name}` ===\n\n", args.what) } else { String::new() };
+        output::print(&(title + &entries.iter().map(show).collect::<String>()));
+    }
     Ok(exit::PASSED)
+}
+
+/// The rows of a list, if the system has it.
+pub fn entries(system: &AnySystem, name: &str) -> Option<Vec<Entry>> {
+    system.typed.lists().into_iter().find(|list| list.name == name).map(|list| (list.entries)())
 }
 
 fn show(entry: &Entry) -> String {

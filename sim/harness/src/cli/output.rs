@@ -5,10 +5,12 @@
 //! | `progress` | progress bars |
 //! | `table` | the totals of `run` |
 //! | `coverage` | the totals of a campaign |
-//! | `failure` | the report of a failure |
+//! | `any_failure`, `failure` | the report of a failure, without and with the type of its system |
+//! | `text` | text of users as a part of the output |
 //! | `case` | a result as CI servers show it |
 //! | `server`, `junit`, `github` | JUnit files, and annotations on GitHub |
 
+pub(crate) mod any_failure;
 pub mod case;
 pub mod coverage;
 pub mod failure;
@@ -17,6 +19,7 @@ mod junit;
 pub mod progress;
 pub mod server;
 pub mod table;
+pub mod text;
 
 use std::io::Write;
 
@@ -37,9 +40,19 @@ pub fn print(text: &str) {
     }
 }
 
-/// Prints a hint to standard error. It is lost if standard error is closed.
+/// Prints a hint to standard error.
 pub fn hint(text: &str) {
-    let _ = writeln!(anstream::stderr(), "hint: {text}");
+    print_error(&format!("hint: {text}"));
+}
+
+/// Prints lines to standard error. They are lost if it is closed.
+pub(crate) fn print_error(lines: &str) {
+    let _ = anstream::stderr().write_all(text::guarded(lines).as_bytes());
+}
+
+/// Prints lines that may contain text of users, such as a plan or the name of a file.
+pub(crate) fn print_guarded(lines: &str) {
+    print(&text::guarded(lines));
 }
 
 /// `1 run`, `2 runs`.

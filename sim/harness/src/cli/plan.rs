@@ -1,15 +1,16 @@
 //! `plan`: prints the plan of a seed.
 
 use crate::{
-    cli::{exit, input, output},
+    any::Systems,
+    cli::{exit, input, output, tested::Tested},
     scenario::GenerateOptions,
-    system::System,
 };
 
 /// Arguments of `plan`.
 #[derive(clap::Args)]
 pub struct Args {
-    /// The scenario that makes the plan
+    /// The scenario that makes the plan, or a system file
+    #[arg(value_name = "SCENARIO|SYSTEM.toml")]
     scenario: String,
     /// The seed of the plan
     #[arg(long, value_name = "N")]
@@ -20,9 +21,10 @@ pub struct Args {
 }
 
 /// Prints the plan.
-pub fn plan<S: System>(args: Args) -> anyhow::Result<u8> {
-    let scenario = input::scenario::<S>(&args.scenario)?;
-    let options = GenerateOptions { defects: input::defects::<S>(&args.defect)? };
-    output::print(&(scenario.generate)(args.seed, &options).to_string());
+pub fn plan(systems: Systems, args: Args) -> anyhow::Result<u8> {
+    let (tested, scenarios) = Tested::of_names(systems, &[args.scenario])?;
+    let options = GenerateOptions { defects: input::defects_of(tested.system, &args.defect)? };
+    let scenario = scenarios.first().copied().unwrap_or(tested.system.swarm());
+    output::print(&tested.plan(scenario, args.seed, &options).to_string());
     Ok(exit::PASSED)
 }

@@ -7,17 +7,17 @@ use std::{ops::ControlFlow, path::PathBuf, time::Duration};
 use tracing_subscriber::EnvFilter;
 
 use crate::{
+    any::Systems,
     cli::{
-        campaign::{self, pool::Pool},
+        campaign::{self, known, pool::Pool},
         exit, input,
-        output::{self, failure},
+        output::{self, any_failure, text::inline},
         run::PoolArgs,
         seeds::Seeds,
         worker::Job,
     },
-    plan::{Nanos, Vocabulary},
+    plan::Nanos,
     run::RunOptions,
-    system::System,
     verdict::Class,
 };
 
@@ -26,9 +26,9 @@ Exit status:
   0    the outcome is the recorded one; or nothing was recorded and the run passed
   1    nothing was recorded, and a checker reported a violation
   2    wrong usage, or a plan that cannot be read
-  3    the run proves nothing: it was unarmed, or Reenact itself failed
+  3    the run proves nothing: it was unarmed, or has no verdict
   5    the outcome differs from the recorded one
-With several plans, the status is 3 if any has it, then 5, then 1.
+With several plans, the status is 5 if any has it, then 1, then 3.
 
 With --seeds and several seeds:
   0    every run passed
@@ -44,7 +44,7 @@ With --bisect, for `git bisect run`:
 const NEVER: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// Exit statuses from the least to the most important. The command returns the most important one.
-const PRECEDENCE: [u8; 5] = [exit::PASSED, exit::VIOLATION, exit::NOT_AS_RECORDED, exit::VOID, exit::BISECT_SKIP];
+const PRECEDENCE: [u8; 5] = [exit::PASSED, exit::BISECT_SKIP, exit::VOID, exit::VIOLATION, exit::NOT_AS_RECORDED];
 
 /// Arguments of `replay`.
 #[derive(clap::Args)]
@@ -83,14 +83,15 @@ fn log_filter(text: &str) -> Result<String, String> {
 }
 
 /// Replays all files. Nothing runs unless every file can be read.
-pub fn replay<S: System>(args: Args) -> anyhow::Result<u8> {
+pub fn replay(systems: Systems, args: Args) -> anyhow::Result<u8> {
     refuse_several_runs(&args)?;
-    let vocabulary = Vocabulary::of::<S>();
-    let read = |file: &PathBuf| input::plan_file::<S>(file, &vocabulary);
+    let read = |file: &PathBuf| input::any_plan_file(systems, file);
     let mut plans = args.files.iter().map(read).collect::<Result<Vec<_>, _>>()?;
+    let system =
+        plans.iter().map(|plan| plan.system).max_by_key(|system| system.run_timeout).unwrap_or(systems.first());
     match args.seeds {
         Some(seeds) if seeds.count() > 1 => {
-            return seeds::try_all(&plans[0], seeds, args.fail_fast, &args.pool.pool(true));
+            return seeds::try_all(&plans[0], seeds, args.fail_fast, &args.pool.pool(system, true));
         }
         Some(seeds) => (plans[0].seed, plans[0].recorded) = (seeds.first, None),
         None => {}
@@ -98,11 +99,11 @@ pub fn replay<S: System>(args: Args) -> anyhow::Result<u8> {
     let record = args.record.as_ref().map(std::path::absolute).transpose()?;
     let stop_at_ns = args.stop_at.map(|time| time.0);
     let options = RunOptions { log: args.log.clone(), record, stop_at_ns, ..RunOptions::default() };
-    let jobs = (0..).zip(&plans).map(|(number, plan)| Job { number, plan: plan.to_string(), options: options.clone() });
+    let jobs = (0..).zip(&plans).map(|(number, plan)| Job { options: options.clone(), ..Job::new(number, plan) });
     let mut results: Vec<_> = plans.iter().map(|_| None).collect();
     // A confirmation would write the same log a second time.
     let is_watched = args.log.is_some() || args.stop_at.is_some();
-    let mut pool = Pool { forward_stderr: is_watched, ..args.pool.pool(!is_watched) };
+    let mut pool = Pool { forward_stderr: is_watched, ..args.pool.pool(system, !is_watched) };
     if args.stop_at.is_some() {
         pool.run_timeout = NEVER;
     }
@@ -122,21 +123,25 @@ pub fn replay<S: System>(args: Args) -> anyhow::Result<u8> {
             Some([]) => ", as recorded",
             Some(_) => ", not as recorded",
         };
-        let mut text = format!("{}{comparison}: {}\n", verdict.class, file.display());
+        let mut text = format!("{}{comparison}: {}\n", verdict.class, inline(&file.to_string_lossy()));
         for difference in differences.iter().flatten() {
-            text.push_str(&format!("  {difference}\n"));
+            text.push_str(&format!("  {}\n", inline(difference)));
         }
         text.push_str(&format!("  {:<12} {}, seed {}\n", "scenario:", plan.scenario, plan.seed));
         text.push_str(&match verdict.class {
             Class::Pass => format!("  {:<12} step {}, trace {:016x}\n", "at:", verdict.step, verdict.trace),
             // With a log, standard error is there already.
             _ => {
-                failure::short::<S>(&done.outcome, if args.log.is_some() { "" } else { &done.stderr })
-                    + &failure::explanation(plan, &done.outcome)
+                any_failure::short(plan.system, &done.outcome, if args.log.is_some() { "" } else { &done.stderr })
+                    + &any_failure::explanation(plan, &done.outcome)
             }
         });
         for idle in &done.outcome.stats.idle_steps {
-            text.push_str(&format!("  step {} (`{}`) did nothing: {}\n", idle.step, idle.kind, idle.why));
+            text.push_str(&format!("  step {} (`{}`) did nothing: {}\n", idle.step, idle.kind, inline(&idle.why)));
+        }
+        text.push_str(&any_failure::summed_up(&plan.system.typed.summary(plan, &done.outcome.stats.coverage), "  "));
+        if known::is_known(&plan.body.known_failures, verdict.class, &verdict.fingerprint) {
+            text.push_str("  this is a known failure, so `run` and `fuzz` do not fail because of it\n");
         }
         output::print(&text);
         worst = exit::worse(&PRECEDENCE, worst, status(verdict.class, differences.as_deref(), args.bisect));

@@ -11,23 +11,25 @@ pub mod others;
 use std::path::{Path, PathBuf};
 
 use crate::{
+    any::{AnyPlan, Systems},
     cli::{
         campaign::{self, interrupt, keep},
         exit, input,
-        output::{self, failure},
+        output::{self, any_failure, text},
         run::PoolArgs,
     },
-    plan::{Plan, Vocabulary},
-    report::{Page, RunHistory, page::Others, sentence},
+    report::{
+        RunHistory,
+        page::{AnyPage, Others},
+    },
     run::Outcome,
-    system::System,
 };
 
 const HELP: &str = "\
 Exit status:
   0    the page was written
   2    wrong usage, or a plan that cannot be read
-  3    Reenact itself failed
+  3    the plan could not run
   130  interrupted";
 
 /// Arguments of `report`.
@@ -45,40 +47,40 @@ pub struct Args {
 }
 
 /// Writes the page of a plan or of a corpus.
-pub fn report<S: System>(args: Args) -> anyhow::Result<u8> {
+pub fn report(systems: Systems, args: Args) -> anyhow::Result<u8> {
     if args.file.is_dir() {
         let out = args.out.unwrap_or_else(|| args.file.join(corpus::INDEX));
         input::out_file("--out", &out)?;
-        let (page, headline) = corpus::page::<S>(&args.file)?;
+        let (page, headline) = corpus::page(systems, &args.file)?;
         keep::write(&out, &page)?;
         output::print(&format!("{headline}\nPage: {}\n", out.display()));
         return Ok(exit::PASSED);
     }
-    let plan = input::plan_file::<S>(&args.file, &Vocabulary::of::<S>())?;
+    let plan = input::any_plan_file(systems, &args.file)?;
     let out = args.out.clone().unwrap_or_else(|| args.file.with_extension("html"));
     input::out_file("--out", &out)?;
     interrupt::listen()?;
-    let pool = args.pool.pool(false);
+    let pool = args.pool.pool(plan.system, false);
     let Some((outcome, history)) = others::run(&pool, &plan)? else { return Ok(exit::INTERRUPTED) };
     let others = others::others(&pool, &plan, &outcome, &history)?;
     if interrupt::happened() {
         return Ok(exit::INTERRUPTED);
     }
     write(&out, &args.file, &plan, &outcome, &history, &others)?;
-    output::print(&format!("{}\nPage: {}\n", sentence::<S>(&outcome), out.display()));
+    output::print(&format!("{}\nPage: {}\n", text::continued(&plan.system.sentence(&outcome), ""), out.display()));
     Ok(exit::PASSED)
 }
 
 /// Writes the page of a run to `out`. `file` has the plan.
-pub fn write<S: System>(
+pub fn write(
     out: &Path,
     file: &Path,
-    plan: &Plan<S>,
+    plan: &AnyPlan,
     outcome: &Outcome,
     history: &RunHistory,
     others: &Others,
 ) -> anyhow::Result<()> {
-    let commands = failure::to_repeat::<S>(file);
-    let page = Page { plan, outcome, history, build: &campaign::build(), commands: &commands, others };
+    let commands = any_failure::to_repeat(plan.system, file);
+    let page = AnyPage { plan, outcome, history, build: &campaign::build(), commands: &commands, others };
     keep::write(out, &page.html())
 }

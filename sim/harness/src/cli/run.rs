@@ -4,26 +4,31 @@
 //! same for any number of workers. The command keeps each failure as soon as it is known, so an
 //! interruption loses nothing.
 
-use std::{collections::BTreeMap, ops::ControlFlow, path::PathBuf};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
+    path::PathBuf,
+};
 
 use serde_json::json;
 
 use crate::{
+    any::{AnyPlan, AnySystem, Systems},
     cli::{
         campaign::{
-            self, interrupt, keep,
+            self, interrupt, keep, known,
             pool::{Done, Pool},
             tally::Tally,
         },
         exit, input,
-        output::{self, case::Case, counted, failure, progress, server, table},
+        output::{self, any_failure, case::Case, counted, progress, server, table, text},
         seeds::Seeds,
+        tested::Tested,
         worker::Job,
     },
-    plan::{Nanos, Plan},
+    plan::Nanos,
     run::RunOptions,
-    scenario::{self, GenerateOptions, Scenario},
-    system::System,
+    scenario::GenerateOptions,
     verdict::Class,
 };
 
@@ -38,10 +43,11 @@ remedy: report facts with `Env::emit`, and judge them in a checker
 
 const HELP: &str = "\
 Exit status:
-  0    every run passed
+  0    every run passed, or ended in a known failure
   1    a run failed: a checker reported a violation
-  2    wrong usage
-  3    some runs prove nothing: they were unarmed or silent, or Reenact itself failed
+  2    wrong usage, or a failure that cannot be kept
+  3    no run failed, but some prove nothing: they were unarmed or silent, or have no verdict; or all ended in known
+       failures
   4    nothing ran
   130  interrupted; the failures so far are kept";
 
@@ -49,7 +55,8 @@ Exit status:
 #[derive(clap::Args)]
 #[command(after_help = HELP)]
 pub struct Args {
-    /// Scenarios to run [default: all; `list scenarios` shows them]
+    /// Scenarios to run, or a system file [default: all scenarios; `list scenarios` shows them]
+    #[arg(value_name = "SCENARIO|SYSTEM.toml")]
     scenarios: Vec<String>,
     /// Runs a single seed
     #[arg(long, value_name = "N", conflicts_with = "seeds")]
@@ -65,13 +72,13 @@ pub struct Args {
     without_check: Vec<String>,
     #[command(flatten)]
     pool: PoolArgs,
-    /// Stops at the first failure
+    /// Stops at the first failure that is not known
     #[arg(long)]
     fail_fast: bool,
     /// Folder for the plans and reports of failures
     #[arg(long, value_name = "DIR", default_value = "target/reenact")]
     out: PathBuf,
-    /// Also shows the re-enacted upstream issues, and the faults that took effect
+    /// Also shows the re-enacted upstream issues, the faults that took effect, and the steps that did nothing
     #[arg(short, long)]
     verbose: bool,
     /// Prints one JSON object
@@ -87,17 +94,18 @@ pub struct PoolArgs {
     /// Number of worker processes [default: number of processors]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     jobs: Option<u16>,
-    /// Real time after which a run is stopped and reported
-    #[arg(long, value_name = "TIME", default_value = "2m", value_parser = timeout)]
-    run_timeout: Nanos,
+    /// Real time after which a run is stopped and reported [default: 2m; for installed programs, 10m]
+    #[arg(long, value_name = "TIME", value_parser = timeout)]
+    run_timeout: Option<Nanos>,
 }
 
 impl PoolArgs {
     /// The pool with these settings.
-    pub fn pool(&self, confirm: bool) -> Pool {
+    pub fn pool(&self, system: &'static AnySystem, confirm: bool) -> Pool {
         Pool {
+            system,
             jobs: jobs(self.jobs),
-            run_timeout: self.run_timeout.duration(),
+            run_timeout: self.run_timeout.map_or(system.run_timeout, Nanos::duration),
             confirm,
             repeat_one_of: 0,
             forward_stderr: false,
@@ -122,151 +130,26 @@ fn timeout(text: &str) -> Result<Nanos, String> {
 }
 
 /// A run that failed.
-struct Failure<S: System> {
-    plan: Plan<S>,
+struct Failure {
+    plan: AnyPlan,
     done: Done,
     /// The files of the failure, or why they could not be written.
     kept: anyhow::Result<keep::FailureFiles>,
 }
 
-impl<S: System> Failure<S> {
-    /// Commands that repeat the failure, or the plan itself if it could not be kept.
-    fn reproduction(&self) -> String {
-        match &self.kept {
-            Ok(kept) => failure::commands::<S>(kept),
-            Err(_) => format!("This failure could not be kept. Its plan:\n\n{}\n", self.plan),
-        }
+impl Failure {
+    fn is_known(&self) -> bool {
+        let verdict = &self.done.outcome.verdict;
+        known::is_known(&self.plan.body.known_failures, verdict.class, &verdict.fingerprint)
     }
-}
 
-/// Runs the plans and prints the results.
-pub fn run<S: System>(args: Args) -> anyhow::Result<u8> {
-    let defects = input::defects::<S>(&args.defect)?;
-    input::checks::<S>(&args.without_check)?;
-    let scenarios = choose::<S>(&args.scenarios, &defects)?;
-    let seeds = args.seed.map_or(args.seeds, |seed| Seeds { first: seed, last: seed });
-    let server = args.server.server()?;
-    input::out_folder("--out", &args.out)?;
-    interrupt::listen()?;
-    if !args.json {
-        let (scenarios, seeds) = (counted(scenarios.len() as u64, "scenario"), counted(seeds.count(), "seed"));
-        output::print(&format!("{scenarios} × {seeds}\n"));
+    /// Commands that repeat the failure, if it could be kept.
+    fn commands(&self) -> Option<String> {
+        Some(any_failure::commands(self.plan.system, self.done.outcome.verdict.class, self.kept.as_ref().ok()?))
     }
-    let options = RunOptions { without_checks: args.without_check.clone(), ..RunOptions::default() };
-    let generate = GenerateOptions { defects };
-    // The number of a job determines its plan, so plans are made when they are needed and not
-    // stored.
-    let total = seeds.count().saturating_mul(scenarios.len() as u64);
-    let plan_of = |number: u64| {
-        let scenario = scenarios[(number / seeds.count()) as usize];
-        (scenario.generate)(seeds.first + number % seeds.count(), &generate)
-    };
-    let jobs = (0..total).map(|number| Job { number, plan: plan_of(number).to_string(), options: options.clone() });
 
-    let (bar, build) = (progress::bar(total), campaign::build());
-    let (mut tally, mut failures) = (Tally::default(), BTreeMap::<u64, Failure<S>>::new());
-    let mut cases = BTreeMap::<u64, Case>::new();
-    let pool = Pool { report: true, ..args.pool.pool(true) };
-    pool.run(jobs, |mut done| {
-        let plan = plan_of(done.number);
-        tally.add(&plan, &done.outcome);
-        bar.inc(1);
-        let class = done.outcome.verdict.class;
-        if server.wants_all() {
-            cases.insert(done.number, Case::quiet(&plan, &done.outcome));
-        }
-        if class != Class::Pass && class != Class::Unarmed {
-            let kept = keep::keep(&args.out, &plan, &done, &build);
-            done.history = None;
-            failures.insert(done.number, Failure { plan, done, kept });
-            bar.set_message(format!("{} failed", failures.len()));
-            if args.fail_fast {
-                return ControlFlow::Break(());
-            }
-        }
-        ControlFlow::Continue(())
-    })?;
-    bar.finish_and_clear();
-
-    let status = if interrupt::happened() { exit::INTERRUPTED } else { tally.status() };
-    let (table, failures) = (table::tally(&tally, args.verbose), failures.into_values().collect::<Vec<_>>());
-    match (args.json, status) {
-        (true, _) => output::print(&format!("{}\n", as_json(&tally, &failures, status))),
-        (false, exit::NOTHING) => output::print("nothing ran: this program has no scenarios\n"),
-        (false, _) => {
-            output::print(&format!("\n{table}"));
-            if !tally.has_tested && failures.is_empty() && status != exit::INTERRUPTED {
-                output::print(SILENT);
-            }
-            show(&failures);
-        }
-    }
-    for Failure { plan, done, kept } in &failures {
-        let commands = kept.as_ref().map(failure::commands::<S>).unwrap_or_default();
-        cases.insert(done.number, Case::failed(plan, &done.outcome, &done.stderr, commands));
-    }
-    server.report("Reenact", &table, &cases.into_values().collect::<Vec<_>>())?;
-    match failures.into_iter().find_map(|failure| failure.kept.err()) {
-        Some(error) => Err(error),
-        None => Ok(status),
-    }
-}
-
-/// Shows the first failure of each fingerprint.
-fn show<S: System>(failures: &[Failure<S>]) {
-    let mut by_fingerprint = BTreeMap::<&str, Vec<usize>>::new();
-    for (i, failure) in failures.iter().enumerate() {
-        by_fingerprint.entry(&failure.done.outcome.verdict.fingerprint).or_default().push(i);
-    }
-    let mut groups: Vec<&Vec<usize>> = by_fingerprint.values().collect();
-    groups.sort_by_key(|group| group[0]);
-    for (position, group) in groups.iter().enumerate() {
-        let failure = &failures[group[0]];
-        let Failure { plan, done, .. } = failure;
-        let repeats = match group.len() {
-            1 => String::new(),
-            count => format!("{count} runs failed in this way.\n"),
-        };
-        let text = match position < SHOWN {
-            true => failure::summary(plan, &done.outcome, &done.stderr) + &failure::explanation(plan, &done.outcome),
-            false => format!("{}: {}\n", done.outcome.verdict.class, done.outcome.verdict.fingerprint),
-        };
-        output::print(&format!("\n{text}{repeats}{}", failure.reproduction()));
-    }
-}
-
-/// The scenarios to run: the named ones, or those that re-enact the defects, or all.
-fn choose<S: System>(names: &[String], defects: &[String]) -> Result<Vec<&'static Scenario<S>>, input::Refused> {
-    if names.is_empty() && defects.is_empty() {
-        return Ok(scenario::catalog::<S>());
-    }
-    let mut chosen: Vec<&'static Scenario<S>> = Vec::new();
-    let mut choose = |scenario: &'static Scenario<S>| {
-        if !chosen.iter().any(|known| known.name == scenario.name) {
-            chosen.push(scenario);
-        }
-    };
-    for name in names {
-        choose(input::scenario(name)?);
-    }
-    for defect in defects.iter().filter(|_| names.is_empty()) {
-        let refused = || input::Refused(format!("no scenario re-enacts the defect `{defect}`; name a scenario"));
-        // A system without scenarios has only random plans.
-        let random = || S::scenarios().is_empty().then(S::swarm);
-        choose(scenario::of_defect::<S>(defect).map(|(scenario, _)| scenario).or_else(random).ok_or_else(refused)?);
-    }
-    Ok(chosen)
-}
-
-fn as_json<S: System>(tally: &Tally, failures: &[Failure<S>], status: u8) -> serde_json::Value {
-    let rows = tally.rows.iter().map(|((scenario, history), row)| {
-        json!({
-            "scenario": scenario,
-            "history": if history.is_empty() { None } else { Some(history) },
-            "tally": row,
-        })
-    });
-    let failures = failures.iter().map(|Failure { plan, done, kept }| {
+    fn as_json(&self) -> serde_json::Value {
+        let Self { plan, done, kept } = self;
         let kept = kept.as_ref().ok();
         json!({
             "scenario": plan.scenario,
@@ -280,11 +163,175 @@ fn as_json<S: System>(tally: &Tally, failures: &[Failure<S>], status: u8) -> ser
             "page": kept.and_then(|kept| kept.page.as_ref()),
             "not-kept": kept.is_none().then(|| plan.to_string()),
         })
+    }
+}
+
+/// The results of all runs, by the numbers of their jobs.
+#[derive(Default)]
+struct Results {
+    tally: Tally,
+    failures: BTreeMap<u64, Failure>,
+    cases: BTreeMap<u64, Case>,
+}
+
+/// Runs the plans and prints the results.
+pub fn run(systems: Systems, args: Args) -> anyhow::Result<u8> {
+    let (tested, named) = Tested::of_names(systems, &args.scenarios)?;
+    let system = tested.system;
+    let defects = input::defects_of(system, &args.defect)?;
+    input::names("checker", &args.without_check, system.checks.iter().map(|check| check.name))?;
+    let scenarios = choose(system, named, &defects)?;
+    let seeds = args.seed.map_or(args.seeds, |seed| Seeds { first: seed, last: seed });
+    let server = args.server.server()?;
+    input::out_folder("--out", &args.out)?;
+    interrupt::listen()?;
+    if !args.json {
+        let (scenarios, seeds) = (counted(scenarios.len() as u64, "scenario"), counted(seeds.count(), "seed"));
+        output::print(&format!("{scenarios} × {seeds}\n"));
+    }
+    let generate = GenerateOptions { defects };
+    // The number of a job determines its plan, so plans are made when they are needed and not stored.
+    let plan_of = |number: u64| {
+        tested.plan(scenarios[(number / seeds.count()) as usize], seeds.first + number % seeds.count(), &generate)
+    };
+    let total = seeds.count().saturating_mul(scenarios.len() as u64);
+    let Results { tally, failures, mut cases } = run_all(&args, total, &plan_of, server.wants_all())?;
+
+    let status = match interrupt::happened() {
+        _ if failures.values().any(|failure| failure.kept.is_err()) => exit::USAGE,
+        true => exit::INTERRUPTED,
+        false => tally.status(),
+    };
+    let (setup, totals) = (plan_of(0), &tally.totals);
+    let summary = system.typed.summary(&setup, &totals.coverage());
+    let entries = &setup.body.known_failures;
+    let table = table::tally(&tally, args.verbose)
+        + &any_failure::summed_up(&summary, "")
+        + &known::lines(entries, &totals.known, totals.count(Class::Pass), totals.failed());
+    let (known, new): (Vec<&Failure>, Vec<&Failure>) = failures.values().partition(|failure| failure.is_known());
+    if args.json {
+        let all = |failures: &[&Failure]| failures.iter().map(|failure| failure.as_json()).collect::<Vec<_>>();
+        let object = json!({
+            "runs": tally.total().drawn,
+            "rows": rows(&tally),
+            "failures": all(&new),
+            "known": all(&known),
+            "known_not_met": known::unmet(entries, &totals.known),
+            "summary": summary,
+            "status": status,
+        });
+        output::print(&format!("{object}\n"));
+    } else {
+        output::print(&format!("\n{table}"));
+        if !tally.has_tested && failures.is_empty() && status != exit::INTERRUPTED {
+            output::print(SILENT);
+        }
+        show(new);
+    }
+    for (number, failure @ Failure { plan, done, .. }) in &failures {
+        let case = Case::any_failed(plan, &done.outcome, &done.stderr, failure.commands().unwrap_or_default());
+        cases.insert(*number, if failure.is_known() { case.known() } else { case });
+    }
+    let reported = server.report("Reenact", &table, &cases.into_values().collect::<Vec<_>>());
+    match failures.into_values().find_map(|failure| failure.kept.err()) {
+        Some(error) => Err(input::not_kept(error)),
+        None => reported.map(|()| status),
+    }
+}
+
+/// Runs `total` plans, and keeps each failure at once.
+fn run_all(
+    args: &Args,
+    total: u64,
+    plan_of: &(dyn Fn(u64) -> AnyPlan + Sync),
+    wants_cases: bool,
+) -> anyhow::Result<Results> {
+    let options = RunOptions { without_checks: args.without_check.clone(), ..RunOptions::default() };
+    let jobs = (0..total).map(|number| Job { options: options.clone(), ..Job::new(number, &plan_of(number)) });
+    let (bar, build, mut results) = (progress::bar(total), campaign::build(), Results::default());
+    Pool { report: true, ..args.pool.pool(plan_of(0).system, true) }.run(jobs, |mut done| {
+        let (number, plan) = (done.number, plan_of(done.number));
+        results.tally.add(&plan, &done.outcome);
+        bar.inc(1);
+        if wants_cases {
+            results.cases.insert(number, Case::any_quiet(&plan, &done.outcome));
+        }
+        if !campaign::coverage::is_kept(done.outcome.verdict.class) {
+            return ControlFlow::Continue(());
+        }
+        let kept = keep::keep(&args.out, &plan, &done, &build);
+        done.history = None;
+        let failure = Failure { plan, done, kept };
+        let stops = args.fail_fast && !failure.is_known();
+        results.failures.insert(number, failure);
+        bar.set_message(format!("{} failed", results.failures.len()));
+        if stops { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    })?;
+    bar.finish_and_clear();
+    Ok(results)
+}
+
+/// Shows the first failure of each fingerprint. Violations come before runs without a verdict.
+fn show(mut failures: Vec<&Failure>) {
+    failures.sort_by_key(|failure| !failure.done.outcome.verdict.class.is_violation());
+    let mut groups: Vec<(&Failure, usize)> = Vec::new();
+    for failure in failures {
+        let fingerprint = &failure.done.outcome.verdict.fingerprint;
+        match groups.iter_mut().find(|(first, _)| first.done.outcome.verdict.fingerprint == *fingerprint) {
+            Some((_, count)) => *count += 1,
+            None => groups.push((failure, 1)),
+        }
+    }
+    for (position, (failure @ Failure { plan, done, .. }, count)) in groups.into_iter().enumerate() {
+        let (outcome, class) = (&done.outcome, done.outcome.verdict.class);
+        let mut text = match position < SHOWN {
+            true => any_failure::summary(plan, outcome, &done.stderr) + &any_failure::explanation(plan, outcome),
+            false if class.is_violation() => format!("{class}: {}\n", text::inline(&outcome.verdict.fingerprint)),
+            false => format!(
+                "{}: seed {}\n{}",
+                any_failure::label(class),
+                plan.seed,
+                any_failure::message(plan.system, outcome)
+            ),
+        };
+        text.extend((count > 1).then(|| format!("{count} runs failed in this way.\n")));
+        let not_kept = || text::guarded(&format!("This failure could not be kept. Its plan:\n\n{plan}\n"));
+        text.push_str(&failure.commands().unwrap_or_else(not_kept));
+        text.extend(
+            (class.is_violation() && plan.system.needs_file).then(|| known::advice(&outcome.verdict.fingerprint)),
+        );
+        output::print(&format!("\n{text}"));
+    }
+}
+
+/// The scenarios to run: the named ones, or those that re-enact the defects, or all.
+fn choose(
+    system: &AnySystem,
+    mut names: Vec<&'static str>,
+    defects: &[String],
+) -> Result<Vec<&'static str>, input::Refused> {
+    // A system without scenarios has only random plans.
+    if names.is_empty() && (defects.is_empty() || system.scenarios.len() == 1) {
+        return Ok(system.catalog());
+    }
+    if names.is_empty() {
+        for defect in defects {
+            let refused = || input::Refused(format!("no scenario re-enacts the defect `{defect}`; name a scenario"));
+            names.push(system.scenario_of(defect).ok_or_else(refused)?.0);
+        }
+    }
+    let mut seen = BTreeSet::new();
+    names.retain(|name| seen.insert(*name));
+    Ok(names)
+}
+
+fn rows(tally: &Tally) -> Vec<serde_json::Value> {
+    let rows = tally.rows.iter().map(|((scenario, history), row)| {
+        json!({
+            "scenario": scenario,
+            "history": if history.is_empty() { None } else { Some(history) },
+            "tally": row,
+        })
     });
-    json!({
-        "runs": tally.total().drawn,
-        "rows": rows.collect::<Vec<_>>(),
-        "failures": failures.collect::<Vec<_>>(),
-        "status": status,
-    })
+    rows.collect()
 }

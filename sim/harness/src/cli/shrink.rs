@@ -1,6 +1,6 @@
 //! `shrink`: finds a smaller plan that fails in the same way.
 //!
-//! [`Search`] proposes plans, and worker processes run them. If several of them fail in the same
+//! [`Search`](crate::shrink::Search) proposes plans, and worker processes run them. If several of them fail in the same
 //! way, the first in the order of the search counts. The result thus does not depend on the number
 //! of workers, unless the time runs out. The command writes every improvement at once, so an
 //! interrupted search keeps its best plan.
@@ -13,7 +13,7 @@ use std::{
 };
 
 use crate::{
-    check,
+    any::{AnyPlan, AnySystem, Systems},
     cli::{
         called,
         campaign::{
@@ -21,23 +21,21 @@ use crate::{
             pool::{self, Pool},
         },
         exit, input,
-        output::{self, counted, progress},
+        output::{self, any_failure, counted, progress, text},
         report,
         run::PoolArgs,
         worker::Job,
     },
-    plan::{Nanos, Plan, Recorded, Vocabulary, vocabulary},
-    report::{RunHistory, sentence},
+    plan::{Nanos, Recorded, comment},
+    report::RunHistory,
     run::Outcome,
-    shrink::{Attempt, Search},
-    system::System,
     verdict::Class,
 };
 
 const HELP: &str = "\
 Exit status:
   0    a smaller plan was written, or the plan passes
-  2    wrong usage, or a plan that cannot be read
+  2    wrong usage, a plan that cannot be read, or a result that cannot be written
   3    the plan does not fail in the same way twice, or does not fail because of the system
   130  interrupted; the smallest plan so far is written";
 
@@ -59,9 +57,8 @@ pub struct Args {
 }
 
 /// Shrinks the plan, and prints the result.
-pub fn shrink<S: System>(args: Args) -> anyhow::Result<u8> {
-    let vocabulary = Vocabulary::of::<S>();
-    let (file, plan) = (args.file.display(), input::plan_file::<S>(&args.file, &vocabulary)?);
+pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
+    let (file, plan) = (args.file.display(), input::any_plan_file(systems, &args.file)?);
     let out = args.out.clone().unwrap_or_else(|| args.file.with_extension("shrunk.toml"));
     input::out_file("--out", &out)?;
     if input::is_same(&args.file, &out) {
@@ -69,18 +66,18 @@ pub fn shrink<S: System>(args: Args) -> anyhow::Result<u8> {
         return Err(input::Refused(refused).into());
     }
     interrupt::listen()?;
-    let runner = Runner { pool: args.pool.pool(false), ends: Instant::now() + args.budget.duration() };
+    let runner = Runner { pool: args.pool.pool(plan.system, false), ends: Instant::now() + args.budget.duration() };
     let (first, _) = runner.run_confirmed(&plan)?;
     if interrupt::happened() {
         output::print(&format!("interrupted before the search began: {file}\n"));
         return Ok(exit::INTERRUPTED);
     }
     if !first.verdict.class.is_violation() {
-        output::print(&format!("{}: {file}\n{}", first.verdict.class, why_not::<S>(&first)));
+        output::print(&format!("{}: {file}\n{}", first.verdict.class, why_not(plan.system, &first)));
         return Ok(if first.verdict.class == Class::Pass { exit::PASSED } else { exit::VOID });
     }
-    let shrunk = runner.search(&plan, first, |best| keep::write(&out, &best.text()))?;
-    keep::write(&out, &shrunk.text())?;
+    let shrunk = runner.search(&plan, first, |best| keep::write(&out, &best.text()).map_err(input::not_kept))?;
+    keep::write(&out, &shrunk.text()).map_err(input::not_kept)?;
     let page = shrunk.write_page(&runner.pool, &out)?;
     let Shrunk { plan: small, outcome, attempts, is_done, .. } = &shrunk;
     let end = match (interrupt::happened(), *is_done) {
@@ -88,39 +85,39 @@ pub fn shrink<S: System>(args: Args) -> anyhow::Result<u8> {
         (false, false) => "; the time ran out, so a smaller plan may exist",
         (false, true) => "",
     };
-    output::print(&format!(
+    output::print_guarded(&format!(
         "{small}\n{}: {}\n{} of {} left after {}{end}\nReproduce: {} replay {}\n{page}",
         outcome.verdict.class,
-        sentence::<S>(outcome),
-        small.steps.len(),
-        counted(plan.steps.len() as u64, "step"),
+        text::continued(&plan.system.sentence(outcome), ""),
+        small.body.steps.len(),
+        counted(plan.body.steps.len() as u64, "step"),
         counted(*attempts, "attempt"),
-        S::command(),
+        plan.system.command,
         called::word(&out)
     ));
     Ok(if interrupt::happened() { exit::INTERRUPTED } else { exit::PASSED })
 }
 
 /// Why a plan with this outcome cannot be shrunk.
-fn why_not<S: System>(outcome: &Outcome) -> String {
+fn why_not(system: &AnySystem, outcome: &Outcome) -> String {
     let verdict = &outcome.verdict;
     match verdict.class {
         Class::Harness if verdict.check == pool::NOT_REPEATABLE => format!(
             "The plan gives different outcomes, so it cannot be shrunk. `{} determinism` finds the cause.\n{}\n",
-            S::command(),
-            verdict.detail
+            system.command,
+            text::continued(&verdict.detail, "")
         ),
         Class::Harness => {
-            format!("Reenact itself failed, so the plan cannot be shrunk.\n{}: {}\n", verdict.check, verdict.detail)
+            format!("The run has no verdict, so the plan cannot be shrunk.\n{}", any_failure::message(system, outcome))
         }
         _ => "Only a plan that fails can be shrunk.\n".to_owned(),
     }
 }
 
 /// The smallest plan so far, with its outcome.
-pub struct Shrunk<S: System> {
+pub struct Shrunk {
     /// The plan, without `[recorded]`.
-    pub plan: Plan<S>,
+    pub plan: AnyPlan,
     /// The outcome of its run.
     pub outcome: Outcome,
     /// The data of its report, once the search has ended.
@@ -131,7 +128,7 @@ pub struct Shrunk<S: System> {
     pub is_done: bool,
 }
 
-impl<S: System> Shrunk<S> {
+impl Shrunk {
     /// Writes the page that explains the plan beside it, and returns the line that names the page.
     pub fn write_page(&self, pool: &Pool, plan: &Path) -> anyhow::Result<String> {
         let Some(history) = &self.history else { return Ok(String::new()) };
@@ -145,19 +142,21 @@ impl<S: System> Shrunk<S> {
     /// outcome.
     pub fn text(&self) -> String {
         let recorded = Recorded::of(&self.outcome.verdict, &campaign::build());
-        let plan = Plan { recorded: Some(recorded), ..self.plan.clone() };
-        plan.with_comment(&self.description())
+        let plan = AnyPlan { recorded: Some(recorded), ..self.plan.clone() };
+        format!("{}\n{plan}", comment(&self.description()))
     }
 
     /// The property, the violation, the defects, and the timeline.
     fn description(&self) -> String {
         let verdict = &self.outcome.verdict;
         let mut text = format!("{}: {}\n", verdict.class, verdict.check);
-        if let Ok(spec) = check::spec::<S>(&verdict.check) {
+        if let Some(spec) = self.plan.system.checker(&verdict.check) {
             text.push_str(&format!("property: {} ({})\n", spec.property, spec.source));
         }
         text.push_str(&format!("{}\n", verdict.detail));
-        for defect in vocabulary::defects::<S>().filter(|defect| self.plan.defects.iter().any(|id| id == defect.id())) {
+        for defect in
+            self.plan.system.defects.iter().filter(|defect| self.plan.defects.iter().any(|id| id == defect.id()))
+        {
             text.push_str(&format!("defect {}: {}\n", defect.id(), defect.doc().trim()));
         }
         if !self.outcome.timeline.is_empty() {
@@ -179,7 +178,7 @@ pub struct Runner {
 impl Runner {
     /// Runs a plan in two processes. If the outcomes differ, or if an interruption prevents the
     /// run, the class is `harness`.
-    pub fn run_confirmed<S: System>(&self, plan: &Plan<S>) -> anyhow::Result<(Outcome, Option<Box<RunHistory>>)> {
+    pub fn run_confirmed(&self, plan: &AnyPlan) -> anyhow::Result<(Outcome, Option<Box<RunHistory>>)> {
         let mut result = None;
         let pool = Pool { confirm: true, report: true, jobs: 1, ..self.pool };
         pool.run(std::iter::once(Job::new(0, plan)), |done| {
@@ -190,16 +189,20 @@ impl Runner {
     }
 
     /// Searches from a plan whose outcome is `first`. `on_better` receives each improvement.
-    pub fn search<S: System>(
+    pub fn search(
         &self,
-        plan: &Plan<S>,
+        plan: &AnyPlan,
         first: Outcome,
-        mut on_better: impl FnMut(&Shrunk<S>) -> anyhow::Result<()>,
-    ) -> anyhow::Result<Shrunk<S>> {
-        let vocabulary = Vocabulary::of::<S>();
-        let mut search = Search::new(plan, &vocabulary);
-        let mut best =
-            Shrunk { plan: search.best().clone(), outcome: first, history: None, attempts: 0, is_done: false };
+        mut on_better: impl FnMut(&Shrunk) -> anyhow::Result<()>,
+    ) -> anyhow::Result<Shrunk> {
+        let mut search = plan.system.typed.search(plan);
+        let mut best = Shrunk {
+            plan: AnyPlan { recorded: None, ..plan.clone() },
+            outcome: first,
+            history: None,
+            attempts: 0,
+            is_done: false,
+        };
         let bar = progress::bar(0);
         loop {
             let attempts = search.attempts();
@@ -211,14 +214,14 @@ impl Runner {
             best.attempts += tried;
             match found {
                 Some((position, outcome)) => {
-                    let attempt = attempts.into_iter().nth(position).expect("the position is below the length");
-                    bar.set_message(format!("{} steps: {}", attempt.plan.steps.len(), attempt.what));
-                    search.adopt(attempt);
-                    (best.plan, best.outcome) = (search.best().clone(), outcome);
+                    let (what, plan) = attempts.into_iter().nth(position).expect("the position is below the length");
+                    bar.set_message(format!("{} steps: {what}", plan.body.steps.len()));
+                    search.answer(Some(position));
+                    (best.plan, best.outcome) = (plan, outcome);
                     on_better(&best)?;
                 }
                 None if Instant::now() >= self.ends || interrupt::happened() => break,
-                None => search.reject(),
+                None => search.answer(None),
             }
         }
         bar.finish_and_clear();
@@ -236,16 +239,16 @@ impl Runner {
     }
 
     /// The first attempt that fails like `wanted`, and the number of attempts that ran.
-    fn first_that_fails<S: System>(
+    fn first_that_fails(
         &self,
-        attempts: &[Attempt<S>],
+        attempts: &[(String, AnyPlan)],
         wanted: &Outcome,
     ) -> anyhow::Result<(Option<(usize, Outcome)>, u64)> {
         // After one attempt has failed, only those before it are of interest.
         let limit = AtomicU64::new(attempts.len() as u64);
-        let jobs = (0..).zip(attempts).map_while(|(number, attempt)| {
+        let jobs = (0..).zip(attempts).map_while(|(number, (_, plan))| {
             let is_wanted = number < limit.load(Ordering::Relaxed) && Instant::now() < self.ends;
-            is_wanted.then(|| Job::new(number, &attempt.plan))
+            is_wanted.then(|| Job::new(number, plan))
         });
         let (mut found, mut tried) = (None, 0);
         self.pool.run(jobs, |done| {

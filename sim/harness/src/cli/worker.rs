@@ -17,10 +17,9 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    any::{AnyPlan, Systems},
     cli::exit,
-    plan::{Plan, Vocabulary},
     run::{Outcome, RunOptions},
-    system::System,
 };
 
 /// The time between two checks that the parent still exists.
@@ -38,12 +37,15 @@ pub struct Job {
     pub plan: String,
     /// How the run is observed.
     pub options: RunOptions,
+    /// The real time after which the run should end. The pool sets it.
+    #[serde(default)]
+    pub limit: Option<Duration>,
 }
 
 impl Job {
     /// The run of a plan with the default options.
-    pub fn new<S: System>(number: u64, plan: &Plan<S>) -> Self {
-        Self { number, plan: plan.to_string(), options: RunOptions::default() }
+    pub fn new(number: u64, plan: &AnyPlan) -> Self {
+        Self { number, plan: plan.to_string(), options: RunOptions::default(), limit: None }
     }
 }
 
@@ -66,24 +68,26 @@ pub struct Args {
     /// Makes runs depend on the kernel's randomness
     #[arg(long)]
     leak_entropy: bool,
+    /// The system of the command, for a program that has several command lines
+    #[arg(long, value_name = "NAME")]
+    tests: Option<String>,
 }
 
 /// Serves jobs until the input ends.
-pub fn serve<S: System>(args: Args) -> anyhow::Result<u8> {
+pub fn serve(systems: Systems, args: Args) -> anyhow::Result<u8> {
     if args.leak_entropy {
-        S::leak_entropy();
+        systems.iter().for_each(|system| system.typed.leak_entropy());
     }
-    let vocabulary = Vocabulary::of::<S>();
     end_with_parent();
     set_limit(Resource::As, ADDRESS_SPACE_MAX);
     // Without core dumps: a night of aborts would fill the disk, and the plan repeats the failure.
     set_limit(Resource::Core, 0);
     for line in std::io::stdin().lock().lines() {
         let job: Job = serde_json::from_str(&line?)?;
-        let result = catch_unwind(AssertUnwindSafe(|| match Plan::<S>::parse(&job.plan, &vocabulary) {
+        let result = catch_unwind(AssertUnwindSafe(|| match systems.parse(&job.plan) {
             Ok(plan) => {
                 misbehave(&plan.test_defects);
-                S::run(&plan, &job.options)
+                plan.system.typed.run(&plan, &job.options, job.limit)
             }
             Err(error) => Outcome::harness("plan", format!("the worker cannot read the plan: {error}")),
         }));

@@ -7,7 +7,7 @@
 use toml::{Spanned, de::DeTable};
 
 use super::{
-    FORMAT, Plan,
+    FORMAT, Plan, TESTS,
     error::{PlanError, Problem},
     field::{Context, Fields, Spot},
     knobs::Knobs,
@@ -30,13 +30,7 @@ const EXAMPLES: &[(&str, &str)] =
 impl<S: System> Plan<S> {
     /// Reads a plan from the bytes of a file.
     pub fn parse_bytes(bytes: &[u8], vocabulary: &Vocabulary) -> Result<Self, PlanError> {
-        match std::str::from_utf8(bytes) {
-            Ok(text) => Self::parse(text, vocabulary),
-            Err(error) => {
-                let valid = String::from_utf8_lossy(&bytes[..error.valid_up_to()]);
-                Err(PlanError::at(&valid, valid.len()..valid.len(), Problem::NotText))
-            }
-        }
+        Self::parse(text_of(bytes)?, vocabulary)
     }
 
     /// Reads a plan from its text.
@@ -81,6 +75,19 @@ impl<S: System> Plan<S> {
     }
 }
 
+/// Whether a text is TOML with the key that every plan has. The plan may have errors.
+pub fn is_plan(text: &str) -> bool {
+    read_file(text, "the file", &Vocabulary::default(), |file| Ok(file.spot("reenact").is_some())).unwrap_or(false)
+}
+
+/// The text of a file.
+pub(crate) fn text_of(bytes: &[u8]) -> Result<&str, PlanError> {
+    std::str::from_utf8(bytes).map_err(|error| {
+        let valid = String::from_utf8_lossy(&bytes[..error.valid_up_to()]);
+        PlanError::at(&valid, valid.len()..valid.len(), Problem::NotText)
+    })
+}
+
 /// Reads another file of a system in the same way as a plan. `inside` says what the file is, with its
 /// article, and `read` gets its keys.
 pub fn read_file<T>(
@@ -114,7 +121,8 @@ fn read_setup<S: System>(document: &Spanned<DeTable<'_>>, context: &Context<'_>)
         return Err(PlanError::at(context.text, 0..0, Problem::Empty));
     }
     let fields = root(document, context);
-    let keys: Vec<&str> = KEYS.iter().chain(S::Setup::KEYS).copied().collect();
+    let has_name = !S::NAME.is_empty();
+    let keys: Vec<&str> = KEYS.iter().chain(S::Setup::KEYS).copied().chain(has_name.then_some(TESTS)).collect();
     let Some(version) = fields.spot("reenact") else {
         // The most likely reason is a misspelt key.
         fields.only(&keys)?;
@@ -124,6 +132,9 @@ fn read_setup<S: System>(document: &Spanned<DeTable<'_>>, context: &Context<'_>)
         Ok(FORMAT) => {}
         Ok(other) => return Err(version.error(Problem::Version(other.to_string()))),
         Err(error) => return Err(error),
+    }
+    if let Some(name) = fields.spot(TESTS).filter(|_| has_name) {
+        name.word("system", &[S::NAME])?;
     }
     fields.only(&keys)?;
     S::Setup::read(&fields)

@@ -6,7 +6,7 @@
 use std::fmt;
 
 use super::{
-    FORMAT, Plan,
+    FORMAT, Plan, TESTS,
     field::{quote, write_list},
 };
 use crate::system::{Setup, System};
@@ -14,6 +14,9 @@ use crate::system::{Setup, System};
 impl<S: System> fmt::Display for Plan<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut out = format!("reenact = {FORMAT}\n");
+        if !S::NAME.is_empty() {
+            line(&mut out, TESTS, |out| quote(S::NAME, out));
+        }
         line(&mut out, "scenario", |out| quote(&self.scenario, out));
         if let Some(history) = &self.history {
             line(&mut out, "history", |out| quote(history, out));
@@ -59,16 +62,21 @@ impl<S: System> fmt::Display for Plan<S> {
 
 impl<S: System> Plan<S> {
     /// The text of the plan below a comment. The comment may be any text.
-    pub fn with_comment(&self, comment: &str) -> String {
-        let mut out = String::new();
-        // TOML allows no control characters in a comment, and some of them end a line.
-        for line in comment.trim_end().split(['\n', '\r']) {
-            let line: String = line.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
-            out.push_str(format!("# {line}").trim_end());
-            out.push('\n');
-        }
-        format!("{out}\n{self}")
+    pub fn with_comment(&self, text: &str) -> String {
+        format!("{}\n{self}", comment(text))
     }
+}
+
+/// Any text as a comment.
+pub(crate) fn comment(text: &str) -> String {
+    let mut out = String::new();
+    // TOML allows no control characters in a comment, and some of them end a line.
+    for line in text.trim_end().split(['\n', '\r', '\u{2028}', '\u{2029}']) {
+        let line: String = line.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
+        out.push_str(format!("# {line}").trim_end());
+        out.push('\n');
+    }
+    out
 }
 
 fn line(out: &mut String, key: &str, write: impl FnOnce(&mut String)) {

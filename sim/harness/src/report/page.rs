@@ -8,13 +8,10 @@ use std::borrow::Cow;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use serde::Serialize;
 
-use super::{
-    history::{Kind, Moment, RunHistory},
-    sentence,
-};
+use super::history::{Kind, Moment, RunHistory};
 use crate::{
-    check,
-    plan::{Nanos, Plan, vocabulary},
+    any::AnyPlan,
+    plan::{Nanos, Plan},
     run::Outcome,
     system::System,
 };
@@ -42,6 +39,25 @@ pub struct Page<'a, S: System> {
     /// The commands that repeat the run.
     pub commands: &'a str,
     /// The results of other runs, for comparison.
+    pub others: &'a Others,
+}
+
+impl<S: System> Page<'_, S> {
+    /// The page as HTML.
+    pub fn html(&self) -> String {
+        let Self { plan, outcome, history, build, commands, others } = *self;
+        let plan = &AnyPlan::of(plan);
+        AnyPage { plan, outcome, history, build, commands, others }.html()
+    }
+}
+
+/// The [`Page`] of any system.
+pub(crate) struct AnyPage<'a> {
+    pub plan: &'a AnyPlan,
+    pub outcome: &'a Outcome,
+    pub history: &'a RunHistory,
+    pub build: &'a str,
+    pub commands: &'a str,
     pub others: &'a Others,
 }
 
@@ -135,7 +151,7 @@ pub fn document(title: &str, body: &Markup) -> Markup {
     }
 }
 
-impl<S: System> Page<'_, S> {
+impl AnyPage<'_> {
     /// The page as HTML.
     pub fn html(&self) -> String {
         let verdict = &self.outcome.verdict;
@@ -146,7 +162,7 @@ impl<S: System> Page<'_, S> {
                     span.class.(verdict.class.as_str()) { (verdict.class) }
                     " " (verdict.check) " · " (self.plan.scenario) ", seed " (self.plan.seed)
                 }
-                (headline(&sentence::<S>(self.outcome)))
+                (headline(&self.plan.system.sentence(self.outcome)))
                 (self.defects())
             }
             main {
@@ -180,7 +196,7 @@ impl<S: System> Page<'_, S> {
     fn defects(&self) -> Markup {
         let is_on = |id: &str| self.plan.defects.iter().any(|on| on == id);
         html! {
-            @for defect in vocabulary::defects::<S>().filter(|defect| is_on(defect.id())) {
+            @for defect in self.plan.system.defects.iter().filter(|defect| is_on(defect.id())) {
                 p.note { "This plan switches on the defect " b { (defect.id()) } ": " (defect.doc().trim()) }
             }
         }
@@ -188,7 +204,7 @@ impl<S: System> Page<'_, S> {
 
     /// The plan, with a mark at each step.
     fn plan(&self) -> Markup {
-        let text = self.plan.without_record().to_string();
+        let text = AnyPlan { recorded: None, ..self.plan.clone() }.to_string();
         let (mut steps, mut lines) = (0, Vec::new());
         let mut in_steps = false;
         for line in text.lines() {
@@ -267,7 +283,7 @@ impl<S: System> Page<'_, S> {
     fn argument(&self) -> Markup {
         let contradicted: Vec<_> =
             self.history.moments.iter().filter_map(|moment| Some((moment, moment.contradicted.as_ref()?))).collect();
-        let spec = check::spec::<S>(&self.outcome.verdict.check).ok();
+        let spec = self.plan.system.checker(&self.outcome.verdict.check);
         html! {
             @if let Some(spec) = spec {
                 section aria-labelledby="argument" {
@@ -311,17 +327,20 @@ impl<S: System> Page<'_, S> {
     /// Steps, checkers and faults that had no part in the run.
     fn untested(&self) -> Markup {
         let stats = &self.outcome.stats;
-        let idle: Vec<&str> = S::checks()
+        let idle: Vec<&str> = self
+            .plan
+            .system
+            .checks
             .iter()
             .map(|spec| spec.name)
             .filter(|name| !stats.checks_reached.iter().any(|reached| reached == name))
             .collect();
-        let steps: Vec<String> = (1..=self.plan.steps.len())
+        let steps: Vec<String> = (1..=self.plan.body.steps.len())
             .filter(|step| !self.history.steps_done.contains(step))
             .map(|step| format!("step {step}"))
             .collect();
         let faults: Vec<&str> =
-            S::faults().iter().copied().filter(|fault| !stats.faults_fired.contains_key(*fault)).collect();
+            self.plan.system.faults.iter().copied().filter(|fault| !stats.faults_fired.contains_key(*fault)).collect();
         let list = |title: &str, names: String| {
             html! { @if !names.is_empty() { dt { (title) } dd { (names) } } }
         };

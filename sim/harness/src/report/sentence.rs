@@ -1,26 +1,45 @@
 //! A failure in one sentence: what was promised, and what happened instead.
 
-use crate::{check, plan::Nanos, run::Outcome, system::System};
+use crate::{any::AnySystem, check, plan::Nanos, run::Outcome, system::System};
 
 /// The sentence for the outcome of a run. Its time counts from the beginning of the plan's steps, as
 /// times in plans do.
 pub fn sentence<S: System>(outcome: &Outcome) -> String {
     let verdict = &outcome.verdict;
-    let at = Nanos::millis(verdict.time_ns.saturating_sub(outcome.stats.began_ns) / 1_000_000);
-    sentence_of::<S>(&verdict.check, &verdict.fingerprint, &verdict.detail, Some(at))
+    sentence_of::<S>(&verdict.check, &verdict.fingerprint, &verdict.detail, Some(time(outcome)))
 }
 
 /// The sentence for the verdict of a checker.
 pub fn sentence_of<S: System>(check: &str, fingerprint: &str, detail: &str, at: Option<Nanos>) -> String {
+    with_property(check::spec::<S>(check).ok().map(|spec| spec.property), [check, fingerprint, detail], at)
+}
+
+impl AnySystem {
+    /// See [`sentence`].
+    pub(crate) fn sentence(&self, outcome: &Outcome) -> String {
+        let verdict = &outcome.verdict;
+        self.sentence_of([&verdict.check, &verdict.fingerprint, &verdict.detail], Some(time(outcome)))
+    }
+
+    /// See [`sentence_of`].
+    pub(crate) fn sentence_of(&self, verdict @ [check, ..]: [&str; 3], at: Option<Nanos>) -> String {
+        with_property(self.checker(check).map(|checker| checker.property), verdict, at)
+    }
+}
+
+fn time(outcome: &Outcome) -> Nanos {
+    Nanos::millis(outcome.verdict.time_ns.saturating_sub(outcome.stats.began_ns) / 1_000_000)
+}
+
+fn with_property(property: Option<&str>, [check, fingerprint, detail]: [&str; 3], at: Option<Nanos>) -> String {
     let happened = happened(check, fingerprint, detail);
-    match check::spec::<S>(check) {
-        Ok(spec) => {
-            let promise = spec.property.trim_end_matches('.');
+    match property {
+        Some(property) => {
             let at = at.map(|at| format!(", at {at}")).unwrap_or_default();
-            format!("Promised: {promise}. Instead{at}: {happened}.")
+            format!("Promised: {}. Instead{at}: {happened}.", property.trim_end_matches('.'))
         }
-        Err(_) if check.is_empty() => "The run passed: no checker reported a violation.".to_owned(),
-        Err(_) => format!("{check}: {happened}."),
+        None if check.is_empty() => "The run passed: no checker reported a violation.".to_owned(),
+        None => format!("{check}: {happened}."),
     }
 }
 

@@ -227,7 +227,7 @@ fn a_merge_copies_no_damaged_plan_and_leaves_no_incomplete_failure() {
     let merged = output(folder.path(), &["corpus", "merge", "d", "--corpus", "c"], 0);
     assert_contains(&merged, &["original.toml: the file is damaged"]);
     assert_eq!(before, originals());
-    let merged = output(folder.path(), &["corpus", "merge", "d", "--corpus", "e"], 0);
+    let merged = output(folder.path(), &["corpus", "merge", "d", "--corpus", "e"], 2);
     assert_contains(&merged, &["original.toml: the file is damaged", " 0 of them new"]);
 
     let full = format!("trap '' XFSZ; ulimit -f 0; exec {PROGRAM} corpus merge c --corpus f");

@@ -80,7 +80,7 @@ fn a_shrunk_plan_has_a_comment_and_repeats() {
         &output(folder.path(), &["shrink", "passes.toml"], 0),
         &["pass: passes.toml\nOnly a plan that fails"],
     );
-    assert_contains(&output(folder.path(), &["shrink", "panics.toml"], 3), &["Reenact itself failed", "run-panics"]);
+    assert_contains(&output(folder.path(), &["shrink", "panics.toml"], 3), &["has no verdict", "run-panics"]);
 }
 
 #[test]
@@ -256,7 +256,7 @@ fn a_failure_that_cannot_be_kept_is_printed_with_its_plan() {
     assert_contains(&text, &["2 runs: 2 safety", "This failure could not be kept."]);
     let plan = &text[text.find("reenact = 1").expect("the plan follows")..];
     Plan::<Counter>::parse(plan, &Vocabulary::of::<Counter>()).expect("the plan can be copied");
-    assert_eq!(run.status.code(), Some(3));
+    assert_eq!(run.status.code(), Some(2));
 }
 
 #[test]

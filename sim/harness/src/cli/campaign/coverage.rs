@@ -14,9 +14,9 @@ use serde::{Deserialize, Serialize};
 
 use self::states::States;
 use crate::{
-    plan::{Action as _, Plan},
-    run::{Asked, Outcome, RunStats},
-    system::System,
+    any::AnyPlan,
+    cli::campaign::known::{self, KNOWN},
+    run::{Asked, Coverage, Outcome, RunStats},
     verdict::Class,
 };
 
@@ -33,6 +33,9 @@ pub struct Ran {
     pub drawn_for: (String, String),
     /// Whether the run passed and was repeated in a second process.
     pub is_twice: bool,
+    /// Whether the team knows the failure.
+    #[serde(default)]
+    pub is_known: bool,
     /// The kinds of steps in the plan.
     pub steps: BTreeSet<String>,
     /// The numbers of the run.
@@ -41,7 +44,7 @@ pub struct Ran {
 
 impl Ran {
     /// The run of a plan.
-    pub fn new<S: System>(plan: &Plan<S>, outcome: &Outcome, is_twice: bool) -> Self {
+    pub(crate) fn new(plan: &AnyPlan, outcome: &Outcome, is_twice: bool, known: &[String]) -> Self {
         let verdict = &outcome.verdict;
         Self {
             seed: plan.seed,
@@ -49,7 +52,8 @@ impl Ran {
             fingerprint: verdict.fingerprint.clone(),
             drawn_for: (plan.scenario.clone(), plan.history.clone().unwrap_or_default()),
             is_twice,
-            steps: plan.steps.iter().map(|step| step.action.kind().to_owned()).collect(),
+            is_known: known::is_known(known, verdict.class, &verdict.fingerprint),
+            steps: plan.body.steps.iter().map(|kind| (*kind).to_owned()).collect(),
             stats: outcome.stats.clone(),
         }
     }
@@ -73,8 +77,10 @@ pub struct Totals {
     pub runs: u64,
     /// The number of runs that passed and were repeated in a second process.
     pub twice: u64,
-    /// The number of runs in each class.
+    /// The number of runs in each class. Known failures count as a class of their own.
     pub classes: BTreeMap<String, u64>,
+    /// The number of runs with each known failure, by fingerprint.
+    pub known: BTreeMap<String, u64>,
     /// Steps of all traces.
     pub steps: u64,
     /// Events that checkers saw.
@@ -113,7 +119,8 @@ impl Totals {
         let (stats, coverage) = (&ran.stats, &ran.stats.coverage);
         self.runs += 1;
         self.twice += u64::from(ran.is_twice);
-        *self.classes.entry(ran.class.as_str().to_owned()).or_default() += 1;
+        *self.classes.entry(if ran.is_known { KNOWN } else { ran.class.as_str() }.to_owned()).or_default() += 1;
+        count(&mut self.known, ran.is_known.then_some(&ran.fingerprint));
         self.steps += stats.steps;
         self.events += stats.events;
         self.operations += stats.operations_committed;
@@ -144,6 +151,7 @@ impl Totals {
         self.operations += other.operations;
         self.simulated_ns += other.simulated_ns;
         sum(&mut self.classes, &other.classes);
+        sum(&mut self.known, &other.known);
         sum(&mut self.faults, &other.faults);
         sum(&mut self.steps_planned, &other.steps_planned);
         sum(&mut self.steps_done, &other.steps_done);
@@ -163,6 +171,23 @@ impl Totals {
     /// The number of runs in a class.
     pub fn count(&self, class: Class) -> u64 {
         self.classes.get(class.as_str()).copied().unwrap_or(0)
+    }
+
+    /// The number of violations that are not known.
+    pub fn failed(&self) -> u64 {
+        Class::ALL.iter().filter(|class| class.is_violation()).map(|class| self.count(*class)).sum()
+    }
+
+    /// The sum of what the runs reached, without their states.
+    pub fn coverage(&self) -> Coverage {
+        Coverage {
+            points_reached: self.points_reached.clone(),
+            points_fired: self.points_fired.clone(),
+            facts: self.facts.clone(),
+            operations_by_kind: self.operations_by_kind.clone(),
+            steps_done: self.steps_done.clone(),
+            states: BTreeSet::new(),
+        }
     }
 
     /// Scenarios and histories of which more than a fifth of the runs are unarmed. One unarmed run
@@ -203,7 +228,16 @@ mod tests {
     fn ran(seed: u64, class: Class) -> Ran {
         let stats = RunStats { steps: 10, faults_fired: [("bounce".to_owned(), seed)].into(), ..RunStats::default() };
         let drawn_for = ("s".to_owned(), "h".to_owned());
-        Ran { seed, class, fingerprint: String::new(), drawn_for, is_twice: false, steps: BTreeSet::new(), stats }
+        Ran {
+            seed,
+            class,
+            fingerprint: String::new(),
+            drawn_for,
+            is_twice: false,
+            is_known: false,
+            steps: BTreeSet::new(),
+            stats,
+        }
     }
 
     #[test]

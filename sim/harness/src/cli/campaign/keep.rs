@@ -13,10 +13,10 @@ use std::{
 use anyhow::Context;
 
 use crate::{
-    cli::{campaign::pool::Done, output::failure, report},
-    plan::{Plan, Recorded},
+    any::AnyPlan,
+    cli::{campaign::pool::Done, output::any_failure, report},
+    plan::Recorded,
     report::page::Others,
-    system::System,
 };
 
 /// The extension of a file that is still being written.
@@ -37,7 +37,7 @@ pub struct FailureFiles {
 
 /// Writes the files of a failure to a folder, and creates the folder if necessary. Files of the
 /// same plan are replaced.
-pub fn keep<S: System>(out: &Path, plan: &Plan<S>, done: &Done, build: &str) -> anyhow::Result<FailureFiles> {
+pub fn keep(out: &Path, plan: &AnyPlan, done: &Done, build: &str) -> anyhow::Result<FailureFiles> {
     let Done { outcome, history, stderr, .. } = done;
     std::fs::create_dir_all(out).with_context(|| format!("cannot create the folder {}", out.display()))?;
     let defects: String = plan.defects.iter().chain(&plan.test_defects).map(|defect| format!("-{defect}")).collect();
@@ -47,8 +47,8 @@ pub fn keep<S: System>(out: &Path, plan: &Plan<S>, done: &Done, build: &str) -> 
     let state = outcome.state.as_ref().map(|_| file("state"));
     let kept = FailureFiles { plan: file("toml"), report: file("txt"), page, state };
     let recorded = Some(Recorded::of(&outcome.verdict, build));
-    write(&kept.plan, &Plan { recorded, ..plan.clone() }.to_string())?;
-    write(&kept.report, &failure::report(plan, outcome, stderr))?;
+    write(&kept.plan, &AnyPlan { recorded, ..plan.clone() }.to_string())?;
+    write(&kept.report, &any_failure::report(plan, outcome, stderr))?;
     if let (Some(page), Some(history)) = (&kept.page, history) {
         report::write(page, &kept.plan, plan, outcome, history, &Others::default())?;
     }

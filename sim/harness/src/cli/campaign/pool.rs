@@ -4,8 +4,8 @@
 //! The pool replaces a worker after a panic, a timeout or an exit, and when it holds too much
 //! memory.
 //!
-//! A failure counts only if it repeats in a fresh process. If it does not, the outcome is a failure
-//! of Reenact itself. The pool can also repeat some of the runs that pass. If another program kills
+//! A failure counts only if it repeats in a fresh process. If it does not, the run has no
+//! verdict. The pool can also repeat some of the runs that pass. If another program kills
 //! a worker, for example because memory is short, the pool tries once more. If that worker is
 //! killed too, the first outcome stands and is marked as unconfirmed. A run that fails without the hash of its
 //! trace is repeated twice with it, so that two hashes can be compared.
@@ -33,12 +33,14 @@ use signal_hook::consts::SIGKILL;
 
 use self::process::Worker;
 use crate::{
+    any::AnySystem,
     cli::{
         campaign::{coverage, interrupt},
         worker::{Job, Reply},
     },
+    plan::TESTS,
     report::RunHistory,
-    run::Outcome,
+    run::{Outcome, RUN_TIMEOUT},
     verdict::Class,
 };
 
@@ -52,12 +54,17 @@ const UNCONFIRMED: &str = "\nreenact: not confirmed: the workers that repeated t
 /// How often a waiting pool checks whether it was stopped.
 const STOP_CHECK: Duration = Duration::from_millis(50);
 
+/// The least and the greatest time that a run gets after its timeout, so that it can say what was busy.
+const GRACE: (Duration, Duration) = (Duration::from_secs(3), Duration::from_secs(20));
+
 /// The name that reports show instead of a checker if a run does not repeat.
 pub const NOT_REPEATABLE: &str = "not-repeatable";
 
 /// Settings of the pool.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub struct Pool {
+    /// The system of the command. Each plan names its own.
+    pub system: &'static AnySystem,
     /// The number of workers.
     pub jobs: usize,
     /// The real time after which a run is stopped and reported.
@@ -148,7 +155,7 @@ impl Pool {
 
     /// Runs a job, and repeats it in a fresh process if necessary. `None` if the pool was stopped.
     fn run_job(&self, worker: &mut Option<Worker>, job: &Job, stop: &AtomicBool) -> std::io::Result<Option<Done>> {
-        let mut job = job.clone();
+        let mut job = Job { limit: Some(self.run_timeout), ..job.clone() };
         job.options.without_hash &= !self.is_repeated(job.number);
         let Some(first) = self.attempt_unless_killed(worker, &job, stop)? else { return Ok(None) };
         // A system may hash its trace anyway, and a lost worker has no trace.
@@ -191,8 +198,15 @@ impl Pool {
             Some(worker) => worker,
             None => Worker::spawn(self)?,
         };
-        worker.send(job);
-        let deadline = Instant::now() + self.run_timeout;
+        worker.send(&match self.program {
+            // An earlier build knows the system of a plan by its other keys.
+            Some(_) => Job {
+                plan: job.plan.replacen(&format!("\n{TESTS} = \"{}\"\n", self.system.name), "\n", 1),
+                ..job.clone()
+            },
+            None => job.clone(),
+        });
+        let deadline = Instant::now() + self.run_timeout + (self.run_timeout / 10).clamp(GRACE.0, GRACE.1);
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             match worker.lines.recv_timeout(left.min(STOP_CHECK)) {
@@ -219,7 +233,7 @@ impl Pool {
                     let detail =
                         format!("the run did not end within {:?} of real time and was stopped", self.run_timeout);
                     let stderr = worker.end();
-                    return Ok(Some(Done::new(job.number, Outcome::harness("run-timeout", detail), stderr)));
+                    return Ok(Some(Done::new(job.number, Outcome::harness(RUN_TIMEOUT, detail), stderr)));
                 }
                 Err(mpsc::RecvTimeoutError::Timeout) => {}
                 Err(mpsc::RecvTimeoutError::Disconnected) => {
@@ -278,7 +292,7 @@ fn compared(first: Done, second: Done) -> Done {
         return Done { stderr, is_unconfirmed: true, ..first };
     }
     let (a, b) = (&first.outcome, &second.outcome);
-    if ends_alike(a, b) && a.trace_hash == b.trace_hash {
+    if ends_alike(a, b) && a.trace_hash == b.trace_hash || [a, b].iter().all(|run| run.verdict.check == RUN_TIMEOUT) {
         return Done { history: second.history.or(first.history), ..first };
     }
     let describe = |Outcome { verdict, trace_hash, .. }: &Outcome| {
@@ -311,6 +325,14 @@ mod tests {
         let mut passes = done("", 7);
         passes.outcome.verdict.class = Class::Pass;
         assert_eq!(compared_without_hash(done("broken", 0), passes).outcome.verdict.check, NOT_REPEATABLE);
+    }
+
+    #[test]
+    fn two_runs_that_use_up_their_time_may_stop_at_different_places() {
+        let stopped = |detail, trace_hash| {
+            Done::new(3, Outcome { trace_hash, ..Outcome::harness(RUN_TIMEOUT, detail) }, String::new())
+        };
+        assert_eq!(compared(stopped("a is busy", 7), stopped("b is busy", 8)).outcome.verdict.detail, "a is busy");
     }
 
     #[test]

@@ -8,10 +8,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 
 use crate::{
-    cli::exit,
-    plan::Plan,
-    run::Outcome,
-    system::System,
+    any::AnyPlan,
+    cli::{
+        campaign::{
+            coverage::{Ran, Totals},
+            known::{self, KNOWN},
+        },
+        exit,
+    },
+    run::{FAULTS_TOOK_EFFECT, Outcome},
     verdict::{self, Class},
 };
 
@@ -23,6 +28,34 @@ pub struct Tally {
     /// Whether a process reported a fact, or a checker judged something. A system without checkers
     /// tests only that no process fails.
     pub has_tested: bool,
+    /// The sums of all runs.
+    pub totals: Totals,
+    /// The steps that did nothing.
+    pub idle_steps: Causes,
+    /// Those of them that have left a run unarmed.
+    pub disarming_steps: Causes,
+    /// Why runs were unarmed.
+    pub why_unarmed: Causes,
+}
+
+/// Texts that differ only in their numbers count as one cause.
+#[derive(Debug, Default)]
+pub struct Causes(BTreeMap<String, (u64, String)>);
+
+impl Causes {
+    fn add(&mut self, text: String) {
+        let (count, example) = self.0.entry(verdict::normal(&text)).or_insert_with(|| (0, text.clone()));
+        *count += 1;
+        // The example does not depend on the order in which runs finish.
+        *example = text.min(std::mem::take(example));
+    }
+
+    /// Each cause with its count and one of its texts, the most frequent one first.
+    pub fn sorted(&self) -> Vec<&(u64, String)> {
+        let mut all: Vec<_> = self.0.values().collect();
+        all.sort_by_key(|(count, _)| std::cmp::Reverse(*count));
+        all
+    }
 }
 
 /// The totals of some runs.
@@ -32,7 +65,7 @@ pub struct Row {
     pub drawn: u64,
     /// The number of runs that reached every trigger.
     pub armed: u64,
-    /// The number of runs in each class.
+    /// The number of runs in each class. Known failures count as a class of their own.
     pub classes: BTreeMap<&'static str, u64>,
     /// Steps of all traces.
     pub steps: u64,
@@ -93,19 +126,29 @@ impl Row {
 
 impl Tally {
     /// Adds a run.
-    pub fn add<S: System>(&mut self, plan: &Plan<S>, outcome: &Outcome) {
+    pub(crate) fn add(&mut self, plan: &AnyPlan, outcome: &Outcome) {
         let key = (plan.scenario.clone(), plan.history.clone().unwrap_or_default());
         let (stats, class) = (&outcome.stats, outcome.verdict.class);
         let is_silent = stats.checks_reached.is_empty() && stats.coverage.facts.is_empty();
-        self.has_tested |= !is_silent || S::checks().is_empty();
+        self.has_tested |= !is_silent || plan.system.checks.is_empty();
+        let ran = Ran::new(plan, outcome, false, &plan.body.known_failures);
+        self.totals.add(&ran);
+        if class == Class::Unarmed {
+            self.why_unarmed.add(outcome.verdict.detail.clone());
+        }
         let mut idle_steps = BTreeMap::new();
         for idle in &stats.idle_steps {
             *idle_steps.entry(format!("`{}`: {}", idle.kind, verdict::normal(&idle.why))).or_default() += 1;
+            let text = format!("`{}`: {}", idle.kind, idle.why);
+            if class == Class::Unarmed && outcome.verdict.check == FAULTS_TOOK_EFFECT {
+                self.disarming_steps.add(text.clone());
+            }
+            self.idle_steps.add(text);
         }
         self.rows.entry(key).or_default().add(&Row {
             drawn: 1,
             armed: u64::from(outcome.is_armed() && !matches!(class, Class::Unarmed | Class::Harness)),
-            classes: BTreeMap::from([(class.as_str(), 1)]),
+            classes: BTreeMap::from([(if ran.is_known { KNOWN } else { class.as_str() }, 1)]),
             steps: stats.steps,
             events: stats.events,
             operations: stats.operations_committed,
@@ -132,14 +175,15 @@ impl Tally {
     /// The exit status of the program.
     pub fn status(&self) -> u8 {
         let total = self.total();
+        let is_void = total.count(Class::Inconclusive) + total.count(Class::Harness) > 0
+            || self.unarmed().next().is_some()
+            || !self.has_tested
+            || known::hide_everything(&self.totals.known, total.count(Class::Pass), 0);
         if total.drawn == 0 {
             exit::NOTHING
-        } else if total.count(Class::Inconclusive) + total.count(Class::Harness) > 0 || self.unarmed().next().is_some()
-        {
-            exit::VOID
         } else if total.count_if(Class::is_violation) > 0 {
             exit::VIOLATION
-        } else if !self.has_tested {
+        } else if is_void {
             exit::VOID
         } else {
             exit::PASSED
@@ -154,16 +198,18 @@ mod tests {
     fn tally(classes: &[(Class, u64)]) -> Tally {
         let classes: BTreeMap<_, _> = classes.iter().map(|(class, count)| (class.as_str(), *count)).collect();
         let row = Row { drawn: classes.values().sum(), classes, ..Row::default() };
-        Tally { rows: BTreeMap::from([(("s".to_owned(), "h".to_owned()), row)]), has_tested: true }
+        Tally { rows: BTreeMap::from([(("s".to_owned(), "h".to_owned()), row)]), has_tested: true, ..Tally::default() }
     }
 
     #[test]
-    fn runs_that_prove_nothing_take_precedence_over_violations() {
+    fn a_violation_takes_precedence_over_runs_that_prove_nothing() {
         assert_eq!(Tally::default().status(), exit::NOTHING);
         assert_eq!(tally(&[(Class::Pass, 3)]).status(), exit::PASSED);
         assert_eq!(tally(&[(Class::Pass, 3), (Class::Crash, 1)]).status(), exit::VIOLATION);
-        assert_eq!(tally(&[(Class::Safety, 3), (Class::Harness, 1)]).status(), exit::VOID);
-        assert_eq!(tally(&[(Class::Safety, 3), (Class::Inconclusive, 1)]).status(), exit::VOID);
+        assert_eq!(tally(&[(Class::Safety, 1), (Class::Harness, 3)]).status(), exit::VIOLATION);
+        assert_eq!(tally(&[(Class::Safety, 1), (Class::Unarmed, 3)]).status(), exit::VIOLATION);
+        assert_eq!(tally(&[(Class::Pass, 3), (Class::Harness, 1)]).status(), exit::VOID);
+        assert_eq!(tally(&[(Class::Pass, 3), (Class::Inconclusive, 1)]).status(), exit::VOID);
     }
 
     #[test]

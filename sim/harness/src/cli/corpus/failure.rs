@@ -9,18 +9,18 @@ use serde::{Deserialize, Serialize};
 
 use super::reader::{self, FORMAT, Form, Reader};
 use crate::{
+    any::{AnyPlan, Systems},
     cli::{
         called,
         campaign::{
             keep::{self, PARTIAL},
             pool::Done,
         },
-        output::failure::report,
+        output::any_failure::report,
         report as page,
     },
-    plan::{Plan, Recorded, Vocabulary, error::Problem},
+    plan::{Recorded, error::Problem, text_of},
     report::page::Others,
-    system::System,
     verdict::Class,
 };
 
@@ -98,27 +98,27 @@ impl Form for Record {
 }
 
 /// A failure with its folder.
-#[derive(Clone, Debug)]
-pub struct Failure<S: System> {
+#[derive(Clone)]
+pub struct Failure {
     /// The folder.
     pub folder: PathBuf,
     /// The record.
     pub record: Record,
     /// The original plan. `None` if it is absent or cannot be used.
-    pub original: Option<Plan<S>>,
+    pub original: Option<AnyPlan>,
     /// The shrunk plan. `None` if it is absent or cannot be used.
-    pub shrunk: Option<Plan<S>>,
+    pub shrunk: Option<AnyPlan>,
 }
 
-impl<S: System> Failure<S> {
+impl Failure {
     /// Reads a failure. If the record is damaged, a new one is made from the plan's `[recorded]`
     /// table.
-    pub fn read(folder: &Path, reader: &mut Reader) -> anyhow::Result<Option<Self>> {
+    pub fn read(systems: Systems, folder: &Path, reader: &mut Reader) -> anyhow::Result<Option<Self>> {
         let record = reader.json::<Record>(&folder.join(VERDICT))?;
         let fingerprint = record.as_ref().map(|record| record.fingerprint.as_str());
-        let original = read_plan::<S>(&folder.join(ORIGINAL), fingerprint, reader)?;
+        let original = read_plan(systems, &folder.join(ORIGINAL), fingerprint, reader)?;
         let fingerprint = fingerprint.or_else(|| Some(&original.as_ref()?.recorded.as_ref()?.fingerprint));
-        let shrunk = read_plan::<S>(&folder.join(SHRUNK), fingerprint, reader)?;
+        let shrunk = read_plan(systems, &folder.join(SHRUNK), fingerprint, reader)?;
         let has_record = record.is_some();
         let Some(mut record) = record.or_else(|| record_of_plan(original.as_ref().or(shrunk.as_ref())?)) else {
             reader.damaged(folder, "the folder has neither a record nor a plan with an outcome");
@@ -151,8 +151,8 @@ impl<S: System> Failure<S> {
     }
 
     /// The plans that can be used, the shrunk one first.
-    pub fn plans(&self) -> impl Iterator<Item = (PathBuf, &Plan<S>)> {
-        let path = |name, plan: &Option<Plan<S>>| plan.as_ref().map(|_| self.folder.join(name));
+    pub fn plans(&self) -> impl Iterator<Item = (PathBuf, &AnyPlan)> {
+        let path = |name, plan: &Option<AnyPlan>| plan.as_ref().map(|_| self.folder.join(name));
         let paths = [path(SHRUNK, &self.shrunk), path(ORIGINAL, &self.original)];
         paths.into_iter().flatten().zip(self.shrunk.iter().chain(&self.original))
     }
@@ -160,7 +160,7 @@ impl<S: System> Failure<S> {
     /// The command that repeats the failure.
     pub fn reproduce(&self) -> String {
         match self.plans().next() {
-            Some((path, _)) => format!("Reproduce: {} replay {}", S::command(), called::word(&path)),
+            Some((path, plan)) => format!("Reproduce: {} replay {}", plan.system.command, called::word(&path)),
             None => format!("no plan can be read; it was {} seed {}", self.record.scenario, self.record.seed),
         }
     }
@@ -168,7 +168,7 @@ impl<S: System> Failure<S> {
 
 impl Record {
     /// The record of a run.
-    pub fn new<S: System>(plan: &Plan<S>, done: &Done, build: &str, campaign: u64) -> Self {
+    pub fn new(plan: &AnyPlan, done: &Done, build: &str, campaign: u64) -> Self {
         let verdict = &done.outcome.verdict;
         Self {
             reenact_failure: FORMAT,
@@ -184,16 +184,16 @@ impl Record {
             defects: plan.defects.clone(),
             step: verdict.step,
             time_ns: verdict.time_ns,
-            plan_steps: plan.steps.len(),
+            plan_steps: plan.body.steps.len(),
             shrunk: None,
             is_unconfirmed: done.is_unconfirmed,
         }
     }
 
     /// Writes the files of a run to an existing folder.
-    pub fn write<S: System>(&self, folder: &Path, plan: &Plan<S>, done: &Done) -> anyhow::Result<()> {
+    pub fn write(&self, folder: &Path, plan: &AnyPlan, done: &Done) -> anyhow::Result<()> {
         let Done { outcome, stderr, history, .. } = done;
-        let kept = Plan { recorded: Some(Recorded::of(&outcome.verdict, &self.build)), ..plan.clone() };
+        let kept = AnyPlan { recorded: Some(Recorded::of(&outcome.verdict, &self.build)), ..plan.clone() };
         keep::write(&folder.join(ORIGINAL), &kept.to_string())?;
         keep::write(&folder.join(REPORT), &report(plan, outcome, stderr))?;
         if let Some(history) = history {
@@ -208,13 +208,14 @@ impl Record {
 
 /// Reads a plan of a failure. A plan that is incomplete or has another fingerprint is damaged. A
 /// plan with unknown names belongs to another build and stays as it is.
-fn read_plan<S: System>(
+fn read_plan(
+    systems: Systems,
     path: &Path,
     fingerprint: Option<&str>,
     reader: &mut Reader,
-) -> anyhow::Result<Option<Plan<S>>> {
+) -> anyhow::Result<Option<AnyPlan>> {
     let Some(bytes) = reader.bytes(path)? else { return Ok(None) };
-    let problem = match Plan::<S>::parse_bytes(&bytes, &Vocabulary::of::<S>()) {
+    let problem = match text_of(&bytes).and_then(|text| systems.parse(text)) {
         Ok(plan) => match &plan.recorded {
             None => "the file is damaged: it has no recorded outcome".to_owned(),
             Some(recorded) if fingerprint.is_some_and(|wanted| wanted != recorded.fingerprint) => {
@@ -233,7 +234,7 @@ fn read_plan<S: System>(
 }
 
 /// The record that a plan's `[recorded]` table allows.
-fn record_of_plan<S: System>(plan: &Plan<S>) -> Option<Record> {
+fn record_of_plan(plan: &AnyPlan) -> Option<Record> {
     let recorded = plan.recorded.clone()?;
     Some(Record {
         reenact_failure: FORMAT,
@@ -249,7 +250,7 @@ fn record_of_plan<S: System>(plan: &Plan<S>) -> Option<Record> {
         defects: plan.defects.clone(),
         step: recorded.step,
         time_ns: 0,
-        plan_steps: plan.steps.len(),
+        plan_steps: plan.body.steps.len(),
         shrunk: None,
         is_unconfirmed: false,
     })

@@ -1,7 +1,7 @@
 //! The folder of a corpus: its files, its campaigns, and its lock.
 //!
 //! ```text
-//! campaign.json             the current campaign: its number, its build, the source of its plans
+//! campaign.json             the current campaign: its number, its build, its system, the source of its plans
 //! campaigns/0001.json       the totals of an earlier campaign
 //! shards/0002-1-of-3.json   the finished seeds of one shard, beside its journal and its lock
 //! failures/NAME/            one failure: original.toml, shrunk.toml, verdict.json, report.txt
@@ -28,18 +28,26 @@ use super::{
     shard::{self, Found, Paths, State, Writer},
 };
 use crate::{
+    any::{AnyPlan, AnySystem, Systems},
     cli::{
         campaign::{coverage::Totals, keep, pool::Done},
         fuzz::shard::Shard,
         input::Refused,
     },
-    plan::Plan,
-    system::System,
 };
 
 /// Everything that determines the plan of a seed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
+    /// The name of the system. Empty if it has none, and in corpora of earlier versions.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub tests: String,
+    /// The hash of the system file, if there is one.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub setup: String,
+    /// The failures that the team knows.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub known: Vec<String>,
     /// The build.
     pub build: String,
     /// The source of the plans.
@@ -92,8 +100,10 @@ impl Form for Summary {
 }
 
 /// A corpus.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Folder {
+    /// The systems whose plans the program reads.
+    pub systems: Systems,
     dir: PathBuf,
 }
 
@@ -104,11 +114,11 @@ pub struct CorpusLock {
 
 impl Folder {
     /// Opens an existing corpus.
-    pub fn open(dir: &Path) -> Result<Self, Refused> {
+    pub fn open(systems: Systems, dir: &Path) -> Result<Self, Refused> {
         for name in ["campaign.json", "failures"] {
             let path = dir.join(name);
             match std::fs::symlink_metadata(&path) {
-                Ok(_) => return Ok(Self { dir: dir.to_owned() }),
+                Ok(_) => return Ok(Self { systems, dir: dir.to_owned() }),
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
                 Err(error) => return Err(reader::unreadable(&path, &error)),
             }
@@ -120,7 +130,7 @@ impl Folder {
     }
 
     /// Opens a corpus, and creates it if necessary.
-    pub fn create(dir: &Path) -> Result<Self, Refused> {
+    pub fn create(systems: Systems, dir: &Path) -> Result<Self, Refused> {
         for folder in [dir.to_owned(), dir.join("failures"), dir.join("shards"), dir.join("campaigns")] {
             std::fs::create_dir_all(&folder).map_err(|error| {
                 Refused(format!(
@@ -130,7 +140,7 @@ impl Folder {
                 ))
             })?;
         }
-        Ok(Self { dir: dir.to_owned() })
+        Ok(Self { systems, dir: dir.to_owned() })
     }
 
     /// The path of the corpus.
@@ -288,7 +298,7 @@ impl Folder {
     }
 
     /// All failures, sorted by the name of their folder.
-    pub fn failures<S: System>(&self, reader: &mut Reader) -> anyhow::Result<Vec<Failure<S>>> {
+    pub fn failures(&self, reader: &mut Reader) -> anyhow::Result<Vec<Failure>> {
         let mut all = Vec::new();
         for path in reader::paths_in(&self.failures_dir())? {
             let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
@@ -305,7 +315,7 @@ impl Folder {
                 Err(error) if error.kind() == ErrorKind::NotFound => continue,
                 Err(error) => return Err(reader::unreadable(&path, &error).into()),
             }
-            let Some(failure) = Failure::read(&path, reader)? else { continue };
+            let Some(failure) = Failure::read(self.systems, &path, reader)? else { continue };
             let expected = failure::folder_name(&failure.record.fingerprint);
             match name == expected {
                 true => all.push(failure),
@@ -319,12 +329,12 @@ impl Folder {
     }
 
     /// Keeps a failure if its fingerprint is new, or if its plan is better than the kept one.
-    pub fn keep<S: System>(&self, plan: &Plan<S>, done: &Done, header: &Header) -> anyhow::Result<SavedFailure> {
+    pub fn keep(&self, plan: &AnyPlan, done: &Done, header: &Header) -> anyhow::Result<SavedFailure> {
         let lock = self.lock()?;
         let mut record = Record::new(plan, done, &header.identity.build, header.number);
         let folder = self.failures_dir().join(failure::folder_name(&record.fingerprint));
         let mut reader = Reader::repairing();
-        let known = if folder.is_dir() { Failure::<S>::read(&folder, &mut reader)? } else { None };
+        let known = if folder.is_dir() { Failure::read(self.systems, &folder, &mut reader)? } else { None };
         let known = known.filter(|known| known.record.fingerprint == record.fingerprint);
         let novelty = match &known {
             None => {
@@ -369,6 +379,9 @@ impl Folder {
     fn other_campaign(&self, known: &Identity, wanted: &Identity) -> Refused {
         let what = match known.build == wanted.build {
             false => format!("belongs to build {}, and this is build {}", known.build, wanted.build),
+            true if known.tests == wanted.tests && known.setup != wanted.setup => {
+                "belongs to another system file, or to an earlier text of it".to_owned()
+            }
             true => format!("runs {}, and this one would run {}", known.describe(), wanted.describe()),
         };
         Refused(format!(
@@ -411,6 +424,14 @@ impl Folder {
 }
 
 impl Identity {
+    /// The system that the campaign tests. Earlier versions name only the scenario of its random plans.
+    pub fn system(&self, systems: Systems) -> Option<&'static AnySystem> {
+        match self.tests.is_empty() {
+            true => systems.iter().find(|system| system.swarm() == self.source),
+            false => systems.named(&self.tests),
+        }
+    }
+
     /// The source of the plans, with the defects.
     pub fn describe(&self) -> String {
         match self.defects.is_empty() {

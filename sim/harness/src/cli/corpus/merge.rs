@@ -3,8 +3,13 @@
 //! For each fingerprint, the better original plan and the smaller shrunk plan stay. Seeds are
 //! merged if both campaigns have the same build and the same source of plans; a seed that both have
 //! counts once. The other corpora do not change, and a second merge changes nothing.
+//!
+//! If a failure cannot be copied, the seeds of its corpus are left out: they would count as seeds without it.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
 use anyhow::Context;
 
@@ -18,13 +23,13 @@ use super::{
     unusable,
 };
 use crate::{
+    any::Systems,
     cli::{
         campaign::keep,
         exit,
         input::{self, Refused},
         output,
     },
-    system::System,
 };
 
 /// Arguments of `corpus merge`.
@@ -38,41 +43,60 @@ pub struct Args {
 }
 
 /// Merges the corpora.
-pub fn merge<S: System>(args: &Args) -> anyhow::Result<u8> {
-    let sources = args.from.iter().map(|dir| Folder::open(dir)).collect::<Result<Vec<_>, _>>()?;
-    let into = Folder::create(&args.corpus.corpus)?;
+pub fn merge(systems: Systems, args: &Args) -> anyhow::Result<u8> {
+    let sources = args.from.iter().map(|dir| Folder::open(systems, dir)).collect::<Result<Vec<_>, _>>()?;
+    let into = Folder::create(systems, &args.corpus.corpus)?;
     for source in &sources {
         if input::is_same(source.dir(), into.dir()) {
             return Err(Refused(format!("{}: a corpus cannot be merged into itself", source.dir().display())).into());
         }
     }
     let lock = into.lock()?;
+    let mut lost = Vec::new();
     for source in &sources {
-        merge_one::<S>(&into, source).map_err(unusable)?;
+        lost.extend(merge_one(&into, source).map_err(unusable)?);
     }
     drop(lock);
-    Ok(exit::PASSED)
+    if lost.is_empty() {
+        return Ok(exit::PASSED);
+    }
+    let lost: String = lost.iter().map(|folder| format!("\n  in {}", folder.display())).collect();
+    let remedy = "merge with the build that found them, or remove their folders";
+    Err(Refused(format!("cannot copy failures, because none of their plans can be read; {remedy}{lost}")).into())
 }
 
-fn merge_one<S: System>(into: &Folder, source: &Folder) -> anyhow::Result<()> {
+/// Merges one corpus, and returns the folders of the failures that cannot be copied.
+fn merge_one(into: &Folder, source: &Folder) -> anyhow::Result<Vec<PathBuf>> {
     let mut reader = Reader::read_only();
-    let failures = source.failures::<S>(&mut reader)?;
-    let count = failures.len();
+    let failures = source.failures(&mut reader)?;
     let mut new = 0;
-    for failure in failures {
-        new += u64::from(merge_failure(into, &failure)?);
+    for failure in &failures {
+        new += u64::from(merge_failure(into, failure)?);
     }
-    let seeds = merge_seeds(into, source, &mut reader)?;
+    let mut fingerprints: BTreeSet<String> =
+        failures.iter().map(|failure| failure.record.fingerprint.clone()).collect();
+    // The campaign also knows failures whose records are damaged.
+    if let Some(header) = source.header(&mut Reader::read_only())? {
+        fingerprints.extend(source.summary(&header, &mut Reader::read_only())?.failures.into_keys());
+    }
+    let names = fingerprints.iter().map(|fingerprint| folder_name(fingerprint));
+    let missing = names.filter(|name| !into.failures_dir().join(name).is_dir());
+    let lost: Vec<PathBuf> =
+        missing.map(|name| source.failures_dir().join(name)).filter(|path| path.exists()).collect();
+    let seeds = match lost.len() {
+        0 => merge_seeds(into, source, &mut reader)?,
+        count => format!("{count} not copied, so no seeds added"),
+    };
     print_notes(&reader);
-    output::print(&format!("{}: {count} failures, {new} of them new; {seeds}\n", source.dir().display()));
-    Ok(())
+    output::print(&format!("{}: {} failures, {new} of them new; {seeds}\n", source.dir().display(), failures.len()));
+    Ok(lost)
 }
 
 /// Merges one failure, and returns whether its fingerprint is new.
-fn merge_failure<S: System>(into: &Folder, failure: &Failure<S>) -> anyhow::Result<bool> {
+fn merge_failure(into: &Folder, failure: &Failure) -> anyhow::Result<bool> {
     let folder = into.failures_dir().join(folder_name(&failure.record.fingerprint));
     let mut reader = Reader::repairing();
-    let known = if folder.is_dir() { Failure::<S>::read(&folder, &mut reader)? } else { None };
+    let known = if folder.is_dir() { Failure::read(into.systems, &folder, &mut reader)? } else { None };
     print_notes(&reader);
     let Some(known) = known else {
         if failure.plans().next().is_none() {
@@ -95,7 +119,7 @@ fn merge_failure<S: System>(into: &Folder, failure: &Failure<S>) -> anyhow::Resu
         let shrunk = known.record.shrunk.clone();
         merged.record = Record { first_campaign, campaign, shrunk, ..failure.record.clone() };
     }
-    let size = |failure: &Failure<S>| {
+    let size = |failure: &Failure| {
         let shrunk = failure.record.shrunk.as_ref().filter(|shrunk| shrunk.trouble.is_none());
         shrunk.map_or(usize::MAX, |shrunk| shrunk.plan_steps)
     };
@@ -110,7 +134,7 @@ fn merge_failure<S: System>(into: &Folder, failure: &Failure<S>) -> anyhow::Resu
 }
 
 /// Copies the plans that can be used, and the report.
-fn copy_plans<S: System>(failure: &Failure<S>, to: &Path) -> anyhow::Result<()> {
+fn copy_plans(failure: &Failure, to: &Path) -> anyhow::Result<()> {
     if failure.original.is_some() {
         copy_original(failure, to)?;
     }
@@ -121,7 +145,7 @@ fn copy_plans<S: System>(failure: &Failure<S>, to: &Path) -> anyhow::Result<()> 
 }
 
 /// Copies the original plan, and its report if there is one.
-fn copy_original<S: System>(failure: &Failure<S>, to: &Path) -> anyhow::Result<()> {
+fn copy_original(failure: &Failure, to: &Path) -> anyhow::Result<()> {
     copy_file(failure, ORIGINAL, to)?;
     match failure.folder.join(REPORT).exists() {
         true => copy_file(failure, REPORT, to),
@@ -129,7 +153,7 @@ fn copy_original<S: System>(failure: &Failure<S>, to: &Path) -> anyhow::Result<(
     }
 }
 
-fn copy_file<S: System>(failure: &Failure<S>, name: &str, to: &Path) -> anyhow::Result<()> {
+fn copy_file(failure: &Failure, name: &str, to: &Path) -> anyhow::Result<()> {
     let from = failure.folder.join(name);
     let bytes = std::fs::read(&from).with_context(|| format!("cannot read {}", from.display()))?;
     keep::write(&to.join(name), &String::from_utf8_lossy(&bytes))

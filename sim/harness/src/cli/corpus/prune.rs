@@ -5,33 +5,33 @@
 use std::path::PathBuf;
 
 use super::{
-    CorpusArg,
+    NamedCorpus,
     folder::Folder,
     print_notes,
     reader::{DAMAGED, Reader, paths_in},
     sorted::{Overview, Status},
 };
 use crate::{
+    any::Systems,
     cli::{exit, input::Refused, output},
-    system::System,
 };
 
 /// Arguments of `corpus prune`.
 #[derive(clap::Args)]
 pub struct Args {
     #[command(flatten)]
-    corpus: CorpusArg,
+    corpus: NamedCorpus,
     /// Only shows what would be removed
     #[arg(long)]
     dry_run: bool,
 }
 
 /// Removes the files.
-pub fn prune<S: System>(args: &Args) -> anyhow::Result<u8> {
-    let folder = Folder::open(&args.corpus.corpus)?;
+pub fn prune(systems: Systems, args: &Args) -> anyhow::Result<u8> {
+    let folder = Folder::open(systems, &args.corpus.dir(systems)?)?;
     let lock = folder.lock()?;
     let mut reader = Reader::read_only();
-    let overview = Overview::<S>::of(&folder, &mut reader)?;
+    let overview = Overview::of(&folder, &mut reader)?;
     print_notes(&reader);
     let resolved = overview.failures.iter().filter(|sorted| sorted.status == Status::Resolved);
     let mut removed: Vec<PathBuf> = resolved.map(|sorted| sorted.failure.folder.clone()).collect();

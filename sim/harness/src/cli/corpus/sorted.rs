@@ -1,4 +1,4 @@
-//! The status of each failure: new, ongoing, rare or resolved.
+//! The status of each failure: new, ongoing, known, rare or resolved.
 //!
 //! A failure is ongoing if a seed of the current campaign has it, or if its kept plan still fails.
 //! It is resolved only if the campaign is large enough: at its earlier rate, the failure should
@@ -13,7 +13,7 @@ use super::{
     folder::{Folder, Summary},
     reader::Reader,
 };
-use crate::system::System;
+use crate::{any::AnySystem, cli::campaign::known};
 
 /// How often a failure should have appeared before its absence counts.
 const EXPECTED_MIN: f64 = 3.0;
@@ -26,6 +26,8 @@ pub enum Status {
     New,
     /// An earlier campaign found it, and it still exists.
     Ongoing,
+    /// It still exists, and the system file of the campaign lists it.
+    Known,
     /// It has not appeared again, but the campaign is too small to call it resolved.
     Rare,
     /// It has not appeared again, although it should have.
@@ -34,13 +36,14 @@ pub enum Status {
 
 impl Status {
     /// Every status, in the order of lists.
-    pub const ALL: [Self; 4] = [Self::New, Self::Ongoing, Self::Rare, Self::Resolved];
+    pub const ALL: [Self; 5] = [Self::New, Self::Ongoing, Self::Known, Self::Rare, Self::Resolved];
 
     /// The name in reports.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::New => "new",
             Self::Ongoing => "ongoing",
+            Self::Known => known::KNOWN,
             Self::Rare => "rare",
             Self::Resolved => "resolved",
         }
@@ -48,17 +51,17 @@ impl Status {
 }
 
 /// A failure with its status.
-#[derive(Clone, Debug)]
-pub struct Sorted<S: System> {
+#[derive(Clone)]
+pub struct Sorted {
     /// The failure.
-    pub failure: Failure<S>,
+    pub failure: Failure,
     /// The status.
     pub status: Status,
     /// The number of seeds of the current campaign that have it.
     pub count: u64,
 }
 
-impl<S: System> Sorted<S> {
+impl Sorted {
     /// The failure as `--json` prints it.
     pub fn as_json(&self) -> serde_json::Value {
         json!({
@@ -71,14 +74,16 @@ impl<S: System> Sorted<S> {
 }
 
 /// All failures of a corpus, and the totals of the current campaign.
-pub struct Overview<S: System> {
+pub struct Overview {
+    /// The system of the current campaign.
+    pub system: &'static AnySystem,
     /// The totals.
     pub summary: Option<Summary>,
     /// The failures, new ones first.
-    pub failures: Vec<Sorted<S>>,
+    pub failures: Vec<Sorted>,
 }
 
-impl<S: System> Overview<S> {
+impl Overview {
     /// Reads a corpus. Campaigns may write to it meanwhile.
     pub fn of(folder: &Folder, reader: &mut Reader) -> anyhow::Result<Self> {
         let campaign = folder.header(reader)?;
@@ -88,24 +93,29 @@ impl<S: System> Overview<S> {
         let mut failures: Vec<_> = failures.map(|failure| sorted(failure, summary.as_ref(), &earlier)).collect();
         failures
             .sort_by(|a, b| (a.status, &a.failure.record.fingerprint).cmp(&(b.status, &b.failure.record.fingerprint)));
-        Ok(Self { summary, failures })
+        let of_plans = || failures.iter().find_map(|sorted| Some(sorted.failure.plans().next()?.1.system));
+        let system = campaign.and_then(|header| header.identity.system(folder.systems)).or_else(of_plans);
+        Ok(Self { system: system.unwrap_or(folder.systems.first()), summary, failures })
     }
 
     /// The number of failures of each status, as text.
     pub fn counts(&self) -> String {
         let count = |status| self.failures.iter().filter(|sorted| sorted.status == status).count();
-        Status::ALL.map(|status| format!("{} {}", count(status), status.as_str())).join(", ")
+        let shown = Status::ALL.into_iter().filter(|status| *status != Status::Known || count(*status) > 0);
+        shown.map(|status| format!("{} {}", count(status), status.as_str())).collect::<Vec<_>>().join(", ")
     }
 }
 
-fn sorted<S: System>(failure: Failure<S>, now: Option<&Summary>, earlier: &[Summary]) -> Sorted<S> {
+fn sorted(failure: Failure, now: Option<&Summary>, earlier: &[Summary]) -> Sorted {
     let fingerprint = &failure.record.fingerprint;
     let count = now.and_then(|now| now.failures.get(fingerprint)).map_or(0, |found| found.count);
     let before =
         earlier.iter().rev().find_map(|summary| Some((summary.failures.get(fingerprint)?.count, summary.seeds)));
     let number = now.map_or(0, |now| now.campaign.number);
     let still_fails = now.is_some_and(|now| now.still_fail.contains(fingerprint));
+    let entries = now.map_or(&[][..], |now| &now.campaign.identity.known);
     let status = match before {
+        _ if (count > 0 || still_fails) && known::is_known(entries, failure.record.class, fingerprint) => Status::Known,
         None if failure.record.first_campaign == number || count > 0 && failure.record.first_campaign == 0 => {
             Status::New
         }
@@ -135,6 +145,7 @@ mod tests {
 
     use super::*;
     use crate::{
+        any::AnyPlan,
         cli::{
             campaign::coverage::Totals,
             corpus::{
@@ -148,7 +159,7 @@ mod tests {
     };
 
     fn summary(number: u64, seeds: u64, count: u64) -> Summary {
-        let identity = Identity { build: "b".to_owned(), source: "s".to_owned(), defects: Vec::new() };
+        let identity = Identity { build: "b".to_owned(), source: "s".to_owned(), ..Identity::default() };
         let found = Found { count, seeds: Vec::new() };
         Summary {
             reenact_summary: 1,
@@ -161,7 +172,7 @@ mod tests {
         }
     }
 
-    fn failure(first_campaign: u64) -> Failure<counter::Counter> {
+    fn failure(first_campaign: u64) -> Failure {
         let record = Record {
             reenact_failure: 1,
             fingerprint: "f".to_owned(),
@@ -180,7 +191,7 @@ mod tests {
             shrunk: None,
             is_unconfirmed: false,
         };
-        Failure { folder: PathBuf::new(), record, original: Some(counter::plan(1)), shrunk: None }
+        Failure { folder: PathBuf::new(), record, original: Some(AnyPlan::of(&counter::plan(1))), shrunk: None }
     }
 
     fn status(first_campaign: u64, now: &Summary, earlier: &[Summary]) -> Status {

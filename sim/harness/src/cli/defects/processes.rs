@@ -1,6 +1,7 @@
 //! Spreads searches over processes, which measure their processor time.
 
 use std::{
+    path::PathBuf,
     process::{Command, Stdio},
     sync::{Mutex, PoisonError},
 };
@@ -10,6 +11,8 @@ use crate::cli::output::progress;
 
 /// A search to do.
 pub struct Task {
+    /// The system file.
+    pub system: Option<PathBuf>,
     pub defect: String,
     pub first: u64,
     pub seconds: u64,
@@ -69,7 +72,7 @@ fn search_together(tasks: &[Task]) -> Vec<anyhow::Result<Search>> {
 fn search_in_process(tasks: &[Task]) -> anyhow::Result<Vec<Search>> {
     let mut command = Command::new("/proc/self/exe");
     command.arg("defects").args(tasks[0].arguments());
-    command.args(tasks.iter().flat_map(|task| ["--defect", &task.defect]));
+    command.args(tasks.iter().flat_map(|task| ["--defect", &task.defect])).arg("--").args(&tasks[0].system);
     let output = command.stdin(Stdio::null()).output()?;
     let searches: Vec<Search> =
         serde_json::Deserializer::from_slice(&output.stdout).into_iter().map_while(Result::ok).collect();

@@ -4,7 +4,7 @@ use comfy_table::{CellAlignment, Table, presets};
 use serde::{Deserialize, Serialize};
 
 use super::search::{Finding, Search};
-use crate::{plan::vocabulary, system::System};
+use crate::any::AnySystem;
 
 /// The version of the file.
 const VERSION: u64 = 1;
@@ -82,11 +82,11 @@ impl Results {
 
     /// Checks that this build can repeat the searches: all of them, or those for the `asked`
     /// defects.
-    pub fn check<S: System>(&self, asked: &[String]) -> Result<(), String> {
+    pub fn check(&self, system: &AnySystem, asked: &[String]) -> Result<(), String> {
         if self.version != VERSION {
             return Err(format!("the file has version {}, but this build reads version {VERSION}", self.version));
         }
-        let is_unknown = |row: &&Row| vocabulary::defects::<S>().all(|defect| defect.id() != row.defect);
+        let is_unknown = |row: &&Row| system.defects.iter().all(|defect| defect.id() != row.defect);
         match self.rows.iter().find(is_unknown).filter(|_| asked.is_empty()) {
             Some(row) => Err(format!(
                 "this build has no defect `{}`; choose others with --defect, or write a new file",
@@ -102,7 +102,7 @@ impl Results {
     }
 
     /// The results as a table.
-    pub fn table<S: System>(&self) -> String {
+    pub fn table(&self, system: &AnySystem) -> String {
         let mut table = Table::new();
         table.load_preset(presets::NOTHING);
         table.set_header(["defect", "found", "seeds", "CPU seconds", "by checker"]);
@@ -135,11 +135,7 @@ impl Results {
         sound.dedup();
         if !sound.is_empty() {
             let seeds: Vec<String> = sound.iter().map(u64::to_string).collect();
-            text.push_str(&format!(
-                "{} seeds that fail even without a defect: {}\n",
-                S::swarm().name,
-                seeds.join(", ")
-            ));
+            text.push_str(&format!("{} seeds that fail even without a defect: {}\n", system.swarm(), seeds.join(", ")));
         }
         text
     }
@@ -192,7 +188,7 @@ mod tests {
         results.rows.push(row("a-1", vec![search(1, 3, Some("one")), search(100, 9, Some("two"))]));
         results.rows.push(row("a-2", vec![search(1, 7, Some("two"))]));
         results.rows.push(row("a-3", vec![search(1, 50, None)]));
-        let table = results.table::<Counter>();
+        let table = results.table(AnySystem::of::<Counter>());
         assert!(table.contains("3..9") && table.contains("one, two") && table.contains("2/2"), "{table}");
         assert!(table.contains("two (in its scenario: one)") && table.contains("0/1"), "{table}");
         assert!(table.contains("2 of 3 defects found"), "{table}");
@@ -205,9 +201,12 @@ mod tests {
     fn a_file_with_another_version_or_unknown_defects_is_refused() {
         let mut results = Results::new(60);
         results.rows.push(Row { defect: "a-1".to_owned(), expected: None, searches: Vec::new() });
-        assert!(results.check::<Counter>(&["a-2".to_owned()]).is_ok(), "only the asked defects must exist");
-        assert!(results.check::<Counter>(&[]).is_err_and(|error| error.contains("`a-1`")));
+        assert!(
+            results.check(AnySystem::of::<Counter>(), &["a-2".to_owned()]).is_ok(),
+            "only the asked defects must exist"
+        );
+        assert!(results.check(AnySystem::of::<Counter>(), &[]).is_err_and(|error| error.contains("`a-1`")));
         results.version = 9;
-        assert!(results.check::<Counter>(&[]).is_err_and(|error| error.contains("version 9")));
+        assert!(results.check(AnySystem::of::<Counter>(), &[]).is_err_and(|error| error.contains("version 9")));
     }
 }

@@ -3,11 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    cli::meter,
-    plan::Plan,
+    any::AnyPlan,
+    cli::{meter, tested::Tested},
     run::{Redraw, RunOptions},
     scenario::GenerateOptions,
-    system::System,
     verdict::Verdict,
 };
 
@@ -58,7 +57,8 @@ pub struct Tried {
 
 /// For each defect, runs plans from the seed `first` on until it is found, or until `seconds` or `runs` are
 /// used up. With `by`, only a failure that this checker reports counts.
-pub fn search<S: System>(
+pub(super) fn search(
+    tested: &Tested,
     defects: &[String],
     first: u64,
     seconds: u64,
@@ -76,7 +76,7 @@ pub fn search<S: System>(
         if open.is_empty() {
             break;
         }
-        let sound = (S::swarm().generate)(seed, &GenerateOptions::default());
+        let sound = tested.plan(tested.system.swarm(), seed, &GenerateOptions::default());
         let mut control = None;
         for (search, Tried { verdict, cpu_seconds }) in open.into_iter().zip(try_each(&sound, &defects)?) {
             search.runs += 1;
@@ -100,22 +100,23 @@ pub fn search<S: System>(
 }
 
 /// Runs a plan with each defect. A single defect shares its run with no other, so it needs no fork.
-fn try_each<S: System>(sound: &Plan<S>, defects: &[String]) -> anyhow::Result<Vec<Tried>> {
+fn try_each(sound: &AnyPlan, defects: &[String]) -> anyhow::Result<Vec<Tried>> {
     if defects.len() > 1
-        && let Some(tried) = S::try_defects(sound, defects)
+        && let Some(tried) = sound.system.typed.try_defects(sound, defects)
     {
         return Ok(tried);
     }
     let alone = |defect: &String| {
-        let plan = Plan { defects: vec![defect.clone()], ..sound.clone() };
-        let (outcome, cpu_seconds) = timed(|| S::run(&plan, &RunOptions::default()))?;
+        let plan = AnyPlan { defects: vec![defect.clone()], ..sound.clone() };
+        let (outcome, cpu_seconds) = timed(|| plan.system.typed.run(&plan, &RunOptions::default(), None))?;
         Ok(Tried { verdict: outcome.verdict, cpu_seconds })
     };
     defects.iter().map(alone).collect()
 }
 
-fn fails_anyway<S: System>(sound: &Plan<S>) -> bool {
-    (0..=CONTROLS).any(|control| S::run(sound, &with_other_details(control)).verdict.class.is_violation())
+fn fails_anyway(sound: &AnyPlan) -> bool {
+    (0..=CONTROLS)
+        .any(|control| sound.system.typed.run(sound, &with_other_details(control), None).verdict.class.is_violation())
 }
 
 /// Unlike [`meter::timed`], it does not round up, so that the times of many short runs add up.

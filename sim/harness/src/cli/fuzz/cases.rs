@@ -6,14 +6,19 @@
 
 use crate::{
     cli::{
-        campaign::coverage::{Totals, gaps::Gap},
+        campaign::{
+            coverage::{Totals, gaps::Gap},
+            known,
+        },
         corpus::{
             failure::REPORT,
             sorted::{Overview, Sorted, Status},
         },
-        output::case::Case,
+        output::{
+            case::Case,
+            text::{guarded, inline},
+        },
     },
-    system::System,
     verdict::Class,
 };
 
@@ -21,7 +26,7 @@ use crate::{
 const CAMPAIGN: &str = "campaign";
 
 /// The cases of a campaign. `holes` are the gaps that make it fail.
-pub(super) fn cases<S: System>(overview: &Overview<S>, totals: &Totals, holes: &[&Gap], has_canary: bool) -> Vec<Case> {
+pub(super) fn cases(overview: &Overview, totals: &Totals, holes: &[&Gap], has_canary: bool) -> Vec<Case> {
     let mut cases: Vec<Case> = has_canary.then(|| canary(true)).into_iter().collect();
     cases.extend(holes.iter().map(|gap| {
         let name = format!("never reached: {} {}", gap.what.as_str(), gap.name);
@@ -31,6 +36,10 @@ pub(super) fn cases<S: System>(overview: &Overview<S>, totals: &Totals, holes: &
         let name = format!("unarmed: {name}");
         of_campaign(&name, "too many runs did not reach their trigger, so they prove nothing")
     }));
+    if known::hide_everything(&totals.known, totals.count(Class::Pass), totals.failed()) {
+        cases
+            .push(of_campaign("only known failures", "known failures have ended all runs, so nothing else was tested"));
+    }
     cases.extend(overview.failures.iter().map(of_failure));
     cases
 }
@@ -48,21 +57,22 @@ fn of_campaign(name: &str, text: &str) -> Case {
     Case { fingerprint, headline, text, ..Case::new(CAMPAIGN, name.to_owned(), Class::Harness) }
 }
 
-fn of_failure<S: System>(sorted: &Sorted<S>) -> Case {
+fn of_failure(sorted: &Sorted) -> Case {
     let Sorted { failure, status, count } = sorted;
     let record = &failure.record;
-    let fingerprint = record.fingerprint.clone();
-    let case = Case { fingerprint, ..Case::new(&record.scenario, record.fingerprint.clone(), record.class) };
+    let fingerprint = inline(&record.fingerprint);
+    let case = Case { fingerprint: fingerprint.clone(), ..Case::new(&record.scenario, fingerprint, record.class) };
     match status {
-        Status::New | Status::Ongoing => {
+        Status::New | Status::Ongoing | Status::Known => {
             let report = failure.folder.join(REPORT);
-            let detail = record.detail.lines().next().unwrap_or_default();
-            Case {
+            let detail = inline(record.detail.lines().next().unwrap_or_default());
+            let case = Case {
                 headline: format!("{}: {detail} ({}, {count} seeds)", record.check, status.as_str()),
-                text: std::fs::read_to_string(&report).unwrap_or_else(|_| record.detail.clone()),
+                text: guarded(&std::fs::read_to_string(&report).unwrap_or_else(|_| record.detail.clone())),
                 commands: format!("{}\nReport:    {}\n", failure.reproduce(), report.display()),
                 ..case
-            }
+            };
+            if *status == Status::Known { case.known() } else { case }
         }
         Status::Rare => {
             let headline = "absent, but the campaign is too small to call it resolved".to_owned();

@@ -13,9 +13,11 @@ use serde_json::json;
 
 use super::shard::Shard;
 use crate::{
+    any::AnyPlan,
     cli::{
         campaign::{
             coverage::{Ran, Totals, gaps::Gap},
+            known,
             pool::Done,
         },
         corpus::{
@@ -24,10 +26,12 @@ use crate::{
             sorted::{Overview, Sorted, Status},
         },
         exit,
-        output::{self, counted, coverage, failure, progress},
+        output::{
+            self, any_failure, counted, coverage, progress,
+            text::{continued, guarded, inline},
+        },
     },
-    plan::Plan,
-    system::System,
+    verdict::Class,
 };
 
 /// The time between two lines of progress if standard error is not a terminal.
@@ -53,7 +57,7 @@ impl Reporter {
     pub fn note(&self, text: &str) {
         match self.is_json {
             true => self.print_json(&json!({ "event": "note", "text": text })),
-            false => self.print(&format!("note: {text}\n")),
+            false => self.print(&format!("note: {}\n", inline(text))),
         }
     }
 
@@ -117,7 +121,7 @@ impl Reporter {
     /// Reports a run. Its failure, if any, is on the disk.
     pub fn ran(&self, ran: &Ran, done: &Done, kept: Option<&SavedFailure>) {
         self.runs.set(self.runs.get() + 1);
-        self.failed.set(self.failed.get() + u64::from(kept.is_some()));
+        self.failed.set(self.failed.get() + u64::from(kept.is_some() && !ran.is_known));
         let outcome = &done.outcome;
         let verdict = &outcome.verdict;
         kept.iter().flat_map(|kept| &kept.notes).for_each(|note| self.note(note));
@@ -130,6 +134,7 @@ impl Reporter {
                 "step": verdict.step,
                 "trace": format!("{:016x}", outcome.trace_hash),
                 "twice": ran.is_twice,
+                "known": ran.is_known,
                 "unconfirmed": done.is_unconfirmed,
                 "kept": kept.map(|kept| &kept.folder),
                 "novelty": kept.map(|kept| match kept.novelty {
@@ -142,12 +147,14 @@ impl Reporter {
         }
         self.bar.borrow().inc(1);
         if let Some(kept) = kept.filter(|kept| kept.novelty == Novelty::New) {
-            let (class, folder, seed) = (verdict.class, kept.folder.display(), ran.seed);
+            let (folder, seed) = (kept.folder.display(), ran.seed);
             let doubt = match done.is_unconfirmed {
                 true => "\n  not confirmed: the workers that repeated the run were killed",
                 false => "",
             };
-            self.print(&format!("{class}: {} (seed {seed}){doubt}\n  kept in {folder}\n", verdict.fingerprint));
+            let known = if ran.is_known { "known " } else { "" };
+            let what = headline(verdict.class, [&verdict.check, &verdict.fingerprint, &verdict.detail]);
+            self.print(&format!("{known}{what} (seed {seed}){doubt}\n  kept in {folder}\n"));
         }
         self.bar.borrow().set_message(format!("{} failed", self.failed.get()));
         if !std::io::stderr().is_terminal() && self.last_line.get().elapsed() >= LINE_EVERY {
@@ -159,8 +166,8 @@ impl Reporter {
     }
 
     /// Prints a failure in full, because it could not be kept.
-    pub fn print_unsaved<S: System>(&self, plan: &Plan<S>, done: &Done) {
-        let text = failure::report(plan, &done.outcome, &done.stderr);
+    pub fn print_unsaved(&self, plan: &AnyPlan, done: &Done) {
+        let text = any_failure::report(plan, &done.outcome, &done.stderr);
         match self.is_json {
             true => self.print_json(&json!({
                 "event": "not-kept",
@@ -168,20 +175,20 @@ impl Reporter {
                 "outcome": done.outcome,
                 "plan": plan.to_string(),
             })),
-            false => self.print(&format!("{text}This failure could not be kept. Its plan:\n\n{plan}\n")),
+            false => self.print(&guarded(&format!("{text}This failure could not be kept. Its plan:\n\n{plan}\n"))),
         }
     }
 
     /// The search for a smaller plan begins.
-    pub fn shrinks<S: System>(&self, failure: &Failure<S>) {
+    pub fn shrinks(&self, failure: &Failure) {
         if !self.is_json {
             let steps = counted(failure.record.plan_steps as u64, "step");
-            self.print(&format!("shrinking {} ({steps})\n", failure.record.fingerprint));
+            self.print(&format!("shrinking {} ({steps})\n", inline(&failure.record.fingerprint)));
         }
     }
 
     /// Reports the result of a search.
-    pub fn shrunk<S: System>(&self, failure: &Failure<S>) {
+    pub fn shrunk(&self, failure: &Failure) {
         let Some(shrunk) = &failure.record.shrunk else { return };
         if self.is_json {
             return self.print_json(&json!({
@@ -204,17 +211,20 @@ impl Reporter {
     }
 
     /// Reports the results of the campaign.
-    pub fn report<S: System>(&self, overview: &Overview<S>, totals: &Totals, gaps: &[Gap], shard: Shard, status: u8) {
+    pub fn report(&self, conclusion: &Conclusion<'_>, shard: Shard) {
+        let Conclusion { overview, totals, gaps, summary, known, status } = *conclusion;
         if self.is_json {
             return self.print_json(&json!({
                 "event": "report",
                 "shard": shard.to_string(),
                 "coverage": coverage::as_json(totals, gaps),
                 "failures": overview.failures.iter().map(Sorted::as_json).collect::<Vec<_>>(),
+                "known_not_met": known::unmet(known, &totals.known),
+                "summary": summary,
                 "status": status,
             }));
         }
-        self.print(&text(overview, totals, gaps, status));
+        self.print(&text(conclusion));
     }
 
     fn print(&self, text: &str) {
@@ -226,22 +236,48 @@ impl Reporter {
     }
 }
 
+/// The results of a campaign.
+#[derive(Clone, Copy)]
+pub struct Conclusion<'a> {
+    pub overview: &'a Overview,
+    pub totals: &'a Totals,
+    pub gaps: &'a [Gap],
+    /// The lines in which the system sums up the runs.
+    pub summary: &'a [String],
+    /// The failures that the team knows.
+    pub known: &'a [String],
+    pub status: u8,
+}
+
+/// The class of a failure with its fingerprint, or the message of a run without a verdict.
+fn headline(class: Class, [check, fingerprint, detail]: [&str; 3]) -> String {
+    match class {
+        Class::Harness => format!("{}: {}: {}", any_failure::label(class), inline(check), continued(detail, "  ")),
+        _ => format!("{class}: {}", inline(fingerprint)),
+    }
+}
+
 /// The results of a campaign as text.
-pub fn text<S: System>(overview: &Overview<S>, totals: &Totals, gaps: &[Gap], status: u8) -> String {
-    let mut text = format!("\n{}", coverage::table::<S>(totals, gaps));
+pub fn text(conclusion: &Conclusion<'_>) -> String {
+    let Conclusion { overview, totals, gaps, summary, known, status } = *conclusion;
+    let mut text =
+        format!("\n{}{}", coverage::table(overview.system, totals, gaps), any_failure::summed_up(summary, ""));
+    text.push_str(&known::lines(known, &totals.known, totals.count(Class::Pass), totals.failed()));
     if !overview.failures.is_empty() {
         text.push_str(&format!("\nfailures: {}\n", overview.counts()));
     }
     for sorted in overview.failures.iter().filter(|sorted| matches!(sorted.status, Status::New | Status::Ongoing)) {
         let record = &sorted.failure.record;
         text.push_str(&format!(
-            "{} {}: {} ({})\n  {}\n",
+            "{} {} ({})\n  {}\n",
             sorted.status.as_str(),
-            record.class,
-            record.fingerprint,
+            headline(record.class, [&record.check, &record.fingerprint, &record.detail]),
             counted(sorted.count, "seed"),
             sorted.failure.reproduce()
         ));
+        if record.class.is_violation() && overview.system.needs_file {
+            text.push_str(&format!("  {}", known::advice(&record.fingerprint)));
+        }
     }
     if status == exit::INTERRUPTED {
         text.push_str("interrupted: the results so far are kept, and the same command resumes the campaign\n");

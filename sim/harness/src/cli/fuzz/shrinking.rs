@@ -11,8 +11,9 @@ use std::{
 
 use super::Campaign;
 use crate::{
+    any::AnyPlan,
     cli::{
-        campaign::{interrupt, keep},
+        campaign::{interrupt, keep, known},
         corpus::{
             failure::{Failure, Record, SHRUNK, Shrunk},
             reader::Reader,
@@ -20,16 +21,16 @@ use crate::{
         input,
         shrink::{self, Runner},
     },
-    plan::{Plan, Recorded, Vocabulary},
+    plan::Recorded,
     run::Outcome,
-    system::System,
 };
 
 /// Shrinks at most `most` failures of this shard, and returns whether there are more.
-pub(super) fn shrink<S: System>(campaign: &Campaign<S>, budget: Duration, most: usize) -> anyhow::Result<bool> {
-    let mut failures = campaign.folder.failures::<S>(&mut Reader::read_only())?;
+pub(super) fn shrink(campaign: &Campaign, budget: Duration, most: usize) -> anyhow::Result<bool> {
+    let mut failures = campaign.folder.failures(&mut Reader::read_only())?;
     failures.retain(|failure| {
         failure.record.class.is_violation()
+            && !known::is_known(&campaign.header.identity.known, failure.record.class, &failure.record.fingerprint)
             && failure.plans().next().is_some()
             && campaign.writer.state.failures.contains_key(&failure.record.fingerprint)
             && has_time_left(&failure.record, &campaign.header.identity.build, budget)
@@ -51,7 +52,7 @@ pub(super) fn shrink<S: System>(campaign: &Campaign<S>, budget: Duration, most: 
         let build = campaign.header.identity.build.clone();
         failure.record.shrunk = Some(match result {
             Ok(shrunk) => Shrunk {
-                plan_steps: shrunk.plan.steps.len(),
+                plan_steps: shrunk.plan.body.steps.len(),
                 attempts: shrunk.attempts,
                 is_done: shrunk.is_done,
                 spent_s,
@@ -69,7 +70,7 @@ pub(super) fn shrink<S: System>(campaign: &Campaign<S>, budget: Duration, most: 
         });
         let lock = campaign.folder.lock()?;
         // Another shard may have replaced the original plan meanwhile.
-        if let Some(now) = Failure::<S>::read(&failure.folder, &mut Reader::read_only())? {
+        if let Some(now) = Failure::read(campaign.folder.systems, &failure.folder, &mut Reader::read_only())? {
             failure.record = Record { shrunk: failure.record.shrunk, ..now.record };
         }
         failure.save()?;
@@ -88,11 +89,11 @@ fn has_time_left(record: &Record, build: &str, budget: Duration) -> bool {
 }
 
 /// Shrinks one failure. The inner error says why that is not possible.
-fn shrink_one<S: System>(
-    campaign: &Campaign<S>,
-    failure: &Failure<S>,
+fn shrink_one(
+    campaign: &Campaign,
+    failure: &Failure,
     budget: Duration,
-) -> anyhow::Result<Result<shrink::Shrunk<S>, String>> {
+) -> anyhow::Result<Result<shrink::Shrunk, String>> {
     let runner = Runner { pool: campaign.pool, ends: Instant::now() + budget };
     let Some((plan, first)) = starting_point(&runner, failure)? else {
         return Ok(Err("not shrunk, because the plan no longer fails in this way".to_owned()));
@@ -115,15 +116,15 @@ fn shrink_one<S: System>(
 }
 
 /// Writes a shrunk plan, unless another shard has written a smaller one.
-fn write<S: System>(campaign: &Campaign<S>, out: &Path, shrunk: &shrink::Shrunk<S>) -> anyhow::Result<()> {
+fn write(campaign: &Campaign, out: &Path, shrunk: &shrink::Shrunk) -> anyhow::Result<()> {
     let lock = campaign.folder.lock()?;
-    let known = input::plan_file::<S>(out, &Vocabulary::of::<S>()).ok();
+    let known = input::any_plan_file(campaign.folder.systems, out).ok();
     let is_smaller = known.is_some_and(|known| {
         let is_same = |recorded: &Recorded| {
             recorded.build == campaign.header.identity.build
                 && recorded.fingerprint == shrunk.outcome.verdict.fingerprint
         };
-        known.recorded.as_ref().is_some_and(is_same) && known.steps.len() < shrunk.plan.steps.len()
+        known.recorded.as_ref().is_some_and(is_same) && known.body.steps.len() < shrunk.plan.body.steps.len()
     });
     if !is_smaller {
         keep::write(out, &shrunk.text())?;
@@ -133,7 +134,7 @@ fn write<S: System>(campaign: &Campaign<S>, out: &Path, shrunk: &shrink::Shrunk<
 }
 
 /// The smallest kept plan that still fails in this way, with its outcome.
-fn starting_point<S: System>(runner: &Runner, failure: &Failure<S>) -> anyhow::Result<Option<(Plan<S>, Outcome)>> {
+fn starting_point(runner: &Runner, failure: &Failure) -> anyhow::Result<Option<(AnyPlan, Outcome)>> {
     for (_, plan) in failure.plans() {
         let (outcome, _) = runner.run_confirmed(plan)?;
         let (verdict, record) = (&outcome.verdict, &failure.record);

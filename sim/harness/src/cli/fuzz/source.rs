@@ -3,39 +3,58 @@
 //! A seed always gives the same plan. The corpus keeps the name of the source, and resumes a
 //! campaign only if the name is the same.
 
-use std::path::PathBuf;
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
 use crate::{
+    any::{AnyPlan, Systems},
     cli::{
-        corpus,
+        campaign,
+        corpus::{self, folder::Identity},
         input::{self, Refused},
+        tested::Tested,
     },
-    plan::{Plan, Vocabulary},
     scenario::GenerateOptions,
-    system::System,
 };
 
 /// Makes the plan of a seed.
-#[derive(Clone, Debug)]
-pub struct Source<S: System> {
+pub struct Source {
+    pub tested: Tested,
     /// The plans from files. Empty for random plans.
-    plans: Vec<Plan<S>>,
+    plans: Vec<AnyPlan>,
     /// Defects that are switched on in every plan.
-    pub defects: Vec<String>,
+    defects: Vec<String>,
 }
 
-impl<S: System> Source<S> {
-    /// Reads the plans of these files. Without files, the plans are random.
-    pub fn new(files: &[PathBuf], defects: Vec<String>, vocabulary: &Vocabulary) -> Result<Self, Refused> {
-        let plans = files.iter().map(|file| input::plan_file(file, vocabulary)).collect::<Result<_, _>>()?;
-        Ok(Self { plans, defects })
+impl Source {
+    /// Reads the system file and the plans. Without plans in `files`, they are random.
+    pub fn new(
+        systems: Systems,
+        system_file: Option<&Path>,
+        files: &[PathBuf],
+        defects: &[String],
+    ) -> Result<Self, Refused> {
+        let plans: Vec<_> = files.iter().map(|file| input::any_plan_file(systems, file)).collect::<Result<_, _>>()?;
+        let tested = match (system_file, plans.first()) {
+            (None, Some(plan)) => Tested { system: plan.system, file: None },
+            _ => Tested::of_file(systems, system_file)?,
+        };
+        if let Some((file, plan)) = files.iter().zip(&plans).find(|(_, plan)| !plan.system.is(tested.system)) {
+            let (file, its, ours) = (file.display(), plan.system.name, tested.system.name);
+            return Err(Refused(format!(
+                "{file} tests the system `{its}`, not `{ours}`; give it a campaign of its own"
+            )));
+        }
+        Ok(Self { defects: input::defects_of(tested.system, defects)?, tested, plans })
     }
 
     /// The plan of a seed. Plans from files take turns.
-    pub fn plan(&self, seed: u64) -> Plan<S> {
+    pub fn plan(&self, seed: u64) -> AnyPlan {
         let mut plan = match self.plans.len() as u64 {
-            0 => (S::swarm().generate)(seed, &GenerateOptions::default()),
-            count => Plan { seed, recorded: None, ..self.plans[(seed % count) as usize].clone() },
+            0 => self.tested.plan(self.tested.system.swarm(), seed, &GenerateOptions::default()),
+            count => AnyPlan { seed, recorded: None, ..self.plans[(seed % count) as usize].clone() },
         };
         for defect in &self.defects {
             if !plan.defects.contains(defect) {
@@ -45,13 +64,28 @@ impl<S: System> Source<S> {
         plan
     }
 
-    /// The name of the source, without the defects.
-    pub fn name(&self) -> String {
-        if self.is_random() {
-            return S::swarm().name.to_owned();
-        }
+    /// Everything that determines the plans.
+    pub fn identity(&self) -> Identity {
+        let system = self.tested.system;
         let text: String = self.plans.iter().map(|plan| format!("{plan}\n")).collect();
-        format!("{} plans {:016x}", self.plans.len(), corpus::hash(&text))
+        let source = match self.is_random() {
+            true => system.swarm().to_owned(),
+            false => format!("{} plans {:016x}", self.plans.len(), corpus::hash(&text)),
+        };
+        // Shards may find the same system file in different folders, so its path must not count.
+        let file = self.tested.file.as_ref().filter(|(path, _)| self.is_random() && path.is_file());
+        let text = file.and_then(|(path, _)| std::fs::read_to_string(path).ok());
+        let setup = text.map(|text| format!("{:016x}", corpus::hash(&text)));
+        let setups = (0..self.plans.len().max(1) as u64).map(|seed| self.plan(seed));
+        let known: BTreeSet<String> = setups.flat_map(|plan| plan.body.known_failures.clone()).collect();
+        Identity {
+            tests: system.name.to_owned(),
+            setup: setup.unwrap_or_default(),
+            known: known.into_iter().collect(),
+            build: campaign::build(),
+            source,
+            defects: self.defects.clone(),
+        }
     }
 
     /// Whether the plans are random, so that a large campaign should reach everything.

@@ -1,7 +1,10 @@
 //! One result as CI servers show it, for JUnit files, annotations and summaries.
 
-use super::failure;
-use crate::{plan::Plan, run::Outcome, system::System, verdict::Class};
+use super::{any_failure, text::inline};
+use crate::{any::AnyPlan, plan::Plan, run::Outcome, system::System, verdict::Class};
+
+/// Begins the headline of a known failure.
+const KNOWN: &str = "known failure: ";
 
 /// One run, or one kind of failure in a campaign.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,6 +44,10 @@ impl Case {
 
     /// A run without a report.
     pub fn quiet<S: System>(plan: &Plan<S>, outcome: &Outcome) -> Self {
+        Self::any_quiet(&AnyPlan::of(plan), outcome)
+    }
+
+    pub(crate) fn any_quiet(plan: &AnyPlan, outcome: &Outcome) -> Self {
         let mut name = format!("seed {}", plan.seed);
         if let Some(history) = &plan.history {
             name.push_str(&format!(", events of {history}"));
@@ -54,15 +61,28 @@ impl Case {
 
     /// A run that failed.
     pub fn failed<S: System>(plan: &Plan<S>, outcome: &Outcome, stderr: &str, commands: String) -> Self {
+        Self::any_failed(&AnyPlan::of(plan), outcome, stderr, commands)
+    }
+
+    pub(crate) fn any_failed(plan: &AnyPlan, outcome: &Outcome, stderr: &str, commands: String) -> Self {
         let verdict = &outcome.verdict;
         let detail = verdict.detail.lines().next().unwrap_or_default();
         Self {
-            fingerprint: verdict.fingerprint.clone(),
-            headline: format!("{}: {detail}", verdict.check),
-            text: failure::report(plan, outcome, stderr),
+            fingerprint: inline(&verdict.fingerprint),
+            headline: inline(&format!("{}: {detail}", verdict.check)),
+            text: any_failure::report(plan, outcome, stderr),
             commands,
-            ..Self::quiet(plan, outcome)
+            ..Self::any_quiet(plan, outcome)
         }
+    }
+
+    /// The case of a failure that the team knows. Servers show it as skipped, like an unarmed run.
+    pub(crate) fn known(self) -> Self {
+        Self { class: Class::Unarmed, headline: format!("{KNOWN}{}", self.fingerprint), ..self }
+    }
+
+    pub(crate) fn is_known(&self) -> bool {
+        self.class == Class::Unarmed && self.headline.starts_with(KNOWN)
     }
 
     /// Whether CI servers show the case as failed.

@@ -5,13 +5,15 @@ use std::collections::BTreeMap;
 use serde_json::json;
 
 use crate::{
-    cli::campaign::coverage::{
-        Totals,
-        gaps::{Gap, RUNS_MIN},
+    any::AnySystem,
+    cli::campaign::{
+        coverage::{
+            Totals,
+            gaps::{Gap, RUNS_MIN},
+        },
+        known::KNOWN,
     },
-    plan::vocabulary,
     run::{Asked, Target},
-    system::System,
     verdict::Class,
 };
 
@@ -19,12 +21,10 @@ use crate::{
 const NAMES_MAX: usize = 12;
 
 /// The totals as text.
-pub fn table<S: System>(totals: &Totals, gaps: &[Gap]) -> String {
+pub(crate) fn table(system: &AnySystem, totals: &Totals, gaps: &[Gap]) -> String {
     let mut text = String::new();
     let mut row = |name: &str, value: String| text.push_str(&format!("{name:<22} {value}\n"));
-    let classes = Class::ALL.iter().map(|class| (class, totals.count(*class))).filter(|(_, count)| *count > 0);
-    let classes: Vec<String> = classes.map(|(class, count)| format!("{count} {class}")).collect();
-    row("seeds", format!("{}: {}", totals.runs, classes.join(", ")));
+    row("seeds", format!("{}: {}", totals.runs, classes(totals)));
     row("repeated", format!("every failure, and {} runs that passed", totals.twice));
     row("trace steps", totals.steps.to_string());
     row("client operations", totals.operations.to_string());
@@ -39,7 +39,7 @@ pub fn table<S: System>(totals: &Totals, gaps: &[Gap]) -> String {
     row("simulator faults", listed(&mut totals.faults.iter().filter(|(name, _)| is_simulator(name))));
     row("failpoints fired", listed(&mut totals.points_fired.iter()));
     let mut reached = (0, 0);
-    for site in vocabulary::sites::<S>() {
+    for site in &system.sites {
         reached = (reached.0 + u64::from(totals.points_reached.contains_key(site.name())), reached.1 + 1);
     }
     row("failpoints passed", format!("{} of {}", reached.0, reached.1));
@@ -47,7 +47,7 @@ pub fn table<S: System>(totals: &Totals, gaps: &[Gap]) -> String {
     let asked: Vec<String> = totals.operations_by_kind.iter().map(asked).collect();
     row("requests succeeded", if asked.is_empty() { "none".to_owned() } else { asked.join(", ") });
     row("facts reported", format!("{} kinds", totals.facts.len()));
-    row("checkers used", format!("{} of {}", totals.checks.len(), S::checks().len()));
+    row("checkers used", format!("{} of {}", totals.checks.len(), system.checks.len()));
     if let Some(chance) = totals.states.chance_of_new(totals.runs) {
         let distinct = totals.states.distinct();
         let chance = chance * 100.0;
@@ -58,6 +58,14 @@ pub fn table<S: System>(totals: &Totals, gaps: &[Gap]) -> String {
     }
     text.push_str(&unreached(totals, gaps));
     text
+}
+
+/// The number of runs in each class.
+pub(crate) fn classes(totals: &Totals) -> String {
+    let names = Class::ALL.iter().map(|class| class.as_str()).chain([KNOWN]);
+    let said = |name| if name == Class::Harness.as_str() { "without a verdict" } else { name };
+    let counts = names.filter_map(|name| Some(format!("{} {}", totals.classes.get(name)?, said(name))));
+    counts.collect::<Vec<_>>().join(", ")
 }
 
 fn unreached(totals: &Totals, gaps: &[Gap]) -> String {
@@ -137,7 +145,7 @@ mod tests {
         totals.steps_done = [("bounce".to_owned(), 3)].into();
         let hole = Gap { what: Target::Knob, name: "some.knob".to_owned(), reason: None };
         let left = Gap { what: Target::Step, name: "some-step".to_owned(), reason: Some("too loud") };
-        let text = table::<Counter>(&totals, &[hole, left]);
+        let text = table(AnySystem::of::<Counter>(), &totals, &[hole, left]);
         for line in [
             "plan steps             bounce 3\n",
             "simulator faults       disk-read 2\n",

@@ -11,7 +11,7 @@ use std::{collections::BTreeMap, io::Write as _, path::PathBuf};
 
 use anyhow::Context as _;
 
-use super::case::Case;
+use super::{any_failure::label, case::Case};
 
 /// The number of annotations that GitHub shows for a step.
 const ANNOTATIONS: usize = 10;
@@ -63,10 +63,10 @@ impl Job {
 }
 
 /// The first failure of each fingerprint, with the number of failures.
-fn kinds(cases: &[Case]) -> Vec<(&Case, usize)> {
+fn kinds(cases: &[Case], is_wanted: fn(&Case) -> bool) -> Vec<(&Case, usize)> {
     let mut order = BTreeMap::<&str, usize>::new();
     let mut kinds = Vec::<(&Case, usize)>::new();
-    for case in cases.iter().filter(|case| case.is_failure()) {
+    for case in cases.iter().filter(|case| is_wanted(case)) {
         let at = *order.entry(&case.fingerprint).or_insert(kinds.len());
         match kinds.get_mut(at) {
             Some((_, count)) => *count += 1,
@@ -77,18 +77,22 @@ fn kinds(cases: &[Case]) -> Vec<(&Case, usize)> {
 }
 
 fn annotations(cases: &[Case]) -> String {
-    let kinds = kinds(cases);
+    let kinds = kinds(cases, Case::is_failure);
     // If not all fit, the last annotation counts the rest.
     let shown = if kinds.len() > ANNOTATIONS { ANNOTATIONS - 1 } else { kinds.len() };
     let mut text = String::new();
     for (case, count) in &kinds[..shown] {
         let times = if *count > 1 { format!(" ({count} runs)") } else { String::new() };
-        let title = property(&format!("{} {}: {}", case.suite, case.name, case.class));
+        let title = property(&format!("{} {}: {}", case.suite, case.name, label(case.class)));
         let message = data(&format!("{}{times}\n{}", case.headline, case.commands.trim_end()));
         text.push_str(&format!("::error title={title}::{message}\n"));
     }
     if shown < kinds.len() {
         text.push_str(&format!("::error title=Reenact::{} more kinds of failure\n", kinds.len() - shown));
+    }
+    for (case, _) in self::kinds(cases, Case::is_known).iter().take(ANNOTATIONS) {
+        let message = data(&format!("{}\n{}", case.headline, case.commands.trim_end()));
+        text.push_str(&format!("::notice title=Reenact::{message}\n"));
     }
     text
 }
@@ -105,15 +109,15 @@ fn property(text: &str) -> String {
 
 /// The summary in at most `most` bytes.
 fn summary(title: &str, table: &str, cases: &[Case], most: usize) -> String {
-    let kinds = kinds(cases);
+    let kinds = kinds(cases, Case::is_failure);
     let mut text = format!("## {title}\n\n{}\n", fenced(table.trim_end(), most / 2));
     for (at, (case, count)) in kinds.iter().enumerate() {
         let times = if *count > 1 { format!(", {count} runs") } else { String::new() };
         let entry = format!(
             "### {}: {}, {}{times}\n\n{}\n<details><summary>Report</summary>\n\n{}\n</details>\n\n",
-            case.class,
+            label(case.class),
             case.suite,
-            case.name,
+            plain(&case.name),
             fenced(&format!("{}\n{}", case.headline, case.commands.trim_end()), TEXT_BYTES),
             fenced(case.text.trim_end(), TEXT_BYTES),
         );
@@ -125,6 +129,11 @@ fn summary(title: &str, table: &str, cases: &[Case], most: usize) -> String {
         text.push_str(&entry);
     }
     text
+}
+
+/// The text as a part of a line of Markdown.
+fn plain(text: &str) -> String {
+    text.chars().flat_map(|c| "\\`*_[]<>&~|!$@:".contains(c).then_some('\\').into_iter().chain([c])).collect()
 }
 
 /// The text as a Markdown code block, cut at `most` bytes.

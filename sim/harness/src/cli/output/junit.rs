@@ -4,8 +4,8 @@
 //! | outcome | element |
 //! |---|---|
 //! | violation | `failure` |
-//! | inconclusive run, or failure of Reenact itself | `error` |
-//! | unarmed run | `skipped` |
+//! | run without a verdict | `error` |
+//! | unarmed run, or known failure | `skipped` |
 //!
 //! The type of a failure is its fingerprint, so that servers group equal failures. Many servers need
 //! the attribute `time`. It is the simulated time, because real time depends on the machine.

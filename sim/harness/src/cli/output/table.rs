@@ -5,21 +5,27 @@ use std::collections::BTreeMap;
 use comfy_table::{CellAlignment, ColumnConstraint, Table, presets};
 
 use crate::{
-    cli::campaign::tally::{Row, Tally},
+    cli::{
+        campaign::{
+            known::KNOWN,
+            tally::{Causes, Row, Tally},
+        },
+        output::text,
+    },
     verdict::Class,
 };
 
 /// The columns after the name of the scenario.
 const COLUMNS: [&str; 6] = ["passed", "failed", "unarmed", "errors", "operations", "simulated"];
 
-/// The number of kinds of steps without an effect that are shown.
-const IDLE_SHOWN: usize = 5;
+/// The number of causes of one kind that are shown without `--verbose`.
+const CAUSES_SHOWN: usize = 5;
 
 /// The position of the column `operations`.
 const OPERATIONS: usize = 5;
 
 /// Explains the columns.
-const LEGEND: &str = "unarmed: the run missed the events that it tests; errors: Reenact reached no verdict";
+const LEGEND: &str = "unarmed: the run missed the events that it tests; errors: the run has no verdict";
 
 /// The totals by scenario. Histories follow if their runs failed or were unarmed, and with
 /// `is_verbose` always, together with the faults.
@@ -29,16 +35,18 @@ pub fn tally(tally: &Tally, is_verbose: bool) -> String {
         scenarios.entry(scenario).or_default().add(row);
     }
     let mut table = Table::new();
+    let has_known = !tally.totals.known.is_empty();
     table.load_preset(presets::NOTHING);
-    table.set_header(["scenario"].into_iter().chain(COLUMNS));
-    for column in 1..=COLUMNS.len() {
+    table.set_header(["scenario"].into_iter().chain(COLUMNS).chain(has_known.then_some(KNOWN)));
+    for column in 1..=COLUMNS.len() + usize::from(has_known) {
         table.column_mut(column).expect("the header has this column").set_cell_alignment(CellAlignment::Right);
     }
     for (scenario, row) in &scenarios {
         let [passed, failed, unarmed, errors] = results(row);
         let seconds = format!("{}s", row.simulated_ns / 1_000_000_000);
         let numbers = [passed, failed, unarmed, errors, row.operations].map(|number| number.to_string());
-        table.add_row([(*scenario).to_owned()].into_iter().chain(numbers).chain([seconds]));
+        let known = has_known.then(|| row.classes.get(KNOWN).unwrap_or(&0).to_string());
+        table.add_row([(*scenario).to_owned()].into_iter().chain(numbers).chain([seconds]).chain(known));
     }
     // Some systems have no clients, so they report no operations.
     if let Some(column) = table.column_mut(OPERATIONS).filter(|_| scenarios.values().all(|row| row.operations == 0)) {
@@ -51,31 +59,33 @@ pub fn tally(tally: &Tally, is_verbose: bool) -> String {
         let faults: Vec<String> = total.faults.iter().map(|(kind, count)| format!("{kind} {count}")).collect();
         text.push_str(&format!("\nfaults that took effect: {}\n", faults.join(", ")));
     }
-    text.push_str(&idle_steps(&total, is_verbose));
+    let is_unarmed = tally.unarmed().next().is_some();
+    if is_verbose || is_unarmed || !tally.disarming_steps.sorted().is_empty() {
+        text.push_str(&causes("runs that were unarmed", &tally.why_unarmed, is_verbose));
+    }
+    let idle = if is_verbose { &tally.idle_steps } else { &tally.disarming_steps };
+    text.push_str(&causes("steps that did nothing", idle, is_verbose));
     for (scenario, history) in tally.unarmed() {
         let events = if history.is_empty() { String::new() } else { format!(", events of {history}") };
-        text.push_str(&format!("\nunarmed: {scenario}{events}: too few runs reached the trigger to prove anything\n"));
+        text.push_str(&format!("\nunarmed: {scenario}{events}: too many runs prove nothing\n"));
     }
-    let classes = Class::ALL.iter().map(|class| (class, total.count(*class))).filter(|(_, count)| *count > 0);
-    let classes: Vec<String> = classes.map(|(class, count)| format!("{count} {class}")).collect();
-    text.push_str(&format!("\n{}: {}\n", super::counted(total.drawn, "run"), classes.join(", ")));
+    text.push_str(&format!("\n{}: {}\n", super::counted(total.drawn, "run"), super::coverage::classes(&tally.totals)));
     text
 }
 
-/// The steps that did nothing, the most frequent ones first.
-fn idle_steps(total: &Row, is_verbose: bool) -> String {
-    if total.idle_steps.is_empty() {
+/// Causes below a title, or nothing if there are none.
+fn causes(title: &str, causes: &Causes, is_verbose: bool) -> String {
+    let causes = causes.sorted();
+    if causes.is_empty() {
         return String::new();
     }
-    let mut steps: Vec<(&String, &u64)> = total.idle_steps.iter().collect();
-    steps.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
-    let shown = if is_verbose { steps.len() } else { IDLE_SHOWN };
-    let mut text = "\nsteps that did nothing:\n".to_owned();
-    for (step, count) in steps.iter().take(shown) {
-        text.push_str(&format!("{count:>6} × {step}\n"));
+    let shown = if is_verbose { causes.len() } else { CAUSES_SHOWN };
+    let mut text = format!("\n{title}, with one example of each kind:\n");
+    for (count, example) in causes.iter().take(shown) {
+        text.push_str(&format!("{count:>6} × {}\n", text::continued(example, "         ")));
     }
-    if steps.len() > shown {
-        text.push_str(&format!("  {} more kinds; --verbose shows them\n", steps.len() - shown));
+    if causes.len() > shown {
+        text.push_str(&format!("  {} more kinds; --verbose shows them\n", causes.len() - shown));
     }
     text
 }
@@ -108,6 +118,7 @@ fn histories(tally: &Tally, is_verbose: bool) -> String {
 mod tests {
     use super::*;
     use crate::{
+        any::AnyPlan,
         counter,
         run::{IdleStep, Outcome, RunStats},
         verdict::Verdict,
@@ -132,16 +143,17 @@ mod tests {
                 simulated_ns: 3_000_000_000,
                 ..RunStats::default()
             };
-            runs.add(&plan, &outcome);
+            runs.add(&AnyPlan::of(&plan), &outcome);
         }
         let text = tally(&runs, false);
         let row: Vec<&str> = text.lines().nth(1).expect("a row below the header").split_whitespace().collect();
         assert_eq!(row, ["hand-written", "2", "1", "1", "0", "20", "12s"]);
         assert!(text.contains("events of issue-2: 1 failed, 1 unarmed\n"), "{text}");
         assert!(!text.contains("issue-1") && !text.contains("crash 8"), "{text}");
-        assert!(text.contains("\nsteps that did nothing:\n     4 × `pause`: store-# was down\n"), "{text}");
+        assert!(!text.contains("did nothing"), "{text}");
         assert!(text.ends_with("\n4 runs: 2 pass, 1 safety, 1 unarmed\n"), "{text}");
         let text = tally(&runs, true);
         assert!(text.contains("events of issue-1: 1 passed\n") && text.contains("took effect: crash 8\n"), "{text}");
+        assert!(text.contains("each kind:\n     4 × `pause`: store-3 was down\n"), "{text}");
     }
 }

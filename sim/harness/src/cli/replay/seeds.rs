@@ -6,26 +6,25 @@
 use std::{collections::BTreeSet, ops::ControlFlow};
 
 use crate::{
+    any::AnyPlan,
     cli::{
         campaign::pool::Pool,
         exit,
-        output::{self, failure, progress},
+        output::{self, any_failure, progress},
         seeds::Seeds,
         worker::Job,
     },
-    plan::Plan,
-    system::System,
 };
 
 /// Runs the plan with each seed. Shows the failure with the lowest seed, and says how many seeds fail.
-pub fn try_all<S: System>(plan: &Plan<S>, seeds: Seeds, fail_fast: bool, pool: &Pool) -> anyhow::Result<u8> {
+pub fn try_all(plan: &AnyPlan, seeds: Seeds, fail_fast: bool, pool: &Pool) -> anyhow::Result<u8> {
     let with = |seed| {
         let mut plan = plan.clone();
         (plan.seed, plan.recorded) = (seed, None);
         plan
     };
     let bar = progress::bar(seeds.count());
-    let (mut ran, mut shown) = (0_u64, None);
+    let (mut ran, mut shown, mut shown_void) = (0_u64, None, None);
     let (mut failed, mut void) = (BTreeSet::new(), BTreeSet::new());
     pool.run(seeds.iter().map(|seed| Job::new(seed, &with(seed))), |done| {
         bar.inc(1);
@@ -35,6 +34,9 @@ pub fn try_all<S: System>(plan: &Plan<S>, seeds: Seeds, fail_fast: bool, pool: &
             void.insert(done.number);
         }
         if !class.is_violation() {
+            if void.first() == Some(&done.number) {
+                shown_void = Some(done);
+            }
             return ControlFlow::Continue(());
         }
         failed.insert(done.number);
@@ -44,8 +46,8 @@ pub fn try_all<S: System>(plan: &Plan<S>, seeds: Seeds, fail_fast: bool, pool: &
         if fail_fast { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })?;
     bar.finish_and_clear();
-    if let Some(done) = shown {
-        output::print(&failure::summary(&with(done.number), &done.outcome, &done.stderr));
+    if let Some(done) = shown.or(shown_void) {
+        output::print(&any_failure::summary(&with(done.number), &done.outcome, &done.stderr));
     }
     output::print(&format!("{} of {ran} seeds fail{}\n", failed.len(), list(&failed)));
     if !void.is_empty() {

@@ -5,6 +5,7 @@ use std::path::Path;
 use maud::{Markup, html};
 
 use crate::{
+    any::{AnySystem, Systems},
     cli::{
         campaign::coverage::gaps,
         corpus::{
@@ -15,8 +16,7 @@ use crate::{
         },
         output::{counted, coverage},
     },
-    report::{page::document, sentence::sentence_of},
-    system::System,
+    report::page::document,
 };
 
 /// The name of the page in the folder of the corpus.
@@ -26,16 +26,17 @@ pub const INDEX: &str = "index.html";
 const SHRUNK_PAGE: &str = "shrunk.html";
 
 /// The page as HTML, and a line that sums it up.
-pub fn page<S: System>(dir: &Path) -> anyhow::Result<(String, String)> {
-    let folder = Folder::open(dir)?;
+pub fn page(systems: Systems, dir: &Path) -> anyhow::Result<(String, String)> {
+    let folder = Folder::open(systems, dir)?;
     let mut reader = Reader::read_only();
-    let overview = Overview::<S>::of(&folder, &mut reader)?;
+    let overview = Overview::of(&folder, &mut reader)?;
     let earlier = folder.summaries(&mut reader)?;
     let seeds = overview.summary.as_ref().map_or(0, |summary| summary.seeds);
     let headline = match overview.failures.is_empty() {
         true => format!("No failure in {}", counted(seeds, "seed")),
         false => format!("{} after {}", overview.counts(), counted(seeds, "seed")),
     };
+    let system = overview.system;
     let of_status = |status| overview.failures.iter().filter(move |sorted| sorted.status == status);
     let page = html! {
         header {
@@ -47,12 +48,12 @@ pub fn page<S: System>(dir: &Path) -> anyhow::Result<(String, String)> {
                 @if of_status(status).next().is_some() {
                     section aria-labelledby=(status.as_str()) {
                         h2 #(status.as_str()) { (title(status)) }
-                        @for sorted in of_status(status) { (failure(sorted)) }
+                        @for sorted in of_status(status) { (failure(system, sorted)) }
                     }
                 }
             }
             @for note in &reader.notes { p.note { (note) } }
-            @if let Some(summary) = &overview.summary { (covered::<S>(summary)) }
+            @if let Some(summary) = &overview.summary { (covered(system, summary)) }
             (trend(&earlier, overview.summary.as_ref()))
         }
     };
@@ -63,27 +64,23 @@ fn title(status: Status) -> &'static str {
     match status {
         Status::New => "New: this campaign found them first",
         Status::Ongoing => "Ongoing: earlier campaigns found them, and they still exist",
+        Status::Known => "Known: the system file lists them, and they still exist",
         Status::Rare => "Rare: not seen again, but the campaign is too small to call them resolved",
         Status::Resolved => "Resolved: not seen again, although they should have been",
     }
 }
 
-fn failure<S: System>(Sorted { failure, count, .. }: &Sorted<S>) -> Markup {
+fn failure(system: &AnySystem, Sorted { failure, count, .. }: &Sorted) -> Markup {
     let record = &failure.record;
     let page = [SHRUNK_PAGE, PAGE].into_iter().find(|name| failure.folder.join(name).exists());
-    let steps: Vec<String> = failure.plans().next().map_or_else(Vec::new, |(_, plan)| {
-        let text = |step: &crate::plan::Step<S::Action>| {
-            let mut text = String::new();
-            step.write(&mut text);
-            text
-        };
-        plan.steps.iter().map(text).collect()
-    });
+    let plan = failure.plans().next().map(|(_, plan)| plan);
+    let steps = plan.map_or_else(Vec::new, |plan| plan.system.typed.steps(plan));
+    let system = plan.map_or(system, |plan| plan.system);
     html! {
         article {
             h3 {
                 span.class.(record.class.as_str()) { (record.class) } " "
-                (sentence_of::<S>(&record.check, &record.fingerprint, &record.detail, None))
+                (system.sentence_of([&record.check, &record.fingerprint, &record.detail], None))
             }
             p.note {
                 (record.check) ", " (counted(*count, "seed")) " of this campaign, first found in campaign "
@@ -93,16 +90,17 @@ fn failure<S: System>(Sorted { failure, count, .. }: &Sorted<S>) -> Markup {
                     ". " a href=(format!("failures/{}/{page}", failure.name())) { "What happened" }
                 }
             }
+            p.note { "fingerprint: " code { (record.fingerprint) } }
             @if !steps.is_empty() { pre { (steps.join("\n")) } }
             pre.commands { code { (failure.reproduce().trim_start_matches("Reproduce: ")) } }
         }
     }
 }
 
-fn covered<S: System>(summary: &Summary) -> Markup {
+fn covered(system: &AnySystem, summary: &Summary) -> Markup {
     let totals = &summary.totals;
-    let is_random = summary.campaign.identity.source == S::swarm().name;
-    let gaps = if is_random { gaps::gaps::<S>(totals) } else { Vec::new() };
+    let is_random = summary.campaign.identity.source == system.swarm();
+    let gaps = if is_random { gaps::gaps(system, None, totals) } else { Vec::new() };
     html! {
         section aria-labelledby="covered" {
             h2 #covered { "What campaign " (summary.campaign.number) " covered" }
@@ -112,7 +110,7 @@ fn covered<S: System>(summary: &Summary) -> Markup {
                     (format!("{:.0}", chance * 100.0)) " of the next 100 seeds should reach a new one."
                 }
             }
-            pre { (coverage::table::<S>(totals, &gaps)) }
+            pre { (coverage::table(system, totals, &gaps)) }
         }
     }
 }

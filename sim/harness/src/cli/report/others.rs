@@ -9,16 +9,14 @@ use std::{
 };
 
 use crate::{
+    any::{AnyPlan, AnySystem},
     cli::{campaign::pool::Pool, worker::Job},
-    event::{Event, Header, readable},
-    plan::Plan,
+    event::Header,
     report::{
         RunHistory,
         page::{NearestPass, Others, Without},
     },
     run::{Outcome, Redraw, RunOptions},
-    shrink,
-    system::{State, System},
     verdict::Class,
 };
 
@@ -32,7 +30,7 @@ const RUN_STEPS_MAX: u64 = 500_000;
 const SEEDS: u64 = 4;
 
 /// Runs a plan for a report. `None` after an interruption.
-pub fn run<S: System>(pool: &Pool, plan: &Plan<S>) -> anyhow::Result<Option<(Outcome, RunHistory)>> {
+pub fn run(pool: &Pool, plan: &AnyPlan) -> anyhow::Result<Option<(Outcome, RunHistory)>> {
     let options = RunOptions { report: true, ..RunOptions::default() };
     let mut result = None;
     pool.run(std::iter::once(job(0, plan, options)), |done| {
@@ -46,17 +44,12 @@ pub fn run<S: System>(pool: &Pool, plan: &Plan<S>) -> anyhow::Result<Option<(Out
     }
 }
 
-fn job<S: System>(number: u64, plan: &Plan<S>, options: RunOptions) -> Job {
+fn job(number: u64, plan: &AnyPlan, options: RunOptions) -> Job {
     Job { options, ..Job::new(number, plan) }
 }
 
 /// Runs plans that are nearly the failing one.
-pub fn others<S: System>(
-    pool: &Pool,
-    plan: &Plan<S>,
-    outcome: &Outcome,
-    history: &RunHistory,
-) -> anyhow::Result<Others> {
+pub fn others(pool: &Pool, plan: &AnyPlan, outcome: &Outcome, history: &RunHistory) -> anyhow::Result<Others> {
     if !outcome.verdict.class.is_violation() || outcome.stats.steps > RUN_STEPS_MAX {
         return Ok(Others::default());
     }
@@ -65,11 +58,12 @@ pub fn others<S: System>(
     Ok(Others { without_step, nearest_pass, curve: Vec::new() })
 }
 
-fn without_steps<S: System>(pool: &Pool, plan: &Plan<S>, outcome: &Outcome) -> anyhow::Result<Vec<Without>> {
-    if plan.steps.len() > STEPS_MAX {
+fn without_steps(pool: &Pool, plan: &AnyPlan, outcome: &Outcome) -> anyhow::Result<Vec<Without>> {
+    if plan.body.steps.len() > STEPS_MAX {
         return Ok(Vec::new());
     }
-    let plans: Vec<Plan<S>> = (0..plan.steps.len()).map(|position| shrink::without_step(plan, position)).collect();
+    let plans: Vec<AnyPlan> =
+        (0..plan.body.steps.len()).map(|position| plan.system.typed.without_step(plan, position)).collect();
     let jobs = (0..).zip(&plans).map(|(number, plan)| job(number, plan, RunOptions::default()));
     let mut results = vec![Without::ProvesNothing; plans.len()];
     pool.run(jobs, |done| {
@@ -91,7 +85,7 @@ fn without(other: &Outcome, failing: &Outcome) -> Without {
 /// The run that passes and is equal for the longest time. If chance decides anew after the last
 /// moment, the run hardly changes. The search goes back in growing steps until a run passes, and then
 /// looks for the last such moment by halves.
-fn nearest_pass<S: System>(pool: &Pool, plan: &Plan<S>, history: &RunHistory) -> anyhow::Result<Option<NearestPass>> {
+fn nearest_pass(pool: &Pool, plan: &AnyPlan, history: &RunHistory) -> anyhow::Result<Option<NearestPass>> {
     let moments = history.moments.iter().filter(|moment| moment.matters && moment.time_ns >= history.began_ns);
     let mut times: Vec<u64> = moments.map(|moment| moment.time_ns).collect();
     times.dedup();
@@ -100,7 +94,7 @@ fn nearest_pass<S: System>(pool: &Pool, plan: &Plan<S>, history: &RunHistory) ->
     let (mut fails, mut passes) = (0, None);
     let mut next = 0;
     while passes.is_none() && next < times.len() {
-        match passing::<S>(pool, plan, times[next])? {
+        match passing(pool, plan, times[next])? {
             Some(redraw) => passes = Some((next, redraw)),
             None => (fails, next) = (next + 1, 2 * next + 1),
         }
@@ -108,7 +102,7 @@ fn nearest_pass<S: System>(pool: &Pool, plan: &Plan<S>, history: &RunHistory) ->
     let Some((mut place, mut redraw)) = passes else { return Ok(None) };
     while fails < place {
         let middle = usize::midpoint(fails, place);
-        match passing::<S>(pool, plan, times[middle])? {
+        match passing(pool, plan, times[middle])? {
             Some(found) => (place, redraw) = (middle, found),
             None => fails = middle + 1,
         }
@@ -117,7 +111,7 @@ fn nearest_pass<S: System>(pool: &Pool, plan: &Plan<S>, history: &RunHistory) ->
 }
 
 /// Numbers with which the plan passes if chance decides anew at this time.
-fn passing<S: System>(pool: &Pool, plan: &Plan<S>, at_ns: u64) -> anyhow::Result<Option<Redraw>> {
+fn passing(pool: &Pool, plan: &AnyPlan, at_ns: u64) -> anyhow::Result<Option<Redraw>> {
     let options = |seed| RunOptions { redraw: Some(Redraw { at_ns, seed }), ..RunOptions::default() };
     let mut passed = BTreeSet::new();
     pool.run((1..=SEEDS).map(|seed| job(seed, plan, options(seed))), |done| {
@@ -131,7 +125,7 @@ fn passing<S: System>(pool: &Pool, plan: &Plan<S>, at_ns: u64) -> anyhow::Result
 
 /// Runs the plan without and with `other`, and finds the first event that a reader can tell apart.
 /// Before it, only the times differ.
-fn first_difference<S: System>(pool: &Pool, plan: &Plan<S>, other: RunOptions) -> anyhow::Result<Option<NearestPass>> {
+fn first_difference(pool: &Pool, plan: &AnyPlan, other: RunOptions) -> anyhow::Result<Option<NearestPass>> {
     let folder = std::env::temp_dir().join(format!("reenact-report-{}", std::process::id()));
     std::fs::create_dir_all(&folder)?;
     let paths = [folder.join("here.jsonl"), folder.join("there.jsonl")];
@@ -141,30 +135,28 @@ fn first_difference<S: System>(pool: &Pool, plan: &Plan<S>, other: RunOptions) -
         .map(|(options, path)| RunOptions { events: Some(path.clone()), ..options });
     let ran =
         pool.run((0..).zip(options).map(|(number, options)| job(number, plan, options)), |_| ControlFlow::Continue(()));
-    let difference = ran.map_err(anyhow::Error::from).and_then(|()| compare::<S>(&paths));
+    let difference = ran.map_err(anyhow::Error::from).and_then(|()| compare(plan.system, &paths));
     std::fs::remove_dir_all(&folder)?;
     difference
 }
 
-fn compare<S: System>([here, there]: &[PathBuf; 2]) -> anyhow::Result<Option<NearestPass>> {
+fn compare(system: &AnySystem, [here, there]: &[PathBuf; 2]) -> anyhow::Result<Option<NearestPass>> {
     let lines = |path: &Path| File::open(path).map(|file| BufReader::new(file).lines());
     let (Ok(mut here), Ok(mut there)) = (lines(here), lines(there)) else { return Ok(None) };
     let (Some(header), _) = (here.next().transpose()?, there.next()) else { return Ok(None) };
-    let (header, facts): (Header, _) = (serde_json::from_str(&header)?, S::facts());
-    let mut state: S::State = State::new(&header);
+    let header: Header = serde_json::from_str(&header)?;
+    let mut narrator = system.typed.narrator(&header);
     let mut equal = 0;
     loop {
         let (here, there) = (here.next().transpose()?, there.next().transpose()?);
         if let Some(line) = here.as_ref().filter(|_| here == there) {
-            state.on(&serde_json::from_str(line)?);
+            narrator(line, true)?;
             equal += 1;
             continue;
         }
-        let describe = |line: Option<String>| -> anyhow::Result<(u64, String)> {
-            let Some(line) = line else { return Ok((u64::MAX, "the run has ended".to_owned())) };
-            let event: Event<S> = serde_json::from_str(&line)?;
-            let node = header.nodes.get(usize::from(event.node)).map_or("", String::as_str);
-            Ok((event.time_ns, format!("{node}: {}", readable::event(&event.body, &facts, &state, false))))
+        let mut describe = |line: Option<String>| -> anyhow::Result<(u64, String)> {
+            let said = line.map(|line| narrator(&line, false)).transpose()?.flatten();
+            Ok(said.unwrap_or_else(|| (u64::MAX, "the run has ended".to_owned())))
         };
         let (here, there) = (describe(here)?, describe(there)?);
         match (here.0.min(there.0), here.1 == there.1) {

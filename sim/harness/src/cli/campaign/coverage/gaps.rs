@@ -8,9 +8,8 @@ use serde::Serialize;
 
 use super::Totals;
 use crate::{
-    plan::{Action as _, vocabulary},
+    any::{AnyPlan, AnySystem},
     run::{LeftOut, Target},
-    system::System,
 };
 
 /// The least number of runs for which a gap counts. A smaller campaign may miss something by
@@ -36,19 +35,19 @@ impl Gap {
     }
 }
 
-/// The gaps of a campaign of random plans.
-pub fn gaps<S: System>(totals: &Totals) -> Vec<Gap> {
-    let left_out = S::left_out();
+/// The gaps of a campaign of random plans. `setup` is that of its system file.
+pub fn gaps(system: &AnySystem, setup: Option<&AnyPlan>, totals: &Totals) -> Vec<Gap> {
+    let left_out = system.typed.left_out(setup);
     let names = |target: Target| -> Vec<&str> {
         match target {
-            Target::Step => S::Action::KINDS.iter().map(|kind| kind.name).collect(),
+            Target::Step => system.steps.iter().map(|kind| kind.name).collect(),
             Target::Fault => {
                 let excluded = left_out.iter().filter(|left| left.target == Target::Fault).map(|left| left.name);
-                S::faults().iter().copied().chain(excluded).collect()
+                system.faults.iter().copied().chain(excluded).collect()
             }
-            Target::Knob => S::knobs().iter().map(|knob| knob.name).collect(),
-            Target::Failpoint => vocabulary::sites::<S>().map(|site| site.name()).collect(),
-            Target::Check => S::checks().iter().map(|check| check.name).collect(),
+            Target::Knob => system.knobs.iter().map(|knob| knob.name).collect(),
+            Target::Failpoint => system.sites.iter().map(|site| site.name()).collect(),
+            Target::Check => system.checks.iter().map(|check| check.name).collect(),
             Target::Operation => totals.operations_by_kind.keys().map(String::as_str).collect(),
         }
     };
@@ -83,14 +82,14 @@ mod tests {
     #[test]
     fn an_unreached_step_is_a_hole_unless_it_is_left_out_on_purpose() {
         let mut totals = Totals::default();
-        let all = gaps::<Counter>(&totals);
+        let all = gaps(AnySystem::of::<Counter>(), None, &totals);
         let find = |gaps: &[Gap], name: &str| gaps.iter().find(|gap| gap.name == name).cloned();
         assert!(find(&all, "add").is_some_and(|gap| gap.what == Target::Step && gap.is_hole()));
         assert!(find(&all, "lost-disk").is_some_and(|gap| gap.reason.is_some() && !gap.is_hole()));
         assert!(find(&all, "no-lost-addition").is_some_and(|gap| gap.what == Target::Check && !gap.is_hole()));
         totals.steps_done.insert("add".to_owned(), 1);
         totals.operations_by_kind.insert("scan".to_owned(), Asked { asked: 3, succeeded: 0 });
-        let fewer = gaps::<Counter>(&totals);
+        let fewer = gaps(AnySystem::of::<Counter>(), None, &totals);
         assert_eq!(find(&fewer, "add"), None);
         assert_eq!(find(&fewer, "scan").map(|gap| gap.what), Some(Target::Operation));
     }

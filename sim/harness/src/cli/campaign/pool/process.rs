@@ -10,7 +10,7 @@ use std::{
 };
 
 use super::Pool;
-use crate::cli::worker::Job;
+use crate::cli::{output, worker::Job};
 
 /// The size of the part of a worker's standard error that is kept, in bytes.
 const STDERR_KEPT: usize = 64 * 1024;
@@ -27,8 +27,12 @@ pub(super) struct Worker {
 
 impl Worker {
     pub(super) fn spawn(pool: &Pool) -> std::io::Result<Self> {
+        let system = pool.system;
+        let is_earlier = pool.program.is_some();
         let mut child = Command::new(pool.program.unwrap_or(Path::new("/proc/self/exe")))
             .arg("worker")
+            .args((!is_earlier).then(|| format!("--tests={}", system.name)))
+            .envs(system.earlier_worker_variables.iter().filter(|_| is_earlier).map(|name| (name, "")))
             .args(pool.leak_entropy.then_some("--leak-entropy"))
             // A backtrace takes longer than most runs, and is not shown.
             .envs((!pool.forward_stderr).then_some(("RUST_BACKTRACE", "0")))
@@ -38,7 +42,7 @@ impl Worker {
             .process_group(0)
             .spawn()?;
         let stdout = child.stdout.take().expect("standard output is a pipe");
-        let mut pipe = child.stderr.take().expect("standard error is a pipe");
+        let mut pipe = BufReader::new(child.stderr.take().expect("standard error is a pipe"));
         let (sender, lines) = mpsc::channel();
         std::thread::spawn(move || {
             for line in BufReader::new(stdout).lines().map_while(Result::ok) {
@@ -50,13 +54,13 @@ impl Worker {
         let stderr = Arc::new(Mutex::new(Vec::new()));
         let (kept, is_forwarded) = (stderr.clone(), pool.forward_stderr);
         let stderr_reader = std::thread::spawn(move || {
-            let mut buffer = [0; 4096];
-            while let Ok(count @ 1..) = pipe.read(&mut buffer) {
-                append(&kept, &buffer[..count]);
+            let mut line = Vec::new();
+            while let Ok(1..) = pipe.by_ref().take(STDERR_KEPT as u64).read_until(b'\n', &mut line) {
+                append(&kept, &line);
                 if is_forwarded {
-                    // A closed standard error must not stop the run.
-                    let _ = std::io::stderr().write_all(&buffer[..count]);
+                    output::print_error(&String::from_utf8_lossy(&line));
                 }
+                line.clear();
             }
         });
         let stdin = child.stdin.take();

@@ -1,0 +1,188 @@
+//! The object-safe trait that leads back to the types of a system.
+//!
+//! The compiler translates this file again for each system, so its methods only pass calls on.
+
+use std::{marker::PhantomData, path::Path, time::Duration};
+
+use super::{AnyPlan, AnySystem};
+use crate::{
+    cli::{
+        self,
+        defects::{Ended, Mutations, Tried},
+        input::Refused,
+    },
+    event::{Event, Header, readable},
+    plan::{Place, Plan, PlanError},
+    registry::{self, List},
+    renamed::Renamed,
+    run::{Coverage, LeftOut, Outcome, RunOptions},
+    scenario::{self, GenerateOptions},
+    shrink::{self, Attempt, Search},
+    system::{State, System},
+};
+
+/// The functions of a [`System`] and of its plans. `system` is always the owner of this value. A plan stands for
+/// its setup wherever a setup is needed.
+pub(crate) trait Typed: Sync {
+    fn parse(&self, system: &'static AnySystem, text: &str) -> Result<AnyPlan, PlanError>;
+    fn old_names(&self, text: &str) -> Vec<(Place, &'static Renamed)>;
+    fn text(&self, plan: &AnyPlan) -> String;
+    /// Each step as text.
+    fn steps(&self, plan: &AnyPlan) -> Vec<String>;
+    fn without_step(&self, plan: &AnyPlan, position: usize) -> AnyPlan;
+    fn with_setup(&self, plan: &AnyPlan, setup: &AnyPlan) -> AnyPlan;
+    /// A plan without steps that has the setup of a system file.
+    fn read_setup(&self, system: &'static AnySystem, file: &Path) -> Option<Result<AnyPlan, Refused>>;
+    fn generate(&self, system: &'static AnySystem, wanted: Wanted<'_>, options: &GenerateOptions) -> AnyPlan;
+    fn run(&self, plan: &AnyPlan, options: &RunOptions, limit: Option<Duration>) -> Outcome;
+    fn explain(&self, plan: &AnyPlan) -> Vec<String>;
+    fn summary(&self, setup: &AnyPlan, coverage: &Coverage) -> Vec<String>;
+    fn left_out(&self, setup: Option<&AnyPlan>) -> Vec<LeftOut>;
+    fn search(&self, plan: &AnyPlan) -> Box<dyn AnySearch>;
+    fn narrator<'a>(&self, header: &'a Header) -> Narrator<'a>;
+    fn try_defects(&self, plan: &AnyPlan, defects: &[String]) -> Option<Vec<Tried>>;
+    fn mutations(&self, wanted: &Mutations) -> Ended;
+    fn check(&self, args: cli::check::Args) -> Ended;
+    fn lists(&self) -> Vec<List>;
+    fn leak_entropy(&self);
+}
+
+/// The scenario, the setup if a system file gives it, and the seed of a plan.
+pub(crate) type Wanted<'a> = (&'a str, Option<&'a AnyPlan>, u64);
+
+/// Reads the lines of a file of events. With `true`, it follows an event. With `false`, it returns the time and the
+/// words of an event that might come next.
+pub(crate) type Narrator<'a> = Box<dyn FnMut(&str, bool) -> serde_json::Result<Option<(u64, String)>> + 'a>;
+
+/// A [`Search`] for a smaller plan.
+pub(crate) trait AnySearch {
+    /// The next plans to try, each with its simplification in words.
+    fn attempts(&mut self) -> Vec<(String, AnyPlan)>;
+    /// Continues from the attempt at this position, or rejects them all.
+    fn answer(&mut self, position: Option<usize>);
+}
+
+impl<S: System> Typed for PhantomData<S> {
+    fn parse(&self, system: &'static AnySystem, text: &str) -> Result<AnyPlan, PlanError> {
+        Ok(AnyPlan::new(system, Plan::<S>::parse(text, &system.vocabulary)?))
+    }
+
+    fn old_names(&self, text: &str) -> Vec<(Place, &'static Renamed)> {
+        Plan::<S>::old_names(text)
+    }
+
+    fn text(&self, plan: &AnyPlan) -> String {
+        plan.typed::<S>().to_string()
+    }
+
+    fn steps(&self, plan: &AnyPlan) -> Vec<String> {
+        let mut texts = vec![String::new(); plan.body.steps.len()];
+        plan.typed::<S>().steps.iter().zip(&mut texts).for_each(|(step, text)| step.write(text));
+        texts
+    }
+
+    fn without_step(&self, plan: &AnyPlan, position: usize) -> AnyPlan {
+        AnyPlan::new(plan.system, shrink::without_step(&plan.typed::<S>(), position))
+    }
+
+    fn with_setup(&self, plan: &AnyPlan, setup: &AnyPlan) -> AnyPlan {
+        AnyPlan::new(plan.system, Plan { setup: setup.typed::<S>().setup, ..plan.typed::<S>() })
+    }
+
+    fn read_setup(&self, system: &'static AnySystem, file: &Path) -> Option<Result<AnyPlan, Refused>> {
+        Some(S::read_setup(file)?.map(|setup| AnyPlan::new(system, Plan::<S>::new(system.swarm(), 0, setup))))
+    }
+
+    fn generate(
+        &self,
+        system: &'static AnySystem,
+        (name, setup, seed): Wanted<'_>,
+        options: &GenerateOptions,
+    ) -> AnyPlan {
+        let scenario = scenario::find::<S>(name).expect("commands check the names of scenarios");
+        let plan = match setup {
+            Some(setup) => S::generate_for(&setup.typed::<S>().setup, scenario, seed, options),
+            None => (scenario.generate)(seed, options),
+        };
+        AnyPlan::new(system, plan)
+    }
+
+    fn run(&self, plan: &AnyPlan, options: &RunOptions, limit: Option<Duration>) -> Outcome {
+        match limit {
+            Some(limit) => S::run_within(&plan.typed(), options, limit),
+            None => S::run(&plan.typed(), options),
+        }
+    }
+
+    fn explain(&self, plan: &AnyPlan) -> Vec<String> {
+        S::explain(&plan.typed())
+    }
+
+    fn summary(&self, setup: &AnyPlan, coverage: &Coverage) -> Vec<String> {
+        S::summary(&setup.typed::<S>().setup, coverage)
+    }
+
+    fn left_out(&self, setup: Option<&AnyPlan>) -> Vec<LeftOut> {
+        setup.map_or_else(S::left_out, |setup| S::left_out_for(&setup.typed::<S>().setup))
+    }
+
+    fn search(&self, plan: &AnyPlan) -> Box<dyn AnySearch> {
+        let search = Search::new(&plan.typed::<S>(), &plan.system.vocabulary);
+        Box::new(Searching { system: plan.system, search, attempts: Vec::new() })
+    }
+
+    fn narrator<'a>(&self, header: &'a Header) -> Narrator<'a> {
+        let (mut state, facts): (S::State, _) = (State::new(header), S::facts());
+        Box::new(move |line, follows| {
+            let event: Event<S> = serde_json::from_str(line)?;
+            if follows {
+                state.on(&event);
+                return Ok(None);
+            }
+            let node = header.nodes.get(usize::from(event.node)).map_or("", String::as_str);
+            Ok(Some((event.time_ns, format!("{node}: {}", readable::event(&event.body, &facts, &state, false)))))
+        })
+    }
+
+    fn try_defects(&self, plan: &AnyPlan, defects: &[String]) -> Option<Vec<Tried>> {
+        S::try_defects(&plan.typed(), defects)
+    }
+
+    fn mutations(&self, wanted: &Mutations) -> Ended {
+        S::mutations(wanted)
+    }
+
+    fn check(&self, args: cli::check::Args) -> Ended {
+        cli::check::check::<S>(args)
+    }
+
+    fn lists(&self) -> Vec<List> {
+        registry::lists::<S>()
+    }
+
+    fn leak_entropy(&self) {
+        S::leak_entropy();
+    }
+}
+
+struct Searching<S: System> {
+    system: &'static AnySystem,
+    search: Search<'static, S>,
+    attempts: Vec<Attempt<S>>,
+}
+
+impl<S: System> AnySearch for Searching<S> {
+    fn attempts(&mut self) -> Vec<(String, AnyPlan)> {
+        self.attempts = self.search.attempts();
+        let without_type =
+            |attempt: &Attempt<S>| (attempt.what.clone(), AnyPlan::new(self.system, attempt.plan.clone()));
+        self.attempts.iter().map(without_type).collect()
+    }
+
+    fn answer(&mut self, position: Option<usize>) {
+        match position {
+            Some(position) => self.search.adopt(self.attempts.swap_remove(position)),
+            None => self.search.reject(),
+        }
+    }
+}

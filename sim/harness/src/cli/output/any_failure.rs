@@ -1,0 +1,183 @@
+//! The report of a failure: a short one for the terminal, and a long one for a file.
+
+use std::path::Path;
+
+use crate::{
+    any::{AnyPlan, AnySystem},
+    cli::{
+        called,
+        campaign::keep::FailureFiles,
+        output::text::{BAR, continued, inline},
+    },
+    plan::Nanos,
+    run::Outcome,
+    verdict::Class,
+};
+
+/// The number of lines of a worker's standard error that a report shows.
+const STDERR_LINES: usize = 20;
+
+/// The width of a sentence.
+const WIDTH: usize = 98;
+
+/// The number of events that a short report shows.
+const EVENTS: usize = 10;
+
+/// The report of a failed run. The first line says which run it was; see [`details`] for the rest.
+pub fn report(plan: &AnyPlan, outcome: &Outcome, stderr: &str) -> String {
+    format!("{}: {} seed {}\n{}", outcome.verdict.class, plan.scenario, plan.seed, details(plan, outcome, stderr))
+}
+
+/// The short report of a failed run. The first line says which run it was.
+pub fn summary(plan: &AnyPlan, outcome: &Outcome, stderr: &str) -> String {
+    let class = label(outcome.verdict.class);
+    format!("{class}: {} seed {}\n{}", plan.scenario, plan.seed, short(plan.system, outcome, stderr))
+}
+
+/// A class, for people. Most runs without a verdict have a mistake in their set-up.
+pub fn label(class: Class) -> &'static str {
+    if class == Class::Harness { "no verdict" } else { class.as_str() }
+}
+
+/// The failure in one sentence, or the whole message of an error.
+pub fn message(system: &AnySystem, outcome: &Outcome) -> String {
+    let verdict = &outcome.verdict;
+    match verdict.class {
+        Class::Harness => format!("  {}: {}\n", inline(&verdict.check), continued(&verdict.detail, "  ")),
+        _ => format!("  {}\n", wrapped(&system.sentence(outcome)).join(&format!("\n  {BAR}"))),
+    }
+}
+
+/// The message of a failure, and the last events that matter.
+pub fn short(system: &AnySystem, outcome: &Outcome, stderr: &str) -> String {
+    let verdict = &outcome.verdict;
+    let mut text = message(system, outcome);
+    // A run without a timeline failed outside of the plan's steps. Its last events say more.
+    let (title, lines) = match outcome.timeline.is_empty() {
+        true => ("last events", &outcome.last_events),
+        false => ("what happened since the steps began", &outcome.timeline),
+    };
+    section(&mut text, title, &lines[lines.len().saturating_sub(EVENTS)..]);
+    stderr_section(&mut text, stderr);
+    if verdict.class.is_violation() {
+        text.push_str(&format!("  fingerprint: {}\n", inline(&verdict.fingerprint)));
+    }
+    if verdict.step > 0 || verdict.class != Class::Harness {
+        text.push_str(&format!(
+            "  at: step {}, {}, trace {:016x}\n",
+            verdict.step,
+            Nanos(verdict.time_ns),
+            verdict.trace
+        ));
+    }
+    text
+}
+
+fn stderr_section(text: &mut String, stderr: &str) {
+    let lines: Vec<String> = stderr.lines().map(|line| format!("{BAR}{line}")).collect();
+    section(text, "standard error of the worker", &lines[lines.len().saturating_sub(STDERR_LINES)..]);
+}
+
+/// The text in lines of at most [`WIDTH`] characters, unless a word is longer.
+fn wrapped(text: &str) -> Vec<String> {
+    let mut lines = Vec::new();
+    for line in text.lines().map(inline) {
+        let mut wrapped = String::new();
+        for word in line.split(' ') {
+            if !wrapped.is_empty() && wrapped.chars().count() + word.chars().count() >= WIDTH {
+                lines.push(std::mem::take(&mut wrapped));
+            }
+            if !wrapped.is_empty() {
+                wrapped.push(' ');
+            }
+            wrapped.push_str(word);
+        }
+        lines.push(wrapped);
+    }
+    lines
+}
+
+/// Lines below a title, or nothing if there are none.
+fn section(text: &mut String, title: &str, lines: &[impl AsRef<str>]) {
+    for (i, line) in lines.iter().enumerate() {
+        let title = if i == 0 { format!("  {title}:\n") } else { String::new() };
+        text.push_str(&format!("{title}    {}\n", inline(line.as_ref())));
+    }
+}
+
+/// Everything about a failed run except its scenario and seed.
+pub fn details(plan: &AnyPlan, outcome: &Outcome, stderr: &str) -> String {
+    let (verdict, mut text) = (&outcome.verdict, String::new());
+    let mut row = |name: &str, value: &str| {
+        if !value.is_empty() {
+            text.push_str(&format!("  {:<12} {}\n", format!("{name}:"), continued(value, &" ".repeat(15))));
+        }
+    };
+    row("checker", &verdict.check);
+    if let Some(spec) = plan.system.checker(&verdict.check) {
+        row("property", spec.property);
+    }
+    row("detail", &verdict.detail);
+    row("fingerprint", &verdict.fingerprint);
+    row("at", &format!("step {}, {}, trace {:016x}", verdict.step, Nanos(verdict.time_ns), verdict.trace));
+    if !plan.defects.is_empty() {
+        row("defects", &format!("{} (switched on)", plan.defects.join(", ")));
+    }
+    if let Some(history) = &plan.history {
+        row("re-enacts", &format!("the events of {history}"));
+    }
+    for trigger in &outcome.triggers {
+        row("trigger", &format!("{}, reached {} times", trigger.fact, trigger.count));
+    }
+    let faults: Vec<String> = outcome.stats.faults_fired.iter().map(|(kind, n)| format!("{kind} {n}")).collect();
+    row("faults", &faults.join(", "));
+    section(&mut text, "what happened since the steps began", &outcome.timeline);
+    section(&mut text, "last events", &outcome.last_events);
+    stderr_section(&mut text, stderr);
+    text
+}
+
+/// The system's own explanation of a failure. It can take many runs, so only reports that a person
+/// reads have it.
+pub fn explanation(plan: &AnyPlan, outcome: &Outcome) -> String {
+    if !outcome.verdict.class.is_violation() {
+        return String::new();
+    }
+    plan.system.typed.explain(plan).iter().map(|line| format!("  {}\n", inline(line))).collect()
+}
+
+/// The commands that repeat the run of a plan and make the plan smaller.
+pub fn to_repeat(system: &AnySystem, plan: &Path) -> String {
+    let (command, plan) = (&system.command, called::word(plan));
+    format!("{command} replay {plan}\n{command} shrink {plan}\n")
+}
+
+/// Commands to copy. Only a violation can be shrunk.
+pub fn commands(system: &AnySystem, class: Class, kept: &FailureFiles) -> String {
+    let command = |title: &str, name: &str, file: &Path| {
+        format!("{title:<10} {} {name} {}\n", system.command, inline(&called::word(file)))
+    };
+    let mut text = command("Reproduce:", "replay", &kept.plan);
+    text.extend(class.is_violation().then(|| command("Shrink:", "shrink", &kept.plan)));
+    text.extend(kept.state.as_ref().map(|state| command("Open:", "open", state)));
+    let report = kept.page.as_ref().unwrap_or(&kept.report);
+    text + &format!("Report:    {}\n", inline(&report.to_string_lossy()))
+}
+
+/// The lines in which a system sums up runs.
+pub fn summed_up(lines: &[String], indent: &str) -> String {
+    lines.iter().map(|line| format!("{indent}{}\n", continued(line, indent))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{WIDTH, wrapped};
+
+    #[test]
+    fn a_long_sentence_has_several_lines() {
+        let text = format!("{} {}\nend", "word ".repeat(30).trim_end(), "x".repeat(200));
+        let lines = wrapped(&text);
+        assert_eq!(lines.join(" "), text.replace('\n', " "));
+        assert!(lines.len() == 4 && lines[..2].iter().all(|line| line.len() < WIDTH), "{lines:?}");
+    }
+}

@@ -1,0 +1,196 @@
+//! The command line with system files: how it finds them, known failures, errors, and text of users.
+
+use std::{fs, os::unix::fs::symlink, process::Command};
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+const IDLE: &str = "[node.db]\ncommand = 'sleep infinity'\n[run]\ntime = '1s'\nfaults = ['clock']\n";
+
+/// A program that never starts again. Some seeds never stop it.
+const FRAGILE: &str = "[node.db]\ncommand = 'test -e started && exit 7; touch started; exec sleep infinity'\n\
+                       [run]\ntime = '2s'\nrecovery = '20s'\nfaults = ['kill', 'clock', 'pause']\n";
+
+struct Folder(TempDir);
+
+impl Folder {
+    fn new(system: &str) -> Self {
+        let folder = Self(tempfile::tempdir().expect("a folder can be made"));
+        folder.write("system.toml", system);
+        folder
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        let path = self.0.path().join(name);
+        fs::create_dir_all(path.with_file_name(""))
+            .and_then(|()| fs::write(path, text))
+            .expect("the folder is writable");
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.0.path().join(name)).unwrap_or_else(|error| panic!("{name}: {error}"))
+    }
+
+    /// All output of a command on GitHub, after a check of its status.
+    fn run(&self, arguments: &str, status: i32) -> String {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_installed"));
+        command.args(arguments.split(' ')).current_dir(self.0.path());
+        command.env("GITHUB_ACTIONS", "true").env("GITHUB_STEP_SUMMARY", "summary.md").env("CLICOLOR_FORCE", "1");
+        let output = command.output().expect("the program starts");
+        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        assert_eq!(output.status.code(), Some(status), "{arguments}: {text}");
+        text
+    }
+
+    /// The last JSON object of a command.
+    fn json(&self, arguments: &str, status: i32) -> Value {
+        let text = self.run(&format!("{arguments} --json"), status);
+        text.lines().rev().find_map(|line| serde_json::from_str(line).ok()).expect("a line is JSON")
+    }
+}
+
+fn assert_contains(text: &str, words: &[&str]) {
+    for word in words {
+        assert!(text.contains(word), "`{word}` is missing in:\n{text}");
+    }
+}
+
+#[test]
+fn any_valid_toml_is_a_system_file() {
+    let folder = Folder::new(IDLE);
+    let clean = folder.run("plan system.toml --seed 1", 0);
+    for name in ["S.TOML", "no-ending", "system.conf"] {
+        folder.write(name, &format!("\u{feff}{}", IDLE.replace('\n', "\r\n")));
+        assert_eq!(folder.run(&format!("plan {name} --seed 1"), 0), clean, "{name}");
+    }
+    for text in [
+        "node.db.command = 'sleep infinity'\n",
+        "[ node.db ]\ncommand = '''\nreenact=1 sleep infinity'''\n",
+        "node = { db = { command = 'sleep infinity' } }\n",
+    ] {
+        folder.write("other.toml", text);
+        assert_contains(&folder.run("plan other.toml --seed 1", 0), &["scenario = \"faults\""]);
+    }
+}
+
+#[test]
+fn a_wrong_file_gets_the_remedy() {
+    let folder = Folder::new(IDLE);
+    folder.write("plan.toml", &folder.run("plan system.toml --seed 1", 0));
+    folder.write("empty.toml", "");
+    fs::write(folder.0.path().join("wide.toml"), b"\xff\xfe[\0").expect("the folder is writable");
+    for (arguments, message) in [
+        ("run", "name a system file"),
+        ("run empty.toml", "empty.toml:1:1: the system file needs `node`"),
+        ("run wide.toml", "wide.toml:1: the file is not text in UTF-8"),
+        ("fuzz MISSING.TOML", "cannot read the system file MISSING.TOML: no such file"),
+        ("run plan.toml", "replay plan.toml`"),
+        ("replay system.toml", "run system.toml` tests it"),
+        ("run system.toml system.toml", "a second system file"),
+    ] {
+        assert_contains(&folder.run(arguments, 2), &[message]);
+    }
+}
+
+#[test]
+fn a_link_finds_the_scripts_beside_its_target() {
+    let folder = Folder::new("");
+    folder.write("real/system.toml", &IDLE.replace("sleep infinity", "sh /here/serve.sh"));
+    folder.write("real/serve.sh", "exec sleep infinity");
+    folder.write("links/other", "");
+    symlink("../real/system.toml", folder.0.path().join("links/first.toml")).expect("the folder is writable");
+    symlink("links/first.toml", folder.0.path().join("second.toml")).expect("the folder is writable");
+    folder.run("run second.toml --seed 1", 0);
+}
+
+#[test]
+fn known_failures_are_reported_and_fail_nothing() {
+    let folder = Folder::new(FRAGILE);
+    let first = folder.json("run system.toml --seeds 1..8", 1);
+    let fingerprint = first["failures"][0]["outcome"]["verdict"]["fingerprint"].to_string();
+    let failed = first["failures"].as_array().expect("a list").len();
+    let seed = first["failures"][0]["seed"].as_str().expect("a text");
+    assert!((1..8).contains(&failed), "{first}");
+    assert_contains(
+        &folder.run(&format!("run system.toml --seed {seed}"), 1),
+        &[&format!("add {fingerprint} to `known`")],
+    );
+
+    folder.write("system.toml", &format!("{FRAGILE}known = [{fingerprint}, 'mended*long ago']\n"));
+    let text = folder.run("run system.toml --seeds 1..8 --fail-fast --junit runs.xml", 0);
+    let totals = format!("8 runs: {} pass, {failed} known", 8 - failed);
+    assert_contains(
+        &text,
+        &[&totals, "\nknown failure: ", "no run met the known failure \"mended*long ago\"", "::notice "],
+    );
+    assert!(!text.contains("::error"), "{text}");
+    assert_contains(&folder.read("runs.xml"), &["failures=\"0\"", "<skipped message=\"known failure: "]);
+    assert_contains(&folder.run(&format!("run system.toml --seed {seed}"), 3), &["nothing else was tested"]);
+
+    let text = folder.run("fuzz system.toml --seeds 1..8 --junit runs.xml", 0);
+    assert!(
+        text.contains(&format!("{failed} known")) && !text.contains("shrinking") && !text.contains("::error"),
+        "{text}"
+    );
+    assert_contains(&folder.read("runs.xml"), &["failures=\"0\"", "<skipped message=\"known failure: "]);
+    assert_eq!(folder.json("fuzz system.toml --seeds 1..8", 0)["known_not_met"], json!(["mended*long ago"]));
+    assert_eq!(folder.json("corpus list system.toml", 0)["failures"][0]["status"], "known");
+    folder.run("report target/reenact/corpus-of/system --out page.html", 0);
+    assert_contains(&folder.read("page.html"), &["Known: the system file lists them"]);
+    folder.run(&format!("fuzz system.toml --seeds {seed} --corpus one"), 3);
+
+    // Without the entry, the seeds of the campaign prove nothing about the new file.
+    folder.write("system.toml", FRAGILE);
+    assert_contains(&folder.run("fuzz system.toml --seeds 1..8", 2), &["another system file", "--new-build"]);
+    folder.run("fuzz system.toml --seeds 1..8 --new-build --no-shrink", 1);
+}
+
+#[test]
+fn a_mistake_of_the_set_up_is_shown_once_and_is_never_known() {
+    let folder = Folder::new(&format!("{}known = ['*']\n", IDLE.replace("sleep infinity", "no-such-program")));
+    let text = folder.run("run system.toml --seeds 1..3", 3);
+    assert_contains(&text, &["no-such-program", "3 runs: 3 without a verdict", "3 runs failed in this way"]);
+    assert!(text.matches("\nno verdict: ").count() == 1 && !text.contains("Shrink:"), "{text}");
+    assert!(!text.contains("Reenact") && !text.contains("harness"), "{text}");
+    assert_contains(&folder.run("fuzz system.toml --seeds 1..2", 3), &["no-such-program"]);
+}
+
+#[test]
+fn a_merge_that_cannot_copy_a_failure_counts_no_seed() {
+    let folder = Folder::new(FRAGILE);
+    let report = folder.json("fuzz system.toml --seeds 1..4 --no-shrink --corpus part", 1);
+    let kept = report["failures"][0]["folder"].as_str().expect("a path");
+    assert_contains(&folder.run("corpus merge part --corpus all", 0), &["1 of them new; 4 seeds added"]);
+    folder.run(&format!("replay {}/original.toml", kept.replace("part/", "all/")), 0);
+
+    let plan = format!("{kept}/original.toml");
+    folder.write(&plan, &folder.read(&plan).replace("\"kill\"", "\"step-of-a-later-build\""));
+    assert_contains(&folder.run("corpus merge part --corpus other", 2), &["no seeds added", "cannot copy", kept]);
+    assert_eq!(folder.json("corpus list --corpus other", 0)["campaign"], Value::Null);
+}
+
+#[test]
+fn text_of_users_never_begins_a_line() {
+    let words = "word ".repeat(15);
+    let script = format!(
+        r"printf 'a\n::error::MARK\r::error::MARK \033[31m ##[error]MARK\n'; echo {words} MARK MARK MARK MARK MARK"
+    );
+    let folder = Folder::new(&format!(
+        "[node.db]\ncommand = \"\"\"\n: '\n::error::MARK\n'; sleep 3; sh /here/say.sh; exit 7\"\"\"\n[run]\ntime = '5s'\nfaults = ['clock']\n"
+    ));
+    folder.write("say.sh", &script);
+    let mut texts = vec![
+        folder.run("run system.toml --seed 1 --out out --junit run.xml", 1),
+        folder.run("replay out/faults-1.toml --log info", 0),
+        folder.run("shrink out/faults-1.toml --budget 1s", 0),
+        folder.run("fuzz system.toml --seeds 1 --no-shrink --junit fuzz.xml", 1),
+        folder.run("corpus show programs system.toml", 0),
+    ];
+    texts.extend(["summary.md", "run.xml", "fuzz.xml", "out/faults-1.txt"].map(|name| folder.read(name)));
+    for text in texts {
+        assert!(text.contains("MARK") && !text.contains(['\r', '\u{1b}']) && !text.contains("##["), "{text}");
+        for line in text.replace("%0A", "\n").lines().map(str::trim_start) {
+            assert!(!["::error::", "MARK", "word"].iter().any(|word| line.starts_with(word)), "{line} in:\n{text}");
+        }
+    }
+}
