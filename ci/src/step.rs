@@ -35,6 +35,8 @@ pub enum Name {
     ProductionTests,
     Libraries,
     Systems,
+    Users,
+    Histories,
     Pages,
     Outside,
 }
@@ -50,13 +52,13 @@ struct Step {
     name: Name,
     /// The property that the step checks.
     property: &'static str,
-    /// Whether the step builds the workspace again with other settings. Only `--slow` and `--only`
-    /// run such steps.
+    /// Whether the step builds the workspace again with other settings, or needs more than a clone.
+    /// Only `--slow` and `--only` run such steps.
     is_slow: bool,
     run: fn(&Path) -> anyhow::Result<Count>,
 }
 
-const STEPS: [Step; 14] = [
+const STEPS: [Step; 16] = [
     Step { name: Name::Format, property: "`cargo fmt` changes no file", is_slow: false, run: format },
     Step { name: Name::Style, property: "source files follow the rules for style", is_slow: false, run: style },
     Step { name: Name::Layers, property: "crates and modules use only what they may", is_slow: false, run: layers },
@@ -103,6 +105,18 @@ const STEPS: [Step; 14] = [
         property: "clusters of installed servers keep their promises on simulated machines",
         is_slow: true,
         run: systems,
+    },
+    Step {
+        name: Name::Users,
+        property: "users and permissions on the simulated machine agree with the real kernel; needs root",
+        is_slow: true,
+        run: users,
+    },
+    Step {
+        name: Name::Histories,
+        property: "public histories of Jepsen and Porcupine get their known verdicts",
+        is_slow: true,
+        run: histories,
     },
     Step { name: Name::Pages, property: "Chromium shows the reports without an error", is_slow: true, run: pages },
     Step {
@@ -335,6 +349,19 @@ fn systems(root: &Path) -> anyhow::Result<Count> {
     // With `--workspace`, cargo does not compile the dependencies again.
     let arguments = with_sim("test", &[], &["--workspace", "--features", "installed/systems", "--test", "systems"]);
     count_tests(root, &arguments, || ())
+}
+
+/// Runs the comparison with the real kernel that only root can run. Fails for other users.
+fn users(root: &Path) -> anyhow::Result<Count> {
+    let mut has_compared = false;
+    let arguments = with_sim("test", &[], &["--workspace", "--exclude", "adapters", "--test", "kernel", "users"]);
+    let succeeded = cargo(root, &arguments, |line| has_compared |= line.starts_with("users: "))?;
+    Ok(Count::one(succeeded && has_compared))
+}
+
+/// Judges histories that are not part of the project. Fails if they are missing.
+fn histories(root: &Path) -> anyhow::Result<Count> {
+    count_tests(root, &with_sim("test", &[], &["-p", "histories", "--test", "public"]), || ())
 }
 
 /// Opens reports in a browser.

@@ -1,8 +1,10 @@
 //! Tests of `reenact-node up`: a real cluster survives the kill of any member.
 //!
 //! The tests keep the facts of the clusters in `tmp/*.jsonl` of the target directory, so that
-//! `reenact check` can check them. A build with failpoints refuses to serve. Run the tests with
-//! `cargo check-all check --only production-tests` to use a build without.
+//! `reenact check` can check them. A build with failpoints refuses to serve, so it does not have
+//! these tests. `cargo check-all check --only production-tests` runs them.
+
+#![cfg(not(feature = "points"))]
 
 use std::{
     io::{BufRead, BufReader, Read, Write},
@@ -151,21 +153,13 @@ fn kill_9(process: &str) {
 }
 
 #[test]
-fn a_build_with_failpoints_refuses_to_serve() {
+fn the_version_says_that_the_program_has_no_failpoints() {
     let version = Command::new(PROGRAM).arg("--version").output().expect("the program starts");
-    let version = String::from_utf8_lossy(&version.stdout).into_owned();
-    assert!(version.contains(if failpoints::PRESENT { "points: present" } else { "points: absent" }), "{version}");
-    if failpoints::PRESENT {
-        let refused = Command::new(PROGRAM).args(["up", "--data", "/nonexistent/none"]).output();
-        assert_eq!(refused.expect("the program starts").status.code(), Some(2));
-    }
+    assert!(String::from_utf8_lossy(&version.stdout).contains("points: absent"), "{version:?}");
 }
 
 #[test]
 fn a_log_without_a_terminal_has_no_colours() {
-    if failpoints::PRESENT {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut pd = Command::new(PROGRAM)
         .args(["pd", "--while-stdin", "--address", "127.0.0.1:0", "--data"])
@@ -184,9 +178,6 @@ fn a_log_without_a_terminal_has_no_colours() {
 
 #[test]
 fn data_and_store_ids_survive_the_kill_of_each_member() {
-    if failpoints::PRESENT {
-        return;
-    }
     let mut cluster = Cluster::start(0, FACTS);
     let members = MEMBERS.map(|name| (name, cluster.process(name)));
     cluster.ask("put", &["before", "all"]);
@@ -228,9 +219,6 @@ fn assert_up_fails(arguments: &[&str], words: &[&str]) {
 
 #[test]
 fn up_gives_up_if_a_member_always_fails() {
-    if failpoints::PRESENT {
-        return;
-    }
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let port = listener.local_addr().expect("the address of a listener").port().to_string();
     assert_up_fails(
@@ -242,9 +230,6 @@ fn up_gives_up_if_a_member_always_fails() {
 #[test]
 #[expect(clippy::disallowed_methods, reason = "a real file, which the program under test reads")]
 fn a_file_that_cannot_hold_the_facts_is_refused_at_once() {
-    if failpoints::PRESENT {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let path = dir.path().join("facts.jsonl");
     let facts = path.to_str().expect("the path is text");
@@ -264,9 +249,6 @@ fn a_file_that_cannot_hold_the_facts_is_refused_at_once() {
 /// `tests/released/README.md` says which version wrote the data.
 #[test]
 fn the_data_of_an_earlier_version_is_served() {
-    if failpoints::PRESENT {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let released = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/.");
     assert!(Command::new("cp").args(["-r", released]).arg(dir.path()).status().expect("the command `cp`").success());
@@ -344,9 +326,6 @@ fn storm_key(number: u64) -> String {
 
 #[test]
 fn acknowledged_writes_survive_repeated_kills() {
-    if failpoints::PRESENT {
-        return;
-    }
     let mut cluster = Cluster::start(1, STORM_FACTS);
     let mut members = MEMBERS.map(|name| (name, cluster.process(name)));
     cluster.ask("put", &["before", "all"]);

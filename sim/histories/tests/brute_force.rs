@@ -1,4 +1,6 @@
 //! Compares the search with one that tries every order of small random histories.
+//!
+//! Some histories begin with many operations that decide nothing. They move the others into later words of the sets.
 
 use std::cell::Cell;
 
@@ -11,13 +13,17 @@ use histories::{
 use proptest::{
     collection::vec,
     prelude::any,
-    test_runner::{Config, TestRunner},
+    sample::select,
+    test_runner::{Config, RngAlgorithm, TestRng, TestRunner},
 };
 
 const PROCESSES: usize = 4;
 
 /// The number of random histories. Each one takes less than a millisecond.
 const HISTORIES: u32 = 20_000;
+
+/// The numbers of operations that decide nothing. With 62 and 66, the others lie on both sides of the end of a word.
+const PADDINGS: &[usize] = &[0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 62, 66, 200];
 
 /// The kind of values that the clients use.
 #[derive(Clone, Copy, PartialEq)]
@@ -70,6 +76,28 @@ impl Store<'_> {
             Kind::List => {
                 Value::List([0, 1][..self.choose(3)].iter().map(|element| Value::Integer(*element)).collect())
             }
+        }
+    }
+
+    /// Adds reads of the initial value that are all open at once, and as many changes that can never take effect.
+    fn pad(&mut self, count: usize) {
+        let (initial, never) = (self.values[0].clone(), self.never());
+        for key in 0..self.values.len() {
+            let first = PROCESSES + key * 2 * count;
+            for phase in ["invoke", "ok"] {
+                (first..first + count).for_each(|process| self.line(process, phase, "read", key, &initial));
+            }
+            let change = Value::List(vec![never.clone(), initial.clone()]);
+            (first + count..first + 2 * count).for_each(|process| self.line(process, "invoke", "cas", key, &change));
+        }
+    }
+
+    /// A value that no key ever has.
+    fn never(&self) -> Value {
+        match self.kind {
+            Kind::Register => Value::Integer(-1),
+            Kind::Text => Value::Text("never".into()),
+            Kind::List => Value::List(vec![Value::Integer(-1)]),
         }
     }
 
@@ -169,10 +197,11 @@ fn is_empty(value: &Value) -> bool {
     matches!(value, Value::Nil) || *value == Value::Text("".into()) || *value == Value::List(Vec::new())
 }
 
-/// The last event of the shortest prefix without a valid order.
-fn first_violation(history: &History) -> Option<usize> {
-    (0..history.events).find(|last| {
-        let known = history.operations.iter().filter(|operation| operation.invoked.event <= *last);
+/// The last event of the shortest prefix without a valid order. The first `padding` events decide nothing.
+fn first_violation(history: &History, initial: &Value, padding: usize) -> Option<usize> {
+    let operations = &history.operations[history.operations.partition_point(|it| it.invoked.event < padding)..];
+    (padding..history.events).find(|last| {
+        let known = operations.iter().filter(|operation| operation.invoked.event <= *last);
         let prefix: Vec<Operation> = known
             .map(|operation| Operation {
                 ended: operation.ended.filter(|(end, _)| end.event <= *last),
@@ -182,16 +211,16 @@ fn first_violation(history: &History) -> Option<usize> {
             .collect();
         (0..history.keys.len()).any(|key| {
             let of_key: Vec<&Operation> = prefix.iter().filter(|operation| operation.key == key).collect();
-            !has_order(&of_key, &Value::Nil)
+            !has_order(&of_key, initial)
         })
     })
 }
 
 /// Whether the order explains all operations before the violation.
-fn is_valid(history: &History, violation: &Violation) -> bool {
+fn is_valid(history: &History, initial: &Value, violation: &Violation) -> bool {
     let end = |operation: &Operation| operation.ended.map_or(usize::MAX, |(end, _)| end.event);
     let key = history.operations[violation.operation].key;
-    let mut value = Value::Nil;
+    let mut value = initial.clone();
     for (place, position) in violation.order.iter().enumerate() {
         let operation = &history.operations[*position];
         value = match &operation.action {
@@ -218,22 +247,27 @@ fn is_valid(history: &History, violation: &Violation) -> bool {
 #[test]
 fn the_search_agrees_with_one_that_tries_every_order() {
     let (linearizable, violations) = (Cell::new(0), Cell::new(0));
-    let mut runner = TestRunner::new(Config { cases: HISTORIES, failure_persistence: None, ..Config::default() });
-    let strategy = (0..3usize, any::<bool>(), vec(any::<u16>(), 0..90));
-    let outcome = runner.run(&strategy, |(kind, is_unique, choices)| {
+    let config = Config { cases: HISTORIES, failure_persistence: None, ..Config::default() };
+    let mut runner = TestRunner::new_with_rng(config, TestRng::deterministic_rng(RngAlgorithm::ChaCha));
+    let strategy = (0..3usize, any::<bool>(), any::<bool>(), select(PADDINGS), vec(any::<u16>(), 0..90));
+    let outcome = runner.run(&strategy, |(kind, is_unique, has_initial, padding, choices)| {
         let kind = [Kind::Register, Kind::Text, Kind::List][kind];
         let values = [const { Value::Nil }; 2];
         let mut store =
             Store { choices: choices.iter(), kind, is_unique, values, earlier: Vec::new(), lines: Vec::new() };
+        let initial = if has_initial { store.value() } else { Value::Nil };
+        store.values.fill(initial.clone());
+        store.pad(padding);
+        let padding = store.lines.len();
         store.run();
         let text = store.lines.concat();
         let history = read(text.as_bytes()).unwrap_or_else(|error| panic!("{error}\n{text}")).history;
-        let verdict = judge(&history, &Settings { budget: 1_000_000, initial: None });
-        match (&verdict, first_violation(&history)) {
+        let verdict = judge(&history, &Settings { budget: 1_000_000, initial: has_initial.then(|| initial.clone()) });
+        match (&verdict, first_violation(&history, &initial, padding)) {
             (Verdict::Nothing, None) => {}
             (Verdict::Linearizable, None) => linearizable.set(linearizable.get() + 1),
             (Verdict::Violation(found), Some(event)) if found.event == event && found.is_shortest => {
-                assert!(is_valid(&history, found), "the order {:?} is not valid in\n{text}", found.order);
+                assert!(is_valid(&history, &initial, found), "the order {:?} is not valid in\n{text}", found.order);
                 violations.set(violations.get() + 1);
             }
             (verdict, expected) => panic!("{verdict:?}, expected a violation at {expected:?} in\n{text}"),

@@ -83,6 +83,10 @@ fn every_format_gives_the_same_verdict() {
         format!("[\n{pretty}]\n"),
         log("INFO  jepsen.util - "),
         log("2026-01-02 03:04:05,678{GMT}\tINFO\t[jepsen worker 0] jepsen.util: "),
+        log("2026-01-02 03:04:05,678{GMT}\tINFO\t[jepsen worker 0] jepsen.print: "),
+        log("INFO [2026-01-02 03:04:05,678] jepsen worker 0 - jepsen.util "),
+        log("INFO [2026-01-02 03:04:05,678] jepsen worker 0 - jepsen.print "),
+        EDN.replace("}\n", r#", :took ##Inf, :match #"\d\"}", :by #'a/b, :at #object[A 0x1f "a"], :m #:a{:b ##NaN}}"#),
         log(""),
         log("").replace('\t', "   "),
         format!("INFO  jepsen.core - Running test\n{}", log("INFO  jepsen.util - ")),
@@ -146,6 +150,26 @@ fn keys_are_fields_or_the_first_parts_of_values() {
 }
 
 #[test]
+fn only_events_of_faults_count_as_those_of_the_nemesis() {
+    let faults = ":nemesis\t:info\t:start\tnil\n:clock\t:info\t:bump\t{\"n1\" 5}\n";
+    let maps = "INFO  jepsen.core - Results:\n{:valid? false,\n :workload :register\n :type :ok,\n :f :read}\n";
+    let recorded = read(format!("{}{faults}{maps}", log("")).as_bytes()).expect("a history");
+    assert_eq!((recorded.history.events, recorded.nemesis, recorded.others), (10, 2, 5));
+
+    let fault = "{:process :clock, :type :info, :f :bump}\n";
+    for named in [EDN.replace(":process ", ":process :client-") + fault, log(":client-")] {
+        let (operations, violation) = judged(named.as_bytes());
+        assert_eq!((operations.len(), violation), (5, Some((4, 9))), "{named}");
+    }
+}
+
+#[test]
+fn a_read_may_leave_out_its_nil_if_other_reads_have_a_value() {
+    let absent = "{:process 7 :type :invoke :f :read}\n{:process 7 :type :ok :f :read}\n";
+    assert_eq!(judged(format!("{absent}{EDN}").as_bytes()).1, Some((5, 11)));
+}
+
+#[test]
 fn a_history_without_results_has_nothing_to_judge() {
     for text in [
         "\n\n",
@@ -180,6 +204,10 @@ fn a_mistake_is_an_error_with_its_line_and_the_remedy() {
         (&[read_one, read_one].concat(), ["line 2", "operation of line 1 has no answer", "add the answer"]),
         ("{:process 0 :type :ok :f :read}", ["line 1", "no open operation", "add the missing `invoke`"]),
         (&[read_one, "{:process 0 :type :ok :f :write}"].concat(), ["line 2", "the answer is for", "on line 1"]),
+        (&EDN.replace(":value", ":val"), ["line 1", "has no `value`", "add what it writes"]),
+        (&EDN.replace(":read, :value", ":read, :result"), ["line 4", "no answer to a read has a `value`", "add what"]),
+        ("7\t:invoke\t:write\n", ["line 1", "has no `value`", "add what it writes"]),
+        ("{:process :anna :type :invoke :f :drain}", ["line 1", "`:drain` cannot be judged", "known are"]),
         ("{:process 0 :type :invoke :f :cas :value 3}", ["line 1", "`3`", "write `[old new]`"]),
         (
             "{:process 0 :type :invoke :f :read :value [1 nil]}\n{:process 1 :type :invoke :f :write :value 3}",

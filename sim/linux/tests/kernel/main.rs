@@ -42,7 +42,11 @@ fn main() -> ExitCode {
 
 fn compare_all() -> ExitCode {
     let filters: Vec<String> = std::env::args().skip(1).filter(|argument| !argument.starts_with('-')).collect();
-    let is_wanted = |name: &str| filters.is_empty() || filters.iter().any(|filter| name.contains(filter.as_str()));
+    let is_wanted = |name: &str| match name {
+        // It needs root, so it runs only by its name, as in the slow check `users`.
+        "users" => filters.iter().any(|filter| filter == name),
+        _ => filters.is_empty() || filters.iter().any(|filter| name.contains(filter.as_str())),
+    };
     let mut failed = 0;
     for name in programs::names_of_all().chain(linked::NAMES).chain(net::names()).filter(|name| is_wanted(name)) {
         let (real, answers) = match name {
@@ -51,7 +55,8 @@ fn compare_all() -> ExitCode {
             _ => answers(name),
         };
         if real.contains(programs::NEEDS_ROOT) {
-            println!("{name}: not compared, {}", programs::NEEDS_ROOT);
+            failed += 1;
+            println!("{name}: FAILED, {}; run the test as root", programs::NEEDS_ROOT);
             continue;
         }
         match answers.iter().position(|simulated| *simulated != real) {

@@ -14,7 +14,7 @@ fn show<T>(what: &str, result: io::Result<T>) {
     println!("{what}: {}", result.map_or_else(|error| c::name_of(&error), |_| "done"));
 }
 
-/// Only root can change its user, so the program compares nothing if another user runs it.
+/// Only root can change its user, so the test fails if another user runs it.
 pub fn users() -> io::Result<()> {
     // SAFETY: the calls take numbers.
     if unsafe { libc::geteuid() } != 0 {
