@@ -273,8 +273,8 @@ pub trait Setup: Clone + fmt::Debug + PartialEq + Eq + Send + Sync + 'static {
 
     /// Failures that the team knows. Each is a text that a part of the fingerprint matches, in which `*` stands for
     /// any text. Commands report them as known, and do not fail because of them.
-    fn known_failures(&self) -> &[String] {
-        &[]
+    fn known_failures(&self) -> Vec<String> {
+        Vec::new()
     }
 
     /// Simpler setups, each with the change in words. No change may undo another, or shrinking

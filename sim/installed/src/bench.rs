@@ -16,7 +16,7 @@ use linux::machine::{MachineError, native::RealKernel};
 use crate::{
     run::{
         self, Purpose, World,
-        commands::{command, operations},
+        commands::{of_node, operations_without_a_run},
     },
     system::Installed,
     system_file,
@@ -72,18 +72,16 @@ fn simulated(plan: &Plan<Installed>) -> Result<f64, String> {
 
 fn real(plan: &Plan<Installed>) -> Result<f64, String> {
     let say = |error: MachineError| error.to_string();
-    let system = &plan.setup;
+    let (system, settings) = (&plan.setup, plan.setup.settings());
     let kernel = RealKernel::new(&system.endpoints(), &system.here()).map_err(say)?;
     let mut servers = Vec::new();
-    for node in &system.nodes {
-        servers.push(kernel.start(&node.name, &command(system, &node.command, &[("NODE", &node.name)])).map_err(say)?);
+    for (number, node) in system.nodes.iter().enumerate() {
+        servers.push(kernel.start(&node.name, &of_node(system, &settings, number, &node.command)).map_err(say)?);
     }
     thread::sleep(START);
     let mut clients = Vec::new();
     for (number, name) in system.clients().iter().enumerate() {
-        if let Some(client) = operations(plan, number as u64) {
-            clients.push(kernel.start(name, &client).map_err(say)?);
-        }
+        clients.push(kernel.start(name, &operations_without_a_run(plan, &settings, number)).map_err(say)?);
     }
     for client in &mut clients {
         let status = client.wait().map_err(|error| error.to_string())?;

@@ -2,7 +2,7 @@
 //!
 //! | checker | property |
 //! |---|---|
-//! | `acknowledged` | what the system has confirmed is still there at the end |
+//! | `acknowledged` | the system returns all that it has confirmed, and nothing else |
 //! | `agree` | all machines return the same |
 //! | `reports` | each program comes back, none ends by itself, and so on: one event breaks the property |
 //! | `order` | all operations have one order that explains their results |
@@ -25,7 +25,7 @@ pub const ALL: &[CheckSpec<Installed>] = &[
     spec("comes-back", Class::Liveness, "once all faults have ended, each program can soon be used again", || {
         Box::new(reports::Reports::SILENCE)
     }),
-    spec("acknowledged", Class::Safety, "writes and removals that were confirmed are still there at the end", || {
+    spec("acknowledged", Class::Safety, "writes and removals that were confirmed are still there", || {
         Box::new(acknowledged::Acknowledged::default())
     }),
     spec("machines-agree", Class::Safety, "once all faults have ended, all machines return the same", || {
@@ -36,6 +36,9 @@ pub const ALL: &[CheckSpec<Installed>] = &[
     }),
     spec("client-agrees", Class::Safety, "the client has no objection", || Box::new(reports::Reports::VERDICTS)),
 ];
+
+/// The things that the checkers judge, in the order of [`ALL`].
+pub const JUDGES: [&str; ALL.len()] = ["start", "log line", "answer", "value", "comparison", "operation", "verdict"];
 
 const fn spec(
     name: &'static str,

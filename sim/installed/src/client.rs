@@ -1,136 +1,113 @@
-//! The loop of operations: a program on a simulated machine that runs the user's commands.
+//! The client that runs the user's commands: a program on a simulated machine that carries out
+//! [orders](crate::orders).
 //!
 //! It prints each operation as a line of JSON, in the form that the command `check` reads.
 
 use std::{
-    io::{self, Write as _},
+    fmt::Display,
+    fs::File,
+    io::{self, BufRead as _, BufReader, Write as _},
     os::unix::process::CommandExt as _,
-    process::{Command, ExitCode, Stdio},
+    process::{Child, Command, ExitCode, Stdio},
     sync::mpsc::{RecvTimeoutError, channel},
     thread,
-    time::{Duration, Instant},
+    time::{Duration, SystemTime},
 };
 
-use harness::{Seed, Stream};
+use linux::machine::HERE;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-/// The work of a client.
+use crate::{
+    last_words,
+    orders::{self, Kind, Notice, Order, Request},
+};
+
+/// The commands of a client.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Job {
-    /// The number of the client.
-    pub number: u64,
-    /// The seed of its choices.
-    pub seed: u64,
-    /// The machines that it can ask.
-    pub nodes: Vec<String>,
-    /// The commands.
-    pub write: Option<String>,
-    /// See `write`.
-    pub read: Option<String>,
-    /// See `write`.
-    pub remove: Option<String>,
-    /// The number of keys.
-    pub keys: u64,
-    /// The mean time between two operations.
-    pub every: Duration,
+    /// The command of each kind of operation.
+    pub commands: Vec<(Kind, String)>,
     /// The time after which an operation has no answer.
     pub timeout: Duration,
-    /// The time until the client ends.
-    pub time: Duration,
+    /// The orders, if no file has them.
+    pub orders: Vec<Order>,
 }
 
-/// The mean number of operations between two pauses.
-const BURST: u64 = 8;
-
-/// The statuses of a shell that cannot start a program.
-pub const NOT_EXECUTABLE: i32 = 126;
-/// See [`NOT_EXECUTABLE`].
-pub const NOT_FOUND: i32 = 127;
-
-/// The name of a key.
-pub fn key(number: u64) -> String {
-    format!("k{number}")
-}
+/// The time between two looks for a new order.
+const AGAIN: Duration = Duration::from_millis(20);
 
 /// Does the job that stands on standard input.
 pub fn main() -> ExitCode {
-    let job = io::read_to_string(io::stdin()).ok().and_then(|text| serde_json::from_str::<Job>(&text).ok());
-    let Some(job) = job else { return ExitCode::FAILURE };
-    let mut stream = Seed::new(job.seed).split("client").split(job.number).stream();
-    let (start, mut writes) = (Instant::now(), 0);
-    while start.elapsed() < job.time {
-        if let Err(error) = operate(&job, &mut stream, &mut writes) {
+    match serve() {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
             let _ = writeln!(io::stderr(), "{error}");
-            return ExitCode::FAILURE;
-        }
-        // Many operations follow each other at once, so that a fault soon after an answer is likely.
-        if stream.ratio(1, BURST) {
-            let most = 2 * BURST * job.every.as_nanos() as u64;
-            let pause = Duration::from_nanos(stream.below(most.max(1)));
-            thread::sleep(pause.min(job.time.saturating_sub(start.elapsed())));
+            ExitCode::FAILURE
         }
     }
-    ExitCode::SUCCESS
 }
 
-fn operate(job: &Job, stream: &mut Stream, writes: &mut u64) -> io::Result<()> {
-    let commands = [(&job.write, 5), (&job.read, 4), (&job.remove, 1)];
-    let all: Vec<usize> =
-        (0..3).filter(|kind| commands[*kind].0.is_some()).flat_map(|kind| [kind].repeat(commands[kind].1)).collect();
-    let Some(kind) = stream.pick(&all).copied() else { return Ok(()) };
-    let key = key(stream.below(job.keys));
-    let node = stream.pick(&job.nodes).map_or("", String::as_str);
-    let value = match kind {
-        0 => {
-            *writes += 1;
-            Value::from(format!("v{}-{writes}", job.number))
-        }
-        _ => Value::Null,
+fn serve() -> io::Result<()> {
+    let job: Job = serde_json::from_str(&io::read_to_string(io::stdin())?)?;
+    std::env::set_current_dir(HERE)?;
+    let Some(path) = std::env::var_os(orders::VARIABLE) else {
+        return job.orders.iter().try_for_each(|order| carry_out(&job, order));
     };
-    let function = if kind == 1 { "read" } else { "write" };
-    say(job, "invoke", function, &key, &value)?;
-    let command = commands[kind].0.as_deref().unwrap_or_default();
-    let environment = [("KEY", &key[..]), ("VALUE", value.as_str().unwrap_or_default()), ("NODE", node)];
-    match run(command, environment, job.timeout)? {
-        Some(found) if kind == 1 => say(job, "ok", function, &key, &value_of(&found)),
-        Some(_) => say(job, "ok", function, &key, &value),
+    let mut orders = BufReader::new(File::open(path)?);
+    say(json!(Notice::Can { kinds: job.commands.iter().map(|(kind, _)| *kind).collect() }))?;
+    loop {
+        let mut line = String::new();
+        while orders.read_line(&mut line)? == 0 {
+            thread::sleep(AGAIN);
+        }
+        let Some(order) = serde_json::from_str::<Option<Order>>(&line)? else { return Ok(()) };
+        carry_out(&job, &order)?;
+        say(json!(Notice::Done))?;
+    }
+}
+
+fn carry_out(job: &Job, order: &Order) -> io::Result<()> {
+    let now = || SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64();
+    let left = || order.until.map_or(f64::INFINITY, |until| until - now());
+    thread::sleep(Duration::from_secs_f64(order.pause.min(left()).max(0.0)));
+    for request in &order.requests {
+        if left() <= 0.0 || !operate(job, request)? && order.until.is_none() {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether the operation has succeeded.
+fn operate(job: &Job, request: &Request) -> io::Result<bool> {
+    let Request { kind, key, value, node } = request;
+    let command = job.commands.iter().find(|(known, _)| known == kind).map_or("", |(_, command)| command);
+    let is_read = *kind == Kind::Read;
+    let event = |kind: &str, value: Value, error: Option<&str>| {
+        say(
+            json!({"type": kind, "f": if is_read { "read" } else { "write" }, "key": key, "value": value, "error": error}),
+        )
+    };
+    event("invoke", json!(value), None)?;
+    let environment = [("KEY", &key[..]), ("VALUE", value.as_deref().unwrap_or_default()), ("NODE", node)];
+    let result = run(command, environment, job.timeout)?;
+    match result.as_ref().map(|printed| printed.trim_end_matches(['\r', '\n'])) {
+        Ok(found) if is_read => event("ok", json!(Some(found).filter(|found| !found.is_empty())), None),
+        Ok(_) => event("ok", json!(value), None),
         // A read without an answer changes nothing.
-        None if kind == 1 => say(job, "fail", function, &key, &Value::Null),
-        None => say(job, "info", function, &key, &value),
-    }
+        Err(error) => event(if is_read { "fail" } else { "info" }, json!(value), Some(error)),
+    }?;
+    Ok(result.is_ok())
 }
 
-/// The value that a command has printed. Nothing means that the key does not exist.
-pub fn value_of(printed: &str) -> Value {
-    match printed.trim_end_matches(['\r', '\n']) {
-        "" => Value::Null,
-        text => Value::from(text),
-    }
+fn say(line: impl Display) -> io::Result<()> {
+    io::stdout().write_all(format!("{line}\n").as_bytes())
 }
 
-fn say(job: &Job, kind: &str, function: &str, key: &str, value: &Value) -> io::Result<()> {
-    let line = json!({"process": job.number, "type": kind, "f": function, "key": key, "value": value});
-    let mut out = io::stdout().lock();
-    writeln!(out, "{line}")
-}
-
-/// Runs a command. Returns its output if it has succeeded in time.
-fn run(command: &str, environment: [(&str, &str); 3], timeout: Duration) -> io::Result<Option<String>> {
-    let mut program = match words(command, environment) {
-        Some(words) => {
-            let mut program = Command::new(&words[0]);
-            program.args(&words[1..]);
-            program
-        }
-        None => {
-            let mut shell = Command::new("/bin/sh");
-            shell.args(["-c", command]);
-            shell
-        }
-    };
-    program.envs(environment).stdin(Stdio::null()).stdout(Stdio::piped()).process_group(0);
-    let child = program.spawn().map_err(|error| io::Error::other(format!("cannot start `{command}`: {error}")))?;
+/// Runs a command. Returns its output if it has succeeded in time, and otherwise its last words.
+fn run(command: &str, environment: [(&str, &str); 3], timeout: Duration) -> io::Result<Result<String, String>> {
+    let child = start(command, environment)?;
     let group = rustix::process::Pid::from_child(&child);
     let (has_ended, end) = channel::<()>();
     let watcher = thread::spawn(move || {
@@ -144,14 +121,30 @@ fn run(command: &str, environment: [(&str, &str); 3], timeout: Duration) -> io::
     let output = child.wait_with_output()?;
     drop(has_ended);
     let is_late = watcher.join().unwrap_or(true);
-    if matches!(output.status.code(), Some(NOT_EXECUTABLE | NOT_FOUND)) {
-        return Err(io::Error::other(format!("the shell cannot start `{command}`")));
+    let [printed, errors] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+    if !errors.is_empty() {
+        writeln!(io::stderr(), "{}", errors.trim_end())?;
     }
-    let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    Ok((output.status.success() && !is_late).then_some(text))
+    let words = || last_words::of_output(&format!("{printed}\n{errors}"));
+    Ok(match (is_late, output.status.success()) {
+        (true, _) => Err(format!("it did not end within {timeout:?}; {}", words())),
+        (false, false) => Err(words()),
+        (false, true) => Ok(printed.into_owned()),
+    })
 }
 
-/// The words of a command that needs no shell. That saves a third of the time.
+/// Starts a command, without the shell if it needs none. That saves a third of the time.
+fn start(command: &str, environment: [(&str, &str); 3]) -> io::Result<Child> {
+    let spawn = |program: &mut Command| {
+        program.envs(environment).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        program.process_group(0).spawn()
+    };
+    let direct = words(command, environment).and_then(|words| spawn(Command::new(&words[0]).args(&words[1..])).ok());
+    // The shell has commands of its own, runs scripts without `#!`, and says what is missing.
+    direct.map_or_else(|| spawn(Command::new("/bin/sh").args(["-c", command])), Ok)
+}
+
+/// The words of a command that needs no shell.
 fn words(command: &str, environment: [(&str, &str); 3]) -> Option<Vec<String>> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || " _-+./:,@$=".contains(c);
     let mut words = Vec::new();

@@ -1,5 +1,8 @@
 //! The system file: machines with their programs, the client, and the limits of a run.
 
+mod keys;
+pub(crate) mod settings;
+
 use std::{
     fmt::Write as _,
     path::{Path, PathBuf},
@@ -11,7 +14,9 @@ use harness::{
 };
 use linux::disk::DiskModel;
 
-use crate::files;
+pub use self::keys::KEYS;
+use self::settings::{NodeSettings, Settings, texts};
+use crate::{files, swarm};
 
 /// The most machines of a system, with those of the clients.
 const MACHINES_MAX: u64 = 60;
@@ -19,7 +24,7 @@ const MACHINES_MAX: u64 = 60;
 /// A system under test.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Description {
-    /// The text of the system file. Plans contain it, so that they need no other file.
+    /// The text of the system file. Plans contain it.
     pub text: String,
     /// The folder of the system file.
     pub folder: String,
@@ -86,33 +91,34 @@ pub struct Limits {
     pub time: Nanos,
     /// The time within which everything works again after the last fault.
     pub recovery: Nanos,
-    /// The kinds of steps in random plans. Empty: all that suit the system.
+    /// The kinds of steps in random plans. Empty: all that suit the system, unless the file says `[]`.
     pub faults: Vec<String>,
     /// The rules for what a power loss leaves.
     pub disk: DiskModel,
 }
 
-const NODE_KEYS: &[&str] = &["command", "upgrade", "setup", "ready", "files", "count"];
-const CLIENT_KEYS: &[&str] = &[
-    "command",
-    "setup",
-    "write",
-    "read",
-    "remove",
-    "dump",
-    "verify",
-    "count",
-    "keys",
-    "every",
-    "timeout",
-    "linearizable",
-];
-const RUN_KEYS: &[&str] = &["time", "recovery", "faults", "disk", "alarms"];
-
 impl Description {
     /// Reads a system file. `folder` is the one that contains it.
     pub fn parse(text: &str, folder: &str) -> Result<Self, PlanError> {
-        read_file(text, "the system file", &Vocabulary::default(), |file| Self::read_tables(text, folder, file))
+        Self::read_text(text, folder, true).map(|(system, _)| system)
+    }
+
+    /// The keys that this type has no fields for.
+    pub(crate) fn settings(&self) -> Settings {
+        Self::read_text(&self.text, &self.folder, false).expect("the text is that of a system file").1
+    }
+
+    /// With `draws_plans`, the file must also allow random plans. A plan has its steps already.
+    fn read_text(text: &str, folder: &str, draws_plans: bool) -> Result<(Self, Settings), PlanError> {
+        // The shell would take a carriage return for a part of a word.
+        let text = &text.replace("\r\n", "\n");
+        read_file(text, "the system file", &Vocabulary::default(), |file| {
+            let (system, settings) = Self::read_tables(text, folder, file)?;
+            if let Some(run) = file.spot("run").filter(|_| draws_plans) {
+                system.refuse_idle_plans(&run.fields("the table `run`")?)?;
+            }
+            Ok((system, settings))
+        })
     }
 
     /// Whether a text is a system file, and not a plan. It may have errors.
@@ -122,33 +128,61 @@ impl Description {
         begins("[node") && !begins("reenact")
     }
 
-    fn read_tables(text: &str, folder: &str, file: &Fields<'_, '_>) -> Result<Self, PlanError> {
+    fn read_tables(text: &str, folder: &str, file: &Fields<'_, '_>) -> Result<(Self, Settings), PlanError> {
         file.only(&["node", "client", "run"])?;
         let example = Some("[node.server]");
         let missing = || file.error(Problem::Missing { what: file.inside.clone(), key: "node", example });
-        let table = file.spot("node").ok_or_else(missing)?.fields("the table of nodes")?;
-        let mut nodes = Vec::new();
-        for (_, spot) in table.spots() {
-            nodes.extend(read_node(&spot)?);
+        let table = file.spot("node").ok_or_else(missing)?;
+        let (mut nodes, mut of_nodes) = (Vec::<Node>::new(), Vec::new());
+        for (_, spot) in table.fields("the table of nodes")?.spots() {
+            let fields = spot.fields(format!("the node `{}`", spot.key))?;
+            for node in read_node(&spot, &fields)? {
+                if nodes.iter().any(|known| known.name == node.name) {
+                    return Err(spot.error(Problem::Conflict(format!("two machines are called `{}`", node.name))));
+                }
+                nodes.push(node);
+                of_nodes.push(NodeSettings::read(spot.key, &fields)?);
+            }
         }
         if nodes.is_empty() {
             return Err(missing());
         }
-        let client = file.spot("client").map(|spot| read_client(&spot)).transpose()?.unwrap_or_default();
+        let of_client = file.spot("client").map(|spot| spot.fields("the client")).transpose()?;
         let run = file.spot("run").map(|spot| spot.fields("the table `run`")).transpose()?;
+        let client = of_client.as_ref().map(read_client).transpose()?.unwrap_or_default();
         let (limits, alarms) = read_run(run.as_ref())?;
+        let settings = Settings::read(of_nodes, of_client.as_ref(), run.as_ref())?;
         if nodes.len() as u64 + client.count > MACHINES_MAX {
             let why =
                 format!("{} nodes and {} clients are more than {MACHINES_MAX} machines", nodes.len(), client.count);
-            return Err(file.spot("node").ok_or_else(missing)?.wrong_value(why));
+            return Err(table.wrong_value(why));
+        }
+        if let Some(client) = of_client.filter(|_| settings.holders().is_empty()) {
+            let problem = "the client has no machine to ask: all have `holds = \"nothing\"`";
+            return Err(client.error(Problem::Conflict(problem.to_owned())));
         }
         let (text, folder) = (text.to_owned(), folder.to_owned());
-        Ok(Self { text, folder, nodes, client, limits, alarms })
+        Ok((Self { text, folder, nodes, client, limits, alarms }, settings))
+    }
+
+    /// Refuses a table `run` with which random plans would have none of the steps that it asks for.
+    fn refuse_idle_plans(&self, run: &Fields<'_, '_>) -> Result<(), PlanError> {
+        if let Some(spot) = run.spot("time").filter(|_| self.limits.time < Nanos::millis(1)) {
+            return Err(spot.wrong_value("faults and operations need at least 1ms"));
+        }
+        let asked = &self.limits.faults;
+        let Some(spot) = run.spot("faults").filter(|_| !asked.is_empty() && swarm::suitable(self).is_empty()) else {
+            return Ok(());
+        };
+        Err(spot.wrong_value(match asked.iter().any(|kind| kind == "upgrade") {
+            true => "no node has `upgrade`; add the command of the other release to one",
+            false => "these faults need a second machine; add a client, or other faults",
+        }))
     }
 
     /// The files of the user that programs see in `/here`.
     pub fn here(&self) -> Vec<PathBuf> {
-        files::named_by(&self.text, Path::new(&self.folder))
+        files::beside(&self.text, Path::new(&self.folder))
     }
 
     /// The names of the clients.
@@ -160,25 +194,21 @@ impl Description {
     }
 }
 
-fn read_node(spot: &Spot<'_, '_>) -> Result<Vec<Node>, PlanError> {
+fn read_node(spot: &Spot<'_, '_>, fields: &Fields<'_, '_>) -> Result<Vec<Node>, PlanError> {
     let name = spot.key;
     let is_plain = |c: char| c.is_ascii_alphanumeric() || c == '-';
     if name.is_empty() || !name.chars().all(is_plain) || name == "localhost" || name.starts_with("client") {
         let why = "a machine's name has letters, digits and `-`, and does not begin with `client`";
         return Err(spot.wrong_value(why));
     }
-    let fields = spot.fields(format!("the node `{name}`"))?;
-    fields.only(NODE_KEYS)?;
+    fields.only(&keys::of("node"))?;
     let mut files = Vec::new();
     if let Some(spot) = fields.spot("files") {
         for (_, file) in spot.fields("the table of files")?.spots() {
             files.push((file.key.to_owned(), file.text("the text of the file")?.to_owned()));
         }
     }
-    let count = fields.optional::<u64>("count")?;
-    if let (Some(0), Some(spot)) = (count, fields.spot("count")) {
-        return Err(spot.wrong_value("at least one machine is needed"));
-    }
+    let count = count(fields)?;
     let node = Node {
         name: name.to_owned(),
         command: fields.required("command", Some("command = \"redis-server --port 6379\""))?,
@@ -196,9 +226,16 @@ fn read_node(spot: &Spot<'_, '_>) -> Result<Vec<Node>, PlanError> {
     })
 }
 
-fn read_client(spot: &Spot<'_, '_>) -> Result<Client, PlanError> {
-    let fields = spot.fields("the client")?;
-    fields.only(CLIENT_KEYS)?;
+/// The number of machines that a table asks for.
+fn count(fields: &Fields<'_, '_>) -> Result<Option<u64>, PlanError> {
+    match (fields.optional("count")?, fields.spot("count")) {
+        (Some(0), Some(spot)) => Err(spot.wrong_value("at least one machine is needed")),
+        (count, _) => Ok(count),
+    }
+}
+
+fn read_client(fields: &Fields<'_, '_>) -> Result<Client, PlanError> {
+    fields.only(&keys::of("client"))?;
     let client = Client {
         command: fields.optional("command")?,
         setup: fields.optional("setup")?,
@@ -207,8 +244,8 @@ fn read_client(spot: &Spot<'_, '_>) -> Result<Client, PlanError> {
         remove: fields.optional("remove")?,
         dump: fields.optional("dump")?,
         verify: fields.optional("verify")?,
-        count: fields.optional("count")?.unwrap_or(1),
-        keys: fields.optional("keys")?.unwrap_or(40).max(1),
+        count: count(fields)?.unwrap_or(1),
+        keys: fields.optional("keys")?.unwrap_or(80).max(1),
         every: fields.optional("every")?.unwrap_or(Nanos::millis(200)),
         timeout: fields.optional("timeout")?.unwrap_or(Nanos::secs(5)),
         is_linearizable: fields.optional("linearizable")?.unwrap_or(false),
@@ -231,14 +268,7 @@ fn read_run(fields: Option<&Fields<'_, '_>>) -> Result<(Limits, Vec<String>), Pl
     let mut limits =
         Limits { time: Nanos::secs(30), recovery: Nanos::secs(60), faults: Vec::new(), disk: DiskModel::Ext4 };
     let Some(fields) = fields else { return Ok((limits, Vec::new())) };
-    fields.only(RUN_KEYS)?;
-    let texts = |key: &str| match fields.spot(key) {
-        None => Ok(Vec::new()),
-        Some(spot) => spot
-            .items("a list of texts")?
-            .map(|item| Ok(item.text("a text")?.to_owned()))
-            .collect::<Result<Vec<_>, _>>(),
-    };
+    fields.only(&keys::of("run"))?;
     limits.time = fields.optional("time")?.unwrap_or(limits.time);
     limits.recovery = fields.optional("recovery")?.unwrap_or(limits.recovery);
     if let Some(spot) = fields.spot("disk") {
@@ -249,7 +279,7 @@ fn read_run(fields: Option<&Fields<'_, '_>>) -> Result<(Limits, Vec<String>), Pl
             limits.faults.push(item.word("kind of step", &crate::steps::kinds())?.to_owned());
         }
     }
-    Ok((limits, texts("alarms")?))
+    Ok((limits, texts(fields.spot("alarms"))?))
 }
 
 impl Setup for Description {
@@ -259,7 +289,7 @@ impl Setup for Description {
         let folder: String = plan.optional("folder")?.unwrap_or_else(|| ".".to_owned());
         let text: String = plan.required("system", None)?;
         let spot = plan.spot("system").expect("it was just read");
-        Self::parse(&text, &folder).map_err(|error| {
+        Self::read_text(&text, &folder, false).map(|(system, _)| system).map_err(|error| {
             let (place, problem) = (error.place, error.problem);
             spot.error(Problem::Conflict(format!("the system file in this plan, {place}: {problem}")))
         })
@@ -286,6 +316,10 @@ impl Setup for Description {
     fn endpoints(&self) -> Vec<String> {
         self.nodes().into_iter().chain(self.clients()).collect()
     }
+
+    fn known_failures(&self) -> Vec<String> {
+        self.settings().known
+    }
 }
 
 #[cfg(test)]
@@ -308,5 +342,26 @@ mod tests {
         assert!(error("[client]\ncommand = 'x'").contains("needs `node`"));
         assert!(error("[node.'a b']\ncommand = 'x'").contains("letters, digits"));
         assert!(error("[node.a]\ncommand = 'x'\n[run]\ntime = '3 parsecs'").starts_with("4:8"));
+        let with = |more: &str| error(&format!("[node.a]\ncommand = 'x'\n{more}"));
+        for (more, message) in [
+            ("[run]\ntime = '0s'", "4:8"),
+            ("[client]\ncommand = 'x'\ncount = 0", "at least one machine"),
+            ("[run]\nfaults = ['upgrade']", "no node has `upgrade`"),
+            ("[run]\nfaults = ['cut']", "need a second machine"),
+            ("[run]\nknown = ['']", "matches everything"),
+            ("user = 'postgress'", "did you mean `postgres`"),
+            ("holds = 'nothing'\n[client]\nread = 'r'", "no machine to ask"),
+            ("count = 1\n[node.a-1]\ncommand = 'x'", "two machines are called `a-1`"),
+        ] {
+            assert!(with(more).contains(message), "{more}: {}", with(more));
+        }
+    }
+
+    #[test]
+    fn line_ends_of_windows_change_nothing() {
+        let text = "[node.a]\ncommand = '''\nmkdir data\nserver \\\n --flag\n'''\nfiles.a = \"one\\r\\n\"\n";
+        let system = Description::parse(&text.replace('\n', "\r\n"), ".").expect("the file is valid");
+        assert_eq!(Ok(&system), Description::parse(text, ".").as_ref());
+        assert_eq!(system.nodes[0].files[0].1, "one\r\n");
     }
 }

@@ -7,121 +7,84 @@ use harness::{
 };
 use serde::{Deserialize, Serialize};
 
-/// An event of a machine.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(tag = "fact", rename_all = "kebab-case")]
-pub enum Fact {
-    /// The program can be used.
-    Ready {},
-    /// Everything was healed, but the program could not be used in time.
-    Silent {
-        /// The reason.
-        why: Text,
-    },
-    /// The program ended by itself.
-    Ended {
-        /// Its exit status, and its last words.
-        how: Text,
-    },
-    /// The program printed a line.
-    Log {
-        /// The line.
-        line: Text,
-    },
-    /// A line of the log has a text that means a failure.
-    Alarm {
-        /// The text.
-        text: Text,
-        /// The line.
-        line: Text,
-    },
-    /// The machine lost power.
-    PowerLost {
-        /// The changes of its disk that were not durable.
-        changes: u64,
-        /// Those of them that are lost.
-        lost: u64,
-    },
-    /// Everything that the machine returns at the end.
-    Contents {
-        /// The name of the machine.
-        machine: Text,
-        /// Keys and values.
-        entries: Vec<(Text, Text)>,
-    },
-    /// The operations of all clients are complete, and must have an order that explains them.
-    HistoryEnded {},
-    /// A client has judged the system.
-    Judged {
-        /// Its objection. Empty: it has none.
-        objection: Text,
-    },
+/// Makes [`Fact`] from a table. Steps can wait for the fields in the first braces, and only checkers see the others.
+macro_rules! facts {
+    ($(#[doc = $doc:literal] $variant:ident $name:literal { $($field:ident: $kind:ident),* } { $($more:ident: $type:ty),* })*) => {
+        /// An event of a machine.
+        #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+        #[serde(tag = "fact", rename_all = "kebab-case")]
+        pub enum Fact {
+            $(#[doc = $doc] $variant { $($field: $kind,)* $(#[serde(default)] $more: $type,)* },)*
+        }
+
+        impl Fact {
+            /// The kinds of facts.
+            pub fn specs() -> Vec<FactSpec> {
+                vec![$(FactSpec {
+                    name: $name,
+                    component: "",
+                    doc: $doc.trim_ascii_start(),
+                    fields: vec![$((stringify!($field), FieldKind::$kind)),*],
+                }),*]
+            }
+
+            /// The position of the kind in [`Fact::specs`].
+            pub fn index(&self) -> usize {
+                enum Row { $($variant),* }
+                match self { $(Self::$variant { .. } => Row::$variant as usize),* }
+            }
+
+            /// The name of the kind.
+            pub fn name(&self) -> &'static str {
+                match self { $(Self::$variant { .. } => $name),* }
+            }
+
+            /// The value of a field.
+            pub fn field(&self, name: &str) -> Option<Value<'_>> {
+                match self { $(Self::$variant { $($field,)* .. } => {
+                    $(if name == stringify!($field) { return Some(Value::$kind(facts!(@$kind $field))); })*
+                    None
+                })* }
+            }
+        }
+    };
+    (@Text $field:ident) => { $field.as_str().to_owned().into() };
+    (@Number $field:ident) => { *$field };
 }
 
-impl Fact {
-    /// The kinds of facts.
-    pub fn specs() -> Vec<FactSpec> {
-        let spec = |name, doc, fields: &[(&'static str, FieldKind)]| FactSpec {
-            name,
-            component: "",
-            doc,
-            fields: fields.to_vec(),
-        };
-        let text = |name| (name, FieldKind::Text);
-        let number = |name| (name, FieldKind::Number);
-        vec![
-            spec("ready", "A program can be used.", &[]),
-            spec("silent", "A program could not be used in time, although everything was healed.", &[text("why")]),
-            spec("ended", "A program ended by itself.", &[text("how")]),
-            spec("log", "A program printed a line.", &[text("line")]),
-            spec("alarm", "A line of a log has a text that means a failure.", &[text("text"), text("line")]),
-            spec("power-lost", "A machine lost power.", &[number("changes"), number("lost")]),
-            spec("contents", "A machine returned everything that it has.", &[]),
-            spec("history-ended", "The operations of all clients are complete.", &[]),
-            spec("judged", "A client has judged the system.", &[text("objection")]),
-        ]
-    }
+type Number = u64;
 
-    /// The position of the kind in [`Fact::specs`].
-    pub fn index(&self) -> usize {
-        match self {
-            Self::Ready {} => 0,
-            Self::Silent { .. } => 1,
-            Self::Ended { .. } => 2,
-            Self::Log { .. } => 3,
-            Self::Alarm { .. } => 4,
-            Self::PowerLost { .. } => 5,
-            Self::Contents { .. } => 6,
-            Self::HistoryEnded {} => 7,
-            Self::Judged { .. } => 8,
-        }
-    }
+/// Keys and values, as JSON.
+pub type Entries = Vec<(Text, Text)>;
 
-    /// The name of the kind.
-    pub fn name(&self) -> &'static str {
-        const NAMES: [&str; 9] =
-            ["ready", "silent", "ended", "log", "alarm", "power-lost", "contents", "history-ended", "judged"];
-        NAMES[self.index()]
-    }
-
-    /// The value of a field.
-    pub fn field(&self, name: &str) -> Option<Value<'_>> {
-        let text = |text: &'_ Text| Some(Value::Text(text.as_str().to_owned().into()));
-        match (self, name) {
-            (Self::Silent { why }, "why") => text(why),
-            (Self::Ended { how }, "how") => text(how),
-            (Self::Log { line } | Self::Alarm { line, .. }, "line") => text(line),
-            (Self::Alarm { text: found, .. }, "text") => text(found),
-            (Self::PowerLost { changes, .. }, "changes") => Some(Value::Number(*changes)),
-            (Self::PowerLost { lost, .. }, "lost") => Some(Value::Number(*lost)),
-            (Self::Judged { objection }, "objection") => text(objection),
-            _ => None,
-        }
-    }
+// `site` tells failures of one checker apart: it has the kind of machine and the cause, without numbers.
+facts! {
+    /// A program can be used.
+    Ready "ready" {} {}
+    /// A program could not be used in time, although everything was healed.
+    Silent "silent" { why: Text } { site: String }
+    /// A program, or one of its processes, ended by itself.
+    Ended "ended" { how: Text } { site: String }
+    /// A program printed a line.
+    Log "log" { line: Text } {}
+    /// A line of a log has a text that means a failure.
+    Alarm "alarm" { text: Text, line: Text } { site: String }
+    /// A machine lost power.
+    PowerLost "power-lost" { changes: Number, lost: Number } {}
+    /// A machine returned everything that it has.
+    Contents "contents" {} { machine: String, entries: Entries }
+    /// The operations of all clients are complete.
+    HistoryEnded "history-ended" {} {}
+    /// A client has judged the system.
+    Judged "judged" { objection: Text } {}
+    /// The system has these keys before the first operation.
+    FirstContents "first-contents" {} { entries: Option<Entries>, are_reads_fresh: bool }
+    /// A program that was asked to stop did not, and is killed.
+    NotStopped "not-stopped" {} {}
 }
 
 /// A function of the system that clients call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Function {
     /// Returns the value of a key.

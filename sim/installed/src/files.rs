@@ -1,53 +1,60 @@
-//! The files of the user that a system needs.
+//! The files of the user that programs see in `/here`: the folder of the system file.
 //!
-//! Programs see nothing else of the folder of the user. It also holds reports and other files that come and go,
-//! and a run must not depend on them.
+//! Reenact's own results are left out. They appear between a run and its replay, and a program that lists the folder
+//! would then run differently.
 
 use std::{
-    collections::BTreeSet,
     fs,
+    io::Read as _,
     path::{Path, PathBuf},
 };
 
-/// Longer files name no others.
-const TEXT_MAX: u64 = 1 << 20;
+/// The most files and folders directly beside a system file. Each one is a mount.
+pub const ENTRIES_MAX: usize = 1000;
 
-/// The files and folders beside the system file that its text names, and those that they name in turn.
-pub fn named_by(text: &str, folder: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
-    let mut all: BTreeSet<String> = entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
-    let (mut found, mut texts) = (BTreeSet::new(), vec![text.to_owned()]);
-    while let Some(text) = texts.pop() {
-        let named: Vec<String> = all.iter().filter(|name| names(&text, name, folder)).cloned().collect();
-        for name in named {
-            let path = folder.join(&name);
-            if path.metadata().is_ok_and(|file| file.is_file() && file.len() <= TEXT_MAX) {
-                texts.extend(fs::read_to_string(&path));
-            }
-            all.remove(&name);
-            found.insert(path);
-        }
-    }
-    found.into_iter().collect()
-}
+/// The endings of the files that stand beside the plan of a failure.
+const BESIDE_A_PLAN: [&str; 4] = ["toml", "txt", "html", "state"];
 
-/// Whether one of the files in a folder has a text.
-pub fn mention(folder: &Path, text: &str) -> bool {
-    let files = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
-    let mut short = files.filter(|file| file.metadata().is_ok_and(|file| file.is_file() && file.len() <= TEXT_MAX));
-    short.any(|file| fs::read_to_string(file).is_ok_and(|contents| contents.contains(text)))
-}
+/// Commands write here by default. Programs always see it, so that its creation changes nothing.
+const OUTPUT: &str = "target";
 
-/// Whether a text names a file. Python imports modules and packages without their ending.
-fn names(text: &str, name: &str, folder: &Path) -> bool {
-    let is_word = |word: &str| {
-        let is_part = |c: Option<char>| c.is_some_and(|c| c.is_alphanumeric() || c == '_' || c == '-');
-        text.match_indices(word)
-            .any(|(at, _)| !is_part(text[..at].chars().next_back()) && !is_part(text[at + word.len()..].chars().next()))
+/// The files, links and folders beside a system file with this text.
+pub fn beside(text: &str, folder: &Path) -> Vec<PathBuf> {
+    let is_named = |path: &Path| path.file_name().is_some_and(|name| text.contains(&*name.to_string_lossy()));
+    let is_shown = |path: &PathBuf| match path.metadata() {
+        Ok(file) if file.is_dir() => is_named(path) || !has_only_results(path, 2),
+        Ok(file) => file.is_file() && !is_result(path),
+        Err(_) => false,
     };
-    let module = name.strip_suffix(".py").or_else(|| folder.join(name).join("__init__.py").is_file().then_some(name));
-    is_word(name)
-        || module.is_some_and(|module| is_word(&format!("import {module}")) || is_word(&format!("from {module}")))
+    let output = folder.join(OUTPUT);
+    let others = entries(folder).filter(|path| *path != output).filter(is_shown).take(ENTRIES_MAX);
+    let mut all: Vec<PathBuf> = others.chain([output.clone()]).collect();
+    all.sort();
+    all
+}
+
+fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> {
+    fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path())
+}
+
+/// Whether a folder is a corpus, or has nothing but the files of failures down to a depth.
+fn has_only_results(folder: &Path, depth: u32) -> bool {
+    let is_one =
+        |path: PathBuf| if path.is_dir() { depth > 0 && has_only_results(&path, depth - 1) } else { is_result(&path) };
+    folder.join("campaign.json").is_file() && folder.join("shards").is_dir() || entries(folder).all(is_one)
+}
+
+/// Whether a file is a plan, or belongs to one.
+fn is_result(path: &Path) -> bool {
+    if path.extension().is_none_or(|ending| BESIDE_A_PLAN.iter().all(|known| ending != *known)) {
+        return false;
+    }
+    let plan = path.with_extension("toml");
+    let mut head = Vec::new();
+    let is_read =
+        plan.is_file() && fs::File::open(plan).and_then(|file| file.take(1 << 16).read_to_end(&mut head)).is_ok();
+    let head = String::from_utf8_lossy(&head);
+    is_read && head.lines().find(|line| !line.is_empty() && !line.starts_with('#')) == Some("reenact = 1")
 }
 
 #[cfg(test)]
@@ -55,19 +62,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_files_that_are_named_count() {
+    fn programs_see_everything_but_results() {
         let folder = tempfile::tempdir().expect("a folder can be made");
+        let plan = "# a failure\n\nreenact = 1\n";
         for (name, text) in [
-            ("client.py", "import json, time\nimport helper\n"),
-            ("helper.py", "open('/here/keys.txt')"),
-            ("keys.txt", "a"),
-            ("out.txt", "client.py"),
-            ("other.py", ""),
+            ("client.py", ""),
+            ("notes.txt", ""),
+            ("system.toml", "[node.a]"),
+            ("node_modules/dep/index.js", ""),
+            ("faults-1.toml", plan),
+            ("faults-1.html", ""),
+            ("failures/faults-2.toml", plan),
+            ("failures/faults-2.state", ""),
+            ("corpus/campaign.json", ""),
+            ("corpus/shards/1.json", ""),
         ] {
-            fs::write(folder.path().join(name), text).expect("the folder is writable");
+            let path = folder.path().join(name);
+            fs::create_dir_all(path.parent().expect("it is in the folder")).expect("the folder is writable");
+            fs::write(path, text).expect("the folder is writable");
         }
-        let found = named_by("[client]\ncommand = 'python3 client.py'", folder.path());
+        let found = beside("", folder.path());
         let names: Vec<_> = found.iter().filter_map(|path| path.file_name()?.to_str()).collect();
-        assert_eq!(names, ["client.py", "helper.py", "keys.txt"]);
+        assert_eq!(names, ["client.py", "node_modules", "notes.txt", "system.toml", "target"]);
     }
 }

@@ -13,13 +13,17 @@
 //! | module | contents |
 //! |---|---|
 //! | [`description`] | the system file |
-//! | `files` | the files of the user that a system needs |
+//! | `files` | the files of the user that programs see |
 //! | `steps` | the steps of plans |
 //! | `facts` | the events that programs and clients cause |
 //! | `system` | the interface to the harness |
 //! | `swarm` | draws random plans |
 //! | `run` | runs a plan |
-//! | `client` | the loop of operations, as a program on a simulated machine |
+//! | `orders` | the operations that a run asks of its clients |
+//! | `client` | the client that runs the user's commands, as a program on a simulated machine |
+//! | `ledger` | the values that each key may have |
+//! | `last_words` | finds the cause of an end in a log |
+//! | `summary` | says what runs have judged |
 //! | `check` | the checkers, which know no program |
 //! | `cli` | the commands that only installed programs have |
 //! | `bench` | compares the processor time with that of the real kernel |
@@ -34,10 +38,14 @@ mod client;
 pub mod description;
 mod facts;
 mod files;
+mod last_words;
+mod ledger;
 mod open;
+mod orders;
 mod program;
 mod run;
 mod steps;
+mod summary;
 mod swarm;
 mod system;
 mod system_file;

@@ -2,25 +2,46 @@
 //!
 //! | module | contents |
 //! |---|---|
+//! | `world` | the machines, and the loop that lets their time go on |
 //! | `commands` | the commands of the system file as programs |
-//! | `world` | the machines, their programs, and the events of both |
-//! | `start` | starts the system for the first time |
-//! | `faults` | carries out steps, and ends faults that last |
-//! | `operations` | the operations that clients print |
+//! | `programs` | passes the output and the ends of programs to their owners |
+//! | `servers` | the programs of the system: their starts, and every way in which they end |
+//! | `logs` | output and log files, with their alarms and their limit |
+//! | `clients` | the programs of clients, and their orders |
+//! | `workload` | draws the operations |
+//! | `operations` | the lines that clients print |
+//! | `contents` | asks each machine for all that it has |
+//! | `start` | first part of a run: starts the system |
+//! | `trial` | second part: each kind of operation succeeds once |
+//! | `faults` | third part: carries out steps, and ends faults that last |
+//! | `recovery` | last part: heals everything, reads every key, and writes again |
+//! | `proof` | decides whether a run has proved anything |
 //! | `costs` | counts the messages, the disk calls and the system calls |
-//! | `recovery` | heals everything, and asks every machine |
 //! | `halted` | names the processes of a run that a debugger can look at |
 
+mod clients;
 pub mod commands;
+mod contents;
 mod costs;
 mod faults;
 mod halted;
+mod logs;
 mod operations;
+mod programs;
+mod proof;
 mod recovery;
+mod servers;
 mod start;
+mod trial;
+mod workload;
 mod world;
 
-use std::{fmt, process::ExitCode};
+use std::{
+    fmt,
+    io::ErrorKind,
+    process::ExitCode,
+    time::{Duration, Instant},
+};
 
 use harness::{
     Outcome, Plan, RunOptions,
@@ -38,6 +59,8 @@ struct Request {
     plan: String,
     options: RunOptions,
     purpose: Purpose,
+    /// The real time that the run may take.
+    limit: Option<Duration>,
 }
 
 /// The purpose of a run.
@@ -79,13 +102,19 @@ impl fmt::Display for Stop {
 
 impl From<MachineError> for Stop {
     fn from(error: MachineError) -> Self {
-        Self::Failed(Failure::harness("machine", error.to_string()))
+        Self::Failed(match error.kind() {
+            ErrorKind::StorageFull => {
+                Failure::harness("disk-space", format!("{error}; let it write less, or raise `disk-space` in [run]"))
+            }
+            ErrorKind::TimedOut => Failure::harness("run-timeout", error.to_string()),
+            _ => Failure::harness("machine", error.to_string()),
+        })
     }
 }
 
 /// Runs a plan in an isolated process.
-pub fn outside(plan: &Plan<Installed>, options: &RunOptions) -> Outcome {
-    let request = Request { plan: plan.to_string(), options: options.clone(), purpose: Purpose::Test };
+pub fn outside(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Duration>) -> Outcome {
+    let request = Request { plan: plan.to_string(), options: options.clone(), purpose: Purpose::Test, limit };
     if let Some(stop_at_ns) = options.stop_at_ns {
         std::thread::spawn(move || halted::name_processes(Nanos(stop_at_ns)));
     }
@@ -97,7 +126,7 @@ pub fn outside(plan: &Plan<Installed>, options: &RunOptions) -> Outcome {
 
 /// Runs a plan without judging it, in an isolated process. Returns the processor time in seconds.
 pub fn measure(plan: &Plan<Installed>, purpose: Purpose) -> Result<f64, String> {
-    machine::ask(&Request { plan: plan.to_string(), options: RunOptions::default(), purpose }, &[])?
+    machine::ask(&Request { plan: plan.to_string(), options: RunOptions::default(), purpose, limit: None }, &[])?
 }
 
 /// The `main` function of the isolated process.
@@ -109,21 +138,23 @@ pub fn control() -> ExitCode {
             let seconds = bench::seconds(&plan, request.purpose);
             machine::answer(&serde_json::to_string(&seconds).expect("a number is plain data"))
         }
-        Ok(plan) => run(&plan, &request.options),
+        Ok(plan) => run(&plan, &request.options, request.limit),
         Err(error) => Err(Box::new(Outcome::harness("plan", error.to_string()))),
     };
     let answer = answer.unwrap_or_else(|outcome| Answer { outcome: *outcome, events: None, trace: String::new() });
     machine::answer(&serde_json::to_string(&answer).expect("an answer is plain data"))
 }
 
-fn run(plan: &Plan<Installed>, options: &RunOptions) -> Result<Answer, Box<Outcome>> {
+fn run(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Duration>) -> Result<Answer, Box<Outcome>> {
     let mut world = World::new(plan, options)?;
-    let failure = match world.play() {
+    world.cluster.limits.deadline = limit.and_then(|limit| Instant::now().checked_add(limit));
+    let failure = match world.play().and_then(|()| world.demand_proof()) {
         Ok(()) | Err(Stop::Violated) => None,
         Err(Stop::Failed(failure)) => Some(failure),
     };
     let (steps, trace_hash, simulated_ns) = world.finish();
     let mut recorded = world.recorder.recorded();
+    recorded.coverage.points_reached.extend(world.counts());
     let events = recorded.file.take();
     let trace = if options.record.is_some() { world.trace() } else { String::new() };
     let mut outcome = Outcome::new(plan, Ended { steps, trace_hash, simulated_ns, failure }, recorded);
@@ -137,9 +168,10 @@ impl World<'_> {
     /// The whole run.
     pub fn play(&mut self) -> Result<(), Stop> {
         self.start_all()?;
+        self.try_clients()?;
         self.begin()?;
         let before = self.costs();
-        let until_ns = self.began_ns + self.system.limits.time.0;
+        let until_ns = self.after(self.system.limits.time);
         self.go_on(until_ns, &|_| false)?;
         self.report_costs(before);
         self.recover()

@@ -25,13 +25,18 @@ const IDLE: &str = "node.server.command = 'sleep infinity'";
 
 /// The kinds of steps that random plans have.
 pub fn drawn(system: &Description) -> Vec<&'static str> {
+    if system.settings().has_faults { suitable(system) } else { Vec::new() }
+}
+
+/// The kinds of steps that a system can take, of those that its file names.
+pub fn suitable(system: &Description) -> Vec<&'static str> {
     // Few programs promise to survive these.
     const ON_DEMAND: [&str; 2] = ["disk-fault", "disk-full"];
     const OF_LINKS: [&str; 5] = ["partition", "cut", "slow-link", "reset", "forget"];
     let is_alone = system.endpoints().len() < 2;
     let suits = |kind: &&str| match *kind {
         kind if is_alone && OF_LINKS.contains(&kind) => false,
-        "upgrade" => system.nodes.iter().any(|node| node.upgrade.is_some()),
+        "upgrade" if system.nodes.iter().all(|node| node.upgrade.is_none()) => false,
         kind if system.limits.faults.is_empty() => !ON_DEMAND.contains(&kind),
         kind => system.limits.faults.iter().any(|asked| asked == kind),
     };

@@ -9,7 +9,7 @@ use harness::{
     cli::input::Refused,
     event::{Event, Value},
     plan::FactSpec,
-    run::{LeftOut, Target},
+    run::{Coverage, LeftOut, Target},
 };
 use linux::disk::DiskModel;
 
@@ -17,8 +17,10 @@ use crate::{
     check,
     description::Description,
     facts::{Fact, Operation},
+    ledger::Ledger,
     run,
     steps::{Action, kinds},
+    summary,
     swarm::{self, FAULTS, drawn},
     system_file,
 };
@@ -50,10 +52,18 @@ impl System for Installed {
     type ClientEvent = Operation;
     type Topic = ();
     type Context = ();
-    type State = ();
+    type State = Ledger;
 
     fn run(plan: &Plan<Self>, options: &RunOptions) -> Outcome {
-        run::outside(plan, options)
+        run::outside(plan, options, None)
+    }
+
+    fn run_within(plan: &Plan<Self>, options: &RunOptions, limit: Duration) -> Outcome {
+        run::outside(plan, options, Some(limit))
+    }
+
+    fn summary(_: &Description, coverage: &Coverage) -> Vec<String> {
+        summary::lines(coverage)
     }
 
     /// A run takes seconds, and its options do not change its power losses.
@@ -108,7 +118,7 @@ impl System for Installed {
     }
 
     fn timeline_facts() -> &'static [&'static str] {
-        &["silent", "ended", "alarm", "power-lost", "judged"]
+        &["silent", "ended", "alarm", "power-lost", "judged", "not-stopped"]
     }
 }
 

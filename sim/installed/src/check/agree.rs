@@ -13,7 +13,7 @@ use crate::{facts::Fact, system::Installed};
 /// Compares each machine with the first one that answered.
 #[derive(Default)]
 pub struct Agree {
-    first: Option<(u64, Text, BTreeMap<Text, Text>)>,
+    first: Option<(u64, String, BTreeMap<Text, Text>)>,
     reached: u64,
 }
 

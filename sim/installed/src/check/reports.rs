@@ -4,13 +4,13 @@ use harness::{
     Event,
     check::{Check, Judged, Violation},
     event::Body,
+    verdict::cause,
 };
 
 use crate::{facts::Fact, system::Installed};
 
-/// Returns the rule that a fact breaks, with a description, or `None` if the fact is about something
-/// else. An empty description says that the property holds.
-type Judge = fn(&Fact) -> Option<(&'static str, String)>;
+/// Judges a fact. `None` if the fact is about something else.
+type Judge = fn(&Fact) -> Option<Judged>;
 
 /// A property that a single event breaks.
 pub struct Reports {
@@ -21,26 +21,29 @@ pub struct Reports {
 impl Reports {
     /// No program ends by itself.
     pub const ENDS: Self = Self::new(|fact| match fact {
-        Fact::Ready {} => Some(("", String::new())),
-        Fact::Ended { how } => Some(("ended", format!("the program ended by itself: {how}"))),
+        Fact::Ready {} => Some(Ok(())),
+        Fact::Ended { how, site } => broken("ended", format!("the program ended by itself: {how}"), site),
         _ => None,
     });
     /// No log has an alarm.
     pub const ALARMS: Self = Self::new(|fact| match fact {
-        Fact::Log { .. } => Some(("", String::new())),
-        Fact::Alarm { text, line } => Some(("alarm", format!("the log has a line with `{text}`: {line}"))),
+        Fact::Log { .. } => Some(Ok(())),
+        Fact::Alarm { text, line, site } => broken("alarm", format!("the log has a line with `{text}`: {line}"), site),
         _ => None,
     });
     /// Each program comes back.
     pub const SILENCE: Self = Self::new(|fact| match fact {
-        Fact::Ready {} => Some(("", String::new())),
-        Fact::Silent { why } => Some(("silent", why.to_string())),
+        Fact::Ready {} => Some(Ok(())),
+        Fact::Silent { why, site } => broken("silent", why.to_string(), site),
         _ => None,
     });
     /// The client has no objection.
     pub const VERDICTS: Self = Self::new(|fact| match fact {
-        Fact::Judged { objection } if objection.is_empty() => Some(("", String::new())),
-        Fact::Judged { objection } => Some(("objection", objection.to_string())),
+        Fact::Judged { objection } if objection.is_empty() => Some(Ok(())),
+        Fact::Judged { objection } => {
+            let words = objection.split_once(": ").map_or("", |(_, words)| words);
+            broken("objection", objection.to_string(), &crate::last_words::cause(words))
+        }
         _ => None,
     });
 
@@ -49,17 +52,16 @@ impl Reports {
     }
 }
 
+/// The fingerprint has the first clause of the description, then the site.
+fn broken(rule: &'static str, detail: String, site: &str) -> Option<Judged> {
+    let site = if site.is_empty() { cause(&detail) } else { format!("{}: {site}", cause(&detail)) };
+    Some(Err(Box::new(Violation { site, ..*Violation::new(rule, detail) })))
+}
+
 impl Check<Installed> for Reports {
     fn on(&mut self, event: &Event<Installed>, (): &()) -> Judged {
         let Body::Node(fact) = &event.body else { return Ok(()) };
-        let Some((rule, detail)) = (self.judge)(fact) else { return Ok(()) };
-        self.reached += 1;
-        if rule.is_empty() {
-            return Ok(());
-        }
-        // The first clause of a message tells different failures of one program apart.
-        let site = harness::verdict::cause(&detail);
-        Err(Violation::new(rule, detail).at(&site))
+        (self.judge)(fact).inspect(|_| self.reached += 1).unwrap_or(Ok(()))
     }
 
     fn reached(&self) -> u64 {

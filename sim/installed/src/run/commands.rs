@@ -3,55 +3,119 @@
 use harness::{Plan, plan::Nanos};
 use linux::machine::{HERE, Program};
 
-use crate::{client, description::Description, system::Installed};
+use super::workload::Workload;
+use crate::{
+    client::Job,
+    description::{
+        Client, Description,
+        settings::{Login, Settings},
+    },
+    orders::{Kind, Order},
+    system::Installed,
+};
 
 /// The folder of the module for clients in Python.
 pub const PYTHON: &str = "/machine/python";
 
-/// A command, with the variables that every command gets.
-pub fn command(system: &Description, command: &str, environment: &[(&str, &str)]) -> Program {
-    let nodes: Vec<&str> = system.nodes.iter().map(|node| &node.name[..]).collect();
-    let nodes = nodes.join(" ");
-    let all = environment.iter().copied().chain([("NODES", &nodes[..])]);
-    let environment = all.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-    Program { environment, ..Program::shell(command, "") }
+/// The folders in which machines look for programs.
+const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+
+type Variables = Vec<(String, String)>;
+
+/// A command of a machine with a program.
+pub fn of_node(system: &Description, settings: &Settings, node: usize, text: &str) -> Program {
+    let environment = variables(system, &settings.nodes[node].login, [("NODE", system.nodes[node].name.clone())]);
+    Program { environment, ..Program::shell(text, "") }
 }
 
 /// A command of a client. It runs in the folder of the system file.
-pub fn of_client(plan: &Plan<Installed>, text: &str, number: u64) -> Program {
+pub fn of_client(plan: &Plan<Installed>, settings: &Settings, text: &str, number: usize) -> Program {
+    let environment = client_variables(plan, settings, number);
+    Program { environment, ..Program::shell(&format!("cd {HERE}; {text}"), "") }
+}
+
+/// The program that makes the operations of a client.
+pub fn operations(plan: &Plan<Installed>, settings: &Settings, number: usize) -> Program {
+    match &plan.setup.client.command {
+        Some(command) => of_client(plan, settings, command, number),
+        None => with_commands(plan, settings, number, Vec::new()),
+    }
+}
+
+/// The same for the real kernel, where no run gives orders.
+pub fn operations_without_a_run(plan: &Plan<Installed>, settings: &Settings, number: usize) -> Program {
+    let client = &plan.setup.client;
+    if client.command.is_some() {
+        return operations(plan, settings, number);
+    }
+    let kinds: Vec<Kind> = commands(client).into_iter().map(|(kind, _)| kind).collect();
+    with_commands(plan, settings, number, Workload::new(plan, settings).whole(number, &kinds))
+}
+
+/// The client that runs the commands `write`, `read` and `remove`.
+pub fn with_commands(plan: &Plan<Installed>, settings: &Settings, number: usize, orders: Vec<Order>) -> Program {
+    let client = &plan.setup.client;
+    let job = Job { commands: commands(client), timeout: client.timeout.duration(), orders };
+    let mut program = Program::own(serde_json::to_string(&job).expect("a job is plain data"));
+    program.environment.extend(client_variables(plan, settings, number));
+    program
+}
+
+fn commands(client: &Client) -> Vec<(Kind, String)> {
+    let all = [(Kind::Write, &client.write), (Kind::Read, &client.read), (Kind::Remove, &client.remove)];
+    all.into_iter().filter_map(|(kind, command)| Some((kind, command.clone()?))).collect()
+}
+
+fn client_variables(plan: &Plan<Installed>, settings: &Settings, number: usize) -> Variables {
     let (system, seconds) = (&plan.setup, |time: Nanos| time.duration().as_secs_f64().to_string());
-    let variables = [
+    let own = [
         ("CLIENT", number.to_string()),
         ("SEED", plan.seed.to_string()),
         ("SECONDS_TO_RUN", seconds(system.limits.time)),
         ("KEYS", system.client.keys.to_string()),
         ("EVERY", seconds(system.client.every)),
-        ("PYTHONPATH", PYTHON.to_owned()),
     ];
-    let variables = variables.each_ref().map(|(name, value)| (*name, &value[..]));
-    command(system, &format!("cd {HERE} && {text}"), &variables)
+    let mut all = variables(system, &settings.client, own);
+    let of_user = value(&all, "PYTHONPATH").map(|folders| format!("{folders}:")).unwrap_or_default();
+    all.push(("PYTHONPATH".to_owned(), of_user + PYTHON));
+    all
 }
 
-/// The program that makes the operations of a client, or `None` if the system has no client.
-pub fn operations(plan: &Plan<Installed>, number: u64) -> Option<Program> {
-    let client = &plan.setup.client;
-    if let Some(command) = &client.command {
-        return Some(of_client(plan, command, number));
+/// The variables of a command. Of several with one name, the last one counts.
+fn variables<'a>(system: &Description, login: &Login, own: impl IntoIterator<Item = (&'a str, String)>) -> Variables {
+    let nodes: Vec<&str> = system.nodes.iter().map(|node| &node.name[..]).collect();
+    let shared = [("PATH", PATH.to_owned()), ("NODES", nodes.join(" "))];
+    let mut all: Variables = shared.into_iter().chain(own).map(|(name, value)| (name.to_owned(), value)).collect();
+    for (name, text) in &login.env {
+        let text = expand(text, &all);
+        all.push((name.clone(), text));
     }
-    if client.write.is_none() && client.read.is_none() && client.remove.is_none() {
-        return None;
+    all
+}
+
+fn value<'a>(all: &'a Variables, name: &str) -> Option<&'a str> {
+    all.iter().rfind(|(known, _)| known == name).map(|(_, value)| &value[..])
+}
+
+/// Replaces `$NAME` and `${NAME}` by the value of a variable. Any other `$` stays, as in a password.
+fn expand(text: &str, all: &Variables) -> String {
+    let mut parts = text.split('$');
+    let mut expanded = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let end = part.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(part.len());
+        let (name, rest) = part.strip_prefix('{').and_then(|part| part.split_once('}')).unwrap_or(part.split_at(end));
+        expanded.extend(value(all, name).map_or(["$", part], |value| [value, rest]));
     }
-    let job = client::Job {
-        number,
-        seed: plan.seed,
-        nodes: plan.setup.nodes.iter().map(|node| node.name.clone()).collect(),
-        write: client.write.clone(),
-        read: client.read.clone(),
-        remove: client.remove.clone(),
-        keys: client.keys,
-        every: client.every.duration(),
-        timeout: client.timeout.duration(),
-        time: plan.setup.limits.time.duration(),
-    };
-    Some(Program::own(serde_json::to_string(&job).expect("a job is plain data")))
+    expanded
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_known_variables_are_replaced() {
+        let all = vec![("NODE".to_owned(), "db-1".to_owned())];
+        assert_eq!(expand("$NODE:1 ${NODE}x $NODES pa$$word $", &all), "db-1:1 db-1x $NODES pa$$word $");
+    }
 }

@@ -12,19 +12,13 @@ use linux::{
 
 use super::{
     Stop,
-    world::{Task, World},
+    world::{Phase, Task, World},
 };
 use crate::{
     facts::Fact,
     steps::{Action, DiskFault},
     system::disk_of,
 };
-
-/// A program that does not stop within this time is killed.
-const STOP_MAX: Nanos = Nanos::secs(30);
-
-/// The signal that asks a program to stop.
-const TERMINATE: i32 = 15;
 
 /// A fault that lasts.
 pub enum Lasting {
@@ -34,8 +28,8 @@ pub enum Lasting {
     Cuts(Vec<(usize, usize)>),
     /// A slow link: from, to, and how it is.
     Slow(usize, usize, Quality),
-    /// A full disk, by the number of its fault.
-    Disk(usize),
+    /// A full disk: the machine, and the number of the fault.
+    Disk(usize, usize),
 }
 
 /// The quality of a link.
@@ -49,13 +43,13 @@ pub struct Quality {
 impl World<'_> {
     /// A step of the plan takes effect.
     pub fn step(&mut self, position: usize) -> Result<(), Stop> {
-        if self.is_healed {
+        if self.phase != Phase::Work {
             return Ok(());
         }
         let step = &self.plan.steps[position];
         let now_ns = self.cluster.now_ns();
         self.recorder.step_done(position, &step.action, now_ns);
-        self.log(usize::MAX, || format!("step {}: {}", position + 1, step.action.kind()));
+        self.log(None, || format!("step {}: {}", position + 1, step.action.kind()));
         if let Err(why) = self.cause(position, &step.action)? {
             self.recorder.step_did_nothing(position, why);
         } else {
@@ -80,26 +74,25 @@ impl World<'_> {
         match action {
             Action::Kill { node: name, down } => {
                 let node = machine(name.as_str());
-                if self.servers[node].program.take().is_none() {
+                if self.servers[node].program.is_none() {
                     return is_down(name.as_str());
                 }
-                self.servers[node].stopping = None;
-                self.cluster.kill(node as HostId);
-                self.happened(node, SimulatorEvent::ProcessExited { cause: Exit::Killed });
+                self.kill(node, Exit::Killed);
                 self.at(*down, Task::Start(node));
             }
             Action::PowerLoss { node: name, down, disk } => {
                 let node = machine(name.as_str());
-                if !self.servers[node].has_power {
+                if self.servers[node].is_off {
                     return is_down(name.as_str());
                 }
                 // After a kill, the disk has not written everything yet.
-                if self.servers[node].program.take().is_some() {
-                    self.servers[node].stopping = None;
-                    self.happened(node, SimulatorEvent::ProcessExited { cause: Exit::Killed });
+                if self.servers[node].program.is_some() {
+                    self.kill(node, Exit::Killed);
                 }
+                self.read_log_files(node, true)?;
                 let (changes, lost) = self.cluster.lose_power(node as HostId, disk_of(self.system, *disk))?;
-                self.servers[node].has_power = false;
+                self.servers[node].is_off = true;
+                self.reopen_log_files(node);
                 self.fact(node, Fact::PowerLost { changes: changes as u64, lost: lost as u64 });
                 self.at(*down, Task::Start(node));
             }
@@ -113,13 +106,13 @@ impl World<'_> {
                 if self.system.nodes[node].upgrade.is_none() {
                     return Ok(Err(format!("{name} has no `upgrade` in the system file")));
                 }
-                if self.servers[node].is_upgraded != *back {
+                if self.servers[node].wants_upgrade != *back {
                     return Ok(Err(format!("{name} already runs this release")));
                 }
                 if !self.ask_to_stop(node, Nanos::ZERO) {
                     return is_down(name.as_str());
                 }
-                self.servers[node].is_upgraded = !back;
+                self.servers[node].wants_upgrade = !back;
             }
             Action::Pause { node: name, lasting } => {
                 let node = machine(name.as_str());
@@ -180,7 +173,7 @@ impl World<'_> {
             Action::DiskFull { node, lasting } => {
                 let node = machine(node.as_str());
                 match self.disk_fault(node, Effect::DiskIsFull, (0, u64::MAX)) {
-                    Ok(number) => self.last(position, Lasting::Disk(number), *lasting),
+                    Ok(number) => self.last(position, Lasting::Disk(node, number), *lasting),
                     Err(why) => return Ok(Err(why)),
                 }
             }
@@ -188,23 +181,9 @@ impl World<'_> {
         Ok(Ok(()))
     }
 
-    /// Asks the program of a machine to stop, and to start again after `down`. Returns false if it does
-    /// not run.
-    fn ask_to_stop(&mut self, node: usize, down: Nanos) -> bool {
-        if self.servers[node].program.is_none() || self.servers[node].stopping.is_some() {
-            return false;
-        }
-        self.servers[node].stopping = Some(down);
-        self.cluster.signal(node as HostId, TERMINATE);
-        self.at(STOP_MAX, Task::Kill(node));
-        true
-    }
-
     fn disk_fault(&mut self, node: usize, effect: Effect, (skip, count): (u64, u64)) -> Result<usize, String> {
         let fault = Fault { effect, from_ns: self.cluster.now_ns(), skip, count };
-        let number = self.cluster.add_disk_fault(node as HostId, fault).ok_or("8 disk faults are active already")?;
-        self.servers[node].may_end = true;
-        Ok(number)
+        Ok(self.cluster.add_disk_fault(node as HostId, fault).ok_or("8 disk faults are active already")?)
     }
 
     /// A fault lasts for a time.
@@ -224,7 +203,7 @@ impl World<'_> {
                 self.cluster.pause(node as HostId, false);
                 self.happened(node, SimulatorEvent::Resumed {});
             }
-            Lasting::Disk(number) => self.cluster.remove_disk_fault(number),
+            Lasting::Disk(_, number) => self.cluster.remove_disk_fault(number),
             Lasting::Cuts(_) | Lasting::Slow(..) => {}
         }
         let now_ns = self.cluster.now_ns();
@@ -250,7 +229,7 @@ impl World<'_> {
                     let slower = |rate: Size| link.bytes_per_second.map_or(rate.0, |known| known.min(rate.0)).max(1);
                     link.bytes_per_second = quality.rate.map(slower).or(link.bytes_per_second);
                 }
-                Lasting::Disk(_) => {}
+                Lasting::Disk(..) => {}
             }
         }
     }

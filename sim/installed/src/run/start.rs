@@ -6,11 +6,12 @@ use harness::plan::Nanos;
 use linux::machine::{Program, cluster::HostId};
 
 use super::{
-    Stop,
-    commands::{PYTHON, command, of_client, operations},
-    world::World,
+    Stop, World,
+    commands::{PYTHON, of_client, of_node},
+    programs::Reply,
+    world::Phase,
 };
-use crate::facts::Fact;
+use crate::{facts::Fact, last_words::shown};
 
 /// The time that a command may take before the run begins.
 const SETUP_MAX: Nanos = Nanos::secs(600);
@@ -36,19 +37,25 @@ impl World<'_> {
             self.prepare(node)?;
             self.start(node)?;
         }
-        let until_ns = self.cluster.now_ns() + self.system.limits.recovery.0;
+        let until_ns = self.after(self.system.limits.recovery);
         for node in 0..self.servers.len() {
             self.check_start(node, until_ns)?;
         }
         // A part of a program may fail a moment later, for example because its port is taken.
-        let next_ns = self.cluster.now_ns() + QUIET_START.0;
-        self.go_on(next_ns, &|_| false)?;
+        self.pause(QUIET_START)?;
         for node in 0..self.servers.len() {
             self.check_start(node, until_ns)?;
             self.servers[node].ports = self.cluster.listens(node as HostId);
         }
+        self.phase = Phase::Trial;
+        for node in 0..self.servers.len() {
+            self.servers[node].early_crash.take().into_iter().for_each(|crash| self.fact(node, crash));
+        }
+        for number in 0..self.system.client.count as usize {
+            self.give_disk(self.servers.len() + number, self.settings.client.user)?;
+        }
         let Some(setup) = &self.system.client.setup else { return Ok(()) };
-        let program = of_client(self.plan, setup, 0);
+        let program = of_client(self.plan, &self.settings, setup, 0);
         match self.ask(self.servers.len(), &program, SETUP_MAX)? {
             Ok(_) => Ok(()),
             Err(why) => Self::fail("client-setup", format!("`setup` of the client fails: {why}")),
@@ -57,27 +64,28 @@ impl World<'_> {
 
     fn check_start(&mut self, node: usize, until_ns: u64) -> Result<(), Stop> {
         let name = &self.system.nodes[node].name;
-        match self.wait_until_ready(node, until_ns)? {
-            Ok(()) => Ok(()),
-            Err(why) => {
-                Self::fail("system-starts", format!("`{name}` cannot be used, although no fault occurred: {why}"))
-            }
-        }
+        self.wait_until_ready(node, until_ns)?.or_else(|why| {
+            let crash = match &self.servers[node].early_crash {
+                Some(Fact::Ended { how, .. }) => format!("; {how}"),
+                _ => String::new(),
+            };
+            Self::fail("system-starts", format!("`{name}` cannot be used, although no fault occurred: {why}{crash}"))
+        })
     }
 
     /// Writes the files of a machine, and runs its set-up.
     fn prepare(&mut self, node: usize) -> Result<(), Stop> {
+        self.give_disk(node, self.settings.nodes[node].login.user)?;
         let description = &self.system.nodes[node];
-        let name = ("NODE", &description.name[..]);
         for (path, text) in &description.files {
             let write = r#"mkdir -p "$(dirname "$FILE")" && cat > "$FILE""#;
-            let program = Program { input: text.clone(), ..command(self.system, write, &[name, ("FILE", path)]) };
-            if let Err(why) = self.ask(node, &program, SETUP_MAX)? {
+            let environment = vec![("FILE".to_owned(), path.clone())];
+            if let Err(why) = self.ask(node, &Program { environment, ..Program::shell(write, text) }, SETUP_MAX)? {
                 return Self::fail("files", format!("cannot write `{path}`: {why}"));
             }
         }
         if let Some(setup) = &description.setup
-            && let Err(why) = self.ask(node, &command(self.system, setup, &[name]), SETUP_MAX)?
+            && let Err(why) = self.ask(node, &of_node(self.system, &self.settings, node, setup), SETUP_MAX)?
         {
             return Self::fail("node-setup", format!("`setup` of `{}` fails: {why}", description.name));
         }
@@ -85,60 +93,50 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Waits until a program can be used. Returns the reason if it cannot in time.
-    pub fn wait_until_ready(&mut self, node: usize, until_ns: u64) -> Result<Result<(), String>, Stop> {
-        let description = &self.system.nodes[node];
-        let began_ns = self.cluster.now_ns();
+    /// Gives the disk of a machine to its user.
+    fn give_disk(&mut self, host: usize, user: u32) -> Result<(), Stop> {
+        if user == 0 {
+            return Ok(());
+        }
+        let reply = self.ask_as_root(host, &Program::shell(&format!("chown {user}:{user} ."), ""), SETUP_MAX)?;
+        reply.map(drop).or_else(|why| Self::fail("files", format!("cannot give the disk to its user: {why}")))
+    }
+
+    /// Waits until a program can be used.
+    pub fn wait_until_ready(&mut self, node: usize, until_ns: u64) -> Result<Reply<()>, Stop> {
+        let quiet_ns = self.after(QUIET_START);
         loop {
-            let is_gone = self.servers[node].program.is_none() && !self.cluster.is_running(node as HostId);
-            let has_ended = is_gone || self.servers[node].has_failed;
-            let listens = self.cluster.listens(node as HostId);
-            let ports = &self.servers[node].ports;
-            let missing = ports.iter().find(|port| !listens.contains(port));
-            let now_ns = self.cluster.now_ns();
-            let why = match &description.ready {
-                _ if has_ended => "the program has ended".to_owned(),
-                Some(ready) => {
-                    let program = command(self.system, ready, &[("NODE", &description.name)]);
-                    match self.ask(node, &program, ANSWER_MAX)? {
-                        Ok(_) => break,
-                        Err(why) => format!("`{ready}` fails: {why}"),
-                    }
-                }
-                None if missing.is_some() => format!(
-                    "it does not listen on port {}; if only some machines do, the key `ready` can say when it works",
-                    missing.unwrap_or(&0)
-                ),
-                None if !listens.is_empty() || now_ns >= began_ns + QUIET_START.0 => break,
-                None => "it listens on no port".to_owned(),
+            let Err(why) = self.is_ready(node, quiet_ns)? else {
+                self.fact(node, Fact::Ready {});
+                return Ok(Ok(()));
             };
-            if has_ended || self.cluster.now_ns() >= until_ns {
-                let last = &self.servers[node].last_line;
-                return Ok(Err(if last.is_empty() { why } else { format!("{why}; its log ends with `{last}`") }));
+            let left_ns = until_ns.saturating_sub(self.cluster.now_ns());
+            if left_ns == 0 || self.servers[node].program.is_none() && !self.will_start(node) {
+                let last =
+                    self.servers[node].words.reason().map(|line| format!("; its log ends with `{}`", shown(&line)));
+                return Ok(Err(why + &last.unwrap_or_default()));
             }
-            let next_ns = (self.cluster.now_ns() + AGAIN.0).min(until_ns);
-            self.go_on(next_ns, &|_| false)?;
+            self.pause(Nanos(left_ns.min(AGAIN.0)))?;
         }
-        self.fact(node, Fact::Ready {});
-        Ok(Ok(()))
     }
 
-    /// Starts the clients.
-    pub fn start_clients(&mut self) -> Result<(), Stop> {
-        for number in 0..self.system.client.count {
-            let Some(program) = operations(self.plan, number) else { return Ok(()) };
-            let id = self.run_client(number as usize, &program)?;
-            self.clients.started(number as usize, id);
-        }
-        Ok(())
-    }
-}
-
-/// The end of a command's output, on one line.
-pub fn last_words(output: &str) -> String {
-    let lines: Vec<&str> = output.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
-    match &lines[lines.len().saturating_sub(3)..] {
-        [] => "it printed nothing".to_owned(),
-        last => last.join(" / "),
+    /// Whether a program can be used now. One without a port can from `quiet_ns` on.
+    fn is_ready(&mut self, node: usize, quiet_ns: u64) -> Result<Reply<()>, Stop> {
+        let (server, listens) = (&self.servers[node], self.cluster.listens(node as HostId));
+        let missing = server.ports.iter().find(|port| !listens.contains(port));
+        Ok(match (&self.system.nodes[node].ready, missing) {
+            _ if server.program.is_none() => Err("the program has ended".to_owned()),
+            (Some(ready), _) => {
+                let reply = self.ask(node, &of_node(self.system, &self.settings, node, ready), ANSWER_MAX)?;
+                reply.map(drop).map_err(|why| format!("`{}` fails: {why}", shown(ready)))
+            }
+            (None, Some(port)) => Err(format!(
+                "it does not listen on port {port}; if only some machines do, the key `ready` can say when it works"
+            )),
+            (None, None) if listens.is_empty() && self.cluster.now_ns() < quiet_ns => {
+                Err("it listens on no port".to_owned())
+            }
+            (None, None) => Ok(()),
+        })
     }
 }

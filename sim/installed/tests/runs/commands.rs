@@ -1,59 +1,14 @@
-//! The commands on small systems of installed programs. Their program is `keeper`.
+//! The commands, the isolation of programs, and that runs repeat.
 
 use std::{
     fs,
     net::{TcpListener, UdpSocket},
     os::unix::net::UnixListener,
     path::{Path, PathBuf},
-    process::{Command, Output, Stdio},
+    process::{Command, Stdio},
 };
 
-use tempfile::TempDir;
-
-/// A folder with `keeper` and a system file.
-struct Folder(TempDir);
-
-const CLIENT: &str = r#"
-[client]
-write = "/here/keeper set db $KEY $VALUE"
-read = "/here/keeper get db $KEY"
-remove = "/here/keeper del db $KEY"
-dump = "/here/keeper dump $NODE"
-
-[run]
-time = "10s"
-"#;
-
-impl Folder {
-    fn new(system: &str) -> Self {
-        let folder = tempfile::tempdir().expect("a folder can be made");
-        for (name, program) in [("keeper", env!("CARGO_BIN_EXE_keeper")), ("prisoner", env!("CARGO_BIN_EXE_prisoner"))]
-        {
-            fs::copy(program, folder.path().join(name)).expect("the folder is writable");
-        }
-        fs::write(folder.path().join("system.toml"), system).expect("the folder is writable");
-        Self(folder)
-    }
-
-    /// A system of one server.
-    fn with_server(arguments: &str) -> Self {
-        Self::new(&format!("[node.db]\ncommand = \"/here/keeper serve {arguments}\"\n{CLIENT}"))
-    }
-
-    fn run(&self, arguments: &[&str]) -> (i32, String) {
-        let output: Output = Command::new(env!("CARGO_BIN_EXE_installed"))
-            .args(arguments)
-            .current_dir(self.0.path())
-            .output()
-            .expect("the program starts");
-        let text = [&output.stdout[..], &output.stderr[..]].concat();
-        (output.status.code().unwrap_or(-1), String::from_utf8_lossy(&text).into_owned())
-    }
-
-    fn path(&self, name: &str) -> PathBuf {
-        self.0.path().join(name)
-    }
-}
+use crate::folder::{CLIENT, Folder};
 
 fn failures(folder: &Path) -> Vec<PathBuf> {
     let files = fs::read_dir(folder.join("target/reenact")).into_iter().flatten().flatten();
@@ -91,14 +46,14 @@ fn a_store_without_syncs_loses_writes_and_the_failure_repeats() {
             );
             fs::write(folder.path("plan.toml"), plan).expect("the folder is writable");
             let (status, text) = folder.run(&["replay", "plan.toml"]);
-            assert!(status == 0 || text.contains("lost-write") || text.contains("lost-removal"), "{text}");
+            assert!(status == 0 || text.contains("was confirmed"), "{text}");
             lost += status;
         }
         assert!(lost >= 6, "only {lost} of 8 power losses lost something after {steps}");
     }
     let (status, text) = folder.run(&["run", "system.toml", "--seeds", "1..20"]);
     assert_eq!(status, 1, "{text}");
-    let failures = failures(folder.0.path());
+    let failures = failures(folder.root());
     let names: Vec<&str> = failures.iter().filter_map(|path| path.to_str()).collect();
     let (status, text) = folder.run(&[&["replay"], &names[..]].concat());
     assert!(status == 0 && text.contains("as recorded"), "{text}");
@@ -186,7 +141,7 @@ fn other_files_in_the_folder_change_nothing() {
     fs::write(folder.path("plan.toml"), plan).expect("the folder is writable");
     let trace = || folder.run(&["replay", "plan.toml"]).1;
     let before = trace();
-    fs::write(folder.path("output of another command"), "text").expect("the folder is writable");
+    folder.write("output of another command", "text");
     fs::remove_file(folder.path("prisoner")).expect("the file is there");
     assert!(before.contains("trace"), "{before}");
     assert_eq!(trace(), before);
@@ -203,7 +158,7 @@ fn the_caller_changes_nothing() {
     let run_after = |preparation: &str| {
         let script = format!("{preparation}\nexec \"$0\" replay plan.toml --log info 2>&1");
         let mut shell = Command::new("bash");
-        shell.args(["-c", &script, env!("CARGO_BIN_EXE_installed")]).current_dir(folder.0.path());
+        shell.args(["-c", &script, env!("CARGO_BIN_EXE_installed")]).current_dir(folder.root());
         let output = shell.output().expect("the shell starts");
         assert!(output.status.success(), "{preparation}: {}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8_lossy(&output.stdout).into_owned()
@@ -229,10 +184,11 @@ fn programs_reach_nothing_outside() {
     let _datagrams = UdpSocket::bind(("127.0.0.1", port)).expect("the port is free for UDP, too");
     let _socket = UnixListener::bind(folder.path("socket")).expect("the folder is writable");
     fs::write(folder.path("file"), "text").expect("the folder is writable");
-    let place = folder.0.path().display();
+    let place = folder.root().display();
     for user in ["", "user"] {
         let system = format!(
-            "[node.cell]\ncommand = 'sleep infinity'\n[client]\ncommand = '/here/prisoner {port} {place} {user}'\n\
+            "[node.cell]\ncommand = '/here/keeper serve log'\n\
+             [client]\ncommand = './keeper get cell a && /here/prisoner {port} {place} {user}'\n\
              [run]\ntime = '1s'\nfaults = ['clock']\nalarms = ['REACHED']\n"
         );
         fs::write(folder.path("system.toml"), system).expect("the folder is writable");
@@ -255,7 +211,7 @@ fn a_server_without_timeouts_waits_for_ever_on_a_forgotten_connection() {
     let run = |kind: &str, at: &str| {
         let plan = format!(
             "reenact = 1\nscenario = \"faults\"\nseed = \"1\"\nsystem = '''\n[node.db]\ncommand = \"/here/keeper serve log\"\n\
-             [client]\ncommand = \"bash -c 'exec 3<>/dev/tcp/db/7000; sleep 3'\"\ndump = \"/here/keeper dump db\"\n'''\n\
+             [client]\ncommand = \"bash -c 'exec 3<>/dev/tcp/db/7000; printf a >&3; sleep 3'\"\ndump = \"/here/keeper dump db\"\n'''\n\
              steps = [{{ at = \"{at}\", do = \"{kind}\", from = \"client\", to = \"db\" }}]\n"
         );
         fs::write(folder.path("plan.toml"), plan).expect("the folder is writable");
@@ -277,7 +233,7 @@ fn a_killed_command_leaves_no_process() {
          [client]\ncommand = 'while :; do /here/keeper get db key >/dev/null 2>&1; done'\n[run]\ntime = '9h'\n",
     );
     let mut command = Command::new(env!("CARGO_BIN_EXE_installed"));
-    let run = command.args(["run", "system.toml", "--seed", "1"]).current_dir(folder.0.path()).stdout(Stdio::null());
+    let run = command.args(["run", "system.toml", "--seed", "1"]).current_dir(folder.root()).stdout(Stdio::null());
     let mut run = run.spawn().expect("the program starts");
     let is_there = || {
         let processes = fs::read_dir("/proc").expect("there is /proc").flatten();

@@ -1,0 +1,188 @@
+//! Finds the line of a log that says why a program has ended, and the part of it that stays the same in every run.
+//!
+//! Fingerprints need this part: it keeps different bugs apart, and the runs with one bug together.
+
+use std::collections::VecDeque;
+
+use serde_json::Value;
+
+/// The lines that are kept. A crash report can have thousands.
+const LINES_MAX: usize = 4000;
+
+/// Lines that are older than the last one by this time do not belong to the end.
+const BURST_NS: u64 = 1_000_000_000;
+
+/// The characters of a line in a message, and in a fingerprint.
+const SHOWN_MAX: usize = 400;
+const CAUSE_MAX: usize = 100;
+
+/// Words that begin the report of a crash. The first line with one has the cause, and later ones its effects.
+const CRASHES: [&str; 5] = ["panic", "assert", "unrecoverable", "fatal error", "crashed"];
+
+/// Words of errors, the most telling ones first. The last line with one has the cause.
+const ERRORS: [&[&str]; 3] = [
+    &["caused by"],
+    &["fatal", "emerg"],
+    &["error", "exception", "fail", "cannot", "can't", "could not", "not found", "bad ", "corrupt", "invalid"],
+];
+
+/// Words of lines that name no cause, although they have one of the words above.
+const NOISE: [&str; 2] = ["warn", "exiting"];
+
+/// Messages of shells and interpreters about a program that is missing or cannot work, and of servers about a login.
+const MISTAKES: [&str; 14] = [
+    "no module named",
+    "can't open file",
+    "cannot find module",
+    "could not find or load main class",
+    "unable to access jarfile",
+    "error while loading shared libraries",
+    "sh: 0: cannot open",
+    "command not found",
+    "syntax error:",
+    "syntaxerror:",
+    "nameerror:",
+    "importerror:",
+    "authentication required",
+    "authentication failed",
+];
+
+/// The latest lines of a program, with their times.
+#[derive(Default)]
+pub struct LastWords(VecDeque<(u64, String)>);
+
+impl LastWords {
+    /// The program has printed a line.
+    pub fn note(&mut self, at_ns: u64, line: &str) {
+        if !line.trim().is_empty() {
+            self.0.push_back((at_ns, line.chars().take(10 * SHOWN_MAX).collect()));
+        }
+        while self.0.front().is_some_and(|(first_ns, _)| first_ns + BURST_NS < at_ns && self.0.len() > 1)
+            || self.0.len() > LINES_MAX
+        {
+            self.0.pop_front();
+        }
+    }
+
+    /// Forgets the lines unless the last one has come shortly before this time.
+    pub fn keep_if_recent(&mut self, now_ns: u64) {
+        if self.0.back().is_some_and(|(at_ns, _)| at_ns + 5 * BURST_NS < now_ns) {
+            self.0.clear();
+        }
+    }
+
+    /// The line that names an error.
+    pub fn error(&self) -> Option<String> {
+        let has = |line: &str, words: &[&str]| words.iter().any(|word| line.contains(word));
+        // Stack traces are indented.
+        let lines = self.0.iter().map(|(_, line)| (line, line.to_lowercase()));
+        let lines: Vec<_> = lines.filter(|(line, _)| !line.starts_with([' ', '\t'])).collect();
+        if let Some(first) = lines.iter().position(|(_, lower)| has(lower, &CRASHES)) {
+            // A headline has its details on the next line.
+            let is_headline = cause(lines[first].0).split(' ').count() < 3 || lines[first].0.ends_with(':');
+            let next = lines.get(first + 1).filter(|_| is_headline).map_or("", |(next, _)| next);
+            return Some(format!("{} {next}", lines[first].0).trim_end().to_owned());
+        }
+        let last = |words: &&[&str]| lines.iter().rfind(|(_, lower)| has(lower, words) && !has(lower, &NOISE));
+        ERRORS.iter().find_map(last).map(|(line, _)| (*line).clone())
+    }
+
+    /// The line that names an error, or else the last one.
+    pub fn reason(&self) -> Option<String> {
+        self.error().or_else(|| self.0.back().map(|(_, line)| line.trim().to_owned()))
+    }
+
+    /// Whether a runtime has reported a panic. Such programs end with a status, not by a signal.
+    pub fn has_panic(&self) -> bool {
+        let is_one = |line: &str| {
+            line.starts_with("panic: ") || line.starts_with("fatal error: ") || line.contains(" panicked at ")
+        };
+        self.0.iter().any(|(_, line)| is_one(line))
+    }
+}
+
+/// The end of a command's output, on one line.
+pub fn of_output(output: &str) -> String {
+    let mut words = LastWords::default();
+    output.lines().for_each(|line| words.note(0, line));
+    let last: Vec<&str> = words.0.iter().skip(words.0.len().saturating_sub(3)).map(|(_, line)| line.trim()).collect();
+    match words.error() {
+        None if last.is_empty() => "it printed nothing".to_owned(),
+        Some(error) if !last.contains(&error.trim()) => shown(&error),
+        _ => last.iter().map(|line| shown(line)).collect::<Vec<_>>().join(" / "),
+    }
+}
+
+/// A line as messages show it.
+pub fn shown(line: &str) -> String {
+    line.chars().filter(|c| !c.is_control()).take(SHOWN_MAX).collect()
+}
+
+/// Whether a message is about a mistake of the set-up, and not about the system.
+pub fn names_a_mistake(message: &str) -> bool {
+    let lower = message.to_lowercase();
+    let is_of_shell = lower.contains("sh: ") && (lower.contains(": not found") || lower.contains(".sh: no such file"));
+    is_of_shell || MISTAKES.iter().any(|words| lower.contains(words))
+}
+
+/// The words of a line that do not change from run to run: it has no time, no number and no quoted value.
+pub fn cause(line: &str) -> String {
+    const TIMES: &str = "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec Mon Tue Wed Thu Fri Sat Sun UTC GMT";
+    let message = message(line);
+    let parts: Vec<&str> = message.split('"').step_by(2).collect();
+    let unquoted = parts.join("\"…\"");
+    let is_word = |word: &&str| word.contains(char::is_alphabetic) || word.contains('…');
+    let words = unquoted.split_whitespace().filter(|word| !word.contains(char::is_numeric)).filter(is_word);
+    let words: Vec<&str> =
+        words.skip_while(|word| TIMES.split(' ').any(|time| word.trim_matches('[') == time)).collect();
+    let text: String = words.join(" ").chars().filter(|c| !c.is_control()).take(CAUSE_MAX).collect();
+    text.trim_end_matches([' ', '.', ':', ';', ',']).to_owned()
+}
+
+/// The message of a structured log line, or else the whole line.
+fn message(line: &str) -> String {
+    if let Ok(Value::Object(fields)) = serde_json::from_str(line) {
+        let texts = ["msg", "message", "error", "err"].into_iter().filter_map(|key| fields.get(key)?.as_str());
+        return texts.collect::<Vec<_>>().join(": ");
+    }
+    let quoted = line.split_once("msg=\"").and_then(|(_, rest)| rest.split('"').next());
+    quoted.unwrap_or(line).to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn cause_of(log: &str) -> String {
+        let mut words = LastWords::default();
+        log.lines().for_each(|line| words.note(0, line));
+        cause(&words.reason().expect("the log has a line"))
+    }
+
+    #[test]
+    fn a_cause_has_no_time_and_no_value() {
+        for (log, wanted) in [
+            ("16:M 14 Nov 2023 22:13:23.768 # Unrecoverable error: bad file.", "Unrecoverable error: bad file"),
+            ("9:S 2 Dec 2023 # Unrecoverable error: bad file \"a b,c 1\".", "Unrecoverable error: bad file \"…\""),
+            (r#"{"level":"fatal","ts":17.5,"msg":"no log","error":"gap at 17"}"#, "no log: gap at"),
+            ("time=17 level=error msg=\"cannot open db-1\" id=a", "cannot open"),
+            ("panic: index 7 is gone\n\ngoroutine 1:\nmain.fail(0x1)\n\tmain.go:3", "panic: index is gone"),
+            ("=== ASSERTION FAILED ===\n==> a.c:12 'ok' is not true\nerrors:0", "ASSERTION FAILED 'ok' is not true"),
+            ("ERROR no start\nCaused by: Empty: no snapshot\n\tat A.b\nERROR Exiting", "Caused by: Empty: no snapshot"),
+            ("Error: Cannot find module 'dep'\n    at load\nNode.js v20", "Error: Cannot find module 'dep'"),
+            ("WARNING a save may fail\nlisten: address in use", "listen: address in use"),
+        ] {
+            assert_eq!(cause_of(log), wanted, "{log}");
+        }
+    }
+
+    #[test]
+    fn an_old_error_is_not_the_cause() {
+        let mut words = LastWords::default();
+        words.note(0, "error: cannot reach a peer");
+        words.note(2 * BURST_NS, "giving up");
+        assert_eq!(words.reason().as_deref(), Some("giving up"));
+        words.keep_if_recent(10 * BURST_NS);
+        assert_eq!(words.reason(), None);
+    }
+}

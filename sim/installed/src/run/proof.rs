@@ -1,0 +1,86 @@
+//! Decides whether a run without a violation has proved anything, and counts what it has judged.
+
+use std::collections::BTreeMap;
+
+use harness::{run::Failure, verdict::Class};
+
+use super::{Stop, World};
+use crate::{facts::Function, orders::Kind, summary};
+
+/// Of the operations of a kind that begin while no fault lasts, one in so many must succeed.
+const CALM_SHARE: u64 = 10;
+
+/// Fewer such operations say nothing: a system needs some time after each fault.
+const CALM_MIN: u64 = 5;
+
+impl World<'_> {
+    /// Ends a run that has tested too little.
+    pub fn demand_proof(&mut self) -> Result<(), Stop> {
+        self.demand_log_files()?;
+        if self.system.client.count > 0 && !self.has_talked() {
+            let words = self.clients.all.iter().find_map(|client| client.words.reason());
+            let words = words.map(|words| format!("; it printed `{}`", crate::last_words::shown(&words)));
+            let problem = "the client never talked to a machine, so the run proves nothing";
+            return Self::fail("client-works", format!("{problem}{}", words.unwrap_or_default()));
+        }
+        self.demand_final_read(self.has_writes())?;
+        if self.system.client.is_linearizable && self.clients.operations == 0 {
+            return Self::fail("data-judged", "the file asks for `linearizable`, but the client prints no operations");
+        }
+        let unarmed =
+            |detail| Err(Stop::Failed(Failure { class: Class::Unarmed, check: "operations-succeed", detail }));
+        // The trial has shown that the operations of clients with orders work.
+        if let Some(problem) = self.never_worked().filter(|_| !self.clients.were_tried) {
+            return unarmed(problem);
+        }
+        for (function, counts) in &self.clients.counts {
+            if counts.calm >= CALM_MIN && counts.calm_succeeded * CALM_SHARE < counts.calm {
+                let (succeeded, all, function) = (counts.calm_succeeded, counts.calm, function.as_str());
+                let error = counts.error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
+                return unarmed(format!(
+                    "while no fault lasted, only {succeeded} of {all} {function}s succeeded{error}"
+                ));
+            }
+        }
+        self.note_gaps();
+        Ok(())
+    }
+
+    fn has_writes(&self) -> bool {
+        self.clients.counts.iter().any(|(function, counts)| *function != Function::Read && counts.succeeded > 0)
+    }
+
+    /// Notes the promises that this system file gives no way to judge.
+    fn note_gaps(&mut self) {
+        let (file, has_operations) = (&self.system.client, self.clients.operations > 0);
+        let has_reads = self.clients.counts.contains_key(&Function::Read)
+            || self.clients.all.iter().any(|client| client.has(Kind::Read));
+        let gaps = [
+            (file.count == 0, "the data: the system file has no client"),
+            (
+                file.count > 0 && !has_operations,
+                "the data: the client prints no operations, so only its own verdict counts",
+            ),
+            (has_operations && !self.has_writes(), "writes: the client makes none"),
+            (has_operations && file.dump.is_none(), "keys that no client knows: only `dump` shows them"),
+            (
+                has_reads && !file.is_linearizable && !self.settings.are_reads_fresh,
+                "whether reads during the run are stale: `linearizable = true` judges that",
+            ),
+            (
+                file.command.is_some() && (file.write.is_some() || file.remove.is_some()),
+                "`write` and `remove` of the file: `command` replaces them",
+            ),
+            (self.plan.steps.is_empty(), "faults: the plan has none"),
+        ];
+        self.gaps.extend(gaps.into_iter().filter(|(applies, _)| *applies).map(|(_, gap)| gap.to_owned()));
+    }
+
+    /// The counts for the [summary](crate::summary) of runs.
+    pub fn counts(&self) -> BTreeMap<String, u64> {
+        let sum = |count: fn(&super::operations::Counts) -> u64| self.clients.counts.values().map(count).sum();
+        let operations =
+            [sum(|all| all.succeeded), sum(|all| all.failed), sum(|all| all.begun - all.succeeded - all.failed)];
+        summary::counts(operations, &self.recorder.tallies(), &self.gaps)
+    }
+}

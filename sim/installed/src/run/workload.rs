@@ -1,0 +1,101 @@
+//! Draws the operations of the clients that take orders.
+//!
+//! The next write of a key hides the loss of the one before. So half of the keys are written at most once, at times
+//! that are spread over the run.
+
+use harness::{Plan, Seed, Stream, plan::Nanos};
+use linux::kernel::EPOCH_NS;
+
+use crate::{
+    description::settings::Settings,
+    orders::{Kind, Order, Request},
+    system::Installed,
+};
+
+/// The mean number of operations between two pauses. They follow each other at once, so that a fault soon after an
+/// answer is likely.
+const BURST: u64 = 8;
+
+/// The operations of a run.
+pub struct Workload {
+    stream: Stream,
+    /// The names of the machines with data.
+    nodes: Vec<String>,
+    every: Nanos,
+    time: Nanos,
+    /// The keys with lower numbers than this are written again and again.
+    busy_keys: u64,
+    /// The number of keys that are written once, and of those that were.
+    once_keys: u64,
+    used_keys: u64,
+    values: u64,
+}
+
+/// The name of a key.
+pub fn key(number: u64) -> String {
+    format!("k{number}")
+}
+
+impl Workload {
+    pub fn new(plan: &Plan<Installed>, settings: &Settings) -> Self {
+        let (system, keys) = (&plan.setup, plan.setup.client.keys);
+        Self {
+            stream: Seed::new(plan.seed).split("client").stream(),
+            nodes: settings.holders().into_iter().map(|node| system.nodes[node].name.clone()).collect(),
+            every: system.client.every,
+            time: system.limits.time,
+            busy_keys: keys.div_ceil(2),
+            once_keys: keys / 2,
+            used_keys: 0,
+            values: 0,
+        }
+    }
+
+    /// A value that no other write has.
+    pub fn value(&mut self, client: usize) -> String {
+        self.values += 1;
+        format!("v{client}-{}", self.values)
+    }
+
+    /// A key that no other write has, if one is left.
+    pub fn unused_key(&mut self) -> Option<String> {
+        (self.used_keys < self.once_keys).then(|| {
+            self.used_keys += 1;
+            key(self.busy_keys + self.used_keys - 1)
+        })
+    }
+
+    /// The next order of a client with these kinds of operations. The work has begun at `began_ns`.
+    pub fn burst(&mut self, client: usize, kinds: &[Kind], began_ns: u64, now_ns: u64) -> Order {
+        let weight = |kind: &Kind| match kind {
+            Kind::Write => 5,
+            Kind::Read => 4,
+            Kind::Remove => 1,
+        };
+        let kinds: Vec<Kind> = kinds.iter().flat_map(|kind| [*kind].repeat(weight(kind))).collect();
+        let pause_max = self.every.0.saturating_mul(2 * BURST);
+        // An order is drawn about one pause before its time.
+        let passed = u128::from((now_ns - began_ns).saturating_add(pause_max));
+        let allowed = (u128::from(self.once_keys) * passed / u128::from(self.time.0.max(1))) as u64;
+        let mut requests = Vec::new();
+        while requests.is_empty() || !self.stream.ratio(1, BURST) {
+            let kind = *self.stream.pick(&kinds).expect("the client has an operation");
+            let is_once = kind == Kind::Write && self.used_keys <= allowed && self.stream.ratio(1, 2);
+            let keys = self.busy_keys + if kind == Kind::Read { self.used_keys } else { 0 };
+            let once = if is_once { self.unused_key() } else { None };
+            let key = once.unwrap_or_else(|| key(self.stream.below(keys)));
+            let node = self.stream.pick(&self.nodes).expect("a machine has data").clone();
+            requests.push(Request { kind, key, value: (kind == Kind::Write).then(|| self.value(client)), node });
+        }
+        let seconds = |ns: u64| ns as f64 / 1e9;
+        let until = Some(seconds(EPOCH_NS) + seconds(began_ns) + seconds(self.time.0));
+        Order { pause: seconds(self.stream.below(pause_max.max(1))), until, requests }
+    }
+
+    /// As many operations as a client makes in a run, without pauses.
+    pub fn whole(&mut self, client: usize, kinds: &[Kind]) -> Vec<Order> {
+        let bursts = (self.time.0 / self.every.0.max(1_000_000)).div_ceil(BURST);
+        let burst = |_| Order { pause: 0.0, until: Some(f64::MAX), ..self.burst(client, kinds, 0, self.time.0) };
+        (0..bursts).map(burst).collect()
+    }
+}

@@ -1,0 +1,88 @@
+//! A small store and its client. Tests put it through faults as an installed program.
+//!
+//! ```text
+//! keeper serve FILE [--SWITCH]   # a switch breaks one promise; see `server`
+//! keeper relay HOST              # a second machine, which passes all requests on
+//! keeper set HOST KEY VALUE      # also: get HOST KEY, del HOST KEY, dump HOST
+//! keeper work                    # a client that chooses its operations, and prints them
+//! ```
+
+#![allow(clippy::print_stdout, clippy::print_stderr, reason = "a program")]
+
+mod server;
+
+use std::{
+    env,
+    io::{self, Write as _},
+    net::TcpStream,
+    process::ExitCode,
+    time::{Duration, Instant},
+};
+
+use serde_json::json;
+
+const PORT: u16 = 7000;
+
+fn main() -> ExitCode {
+    let arguments: Vec<String> = env::args().skip(1).collect();
+    let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
+    let result = match words[..] {
+        ["serve", file] => server::serve(file, ""),
+        ["serve", file, switch] => server::serve(file, switch.trim_start_matches('-')),
+        ["relay", host] => server::relay(host),
+        ["work"] => work(),
+        [command, host, ref words @ ..] => {
+            ask(host, &[&[command], words].concat().join("\t")).map(|answer| println!("{answer}"))
+        }
+        _ => Err(io::Error::other("usage: keeper serve|relay|work|set|get|del|dump …")),
+    };
+    match result {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("{error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Sends a request, whose words have tabs between them.
+fn ask(host: &str, request: &str) -> io::Result<String> {
+    let connection = TcpStream::connect((host, PORT))?;
+    connection.set_read_timeout(Some(Duration::from_secs(2)))?;
+    (&connection).write_all(format!("{request}\n").as_bytes())?;
+    let answer = io::read_to_string(&connection)?;
+    let error = || io::Error::other(if answer.is_empty() { "the answer is incomplete" } else { &answer });
+    answer.strip_suffix("\nok\n").map(str::to_owned).ok_or_else(error)
+}
+
+/// A client as the manual describes it. Its keys have spaces, and its values are numbers.
+fn work() -> io::Result<()> {
+    let variable = |name| env::var(name).map_err(io::Error::other);
+    let seconds: f64 = variable("SECONDS_TO_RUN")?.parse().map_err(io::Error::other)?;
+    let (nodes, start) = (variable("NODES")?, Instant::now());
+    for (number, node) in (0u64..).zip(nodes.split(' ').cycle()) {
+        if start.elapsed().as_secs_f64() >= seconds {
+            break;
+        }
+        let key = format!("key {}", number / 7);
+        let (function, value, request) = match number % 7 {
+            0 | 2 => ("write", json!(number), format!("set\t{key}\t{number}")),
+            5 if number % 2 == 0 => ("write", json!(null), format!("del\t{key}")),
+            _ => ("read", json!(null), format!("get\t{key}")),
+        };
+        let say = |kind, value| {
+            println!("{}", json!({"process": 0, "type": kind, "f": function, "key": key, "value": value}))
+        };
+        say("invoke", value.clone());
+        match ask(node, &request) {
+            Ok(found) if function == "read" => say("ok", json!(Some(found).filter(|found| !found.is_empty()))),
+            Ok(_) => say("ok", value),
+            Err(error) => {
+                eprintln!("{error}");
+                say("info", value);
+            }
+        }
+        std::thread::sleep(Duration::from_millis(40));
+    }
+    Ok(())
+}

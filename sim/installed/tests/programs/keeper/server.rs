@@ -1,0 +1,144 @@
+//! The server. It answers one request for each connection, and its file has one change a line.
+//!
+//! | switch | broken promise |
+//! |---|---|
+//! | `lazy` | it answers before a change is on the disk |
+//! | `loses` | a start loses the last five writes |
+//! | `brings-back` | a start undoes removals |
+//! | `invents` | after a restart, missing keys have a value |
+//! | `stale` | every third read returns the value before the last write |
+//! | `late` | after a restart, each answer takes ten seconds |
+//! | `differs` | some writes get no answer, and the relay never shows them |
+//! | `refuses` | after a restart, it refuses writes |
+//! | `forgets` | after a restart, it confirms writes and drops them |
+//! | `rarely` | it refuses all but the first requests, for five seconds after each start |
+//! | `child-crashes` | after a restart, a child dies of SIGSEGV |
+//! | `ends` | after a restart, it ends at the first read |
+//! | `complains` | after a restart, it prints a long line that ends with `corrupt` |
+
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    io::{self, BufRead as _, BufReader, Write as _},
+    net::TcpListener,
+    process::Command,
+    time::{Duration, Instant},
+};
+
+use crate::{PORT, ask};
+
+type Contents = BTreeMap<String, String>;
+
+struct Server<'a> {
+    switch: &'a str,
+    is_restarted: bool,
+    log: File,
+    contents: Contents,
+    /// The value of each key before its last change.
+    earlier: Contents,
+    /// The contents without the writes that got no answer.
+    answered: Contents,
+    requests: u64,
+    start: Instant,
+}
+
+pub fn serve(file: &str, switch: &str) -> io::Result<()> {
+    let known = fs::read_to_string(file);
+    let is_restarted = known.is_ok();
+    // The last line is incomplete if the power went while it was written.
+    let known = known.unwrap_or_default();
+    let mut lines: Vec<&str> = known.split_inclusive('\n').filter(|line| line.ends_with('\n')).collect();
+    match switch {
+        "loses" => {
+            (0..5).for_each(|_| drop(lines.iter().rposition(|line| line.starts_with("set")).map(|at| lines.remove(at))))
+        }
+        "brings-back" => lines.retain(|line| !line.starts_with("del")),
+        "child-crashes" if is_restarted => drop(Command::new("sh").args(["-c", "kill -SEGV $$"]).status()),
+        "complains" if is_restarted => println!("{} corrupt", "-".repeat(5000)),
+        _ => {}
+    }
+    let mut contents = Contents::new();
+    lines.iter().for_each(|line| change(&mut contents, line));
+    fs::write("new", lines.concat())?;
+    File::open("new")?.sync_all()?;
+    fs::rename("new", file)?;
+    File::open(".")?.sync_all()?;
+    let log = File::options().append(true).open(file)?;
+    println!("ready with {} keys", contents.len());
+    let (earlier, answered, start) = (contents.clone(), contents.clone(), Instant::now());
+    let mut server = Server { switch, is_restarted, log, contents, earlier, answered, requests: 0, start };
+    listen(|request| server.answer(request))
+}
+
+/// Passes all requests on to another machine.
+pub fn relay(host: &str) -> io::Result<()> {
+    listen(|request| Ok(ask(host, &format!("relayed\t{}", request.trim_end())).map_err(|error| error.to_string())))
+}
+
+/// Gives each request its answer or its refusal.
+fn listen(mut answer: impl FnMut(&str) -> io::Result<Result<String, String>>) -> io::Result<()> {
+    for connection in TcpListener::bind(("0.0.0.0", PORT))?.incoming() {
+        let connection = connection?;
+        let mut request = String::new();
+        if BufReader::new(&connection).read_line(&mut request).is_ok() && request.ends_with('\n') {
+            let text = answer(&request)?.map_or_else(|refusal| refusal, |answer| answer + "\nok\n");
+            // The client may have gone.
+            let _ = (&connection).write_all(text.as_bytes());
+        }
+    }
+    Ok(())
+}
+
+impl Server<'_> {
+    fn answer(&mut self, request: &str) -> io::Result<Result<String, String>> {
+        self.requests += 1;
+        let switch = self.switch;
+        let after_restart = if self.is_restarted { switch } else { "" };
+        let (is_relayed, request) = request.strip_prefix("relayed\t").map_or((false, request), |rest| (true, rest));
+        if after_restart == "late" {
+            std::thread::sleep(Duration::from_secs(10));
+        }
+        if switch == "rarely"
+            && (self.is_restarted || self.start.elapsed() > Duration::from_millis(1300))
+            && self.start.elapsed().as_secs() < 5
+        {
+            return Ok(Err("busy".to_owned()));
+        }
+        let contents = if is_relayed { &self.answered } else { &self.contents };
+        let ghost = || Some("ghost".to_owned()).filter(|_| after_restart == "invents");
+        Ok(Ok(match request.trim_end().split('\t').collect::<Vec<_>>()[..] {
+            ["set" | "del", ..] if after_restart == "refuses" => return Ok(Err("read-only".to_owned())),
+            ["set" | "del", ..] if after_restart == "forgets" => String::new(),
+            ["set" | "del", key, ..] => {
+                self.log.write_all(request.as_bytes())?;
+                if switch != "lazy" {
+                    self.log.sync_data()?;
+                }
+                self.earlier.insert(key.to_owned(), self.contents.get(key).cloned().unwrap_or_default());
+                change(&mut self.contents, request);
+                if switch == "differs" && self.requests.is_multiple_of(3) {
+                    return Ok(Err(String::new()));
+                }
+                change(&mut self.answered, request);
+                String::new()
+            }
+            ["get", _] if after_restart == "ends" => return Err(io::Error::other("fatal: index 17 is damaged")),
+            ["get", key] if switch == "stale" && self.requests.is_multiple_of(3) => {
+                self.earlier.get(key).cloned().unwrap_or_default()
+            }
+            ["get", key] => contents.get(key).cloned().or_else(ghost).unwrap_or_default(),
+            _ => {
+                let entries = contents.clone().into_iter().chain(ghost().map(|ghost| (ghost.clone(), ghost)));
+                entries.map(|(key, value)| format!("{key} {value}\n")).collect()
+            }
+        }))
+    }
+}
+
+fn change(contents: &mut Contents, line: &str) {
+    match line.trim_end().split('\t').collect::<Vec<_>>()[..] {
+        ["set", key, value] => drop(contents.insert(key.to_owned(), value.to_owned())),
+        ["del", key] => drop(contents.remove(key)),
+        _ => {}
+    }
+}

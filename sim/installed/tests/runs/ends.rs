@@ -1,0 +1,132 @@
+//! The ends of programs: each process counts, and different causes stay apart.
+
+use std::fs;
+
+use crate::{folder::Folder, promises::CLOCK};
+
+const RUN: &str = "[run]\ntime = '5s'\nrecovery = '3s'\n";
+
+/// A system whose program is a script.
+fn script(folder: &Folder, text: &str) -> String {
+    folder.write("server.sh", text);
+    format!("[node.db]\ncommand = 'sh /here/server.sh'\n{RUN}")
+}
+
+#[test]
+fn a_crash_counts_while_a_program_stops() {
+    let folder = Folder::new("");
+    for (handler, status, text) in [
+        ("exit 143", 0, "pass"),
+        ("sleep 1; kill -SEGV $$", 1, "dies of SIGSEGV"),
+        ("echo panic: closed twice; exit 2", 1, "it panics while it stops: panic: closed twice"),
+        ("", 0, "ignored SIGTERM"),
+    ] {
+        // The first process ends at once, and its child goes on.
+        folder.write("child.sh", &format!("trap '{handler}' TERM; while :; do sleep 0.1; done"));
+        folder.expect(
+            &script(&folder, "sh /here/child.sh; true"),
+            "{ at = '4.9s', do = 'restart', node = 'db' }",
+            status,
+            text,
+        );
+    }
+}
+
+#[test]
+fn a_crash_of_a_child_counts_from_the_first_start() {
+    let folder = Folder::new("");
+    folder.expect(&script(&folder, "sh -c 'kill -ABRT $$'; sleep 100"), CLOCK, 1, "dies of SIGABRT");
+    folder.expect(&script(&folder, "sh -c 'kill -TERM $$'; sleep 100"), CLOCK, 0, "pass");
+    folder.expect(&script(&folder, "kill -SEGV $$"), CLOCK, 3, "dies of SIGSEGV");
+}
+
+#[test]
+fn the_end_of_a_daemon_counts() {
+    let folder = Folder::new("");
+    let system = script(&folder, "test -e started && exec sleep 100; touch started; (sleep 4; echo gone) &");
+    folder.expect(&system, "{ at = '4s', do = 'kill', node = 'db' }", 1, "gone");
+}
+
+#[test]
+fn a_fault_of_the_disk_excuses_only_its_own_effects() {
+    let folder = Folder::new("");
+    let full = "{ at = '0s', do = 'disk-full', node = 'db', for = '1s' }";
+    let stall = "{ at = '0s', do = 'disk-fault', node = 'db', kind = 'stall' }";
+    let once = |then: &str| format!("test -e /run/once && exec sleep 100; touch /run/once; {then}");
+    let writes = "while echo a > file; do sleep 0.1; done 2>/dev/null";
+    for (server, step, status) in [
+        (once(&format!("{writes}; exit 1")), full, 0),
+        (once(&format!("{writes}; kill -ABRT $$")), full, 0),
+        (once(&format!("{writes}; kill -SEGV $$")), full, 1),
+        (once(&format!("{writes}; sleep 3; exit 1")), full, 1),
+        (once("sleep 2.5; exit 1"), full, 1),
+        (once("sleep 2.5; echo a > file; sync file; exit 1"), stall, 1),
+        (format!("test -e /run/once && exit 1; touch /run/once; {writes}; exit 1"), full, 1),
+    ] {
+        folder.expect(&script(&folder, &server), step, status, if status == 0 { "pass" } else { "ended by itself" });
+    }
+}
+
+#[test]
+fn alarms_see_log_files_and_unfinished_lines() {
+    let folder = Folder::new("");
+    let power_loss = "{ at = '1s', do = 'power-loss', node = 'db' }";
+    for (server, logs, status, text) in [
+        ("sleep 3; printf 'bad page'", "[]", 1, "bad page"),
+        ("sleep 2.5; echo bad page > a.log; rm a.log; echo fine > b.log", "['b.log']", 0, "`no-alarms` judged"),
+        (
+            "mkdir -p l; echo fine >> l/a.log; test -e l/old && echo bad page >> l/a.log; touch l/old; sync",
+            "['l/*.log']",
+            1,
+            "bad page",
+        ),
+        ("exec 3> /tmp/a; sleep 2.5; mv /tmp/a /tmp/b; touch /tmp/a; echo bad page >&3", "['/tmp/a']", 1, "bad page"),
+        ("true", "['none.log']", 3, "never had the file `none.log`"),
+    ] {
+        let system =
+            script(&folder, &format!("{server}; sleep 100")).replace("[run]", &format!("logs = {logs}\n[run]"));
+        folder.expect(&format!("{system}alarms = ['bad*ge']"), power_loss, status, text);
+    }
+}
+
+/// Two machines of one kind. A restart finds `old` broken, and the other release ends at once.
+const TWO_BUGS: &str = "[node.db]\ncount = 2\n\
+    command = 'test -e old && echo $(date) $NODE error: log $$ is torn && exit 1; touch old; sync; sleep 100'\n\
+    upgrade = 'echo $(date) $NODE error: unknown format $$; exit 1'\n\
+    [run]\ntime = '2s'\nfaults = ['kill', 'upgrade']\n";
+
+/// The fingerprints of the plans that `run` has kept.
+fn fingerprints(folder: &Folder) -> Vec<String> {
+    let files = fs::read_dir(folder.path("target/reenact")).expect("runs have failed").flatten();
+    let plans = files.filter(|file| file.path().extension().is_some_and(|ending| ending == "toml"));
+    let lines = |text: String| text.lines().find_map(|line| line.strip_prefix("fingerprint = ").map(str::to_owned));
+    let mut all: Vec<String> = plans.filter_map(|plan| lines(fs::read_to_string(plan.path()).ok()?)).collect();
+    all.sort();
+    all.dedup();
+    all
+}
+
+#[test]
+fn each_cause_has_one_fingerprint() {
+    let folder = Folder::new(TWO_BUGS);
+    let (status, text) = folder.run(&["run", "system.toml", "--seeds", "1..12"]);
+    assert_eq!(status, 1, "{text}");
+    let start = "\"programs-go-on/ended/the program ended by itself";
+    let wanted = [
+        format!("{start}: db: exit: error: log is torn\""),
+        format!("{start}: upgraded db: exit: error: unknown format\""),
+    ];
+    assert_eq!(fingerprints(&folder), wanted);
+}
+
+#[test]
+fn shrinking_keeps_the_cause() {
+    let folder = Folder::new("");
+    folder.write_plan(
+        TWO_BUGS,
+        "{ at = '0s', do = 'kill', node = 'db-2', down = '1.5s' }, { at = '1s', do = 'upgrade', node = 'db-1' }",
+    );
+    let (_, text) = folder.run(&["shrink", "plan.toml", "--out", "small.toml"]);
+    let small = fs::read_to_string(folder.path("small.toml")).unwrap_or_else(|_| panic!("{text}"));
+    assert!(small.contains("do = \"upgrade\"") && !small.contains("do = \"kill\""), "{small}");
+}

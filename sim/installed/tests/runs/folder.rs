@@ -1,0 +1,94 @@
+//! A folder with a system file and the programs of the tests.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use tempfile::TempDir;
+
+/// A client with commands, and a short run.
+pub const CLIENT: &str = r#"
+[client]
+write = "/here/keeper set db $KEY $VALUE"
+read = "/here/keeper get db $KEY"
+remove = "/here/keeper del db $KEY"
+dump = "/here/keeper dump $NODE"
+
+[run]
+time = "10s"
+"#;
+
+/// A node that keeps its promises.
+pub const SERVER: &str = "[node.db]\ncommand = '/here/keeper serve log'\n";
+
+/// The folder.
+pub struct Folder(TempDir);
+
+impl Folder {
+    /// A folder with this text as `system.toml`.
+    pub fn new(system: &str) -> Self {
+        let folder = Self(tempfile::tempdir().expect("a folder can be made"));
+        for (name, program) in [("keeper", env!("CARGO_BIN_EXE_keeper")), ("prisoner", env!("CARGO_BIN_EXE_prisoner"))]
+        {
+            std::os::unix::fs::symlink(program, folder.path(name)).expect("the folder is writable");
+        }
+        folder.write("system.toml", system);
+        folder
+    }
+
+    /// A system of one server.
+    pub fn with_server(arguments: &str) -> Self {
+        Self::new(&format!("[node.db]\ncommand = \"/here/keeper serve {arguments}\"\n{CLIENT}"))
+    }
+
+    /// Runs the program. Returns its status, and all that it has printed.
+    pub fn run(&self, arguments: &[&str]) -> (i32, String) {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_installed"));
+        let output = command.args(arguments).current_dir(self.root()).output().expect("the program starts");
+        let text = [&output.stdout[..], &output.stderr[..]].concat();
+        (output.status.code().unwrap_or(-1), String::from_utf8_lossy(&text).into_owned())
+    }
+
+    /// Runs a plan with a system file and steps. Returns the status, and the output on one line.
+    pub fn replay(&self, system: &str, steps: &str) -> (i32, String) {
+        self.write_plan(system, steps);
+        let (status, text) = self.run(&["replay", "plan.toml"]);
+        (status, text.split_whitespace().collect::<Vec<_>>().join(" "))
+    }
+
+    /// Writes such a plan as `plan.toml`.
+    pub fn write_plan(&self, system: &str, steps: &str) {
+        let system = serde_json::to_string(system).expect("a text is plain data");
+        self.write(
+            "plan.toml",
+            &format!("reenact = 1\nscenario = 'faults'\nseed = '1'\nsystem = {system}\nsteps = [{steps}]\n"),
+        );
+    }
+
+    /// Demands a status and a text from such a plan.
+    #[track_caller]
+    pub fn expect(&self, system: &str, steps: &str, status: i32, text: &str) {
+        let found = self.replay(system, steps);
+        assert!(
+            found.0 == status && found.1.contains(text),
+            "{system}\nwanted {status} and `{text}`, but got {found:?}"
+        );
+    }
+
+    /// Writes a file, with its folders.
+    pub fn write(&self, name: &str, text: &str) {
+        let path = self.path(name);
+        fs::create_dir_all(path.parent().expect("it is in the folder")).expect("the folder is writable");
+        fs::write(path, text).expect("the folder is writable");
+    }
+
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.root().join(name)
+    }
+
+    pub fn root(&self) -> &Path {
+        self.0.path()
+    }
+}

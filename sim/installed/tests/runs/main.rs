@@ -1,0 +1,11 @@
+//! The commands on small systems of installed programs. Their program is `keeper`.
+//!
+//! The tests in `python` need Python, so they belong to the slow check `systems`.
+
+mod commands;
+mod ends;
+mod folder;
+mod promises;
+#[cfg(feature = "systems")]
+mod python;
+mod setup;

@@ -1,0 +1,148 @@
+//! Tests the tester: each switch of `keeper` breaks a promise, and each form of client must notice it.
+
+use crate::folder::{Folder, SERVER};
+
+/// The machine with the data restarts in the middle of the run, or at its very end.
+const MIDDLE: &str = "{ at = '2.5s', do = 'kill', node = 'db', down = '100ms' }";
+const END: &str = "{ at = '2.999s', do = 'kill', node = 'db', down = '100ms' }";
+
+/// A fault that does no harm.
+pub const CLOCK: &str = "{ at = '0s', do = 'clock', node = 'db', by = '1ms' }";
+
+/// The switch, the steps, further keys of the client, the exit status, and the promise that the output names.
+#[rustfmt::skip]
+const SWITCHES: &[(&str, &str, &str, i32, &[&str])] = &[
+    ("", MIDDLE, "linearizable = true", 0, &["`acknowledged` judged", "`machines-agree` judged", "`linearizable` judged"]),
+    ("lazy", "{ at = '2.5s', do = 'power-loss', node = 'db', disk = 'posix' }", "", 1, &["confirmed are still there"]),
+    ("loses", MIDDLE, "", 1, &["confirmed are still there", "was confirmed"]),
+    ("brings-back", END, "", 1, &["confirmed are still there", "its removal was confirmed"]),
+    ("invents", MIDDLE, "", 1, &["confirmed are still there", "which no client has written"]),
+    ("stale", CLOCK, "linearizable = true", 1, &["one order that explains"]),
+    ("late", END, "", 1, &["can soon be used again", "fails although all faults have ended"]),
+    ("differs", CLOCK, "", 1, &["all machines return the same"]),
+    ("refuses", END, "", 1, &["can soon be used again", "no write works", "read-only"]),
+    ("forgets", MIDDLE, "", 1, &["confirmed are still there"]),
+    ("rarely", CLOCK, "", 3, &["while no fault lasted, only"]),
+    ("child-crashes", MIDDLE, "", 1, &["no program ends by itself", "dies of SIGSEGV"]),
+    ("ends", MIDDLE, "", 1, &["no program ends by itself", "index 17 is damaged"]),
+    ("complains", MIDDLE, "", 1, &["no log has a line", "corrupt"]),
+];
+
+const COMMANDS: &str = "write = './keeper set $NODE $KEY $VALUE'\nread = './keeper get $NODE $KEY'\n\
+                        remove = './keeper del $NODE $KEY'";
+
+/// Runs every switch with these keys of the client.
+pub fn every_switch_is_noticed(folder: &Folder, client: &str) {
+    let mut wrong = Vec::new();
+    for (switch, steps, more, status, texts) in SWITCHES {
+        let system = format!(
+            "[node.db]\ncommand = '/here/keeper serve log --{switch}'\n[node.relay]\ncommand = '/here/keeper relay db'\n\
+             [client]\n{client}\n{more}\nkeys = 16\nevery = '20ms'\n[run]\ntime = '3s'\nrecovery = '10s'\nalarms = ['corrupt']\n"
+        );
+        let (found, text) = folder.replay(&system, steps);
+        if found != *status || !texts.iter().all(|wanted| text.contains(wanted)) {
+            wrong.push(format!("`{switch}` gives status {found}: {text}"));
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
+}
+
+#[test]
+fn commands_notice_every_switch() {
+    every_switch_is_noticed(&Folder::new(""), COMMANDS);
+}
+
+#[test]
+fn commands_with_a_dump_notice_every_switch() {
+    every_switch_is_noticed(&Folder::new(""), &format!("{COMMANDS}\ndump = './keeper dump $NODE'"));
+}
+
+#[test]
+fn a_program_notices_every_switch() {
+    every_switch_is_noticed(&Folder::new(""), "command = './keeper work'\nread = './keeper get $NODE \"$KEY\"'");
+}
+
+#[test]
+fn a_program_with_a_dump_notices_every_switch() {
+    every_switch_is_noticed(&Folder::new(""), "command = './keeper work'\ndump = './keeper dump $NODE'");
+}
+
+#[test]
+fn later_writes_do_not_hide_a_loss() {
+    let system = "[node.db]\ncommand = '/here/keeper serve log --loses'\n[client]\nwrite = './keeper set db $KEY $VALUE'\n\
+                  dump = './keeper dump db'\nkeys = 4\nevery = '20ms'\n[run]\ntime = '5s'\nrecovery = '1s'\n";
+    Folder::new("").expect(system, "{ at = '0s', do = 'kill', node = 'db' }", 1, "\"k2\" does not exist");
+}
+
+#[test]
+fn reads_of_a_single_machine_are_fresh_unless_the_file_says_otherwise() {
+    let system =
+        |more| format!("[node.db]\ncommand = '/here/keeper serve log --stale'\n[client]\n{COMMANDS}\nkeys = 4\n{more}");
+    Folder::new("").expect(&system(""), CLOCK, 1, "in a read, ");
+    Folder::new("").expect(
+        &system("linearizable = false"),
+        CLOCK,
+        0,
+        "not judged: whether reads during the run are stale",
+    );
+}
+
+#[test]
+fn a_write_at_the_end_must_be_readable() {
+    let system =
+        format!("[node.db]\ncommand = '/here/keeper serve log --forgets'\n[client]\n{COMMANDS}\n[run]\ntime = '3s'");
+    Folder::new("").expect(&system, END, 1, "was confirmed, but no read returns it");
+}
+
+#[test]
+fn data_of_the_setup_must_stay() {
+    for (switch, status, text) in [("", 0, "`acknowledged` judged"), ("--loses", 1, "although it was \"1\" at first")] {
+        let system = format!(
+            "[node.db]\ncommand = '/here/keeper serve log {switch}'\n[client]\nsetup = './keeper set db a 1'\n\
+             write = './keeper set db $KEY $VALUE'\ndump = './keeper dump db'\n[run]\ntime = '1ms'\nrecovery = '1s'\n"
+        );
+        Folder::new("").expect(&system, "{ at = '0s', do = 'kill', node = 'db' }", status, text);
+    }
+}
+
+#[test]
+fn shards_hold_the_data_together() {
+    let folder = Folder::new("");
+    folder.write("set.sh", "case $KEY in *[02468]) to=db-1 ;; *) to=db-2 ;; esac; ./keeper set $to $KEY $VALUE");
+    let system = |switch, holds| {
+        format!(
+            "[node.db]\ncount = 2\ncommand = '/here/keeper serve log {switch}'\nholds = '{holds}'\n\
+             [node.coordinator]\ncommand = 'sleep 1000'\nholds = 'nothing'\n\
+             [client]\nwrite = 'sh set.sh'\ndump = './keeper dump $NODE'\n[run]\ntime = '5s'\nrecovery = '3s'\n"
+        )
+    };
+    let kill = "{ at = '4s', do = 'kill', node = 'db-2' }";
+    folder.expect(&system("", "part"), kill, 0, "`acknowledged` judged");
+    folder.expect(&system("--loses", "part"), kill, 1, "was confirmed");
+    folder.expect(&system("", "all"), kill, 1, "on db-1, ");
+    folder.expect(&system("", "part").replace("holds = 'nothing'", ""), kill, 3, "`dump` fails for `coordinator`");
+}
+
+#[test]
+fn a_copy_may_catch_up_during_the_recovery() {
+    // For three seconds after the run, this `dump` returns nothing.
+    let system = format!(
+        "{SERVER}[client]\nwrite = './keeper set db $KEY $VALUE'\n\
+         dump = 'case $(date +%S) in 2[234]) ;; *) ./keeper dump db ;; esac'\n[run]\ntime = '1s'\n"
+    );
+    Folder::new("").expect(&system, CLOCK, 0, "`acknowledged` judged");
+    Folder::new("").expect(&format!("{system}recovery = '1s'"), CLOCK, 1, "does not exist");
+}
+
+#[test]
+fn the_summary_says_what_was_not_judged() {
+    let folder = Folder::new("");
+    folder.expect(SERVER, CLOCK, 0, "not judged: the data: the system file has no client");
+    let system = format!("{SERVER}[client]\ncommand = './keeper get db a'\n[run]\ntime = '1s'");
+    folder.expect(&system, CLOCK, 0, "not judged: the data: the client prints no operations");
+    let system = format!(
+        "{SERVER}[node.other]\ncommand = 'sleep 100'\n[client]\nwrite = './keeper set db $KEY $VALUE'\n\
+         read = './keeper get db $KEY'\n[run]\ntime = '1s'"
+    );
+    folder.expect(&system, CLOCK, 0, "not judged: the copy on `other`");
+}

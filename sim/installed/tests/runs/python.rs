@@ -1,0 +1,78 @@
+//! The module for Python, and ordinary projects in Python.
+
+use std::process::Command;
+
+use crate::{
+    folder::{Folder, SERVER},
+    promises::{CLOCK, every_switch_is_noticed},
+};
+
+const CLIENT: &str = include_str!("../programs/keeper/client.py");
+const KILL: &str = "{ at = '0.5s', do = 'kill', node = 'db', down = '100ms' }";
+
+fn system(command: &str) -> String {
+    format!("{SERVER}[client]\ncommand = '{command}'\n[run]\ntime = '1s'\nrecovery = '5s'\n")
+}
+
+#[test]
+fn python_notices_every_switch() {
+    let folder = Folder::new("");
+    folder.write("client.py", CLIENT);
+    every_switch_is_noticed(&folder, "command = 'python3 client.py'");
+}
+
+#[test]
+fn mistakes_of_a_client_name_their_exception() {
+    let folder = Folder::new("");
+    for (client, message) in [
+        (CLIENT.replace("socket.create", "sock.create"), "NameError: name 'sock' is not defined (/here/client.py:9)"),
+        (format!("import nothing\n{CLIENT}"), "No module named 'nothing'"),
+        (CLIENT.replace("    read=lambda key: ask(\"get\", key),\n", ""), "no key can be read at the end"),
+        (
+            "import reenact\nd = {}\nreenact.run(write=d.__setitem__, read=d.get)".to_owned(),
+            "never talked to a machine",
+        ),
+        ("import reenact\nreenact.run()".to_owned(), "has no function"),
+    ] {
+        folder.write("client.py", &client);
+        folder.expect(&system("python3 client.py"), CLOCK, 3, message);
+    }
+    folder.write("client.py", CLIENT);
+    let verify = system("python3 client.py").replace("[run]", "verify = 'python3 verify.py'\n[run]");
+    folder.expect(&verify, CLOCK, 3, "can't open file");
+}
+
+#[test]
+fn a_client_runs_once_and_may_judge_afterwards() {
+    let folder = Folder::new("");
+    let once = "open('/tmp/once', 'x'); print('no line break', end='', flush=True)";
+    folder.write("client.py", &format!("{once}\n{CLIENT}"));
+    folder.expect(&system("python3 client.py"), KILL, 0, "`acknowledged` judged");
+    folder.write("client.py", &format!("{CLIENT}\nraise SystemExit('the books differ')"));
+    folder.expect(&system("python3 client.py"), KILL, 1, "the books differ");
+}
+
+#[test]
+fn a_client_that_never_connects_again_does_not_blame_the_system() {
+    let folder = Folder::new("");
+    let gives_up = "first = ask\nerrors = []\ndef ask(*words):\n    try:\n        assert not errors\n        return first(*words)\n    \
+                    except OSError:\n        errors.append(1)\n        raise\nreenact.run(";
+    folder.write("client.py", &CLIENT.replace("reenact.run(", gives_up));
+    let system = system("python3 client.py").replace("[run]", "every = '10ms'\n[run]");
+    folder.expect(&system, "{ at = '0.5s', do = 'kill', node = 'db', down = '1s' }", 0, "`acknowledged` judged");
+}
+
+#[test]
+fn modules_and_virtual_environments_are_there() {
+    let folder = Folder::new("");
+    let made = Command::new("/usr/bin/python3")
+        .args(["-m", "venv", "--without-pip", ".venv"])
+        .current_dir(folder.root())
+        .status();
+    assert!(made.is_ok_and(|status| status.success()), "Python cannot make a virtual environment");
+    folder.write("helper.py", CLIENT);
+    folder.write("main.py", "import os, sys, helper\nassert '.venv' in sys.prefix");
+    for command in [". .venv/bin/activate && python -m main", ".venv/bin/python main.py"] {
+        folder.expect(&system(command), KILL, 0, "`acknowledged` judged");
+    }
+}

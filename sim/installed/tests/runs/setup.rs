@@ -1,0 +1,153 @@
+//! Mistakes of the set-up give status 3 and name their cause. Ordinary projects just work.
+
+use std::os::unix::fs::symlink;
+
+use crate::{
+    folder::{Folder, SERVER},
+    promises::CLOCK,
+};
+
+const WRITE: &str = "write = './keeper set db $KEY $VALUE'";
+const READ: &str = "read = './keeper get db $KEY'";
+const RUN: &str = "[run]\ntime = '1s'\nrecovery = '3s'\n";
+
+/// A shell function that prints an event of a write.
+const SAY: &str = r#"say() { printf '{"process":0,"type":"%s","f":"write","key":%s,"value":%s}\n' "$@"; }"#;
+
+#[test]
+fn a_client_that_cannot_work_gives_no_verdict() {
+    let folder = Folder::new("");
+    folder.write("one.sh", &format!("{SAY}; say invoke 1 1"));
+    folder.write("unread.sh", &format!("{SAY}; say invoke 1 1; ./keeper set db 1 1; say ok 1 1"));
+    folder.write("no-value.sh", r#"echo '{"process":0,"type":"invoke","f":"write","key":1,"val":1}'"#);
+    for (client, message) in [
+        (
+            format!("write = './keeper set localhost $KEY $VALUE'\n{READ}"),
+            "no write succeeded, although no fault occurred: Connection refused",
+        ),
+        (format!("write = 'sh missing.sh'\n{READ}"), "cannot open missing.sh"),
+        (format!("{WRITE}\nread = 'echo NOAUTH; false'"), "`read` fails for `db`, although no fault occurred: NOAUTH"),
+        (format!("{WRITE}\n{READ}\nremove = 'false'"), "no remove succeeded"),
+        (format!("{WRITE}\nread = 'echo nil'"), "`read` gives \"nil\" for \"k0\" before any write"),
+        (format!("{WRITE}\nread = './keeper get db $KEY | sed s/^v/=v/'"), "it must give the value alone"),
+        (format!("{WRITE}\ndump = 'false'"), "`dump` fails for `db`"),
+        (format!("{WRITE}\ndump = './keeper dump db | tr \" \" ='"), "it must print only lines `KEY VALUE`"),
+        (format!("{WRITE}\n{READ}\nverify = 'sh verify.sh'"), "cannot open verify.sh"),
+        ("command = 'true'".to_owned(), "never talked to a machine"),
+        ("command = 'true'\ndump = './keeper dump db'".to_owned(), "never talked to a machine"),
+        ("command = 'echo no config; exit 1'".to_owned(), "no config"),
+        ("command = '~/bin/client'".to_owned(), "`~` is /disk"),
+        (format!("command = 'sh one.sh'\n{READ}"), "no write succeeded"),
+        ("command = 'sh unread.sh'".to_owned(), "no key can be read at the end"),
+        ("command = 'sh no-value.sh'".to_owned(), "it has no `value`"),
+        ("command = './keeper get db a'\nlinearizable = true".to_owned(), "prints no operations"),
+        (format!("command = './keeper work | tail -n 1000'\n{READ}\ncount = 2"), "flush the output"),
+    ] {
+        folder.expect(&format!("{SERVER}[client]\n{client}\n{RUN}"), CLOCK, 3, message);
+    }
+}
+
+#[test]
+fn a_missing_release_is_no_crash() {
+    let step = "{ at = '0s', do = 'upgrade', node = 'db' }";
+    for (upgrade, status, text) in [
+        ("/opt/none/server", 3, "`upgrade` of `db` cannot be started"),
+        ("sh /here/none.sh", 3, "`upgrade` of `db` cannot be started"),
+        ("echo unknown format; exit 1", 1, "unknown format"),
+    ] {
+        Folder::new("").expect(&format!("{SERVER}upgrade = '{upgrade}'\n{RUN}"), step, status, text);
+    }
+}
+
+#[test]
+fn commands_of_the_client_run_in_the_whole_folder() {
+    let (folder, outside) = (Folder::new(""), Folder::new(""));
+    // No text names the folder `parts`. A virtual environment names its real place, as `get.sh` does.
+    folder.write("set.sh", ". ./p*/set");
+    folder.write("parts/set", "./keeper set $NODES $KEY $VALUE");
+    folder.write(
+        "lib/get-2.sh",
+        &format!("test -e $(dirname $(realpath $0))/get-2.sh && {}/keeper get db $KEY", folder.root().display()),
+    );
+    outside.write("remove.sh", "./keeper del db $KEY");
+    symlink("lib/get-2.sh", folder.path("get.sh")).expect("the folder is writable");
+    symlink(outside.path("remove.sh"), folder.path("del.sh")).expect("the folder is writable");
+    symlink("nowhere", folder.path("dangling")).expect("the folder is writable");
+    let client = "[client]\nwrite = 'sh set.sh'\nread = 'sh get.sh  # the value'\nremove = 'exec sh del.sh'\n";
+    folder.expect(&format!("{SERVER}{client}{RUN}"), CLOCK, 0, "0 failed, 0 stayed unknown");
+    let lossy = SERVER.replace("log", "log --loses");
+    folder.expect(&format!("{lossy}{client}{RUN}"), "{ at = '0s', do = 'kill', node = 'db' }", 1, "was confirmed");
+}
+
+#[test]
+fn keys_and_values_may_have_any_form() {
+    let folder = Folder::new("");
+    for (key, value, stored_key, stored) in [
+        ("7", "1", "7", "1"),
+        ("null", "2.5", "", "2.5"),
+        ("\"user 1\"", "\"a \"", "user 1", "a "),
+        ("\"k\"", "{\"a\": [1]}", "k", "{ \"a\": [ 1 ] }"),
+    ] {
+        let say = |kind| format!("say {kind} '{key}' '{value}'");
+        folder.write(
+            "one.sh",
+            &format!("{SAY}; {}; ./keeper set db '{stored_key}' '{stored}' && {}", say("invoke"), say("ok")),
+        );
+        for reader in ["read = './keeper get db \"$KEY\"'", "dump = './keeper dump db'"] {
+            folder.expect(
+                &format!("{SERVER}[client]\ncommand = 'sh one.sh'\n{reader}\n{RUN}"),
+                CLOCK,
+                0,
+                "judged 1 value",
+            );
+        }
+    }
+    folder.write("one.sh", &format!(r#"{SAY}; say invoke 1 '"a\nb"'; ./keeper set db 1 a; say ok 1 '"a\nb"'"#));
+    let system = |reader| format!("{SERVER}[client]\ncommand = 'sh one.sh'\n{reader}\n{RUN}");
+    folder.expect(&system("dump = './keeper dump db'"), CLOCK, 3, "a value with a line break");
+    folder.expect(&system("read = './keeper get db 1; echo b'"), CLOCK, 0, "judged 1 value");
+    folder.write("dump.sh", r#"./keeper dump db | sed 's/1 a/{"key": 1, "value": "a\\nb"}/'"#);
+    folder.expect(&system("dump = 'sh dump.sh'"), CLOCK, 0, "judged 1 value");
+}
+
+#[test]
+fn commands_get_their_user_and_their_variables() {
+    let system = format!(
+        "[node.db]\nuser = 'redis'\nenv = {{ PATH = '/here:$PATH', FILE = '$NODE.log', SIZE = 7 }}\nfiles.conf = 'x'\n\
+         command = 'test $(id -un):$FILE:$SIZE:$(stat -c %U conf) = redis:db.log:7:redis && exec keeper serve $FILE'\n\
+         [client]\nuser = 1000\nenv.TO = 'db'\nwrite = 'test $(id -u) = 1000 && ./keeper set $TO $KEY $VALUE'\n{READ}\n{RUN}"
+    );
+    Folder::new("").expect(&system, "{ at = '0.5s', do = 'power-loss', node = 'db' }", 0, "`acknowledged` judged");
+}
+
+#[test]
+fn an_empty_list_of_faults_gives_none() {
+    let folder = Folder::new(&format!("{SERVER}upgrade = 'x'\n{RUN}faults = []"));
+    let (status, text) = folder.run(&["plan", "system.toml", "--seed", "1"]);
+    assert!(status == 0 && !text.contains("do = "), "{text}");
+    folder.write("system.toml", &format!("{SERVER}upgrade = 'x'\n{RUN}faults = ['kill']"));
+    for seed in 1..=8 {
+        let (_, text) = folder.run(&["plan", "system.toml", "--seed", &seed.to_string()]);
+        assert!(text.contains("do = \"kill\"") && !text.contains("do = \"upgrade\""), "{text}");
+    }
+}
+
+#[test]
+fn a_run_ends_at_its_limits_and_names_the_machine() {
+    let folder = Folder::new("");
+    let run = format!("{RUN}disk-space = '32MiB'\nlog-space = '1MiB'\n");
+    for (node, message) in [
+        ("command = 'yes'", "the logs need more than 1MiB: `hog` has printed the most"),
+        ("command = 'cat /dev/zero'", "the logs need more than 1MiB: `hog` has printed the most"),
+        ("command = 'head -c 2M /dev/zero > log; sleep 100'\nlogs = ['log']", "the logs need more than 1MiB"),
+        ("command = 'cat /dev/zero > big'", "need more than 32MiB: `hog` has written the most"),
+        ("command = 'cat /dev/zero > /tmp/big'", "need more than 32MiB: `hog` has written the most"),
+        ("command = 'while :; do head -c 1M /dev/zero > same; done'", "need more than 32MiB: `hog` has written"),
+    ] {
+        folder.expect(&format!("{SERVER}[node.hog]\n{node}\n{run}"), CLOCK, 3, message);
+    }
+    folder.write_plan(&format!("{SERVER}[node.hog]\ncommand = 'cat /dev/zero > /dev/null'\n[run]\ntime = '9h'"), CLOCK);
+    let (status, text) = folder.run(&["replay", "plan.toml", "--run-timeout", "3s"]);
+    let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(status == 3 && text.contains("of simulated time have passed") && text.contains("`cat` on `hog`"), "{text}");
+}
