@@ -347,8 +347,13 @@ fn libraries(root: &Path) -> anyhow::Result<Count> {
 /// Tests servers that are installed. One of them is the program that the step `production` builds.
 fn systems(root: &Path) -> anyhow::Result<Count> {
     // With `--workspace`, cargo does not compile the dependencies again.
-    let arguments = with_sim("test", &[], &["--workspace", "--features", "installed/systems", "--test", "systems"]);
-    count_tests(root, &arguments, || ())
+    let tests = |selection: &[&str]| {
+        let arguments = [&["--workspace", "--features", "installed/systems", "--test"], selection].concat();
+        count_tests(root, &with_sim("test", &[], &arguments), || ())
+    };
+    let mut count = tests(&["systems"])?;
+    count += tests(&["verdicts", "python::"])?;
+    Ok(count)
 }
 
 /// Runs the comparison with the real kernel that only root can run. Fails for other users.

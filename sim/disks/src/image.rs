@@ -166,6 +166,9 @@ impl Disk {
     /// Makes the files in an empty folder. Returns the disk with the inodes that the files got.
     pub fn lay_out(self, folder: &Path) -> io::Result<Self> {
         let mut disk = Self::new(fs::metadata(folder)?.ino());
+        let mode = self.nodes[&self.root].mode;
+        disk.nodes.entry(disk.root).and_modify(|root| root.mode = mode);
+        fs::set_permissions(folder, fs::Permissions::from_mode(mode & 0o7777))?;
         let mut made = BTreeMap::from([(self.root, (disk.root, folder.to_path_buf()))]);
         let mut names: Vec<(&Name, &Inode)> = self.visible.iter().collect();
         // A directory must exist before the names in it.

@@ -38,7 +38,8 @@ pub const ALL: &[CheckSpec<Installed>] = &[
 ];
 
 /// The things that the checkers judge, in the order of [`ALL`].
-pub const JUDGES: [&str; ALL.len()] = ["start", "log line", "answer", "value", "comparison", "operation", "verdict"];
+pub const JUDGES: [&str; ALL.len()] =
+    ["program state", "log line", "answer", "value", "comparison", "operation", "verdict"];
 
 const fn spec(
     name: &'static str,

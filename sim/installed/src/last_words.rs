@@ -136,7 +136,7 @@ pub fn cause(line: &str) -> String {
     let words: Vec<&str> =
         words.skip_while(|word| TIMES.split(' ').any(|time| word.trim_matches('[') == time)).collect();
     let text: String = words.join(" ").chars().filter(|c| !c.is_control()).take(CAUSE_MAX).collect();
-    text.trim_end_matches([' ', '.', ':', ';', ',']).to_owned()
+    text.trim_end_matches("(os error").trim_end_matches([' ', '.', ':', ';', ',']).to_owned()
 }
 
 /// The message of a structured log line, or else the whole line.

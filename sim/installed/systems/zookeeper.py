@@ -1,11 +1,14 @@
 """A client of ZooKeeper with the library kazoo."""
+import sys
+
 from kazoo.client import KazooClient
 from kazoo.exceptions import NoNodeError
 
 import reenact
 
 PATIENCE = 2
-server = KazooClient("zk-1:2181,zk-2:2181,zk-3:2181", timeout=4)
+IS_DUMP = sys.argv[1:] == ["dump"]
+server = KazooClient(f"{reenact.node()}:2181" if IS_DUMP else "zk-1:2181,zk-2:2181,zk-3:2181", timeout=4)
 server.start(timeout=30)
 
 
@@ -30,4 +33,8 @@ def remove(key):
         pass
 
 
-reenact.run(write=write, read=read, remove=remove)
+if IS_DUMP:
+    for name in set(server.get_children("/")) - {"zookeeper"}:
+        print(name, read(name))
+else:
+    reenact.run(write=write, read=read, remove=remove)

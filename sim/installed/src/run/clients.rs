@@ -270,7 +270,9 @@ impl World<'_> {
         if !status.success() && (is_mistake || self.system.client.command.is_none()) {
             return Self::fail("client-works", end);
         }
-        self.fact(host, Fact::Judged { objection: Text::from(if status.success() { "" } else { &end }) });
+        if self.system.client.command.is_some() {
+            self.fact(host, Fact::Judged { objection: Text::from(if status.success() { "" } else { &end }) });
+        }
         Ok(())
     }
 

@@ -98,7 +98,9 @@ impl World<'_> {
 
     fn operation_begins(&mut self, client: usize, event: Line, line: &str, at_ns: u64) -> Result<(), Stop> {
         let is_up = |server: &Server| server.program.is_some() && !server.is_stopping();
-        let is_calm = self.phase == Phase::Work && self.lasting.is_empty() && self.servers.iter().all(is_up);
+        // The trial repeats its orders until they succeed, but a program's own work may be over before the faults.
+        let is_work = self.phase == Phase::Work || self.phase == Phase::Trial && self.clients.all[client].can.is_none();
+        let is_calm = is_work && self.lasting.is_empty() && self.servers.iter().all(is_up);
         let (known, function) = (&mut self.clients.all[client], event.f);
         if event.value.is_none() && function != Function::Read {
             return wrong_line(line, "it has no `value`; a removal has `null`");

@@ -36,6 +36,7 @@ impl World<'_> {
                 let what = why.split([';', ':']).next().unwrap_or_default();
                 return self.silent(node, format!("{recovery} after all faults had ended: {why}"), what);
             }
+            self.fact(node, Fact::Ready {});
         }
         self.wait_for_clients()?;
         self.has_talked();

@@ -60,7 +60,8 @@ pub struct Server {
     pub words: LastWords,
     /// A crash during the first start. It counts if the system then works, and otherwise the set-up is wrong.
     pub early_crash: Option<Fact>,
-    started_ns: u64,
+    /// The time of the present start.
+    pub started_ns: u64,
     /// How long it stays down after it has stopped, if it was asked to stop.
     stopping: Option<Nanos>,
     /// The status of the first process, if others go on without it.

@@ -46,6 +46,7 @@ impl World<'_> {
         for node in 0..self.servers.len() {
             self.check_start(node, until_ns)?;
             self.servers[node].ports = self.cluster.listens(node as HostId);
+            self.fact(node, Fact::Ready {});
         }
         self.phase = Phase::Trial;
         for node in 0..self.servers.len() {
@@ -104,12 +105,8 @@ impl World<'_> {
 
     /// Waits until a program can be used.
     pub fn wait_until_ready(&mut self, node: usize, until_ns: u64) -> Result<Reply<()>, Stop> {
-        let quiet_ns = self.after(QUIET_START);
         loop {
-            let Err(why) = self.is_ready(node, quiet_ns)? else {
-                self.fact(node, Fact::Ready {});
-                return Ok(Ok(()));
-            };
+            let Err(why) = self.is_ready(node)? else { return Ok(Ok(())) };
             let left_ns = until_ns.saturating_sub(self.cluster.now_ns());
             if left_ns == 0 || self.servers[node].program.is_none() && !self.will_start(node) {
                 let last =
@@ -120,8 +117,8 @@ impl World<'_> {
         }
     }
 
-    /// Whether a program can be used now. One without a port can from `quiet_ns` on.
-    fn is_ready(&mut self, node: usize, quiet_ns: u64) -> Result<Reply<()>, Stop> {
+    /// Whether a program can be used now.
+    fn is_ready(&mut self, node: usize) -> Result<Reply<()>, Stop> {
         let (server, listens) = (&self.servers[node], self.cluster.listens(node as HostId));
         let missing = server.ports.iter().find(|port| !listens.contains(port));
         Ok(match (&self.system.nodes[node].ready, missing) {
@@ -133,7 +130,7 @@ impl World<'_> {
             (None, Some(port)) => Err(format!(
                 "it does not listen on port {port}; if only some machines do, the key `ready` can say when it works"
             )),
-            (None, None) if listens.is_empty() && self.cluster.now_ns() < quiet_ns => {
+            (None, None) if listens.is_empty() && self.cluster.now_ns() < server.started_ns + QUIET_START.0 => {
                 Err("it listens on no port".to_owned())
             }
             (None, None) => Ok(()),

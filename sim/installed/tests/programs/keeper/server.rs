@@ -11,7 +11,7 @@
 //! | `differs` | some writes get no answer, and the relay never shows them |
 //! | `refuses` | after a restart, it refuses writes |
 //! | `forgets` | after a restart, it confirms writes and drops them |
-//! | `rarely` | it refuses all but the first requests, for five seconds after each start |
+//! | `busy` | after a restart, it refuses all requests for five seconds |
 //! | `child-crashes` | after a restart, a child dies of SIGSEGV |
 //! | `ends` | after a restart, it ends at the first read |
 //! | `complains` | after a restart, it prints a long line that ends with `corrupt` |
@@ -50,7 +50,8 @@ pub fn serve(file: &str, switch: &str) -> io::Result<()> {
     let mut lines: Vec<&str> = known.split_inclusive('\n').filter(|line| line.ends_with('\n')).collect();
     match switch {
         "loses" => {
-            (0..5).for_each(|_| drop(lines.iter().rposition(|line| line.starts_with("set")).map(|at| lines.remove(at))))
+            let writes: Vec<&str> = lines.iter().copied().filter(|line| line.starts_with("set")).collect();
+            lines.retain(|line| !writes[writes.len().saturating_sub(5)..].contains(line));
         }
         "brings-back" => lines.retain(|line| !line.starts_with("del")),
         "child-crashes" if is_restarted => drop(Command::new("sh").args(["-c", "kill -SEGV $$"]).status()),
@@ -98,10 +99,7 @@ impl Server<'_> {
         if after_restart == "late" {
             std::thread::sleep(Duration::from_secs(10));
         }
-        if switch == "rarely"
-            && (self.is_restarted || self.start.elapsed() > Duration::from_millis(1300))
-            && self.start.elapsed().as_secs() < 5
-        {
+        if after_restart == "busy" && self.start.elapsed().as_secs() < 5 {
             return Ok(Err("busy".to_owned()));
         }
         let contents = if is_relayed { &self.answered } else { &self.contents };

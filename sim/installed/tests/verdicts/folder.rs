@@ -23,6 +23,11 @@ time = "10s"
 /// A node that keeps its promises.
 pub const SERVER: &str = "[node.db]\ncommand = '/here/keeper serve log'\n";
 
+/// Output without its line breaks, and without the marks of continued lines.
+pub fn one_line(text: &str) -> String {
+    text.split_whitespace().filter(|word| *word != "|").collect::<Vec<_>>().join(" ")
+}
+
 /// The folder.
 pub struct Folder(TempDir);
 
@@ -55,7 +60,7 @@ impl Folder {
     pub fn replay(&self, system: &str, steps: &str) -> (i32, String) {
         self.write_plan(system, steps);
         let (status, text) = self.run(&["replay", "plan.toml"]);
-        (status, text.split_whitespace().collect::<Vec<_>>().join(" "))
+        (status, one_line(&text))
     }
 
     /// Writes such a plan as `plan.toml`.

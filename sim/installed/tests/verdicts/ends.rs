@@ -72,7 +72,7 @@ fn alarms_see_log_files_and_unfinished_lines() {
     let folder = Folder::new("");
     let power_loss = "{ at = '1s', do = 'power-loss', node = 'db' }";
     for (server, logs, status, text) in [
-        ("sleep 3; printf 'bad page'", "[]", 1, "bad page"),
+        ("sleep 2.5; printf 'bad page'", "[]", 1, "bad page"),
         ("sleep 2.5; echo bad page > a.log; rm a.log; echo fine > b.log", "['b.log']", 0, "`no-alarms` judged"),
         (
             "mkdir -p l; echo fine >> l/a.log; test -e l/old && echo bad page >> l/a.log; touch l/old; sync",

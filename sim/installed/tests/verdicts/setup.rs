@@ -3,7 +3,7 @@
 use std::os::unix::fs::symlink;
 
 use crate::{
-    folder::{Folder, SERVER},
+    folder::{Folder, SERVER, one_line},
     promises::CLOCK,
 };
 
@@ -148,6 +148,6 @@ fn a_run_ends_at_its_limits_and_names_the_machine() {
     }
     folder.write_plan(&format!("{SERVER}[node.hog]\ncommand = 'cat /dev/zero > /dev/null'\n[run]\ntime = '9h'"), CLOCK);
     let (status, text) = folder.run(&["replay", "plan.toml", "--run-timeout", "3s"]);
-    let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    let text = one_line(&text);
     assert!(status == 3 && text.contains("of simulated time have passed") && text.contains("`cat` on `hog`"), "{text}");
 }

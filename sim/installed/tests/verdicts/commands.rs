@@ -8,7 +8,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use crate::folder::{CLIENT, Folder};
+use crate::folder::{CLIENT, Folder, one_line};
 
 fn failures(folder: &Path) -> Vec<PathBuf> {
     let files = fs::read_dir(folder.join("target/reenact")).into_iter().flatten().flatten();
@@ -46,7 +46,7 @@ fn a_store_without_syncs_loses_writes_and_the_failure_repeats() {
             );
             fs::write(folder.path("plan.toml"), plan).expect("the folder is writable");
             let (status, text) = folder.run(&["replay", "plan.toml"]);
-            assert!(status == 0 || text.contains("was confirmed"), "{text}");
+            assert!(status == 0 || one_line(&text).contains("was confirmed"), "{text}");
             lost += status;
         }
         assert!(lost >= 6, "only {lost} of 8 power losses lost something after {steps}");
@@ -76,7 +76,7 @@ fn every_machine_is_asked_by_a_script_that_knows_its_name() {
     );
     fs::write(folder.path("dump.sh"), "/here/keeper dump \"$NODE\"").expect("the folder is writable");
     let (status, text) = folder.run(&["run", "system.toml", "--seed", "1"]);
-    assert!(status == 1 && text.contains("on b, "), "{text}");
+    assert!(status == 1 && one_line(&text).contains("on b, "), "{text}");
 }
 
 #[test]
@@ -220,7 +220,7 @@ fn a_server_without_timeouts_waits_for_ever_on_a_forgotten_connection() {
     let (status, text) = run("reset", "2s");
     assert_eq!(status, 0, "{text}");
     let (status, text) = run("forget", "2s");
-    assert!(status == 1 && text.contains("although all faults have ended"), "{text}");
+    assert!(status == 1 && one_line(&text).contains("although all faults have ended"), "{text}");
     let (status, text) = run("forget", "5s");
     assert!(status == 3 && text.contains("there was no connection"), "{text}");
 }

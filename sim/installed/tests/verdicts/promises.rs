@@ -22,7 +22,7 @@ const SWITCHES: &[(&str, &str, &str, i32, &[&str])] = &[
     ("differs", CLOCK, "", 1, &["all machines return the same"]),
     ("refuses", END, "", 1, &["can soon be used again", "no write works", "read-only"]),
     ("forgets", MIDDLE, "", 1, &["confirmed are still there"]),
-    ("rarely", CLOCK, "", 3, &["while no fault lasted, only"]),
+    ("busy", "{ at = '0s', do = 'kill', node = 'db', down = '100ms' }", "", 3, &["while no fault lasted, only"]),
     ("child-crashes", MIDDLE, "", 1, &["no program ends by itself", "dies of SIGSEGV"]),
     ("ends", MIDDLE, "", 1, &["no program ends by itself", "index 17 is damaged"]),
     ("complains", MIDDLE, "", 1, &["no log has a line", "corrupt"]),
