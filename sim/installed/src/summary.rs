@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use harness::{check::Tally, cli::output::counted, run::Coverage};
 
-use crate::check;
+use crate::{check, description::Description};
 
 /// The marks of operations, by their end.
 const OPERATIONS: [&str; 3] = ["operations succeeded", "operations failed", "operations stayed unknown"];
@@ -24,11 +24,12 @@ pub fn counts(operations: [u64; 3], tallies: &[Tally], gaps: &[String]) -> BTree
 }
 
 /// The lines for the sum of some runs.
-pub fn lines(coverage: &Coverage) -> Vec<String> {
+pub fn lines(system: &Description, coverage: &Coverage) -> Vec<String> {
     let count = |mark: &str| coverage.points_reached.get(mark).copied().unwrap_or(0);
     let [succeeded, failed, unknown] = OPERATIONS.map(count);
     let mut lines = vec![format!("operations: {succeeded} succeeded, {failed} failed, {unknown} stayed unknown")];
-    for (spec, thing) in check::ALL.iter().zip(check::JUDGES) {
+    let has_work = |name: &str| name != "no-alarms" || !system.alarms.is_empty();
+    for (spec, thing) in check::ALL.iter().zip(check::JUDGES).filter(|(spec, _)| has_work(spec.name)) {
         let judged = count(&format!("{JUDGED}{}", spec.name));
         lines.extend((judged > 0).then(|| format!("`{}` judged {}", spec.name, counted(judged, thing))));
     }

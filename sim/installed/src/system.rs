@@ -62,8 +62,8 @@ impl System for Installed {
         run::outside(plan, options, Some(limit))
     }
 
-    fn summary(_: &Description, coverage: &Coverage) -> Vec<String> {
-        summary::lines(coverage)
+    fn summary(system: &Description, coverage: &Coverage) -> Vec<String> {
+        summary::lines(system, coverage)
     }
 
     /// A run takes seconds, and its options do not change its power losses.
