@@ -449,8 +449,11 @@ impl Driver {
             entry.record.address == record.address && entry.state() != StoreState::Tombstone
         };
         let id = self.stores.all().find(has_address).map(|(id, _)| id);
-        if let Some(id) = id {
-            self.record_release(id, &record.release);
+        let Some(id) = id else { return };
+        self.record_release(id, &record.release);
+        if let Some(record) = self.stores.roll_back_raft_log(id, &record.release) {
+            mark!(self.points, site::ADMITTED_FOR_AN_EXPORT);
+            self.save_store(record);
         }
     }
 

@@ -64,6 +64,8 @@ failpoints::sites! {
         STORE_JOINS_A_RECOVERY: Mark = "store-joins-a-recovery";
         /// A region is too large, but has only one key.
         LARGE_REGION_HAS_ONE_KEY: Mark = "large-region-has-one-key";
+        /// PD admits a store as a release for which the store exports its raft log.
+        ADMITTED_FOR_AN_EXPORT: Mark = "admitted-for-an-export";
     }
 }
 

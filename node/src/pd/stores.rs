@@ -119,6 +119,19 @@ impl Stores {
         Ok(changed.then_some(record))
     }
 
+    /// Gives a store its older release at once if it exports its raft log for it. Returns the changed record.
+    ///
+    /// The store may end after the export. By the old record, PD would admit a release that cannot import the log, and
+    /// after that release it would refuse the only one that can.
+    pub(super) fn roll_back_raft_log(&mut self, id: StoreId, release: &str) -> Option<Store> {
+        let record = &mut self.entries.get_mut(&id)?.record;
+        let (from, to) = (Release::parse(&record.release).ok()?, Release::parse(release).ok()?);
+        from.exports_raft_log_to(to).then(|| {
+            release.clone_into(&mut record.release);
+            record.clone()
+        })
+    }
+
     /// Handles the heartbeat of a store.
     pub(super) fn heartbeat(&mut self, heartbeat: StoreHeartbeat, now: Instant) -> Result<(), Refused> {
         let id = heartbeat.store;
