@@ -63,9 +63,8 @@ impl Regions {
                     self.merge(key, into);
                 }
                 Action::TransferLeader { key, to } => {
-                    if leaders.insert(self.start(key), to.clone()).as_ref() == Some(to) {
-                        repeated.insert(position);
-                    }
+                    let before = leaders.insert(self.start(key), to.clone());
+                    repeated.extend((before.as_ref() == Some(to)).then_some(position));
                 }
                 _ => {}
             }
