@@ -21,7 +21,7 @@ pub struct Crate {
 /// The store, its simulator and what they need. The crates below them work for every system.
 const STORE: &[&str] = &["madsim", "node", "raft", "scenarios", "sim"];
 
-pub const CRATES: [Crate; 18] = [
+pub const CRATES: [Crate; 19] = [
     Crate { folder: "failpoints", name: "failpoints", may_use: &[], never: &["madsim", "tokio"] },
     Crate { folder: "sim/disks", name: "disks", may_use: &["harness"], never: STORE },
     Crate { folder: "sim/env", name: "env", may_use: &["events", "failpoints"], never: &["madsim", "raft"] },
@@ -40,7 +40,8 @@ pub const CRATES: [Crate; 18] = [
         may_use: &["failpoints", "harness", "histories", "linux"],
         never: STORE,
     },
-    Crate { folder: "sim/linux", name: "linux", may_use: &["disks", "failpoints", "harness"], never: STORE },
+    Crate { folder: "sim/shim", name: "shim", may_use: &[], never: STORE },
+    Crate { folder: "sim/linux", name: "linux", may_use: &["disks", "failpoints", "harness", "shim"], never: STORE },
     Crate {
         folder: "sim/linux/adapters",
         name: "adapters",

@@ -26,7 +26,7 @@ const GLOBAL_STATE: [&str; 11] = [
     "ci/",
     "sim/harness/src/cli/campaign/interrupt.rs",
     "sim/harness/src/seed/redraw.rs",
-    "sim/linux/src/shim/",
+    "sim/shim/src/frames.rs",
     "sim/src/entropy.rs",
     "sim/src/panics.rs",
 ];

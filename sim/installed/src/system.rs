@@ -9,6 +9,7 @@ use harness::{
     cli::input::Refused,
     event::{Event, Value},
     plan::FactSpec,
+    registry::{Entry, List},
     run::{Coverage, LeftOut, Target},
 };
 use linux::disk::DiskModel;
@@ -96,6 +97,14 @@ impl System for Installed {
     }
 
     fn topic(_: &Event<Self>) {}
+
+    fn lists() -> Vec<List> {
+        let entries = || {
+            let rows = linux::machine::CALLS.iter().map(|call| (call.name(), call.support.to_string()));
+            rows.map(|(name, support)| Entry::new(name, support, format!("man 2 {name}"))).collect()
+        };
+        vec![List { name: "calls", entries }]
+    }
 
     fn failpoints() -> Catalog {
         Catalog { sites: &[], defects: &[defects::TABLE] }

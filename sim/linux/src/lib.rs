@@ -30,14 +30,12 @@
 //! | [`disk`] | follows the record on the disk model of the crate `disks` |
 //! | [`record`] | reads the record of an incarnation |
 //! | [`kernel`] | the kernel model, which the shim shares |
-//! | `shim` | the code in every program, which `build.rs` compiles |
 
 mod bench;
 mod check;
 mod cli;
 mod commands;
 pub mod disk;
-pub mod kernel;
 pub mod log;
 pub mod machine;
 mod open;
@@ -47,15 +45,10 @@ pub mod storage;
 mod system;
 mod worker;
 
-// Only rustfmt reads this. The shim is a program of its own.
-#[cfg(any())]
-mod image;
-#[cfg(any())]
-mod shim;
-
 use std::{path::Path, process::ExitCode};
 
 pub use commands::Commands;
+pub use shim::kernel;
 pub use storage::{Batch, Contents, Error, Storage};
 pub use system::Tested;
 

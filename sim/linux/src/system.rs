@@ -5,6 +5,7 @@ use harness::{
     GenerateOptions, Outcome, Plan, RunOptions, Scenario, Seed, System,
     check::CheckSpec,
     plan::{Nanos, Step, When},
+    registry::{Entry, List},
     verdict::Class,
 };
 
@@ -148,6 +149,14 @@ impl System for Tested {
 
     fn run(plan: &Plan<Self>, options: &RunOptions) -> Outcome {
         run::outside(plan, options)
+    }
+
+    fn lists() -> Vec<List> {
+        let entries = || {
+            let rows = crate::machine::CALLS.iter().map(|call| (call.name(), call.support.to_string()));
+            rows.map(|(name, support)| Entry::new(name, support, format!("man 2 {name}"))).collect()
+        };
+        vec![List { name: "calls", entries }]
     }
 
     fn failpoints() -> Catalog {

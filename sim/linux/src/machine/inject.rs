@@ -11,7 +11,6 @@ use std::{arch::global_asm, io, os::unix::process::CommandExt as _, process::Com
 
 use libc::{pid_t, user_regs_struct};
 
-use super::SHIM;
 use crate::kernel;
 
 unsafe extern "C" {
@@ -45,7 +44,7 @@ global_asm!(
     ".text",
     directory = const kernel::SHIM | 0xffff_ff9c,
     shim = const kernel::SHIM,
-    bytes = const SHIM.len(),
+    bytes = const shim::IMAGE.len(),
 );
 
 fn checked(result: libc::c_long) -> io::Result<libc::c_long> {

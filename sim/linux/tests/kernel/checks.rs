@@ -41,10 +41,12 @@ fn nothing_leads_out() -> Vec<String> {
     problems
 }
 
-/// A power loss can cut a write between two pages of the file, and nowhere else.
+/// A power loss can cut a write between two pages of the file, and nowhere else. The flags of `pwritev2` count.
 fn writes_are_cut_at_pages() -> Vec<String> {
     let answer = machine::run_isolated(programs::WRITE, &[]).unwrap_or_else(|error| error.to_string());
-    let expected = format!("{:?}", [(0, 24), (24, 4072), (4096, 4096), (8192, 1832)]);
+    let parts = [(0, 24), (24, 4072), (4096, 4096), (8192, 1832)].map(|(at, length)| (at, length, false));
+    let flags = [(0, 4, false), (1, 1, true), (2, 1, true), (4, 1, false), (5, 1, true)];
+    let expected = format!("{:?}", [&parts[..], &flags].concat());
     if answer == expected { Vec::new() } else { vec![format!("{answer} in place of {expected}")] }
 }
 
@@ -103,13 +105,13 @@ fn replays_are_equal() -> Vec<String> {
     vec![format!("the first run: {first}\nthe second run: {second}")]
 }
 
-/// Runs the program that writes, and answers with the place and length of each write in the record.
+/// Runs the program that writes, and answers with the place, length and durability of each write in the record.
 pub fn control_writes() {
     let mut machine = Machine::new().expect("the test can make a machine");
     machine.install(Disk::new(0)).expect("the disk can be mounted");
     let boot = machine.boot(&Program::own(programs::WRITE), BootOptions::default()).expect("the program starts");
     let writes = boot.record.iter().filter_map(|entry| match &entry.operation {
-        Operation::Write { offset, bytes, .. } => Some((*offset, bytes.len())),
+        Operation::Write { offset, bytes, durable, .. } => Some((*offset, bytes.len(), *durable)),
         _ => None,
     });
     machine::answer(&format!("{:?}", writes.collect::<Vec<_>>()));

@@ -1,5 +1,6 @@
 //! The programs. Each prints answers that the real kernel gives every time.
 
+mod arguments;
 mod c;
 mod devices;
 mod fifos;
@@ -33,6 +34,8 @@ const PROGRAMS: &[Row] = &[
     ("files", files),
     ("names", names),
     ("errors", errors),
+    ("bad-arguments", arguments::bad_arguments),
+    ("write-flags", arguments::write_flags),
     ("locks", locks),
     ("threads", threads),
     ("waits", waits),
@@ -84,7 +87,7 @@ pub fn run(name: &str) {
     processes::lead_session();
     let result = match name.split_once(' ') {
         Some((CONNECT, path)) => connect(path),
-        _ if name == WRITE => write_in_parts(),
+        _ if name == WRITE => write_in_parts().and_then(|()| arguments::write_flags()),
         _ if name == DISK => use_disk(),
         _ if name == LOSS => memory::see_power_loss(),
         _ if name == CHANCE => devices::chance(),

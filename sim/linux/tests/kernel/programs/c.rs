@@ -14,6 +14,9 @@ pub fn name_of(error: &io::Error) -> &'static str {
     match error.raw_os_error() {
         Some(libc::EAGAIN) => "EAGAIN",
         Some(libc::ECHILD) => "ECHILD",
+        Some(libc::EFAULT) => "EFAULT",
+        Some(libc::EOPNOTSUPP) => "EOPNOTSUPP",
+        Some(libc::ESPIPE) => "ESPIPE",
         Some(libc::EINTR) => "EINTR",
         Some(libc::EINVAL) => "EINVAL",
         Some(libc::EPERM) => "EPERM",

@@ -1,0 +1,79 @@
+//! Calls that change the length, the mode and the times of files.
+
+use super::rights;
+use crate::{
+    kernel::{fault::Affected, record::Kind},
+    prelude::*,
+};
+
+pub fn truncate(task: &mut Task, path: Ptr<u8>, length: u64) -> Result<()> {
+    rights::need_file(task, Path::cwd(path), W_OK)?;
+    let fd = real::open(AT_FDCWD, path, O_WRONLY | O_CLOEXEC, 0)?;
+    let result = ftruncate(task, fd, length);
+    real::close(fd);
+    result
+}
+
+pub fn ftruncate(task: &mut Task, fd: Fd, length: u64) -> Result<()> {
+    let before = record::on_disk(task, real::fstat(fd));
+    sys!(__NR_ftruncate, fd, length)?;
+    if let Some(stat) = before {
+        record::touch(task, stat.st_ino, true);
+        if stat.st_size != length {
+            record::resize(task, stat.st_ino, length);
+        }
+    }
+    Ok(())
+}
+
+pub fn fallocate(task: &mut Task, fd: Fd, mode: u32, offset: u64, length: u64) -> Result {
+    let Some(Stat { st_ino, st_size, .. }) = record::on_disk(task, real::fstat(fd)) else { return task.forward() };
+    record::meet_faults(task, st_ino, Affected::Write)?;
+    task.forward()?;
+    record::touch(task, st_ino, true);
+    if mode & !FALLOC_FL_KEEP_SIZE != 0 {
+        // The range now reads as zeroes. A tmpfs refuses the modes that move bytes.
+        let end = st_size.min(offset + length);
+        for at in (offset..end).step_by(PAGE_SIZE) {
+            record::push(task, Kind::Write, [st_ino, at, 0], &[&[0; PAGE_SIZE][..PAGE_SIZE.min((end - at) as usize)]]);
+        }
+    }
+    if mode & FALLOC_FL_KEEP_SIZE == 0 && offset + length > st_size {
+        record::resize(task, st_ino, offset + length);
+    }
+    Ok(0)
+}
+
+pub fn chmod(task: &mut Task, path: Ptr<u8>) -> Result {
+    fchmodat(task, Path::cwd(path))
+}
+
+pub fn fchmodat(task: &mut Task, path: Path) -> Result {
+    rights::need_owner(task, path)?;
+    task.forward().inspect(|_| record_mode(task, path.stat(0)))
+}
+
+pub fn fchmod(task: &mut Task, fd: Fd) -> Result {
+    rights::need_to_own(task, &real::fstat(fd)?)?;
+    task.forward().inspect(|_| record_mode(task, real::fstat(fd)))
+}
+
+fn record_mode(task: &mut Task, stat: Result<Stat>) {
+    if let Some(stat) = record::on_disk(task, stat) {
+        record::touch(task, stat.st_ino, false);
+        rights::record_mode(task, &stat);
+    }
+}
+
+pub fn utimensat(task: &mut Task, path: Path, times: Ptr<[Timespec; 2]>, flags: u32) -> Result {
+    task.forward()?;
+    let stat = if path.text.is_null() { real::fstat(path.directory) } else { path.stat(flags) };
+    if let Some(stat) = record::on_disk(task, stat) {
+        let modified = times.load_optional()?.map(|[_, modified]| modified).filter(|time| time.tv_nsec != UTIME_NOW);
+        record::touch(task, stat.st_ino, modified.is_none());
+        if let Some(modified) = modified.filter(|time| time.tv_nsec != UTIME_OMIT) {
+            record::file(task, stat.st_ino).modified_ns = modified.ns();
+        }
+    }
+    Ok(0)
+}

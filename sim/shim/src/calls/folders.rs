@@ -1,0 +1,233 @@
+//! Calls that change and list the names in directories.
+
+use core::slice;
+
+use super::{rights, users::EFFECTIVE};
+use crate::{kernel::record::Kind, prelude::*};
+
+/// The beginning and the end of the last part of a path.
+pub fn last_part(path: &[u8]) -> (usize, usize) {
+    let end = path.len() - path.iter().rev().take_while(|byte| **byte == b'/').count();
+    (path[..end].iter().rposition(|byte| *byte == b'/').map_or(0, |slash| slash + 1), end)
+}
+
+/// A name on the simulated disk: its directory and its last part.
+pub struct Name {
+    directory: u64,
+    bytes: [u8; NAME_MAX],
+    length: usize,
+}
+
+impl Name {
+    /// `None` if the directory does not exist, or is not on the simulated disk.
+    #[inline(never)]
+    pub fn of(task: &Task, path: Path) -> Option<Self> {
+        let (mut copy, mut bytes) = ([0; PATH_MAX], [0; NAME_MAX]);
+        let (begin, end) = last_part(path.text.text(&mut copy).ok()?);
+        bytes.get_mut(..end - begin)?.copy_from_slice(&copy[begin..end]);
+        let stat = if begin == 0 { real::stat(path.directory, c".", 0) } else { path.stat_of_prefix(&mut copy, begin) };
+        Some(Self { directory: record::on_disk(task, stat)?.st_ino, bytes, length: end - begin })
+    }
+
+    fn last(&self) -> &[u8] {
+        &self.bytes[..self.length]
+    }
+
+    /// Writes down a change of this name. `kind` says what `word` and `more` are.
+    fn push(&self, task: &mut Task, kind: Kind, inode: u64, word: u64, more: &[u8]) {
+        record::touch(task, inode, matches!(kind, Kind::Create | Kind::Symlink));
+        record::touch(task, self.directory, true);
+        record::push(task, kind, [self.directory, inode, word], &[self.last(), more]);
+    }
+
+    /// Writes down a new file.
+    pub fn create(&self, task: &mut Task, stat: &Stat) {
+        let mode = rights::mode_with(stat, task.identity().users[EFFECTIVE]);
+        self.push(task, Kind::Create, stat.st_ino, mode, &[]);
+    }
+}
+
+/// The name and the file at a path on the simulated disk.
+fn find(task: &Task, path: Path) -> Option<(Name, Stat)> {
+    Name::of(task, path).zip(path.stat(AT_SYMLINK_NOFOLLOW).ok())
+}
+
+pub fn rename(task: &mut Task, from: Ptr<u8>, to: Ptr<u8>) -> Result {
+    renameat2(task, Path::cwd(from), Path::cwd(to), Flags(0))
+}
+
+pub fn renameat(task: &mut Task, from: Path, to: Path) -> Result {
+    renameat2(task, from, to, Flags(0))
+}
+
+pub fn renameat2(
+    task: &mut Task,
+    from: Path,
+    to: Path,
+    flags: Flags<{ RENAME_NOREPLACE | RENAME_EXCHANGE }>,
+) -> Result {
+    rights::need_name(task, from).and_then(|()| rights::need_name(task, to))?;
+    let (moved, name, replaced) = (find(task, from), Name::of(task, to), to.stat(AT_SYMLINK_NOFOLLOW));
+    task.forward()?;
+    // Renaming a file to another name of its own does nothing.
+    if let Some(((from, moved), to)) = moved.zip(name)
+        && !replaced.is_ok_and(|replaced| replaced.st_ino == moved.st_ino)
+    {
+        let kind = if flags.0 & RENAME_EXCHANGE != 0 { Kind::Exchange } else { Kind::Rename };
+        [from.directory, to.directory].into_iter().for_each(|directory| record::touch(task, directory, true));
+        record::push(task, kind, [from.directory, to.directory, from.length as u64], &[from.last(), to.last()]);
+    }
+    Ok(0)
+}
+
+pub fn unlink(task: &mut Task, path: Ptr<u8>) -> Result {
+    unlinkat(task, Path::cwd(path))
+}
+
+// The real kernel tells them apart.
+pub use self::unlink as rmdir;
+
+pub fn unlinkat(task: &mut Task, path: Path) -> Result {
+    rights::need_name(task, path)?;
+    let removed = find(task, path);
+    task.forward()?;
+    removed.inspect(|(name, stat)| name.push(task, Kind::Remove, stat.st_ino, 0, &[]));
+    Ok(0)
+}
+
+/// Makes the real call, which makes a file. `note` writes it down if it is on the simulated disk.
+fn make(task: &mut Task, path: Path, note: impl FnOnce(&Name, &mut Task, &Stat)) -> Result {
+    rights::need_name(task, path)?;
+    rights::making(task, path, |task| task.forward())?;
+    find(task, path).inspect(|(name, stat)| note(name, task, stat));
+    Ok(0)
+}
+
+pub fn mkdir(task: &mut Task, path: Ptr<u8>) -> Result {
+    mkdirat(task, Path::cwd(path))
+}
+
+pub fn mkdirat(task: &mut Task, path: Path) -> Result {
+    make(task, path, Name::create)
+}
+
+pub fn mknod(task: &mut Task, path: Ptr<u8>, mode: u32) -> Result {
+    mknodat(task, Path::cwd(path), mode)
+}
+
+pub fn mknodat(task: &mut Task, path: Path, mode: u32) -> Result {
+    if matches!(mode & S_IFMT, S_IFCHR | S_IFBLK) {
+        return Err(EPERM);
+    }
+    task.files.has_fifos |= mode & S_IFMT == S_IFIFO;
+    make(task, path, Name::create)
+}
+
+pub fn symlink(task: &mut Task, target: Ptr<u8>, path: Ptr<u8>) -> Result {
+    symlinkat(task, target, Path::cwd(path))
+}
+
+pub fn symlinkat(task: &mut Task, target: Ptr<u8>, path: Path) -> Result {
+    let mut copy = [0; PATH_MAX];
+    let target = target.text(&mut copy)?;
+    make(task, path, |name, task, stat| name.push(task, Kind::Symlink, stat.st_ino, name.length as u64, target))
+}
+
+pub fn link(task: &mut Task, from: Ptr<u8>, to: Ptr<u8>) -> Result {
+    linkat(task, Path::cwd(from), Path::cwd(to))
+}
+
+pub fn linkat(task: &mut Task, _from: Path, to: Path) -> Result {
+    rights::need_name(task, to)?;
+    task.forward()?;
+    find(task, to).inspect(|(name, stat)| name.push(task, Kind::Link, stat.st_ino, 0, &[]));
+    Ok(0)
+}
+
+/// The memory for all entries of a directory, and the most entries.
+const ENTRIES_BYTES: usize = 8 << 20;
+const ENTRIES: usize = 1 << 18;
+
+/// The places of fields in `struct linux_dirent64`.
+const D_OFF: usize = 8;
+const D_RECLEN: usize = 16;
+const D_NAME: usize = 19;
+
+/// Lists a directory in the order of a hash, as ext4 does. The file system behind the simulated disk has another order,
+/// on which a program must not rely.
+///
+/// The position in a directory is the hash of the last name. So a program that removes files while it lists them misses
+/// none.
+pub fn getdents64(task: &mut Task, fd: Fd, at: Ptr<u8>, length: u32) -> Result {
+    const BYTES: usize = ENTRIES_BYTES + ENTRIES * size_of::<(u64, usize)>();
+    if !record::on_disk(task, real::fstat(fd)).is_some_and(|stat| stat.is(S_IFDIR)) {
+        return task.forward();
+    }
+    // A descriptor of its own does not move the program's.
+    let own = real::open(fd, c".", O_DIRECTORY, 0)?;
+    let Ok(memory) = real::map_anonymous(0, BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_NORESERVE) else {
+        turn::full(task, Table::Names)
+    };
+    // SAFETY: the memory is new, and the slices are not used after it is unmapped.
+    let (entries, order) = unsafe {
+        let entries = slice::from_raw_parts_mut(memory as *mut u8, ENTRIES_BYTES);
+        (entries, slice::from_raw_parts_mut((memory + ENTRIES_BYTES) as *mut (u64, usize), ENTRIES))
+    };
+    let Some(count) = sort(own, entries, order, task.kernel.settings.seed) else { turn::full(task, Table::Names) };
+    let result = list(fd, entries, &order[..count], Bytes { at, length: length as usize });
+    let _ = sys!(__NR_munmap, memory, BYTES);
+    real::close(own);
+    result
+}
+
+fn entry(entries: &mut [u8], at: usize) -> &mut [u8] {
+    let length = u16::from_ne_bytes([entries[at + D_RECLEN], entries[at + D_RECLEN + 1]]);
+    &mut entries[at..at + usize::from(length)]
+}
+
+/// Reads all entries, and sorts their hashes and places. Returns their number, unless they are too many.
+fn sort(fd: Fd, entries: &mut [u8], order: &mut [(u64, usize)], seed: u64) -> Option<usize> {
+    let (mut end, mut at, mut count) = (0, 0, 0);
+    // SAFETY: the call gets the length.
+    while let read @ 1.. =
+        sys!(__NR_getdents64, fd, unsafe { lend(entries[end..].as_mut_ptr()) }, entries.len() - end).ok()?
+    {
+        end += read;
+    }
+    while at < end {
+        let entry = entry(entries, at);
+        *order.get_mut(count)? = (hash(entry[D_NAME..].split(|byte| *byte == 0).next()?, seed), at);
+        (count, at) = (count + 1, at + entry.len());
+    }
+    order[..count].sort_unstable();
+    Some(count)
+}
+
+/// Gives the program the entries behind its position that fit.
+fn list(fd: Fd, entries: &mut [u8], order: &[(u64, usize)], out: Bytes) -> Result {
+    let (mut position, mut used) = (real::position(fd)? as u64, 0);
+    for &(hash, at) in &order[order.partition_point(|(hash, _)| *hash <= position)..] {
+        let entry = entry(entries, at);
+        match used + entry.len() > out.length {
+            true if used == 0 => return Err(EINVAL),
+            true => break,
+            false => entry[D_OFF..D_RECLEN].copy_from_slice(hash.bytes()),
+        }
+        out.at.element(used).write(entry)?;
+        (used, position) = (used + entry.len(), hash);
+    }
+    sys!(__NR_lseek, fd, position, SEEK_SET).map(|_| used)
+}
+
+/// The place of a name in the order. The directory itself and its parent come first.
+fn hash(name: &[u8], seed: u64) -> u64 {
+    match name {
+        b"." => 1,
+        b".." => 2,
+        name => {
+            let mix = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3);
+            let hash = name.iter().fold(seed ^ 0xcbf2_9ce4_8422_2325, mix);
+            ((hash ^ hash >> 29).wrapping_mul(0xbf58_476d_1ce4_e5b9) >> 2).max(3)
+        }
+    }
+}

@@ -1,0 +1,179 @@
+//! Files that programs change through memory.
+//!
+//! No call tells of such a change. So the shim keeps a copy of each writable shared mapping of a
+//! file on the simulated disk, and compares both before it writes anything into the record. Changes
+//! thus have their place among the operations.
+
+use super::shared::{self, List};
+use crate::{
+    kernel::{fault::Affected, record::Kind},
+    prelude::*,
+};
+
+/// The shared mappings of the disk in one process.
+pub type Mappings = List<Mapping, 64>;
+
+/// A shared mapping of the disk.
+#[derive(Clone, Copy)]
+#[repr(C)]
+pub struct Mapping {
+    at: Ptr<u8>,
+    /// Zero if the place is free.
+    length: usize,
+    offset: usize,
+    inode: u64,
+    /// The address of the copy, or zero if the program can only read.
+    copy: usize,
+}
+
+// SAFETY: it consists of numbers of one size.
+unsafe impl Plain for Mapping {}
+
+impl Mapping {
+    fn overlaps(&self, range: Bytes) -> bool {
+        let (own, other) = (self.at.address(), range.at.address());
+        self.length != 0 && own < other.saturating_add(range.length.max(1)) && other < own + self.length
+    }
+}
+
+pub fn mmap(task: &mut Task, wanted: Bytes, protection: u32, flags: u32, fd: Fd, offset: usize) -> Result {
+    const LARGE: usize = 1 << 28;
+    let (length, is_shared) = (wanted.length, flags & MAP_SHARED_VALIDATE != MAP_PRIVATE);
+    let file = if is_shared && flags & MAP_ANONYMOUS == 0 { real::fstat(fd).ok() } else { None };
+    if flags & MAP_FIXED != 0 {
+        forget(task, wanted);
+    }
+    if flags & MAP_NORESERVE != 0 && length >= LARGE {
+        // The limit of memory counts what a program only reserves.
+        // SAFETY: the first call writes a `struct rlimit`, and the second reads one.
+        let _ = unsafe {
+            let limit: Rlimit = real::fetch(|limit| sys!(__NR_getrlimit, RLIMIT_DATA, limit))?;
+            let rlim_cur = limit.rlim_cur.saturating_add(length).min(limit.rlim_max);
+            sys!(__NR_setrlimit, RLIMIT_DATA, lend(&Rlimit { rlim_cur, ..limit }))
+        };
+    }
+    let address = task.forward()?;
+    if is_shared {
+        shared::add(task, address, length, file.map(|stat| (stat.st_dev, stat.st_ino)), offset);
+    }
+    if let Some(stat) = file.filter(|stat| record::is_on_disk(task, stat)) {
+        record::file(task, stat.st_ino).size = stat.st_size;
+        let copy = if protection & PROT_WRITE != 0 { copy_of(fd, offset, length) } else { Ok(0) };
+        // SAFETY: the kernel has just given the address to the program.
+        let mapping =
+            copy.map(|copy| Mapping { at: unsafe { Ptr::at(address) }, length, offset, inode: stat.st_ino, copy });
+        if !mapping.is_ok_and(|mapping| task.local.mappings.add(mapping, |known| known.length == 0)) {
+            turn::full(task, Table::Mappings);
+        }
+    }
+    Ok(address)
+}
+
+/// Copies what a file contains now. Returns the address of the copy.
+fn copy_of(fd: Fd, offset: usize, length: usize) -> Result {
+    // Processes that share the mapping share the copy, too, and such memory has no limit.
+    let copy = real::map_anonymous(0, length, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_NORESERVE)?;
+    // SAFETY: the memory is new.
+    let (bytes, mut at) = (unsafe { core::slice::from_raw_parts_mut(copy as *mut u8, length) }, 0);
+    while let Ok(read @ 1..) = real::pread(fd, &mut bytes[at..], offset + at) {
+        at += read;
+    }
+    Ok(copy)
+}
+
+/// Writes down every change since the last call.
+pub fn record_changes(task: &mut Task) {
+    for index in 0..task.local.mappings.len() {
+        let mapping = task.local.mappings[index];
+        if mapping.length != 0 && mapping.copy != 0 {
+            record_mapping(task, mapping);
+        }
+    }
+}
+
+/// Writes down the part of each page that changed.
+#[inline(never)]
+fn record_mapping(task: &mut Task, mapping: Mapping) {
+    let size = task.files.get(mapping.inode).map_or(0, |file| file.size as usize);
+    let length = mapping.length.min(size.saturating_sub(mapping.offset));
+    // SAFETY: `copy_of` mapped the memory. Only this function uses it afterwards, and keeps the turn while it does.
+    let copy = unsafe { core::slice::from_raw_parts_mut(mapping.copy as *mut u8, length) };
+    let mut page = [0; PAGE_SIZE];
+    for (at, copy) in (0..).step_by(PAGE_SIZE).zip(copy.chunks_mut(PAGE_SIZE)) {
+        let now = &mut page[..copy.len()];
+        if mapping.at.element(at).read(now).is_ok() && now != copy {
+            let differs = |index: &usize| now[*index] != copy[*index];
+            let (first, last) = ((0..now.len()).find(differs).unwrap_or(0), (0..now.len()).rfind(differs).unwrap_or(0));
+            copy.copy_from_slice(now);
+            let words = [mapping.inode, (mapping.offset + at + first) as u64, 0];
+            record::push_as_is(task, Kind::WriteThroughMemory, words, &[&now[first..=last]]);
+        }
+    }
+}
+
+pub fn msync(task: &mut Task, range: Bytes, flags: Flags<{ MS_SYNC | MS_ASYNC | MS_INVALIDATE }>) -> Result<()> {
+    let synced = task.local.mappings.iter().find(|mapping| flags.0 & MS_SYNC != 0 && mapping.overlaps(range));
+    if let Some(&Mapping { at, offset, inode, .. }) = synced {
+        let start = offset + range.at.address().saturating_sub(at.address());
+        record::meet_faults(task, inode, Affected::Sync)?;
+        record::push(
+            task,
+            Kind::Sync,
+            [inode, start as u64, (start + range.length.next_multiple_of(PAGE_SIZE)) as u64],
+            &[],
+        );
+    }
+    Ok(())
+}
+
+pub fn munmap(task: &mut Task, range: Bytes) -> Result {
+    forget(task, range);
+    task.forward()
+}
+
+/// A range of memory gets another content. Parts of a mapping at its ends can go.
+fn forget(task: &mut Task, range: Bytes) {
+    let begin = range.at.address();
+    let end = begin.wrapping_add(range.length.next_multiple_of(PAGE_SIZE));
+    task.local.regions.forget(begin, end).unwrap_or_else(|| turn::full(task, Table::Regions));
+    record_changes(task);
+    for mapping in task.local.mappings.iter_mut().filter(|mapping| mapping.length != 0) {
+        let (own, whole) = (mapping.at.address(), mapping.length.next_multiple_of(PAGE_SIZE));
+        match (begin <= own, own + whole <= end) {
+            _ if end <= own || own + whole <= begin => {}
+            (true, true) => {
+                if mapping.copy != 0 {
+                    let _ = sys!(__NR_munmap, mapping.copy, whole);
+                }
+                mapping.length = 0;
+            }
+            (false, true) => mapping.length = begin - own,
+            (true, false) => {
+                let cut = end - own;
+                (mapping.at, mapping.offset, mapping.length) =
+                    (mapping.at.element(cut), mapping.offset + cut, mapping.length - cut);
+                mapping.copy += if mapping.copy == 0 { 0 } else { cut };
+            }
+            (false, false) => turn::unsupported(task, [begin, range.length]),
+        }
+    }
+}
+
+pub fn mremap(task: &mut Task, range: Bytes, new_length: usize) -> Result {
+    refuse_if_mapped(task, range, |_| true);
+    let address = task.forward()?;
+    let moved = task.local.regions.remap(range.at.address(), range.length, address, new_length);
+    Ok(moved.map_or_else(|| turn::full(task, Table::Regions), |()| address))
+}
+
+/// A mapping that was read-only has no copy to compare with.
+pub fn mprotect(task: &mut Task, range: Bytes, protection: u32) -> Result {
+    refuse_if_mapped(task, range, |mapping| protection & PROT_WRITE != 0 && mapping.copy == 0);
+    task.forward()
+}
+
+fn refuse_if_mapped(task: &mut Task, range: Bytes, concerns: impl Fn(&Mapping) -> bool) {
+    if task.local.mappings.iter().any(|mapping| mapping.overlaps(range) && concerns(mapping)) {
+        turn::unsupported(task, [range.at.address(), range.length]);
+    }
+}

@@ -1,0 +1,88 @@
+//! UDP, and the questions about interfaces: datagrams. Each travels behind the address of the other
+//! side.
+
+use super::{
+    Inet, QUIETLY, Received,
+    connect::{find_route, reachable},
+    names, options,
+};
+use crate::{
+    kernel::net::{
+        Kind, Protocol, State,
+        address::{Address, HEAD, is_broadcast},
+    },
+    prelude::*,
+};
+
+/// The longest datagram.
+const BYTES_MAX: usize = 65_507;
+
+/// The most parts of a datagram.
+const PARTS: usize = 64;
+
+/// The ranges of a real call, and their number: the address, then those of the program.
+fn behind(head: Bytes, buffers: Buffers) -> Result<([Bytes; PARTS + 1], usize)> {
+    let (mut parts, mut count) = ([head; PARTS + 1], 1);
+    for part in buffers.parts() {
+        *parts.get_mut(count).ok_or(EMSGSIZE)? = part;
+        count += 1;
+    }
+    Ok((parts, count))
+}
+
+pub fn receive(task: &mut Task, socket: Inet, buffers: Buffers, flags: u32) -> Result<Received> {
+    loop {
+        socket.take_error(task)?;
+        let mut head = [0; HEAD];
+        // SAFETY: the call gets the length, and ends before the bytes are read.
+        let (parts, count) = behind(unsafe { lend_bytes(&raw mut head) }, buffers)?;
+        match real::receive(socket.fd, &parts[..count], Bytes::ZERO, flags & (MSG_PEEK | MSG_TRUNC) | MSG_DONTWAIT) {
+            Err(EAGAIN) => socket.wait_again(task, POLLIN, flags)?,
+            other => {
+                let ((count, flags), sender) = (other?, Address::from_bytes(&head));
+                // Without a port, the harness woke the program because of an error, which it has seen by now.
+                if count == 0 || sender.port != 0 || socket.get(task).protocol != Protocol::Datagram {
+                    return Ok(Received { count: count.saturating_sub(HEAD), sender: Some(sender), flags });
+                }
+            }
+        }
+    }
+}
+
+/// The address to which a datagram goes.
+fn receiver(task: &mut Task, socket: Inet, given: Bytes) -> Result<Address> {
+    let own = socket.get(task);
+    let to = reachable(match given.at.is_null() {
+        _ if own.protocol == Protocol::Interfaces => return Ok(Address::default()),
+        true if own.state == State::Connected => own.peer,
+        true => return Err(EDESTADDRREQ),
+        false => names::read(own, given)?,
+    });
+    match is_broadcast(to.ip) {
+        _ if to.port == 0 => Err(EINVAL),
+        true if options::number(own, (SOL_SOCKET, SO_BROADCAST)) == Some(0) => Err(EACCES),
+        true => Ok(to),
+        false => find_route(task, to.ip).map(|()| to),
+    }
+}
+
+pub fn send(task: &mut Task, socket: Inet, buffers: Buffers, flags: u32, to: Bytes) -> Result {
+    socket.take_error(task)?;
+    let head = receiver(task, socket, to)?.to_bytes();
+    names::ensure_port(task, socket)?;
+    if buffers.length() > BYTES_MAX {
+        return Err(EMSGSIZE);
+    }
+    // SAFETY: the calls only read the bytes.
+    let (parts, count) = behind(unsafe { lend_bytes(&head) }, buffers)?;
+    while let Err(error) = real::send(socket.fd, &parts[..count], QUIETLY) {
+        if error != EAGAIN || flags & MSG_DONTWAIT != 0 || !real::blocks(socket.fd) {
+            return Err(error);
+        }
+        socket.get(task).wants_space = true;
+        socket.wait(task, POLLOUT)?;
+    }
+    socket.get(task).wants_space = false;
+    socket.note(task, Kind::Sent, 1);
+    Ok(buffers.length())
+}

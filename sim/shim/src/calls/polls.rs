@@ -1,0 +1,80 @@
+//! Calls that wait for any of several descriptors.
+
+use crate::prelude::*;
+
+/// Repeats a real call that does not wait until it finds something, with another signal mask if there is one.
+fn wait(task: &mut Task, until_ns: u64, mask: Ptr<u64>, attempt: impl Fn() -> Result) -> Result {
+    delivery::with_mask(task, mask, |task| waits::retry(task, (until_ns, Signals::End), &[Ok(0)], |_| attempt()))
+}
+
+/// The end of a wait that lasts some milliseconds, or for ever if the number is negative.
+fn after_ms(task: &Task, timeout_ms: i32) -> u64 {
+    u64::try_from(timeout_ms).map_or(NEVER, |ms| waits::after(task, ms * 1_000_000))
+}
+
+pub fn poll(task: &mut Task, all: Ptr<Pollfd>, count: u32, timeout_ms: i32) -> Result {
+    wait(task, after_ms(task, timeout_ms), Ptr::NULL, || sys!(__NR_poll, all, count, 0))
+}
+
+pub fn ppoll(task: &mut Task, all: Ptr<Pollfd>, count: u32, timeout: Ptr<Timespec>, mask: Ptr<u64>) -> Result {
+    wait(task, waits::after_timeout(task, timeout)?, mask, || sys!(__NR_poll, all, count, 0))
+}
+
+pub fn epoll_wait(task: &mut Task, fd: Fd, events: Ptr<u8>, most: i32, timeout_ms: i32) -> Result {
+    epoll_pwait(task, fd, events, most, timeout_ms, Ptr::NULL)
+}
+
+pub fn epoll_pwait(task: &mut Task, fd: Fd, events: Ptr<u8>, most: i32, timeout_ms: i32, mask: Ptr<u64>) -> Result {
+    wait(task, after_ms(task, timeout_ms), mask, || sys!(__NR_epoll_wait, fd, events, most, 0))
+}
+
+pub fn epoll_pwait2(
+    task: &mut Task,
+    fd: Fd,
+    events: Ptr<u8>,
+    most: i32,
+    timeout: Ptr<Timespec>,
+    mask: Ptr<u64>,
+) -> Result {
+    wait(task, waits::after_timeout(task, timeout)?, mask, || sys!(__NR_epoll_wait, fd, events, most, 0))
+}
+
+/// An `fd_set`.
+type Set = Ptr<u64>;
+
+pub fn select(task: &mut Task, count: u32, reads: Set, writes: Set, errors: Set, timeout: Ptr<Timeval>) -> Result {
+    let until_ns = waits::after(task, timeout.load_optional()?.map_or(NEVER, |time| time.timespec().ns()));
+    wait_for_sets(task, count, [reads, writes, errors], until_ns, Ptr::NULL)
+}
+
+pub fn pselect6(
+    task: &mut Task,
+    count: u32,
+    reads: Set,
+    writes: Set,
+    errors: Set,
+    timeout: Ptr<Timespec>,
+    mask: Ptr<Ptr<u64>>,
+) -> Result {
+    let (until_ns, mask) = (waits::after_timeout(task, timeout)?, mask.load_optional()?.unwrap_or(Ptr::NULL));
+    wait_for_sets(task, count, [reads, writes, errors], until_ns, mask)
+}
+
+/// The real call changes the sets, so each attempt begins with copies.
+fn wait_for_sets(task: &mut Task, count: u32, sets: [Set; 3], until_ns: u64, mask: Ptr<u64>) -> Result {
+    let (words, mut wanted) = (count.div_ceil(u64::BITS) as usize, [[0; __FD_SETSIZE / 64]; 3]);
+    if count as usize > __FD_SETSIZE {
+        return Err(EINVAL);
+    }
+    let given = || sets.into_iter().enumerate().filter(|(_, set)| !set.is_null());
+    given().try_for_each(|(index, set)| set.read(&mut wanted[index][..words]))?;
+    let reset = || given().try_for_each(|(index, set)| set.write(&wanted[index][..words]));
+    let result = wait(task, until_ns, mask, || {
+        let mut none = Timeval::ZERO;
+        reset()?;
+        // SAFETY: the call reads the time, and writes what is left of it.
+        sys!(__NR_select, count, sets[0], sets[1], sets[2], unsafe { lend(&raw mut none) })
+    });
+    // The manual: an error leaves the sets as they are.
+    result.or_else(|error| reset().and(Err(error)))
+}

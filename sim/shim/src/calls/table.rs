@@ -1,0 +1,295 @@
+//! The table of system calls. CONTRIBUTING.md says how to add one.
+//!
+//! A row of `answered` has the call, its handler, its [`Support`], and its [`Mark`]s. `build.rs` reads this file, too,
+//! and looks up the numbers.
+
+calls! {
+    answered {
+        // Time.
+        __NR_clock_gettime => time::clock_gettime, Partly("clocks of processor time show the monotonic clock"), Looks;
+        __NR_gettimeofday => time::gettimeofday, Full, Looks;
+        __NR_time => time::time, Full, Looks;
+        __NR_clock_getres => time::clock_getres, Full;
+        __NR_nanosleep => time::nanosleep, Full;
+        __NR_clock_nanosleep => time::clock_nanosleep, Full;
+        __NR_alarm => timers::alarm, Full;
+        __NR_setitimer => timers::setitimer, Partly("timers of processor time count all time");
+        __NR_getitimer => timers::getitimer, Full;
+        __NR_timer_create => timers::timer_create, Full;
+        __NR_timer_settime => timers::timer_settime, Full;
+        __NR_timer_gettime => timers::timer_gettime, Full;
+        __NR_timer_getoverrun => timers::timer_getoverrun, Full;
+        __NR_timer_delete => timers::timer_delete, Full;
+        __NR_timerfd_create => timers::timerfd_create, Full;
+        __NR_timerfd_settime => timers::timerfd_settime, Partly("`TFD_TIMER_CANCEL_ON_SET` has no effect");
+        __NR_timerfd_gettime => timers::timerfd_gettime, Full;
+
+        // Threads and processes.
+        __NR_clone => threads::clone, Partly("no `CLONE_PIDFD`; a new stack needs `CLONE_VM`");
+        __NR_clone3 => threads::clone3, Partly("no `set_tid` and no `CLONE_CLEAR_SIGHAND`");
+        __NR_fork => threads::fork, Full;
+        __NR_vfork => threads::vfork, Full;
+        __NR_execve => threads::execve, Full;
+        __NR_exit => threads::exit, Full;
+        __NR_exit_group => threads::exit_group, Full;
+        __NR_set_tid_address => threads::set_tid_address, Full;
+        __NR_set_robust_list => threads::set_robust_list, Full;
+        __NR_sched_yield => threads::sched_yield, Full, Looks;
+        __NR_futex => futex::futex, Partly("no `FUTEX_WAKE_OP` and no inheritance of priority"), Fast;
+        __NR_semop => futex::semop, Partly("at most 64 operations");
+        __NR_semtimedop => futex::semtimedop, Partly("at most 64 operations");
+        __NR_wait4 => children::wait4, Partly("the use of resources is zero");
+        __NR_waitid => children::waitid, Partly("the use of resources is zero");
+        __NR_getpid => forward, Full, Looks;
+        __NR_gettid => forward, Full, Looks;
+        __NR_getppid => forward, Full;
+        __NR_getpgrp => forward, Full;
+        __NR_getpgid => forward, Full;
+        __NR_getsid => forward, Full;
+        __NR_setsid => forward, Full;
+        __NR_setpgid => forward, Full;
+        __NR_pidfd_open => forward, Full;
+        __NR_kcmp => forward, Full;
+        __NR_personality => forward, Full;
+        __NR_membarrier => forward, Full;
+        __NR_semget => forward, Full;
+        __NR_semctl => forward, Full;
+
+        // The computer.
+        __NR_uname => system::uname, Full;
+        __NR_sysinfo => system::sysinfo, Partly("the figures are fixed");
+        __NR_getrandom => system::getrandom, Full;
+        __NR_getcpu => system::getcpu, Full;
+        __NR_sched_getaffinity => system::sched_getaffinity, Full;
+        __NR_getpriority => system::getpriority, Full;
+        __NR_getrusage => system::getrusage, Partly("the use of resources is zero"), Looks;
+        __NR_times => system::times, Partly("it leaves the structure as it is");
+        __NR_prctl => system::prctl, Partly("settings of rights have no effect; rare ones fail");
+        __NR_arch_prctl => system::arch_prctl, Partly("only the registers FS and GS");
+        __NR_prlimit64 => forward, Full;
+        __NR_getrlimit => forward, Full;
+        __NR_setrlimit => forward, Full;
+        __NR_sched_getparam => forward, Full;
+        __NR_sched_getscheduler => forward, Full;
+        __NR_sched_get_priority_max => forward, Full;
+        __NR_sched_get_priority_min => forward, Full;
+        __NR_sched_rr_get_interval => forward, Full;
+        __NR_sched_setaffinity => ignore, Partly("the seed alone orders threads");
+        __NR_sched_setscheduler => ignore, Partly("the seed alone orders threads");
+        __NR_sched_setparam => ignore, Partly("the seed alone orders threads");
+        __NR_sched_setattr => ignore, Partly("the seed alone orders threads");
+        __NR_setpriority => ignore, Partly("the seed alone orders threads");
+        __NR_ioprio_set => ignore, Partly("the seed alone orders threads");
+        __NR_ioprio_get => ignore, Partly("the seed alone orders threads");
+
+        // Users.
+        __NR_getuid => users::getuid, Full;
+        __NR_geteuid => users::geteuid, Full;
+        __NR_getgid => users::getgid, Full;
+        __NR_getegid => users::getegid, Full;
+        __NR_getresuid => users::getresuid, Full;
+        __NR_getresgid => users::getresgid, Full;
+        __NR_getgroups => users::getgroups, Full;
+        __NR_setuid => users::setuid, Full;
+        __NR_setgid => users::setgid, Full;
+        __NR_setreuid => users::setreuid, Full;
+        __NR_setregid => users::setregid, Full;
+        __NR_setresuid => users::setresuid, Full;
+        __NR_setresgid => users::setresgid, Full;
+        __NR_setfsuid => users::setfsuid, Partly("it changes nothing");
+        __NR_setfsgid => users::setfsgid, Partly("it changes nothing");
+        __NR_setgroups => users::setgroups, Partly("it keeps 15 groups");
+        __NR_chown => rights::chown, Full;
+        __NR_lchown => rights::lchown, Full;
+        __NR_fchown => rights::fchown, Full;
+        __NR_fchownat => rights::fchownat, Full;
+        __NR_access => rights::access, Full;
+        __NR_faccessat => rights::faccessat, Full;
+        __NR_faccessat2 => rights::faccessat2, Full;
+        __NR_chdir => rights::chdir, Full;
+        __NR_readlink => rights::readlink, Full;
+        __NR_readlinkat => rights::readlinkat, Full;
+        __NR_statfs => rights::statfs, Full;
+        __NR_umask => forward, Full;
+        __NR_capget => forward, Partly("capabilities have no effect");
+        __NR_capset => forward, Partly("capabilities have no effect");
+
+        // Signals.
+        __NR_rt_sigaction => signals::rt_sigaction, Partly("the shim keeps SIGSYS, SIGTRAP and signal 63");
+        __NR_rt_sigprocmask => signals::rt_sigprocmask, Full;
+        __NR_sigaltstack => signals::sigaltstack, Full;
+        __NR_kill => signals::kill, Full;
+        __NR_tkill => signals::tkill, Full;
+        __NR_tgkill => signals::tgkill, Full;
+        __NR_rt_sigqueueinfo => signals::rt_sigqueueinfo, Full;
+        __NR_rt_tgsigqueueinfo => signals::rt_tgsigqueueinfo, Full;
+        __NR_pidfd_send_signal => signals::pidfd_send_signal, Full;
+        __NR_rt_sigpending => signals::rt_sigpending, Full;
+        __NR_rt_sigtimedwait => signals::rt_sigtimedwait, Full;
+        __NR_rt_sigsuspend => signals::rt_sigsuspend, Full;
+        __NR_pause => signals::pause, Full;
+        __NR_signalfd => forward, Full;
+        __NR_signalfd4 => forward, Full;
+        // It never gets here: `traps` gives it to `frames`.
+        __NR_rt_sigreturn => ignore, Full;
+
+        // Memory.
+        __NR_mmap => maps::mmap, Full;
+        __NR_munmap => maps::munmap, Partly("not the middle of a shared mapping of the disk");
+        __NR_mremap => maps::mremap, Partly("not for shared mappings of the disk");
+        __NR_mprotect => maps::mprotect, Partly("a read-only mapping of the disk stays so");
+        __NR_msync => maps::msync, Full;
+        __NR_shmat => shared::shmat, Full;
+        __NR_shmdt => shared::shmdt, Full;
+        __NR_shmget => forward, Full;
+        __NR_shmctl => forward, Full;
+        __NR_brk => forward, Full;
+        __NR_madvise => forward, Full;
+        __NR_mlock => forward, Full;
+        __NR_mlock2 => forward, Full;
+        __NR_munlock => forward, Full;
+        __NR_mlockall => forward, Full;
+        __NR_munlockall => forward, Full;
+        __NR_mincore => forward, Full;
+        __NR_process_vm_readv => forward, Full;
+
+        // Descriptors.
+        __NR_close => descriptors::close, Full, Fast;
+        __NR_close_range => descriptors::close_range, Full;
+        __NR_dup => descriptors::dup, Full;
+        __NR_dup2 => descriptors::dup2, Full;
+        __NR_dup3 => descriptors::dup3, Full;
+        __NR_fcntl => descriptors::fcntl, Partly("no leases and no signals"), Fast, Looks;
+        __NR_flock => descriptors::flock, Full;
+        __NR_ioctl => descriptors::ioctl, Partly("no terminals, extents or flags of files");
+        __NR_inotify_init => descriptors::inotify, Full;
+        __NR_inotify_init1 => descriptors::inotify, Full;
+        __NR_inotify_add_watch => descriptors::inotify, Full;
+        __NR_inotify_rm_watch => descriptors::inotify, Full;
+        __NR_poll => polls::poll, Full, Fast, Looks;
+        __NR_ppoll => polls::ppoll, Full, Looks;
+        __NR_select => polls::select, Partly("at most 1,024 descriptors"), Looks;
+        __NR_pselect6 => polls::pselect6, Partly("at most 1,024 descriptors"), Looks;
+        __NR_epoll_wait => polls::epoll_wait, Full, Fast, Looks;
+        __NR_epoll_pwait => polls::epoll_pwait, Full, Fast, Looks;
+        __NR_epoll_pwait2 => polls::epoll_pwait2, Full, Looks;
+        __NR_epoll_create => forward, Full;
+        __NR_epoll_create1 => forward, Full;
+        __NR_epoll_ctl => forward, Full, Fast, Looks;
+        __NR_pipe => forward, Full;
+        __NR_pipe2 => forward, Full;
+        __NR_eventfd => forward, Full;
+        __NR_eventfd2 => forward, Full;
+        __NR_memfd_create => forward, Full;
+
+        // The contents of files.
+        __NR_open => opens::open, Partly("no `O_TMPFILE`, and no new file behind a link");
+        __NR_openat => opens::openat, Partly("no `O_TMPFILE`, and no new file behind a link"), Fast;
+        __NR_creat => opens::creat, Full;
+        __NR_read => reads::read, Full, Fast;
+        __NR_readv => reads::readv, Full, Fast;
+        __NR_pread64 => reads::pread64, Full, Fast;
+        __NR_preadv => reads::preadv, Full;
+        __NR_preadv2 => reads::preadv2, Partly("only `RWF_HIPRI`, `_DSYNC`, `_SYNC` and `_APPEND`");
+        __NR_write => writes::write, Full, Fast;
+        __NR_writev => writes::writev, Full, Fast;
+        __NR_pwrite64 => writes::pwrite64, Full, Fast;
+        __NR_pwritev => writes::pwritev, Full;
+        __NR_pwritev2 => writes::pwritev2, Partly("only `RWF_HIPRI`, `_DSYNC`, `_SYNC` and `_APPEND`");
+        __NR_truncate => files::truncate, Full;
+        __NR_ftruncate => files::ftruncate, Full;
+        __NR_fallocate => files::fallocate, Full;
+        __NR_fsync => syncs::fsync, Full, Fast;
+        __NR_fdatasync => syncs::fdatasync, Full, Fast;
+        __NR_syncfs => syncs::syncfs, Full;
+        __NR_sync => syncs::sync, Full;
+        __NR_sync_file_range => syncs::sync_file_range, Full;
+        __NR_lseek => forward, Full, Fast;
+        __NR_fadvise64 => forward, Full;
+        __NR_readahead => forward, Full;
+
+        // The names and properties of files.
+        __NR_getdents64 => folders::getdents64, Full;
+        __NR_rename => folders::rename, Full;
+        __NR_renameat => folders::renameat, Full;
+        __NR_renameat2 => folders::renameat2, Partly("no `RENAME_WHITEOUT`");
+        __NR_unlink => folders::unlink, Full;
+        __NR_unlinkat => folders::unlinkat, Full;
+        __NR_rmdir => folders::rmdir, Full;
+        __NR_mkdir => folders::mkdir, Full;
+        __NR_mkdirat => folders::mkdirat, Full;
+        __NR_mknod => folders::mknod, Partly("no devices");
+        __NR_mknodat => folders::mknodat, Partly("no devices");
+        __NR_link => folders::link, Full;
+        __NR_linkat => folders::linkat, Full;
+        __NR_symlink => folders::symlink, Full;
+        __NR_symlinkat => folders::symlinkat, Full;
+        __NR_chmod => files::chmod, Full;
+        __NR_fchmod => files::fchmod, Full;
+        __NR_fchmodat => files::fchmodat, Full;
+        __NR_utimensat => files::utimensat, Full;
+        __NR_stat => stat::stat, Full;
+        __NR_lstat => stat::lstat, Full;
+        __NR_fstat => stat::fstat, Full, Fast;
+        __NR_newfstatat => stat::newfstatat, Full, Fast;
+        __NR_statx => stat::statx, Full;
+        __NR_getcwd => forward, Full;
+        __NR_fchdir => forward, Full;
+        __NR_fstatfs => forward, Full;
+
+        // Sockets.
+        __NR_socket => sockets::socket, Partly("Unix; in clusters also TCP, UDP and Netlink");
+        __NR_bind => sockets::bind, Full;
+        __NR_listen => sockets::listen, Full;
+        __NR_connect => sockets::connect, Full;
+        __NR_accept => sockets::accept, Full;
+        __NR_accept4 => sockets::accept4, Full, Fast;
+        __NR_shutdown => sockets::shutdown, Full;
+        __NR_getsockname => sockets::getsockname, Full;
+        __NR_getpeername => sockets::getpeername, Full;
+        __NR_setsockopt => sockets::setsockopt, Partly("most options of TCP and UDP are only stored"), Fast;
+        __NR_getsockopt => sockets::getsockopt, Full, Fast, Looks;
+        __NR_sendto => sockets::sendto, Partly("no urgent bytes; `MSG_MORE` has no effect"), Fast;
+        __NR_sendmsg => sockets::sendmsg, Partly("no urgent bytes; `MSG_MORE` has no effect"), Fast;
+        __NR_sendmmsg => sockets::sendmmsg, Partly("no urgent bytes; `MSG_MORE` has no effect");
+        __NR_sendfile => sockets::sendfile, Partly("only to TCP sockets");
+        __NR_recvfrom => sockets::recvfrom, Full, Fast;
+        __NR_recvmsg => sockets::recvmsg, Full, Fast;
+        __NR_recvmmsg => sockets::recvmmsg, Full;
+        __NR_socketpair => forward, Full;
+    }
+
+    refused {
+        __NR_copy_file_range => EXDEV, "programs then copy by reading and writing";
+        __NR_splice __NR_tee __NR_vmsplice => EINVAL, "programs then copy by reading and writing";
+        __NR_rseq => ENOSYS, "it would tell the real processor";
+        __NR_io_uring_setup __NR_io_setup __NR_pkey_alloc __NR_openat2 __NR_execveat __NR_futex_waitv __NR_futex_wake
+        __NR_futex_wait __NR_futex_requeue __NR_mbind __NR_set_mempolicy __NR_get_mempolicy __NR_migrate_pages
+        __NR_move_pages __NR_add_key __NR_request_key __NR_keyctl __NR_landlock_create_ruleset __NR_memfd_secret
+        __NR_cachestat __NR_fchmodat2 __NR_sysfs __NR_mq_open __NR_msgget __NR_lookup_dcookie __NR_userfaultfd
+        __NR_quotactl __NR_name_to_handle_at __NR_map_shadow_stack
+            => ENOSYS, "programs do without it, because some kernels do not have it";
+        __NR_mount __NR_umount2 __NR_pivot_root __NR_unshare __NR_setns __NR_reboot __NR_swapon __NR_swapoff
+        __NR_init_module __NR_finit_module __NR_delete_module __NR_syslog __NR_acct __NR_settimeofday __NR_clock_settime
+        __NR_adjtimex __NR_clock_adjtime __NR_sethostname __NR_setdomainname __NR_iopl __NR_ioperm __NR_bpf
+        __NR_perf_event_open __NR_fanotify_init __NR_vhangup
+            => EPERM, "a container forbids it even to its root";
+        __NR_getxattr __NR_lgetxattr __NR_fgetxattr __NR_listxattr __NR_llistxattr __NR_flistxattr __NR_setxattr
+        __NR_lsetxattr __NR_fsetxattr __NR_removexattr __NR_lremovexattr __NR_fremovexattr
+            => EOPNOTSUPP, "the disk has no extended attributes";
+    }
+
+    missing {
+        __NR_msgsnd __NR_msgrcv __NR_msgctl __NR_getdents __NR_ptrace __NR_utime __NR_uselib __NR_ustat __NR_modify_ldt
+        __NR__sysctl __NR_chroot __NR_create_module __NR_get_kernel_syms __NR_query_module __NR_nfsservctl __NR_getpmsg
+        __NR_putpmsg __NR_afs_syscall __NR_tuxcall __NR_security __NR_set_thread_area __NR_io_destroy __NR_io_getevents
+        __NR_io_submit __NR_io_cancel __NR_get_thread_area __NR_epoll_ctl_old __NR_epoll_wait_old __NR_remap_file_pages
+        __NR_restart_syscall __NR_utimes __NR_vserver __NR_mq_unlink __NR_mq_timedsend __NR_mq_timedreceive
+        __NR_mq_notify __NR_mq_getsetattr __NR_kexec_load __NR_futimesat __NR_get_robust_list __NR_fanotify_mark
+        __NR_open_by_handle_at __NR_process_vm_writev __NR_sched_getattr __NR_seccomp __NR_kexec_file_load
+        __NR_pkey_mprotect __NR_pkey_free __NR_io_pgetevents __NR_io_uring_enter __NR_io_uring_register __NR_open_tree
+        __NR_move_mount __NR_fsopen __NR_fsconfig __NR_fsmount __NR_fspick __NR_pidfd_getfd __NR_process_madvise
+        __NR_mount_setattr __NR_quotactl_fd __NR_landlock_add_rule __NR_landlock_restrict_self __NR_process_mrelease
+        __NR_set_mempolicy_home_node __NR_statmount __NR_listmount
+    }
+}

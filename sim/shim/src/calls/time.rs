@@ -1,0 +1,68 @@
+//! Calls that read clocks, and that sleep.
+
+use crate::prelude::*;
+
+/// The simulated time that reading a clock takes. Loops that wait for a time need it.
+const READ_NS: u64 = 50;
+
+/// After so many reads without a call in between, each takes longer. The real work between two of them takes no
+/// simulated time, so the loop would need millions.
+const READS: u64 = 256;
+
+/// The time of a clock.
+fn read(task: &mut Task, clock: u32) -> u64 {
+    let (calls, (calls_before, reads)) = (task.schedule().calls, task.local.clock_reads);
+    let reads = if calls == calls_before { reads + 1 } else { 0 };
+    task.local.clock_reads = (calls, reads);
+    task.schedule().now_ns += READ_NS * (1 + reads / READS);
+    // Some threads wait in a loop that makes no other call.
+    if task.schedule().is_slice_over() {
+        turn::pass(task);
+    }
+    match clock {
+        CLOCK_REALTIME | CLOCK_REALTIME_COARSE | CLOCK_TAI => task.clock().wall_ns(task.now_ns()),
+        _ => task.clock().monotonic_ns(task.now_ns()),
+    }
+}
+
+pub fn clock_gettime(task: &mut Task, clock: u32, out: Ptr<Timespec>) -> Result<()> {
+    out.store(Timespec::of(read(task, clock)))
+}
+
+pub fn gettimeofday(task: &mut Task, out: Ptr<Timeval>, zone: Ptr<[i32; 2]>) -> Result<()> {
+    out.store_optional(Timeval::of(read(task, CLOCK_REALTIME)))?;
+    zone.store_optional([0; 2])
+}
+
+pub fn time(task: &mut Task, out: Ptr<i64>) -> Result<i64> {
+    let seconds = Timespec::of(read(task, CLOCK_REALTIME)).tv_sec;
+    out.store_optional(seconds).map(|()| seconds)
+}
+
+pub fn clock_getres(_: &mut Task, _clock: u32, out: Ptr<Timespec>) -> Result<()> {
+    out.store_optional(Timespec::of(1))
+}
+
+pub fn nanosleep(task: &mut Task, time: Ptr<Timespec>, rest: Ptr<Timespec>) -> Result<()> {
+    clock_nanosleep(task, CLOCK_MONOTONIC, Flags(0), time, rest)
+}
+
+pub fn clock_nanosleep(
+    task: &mut Task,
+    clock: u32,
+    Flags(flags): Flags<TIMER_ABSTIME>,
+    time: Ptr<Timespec>,
+    rest: Ptr<Timespec>,
+) -> Result<()> {
+    let (ns, is_relative) = (time.load()?.checked_ns()?, flags & TIMER_ABSTIME == 0);
+    let until_ns = if is_relative { waits::after(task, ns) } else { waits::at(task, ns, clock == CLOCK_REALTIME) };
+    loop {
+        match waits::wait(task, waits::TIME, until_ns, Signals::End) {
+            Err(ETIMEDOUT) => return Ok(()),
+            Err(EINTR) if is_relative => {
+                return rest.store_optional(Timespec::of(until_ns.saturating_sub(task.now_ns()))).and(Err(EINTR));
+            }
+            other => other?,
+        }
+    }
+}

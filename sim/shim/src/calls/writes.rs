@@ -1,0 +1,123 @@
+//! Calls that write to files, to the output, and to pipes and sockets.
+
+use super::{net, reads, unix};
+use crate::{
+    kernel::{fault::Affected, record::Kind},
+    prelude::*,
+};
+
+pub fn write(task: &mut Task, fd: Fd, bytes: Bytes) -> Result {
+    write_at(task, fd, Buffers::One(bytes), None, 0)
+}
+
+pub fn writev(task: &mut Task, fd: Fd, buffers: Buffers) -> Result {
+    write_at(task, fd, buffers, None, 0)
+}
+
+pub fn pwrite64(task: &mut Task, fd: Fd, bytes: Bytes, offset: usize) -> Result {
+    write_at(task, fd, Buffers::One(bytes), Some(offset), 0)
+}
+
+pub fn pwritev(task: &mut Task, fd: Fd, buffers: Buffers, offset: usize) -> Result {
+    write_at(task, fd, buffers, Some(offset), 0)
+}
+
+pub fn pwritev2(task: &mut Task, fd: Fd, buffers: Buffers, offset: i64, _upper: usize, flags: u32) -> Result {
+    write_at(task, fd, buffers, reads::offset_with(offset, flags)?, flags)
+}
+
+/// `offset` is `None` if the call writes at the position of the descriptor. `flags` are those of `pwritev2`.
+fn write_at(task: &mut Task, fd: Fd, buffers: Buffers, offset: Option<usize>, flags: u32) -> Result {
+    if let Some(socket) = net::find(task, fd).filter(|_| offset.is_none()) {
+        return net::send(task, socket, buffers, 0, Bytes::ZERO);
+    }
+    let stat = real::fstat(fd)?;
+    for (inode, kind) in [(task.kernel.settings.notes, Kind::Note), (task.kernel.settings.output, Kind::Output)] {
+        if record::is_special(task, &stat, inode) {
+            buffers.parts().try_for_each(|part| record::push_from(task, kind, [fd.0 as u64, 0, 0], &[part]))?;
+            return Ok(buffers.length());
+        }
+    }
+    if stat.is(S_IFSOCK) {
+        return if offset.is_none() { unix::send(task, fd, buffers, 0, Msghdr::ZERO) } else { Err(ESPIPE) };
+    }
+    if !stat.is(S_IFREG) {
+        return write_in_turns(task, fd, buffers, offset.is_some());
+    }
+    let is_on_disk = record::is_on_disk(task, &stat);
+    if is_on_disk {
+        record::meet_faults(task, stat.st_ino, Affected::Write)?;
+    }
+    reads::check_alignment(task, fd, offset, buffers.length())?;
+    let count = task.forward()?;
+    if count > 0 && is_on_disk {
+        let status = real::status(fd)?;
+        let end = match offset {
+            Some(_) if status & O_APPEND != 0 || flags & RWF_APPEND != 0 => real::fstat(fd)?.st_size as usize,
+            Some(offset) => offset + count,
+            None => real::position(fd)?,
+        };
+        let is_durable = status & O_DSYNC != 0 || flags & (RWF_DSYNC | RWF_SYNC) != 0;
+        record::file(task, stat.st_ino).size = stat.st_size.max(end as u64);
+        record_pages(task, stat.st_ino, end - count..end, is_durable, buffers)?;
+        record::touch(task, stat.st_ino, true);
+    }
+    Ok(count)
+}
+
+/// Writes down a write. The real kernel writes page after page, and a power loss can come between two of them.
+fn record_pages(
+    task: &mut Task,
+    inode: u64,
+    range: core::ops::Range<usize>,
+    is_durable: bool,
+    buffers: Buffers,
+) -> Result<()> {
+    // The parts of the next entry lie between `begin` and `at`.
+    let (mut parts, mut used, mut begin, mut at) = ([Bytes::ZERO; 64], 0, range.start, range.start);
+    for part in buffers.parts() {
+        let mut rest = part.split(range.end - at).0;
+        while rest.length > 0 {
+            (parts[used], rest) = rest.split(PAGE_SIZE - at % PAGE_SIZE);
+            (at, used) = (at + parts[used].length, used + 1);
+            if at == range.end || at % PAGE_SIZE == 0 || used == parts.len() {
+                let marks = u64::from(is_durable) | u64::from(at < range.end) << 1;
+                record::push_from(task, Kind::Write, [inode, begin as u64, marks], &parts[..used])?;
+                (begin, used) = (at, 0);
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Writes to a pipe or the like. A real write of many bytes would wait for a reader, which has no turn then. So they go
+/// in pieces, each of which fits at once. No other write comes between the bytes of a small one.
+fn write_in_turns(task: &mut Task, fd: Fd, buffers: Buffers, has_offset: bool) -> Result {
+    let write = |task: &mut Task, piece: Option<Bytes>| {
+        let real = |task: &mut Task| {
+            piece.map_or_else(|| task.forward(), |piece| sys!(__NR_write, fd, piece.at, piece.length))
+        };
+        let written = waits::until_ready(task, fd, POLLOUT, NEVER).and_then(|()| real(task));
+        task.schedule().changed();
+        if written == Err(EPIPE) {
+            delivery::break_pipe(task);
+        }
+        written
+    };
+    if buffers.length() <= PIPE_BUF || has_offset || !real::blocks(fd) {
+        return write(task, None);
+    }
+    let mut total = 0;
+    for piece in buffers.parts().flat_map(|part| part.pieces(PIPE_BUF)) {
+        match write(task, Some(piece)) {
+            Ok(count) => total += count,
+            failed => return partial(total, failed),
+        }
+    }
+    Ok(total)
+}
+
+/// The result of a call that stops after `total` bytes. The program learns the reason only if there are none.
+pub fn partial(total: usize, reason: Result) -> Result {
+    if total > 0 { Ok(total) } else { reason }
+}

@@ -1,0 +1,288 @@
+//! The kernel model: everything that the simulated machine knows, as plain data.
+//!
+//! It lies in memory that all simulated processes share. One thread runs at a time, and only this
+//! thread changes the model, so there is no lock. The code uses neither std nor the allocator,
+//! because the shim runs it inside of a signal handler.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `schedule` | threads, and which of them runs next |
+//! | `process` | processes: their beginnings and ends |
+//! | `futex` | futexes |
+//! | `signal` | which thread gets a signal, and when |
+//! | `timer` | timers that send signals |
+//! | `fault` | faults of the disk |
+//! | `clock` | the clocks of the hosts |
+//! | `net` | sockets with addresses, and messages for the wire |
+//! | `record` | the record of disk operations and of output |
+//! | `trace` | a hash and a ring of all calls, to compare runs |
+//! | `proc` | the files in `/proc` that describe the machine |
+//! | `call` | the numbers and names of system calls |
+//! | `user` | users, groups and the owners of files |
+//! | `costs` | what the programs of each host cost |
+//! | `random` | a random stream |
+//!
+//! Files, pipes, eventfds, epoll and locks are those of the real kernel. They need no model: while
+//! one thread runs at a time, and a call that would block waits here instead, they depend on the
+//! order of calls alone.
+
+pub mod call;
+pub mod clock;
+pub mod costs;
+pub mod fault;
+pub mod futex;
+pub mod net;
+pub mod proc;
+pub mod process;
+pub mod random;
+pub mod record;
+pub mod schedule;
+pub mod signal;
+pub mod timer;
+pub mod trace;
+pub mod user;
+
+use costs::Costs;
+use net::HOSTS;
+use process::Process;
+use random::Random;
+use schedule::{Schedule, SharedThread, Thread};
+use trace::Trace;
+
+/// The place of the shim in every process. No other memory has the same upper half of an address.
+pub const SHIM: usize = 0x6700_0000_0000;
+
+/// The place of [`Shared`] in every process.
+pub const ADDRESS: usize = 0x6701_0000_0000;
+
+/// The time on the wall when a machine starts: 14 November 2023.
+pub const EPOCH_NS: u64 = 1_700_000_000_000_000_000;
+
+/// The signal that the harness sends to a thread that makes no call.
+pub const INTERRUPT: u32 = 63;
+
+/// The simulated time that each call takes.
+const CALL_NS: u64 = 1_000;
+
+/// The number of files that a disk can have. Inodes count from 1.
+pub const INODES: usize = 1 << 14;
+
+/// The space for the record of one incarnation, in bytes. Only the used part takes memory.
+pub const RECORD_BYTES: usize = 1 << 30;
+
+/// The memory that all processes share.
+#[repr(C)]
+pub struct Shared {
+    /// The words on which threads sleep until it is their turn.
+    pub turns: [SharedThread; schedule::THREADS],
+    /// The model. Only the thread that has the turn uses it.
+    pub kernel: Kernel,
+    /// The files of the simulated disk.
+    pub files: Files,
+    /// The sockets of the network. Zeroes mean that there are none.
+    pub net: net::Net,
+    /// Users and the owners of files. Zeroes mean that all is root's.
+    pub users: user::Users,
+    /// The calls of the trace.
+    pub calls: [trace::Entry; trace::ENTRIES],
+    /// The record of disk operations and output.
+    pub record: [u8; RECORD_BYTES],
+}
+
+/// The settings of a run.
+#[repr(C)]
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Settings {
+    /// The seed of every random choice.
+    pub seed: u64,
+    /// One call in this many gives the turn to another thread. Zero: only calls that wait do.
+    pub preempt: u64,
+    /// Whether some threads get no turn for a while.
+    pub starve: bool,
+    /// The run ends after this many calls.
+    pub calls_max: u64,
+    /// The run ends at this time.
+    pub until_ns: u64,
+    /// The device number of the simulated disk.
+    pub disk: u64,
+    /// The device number of the file system with the files of the machine itself.
+    pub system: u64,
+    /// The inode of the file whose writes become notes in the record.
+    pub notes: u64,
+    /// The inode of the file that is standard output and standard error.
+    pub output: u64,
+    /// The inode of `/dev/random` and `/dev/urandom`.
+    pub random: u64,
+    /// Whether this is a cluster: the harness is a thread, and the first program is one of many.
+    pub cluster: bool,
+    /// Whether the shim replaces instructions of the C library.
+    pub fast: bool,
+    /// Whether calls that the machine does not have return an error, and do not end the run.
+    pub lenient: bool,
+    /// The faults of the disk. The model counts the calls that they affect.
+    pub faults: [Option<fault::Fault>; fault::FAULTS],
+}
+
+impl Settings {
+    /// The number of processors that programs see. With one, the threads of servers give way to each other. With
+    /// more, many wait in loops without calls, which take long here and which `spins` may not notice.
+    pub fn processors(&self) -> u32 {
+        if self.cluster { 1 } else { 4 }
+    }
+}
+
+/// Why a run ended before its program did.
+#[repr(u32)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum End {
+    /// It did not.
+    Open = 0,
+    /// A call that the machine does not have. The number and two arguments follow.
+    Unsupported,
+    /// All threads wait, and no timer is set.
+    Deadlock,
+    /// The run took more calls than it may.
+    TooLong,
+    /// The record, or a table of the model, is full.
+    Full,
+}
+
+/// The most answers of the processor that the model keeps.
+pub const ANSWERS: usize = 128;
+
+/// An answer of the instruction `cpuid`.
+#[repr(C)]
+#[derive(Clone, Copy, Debug)]
+pub struct Answer {
+    /// The values of eax and ecx before the instruction.
+    pub question: [u32; 2],
+    /// The values of eax, ebx, ecx and edx behind it.
+    pub answer: [u32; 4],
+}
+
+/// A file on the simulated disk. The real file system has the times of the real clock, but for files that
+/// did not change since the machine has started. Their times are zero here.
+#[repr(C)]
+#[derive(Clone, Copy, Debug, Default)]
+pub struct File {
+    /// The length, if the program has changed or mapped the file.
+    pub size: u64,
+    /// The time of the last change of the contents.
+    pub modified_ns: u64,
+    /// The time of the last change of the inode.
+    pub changed_ns: u64,
+    /// The number of syncs that have failed; see `calls::syncs`.
+    pub errors: u32,
+}
+
+/// The files of the simulated disk, by inode. Zeroes mean that no file has changed.
+#[repr(C)]
+pub struct Files {
+    /// Whether a program has made a named pipe. It stays true, because a disk outlives its machine.
+    pub has_fifos: bool,
+    /// Files from this inode on have not changed.
+    used: u64,
+    all: [File; INODES],
+}
+
+impl Files {
+    /// A file, if the table has room for it.
+    pub fn get(&self, inode: u64) -> Option<File> {
+        self.all.get(inode as usize).copied()
+    }
+
+    /// A file that changes, if the table has room for it.
+    pub fn get_mut(&mut self, inode: u64) -> Option<&mut File> {
+        let file = self.all.get_mut(inode as usize)?;
+        self.used = self.used.max(inode + 1);
+        Some(file)
+    }
+
+    /// Forgets all changes, because the machine starts again.
+    pub fn clear(&mut self) {
+        self.all[..self.used as usize].fill(File::default());
+        self.used = 0;
+    }
+}
+
+/// The model.
+#[repr(C)]
+pub struct Kernel {
+    /// The size of [`Shared`], to notice a shim that belongs to another build.
+    pub size: u64,
+    /// The settings.
+    pub settings: Settings,
+    /// Threads and processes.
+    pub schedule: Schedule,
+    /// The random bytes that programs ask for.
+    pub random: Random,
+    /// The trace.
+    pub trace: Trace,
+    /// The used part of the record, in bytes.
+    pub recorded: u64,
+    /// Why the run ended early.
+    pub end: End,
+    /// Details of the end.
+    pub end_details: [u64; 3],
+    /// How often a thread waited in a loop without calls.
+    pub spins: u64,
+    /// The answers of the processor about itself, for each question so far.
+    pub processor: [Answer; ANSWERS],
+    /// The host whose disk has each fault of the settings.
+    pub fault_hosts: [u32; fault::FAULTS],
+    /// The costs of each host.
+    pub costs: [Costs; HOSTS],
+    /// Whether a sync has ever failed.
+    pub has_write_errors: bool,
+    /// Whether a program has opened a file with `O_DIRECT`.
+    pub has_direct_files: bool,
+}
+
+impl Kernel {
+    /// A machine that has just started, with the first process on its first thread.
+    pub const fn new(settings: Settings, pid: u32) -> Self {
+        let mut schedule = Schedule::new(settings.seed, settings.preempt, settings.starve);
+        schedule.threads[0] = Thread { tid: pid, ..Thread::ready(0) };
+        schedule.processes[0] = Process::new(pid, u32::MAX);
+        (schedule.threads_used, schedule.last_tid) = (1, pid);
+        Self {
+            size: size_of::<Shared>() as u64,
+            settings,
+            schedule,
+            random: Random::new(settings.seed ^ 0x6279_7465),
+            trace: Trace::new(),
+            recorded: 0,
+            end: End::Open,
+            end_details: [0; 3],
+            spins: 0,
+            processor: [Answer { question: [u32::MAX; 2], answer: [0; 4] }; ANSWERS],
+            fault_hosts: [0; fault::FAULTS],
+            costs: [Costs::NONE; HOSTS],
+            has_write_errors: false,
+            has_direct_files: false,
+        }
+    }
+
+    /// A thread makes a call: time goes on.
+    pub fn begin_call(&mut self) {
+        self.schedule.now_ns += CALL_NS;
+        self.schedule.calls += 1;
+        if let Some(costs) = self.own_costs() {
+            costs.calls += 1;
+        }
+    }
+
+    /// The costs of the host whose thread has the turn.
+    pub fn own_costs(&mut self) -> Option<&mut Costs> {
+        let thread = self.schedule.threads.get(self.schedule.holder as usize)?;
+        let process = self.schedule.processes.get(thread.process as usize)?;
+        self.costs.get_mut(process.host as usize)
+    }
+
+    /// Ends the run early. The first reason counts.
+    pub fn end(&mut self, reason: End, details: [u64; 3]) {
+        if self.end == End::Open {
+            (self.end, self.end_details) = (reason, details);
+        }
+    }
+}

@@ -1,0 +1,537 @@
+//! Threads, and which of them runs next.
+//!
+//! One thread of the whole machine runs at a time. At a call that waits, and at some others, it
+//! gives the turn to a thread that the seed chooses. Time goes on by calls, and jumps to the next
+//! timer when all threads wait.
+
+use core::sync::atomic::{AtomicU8, AtomicU32};
+
+use super::{
+    process::{PROCESSES, Process},
+    random::Random,
+    signal::{NOTICES, Notice},
+    timer::{ALARMS, Alarm},
+};
+
+/// The most threads at a time.
+pub const THREADS: usize = 512;
+
+/// The place of the harness among the threads. In a cluster it moves the bytes of the network and
+/// carries out the story, so it needs a turn like a thread.
+pub const HARNESS: u32 = THREADS as u32 - 1;
+
+/// A moment that never comes.
+pub const NEVER: u64 = u64::MAX;
+
+/// A thread that waits for a time after this one waits for ever. Some programs wait for days, again
+/// and again.
+const FOREVER_NS: u64 = 365 * 24 * 3600 * 1_000_000_000;
+
+/// The part of a thread that others may read while it does not have the turn.
+#[repr(C)]
+pub struct SharedThread {
+    /// [`TURN`] if the thread has the turn. It sleeps on this word.
+    pub go: AtomicU32,
+    /// The real kernel sets this word to zero when the thread has ended.
+    pub alive: AtomicU32,
+    /// Whether the kernel sends the calls of this thread to the shim.
+    pub selector: AtomicU8,
+}
+
+/// The thread has the turn.
+pub const TURN: u32 = 1;
+
+/// The thread with the turn is about to change its program. Only the harness gets this value.
+pub const EXECUTES: u32 = 2;
+
+/// The state of a thread.
+#[repr(u32)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum State {
+    /// The slot is free.
+    Free = 0,
+    /// It can run.
+    Ready,
+    /// It lets others run first.
+    Yielded,
+    /// It waits for a wake-up or for a time.
+    Waiting,
+    /// It has ended, but the real thread may still run its last instructions.
+    Ended,
+}
+
+/// The event that a thread waits for, besides a time.
+#[repr(C)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Wait {
+    /// The kind.
+    pub kind: WaitKind,
+    /// For a futex: the bits of which one must be in the wake-up.
+    pub bits: u32,
+    /// For a futex: the memory that holds it, and the place in it.
+    pub key: Key,
+}
+
+/// The kinds of waiting.
+#[repr(u32)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WaitKind {
+    /// For the time alone.
+    Time = 0,
+    /// For a futex.
+    Futex,
+    /// For a change of a pipe, a lock, a child or the like. The thread then tries its call again.
+    Change,
+    /// For the end, or the next program, of a child that uses the memory of this process. The key has the
+    /// position of the child.
+    Child,
+}
+
+/// The place of a futex. Processes that share the memory share the key.
+#[repr(C)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Key {
+    /// The process, or the inode behind a shared mapping.
+    pub memory: u64,
+    /// The address, or the offset in the file.
+    pub place: u64,
+}
+
+/// A thread.
+#[repr(C)]
+#[derive(Clone, Copy, Debug)]
+pub struct Thread {
+    /// The state.
+    pub state: State,
+    /// The process, as a position.
+    pub process: u32,
+    /// The number in the real kernel.
+    pub tid: u32,
+    /// The number of its signal stack.
+    pub stack: u32,
+    /// Whether the last wait ended because its time was over.
+    pub timed_out: bool,
+    /// Whether a signal ended the last wait.
+    pub interrupted: bool,
+    /// The end of the wait.
+    pub until_ns: u64,
+    /// The other end of the wait.
+    pub wait: Wait,
+    /// The thread runs only when no other can, until this time.
+    pub starved_until_ns: u64,
+    /// The address of the word that is cleared, and woken as a futex, when the thread ends.
+    pub exit_word: u64,
+    /// The list of robust futexes.
+    pub robust_list: u64,
+    /// The signal stack that the program asked for: address, flags, size.
+    pub signal_stack: [u64; 3],
+    /// The signals that the program blocks.
+    pub blocked: u64,
+    /// The signals on their way to this thread alone.
+    pub pending: u64,
+    /// The last calls in a row that did not get it anywhere, without a wait.
+    pub idle_calls: u32,
+}
+
+impl Thread {
+    /// A thread of a process that can run.
+    pub const fn ready(process: u32) -> Self {
+        let wait = Wait { kind: WaitKind::Time, bits: 0, key: Key { memory: 0, place: 0 } };
+        Self {
+            state: State::Ready,
+            process,
+            tid: 0,
+            stack: 0,
+            timed_out: false,
+            interrupted: false,
+            until_ns: NEVER,
+            wait,
+            starved_until_ns: 0,
+            exit_word: 0,
+            robust_list: 0,
+            signal_stack: [0, crate::abi::SS_DISABLE, 0],
+            blocked: 0,
+            pending: 0,
+            idle_calls: 0,
+        }
+    }
+}
+
+/// All threads and processes.
+#[repr(C)]
+pub struct Schedule {
+    /// The time since the machine started.
+    pub now_ns: u64,
+    /// The time at which the harness wants the turn.
+    pub harness_ns: u64,
+    /// The end of the running thread's time slice. It counts in clusters only.
+    slice_end_ns: u64,
+    /// The thread that has the turn.
+    pub holder: u32,
+    /// Slots of threads beyond this one are free.
+    pub threads_used: u32,
+    /// Slots of processes beyond this one are free.
+    pub processes_used: u32,
+    /// The slot of the last new process.
+    pub(super) last_process: u32,
+    /// The thread that has just ended, or `u32::MAX`. The next one waits until it is gone.
+    pub leaving_thread: u32,
+    /// The number of the process that has just ended, or zero.
+    pub leaving_process: u32,
+    /// The number of the last thread or process.
+    pub last_tid: u32,
+    /// Calls so far.
+    pub calls: u64,
+    /// Whether a program waits for changes of files.
+    pub watches_files: bool,
+    /// The anonymous memory that processes have shared so far.
+    pub shared_memories: u64,
+    /// Changes of the running thread so far.
+    pub switches: u64,
+    /// How often in a row nothing but threads that yield could run.
+    idle_yields: u32,
+    random: Random,
+    preempt: u64,
+    starve: bool,
+    next_starving_ns: u64,
+    /// The hosts whose threads get no turn, one bit for each.
+    paused: u64,
+    /// How often in a row a timer changed nothing.
+    idle_rings: u32,
+    /// The next time of a timer.
+    pub alarm_ns: u64,
+    /// The timers.
+    pub alarms: [Alarm; ALARMS],
+    /// The signals that the real kernel does not hold yet, and their number.
+    pub notices: [Notice; NOTICES],
+    /// The number of notices.
+    pub notified: u32,
+    /// The threads.
+    pub threads: [Thread; THREADS],
+    /// The processes.
+    pub processes: [Process; PROCESSES],
+}
+
+/// The rounds after which threads that only yield see the next timer.
+const IDLE_YIELDS_MAX: u32 = 100;
+
+/// The number of rings in a row that wake no thread, after which the threads count as stuck.
+const IDLE_RINGS_MAX: u32 = 1_000_000;
+
+/// The longest time that a thread of a cluster runs while others could.
+const SLICE_NS: u64 = 1_000_000;
+
+/// The mean time between two draws of the threads that get no turn.
+const STARVING_NS: u64 = 2_000_000;
+
+impl Schedule {
+    /// No thread and no process.
+    pub const fn new(seed: u64, preempt: u64, starve: bool) -> Self {
+        Self {
+            now_ns: 1_000_000_000,
+            harness_ns: NEVER,
+            slice_end_ns: 0,
+            holder: 0,
+            threads_used: 0,
+            processes_used: 1,
+            last_process: 0,
+            leaving_thread: u32::MAX,
+            leaving_process: 0,
+            last_tid: 1,
+            calls: 0,
+            watches_files: false,
+            shared_memories: 0,
+            switches: 0,
+            idle_yields: 0,
+            random: Random::new(seed ^ 0x7475_726E),
+            preempt,
+            starve,
+            next_starving_ns: 0,
+            paused: 0,
+            idle_rings: 0,
+            alarm_ns: NEVER,
+            alarms: [Alarm::NONE; ALARMS],
+            notices: [Notice::NONE; NOTICES],
+            notified: 0,
+            threads: [Thread { state: State::Free, ..Thread::ready(0) }; THREADS],
+            processes: [Process { is_alive: false, ..Process::new(0, u32::MAX) }; PROCESSES],
+        }
+    }
+
+    /// The thread that has the turn.
+    pub fn running(&mut self) -> &mut Thread {
+        &mut self.threads[self.holder as usize]
+    }
+
+    /// The process that has the turn, as a position.
+    pub fn process(&self) -> u32 {
+        self.threads[self.holder as usize].process
+    }
+
+    /// The threads that exist or existed.
+    pub(super) fn known(&mut self) -> &mut [Thread] {
+        &mut self.threads[..self.threads_used as usize]
+    }
+
+    /// Adds a thread, which gets the next number.
+    pub fn add_thread(&mut self, process: u32) -> Option<u32> {
+        let slot = (0..HARNESS as usize).find(|&slot| self.threads[slot].state == State::Free)?;
+        let is_free =
+            |stack: &u32| !self.threads.iter().any(|thread| thread.state != State::Free && thread.stack == *stack);
+        let stack = (0..THREADS as u32).find(is_free)?;
+        self.last_tid += 1;
+        self.threads[slot] = Thread { tid: self.last_tid, stack, ..Thread::ready(process) };
+        self.threads_used = self.threads_used.max(slot as u32 + 1);
+        Some(slot as u32)
+    }
+
+    /// The host of the running thread.
+    pub fn host(&self) -> u32 {
+        self.processes[self.process() as usize].host
+    }
+
+    /// The threads of a host get no turn from now on, or get it again.
+    pub fn pause(&mut self, host: u32, stands: bool) {
+        let bit = 1 << host;
+        self.paused = if stands { self.paused | bit } else { self.paused & !bit };
+    }
+
+    /// A pipe, a lock or the like changed: threads that wait for such a change try again.
+    pub fn changed(&mut self) {
+        self.changed_on(self.host());
+    }
+
+    /// The same for a host.
+    pub fn changed_on(&mut self, host: u32) {
+        for slot in 0..self.threads_used as usize {
+            let thread = &self.threads[slot];
+            let waits = thread.state == State::Waiting && thread.wait.kind == WaitKind::Change;
+            if waits && self.processes[thread.process as usize].host == host {
+                self.threads[slot].state = State::Ready;
+            }
+        }
+    }
+
+    /// Something has arrived from the network, at the hosts that are the bits of a number.
+    pub fn arrived(&mut self, hosts: u64) {
+        for thread in &mut self.threads[..self.threads_used as usize] {
+            let process = &self.processes[thread.process as usize];
+            let waits = thread.state == State::Waiting && thread.wait.kind == WaitKind::Change;
+            if waits && process.uses_network && hosts >> process.host & 1 != 0 {
+                thread.state = State::Ready;
+            }
+        }
+    }
+
+    /// The running thread waits. It must give away the turn next.
+    pub fn wait(&mut self, wait: Wait, until_ns: u64) {
+        let thread = self.running();
+        (thread.timed_out, thread.interrupted, thread.idle_calls) = (false, false, 0);
+        (thread.wait, thread.until_ns, thread.state) = (wait, until_ns, State::Waiting);
+    }
+
+    /// Whether the running thread gives away the turn although it could go on.
+    ///
+    /// Threads change at calls only. Single steps of up to 1,024 instructions after some calls found a lost
+    /// update in 23 of 400 runs of a test program, and none was found without them. But they took up to two
+    /// thirds of the speed, and were not tried on real programs.
+    pub fn preempts(&mut self) -> bool {
+        let preempt = self.preempt;
+        self.is_slice_over() || self.threads_used > 1 && self.random.one_in(preempt)
+    }
+
+    /// Whether others need the turn of a thread that never waits: the network, or other threads of a cluster
+    /// after a while.
+    pub fn is_slice_over(&mut self) -> bool {
+        if self.harness_ns <= self.now_ns {
+            return true;
+        }
+        let is_over = self.harness_ns != NEVER && self.now_ns >= self.slice_end_ns;
+        if is_over {
+            self.slice_end_ns = self.now_ns + SLICE_NS;
+        }
+        is_over
+    }
+
+    /// Chooses a number below `count` for a choice that the real kernel leaves open.
+    pub fn below(&mut self, count: usize) -> usize {
+        self.random.below(count as u64) as usize
+    }
+
+    /// Chooses the next thread, and returns it. `None`: all threads wait without a timer.
+    pub fn next_thread(&mut self) -> Option<u32> {
+        loop {
+            if self.harness_ns <= self.now_ns {
+                return Some(HARNESS);
+            }
+            self.ring();
+            self.end_waits();
+            if let Some(chosen) = self.choose() {
+                self.release_yielded();
+                (self.idle_yields, self.idle_rings) = (0, 0);
+                self.slice_end_ns = self.now_ns + SLICE_NS;
+                return Some(chosen);
+            }
+            // Threads that wait by yielding see the next timer after a few rounds, not after the
+            // many that would fill the time up to it.
+            let yielded = self.release_yielded();
+            self.idle_yields += u32::from(yielded);
+            let next_ns = self.next_timer_ns();
+            if yielded && (self.idle_yields < IDLE_YIELDS_MAX || next_ns == NEVER) {
+                continue;
+            }
+            self.idle_rings += 1;
+            if next_ns == NEVER || self.idle_rings > IDLE_RINGS_MAX {
+                return None;
+            }
+            self.now_ns = self.now_ns.max(next_ns);
+            self.idle_yields = 0;
+        }
+    }
+
+    fn next_timer_ns(&self) -> u64 {
+        let threads = self.threads[..self.threads_used as usize].iter();
+        let next_ns = threads.filter(|thread| thread.state == State::Waiting).map(|thread| thread.until_ns).min();
+        let next_ns = next_ns.unwrap_or(NEVER).min(self.alarm_ns);
+        if next_ns < FOREVER_NS { next_ns.min(self.harness_ns) } else { self.harness_ns }
+    }
+
+    /// The running thread waits in a loop without calls. Others run first, or the next timer comes.
+    pub fn spin(&mut self) {
+        // The time stands still, so a thread that gets no turn for a while would never get one.
+        self.known().iter_mut().for_each(|thread| thread.starved_until_ns = 0);
+        self.calls += 1;
+        let others_run = self.known().iter().filter(|thread| thread.state == State::Ready).count() > 1;
+        if others_run {
+            self.running().state = State::Yielded;
+        } else if self.next_timer_ns() != NEVER {
+            let until_ns = self.next_timer_ns();
+            self.wait(Thread::ready(0).wait, until_ns);
+        }
+    }
+
+    /// Chooses the instruction of a loop at which its thread gives away the turn. Returns the
+    /// number of steps until there. The choice does not depend on the instruction with which
+    /// `round` begins.
+    pub fn choose_in_loop(&mut self, round: &[usize]) -> usize {
+        // The registers may take several rounds to repeat.
+        let is_whole = |length: &usize| round.chunks(*length).all(|part| part == &round[..*length]);
+        let round = &round[..(1..=round.len()).find(is_whole).unwrap_or(0)];
+        let from = |start: usize| round[start..].iter().chain(&round[..start]);
+        let first = (0..round.len()).min_by(|&one, &other| from(one).cmp(from(other))).unwrap_or(0);
+        (first + self.below(round.len())) % round.len().max(1)
+    }
+
+    fn choose(&mut self) -> Option<u32> {
+        if self.starve && self.now_ns >= self.next_starving_ns {
+            self.draw_starving();
+        }
+        let is_ready = |thread: &&Thread| {
+            let process = &self.processes[thread.process as usize];
+            thread.state == State::Ready && process.stopped_by == 0 && self.paused >> process.host & 1 == 0
+        };
+        let is_preferred = |thread: &&Thread| is_ready(thread) && thread.starved_until_ns <= self.now_ns;
+        let threads = &self.threads[..self.threads_used as usize];
+        let preferred = threads.iter().filter(is_preferred).count();
+        let ready = threads.iter().filter(is_ready).count();
+        if ready == 0 {
+            return None;
+        }
+        let nth = self.random.below(if preferred > 0 { preferred } else { ready } as u64) as usize;
+        let counts = |thread: &&Thread| if preferred > 0 { is_preferred(thread) } else { is_ready(thread) };
+        let mut slots = (0..self.threads_used).filter(|slot| counts(&&self.threads[*slot as usize]));
+        slots.nth(nth)
+    }
+
+    /// Draws the threads that get no turn for a while: none, or about a third of them.
+    fn draw_starving(&mut self) {
+        let lasting = self.random.below(2 * STARVING_NS) + 1;
+        self.next_starving_ns = self.now_ns + lasting;
+        let some = self.random.one_in(2);
+        for slot in 0..self.threads_used as usize {
+            if some && self.random.one_in(3) {
+                self.threads[slot].starved_until_ns = self.next_starving_ns;
+            }
+        }
+    }
+
+    fn end_waits(&mut self) {
+        let now_ns = self.now_ns;
+        for thread in self.known().iter_mut().filter(|thread| thread.state == State::Waiting) {
+            if thread.until_ns <= now_ns {
+                (thread.state, thread.timed_out) = (State::Ready, true);
+            }
+        }
+    }
+
+    fn release_yielded(&mut self) -> bool {
+        let mut some = false;
+        for thread in self.known().iter_mut().filter(|thread| thread.state == State::Yielded) {
+            (thread.state, some) = (State::Ready, true);
+        }
+        some
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn schedule(seed: u64, threads: u32) -> Box<Schedule> {
+        let mut schedule = Box::new(Schedule::new(seed, 0, false));
+        schedule.processes_used = 1;
+        for _ in 0..threads {
+            schedule.add_thread(0);
+        }
+        schedule
+    }
+
+    #[test]
+    fn the_seed_chooses_the_order() {
+        let order = |seed| {
+            let mut schedule = schedule(seed, 4);
+            (0..64).map(|_| schedule.next_thread()).collect::<Vec<_>>()
+        };
+        assert_eq!(order(1), order(1));
+        assert_ne!(order(1), order(2));
+        assert!((0..4).all(|thread| order(1).contains(&Some(thread))));
+    }
+
+    #[test]
+    fn time_jumps_to_the_next_timer_only_if_all_threads_wait() {
+        let mut schedule = schedule(1, 2);
+        let wait = Thread::ready(0).wait;
+        let start_ns = schedule.now_ns;
+        schedule.wait(wait, start_ns + 500);
+        assert_eq!((schedule.next_thread(), schedule.now_ns), (Some(1), start_ns));
+        schedule.holder = 1;
+        schedule.wait(wait, NEVER);
+        assert_eq!((schedule.next_thread(), schedule.now_ns), (Some(0), start_ns + 500));
+        assert!(schedule.threads[0].timed_out);
+        schedule.holder = 0;
+        schedule.wait(wait, NEVER);
+        assert_eq!(schedule.next_thread(), None);
+    }
+
+    #[test]
+    fn the_place_in_a_loop_does_not_depend_on_where_the_loop_was_found() {
+        let round = [30, 10, 20, 10, 25];
+        for seed in 0..20 {
+            let chosen = |start: usize, rounds: usize| {
+                let found = [&round[start..], &round[..start]].concat().repeat(rounds);
+                (start + schedule(seed, 1).choose_in_loop(&found)) % round.len()
+            };
+            assert!((0..round.len()).all(|start| chosen(start, 1 + start % 3) == chosen(0, 1)), "seed {seed}");
+        }
+    }
+
+    #[test]
+    fn a_thread_that_yields_lets_others_run_first() {
+        let mut schedule = schedule(3, 2);
+        for _ in 0..20 {
+            schedule.holder = 0;
+            schedule.running().state = State::Yielded;
+            assert_eq!(schedule.next_thread(), Some(1));
+        }
+    }
+}

@@ -1,0 +1,64 @@
+//! The shim: a small piece of code in every program of a simulated machine.
+//!
+//! It asks the real kernel to send each system call of the program back as a signal (*syscall user dispatch*). The
+//! handler answers from the [kernel model](kernel), or does the call and writes it down. It uses neither libc nor the
+//! allocator, because the program may be in the middle of both.
+//!
+//! `build.rs` compiles this crate into [`IMAGE`], which the machine puts into each program. Other crates use only the
+//! image, the kernel model and [`CALLS`].
+//!
+//! | module | contents |
+//! |---|---|
+//! | `calls` | the table of system calls, and one file for each family of them |
+//! | `task` | the context of a call: the only way to the model and to the memory of the shim |
+//! | `prelude` | the names that most files use |
+//! | `abi` | Linux's constants and structures |
+//! | `arguments` | decodes the registers of a call into the parameters of its handler |
+//! | `guest` | the memory of the program |
+//! | `real` | calls of the real kernel |
+//! | `record` | writes down operations on the disk, and output |
+//! | `turn` | passes the turn from thread to thread |
+//! | `waits` | lets a call wait |
+//! | `spins` | finds threads that wait in a loop |
+//! | `start` | the beginning of a program |
+//! | `traps` | the signal handlers of the shim |
+//! | `patches` | makes frequent calls of the C library fast |
+//! | `vdso` | clocks that programs read without a call |
+//! | `processor` | instructions that tell about the real processor |
+//! | `fence` | ends programs whose calls pass by the shim |
+//! | `delivery` | lets signals arrive |
+//! | `frames` | runs the signal handlers of the program |
+//! | `runtime` | functions that compiled code expects |
+
+#![cfg_attr(not(test), no_std)]
+#![allow(unsafe_code, reason = "the shim takes the place of the kernel")]
+#![warn(clippy::undocumented_unsafe_blocks)]
+
+mod abi;
+mod arguments;
+mod calls;
+mod delivery;
+mod fence;
+mod frames;
+mod guest;
+#[deny(unsafe_code)]
+pub mod kernel;
+mod patches;
+mod prelude;
+mod processor;
+mod real;
+mod record;
+mod runtime;
+mod spins;
+mod start;
+mod task;
+mod traps;
+mod turn;
+mod vdso;
+mod waits;
+
+pub use calls::{CALLS, Call, Support};
+
+/// The shim, as it lies in the memory of every program, at the address [`kernel::SHIM`].
+#[cfg(not(image))]
+pub const IMAGE: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/image"));

@@ -1,0 +1,166 @@
+//! Makes frequent calls fast.
+//!
+//! A call that comes back as a signal costs more than two microseconds. After the first one, the shim replaces the
+//! instruction by a jump into its own code. It needs five bytes, so it does this only where a comparison of the result
+//! follows, as in most C libraries and in the runtime of Go.
+
+use core::arch::naked_asm;
+
+use crate::{
+    calls::{self, NUMBERS},
+    prelude::*,
+};
+
+/// The registers of the program at a call that came by a jump, from r15 to rsp in the order of [`jump`]. Such a call
+/// changes only rax, rcx and r11.
+type Saved = [usize; 14];
+
+/// The stubs jump here. The program goes on at the address in rcx. Its stack may be full, so the shim uses its own.
+#[unsafe(naked)]
+unsafe extern "C" fn jump() {
+    naked_asm!(
+        "cmp rax, {numbers}",
+        "jae {slow}",
+        "bt [rip + {fast}], rax",
+        "jnc {slow}",
+        "mov r11, rsp",
+        "mov rsp, [rip + {stack}]",
+        "push r11; push rcx; push rdi; push rsi; push rdx; push r10; push r8; push r9",
+        "push rbx; push rbp; push r12; push r13; push r14; push r15",
+        "mov rdi, rsp",
+        "mov rbp, rsp",
+        "pushfq",
+        "and qword ptr [rsp], -257",
+        "popfq",
+        "sub rsp, 256",
+        "and rsp, -16",
+        "movaps [rsp], xmm0; movaps [rsp + 16], xmm1; movaps [rsp + 32], xmm2; movaps [rsp + 48], xmm3",
+        "movaps [rsp + 64], xmm4; movaps [rsp + 80], xmm5; movaps [rsp + 96], xmm6; movaps [rsp + 112], xmm7",
+        "movaps [rsp + 128], xmm8; movaps [rsp + 144], xmm9; movaps [rsp + 160], xmm10; movaps [rsp + 176], xmm11",
+        "movaps [rsp + 192], xmm12; movaps [rsp + 208], xmm13; movaps [rsp + 224], xmm14; movaps [rsp + 240], xmm15",
+        "mov rsi, rax",
+        "call {answer}",
+        "movaps xmm0, [rsp]; movaps xmm1, [rsp + 16]; movaps xmm2, [rsp + 32]; movaps xmm3, [rsp + 48]",
+        "movaps xmm4, [rsp + 64]; movaps xmm5, [rsp + 80]; movaps xmm6, [rsp + 96]; movaps xmm7, [rsp + 112]",
+        "movaps xmm8, [rsp + 128]; movaps xmm9, [rsp + 144]; movaps xmm10, [rsp + 160]; movaps xmm11, [rsp + 176]",
+        "movaps xmm12, [rsp + 192]; movaps xmm13, [rsp + 208]; movaps xmm14, [rsp + 224]; movaps xmm15, [rsp + 240]",
+        "mov rsp, rbp",
+        "pop r15; pop r14; pop r13; pop r12; pop rbp; pop rbx",
+        "pop r9; pop r8; pop r10; pop rdx; pop rsi; pop rdi",
+        "pop rcx",
+        "pop rsp",
+        "jmp rcx",
+        numbers = const NUMBERS,
+        slow = sym slow,
+        fast = sym calls::FAST,
+        stack = sym frames::JUMP_STACK,
+        answer = sym answer,
+    )
+}
+
+/// The kernel sends other calls back from here, as from the program.
+#[unsafe(link_section = ".text_gate")]
+#[unsafe(naked)]
+unsafe extern "C" fn slow() {
+    naked_asm!("lea rsp, [rsp - 128]", "push rcx", "syscall", "pop rcx", "lea rsp, [rsp + 128]", "jmp rcx")
+}
+
+/// Answers a call that came by a jump.
+unsafe extern "C" fn answer(saved: &Saved, rax: usize) -> usize {
+    let [r15, r14, r13, r12, rbp, rbx, r9, r8, r10, rdx, rsi, rdi, rip, rsp] = *saved;
+    let registers =
+        Registers { r15, r14, r13, r12, rbp, rbx, r9, r8, r10, rdx, rsi, rdi, rip, rsp, rax, ..Plain::ZERO };
+    // Its stack has no size, which marks a jump; see `frames::enter`.
+    let mut context = Context { registers, ..Plain::ZERO };
+    // SAFETY: the program has jumped here, so the thread has the turn, as in `traps`.
+    let task = &mut unsafe { Task::enter(Some(&mut context)) };
+    frames::enter(task);
+    calls::answer(task)
+}
+
+const SYSCALL: [u8; 2] = [0x0f, 0x05];
+const JUMP: u8 = 0xe9;
+const JUMP_BYTES: usize = 5;
+
+const STUB_BYTES: usize = 64;
+const STUBS: usize = 1024;
+
+/// The position of the replaced comparison in a stub.
+const COMPARISON: usize = 20;
+
+/// A place for stubs that a short jump reaches. Programs and libraries are far from each other.
+#[derive(Clone, Copy)]
+pub struct Area {
+    begin: usize,
+    used: usize,
+}
+
+impl Area {
+    pub const NONE: Self = Self { begin: 0, used: 0 };
+}
+
+/// Makes room for a stub.
+fn new_stub(areas: &mut [Area], near: usize) -> Option<Ptr<u8>> {
+    const FAR: usize = 0x7000_0000;
+    let is_usable = |area: &&mut Area| area.begin != 0 && area.begin.abs_diff(near) < FAR && area.used < STUBS;
+    let area = match areas.iter_mut().find(is_usable) {
+        Some(area) => area,
+        None => {
+            let area = areas.iter_mut().find(|area| area.begin == 0)?;
+            // Heaps grow upwards behind a program, and other mappings downwards.
+            let wanted = if near < 1 << 32 { near + (1 << 30) } else { near - (1 << 28) } / PAGE_SIZE * PAGE_SIZE;
+            let place =
+                real::map_anonymous(wanted, STUB_BYTES * STUBS, PROT_READ | PROT_WRITE | PROT_EXEC, MAP_PRIVATE);
+            area.begin = place.ok().filter(|place| near.abs_diff(*place) < FAR)?;
+            area
+        }
+    };
+    area.used += 1;
+    // SAFETY: the shim makes no reference to an area, and a stub has room for its instructions.
+    Some(unsafe { Ptr::at(area.begin + (area.used - 1) * STUB_BYTES) })
+}
+
+/// The place of the instruction that made the call.
+fn site(task: &mut Task) -> Ptr<u8> {
+    // SAFETY: the address comes from the program's instruction pointer.
+    unsafe { Ptr::at(task.program().registers.rip.wrapping_sub(SYSCALL.len())) }
+}
+
+/// Writes a jump.
+fn jump_from(from: Ptr<u8>, to: Ptr<u8>) -> Result<()> {
+    let [a, b, c, d] = (to.address().wrapping_sub(from.address() + JUMP_BYTES) as u32).to_le_bytes();
+    from.write(&[JUMP, a, b, c, d])
+}
+
+/// Replaces the instruction of this call, if it can.
+pub fn patch(task: &mut Task) -> Option<()> {
+    let site = calls::FAST.has(task.number).then(|| site(task))?;
+    let code: [u8; 8] = site.cast().load().ok()?;
+    let (instruction, comparison) = code.split_at(SYSCALL.len());
+    // cmp rax, -4096 or -4095
+    if instruction != SYSCALL || !matches!(comparison, [0x48, 0x3d, 0 | 1, 0xf0, 0xff, 0xff]) {
+        return None;
+    }
+    let stub = new_stub(&mut task.local.areas, site.address())?;
+    // mov r11, jump; lea rcx, [rip + 3]; jmp r11
+    let target = (jump as *const () as usize).to_le_bytes();
+    let mut end = stub;
+    for part in [&[0x49, 0xbb], &target[..], &[0x48, 0x8d, 0x0d, 3, 0, 0, 0, 0x41, 0xff, 0xe3], comparison] {
+        end.write(part).ok()?;
+        end = end.element(part.len());
+    }
+    jump_from(end, site.element(code.len())).ok()?;
+    let page = site.address() / PAGE_SIZE * PAGE_SIZE;
+    let protect = |more| sys!(__NR_mprotect, page, site.address() + JUMP_BYTES - page, PROT_READ | PROT_EXEC | more);
+    protect(PROT_WRITE).and_then(|_| jump_from(site, stub)).and_then(|()| protect(0)).ok().map(drop)
+}
+
+/// A call that came as a signal ends. If a jump has replaced it since, the thread goes on in the stub.
+pub fn go_behind(task: &mut Task) {
+    let site = site(task);
+    let Ok([JUMP, distance @ ..]) = site.cast::<[u8; JUMP_BYTES]>().load() else { return };
+    let stub = (site.address() + JUMP_BYTES).wrapping_add_signed(i32::from_le_bytes(distance) as isize);
+    if task.local.areas.iter().any(|area| stub.wrapping_sub(area.begin) < area.used * STUB_BYTES) {
+        task.program().registers.rip = stub + COMPARISON;
+    }
+}

@@ -1,0 +1,120 @@
+//! The beginning of a program: [`start`] runs before its first instruction.
+//!
+//! The harness stops each new program there, and lets it map the shim; see `inject` of the crate `machine`. In a
+//! program with a loader, this is the first instruction of the loader.
+
+use core::arch::naked_asm;
+
+use crate::{
+    fence,
+    kernel::{
+        ADDRESS, SHIM, Shared,
+        schedule::{State, THREADS},
+    },
+    prelude::*,
+    processor, traps, vdso,
+};
+
+/// The place of the shim's stacks, two for each thread. This memory belongs to one process.
+pub const STACKS: usize = 0x6702_0000_0000;
+
+/// The size of both stacks of a thread.
+pub const STACK_BYTES: usize = 1 << 17;
+
+/// The lower part, for calls that come by a jump. The other part is for signals.
+pub const JUMP_BYTES: usize = STACK_BYTES / 2;
+
+/// The first byte of the image.
+///
+/// The harness puts the program's first instruction into r12, and whether it started the program into r13. The
+/// descriptor of the shim's file is in r8. A program begins with registers that are zero.
+#[allow(dead_code, reason = "the harness jumps here")]
+#[cfg_attr(image, unsafe(no_mangle))]
+#[unsafe(link_section = ".text.enter")]
+#[unsafe(naked)]
+unsafe extern "C" fn reenact_enter() {
+    naked_asm!(
+        "mov rbx, rsp; mov rdi, rsp; mov rsi, r8; mov rdx, r13",
+        "and rsp, -16",
+        "call {start}",
+        "mov rsp, rbx",
+        "push r12",
+        "xor eax, eax; xor ebx, ebx; xor ecx, ecx; xor edx, edx; xor esi, esi; xor edi, edi; xor ebp, ebp",
+        "xor r8d, r8d; xor r9d, r9d; xor r10d, r10d; xor r11d, r11d; xor r12d, r12d; xor r13d, r13d",
+        "ret",
+        start = sym start,
+    )
+}
+
+/// `stack` begins with the number of arguments. `file` is the descriptor of the shim's file.
+unsafe extern "C" fn start(stack: Ptr<usize>, file: i32, is_first: bool) {
+    real::close(Fd(file));
+    if let Err(Errno(number)) = map() {
+        real::fail(format_args!("the shim cannot map the memory of a simulated machine: error {number}"));
+    }
+    // SAFETY: the model is mapped now. The thread has kept the turn through `execve`, or the harness waits for it.
+    let task = &mut unsafe { Task::enter(None) };
+    if task.kernel.size != size_of::<Shared>() as u64 {
+        real::fail(format_args!("the shim and the harness come from different builds"));
+    }
+    begin_program(task);
+    describe(task, stack).expect("the kernel made the stack");
+    if is_first {
+        fence::install();
+    }
+    traps::install(task);
+    processor::hide();
+    turn::arm(task);
+}
+
+/// Maps the kernel model and the stacks. No program uses their addresses.
+fn map() -> Result {
+    let (protection, flags) = (PROT_READ | PROT_WRITE, MAP_FIXED | MAP_NORESERVE);
+    let fd = real::open(AT_FDCWD, c"/machine/shared", O_RDWR | O_CLOEXEC, 0)?;
+    sys!(__NR_mmap, ADDRESS, size_of::<Shared>(), protection, MAP_SHARED | flags, fd, 0)?;
+    real::close(fd);
+    real::map_anonymous(STACKS, THREADS * STACK_BYTES, protection, MAP_PRIVATE | flags)
+}
+
+/// A process has one thread when a program begins.
+fn begin_program(task: &mut Task) {
+    let (holder, process) = (task.schedule().holder, task.schedule().process());
+    let others = task.schedule().threads.iter_mut().enumerate().filter(|(slot, _)| *slot != holder as usize);
+    others.filter(|(_, thread)| thread.process == process).for_each(|(_, thread)| thread.state = State::Free);
+    (task.process().caught, task.local.owner) = (0, process);
+    let (pid, thread) = (task.process().pid, task.thread());
+    (thread.tid, thread.exit_word, thread.robust_list, thread.signal_stack) = (pid, 0, 0, [0, SS_DISABLE, 0]);
+    task.schedule().release_parent(process);
+}
+
+/// Changes the values with which the kernel describes itself. They follow the arguments and the environment.
+fn describe(task: &mut Task, stack: Ptr<usize>) -> Result<()> {
+    let mut at = stack.element(stack.load()? + 2);
+    while at.load()? != 0 {
+        at = at.element(1);
+    }
+    loop {
+        let (kind, value) = (at.element(1), at.element(2));
+        match kind.load()? {
+            AT_NULL => return Ok(()),
+            AT_RANDOM => Bytes { at: value.cast().load()?, length: 16 }.fill(|bytes| task.kernel.random.fill(bytes))?,
+            AT_SYSINFO_EHDR => value.store(vdso::image as *const () as usize)?,
+            _ => {}
+        }
+        at = value;
+    }
+}
+
+/// Whether an address is in the shim's code.
+pub fn is_own(address: usize) -> bool {
+    address.wrapping_sub(SHIM) < own_bytes()
+}
+
+/// The length of the shim's code. The kernel does not send back calls from there.
+pub fn own_bytes() -> usize {
+    unsafe extern "C" {
+        /// `image.ld` defines it.
+        static reenact_own_end: u8;
+    }
+    &raw const reenact_own_end as usize - SHIM
+}

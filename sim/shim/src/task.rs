@@ -1,0 +1,199 @@
+//! The context of the thread that has the turn: the only way to the model, and to the memory of the shim.
+//!
+//! Each entry into the shim makes one [`Task`], and passes it down. All references to the model borrow from it. Other
+//! code can run in the middle of a call in four ways, and none of them meets such a reference:
+//!
+//! * **Other threads, processes and the harness** run after `turn` has passed the turn. That takes `&mut Task`.
+//! * **A signal handler of the program** makes calls with tasks of their own. `frames::run` takes `&mut Task`, too.
+//! * **A fault of the shim** makes no task if it was a copy. Otherwise the process ends, and the call never goes on.
+//! * **The signal of the harness**, and the trap after a single step, return without a task if the shim was running.
+//!
+//! One access lies outside of these rules. While a program runs, the harness reads three numbers of the schedule to
+//! see whether it makes progress. It writes nothing, and an old value does no harm.
+
+use core::{
+    cell::UnsafeCell,
+    marker::PhantomData,
+    mem::offset_of,
+    ops::{Deref, DerefMut},
+};
+
+use crate::{
+    calls::{maps::Mappings, shared::Regions},
+    frames::Own,
+    kernel::{
+        ADDRESS, Files, Kernel, RECORD_BYTES, Shared,
+        clock::Clock,
+        net::Net,
+        process::Process,
+        schedule::{Schedule, Thread},
+        trace::{ENTRIES, Entry},
+        user::{Identity, Users},
+    },
+    patches::Area,
+    prelude::*,
+    spins::{STEPS_MAX, Stepping},
+    start::{STACK_BYTES, STACKS},
+};
+
+/// The thread that has the turn, inside of the shim.
+pub struct Task<'a> {
+    pub kernel: Part<Kernel, { offset_of!(Shared, kernel) }>,
+    pub files: Part<Files, { offset_of!(Shared, files) }>,
+    pub net: Part<Net, { offset_of!(Shared, net) }>,
+    pub users: Part<Users, { offset_of!(Shared, users) }>,
+    pub calls: Part<[Entry; ENTRIES], { offset_of!(Shared, calls) }>,
+    pub record: Part<[u8; RECORD_BYTES], { offset_of!(Shared, record) }>,
+    pub local: Private,
+    /// The call, as the program made it.
+    pub number: usize,
+    pub arguments: [usize; 6],
+    program: Option<&'a mut Context>,
+}
+
+/// The memory of the shim in one process. `fork` copies it, and a child of `vfork` uses that of its parent.
+pub struct Local {
+    /// The process that it describes, as a position.
+    pub owner: u32,
+    /// The signal handlers as the program has set them.
+    pub actions: [Sigaction; _NSIG as usize + 1],
+    /// For each descriptor: zero if unknown, one if it has no socket with an address, or the slot of the socket and two.
+    pub sockets: [u16; DESCRIPTORS],
+    /// For each descriptor: zero, or its timer and one.
+    pub timers: [u16; DESCRIPTORS],
+    /// Whether the process has ever had a descriptor with a timer.
+    pub has_timers: bool,
+    pub mappings: Mappings,
+    pub regions: Regions,
+    pub areas: [Area; 8],
+    pub stepping: Stepping,
+    /// The addresses of the known instructions of a loop, from the repeated registers on.
+    pub round: [usize; STEPS_MAX],
+    /// The number of calls at the last read of a clock, and the reads since then.
+    pub clock_reads: (u64, u64),
+}
+
+impl<'a> Task<'a> {
+    /// Enters the shim. `program` has the registers of the program, unless it called the shim as a function.
+    ///
+    /// # Safety
+    ///
+    /// The model is mapped, and this thread has the turn. Each other task of this thread is inside of `frames::run`, or
+    /// never goes on.
+    pub unsafe fn enter(program: Option<&'a mut Context>) -> Self {
+        let (number, arguments) = program.as_ref().map_or((0, [0; 6]), |Context { registers, .. }| {
+            (registers.rax, [registers.rdi, registers.rsi, registers.rdx, registers.r10, registers.r8, registers.r9])
+        });
+        let (kernel, files, net, users, calls, record) =
+            (Part::NEW, Part::NEW, Part::NEW, Part::NEW, Part::NEW, Part::NEW);
+        Self { kernel, files, net, users, calls, record, local: Private(PhantomData), number, arguments, program }
+    }
+
+    /// The registers with which the program goes on.
+    pub fn program(&mut self) -> &mut Context {
+        self.program.as_mut().expect("the program entered by a call or a signal")
+    }
+
+    /// Lets the real kernel do the call as the program made it.
+    pub fn forward(&mut self) -> Result {
+        real::call(self.number, self.arguments)
+    }
+
+    pub fn schedule(&mut self) -> &mut Schedule {
+        &mut self.kernel.schedule
+    }
+
+    pub fn now_ns(&self) -> u64 {
+        self.kernel.schedule.now_ns
+    }
+
+    pub fn thread(&mut self) -> &mut Thread {
+        self.schedule().running()
+    }
+
+    pub fn process(&mut self) -> &mut Process {
+        let schedule = self.schedule();
+        &mut schedule.processes[schedule.process() as usize]
+    }
+
+    pub fn identity(&mut self) -> &mut Identity {
+        &mut self.users.identities[self.kernel.schedule.process() as usize]
+    }
+
+    /// The clock of the host.
+    pub fn clock(&self) -> &Clock {
+        &self.net.clocks[self.kernel.schedule.host() as usize]
+    }
+
+    /// Whether [`Local`] describes this process.
+    pub fn owns_memory(&self) -> bool {
+        self.local.owner == self.kernel.schedule.process()
+    }
+
+    /// The memory of the thread that uses a stack of the shim.
+    pub fn own(&mut self, stack: u32) -> &mut Own {
+        // SAFETY: `start` mapped the stacks, any bits are valid, and only a task reaches their low ends.
+        unsafe { &mut *((STACKS + stack as usize * STACK_BYTES) as *mut Own) }
+    }
+}
+
+/// The right to the field of [`Shared`] at an offset. Only a task has one, so the borrow checker sees each use.
+pub struct Part<T, const OFFSET: usize>(PhantomData<*mut T>);
+
+impl<T, const OFFSET: usize> Part<T, OFFSET> {
+    const NEW: Self = Self(PhantomData);
+}
+
+impl<T, const OFFSET: usize> Deref for Part<T, OFFSET> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        // SAFETY: see `Task::enter`, and the head of this file.
+        unsafe { &*((ADDRESS + OFFSET) as *const T) }
+    }
+}
+
+impl<T, const OFFSET: usize> DerefMut for Part<T, OFFSET> {
+    fn deref_mut(&mut self) -> &mut T {
+        // SAFETY: see `Task::enter`, and the head of this file.
+        unsafe { &mut *((ADDRESS + OFFSET) as *mut T) }
+    }
+}
+
+/// The same for [`Local`].
+pub struct Private(PhantomData<*mut Local>);
+
+struct Guarded(UnsafeCell<Local>);
+
+// SAFETY: only `Private` reaches the contents, and only the thread that has the turn uses one.
+unsafe impl Sync for Guarded {}
+
+static LOCAL: Guarded = Guarded(UnsafeCell::new(Local {
+    owner: 0,
+    actions: Plain::ZERO,
+    sockets: Plain::ZERO,
+    timers: Plain::ZERO,
+    has_timers: false,
+    mappings: Mappings::NONE,
+    regions: Regions::NONE,
+    areas: [Area::NONE; 8],
+    stepping: Stepping::IDLE,
+    round: Plain::ZERO,
+    clock_reads: (0, 0),
+}));
+
+impl Deref for Private {
+    type Target = Local;
+
+    fn deref(&self) -> &Local {
+        // SAFETY: see `Task::enter`, and the head of this file.
+        unsafe { &*LOCAL.0.get() }
+    }
+}
+
+impl DerefMut for Private {
+    fn deref_mut(&mut self) -> &mut Local {
+        // SAFETY: see `Task::enter`, and the head of this file.
+        unsafe { &mut *LOCAL.0.get() }
+    }
+}
