@@ -21,12 +21,21 @@ pub struct Crate {
 /// The store, its simulator and what they need. The crates below them work for every system.
 const STORE: &[&str] = &["madsim", "node", "raft", "scenarios", "sim"];
 
-pub const CRATES: [Crate; 19] = [
+/// The crates that simulate a machine know neither plans nor a command line.
+const NO_HARNESS: &[&str] = &["harness", "madsim", "node", "raft", "scenarios", "sim"];
+
+pub const CRATES: [Crate; 22] = [
     Crate { folder: "failpoints", name: "failpoints", may_use: &[], never: &["madsim", "tokio"] },
-    Crate { folder: "sim/disks", name: "disks", may_use: &["harness"], never: STORE },
+    Crate { folder: "sim/seeds", name: "seeds", may_use: &[], never: NO_HARNESS },
+    Crate { folder: "sim/disks", name: "disks", may_use: &["seeds"], never: NO_HARNESS },
     Crate { folder: "sim/env", name: "env", may_use: &["events", "failpoints"], never: &["madsim", "raft"] },
     Crate { folder: "sim/events", name: "events", may_use: &[], never: &["clap", "madsim", "raft", "tokio"] },
-    Crate { folder: "sim/harness", name: "harness", may_use: &["events", "failpoints", "histories"], never: STORE },
+    Crate {
+        folder: "sim/harness",
+        name: "harness",
+        may_use: &["disks", "events", "failpoints", "histories", "seeds"],
+        never: STORE,
+    },
     Crate {
         folder: "sim/histories",
         name: "histories",
@@ -37,15 +46,22 @@ pub const CRATES: [Crate; 19] = [
     Crate {
         folder: "sim/installed",
         name: "installed",
-        may_use: &["failpoints", "harness", "histories", "linux"],
+        may_use: &["failpoints", "harness", "histories", "machine"],
         never: STORE,
     },
-    Crate { folder: "sim/shim", name: "shim", may_use: &[], never: STORE },
-    Crate { folder: "sim/linux", name: "linux", may_use: &["disks", "failpoints", "harness", "shim"], never: STORE },
+    Crate { folder: "sim/shim", name: "shim", may_use: &[], never: NO_HARNESS },
+    Crate { folder: "sim/machine", name: "machine", may_use: &["disks", "events", "seeds", "shim"], never: NO_HARNESS },
     Crate {
-        folder: "sim/linux/adapters",
+        folder: "scenarios/storage",
+        name: "storage",
+        may_use: &["failpoints", "harness", "machine"],
+        never: STORE,
+    },
+    Crate { folder: "scenarios/storage/linux", name: "linux", may_use: &["machine", "storage"], never: STORE },
+    Crate {
+        folder: "scenarios/storage/adapters",
         name: "adapters",
-        may_use: &["harness", "linux"],
+        may_use: &["harness", "linux", "storage"],
         never: &["madsim", "node", "scenarios", "sim"],
     },
     Crate {

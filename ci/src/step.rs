@@ -238,7 +238,7 @@ fn tests(root: &Path) -> anyhow::Result<Count> {
     ];
     let commands: [(&[&str], &[&str]); 3] = [
         (&["-p", "scenarios", "-p", "engine", "--bins", "--test", "*"], &[]),
-        (&others, &["linux", "node", "sim"]),
+        (&others, &["machine", "node", "sim"]),
         (&["-p", "scenarios", "-p", "engine", "--lib"], &["scenarios"]),
     ];
     thread::scope(|scope| {

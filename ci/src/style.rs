@@ -25,7 +25,7 @@ const GLOBAL_STATE: [&str; 11] = [
     "scenarios/src/forks.rs",
     "ci/",
     "sim/harness/src/cli/campaign/interrupt.rs",
-    "sim/harness/src/seed/redraw.rs",
+    "sim/seeds/src/redraw.rs",
     "sim/shim/src/frames.rs",
     "sim/src/entropy.rs",
     "sim/src/panics.rs",

@@ -23,7 +23,7 @@ use std::{
 use anyhow::{Context as _, bail};
 use clap::Parser;
 use disks::{Disk, DiskModel, Found, Inode, Name, Synced, Through, Tree};
-use harness::{Seed, Stream};
+use seeds::{Seed, Stream};
 
 #[derive(Parser)]
 #[command(about = "Compares the model ext4 with a real ext4")]

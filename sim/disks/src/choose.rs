@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use harness::{Stream, survival::Survivors};
+use seeds::Stream;
 
-use super::{Change, Contents, Disk, DiskModel, Inode, NameChange, PAGE, Through, pages};
+use super::{Change, Contents, Disk, DiskModel, Inode, NameChange, PAGE, Survivors, Through, pages};
 
 /// A pending change, or a piece of one, that a power loss keeps or loses as a whole.
 #[derive(Clone, Debug)]
@@ -282,7 +282,7 @@ impl Part {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use harness::Seed;
+    use seeds::Seed;
 
     use crate::{Found, Name, Synced, Tree};
 

@@ -28,6 +28,7 @@ mod describe;
 mod explain;
 mod followed;
 mod image;
+mod model;
 
 use std::{collections::BTreeMap, ops::Range};
 
@@ -36,8 +37,8 @@ use serde::{Deserialize, Serialize};
 pub use choose::{Item, Part, cut};
 pub use explain::{Found, Tree};
 pub use followed::{COMMITTED_AFTER, WRITTEN_AFTER};
-pub use harness::survival::DiskModel;
 pub use image::{Contents, Image};
+pub use model::{DiskModel, Survivors};
 
 /// The number of a file, which names keep when they change.
 pub type Inode = u64;

@@ -11,9 +11,11 @@
 //! | [`spec`] | the description of a fact, for lists and for the parser of plans |
 //! | [`read`] | reads facts from JSON |
 //! | [`header`] | the first line of an event file |
+//! | `message` | the fate of a message |
 
 pub mod field;
 pub mod header;
+mod message;
 pub mod read;
 pub mod spec;
 
@@ -21,6 +23,7 @@ use std::borrow::Cow;
 
 pub use field::{Feed, Field, Text, Value};
 pub use header::{EventSource, Header};
+pub use message::MessageEnd;
 pub use read::Fields;
 // The code of the macro uses it.
 #[doc(hidden)]

@@ -36,6 +36,7 @@ mod report;
 mod run;
 mod seeds;
 mod shrink;
+pub mod state;
 mod tested;
 mod worker;
 

@@ -26,9 +26,10 @@
 //! | [`any`] | systems and plans without their types |
 //! | [`cli`] | the command line |
 //! | [`shrink`] | finds a smaller plan that fails in the same way |
+//! | [`isolated`] | the request and the answer of a run in another process |
 //! | [`seed`] | seeds, named splits and random streams |
 //! | [`losses`] | finds the least that the power losses of a failure have to lose |
-//! | [`survival`] | which unsynced changes survive a power loss |
+//! | [`survival`] | power losses in plans and reports |
 //! | [`counter`] | a tiny system for the tests of the harness |
 //!
 //! The harness knows no store and no simulator, so a system may run in any way, as long as its runs
@@ -41,6 +42,7 @@ pub mod costs;
 pub mod counter;
 pub mod event;
 pub mod generate;
+pub mod isolated;
 pub mod losses;
 pub mod plan;
 pub mod recorder;
@@ -49,7 +51,6 @@ pub mod renamed;
 pub mod report;
 pub mod run;
 pub mod scenario;
-pub mod seed;
 pub mod shrink;
 pub mod survival;
 pub mod system;
@@ -62,6 +63,8 @@ pub use serde;
 
 // The counter names this crate as other crates do.
 extern crate self as harness;
+
+pub use seeds as seed;
 
 pub use crate::{
     event::{Body, Event},

@@ -1,41 +1,27 @@
-//! Decides which unsynced changes survive a power loss. All simulated disks use this rule.
-//!
-//! Synced changes always survive. Of the others a real disk may have written any part: none, all up
-//! to some moment, or any combination. The disks themselves say which combinations their file
-//! system can leave behind.
+//! Power losses in plans and reports. The crate `disks` decides which changes survive one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
+pub use disks::{DiskModel, Survivors};
+use serde::{Deserialize, Serialize};
 
-use crate::seed::Stream;
+use crate::plan::{Field, PlanError, Spot, field::quote, vocabulary::Draw};
 
-crate::closed_list! {
-    /// The file system, and the ways in which it may fail a program. The mildest comes first.
-    DiskModel, "disk model", "disk model" {
-        /// Only the process dies. The disk keeps everything.
-        Kill = "kill",
-        /// ext4 as it is mounted by default.
-        Ext4 = "ext4",
-        /// Names and lengths as on ext4, but bytes survive in any pieces of 512 bytes.
-        Rough = "rough",
-        /// As little as POSIX promises: a sync covers the bytes of one file, or the names in one
-        /// directory. Everything else survives in any combination.
-        Posix = "posix",
+impl Field for DiskModel {
+    const UNIT: &'static str = "disk model";
+
+    fn read(spot: &Spot<'_, '_>) -> Result<Self, PlanError> {
+        let words: Vec<&str> = Self::ALL.iter().map(|model| model.as_str()).collect();
+        let word = spot.word(Self::UNIT, &words)?;
+        Ok(*Self::ALL.iter().find(|model| model.as_str() == word).expect("the word is in the list"))
     }
-}
 
-impl Serialize for DiskModel {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(self.as_str())
+    fn write(&self, out: &mut String) {
+        quote(self.as_str(), out);
     }
-}
 
-impl<'de> Deserialize<'de> for DiskModel {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let word = String::deserialize(deserializer)?;
-        let model = Self::ALL.iter().copied().find(|model| model.as_str() == word);
-        model.ok_or_else(|| D::Error::custom(format!("there is no disk model `{word}`")))
+    fn draw(draw: &mut Draw<'_>) -> Self {
+        *draw.stream.pick(Self::ALL).expect("the list is not empty")
     }
 }
 
@@ -71,38 +57,4 @@ pub struct PowerLoss {
     pub pending: u32,
     /// The lost ones: their positions, and the changes in words.
     pub lost: Vec<(u32, String)>,
-}
-
-/// The changes that survive one power loss. Changes have ascending numbers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Survivors {
-    /// None.
-    Nothing,
-    /// All changes before this one, and perhaps this one.
-    Before(u64),
-    /// Each change with a probability of one half.
-    Half,
-    /// All.
-    Everything,
-    /// Each change with a probability of seven eighths.
-    Most,
-    /// All names and lengths, and half of the written bytes.
-    Names,
-    /// All written bytes, and half of the names and lengths.
-    Bytes,
-}
-
-impl Survivors {
-    /// Whether a change survives. `is_name` distinguishes names and lengths from written bytes.
-    pub fn contain(self, change: u64, is_name: bool, stream: &mut Stream) -> bool {
-        match self {
-            Self::Nothing => false,
-            Self::Before(cut) => change < cut || (change == cut && stream.ratio(1, 2)),
-            Self::Half => stream.ratio(1, 2),
-            Self::Everything => true,
-            Self::Most => stream.ratio(7, 8),
-            Self::Names => is_name || stream.ratio(1, 2),
-            Self::Bytes => !is_name || stream.ratio(1, 2),
-        }
-    }
 }

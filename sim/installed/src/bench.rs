@@ -8,10 +8,10 @@ use std::{
 
 use harness::{
     Plan, RunOptions, System as _,
-    cli::{exit, input::Refused, meter::median, output},
+    cli::{exit, input::Refused, meter::medians, output},
     system::Setup as _,
 };
-use linux::machine::{MachineError, native::RealKernel};
+use machine::{MachineError, native::RealKernel};
 
 use crate::{
     run::{
@@ -39,16 +39,11 @@ pub struct Args {
 /// Measures and prints the times of a system file.
 pub fn measure(file: &Path, repeat: Option<u64>) -> Result<u8, Refused> {
     let mut plan = Plan::<Installed>::new(Installed::swarm().name, 1, system_file::read(file).map_err(Refused)?);
-    let (mut simulated, mut real) = (Vec::new(), Vec::new());
-    for seed in 1..=repeat.unwrap_or(5) {
+    let [simulated, real] = medians(repeat.unwrap_or(5), |seed| {
         plan.seed = seed;
-        let seconds =
-            |purpose| run::measure(&plan, purpose).map_err(|error| Refused(format!("cannot measure: {error}")));
-        simulated.push(seconds(Purpose::Measure)?);
-        real.push(seconds(Purpose::MeasureRealKernel)?);
-    }
-    let figure = |seconds| median(seconds).expect("there is at least one measurement");
-    let (simulated, real) = (figure(simulated), figure(real));
+        Ok([run::measure(&plan, Purpose::Measure)?, run::measure(&plan, Purpose::MeasureRealKernel)?])
+    })
+    .map_err(|error: String| Refused(format!("cannot measure: {error}")))?;
     output::print(&format!(
         "The processor time of servers and clients, without faults:\n\
          simulated machines  {simulated:>7.2} s\n\

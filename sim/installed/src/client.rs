@@ -14,7 +14,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use linux::machine::HERE;
+use machine::HERE;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

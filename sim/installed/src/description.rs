@@ -12,7 +12,7 @@ use harness::{
     plan::{Field, Fields, Nanos, PlanError, Problem, Spot, Vocabulary, field::quote, read_file},
     system::Setup,
 };
-use linux::disk::DiskModel;
+use machine::disk::DiskModel;
 
 pub use self::keys::KEYS;
 use self::settings::{NodeSettings, Settings, texts};

@@ -5,7 +5,7 @@
 //! disks and clocks whose faults come from a plan.
 //!
 //! ```text
-//!  system file --Description--> plan --control process--> Cluster of the crate `linux`
+//!  system file --Description--> plan --control process--> Cluster of the crate `machine`
 //!                                          |
 //!                                          +--> events --checkers--> verdict
 //! ```

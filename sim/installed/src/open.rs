@@ -3,22 +3,14 @@
 //! If the program fails here, too, the simulated machine is not the cause, and the folder is a
 //! reproduction for the maintainers of the program.
 
-use std::{
-    collections::BTreeMap,
-    fs,
-    path::{Path, PathBuf},
-    process::Command,
-};
+use std::{collections::BTreeMap, path::PathBuf, process::Command};
 
 use harness::{
     Plan,
-    cli::{exit, input::Refused, output},
+    cli::{exit, input::Refused, output, state},
     plan::Vocabulary,
 };
-use linux::{
-    disk::{Disk, Image},
-    machine::DISK,
-};
+use machine::{DISK, disk::Image};
 use serde::{Deserialize, Serialize};
 
 use crate::system::Installed;
@@ -52,10 +44,7 @@ impl Args {
     /// Lays out the files and starts the program.
     pub fn open(self) -> Result<u8, Refused> {
         let refused = |problem: String| Refused(format!("{}: {problem}", self.state.display()));
-        let text = fs::read_to_string(&self.state).map_err(|error| refused(error.to_string()))?;
-        let state: State = serde_json::from_str(&text).map_err(|error| {
-            refused(format!("not the state of a failure: {error}; name a file that `run` has written"))
-        })?;
+        let state: State = state::read(&self.state)?;
         let plan = Plan::<Installed>::parse(&state.plan, &Vocabulary::of::<Installed>())
             .map_err(|error| refused(error.to_string()))?;
         let nodes = &plan.setup.nodes;
@@ -65,13 +54,7 @@ impl Args {
             return Err(refused(format!("there is no machine `{name}`; there are: {}", names.join(", "))));
         };
         let folder = self.out.unwrap_or_else(|| self.state.with_extension(&name));
-        if folder.exists() {
-            let remedy = "remove it, or name another folder with --out";
-            return Err(Refused(format!("{} exists already; {remedy}", folder.display())));
-        }
-        let folder = lay_out(disk.clone().into(), &folder)
-            .map_err(|error| Refused(format!("cannot write to {}: {error}", folder.display())))?;
-        let folder = folder.display().to_string();
+        let folder = state::lay_out(disk.clone(), &folder)?.display().to_string();
         // The program sees its files at another place than in the simulation.
         let command = node.command.trim().replace(DISK, &folder);
         output::print(&format!("The files of `{name}` are in {folder}.\n"));
@@ -85,10 +68,4 @@ impl Args {
         output::print(&format!("The program ended: {status}\n"));
         Ok(if status.success() { exit::PASSED } else { exit::VIOLATION })
     }
-}
-
-fn lay_out(disk: Disk, folder: &Path) -> std::io::Result<PathBuf> {
-    fs::create_dir_all(folder)?;
-    disk.lay_out(folder)?;
-    fs::canonicalize(folder)
 }

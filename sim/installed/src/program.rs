@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use harness::{any::AnySystem, cli};
-use linux::machine::{self, Role};
+use machine::Role;
 
 use crate::{cli::Commands, client, run, system::Installed};
 

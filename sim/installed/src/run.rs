@@ -45,23 +45,15 @@ use std::{
 
 use harness::{
     Outcome, Plan, RunOptions,
-    plan::{Nanos, Vocabulary},
+    isolated::{Answer, Request},
+    plan::Nanos,
     run::{Ended, Failure},
 };
-use linux::machine::{self, MachineError};
+use machine::MachineError;
 use serde::{Deserialize, Serialize};
 
 pub use self::world::World;
 use crate::{bench, system::Installed};
-
-#[derive(Serialize, Deserialize)]
-struct Request {
-    plan: String,
-    options: RunOptions,
-    purpose: Purpose,
-    /// The real time that the run may take.
-    limit: Option<Duration>,
-}
 
 /// The purpose of a run.
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -72,15 +64,6 @@ pub enum Purpose {
     Measure,
     /// To measure it on the real kernel.
     MeasureRealKernel,
-}
-
-#[derive(Serialize, Deserialize)]
-struct Answer {
-    outcome: Outcome,
-    /// The events as a file, if the options ask for it.
-    events: Option<Vec<u8>>,
-    /// All calls, one a line, if the options ask for them.
-    trace: String,
 }
 
 /// Why a run ends early.
@@ -114,38 +97,31 @@ impl From<MachineError> for Stop {
 
 /// Runs a plan in an isolated process.
 pub fn outside(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Duration>) -> Outcome {
-    let request = Request { plan: plan.to_string(), options: options.clone(), purpose: Purpose::Test, limit };
     if let Some(stop_at_ns) = options.stop_at_ns {
         std::thread::spawn(move || halted::name_processes(Nanos(stop_at_ns)));
     }
-    match machine::ask::<Answer>(&request, &[]) {
-        Ok(Answer { outcome, events, trace }) => options.write_files(outcome, events.as_deref(), trace.as_bytes()),
-        Err(error) => Outcome::harness("machine", error),
-    }
+    let answer = machine::ask(&Request::new(plan, options, (Purpose::Test, limit)), &[]);
+    answer.unwrap_or_else(Answer::<()>::of_broken_machine).write_files(options)
 }
 
 /// Runs a plan without judging it, in an isolated process. Returns the processor time in seconds.
 pub fn measure(plan: &Plan<Installed>, purpose: Purpose) -> Result<f64, String> {
-    machine::ask(&Request { plan: plan.to_string(), options: RunOptions::default(), purpose, limit: None }, &[])?
+    machine::ask(&Request::new(plan, &RunOptions::default(), (purpose, None::<Duration>)), &[])?
 }
 
 /// The `main` function of the isolated process.
 pub fn control() -> ExitCode {
-    let request = std::io::read_to_string(std::io::stdin()).map(|text| serde_json::from_str::<Request>(&text));
-    let Ok(Ok(request)) = request else { return ExitCode::FAILURE };
-    let answer = match Plan::parse(&request.plan, &Vocabulary::of::<Installed>()) {
-        Ok(plan) if !matches!(request.purpose, Purpose::Test) => {
-            let seconds = bench::seconds(&plan, request.purpose);
-            machine::answer(&serde_json::to_string(&seconds).expect("a number is plain data"))
-        }
-        Ok(plan) => run(&plan, &request.options, request.limit),
-        Err(error) => Err(Box::new(Outcome::harness("plan", error.to_string()))),
-    };
-    let answer = answer.unwrap_or_else(|outcome| Answer { outcome: *outcome, events: None, trace: String::new() });
-    machine::answer(&serde_json::to_string(&answer).expect("an answer is plain data"))
+    machine::serve(|request: Request<(Purpose, Option<Duration>)>| {
+        request.answer(|plan| match request.purpose {
+            (Purpose::Test, limit) => run(plan, &request.options, limit).unwrap_or_else(|outcome| (*outcome).into()),
+            (purpose, _) => {
+                machine::answer(&serde_json::to_string(&bench::seconds(plan, purpose)).expect("a number is plain data"))
+            }
+        })
+    })
 }
 
-fn run(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Duration>) -> Result<Answer, Box<Outcome>> {
+fn run(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Duration>) -> Result<Answer<()>, Box<Outcome>> {
     let mut world = World::new(plan, options)?;
     world.cluster.limits.deadline = limit.and_then(|limit| Instant::now().checked_add(limit));
     let failure = match world.play().and_then(|()| world.demand_proof()) {
@@ -155,13 +131,8 @@ fn run(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Duration>) ->
     let (steps, trace_hash, simulated_ns) = world.finish();
     let mut recorded = world.recorder.recorded();
     recorded.coverage.points_reached.extend(world.counts());
-    let events = recorded.file.take();
     let trace = if options.record.is_some() { world.trace() } else { String::new() };
-    let mut outcome = Outcome::new(plan, Ended { steps, trace_hash, simulated_ns, failure }, recorded);
-    if outcome.verdict.class.is_violation() {
-        outcome.state = Some(serde_json::to_string(&world.state()).expect("a state is plain data"));
-    }
-    Ok(Answer { outcome, events, trace })
+    Ok(Answer::new(plan, Ended { steps, trace_hash, simulated_ns, failure }, recorded, trace, || world.state()))
 }
 
 impl World<'_> {

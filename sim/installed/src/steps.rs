@@ -1,7 +1,7 @@
 //! The steps of plans. They suit every system.
 
 use harness::plan::{Action as _, Endpoint, Nanos, Node, Ratio, Sides, SignedNanos, Size};
-use linux::disk::DiskModel;
+use machine::disk::DiskModel;
 
 harness::closed_list! {
     /// A kind of disk fault.

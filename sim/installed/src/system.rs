@@ -12,7 +12,7 @@ use harness::{
     registry::{Entry, List},
     run::{Coverage, LeftOut, Target},
 };
-use linux::disk::DiskModel;
+use machine::disk::DiskModel;
 
 use crate::{
     check,
@@ -100,7 +100,7 @@ impl System for Installed {
 
     fn lists() -> Vec<List> {
         let entries = || {
-            let rows = linux::machine::CALLS.iter().map(|call| (call.name(), call.support.to_string()));
+            let rows = machine::CALLS.iter().map(|call| (call.name(), call.support.to_string()));
             rows.map(|(name, support)| Entry::new(name, support, format!("man 2 {name}"))).collect()
         };
         vec![List { name: "calls", entries }]

@@ -163,15 +163,12 @@ pub fn recvmsg(fd: Fd, message: &mut Msghdr, flags: u32) -> Result {
 
 /// Sends ranges on a connected socket.
 pub fn send(fd: Fd, parts: &[Bytes], flags: u32) -> Result {
-    match parts {
-        [one] => sys!(__NR_sendto, fd, one.at, one.length, flags),
-        // SAFETY: the call only reads the array.
-        _ => sendmsg(
-            fd,
-            &Msghdr { msg_iov: unsafe { lend(parts.as_ptr()) }, msg_iovlen: parts.len(), ..Plain::ZERO },
-            flags,
-        ),
+    if let [one] = parts {
+        return sys!(__NR_sendto, fd, one.at, one.length, flags);
     }
+    // SAFETY: the call only reads the array.
+    let msg_iov = unsafe { lend(parts.as_ptr()) };
+    sendmsg(fd, &Msghdr { msg_iov, msg_iovlen: parts.len(), ..Plain::ZERO }, flags)
 }
 
 /// Receives into ranges. Returns the number of bytes, and the flags of the message.

@@ -20,6 +20,13 @@ pub fn median(mut values: Vec<f64>) -> Option<f64> {
     Some((lower + upper) / 2.0)
 }
 
+/// Repeats measurements that belong together, at least once, and returns the median of each. `measure` gets the number
+/// of the round, from 1 on.
+pub fn medians<const N: usize, E>(rounds: u64, measure: impl FnMut(u64) -> Result<[f64; N], E>) -> Result<[f64; N], E> {
+    let all: Vec<[f64; N]> = (1..=rounds.max(1)).map(measure).collect::<Result<_, E>>()?;
+    Ok(std::array::from_fn(|at| median(all.iter().map(|round| round[at]).collect()).expect("there is a round")))
+}
+
 /// The peak memory of this process, in MB.
 pub fn peak_memory() -> anyhow::Result<f64> {
     let text = std::fs::read_to_string("/proc/self/status").context("cannot read the memory of this process")?;

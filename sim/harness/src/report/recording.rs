@@ -19,30 +19,7 @@ const STOPPED: &str = "stopped";
 /// Describes the content of a message. Only messages that a report shows are described.
 pub type Describe = Box<dyn Fn() -> String + Send>;
 
-/// Reports what a network has done with a message. Traces hash the numbers of the variants.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MessageEnd {
-    /// The receiver has it.
-    Delivered,
-    /// It is lost.
-    Dropped,
-    /// A second copy is on its way.
-    Duplicated,
-    /// It waits until a fault ends.
-    Stalled,
-    /// A fault delays it.
-    Delayed,
-    /// A fault reset its connection.
-    Reset,
-}
-
-/// Released programs use these names.
-#[allow(non_upper_case_globals, missing_docs, reason = "they were variants")]
-impl MessageEnd {
-    pub const Arrived: Self = Self::Delivered;
-    pub const Lost: Self = Self::Dropped;
-    pub const Held: Self = Self::Stalled;
-}
+pub use events::MessageEnd;
 
 /// One entry of a recording.
 pub(super) struct Entry<S: System> {

@@ -111,9 +111,9 @@ impl Login {
 /// The number of a user.
 fn user(spot: &Spot<'_, '_>) -> Result<u32, PlanError> {
     let name = word(spot)?;
-    let known = linux::machine::users().find(|(known, _)| *known == name).map(|(_, number)| number);
+    let known = machine::users().find(|(known, _)| *known == name).map(|(_, number)| number);
     known.or(name.parse::<u16>().ok().map(u32::from)).ok_or_else(|| {
-        let names = linux::machine::users().map(|(name, _)| name.to_owned());
+        let names = machine::users().map(|(name, _)| name.to_owned());
         spot.unknown("user", &name, names.chain(["a number".to_owned()]).collect())
     })
 }

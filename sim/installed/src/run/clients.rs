@@ -11,7 +11,7 @@ use std::{
 };
 
 use harness::{Plan, event::Text, plan::Nanos};
-use linux::machine::{
+use machine::{
     Program,
     cluster::{HostId, ProgramId},
 };

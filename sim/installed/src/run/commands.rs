@@ -1,7 +1,7 @@
 //! The commands of a system file as programs, with the variables that they get.
 
 use harness::{Plan, plan::Nanos};
-use linux::machine::{HERE, Program};
+use machine::{HERE, Program};
 
 use super::workload::Workload;
 use crate::{

@@ -3,7 +3,7 @@
 //! The set-up and the questions at the end do not count. They belong to the test, and are the same with every
 //! setting.
 
-use linux::{kernel::costs::Costs, machine::cluster::HostId};
+use machine::{cluster::HostId, kernel::costs::Costs};
 
 use super::World;
 

@@ -5,9 +5,9 @@ use harness::{
     plan::{Action as _, Endpoint, Nanos, Ratio, Size, When},
     system::Setup as _,
 };
-use linux::{
+use machine::{
+    cluster::HostId,
     kernel::fault::{Effect, Fault},
-    machine::cluster::HostId,
 };
 
 use super::{

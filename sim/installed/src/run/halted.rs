@@ -9,7 +9,7 @@ use harness::{
     plan::Nanos,
     recorder::halt::{HALTED, say},
 };
-use linux::machine::DISK;
+use machine::DISK;
 
 /// The time between two looks.
 const AGAIN: Duration = Duration::from_millis(200);

@@ -9,7 +9,7 @@ use std::{
 };
 
 use harness::event::Text;
-use linux::machine::cluster::HostId;
+use machine::cluster::HostId;
 
 use super::{Stop, World, world::LOOK};
 use crate::{facts::Fact, last_words};

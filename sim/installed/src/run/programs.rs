@@ -6,7 +6,7 @@ use std::{
 };
 
 use harness::plan::Nanos;
-use linux::machine::{
+use machine::{
     Program,
     cluster::{Event, Happened, HostId, ProgramId},
 };

@@ -6,7 +6,7 @@ use harness::{
     event::{Exit, SimulatorEvent, Text},
     plan::Nanos,
 };
-use linux::machine::cluster::{Death, HostId, ProgramId};
+use machine::cluster::{Death, HostId, ProgramId};
 
 use super::{
     Stop, World,

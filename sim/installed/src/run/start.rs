@@ -3,7 +3,7 @@
 use std::{fs, path::Path};
 
 use harness::plan::Nanos;
-use linux::machine::{Program, cluster::HostId};
+use machine::{Program, cluster::HostId};
 
 use super::{
     Stop, World,

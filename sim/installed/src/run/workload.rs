@@ -4,7 +4,7 @@
 //! that are spread over the run.
 
 use harness::{Plan, Seed, Stream, plan::Nanos};
-use linux::kernel::EPOCH_NS;
+use machine::kernel::EPOCH_NS;
 
 use crate::{
     description::settings::Settings,

@@ -15,7 +15,7 @@ use harness::{
     run::Failure,
     system::Setup as _,
 };
-use linux::machine::{
+use machine::{
     BootOptions, MachineError,
     cluster::{Cluster, HostId},
     wire::Carried,
@@ -106,7 +106,7 @@ impl<'a> World<'a> {
         let seen = Arc::new(Seen::default());
         recorder.set_runner(Arc::downgrade(&seen) as Weak<dyn StepRunner>);
         let mut cluster = machines(plan)?;
-        cluster.limits.space = Some(settings.disk_space);
+        cluster.limits.space = Some(settings.disk_space.0);
         cluster.wire.log = recorder.wants_messages().then(Vec::new);
         Ok(Self {
             plan,

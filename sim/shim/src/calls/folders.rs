@@ -189,10 +189,9 @@ fn entry(entries: &mut [u8], at: usize) -> &mut [u8] {
 fn sort(fd: Fd, entries: &mut [u8], order: &mut [(u64, usize)], seed: u64) -> Option<usize> {
     let (mut end, mut at, mut count) = (0, 0, 0);
     // SAFETY: the call gets the length.
-    while let read @ 1.. =
-        sys!(__NR_getdents64, fd, unsafe { lend(entries[end..].as_mut_ptr()) }, entries.len() - end).ok()?
-    {
-        end += read;
+    let read = |rest: &mut [u8]| sys!(__NR_getdents64, fd, unsafe { lend(rest.as_mut_ptr()) }, rest.len());
+    while let more @ 1.. = read(&mut entries[end..]).ok()? {
+        end += more;
     }
     while at < end {
         let entry = entry(entries, at);

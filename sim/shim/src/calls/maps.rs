@@ -60,8 +60,8 @@ pub fn mmap(task: &mut Task, wanted: Bytes, protection: u32, flags: u32, fd: Fd,
         record::file(task, stat.st_ino).size = stat.st_size;
         let copy = if protection & PROT_WRITE != 0 { copy_of(fd, offset, length) } else { Ok(0) };
         // SAFETY: the kernel has just given the address to the program.
-        let mapping =
-            copy.map(|copy| Mapping { at: unsafe { Ptr::at(address) }, length, offset, inode: stat.st_ino, copy });
+        let at = unsafe { Ptr::at(address) };
+        let mapping = copy.map(|copy| Mapping { at, length, offset, inode: stat.st_ino, copy });
         if !mapping.is_ok_and(|mapping| task.local.mappings.add(mapping, |known| known.length == 0)) {
             turn::full(task, Table::Mappings);
         }

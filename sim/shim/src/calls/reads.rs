@@ -60,10 +60,8 @@ fn read_at(task: &mut Task, fd: Fd, buffers: Buffers, offset: Option<usize>) -> 
 /// A call on a file that was opened with `O_DIRECT` must be for whole sectors.
 pub fn check_alignment(task: &Task, fd: Fd, offset: Option<usize>, length: usize) -> Result<()> {
     const SECTOR: usize = 512;
-    let is_direct = task.kernel.has_direct_files && real::status(fd)? & O_DIRECT != 0;
-    if is_direct && (offset.map_or_else(|| real::position(fd), Ok)? | length) % SECTOR != 0 {
-        Err(EINVAL)
-    } else {
-        Ok(())
+    if !task.kernel.has_direct_files || real::status(fd)? & O_DIRECT == 0 {
+        return Ok(());
     }
+    if (offset.map_or_else(|| real::position(fd), Ok)? | length).is_multiple_of(SECTOR) { Ok(()) } else { Err(EINVAL) }
 }

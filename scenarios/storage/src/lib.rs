@@ -1,0 +1,78 @@
+//! Puts storage libraries through power losses on a simulated Linux machine.
+//!
+//! To test a storage library, implement [`Storage`], and call [`main`] or use [`test!`]. To test a
+//! program of any language, name three commands; see [`Commands`].
+//!
+//! | module | contents |
+//! |---|---|
+//! | [`library`] | the interface of a storage library, and the batches that it gets |
+//! | `commands` | a store behind three commands of the shell |
+//! | [`log`] | batches as entries of a log |
+//! | `worker` | the program on the machine: it carries out steps and reports |
+//! | `system` | steps, facts and scenarios for the harness |
+//! | `cli` | the commands that only storage libraries have |
+//! | `bench` | measures the speed |
+//! | `open` | opens the store of a failure on the real file system |
+//! | `check` | the checker: each batch is durable, and there as a whole or not at all |
+//! | `run` | runs a plan: boot, power loss, boot and so on |
+
+mod bench;
+mod check;
+mod cli;
+mod commands;
+pub mod library;
+pub mod log;
+mod open;
+mod run;
+mod system;
+mod worker;
+
+use std::{path::Path, process::ExitCode};
+
+pub use commands::Commands;
+pub use library::{Batch, Contents, Error, Storage};
+pub use system::Tested;
+
+/// The `main` function of a program that tests a storage library.
+pub fn main<S: Storage>() -> ExitCode {
+    match machine::role() {
+        machine::Role::Outside => command_line(),
+        machine::Role::Control => run::control(),
+        machine::Role::Program => worker::run::<S>(Path::new(machine::DISK)),
+        machine::Role::Native => worker::run::<S>(Path::new(".")),
+    }
+}
+
+/// The command line of the harness. It is not generic, so the compiler builds it once, and not
+/// again for each storage library.
+fn command_line() -> ExitCode {
+    harness::cli::main_with::<Tested, cli::Commands>()
+}
+
+/// Makes a test for `cargo test` that puts a storage library through power losses.
+///
+/// ```text
+/// storage::test!(survives_power_losses, MyStore);
+/// ```
+#[macro_export]
+macro_rules! test {
+    ($name:ident, $storage:ty) => {
+        #[test]
+        fn $name() {
+            $crate::run_test::<$storage>(concat!(module_path!(), "::", stringify!($name)));
+        }
+    };
+}
+
+/// The body of a test that [`test!`] makes.
+#[doc(hidden)]
+pub fn run_test<S: Storage>(path: &str) {
+    match machine::role() {
+        machine::Role::Outside => run::test(path),
+        machine::Role::Control => drop(run::control()),
+        machine::Role::Program | machine::Role::Native => {
+            worker::run::<S>(Path::new(machine::DISK));
+            std::process::exit(0);
+        }
+    }
+}

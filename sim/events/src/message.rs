@@ -1,0 +1,26 @@
+//! The fate of a message, which both simulated networks report.
+
+/// Reports what a network has done with a message. Traces hash the numbers of the variants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MessageEnd {
+    /// The receiver has it.
+    Delivered,
+    /// It is lost.
+    Dropped,
+    /// A second copy is on its way.
+    Duplicated,
+    /// It waits until a fault ends.
+    Stalled,
+    /// A fault delays it.
+    Delayed,
+    /// A fault reset its connection.
+    Reset,
+}
+
+/// Released programs use these names.
+#[allow(non_upper_case_globals, missing_docs, reason = "they were variants")]
+impl MessageEnd {
+    pub const Arrived: Self = Self::Delivered;
+    pub const Lost: Self = Self::Dropped;
+    pub const Held: Self = Self::Stalled;
+}

@@ -1,0 +1,86 @@
+//! The request and the answer of a run in another process, for systems whose runs need namespaces of their own.
+
+use std::fmt::Display;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Outcome, Plan, RunOptions, System, plan::Vocabulary, recorder::RecordedRun, run::Ended};
+
+/// A run that the other process has to do. `P` says what the system wants of it.
+#[derive(Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Request<P> {
+    plan: String,
+    /// The options of the run.
+    pub options: RunOptions,
+    /// The purpose of the run.
+    pub purpose: P,
+}
+
+impl<P> Request<P> {
+    /// The request for a plan.
+    pub fn new<S: System>(plan: &Plan<S>, options: &RunOptions, purpose: P) -> Self {
+        Self { plan: plan.to_string(), options: options.clone(), purpose }
+    }
+
+    /// Gives the plan to `run`.
+    pub fn answer<S: System, M: Default>(&self, run: impl FnOnce(&Plan<S>) -> Answer<M>) -> Answer<M> {
+        match Plan::parse(&self.plan, &Vocabulary::of::<S>()) {
+            Ok(plan) => run(&plan),
+            Err(error) => Outcome::harness("plan", error.to_string()).into(),
+        }
+    }
+}
+
+/// The result of such a run. The other process cannot write the user's files, so the answer has their contents.
+#[derive(Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Answer<M> {
+    /// The outcome.
+    pub outcome: Outcome,
+    events: Option<Vec<u8>>,
+    trace: String,
+    /// Further results, if the purpose asks for some.
+    pub more: M,
+}
+
+impl<M: Default> From<Outcome> for Answer<M> {
+    fn from(outcome: Outcome) -> Self {
+        Self { outcome, events: None, trace: String::new(), more: M::default() }
+    }
+}
+
+impl<M: Default> Answer<M> {
+    /// The answer of a run that has ended. `trace` has all calls, if the options ask for them. After a violation, the
+    /// outcome keeps the `state` for the command `open`.
+    pub fn new<S: System, T: Serialize>(
+        plan: &Plan<S>,
+        ended: Ended,
+        mut recorded: RecordedRun,
+        trace: String,
+        state: impl FnOnce() -> T,
+    ) -> Self {
+        let events = recorded.file.take();
+        let mut outcome = Outcome::new(plan, ended, recorded);
+        if outcome.verdict.class.is_violation() {
+            outcome.state = Some(serde_json::to_string(&state()).expect("a state is plain data"));
+        }
+        Self { outcome, events, trace, more: M::default() }
+    }
+
+    /// The answer if the other process or its machine fails.
+    pub fn of_broken_machine(error: impl Display) -> Self {
+        Outcome::harness("machine", error.to_string()).into()
+    }
+
+    /// Adds further results.
+    #[must_use]
+    pub fn with(self, more: M) -> Self {
+        Self { more, ..self }
+    }
+
+    /// Writes the files that the options ask for.
+    pub fn write_files(self, options: &RunOptions) -> Outcome {
+        options.write_files(self.outcome, self.events.as_deref(), self.trace.as_bytes())
+    }
+}

@@ -1,0 +1,562 @@
+//! A cluster: hosts with a disk, an address and programs of their own, on one simulated network.
+//!
+//! All threads of all hosts are in one schedule, and the harness is one of them. It gets the turn when
+//! the network has something to do, or when the story goes on. While it has the turn, nothing else
+//! runs, so it can look at everything and change everything.
+
+mod limits;
+
+use std::{
+    collections::BTreeMap,
+    fs, io,
+    path::{Path, PathBuf},
+    process::ExitStatus,
+    time::Duration,
+};
+
+use seeds::Seed;
+
+pub use self::limits::Limits;
+use super::{
+    BootOptions, DISK, HERE, Machine, MachineError, Program, SYSTEM, Tried, boot,
+    isolate::{self, View},
+    memory::Memory,
+    root,
+    wire::Wire,
+};
+use crate::{
+    disk::{self, Disk, DiskModel, Image, Timed},
+    kernel::{
+        End, Kernel, Settings, call,
+        costs::Costs,
+        fault::{FAULTS, Fault},
+        net::{self, address::ip_of},
+        record::DIED,
+        schedule::{HARNESS, State},
+        trace, user,
+    },
+    record::{self, Operation},
+};
+
+/// The number of a host.
+pub type HostId = u32;
+
+/// The number of a program.
+pub type ProgramId = usize;
+
+/// After this time without a call, a thread is asked whether it waits in a loop. The question costs more
+/// than most programs compute between two calls.
+const QUIET: Duration = Duration::from_millis(8);
+
+/// The folders that each host has for itself, and where its programs see them.
+const VIEW: [(&str, &str); 4] = [("disk", DISK), ("tmp", "/tmp"), ("run", "/run"), ("shm", "/dev/shm")];
+
+struct Host {
+    name: String,
+    /// The disk when the host started, and what happened to it since.
+    disk: Disk,
+    operations: Vec<Timed>,
+    /// The number of starts.
+    boots: u32,
+    /// The bytes that the operations keep in memory.
+    kept_bytes: u64,
+    /// The last time at which a fault of the disk let a call fail.
+    disk_error_ns: Option<u64>,
+}
+
+/// A program of a host.
+struct Running {
+    host: HostId,
+    /// The number of its first process.
+    pid: u32,
+    has_ended: bool,
+}
+
+/// Something that a program did, and the time.
+#[derive(Clone, Debug)]
+pub struct Event {
+    /// The simulated time.
+    pub at_ns: u64,
+    /// The program.
+    pub program: ProgramId,
+    /// The event.
+    pub what: Happened,
+}
+
+/// An event of a program.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Happened {
+    /// It printed a text, which may be a part of a line.
+    Printed(String),
+    /// The same on standard error.
+    Complained(String),
+    /// It made a call that the machine does not have, and got an error.
+    Missed(String),
+    /// Its first process ended.
+    Ended(ExitStatus),
+}
+
+/// A signal has ended a process.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Death {
+    /// The program that the process belongs to.
+    pub program: ProgramId,
+    /// The number of the signal.
+    pub signal: i32,
+    /// The file that the process ran.
+    pub path: PathBuf,
+}
+
+/// A cluster.
+pub struct Cluster {
+    pub(super) memory: Memory,
+    /// The network.
+    pub wire: Wire,
+    /// Whether disks confirm syncs, but write nothing. A test of a system must notice it.
+    pub syncs_do_nothing: bool,
+    /// The space and the real time that it may use.
+    pub limits: Limits,
+    /// The time of the last look at the used space.
+    looked_ns: u64,
+    /// The place of the user's folder below `/tmp` of this computer, if it is there.
+    here_in_tmp: Option<PathBuf>,
+    deaths: Vec<Death>,
+    seed: Seed,
+    hosts: Vec<Host>,
+    /// All programs that were ever started.
+    programs: Vec<Running>,
+    /// The program of each process.
+    owners: BTreeMap<u32, ProgramId>,
+    /// All events since the last call of [`Cluster::take_events`].
+    events: Vec<Event>,
+}
+
+impl Cluster {
+    /// A cluster without hosts. The calling process must have the role `Control`.
+    ///
+    /// Programs see the files and folders `here` in `/here`, read-only.
+    pub fn new(options: BootOptions, here: &[PathBuf]) -> Result<Self, MachineError> {
+        let folder = here.first().and_then(|path| fs::canonicalize(path.parent()?).ok());
+        let here_in_tmp = folder.and_then(|folder| Some(folder.strip_prefix("/tmp").ok()?.to_owned()));
+        let machine = Machine::with_files(here)?;
+        root::new_disk().tried("mount the disk")?;
+        let one = boot::settings(&options)?;
+        let settings = Settings { calls_max: u64::MAX, until_ns: u64::MAX, cluster: true, lenient: true, ..one };
+        let mut memory = machine.memory;
+        memory.clear_turns();
+        *memory.kernel() = Kernel::new(settings, 100);
+        memory.files().clear();
+        let schedule = &mut memory.kernel().schedule;
+        schedule.threads[0].state = State::Free;
+        schedule.processes[0].is_alive = false;
+        (schedule.threads_used, schedule.holder) = (0, HARNESS);
+        schedule.harness_ns = 0;
+        let wire = Wire::new(options.seed).tried("make the network")?;
+        Ok(Self {
+            memory,
+            wire,
+            syncs_do_nothing: false,
+            limits: Limits::default(),
+            looked_ns: 0,
+            here_in_tmp: here_in_tmp.filter(|path| path.file_name().is_some()),
+            deaths: Vec::new(),
+            seed: Seed::new(options.seed),
+            hosts: Vec::new(),
+            programs: Vec::new(),
+            owners: BTreeMap::new(),
+            events: Vec::new(),
+        })
+    }
+
+    /// Adds a host with an empty disk. The first one has the address 10.0.0.1.
+    pub fn host(&mut self, name: &str) -> Result<HostId, MachineError> {
+        let id = self.hosts.len() as HostId;
+        let (name, disk, operations) = (name.to_owned(), Disk::new(0), Vec::new());
+        self.hosts.push(Host { name, disk, operations, boots: 0, kept_bytes: 0, disk_error_ns: None });
+        self.lay_out(id, Disk::new(0))?;
+        self.wire.hosts = id + 1;
+        let mut names = String::from("127.0.0.1 localhost\n");
+        for (id, host) in self.hosts.iter().enumerate() {
+            let [a, b, c, d] = ip_of(id as u32).to_be_bytes();
+            names.push_str(&format!("{a}.{b}.{c}.{d} {}\n", host.name));
+        }
+        fs::write("/machine/proc/hosts", names).tried("write the names of the hosts")?;
+        Ok(id)
+    }
+
+    fn folder(&self, id: HostId, name: &str) -> PathBuf {
+        let host = &self.hosts[id as usize];
+        match name {
+            "disk" => Path::new(DISK).join(format!("{}.{}", host.name, host.boots)),
+            name => Path::new(SYSTEM).join(format!("{}.{}.{name}", host.name, host.boots)),
+        }
+    }
+
+    /// The place at which the harness can read a file of a host. A relative path begins at its disk. `None` if
+    /// programs cannot write there.
+    pub fn real_path(&self, id: HostId, path: &Path) -> Option<PathBuf> {
+        let path = Path::new(DISK).join(path);
+        VIEW.iter().find_map(|(name, to)| Some(self.folder(id, name).join(path.strip_prefix(to).ok()?)))
+    }
+
+    /// Gives a host its disk, and new folders for files that do not survive.
+    fn lay_out(&mut self, id: HostId, disk: Disk) -> Result<(), MachineError> {
+        if self.hosts[id as usize].boots > 0 {
+            for name in ["disk", "tmp", "run", "shm"] {
+                fs::remove_dir_all(self.folder(id, name)).tried("remove the old disk")?;
+            }
+        }
+        self.hosts[id as usize].boots += 1;
+        for name in ["disk", "tmp", "run", "shm"] {
+            let folder = self.folder(id, name);
+            fs::create_dir(&folder).tried("make the folders of a host")?;
+            if matches!(name, "tmp" | "shm") {
+                root::share(&folder).tried("make the folders of a host")?;
+            }
+        }
+        // Virtual environments and links name the real place of the user's folder, which this `/tmp` would hide.
+        if let Some(path) = &self.here_in_tmp {
+            let link = self.folder(id, "tmp").join(path);
+            let linked = link.parent().map_or(Ok(()), fs::create_dir_all);
+            linked.and_then(|()| std::os::unix::fs::symlink(HERE, link)).tried("make the folders of a host")?;
+        }
+        let disk = disk.lay_out(&self.folder(id, "disk")).tried("lay out the disk")?;
+        for (inode, user) in disk.owners() {
+            self.memory.users().give(user::file(inode, true), [user; 2]);
+        }
+        let host = &mut self.hosts[id as usize];
+        (host.disk, host.operations, host.kept_bytes) = (disk, Vec::new(), 0);
+        Ok(())
+    }
+
+    /// The simulated time.
+    pub fn now_ns(&mut self) -> u64 {
+        self.memory.kernel().schedule.now_ns
+    }
+
+    /// The hash and the number of all calls, and of all switches.
+    pub fn trace(&mut self) -> (trace::Trace, u64) {
+        let kernel = self.memory.kernel();
+        (kernel.trace, kernel.schedule.switches)
+    }
+
+    /// Ends all programs. Returns the time of the processor that the cluster has used, and how often a
+    /// thread waited in a loop without calls.
+    pub fn stop(&mut self) -> ([f64; 2], u64) {
+        for host in 0..self.hosts.len() as u32 {
+            self.kill(host);
+        }
+        isolate::reap();
+        (isolate::processor_seconds(), self.memory.kernel().spins)
+    }
+
+    /// The first calls, for a comparison with another run.
+    pub fn calls(&mut self) -> Vec<trace::Entry> {
+        self.memory.calls().to_vec()
+    }
+
+    /// Starts a program.
+    pub fn start(&mut self, host: HostId, program: &Program) -> Result<ProgramId, MachineError> {
+        self.start_as(host, program, 0)
+    }
+
+    /// The same, as the user with this number.
+    pub fn start_as(&mut self, host: HostId, program: &Program, user: u32) -> Result<ProgramId, MachineError> {
+        let schedule = &mut self.memory.kernel().schedule;
+        let Some(slot) = schedule.add_program(host) else {
+            return Err(io::Error::other("too many processes")).tried("start a program");
+        };
+        let (process, pid) = (schedule.threads[slot as usize].process, schedule.threads[slot as usize].tid);
+        schedule.holder = slot;
+        let users = self.memory.users();
+        users.identities[process as usize] =
+            user::Identity { users: [user; 3], groups: [user; 3], ..Default::default() };
+        users.has_others |= user != 0;
+        let schedule = &mut self.memory.kernel().schedule;
+        schedule.harness_ns = schedule.now_ns + 1;
+        let turn = self.memory.turn(slot);
+        turn.go.store(0, std::sync::atomic::Ordering::Relaxed);
+        turn.selector.store(0, std::sync::atomic::Ordering::Relaxed);
+        let id = self.programs.len();
+        let view = View::new(&self.hosts[host as usize].name, &VIEW.map(|(name, to)| (self.folder(host, name), to)));
+        // The harness reaps its children by their numbers.
+        drop(program.start(pid, &format!("input.{id}"), Some(view))?);
+        self.programs.push(Running { host, pid, has_ended: false });
+        self.owners.insert(process, id);
+        self.wait()?;
+        Ok(id)
+    }
+
+    /// Waits until the harness has the turn again.
+    fn wait(&mut self) -> Result<(), MachineError> {
+        let (limits, is_exceeded) = (self.limits, std::cell::Cell::new(false));
+        let is_over = || {
+            is_exceeded.set(limits.are_far_exceeded());
+            is_exceeded.get()
+        };
+        if let Err(thread) = self.memory.wait(QUIET, is_over) {
+            let error = self.stuck(thread);
+            self.read_record();
+            return Err(error);
+        }
+        if is_exceeded.get() {
+            return Err(self.exceeded());
+        }
+        let kernel = self.memory.kernel();
+        let [number, first, second] = kernel.end_details;
+        if kernel.end != End::Open {
+            let problem = format!(
+                "{:?}: {}({first:#x}, {second:#x}, ...) on thread {} at {} ns",
+                kernel.end,
+                call::name(number as usize),
+                kernel.schedule.holder,
+                kernel.schedule.now_ns,
+            );
+            self.read_record();
+            return Err(io::Error::other(problem)).tried("go on");
+        }
+        Ok(())
+    }
+
+    /// Goes on until a time, or until something has happened.
+    pub fn go_on(&mut self, until_ns: u64) -> Result<(), MachineError> {
+        loop {
+            // The last words of a program come before its end.
+            if self.memory.kernel().recorded > 0 {
+                self.read_record();
+            }
+            self.notice_ends();
+            self.check_limits()?;
+            let wire_ns = self.wire.work(&mut self.memory).tried("carry bytes")?;
+            let schedule = &mut self.memory.kernel().schedule;
+            if schedule.now_ns >= until_ns || !self.events.is_empty() || !self.deaths.is_empty() {
+                return Ok(());
+            }
+            schedule.harness_ns = wire_ns.min(until_ns);
+            match schedule.next_thread() {
+                Some(HARNESS) | None => continue,
+                Some(next) => self.memory.hand_to(next),
+            }
+            self.wait()?;
+        }
+    }
+
+    /// Notices programs whose first process has ended.
+    fn notice_ends(&mut self) {
+        if !self.memory.net().has_closed {
+            return;
+        }
+        let at_ns = self.now_ns();
+        for (pid, status) in isolate::reap() {
+            let ended = |running: &Running| running.pid == pid && !running.has_ended;
+            if let Some((program, running)) = self.programs.iter_mut().enumerate().find(|(_, running)| ended(running)) {
+                running.has_ended = true;
+                self.events.push(Event { at_ns, program, what: Happened::Ended(status) });
+            }
+        }
+    }
+
+    /// The events since the last call.
+    pub fn take_events(&mut self) -> Vec<Event> {
+        std::mem::take(&mut self.events)
+    }
+
+    /// The processes that a signal has ended since the last call. Kills by the harness do not count.
+    pub fn take_deaths(&mut self) -> Vec<Death> {
+        std::mem::take(&mut self.deaths)
+    }
+
+    /// The last time at which a fault of a host's disk let a call fail.
+    pub fn disk_error_ns(&self, host: HostId) -> Option<u64> {
+        self.hosts[host as usize].disk_error_ns
+    }
+
+    /// Sorts the record: output belongs to programs, and operations to disks.
+    fn read_record(&mut self) {
+        let entries = record::read(self.memory.record());
+        self.memory.kernel().recorded = 0;
+        for entry in entries {
+            let schedule = &self.memory.kernel().schedule;
+            let host = schedule.processes[entry.process as usize].host;
+            match entry.operation {
+                Operation::Output { text, descriptor } => {
+                    if let Some(program) = self.owner(entry.process) {
+                        let what = if descriptor == 2 { Happened::Complained(text) } else { Happened::Printed(text) };
+                        self.events.push(Event { at_ns: entry.now_ns, program, what });
+                    }
+                }
+                Operation::Missing(call) => {
+                    if let Some(program) = self.owner(entry.process) {
+                        self.events.push(Event { at_ns: entry.now_ns, program, what: Happened::Missed(call) });
+                    }
+                }
+                Operation::Note(note) => {
+                    if let Some((signal, path)) = note.strip_prefix(DIED).and_then(|rest| rest.split_once(' '))
+                        && let (Ok(signal), Some(program)) = (signal.parse(), self.owner(entry.process))
+                    {
+                        self.deaths.push(Death { program, signal, path: path.into() });
+                    }
+                }
+                operation => {
+                    let (costs, host) =
+                        (&mut self.memory.kernel().costs[host as usize], &mut self.hosts[host as usize]);
+                    let before = costs.written_bytes;
+                    costs.add(&operation);
+                    host.kept_bytes += costs.written_bytes - before + size_of::<Timed>() as u64;
+                    if operation.is_disk_error() {
+                        host.disk_error_ns = Some(entry.now_ns);
+                    }
+                    host.operations.push((entry.now_ns, operation));
+                }
+            }
+        }
+    }
+
+    /// The costs of the programs of a host since the beginning.
+    pub fn costs(&mut self, host: HostId) -> Costs {
+        self.read_record();
+        self.memory.kernel().costs[host as usize]
+    }
+
+    /// Sends a signal to all processes of a host. Returns how many there are.
+    pub fn signal(&mut self, host: HostId, signal: i32) -> usize {
+        let alive = self.alive(host);
+        for process in &alive {
+            let schedule = &mut self.memory.kernel().schedule;
+            isolate::kill(schedule.processes[*process as usize].pid, signal);
+            schedule.post(*process, None, signal as u32);
+        }
+        alive.len()
+    }
+
+    /// The processes of a host, as positions.
+    fn alive(&mut self, host: HostId) -> Vec<u32> {
+        let schedule = &self.memory.kernel().schedule;
+        let is_alive = |process: &u32| {
+            let found = schedule.processes[*process as usize];
+            found.is_alive && found.host == host
+        };
+        (0..schedule.processes_used).filter(is_alive).collect()
+    }
+
+    /// Whether a process of the host runs.
+    pub fn is_running(&mut self, host: HostId) -> bool {
+        !self.alive(host).is_empty()
+    }
+
+    /// Kills all processes of a host at once. Its disk and its address stay. Returns how many there
+    /// were.
+    pub fn kill(&mut self, host: HostId) -> usize {
+        let alive = self.alive(host);
+        self.kill_all(&alive);
+        alive.len()
+    }
+
+    /// Kills a program and everything that it has started.
+    pub fn kill_program(&mut self, program: ProgramId) {
+        let alive = self.alive(self.programs[program].host);
+        let part: Vec<u32> = alive.into_iter().filter(|process| self.owner(*process) == Some(program)).collect();
+        self.kill_all(&part);
+    }
+
+    fn kill_all(&mut self, processes: &[u32]) {
+        for process in processes {
+            let schedule = &mut self.memory.kernel().schedule;
+            isolate::kill(schedule.processes[*process as usize].pid, libc::SIGKILL);
+            schedule.end_process(*process);
+            self.memory.wait_for_leaving();
+        }
+        self.notice_ends();
+    }
+
+    /// The program that a process belongs to.
+    fn owner(&mut self, process: u32) -> Option<ProgramId> {
+        let first = self.memory.kernel().schedule.processes.get(process as usize)?.program;
+        self.owners.get(&first).copied()
+    }
+
+    /// The processes of a host make no progress from now on, or go on.
+    pub fn pause(&mut self, host: HostId, stands: bool) {
+        self.memory.kernel().schedule.pause(host, stands);
+    }
+
+    /// A host loses power. Its connections end without a word, and its disk keeps what the model
+    /// allows. Returns the number of pending changes, and of those that are lost.
+    pub fn lose_power(&mut self, host: HostId, model: DiskModel) -> Result<(usize, usize), MachineError> {
+        self.read_record();
+        self.kill(host);
+        self.wire.lose(host, &mut self.memory);
+        self.wire.down.insert(host);
+        let now_ns = self.now_ns();
+        let Host { name, disk, operations, boots, .. } = &mut self.hosts[host as usize];
+        let done = disk::seen(operations.drain(..), self.syncs_do_nothing);
+        // The draw does not depend on the time, so a plan with fewer steps often fails in the same way.
+        let seed = self.seed.split("power").split(&**name).split(u64::from(*boots));
+        let loss = disk::lose_power(disk.clone(), &done, now_ns, model, seed);
+        let counts = (loss.kept.len(), loss.lost());
+        self.lay_out(host, loss.after).map(|()| counts)
+    }
+
+    /// A host has power again. Its programs have to be started.
+    pub fn power_on(&mut self, host: HostId) {
+        self.wire.down.remove(&host);
+    }
+
+    /// The files of a host as its programs see them now.
+    pub fn image(&mut self, host: HostId) -> Image {
+        self.read_record();
+        let Host { disk, operations, .. } = &self.hosts[host as usize];
+        Image::from(&disk::lose_power(disk.clone(), operations, 0, DiskModel::Kill, self.seed).after)
+    }
+
+    /// Everything that is on the disk of a host now survives power losses.
+    pub fn sync_disk(&mut self, host: HostId) {
+        self.read_record();
+        let now_ns = self.now_ns();
+        self.hosts[host as usize].operations.push((now_ns, Operation::SyncAll));
+    }
+
+    /// Breaks all connections between two hosts. Returns the number of their ends.
+    pub fn reset(&mut self, one: HostId, other: HostId) -> usize {
+        self.wire.reset(one, other);
+        let net = self.memory.net();
+        net.sockets[..net.used as usize].iter().filter(|socket| socket.is_between(one, other)).count()
+    }
+
+    /// A firewall between two hosts forgets their connections: from now on, nothing passes on them, and no end gets
+    /// an error. Returns the number of their ends.
+    pub fn forget(&mut self, one: HostId, other: HostId) -> usize {
+        self.wire.forget(one, other, &mut self.memory)
+    }
+
+    /// Adds a fault of a host's disk. Returns its number, or `None` if there are too many.
+    pub fn add_disk_fault(&mut self, host: HostId, fault: Fault) -> Option<usize> {
+        let kernel = self.memory.kernel();
+        let is_over = |known: &Option<Fault>| known.is_none_or(|known| known.count == 0);
+        let number = kernel.settings.faults.iter().position(is_over)?;
+        (kernel.settings.faults[number], kernel.fault_hosts[number]) = (Some(fault), host);
+        Some(number)
+    }
+
+    /// Ends a fault of a disk.
+    pub fn remove_disk_fault(&mut self, number: usize) {
+        self.memory.kernel().settings.faults[number] = None;
+    }
+
+    /// Ends all faults of disks.
+    pub fn remove_disk_faults(&mut self) {
+        self.memory.kernel().settings.faults = [None; FAULTS];
+    }
+
+    /// The TCP ports on which programs of a host listen.
+    pub fn listens(&mut self, host: HostId) -> Vec<u16> {
+        let net = self.memory.net();
+        let sockets = net.sockets[..net.used as usize].iter();
+        let listens = sockets.filter(|socket| socket.state == net::State::Listening && socket.host == host);
+        let mut ports: Vec<u16> = listens.map(|socket| socket.local.port).collect();
+        ports.sort_unstable();
+        ports.dedup();
+        ports
+    }
+}

@@ -1,0 +1,140 @@
+//! The space and the real time that a cluster may use.
+//!
+//! Disks lie in the memory of this computer, and a busy program lets hardly any simulated time pass. Without limits,
+//! one run could use up both. The error at a limit names the machine that has used the most.
+
+use std::{
+    collections::BTreeMap,
+    fs, io,
+    path::Path,
+    time::{Duration, Instant},
+};
+
+use super::{Cluster, HostId};
+use crate::{DISK, MachineError, SYSTEM, isolate};
+
+/// The simulated time between two looks at the used space.
+const LOOK_NS: u64 = 100_000_000;
+
+/// The limits of a cluster. By default it has none.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct Limits {
+    /// The bytes of all files, and also those of all writes that a power loss could still undo.
+    pub space: Option<u64>,
+    /// The real time at which the run ends.
+    pub deadline: Option<Instant>,
+}
+
+impl Limits {
+    /// Whether the harness must stop a program that keeps the turn. The margin leaves cases close to the limit to
+    /// [`Cluster::check_limits`], which does not depend on real time.
+    pub(super) fn are_far_exceeded(&self) -> bool {
+        self.is_late() || self.space.is_some_and(|space| used_bytes() > space.saturating_add(space / 4))
+    }
+
+    fn is_late(&self) -> bool {
+        self.deadline.is_some_and(|deadline| Instant::now() >= deadline)
+    }
+}
+
+/// The bytes of all disks, and of the folders that do not survive a power loss.
+fn used_bytes() -> u64 {
+    let used = |folder| rustix::fs::statvfs(folder).map_or(0, |all| (all.f_blocks - all.f_bfree) * all.f_frsize);
+    let own = fs::metadata(Path::new(SYSTEM).join("shared")).map_or(0, |file| blocks_bytes(&file));
+    (used(DISK) + used(SYSTEM)).saturating_sub(own)
+}
+
+/// A number of bytes in the largest unit that divides it.
+fn size(bytes: u64) -> String {
+    let power = (bytes.trailing_zeros() / 10).min(3);
+    format!("{}{}", bytes >> (10 * power), ["B", "KiB", "MiB", "GiB"][power as usize])
+}
+
+fn blocks_bytes(file: &fs::Metadata) -> u64 {
+    std::os::unix::fs::MetadataExt::blocks(file) * 512
+}
+
+fn bytes_below(folder: &Path) -> u64 {
+    let bytes = |entry: fs::DirEntry| match entry.metadata() {
+        Ok(file) if file.is_dir() => bytes_below(&entry.path()),
+        file => file.map_or(0, |file| blocks_bytes(&file)),
+    };
+    fs::read_dir(folder).into_iter().flatten().flatten().map(bytes).sum()
+}
+
+impl Cluster {
+    /// Returns an error if a limit is reached.
+    pub(super) fn check_limits(&mut self) -> Result<(), MachineError> {
+        let (now_ns, kept_bytes) = (self.now_ns(), self.hosts.iter().map(|host| host.kept_bytes).sum::<u64>());
+        let is_due = now_ns >= self.looked_ns + LOOK_NS;
+        if is_due {
+            self.looked_ns = now_ns;
+        }
+        let is_full = self.limits.space.is_some_and(|space| kept_bytes > space || is_due && used_bytes() > space);
+        if is_full || self.limits.is_late() { Err(self.exceeded()) } else { Ok(()) }
+    }
+
+    /// Stops all programs, and describes the limit that they have reached.
+    pub(super) fn exceeded(&mut self) -> MachineError {
+        isolate::stop_all_others();
+        if self.limits.is_late() {
+            let problem = format!("{}; raise --run-timeout if this work is needed", self.busiest());
+            let source = io::Error::new(io::ErrorKind::TimedOut, problem);
+            return MachineError { action: "the real time of the run is over".to_owned(), source };
+        }
+        let bytes = |host: &HostId| {
+            let files: u64 =
+                ["disk", "tmp", "run", "shm"].map(|name| bytes_below(&self.folder(*host, name))).iter().sum();
+            files.max(self.hosts[*host as usize].kept_bytes)
+        };
+        let most = (0..self.hosts.len() as HostId).max_by_key(bytes).unwrap_or_default();
+        let problem = format!("`{}` has written the most", self.hosts[most as usize].name);
+        let action = format!("the files of the run need more than {}", size(self.limits.space.unwrap_or(0)));
+        MachineError { action, source: io::Error::new(io::ErrorKind::StorageFull, problem) }
+    }
+
+    /// Names the program that has used the most processor time.
+    fn busiest(&mut self) -> String {
+        let mut times = BTreeMap::<String, Duration>::new();
+        for host in 0..self.hosts.len() as HostId {
+            for process in self.alive(host) {
+                let pid = self.memory.kernel().schedule.processes[process as usize].pid;
+                let Some((name, [own, of_children])) = processor_times(pid) else { continue };
+                let host = &self.hosts[host as usize].name;
+                *times.entry(format!("`{name}` on `{host}`")).or_default() += own;
+                *times.entry(format!("the commands that `{name}` starts on `{host}`")).or_default() += of_children;
+            }
+        }
+        let now = Duration::from_millis(self.now_ns() / 1_000_000);
+        match times.into_iter().max_by_key(|(_, time)| *time) {
+            Some((name, _)) => {
+                format!("{now:?} of simulated time have passed, and most of the work was done by {name}")
+            }
+            None => format!("{now:?} of simulated time have passed"),
+        }
+    }
+
+    /// The error for a thread that keeps the turn and makes no call.
+    pub(super) fn stuck(&mut self, thread: Option<u32>) -> MachineError {
+        let real = fs::read_to_string(format!("/proc/{}/syscall", thread.unwrap_or(0))).unwrap_or_default();
+        isolate::stop_all_others();
+        let schedule = &self.memory.kernel().schedule;
+        let process = schedule.processes[schedule.process() as usize];
+        let name = processor_times(process.pid).map_or_else(|| "a program".to_owned(), |(name, _)| format!("`{name}`"));
+        let now = Duration::from_millis(schedule.now_ns / 1_000_000);
+        let action = format!("at {now:?}, {name} on `{}` makes no call", self.hosts[process.host as usize].name);
+        MachineError { action, source: io::Error::other(format!("the real kernel says `{}`", real.trim())) }
+    }
+}
+
+/// The name of a process, its processor time, and that of its children that have ended.
+fn processor_times(pid: u32) -> Option<(String, [Duration; 2])> {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    // The name is in brackets, and may contain some.
+    let (start, end) = (stat.find('(')?, stat.rfind(')')?);
+    let ticks: Vec<u64> = stat[end + 1..].split_whitespace().skip(11).take(4).flat_map(str::parse).collect();
+    let [user, system, children_user, children_system] = ticks[..] else { return None };
+    let name = if &stat[start + 1..end] == "program" { "reenact" } else { &stat[start + 1..end] };
+    Some((name.to_owned(), [user + system, children_user + children_system].map(|sum| Duration::from_millis(10 * sum))))
+}

@@ -1,0 +1,273 @@
+//! Namespaces, limits and processes: the calls of the harness that std does not offer.
+
+#![allow(unsafe_code, reason = "code runs between `fork` and `execve`, and rustix lacks some calls")]
+
+use std::{
+    ffi::{CStr, CString},
+    io::{self, Write as _},
+    ops::RangeInclusive,
+    os::{
+        fd::{AsRawFd as _, OwnedFd},
+        unix::{
+            ffi::OsStrExt as _,
+            process::{CommandExt as _, ExitStatusExt as _},
+        },
+    },
+    path::{Path, PathBuf},
+    process::{Command, ExitStatus},
+    time::Duration,
+};
+
+use rustix::{
+    event::{PollFd, PollFlags, poll},
+    fs::{Mode, OFlags},
+    net::{AddressFamily, SocketType},
+    process::{self, Pid, PidfdFlags, Resource, Rlimit, Signal, WaitOptions},
+    thread::{self, CpuSet, UnshareFlags},
+};
+
+use crate::kernel::INTERRUPT;
+
+/// The result of a function of libc.
+pub fn checked(result: libc::c_int) -> io::Result<()> {
+    if result >= 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+}
+
+fn text(path: &Path) -> CString {
+    CString::new(path.as_os_str().as_bytes()).expect("a path has no zero byte")
+}
+
+/// Starts a command as the first process of new namespaces for users, processes, mounts and the
+/// network. Its exit status is that of the command.
+pub fn isolate(command: &mut Command) {
+    // SAFETY: after `fork`, the closure only makes system calls, and allocates nothing.
+    unsafe { command.pre_exec(enter) };
+}
+
+/// Runs in the new process, before it becomes the command.
+fn enter() -> io::Result<()> {
+    forget_caller()?;
+    set_limits()?;
+    let (user, group) = (process::getuid().as_raw(), process::getgid().as_raw());
+    let own = UnshareFlags::NEWUSER | UnshareFlags::NEWNS | UnshareFlags::NEWNET | UnshareFlags::NEWPID;
+    // SAFETY: the table of descriptors is not among them.
+    unsafe { thread::unshare_unsafe(own | UnshareFlags::NEWIPC) }?;
+    write(c"/proc/self/setgroups", format_args!("deny"))?;
+    // The first user and group of the namespace are those of this process.
+    write(c"/proc/self/uid_map", format_args!("0 {user} 1"))?;
+    write(c"/proc/self/gid_map", format_args!("0 {group} 1"))?;
+    // A new namespace for users would undo this.
+    end_with_parent()?;
+    // Only a child is in the new namespace of processes. This process waits for it.
+    // SAFETY: the process has one thread, and uses no descriptor after it has closed them.
+    unsafe {
+        let child = libc::fork();
+        if child > 0 {
+            libc::close_range(0, libc::c_uint::MAX, 0);
+            let ended = rustix::io::retry_on_intr(|| process::waitpid(Pid::from_raw(child), WaitOptions::empty()));
+            libc::_exit(ended.ok().flatten().and_then(|(_, status)| status.exit_status()).unwrap_or(1));
+        }
+        checked(child)?;
+    }
+    end_with_parent()
+}
+
+/// Writes a short text with one call, and without the allocator.
+fn write(path: &CStr, text: std::fmt::Arguments<'_>) -> io::Result<()> {
+    let mut buffer = io::Cursor::new([0; 32]);
+    buffer.write_fmt(text)?;
+    let file = rustix::fs::open(path, OFlags::WRONLY, Mode::empty())?;
+    Ok(rustix::io::write(file, &buffer.get_ref()[..buffer.position() as usize]).map(drop)?)
+}
+
+/// Lets a command wait for its children. It could not if the caller of this process ignores their ends.
+pub fn notice_children(command: &mut Command) {
+    // SAFETY: the closure only makes a system call, and allocates nothing.
+    unsafe { command.pre_exec(|| reset_signals(libc::SIGCHLD..=libc::SIGCHLD)) };
+}
+
+/// Lets a command handle all signals as usual, also those that the caller of this process ignores.
+pub fn handle_signals(command: &mut Command) {
+    // SAFETY: the closure only makes system calls, and allocates nothing.
+    unsafe { command.pre_exec(|| reset_signals(1..=libc::SIGRTMAX())) };
+}
+
+fn reset_signals(signals: RangeInclusive<libc::c_int>) -> io::Result<()> {
+    for signal in signals {
+        // SAFETY: the call takes numbers. It refuses the signals that no process can change.
+        unsafe { libc::signal(signal, libc::SIG_DFL) };
+    }
+    Ok(())
+}
+
+/// Files that the caller has left open would be within reach of programs, and its settings would change them.
+fn forget_caller() -> io::Result<()> {
+    reset_signals(libc::SIGCHLD..=libc::SIGCHLD)?;
+    process::umask(Mode::WGRP | Mode::WOTH);
+    // SAFETY: with this flag, the descriptors stay open until `execve`.
+    checked(unsafe { libc::close_range(3, libc::c_uint::MAX, libc::CLOSE_RANGE_CLOEXEC as libc::c_int) })
+}
+
+/// Sets the limits that programs see. They may reserve any range of addresses, but not use much memory.
+fn set_limits() -> io::Result<()> {
+    let limits = [
+        (Resource::As, None),
+        (Resource::Data, Some(4 << 30)),
+        (Resource::Stack, Some(8 << 20)),
+        (Resource::Core, Some(0)),
+        (Resource::Fsize, None),
+        (Resource::Memlock, Some(8 << 20)),
+    ];
+    for (resource, most) in limits {
+        let maximum = process::getrlimit(resource).maximum;
+        process::setrlimit(resource, Rlimit { current: most.into_iter().chain(maximum).min(), maximum })?;
+    }
+    Ok(())
+}
+
+/// This process and its programs may have many descriptors, on each machine as many.
+pub fn allow_descriptors() -> io::Result<()> {
+    const DESCRIPTORS: u64 = 16_384;
+    let most = process::getrlimit(Resource::Nofile).maximum.into_iter().chain([DESCRIPTORS]).min();
+    Ok(process::setrlimit(Resource::Nofile, Rlimit { current: most, maximum: most })?)
+}
+
+/// The kernel kills this process when its parent ends.
+pub fn end_with_parent() -> io::Result<()> {
+    Ok(process::set_parent_process_death_signal(Some(Signal::KILL))?)
+}
+
+/// Asks the kernel whether it can send system calls back to a program (*syscall user dispatch*).
+pub fn test_dispatch() -> io::Result<()> {
+    const PR_SET_SYSCALL_USER_DISPATCH: libc::c_int = 59;
+    // SAFETY: the call takes numbers. It switches off what is off already.
+    checked(unsafe { libc::prctl(PR_SET_SYSCALL_USER_DISPATCH, 0, 0, 0, 0) })
+}
+
+/// Programs get the same addresses in each run, and run on one processor, where passing the turn is
+/// fast.
+pub fn settle() -> io::Result<()> {
+    let mut set = CpuSet::new();
+    set.set(thread::sched_getcpu());
+    thread::sched_setaffinity(None, &set)?;
+    // SAFETY: the call takes a number.
+    checked(unsafe { libc::personality(libc::ADDR_NO_RANDOMIZE as libc::c_ulong) })
+}
+
+/// Switches on the loopback interface of a new network namespace.
+pub fn raise_loopback() -> io::Result<()> {
+    let socket = rustix::net::socket(AddressFamily::INET, SocketType::DGRAM, None)?;
+    // SAFETY: all zeroes are a valid request, which outlives the call.
+    unsafe {
+        let mut request: libc::ifreq = std::mem::zeroed();
+        (request.ifr_name[0], request.ifr_name[1]) = (b'l' as libc::c_char, b'o' as libc::c_char);
+        request.ifr_ifru.ifru_flags = libc::IFF_UP as libc::c_short;
+        checked(libc::ioctl(socket.as_raw_fd(), libc::SIOCSIFFLAGS, &request))
+    }
+}
+
+/// Makes a mount and all mounts below it read-only.
+pub fn make_read_only(target: &Path) -> io::Result<()> {
+    let wanted = libc::mount_attr { attr_set: libc::MOUNT_ATTR_RDONLY, attr_clr: 0, propagation: 0, userns_fd: 0 };
+    let (target, size) = (text(target), size_of_val(&wanted));
+    // SAFETY: the text and the attributes outlive the call.
+    let result = unsafe {
+        libc::syscall(libc::SYS_mount_setattr, libc::AT_FDCWD, target.as_ptr(), libc::AT_RECURSIVE, &wanted, size)
+    };
+    checked(result as libc::c_int)
+}
+
+/// The view of a host: folders that its programs see at other places, and its name.
+pub struct View {
+    /// The folders, and where programs see them.
+    folders: Vec<(CString, CString)>,
+    name: String,
+}
+
+impl View {
+    /// Describes a view.
+    pub fn new(name: &str, folders: &[(PathBuf, &str)]) -> Self {
+        let folders = folders.iter().map(|(from, to)| (text(from), text(Path::new(to)))).collect();
+        Self { folders, name: name.to_owned() }
+    }
+
+    /// Gives this view to a command.
+    pub fn apply(self, command: &mut Command) {
+        let enter = move || {
+            // SAFETY: the table of descriptors is not among them.
+            unsafe { thread::unshare_unsafe(UnshareFlags::NEWNS | UnshareFlags::NEWUTS | UnshareFlags::NEWIPC) }?;
+            rustix::system::sethostname(self.name.as_bytes())?;
+            self.folders.iter().try_for_each(|(from, to)| rustix::mount::mount_bind(&**from, &**to))?;
+            Ok(process::chdir(c"/disk")?)
+        };
+        // SAFETY: after `fork`, the closure only makes system calls, and allocates nothing.
+        unsafe { command.pre_exec(enter) };
+    }
+}
+
+/// A process that another thread or process can wait for.
+pub struct Watched(OwnedFd);
+
+impl Watched {
+    /// Watches a child.
+    pub fn new(pid: u32) -> io::Result<Self> {
+        let pid = Pid::from_raw(pid as i32).ok_or(io::ErrorKind::InvalidInput)?;
+        Ok(Self(process::pidfd_open(pid, PidfdFlags::empty())?))
+    }
+
+    /// Waits until the process ends. Returns false if the time is over first.
+    pub fn ends_within(&self, time: Duration) -> bool {
+        poll(&mut [PollFd::new(&self.0, PollFlags::IN)], time.try_into().ok().as_ref()) != Ok(0)
+    }
+}
+
+/// Sends a signal to a process.
+pub fn kill(pid: u32, signal: i32) {
+    // SAFETY: the call takes numbers.
+    unsafe { libc::kill(pid as i32, signal) };
+}
+
+/// Sends a signal to every other process of the namespace. Only its first process may do this.
+fn kill_all_others(signal: i32) {
+    assert_eq!(std::process::id(), 1, "the process is isolated");
+    // SAFETY: the call takes numbers.
+    unsafe { libc::kill(-1, signal) };
+}
+
+/// Ends every other process of the namespace, and waits until all are gone.
+pub fn end_all_others() {
+    kill_all_others(libc::SIGKILL);
+    while process::wait(WaitOptions::empty()).is_ok() {}
+}
+
+/// Stops every other process of the namespace.
+pub fn stop_all_others() {
+    kill_all_others(libc::SIGSTOP);
+}
+
+/// Interrupts a thread, which then finds out whether it waits in a loop.
+pub fn interrupt(tid: u32) {
+    // SAFETY: the call takes numbers. The thread may have ended, which does no harm.
+    unsafe { libc::syscall(libc::SYS_tkill, tid, INTERRUPT) };
+}
+
+/// The ended children of this process, with their status.
+pub fn reap() -> Vec<(u32, ExitStatus)> {
+    let ended = std::iter::from_fn(|| process::wait(WaitOptions::NOHANG).ok().flatten());
+    ended.map(|(pid, status)| (pid.as_raw_pid() as u32, ExitStatus::from_raw(status.as_raw()))).collect()
+}
+
+/// The time of the processor that this process and its ended children have used, in seconds: in
+/// programs and in the kernel.
+pub fn processor_seconds() -> [f64; 2] {
+    [libc::RUSAGE_SELF, libc::RUSAGE_CHILDREN].into_iter().fold([0.0; 2], |sum, who| {
+        // SAFETY: the structure outlives the call.
+        let usage = unsafe {
+            let mut usage: libc::rusage = std::mem::zeroed();
+            libc::getrusage(who, &mut usage);
+            usage
+        };
+        let seconds = |time: libc::timeval| time.tv_sec as f64 + time.tv_usec as f64 / 1e6;
+        [sum[0] + seconds(usage.ru_utime), sum[1] + seconds(usage.ru_stime)]
+    })
+}

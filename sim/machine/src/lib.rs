@@ -1,0 +1,93 @@
+//! A simulated Linux machine: unmodified programs run on a disk that loses power.
+//!
+//! Programs are real processes with real threads, of which one runs at a time. The seed chooses the
+//! order. A small piece of code in each of them, the *shim*, receives every system call and answers it
+//! from a model of the kernel, or does it and writes it down. From the record, the disk model draws what
+//! a power loss leaves.
+//!
+//! ```text
+//!  program --system calls--> shim --> kernel model (shared memory)
+//!                             |
+//!                             +--> private files, record --disk model--> files of the next boot
+//! ```
+//!
+//! A run happens in a process of its own, which [`run_isolated`] starts. It has new user, process,
+//! mount and network namespaces, so the kernel ends and removes everything with it: processes,
+//! mounts and files. The rest of the file system is there, but read-only.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `boot` | one machine, which runs one program from its start to a power loss |
+//! | [`cluster`] | many hosts on one network |
+//! | [`wire`] | that network |
+//! | [`native`] | the real kernel with the same file system, to compare the speed |
+//! | `control` | the isolated process: its request and its answer |
+//! | `program` | a program, and its start |
+//! | `inject` | puts the shim into each new program |
+//! | `memory` | the kernel model, from the side of the harness |
+//! | [`record`] | reads what programs have done |
+//! | [`disk`] | follows the record on a model of the crate `disks` |
+//! | `root`, `accounts` | the file system that programs see, and its users |
+//! | `isolate` | namespaces, limits and processes |
+
+mod accounts;
+mod boot;
+mod clocks;
+pub mod cluster;
+mod control;
+pub mod disk;
+mod inject;
+mod isolate;
+mod memory;
+pub mod native;
+mod program;
+pub mod record;
+mod root;
+pub mod wire;
+
+use std::io;
+
+pub use shim::{CALLS, Call, Support, kernel};
+
+pub use self::{
+    accounts::users,
+    boot::{Boot, BootOptions, Ended, Machine},
+    control::{Role, answer, ask, role, run_isolated, serve, set_role},
+    isolate::notice_children,
+    program::Program,
+};
+
+/// The folder of the simulated disk, for programs.
+pub const DISK: &str = "/disk";
+
+/// The folder with files of the user, for programs of a cluster.
+pub const HERE: &str = "/here";
+
+/// The folder with the files of the machine itself.
+const SYSTEM: &str = "/machine";
+
+/// A failure of the machine, not of a program on it.
+#[derive(Debug, thiserror::Error)]
+#[error("{action}: {source}")]
+pub struct MachineError {
+    /// The action that failed.
+    action: String,
+    source: io::Error,
+}
+
+impl MachineError {
+    /// The kind of the cause: `StorageFull` and `TimedOut` stand for the [limits](cluster::Limits) of a cluster.
+    pub fn kind(&self) -> io::ErrorKind {
+        self.source.kind()
+    }
+}
+
+trait Tried<T> {
+    fn tried(self, action: &str) -> Result<T, MachineError>;
+}
+
+impl<T, E: Into<io::Error>> Tried<T> for Result<T, E> {
+    fn tried(self, action: &str) -> Result<T, MachineError> {
+        self.map_err(|source| MachineError { action: format!("cannot {action}"), source: source.into() })
+    }
+}

@@ -1,0 +1,204 @@
+//! The kernel model, from the side of the harness, and the turn between the harness and the programs.
+
+#![allow(unsafe_code, reason = "other processes use the same memory")]
+
+use std::{fs::File, io, ptr::null_mut, sync::atomic::Ordering, time::Duration};
+
+use rustix::{
+    mm::{MapFlags, ProtFlags, mmap},
+    thread::futex,
+};
+
+use crate::{
+    inject,
+    isolate::{self, Watched},
+    kernel::{
+        End, Files, Kernel, Shared, call,
+        net::Net,
+        schedule::{EXECUTES, HARNESS, SharedThread, State, THREADS, TURN},
+        trace::{ENTRIES, Entry},
+        user::Users,
+    },
+};
+
+/// A program that makes no call for so long is stuck.
+const STUCK: Duration = Duration::from_secs(10);
+
+/// Memory that this process shares with the programs of the machine.
+pub struct Memory(*mut Shared);
+
+// SAFETY: the pointer stays valid, and `&mut self` guards every access.
+unsafe impl Send for Memory {}
+
+impl Memory {
+    /// Maps a file, which must have the size of [`Shared`].
+    pub fn map(file: &File) -> io::Result<Self> {
+        let (protection, flags) = (ProtFlags::READ | ProtFlags::WRITE, MapFlags::SHARED | MapFlags::NORESERVE);
+        // SAFETY: the kernel chooses the place, so the mapping replaces nothing.
+        Ok(Self(unsafe { mmap(null_mut(), size_of::<Shared>(), protection, flags, file, 0) }?.cast()))
+    }
+
+    /// The kernel model. No program of the machine may run.
+    pub fn kernel(&mut self) -> &mut Kernel {
+        // SAFETY: the mapping lives as long as the process, and no program runs.
+        unsafe { &mut (*self.0).kernel }
+    }
+
+    /// The used part of the record. No program of the machine may run.
+    pub fn record(&mut self) -> &[u8] {
+        let length = self.kernel().recorded as usize;
+        // SAFETY: as for `kernel`.
+        unsafe { &(&(*self.0).record)[..length] }
+    }
+
+    /// The calls that the machine has kept. No program of the machine may run.
+    pub fn calls(&mut self) -> &[Entry] {
+        let count = self.kernel().trace.count as usize;
+        // SAFETY: as for `kernel`.
+        unsafe { &(&(*self.0).calls)[..count.min(ENTRIES)] }
+    }
+
+    /// The files of the simulated disk. No program of the machine may run.
+    pub fn files(&mut self) -> &mut Files {
+        // SAFETY: as for `kernel`.
+        unsafe { &mut (*self.0).files }
+    }
+
+    /// The network. The harness must have the turn.
+    pub fn net(&mut self) -> &mut Net {
+        // SAFETY: as for `kernel`.
+        unsafe { &mut (*self.0).net }
+    }
+
+    /// The kernel model and the network at once.
+    pub fn both(&mut self) -> (&mut Kernel, &mut Net) {
+        // SAFETY: as for `kernel`, and these are two fields.
+        unsafe { (&mut (*self.0).kernel, &mut (*self.0).net) }
+    }
+
+    /// The part of a thread that others may read.
+    pub fn turn(&self, slot: u32) -> &SharedThread {
+        // SAFETY: the fields are atomic.
+        unsafe { &(*self.0).turns[slot as usize] }
+    }
+
+    /// Gives the turn to a thread.
+    pub fn hand_to(&mut self, next: u32) {
+        let schedule = &mut self.kernel().schedule;
+        schedule.switches += 1;
+        schedule.holder = next;
+        self.wake(next);
+    }
+
+    fn wake(&self, slot: u32) {
+        let word = &self.turn(slot).go;
+        word.store(TURN, Ordering::Release);
+        let _ = futex::wake(word, futex::Flags::empty(), 1);
+    }
+
+    /// Waits until the harness has the turn, or `is_over`. A thread that makes no call for the time `quiet` is
+    /// asked whether it waits in a loop. The error is the thread that makes no call for too long.
+    pub fn wait(&mut self, quiet: Duration, is_over: impl Fn() -> bool) -> Result<(), Option<u32>> {
+        let (mut last, mut silent, mut pause) = ((0, None), Duration::ZERO, quiet);
+        while !self.wait_for_turn(pause) && !is_over() {
+            let progress = self.progress();
+            if progress != last {
+                (last, silent, pause) = (progress, Duration::ZERO, quiet);
+                continue;
+            }
+            silent += pause;
+            if silent > STUCK {
+                return Err(progress.1);
+            }
+            progress.1.into_iter().for_each(isolate::interrupt);
+            // A long computation is not disturbed often.
+            pause *= 2;
+        }
+        Ok(())
+    }
+
+    /// Waits until the harness has the turn. Returns false if the time is over first, or a thread has got
+    /// another program.
+    fn wait_for_turn(&mut self, time: Duration) -> bool {
+        let word = &self.turn(HARNESS).go;
+        let mut value = word.swap(0, Ordering::Acquire);
+        if value == 0 {
+            let _ = futex::wait(word, futex::Flags::empty(), 0, time.try_into().ok().as_ref());
+            value = word.swap(0, Ordering::Acquire);
+        }
+        match value {
+            0 => false,
+            EXECUTES => self.follow_program(),
+            _ => {
+                self.wait_for_leaving();
+                true
+            }
+        }
+    }
+
+    /// The running thread calls `execve`. Returns true if the run cannot go on.
+    fn follow_program(&mut self) -> bool {
+        let schedule = &mut self.kernel().schedule;
+        let (slot, tid, process) = (schedule.holder, schedule.running().tid, schedule.process());
+        let pid = schedule.processes[process as usize].pid;
+        let followed = inject::attach(tid).and_then(|()| {
+            self.wake(slot);
+            inject::follow(tid, pid)
+        });
+        if let Err(error) = &followed {
+            isolate::kill(pid, libc::SIGKILL);
+            let error = error.raw_os_error().unwrap_or_default();
+            self.kernel().end(End::Unsupported, [call::EXECVE as u64, error as u64, 0]);
+        }
+        followed.is_err()
+    }
+
+    /// The thread or process that gave away the turn by ending must be gone.
+    pub fn wait_for_leaving(&mut self) {
+        let slot = self.kernel().schedule.leaving_thread;
+        if slot != u32::MAX {
+            let alive = &self.turn(slot).alive;
+            while let value @ 1.. = alive.load(Ordering::Acquire) {
+                let _ = futex::wait(alive, futex::Flags::empty(), value, None);
+            }
+            self.kernel().schedule.threads[slot as usize].state = State::Free;
+            self.kernel().schedule.leaving_thread = u32::MAX;
+        }
+        let pid = std::mem::take(&mut self.kernel().schedule.leaving_process);
+        if pid != 0 {
+            self.net().has_closed = true;
+            if let Ok(process) = Watched::new(pid) {
+                while !process.ends_within(Duration::from_secs(1)) {}
+            }
+        }
+    }
+
+    /// Clears the words on which threads sleep, and gives everything to root.
+    pub fn clear_turns(&mut self) {
+        // SAFETY: as for `kernel`. Zero is a valid value of the atomic fields.
+        unsafe { (&raw mut (*self.0).turns).write_bytes(0, 1) }
+        if self.users().has_others {
+            // SAFETY: as above.
+            unsafe { (&raw mut (*self.0).users).write_bytes(0, 1) }
+        }
+    }
+
+    /// Users and owners. The harness must have the turn.
+    pub fn users(&mut self) -> &mut Users {
+        // SAFETY: as for `kernel`.
+        unsafe { &mut (*self.0).users }
+    }
+
+    /// The number of calls so far, and the thread that has the turn, if the shim has begun in it. A
+    /// running program changes both.
+    fn progress(&self) -> (u64, Option<u32>) {
+        // SAFETY: the places are valid and aligned, and any bits are valid numbers.
+        unsafe {
+            let schedule = &raw const (*self.0).kernel.schedule;
+            let holder = (&raw const (*schedule).holder).read_volatile() as usize % THREADS;
+            let tid = (&raw const (*schedule).threads[holder].tid).read_volatile();
+            let has_begun = (*self.0).turns[holder].selector.load(Ordering::Relaxed) == 1;
+            ((&raw const (*schedule).calls).read_volatile(), has_begun.then_some(tid))
+        }
+    }
+}

@@ -1,0 +1,48 @@
+//! The real kernel with the file system of the machine, to compare the speed of both.
+
+use std::{
+    fs::{self, File},
+    path::{Path, PathBuf},
+    process::{Child, Stdio},
+};
+
+use super::{DISK, MachineError, Program, SYSTEM, Tried, isolate, root};
+
+/// The real kernel. All hosts share one address.
+pub struct RealKernel(());
+
+impl RealKernel {
+    /// Prepares this process, which must have the role [`Control`](super::Role::Control).
+    pub fn new(hosts: &[String], here: &[PathBuf]) -> Result<Self, MachineError> {
+        root::make(Path::new(SYSTEM), here, false).tried("make the file system of the machine")?;
+        root::new_disk().tried("mount the disk")?;
+        let names = Path::new(SYSTEM).join("hosts");
+        fs::write(&names, format!("127.0.0.1 localhost {}\n", hosts.join(" ")))
+            .tried("write the names of the hosts")?;
+        rustix::mount::mount_bind(&names, "/etc/hosts").tried("set the names of the hosts")?;
+        isolate::raise_loopback().tried("switch on the loopback interface")?;
+        isolate::settle().tried("choose a processor")?;
+        Ok(Self(()))
+    }
+
+    /// Starts a program in a folder of its host.
+    pub fn start(&self, host: &str, program: &Program) -> Result<Child, MachineError> {
+        let folder = Path::new(DISK).join(host);
+        fs::create_dir_all(&folder).tried("make the folder of a host")?;
+        let output = File::create(folder.join(".output")).tried("make the output")?;
+        let errors = output.try_clone().tried("make the output")?;
+        let mut command = program.command(&folder);
+        command.stdin(Stdio::piped()).stdout(output).stderr(errors);
+        let mut child = command.spawn().tried("start a program")?;
+        let mut input = child.stdin.take().expect("it is piped");
+        // A program may end without reading its input.
+        let _ = std::io::Write::write_all(&mut input, program.input.as_bytes());
+        Ok(child)
+    }
+
+    /// Ends all programs. Returns the processor time that they have used, in seconds.
+    pub fn stop(self) -> f64 {
+        isolate::end_all_others();
+        isolate::processor_seconds().iter().sum()
+    }
+}

@@ -1,0 +1,83 @@
+//! A program, and its start on a simulated machine.
+
+use std::{
+    fs::{self, OpenOptions},
+    io,
+    path::{Path, PathBuf},
+    process::{Child, Command},
+};
+
+use crate::{
+    DISK, MachineError, SYSTEM, Tried,
+    control::PART,
+    inject,
+    isolate::{self, View},
+};
+
+/// A program for the machine.
+#[derive(Clone, Debug)]
+pub struct Program {
+    /// Its file.
+    pub path: PathBuf,
+    /// Its arguments.
+    pub arguments: Vec<String>,
+    /// Its standard input.
+    pub input: String,
+    /// Variables of its environment, besides those that every program gets.
+    pub environment: Vec<(String, String)>,
+}
+
+impl Program {
+    /// This program itself, in the role [`Role::Program`](crate::Role::Program).
+    pub fn own(input: impl Into<String>) -> Self {
+        // The test harness of Rust finds a test by its arguments.
+        let arguments = std::env::args().skip(1).collect();
+        let is_passed = |(name, _): &(String, String)| name.starts_with("REENACT_") && name != PART;
+        let part = (PART.to_owned(), "program".to_owned());
+        let environment = std::env::vars().filter(is_passed).chain([part]).collect();
+        Self { path: Path::new(SYSTEM).join("program"), arguments, input: input.into(), environment }
+    }
+
+    /// A command for the shell.
+    pub fn shell(command: &str, input: impl Into<String>) -> Self {
+        let arguments = vec!["-c".to_owned(), command.to_owned()];
+        Self { path: "/bin/sh".into(), arguments, input: input.into(), environment: Vec::new() }
+    }
+
+    /// The command of the program, with the environment that all programs get. It begins in its home.
+    pub(crate) fn command(&self, home: &Path) -> Command {
+        let mut command = Command::new(&self.path);
+        command
+            .args(&self.arguments)
+            .env_clear()
+            .env("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin")
+            .env("HOME", home)
+            .env("LANG", "C.UTF-8")
+            .envs(self.environment.iter().map(|(name, value)| (name, value)))
+            .current_dir(home);
+        command
+    }
+
+    /// Starts the program with the shim in it, as the process `pid`. The model must have given it the turn. `input`
+    /// names the file for its standard input, and `view` has the folders of its host.
+    pub(crate) fn start(&self, pid: u32, input: &str, view: Option<View>) -> Result<Child, MachineError> {
+        let system = Path::new(SYSTEM);
+        // The next process gets the next number.
+        fs::write("/proc/sys/kernel/ns_last_pid", (pid - 1).to_string()).tried("choose the process number")?;
+        fs::write(system.join(input), &self.input).tried("write the input")?;
+        let open =
+            |name| OpenOptions::new().read(true).write(true).open(system.join(name)).tried("open a standard stream");
+        let mut command = self.command(Path::new(DISK));
+        command.stdin(open(input)?).stdout(open("output")?).stderr(open("output")?);
+        isolate::handle_signals(&mut command);
+        view.into_iter().for_each(|view| view.apply(&mut command));
+        inject::trace(&mut command);
+        let child = command.spawn().tried("start a program")?;
+        if child.id() != pid {
+            let problem = format!("it got the number {} in place of {pid}", child.id());
+            return Err(io::Error::other(problem)).tried("start a program");
+        }
+        inject::begin(pid).tried("put the shim into a program")?;
+        Ok(child)
+    }
+}

@@ -1,0 +1,106 @@
+//! UDP: datagrams. They may be lost, and overtake each other.
+
+use std::io::{Read as _, Write as _};
+
+use events::MessageEnd;
+
+use super::{Carried, Wire, link::printable};
+use crate::{
+    kernel::net::{
+        Protocol, State,
+        address::{ANY, ANY_V4, Address, HEAD, host_of, is_broadcast, own_ip},
+    },
+    memory::Memory,
+};
+
+/// A datagram on its way.
+pub struct Letter {
+    sent_ns: u64,
+    from_host: u32,
+    to_host: u32,
+    from: Address,
+    to: Address,
+    bytes: Vec<u8>,
+}
+
+impl Wire {
+    /// Takes a datagram from a program.
+    pub(super) fn post_letter(&mut self, slot: u32, at_ns: u64, memory: &mut Memory) {
+        let socket = memory.net().sockets[slot as usize];
+        let Some(end) = self.ends.get_mut(slot as usize).and_then(Option::as_mut) else { return };
+        let Ok(length) = end.stream.read(&mut self.buffer) else { return };
+        if socket.wants_space {
+            self.wake(&socket);
+        }
+        let Some((head, bytes)) = self.buffer[..length].split_first_chunk::<HEAD>() else { return };
+        let (to, bytes) = (Address::from_bytes(head), bytes.to_vec());
+        if socket.protocol == Protocol::Interfaces {
+            self.describe_interfaces(slot, &bytes, memory);
+            return;
+        }
+        let ip = match socket.local.ip {
+            ANY | ANY_V4 => own_ip(socket.host, to.ip),
+            ip => ip,
+        };
+        let from = Address { ip, port: socket.local.port };
+        let receivers = match host_of(to.ip, socket.host) {
+            _ if is_broadcast(to.ip) => (0..self.hosts).filter(|host| *host != socket.host).collect(),
+            Some(host) => vec![host],
+            None => vec![],
+        };
+        for to_host in receivers {
+            let link = self.links.get(socket.host, to_host);
+            let due_ns = link.arrival_ns(at_ns, bytes.len() as u64, &mut self.random);
+            self.posted += 1;
+            let letter = Letter { sent_ns: at_ns, from_host: socket.host, to_host, from, to, bytes: bytes.clone() };
+            self.letters.insert((due_ns, self.posted), letter);
+        }
+    }
+
+    /// The next datagram arrives, or is lost.
+    pub(super) fn deliver_letter(&mut self, memory: &mut Memory) {
+        let Some(((due_ns, _), letter)) = self.letters.pop_first() else { return };
+        let Letter { sent_ns, from_host, to_host, from, to, bytes } = letter;
+        let is_lost = self.links.get(from_host, to_host).loses(&mut self.random)
+            || self.down.contains(&to_host)
+            || to_host >= self.hosts;
+        self.count(from_host, to_host, bytes.len() as u64);
+        if let Some(log) = &mut self.log {
+            let fate = if is_lost { MessageEnd::Dropped } else { MessageEnd::Delivered };
+            let (bytes, text) = (bytes.len() as u64, printable(&bytes));
+            log.push(Carried { from: from_host, to: to_host, sent_ns, ended_ns: due_ns, fate, bytes, text });
+        }
+        if is_lost {
+            return;
+        }
+        let choose = |count| self.random.below(count);
+        match memory.net().receiver(to_host, Protocol::Datagram, from, to, choose) {
+            Some(slot) => {
+                self.bytes += bytes.len() as u64;
+                self.hand_over(slot, from, &bytes, memory);
+            }
+            None => self.refuse(from_host, from, to, memory),
+        }
+    }
+
+    /// Gives a datagram to a program. A full buffer loses it.
+    pub(super) fn hand_over(&mut self, slot: u32, from: Address, bytes: &[u8], memory: &mut Memory) {
+        if let Some(end) = self.end(slot) {
+            let _ = end.stream.write(&[&from.to_bytes(), bytes].concat());
+        }
+        let socket = memory.net().sockets[slot as usize];
+        self.wake(&socket);
+    }
+
+    /// Answers a datagram to a port without a socket. A connected sender gets an error, and a datagram
+    /// without a port wakes it.
+    fn refuse(&mut self, host: u32, from: Address, to: Address, memory: &mut Memory) {
+        let sender = memory.net().receiver(host, Protocol::Datagram, to, from, |_| 0);
+        let Some(slot) = sender else { return };
+        let socket = &mut memory.net().sockets[slot as usize];
+        if socket.state == State::Connected {
+            socket.error = libc::ECONNREFUSED;
+            self.hand_over(slot, Address::default(), &[], memory);
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! Rules of the machine that have no equal on the real kernel.
+
+use std::os::unix::net::UnixListener;
+
+use machine::{
+    BootOptions, Machine, Program,
+    disk::{self, Disk, DiskModel, Timed},
+    kernel::fault::{Effect, Fault},
+    record::Operation,
+};
+
+use super::{SEEDS, programs};
+
+/// A check returns the problems that it found.
+type Check = fn() -> Vec<String>;
+
+/// The checks.
+pub const ALL: [(&str, Check); 5] = [
+    ("outside", nothing_leads_out),
+    ("writes", writes_are_cut_at_pages),
+    ("disk", the_disk_is_a_real_one),
+    ("loss", a_power_loss_keeps_times),
+    ("chance", replays_are_equal),
+];
+
+/// The real kernel lets programs connect to a socket even if they may only read its file system.
+fn nothing_leads_out() -> Vec<String> {
+    let path = super::visible_folder().join(format!("socket-{}", std::process::id()));
+    let listener = UnixListener::bind(&path).expect("the folder is writable");
+    listener.set_nonblocking(true).expect("it is a socket");
+    let answers = machine::run_isolated(&format!("{} {}", programs::CONNECT, path.display()), &[]);
+    let answers = answers.unwrap_or_else(|error| error.to_string());
+    std::fs::remove_file(&path).expect("the file is there");
+    let mut problems = Vec::new();
+    if listener.accept().is_ok() {
+        problems.push("a program reached a socket of the real machine".to_owned());
+    }
+    if !answers.contains("ConnectionRefused") {
+        problems.push(format!("the program got another error: {answers}"));
+    }
+    problems
+}
+
+/// A power loss can cut a write between two pages of the file, and nowhere else. The flags of `pwritev2` count.
+fn writes_are_cut_at_pages() -> Vec<String> {
+    let answer = machine::run_isolated(programs::WRITE, &[]).unwrap_or_else(|error| error.to_string());
+    let parts = [(0, 24), (24, 4072), (4096, 4096), (8192, 1832)].map(|(at, length)| (at, length, false));
+    let flags = [(0, 4, false), (1, 1, true), (2, 1, true), (4, 1, false), (5, 1, true)];
+    let expected = format!("{:?}", [&parts[..], &flags].concat());
+    if answer == expected { Vec::new() } else { vec![format!("{answer} in place of {expected}")] }
+}
+
+/// After an error, each open descriptor gets it once. Direct access needs whole sectors. A directory lists its
+/// names in an order of its own, and misses none.
+fn the_disk_is_a_real_one() -> Vec<String> {
+    let answer = machine::run_isolated(programs::DISK, &[]).unwrap_or_else(|error| error.to_string());
+    let expected = "syncs succeed: [false, false, true, true, true]\nErr(\"EINVAL\") Err(\"EINVAL\")\n\
+                    removed 300, 0 are left, sorted: false\n";
+    if answer == expected { Vec::new() } else { vec![format!("{answer} in place of {expected}")] }
+}
+
+/// Runs the program that uses the disk, whose first sync fails, and answers with its output.
+pub fn control_disk() {
+    let mut machine = Machine::new().expect("the test can make a machine");
+    machine.install(Disk::new(0)).expect("the disk can be mounted");
+    let fault = Fault { effect: Effect::SyncFails, from_ns: 0, skip: 0, count: 1 };
+    let mut options = BootOptions::default();
+    options.faults[0] = Some(fault);
+    machine::answer(&machine.boot(&Program::own(programs::DISK), options).expect("the program starts").output);
+}
+
+/// After a power loss, files have their times, and shared memory is empty. `msync` covers its range only.
+fn a_power_loss_keeps_times() -> Vec<String> {
+    let answer = machine::run_isolated(programs::LOSS, &[]).unwrap_or_else(|error| error.to_string());
+    let expected = "synced: [0..4096]\ntimes stay: true, files in shared memory: 0\n\
+                    the named pipe stays one: true\n";
+    if answer == expected { Vec::new() } else { vec![format!("{answer} in place of {expected}")] }
+}
+
+/// Runs the program before and after a power loss.
+pub fn control_loss() {
+    let mut machine = Machine::new().expect("the test can make a machine");
+    let mut disk = machine.install(Disk::new(0)).expect("the disk can be mounted");
+    let first = machine.boot(&Program::own(programs::LOSS), BootOptions::default()).expect("the program starts");
+    let record: Vec<Timed> = first.record.into_iter().map(|entry| (entry.now_ns, entry.operation)).collect();
+    let synced = record.iter().filter_map(|(_, operation)| match operation {
+        Operation::SyncRange { range, .. } => Some(range.clone()),
+        _ => None,
+    });
+    let synced = format!("synced: {:?}\n", synced.collect::<Vec<_>>());
+    disk::follow(&mut disk, &record, first.now_ns, DiskModel::Kill);
+    let items = disk.items(DiskModel::Kill);
+    machine.install(disk.after_loss(&items, &vec![true; items.len()])).expect("the disk can be mounted");
+    let second = machine.boot(&Program::own(programs::LOSS), BootOptions::default()).expect("the program starts");
+    machine::answer(&(synced + &second.output));
+}
+
+/// The same seeds give the same answers again, also from files with random texts.
+fn replays_are_equal() -> Vec<String> {
+    let [first, second] = [0, 1].map(|_| machine::run_isolated(programs::CHANCE, &[]).unwrap_or_default());
+    let answers: Vec<String> = serde_json::from_str(&first).unwrap_or_default();
+    if first == second && answers.len() as u64 == SEEDS && answers[0] != answers[1] {
+        return Vec::new();
+    }
+    vec![format!("the first run: {first}\nthe second run: {second}")]
+}
+
+/// Runs the program that writes, and answers with the place, length and durability of each write in the record.
+pub fn control_writes() {
+    let mut machine = Machine::new().expect("the test can make a machine");
+    machine.install(Disk::new(0)).expect("the disk can be mounted");
+    let boot = machine.boot(&Program::own(programs::WRITE), BootOptions::default()).expect("the program starts");
+    let writes = boot.record.iter().filter_map(|entry| match &entry.operation {
+        Operation::Write { offset, bytes, durable, .. } => Some((*offset, bytes.len(), *durable)),
+        _ => None,
+    });
+    machine::answer(&format!("{:?}", writes.collect::<Vec<_>>()));
+}

@@ -1,0 +1,171 @@
+//! Compares the simulated machine with the real kernel.
+//!
+//! Each small program uses one family of system calls and prints the answers. It runs on the real
+//! kernel and, with several seeds, on the simulated machine. All answers must be equal. A new call in
+//! the shim brings a line here.
+
+#![allow(clippy::print_stdout, clippy::print_stderr, reason = "the programs print their answers")]
+
+mod checks;
+mod linked;
+mod net;
+#[allow(unsafe_code, reason = "std has no safe form of many calls")]
+mod programs;
+mod wire;
+
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode, Stdio};
+
+use machine::kernel::call as calls;
+use machine::record::Operation;
+use machine::{BootOptions, Ended, Machine, Program, Role};
+
+const SEEDS: u64 = 12;
+
+/// The calls that a report shows if a program ends badly.
+const LAST_CALLS: usize = 25;
+
+fn main() -> ExitCode {
+    match machine::role() {
+        Role::Outside => return compare_all(),
+        Role::Control => control(),
+        Role::Program | Role::Native => {
+            let name = std::io::read_to_string(std::io::stdin()).expect("the input is text");
+            if !net::run(name.trim()) && !wire::run(name.trim()) {
+                programs::run(name.trim());
+            }
+        }
+    }
+    ExitCode::SUCCESS
+}
+
+fn compare_all() -> ExitCode {
+    let filters: Vec<String> = std::env::args().skip(1).filter(|argument| !argument.starts_with('-')).collect();
+    let is_wanted = |name: &str| match name {
+        // It needs root, so it runs only by its name, as in the slow check `users`.
+        "users" => filters.iter().any(|filter| filter == name),
+        _ => filters.is_empty() || filters.iter().any(|filter| name.contains(filter.as_str())),
+    };
+    let mut failed = 0;
+    for name in programs::names_of_all().chain(linked::NAMES).chain(net::names()).filter(|name| is_wanted(name)) {
+        let (real, answers) = match name {
+            _ if name.starts_with("net-") => net::answers(name, SEEDS),
+            _ if linked::NAMES.contains(&name) => linked::answers(name),
+            _ => answers(name),
+        };
+        if real.contains(programs::NEEDS_ROOT) {
+            failed += 1;
+            println!("{name}: FAILED, {}; run the test as root", programs::NEEDS_ROOT);
+            continue;
+        }
+        match answers.iter().position(|simulated| *simulated != real) {
+            None => println!("{name}: {} lines, equal with {} seeds", real.lines().count(), answers.len()),
+            Some(seed) => {
+                failed += 1;
+                println!("{name}: FAILED with seed {seed}\n{}", difference(&real, &answers[seed]));
+            }
+        }
+    }
+    for name in wire::names().filter(|name| is_wanted(name)) {
+        match wire::check(name) {
+            None => println!("{name}: passed"),
+            Some(problem) => {
+                failed += 1;
+                println!("{name}: FAILED, {problem}");
+            }
+        }
+    }
+    for (name, check) in checks::ALL.iter().filter(|(name, _)| is_wanted(name)) {
+        let problems = check();
+        if problems.is_empty() {
+            println!("{name}: passed");
+        }
+        failed += problems.len();
+        problems.iter().for_each(|problem| println!("{name}: FAILED, {problem}"));
+    }
+    if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+/// The answer of the real kernel, and those of the machine.
+fn answers(name: &str) -> (String, Vec<String>) {
+    let folder = tempfile::tempdir().expect("the test can make a folder");
+    let real = run_on_the_real_kernel(name, folder.path());
+    let answers = machine::run_isolated(name, &[]).unwrap_or_else(|error| error.to_string());
+    (real, serde_json::from_str(&answers).unwrap_or_else(|_| vec![answers]))
+}
+
+fn run_on_the_real_kernel(name: &str, folder: &Path) -> String {
+    let mut command = Command::new(std::env::current_exe().expect("the program has a file"));
+    machine::set_role(&mut command, Role::Native);
+    command.current_dir(folder).stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut child = command.spawn().expect("the program starts");
+    child.stdin.take().expect("it is piped").write_all(name.as_bytes()).expect("the program reads its name");
+    let output = child.wait_with_output().expect("the program ends");
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+/// A folder for files that the machine has to see. The machine has a `/tmp` of its own, which may hide Cargo's folder.
+fn visible_folder() -> PathBuf {
+    let folder = Path::new(env!("CARGO_TARGET_TMPDIR"));
+    let folder =
+        if folder.starts_with("/tmp") { PathBuf::from(format!("/var{}", folder.display())) } else { folder.into() };
+    std::fs::create_dir_all(&folder).expect("the folder is writable");
+    folder
+}
+
+/// Shows the first line that differs.
+fn difference(real: &str, simulated: &str) -> String {
+    let (mut real, mut simulated) = (real.lines(), simulated.lines());
+    loop {
+        let pair = (real.next(), simulated.next());
+        if pair.0 != pair.1 || pair.0.is_none() {
+            let [real, simulated] = [pair.0, pair.1].map(|line| line.unwrap_or("(nothing)"));
+            return format!("  real kernel: {real}\n  simulated:   {simulated}");
+        }
+    }
+}
+
+/// Runs a program on the machine with several seeds, and prints its answers.
+fn control() {
+    let name = std::io::read_to_string(std::io::stdin()).expect("the job is text");
+    if name == programs::DISK {
+        return checks::control_disk();
+    }
+    if name == programs::LOSS {
+        return checks::control_loss();
+    }
+    if name == programs::WRITE {
+        return checks::control_writes();
+    }
+    if let Some(job) = name.strip_prefix("net ") {
+        return net::control(job);
+    }
+    let program = linked::program(&name).unwrap_or_else(|| Program::own(name.as_str()));
+    let mut machine = Machine::new().expect("the test can make a machine");
+    let run = |seed| {
+        machine.install(machine::disk::Disk::new(0)).expect("the disk can be mounted");
+        let options = BootOptions {
+            seed,
+            preempt: [0, 2, 16][seed as usize % 3],
+            starve: seed % 2 == 1,
+            ..BootOptions::default()
+        };
+        let boot = machine.boot(&program, options).expect("the program starts");
+        let end = match boot.ended {
+            Ended::Exited(0) => String::new(),
+            other => {
+                let calls = boot.trace[boot.trace.len().saturating_sub(LAST_CALLS)..].iter();
+                let calls = calls.map(|call| format!("{}={}", calls::name(call.call.into()), call.result));
+                format!("{other:?} after {}\n", calls.collect::<Vec<_>>().join(" "))
+            }
+        };
+        let said = boot.record.iter().filter_map(|entry| match &entry.operation {
+            Operation::Output { descriptor: 1, text } => Some(text.as_str()),
+            _ => None,
+        });
+        said.collect::<String>() + &end
+    };
+    let answers: Vec<String> = (0..SEEDS).map(run).collect();
+    machine::answer(&serde_json::to_string(&answers).expect("texts can be written as JSON"));
+}
