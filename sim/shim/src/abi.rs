@@ -214,9 +214,10 @@ mod tests {
             SockaddrIn = net::sockaddr_in: sin_port sin_addr;
             SockaddrIn6 = net::sockaddr_in6: sin6_port sin6_addr;
             SockaddrUn = net::sockaddr_un: sun_path;
-            Ifreq = net::ifreq: ifr_ifru;
             SockFprog = ptrace::sock_fprog: filter;
         }
+        // The `ifreq` of linux-raw-sys is too large, so only its field can be compared.
+        assert_eq!(offset_of!(Ifreq, ifr_ifru), offset_of!(net::ifreq, ifr_ifru));
         assert_eq!(offset_of!(TcpInfo, tcpi_advmss), offset_of!(net::tcp_info, tcpi_advmss));
     }
 

@@ -6,7 +6,7 @@
 use core::fmt;
 
 use crate::{
-    kernel::{End, call, record::Kind, trace::Entry},
+    kernel::{call, record::Kind, trace::Entry},
     prelude::*,
     spins,
 };

@@ -6,9 +6,8 @@
 use crate::{
     calls::maps,
     kernel::{
-        INTERRUPT,
         record::{DIED, Kind},
-        signal::{Effect, FREE, Notice, bit},
+        signal::{Effect, FREE, Notice},
     },
     prelude::*,
 };

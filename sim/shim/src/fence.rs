@@ -4,7 +4,7 @@
 //! calls only from the shim. It also stops the functions at the old fixed address `vsyscall`, which never come back.
 //! Children and new programs inherit it.
 
-use crate::{kernel::SHIM, prelude::*};
+use crate::prelude::*;
 
 /// The places in `struct seccomp_data` of the upper halves of the instruction pointer and of the first argument.
 const ADDRESS_HIGH: u32 = 12;

@@ -15,8 +15,6 @@ use core::{
 };
 
 use crate::{
-    delivery::BLOCKABLE,
-    kernel::{INTERRUPT, signal::bit},
     prelude::*,
     start::{JUMP_BYTES, STACK_BYTES, STACKS},
 };

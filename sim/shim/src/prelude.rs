@@ -3,9 +3,10 @@
 pub(crate) use crate::{
     abi::*,
     arguments::{Flags, Word},
-    delivery, frames,
+    delivery::{self, BLOCKABLE, FAULTS},
+    frames,
     guest::{Buffers, Bytes, Path, Plain, Ptr, Room},
-    kernel::schedule::NEVER,
+    kernel::{ADDRESS, End, INTERRUPT, SHIM, fault::Affected, schedule::NEVER, signal::bit},
     real::{self, lend, lend_bytes, sys},
     record,
     task::Task,

@@ -4,7 +4,7 @@ use crate::{
     calls::maps,
     kernel::{
         File,
-        fault::{Affected, Effect},
+        fault::Effect,
         record::{Head, Kind},
     },
     prelude::*,

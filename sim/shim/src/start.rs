@@ -8,7 +8,7 @@ use core::arch::naked_asm;
 use crate::{
     fence,
     kernel::{
-        ADDRESS, SHIM, Shared,
+        Shared,
         schedule::{State, THREADS},
     },
     prelude::*,

@@ -22,7 +22,7 @@ use crate::{
     calls::{maps::Mappings, shared::Regions},
     frames::Own,
     kernel::{
-        ADDRESS, Files, Kernel, RECORD_BYTES, Shared,
+        Files, Kernel, RECORD_BYTES, Shared,
         clock::Clock,
         net::Net,
         process::Process,

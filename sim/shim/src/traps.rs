@@ -8,15 +8,7 @@
 
 use core::arch::{asm, naked_asm};
 
-use crate::{
-    calls,
-    delivery::FAULTS,
-    guest,
-    kernel::{INTERRUPT, signal::bit},
-    patches,
-    prelude::*,
-    processor, spins, start,
-};
+use crate::{calls, guest, patches, prelude::*, processor, spins, start};
 
 type Handler = unsafe extern "C" fn(u32, &Siginfo, &mut Context);
 

@@ -7,7 +7,7 @@ use core::sync::atomic::{
 
 use crate::{
     kernel::{
-        ADDRESS, End, SHIM, Shared,
+        Shared,
         schedule::{EXECUTES, HARNESS, SharedThread, State, TURN},
     },
     prelude::*,

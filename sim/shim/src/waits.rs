@@ -2,7 +2,6 @@
 
 use crate::{
     calls::timers,
-    delivery::FAULTS,
     kernel::schedule::{Key, Wait, WaitKind},
     prelude::*,
 };

@@ -6,25 +6,16 @@ use crate::{kernel::signal::News, prelude::*};
 
 const OPTIONS: u32 = WNOHANG | WSTOPPED | WCONTINUED | __WNOTHREAD | __WCLONE | __WALL;
 
-pub fn wait4(
-    task: &mut Task,
-    pid: i32,
-    status: Ptr<u32>,
-    Flags(options): Flags<OPTIONS>,
-    usage: Ptr<Rusage>,
-) -> Result {
+pub fn wait4(task: &mut Task, pid: i32, status: Ptr<u32>, options: Flags<OPTIONS>, usage: Ptr<Rusage>) -> Result {
     /// The lowest byte of the status of a stopped child, and the status of one that goes on.
     const STOPPED: u32 = 0x7f;
     const CONTINUED: u32 = 0xffff;
+    let Flags(options) = options;
     usage.store_optional(Plain::ZERO)?;
     waits::retry(task, FOR_EVER, if options & WNOHANG == 0 { &[Ok(0)] } else { &[] }, |task| {
         let Some(news) = take_news(task, options, pid) else { return sys!(__NR_wait4, pid, status, options | WNOHANG) };
-        status.store_optional(if news.si_code == CLD_STOPPED {
-            (news.value as u32) << 8 | STOPPED
-        } else {
-            CONTINUED
-        })?;
-        Ok(news.details[0] as usize)
+        let word = if news.si_code == CLD_STOPPED { (news.value as u32) << 8 | STOPPED } else { CONTINUED };
+        status.store_optional(word).map(|()| news.details[0] as usize)
     })
 }
 

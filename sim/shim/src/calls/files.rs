@@ -1,10 +1,7 @@
 //! Calls that change the length, the mode and the times of files.
 
 use super::rights;
-use crate::{
-    kernel::{fault::Affected, record::Kind},
-    prelude::*,
-};
+use crate::{kernel::record::Kind, prelude::*};
 
 pub fn truncate(task: &mut Task, path: Ptr<u8>, length: u64) -> Result<()> {
     rights::need_file(task, Path::cwd(path), W_OK)?;

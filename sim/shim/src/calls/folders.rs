@@ -52,6 +52,8 @@ fn find(task: &Task, path: Path) -> Option<(Name, Stat)> {
     Name::of(task, path).zip(path.stat(AT_SYMLINK_NOFOLLOW).ok())
 }
 
+const RENAMES: u32 = RENAME_NOREPLACE | RENAME_EXCHANGE;
+
 pub fn rename(task: &mut Task, from: Ptr<u8>, to: Ptr<u8>) -> Result {
     renameat2(task, Path::cwd(from), Path::cwd(to), Flags(0))
 }
@@ -60,12 +62,7 @@ pub fn renameat(task: &mut Task, from: Path, to: Path) -> Result {
     renameat2(task, from, to, Flags(0))
 }
 
-pub fn renameat2(
-    task: &mut Task,
-    from: Path,
-    to: Path,
-    flags: Flags<{ RENAME_NOREPLACE | RENAME_EXCHANGE }>,
-) -> Result {
+pub fn renameat2(task: &mut Task, from: Path, to: Path, flags: Flags<RENAMES>) -> Result {
     rights::need_name(task, from).and_then(|()| rights::need_name(task, to))?;
     let (moved, name, replaced) = (find(task, from), Name::of(task, to), to.stat(AT_SYMLINK_NOFOLLOW));
     task.forward()?;

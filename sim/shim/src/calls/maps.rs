@@ -5,10 +5,7 @@
 //! thus have their place among the operations.
 
 use super::shared::{self, List};
-use crate::{
-    kernel::{fault::Affected, record::Kind},
-    prelude::*,
-};
+use crate::{kernel::record::Kind, prelude::*};
 
 /// The shared mappings of the disk in one process.
 pub type Mappings = List<Mapping, 64>;
@@ -116,12 +113,8 @@ pub fn msync(task: &mut Task, range: Bytes, flags: Flags<{ MS_SYNC | MS_ASYNC | 
     if let Some(&Mapping { at, offset, inode, .. }) = synced {
         let start = offset + range.at.address().saturating_sub(at.address());
         record::meet_faults(task, inode, Affected::Sync)?;
-        record::push(
-            task,
-            Kind::Sync,
-            [inode, start as u64, (start + range.length.next_multiple_of(PAGE_SIZE)) as u64],
-            &[],
-        );
+        let end = start + range.length.next_multiple_of(PAGE_SIZE);
+        record::push(task, Kind::Sync, [inode, start as u64, end as u64], &[]);
     }
     Ok(())
 }

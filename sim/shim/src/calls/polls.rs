@@ -31,12 +31,12 @@ pub fn epoll_pwait(task: &mut Task, fd: Fd, events: Ptr<u8>, most: i32, timeout_
 pub fn epoll_pwait2(
     task: &mut Task,
     fd: Fd,
-    events: Ptr<u8>,
+    out: Ptr<u8>,
     most: i32,
     timeout: Ptr<Timespec>,
     mask: Ptr<u64>,
 ) -> Result {
-    wait(task, waits::after_timeout(task, timeout)?, mask, || sys!(__NR_epoll_wait, fd, events, most, 0))
+    wait(task, waits::after_timeout(task, timeout)?, mask, || sys!(__NR_epoll_wait, fd, out, most, 0))
 }
 
 /// An `fd_set`.

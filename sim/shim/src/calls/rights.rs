@@ -55,13 +55,9 @@ pub fn fchown(task: &mut Task, fd: Fd, user: u32, group: u32) -> Result<()> {
     set_owner(task, &real::fstat(fd)?, [user, group])
 }
 
-pub fn fchownat(
-    task: &mut Task,
-    path: Path,
-    user: u32,
-    group: u32,
-    flags: Flags<{ AT_SYMLINK_NOFOLLOW | AT_EMPTY_PATH }>,
-) -> Result<()> {
+const LOOKUPS: u32 = AT_SYMLINK_NOFOLLOW | AT_EMPTY_PATH;
+
+pub fn fchownat(task: &mut Task, path: Path, user: u32, group: u32, flags: Flags<LOOKUPS>) -> Result<()> {
     set_owner(task, &path.stat(flags.0)?, [user, group])
 }
 

@@ -2,11 +2,9 @@
 
 use super::users;
 use crate::{
-    delivery::{BLOCKABLE, FAULTS},
     kernel::{
-        INTERRUPT,
         schedule::{Schedule, State},
-        signal::{Effect, FREE, FROM_TERMINALS, Notice, bit},
+        signal::{Effect, FREE, FROM_TERMINALS, Notice},
     },
     prelude::*,
 };
@@ -120,13 +118,8 @@ fn notice(task: &mut Task, signal: u32, code: i32) -> Notice {
 }
 
 fn queued(signal: u32, info: Ptr<Siginfo>) -> Result<Notice> {
-    info.load().map(|Siginfo { si_code, details, value, .. }| Notice {
-        signal,
-        code: si_code,
-        details,
-        value,
-        ..Notice::NONE
-    })
+    let Siginfo { si_code: code, details, value, .. } = info.load()?;
+    Ok(Notice { signal, code, details, value, ..Notice::NONE })
 }
 
 /// Sends a signal to a process, or to one thread. `real` makes the real call, which keeps the signal until its process

@@ -113,26 +113,15 @@ pub fn recvmsg(task: &mut Task, fd: Fd, message: Ptr<Msghdr>, flags: u32) -> Res
     let given = message.load()?;
     let received = net::receive(task, socket, Buffers::new(given.msg_iov, given.msg_iovlen)?, flags)?;
     let msg_namelen = if given.msg_name.is_null() { 0 } else { given.msg_namelen };
-    message.store(Msghdr {
-        msg_namelen,
-        msg_control: given.msg_control.split(0).0,
-        msg_flags: received.flags,
-        ..given
-    })?;
+    let (msg_control, msg_flags) = (Bytes { length: 0, ..given.msg_control }, received.flags);
+    message.store(Msghdr { msg_namelen, msg_control, msg_flags, ..given })?;
     let sender = Room { at: given.msg_name, length: message.field(offset_of!(Msghdr, msg_namelen)) };
     names::write(socket.get(task), received.sender, sender).map(|()| received.count)
 }
 
-pub fn recvmmsg(
-    task: &mut Task,
-    fd: Fd,
-    messages: Ptr<Mmsghdr>,
-    count: u32,
-    flags: u32,
-    timeout: Ptr<Timespec>,
-) -> Result {
+pub fn recvmmsg(task: &mut Task, fd: Fd, all: Ptr<Mmsghdr>, count: u32, flags: u32, timeout: Ptr<Timespec>) -> Result {
     let until_ns = if flags & MSG_WAITFORONE != 0 { 0 } else { waits::after_timeout(task, timeout)? };
-    each_message(messages, count, |index, message| {
+    each_message(all, count, |index, message| {
         let waits = index == 0 || task.now_ns() < until_ns;
         recvmsg(task, fd, message, flags & !MSG_WAITFORONE | if waits { 0 } else { MSG_DONTWAIT })
     })

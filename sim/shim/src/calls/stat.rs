@@ -27,16 +27,8 @@ fn steady(task: &Task, real: Stat) -> Stat {
         (time(known.modified_ns), time(known.changed_ns), rights::owner_of(task, &real));
     let is_random = record::is_special(task, &real, task.kernel.settings.random);
     let st_mode = if is_random { real.st_mode & !S_IFMT | S_IFCHR } else { real.st_mode };
-    Stat {
-        st_dev: if is_on_disk { DISK } else { OTHERS },
-        st_mode,
-        st_uid,
-        st_gid,
-        st_atime: st_mtime,
-        st_mtime,
-        st_ctime,
-        ..real
-    }
+    let st_dev = if is_on_disk { DISK } else { OTHERS };
+    Stat { st_dev, st_mode, st_uid, st_gid, st_atime: st_mtime, st_mtime, st_ctime, ..real }
 }
 
 pub fn stat(task: &mut Task, path: Ptr<u8>, out: Ptr<Stat>) -> Result<()> {

@@ -4,10 +4,7 @@
 //! model counts the errors of a file. The real kernel keeps the last one that a descriptor has seen, as a setting
 //! that belongs to the descriptor and its copies: the signal for asynchronous input, which nothing sends here.
 
-use crate::{
-    kernel::{fault::Affected, record::Kind},
-    prelude::*,
-};
+use crate::{kernel::record::Kind, prelude::*};
 
 /// The setting has so many values besides zero.
 const NUMBERS: u32 = 60;
@@ -30,13 +27,7 @@ pub fn sync(task: &mut Task) -> Result<()> {
 }
 
 /// The manual: it gives no promise after a power loss.
-pub fn sync_file_range(
-    _: &mut Task,
-    _: Fd,
-    _offset: i64,
-    _count: i64,
-    _: Flags<SYNC_FILE_RANGE_WRITE_AND_WAIT>,
-) -> Result<()> {
+pub fn sync_file_range(_: &mut Task, _: Fd, _: i64, _: i64, _: Flags<SYNC_FILE_RANGE_WRITE_AND_WAIT>) -> Result<()> {
     Ok(())
 }
 

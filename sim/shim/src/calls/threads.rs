@@ -20,17 +20,10 @@ pub fn clone3(task: &mut Task, given: Bytes) -> Result {
     make(task, CloneArgs { stack: if wanted.stack == 0 { 0 } else { wanted.stack + wanted.stack_size }, ..wanted })
 }
 
-pub fn clone(
-    task: &mut Task,
-    flags: u64,
-    stack: usize,
-    parent_tid: Ptr<u32>,
-    child_tid: Ptr<u32>,
-    tls: usize,
-) -> Result {
+pub fn clone(task: &mut Task, flags: u64, stack: usize, parent: Ptr<u32>, child: Ptr<u32>, tls: usize) -> Result {
     // `clone` ignores the old flag `CLONE_DETACHED`, and `clone3` refuses it.
     let (exit_signal, flags) = (flags & CSIGNAL, flags & !(CSIGNAL | CLONE_DETACHED));
-    make(task, CloneArgs { flags, stack, parent_tid, child_tid, exit_signal, tls, ..Plain::ZERO })
+    make(task, CloneArgs { flags, stack, parent_tid: parent, child_tid: child, exit_signal, tls, ..Plain::ZERO })
 }
 
 pub fn fork(task: &mut Task) -> Result {

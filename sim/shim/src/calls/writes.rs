@@ -1,10 +1,9 @@
 //! Calls that write to files, to the output, and to pipes and sockets.
 
+use core::ops::Range;
+
 use super::{net, reads, unix};
-use crate::{
-    kernel::{fault::Affected, record::Kind},
-    prelude::*,
-};
+use crate::{kernel::record::Kind, prelude::*};
 
 pub fn write(task: &mut Task, fd: Fd, bytes: Bytes) -> Result {
     write_at(task, fd, Buffers::One(bytes), None, 0)
@@ -66,13 +65,7 @@ fn write_at(task: &mut Task, fd: Fd, buffers: Buffers, offset: Option<usize>, fl
 }
 
 /// Writes down a write. The real kernel writes page after page, and a power loss can come between two of them.
-fn record_pages(
-    task: &mut Task,
-    inode: u64,
-    range: core::ops::Range<usize>,
-    is_durable: bool,
-    buffers: Buffers,
-) -> Result<()> {
+fn record_pages(task: &mut Task, inode: u64, range: Range<usize>, is_durable: bool, buffers: Buffers) -> Result<()> {
     // The parts of the next entry lie between `begin` and `at`.
     let (mut parts, mut used, mut begin, mut at) = ([Bytes::ZERO; 64], 0, range.start, range.start);
     for part in buffers.parts() {
