@@ -105,11 +105,12 @@ impl LastWords {
 pub fn of_output(output: &str) -> String {
     let mut words = LastWords::default();
     output.lines().for_each(|line| words.note(0, line));
-    let last: Vec<&str> = words.0.iter().skip(words.0.len().saturating_sub(3)).map(|(_, line)| line.trim()).collect();
-    match words.error() {
-        None if last.is_empty() => "it printed nothing".to_owned(),
-        Some(error) if !last.contains(&error.trim()) => shown(&error),
-        _ => last.iter().map(|line| shown(line)).collect::<Vec<_>>().join(" / "),
+    let last: Vec<String> = words.0.iter().skip(words.0.len().saturating_sub(3)).map(|(_, line)| shown(line.trim())).collect();
+    match (words.error().map(|error| shown(error.trim())), last.last()) {
+        (_, None) => "it printed nothing".to_owned(),
+        (Some(error), Some(last)) if !error.contains(last) => format!("{error} / {last}"),
+        (Some(error), _) => error,
+        (None, _) => last.join(" / "),
     }
 }
 
