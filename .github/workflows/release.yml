@@ -25,21 +25,17 @@ jobs:
         run: test "$GITHUB_REF_NAME" = "v$(cargo pkgid --package reenact | sed 's/.*[#@]//')"
       - name: Pack the sources
         run: git archive --prefix="reenact-$GITHUB_REF_NAME/" --output=reenact-source.tar.gz HEAD
-      - name: Build the program from the package
+      - name: Build the archive from these sources
         run: |
           rustup component add llvm-tools
           tar --extract --gzip --file=reenact-source.tar.gz --directory="$RUNNER_TEMP"
-          program=$("$RUNNER_TEMP/reenact-$GITHUB_REF_NAME/ci/build-fast")
-          install -D --target-directory="$RUNNER_TEMP/installed/bin" "$program"
+          archive=$("$RUNNER_TEMP/reenact-$GITHUB_REF_NAME/ci/package")
+          cp "$archive" .
       - name: Try it in an empty folder
         run: |
           cd "$(mktemp --directory)"
-          "$RUNNER_TEMP/installed/bin/reenact" run --seeds 1..5
-      - name: Pack the program
-        run: |
-          mkdir "$NAME"
-          cp "$RUNNER_TEMP/installed/bin/reenact" README.md LICENSE "$NAME"
-          tar --create --gzip --file="$NAME.tgz" "$NAME"
+          tar --extract --strip-components=1 --file="$GITHUB_WORKSPACE/$NAME.tgz"
+          ./reenact run --seeds 1..5
       - name: Attach both to the release
         env:
           GH_TOKEN: ${{ github.token }}

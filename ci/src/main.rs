@@ -9,6 +9,7 @@
 //! | `layers` | rules for dependencies between crates and between modules |
 //! | `lockfile` | rules for `Cargo.lock`, as part of the step `layers` |
 //! | `production` | the check that the production program contains no failpoint and no defect |
+//! | `archive` | tries the archive of a release |
 //! | `workspace` | the files that the rules read |
 //! | `lexer` | separates code, literals and comments |
 //! | `cargo` | runs cargo |
@@ -16,6 +17,7 @@
 #![allow(missing_docs, reason = "only crates that others use document every item")]
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a program")]
 
+mod archive;
 mod cargo;
 mod finding;
 mod layers;

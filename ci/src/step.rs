@@ -17,7 +17,7 @@ use clap::ValueEnum;
 use crate::cargo::{Argument, cargo};
 use crate::finding::Finding;
 use crate::workspace::Workspace;
-use crate::{layers, production, style};
+use crate::{archive, layers, production, style};
 
 /// The name of a step, for the option `--only`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -39,6 +39,8 @@ pub enum Name {
     Histories,
     Pages,
     Outside,
+    Python,
+    Packages,
 }
 
 impl fmt::Display for Name {
@@ -58,7 +60,7 @@ struct Step {
     run: fn(&Path) -> anyhow::Result<Count>,
 }
 
-const STEPS: [Step; 16] = [
+const STEPS: &[Step] = &[
     Step { name: Name::Format, property: "`cargo fmt` changes no file", is_slow: false, run: format },
     Step { name: Name::Style, property: "source files follow the rules for style", is_slow: false, run: style },
     Step { name: Name::Layers, property: "crates and modules use only what they may", is_slow: false, run: layers },
@@ -96,7 +98,7 @@ const STEPS: [Step; 16] = [
     },
     Step {
         name: Name::Libraries,
-        property: "SQLite and LMDB survive power losses on the simulated machine, and others fail as FINDINGS.md says",
+        property: "SQLite and LMDB survive power losses on the simulated machine, and others fail as their findings say",
         is_slow: true,
         run: libraries,
     },
@@ -125,6 +127,13 @@ const STEPS: [Step; 16] = [
         is_slow: true,
         run: outside,
     },
+    Step { name: Name::Python, property: "ruff and mypy have no warnings", is_slow: true, run: python },
+    Step {
+        name: Name::Packages,
+        property: "cargo packs all crates, and the archive of a release works in another folder",
+        is_slow: true,
+        run: packages,
+    },
 ];
 
 /// The program `reenact`, after `build_program`.
@@ -152,7 +161,7 @@ impl AddAssign for Count {
 }
 
 pub fn print_list() {
-    for step in &STEPS {
+    for step in STEPS {
         println!("{:<18}{}{}", step.name, if step.is_slow { "(slow) " } else { "" }, step.property);
     }
 }
@@ -378,6 +387,26 @@ fn pages(root: &Path) -> anyhow::Result<Count> {
 /// Builds and runs crates in other folders.
 fn outside(root: &Path) -> anyhow::Result<Count> {
     count_tests(root, &with_sim("test", &[], &["-p", "ci", "--test", "outside"]), || ())
+}
+
+/// Checks the Python files, and the types of the module for clients.
+fn python(root: &Path) -> anyhow::Result<Count> {
+    let mypy = ["--strict", "--cache-dir=target/mypy", "scenarios/installed/src/reenact.py"];
+    let mut count = Count::default();
+    for (tool, arguments) in [("ruff", &["check"][..]), ("ruff", &["format", "--check"]), ("mypy", &mypy)] {
+        println!("$ {tool} {}", arguments.join(" "));
+        let status = Command::new(root.join("target/python-tools/bin").join(tool)).args(arguments).current_dir(root).status();
+        count += Count::one(status.with_context(|| format!("start {tool}; install it as .ci/run does"))?.success());
+    }
+    Ok(count)
+}
+
+/// Packs the crates and the program. Other steps build the same sources, so cargo need not.
+fn packages(root: &Path) -> anyhow::Result<Count> {
+    let mut count = Count::one(cargo(root, &["package", "--workspace", "--no-verify", "--allow-dirty"], |_| ())?);
+    count += Count::one(build_program(root)?);
+    archive::check(root, PROGRAM)?;
+    Ok(count)
 }
 
 /// Builds the program `reenact`.

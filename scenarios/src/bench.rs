@@ -4,8 +4,7 @@
 //! comparison divides the processor time of a full run by that of the raft-rs baseline. The two run
 //! alternately, and `bench` takes the median, because the machine may slow down meanwhile.
 //!
-//! A plan that fails measures nothing. Its figures are left out, and the exit status says so. A
-//! figure that misses its target does not change the exit status.
+//! A plan that fails measures nothing. Its figures are left out, and the exit status says so.
 
 mod shape;
 
@@ -65,12 +64,13 @@ struct Figure {
     /// `None` if a run failed.
     value: Option<f64>,
     unit: &'static str,
+    /// Always empty. Readers of the JSON output may expect the field.
     target: &'static str,
 }
 
 impl Figure {
-    fn new(name: impl Into<String>, value: impl Into<Option<f64>>, unit: &'static str, target: &'static str) -> Self {
-        Figure { name: name.into(), value: value.into(), unit, target }
+    fn new(name: impl Into<String>, value: impl Into<Option<f64>>, unit: &'static str) -> Self {
+        Figure { name: name.into(), value: value.into(), unit, target: "" }
     }
 }
 
@@ -127,20 +127,19 @@ impl Bench {
             [("3 stores, 10 regions", &base), ("30 stores, 10 regions", &stores), ("3 stores, 1000 regions", &regions)]
         {
             let name = |what: &str| format!("{shape}: {what}");
-            let target = if figures.is_empty() { "0.4, at first 0.2" } else { "" };
             figures.extend([
-                Figure::new(name("proposals, full run"), comparison.full, "per CPU second", ""),
-                Figure::new(name("proposals, raft-rs baseline"), comparison.baseline, "per CPU second", ""),
-                Figure::new(name("full run / baseline"), comparison.ratio, "", target),
+                Figure::new(name("proposals, full run"), comparison.full, "per CPU second"),
+                Figure::new(name("proposals, raft-rs baseline"), comparison.baseline, "per CPU second"),
+                Figure::new(name("full run / baseline"), comparison.ratio, ""),
             ]);
         }
         figures.extend([
-            Figure::new("that ratio, 3 stores / 30 stores", growth(&stores), "", "< 1.3"),
-            Figure::new("that ratio, 10 regions / 1000 regions", growth(&regions), "", "< 1.3"),
-            Figure::new("share of time for checkers", share, "%", "< 15, at first < 25"),
-            Figure::new("client operations, checked", operations, "per CPU second", "10000, at first 5000"),
-            Figure::new("ten idle regions, hibernating", idle, "simulated s per CPU s", "10000, at first 3000"),
-            Figure::new("peak memory of one run", memory, "MB", "< 40"),
+            Figure::new("that ratio, 3 stores / 30 stores", growth(&stores), ""),
+            Figure::new("that ratio, 10 regions / 1000 regions", growth(&regions), ""),
+            Figure::new("share of time for checkers", share, "%"),
+            Figure::new("client operations, checked", operations, "per CPU second"),
+            Figure::new("ten idle regions, hibernating", idle, "simulated s per CPU s"),
+            Figure::new("peak memory of one run", memory, "MB"),
         ]);
         Ok(figures)
     }
@@ -255,9 +254,9 @@ fn baseline_figures(args: &Args) -> anyhow::Result<Vec<Figure>> {
         let middle = |rate: fn(&Baseline) -> f64| median(turns.iter().map(rate).collect());
         let messages = middle(|baseline| baseline.messages as f64 / baseline.seconds);
         let simulated = middle(|baseline| baseline.simulated.as_secs_f64() / baseline.seconds);
-        figures.push(Figure::new(&name, messages, "messages per CPU second", "500000"));
-        figures.push(Figure::new(&name, middle(Baseline::proposals_per_second), "proposals per CPU second", ""));
-        figures.push(Figure::new(&name, simulated, "simulated s per CPU s", ""));
+        figures.push(Figure::new(&name, messages, "messages per CPU second"));
+        figures.push(Figure::new(&name, middle(Baseline::proposals_per_second), "proposals per CPU second"));
+        figures.push(Figure::new(&name, simulated, "simulated s per CPU s"));
     }
     Ok(figures)
 }
@@ -267,10 +266,9 @@ fn print(figures: &[Figure], json: bool) -> anyhow::Result<()> {
         output::print(&format!("{}\n", serde_json::to_string_pretty(figures)?));
         return Ok(());
     }
-    for Figure { name, value, unit, target } in figures {
+    for Figure { name, value, unit, .. } in figures {
         let value = value.map_or_else(|| "-".to_owned(), |value| format!("{value:.2}"));
-        let target = if target.is_empty() { String::new() } else { format!("target {target}") };
-        output::print(format!("{name:<48} {value:>12} {unit:<24} {target}").trim_end());
+        output::print(format!("{name:<48} {value:>12} {unit}").trim_end());
         output::print("\n");
     }
     Ok(())
