@@ -5,7 +5,8 @@ use std::{fs, path::Path, process::Command};
 use anyhow::{Context as _, ensure};
 
 /// Commands that the unpacked program must pass: a scenario of the store, and a system file of the archive.
-const COMMANDS: [&[&str]; 2] = [&["run", "snapshot-gc", "--seeds", "1..2"], &["run", "systems/redis.toml", "--seed", "1"]];
+const COMMANDS: [&[&str]; 2] =
+    [&["run", "snapshot-gc", "--seeds", "1..2"], &["run", "systems/redis.toml", "--seed", "1"]];
 
 /// Packs a program with the script of the workflow `release`, unpacks it, and runs it.
 pub fn check(root: &Path, program: &str) -> anyhow::Result<()> {

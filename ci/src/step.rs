@@ -395,7 +395,8 @@ fn python(root: &Path) -> anyhow::Result<Count> {
     let mut count = Count::default();
     for (tool, arguments) in [("ruff", &["check"][..]), ("ruff", &["format", "--check"]), ("mypy", &mypy)] {
         println!("$ {tool} {}", arguments.join(" "));
-        let status = Command::new(root.join("target/python-tools/bin").join(tool)).args(arguments).current_dir(root).status();
+        let status =
+            Command::new(root.join("target/python-tools/bin").join(tool)).args(arguments).current_dir(root).status();
         count += Count::one(status.with_context(|| format!("start {tool}; install it as .ci/run does"))?.success());
     }
     Ok(count)

@@ -21,7 +21,7 @@ use crate::{
 
 harness::actions! {
     /// A process loses power and starts again. Its disk keeps synced data and some of the rest.
-    Bounce "bounce", r#"{ at = "1s", do = "bounce", node = "node-2", down = "500ms" }"# {
+    Bounce "power-loss", r#"{ at = "1s", do = "power-loss", node = "node-2", down = "500ms" }"# {
         /// The process that loses power.
         node "node": Node,
         /// How long it stays down.
@@ -45,7 +45,7 @@ harness::actions! {
     }
 
     /// Messages in one direction wait. They arrive in order when the fault ends.
-    Clog "clog", r#"{ at = "4s", do = "clog", from = "node-1", to = "node-2", for = "1s" }"# {
+    Clog "cut", r#"{ at = "4s", do = "cut", from = "node-1", to = "node-2", for = "1s" }"# {
         /// The sender.
         from "from": Endpoint,
         /// The receiver.

@@ -22,7 +22,7 @@ harness::actions! {
     Restore "restore", r#"{ at = "3s", do = "restore" }"# {}
 
     /// A process loses power and starts again.
-    Bounce "bounce", r#"{ at = "1s", do = "bounce", node = "store-2", down = "500ms" }"# {
+    Bounce "power-loss", r#"{ at = "1s", do = "power-loss", node = "store-2", down = "500ms" }"# {
         /// The process that loses power.
         node "node": Node,
         /// Which unsynced data the disk keeps.
@@ -102,7 +102,7 @@ harness::actions! {
     }
 
     /// Messages in one direction wait. They arrive in order when the fault ends.
-    Clog "clog", r#"{ at = "4s", do = "clog", from = "store-1", to = "store-2", for = "1s" }"# {
+    Clog "cut", r#"{ at = "4s", do = "cut", from = "store-1", to = "store-2", for = "1s" }"# {
         /// The sender.
         from "from": Endpoint,
         /// The receiver.

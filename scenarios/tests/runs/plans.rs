@@ -108,7 +108,7 @@ fn a_store_loses_power_right_after_operations_on_its_files() {
     let plan = parse(include_str!("power-loss-at-file-events.toml"));
     let outcome = run::run(&plan, &RunOptions::default());
     assert_eq!(outcome.verdict.class, Class::Pass, "{:?}", outcome.verdict);
-    assert_eq!(outcome.stats.faults_fired.get("bounce"), Some(&2), "{:?}", outcome.stats.faults_fired);
+    assert_eq!(outcome.stats.faults_fired.get("power-loss"), Some(&2), "{:?}", outcome.stats.faults_fired);
 }
 
 #[test]

@@ -105,7 +105,8 @@ impl LastWords {
 pub fn of_output(output: &str) -> String {
     let mut words = LastWords::default();
     output.lines().for_each(|line| words.note(0, line));
-    let last: Vec<String> = words.0.iter().skip(words.0.len().saturating_sub(3)).map(|(_, line)| shown(line.trim())).collect();
+    let last: Vec<String> =
+        words.0.iter().skip(words.0.len().saturating_sub(3)).map(|(_, line)| shown(line.trim())).collect();
     match (words.error().map(|error| shown(error.trim())), last.last()) {
         (_, None) => "it printed nothing".to_owned(),
         (Some(error), Some(last)) if !error.contains(last) => format!("{error} / {last}"),

@@ -120,6 +120,11 @@ fn zookeeper_still_never_starts_again() {
 }
 
 #[test]
+fn a_follower_of_zookeeper_still_stays_out() {
+    finds("zookeeper-stays-out.toml", "ZooKeeperServer not running");
+}
+
+#[test]
 fn redis_still_never_starts_again() {
     finds("redis-never-starts-again.toml", "Bad file format reading the append only file");
 }

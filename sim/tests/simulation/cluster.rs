@@ -102,10 +102,10 @@ fn a_process_that_fails_or_calls_the_host_fails_the_run() {
 #[test]
 fn each_step_takes_effect_and_ends() {
     for (step, down) in [
-        (r#"{ at = "100ms", do = "bounce", node = "node-2", down = "50ms" }"#, Some("down")),
+        (r#"{ at = "100ms", do = "power-loss", node = "node-2", down = "50ms" }"#, Some("down")),
         (r#"{ at = "100ms", do = "pause", node = "node-2", for = "50ms" }"#, Some("paused")),
         (r#"{ at = "100ms", do = "isolate", node = "node-2", for = "50ms" }"#, None),
-        (r#"{ at = "100ms", do = "clog", from = "node-2", to = "client", for = "50ms" }"#, None),
+        (r#"{ at = "100ms", do = "cut", from = "node-2", to = "client", for = "50ms" }"#, None),
         (r#"{ at = "100ms", do = "reset-connections", node = "node-2" }"#, None),
         (r#"{ at = "100ms", do = "forget-connections", node = "node-2" }"#, None),
     ] {

@@ -9,7 +9,7 @@ use toml::{
     de::{DeTable, DeValue},
 };
 
-use super::{Plan, error::Place, spaces};
+use super::{Action as _, Plan, error::Place, spaces};
 use crate::{
     renamed::{NameKind, Renamed},
     system::{Setup, System},
@@ -17,6 +17,12 @@ use crate::{
 
 /// Keys of plans of every system.
 const KEYS: &[Renamed] = &[Renamed { kind: NameKind::PlanKey, old: "plant", new: "test-defects" }];
+
+/// Steps of every system that has the new name, and not the old one.
+const STEPS: &[Renamed] = &[
+    Renamed { kind: NameKind::Step, old: "bounce", new: "power-loss" },
+    Renamed { kind: NameKind::Step, old: "clog", new: "cut" },
+];
 
 impl<S: System> Plan<S> {
     /// The old names in the text of a plan, in the order of the text. [`Plan::parse`] accepts them.
@@ -39,11 +45,13 @@ pub(super) fn replace<S: System>(plan: &mut DeTable<'_>) -> Vec<(usize, &'static
             plan.insert(Spanned::new(key.span(), Cow::Borrowed(renamed.new)), value);
         }
     }
+    let has_step = |name| S::Action::KINDS.iter().any(|kind| kind.name == name);
+    let all = || S::renamed().iter().chain(STEPS.iter().filter(|step| has_step(step.new) && !has_step(step.old)));
     let mut replace_word = |kind: NameKind, word: Option<&mut Spanned<DeValue<'_>>>| {
         let Some(word) = word else { return };
         let position = word.span().start;
         if let DeValue::String(name) = word.get_mut()
-            && let Some(renamed) = S::renamed().iter().find(|renamed| renamed.kind == kind && renamed.old == *name)
+            && let Some(renamed) = all().find(|renamed| renamed.kind == kind && renamed.old == *name)
         {
             *name = Cow::Borrowed(renamed.new);
             found.push((position, renamed));
@@ -58,6 +66,8 @@ pub(super) fn replace<S: System>(plan: &mut DeTable<'_>) -> Vec<(usize, &'static
             replace_word(NameKind::Step, step.get_mut("do"));
             if let Some(DeValue::Table(on)) = step.get_mut("on").map(Spanned::get_mut) {
                 replace_word(NameKind::Fact, on.get_mut("fact"));
+                // The fact of a fault names its step.
+                replace_word(NameKind::Step, on.get_mut("kind"));
             }
         }
     }
