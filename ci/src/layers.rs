@@ -44,7 +44,7 @@ pub const CRATES: [Crate; 22] = [
     },
     Crate { folder: "sim", name: "sim", may_use: &["disks", "env", "failpoints", "harness"], never: &[] },
     Crate {
-        folder: "sim/installed",
+        folder: "scenarios/installed",
         name: "installed",
         may_use: &["failpoints", "harness", "histories", "machine"],
         never: STORE,

@@ -351,6 +351,14 @@ mod tests {
     }
 
     #[test]
+    fn fdatasync_of_a_directory_makes_its_names_durable() {
+        let mut disk = disk();
+        disk.rename(&name("file"), &name("other"));
+        disk.sync(1, &Synced::Data, DiskModel::Ext4);
+        assert_eq!(states(&disk, DiskModel::Ext4, "file"), BTreeSet::from([None]));
+    }
+
+    #[test]
     fn a_sync_commits_only_up_to_the_last_change_of_its_file() {
         let mut disk = disk();
         disk.create(&name("other"), 3, 0o100_644, None);

@@ -291,7 +291,9 @@ impl Disk {
             Synced::Range(range) if !node.has_new_length() => node.settle_range(range),
             _ => node.settle(),
         }
-        let journaled = node.journaled[usize::from(*synced != Synced::All)];
+        let journaled = node.journaled;
+        // ext4 commits its journal for every sync of a directory, also for `fdatasync`, which SQLite uses.
+        let journaled = journaled[usize::from(*synced != Synced::All && !self.is_directory(inode))];
         if model != DiskModel::Posix {
             self.commit(journaled);
         } else if self.is_directory(inode) {

@@ -9,6 +9,11 @@ use std::{
 
 /// Copies all system files to a folder, and runs one of them.
 fn run(file: &str, seeds: &str) {
+    run_with(file, seeds, "");
+}
+
+/// The same, with further lines at the end of the file.
+fn run_with(file: &str, seeds: &str, more: &str) {
     let folder = tempfile::tempdir().expect("a folder can be made");
     let systems = Path::new(env!("CARGO_MANIFEST_DIR")).join("systems");
     for entry in fs::read_dir(systems).expect("the crate has system files") {
@@ -16,6 +21,8 @@ fn run(file: &str, seeds: &str) {
         fs::copy(&path, folder.path().join(path.file_name().expect("a file has a name")))
             .expect("the folder is writable");
     }
+    let path = folder.path().join(file);
+    fs::write(&path, fs::read_to_string(&path).expect("the file exists") + more).expect("the folder is writable");
     if let Some(program) = production_program() {
         fs::copy(program, folder.path().join("reenact-node")).expect("the folder is writable");
     }
@@ -36,13 +43,14 @@ fn finds(file: &str, failure: &str) {
 /// The exit status and the output of `replay` with a plan of a finding.
 fn replay(file: &str, options: &[&str]) -> (Option<i32>, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_installed"));
-    command.args(["replay", &format!("sim/installed/findings/{file}")]).args(options).current_dir(repository());
+    command.args(["replay", &format!("scenarios/installed/findings/{file}")]).args(options).current_dir(repository());
     let output = command.output().expect("the program starts");
-    (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).replace("\n  | ", " ");
+    (output.status.code(), text)
 }
 
 fn repository() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("the crate is in `sim`")
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("the crate is in `scenarios`")
 }
 
 /// The store as it runs in production, after `cargo check-all check --only production`.
@@ -76,8 +84,9 @@ fn etcd_is_linearizable() {
 }
 
 #[test]
-fn members_of_nats_agree() {
-    run("nats.toml", "1..4");
+fn nats_fails_only_as_its_findings_say() {
+    // The version of Python decides with which seeds copies differ. The command fails unless some run passes.
+    run_with("nats.toml", "1..4", "known = ['acknowledged/lost-write', 'machines-agree']\n");
 }
 
 #[test]
