@@ -21,6 +21,9 @@ use crate::{
 /// Keys and their values, in the form of [`plain`].
 pub type Contents = BTreeMap<String, String>;
 
+/// The rule that a value breaks if no client has written it.
+pub const INVENTED: &str = "invented";
+
 /// The writes of all keys.
 #[derive(Default)]
 pub struct Ledger {
@@ -193,7 +196,7 @@ impl Ledger {
         let (name, value) = (quoted(name), quoted(found));
         let Some(until) = until.or(is_first.then_some(0)) else {
             let why = if written.is_some() { "whose write was refused" } else { "which no client has written" };
-            return Err(Violation::new("invented", format!("{place}, {name} is {value}, {why}")));
+            return Err(Violation::new(INVENTED, format!("{place}, {name} is {value}, {why}")));
         };
         let Some(lost) = latest.filter(|latest| latest.began > until) else { return Ok(()) };
         let (rule, detail) = match (quoted(&lost.value), lost.value.is_empty(), found.is_empty()) {

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::{Stop, World, clients::ANSWER_MAX, commands::of_client, programs::Reply};
 use crate::{
     description::settings::Holds,
-    ledger::{self, Contents, Ledger, plain},
+    ledger::{self, Contents, INVENTED, plain},
     orders::{Kind, Request},
 };
 
@@ -45,13 +45,11 @@ struct Reading {
 }
 
 impl World<'_> {
-    /// Asks all machines until they agree and `wrong_keys` finds nothing, or the time of recovery is over. Replicas
-    /// may need this time to catch up.
-    pub fn read_all(
-        &mut self,
-        question: Question,
-        wrong_keys: fn(&Ledger, &Contents, &str) -> Vec<String>,
-    ) -> Result<Result<Copies, Silence>, Stop> {
+    /// Asks all machines until they agree and have all that was confirmed, or the time of recovery is over. Replicas
+    /// may need this time to catch up. An answer that no lag explains ends the questions at once.
+    pub fn read_all(&mut self, question: Question) -> Result<Result<Copies, Silence>, Stop> {
+        let is_linearizable = self.system.client.is_linearizable && matches!(question, Question::Read(_));
+        let may_lag = !self.settings.are_reads_fresh && !is_linearizable;
         let keys = if let Question::Read(keys) = &question { keys.clone() } else { BTreeSet::new() };
         let reading = |node| (node, Reading { contents: Contents::new(), keys: keys.clone() });
         let mut all: BTreeMap<usize, Reading> = self.settings.holders().into_iter().map(reading).collect();
@@ -67,7 +65,13 @@ impl World<'_> {
                 let differs = |key: &&String| copy.get(*key) != copies[0].1.get(*key);
                 again.extend(copy.keys().chain(copies[0].1.keys()).filter(differs).cloned());
                 let name = world.name(*node);
-                again.extend(world.recorder.with_state(|ledger| wrong_keys(ledger, copy, &name)));
+                for (key, judged) in world.recorder.with_state(|ledger| ledger.judge(copy, &name)) {
+                    match judged {
+                        Err(violation) if !may_lag || violation.rule == INVENTED => return Ok(Ok(Ok(copies))),
+                        Err(_) => drop(again.insert(key)),
+                        Ok(()) => {}
+                    }
+                }
             }
             all.values_mut().for_each(|reading| reading.keys.clone_from(&again));
             Ok(if again.is_empty() { Ok(Ok(copies)) } else { Err(Ok(copies)) })

@@ -18,7 +18,7 @@ use super::{
 use crate::{
     facts::{Fact, Function},
     last_words::{cause, names_a_mistake},
-    ledger::{self, Contents, Ledger, plain, quoted},
+    ledger::{self, Contents, plain, quoted},
     orders::Kind,
 };
 
@@ -107,15 +107,7 @@ impl World<'_> {
             }
         };
         let name = question.name();
-        let wrong_keys = |ledger: &Ledger, contents: &Contents, machine: &str| {
-            ledger
-                .judge(contents, machine)
-                .into_iter()
-                .filter(|(_, judged)| judged.is_err())
-                .map(|(key, _)| key)
-                .collect()
-        };
-        match self.read_all(question, wrong_keys)? {
+        match self.read_all(question)? {
             Ok(copies) => {
                 for (node, contents) in copies {
                     self.fact(node, Fact::Contents { machine: self.name(node), entries: ledger::entries(&contents) });

@@ -65,7 +65,7 @@ impl World<'_> {
         let is_known_empty = self.recorder.with_state(|ledger| ledger.first().is_some());
         let (name, what) = (question.name(), "although no fault occurred");
         let remedy = "if a machine has only a part of the data or none, say so with `holds`";
-        let copies = match self.read_all(question, |_, _, _| Vec::new())? {
+        let copies = match self.read_all(question)? {
             Ok(copies) => copies,
             Err((node, why)) => {
                 let remedy = if self.servers.len() > 1 { format!("; {remedy}") } else { String::new() };

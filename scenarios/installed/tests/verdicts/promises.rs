@@ -124,14 +124,19 @@ fn shards_hold_the_data_together() {
 }
 
 #[test]
-fn a_copy_may_catch_up_during_the_recovery() {
-    // For three seconds after the run, this `dump` returns nothing.
-    let system = format!(
-        "{SERVER}[client]\nwrite = './keeper set db $KEY $VALUE'\n\
-         dump = 'case $(date +%S) in 2[234]) ;; *) ./keeper dump db ;; esac'\n[run]\ntime = '1s'\n"
-    );
-    Folder::new("").expect(&system, CLOCK, 0, "`acknowledged` judged");
-    Folder::new("").expect(&format!("{system}recovery = '1s'"), CLOCK, 1, "does not exist");
+fn only_a_copy_that_may_lag_gets_time_to_catch_up() {
+    // For three seconds after the run, this `dump` prints something else.
+    let system = |wrong: &str, more: &str| {
+        format!(
+            "{SERVER}[client]\nwrite = './keeper set db $KEY $VALUE'\n{more}\n\
+             dump = 'case $(date +%S) in 2[345]) {wrong} ;; *) ./keeper dump db ;; esac'\n[run]\ntime = '1s'\n"
+        )
+    };
+    let (folder, lags) = (Folder::new(""), "linearizable = false");
+    folder.expect(&system("", lags), CLOCK, 0, "`acknowledged` judged");
+    folder.expect(&(system("", lags) + "recovery = '1s'"), CLOCK, 1, "does not exist");
+    folder.expect(&system("", ""), CLOCK, 1, "does not exist");
+    folder.expect(&system("./keeper dump db; echo k1000 junk", lags), CLOCK, 1, "which no client has written");
 }
 
 #[test]

@@ -6,7 +6,7 @@
 //! | `loses` | a start loses the last five writes |
 //! | `brings-back` | a start undoes removals |
 //! | `invents` | after a restart, missing keys have a value |
-//! | `stale` | every third read returns the value before the last write |
+//! | `stale` | in its first four seconds, every third read returns the value before the last write |
 //! | `late` | after a restart, each answer takes ten seconds |
 //! | `differs` | some writes get no answer, and the relay never shows them |
 //! | `refuses` | after a restart, it refuses writes |
@@ -121,7 +121,9 @@ impl Server<'_> {
                 String::new()
             }
             ["get", _] if after_restart == "ends" => return Err(io::Error::other("fatal: index 17 is damaged")),
-            ["get", key] if switch == "stale" && self.requests.is_multiple_of(3) => {
+            ["get", key]
+                if switch == "stale" && self.requests.is_multiple_of(3) && self.start.elapsed().as_secs() < 4 =>
+            {
                 self.earlier.get(key).cloned().unwrap_or_default()
             }
             ["get", key] => contents.get(key).cloned().or_else(ghost).unwrap_or_default(),
