@@ -83,7 +83,7 @@ jobs:
             target
           key: reenact-${{ runner.os }}-${{ steps.rust.outputs.version }}-${{ hashFiles('Cargo.lock') }}
       - name: Build
-        run: cargo build --profile sim --package scenarios --bin reenact
+        run: cargo build --profile sim --package reenact
       - name: Search for the defects again
         run: >
           cargo reenact defects --compare docs/defects.json --within 1000 --seconds 1200

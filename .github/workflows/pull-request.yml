@@ -33,7 +33,7 @@ jobs:
           key: reenact-${{ runner.os }}-${{ steps.rust.outputs.version }}-${{ hashFiles('Cargo.lock') }}
       - name: Build
         id: build
-        run: cargo build --profile sim --package scenarios --bin reenact
+        run: cargo build --profile sim --package reenact
       - name: Run the scenarios
         run: cargo reenact run --seeds 1..20 --junit scenarios.xml
       - name: Run the seed of this commit

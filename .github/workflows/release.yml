@@ -1,7 +1,7 @@
 # Builds the program `reenact` for each tag `v*`, tries it in an empty folder, and attaches it to the
 # release of the tag, together with a package of the sources.
 #
-# `cargo binstall` downloads the program. reenact/Cargo.toml has its address.
+# `cargo binstall` downloads the program. scenarios/reenact/Cargo.toml has its address.
 name: release
 
 on:

@@ -1,6 +1,6 @@
 # Runs a campaign as an Indexed Job: `kubectl apply -f campaign.yml`.
 #
-# Build the image with the program from `cargo build --profile sim --package scenarios --bin reenact`.
+# Build the image with the program from `cargo build --profile sim --package reenact`.
 # Each pod has its own folder on the volume. When all pods have ended, join the folders with
 # `reenact corpus merge`.
 #

@@ -90,7 +90,7 @@ pub const CRATES: [Crate; 22] = [
         may_use: &["env", "failpoints", "harness", "installed", "node", "sim"],
         never: &[],
     },
-    Crate { folder: "reenact", name: "reenact", may_use: &["installed", "scenarios"], never: &[] },
+    Crate { folder: "scenarios/reenact", name: "reenact", may_use: &["harness", "installed", "scenarios"], never: &[] },
     Crate { folder: "ci", name: "ci", may_use: &[], never: &["madsim"] },
     Crate { folder: "ci/mutator", name: "mutator", may_use: &[], never: &["madsim"] },
 ];

@@ -226,8 +226,8 @@ fn with_sim(command: &str, plain: &[&str], rest: &[&str]) -> Vec<String> {
 }
 
 /// Most crates compile in a fraction of the time without optimisation, and their tests take about
-/// as long. The integration tests of `scenarios` and `engine` simulate much, so they need optimised
-/// crates.
+/// as long. The integration tests of `scenarios`, `engine` and `reenact` simulate much, so they need
+/// optimised crates.
 ///
 /// While the tests of one command run, cargo compiles those of the next. Optimised crates come
 /// first, because they take longest to compile.
@@ -246,7 +246,7 @@ fn tests(root: &Path) -> anyhow::Result<Count> {
         "node/points",
     ];
     let commands: [(&[&str], &[&str]); 3] = [
-        (&["-p", "scenarios", "-p", "engine", "--bins", "--test", "*"], &[]),
+        (&["-p", "scenarios", "-p", "engine", "-p", "reenact", "--test", "*"], &[]),
         (&others, &["machine", "node", "sim"]),
         (&["-p", "scenarios", "-p", "engine", "--lib"], &["scenarios"]),
     ];
@@ -306,7 +306,7 @@ fn seed_from_hash(hash: &str) -> Option<u64> {
 /// it prints.
 fn profiles(root: &Path) -> anyhow::Result<Count> {
     let determinism = |plain: &[&str]| {
-        let run = ["--quiet", "-p", "scenarios", "--bin", "reenact", "--", "determinism", "--seeds", "1..2"];
+        let run = ["--quiet", "-p", "reenact", "--", "determinism", "--seeds", "1..2"];
         let mut lines = Vec::new();
         let succeeded = cargo(root, &with_sim("run", plain, &run), |line| lines.push(line.to_owned()))?;
         anyhow::Ok((succeeded && !lines.is_empty(), lines))
@@ -412,7 +412,7 @@ fn packages(root: &Path) -> anyhow::Result<Count> {
 
 /// Builds the program `reenact`.
 fn build_program(root: &Path) -> anyhow::Result<bool> {
-    cargo(root, &with_sim("build", &[], &["-p", "scenarios", "--bin", "reenact"]), |_| ())
+    cargo(root, &with_sim("build", &[], &["-p", "reenact"]), |_| ())
 }
 
 /// Runs the program `reenact` and returns whether it exited with status 0.

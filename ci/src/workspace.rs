@@ -9,7 +9,7 @@ use std::path::Path;
 use anyhow::Context;
 
 /// The top-level folders that contain crates.
-const FOLDERS: [&str; 6] = ["ci", "failpoints", "node", "reenact", "scenarios", "sim"];
+const FOLDERS: [&str; 5] = ["ci", "failpoints", "node", "scenarios", "sim"];
 
 #[derive(Clone, Debug)]
 pub struct File {

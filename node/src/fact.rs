@@ -4,6 +4,7 @@
 //! per component.
 
 mod digest;
+#[cfg(feature = "metrics")]
 mod metrics;
 
 use std::borrow::Cow;
@@ -13,6 +14,7 @@ use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 
 pub use digest::Digest;
 pub use events::{FactSpec, Feed, Field, Text, Value};
+#[cfg(feature = "metrics")]
 pub use metrics::METRICS;
 pub use raftlog::fact::{Mark, Marks};
 

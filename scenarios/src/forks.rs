@@ -60,13 +60,12 @@ pub fn run_all(plan: &Plan, defects: &[String], mutations: &[u32]) -> Runs {
         mutation::watch(mutations.iter().copied(), mutation_acts);
         let sound = run(plan, &RunOptions::default());
         if fork::is_child() {
-            fork::end_child(&serde_json::to_vec(&sound).expect("an outcome is valid JSON"));
+            fork::end_child(sound.to_json().as_bytes());
         }
         mutation::watch([].into_iter(), mutation_acts);
         let cpu = fork::thread_time();
-        let child = |(variant, report, cpu): (_, Vec<u8>, _)| {
-            (variant, Child { outcome: serde_json::from_slice(&report).ok(), cpu })
-        };
+        let child =
+            |(variant, report, cpu): (_, Vec<u8>, _)| (variant, Child { outcome: Outcome::from_json(&report), cpu });
         Runs { sound, cpu, children: REPORTS.take().into_iter().map(child).collect() }
     })
 }

@@ -98,12 +98,12 @@ fn main() -> anyhow::Result<()> {
         // A build without mutations would call this program again.
         anyhow::ensure!(!chosen.is_empty(), "none of the chosen mutations compiles; try another seed");
         write(&args.copy, &texts, &chosen)?;
-        let refused = build(&args.copy, &args.repository, "node", &["--features", "points"])?;
+        let refused = build(&args.copy, &args.repository, "node", &["--no-default-features", "--features", "points"])?;
         if refused.is_empty() {
             eprintln!("{} of {found} possible mutations are in the program", chosen.len().min(args.count));
             chosen.truncate(args.count);
             write(&args.copy, &texts, &chosen)?;
-            let refused = build(&args.copy, &args.repository, "scenarios", &["--bin", "reenact"])?;
+            let refused = build(&args.copy, &args.repository, "reenact", &[])?;
             anyhow::ensure!(refused.is_empty(), "the store compiles, but the program does not");
             let program = args.repository.join("target/mutations/reenact");
             println!("{}", program.display());

@@ -16,7 +16,7 @@ use machine::disk::DiskModel;
 
 use crate::{
     check,
-    description::Description,
+    description::{Description, KEYS},
     facts::{Fact, Operation},
     ledger::Ledger,
     run,
@@ -103,7 +103,7 @@ impl System for Installed {
             let rows = machine::CALLS.iter().map(|call| (call.name(), call.support.to_string()));
             rows.map(|(name, support)| Entry::new(name, support, format!("man 2 {name}"))).collect()
         };
-        vec![List { name: "calls", entries }]
+        vec![List { name: "keys", entries: keys }, List { name: "calls", entries }]
     }
 
     fn failpoints() -> Catalog {
@@ -129,6 +129,16 @@ impl System for Installed {
     fn timeline_facts() -> &'static [&'static str] {
         &["silent", "ended", "alarm", "power-lost", "judged", "not-stopped"]
     }
+}
+
+/// The keys of the system file.
+fn keys() -> Vec<Entry> {
+    let entry = |&(table, key, default, meaning): &(&str, &str, &str, &str)| {
+        let header = if table == "node" { "node.NAME" } else { table };
+        let entry = Entry::new(format!("{table}.{key}"), meaning, format!("{header}.{key} = …"));
+        if default.is_empty() { entry } else { entry.with("default", default) }
+    };
+    KEYS.iter().map(entry).collect()
 }
 
 /// The kinds of steps that are not drawn.

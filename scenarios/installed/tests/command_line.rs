@@ -194,3 +194,17 @@ fn text_of_users_never_begins_a_line() {
         }
     }
 }
+
+#[test]
+fn commands_show_the_summary_of_the_system() {
+    let folder = Folder::new(IDLE);
+    let summary =
+        |arguments| folder.json(arguments, 0)["summary"][0].as_str().expect("the summary has a line").to_owned();
+    let line = summary("run system.toml --seed 1");
+    assert_eq!(summary("fuzz system.toml --seeds 1"), line);
+    folder.write("plan.toml", &folder.run("plan system.toml --seed 1", 0));
+    for arguments in ["run system.toml --seed 1", "fuzz system.toml --seeds 1", "replay plan.toml"] {
+        assert_contains(&folder.run(arguments, 0), &[&line]);
+    }
+    assert_eq!(folder.read("summary.md").matches(&line).count(), 4);
+}

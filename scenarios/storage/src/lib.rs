@@ -43,8 +43,8 @@ pub fn main<S: Storage>() -> ExitCode {
     }
 }
 
-/// The command line of the harness. It is not generic, so the compiler builds it once, and not
-/// again for each storage library.
+/// The command line of the harness. It is inlined, so that only programs that test a storage library compile it.
+#[inline]
 fn command_line() -> ExitCode {
     harness::cli::main_with::<Tested, cli::Commands>()
 }

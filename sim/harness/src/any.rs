@@ -51,7 +51,7 @@ pub struct AnySystem {
     pub(crate) typed: &'static dyn Typed,
 }
 
-/// What people read about a checker.
+/// The texts of a checker.
 pub(crate) struct Checker {
     pub name: &'static str,
     pub property: &'static str,

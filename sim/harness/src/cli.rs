@@ -7,7 +7,7 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `run`, `replay`, `plan`, `list`, `check`, `determinism`, `compare`, `fuzz`, `corpus`, `shrink`, `report`, `explain`, `defects` | one command each |
+//! | `run`, `replay`, `plan`, `list`, `check`, `determinism`, `compare`, `fuzz`, `corpus`, `shrink`, `report`, `explain`, `defects`, `reference` | one command each |
 //! | `worker` | the process in which plans run |
 //! | `campaign` | many runs: worker processes, totals, kept failures |
 //! | `output` | tables and reports, for people and for CI servers |
@@ -31,6 +31,7 @@ mod list;
 pub mod meter;
 pub mod output;
 mod plan;
+mod reference;
 mod replay;
 mod report;
 mod run;
@@ -104,6 +105,9 @@ enum Command {
     /// The earlier name of `defects`
     #[command(hide = true)]
     Zoo(defects::Args),
+    /// Prints all commands, steps and keys of system files as Markdown
+    #[command(hide = true)]
+    Reference,
     /// Runs the plans that arrive on standard input
     #[command(hide = true)]
     Worker(worker::Args),
@@ -217,6 +221,7 @@ impl Program {
             Command::Shrink(args) => shrink::shrink(systems, args),
             Command::Defects(args) => defects::search_for(systems, args),
             Command::Zoo(args) => defects::search_as_zoo(systems, args),
+            Command::Reference => Ok(reference::reference(systems, self.command())),
             Command::Worker(args) => worker::serve(systems, args),
         }
     }

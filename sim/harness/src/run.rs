@@ -249,6 +249,18 @@ impl Outcome {
         }
     }
 
+    /// The outcome as JSON. Crates that call this function and the next one do not compile serde's code again.
+    #[inline(never)]
+    pub fn to_json(&self) -> String {
+        serde_json::to_string(self).expect("an outcome is plain data")
+    }
+
+    /// Reads an outcome. `None` if the text is incomplete.
+    #[inline(never)]
+    pub fn from_json(bytes: &[u8]) -> Option<Self> {
+        serde_json::from_str(std::str::from_utf8(bytes).ok()?).ok()
+    }
+
     /// Whether the run reached every trigger of its plan.
     pub fn is_armed(&self) -> bool {
         self.triggers.iter().all(|trigger| trigger.count > 0)

@@ -4,8 +4,6 @@ mod seeds;
 
 use std::{ops::ControlFlow, path::PathBuf, time::Duration};
 
-use tracing_subscriber::EnvFilter;
-
 use crate::{
     any::Systems,
     cli::{
@@ -75,10 +73,15 @@ pub struct Args {
     pool: PoolArgs,
 }
 
+/// Checks the levels of a filter. The system checks the rest, such as fields in brackets, because a dependency on
+/// `tracing-subscriber` would bring unoptimised code into this crate; see the profile `sim`.
 fn log_filter(text: &str) -> Result<String, String> {
-    match EnvFilter::try_new(text) {
-        Ok(_) => Ok(text.to_owned()),
-        Err(error) => Err(format!("`{text}` is not a log filter: {error}")),
+    const LEVELS: [&str; 13] = ["off", "error", "warn", "info", "debug", "trace", "", "0", "1", "2", "3", "4", "5"];
+    let behind_fields = text.rsplit(']').next().unwrap_or_default();
+    let mut levels = behind_fields.split(',').filter_map(|directive| Some(directive.split_once('=')?.1.trim()));
+    match levels.find(|level| !LEVELS.iter().any(|known| known.eq_ignore_ascii_case(level))) {
+        Some(level) => Err(format!("`{text}` is not a log filter: `{level}` is none of {}", LEVELS[..6].join(", "))),
+        None => Ok(text.to_owned()),
     }
 }
 

@@ -1,4 +1,4 @@
-//! What a command tests: a system, and its system file if the command names one.
+//! The subject of a command: a system, and its system file if the command names one.
 
 use std::path::{Path, PathBuf};
 

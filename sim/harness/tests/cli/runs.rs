@@ -273,3 +273,12 @@ fn github_shows_annotations_and_a_summary() {
     assert_contains(&read(folder.path(), "runs.xml"), &["<testsuite name=\"crashes\" tests=\"2\" failures=\"2\""]);
     assert_contains(&read(folder.path(), "summary.md"), &["### safety: crashes, seed 1", "Reproduce: counter replay "]);
 }
+
+#[test]
+fn a_violation_outranks_a_run_without_a_verdict() {
+    let folder = folder();
+    output(folder.path(), &["replay", "aborts.toml", "fails.toml"], 1);
+    output(folder.path(), &["replay", "aborts.toml", "passes.toml"], 3);
+    let campaign = ["fuzz", "--plan", "aborts.toml", "--plan", "fails.toml", "--seeds", "1..2", "--no-shrink"];
+    assert_contains(&output(folder.path(), &campaign, 1), &["2: 1 safety, 1 without a verdict"]);
+}

@@ -112,8 +112,17 @@ impl Pool {
     /// stop the pool.
     pub fn run(
         &self,
-        jobs: impl Iterator<Item = Job> + Send,
+        mut jobs: impl Iterator<Item = Job> + Send,
         mut on_done: impl FnMut(Done) -> ControlFlow<()>,
+    ) -> std::io::Result<()> {
+        self.run_all(&mut jobs, &mut on_done)
+    }
+
+    /// The same without type parameters, so that the compiler translates the threads and channels once.
+    fn run_all(
+        &self,
+        jobs: &mut (dyn Iterator<Item = Job> + Send),
+        on_done: &mut dyn FnMut(Done) -> ControlFlow<()>,
     ) -> std::io::Result<()> {
         let (jobs, stop) = (Mutex::new(jobs), AtomicBool::new(false));
         let (jobs, stop) = (&jobs, &stop);

@@ -112,7 +112,7 @@ fn a_kept_failure_repeats_and_passes_without_its_defect() {
 #[test]
 fn a_report_has_messages_states_and_the_events_that_a_violation_contradicts() {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let plan = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/images/report.toml");
+    let plan = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/images/report.toml");
     let text = stdout(&reenact(folder.path(), &["report", plan, "-o", "page.html"]), 0);
     assert!(text.starts_with("Promised: While the durable state of a peer is Applying, all files"), "{text}");
     let page = read(folder.path(), "page.html");
@@ -198,7 +198,7 @@ fn the_canary_fails() {
 #[test]
 fn a_campaign_keeps_a_failure_with_the_hash_of_its_trace() {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    write(folder.path(), "plan.toml", include_str!("../runs/compaction-drops-a-key.toml"));
+    write(folder.path(), "plan.toml", include_str!("../../../tests/runs/compaction-drops-a-key.toml"));
     let fuzz = ["fuzz", "--plan", "plan.toml", "--seeds", "1..2", "--no-shrink", "--corpus", "c"];
     let text = stdout(&reenact(folder.path(), &fuzz), 1);
     let kept = text.lines().find_map(|line| line.strip_prefix("  kept in ")).expect("a failure is kept");

@@ -8,7 +8,7 @@ use crate::{read, reenact, stdout};
 
 /// The folder with the documents.
 fn repository() -> &'static Path {
-    Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
+    Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))
 }
 
 /// The rows of the first table below a line, without its header.
@@ -28,6 +28,21 @@ fn the_readme_has_the_exit_statuses_of_the_help() {
     };
     let printed: Vec<String> = statuses.lines().map_while(row).collect();
     assert_eq!(table(&read(repository(), "README.md"), "## Exit status"), printed);
+}
+
+#[test]
+fn the_reference_is_what_the_program_prints() {
+    let printed = stdout(&reenact(repository(), &["reference"]), 0);
+    for row in [
+        "### `reenact corpus merge ",
+        "| `--only-files` |",
+        "| `tombstone-store` |",
+        "| `slow-link` |",
+        "| `run.known` |",
+    ] {
+        assert!(printed.contains(row), "`{row}` is missing in the reference");
+    }
+    assert!(read(repository(), "docs/reference.md") == printed, "run `cargo reenact reference > docs/reference.md`");
 }
 
 #[test]

@@ -1,0 +1,74 @@
+//! `reference`: prints all commands, steps and keys of system files as Markdown.
+
+use clap::{Arg, Command};
+
+use crate::{
+    any::Systems,
+    cli::{exit, list, output},
+    registry::Entry,
+};
+
+/// The lists that the reference has, with their titles.
+const LISTS: [(&str, &str); 2] = [("steps", "Steps"), ("keys", "Keys of the system file")];
+
+/// Prints the reference of a command line.
+pub fn reference(systems: Systems, program: Command) -> u8 {
+    let name = program.get_name().to_owned();
+    let mut program = program.bin_name(&name);
+    program.build();
+    let mut text = format!("# Reference\n\n`{name} reference` prints this page.\n\n## Commands\n{}", notes(&program));
+    commands(&program, &mut text);
+    for (list, title) in LISTS {
+        for system in systems.iter() {
+            let Some(entries) = list::entries(system, list) else { continue };
+            let of = if system.name.is_empty() { String::new() } else { format!(": `{}`", system.name) };
+            text.push_str(&format!("\n## {title}{of}\n\n| name | meaning | details | example |\n|---|---|---|---|\n"));
+            text.extend(entries.iter().map(entry));
+        }
+    }
+    output::print(&text);
+    exit::PASSED
+}
+
+/// Appends a section for each command below `parent`.
+fn commands(parent: &Command, text: &mut String) {
+    for command in parent.get_subcommands().filter(|command| !command.is_hide_set() && command.get_name() != "help") {
+        let usage = command.clone().render_usage().to_string();
+        let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+        text.push_str(&format!("\n### `{}`\n\n{about}.\n", usage.trim_start_matches("Usage: ")));
+        let is_shown = |argument: &&Arg| !argument.is_hide_set() && argument.get_id() != "help";
+        let rows: String = command.get_arguments().filter(is_shown).map(argument).collect();
+        if !rows.is_empty() {
+            text.push_str(&format!("\n| argument | meaning |\n|---|---|\n{rows}"));
+        }
+        text.push_str(&notes(command));
+        commands(command, text);
+    }
+}
+
+fn argument(argument: &Arg) -> String {
+    let mut meaning = argument.get_help().map(ToString::to_string).unwrap_or_default();
+    if argument.get_action().takes_values() {
+        let values = argument.get_possible_values();
+        let values: Vec<&str> = values.iter().map(|value| value.get_name()).collect();
+        meaning.extend((!values.is_empty()).then(|| format!(": {}", values.join(", "))));
+        meaning.extend(argument.get_default_values().iter().map(|value| format!(" [default: {}]", value.display())));
+    }
+    let short = argument.get_short().map(|letter| format!("-{letter}, ")).unwrap_or_default();
+    row(&[format!("`{short}{argument}`"), meaning])
+}
+
+/// The text below the options of a command.
+fn notes(command: &Command) -> String {
+    command.get_after_help().map(|notes| format!("\n```text\n{notes}\n```\n")).unwrap_or_default()
+}
+
+fn entry(entry: &Entry) -> String {
+    let details: Vec<String> = entry.details.iter().map(|(key, value)| format!("`{key}`: {value}")).collect();
+    row(&[format!("`{}`", entry.name), entry.doc.clone(), details.join("<br>"), format!("`{}`", entry.line)])
+}
+
+fn row(cells: &[String]) -> String {
+    let cell = |text: &String| text.split_whitespace().collect::<Vec<_>>().join(" ").replace('|', "\\|");
+    format!("| {} |\n", cells.iter().map(cell).collect::<Vec<_>>().join(" | "))
+}
