@@ -8,7 +8,8 @@ use std::{
 };
 
 /// The folders of the crates that other systems depend on.
-const CRATES: [(&str, &str); 3] = [("env", "sim/env"), ("harness", "sim/harness"), ("sim", "sim")];
+const CRATES: [(&str, &str); 4] =
+    [("env", "sim/env"), ("harness", "sim/harness"), ("linux", "scenarios/storage/linux"), ("sim", "sim")];
 
 /// The address of this repository in the guide.
 const ADDRESS: &str = "{ git = \"URL\" }";
@@ -112,4 +113,19 @@ fn a_program_for_the_first_release_runs_unchanged() {
     outside.write("src/main.rs", include_str!("outside/tickets.rs"));
     let run = outside.shell("cargo run -- run --seeds 1..50", 0);
     assert!(run.contains("50"), "{run}");
+}
+
+#[test]
+fn an_adapter_and_the_paths_of_the_crate_linux_work_as_released() {
+    let outside = Outside(tempfile::tempdir().expect("a temporary folder"));
+    let package = "[package]\nname = \"adapter\"\nedition = \"2024\"\n";
+    outside.write("Cargo.toml", &format!("{package}[dependencies]\nlinux = {ADDRESS}\nsled = \"0.34\"\n"));
+    outside.write("src/main.rs", include_str!("outside/sled.rs"));
+    outside.write("tests/paths.rs", include_str!("outside/paths.rs"));
+    outside.shell("cargo run -- run kill --seeds 1..2", 0);
+    let lost = outside.shell("cargo run -- run ext4 --seeds 1..4 --defect syncs-do-nothing", 1);
+    assert!(lost.contains("a store contains every acknowledged batch"), "{lost}");
+    // The store of the macro `test!` keeps nothing.
+    let tests = outside.shell("cargo test --test paths", 101);
+    assert!(tests.contains("1 passed; 1 failed") && tests.contains("were acknowledged"), "{tests}");
 }
