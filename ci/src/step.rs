@@ -41,6 +41,7 @@ pub enum Name {
     Outside,
     Python,
     Packages,
+    WithoutMachine,
 }
 
 impl fmt::Display for Name {
@@ -134,6 +135,12 @@ const STEPS: &[Step] = &[
         is_slow: true,
         run: packages,
     },
+    Step {
+        name: Name::WithoutMachine,
+        property: "for other processors, the program builds without the simulated Linux machine, and says so",
+        is_slow: true,
+        run: without_machine,
+    },
 ];
 
 /// The program `reenact`, after `build_program`.
@@ -212,8 +219,8 @@ fn report(findings: &[Finding]) -> Count {
 }
 
 fn lints(root: &Path) -> anyhow::Result<Count> {
-    let arguments =
-        ["clippy", "--workspace", "--exclude", "adapters", "--all-targets", "--profile", "sim", "--", "-D", "warnings"];
+    // This has the adapters without a library. The features of the others would take many minutes to compile.
+    let arguments = ["clippy", "--workspace", "--all-targets", "--profile", "sim", "--", "-D", "warnings"];
     Ok(Count::one(cargo(root, &arguments, |_| ())?))
 }
 
@@ -407,6 +414,26 @@ fn packages(root: &Path) -> anyhow::Result<Count> {
     let mut count = Count::one(cargo(root, &["package", "--workspace", "--no-verify", "--allow-dirty"], |_| ())?);
     count += Count::one(build_program(root)?);
     archive::check(root, PROGRAM)?;
+    Ok(count)
+}
+
+/// Looks at the dependencies for other computers. Their compilers may be missing, so a feature builds their program.
+fn without_machine(root: &Path) -> anyhow::Result<Count> {
+    let mut count = Count::default();
+    for target in ["aarch64-unknown-linux-gnu", "x86_64-unknown-linux-musl"] {
+        let tree = ["tree", "-p", "reenact", "-e", "no-dev", "--prefix", "none", "--target", target];
+        let mut has_machine = false;
+        count += Count::one(cargo(root, &tree, |line| has_machine |= line.starts_with("machine "))? && !has_machine);
+    }
+    let build = with_sim("build", &["scenarios"], &["-p", "reenact", "--features", "scenarios/without-machine"]);
+    anyhow::ensure!(cargo(root, &build, |_| ())?, "the program does not build without the machine");
+    count += Count::one(run_program(root, &["run", "--seed", "1", "swarm"])?);
+    for command in ["run", "bench"] {
+        let output = Command::new(root.join(PROGRAM)).args([command, "redis.toml"]).output()?;
+        let errors = String::from_utf8_lossy(&output.stderr);
+        print!("{errors}");
+        count += Count::one(output.status.code() == Some(2) && errors.contains("needs the simulated Linux machine"));
+    }
     Ok(count)
 }
 

@@ -1,10 +1,16 @@
 //! The program `reenact`: one command line for the store and for installed programs.
 
-use std::{path::PathBuf, process::ExitCode};
+#[cfg(not(all(target_arch = "x86_64", target_os = "linux", target_env = "gnu", not(feature = "without-machine"))))]
+mod installed;
+
+use std::{
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
 
 use harness::{
     any::AnySystem,
-    cli::{self, Commands},
+    cli::{self, Commands, input::Refused},
 };
 
 use crate::{Store, bench};
@@ -34,10 +40,33 @@ impl Commands for Command {
     }
 }
 
+/// The store, and installed programs if the program has the simulated Linux machine.
+#[inline]
+fn systems() -> Vec<&'static AnySystem> {
+    [Some(AnySystem::of::<Store>()), installed::system().into()].into_iter().flatten().collect()
+}
+
+/// The error for a system file, if the program has no system that reads it.
+pub(crate) fn refuse_system_file(name: &Path) -> Option<Refused> {
+    let is_toml = name.extension().is_some_and(|ending| ending.eq_ignore_ascii_case("toml"));
+    (is_toml && !HAS_MACHINE).then(|| needs_machine(name))
+}
+
+const HAS_MACHINE: bool =
+    cfg!(all(target_arch = "x86_64", target_os = "linux", target_env = "gnu", not(feature = "without-machine")));
+
+fn needs_machine(file: &Path) -> Refused {
+    Refused(format!(
+        "{} needs the simulated Linux machine, which this program does not have; \
+         use a computer with an x86-64 processor and the GNU C library",
+        file.display()
+    ))
+}
+
 /// It is inlined, so that the generic code of the commands gets the low optimisation of the package `reenact`.
 #[inline]
 pub fn main() -> ExitCode {
-    installed::inside().unwrap_or_else(|| cli::main_of::<Command>(&[AnySystem::of::<Store>(), installed::system()]))
+    installed::inside().unwrap_or_else(|| cli::main_of::<Command>(&systems()))
 }
 
 #[cfg(test)]
@@ -46,6 +75,6 @@ mod tests {
 
     #[test]
     fn no_command_uses_a_name_twice() {
-        cli::command_of::<Command>(&[AnySystem::of::<Store>(), installed::system()]).debug_assert();
+        cli::command_of::<Command>(&systems()).debug_assert();
     }
 }

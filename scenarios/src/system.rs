@@ -1,10 +1,15 @@
 //! The store as a system under test.
 
+use std::path::Path;
+
 use failpoints::{Catalog, SiteTable};
 use harness::{
     Event, Outcome, RunOptions, Scenario, System,
     check::CheckSpec,
-    cli::defects::{self, Mutations},
+    cli::{
+        defects::{self, Mutations},
+        input::Refused,
+    },
     event::{Body, Value},
     plan::{FactSpec, KnobSpec, Words},
     registry::{Entry, List},
@@ -22,7 +27,7 @@ use crate::{
     event::{ClientEvent, Topic},
     forks, mutations, pattern,
     plan::{Action, Plan, Setup, knobs},
-    run, sim_env,
+    program, run, sim_env,
     sim_env::ContentHash,
     site, subjects, swarm,
 };
@@ -218,6 +223,10 @@ impl System for Store {
 
     fn lists() -> Vec<List> {
         vec![List { name: "releases", entries: releases }, List { name: "workloads", entries: workloads }]
+    }
+
+    fn read_setup(name: &Path) -> Option<Result<Setup, Refused>> {
+        program::refuse_system_file(name).map(Err)
     }
 
     fn may_shrink(original: &Plan, smaller: &Plan) -> bool {

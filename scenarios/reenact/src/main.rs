@@ -5,8 +5,18 @@ use std::process::ExitCode;
 #[cfg(madsim)]
 use scenarios::{program::main as run, sim_env::Allocator};
 
-#[cfg(not(madsim))]
+#[cfg(all(not(madsim), target_arch = "x86_64", target_os = "linux", target_env = "gnu"))]
 use installed::alone as run;
+
+#[cfg(not(any(madsim, all(target_arch = "x86_64", target_os = "linux", target_env = "gnu"))))]
+#[allow(clippy::print_stderr, reason = "this program has no command line")]
+fn run() -> ExitCode {
+    eprintln!(
+        "error: system files need the simulated Linux machine, which this program does not have; use a computer \
+         with an x86-64 processor and the GNU C library, or test the store with `cargo reenact` in the repository"
+    );
+    ExitCode::from(2)
+}
 
 #[cfg(madsim)]
 #[global_allocator]

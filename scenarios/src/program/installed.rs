@@ -1,0 +1,36 @@
+//! Takes the place of the crate `installed` on computers that the simulated Linux machine does not support.
+
+use std::{
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
+
+use harness::{any::AnySystem, cli::input::Refused};
+
+use super::needs_machine;
+
+/// Arguments of `open`.
+#[derive(clap::Args)]
+pub struct OpenArgs {
+    /// The file `.state` beside the plan of a failure
+    #[arg(value_name = "FILE.state")]
+    state: PathBuf,
+}
+
+impl OpenArgs {
+    pub fn open(self) -> Result<u8, Refused> {
+        Err(needs_machine(&self.state))
+    }
+}
+
+pub fn bench(file: &Path, _repeat: Option<u64>) -> Result<u8, Refused> {
+    Err(needs_machine(file))
+}
+
+pub fn inside() -> Option<ExitCode> {
+    None
+}
+
+pub fn system() -> Option<&'static AnySystem> {
+    None
+}
