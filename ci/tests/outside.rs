@@ -122,9 +122,11 @@ fn an_adapter_and_the_paths_of_the_crate_linux_work_as_released() {
     outside.write("Cargo.toml", &format!("{package}[dependencies]\nlinux = {ADDRESS}\nsled = \"0.34\"\n"));
     outside.write("src/main.rs", include_str!("outside/sled.rs"));
     outside.write("tests/paths.rs", include_str!("outside/paths.rs"));
-    outside.shell("cargo run -- run kill --seeds 1..2", 0);
-    let lost = outside.shell("cargo run -- run ext4 --seeds 1..4 --defect syncs-do-nothing", 1);
-    assert!(lost.contains("a store contains every acknowledged batch"), "{lost}");
+    // These are the two findings in sled.
+    for (scenario, failure) in [("kill", "Read corrupted data"), ("ext4", "were acknowledged, but only")] {
+        let found = outside.shell(&format!("cargo run -- run {scenario} --seeds 1..8"), 1);
+        assert!(found.contains(failure), "{found}");
+    }
     // The store of the macro `test!` keeps nothing.
     let tests = outside.shell("cargo test --test paths", 101);
     assert!(tests.contains("1 passed; 1 failed") && tests.contains("were acknowledged"), "{tests}");
