@@ -41,12 +41,14 @@ fn nothing_leads_out() -> Vec<String> {
     problems
 }
 
-/// A power loss can cut a write between two pages of the file, and nowhere else. The flags of `pwritev2` count.
+/// A power loss can cut a write between two pages of the file, and nowhere else. The flags of `pwritev2` count,
+/// and so do changes through memory.
 fn writes_are_cut_at_pages() -> Vec<String> {
     let answer = machine::run_isolated(programs::WRITE, &[]).unwrap_or_else(|error| error.to_string());
     let parts = [(0, 24), (24, 4072), (4096, 4096), (8192, 1832)].map(|(at, length)| (at, length, false));
     let flags = [(0, 4, false), (1, 1, true), (2, 1, true), (4, 1, false), (5, 1, true)];
-    let expected = format!("{:?}", [&parts[..], &flags].concat());
+    let memory = [(8186, 6, false), (8192, 4, false), (4101, 1, false)];
+    let expected = format!("{:?}", [&parts[..], &flags, &memory].concat());
     if answer == expected { Vec::new() } else { vec![format!("{answer} in place of {expected}")] }
 }
 
@@ -112,6 +114,7 @@ pub fn control_writes() {
     let boot = machine.boot(&Program::own(programs::WRITE), BootOptions::default()).expect("the program starts");
     let writes = boot.record.iter().filter_map(|entry| match &entry.operation {
         Operation::Write { offset, bytes, durable, .. } => Some((*offset, bytes.len(), *durable)),
+        Operation::WriteThroughMemory { offset, bytes, .. } => Some((*offset, bytes.len(), false)),
         _ => None,
     });
     machine::answer(&format!("{:?}", writes.collect::<Vec<_>>()));

@@ -87,7 +87,7 @@ pub fn run(name: &str) {
     processes::lead_session();
     let result = match name.split_once(' ') {
         Some((CONNECT, path)) => connect(path),
-        _ if name == WRITE => write_in_parts().and_then(|()| arguments::write_flags()),
+        _ if name == WRITE => write_in_parts().and_then(|()| arguments::write_flags()).and_then(|()| write_in_memory()),
         _ if name == DISK => use_disk(),
         _ if name == LOSS => memory::see_power_loss(),
         _ if name == CHANCE => devices::chance(),
@@ -136,6 +136,20 @@ fn write_in_parts() -> io::Result<()> {
     file.write_all(&[1; 24])?;
     let parts = [[2; 100].as_slice(), &[3; 9_900]].map(io::IoSlice::new);
     println!("{}", file.write_vectored(&parts)?);
+    Ok(())
+}
+
+/// Changes two pages of a file through a mapping, and the first one again after a sync.
+fn write_in_memory() -> io::Result<()> {
+    let file = OpenOptions::new().read(true).write(true).open("file")?;
+    let (protection, fd) = (libc::PROT_READ | libc::PROT_WRITE, std::os::fd::AsRawFd::as_raw_fd(&file));
+    // SAFETY: the kernel chooses the place, and the file has these bytes.
+    unsafe {
+        let bytes = libc::mmap(std::ptr::null_mut(), 6000, protection, libc::MAP_SHARED, fd, 4096).cast::<u8>();
+        bytes.add(4090).write_bytes(9, 10);
+        file.sync_all()?;
+        bytes.add(5).write(9);
+    }
     Ok(())
 }
 
