@@ -132,7 +132,7 @@ const NAME_RULES: [NameRule; 7] = [
     },
     NameRule {
         files: &["scenarios/src/", "sim/src/", "sim/examples/"],
-        except: &["scenarios/src/program.rs", "scenarios/src/bench", "scenarios/src/mutations"],
+        except: &["scenarios/src/program", "scenarios/src/bench", "scenarios/src/mutations"],
         names: &["anyhow", "clap"],
         anywhere: false,
         remedy: "use typed errors and `harness::cli`; only programs need more",

@@ -91,7 +91,7 @@ pub fn make(system: &Path, here: &[PathBuf], is_simulated: bool) -> io::Result<(
     std::env::set_current_dir("/")
 }
 
-/// Makes a file or a folder of the user visible in `files`, under its name. If it does not exist, it is an empty folder.
+/// Makes a file or a folder of the user visible in `files`, under its name. A missing one is an empty folder.
 fn show(path: &Path, files: &Path) -> io::Result<()> {
     let real = fs::canonicalize(path);
     let name = path.file_name().or_else(|| real.as_ref().ok()?.file_name());

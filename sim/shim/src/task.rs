@@ -57,7 +57,7 @@ pub struct Local {
     pub owner: u32,
     /// The signal handlers as the program has set them.
     pub actions: [Sigaction; _NSIG as usize + 1],
-    /// For each descriptor: zero if unknown, one if it has no socket with an address, or the slot of the socket and two.
+    /// For each descriptor: zero if unknown, one if it has no socket with an address, or its slot and two.
     pub sockets: [u16; DESCRIPTORS],
     /// For each descriptor: zero, or its timer and one.
     pub timers: [u16; DESCRIPTORS],
