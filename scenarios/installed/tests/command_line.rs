@@ -175,9 +175,9 @@ fn text_of_users_never_begins_a_line() {
     let script = format!(
         r"printf 'a\n::error::MARK\r::error::MARK \033[31m ##[error]MARK\n'; echo {words} MARK MARK MARK MARK MARK"
     );
-    let folder = Folder::new(&format!(
-        "[node.db]\ncommand = \"\"\"\n: '\n::error::MARK\n'; sleep 3; sh /here/say.sh; exit 7\"\"\"\n[run]\ntime = '5s'\nfaults = ['clock']\n"
-    ));
+    let folder = Folder::new(
+        "[node.db]\ncommand = \"\"\"\n: '\n::error::MARK\n'; sleep 3; sh /here/say.sh; exit 7\"\"\"\n[run]\ntime = '5s'\nfaults = ['clock']\n",
+    );
     folder.write("say.sh", &script);
     let mut texts = vec![
         folder.run("run system.toml --seed 1 --out out --junit run.xml", 1),

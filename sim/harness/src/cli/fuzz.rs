@@ -238,7 +238,7 @@ impl Campaign {
             class.is_violation() && *campaign != self.header.number
         });
         let plans: Vec<_> = known.iter().filter_map(|failure| Some((failure, failure.plans().next()?.1))).collect();
-        let jobs = (0..).zip(&plans).map(|(number, (_, plan))| Job::new(number, *plan));
+        let jobs = (0..).zip(&plans).map(|(number, (_, plan))| Job::new(number, plan));
         let mut still_fail = BTreeSet::new();
         Pool { repeat_one_of: 0, ..self.pool }.run(jobs, |done| {
             let fingerprint = &plans[done.number as usize].0.record.fingerprint;
