@@ -121,6 +121,15 @@ fn states() -> Vec<Case> {
             record(run, 3, "offline");
             run.fact(0, Fact::StoreDeleted { store: 3 });
         }),
+        passes(check, "the placement driver dies between saving a tombstone and reporting it", |run| {
+            record(run, 3, "offline");
+            run.crash(0).fact(0, Fact::Started { stores: 1, regions: 0 }).fact(0, Fact::StoreDeleted { store: 3 });
+        }),
+        violates(check, "risen", "a tombstone returns after a restart of the placement driver", |run| {
+            record(run, 3, "tombstone");
+            run.crash(0).fact(0, Fact::Started { stores: 1, regions: 0 });
+            record(run, 3, "up");
+        }),
         passes(check, "a store goes offline, returns, and is removed", |run| {
             for state in ["up", "offline", "up", "offline", "tombstone"] {
                 record(run, 3, state);

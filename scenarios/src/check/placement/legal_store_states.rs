@@ -54,6 +54,10 @@ impl Check<Store> for LegalStoreStates {
                     return Err(Violation::new("deleted-alive", detail));
                 }
             }
+            // The placement driver may have saved a tombstone, and died before it reported the record.
+            Body::Node(Fact::Placement(fact::Fact::Started { .. })) => {
+                self.tombstone.retain(|_, is_tombstone| *is_tombstone)
+            }
             _ => {}
         }
         Ok(())
