@@ -122,9 +122,6 @@ fn run(command: &str, environment: [(&str, &str); 3], timeout: Duration) -> io::
     drop(has_ended);
     let is_late = watcher.join().unwrap_or(true);
     let [printed, errors] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
-    if !errors.is_empty() {
-        writeln!(io::stderr(), "{}", errors.trim_end())?;
-    }
     let words = || last_words::of_output(&format!("{printed}\n{errors}"));
     Ok(match (is_late, output.status.success()) {
         (true, _) => Err(format!("it did not end within {timeout:?}; {}", words())),

@@ -31,6 +31,8 @@ pub struct Ledger {
     open: BTreeMap<u64, Open>,
     /// The contents before the first operation, if they are known.
     first: Option<Contents>,
+    /// Otherwise, the values that reads have found before any write gave them. An empty one is a missing key.
+    found_first: Contents,
     are_reads_fresh: bool,
     /// The number of reads that were judged.
     pub reads: u64,
@@ -43,6 +45,8 @@ struct Key {
     latest: Option<Confirmed>,
     /// The confirmed appends, if any append has begun.
     appends: Option<Vec<Confirmed>>,
+    /// The appends that may have taken effect.
+    possible_appends: Vec<String>,
 }
 
 /// The writes of one value.
@@ -103,7 +107,10 @@ impl Ledger {
                 let known = self.keys.entry(key.clone()).or_default();
                 match function {
                     Function::Write | Function::Cas => known.values.entry(value.clone()).or_default().unknown += 1,
-                    Function::Append => drop(known.appends.get_or_insert_default()),
+                    Function::Append => {
+                        known.appends.get_or_insert_default();
+                        known.possible_appends.push(value.clone());
+                    }
                     Function::Read => {}
                 }
                 let latest = known.latest.clone().filter(|_| self.are_reads_fresh);
@@ -116,7 +123,13 @@ impl Ledger {
                         return Ok(());
                     }
                     self.reads += 1;
-                    self.compare(&read.key, &plain(&text(&parsed(value))), read.latest.as_ref(), "in a read")
+                    let found = plain(&text(&parsed(value)));
+                    // A copy that lags may lack a key of the set-up.
+                    let is_telling = self.first.is_none() && (self.are_reads_fresh || !found.is_empty());
+                    if is_telling && !self.keys[&read.key].values.contains_key(&found) {
+                        self.found_first.entry(read.key.clone()).or_insert_with(|| found.clone());
+                    }
+                    self.compare(&read.key, &found, read.latest.as_ref(), "in a read")
                 }
                 Some(write) if write.function != Function::Read && *answer != Answer::Info => {
                     self.settle(write, (*answer == Answer::Ok).then_some(seq));
@@ -132,6 +145,8 @@ impl Ledger {
         let key = self.keys.get_mut(&key).expect("the write has begun");
         let write = confirmed.map(|ended| Confirmed { value: value.clone(), began, ended });
         if function == Function::Append {
+            let refused = key.possible_appends.iter().rposition(|known| write.is_none() && *known == value);
+            refused.into_iter().for_each(|at| drop(key.possible_appends.swap_remove(at)));
             return key.appends.get_or_insert_default().extend(write);
         }
         let written = key.values.get_mut(&value).expect("the write has begun");
@@ -152,6 +167,11 @@ impl Ledger {
         self.first.as_ref()
     }
 
+    /// The keys that had a value before the first operation, as far as that is known.
+    pub fn first_values(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.first.as_ref().unwrap_or(&self.found_first).iter().filter(|(_, value)| !value.is_empty())
+    }
+
     /// Whether a value with a line break was written.
     pub fn has_long_value(&self) -> bool {
         self.keys.values().any(|key| key.values.keys().any(|value| value.contains('\n')))
@@ -170,7 +190,10 @@ impl Ledger {
             let (key, found) = (self.keys.get(name), found.get(name).map_or("", String::as_str));
             let latest = key.and_then(|key| key.latest.as_ref());
             match key.and_then(|key| Some((key, key.appends.as_ref()?))) {
-                Some((key, appends)) => key.compare_appends(name, appends, found, &place),
+                Some((key, appends)) => {
+                    let first = self.first.as_ref().map(|first| first.get(name).map_or("", String::as_str));
+                    key.compare_appends(name, appends, first, found, &place)
+                }
                 None => self.compare(name, found, latest, &place).and_then(|()| self.keeps_first(name, found, &place)),
             }
         };
@@ -189,8 +212,8 @@ impl Ledger {
     /// Judges a value of a key. It must not be older than `latest`.
     fn compare(&self, name: &str, found: &str, latest: Option<&Confirmed>, place: &str) -> Judged {
         let written = self.keys.get(name).and_then(|key| key.values.get(found));
-        let is_first = found.is_empty()
-            || self.first.as_ref().map_or(written.is_none(), |first| first.get(name).is_some_and(|old| old == found));
+        let first = self.first.as_ref().unwrap_or(&self.found_first).get(name);
+        let is_first = found.is_empty() || first.map_or(self.first.is_none() && written.is_none(), |old| old == found);
         // The last event after which a write may have given the key this value.
         let until = written.and_then(|written| if written.unknown > 0 { Some(u64::MAX) } else { written.confirmed });
         let (name, value) = (quoted(name), quoted(found));
@@ -209,16 +232,48 @@ impl Ledger {
 }
 
 impl Key {
-    /// Each confirmed append that no write can have replaced must be a part of the value.
-    fn compare_appends(&self, name: &str, appends: &[Confirmed], found: &str, place: &str) -> Judged {
+    /// Each confirmed append that no write can have replaced must be a part of the value, and nothing else.
+    ///
+    /// Systems join appends in their own ways. So this counts letters and digits, and ignores order and separators.
+    fn compare_appends(
+        &self,
+        name: &str,
+        appends: &[Confirmed],
+        first: Option<&str>,
+        found: &str,
+        place: &str,
+    ) -> Judged {
         let end = |written: &Written| if written.unknown > 0 { u64::MAX } else { written.confirmed.unwrap_or(0) };
         let replaced_until = self.values.values().map(end).max().unwrap_or(0);
-        let is_lost = |append: &&Confirmed| append.began > replaced_until && !found.contains(&append.value);
-        let Some(lost) = appends.iter().find(is_lost) else { return Ok(()) };
-        let (name, value) = (quoted(name), quoted(&lost.value));
-        let detail = format!("{place}, {name} lacks {value}, although its append was confirmed");
-        Err(Violation::new("lost-write", detail).against(lost.ended, "this was confirmed"))
+        let (name, mut left) = (quoted(name), letters([found]));
+        for append in appends.iter().filter(|append| append.began > replaced_until) {
+            if !found.contains(&append.value) || !take(&mut left, &append.value) {
+                let detail = format!(
+                    "{place}, {name} lacks an append that was confirmed, at or before {}",
+                    quoted(&append.value)
+                );
+                return Err(Violation::new("lost-write", detail).against(append.ended, "this was confirmed"));
+            }
+        }
+        let given = self.possible_appends.iter().chain(self.values.keys()).map(String::as_str);
+        if first.is_some() && !take(&mut letters(given.chain(first)), found) {
+            return Err(Violation::new(INVENTED, format!("{place}, {name} has more than the clients have appended")));
+        }
+        Ok(())
     }
+}
+
+/// How often some texts have each letter and digit.
+fn letters<'a>(texts: impl IntoIterator<Item = &'a str>) -> BTreeMap<char, u64> {
+    let mut counts = BTreeMap::new();
+    texts.into_iter().flat_map(str::chars).for_each(|c| *counts.entry(c).or_default() += 1);
+    counts
+}
+
+/// Takes the letters and digits of a text from such counts. Returns false if some are missing.
+fn take(counts: &mut BTreeMap<char, u64>, text: &str) -> bool {
+    let take = |c| counts.get_mut(&c).filter(|count| **count > 0).map(|count| *count -= 1).is_some();
+    text.chars().filter(|c| c.is_alphanumeric()).all(take)
 }
 
 /// A key or a value as a command gets or prints it: the number 1 and the text `1` are the same.
@@ -308,6 +363,10 @@ mod tests {
             ("a1=x ok1 a2=y info2 a3=z ok3", "xz", None),
             ("a1=x ok1 a2=y ok2", "x", Some("lost-write")),
             ("a1=x ok1 w2=b ok2", "b", None),
+            ("a1=1 ok1 a2=10 ok2", "[1,10]", None),
+            ("a1=1 ok1 a2=10 ok2", "10", Some("lost-write")),
+            ("a1=x ok1", "xx", Some("invented")),
+            ("a1=x ok1 a2=y fail2", "xy", Some("invented")),
             ("w1=a ok1 r2 ok2 w3=b ok3", "b", Some("read: lost-write")),
             ("w1=a r2 ok1 ok2", "a", None),
             ("r1 ok1=a", "", Some("read: invented")),

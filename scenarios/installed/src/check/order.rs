@@ -6,6 +6,7 @@ use harness::{
     Event,
     check::{Check, Judged, Violation},
     event::{Body, Header, NodeId},
+    system::State,
 };
 use histories::{
     Explainer, Value,
@@ -15,21 +16,24 @@ use histories::{
 
 use crate::{
     facts::{Answer, Fact, Function, Operation},
+    ledger::{self, Ledger},
     system::Installed,
 };
 
 /// The states that the search may try.
 const BUDGET: u64 = 5_000_000;
 
-/// Collects the operations as a history, and judges it at the end.
+/// Collects the operations, and judges them as a history at the end.
 ///
 /// A client may have several operations at a time, so each operation is a process of the history.
 #[derive(Default)]
 pub struct Order {
-    /// The lines of this history are the numbers of the events.
-    history: Builder,
+    /// The events of the clients, each with its number.
+    events: Vec<(u64, Operation)>,
     /// The client and the function of each process.
-    processes: BTreeMap<Value, (NodeId, history::Function)>,
+    processes: BTreeMap<Value, (NodeId, Function)>,
+    /// It knows the values of the set-up.
+    ledger: Ledger,
     /// The names of the machines and clients.
     nodes: Vec<String>,
     reached: u64,
@@ -41,30 +45,18 @@ impl Check<Installed> for Order {
     }
 
     fn on(&mut self, event: &Event<Installed>, (): &()) -> Judged {
-        let next = match &event.body {
-            Body::Client(Operation::Begins { number, function, key, value }) => {
-                let function = match function {
-                    Function::Read => history::Function::Read,
-                    Function::Write => history::Function::Write,
-                    Function::Cas => history::Function::CompareAndSet,
-                    Function::Append => history::Function::Append,
-                };
-                self.processes.insert(process(*number), (event.node, function));
-                history::Event::new(process(*number), Phase::Invoke, function, parse(value)?).with_key(parse(key)?)
+        State::on(&mut self.ledger, event);
+        match &event.body {
+            Body::Client(operation) => {
+                if let Operation::Begins { number, function, .. } = operation {
+                    self.processes.insert(process(*number), (event.node, *function));
+                }
+                self.events.push((event.seq, operation.clone()));
+                Ok(())
             }
-            Body::Client(Operation::Ends { number, answer, value }) => {
-                let Some((_, function)) = self.processes.get(&process(*number)) else { return Ok(()) };
-                let phase = match answer {
-                    Answer::Ok => Phase::Ok,
-                    Answer::Fail => Phase::Fail,
-                    Answer::Info => Phase::Info,
-                };
-                history::Event::new(process(*number), phase, *function, parse(value)?)
-            }
-            Body::Node(Fact::HistoryEnded {}) => return self.judge(),
-            _ => return Ok(()),
-        };
-        self.history.push(next, event.seq).map_err(unreadable)
+            Body::Node(Fact::HistoryEnded {}) => self.judge(),
+            _ => Ok(()),
+        }
     }
 
     fn reached(&self) -> u64 {
@@ -73,8 +65,44 @@ impl Check<Installed> for Order {
 }
 
 impl Order {
+    /// The writes of the set-up, then the operations. The lines of the history are the numbers of the events.
+    fn history(&self) -> Result<Builder, Box<Violation>> {
+        let mut history = Builder::default();
+        for (key, value) in self.ledger.first_values() {
+            for phase in [Phase::Invoke, Phase::Ok] {
+                let write =
+                    history::Event::new(Value::Nil, phase, history::Function::Write, Value::Text(value[..].into()));
+                history.push(write.with_key(Value::Text(key[..].into())), 0).map_err(unreadable)?;
+            }
+        }
+        // The spaces of an append are a part of the whole value.
+        let is_exact = self.processes.values().any(|(_, function)| *function == Function::Append);
+        for (seq, operation) in &self.events {
+            let (number, phase, value) = match operation {
+                Operation::Begins { number, value, .. } => (number, Phase::Invoke, value),
+                Operation::Ends { number, answer: Answer::Ok, value } => (number, Phase::Ok, value),
+                Operation::Ends { number, answer: Answer::Fail, value } => (number, Phase::Fail, value),
+                Operation::Ends { number, answer: Answer::Info, value } => (number, Phase::Info, value),
+            };
+            let Some((_, function)) = self.processes.get(&process(*number)) else { continue };
+            let value = if is_exact { parse(value)? } else { plain(&parse(value)?, *function) };
+            let function = match function {
+                Function::Read => history::Function::Read,
+                Function::Write => history::Function::Write,
+                Function::Cas => history::Function::CompareAndSet,
+                Function::Append => history::Function::Append,
+            };
+            let mut event = history::Event::new(process(*number), phase, function, value);
+            if let Operation::Begins { key, .. } = operation {
+                event = event.with_key(parse(key)?);
+            }
+            history.push(event, *seq).map_err(unreadable)?;
+        }
+        Ok(history)
+    }
+
     fn judge(&mut self) -> Judged {
-        let history = std::mem::take(&mut self.history).finish().map_err(|(_, error)| unreadable(error))?;
+        let history = self.history()?.finish().map_err(|(_, error)| unreadable(error))?;
         let violation = match judge(&history, &Settings { budget: BUDGET, initial: None }) {
             Verdict::Nothing => return Ok(()),
             Verdict::Undecided(_) => {
@@ -83,9 +111,13 @@ impl Order {
             Verdict::Linearizable => None,
             Verdict::Violation(violation) => Some(violation),
         };
-        self.reached += history.operations.len() as u64;
+        self.reached += self.processes.len() as u64;
         let Some(violation) = violation else { return Ok(()) };
-        let client = |process: &Value| self.nodes[usize::from(self.processes[process].0)].clone();
+        let client = |process: &Value| {
+            self.processes
+                .get(process)
+                .map_or("the set-up".to_owned(), |(node, _)| self.nodes[usize::from(*node)].clone())
+        };
         let explainer = Explainer::with_clients(&history, client);
         let order = violation.order.iter().map(|position| explainer.operation(*position)).collect();
         let (answer, _) = history.operations[violation.operation].ended.expect("a violation is an answer");
@@ -99,8 +131,17 @@ fn process(operation: u64) -> Value {
 }
 
 /// A key or value as the client has printed it.
-fn parse(json: &str) -> Result<Value, Box<Violation>> {
+fn parse<T: serde::de::DeserializeOwned>(json: &str) -> Result<T, Box<Violation>> {
     serde_json::from_str(json).map_err(unreadable)
+}
+
+/// A value in the form in which the ledger compares it.
+fn plain(value: &serde_json::Value, function: Function) -> Value {
+    if let Some(pair) = value.as_array().filter(|_| function == Function::Cas) {
+        return Value::List(pair.iter().map(|value| plain(value, Function::Write)).collect());
+    }
+    let text = ledger::plain(&ledger::text(value));
+    if text.is_empty() { Value::Nil } else { Value::Text(text.into()) }
 }
 
 fn unreadable(error: impl std::fmt::Display) -> Box<Violation> {
@@ -136,7 +177,7 @@ mod tests {
             judged(&[(2, Function::Write, "7", Answer::Ok, "7"), (1, Function::Read, "null", Answer::Ok, "null")]);
         let [violation] = checks.violations() else { panic!("{:?}", checks.violations()) };
         assert_eq!(violation.detail, "client-1 reads nil on key \"k1\", which no order of the operations explains");
-        assert_eq!(violation.order, ["client-2 writes 7 on key \"k1\""]);
+        assert_eq!(violation.order, ["client-2 writes \"7\" on key \"k1\""]);
         assert_eq!(violation.contradicts[0].seq, 4);
     }
 

@@ -1,7 +1,7 @@
 //! The commands of a system file as programs, with the variables that they get.
 
 use harness::{Plan, plan::Nanos};
-use machine::{HERE, Program};
+use machine::{DISK, HERE, Program};
 
 use super::workload::Workload;
 use crate::{
@@ -24,7 +24,9 @@ type Variables = Vec<(String, String)>;
 
 /// A command of a machine with a program.
 pub fn of_node(system: &Description, settings: &Settings, node: usize, text: &str) -> Program {
-    let environment = variables(system, &settings.nodes[node].login, [("NODE", system.nodes[node].name.clone())]);
+    // Python would keep its log in a buffer, where no alarm is seen.
+    let own = [("NODE", system.nodes[node].name.clone()), ("PYTHONUNBUFFERED", "1".to_owned())];
+    let environment = variables(system, &settings.nodes[node].login, own);
     Program { environment, ..Program::shell(text, "") }
 }
 
@@ -69,6 +71,7 @@ fn commands(client: &Client) -> Vec<(Kind, String)> {
 fn client_variables(plan: &Plan<Installed>, settings: &Settings, number: usize) -> Variables {
     let (system, seconds) = (&plan.setup, |time: Nanos| time.duration().as_secs_f64().to_string());
     let own = [
+        ("NODE", system.nodes[settings.holders()[0]].name.clone()),
         ("CLIENT", number.to_string()),
         ("SEED", plan.seed.to_string()),
         ("SECONDS_TO_RUN", seconds(system.limits.time)),
@@ -104,7 +107,8 @@ fn expand(text: &str, all: &Variables) -> String {
     for part in parts {
         let end = part.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(part.len());
         let (name, rest) = part.strip_prefix('{').and_then(|part| part.split_once('}')).unwrap_or(part.split_at(end));
-        expanded.extend(value(all, name).map_or(["$", part], |value| [value, rest]));
+        expanded
+            .extend(value(all, name).or((name == "HOME").then_some(DISK)).map_or(["$", part], |value| [value, rest]));
     }
     expanded
 }

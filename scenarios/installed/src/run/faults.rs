@@ -46,6 +46,7 @@ impl World<'_> {
         if self.phase != Phase::Work {
             return Ok(());
         }
+        self.note_missed_faults();
         let step = &self.plan.steps[position];
         let now_ns = self.cluster.now_ns();
         self.recorder.step_done(position, &step.action, now_ns);

@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs::{self, File},
     io::{Read as _, Seek as _},
-    os::unix::fs::MetadataExt as _,
+    os::unix::fs::{FileExt as _, MetadataExt as _},
     path::{Path, PathBuf},
 };
 
@@ -31,8 +31,26 @@ pub struct Logs {
 
 struct Followed {
     file: File,
-    /// The unfinished line.
-    rest: Vec<u8>,
+    /// All that was read, and the length of its finished lines.
+    seen: Vec<u8>,
+    taken: usize,
+}
+
+impl Followed {
+    /// Reads new bytes, until it has `most`. A program may have begun its log anew. A file that cannot be read has none.
+    fn read(&mut self, most: u64) {
+        const COMPARED: usize = 4096;
+        let length = self.seen.len().min(COMPARED);
+        let is_same = |at: usize| {
+            let mut now = vec![0; length];
+            self.file.read_exact_at(&mut now, at as u64).is_ok() && now == self.seen[at..at + length]
+        };
+        if !(is_same(0) && is_same(self.seen.len() - length)) {
+            (self.seen, self.taken) = (Vec::new(), 0);
+            let _ = self.file.rewind();
+        }
+        let _ = (&self.file).take(most.saturating_sub(self.seen.len() as u64)).read_to_end(&mut self.seen);
+    }
 }
 
 impl World<'_> {
@@ -55,6 +73,11 @@ impl World<'_> {
         let site = format!("{}: {}", self.kind(host), last_words::cause(line));
         self.fact(host, Fact::Alarm { text: Text::from(&alarm[..]), line: Text::from(last_words::shown(near)), site });
         Ok(())
+    }
+
+    /// The machines with a program that have printed nothing.
+    pub fn quiet_nodes(&self) -> Vec<usize> {
+        (0..self.servers.len()).filter(|node| !self.logs.bytes.contains_key(node)).collect()
     }
 
     /// Ends the run if the logs are too large, together with the `unfinished` bytes of a machine.
@@ -83,17 +106,14 @@ impl World<'_> {
     pub fn read_log_files(&mut self, node: usize, is_end: bool) -> Result<(), Stop> {
         self.open_log_files(node);
         let mut lines = Vec::new();
-        for Followed { file, rest } in self.logs.files.range_mut((node, 0)..(node + 1, 0)).map(|(_, file)| file) {
-            // A program may empty its log. A file that cannot be read has no new lines.
-            if file.stream_position().is_ok_and(|at| file.metadata().is_ok_and(|now| now.len() < at)) {
-                let _ = file.rewind();
-            }
-            let room = (self.settings.log_space.0 + 1).saturating_sub(rest.len() as u64);
-            let is_full = file.take(room).read_to_end(rest).is_ok_and(|bytes| bytes as u64 == room);
-            let whole = rest.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
-            let end = if is_end || is_full { rest.len() } else { whole };
-            lines.extend(String::from_utf8_lossy(&rest[..end]).lines().map(str::to_owned));
-            rest.drain(..end);
+        let most = self.settings.log_space.0.saturating_add(1);
+        for (_, log) in self.logs.files.range_mut((node, 0)..(node + 1, 0)) {
+            log.read(most);
+            let new = &log.seen[log.taken..];
+            let whole = new.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
+            let end = if is_end || log.seen.len() as u64 == most { new.len() } else { whole };
+            lines.extend(String::from_utf8_lossy(&new[..end]).lines().map(str::to_owned));
+            log.taken += end;
         }
         let now_ns = self.cluster.now_ns();
         lines.iter().try_for_each(|line| self.log_line(node, line, now_ns))
@@ -104,13 +124,14 @@ impl World<'_> {
         self.logs.files.retain(|(known, _), _| *known != node);
         self.open_log_files(node);
         for (_, followed) in self.logs.files.range_mut((node, 0)..(node + 1, 0)) {
-            let _ = followed.file.seek(std::io::SeekFrom::End(0));
+            followed.read(self.settings.log_space.0);
+            followed.taken = followed.seen.len();
         }
     }
 
     fn open_log_files(&mut self, node: usize) {
         for pattern in &self.settings.nodes[node].logs {
-            let real = self.cluster.real_path(node as HostId, Path::new(pattern));
+            let real = self.cluster.real_path(node as HostId, Path::new(pattern.trim_start_matches("~/")));
             for path in real.map(|pattern| matching(&pattern)).unwrap_or_default() {
                 let Some(inode) = path.metadata().ok().filter(fs::Metadata::is_file).map(|file| file.ino()) else {
                     continue;
@@ -119,7 +140,7 @@ impl World<'_> {
                 if !self.logs.files.contains_key(&(node, inode))
                     && let Ok(file) = File::open(path)
                 {
-                    self.logs.files.insert((node, inode), Followed { file, rest: Vec::new() });
+                    self.logs.files.insert((node, inode), Followed { file, seen: Vec::new(), taken: 0 });
                 }
             }
         }

@@ -114,7 +114,8 @@ impl World<'_> {
         self.clients.operations = number;
         let counts = self.clients.counts.entry(function).or_default();
         (counts.begun, counts.calm) = (counts.begun + 1, counts.calm + u64::from(is_calm));
-        let (key, value) = (json(event.key, Function::Read), json(event.value.unwrap_or_default(), function));
+        let (key, value) =
+            (json(event.key, Function::Read, line), json(event.value.unwrap_or_default(), function, line));
         self.client_event(client, at_ns, Operation::Begins { number, function, key, value });
         Ok(())
     }
@@ -160,7 +161,7 @@ impl World<'_> {
         counts.failed += u64::from(answer == Answer::Fail);
         counts.calm_succeeded += u64::from(has_worked && open.is_calm);
         counts.error = error.or(counts.error.take());
-        self.client_event(client, at_ns, Operation::Ends { number, answer, value: json(value, open.function) });
+        self.client_event(client, at_ns, Operation::Ends { number, answer, value: json(value, open.function, line) });
         Ok(())
     }
 
@@ -174,9 +175,9 @@ impl World<'_> {
 
 /// Whether a line that is no event was meant as one. It may have begun in the middle of another line.
 fn is_meant_as_event(line: &str) -> bool {
-    let has_kind = || ["invoke", "ok", "fail", "info"].iter().any(|kind| line.contains(&format!("\"{kind}\"")));
-    line.contains("\"type\"") && (line.starts_with('{') || line.contains("\"f\"") && has_kind())
-        || line.contains("'type': 'invoke'")
+    let line = line.to_lowercase().replace('\'', "\"");
+    let has = |word: &&str| line.contains(&format!("\"{word}\""));
+    has(&"type") && ["invoke", "f"].iter().any(has)
 }
 
 fn wrong_line<T>(line: &str, problem: &str) -> Result<T, Stop> {
@@ -184,8 +185,13 @@ fn wrong_line<T>(line: &str, problem: &str) -> Result<T, Stop> {
 }
 
 /// A key or a value as JSON. Numbers become texts, because most systems return them so.
-fn json(value: Value, function: Function) -> String {
-    let text = |value: Value| if value.is_number() { Value::from(value.to_string()) } else { value };
+fn json(value: Value, function: Function, line: &str) -> String {
+    let text = |value: Value| {
+        // Long numbers lose digits when they are parsed, so they come from the line.
+        let mut numbers = line.split(|c: char| !c.is_ascii_digit() && !"+-.eE".contains(c));
+        let digits = || numbers.find(|digits| digits.parse::<Value>().is_ok_and(|number| number == value));
+        value.is_number().then(digits).flatten().map_or_else(|| value.clone(), Value::from)
+    };
     match (value, function) {
         (Value::Array(pair), Function::Cas) => Value::from_iter(pair.into_iter().map(text)),
         (value, Function::Append) => value,

@@ -46,6 +46,15 @@ impl World<'_> {
         Ok(())
     }
 
+    /// A step takes effect. A client that judges by itself may have given its verdict before the first one.
+    pub fn note_missed_faults(&mut self) {
+        let (clients, is_first) = (&self.clients, !std::mem::replace(&mut self.has_stepped, true));
+        let is_over = !clients.all.is_empty() && clients.all.iter().all(|client| client.is_gone());
+        if is_first && is_over && clients.operations == 0 && self.system.client.verify.is_none() {
+            self.gaps.push("the effects of faults: the client ended before the first one; add `verify`".to_owned());
+        }
+    }
+
     fn has_writes(&self) -> bool {
         self.clients.counts.iter().any(|(function, counts)| *function != Function::Read && counts.succeeded > 0)
     }
@@ -71,9 +80,27 @@ impl World<'_> {
                 file.command.is_some() && (file.write.is_some() || file.remove.is_some()),
                 "`write` and `remove` of the file: `command` replaces them",
             ),
+            (
+                self.clients.counts.contains_key(&Function::Append) && !file.is_linearizable,
+                "the order of appends, and their keys during the run: `linearizable = true` judges that",
+            ),
+            (
+                has_operations && self.recorder.with_state(|ledger| ledger.first().is_none()),
+                "whether the first value that a read finds is one of `setup`: `dump` shows these",
+            ),
+            (
+                self.has_writes() && !self.clients.all.iter().any(|client| client.has(Kind::Write)),
+                "whether the write at the end stays: the program makes it, and it is not read",
+            ),
             (self.plan.steps.is_empty(), "faults: the plan has none"),
         ];
         self.gaps.extend(gaps.into_iter().filter(|(applies, _)| *applies).map(|(_, gap)| gap.to_owned()));
+        for node in self.quiet_nodes().into_iter().filter(|_| !self.system.alarms.is_empty()) {
+            self.gaps.push(format!(
+                "alarms of `{}`: it printed nothing; let it flush its output, or set `logs`",
+                self.name(node)
+            ));
+        }
     }
 
     /// The counts for the [summary](crate::summary) of runs.

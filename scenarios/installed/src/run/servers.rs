@@ -23,8 +23,8 @@ use crate::{
 /// A program that does not stop within this time is killed.
 const STOP_MAX: Nanos = Nanos::secs(30);
 
-/// The time that the other processes get to stop, once the first one has. That one may be just a shell.
-const REST_MAX: Nanos = Nanos::secs(5);
+/// The kernel chooses ports from this one on.
+const FIRST_CHOSEN_PORT: u16 = 32768;
 
 /// An end within this time after an error of the disk is its effect. The program starts again after the same time.
 const EFFECT: Nanos = Nanos::secs(1);
@@ -54,7 +54,7 @@ pub struct Server {
     is_upgraded: bool,
     /// The number of starts.
     pub starts: u32,
-    /// The ports on which it listened when it was ready for the first time.
+    /// The ports on which it has listened before its first fault.
     pub ports: Vec<u16>,
     /// The end of the log of the present start.
     pub words: LastWords,
@@ -64,11 +64,20 @@ pub struct Server {
     pub started_ns: u64,
     /// How long it stays down after it has stopped, if it was asked to stop.
     stopping: Option<Nanos>,
+    /// Whether its first process may end while the program goes on.
+    is_daemon: bool,
     /// The status of the first process, if others go on without it.
     status: Option<ExitStatus>,
 }
 
 impl Server {
+    /// One of its ports that is not among these. Ports that the kernel chooses differ from start to start.
+    pub fn missing_port(&self, listens: &[u16]) -> Option<u16> {
+        let chosen = |ports: &[u16]| ports.iter().filter(|port| **port >= FIRST_CHOSEN_PORT).count();
+        let has_others = chosen(listens) >= chosen(&self.ports);
+        self.ports.iter().copied().find(|port| !(listens.contains(port) || *port >= FIRST_CHOSEN_PORT && has_others))
+    }
+
     /// Whether only processes run whose end causes no event.
     pub fn is_in_background(&self) -> bool {
         self.status.is_some()
@@ -106,6 +115,7 @@ impl World<'_> {
         if self.servers[node].program.is_none() || self.servers[node].is_stopping() {
             return false;
         }
+        self.note_ports(node);
         self.servers[node].stopping = Some(down);
         self.cluster.signal(node as HostId, libc::SIGTERM);
         self.at(STOP_MAX, Task::Kill(node, self.servers[node].starts));
@@ -114,12 +124,20 @@ impl World<'_> {
 
     /// Kills all processes of a machine. Returns the time for which it was to stay down, if it was asked to stop.
     pub fn kill(&mut self, node: usize, cause: Exit) -> Option<Nanos> {
+        self.note_ports(node);
         // The rest of a program would keep its ports and files.
         self.cluster.kill(node as HostId);
         self.happened(node, SimulatorEvent::ProcessExited { cause });
         let server = &mut self.servers[node];
         (server.program, server.status) = (None, None);
         server.stopping.take()
+    }
+
+    /// Notes the ports of a program, unless it had some before. It may have opened them long after its start.
+    pub fn note_ports(&mut self, node: usize) {
+        if self.servers[node].ports.is_empty() {
+            self.servers[node].ports = self.cluster.listens(node as HostId);
+        }
     }
 
     /// The time to stop is over, for the start with this number.
@@ -134,14 +152,15 @@ impl World<'_> {
     /// The first process of a machine's program has ended, and no step has killed it.
     pub fn ended(&mut self, node: usize, status: ExitStatus) -> Result<(), Stop> {
         let server = &mut self.servers[node];
-        if server.is_stopping() {
-            server.status = Some(status);
-            self.at(REST_MAX, Task::Kill(node, self.servers[node].starts));
-        } else if status.success() {
-            server.status = Some(status);
-        } else {
+        // A daemon goes to the background at each start. Another program has ended, whatever helpers it leaves.
+        server.is_daemon |= !server.is_stopping() && (self.phase == Phase::Start || server.is_upgraded);
+        let is_serving =
+            !server.ports.is_empty() && server.missing_port(&self.cluster.listens(node as HostId)).is_none();
+        // The first process of a program that stops may be just a shell.
+        if !server.is_stopping() && !(status.success() && (server.is_daemon || is_serving)) {
             return self.exited(node, status);
         }
+        server.status = Some(status);
         self.watch_background()
     }
 

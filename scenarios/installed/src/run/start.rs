@@ -45,7 +45,7 @@ impl World<'_> {
         self.pause(QUIET_START)?;
         for node in 0..self.servers.len() {
             self.check_start(node, until_ns)?;
-            self.servers[node].ports = self.cluster.listens(node as HostId);
+            self.note_ports(node);
             self.fact(node, Fact::Ready {});
         }
         self.phase = Phase::Trial;
@@ -59,7 +59,17 @@ impl World<'_> {
         let program = of_client(self.plan, &self.settings, setup, 0);
         match self.ask(self.servers.len(), &program, SETUP_MAX)? {
             Ok(_) => Ok(()),
-            Err(why) => Self::fail("client-setup", format!("`setup` of the client fails: {why}")),
+            Err(why) => {
+                let is_unsure =
+                    |node: &usize| self.system.nodes[*node].ready.is_none() && self.servers[*node].ports.is_empty();
+                let hint = (0..self.servers.len()).find(is_unsure).map(|node| {
+                    format!(
+                        "; `{}` listened on no port when it counted as ready; give it the key `ready`",
+                        self.name(node)
+                    )
+                });
+                Self::fail("client-setup", format!("`setup` of the client fails: {why}{}", hint.unwrap_or_default()))
+            }
         }
     }
 
@@ -120,7 +130,7 @@ impl World<'_> {
     /// Whether a program can be used now.
     fn is_ready(&mut self, node: usize) -> Result<Reply<()>, Stop> {
         let (server, listens) = (&self.servers[node], self.cluster.listens(node as HostId));
-        let missing = server.ports.iter().find(|port| !listens.contains(port));
+        let missing = server.missing_port(&listens);
         Ok(match (&self.system.nodes[node].ready, missing) {
             _ if server.program.is_none() => Err("the program has ended".to_owned()),
             (Some(ready), _) => {

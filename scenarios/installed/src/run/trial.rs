@@ -160,7 +160,8 @@ impl World<'_> {
             let known = ledger.keys();
             found.keys().any(|key| !known.contains(&key[..]))
         });
-        if output.contains(value) && (is_wrong || found.get(key).is_none_or(|found| found != value)) {
+        let has_key_alone = output.lines().any(|line| line.trim() == key);
+        if has_key_alone || output.contains(value) && (is_wrong || found.get(key).is_none_or(|found| found != value)) {
             let remedy = r#"it must print only lines `KEY VALUE`, or `{"key": …, "value": …}`, with the keys as `write` got them"#;
             let (key, value, output) = (quoted(key), quoted(value), shown(&quoted(output.trim())));
             return Self::fail(

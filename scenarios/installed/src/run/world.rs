@@ -89,6 +89,8 @@ pub struct World<'a> {
     pub began_ns: u64,
     /// Things that the run could not judge, for its summary.
     pub gaps: Vec<String>,
+    /// Whether a step has taken effect.
+    pub has_stepped: bool,
     options: RunOptions,
     seen: Arc<Seen>,
     agenda: BTreeMap<(u64, u64), Task>,
@@ -122,6 +124,7 @@ impl<'a> World<'a> {
             phase: Phase::Start,
             began_ns: 0,
             gaps: Vec::new(),
+            has_stepped: false,
             options: options.clone(),
             seen,
             agenda: BTreeMap::new(),
@@ -246,7 +249,9 @@ impl<'a> World<'a> {
                 return Ok(());
             }
             let due_ns = self.agenda.first_key_value().map_or(until_ns, |((at_ns, _), _)| *at_ns);
-            let has_silent_work = self.phase != Phase::Work || self.servers.iter().any(Server::is_in_background);
+            let has_files = self.settings.nodes.iter().any(|node| !node.logs.is_empty());
+            let has_silent_work =
+                has_files || self.phase != Phase::Work || self.servers.iter().any(Server::is_in_background);
             let look_ns = self.after(if has_silent_work { LOOK } else { Nanos::secs(1) });
             self.cluster.go_on(due_ns.min(until_ns).min(look_ns))?;
             self.report_messages();

@@ -17,7 +17,7 @@ fn a_crash_counts_while_a_program_stops() {
     let folder = Folder::new("");
     for (handler, status, text) in [
         ("exit 143", 0, "pass"),
-        ("sleep 1; kill -SEGV $$", 1, "dies of SIGSEGV"),
+        ("sleep 20; kill -SEGV $$", 1, "dies of SIGSEGV"),
         ("echo panic: closed twice; exit 2", 1, "it panics while it stops: panic: closed twice"),
         ("", 0, "ignored SIGTERM"),
     ] {
@@ -45,6 +45,20 @@ fn the_end_of_a_daemon_counts() {
     let folder = Folder::new("");
     let system = script(&folder, "test -e started && exec sleep 100; touch started; (sleep 4; echo gone) &");
     folder.expect(&system, "{ at = '4s', do = 'kill', node = 'db' }", 1, "gone");
+}
+
+#[test]
+fn a_helper_does_not_hide_an_end() {
+    let folder = Folder::new("");
+    let system = script(&folder, "test -e started && exec sleep 100; touch started; sleep 100 & sleep 3; echo done");
+    folder.expect(&system, "{ at = '4s', do = 'kill', node = 'db' }", 1, "done");
+}
+
+#[test]
+fn a_port_that_opens_late_counts_after_a_restart() {
+    let folder = Folder::new("");
+    let system = script(&folder, "test -e log && exec sleep 100; sleep 3; exec /here/keeper serve log");
+    folder.expect(&system, "{ at = '4s', do = 'kill', node = 'db' }", 1, "does not listen on port 7000");
 }
 
 #[test]
@@ -81,6 +95,8 @@ fn alarms_see_log_files_and_unfinished_lines() {
             "bad page",
         ),
         ("exec 3> /tmp/a; sleep 2.5; mv /tmp/a /tmp/b; touch /tmp/a; echo bad page >&3", "['/tmp/a']", 1, "bad page"),
+        ("(test -e old && echo bad page; echo ready at last) > a; touch old; sync", "['~/a']", 1, "bad page"),
+        ("true", "[]", 0, "not judged: alarms of `db`"),
         ("true", "['none.log']", 3, "never had the file `none.log`"),
     ] {
         let system =

@@ -106,6 +106,19 @@ fn data_of_the_setup_must_stay() {
 }
 
 #[test]
+fn a_setup_does_not_excuse_a_value_that_appears_later() {
+    let folder = Folder::new("");
+    let say = r#"printf '{"type":"%s","f":"read","key":"a","value":"%s"}\n'"#;
+    folder.write(
+        "reads.sh",
+        &format!("for _ in 1 2 3; do {say} invoke; v=$(./keeper get db a) && {say} ok $v; sleep 1; done"),
+    );
+    let system = "[node.db]\ncommand = '/here/keeper serve log --invents'\nsetup = 'true'\n\
+                  [client]\ncommand = 'sh reads.sh'\n[run]\ntime = '3s'\n";
+    folder.expect(system, "{ at = '0s', do = 'kill', node = 'db', down = '1ms' }", 1, "which no client has written");
+}
+
+#[test]
 fn shards_hold_the_data_together() {
     let folder = Folder::new("");
     folder.write("set.sh", "case $KEY in *[02468]) to=db-1 ;; *) to=db-2 ;; esac; ./keeper set $to $KEY $VALUE");
@@ -145,6 +158,7 @@ fn the_summary_says_what_was_not_judged() {
     folder.expect(SERVER, CLOCK, 0, "not judged: the data: the system file has no client");
     let system = format!("{SERVER}[client]\ncommand = './keeper get db a'\n[run]\ntime = '1s'");
     folder.expect(&system, CLOCK, 0, "not judged: the data: the client prints no operations");
+    folder.expect(&system, CLOCK, 0, "not judged: the effects of faults");
     let system = format!(
         "{SERVER}[node.other]\ncommand = 'sleep 100'\n[client]\nwrite = './keeper set db $KEY $VALUE'\n\
          read = './keeper get db $KEY'\n[run]\ntime = '1s'"

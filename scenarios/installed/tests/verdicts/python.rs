@@ -63,6 +63,16 @@ fn a_client_that_never_connects_again_does_not_blame_the_system() {
 }
 
 #[test]
+fn a_server_shows_its_log_and_may_have_a_port_that_the_kernel_chooses() {
+    let folder = Folder::new("");
+    let listens = "all = [socket.create_server(('', 0)) for _ in os.listdir('/run')][-1:]";
+    folder.write("server.py", &format!("import os, socket, time\n{listens}\nprint('started')\ntime.sleep(100)"));
+    let system = "[node.db]\ncommand = 'mktemp -p /run; python3 /here/server.py'\n[run]\ntime = '1s'\n";
+    folder.expect(system, KILL, 0, "`comes-back` judged");
+    folder.expect(&format!("{system}alarms = ['started']"), KILL, 1, "a line with `started`");
+}
+
+#[test]
 fn modules_and_virtual_environments_are_there() {
     let folder = Folder::new("");
     let made = Command::new("/usr/bin/python3")

@@ -33,6 +33,8 @@ fn a_client_that_cannot_work_gives_no_verdict() {
         (format!("{WRITE}\ndump = 'false'"), "`dump` fails for `db`"),
         (format!("{WRITE}\ndump = './keeper dump db | tr \" \" ='"), "it must print only lines `KEY VALUE`"),
         (format!("{WRITE}\n{READ}\nverify = 'sh verify.sh'"), "cannot open verify.sh"),
+        (format!("{WRITE}\ndump = './keeper dump db | cut -d \" \" -f 1'"), "it must print only lines `KEY VALUE`"),
+        (r#"command = "echo '{\"Type\":\"invoke\"}'""#.to_owned(), "missing field `type`"),
         ("command = 'true'".to_owned(), "never talked to a machine"),
         ("command = 'true'\ndump = './keeper dump db'".to_owned(), "never talked to a machine"),
         ("command = 'echo no config; exit 1'".to_owned(), "no config"),
@@ -85,6 +87,7 @@ fn keys_and_values_may_have_any_form() {
     for (key, value, stored_key, stored) in [
         ("7", "1", "7", "1"),
         ("null", "2.5", "", "2.5"),
+        ("1", "79228162514264337593543950335", "1", "79228162514264337593543950335"),
         ("\"user 1\"", "\"a \"", "user 1", "a "),
         ("\"k\"", "{\"a\": [1]}", "k", "{ \"a\": [ 1 ] }"),
     ] {
@@ -108,6 +111,20 @@ fn keys_and_values_may_have_any_form() {
     folder.expect(&system("read = './keeper get db 1; echo b'"), CLOCK, 0, "judged 1 value");
     folder.write("dump.sh", r#"./keeper dump db | sed 's/1 a/{"key": 1, "value": "a\\nb"}/'"#);
     folder.expect(&system("dump = 'sh dump.sh'"), CLOCK, 0, "judged 1 value");
+}
+
+#[test]
+fn values_of_the_setup_and_spaces_have_an_order() {
+    let setup = "setup = 'for key in k0 k1 k2 \"key 0\" \"key 1\"; do ./keeper set $NODE \"$key\" first; done'";
+    let spaced = "read = './keeper get db $KEY | sed \"s/^/ /\"'";
+    let client = format!("{setup}\n{WRITE}\n{spaced}\nkeys = 4\nevery = '50ms'\nlinearizable = true");
+    Folder::new("").expect(&format!("{SERVER}[client]\n{client}\n{RUN}"), CLOCK, 0, "`linearizable` judged");
+}
+
+#[test]
+fn errors_of_commands_are_no_alarms() {
+    let system = format!("{SERVER}[client]\n{WRITE}\n{READ}\nevery = '20ms'\n{RUN}alarms = ['refused']");
+    Folder::new("").expect(&system, "{ at = '0s', do = 'kill', node = 'db' }", 0, "`no-alarms` judged");
 }
 
 #[test]
