@@ -36,6 +36,7 @@ const PROGRAMS: &[Row] = &[
     ("errors", errors),
     ("bad-arguments", arguments::bad_arguments),
     ("write-flags", arguments::write_flags),
+    ("utimes", arguments::utimes),
     ("locks", locks),
     ("threads", threads),
     ("waits", waits),

@@ -227,7 +227,8 @@ calls! {
         __NR_chmod => files::chmod, Full;
         __NR_fchmod => files::fchmod, Full;
         __NR_fchmodat => files::fchmodat, Full;
-        __NR_utimensat => files::utimensat, Full;
+        __NR_utimensat => files::utimensat, Partly("the time of access is that of modification");
+        __NR_utimes => files::utimes, Partly("the time of access is that of modification");
         __NR_stat => stat::stat, Full;
         __NR_lstat => stat::lstat, Full;
         __NR_fstat => stat::fstat, Full, Fast;
@@ -284,7 +285,7 @@ calls! {
         __NR__sysctl __NR_chroot __NR_create_module __NR_get_kernel_syms __NR_query_module __NR_nfsservctl __NR_getpmsg
         __NR_putpmsg __NR_afs_syscall __NR_tuxcall __NR_security __NR_set_thread_area __NR_io_destroy __NR_io_getevents
         __NR_io_submit __NR_io_cancel __NR_get_thread_area __NR_epoll_ctl_old __NR_epoll_wait_old __NR_remap_file_pages
-        __NR_restart_syscall __NR_utimes __NR_vserver __NR_mq_unlink __NR_mq_timedsend __NR_mq_timedreceive
+        __NR_restart_syscall __NR_vserver __NR_mq_unlink __NR_mq_timedsend __NR_mq_timedreceive
         __NR_mq_notify __NR_mq_getsetattr __NR_kexec_load __NR_futimesat __NR_get_robust_list __NR_fanotify_mark
         __NR_open_by_handle_at __NR_process_vm_writev __NR_sched_getattr __NR_seccomp __NR_kexec_file_load
         __NR_pkey_mprotect __NR_pkey_free __NR_io_pgetevents __NR_io_uring_enter __NR_io_uring_register __NR_open_tree

@@ -1,9 +1,16 @@
-//! Flags of calls, and arguments that are wrong.
+//! Calls that the programs make by their numbers: rare ones, flags, and arguments that are wrong.
 
 use std::{
     fs::{self, File},
     io::{self, Seek as _},
-    os::{fd::AsRawFd as _, unix::net::UnixStream},
+    os::{
+        fd::AsRawFd as _,
+        unix::{
+            fs::{MetadataExt as _, symlink},
+            net::UnixStream,
+        },
+    },
+    time::Duration,
 };
 
 use super::c::{checked, show};
@@ -57,5 +64,24 @@ pub fn write_flags() -> io::Result<()> {
         );
     }
     println!("{} up to {}", fs::read_to_string("flags")?, file.stream_position()?);
+    Ok(())
+}
+
+pub fn utimes() -> io::Result<()> {
+    let made = File::create("file")?.metadata()?.modified()?;
+    symlink("file", "link")?;
+    let set = |name: &str, path: &std::ffi::CStr, times: usize| {
+        call(name, libc::SYS_utimes, [path.as_ptr() as usize, times, 0, 0, 0, 0]);
+        fs::metadata("file")
+    };
+    for (path, times) in
+        [(c"file", [1i64, 2, 3, 4]), (c"link", [5, 6, 7, 8]), (c"file", [0, 0, 9, 1_000_000]), (c"none", [0; 4])]
+    {
+        let file = set(&format!("{path:?} {times:?}"), path, times.as_ptr() as usize)?;
+        println!("{} s {} ns", file.mtime(), file.mtime_nsec());
+    }
+    set("times without memory", c"file", NOWHERE)?;
+    let since = set("the present time", c"file", 0)?.modified()?.duration_since(made);
+    println!("{}", since.is_ok_and(|since| since < Duration::from_secs(86_400)));
     Ok(())
 }
