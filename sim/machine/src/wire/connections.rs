@@ -67,6 +67,20 @@ impl Wire {
         Ok(())
     }
 
+    /// The answer of the server's end `slot` has arrived. Ends the connection if the client has closed its socket.
+    pub(super) fn end_if_abandoned(&mut self, slot: u32, memory: &mut Memory) {
+        let client = self.end(slot).and_then(|end| end.other);
+        let Some(client) = client.filter(|client| self.end(*client).is_some_and(|end| end.is_closed)) else { return };
+        let (now_ns, socket) = (memory.kernel().schedule.now_ns, memory.net().sockets[client as usize]);
+        if socket.other_host() == Some(socket.host) && !socket.resets_at_end() {
+            // Within one host, Linux has made the connection before `connect` returns.
+            self.post(client, now_ns, Parcel::End, memory);
+        } else {
+            self.write_down(&socket, [now_ns; 2], MessageEnd::Reset, 0, &[]);
+            self.break_off(slot, libc::ECONNRESET, memory);
+        }
+    }
+
     /// Finds the sockets that programs closed.
     pub(super) fn find_ends(&mut self, memory: &mut Memory) {
         let now_ns = memory.kernel().schedule.now_ns;
@@ -76,7 +90,8 @@ impl Wire {
             let Some(end) = self.end(slot) else { continue };
             end.is_closed |= events.contains(EventFlags::HUP);
             let (is_closed, other) = (end.is_closed, end.other);
-            if !std::mem::replace(&mut end.has_ended, true) && other.is_some() {
+            // A socket that still connects sends nothing: see `end_if_abandoned`.
+            if !std::mem::replace(&mut end.has_ended, true) && other.is_some() && socket.state != State::Connecting {
                 let is_first = other.and_then(|other| self.end(other)).is_some_and(|other| !other.has_ended);
                 let is_reset = events.contains(EventFlags::ERR) || is_closed && socket.resets_at_end();
                 if is_first && !is_reset {

@@ -200,6 +200,10 @@ impl Wire {
         let socket = &memory.net().sockets[slot as usize];
         let to = socket.other_host().filter(|to| *to < self.hosts && !self.down.contains(to));
         let connects = matches!(parcel, Parcel::Connect);
+        if connects && to != Some(socket.host) && self.end(slot).is_some_and(|end| end.is_closed) {
+            // Nobody completes the handshake, so the server never sees the request.
+            return Ok(Next::GoesOn);
+        }
         if !matches!(parcel, Parcel::Refuse) && self.is_lost(slot, to, &parcel, socket.host, now_ns) {
             let socket = *socket;
             self.write_down(&socket, times, MessageEnd::Dropped, parcel.bytes(), &[]);
@@ -222,7 +226,10 @@ impl Wire {
                 self.break_off(slot, libc::ECONNRESET, memory);
                 return Ok(Next::Waits);
             }
-            Parcel::Welcome => self.welcome(other, memory)?,
+            Parcel::Welcome => {
+                self.welcome(other, memory)?;
+                self.end_if_abandoned(slot, memory);
+            }
             Parcel::Bytes(count) => return self.carry_bytes(slot, times, count, memory),
             Parcel::Letter(bytes) => {
                 let mailed = &mut memory.net().sockets[slot as usize].mailed;

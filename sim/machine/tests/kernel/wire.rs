@@ -1,5 +1,6 @@
 //! The links of a cluster: cuts, loss, slow links, resets, clocks and the log.
 
+mod abandoned;
 mod timeouts;
 
 use std::{
@@ -30,8 +31,12 @@ const CHECKS: &[Row] = &[
 /// The seeds of each check.
 const SEEDS: u64 = 3;
 
+fn checks() -> impl Iterator<Item = &'static Row> {
+    CHECKS.iter().chain(abandoned::CHECKS).chain(timeouts::CHECKS)
+}
+
 pub fn names() -> impl Iterator<Item = &'static str> {
-    CHECKS.iter().chain(timeouts::CHECKS).map(|(name, _)| *name)
+    checks().map(|(name, _)| *name)
 }
 
 /// Runs a check with several seeds, twice each. Returns the problem, if there is one.
@@ -54,7 +59,7 @@ pub fn check(name: &str) -> Option<String> {
 
 /// Runs a check in an isolated process. The answer is the hash of the trace.
 pub fn control(seed: u64, name: &str) -> bool {
-    let Some((_, check)) = CHECKS.iter().chain(timeouts::CHECKS).find(|(known, _)| *known == name) else {
+    let Some((_, check)) = checks().find(|(known, _)| *known == name) else {
         return false;
     };
     let mut stage = Stage::new(seed);
@@ -78,7 +83,9 @@ const PROGRAMS: &[Program] = &[
 ];
 
 pub fn run(name: &str) -> bool {
-    let Some((_, program)) = PROGRAMS.iter().chain(timeouts::PROGRAMS).find(|(known, _)| *known == name) else {
+    let Some((_, program)) =
+        PROGRAMS.iter().chain(abandoned::PROGRAMS).chain(timeouts::PROGRAMS).find(|(known, _)| *known == name)
+    else {
         return false;
     };
     if let Err(error) = program() {
