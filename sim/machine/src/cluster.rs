@@ -35,6 +35,7 @@ use crate::{
         schedule::{HARNESS, State},
         trace, user,
     },
+    output::Decoder,
     record::{self, Operation},
 };
 
@@ -86,7 +87,7 @@ pub struct Event {
 /// An event of a program.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Happened {
-    /// It printed a text, which may be a part of a line.
+    /// It printed a text, which may be a part of a line, but has whole characters.
     Printed(String),
     /// The same on standard error.
     Complained(String),
@@ -130,6 +131,7 @@ pub struct Cluster {
     owners: BTreeMap<u32, ProgramId>,
     /// All events since the last call of [`Cluster::take_events`].
     events: Vec<Event>,
+    decoder: Decoder,
 }
 
 impl Cluster {
@@ -166,6 +168,7 @@ impl Cluster {
             programs: Vec::new(),
             owners: BTreeMap::new(),
             events: Vec::new(),
+            decoder: Decoder::default(),
         })
     }
 
@@ -352,6 +355,12 @@ impl Cluster {
             let ended = |running: &Running| running.pid == pid && !running.has_ended;
             if let Some((program, running)) = self.programs.iter_mut().enumerate().find(|(_, running)| ended(running)) {
                 running.has_ended = true;
+                // A process that lives on may still complete a character.
+                if self.processes(program).is_empty() {
+                    for descriptor in self.decoder.end(program) {
+                        self.print(at_ns, program, descriptor, char::REPLACEMENT_CHARACTER.into());
+                    }
+                }
                 self.events.push(Event { at_ns, program, what: Happened::Ended(status) });
             }
         }
@@ -374,16 +383,16 @@ impl Cluster {
 
     /// Sorts the record: output belongs to programs, and operations to disks.
     fn read_record(&mut self) {
-        let entries = record::read(self.memory.record());
+        let entries = record::read_with_output(self.memory.record());
         self.memory.kernel().recorded = 0;
-        for entry in entries {
+        for (entry, output) in entries {
             let schedule = &self.memory.kernel().schedule;
             let host = schedule.processes[entry.process as usize].host;
             match entry.operation {
-                Operation::Output { text, descriptor } => {
+                Operation::Output { descriptor, .. } => {
                     if let Some(program) = self.owner(entry.process) {
-                        let what = if descriptor == 2 { Happened::Complained(text) } else { Happened::Printed(text) };
-                        self.events.push(Event { at_ns: entry.now_ns, program, what });
+                        let text = self.decoder.decode(program, descriptor, &output);
+                        self.print(entry.now_ns, program, descriptor, text);
                     }
                 }
                 Operation::Missing(call) => {
@@ -410,6 +419,13 @@ impl Cluster {
                     host.operations.push((entry.now_ns, operation));
                 }
             }
+        }
+    }
+
+    fn print(&mut self, at_ns: u64, program: ProgramId, descriptor: u64, text: String) {
+        if !text.is_empty() {
+            let what = if descriptor == 2 { Happened::Complained(text) } else { Happened::Printed(text) };
+            self.events.push(Event { at_ns, program, what });
         }
     }
 
@@ -455,9 +471,14 @@ impl Cluster {
 
     /// Kills a program and everything that it has started.
     pub fn kill_program(&mut self, program: ProgramId) {
+        let processes = self.processes(program);
+        self.kill_all(&processes);
+    }
+
+    /// The processes of a program, as positions.
+    fn processes(&mut self, program: ProgramId) -> Vec<u32> {
         let alive = self.alive(self.programs[program].host);
-        let part: Vec<u32> = alive.into_iter().filter(|process| self.owner(*process) == Some(program)).collect();
-        self.kill_all(&part);
+        alive.into_iter().filter(|process| self.owner(*process) == Some(program)).collect()
     }
 
     fn kill_all(&mut self, processes: &[u32]) {

@@ -26,6 +26,7 @@
 //! | `inject` | puts the shim into each new program |
 //! | `memory` | the kernel model, from the side of the harness |
 //! | [`record`] | reads what programs have done |
+//! | `output` | decodes what they print |
 //! | [`disk`] | follows the record on a model of the crate `disks` |
 //! | `root`, `accounts` | the file system that programs see, and its users |
 //! | `isolate` | namespaces, limits and processes |
@@ -40,6 +41,7 @@ mod inject;
 mod isolate;
 mod memory;
 pub mod native;
+mod output;
 mod program;
 pub mod record;
 mod root;

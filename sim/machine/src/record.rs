@@ -2,15 +2,18 @@
 //!
 //! The shim writes the record while programs run; see [`kernel::record`](crate::kernel::record).
 
-use std::ops::Range;
+use std::{collections::BTreeMap, ops::Range};
 
 pub use disks::{Inode, Name};
 
-use crate::kernel::{
-    call,
-    costs::Costs,
-    fault::Effect,
-    record::{Head, Kind},
+use crate::{
+    kernel::{
+        call,
+        costs::Costs,
+        fault::Effect,
+        record::{Head, Kind},
+    },
+    output::Decoder,
 };
 
 /// One entry of the record.
@@ -184,14 +187,35 @@ impl Operation {
 }
 
 /// Reads a whole record.
-pub fn read(mut record: &[u8]) -> Vec<Entry> {
+pub fn read(record: &[u8]) -> Vec<Entry> {
+    let (mut entries, mut decoder) = (read_with_output(record), Decoder::default());
+    for (Entry { process, operation, .. }, bytes) in &mut entries {
+        if let Operation::Output { descriptor, text } = operation {
+            *text = decoder.decode(*process as usize, *descriptor, bytes);
+        }
+    }
+    // The last write of a process may leave a character incomplete.
+    let mut incomplete = BTreeMap::new();
+    for (Entry { process, operation, .. }, _) in entries.iter_mut().rev() {
+        if let Operation::Output { descriptor, text } = operation {
+            let left = incomplete.entry(*process).or_insert_with(|| decoder.end(*process as usize));
+            text.extend(left.extract_if(.., |left| left == descriptor).map(|_| char::REPLACEMENT_CHARACTER));
+        }
+    }
+    entries.into_iter().map(|(entry, _)| entry).collect()
+}
+
+/// Reads a part of a record. Output has no text yet: its bytes stand beside the entry, for a [`Decoder`].
+pub(crate) fn read_with_output(mut record: &[u8]) -> Vec<(Entry, Vec<u8>)> {
     let mut entries = Vec::new();
     while let Some((head, rest)) = record.split_at_checked(size_of::<Head>()) {
         let words: Vec<u64> = head.as_chunks::<8>().0.iter().map(|word| u64::from_ne_bytes(*word)).collect();
         let [kind, now_ns, a, b, c, bytes] = words[..] else { break };
         let bytes = bytes as usize;
         let (kind, thread, process) = (kind as u32, (kind >> 32) as u32 & 0xffff, (kind >> 48) as u32);
-        entries.push(Entry { now_ns, thread, process, operation: operation(kind, [a, b, c], &rest[..bytes]) });
+        let operation = operation(kind, [a, b, c], &rest[..bytes]);
+        let output = if matches!(operation, Operation::Output { .. }) { rest[..bytes].to_vec() } else { Vec::new() };
+        entries.push((Entry { now_ns, thread, process, operation }, output));
         record = &rest[bytes.next_multiple_of(8).min(rest.len())..];
     }
     entries
@@ -237,7 +261,7 @@ fn operation(kind: u32, [a, b, c]: [u64; 3], payload: &[u8]) -> Operation {
         () if is(Kind::Fault) => Operation::Fault { inode: a, effect: effect(b) },
         () if is(Kind::Note) => Operation::Note(text(payload)),
         () if is(Kind::Missing) => Operation::Missing(format!("{}({b:#x}, {c:#x}, …)", call::name(a as usize))),
-        () => Operation::Output { descriptor: a, text: text(payload) },
+        () => Operation::Output { descriptor: a, text: String::new() },
     }
 }
 
@@ -259,5 +283,19 @@ impl From<&Operation> for Costs {
             }
             _ => Self::NONE,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn output_has_whole_characters() {
+        let entry = |(descriptor, byte)| [Kind::Output as u64, 0, descriptor, 0, 0, 1, byte].map(u64::to_ne_bytes);
+        let record = [(1, 0xc3), (2, 0xc3), (1, 0xa9)].map(entry).concat().concat();
+        let found: Vec<_> = read(&record).into_iter().map(|entry| entry.operation).collect();
+        let output = |(descriptor, text): (u64, &str)| Operation::Output { descriptor, text: text.into() };
+        assert_eq!(found, [(1, ""), (2, "\u{fffd}"), (1, "é")].map(output));
     }
 }

@@ -1,6 +1,7 @@
 //! The links of a cluster: cuts, loss, slow links, resets, clocks and the log.
 
 mod abandoned;
+mod reports;
 mod timeouts;
 
 use std::{
@@ -32,7 +33,7 @@ const CHECKS: &[Row] = &[
 const SEEDS: u64 = 3;
 
 fn checks() -> impl Iterator<Item = &'static Row> {
-    CHECKS.iter().chain(abandoned::CHECKS).chain(timeouts::CHECKS)
+    CHECKS.iter().chain(abandoned::CHECKS).chain(reports::CHECKS).chain(timeouts::CHECKS)
 }
 
 pub fn names() -> impl Iterator<Item = &'static str> {
@@ -83,8 +84,12 @@ const PROGRAMS: &[Program] = &[
 ];
 
 pub fn run(name: &str) -> bool {
-    let Some((_, program)) =
-        PROGRAMS.iter().chain(abandoned::PROGRAMS).chain(timeouts::PROGRAMS).find(|(known, _)| *known == name)
+    let Some((_, program)) = PROGRAMS
+        .iter()
+        .chain(abandoned::PROGRAMS)
+        .chain(reports::PROGRAMS)
+        .chain(timeouts::PROGRAMS)
+        .find(|(known, _)| *known == name)
     else {
         return false;
     };
