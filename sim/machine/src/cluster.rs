@@ -27,7 +27,7 @@ use super::{
 use crate::{
     disk::{self, Disk, DiskModel, Image, Timed},
     kernel::{
-        End, Kernel, Settings, call,
+        End, Kernel, Settings,
         costs::Costs,
         fault::{FAULTS, Fault},
         net::{self, address::ip_of},
@@ -306,18 +306,10 @@ impl Cluster {
         if is_exceeded.get() {
             return Err(self.exceeded());
         }
-        let kernel = self.memory.kernel();
-        let [number, first, second] = kernel.end_details;
-        if kernel.end != End::Open {
-            let problem = format!(
-                "{:?}: {}({first:#x}, {second:#x}, ...) on thread {} at {} ns",
-                kernel.end,
-                call::name(number as usize),
-                kernel.schedule.holder,
-                kernel.schedule.now_ns,
-            );
+        if self.memory.kernel().end != End::Open {
+            let error = self.ended_early();
             self.read_record();
-            return Err(io::Error::other(problem)).tried("go on");
+            return Err(error);
         }
         Ok(())
     }

@@ -12,6 +12,7 @@
 //! | `signal` | which thread gets a signal, and when |
 //! | `timer` | timers that send signals |
 //! | `fault` | faults of the disk |
+//! | `full` | the tables that can be full |
 //! | `clock` | the clocks of the hosts |
 //! | `net` | sockets with addresses, and messages for the wire |
 //! | `record` | the record of disk operations and of output |
@@ -30,6 +31,7 @@ pub mod call;
 pub mod clock;
 pub mod costs;
 pub mod fault;
+pub mod full;
 pub mod futex;
 pub mod net;
 pub mod proc;
@@ -143,7 +145,7 @@ pub enum End {
     Deadlock,
     /// The run took more calls than it may.
     TooLong,
-    /// The record, or a table of the model, is full.
+    /// The record, or a table of the model, is full. The number of the [`full::Table`] follows.
     Full,
 }
 

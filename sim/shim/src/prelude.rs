@@ -6,10 +6,10 @@ pub(crate) use crate::{
     delivery::{self, BLOCKABLE, FAULTS},
     frames,
     guest::{Buffers, Bytes, Path, Plain, Ptr, Room},
-    kernel::{ADDRESS, End, INTERRUPT, SHIM, fault::Affected, schedule::NEVER, signal::bit},
+    kernel::{ADDRESS, End, INTERRUPT, SHIM, fault::Affected, full::Table, schedule::NEVER, signal::bit},
     real::{self, lend, lend_bytes, sys},
     record,
     task::Task,
-    turn::{self, Table},
+    turn,
     waits::{self, FOR_EVER, Signals},
 };

@@ -116,19 +116,6 @@ pub fn wait_for_leaving(task: &mut Task) {
     }
 }
 
-/// The tables that can be full. The report of a run has the number.
-pub enum Table {
-    Record,
-    Files,
-    Mappings,
-    Names,
-    Sockets,
-    Timers,
-    Regions,
-    Owners,
-    Threads,
-}
-
 /// Ends the whole run because a table is full.
 pub fn full(task: &mut Task, table: Table) -> ! {
     stop(task, End::Full, [table as u64, 0, 0])
@@ -142,14 +129,15 @@ pub fn unsupported(task: &mut Task, details: [usize; 2]) -> ! {
 /// Ends the whole run early.
 pub fn stop(task: &mut Task, reason: End, details: [u64; 3]) -> ! {
     task.kernel.end(reason, details);
-    if task.kernel.settings.cluster {
-        // SAFETY: the thread never goes on. The harness ends everything.
-        unsafe { hand_to(task, HARNESS) };
+    let is_cluster = task.kernel.settings.cluster;
+    // The thread stays the holder, so that the harness can name its program.
+    wake(HARNESS, TURN);
+    if is_cluster {
+        // The harness ends everything.
         loop {
             let _ = sys!(__NR_pause);
         }
     }
-    wake(HARNESS, TURN);
     // All processes of the machine, apart from the first one, which is the harness.
     let _ = sys!(__NR_kill, -1, SIGKILL);
     real::exit_group(real::FAILED)

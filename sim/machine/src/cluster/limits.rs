@@ -1,4 +1,4 @@
-//! The space and the real time that a cluster may use.
+//! The space and the real time that a cluster may use, and the errors at these limits and at those of the machine.
 //!
 //! Disks lie in the memory of this computer, and a busy program lets hardly any simulated time pass. Without limits,
 //! one run could use up both. The error at a limit names the machine that has used the most.
@@ -11,7 +11,10 @@ use std::{
 };
 
 use super::{Cluster, HostId};
-use crate::{DISK, MachineError, SYSTEM, isolate};
+use crate::{
+    CALLS, DISK, MachineError, SYSTEM, Support, isolate,
+    kernel::{End, call, full, schedule::HARNESS},
+};
 
 /// The simulated time between two looks at the used space.
 const LOOK_NS: u64 = 100_000_000;
@@ -119,12 +122,43 @@ impl Cluster {
     pub(super) fn stuck(&mut self, thread: Option<u32>) -> MachineError {
         let real = fs::read_to_string(format!("/proc/{}/syscall", thread.unwrap_or(0))).unwrap_or_default();
         isolate::stop_all_others();
+        let action = format!("{} makes no call", self.holder());
+        MachineError { action, source: io::Error::other(format!("the real kernel says `{}`", real.trim())) }
+    }
+
+    /// The error for a thread that has ended the run, because it needs more than the machine has.
+    pub(super) fn ended_early(&mut self) -> MachineError {
+        const CALLS_HINT: &str = "`reenact list calls` shows what the machine supports";
+        let action = format!("{} cannot go on", self.holder());
+        let kernel = self.memory.kernel();
+        kernel.schedule.holder = HARNESS;
+        let [number, first, second] = kernel.end_details;
+        let problem = match kernel.end {
+            End::Unsupported if number as usize == call::EXECVE => {
+                let error = io::Error::from_raw_os_error(first as i32);
+                format!("the simulated machine cannot follow its `execve`: {error}; {CALLS_HINT}")
+            }
+            End::Unsupported => {
+                let note = match CALLS.iter().find(|call| call.number == number as usize).map(|call| call.support) {
+                    Some(Support::Partly(note)) => format!(" ({note})"),
+                    _ => String::new(),
+                };
+                let call = format!("{}({first:#x}, {second:#x}, …)", call::name(number as usize));
+                format!("the simulated machine does not support this use of `{call}`{note}; {CALLS_HINT}")
+            }
+            End::Full => format!("the simulated machine has no room for more {}; {CALLS_HINT}", full::contents(number)),
+            other => format!("{other:?}"),
+        };
+        MachineError { action, source: io::Error::other(problem) }
+    }
+
+    /// The time, and the program and the host of the thread that has the turn.
+    fn holder(&mut self) -> String {
         let schedule = &self.memory.kernel().schedule;
         let process = schedule.processes[schedule.process() as usize];
         let name = processor_times(process.pid).map_or_else(|| "a program".to_owned(), |(name, _)| format!("`{name}`"));
         let now = Duration::from_millis(schedule.now_ns / 1_000_000);
-        let action = format!("at {now:?}, {name} on `{}` makes no call", self.hosts[process.host as usize].name);
-        MachineError { action, source: io::Error::other(format!("the real kernel says `{}`", real.trim())) }
+        format!("at {now:?}, {name} on `{}`", self.hosts[process.host as usize].name)
     }
 }
 

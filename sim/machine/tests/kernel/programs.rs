@@ -28,6 +28,8 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
+pub use self::memory::remap_file;
+
 type Row = (&'static str, fn() -> io::Result<()>);
 
 const PROGRAMS: &[Row] = &[

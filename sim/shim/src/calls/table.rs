@@ -134,10 +134,10 @@ calls! {
         __NR_rt_sigreturn => ignore, Full;
 
         // Memory.
-        __NR_mmap => maps::mmap, Full;
+        __NR_mmap => maps::mmap, Partly("no `MAP_FIXED` in the middle of a shared mapping of the disk");
         __NR_munmap => maps::munmap, Partly("not the middle of a shared mapping of the disk");
         __NR_mremap => maps::mremap, Partly("not for shared mappings of the disk");
-        __NR_mprotect => maps::mprotect, Partly("a read-only mapping of the disk stays so");
+        __NR_mprotect => maps::mprotect, Partly("a read-only shared mapping of the disk cannot become writable");
         __NR_msync => maps::msync, Full;
         __NR_shmat => shared::shmat, Full;
         __NR_shmdt => shared::shmdt, Full;
@@ -185,7 +185,7 @@ calls! {
         // The contents of files.
         __NR_open => opens::open, Partly("no `O_TMPFILE`, and no new file behind a link");
         __NR_openat => opens::openat, Partly("no `O_TMPFILE`, and no new file behind a link"), Fast;
-        __NR_creat => opens::creat, Full;
+        __NR_creat => opens::creat, Partly("no new file behind a link");
         __NR_read => reads::read, Full, Fast;
         __NR_readv => reads::readv, Full, Fast;
         __NR_pread64 => reads::pread64, Full, Fast;

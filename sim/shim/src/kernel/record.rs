@@ -5,7 +5,7 @@
 //! are named by inode, and names by the inode of their directory, so renamed directories need no
 //! care.
 
-use super::{End, Kernel, RECORD_BYTES};
+use super::{End, Kernel, RECORD_BYTES, full::Table};
 
 /// The beginning of the note that a signal ends a process of a cluster. The number of the signal and the path of the
 /// program follow.
@@ -80,7 +80,7 @@ impl Kernel {
         let at = self.recorded as usize;
         let end = at + size_of::<Head>() + bytes.next_multiple_of(8);
         if end > RECORD_BYTES {
-            self.end(End::Full, [bytes as u64, 0, 0]);
+            self.end(End::Full, [Table::Record as u64, bytes as u64, 0]);
             return None;
         }
         self.recorded = end as u64;

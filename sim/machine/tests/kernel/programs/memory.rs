@@ -92,6 +92,14 @@ pub fn futexes() -> io::Result<()> {
 }
 
 /// Programs reserve much more memory than they use.
+/// Enlarges a shared mapping of the disk, which the machine does not support.
+pub fn remap_file() -> io::Result<()> {
+    let mapping = map_file("file", 4096)?;
+    // SAFETY: nothing uses the mapping.
+    unsafe { libc::mremap(mapping.cast(), 4096, 8192, libc::MREMAP_MAYMOVE) };
+    Ok(())
+}
+
 pub fn reservations() -> io::Result<()> {
     let (protection, flags) = (libc::PROT_READ | libc::PROT_WRITE, libc::MAP_PRIVATE | libc::MAP_ANONYMOUS);
     // SAFETY: the kernel chooses the places, or they are free.

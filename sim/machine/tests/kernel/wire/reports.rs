@@ -7,9 +7,17 @@ use machine::cluster::HostId;
 use super::{Program, Row};
 use crate::net::Stage;
 
-pub const CHECKS: &[Row] = &[("cluster-characters", output_has_whole_characters)];
+pub const CHECKS: &[Row] = &[
+    ("cluster-characters", output_has_whole_characters),
+    ("cluster-unsupported", an_unsupported_call_is_explained),
+    ("cluster-full", a_full_table_is_explained),
+];
 
-pub const PROGRAMS: &[Program] = &[("cluster-bytewise", write_bytewise)];
+pub const PROGRAMS: &[Program] = &[
+    ("cluster-bytewise", write_bytewise),
+    ("cluster-remap", crate::programs::remap_file),
+    ("cluster-threads", start_threads),
+];
 
 /// Writes to both descriptors in turn, and ends inside a character.
 fn write_bytewise() -> io::Result<()> {
@@ -28,4 +36,36 @@ fn output_has_whole_characters(stage: &mut Stage, [one, two]: [HostId; 2]) {
     }
     // Only the network makes the traces of the seeds differ.
     stage.run(one, "wire-asker");
+}
+
+fn start_threads() -> io::Result<()> {
+    loop {
+        std::thread::Builder::new().stack_size(1 << 16).spawn(|| std::thread::sleep(Duration::from_secs(60)))?;
+    }
+}
+
+/// The error of the cluster if the second host starts a program.
+fn error_of(stage: &mut Stage, [one, two]: [HostId; 2], name: &str) -> String {
+    stage.run(one, "wire-asker");
+    let mut result = stage.cluster.start(two, &machine::Program::own(name)).map(drop);
+    while result.is_ok() && stage.cluster.is_running(two) {
+        result = stage.cluster.go_on(u64::MAX);
+        stage.cluster.take_events();
+    }
+    let error = result.expect_err("the machine ends the run").to_string();
+    let now = Duration::from_millis(stage.cluster.now_ns() / 1_000_000);
+    assert!(error.starts_with(&format!("at {now:?}, `reenact` on `two` cannot go on: ")), "{error}");
+    assert!(error.contains("`reenact list calls`"), "{error}");
+    assert_eq!(stage.cluster.kill(two), 1, "the harness can still end the program");
+    error
+}
+
+fn an_unsupported_call_is_explained(stage: &mut Stage, hosts: [HostId; 2]) {
+    let error = error_of(stage, hosts, "cluster-remap");
+    assert!(error.contains("`mremap(") && error.contains("not for shared mappings of the disk"), "{error}");
+}
+
+fn a_full_table_is_explained(stage: &mut Stage, hosts: [HostId; 2]) {
+    let error = error_of(stage, hosts, "cluster-threads");
+    assert!(error.contains("no room for more threads and processes"), "{error}");
 }
