@@ -214,7 +214,7 @@ fn the_list_of_calls_says_how_far_each_is_supported() {
     let calls: Value = serde_json::from_str(&Folder::new(IDLE).run("list calls --json", 0)).expect("it is JSON");
     let support = |name: &str| {
         let mut calls = calls.as_array().expect("a list").iter();
-        calls.find(|call| call["name"] == name).and_then(|call| call["doc"].as_str()?.split([' ', '.']).next())
+        calls.find(|call| call["name"] == name).and_then(|call| call["doc"].as_str()?.split([' ', '.', ':']).next())
     };
     let found = ["read", "futex", "mount", "ptrace"].map(support);
     assert_eq!(found, [Some("Supported"), Some("Partly"), Some("Refused"), Some("Missing")]);

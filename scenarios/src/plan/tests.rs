@@ -23,6 +23,7 @@ fn plan_with(lines: &str) -> String {
 
 /// A plan as the printer writes it.
 const PRINTED: &str = r#"reenact = 1
+tests = "store"
 scenario = "snapshot-gc"
 seed = "7"
 defects = ["tikv-11746"]
