@@ -76,6 +76,11 @@ struct Model {
     visible: BTreeMap<String, u32>,
     durable: BTreeMap<String, u32>,
     next: u32,
+    /// The names that files had or got by renames since the last crash.
+    renamed: Vec<(u32, String)>,
+    /// Whether a crash may have left two names for one file: it lost a rename, and kept a later one. This model cannot
+    /// tell them from two equal files, so the comparison ends there.
+    may_have_links: bool,
 }
 
 impl Model {
@@ -121,6 +126,14 @@ impl Model {
             };
             after.insert(path, (number, bytes));
         }
+        let renamed = std::mem::take(&mut self.renamed);
+        let bytes = |path: &String| after.get(path).map(|(_, bytes)| bytes);
+        self.may_have_links = expected.is_none()
+            && renamed.iter().any(|(file, one)| {
+                let is_link =
+                    |(same, other): &(u32, String)| same == file && other != one && bytes(other) == bytes(one);
+                bytes(one).is_some() && renamed.iter().any(is_link)
+            });
         self.files.clear();
         self.visible.clear();
         for (path, (_, bytes)) in after {
@@ -168,6 +181,7 @@ async fn apply(disk: &Disk, model: &mut Model, op: &Op) -> std::io::Result<()> {
             assert_eq!(result.is_ok(), model.visible.contains_key(&path(from)));
             if let Some(number) = model.visible.remove(&path(from)) {
                 model.visible.insert(path(to), number);
+                model.renamed.extend([(number, path(from)), (number, path(to))]);
             }
         }
         Op::Remove { file } => {
@@ -212,6 +226,9 @@ fn check(seed: u64, ops: Vec<Op>) -> Result<(), String> {
             if let Some(Op::Crash { keep }) = part.last() {
                 process.crash(*keep);
                 model.lock().crash(*keep, &process.disk())?;
+                if model.lock().may_have_links {
+                    return Ok(());
+                }
             }
         }
         let used: u64 = process
@@ -232,6 +249,17 @@ fn check(seed: u64, ops: Vec<Op>) -> Result<(), String> {
     match outcome.end {
         End::Finished(result) => result,
         other => Err(format!("{other:?}")),
+    }
+}
+
+#[test]
+fn a_crash_between_two_renames_may_leave_two_names() {
+    let write = |file| Op::Write { file, offset: 0, len: 1, byte: file + 1 };
+    let renames = [Op::Rename { from: 0, to: 1 }, Op::Rename { from: 1, to: 2 }];
+    let crash = Op::Crash { keep: CrashKeep::Sectors };
+    let ops = [&[write(0), Op::Sync { file: 0 }, Op::SyncDir][..], &renames, &[crash, write(2)]].concat();
+    for seed in 0..32 {
+        assert_eq!(check(seed, ops.clone()), Ok(()), "seed {seed}");
     }
 }
 

@@ -76,8 +76,11 @@ fn later_writes_do_not_hide_a_loss() {
 
 #[test]
 fn reads_of_a_single_machine_are_fresh_unless_the_file_says_otherwise() {
-    let system =
-        |more| format!("[node.db]\ncommand = '/here/keeper serve log --stale'\n[client]\n{COMMANDS}\nkeys = 4\n{more}");
+    let system = |more| {
+        format!(
+            "[node.db]\ncommand = '/here/keeper serve log --stale'\n[client]\n{COMMANDS}\nkeys = 4\nevery = '20ms'\n{more}\n[run]\ntime = '3s'"
+        )
+    };
     Folder::new("").expect(&system(""), CLOCK, 1, "in a read, ");
     Folder::new("").expect(
         &system("linearizable = false"),
