@@ -199,7 +199,7 @@ impl Program {
 
     fn run(&self, matches: &ArgMatches) -> anyhow::Result<u8> {
         if matches.subcommand_name() != Some("worker") {
-            // If the caller ignores this signal, nobody can wait for a child. A handler undoes that, also in children.
+            // If the caller ignores this signal, no wait for a child works. A handler undoes that, also in children.
             signal_hook::flag::register(signal_hook::consts::SIGCHLD, Arc::default())?;
         }
         if !matches.subcommand_name().is_some_and(Command::has_subcommand) {

@@ -37,7 +37,7 @@ struct Followed {
 }
 
 impl Followed {
-    /// Reads new bytes, until it has `most`. A program may have begun its log anew. A file that cannot be read has none.
+    /// Reads new bytes, until it has `most`. A program may have begun its log anew.
     fn read(&mut self, most: u64) {
         const COMPARED: usize = 4096;
         let length = self.seen.len().min(COMPARED);

@@ -201,7 +201,7 @@ impl Wire {
         let to = socket.other_host().filter(|to| *to < self.hosts && !self.down.contains(to));
         let connects = matches!(parcel, Parcel::Connect);
         if connects && to != Some(socket.host) && self.end(slot).is_some_and(|end| end.is_closed) {
-            // Nobody completes the handshake, so the server never sees the request.
+            // The client does not complete the handshake, so the server never sees the request.
             return Ok(Next::GoesOn);
         }
         if !matches!(parcel, Parcel::Refuse) && self.is_lost(slot, to, &parcel, socket.host, now_ns) {

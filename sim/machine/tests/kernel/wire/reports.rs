@@ -1,4 +1,4 @@
-//! What a cluster reports about its programs: their output, and why they cannot go on.
+//! The reports of a cluster about its programs: their output, and why they cannot go on.
 
 use std::{io, time::Duration};
 
