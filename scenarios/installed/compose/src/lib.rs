@@ -1,0 +1,175 @@
+//! Reads compose files as Docker Compose does.
+//!
+//! The result has the keys that matter on simulated machines, in one form each. The test `oracle` compares it with
+//! `docker compose config`.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `yaml` | the text as a tree, with anchors, merges and places |
+//! | `variables` | `${VARIABLE}`, and files of variables |
+//! | `keys` | all keys of a service: read, ignored or refused |
+//! | `service` | reads a service |
+//! | `mounts` | volumes, bind mounts, secrets and configs |
+//! | `words` | splits a command into arguments |
+
+mod keys;
+mod mounts;
+mod service;
+mod variables;
+mod words;
+mod yaml;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs::File,
+    io::Read as _,
+    path::{Path, PathBuf},
+};
+
+pub use self::{
+    keys::{KEYS, Use},
+    mounts::{Mount, Source},
+    service::{Condition, Service},
+    variables::Variables,
+    yaml::{Node, Place, Value},
+};
+
+/// The key under which a compose file has the settings that only Reenact reads.
+pub const EXTENSION: &str = "x-reenact";
+
+/// The longest compose file or file of variables.
+const BYTES_MAX: u64 = 1 << 20;
+
+/// The meaning of a compose file.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Project {
+    /// Its name, with which the names of built images begin.
+    pub name: String,
+    /// The services that start, in the order of their names.
+    pub services: Vec<Service>,
+    /// The value of [`EXTENSION`].
+    pub extension: Option<Node>,
+    /// The keys that have no effect on simulated machines.
+    pub ignored: BTreeSet<String>,
+    /// The variables that the file uses although they are not set.
+    pub unset: BTreeSet<String>,
+}
+
+/// A mistake in a file, or something that simulated machines cannot do.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}:{}:{}: {problem}", place.file.display(), place.line, place.column)]
+#[non_exhaustive]
+pub struct Error {
+    /// The place.
+    pub place: Place,
+    /// The problem, and its remedy.
+    pub problem: String,
+}
+
+/// The things that all services of a file share.
+struct Context<'a> {
+    file: &'a Node,
+    /// The folder at which relative paths begin.
+    folder: &'a Path,
+    name: &'a str,
+    variables: &'a Variables,
+    ignored: BTreeSet<String>,
+    unset: BTreeSet<String>,
+}
+
+/// Reads a compose file, with the file `.env` beside it. `environment` has the variables of the caller.
+pub fn read(path: &Path, environment: &Variables) -> Result<Project, Error> {
+    let mut file = yaml::parse(&text_of(path)?, path)?;
+    let folder = path.parent().filter(|folder| *folder != Path::new("")).unwrap_or(Path::new("."));
+    let (mut variables, mut unset) = (Variables::new(), BTreeSet::new());
+    if folder.join(".env").is_file() {
+        variables::read_file(&folder.join(".env"), environment, &mut variables, &mut unset)?;
+    }
+    variables.extend(environment.clone());
+    let name = project_name(&file, folder, &variables)?;
+    variables.insert("COMPOSE_PROJECT_NAME".to_owned(), name.clone());
+    variables::replace_all(&mut file, &variables, &mut unset, false)?;
+    for (key, node) in file.map()? {
+        match &key[..] {
+            "version" | "name" | "services" | "networks" | "volumes" | "secrets" | "configs" => {}
+            "include" | "models" => return Err(node.error(format!("`{key}` is not supported; {}", keys::FLATTEN))),
+            key if key.starts_with("x-") => {}
+            _ => {
+                return Err(node.error(format!("unknown key `{key}`; a compose file lists its programs in `services`")));
+            }
+        }
+    }
+    let mut context =
+        Context { file: &file, folder, name: &name, variables: &variables, ignored: BTreeSet::new(), unset };
+    let services = services(&mut context)?;
+    let Context { ignored, unset, .. } = context;
+    Ok(Project { name, services, extension: file.get(EXTENSION).cloned(), ignored, unset })
+}
+
+fn services(context: &mut Context<'_>) -> Result<Vec<Service>, Error> {
+    let listed = context.file.get("services").ok_or_else(|| context.file.error("the file needs the key `services`"))?;
+    let profiles = context.variables.get("COMPOSE_PROFILES").map_or("", String::as_str);
+    let is_active = |own: &String| profiles.split(',').any(|profile| [own, "*"].contains(&profile.trim()));
+    let mut services = Vec::new();
+    for (name, node) in listed.map()? {
+        let own = node.get("profiles").map(Node::texts).transpose()?.unwrap_or_default();
+        if own.is_empty() || own.iter().any(is_active) {
+            services.push(Service::read(name, node, context)?);
+        }
+    }
+    if services.is_empty() {
+        return Err(listed.error("no service starts; add one, or name a profile in COMPOSE_PROFILES"));
+    }
+    service::connect(&mut services, &mut context.ignored)?;
+    Ok(services)
+}
+
+fn project_name(file: &Node, folder: &Path, variables: &Variables) -> Result<String, Error> {
+    let written = match (variables.get("COMPOSE_PROJECT_NAME").filter(|name| !name.is_empty()), file.get("name")) {
+        (Some(name), _) => name.clone(),
+        (None, Some(node)) => {
+            let lookup = |name: &str| variables.get(name).map(String::as_str);
+            variables::replace(node.text()?, &lookup, &mut BTreeSet::new()).map_err(|problem| node.error(problem))?
+        }
+        (None, None) => clean(&std::path::absolute(folder).unwrap_or_default())
+            .file_name()
+            .unwrap_or_default()
+            .to_string_lossy()
+            .into(),
+    };
+    let name: String =
+        written.to_lowercase().matches(|c: char| c.is_ascii_alphanumeric() || "_-".contains(c)).collect();
+    Ok(name.trim_start_matches(['_', '-']).to_owned())
+}
+
+/// A path without `.`, and without `..` after a name.
+fn clean(path: &Path) -> PathBuf {
+    let mut clean = PathBuf::new();
+    for part in path.components().filter(|part| *part != std::path::Component::CurDir) {
+        if part != std::path::Component::ParentDir || clean.file_name().is_none() {
+            clean.push(part);
+        } else {
+            clean.pop();
+        }
+    }
+    if clean == Path::new("") { ".".into() } else { clean }
+}
+
+/// The text of a file, without what editors add to it.
+fn text_of(path: &Path) -> Result<String, Error> {
+    let error = |line, problem: String| Error { place: Place::new(path, line, 1), problem };
+    let mut bytes = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes));
+    if read.map_err(|cause| error(1, format!("cannot read the file: {cause}")))? as u64 > BYTES_MAX {
+        return Err(error(1, format!("the file has more than {BYTES_MAX} bytes; mount long texts as files")));
+    }
+    let text = str::from_utf8(&bytes).map_err(|cause| {
+        let line = 1 + bytes[..cause.valid_up_to()].iter().filter(|byte| **byte == b'\n').count();
+        error(line, "the file is not text in UTF-8; save it in this encoding".to_owned())
+    })?;
+    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+    Ok(if text.ends_with('\n') { text } else { text + "\n" })
+}
+
+type Map = BTreeMap<String, Node>;

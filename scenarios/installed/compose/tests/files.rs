@@ -1,0 +1,89 @@
+//! Compose files as people save them, and with mistakes.
+
+use std::{fs, path::Path};
+
+use compose::{Project, Variables};
+
+fn read(files: &[(&str, &[u8])]) -> Result<Project, String> {
+    let folder = tempfile::tempdir().unwrap();
+    files.iter().for_each(|(name, bytes)| fs::write(folder.path().join(name), bytes).unwrap());
+    let read = compose::read(&folder.path().join("compose.yaml"), &Variables::new());
+    read.map_err(|error| error.to_string().replace(&format!("{}/", folder.path().display()), ""))
+}
+
+#[test]
+fn marks_and_line_ends_of_editors_change_nothing() {
+    let meaning = |change: fn(String) -> String| {
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/files/forms");
+        let names = ["compose.yaml", ".env", "a.env"];
+        let texts = names.map(|name| change(fs::read_to_string(folder.join(name)).unwrap()));
+        let files: Vec<_> = names.into_iter().zip(texts.iter().map(String::as_bytes)).collect();
+        let services = read(&files).unwrap().services.into_iter();
+        services.map(|service| (service.image, service.command, service.environment)).collect::<Vec<_>>()
+    };
+    let clean = meaning(|text| text);
+    assert_eq!(clean[0].0, "db:7");
+    assert_eq!(clean[2].2["DEFAULTS"], "a  c 7e ");
+    assert_eq!(clean, meaning(|text| format!("\u{feff}{}", text.replace('\n', "\r\n"))));
+    assert_eq!(clean, meaning(|text| text.trim_end().to_owned()));
+}
+
+#[test]
+fn ignored_keys_and_missing_variables_are_named_once() {
+    let text = "services:\n  a: {image: $A$A:1, ports: [80]}\n  b: {image: b, ports: [81], deploy: {mode: global}}";
+    let project = read(&[("compose.yaml", text.as_bytes())]).unwrap();
+    assert_eq!(Vec::from_iter(project.ignored), ["deploy.mode", "ports"]);
+    assert_eq!(Vec::from_iter(project.unset), ["A"]);
+}
+
+#[test]
+fn a_mistake_has_its_place_and_its_remedy() {
+    for (line, message) in [
+        ("imag: b", "4:5: unknown key `imag`"),
+        ("image: b", "4:5: `image` occurs twice"),
+        ("\tuser: b", "indent with plain spaces"),
+        ("network_mode: host", "4:5: each machine has a network address of its own"),
+        ("extends: b", "4:5: `extends` is not supported; `docker compose config"),
+        ("depends_on: [b]", "4:5: no service `b` starts"),
+        ("volumes: [data:/data]", "4:15: `data` is not declared"),
+        ("volumes: [./data:data]", "a path below `/`"),
+        ("command: a && b", "4:5: cannot split the command: `&` needs a shell"),
+        ("command: a 'b", "is not closed"),
+        ("user: ${NAME:?choose one}", "4:5: set the variable `NAME`: choose one"),
+        ("user: ${NAME%x}", "write `$$`"),
+        ("user: ${NAMEé}", "write `$$`"),
+        ("user: *other", "4:11: no anchor `&other`"),
+        ("x-reenact: {ready: 'ping $NODE'}", "4:17: `NODE` is not set; for a variable of the run, write `$$NODE`"),
+        ("env_file: absent.env", "4:5: there is no file absent.env"),
+        ("env_file: bad.env", "bad.env:2:1: the quotes around the value of `B` are not closed"),
+    ] {
+        let text = format!("services:\n  a:\n    image: a\n    {line}\n");
+        let error = read(&[("compose.yaml", text.as_bytes()), ("bad.env", b"A=1\nB='2\n")]).unwrap_err();
+        assert!(error.contains(message), "{line}: {error}");
+    }
+    assert!(read(&[("compose.yaml", b"")]).unwrap_err().contains("the file is empty"));
+    assert!(read(&[("compose.yaml", b"\xff\xfes\0")]).unwrap_err().contains("UTF-8"));
+}
+
+#[test]
+fn a_file_that_grows_without_bounds_is_refused() {
+    let aliases: String = (1..40).map(|level| format!("x-{level}: &a{level} [*a{0}, *a{0}]\n", level - 1)).collect();
+    let doubled = "A=xx\n".to_owned() + &"A=$A$A\n".repeat(40);
+    for (text, variables, message) in [
+        (format!("x-0: &a0 text\n{aliases}"), "", "more than 32 MiB"),
+        (format!("x-0: {}", "[".repeat(100_000)), "", "nested more than 64 deep"),
+        (format!("x-0: {}{}", "${A:-".repeat(1000), "}".repeat(1000)), "", "is no variable"),
+        ("services:".to_owned(), &doubled, "the value has more than"),
+        ("#".repeat(2 << 20), "", "the file has more than"),
+    ] {
+        let error = read(&[("compose.yaml", text.as_bytes()), (".env", variables.as_bytes())]).unwrap_err();
+        assert!(error.contains(message), "{message}: {error}");
+    }
+}
+
+#[test]
+fn no_part_of_a_file_causes_a_panic() {
+    let text = include_str!("files/forms/compose.yaml");
+    let refused = (0..text.len()).step_by(7).filter(|end| read(&[("compose.yaml", &text.as_bytes()[..*end])]).is_err());
+    assert!(refused.count() > 100);
+}

@@ -1,0 +1,138 @@
+//! Compares the meaning of compose files with `docker compose config`.
+//!
+//! The variable `REENACT_COMPOSE_FILES` can name further files, with `:` between them. `REENACT_COMPOSE` can name the
+//! program of Compose, if it is no plugin of Docker.
+
+#![allow(clippy::print_stdout, reason = "the test reports each file")]
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    env,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use compose::{Condition, Service, Source, Variables};
+use serde_json::{Value, json};
+
+#[test]
+fn files_mean_the_same_as_for_compose() {
+    let own = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/files/forms/compose.yaml");
+    let further: Vec<PathBuf> = env::var_os("REENACT_COMPOSE_FILES").iter().flat_map(env::split_paths).collect();
+    let environment: Variables = env::vars().filter(|(name, _)| ["HOME", "PATH", "PWD"].contains(&&name[..])).collect();
+    let mut differences = Vec::new();
+    for file in further.iter().chain([&own]).map(|file| file.canonicalize().unwrap()) {
+        let project = match compose::read(&file, &environment) {
+            Ok(project) => project,
+            Err(error) if !file.ends_with("forms/compose.yaml") => {
+                println!("refused: {error}");
+                continue;
+            }
+            Err(error) => panic!("{error}"),
+        };
+        let (theirs, before) = (config(&file, &environment), differences.len());
+        let names: Vec<&String> = theirs["services"].as_object().unwrap().keys().collect();
+        assert_eq!(project.services.iter().map(|service| &service.name).collect::<Vec<_>>(), names);
+        for service in &project.services {
+            let (ours, theirs) = (of_ours(service, file.parent().unwrap()), of_theirs(&theirs, &service.name));
+            for (key, value) in ours.as_object().unwrap().iter().filter(|(key, value)| theirs[key] != **value) {
+                differences.push(format!("{}: {}.{key}:\n  {value}\n  {}", file.display(), service.name, theirs[key]));
+            }
+        }
+        println!("{}: {}", if differences.len() == before { "equal" } else { "different" }, file.display());
+    }
+    assert!(differences.is_empty(), "ours, then that of Compose:\n{}", differences.join("\n"));
+}
+
+fn config(file: &Path, environment: &Variables) -> Value {
+    let program = env::var("REENACT_COMPOSE").ok();
+    let mut command = Command::new(program.as_deref().unwrap_or("docker"));
+    command.args(program.is_none().then_some("compose")).arg("--file").arg(file).args(["config", "--format", "json"]);
+    let output = command.env_clear().envs(environment).output().expect("the test needs Docker Compose 2 or newer");
+    assert!(
+        output.status.success(),
+        "Compose 2 or newer must read the file: {}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    // Its output is a compose file again.
+    serde_json::from_str(&String::from_utf8(output.stdout).unwrap().replace("$$", "$")).unwrap()
+}
+
+fn of_ours(service: &Service, folder: &Path) -> Value {
+    let source = |source: &Source| match source {
+        Source::Volume(name) => json!({ "volume": name }),
+        Source::Path(path) => {
+            let ups = path.components().take_while(|part| part.as_os_str() == "..").count();
+            let rest: PathBuf = path.components().skip(ups).collect();
+            json!({ "bind": folder.ancestors().nth(ups).unwrap().join(rest).components().collect::<PathBuf>() })
+        }
+        Source::Text(text) => json!({ "text": text }),
+        _ => json!("tmpfs"),
+    };
+    let mounts = service.mounts.iter().map(|mount| (&mount.target, (source(&mount.source), mount.is_read_only)));
+    let condition = |condition: &Condition| match condition {
+        Condition::Healthy => "service_healthy",
+        Condition::Completed => "service_completed_successfully",
+        _ => "service_started",
+    };
+    json!({
+        "image": service.image, "entrypoint": service.entrypoint, "command": service.command,
+        "environment": service.environment, "user": service.user, "group_add": service.groups,
+        "working_dir": service.working_dir, "healthcheck": service.healthcheck, "restart": service.restart,
+        "stop_signal": service.stop_signal, "hostname": service.hostname, "aliases": service.aliases,
+        "address": service.address, "replicas": service.replicas, "mounts": mounts.collect::<BTreeMap<_, _>>(),
+        "depends_on": service.depends_on.iter().map(|(name, own)| (name, condition(own))).collect::<BTreeMap<_, _>>(),
+    })
+}
+
+/// A service in the output of Compose, in the form of [`of_ours`].
+fn of_theirs(project: &Value, name: &str) -> Value {
+    let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
+    let map = |value: &Value| value.as_object().cloned().unwrap_or_default();
+    let text = |value: &Value| value.as_str().unwrap().to_owned();
+    let (service, mut mounts) = (&project["services"][name], BTreeMap::new());
+    for mount in list(&service["volumes"]) {
+        let source =
+            if mount["type"] == "tmpfs" { json!("tmpfs") } else { json!({ text(&mount["type"]): mount["source"] }) };
+        mounts.insert(text(&mount["target"]), (source, mount["read_only"] == true));
+    }
+    for mount in list(&service["tmpfs"]) {
+        mounts.insert(text(&mount).split(':').next().unwrap().to_owned(), (json!("tmpfs"), false));
+    }
+    for (key, folder) in [("secrets", "/run/secrets"), ("configs", "/")] {
+        for mount in list(&service[key]) {
+            let declared = &project[key][text(&mount["source"])];
+            let source =
+                declared.get("file").map_or(json!({ "text": declared["content"] }), |file| json!({ "bind": file }));
+            let target = Path::new(folder).join(text(mount.get("target").unwrap_or(&mount["source"])));
+            mounts.insert(target.display().to_string(), (source, true));
+        }
+    }
+    let networks: Vec<Value> = map(&service["networks"]).into_values().collect();
+    let links = map(&project["services"]).into_values().flat_map(|other| list(&other["links"]));
+    let links = links.filter_map(|link| Some(json!(text(&link).strip_prefix(name)?.strip_prefix(':')?)));
+    let aliases = networks.iter().flat_map(|network| list(&network["aliases"])).chain(links);
+    let aliases = aliases.chain(service.get("container_name").cloned()).map(|alias| text(&alias));
+    let test = list(&service["healthcheck"]["test"]);
+    let mut form = service.clone();
+    for (key, value) in map(&json!({
+        "image": service.get("image").unwrap_or(&json!(format!("{}-{name}", text(&project["name"])))),
+        "environment": map(&service["environment"]).into_iter().filter(|(_, value)| !value.is_null()).collect::<Value>(),
+        "group_add": list(&service["group_add"]),
+        "healthcheck": match test.split_first() {
+            _ if service["healthcheck"]["disable"] == true => json!([]),
+            Some((kind, rest)) if kind == "CMD-SHELL" => json!([&[json!("/bin/sh"), json!("-c")], rest].concat()),
+            other => json!(other.map(|(_, rest)| rest)),
+        },
+        "restart": service["restart"].as_str().and_then(|policy| policy.split(':').next()),
+        "aliases": aliases.filter(|alias| alias != name).collect::<BTreeSet<_>>(),
+        "address": networks.iter().find_map(|network| network.get("ipv4_address")),
+        "replicas": service.get("scale").or(service["deploy"].get("replicas")).unwrap_or(&json!(1)),
+        "mounts": mounts,
+        "depends_on": map(&service["depends_on"]).into_iter().filter(|(name, _)| project["services"].get(name).is_some())
+            .map(|(name, how)| (name, how["condition"].clone())).collect::<Value>(),
+    })) {
+        form[key] = value;
+    }
+    form
+}
