@@ -1,6 +1,6 @@
 //! The constants that the shim takes from `linux-raw-sys`, by module and type. `build.rs` puts them into `abi`.
 
-use linux_raw_sys::{auxvec, errno, general, ioctl, net, net::net_device_flags, prctl, ptrace};
+use linux_raw_sys::{auxvec, elf, errno, general, ioctl, net, net::net_device_flags, prctl, ptrace};
 
 macro_rules! names {
     ($($module:ident as $kind:ident: $($name:ident)+;)*) => {
@@ -26,7 +26,10 @@ names! {
         RWF_DSYNC RWF_HIPRI RWF_SYNC R_OK W_OK X_OK SEEK_CUR SEEK_SET SYNC_FILE_RANGE_WRITE_AND_WAIT S_IFBLK S_IFCHR
         S_IFDIR S_IFIFO S_IFLNK S_IFMT S_IFREG S_IFSOCK S_ISVTX;
     general as u16: POLLIN POLLOUT;
-    general as u64: PROC_SUPER_MAGIC;
+    general as u64: EXT4_SUPER_MAGIC PROC_SUPER_MAGIC SYSFS_MAGIC TMPFS_MAGIC;
+    general as u8: DT_DIR;
+    general as u32: STATX_BASIC_STATS STATX_BTIME STATX_MNT_ID;
+    errno as Errno: ENOENT;
     general as i64: UTIME_NOW UTIME_OMIT;
     ioctl as u32:
         FICLONE FICLONERANGE FIOASYNC FIOCLEX FIONBIO FIONCLEX FIONREAD FS_IOC_FIEMAP FS_IOC_GETFLAGS FS_IOC_SETFLAGS
@@ -45,7 +48,8 @@ names! {
         FUTEX_BITSET_MATCH_ANY FUTEX_CLOCK_REALTIME FUTEX_CMP_REQUEUE FUTEX_PRIVATE_FLAG FUTEX_REQUEUE FUTEX_WAIT
         FUTEX_WAIT_BITSET FUTEX_WAKE FUTEX_WAKE_BITSET GRND_INSECURE GRND_NONBLOCK GRND_RANDOM P_ALL P_PGID P_PID
         WCONTINUED WEXITED WNOHANG WNOWAIT WSTOPPED __WALL __WCLONE __WNOTHREAD;
-    auxvec as usize: AT_NULL AT_RANDOM AT_SYSINFO_EHDR;
+    auxvec as usize: AT_BASE AT_ENTRY AT_HWCAP AT_HWCAP2 AT_MINSIGSTKSZ AT_NULL AT_RANDOM AT_SYSINFO_EHDR;
+    elf as u32: PF_W PF_X PT_INTERP PT_LOAD;
     prctl as u32:
         PR_CAPBSET_DROP PR_CAPBSET_READ PR_CAP_AMBIENT PR_GET_CHILD_SUBREAPER PR_GET_DUMPABLE PR_GET_KEEPCAPS
         PR_GET_NAME PR_GET_NO_NEW_PRIVS PR_GET_SECUREBITS PR_GET_THP_DISABLE PR_GET_TIMERSLACK PR_SET_CHILD_SUBREAPER

@@ -1,10 +1,8 @@
 //! One machine, which runs one program from its start to its end or to a power loss.
 
 use std::{
-    ffi::OsStr,
     fs::{self, File, OpenOptions, Permissions},
     os::unix::{
-        ffi::OsStrExt as _,
         fs::{MetadataExt as _, PermissionsExt as _},
         process::ExitStatusExt as _,
     },
@@ -18,14 +16,16 @@ use crate::{
     disk::Disk,
     isolate::{self, Watched},
     kernel::{
-        End, Kernel, Settings, Shared, call,
+        EPOCH_NS, End, Kernel, Settings, Shared, call,
         fault::{FAULTS, Fault},
-        proc, trace,
+        outside::REAL_PROC,
+        trace,
         user::{self, Identity},
     },
     memory::Memory,
+    processor,
     record::{self, Entry, Inode, Operation},
-    root,
+    root::{self, etc::RealEtc},
 };
 
 /// The end of a program.
@@ -72,6 +72,7 @@ pub struct Boot {
 /// The simulated machine. There can be one in an isolated process.
 pub struct Machine {
     pub(crate) memory: Memory,
+    pub(crate) real_etc: RealEtc,
     /// The files that do not belong to root, with their users.
     owners: Vec<(Inode, u32)>,
 }
@@ -133,7 +134,7 @@ impl Machine {
     /// The same. Programs see these files and folders in `/here`, read-only.
     pub fn with_files(here: &[PathBuf]) -> Result<Self, MachineError> {
         isolate::test_dispatch().tried("intercept system calls, which needs Linux 5.11 or newer")?;
-        root::make(Path::new(SYSTEM), here, true).tried("make the file system of the machine")?;
+        let real_etc = root::make(here, true).tried("make the file system of the machine")?;
         let system = Path::new(SYSTEM);
         fs::write(system.join("shim"), shim::IMAGE).tried("write the shim")?;
         for name in ["notes", "output"] {
@@ -141,16 +142,15 @@ impl Machine {
             let file = File::create(system.join(name)).tried("make the files of the machine")?;
             file.set_permissions(Permissions::from_mode(0o666)).tried("make the files of the machine")?;
         }
-        fs::create_dir(system.join("proc")).tried("make the files of /proc")?;
-        for file in &proc::FILES {
-            fs::write(OsStr::from_bytes(file.own.to_bytes()), file.contents).tried("make the files of /proc")?;
-        }
         let shared = OpenOptions::new().create(true).truncate(true).read(true).write(true).open(system.join("shared"));
         let shared = shared.tried("make the shared memory")?;
         shared.set_len(size_of::<Shared>() as u64).tried("make the shared memory")?;
-        let memory = Memory::map(&shared).tried("map the shared memory")?;
+        let mut memory = Memory::map(&shared).tried("map the shared memory")?;
+        memory.processor().features = processor::words();
+        let device = |path| fs::metadata(path).map(|file| file.dev()).tried("read a file's inode");
+        (memory.outside().proc, memory.outside().made) = (device(REAL_PROC)?, device(root::MADE)?);
         isolate::settle().tried("choose a processor")?;
-        Ok(Self { memory, owners: Vec::new() })
+        Ok(Self { memory, real_etc, owners: Vec::new() })
     }
 
     /// Puts a disk into the machine, in place of the one before. Its files get new inodes.
@@ -172,13 +172,14 @@ impl Machine {
         self.memory.files().clear();
         self.memory.kernel().schedule.now_ns = options.now_ns;
         self.own_files(options.user)?;
-        let mut child = program.start(PID, "input", None)?;
-        let program = Watched::new(child.id()).tried("watch the program")?;
+        root::proc::boot(Path::new("/proc"), options.seed, EPOCH_NS).tried("make the files of /proc")?;
+        program.start(PID, "input", None)?;
+        let program = Watched::new(PID).tried("watch the program")?;
         let is_stuck = self.memory.wait(QUIET, || program.ends_within(Duration::ZERO)).is_err();
         if is_stuck {
-            child.kill().tried("end the program")?;
+            isolate::kill(PID, libc::SIGKILL);
         }
-        let status = child.wait().tried("wait for the program")?;
+        let status = isolate::wait_for(PID).tried("wait for the program")?;
         // Processes in the background lose power, too.
         isolate::end_all_others();
         let mut boot = self.finish(status);

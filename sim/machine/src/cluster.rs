@@ -9,6 +9,7 @@ mod limits;
 use std::{
     collections::BTreeMap,
     fs, io,
+    net::Ipv4Addr,
     path::{Path, PathBuf},
     process::ExitStatus,
     time::Duration,
@@ -18,10 +19,13 @@ use seeds::Seed;
 
 pub use self::limits::Limits;
 use super::{
-    BootOptions, DISK, HERE, Machine, MachineError, Program, SYSTEM, Tried, boot,
-    isolate::{self, View},
+    BootOptions, DISK, Machine, MachineError, Program, Tried, boot, isolate,
     memory::Memory,
-    root,
+    root::{
+        self,
+        etc::RealEtc,
+        own::{Own, WRITABLE},
+    },
     wire::Wire,
 };
 use crate::{
@@ -48,9 +52,6 @@ pub type ProgramId = usize;
 /// After this time without a call, a thread is asked whether it waits in a loop. The question costs more
 /// than most programs compute between two calls.
 const QUIET: Duration = Duration::from_millis(8);
-
-/// The folders that each host has for itself, and where its programs see them.
-const VIEW: [(&str, &str); 4] = [("disk", DISK), ("tmp", "/tmp"), ("run", "/run"), ("shm", "/dev/shm")];
 
 struct Host {
     name: String,
@@ -122,6 +123,7 @@ pub struct Cluster {
     looked_ns: u64,
     /// The place of the user's folder below `/tmp` of this computer, if it is there.
     here_in_tmp: Option<PathBuf>,
+    real_etc: RealEtc,
     deaths: Vec<Death>,
     seed: Seed,
     hosts: Vec<Host>,
@@ -162,6 +164,7 @@ impl Cluster {
             limits: Limits::default(),
             looked_ns: 0,
             here_in_tmp: here_in_tmp.filter(|path| path.file_name().is_some()),
+            real_etc: machine.real_etc,
             deaths: Vec::new(),
             seed: Seed::new(options.seed),
             hosts: Vec::new(),
@@ -179,51 +182,37 @@ impl Cluster {
         self.hosts.push(Host { name, disk, operations, boots: 0, kept_bytes: 0, disk_error_ns: None });
         self.lay_out(id, Disk::new(0))?;
         self.wire.hosts = id + 1;
-        let mut names = String::from("127.0.0.1 localhost\n");
-        for (id, host) in self.hosts.iter().enumerate() {
-            let [a, b, c, d] = ip_of(id as u32).to_be_bytes();
-            names.push_str(&format!("{a}.{b}.{c}.{d} {}\n", host.name));
-        }
-        fs::write("/machine/proc/hosts", names).tried("write the names of the hosts")?;
+        let line = |(id, host): (u32, &Host)| format!("{} {}\n", Ipv4Addr::from(ip_of(id)), host.name);
+        let names: String = (0..).zip(&self.hosts).map(line).collect();
+        root::etc::set_names(&names).tried("write the names of the hosts")?;
         Ok(id)
     }
 
-    fn folder(&self, id: HostId, name: &str) -> PathBuf {
+    /// The parts of the root that a host has for itself now.
+    fn own(&self, id: HostId) -> Own<'_> {
         let host = &self.hosts[id as usize];
-        match name {
-            "disk" => Path::new(DISK).join(format!("{}.{}", host.name, host.boots)),
-            name => Path::new(SYSTEM).join(format!("{}.{}.{name}", host.name, host.boots)),
-        }
+        Own { name: &host.name, boot: host.boots }
+    }
+
+    fn folder(&self, id: HostId, name: &str) -> PathBuf {
+        self.own(id).path(name)
     }
 
     /// The place at which the harness can read a file of a host. A relative path begins at its disk. `None` if
     /// programs cannot write there.
     pub fn real_path(&self, id: HostId, path: &Path) -> Option<PathBuf> {
         let path = Path::new(DISK).join(path);
-        VIEW.iter().find_map(|(name, to)| Some(self.folder(id, name).join(path.strip_prefix(to).ok()?)))
+        WRITABLE.iter().find_map(|(name, to)| Some(self.folder(id, name).join(path.strip_prefix(to).ok()?)))
     }
 
     /// Gives a host its disk, and new folders for files that do not survive.
     fn lay_out(&mut self, id: HostId, disk: Disk) -> Result<(), MachineError> {
         if self.hosts[id as usize].boots > 0 {
-            for name in ["disk", "tmp", "run", "shm"] {
-                fs::remove_dir_all(self.folder(id, name)).tried("remove the old disk")?;
-            }
+            self.own(id).remove().tried("remove the old disk")?;
         }
         self.hosts[id as usize].boots += 1;
-        for name in ["disk", "tmp", "run", "shm"] {
-            let folder = self.folder(id, name);
-            fs::create_dir(&folder).tried("make the folders of a host")?;
-            if matches!(name, "tmp" | "shm") {
-                root::share(&folder).tried("make the folders of a host")?;
-            }
-        }
-        // Virtual environments and links name the real place of the user's folder, which this `/tmp` would hide.
-        if let Some(path) = &self.here_in_tmp {
-            let link = self.folder(id, "tmp").join(path);
-            let linked = link.parent().map_or(Ok(()), fs::create_dir_all);
-            linked.and_then(|()| std::os::unix::fs::symlink(HERE, link)).tried("make the folders of a host")?;
-        }
+        self.own(id).make(self.here_in_tmp.as_deref()).tried("make the folders of a host")?;
+        self.begin_boot(id)?;
         let disk = disk.lay_out(&self.folder(id, "disk")).tried("lay out the disk")?;
         for (inode, user) in disk.owners() {
             self.memory.users().give(user::file(inode, true), [user; 2]);
@@ -282,9 +271,8 @@ impl Cluster {
         turn.go.store(0, std::sync::atomic::Ordering::Relaxed);
         turn.selector.store(0, std::sync::atomic::Ordering::Relaxed);
         let id = self.programs.len();
-        let view = View::new(&self.hosts[host as usize].name, &VIEW.map(|(name, to)| (self.folder(host, name), to)));
-        // The harness reaps its children by their numbers.
-        drop(program.start(pid, &format!("input.{id}"), Some(view))?);
+        self.real_etc.show_named(program);
+        program.start(pid, &format!("input.{id}"), Some(self.own(host).view()))?;
         self.programs.push(Running { host, pid, has_ended: false });
         self.owners.insert(process, id);
         self.wait()?;
@@ -511,9 +499,19 @@ impl Cluster {
         self.lay_out(host, loss.after).map(|()| counts)
     }
 
-    /// A host has power again. Its programs have to be started.
+    /// A host has power again, and its monotonic clock begins anew. Its programs have to be started.
     pub fn power_on(&mut self, host: HostId) {
-        self.wire.down.remove(&host);
+        if self.wire.down.remove(&host) {
+            let now_ns = self.now_ns();
+            self.memory.net().clocks[host as usize].boot(now_ns);
+            // `lay_out` has made the same files, so there is room for them.
+            let _ = self.begin_boot(host);
+        }
+    }
+
+    fn begin_boot(&mut self, host: HostId) -> Result<(), MachineError> {
+        let boot_time_ns = self.memory.net().clocks[host as usize].boot_time_ns();
+        self.own(host).begin(self.seed, boot_time_ns).tried("make the files of /proc")
     }
 
     /// The files of a host as its programs see them now.

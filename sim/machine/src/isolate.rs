@@ -21,6 +21,7 @@ use std::{
 use rustix::{
     event::{PollFd, PollFlags, poll},
     fs::{Mode, OFlags},
+    mm,
     net::{AddressFamily, SocketType},
     process::{self, Pid, PidfdFlags, Resource, Rlimit, Signal, WaitOptions},
     thread::{self, CpuSet, UnshareFlags},
@@ -51,7 +52,7 @@ fn enter() -> io::Result<()> {
     let (user, group) = (process::getuid().as_raw(), process::getgid().as_raw());
     let own = UnshareFlags::NEWUSER | UnshareFlags::NEWNS | UnshareFlags::NEWNET | UnshareFlags::NEWPID;
     // SAFETY: the table of descriptors is not among them.
-    unsafe { thread::unshare_unsafe(own | UnshareFlags::NEWIPC) }?;
+    unsafe { thread::unshare_unsafe(own | UnshareFlags::NEWIPC | UnshareFlags::NEWUTS) }?;
     write(c"/proc/self/setgroups", format_args!("deny"))?;
     // The first user and group of the namespace are those of this process.
     write(c"/proc/self/uid_map", format_args!("0 {user} 1"))?;
@@ -78,6 +79,33 @@ fn write(path: &CStr, text: std::fmt::Arguments<'_>) -> io::Result<()> {
     buffer.write_fmt(text)?;
     let file = rustix::fs::open(path, OFlags::WRONLY, Mode::empty())?;
     Ok(rustix::io::write(file, &buffer.get_ref()[..buffer.position() as usize]).map(drop)?)
+}
+
+/// Lets a command run as the process `pid`. If the kernel has given it another number, the process that `spawn`
+/// returns makes a second child of this process, and ends. This comes first among the preparations.
+pub fn with_number(command: &mut Command, pid: u32) {
+    let renumber = move || {
+        if process::getpid().as_raw_pid() as u32 == pid {
+            return Ok(());
+        }
+        // SAFETY: all zeroes are valid arguments. The call only reads them, and both processes have one thread.
+        unsafe {
+            let (flags, set_tid) = (libc::CLONE_PARENT as u64, &raw const pid as u64);
+            let wanted = libc::clone_args { flags, set_tid, set_tid_size: 1, ..std::mem::zeroed() };
+            match libc::syscall(libc::SYS_clone3, &wanted, size_of_val(&wanted)) {
+                1.. => libc::_exit(0),
+                result => checked(result as libc::c_int),
+            }
+        }
+    };
+    // SAFETY: after `fork`, the closure only makes system calls, and allocates nothing.
+    unsafe { command.pre_exec(renumber) };
+}
+
+/// Waits for the end of a child.
+pub fn wait_for(pid: u32) -> io::Result<ExitStatus> {
+    let ended = rustix::io::retry_on_intr(|| process::waitpid(Pid::from_raw(pid as i32), WaitOptions::empty()))?;
+    Ok(ExitStatus::from_raw(ended.map_or(0, |(_, status)| status.as_raw())))
 }
 
 /// Lets a command wait for its children. It could not if the caller of this process ignores their ends.
@@ -213,6 +241,23 @@ impl Watched {
     pub fn new(pid: u32) -> io::Result<Self> {
         let pid = Pid::from_raw(pid as i32).ok_or(io::ErrorKind::InvalidInput)?;
         Ok(Self(process::pidfd_open(pid, PidfdFlags::empty())?))
+    }
+
+    /// The number of the descriptor behind it.
+    pub fn descriptor(&self) -> i32 {
+        self.0.as_raw_fd()
+    }
+
+    /// Calls a function with the contents of a file that the process has open, and that no process changes.
+    pub fn with_file<T>(&self, descriptor: i32, length: usize, read: impl FnOnce(&[u8]) -> T) -> io::Result<T> {
+        let file = process::pidfd_getfd(&self.0, descriptor, process::PidfdGetfdFlags::empty())?;
+        // SAFETY: the kernel chooses the place, and the slice is not used after the mapping has ended.
+        unsafe {
+            let at = mm::mmap(std::ptr::null_mut(), length, mm::ProtFlags::READ, mm::MapFlags::PRIVATE, file, 0)?;
+            let result = read(std::slice::from_raw_parts(at.cast(), length));
+            mm::munmap(at, length)?;
+            Ok(result)
+        }
     }
 
     /// Waits until the process ends. Returns false if the time is over first.

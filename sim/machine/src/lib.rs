@@ -13,7 +13,7 @@
 //!
 //! A run happens in a process of its own, which [`run_isolated`] starts. It has new user, process,
 //! mount and network namespaces, so the kernel ends and removes everything with it: processes,
-//! mounts and files. The rest of the file system is there, but read-only.
+//! mounts and files. Programs see the installed programs of the computer, read-only, and nothing else of it.
 //!
 //! | module | contents |
 //! |---|---|
@@ -28,10 +28,11 @@
 //! | [`record`] | reads what programs have done |
 //! | `output` | decodes what they print |
 //! | [`disk`] | follows the record on a model of the crate `disks` |
-//! | `root`, `accounts` | the file system that programs see, and its users |
+//! | `root` | the file system that programs see |
+//! | `processor` | the features of the real processor |
+//! | `scan` | finds the instructions `cpuid` in a file |
 //! | `isolate` | namespaces, limits and processes |
 
-mod accounts;
 mod boot;
 mod clocks;
 pub mod cluster;
@@ -42,9 +43,11 @@ mod isolate;
 mod memory;
 pub mod native;
 mod output;
+mod processor;
 mod program;
 pub mod record;
 mod root;
+mod scan;
 pub mod wire;
 
 use std::io;
@@ -52,11 +55,11 @@ use std::io;
 pub use shim::{CALLS, Call, Support, kernel};
 
 pub use self::{
-    accounts::users,
     boot::{Boot, BootOptions, Ended, Machine},
     control::{Role, answer, ask, role, run_isolated, serve, set_role},
     isolate::notice_children,
     program::Program,
+    root::accounts::users,
 };
 
 /// The folder of the simulated disk, for programs.

@@ -15,10 +15,13 @@ use crate::{
     kernel::{
         End, Files, Kernel, Shared, call,
         net::Net,
-        schedule::{EXECUTES, HARNESS, SharedThread, State, THREADS, TURN},
+        outside::Outside,
+        processor::Processor,
+        schedule::{EXECUTES, HARNESS, SCANS, SharedThread, State, THREADS, TURN},
         trace::{ENTRIES, Entry},
         user::Users,
     },
+    scan,
 };
 
 /// A program that makes no call for so long is stuck.
@@ -117,8 +120,8 @@ impl Memory {
         Ok(())
     }
 
-    /// Waits until the harness has the turn. Returns false if the time is over first, or a thread has got
-    /// another program.
+    /// Waits until the harness has the turn. Returns false if the time is over first, or a thread had a
+    /// request.
     fn wait_for_turn(&mut self, time: Duration) -> bool {
         let word = &self.turn(HARNESS).go;
         let mut value = word.swap(0, Ordering::Acquire);
@@ -129,11 +132,39 @@ impl Memory {
         match value {
             0 => false,
             EXECUTES => self.follow_program(),
+            SCANS => {
+                self.scan_file();
+                false
+            }
             _ => {
                 self.wait_for_leaving();
                 true
             }
         }
+    }
+
+    /// The running thread maps a file with code for the first time.
+    fn scan_file(&mut self) {
+        let schedule = &self.kernel().schedule;
+        let (slot, pid) = (schedule.holder, schedule.processes[schedule.process() as usize].pid);
+        let ([_, _, length, _], descriptor) = self.processor().question;
+        // The file may be empty, or the process may have lost its first thread. Its code then stays as it is.
+        let changes =
+            Watched::new(pid).and_then(|process| process.with_file(descriptor, length as usize, scan::changes));
+        self.processor().answer(&changes.unwrap_or_default());
+        self.wake(slot);
+    }
+
+    /// The simulated processor. No program of the machine may run.
+    pub fn processor(&mut self) -> &mut Processor {
+        // SAFETY: as for `kernel`.
+        unsafe { &mut (*self.0).processor }
+    }
+
+    /// The files that are not on the simulated disk. No program of the machine may run.
+    pub fn outside(&mut self) -> &mut Outside {
+        // SAFETY: as for `kernel`.
+        unsafe { &mut (*self.0).outside }
     }
 
     /// The running thread calls `execve`. Returns true if the run cannot go on.

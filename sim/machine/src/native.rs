@@ -6,23 +6,20 @@ use std::{
     process::{Child, Stdio},
 };
 
-use super::{DISK, MachineError, Program, SYSTEM, Tried, isolate, root};
+use super::{DISK, MachineError, Program, Tried, isolate, root};
 
 /// The real kernel. All hosts share one address.
-pub struct RealKernel(());
+pub struct RealKernel(root::etc::RealEtc);
 
 impl RealKernel {
     /// Prepares this process, which must have the role [`Control`](super::Role::Control).
     pub fn new(hosts: &[String], here: &[PathBuf]) -> Result<Self, MachineError> {
-        root::make(Path::new(SYSTEM), here, false).tried("make the file system of the machine")?;
+        let real_etc = root::make(here, false).tried("make the file system of the machine")?;
         root::new_disk().tried("mount the disk")?;
-        let names = Path::new(SYSTEM).join("hosts");
-        fs::write(&names, format!("127.0.0.1 localhost {}\n", hosts.join(" ")))
-            .tried("write the names of the hosts")?;
-        rustix::mount::mount_bind(&names, "/etc/hosts").tried("set the names of the hosts")?;
+        root::etc::set_names(&format!("127.0.0.1 {}\n", hosts.join(" "))).tried("write the names of the hosts")?;
         isolate::raise_loopback().tried("switch on the loopback interface")?;
         isolate::settle().tried("choose a processor")?;
-        Ok(Self(()))
+        Ok(Self(real_etc))
     }
 
     /// Starts a program in a folder of its host.
@@ -31,6 +28,7 @@ impl RealKernel {
         fs::create_dir_all(&folder).tried("make the folder of a host")?;
         let output = File::create(folder.join(".output")).tried("make the output")?;
         let errors = output.try_clone().tried("make the output")?;
+        self.0.show_named(program);
         let mut command = program.command(&folder);
         command.stdin(Stdio::piped()).stdout(output).stderr(errors);
         let mut child = command.spawn().tried("start a program")?;

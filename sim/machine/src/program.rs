@@ -2,9 +2,8 @@
 
 use std::{
     fs::{self, OpenOptions},
-    io,
     path::{Path, PathBuf},
-    process::{Child, Command},
+    process::Command,
 };
 
 use crate::{
@@ -12,6 +11,7 @@ use crate::{
     control::PART,
     inject,
     isolate::{self, View},
+    kernel::outside::REAL_PROC,
 };
 
 /// A program for the machine.
@@ -60,24 +60,23 @@ impl Program {
 
     /// Starts the program with the shim in it, as the process `pid`. The model must have given it the turn. `input`
     /// names the file for its standard input, and `view` has the folders of its host.
-    pub(crate) fn start(&self, pid: u32, input: &str, view: Option<View>) -> Result<Child, MachineError> {
+    pub(crate) fn start(&self, pid: u32, input: &str, view: Option<View>) -> Result<(), MachineError> {
         let system = Path::new(SYSTEM);
-        // The next process gets the next number.
-        fs::write("/proc/sys/kernel/ns_last_pid", (pid - 1).to_string()).tried("choose the process number")?;
+        // The next process gets the next number. That saves `with_number` a process, unless the file is read-only.
+        let _ = fs::write(format!("{REAL_PROC}/sys/kernel/ns_last_pid"), (pid - 1).to_string());
         fs::write(system.join(input), &self.input).tried("write the input")?;
         let open =
             |name| OpenOptions::new().read(true).write(true).open(system.join(name)).tried("open a standard stream");
         let mut command = self.command(Path::new(DISK));
         command.stdin(open(input)?).stdout(open("output")?).stderr(open("output")?);
+        isolate::with_number(&mut command, pid);
         isolate::handle_signals(&mut command);
         view.into_iter().for_each(|view| view.apply(&mut command));
         inject::trace(&mut command);
-        let child = command.spawn().tried("start a program")?;
+        let mut child = command.spawn().tried("start a program")?;
         if child.id() != pid {
-            let problem = format!("it got the number {} in place of {pid}", child.id());
-            return Err(io::Error::other(problem)).tried("start a program");
+            child.wait().tried("start a program")?;
         }
-        inject::begin(pid).tried("put the shim into a program")?;
-        Ok(child)
+        inject::begin(pid).tried("put the shim into a program")
     }
 }

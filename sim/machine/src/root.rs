@@ -1,4 +1,20 @@
-//! The file system of the machine: the real one, read-only, with a disk and devices of its own.
+//! The file system of the machines: the installed programs of the computer, read-only, and parts that are made.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `etc` | `/etc` |
+//! | `accounts` | its users and groups |
+//! | `proc` | `/proc` |
+//! | `sys` | `/sys` |
+//! | `own` | the parts that each machine of a cluster has for itself |
+//!
+//! The harness lives in this root, too. It finds the real `/proc` at [`REAL_PROC`].
+
+pub mod accounts;
+pub mod etc;
+pub mod own;
+pub mod proc;
+mod sys;
 
 use std::{
     fs, io,
@@ -11,39 +27,69 @@ use rustix::mount::{
     MountFlags, MountPropagationFlags, UnmountFlags, mount, mount_bind, mount_bind_recursive, mount_change, unmount,
 };
 
-use crate::{DISK, accounts, isolate, kernel::EPOCH_NS};
+use self::etc::RealEtc;
+use crate::{
+    DISK, HERE, SYSTEM, isolate,
+    kernel::{EPOCH_NS, outside::REAL_PROC},
+};
 
 /// The new root is built on this folder. The harness does not need what is there.
 const PLACE: &str = "/sys";
 
-/// Folders of the real file system that the machine does not see.
-const OWN: [&str; 9] = ["boot", "dev", "disk", "here", "machine", "proc", "run", "sys", "tmp"];
+/// The file system with the contents of `/etc`, `/proc` and `/sys`. They do not count as files of a run.
+pub const MADE: &str = "/machine/made";
 
-/// Builds the file system and makes it the root of this process. `system` is the folder for the files
-/// of the machine itself, and `here` are files and folders of the user. On the real kernel, random bytes are
-/// random.
-pub fn make(system: &Path, here: &[PathBuf], is_simulated: bool) -> io::Result<()> {
+/// The name of a machine that is not part of a cluster.
+pub const NAME: &str = "machine";
+
+/// Folders of the real file system that the machines do not see. Programs may be installed in all others.
+const OWN: [&str; 10] = ["boot", "dev", "disk", "etc", "here", "machine", "proc", "run", "sys", "tmp"];
+
+/// Builds the file system and makes it the root of this process. `here` are files and folders of the user. On the real
+/// kernel, random bytes are random, and `/proc` is the real one.
+pub fn make(here: &[PathBuf], is_simulated: bool) -> io::Result<RealEtc> {
     isolate::end_with_parent()?;
-    let place = Path::new(PLACE);
-    let program = fs::read_link("/proc/self/exe")?;
     mount_change("/", MountPropagationFlags::REC | MountPropagationFlags::PRIVATE)?;
-    mount("none", place, "tmpfs", MountFlags::empty(), c"mode=755,size=75%")?;
-    let inside = |path: &str| place.join(path.trim_start_matches('/'));
-    for folder in OWN.iter().copied().chain(["dev/shm"]) {
+    mount("none", PLACE, "tmpfs", MountFlags::empty(), c"mode=755,size=75%")?;
+    for folder in OWN.into_iter().chain(["dev/shm", MADE, REAL_PROC]) {
         fs::create_dir(inside(folder))?;
     }
-    for folder in ["dev/shm", "tmp"] {
-        share(&inside(folder))?;
+    ["dev/shm", "tmp"].into_iter().try_for_each(|folder| share(&inside(folder)))?;
+    bind(&fs::read_link("/proc/self/exe")?, &inside(SYSTEM).join("program"))?;
+    show_programs()?;
+    show_files_of_user(here)?;
+    make_devices(is_simulated)?;
+    // A container with a masked `/proc` forbids a new one. The old one serves, with other numbers of processes.
+    if mount("none", inside(REAL_PROC), "proc", MountFlags::empty(), None).is_err() {
+        mount_bind_recursive("/proc", inside(REAL_PROC))?;
     }
-    let system = inside(&system.to_string_lossy());
-    bind(&program, &system.join("program"))?;
+    let made = inside(MADE);
+    mount("none", &made, "tmpfs", MountFlags::empty(), c"mode=755,size=128m")?;
+    let real_etc = etc::make(Path::new(PLACE))?;
+    sys::make(&made.join("sys"))?;
+    mount_bind(made.join("sys"), inside("sys"))?;
+    isolate::make_read_only(&inside("sys"))?;
+    proc::make(&made.join("proc"), NAME)?;
+    mount_bind_recursive(if is_simulated { made.join("proc") } else { inside(REAL_PROC) }, inside("proc"))?;
+    rustix::system::sethostname(NAME.as_bytes())?;
+    rustix::system::setdomainname(b"(none)")?;
+    std::os::unix::fs::chroot(PLACE)?;
+    std::env::set_current_dir("/").map(|()| real_etc)
+}
+
+/// The place of a path of the new root, while it is built.
+fn inside(path: &str) -> PathBuf {
+    Path::new(PLACE).join(path.trim_start_matches('/'))
+}
+
+fn show_programs() -> io::Result<()> {
     for entry in fs::read_dir("/")? {
         let entry = entry?;
         let (name, kind) = (entry.file_name(), entry.file_type()?);
         if OWN.iter().any(|own| name == *own) {
             continue;
         }
-        let target = place.join(&name);
+        let target = Path::new(PLACE).join(&name);
         if kind.is_symlink() {
             symlink(fs::read_link(entry.path())?, target)?;
         } else if kind.is_dir() {
@@ -52,43 +98,52 @@ pub fn make(system: &Path, here: &[PathBuf], is_simulated: bool) -> io::Result<(
             isolate::make_read_only(&target)?;
         }
     }
-    let files = inside(super::HERE);
+    Ok(())
+}
+
+fn show_files_of_user(here: &[PathBuf]) -> io::Result<()> {
+    let files = inside(HERE);
     mount("none", &files, "tmpfs", MountFlags::empty(), c"mode=755")?;
-    for path in here {
-        show(path, &files)?;
-    }
+    here.iter().try_for_each(|path| show(path, &files))?;
     // Programs can see this time.
     fs::File::open(&files)?.set_modified(SystemTime::UNIX_EPOCH + Duration::from_nanos(EPOCH_NS))?;
-    isolate::make_read_only(&files)?;
-    for (path, text) in accounts::files() {
-        // A link leads to the same file below this folder, or to none.
-        let target = inside(path);
-        if fs::symlink_metadata(&target).is_ok_and(|file| file.is_file()) {
-            let own = system.join(path.replace('/', "."));
-            fs::write(&own, text)?;
-            mount_bind(&own, &target)?;
-        }
-    }
-    for device in ["null", "zero", "full", "tty"] {
-        bind(&PathBuf::from(format!("/dev/{device}")), &inside(&format!("dev/{device}")))?;
+    isolate::make_read_only(&files)
+}
+
+fn make_devices(is_simulated: bool) -> io::Result<()> {
+    let random: &[_] = if is_simulated { &[] } else { &["/dev/random", "/dev/urandom"] };
+    for device in ["/dev/null", "/dev/zero", "/dev/full", "/dev/tty"].iter().chain(random) {
+        bind(Path::new(device), &inside(device))?;
     }
     if is_simulated {
         // The shim knows this file by its inode, and answers with seeded bytes.
         fs::write(inside("dev/urandom"), "")?;
         fs::hard_link(inside("dev/urandom"), inside("dev/random"))?;
-    } else {
-        bind(Path::new("/dev/urandom"), &inside("dev/urandom"))?;
     }
     symlink("/proc/self/fd", inside("dev/fd"))?;
     for (number, name) in ["stdin", "stdout", "stderr"].iter().enumerate() {
         symlink(format!("/proc/self/fd/{number}"), inside("dev").join(name))?;
     }
-    // Some containers forbid a new /proc. The old one serves, with other process numbers.
-    if mount("none", inside("proc"), "proc", MountFlags::empty(), None).is_err() {
-        mount_bind_recursive("/proc", inside("proc"))?;
+    Ok(())
+}
+
+/// Writes files below a folder, and makes the folders on their way.
+fn write_all<T: AsRef<[u8]>>(folder: &Path, files: impl IntoIterator<Item = (&'static str, T)>) -> io::Result<()> {
+    for (name, text) in files {
+        let path = folder.join(name);
+        if fs::write(&path, &text).is_err() {
+            fs::create_dir_all(path.parent().unwrap_or(folder))?;
+            fs::write(&path, text)?;
+        }
     }
-    std::os::unix::fs::chroot(place)?;
-    std::env::set_current_dir("/")
+    Ok(())
+}
+
+/// The folder of a process in the real `/proc`, which may have other numbers.
+pub fn real_folder(pid: u32) -> Option<PathBuf> {
+    let process = isolate::Watched::new(pid).ok()?;
+    let about = fs::read_to_string(format!("{REAL_PROC}/self/fdinfo/{}", process.descriptor())).ok()?;
+    Some(Path::new(REAL_PROC).join(about.lines().find_map(|line| line.strip_prefix("Pid:\t"))?))
 }
 
 /// Makes a file or a folder of the user visible in `files`, under its name. A missing one is an empty folder.

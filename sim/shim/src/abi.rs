@@ -72,7 +72,12 @@ structures! {
         stx_ino, stx_size, stx_blocks, stx_attributes_mask: u64; stx_atime, stx_btime, stx_ctime, stx_mtime: Timespec;
         stx_rdev_major, stx_rdev_minor, stx_dev_major, stx_dev_minor: u32; stx_mnt_id: u64; rest: [u64; 13];
     }
-    struct Statfs { f_type: u64; rest: [u64; 14]; }
+    struct Statfs {
+        f_type, f_bsize, f_blocks, f_bfree, f_bavail, f_files, f_ffree, f_fsid, f_namelen, f_frsize, f_flags: u64;
+        f_spare: [u64; 4];
+    }
+    struct Elf64Ehdr { e_ident: [u8; 24]; e_entry, e_phoff: usize; e_shoff: [u8; 16]; e_phnum: u16; rest: [u16; 3]; }
+    struct Elf64Phdr { p_type, p_flags: u32; p_offset, p_vaddr, p_paddr, p_filesz, p_memsz, p_align: usize; }
     struct Pollfd { fd: i32; events, revents: u16; }
     struct Rlimit { rlim_cur, rlim_max: usize; }
     struct Rusage { all: [u64; 18]; }
@@ -201,7 +206,7 @@ mod tests {
         compare! {
             Stat = linux::stat: st_mode st_gid st_size st_atime st_mtime st_ctime;
             Statx = linux::statx: stx_uid stx_mode stx_ino stx_atime stx_mtime stx_dev_major stx_mnt_id;
-            Statfs = linux::statfs: f_type;
+            Statfs = linux::statfs: f_type f_fsid f_flags;
             Rusage = linux::rusage:;
             RobustListHead = linux::robust_list_head: list_op_pending;
             CloneArgs = linux::clone_args: child_tid parent_tid exit_signal stack tls set_tid_size;

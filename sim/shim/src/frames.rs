@@ -22,6 +22,9 @@ use crate::{
 /// A function may use so many bytes below the stack pointer.
 pub const RED_ZONE: usize = 128;
 
+/// The room for floating-point registers in a frame. It is the same on every processor.
+const FLOATING_BYTES: usize = 3072;
+
 /// The memory of a thread at the low end of its stack.
 #[repr(C)]
 pub struct Own {
@@ -107,7 +110,7 @@ fn push(task: &mut Task, action: &Sigaction, info: &Siginfo, blocked: u64) -> (P
     let top = if moves { (alternate.ss_sp + alternate.ss_size) as usize } else { uc.registers.rsp - RED_ZONE };
     // The state of floating-point registers comes first, at a multiple of 64.
     let from = floating(&uc);
-    let to = (top - from.length) & !63;
+    let to = (top - from.length.max(FLOATING_BYTES)) & !63;
     // SAFETY: the addresses come from the program's stack pointer, or from its alternate stack.
     let (to, frame) = unsafe { (Ptr::at(to), Ptr::at(((to - Frame::BYTES) & !15) - 8)) };
     uc.registers.fpstate = if from.length == 0 { Ptr::NULL } else { to };

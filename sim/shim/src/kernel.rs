@@ -17,7 +17,8 @@
 //! | `net` | sockets with addresses, and messages for the wire |
 //! | `record` | the record of disk operations and of output |
 //! | `trace` | a hash and a ring of all calls, to compare runs |
-//! | `proc` | the files in `/proc` that describe the machine |
+//! | `processor` | the simulated processor |
+//! | `outside` | the files of the real computer |
 //! | `call` | the numbers and names of system calls |
 //! | `user` | users, groups and the owners of files |
 //! | `costs` | what the programs of each host cost |
@@ -34,8 +35,9 @@ pub mod fault;
 pub mod full;
 pub mod futex;
 pub mod net;
-pub mod proc;
+pub mod outside;
 pub mod process;
+pub mod processor;
 pub mod random;
 pub mod record;
 pub mod schedule;
@@ -85,6 +87,10 @@ pub struct Shared {
     pub net: net::Net,
     /// Users and the owners of files. Zeroes mean that all is root's.
     pub users: user::Users,
+    /// The processor.
+    pub processor: processor::Processor,
+    /// The files that are not on the simulated disk.
+    pub outside: outside::Outside,
     /// The calls of the trace.
     pub calls: [trace::Entry; trace::ENTRIES],
     /// The record of disk operations and output.
@@ -147,19 +153,6 @@ pub enum End {
     TooLong,
     /// The record, or a table of the model, is full. The number of the [`full::Table`] follows.
     Full,
-}
-
-/// The most answers of the processor that the model keeps.
-pub const ANSWERS: usize = 128;
-
-/// An answer of the instruction `cpuid`.
-#[repr(C)]
-#[derive(Clone, Copy, Debug)]
-pub struct Answer {
-    /// The values of eax and ecx before the instruction.
-    pub question: [u32; 2],
-    /// The values of eax, ebx, ecx and edx behind it.
-    pub answer: [u32; 4],
 }
 
 /// A file on the simulated disk. The real file system has the times of the real clock, but for files that
@@ -228,8 +221,6 @@ pub struct Kernel {
     pub end_details: [u64; 3],
     /// How often a thread waited in a loop without calls.
     pub spins: u64,
-    /// The answers of the processor about itself, for each question so far.
-    pub processor: [Answer; ANSWERS],
     /// The host whose disk has each fault of the settings.
     pub fault_hosts: [u32; fault::FAULTS],
     /// The costs of each host.
@@ -257,7 +248,6 @@ impl Kernel {
             end: End::Open,
             end_details: [0; 3],
             spins: 0,
-            processor: [Answer { question: [u32::MAX; 2], answer: [0; 4] }; ANSWERS],
             fault_hosts: [0; fault::FAULTS],
             costs: [Costs::NONE; HOSTS],
             has_write_errors: false,

@@ -25,6 +25,7 @@
 //! | `patches` | makes frequent calls of the C library fast |
 //! | `vdso` | clocks that programs read without a call |
 //! | `processor` | instructions that tell about the real processor |
+//! | `code` | makes `cpuid` a fault |
 //! | `fence` | ends programs whose calls pass by the shim |
 //! | `delivery` | lets signals arrive |
 //! | `frames` | runs the signal handlers of the program |
@@ -37,6 +38,7 @@
 mod abi;
 mod arguments;
 mod calls;
+mod code;
 mod delivery;
 mod fence;
 mod frames;

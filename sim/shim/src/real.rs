@@ -126,6 +126,11 @@ pub fn write(fd: Fd, bytes: &[u8]) {
     let _ = sys!(__NR_write, fd, unsafe { lend(bytes.as_ptr()) }, bytes.len());
 }
 
+pub fn getdents(fd: Fd, buffer: &mut [u8]) -> Result {
+    // SAFETY: the call gets the length.
+    sys!(__NR_getdents64, fd, unsafe { lend(buffer.as_mut_ptr()) }, buffer.len())
+}
+
 /// The target of a link, which is empty if there is none.
 pub fn readlink<'a>(path: &CStr, buffer: &'a mut [u8]) -> &'a [u8] {
     // SAFETY: the call gets the length.

@@ -6,9 +6,10 @@
 use core::arch::naked_asm;
 
 use crate::{
-    fence,
+    code, fence,
     kernel::{
         Shared,
+        processor::OLD_FEATURES,
         schedule::{State, THREADS},
     },
     prelude::*,
@@ -58,7 +59,8 @@ unsafe extern "C" fn start(stack: Ptr<usize>, file: i32, is_first: bool) {
         real::fail(format_args!("the shim and the harness come from different builds"));
     }
     begin_program(task);
-    describe(task, stack).expect("the kernel made the stack");
+    let [entry, base] = describe(task, stack).expect("the kernel made the stack");
+    code::patch_program(task, entry, base);
     if is_first {
         fence::install();
     }
@@ -87,21 +89,34 @@ fn begin_program(task: &mut Task) {
     task.schedule().release_parent(process);
 }
 
-/// Changes the values with which the kernel describes itself. They follow the arguments and the environment.
-fn describe(task: &mut Task, stack: Ptr<usize>) -> Result<()> {
-    let mut at = stack.element(stack.load()? + 2);
+/// Changes the values with which the kernel describes itself. They follow the arguments and the environment. Returns
+/// the first instruction of the program, and the place of its loader.
+fn describe(task: &mut Task, stack: Ptr<usize>) -> Result<[usize; 2]> {
+    let (mut at, mut entry, mut base) = (stack.element(stack.load()? + 2), 0, 0);
     while at.load()? != 0 {
         at = at.element(1);
     }
     loop {
         let (kind, value) = (at.element(1), at.element(2));
         match kind.load()? {
-            AT_NULL => return Ok(()),
+            AT_NULL => return Ok([entry, base]),
+            AT_ENTRY => entry = value.load()?,
+            AT_BASE => base = value.load()?,
             AT_RANDOM => Bytes { at: value.cast().load()?, length: 16 }.fill(|bytes| task.kernel.random.fill(bytes))?,
-            AT_SYSINFO_EHDR => value.store(vdso::image as *const () as usize)?,
-            _ => {}
+            other => fixed_value(other).map_or(Ok(()), |fixed| value.store(fixed))?,
         }
         at = value;
+    }
+}
+
+/// The value of this kind that programs get in place of the real kernel's.
+pub fn fixed_value(kind: usize) -> Option<usize> {
+    match kind {
+        AT_SYSINFO_EHDR => Some(vdso::image as *const () as usize),
+        AT_HWCAP => Some(OLD_FEATURES as usize),
+        AT_HWCAP2 => Some(0),
+        AT_MINSIGSTKSZ => Some(PAGE_SIZE),
+        _ => None,
     }
 }
 

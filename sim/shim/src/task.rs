@@ -25,7 +25,9 @@ use crate::{
         Files, Kernel, RECORD_BYTES, Shared,
         clock::Clock,
         net::Net,
+        outside::Outside,
         process::Process,
+        processor::Processor,
         schedule::{Schedule, Thread},
         trace::{ENTRIES, Entry},
         user::{Identity, Users},
@@ -44,6 +46,8 @@ pub struct Task<'a> {
     pub users: Part<Users, { offset_of!(Shared, users) }>,
     pub calls: Part<[Entry; ENTRIES], { offset_of!(Shared, calls) }>,
     pub record: Part<[u8; RECORD_BYTES], { offset_of!(Shared, record) }>,
+    pub processor: Part<Processor, { offset_of!(Shared, processor) }>,
+    pub outside: Part<Outside, { offset_of!(Shared, outside) }>,
     pub local: Private,
     /// The call, as the program made it.
     pub number: usize,
@@ -86,7 +90,8 @@ impl<'a> Task<'a> {
         });
         let (kernel, files, net, users, calls, record) =
             (Part::NEW, Part::NEW, Part::NEW, Part::NEW, Part::NEW, Part::NEW);
-        Self { kernel, files, net, users, calls, record, local: Private(PhantomData), number, arguments, program }
+        let (processor, outside, local) = (Part::NEW, Part::NEW, Private(PhantomData));
+        Self { kernel, files, net, users, calls, record, processor, outside, local, number, arguments, program }
     }
 
     /// The registers with which the program goes on.

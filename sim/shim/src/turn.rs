@@ -61,7 +61,13 @@ pub fn announce_program(task: &mut Task) {
     let me = task.schedule().holder;
     // The harness must not interrupt a program before the shim is there.
     shared(me).selector.store(SYSCALL_DISPATCH_FILTER_ALLOW, Relaxed);
-    wake(HARNESS, EXECUTES);
+    ask_harness(task, EXECUTES);
+}
+
+/// Waits until the harness has done a request, such as [`EXECUTES`]. No other thread runs, and no time passes.
+pub fn ask_harness(task: &mut Task, request: u32) {
+    let me = task.schedule().holder;
+    wake(HARNESS, request);
     wait(task, me);
 }
 

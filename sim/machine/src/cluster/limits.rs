@@ -13,7 +13,8 @@ use std::{
 use super::{Cluster, HostId};
 use crate::{
     CALLS, DISK, MachineError, SYSTEM, Support, isolate,
-    kernel::{End, call, full, schedule::HARNESS},
+    kernel::{End, call, full, outside::REAL_PROC, schedule::HARNESS},
+    root,
 };
 
 /// The simulated time between two looks at the used space.
@@ -120,7 +121,7 @@ impl Cluster {
 
     /// The error for a thread that keeps the turn and makes no call.
     pub(super) fn stuck(&mut self, thread: Option<u32>) -> MachineError {
-        let real = fs::read_to_string(format!("/proc/{}/syscall", thread.unwrap_or(0))).unwrap_or_default();
+        let real = fs::read_to_string(format!("{REAL_PROC}/{}/syscall", thread.unwrap_or(0))).unwrap_or_default();
         isolate::stop_all_others();
         let action = format!("{} makes no call", self.holder());
         MachineError { action, source: io::Error::other(format!("the real kernel says `{}`", real.trim())) }
@@ -164,7 +165,7 @@ impl Cluster {
 
 /// The name of a process, its processor time, and that of its children that have ended.
 fn processor_times(pid: u32) -> Option<(String, [Duration; 2])> {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    let stat = fs::read_to_string(root::real_folder(pid)?.join("stat")).ok()?;
     // The name is in brackets, and may contain some.
     let (start, end) = (stat.find('(')?, stat.rfind(')')?);
     let ticks: Vec<u64> = stat[end + 1..].split_whitespace().skip(11).take(4).flat_map(str::parse).collect();

@@ -1,8 +1,12 @@
 //! Calls that change and list the names in directories.
 
-use core::slice;
+use core::{iter::successors, slice};
 
-use super::{rights, users::EFFECTIVE};
+use super::{
+    proc::{self, Listing},
+    rights,
+    users::EFFECTIVE,
+};
 use crate::{kernel::record::Kind, prelude::*};
 
 /// The beginning and the end of the last part of a path.
@@ -148,20 +152,24 @@ const ENTRIES: usize = 1 << 18;
 /// The places of fields in `struct linux_dirent64`.
 const D_OFF: usize = 8;
 const D_RECLEN: usize = 16;
+const D_TYPE: usize = 18;
 const D_NAME: usize = 19;
 
 /// Lists a directory in the order of a hash, as ext4 does. The file system behind the simulated disk has another order,
-/// on which a program must not rely.
+/// on which a program must not rely, and that of installed files differs from computer to computer.
 ///
 /// The position in a directory is the hash of the last name. So a program that removes files while it lists them misses
 /// none.
 pub fn getdents64(task: &mut Task, fd: Fd, at: Ptr<u8>, length: u32) -> Result {
     const BYTES: usize = ENTRIES_BYTES + ENTRIES * size_of::<(u64, usize)>();
-    if !record::on_disk(task, real::fstat(fd)).is_some_and(|stat| stat.is(S_IFDIR)) {
-        return task.forward();
-    }
+    let Some(stat) = real::fstat(fd).ok().filter(|stat| stat.is(S_IFDIR)) else { return task.forward() };
+    let listing = proc::listing(task, fd);
     // A descriptor of its own does not move the program's.
-    let own = real::open(fd, c".", O_DIRECTORY, 0)?;
+    let own = match listing {
+        Some(Listing::Real) => return task.forward(),
+        Some(Listing::Process) => real::open(AT_FDCWD, c"/proc/1", O_DIRECTORY, 0)?,
+        _ => real::open(fd, c".", O_DIRECTORY, 0)?,
+    };
     let Ok(memory) = real::map_anonymous(0, BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_NORESERVE) else {
         turn::full(task, Table::Names)
     };
@@ -170,33 +178,97 @@ pub fn getdents64(task: &mut Task, fd: Fd, at: Ptr<u8>, length: u32) -> Result {
         let entries = slice::from_raw_parts_mut(memory as *mut u8, ENTRIES_BYTES);
         (entries, slice::from_raw_parts_mut((memory + ENTRIES_BYTES) as *mut (u64, usize), ENTRIES))
     };
-    let Some(count) = sort(own, entries, order, task.kernel.settings.seed) else { turn::full(task, Table::Names) };
-    let result = list(fd, entries, &order[..count], Bytes { at, length: length as usize });
+    let end = match listing {
+        Some(Listing::Threads(process)) => Some(write_numbers(proc::threads_of(task, process), entries)),
+        _ => read_all(own, entries),
+    };
+    let seed = if record::is_on_disk(task, &stat) { task.kernel.settings.seed } else { 0 };
+    let key = |name: &[u8]| match proc::number(name).filter(|_| listing.is_some()) {
+        Some(number) => u64::from(number) + 2,
+        // The real `/proc` takes only positions of 31 bits.
+        None if listing.is_some() && !name.starts_with(b".") => hash(name, seed) >> 32 | 1 << 30,
+        None => hash(name, seed),
+    };
+    let Some(order) = end.and_then(|end| sort(&entries[..end], order, key)) else { turn::full(task, Table::Names) };
+    if !record::is_on_disk(task, &stat) {
+        let may_change = listing.is_some() || stat.st_dev == task.kernel.settings.system;
+        make_plain(entries, order, listing.is_some(), may_change);
+    }
+    let result = list(fd, entries, order, Bytes { at, length: length as usize });
     let _ = sys!(__NR_munmap, memory, BYTES);
     real::close(own);
     result
 }
 
-fn entry(entries: &mut [u8], at: usize) -> &mut [u8] {
-    let length = u16::from_ne_bytes([entries[at + D_RECLEN], entries[at + D_RECLEN + 1]]);
-    &mut entries[at..at + usize::from(length)]
+fn entry_length(entries: &[u8], at: usize) -> usize {
+    u16::from_ne_bytes([entries[at + D_RECLEN], entries[at + D_RECLEN + 1]]).into()
 }
 
-/// Reads all entries, and sorts their hashes and places. Returns their number, unless they are too many.
-fn sort(fd: Fd, entries: &mut [u8], order: &mut [(u64, usize)], seed: u64) -> Option<usize> {
-    let (mut end, mut at, mut count) = (0, 0, 0);
-    // SAFETY: the call gets the length.
-    let read = |rest: &mut [u8]| sys!(__NR_getdents64, fd, unsafe { lend(rest.as_mut_ptr()) }, rest.len());
-    while let more @ 1.. = read(&mut entries[end..]).ok()? {
-        end += more;
+fn entry(entries: &mut [u8], at: usize) -> &mut [u8] {
+    let length = entry_length(entries, at);
+    &mut entries[at..at + length]
+}
+
+/// The places and the names of entries.
+pub fn names(entries: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
+    let exists = |at: &usize| *at < entries.len();
+    let places = successors(Some(0).filter(exists), move |at| Some(at + entry_length(entries, *at)).filter(exists));
+    places.map(|at| (at, entries[at + D_NAME..].split(|byte| *byte == 0).next().unwrap_or_default()))
+}
+
+/// Reads all entries. Returns their bytes, unless they are too many.
+fn read_all(fd: Fd, entries: &mut [u8]) -> Option<usize> {
+    let mut end = 0;
+    loop {
+        match real::getdents(fd, &mut entries[end..]) {
+            Ok(more @ 1..) => end += more,
+            Err(EINVAL) => return None,
+            // A removed directory is empty.
+            _ => return Some(end),
+        }
     }
-    while at < end {
-        let entry = entry(entries, at);
-        *order.get_mut(count)? = (hash(entry[D_NAME..].split(|byte| *byte == 0).next()?, seed), at);
-        (count, at) = (count + 1, at + entry.len());
+}
+
+/// Writes entries whose names are numbers, behind those of the directory itself and its parent. Returns their bytes.
+fn write_numbers(numbers: impl Iterator<Item = u32>, entries: &mut [u8]) -> usize {
+    const BYTES: usize = 32;
+    let mut places = entries.chunks_exact_mut(BYTES);
+    let mut add = |name: core::fmt::Arguments<'_>| {
+        let Some(entry) = places.next() else { return 0 };
+        (entry[D_RECLEN], entry[D_TYPE]) = (BYTES as u8, DT_DIR);
+        real::format(&mut entry[D_NAME..], name);
+        BYTES
+    };
+    add(format_args!("."))
+        + add(format_args!(".."))
+        + numbers.map(|number| add(format_args!("{number}"))).sum::<usize>()
+}
+
+/// Sorts the keys and places of entries, unless they are too many.
+fn sort<'a>(
+    entries: &[u8],
+    order: &'a mut [(u64, usize)],
+    key: impl Fn(&[u8]) -> u64,
+) -> Option<&'a mut [(u64, usize)]> {
+    let mut count = 0;
+    for (at, name) in names(entries) {
+        (*order.get_mut(count)?, count) = ((key(name), at), count + 1);
     }
     order[..count].sort_unstable();
-    Some(count)
+    Some(&mut order[..count])
+}
+
+/// Removes the inodes of the real file system from entries. Some file systems take only small positions, so those of a
+/// directory that cannot change are counted.
+fn make_plain(entries: &mut [u8], order: &mut [(u64, usize)], has_processes: bool, may_change: bool) {
+    for (count, (key, at)) in (1..).zip(order) {
+        let entry = entry(entries, *at);
+        entry[..D_OFF].copy_from_slice((*key as u32 as u64 + 1).bytes());
+        if has_processes && entry[D_NAME].is_ascii_digit() {
+            entry[D_TYPE] = DT_DIR;
+        }
+        *key = if may_change { *key } else { count };
+    }
 }
 
 /// Gives the program the entries behind its position that fit.

@@ -5,7 +5,7 @@
 //! thus have their place among the operations.
 
 use super::shared::{self, List};
-use crate::{kernel::record::Kind, prelude::*};
+use crate::{code, kernel::record::Kind, prelude::*};
 
 /// The shared mappings of the disk in one process.
 pub type Mappings = List<Mapping, 64>;
@@ -50,6 +50,10 @@ pub fn mmap(task: &mut Task, wanted: Bytes, protection: u32, flags: u32, fd: Fd,
         };
     }
     let address = task.forward()?;
+    if !is_shared && flags & MAP_ANONYMOUS == 0 && protection & PROT_EXEC != 0 {
+        // SAFETY: the kernel has just given the address to the program.
+        code::patch(task, fd, Bytes { at: unsafe { Ptr::at(address) }, length }, offset, protection);
+    }
     if is_shared {
         shared::add(task, address, length, file.map(|stat| (stat.st_dev, stat.st_ino)), offset);
     }

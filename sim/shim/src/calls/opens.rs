@@ -1,10 +1,7 @@
 //! Calls that open files. Files are those of the real file system, which belongs to this machine alone.
 
-use super::{folders::Name, rights, syncs};
-use crate::{
-    kernel::{proc, random::Random},
-    prelude::*,
-};
+use super::{folders::Name, proc, rights, syncs};
+use crate::prelude::*;
 
 pub fn open(task: &mut Task, path: Ptr<u8>, flags: u32, mode: u32) -> Result<Fd> {
     openat(task, Path::cwd(path), flags, mode)
@@ -36,6 +33,9 @@ fn open_file(task: &mut Task, path: Path, mut flags: u32, mode: u32) -> Result<F
         // No process has a terminal.
         return Err(ENXIO);
     }
+    if let Some(opened) = proc::open(task, path, text, flags) {
+        return opened;
+    }
     let may_wait = task.files.has_fifos && flags & (O_NONBLOCK | O_PATH) == 0 && flags & O_ACCMODE != O_RDWR;
     let changes = flags & (O_CREAT | O_TRUNC) != 0;
     let before = if changes || may_wait { path.stat(0).ok() } else { None };
@@ -49,13 +49,6 @@ fn open_file(task: &mut Task, path: Path, mut flags: u32, mode: u32) -> Result<F
     }
     let fd = opened?;
     task.kernel.has_direct_files |= flags & O_DIRECT != 0;
-    if let Some(own) = proc::instead_of(text) {
-        real::close(fd);
-        return real::open(AT_FDCWD, own, flags, mode);
-    }
-    if let Some(steady) = steady_copy(task, text, fd) {
-        return steady;
-    }
     if (changes || task.kernel.has_write_errors)
         && let Some(now) = record::on_disk(task, real::fstat(fd))
     {
@@ -88,31 +81,6 @@ fn record_open(task: &mut Task, path: Path, flags: u32, before: Option<Stat>, no
         }
         Some(_) => {}
     }
-}
-
-/// If the file describes a process or has a random text, closes it and opens a copy with steady parts.
-fn steady_copy(task: &mut Task, path: &[u8], fd: Fd) -> Option<Result<Fd>> {
-    if let Some(lasts) = proc::random_text(path) {
-        real::close(fd);
-        let mut boot = Random::new(task.kernel.settings.seed);
-        return Some(text_file(&proc::uuid(if lasts { &mut boot } else { &mut task.kernel.random })));
-    }
-    let name = path.rsplit(|byte| *byte == b'/').next().filter(|name| proc::PROCESS_FILES.contains(name))?;
-    // SAFETY: the call writes a `struct statfs`.
-    let file_system: Result<Statfs> = unsafe { real::fetch(|out| sys!(__NR_fstatfs, fd, out)) };
-    file_system.ok().filter(|file_system| file_system.f_type == PROC_SUPER_MAGIC)?;
-    let (mut text, mut copy) = ([0; PAGE_SIZE], [0; PAGE_SIZE]);
-    let length = real::read(fd, &mut text).unwrap_or(0);
-    real::close(fd);
-    let length = proc::steady(name, &text[..length], &mut copy);
-    Some(text_file(&copy[..length]))
-}
-
-/// Opens a file with this text.
-fn text_file(text: &[u8]) -> Result<Fd> {
-    let file = real::descriptor(sys!(__NR_memfd_create, c"steady", MFD_CLOEXEC)?);
-    real::write(file, text);
-    sys!(__NR_lseek, file, 0, SEEK_SET).map(|_| file)
 }
 
 /// Opens a named pipe for one direction, which waits until the other end is open, too.

@@ -1,6 +1,9 @@
 //! The owners of files, and the rights of a user who is not root. The real kernel takes each process for root.
 
-use super::users::{EFFECTIVE, SAME};
+use super::{
+    proc,
+    users::{EFFECTIVE, SAME},
+};
 use crate::{
     kernel::{
         record::Kind,
@@ -16,6 +19,11 @@ fn key(task: &Task, stat: &Stat) -> Option<u64> {
 }
 
 pub fn owner_of(task: &Task, stat: &Stat) -> Owner {
+    if stat.st_dev == task.outside.proc {
+        // Each user may look at the descriptors of processes, which the real kernel shows only to their owner.
+        let own = &task.users.identities[task.kernel.schedule.process() as usize];
+        return [own.users[EFFECTIVE], own.groups[EFFECTIVE]];
+    }
     key(task, stat).map_or([0; 2], |file| task.users.owner(file))
 }
 
@@ -91,16 +99,17 @@ pub fn chdir(task: &mut Task, path: Ptr<u8>) -> Result {
     access(task, path, X_OK)
 }
 
-pub fn readlink(task: &mut Task, path: Ptr<u8>) -> Result {
-    access(task, path, 0)
+pub fn readlink(task: &mut Task, path: Ptr<u8>, out: Bytes) -> Result {
+    readlinkat(task, Path::cwd(path), out)
 }
 
-pub fn readlinkat(task: &mut Task, path: Path) -> Result {
-    faccessat(task, path, 0)
+pub fn readlinkat(task: &mut Task, path: Path, out: Bytes) -> Result {
+    need_file(task, path, 0)?;
+    proc::read_link(task, path, out)
 }
 
-// They need the same rights, and the real kernel does the rest.
-pub use self::{faccessat as faccessat2, readlink as statfs};
+// It needs the same rights, and the real kernel does the rest.
+pub use self::faccessat as faccessat2;
 
 /// Whether the process lacks some rights.
 pub fn is_limited(task: &mut Task) -> bool {
@@ -109,6 +118,7 @@ pub fn is_limited(task: &mut Task) -> bool {
 
 /// Fails unless the user may use a file in this way, such as `R_OK`.
 pub fn need_file(task: &mut Task, path: Path, wanted: u32) -> Result<()> {
+    proc::prepare(task, path);
     walk(task, path, 0)?.and_then(|(_, file)| file).map_or(Ok(()), |file| need(task, &file, wanted))
 }
 

@@ -1,6 +1,6 @@
 //! Calls that send signals, wait for them, or say what happens when they arrive; see `delivery`.
 
-use super::users;
+use super::{proc, users};
 use crate::{
     kernel::{
         schedule::{Schedule, State},
@@ -109,7 +109,7 @@ pub fn rt_tgsigqueueinfo(task: &mut Task, pid: i32, tid: i32, signal: u32, info:
 }
 
 pub fn pidfd_send_signal(task: &mut Task, fd: Fd, signal: u32, info: Ptr<Siginfo>, _: Flags<0>) -> Result {
-    let pid = process_behind(fd).filter(|pid| *pid > 0).ok_or(EBADF)?;
+    let pid = proc::process_behind(task, fd).ok_or(EBADF)? as i32;
     if info.is_null() { kill(task, pid, signal) } else { rt_sigqueueinfo(task, pid, signal, info) }
 }
 
@@ -129,6 +129,7 @@ fn send(task: &mut Task, pid: i32, tid: Option<i32>, notice: Notice, real: impl 
     if signal > _NSIG {
         return Err(EINVAL);
     }
+    proc::need_own(task, pid)?;
     // The real kernel knows whether there is such a process.
     tid.map_or_else(|| sys!(__NR_kill, pid, 0), |tid| sys!(__NR_tgkill, pid, tid, 0))?;
     let schedule = task.schedule();
@@ -172,21 +173,6 @@ fn is_orphaned(schedule: &Schedule, process: u32) -> bool {
         let parent = all.get(member.parent as usize).filter(|parent| parent.is_alive);
         parent.is_some_and(|parent| group(parent.pid) != own && session(parent.pid) == session(member.pid))
     })
-}
-
-/// The number of the process behind a descriptor of `pidfd_open`, or of its folder in `/proc`.
-fn process_behind(Fd(fd): Fd) -> Option<i32> {
-    let number = |digits: &[u8]| str::from_utf8(digits).ok()?.parse().ok();
-    let (mut path, mut text) = ([0; 32], [0; 512]);
-    let target = real::readlink(real::format(&mut path, format_args!("/proc/self/fd/{fd}")), &mut text);
-    if let Some(folder) = target.strip_prefix(b"/proc/") {
-        return number(folder);
-    }
-    let file =
-        real::open(AT_FDCWD, real::format(&mut path, format_args!("/proc/self/fdinfo/{fd}")), O_RDONLY, 0).ok()?;
-    let length = real::read(file, &mut text).unwrap_or(0);
-    real::close(file);
-    number(text[..length].split(|byte| *byte == b'\n').find_map(|line| line.strip_prefix(b"Pid:\t"))?)
 }
 
 pub fn rt_sigpending(task: &mut Task, out: Ptr<u64>) -> Result<()> {

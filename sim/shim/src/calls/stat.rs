@@ -1,7 +1,7 @@
-//! Calls that describe files. The real answers contain times of the real clock and device numbers that differ from run
-//! to run.
+//! Calls that describe files. The real answers contain times of the real clock and numbers that differ from run to
+//! run, or from one file system to the next.
 
-use super::rights;
+use super::{proc, rights};
 use crate::{
     kernel::{EPOCH_NS, File},
     prelude::*,
@@ -12,12 +12,32 @@ const DISK: u64 = device(8, 1);
 const OTHERS: u64 = device(8, 2);
 
 /// `makedev`.
-const fn device(major: u32, minor: u32) -> u64 {
+pub const fn device(major: u32, minor: u32) -> u64 {
     (minor as u64 & 0xff) | (major as u64) << 8 | (minor as u64 & !0xff) << 12
 }
 
+/// The device and the inode that programs see for a file.
+pub fn identity(task: &mut Task, device: u64, inode: u64) -> (u64, u64) {
+    if device == task.kernel.settings.disk { (DISK, inode) } else { (OTHERS, task.outside.inode(device, inode)) }
+}
+
+/// Removes the traces of the real file system from the description of a file that is not on the simulated disk.
+fn plain(task: &mut Task, real: Stat) -> Stat {
+    // Pipes, sockets and files in memory have no name, and no file system of the computer.
+    if real.is(S_IFIFO) || real.is(S_IFSOCK) || real.st_nlink == 0 || record::is_on_disk(task, &real) {
+        return real;
+    }
+    let (st_ino, st_blksize) = (identity(task, real.st_dev, real.st_ino).1, PAGE_SIZE as u64);
+    if real.st_dev == task.kernel.settings.system && !real.is(S_IFDIR) || real.st_dev == task.outside.proc {
+        return Stat { st_ino, st_blksize, ..real };
+    }
+    // With one link, a folder says nothing about the number of its subfolders.
+    let st_size = if real.is(S_IFDIR) { st_blksize } else { real.st_size };
+    Stat { st_ino, st_blksize, st_nlink: 1, st_size, st_blocks: st_size.next_multiple_of(st_blksize) / 512, ..real }
+}
+
 /// The description that programs get.
-fn steady(task: &Task, real: Stat) -> Stat {
+fn steady(task: &mut Task, real: Stat) -> Stat {
     let is_on_disk = record::is_on_disk(task, &real);
     let start = File { size: 0, modified_ns: EPOCH_NS, changed_ns: EPOCH_NS, errors: 0 };
     let known = task.files.get(real.st_ino).filter(|_| is_on_disk).unwrap_or(start);
@@ -28,7 +48,7 @@ fn steady(task: &Task, real: Stat) -> Stat {
     let is_random = record::is_special(task, &real, task.kernel.settings.random);
     let st_mode = if is_random { real.st_mode & !S_IFMT | S_IFCHR } else { real.st_mode };
     let st_dev = if is_on_disk { DISK } else { OTHERS };
-    Stat { st_dev, st_mode, st_uid, st_gid, st_atime: st_mtime, st_mtime, st_ctime, ..real }
+    Stat { st_dev, st_mode, st_uid, st_gid, st_atime: st_mtime, st_mtime, st_ctime, ..plain(task, real) }
 }
 
 pub fn stat(task: &mut Task, path: Ptr<u8>, out: Ptr<Stat>) -> Result<()> {
@@ -45,15 +65,34 @@ pub fn fstat(task: &mut Task, fd: Fd, out: Ptr<Stat>) -> Result<()> {
 
 pub fn newfstatat(task: &mut Task, path: Path, out: Ptr<Stat>, flags: u32) -> Result<()> {
     rights::need_file(task, path, 0)?;
-    out.store(steady(task, path.stat(flags)?))
+    let stat = path.stat(flags)?;
+    let stat = if proc::is_link_of_process(task, path, &stat) { path.stat(0)? } else { stat };
+    out.store(steady(task, stat))
 }
 
-pub fn statx(task: &mut Task, path: Path, _flags: u32, _mask: u32, out: Ptr<Statx>) -> Result<()> {
+pub fn statx(task: &mut Task, path: Path, flags: u32, mask: u32, out: Ptr<Statx>) -> Result<()> {
     rights::need_file(task, path, 0)?;
     task.forward()?;
     let mut statx = out.load()?;
+    let found = Stat {
+        st_dev: device(statx.stx_dev_major, statx.stx_dev_minor),
+        st_mode: statx.stx_mode.into(),
+        ..Plain::ZERO
+    };
+    if proc::is_link_of_process(task, path, &found) {
+        sys!(__NR_statx, path.directory, path.text, flags & !AT_SYMLINK_NOFOLLOW, mask, out)?;
+        statx = out.load()?;
+    }
     let (st_dev, st_mode) = (device(statx.stx_dev_major, statx.stx_dev_minor), statx.stx_mode.into());
-    let stat = steady(task, Stat { st_dev, st_mode, st_ino: statx.stx_ino, st_mtime: statx.stx_mtime, ..Plain::ZERO });
+    let (st_ino, st_nlink, st_mtime) = (statx.stx_ino, statx.stx_nlink.into(), statx.stx_mtime);
+    let (st_size, st_blocks, st_blksize) = (statx.stx_size, statx.stx_blocks, statx.stx_blksize.into());
+    let real = Stat { st_dev, st_mode, st_ino, st_nlink, st_mtime, st_size, st_blocks, st_blksize, ..Plain::ZERO };
+    let stat = steady(task, real);
+    (statx.stx_ino, statx.stx_nlink, statx.stx_size) = (stat.st_ino, stat.st_nlink as u32, stat.st_size);
+    (statx.stx_blocks, statx.stx_blksize) = (stat.st_blocks, stat.st_blksize as u32);
+    // File systems differ in the further fields that they fill.
+    (statx.stx_attributes, statx.stx_attributes_mask, statx.rest) = (0, 0, Plain::ZERO);
+    statx.stx_mask = STATX_BASIC_STATS | STATX_BTIME | STATX_MNT_ID;
     (statx.stx_mode, statx.stx_uid, statx.stx_gid) = (stat.st_mode as u16, stat.st_uid, stat.st_gid);
     (statx.stx_dev_major, statx.stx_dev_minor, statx.stx_mnt_id) =
         (stat.st_dev as u32 >> 8, stat.st_dev as u32 & 0xff, 1);

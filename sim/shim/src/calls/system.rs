@@ -12,8 +12,9 @@ pub fn uname(task: &mut Task, out: Ptr<Utsname>) -> Result<()> {
     out.store(names)
 }
 
-pub fn sysinfo(_: &mut Task, out: Ptr<Sysinfo>) -> Result<()> {
-    out.store(Sysinfo { uptime: 100, totalram: 8 << 30, freeram: 4 << 30, mem_unit: 1, ..Plain::ZERO })
+pub fn sysinfo(task: &mut Task, out: Ptr<Sysinfo>) -> Result<()> {
+    let uptime = task.clock().monotonic_ns(task.now_ns()) / SECOND_NS;
+    out.store(Sysinfo { uptime, totalram: 8 << 30, freeram: 4 << 30, mem_unit: 1, ..Plain::ZERO })
 }
 
 pub fn getrandom(task: &mut Task, out: Bytes, _: Flags<{ GRND_NONBLOCK | GRND_RANDOM | GRND_INSECURE }>) -> Result {
@@ -44,7 +45,7 @@ pub fn getrusage(_: &mut Task, _who: i32, out: Ptr<Rusage>) -> Result<()> {
 
 pub fn times(task: &mut Task) -> Result<u64> {
     const USER_HZ: u64 = 100;
-    Ok(task.now_ns() / (SECOND_NS / USER_HZ))
+    Ok(task.clock().monotonic_ns(task.now_ns()) / (SECOND_NS / USER_HZ))
 }
 
 pub fn prctl(task: &mut Task, option: u32, value: u64) -> Result {

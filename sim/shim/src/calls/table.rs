@@ -44,12 +44,12 @@ calls! {
         __NR_gettid => forward, Full, Looks;
         __NR_getppid => forward, Full;
         __NR_getpgrp => forward, Full;
-        __NR_getpgid => forward, Full;
-        __NR_getsid => forward, Full;
+        __NR_getpgid => proc::forward, Full;
+        __NR_getsid => proc::forward, Full;
         __NR_setsid => forward, Full;
         __NR_setpgid => forward, Full;
-        __NR_pidfd_open => forward, Full;
-        __NR_kcmp => forward, Full;
+        __NR_pidfd_open => proc::forward, Full;
+        __NR_kcmp => proc::forward, Full;
         __NR_personality => forward, Full;
         __NR_membarrier => forward, Full;
         __NR_semget => forward, Full;
@@ -70,7 +70,7 @@ calls! {
         __NR_getrlimit => forward, Full;
         __NR_setrlimit => forward, Full;
         __NR_sched_getparam => forward, Full;
-        __NR_sched_getscheduler => forward, Full;
+        __NR_sched_getscheduler => ignore, Partly("the seed alone orders threads");
         __NR_sched_get_priority_max => forward, Full;
         __NR_sched_get_priority_min => forward, Full;
         __NR_sched_rr_get_interval => forward, Full;
@@ -109,7 +109,7 @@ calls! {
         __NR_chdir => rights::chdir, Full;
         __NR_readlink => rights::readlink, Full;
         __NR_readlinkat => rights::readlinkat, Full;
-        __NR_statfs => rights::statfs, Full;
+        __NR_statfs => statfs::statfs, Partly("the sizes are fixed");
         __NR_umask => forward, Full;
         __NR_capget => forward, Partly("capabilities have no effect");
         __NR_capset => forward, Partly("capabilities have no effect");
@@ -151,7 +151,7 @@ calls! {
         __NR_mlockall => forward, Full;
         __NR_munlockall => forward, Full;
         __NR_mincore => forward, Full;
-        __NR_process_vm_readv => forward, Full;
+        __NR_process_vm_readv => proc::forward, Full;
 
         // Descriptors.
         __NR_close => descriptors::close, Full, Fast;
@@ -236,7 +236,7 @@ calls! {
         __NR_statx => stat::statx, Full;
         __NR_getcwd => forward, Full;
         __NR_fchdir => forward, Full;
-        __NR_fstatfs => forward, Full;
+        __NR_fstatfs => statfs::fstatfs, Partly("the sizes are fixed");
 
         // Sockets.
         __NR_socket => sockets::socket, Partly("Unix; in clusters also TCP, UDP and Netlink");

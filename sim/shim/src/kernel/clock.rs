@@ -1,6 +1,7 @@
 //! The clock of a host. It can run a little too fast or too slow, and steps of a plan can set it.
 
 use super::EPOCH_NS;
+use crate::abi::SECOND_NS;
 
 const MILLION: i128 = 1_000_000;
 
@@ -15,10 +16,12 @@ pub struct Clock {
     monotonic_then_ns: u64,
     /// The difference of the clock on the wall.
     offset_ns: i64,
+    /// The time that the monotonic clock has lost by new starts of the host.
+    booted_ns: u64,
 }
 
 impl Clock {
-    /// The monotonic clock, which never goes back.
+    /// The monotonic clock, which never goes back while the host runs.
     pub fn monotonic_ns(&self, now_ns: u64) -> u64 {
         if self.drift_ppm == 0 {
             return now_ns - self.since_ns + self.monotonic_then_ns;
@@ -40,12 +43,24 @@ impl Clock {
 
     /// The clock on the wall.
     pub fn wall_ns(&self, now_ns: u64) -> u64 {
-        (EPOCH_NS + self.monotonic_ns(now_ns)).saturating_add_signed(self.offset_ns)
+        self.boot_time_ns().saturating_add(self.monotonic_ns(now_ns))
     }
 
     /// The simulated time at which the clock on the wall shows this time, unless it is set before.
     pub fn at_wall_ns(&self, wall_ns: u64) -> u64 {
-        self.at_monotonic_ns(wall_ns.saturating_sub(EPOCH_NS.saturating_add_signed(self.offset_ns)))
+        self.at_monotonic_ns(wall_ns.saturating_sub(self.boot_time_ns()))
+    }
+
+    /// The time on the wall at which the monotonic clock showed zero.
+    pub fn boot_time_ns(&self) -> u64 {
+        (EPOCH_NS + self.booted_ns).saturating_add_signed(self.offset_ns)
+    }
+
+    /// The host starts again. The monotonic clock begins as at its first start, and the clock on the wall goes on.
+    pub fn boot(&mut self, now_ns: u64) {
+        let before_ns = self.monotonic_ns(now_ns);
+        (self.monotonic_then_ns, self.since_ns) = (before_ns.min(SECOND_NS), now_ns);
+        self.booted_ns += before_ns - self.monotonic_then_ns;
     }
 
     /// Sets the difference of the clock on the wall.
@@ -69,7 +84,14 @@ impl Clock {
 mod tests {
     use super::*;
 
-    const SECOND_NS: u64 = 1_000_000_000;
+    #[test]
+    fn a_new_start_changes_only_the_monotonic_clock() {
+        let mut clock = Clock::default();
+        clock.boot(10 * SECOND_NS);
+        assert_eq!(clock.monotonic_ns(12 * SECOND_NS), 3 * SECOND_NS);
+        assert_eq!(clock.wall_ns(12 * SECOND_NS), EPOCH_NS + 12 * SECOND_NS);
+        assert_eq!(clock.at_wall_ns(EPOCH_NS + 12 * SECOND_NS), 12 * SECOND_NS);
+    }
 
     #[test]
     fn a_new_clock_is_right() {

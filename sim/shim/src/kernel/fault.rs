@@ -54,6 +54,14 @@ pub struct Fault {
 }
 
 impl Kernel {
+    /// Whether a fault with this effect affects the next call on the disk of the running thread.
+    pub fn has_disk_fault(&self, effect: Effect) -> bool {
+        let (now_ns, host) = (self.schedule.now_ns, self.schedule.host());
+        let faults = self.settings.faults.iter().zip(self.fault_hosts).filter(|(_, affected)| *affected == host);
+        let mut faults = faults.filter_map(|(fault, _)| *fault).filter(|fault| fault.effect == effect);
+        faults.any(|fault| fault.from_ns <= now_ns && fault.skip == 0 && fault.count > 0)
+    }
+
     /// Whether a fault affects this call, and how.
     pub fn disk_fault(&mut self, call: Affected) -> Option<Effect> {
         let (now_ns, host) = (self.schedule.now_ns, self.schedule.host());

@@ -38,3 +38,17 @@ impl Random {
         }
     }
 }
+
+/// A random number in the form of a UUID, with the end of the line.
+pub fn uuid(random: &mut Random) -> [u8; 37] {
+    let (mut bytes, mut text) = ([0; 16], [b'-'; 37]);
+    random.fill(&mut bytes);
+    (bytes[6], bytes[8]) = (bytes[6] & 15 | 0x40, bytes[8] & 0x3f | 0x80);
+    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
+    let places = (0..36).filter(|place| ![8, 13, 18, 23].contains(place));
+    for (place, digit) in places.zip(digits) {
+        text[place] = b"0123456789abcdef"[usize::from(digit)];
+    }
+    text[36] = b'\n';
+    text
+}

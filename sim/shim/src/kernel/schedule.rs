@@ -44,6 +44,9 @@ pub const TURN: u32 = 1;
 /// The thread with the turn is about to change its program. Only the harness gets this value.
 pub const EXECUTES: u32 = 2;
 
+/// The thread with the turn waits for the places of `cpuid` in a file. Only the harness gets this value.
+pub const SCANS: u32 = 3;
+
 /// The state of a thread.
 #[repr(u32)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -71,7 +71,7 @@ pub fn machine() -> io::Result<()> {
     has("/proc/self/io", "write_bytes: ")?;
     has("/proc/stat", "cpu  ")?;
     has("/proc/self/cgroup", "")?;
-    has("/etc/passwd", "root:x:0:0:root:/root:")?;
+    has("/etc/passwd", "root:x:0:0:root:")?;
     has("/etc/passwd", "nobody:x:65534:65534:")?;
     has("/etc/group", "root:x:0:")?;
     println!("{} words of load", fs::read_to_string("/proc/loadavg")?.split_whitespace().count());

@@ -3,7 +3,7 @@
 
 /// Users and groups, which have the same number. All are in Debian, or made by its packages for servers.
 const ACCOUNTS: [(&str, u32, &str); 38] = [
-    ("root", 0, "/root"),
+    ("root", 0, "/disk"),
     ("daemon", 1, "/usr/sbin"),
     ("bin", 2, "/bin"),
     ("sys", 3, "/dev"),
@@ -48,18 +48,12 @@ pub fn users() -> impl Iterator<Item = (&'static str, u32)> {
     ACCOUNTS.iter().map(|(name, id, _)| (*name, *id))
 }
 
-/// The files, by path.
-pub fn files() -> [(&'static str, String); 5] {
+/// The files, by their names in `/etc`.
+pub fn files() -> [(&'static str, String); 3] {
     let lines = |line: fn(&(&str, u32, &str)) -> String| ACCOUNTS.iter().map(line).collect::<String>();
     [
-        ("etc/passwd", lines(|(name, id, home)| format!("{name}:x:{id}:{id}:{name}:{home}:/bin/sh\n"))),
-        ("etc/group", lines(|(name, id, _)| format!("{name}:x:{id}:\n"))),
-        ("etc/shadow", lines(|(name, ..)| format!("{name}:*:19000:0:99999:7:::\n"))),
-        (
-            "etc/nsswitch.conf",
-            "passwd: files\ngroup: files\nshadow: files\nhosts: files dns\nservices: files\n".to_owned(),
-        ),
-        // An empty one means UTC.
-        ("etc/localtime", String::new()),
+        ("passwd", lines(|(name, id, home)| format!("{name}:x:{id}:{id}:{name}:{home}:/bin/sh\n"))),
+        ("group", lines(|(name, id, _)| format!("{name}:x:{id}:\n"))),
+        ("shadow", lines(|(name, ..)| format!("{name}:*:19000:0:99999:7:::\n"))),
     ]
 }

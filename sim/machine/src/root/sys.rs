@@ -1,0 +1,74 @@
+//! The `/sys` of the machines: one processor, one node of memory, one disk and two interfaces.
+
+use std::{fs, io, os::unix::fs::symlink, path::Path};
+
+use super::write_all;
+
+/// The files, by folder.
+const FOLDERS: &[(&str, &[(&str, &str)])] = &[
+    (
+        "devices/system/cpu",
+        &[("kernel_max", "0"), ("offline", ""), ("online", "0"), ("possible", "0"), ("present", "0")],
+    ),
+    (
+        "devices/system/cpu/cpu0/topology",
+        &[
+            ("core_cpus_list", "0"),
+            ("core_id", "0"),
+            ("core_siblings", "1"),
+            ("core_siblings_list", "0"),
+            ("physical_package_id", "0"),
+            ("thread_siblings", "1"),
+            ("thread_siblings_list", "0"),
+        ],
+    ),
+    ("devices/system/node", &[("online", "0"), ("possible", "0"), ("node0/cpulist", "0"), ("node0/cpumap", "1")]),
+    (
+        "devices/system/node/node0",
+        &[("distance", "10"), ("meminfo", "Node 0 MemTotal:        8388608 kB\nNode 0 MemFree:         6291456 kB")],
+    ),
+    ("devices/system/clocksource/clocksource0", &[("available_clocksource", "tsc"), ("current_clocksource", "tsc")]),
+    (
+        "kernel/mm/transparent_hugepage",
+        &[
+            ("defrag", "always defer madvise [never]"),
+            ("enabled", "always madvise [never]"),
+            ("hpage_pmd_size", "2097152"),
+        ],
+    ),
+    ("block/sda", &[("dev", "8:0"), ("stat", "0 0 0 0 0 0 0 0 0 0 0"), ("sda1/dev", "8:1"), ("sda1/partition", "1")]),
+    (
+        "block/sda/queue",
+        &[
+            ("logical_block_size", "512"),
+            ("physical_block_size", "4096"),
+            ("read_ahead_kb", "128"),
+            ("rotational", "0"),
+        ],
+    ),
+    ("class/net/lo", &[("ifindex", "1"), ("mtu", "65536"), ("operstate", "unknown"), ("type", "772")]),
+    ("class/net/eth0", &[("ifindex", "2"), ("mtu", "1500"), ("operstate", "up"), ("type", "1")]),
+];
+
+/// The caches, as `cpuid` describes them: level, type, size, ways and sets.
+const CACHES: [[&str; 5]; 4] = [
+    ["1", "Data", "32K", "8", "64"],
+    ["1", "Instruction", "32K", "8", "64"],
+    ["2", "Unified", "256K", "8", "512"],
+    ["3", "Unified", "8192K", "16", "8192"],
+];
+
+/// Makes `/sys` in a new folder.
+pub fn make(folder: &Path) -> io::Result<()> {
+    let line = |(name, text): (&'static str, &str)| (name, format!("{text}\n"));
+    for (path, files) in FOLDERS {
+        write_all(&folder.join(path), files.iter().copied().map(line))?;
+    }
+    for (index, values) in CACHES.into_iter().enumerate() {
+        let own = ["level", "type", "size", "ways_of_associativity", "number_of_sets"].into_iter().zip(values);
+        let files = own.chain([("coherency_line_size", "64"), ("shared_cpu_list", "0"), ("shared_cpu_map", "1")]);
+        write_all(&folder.join(format!("devices/system/cpu/cpu0/cache/index{index}")), files.map(line))?;
+    }
+    ["dev/block", "fs/cgroup"].into_iter().try_for_each(|path| fs::create_dir_all(folder.join(path)))?;
+    symlink("../../block/sda/sda1", folder.join("dev/block/8:1"))
+}

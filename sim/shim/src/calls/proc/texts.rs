@@ -1,0 +1,206 @@
+//! The texts of the files in `/proc` that change. They come from the model, and from the steady parts of real files.
+//!
+//! The use of memory and of processor time is fixed, because the real figures differ from run to run.
+
+use core::{ffi::CStr, fmt};
+
+use super::{Subject, field, inner, outer_thread, text_file, threads_of};
+use crate::{
+    calls::stat,
+    kernel::{outside::REAL_PROC, random},
+    prelude::*,
+    start,
+};
+
+/// A file that is being written. `write!` adds to it.
+pub struct Text {
+    file: Fd,
+    buffer: [u8; 1024],
+    used: usize,
+}
+
+impl Text {
+    pub(super) fn new() -> Result<Self> {
+        let file = real::descriptor(sys!(__NR_memfd_create, c"proc", MFD_CLOEXEC)?);
+        Ok(Self { file, buffer: [0; _], used: 0 })
+    }
+
+    pub fn add(&mut self, bytes: &[u8]) {
+        for piece in bytes.chunks(self.buffer.len()) {
+            if self.used + piece.len() > self.buffer.len() {
+                real::write(self.file, &self.buffer[..core::mem::take(&mut self.used)]);
+            }
+            self.buffer[self.used..][..piece.len()].copy_from_slice(piece);
+            self.used += piece.len();
+        }
+    }
+
+    pub fn write_fmt(&mut self, text: fmt::Arguments<'_>) {
+        let _ = fmt::write(self, text);
+    }
+
+    pub(super) fn finish(self) -> Fd {
+        real::write(self.file, &self.buffer[..self.used]);
+        let _ = sys!(__NR_lseek, self.file, 0, SEEK_SET);
+        self.file
+    }
+}
+
+impl fmt::Write for Text {
+    fn write_str(&mut self, text: &str) -> fmt::Result {
+        self.add(text.as_bytes());
+        Ok(())
+    }
+}
+
+/// Goes through the lines of a real file. A line ends early at a byte that is no UTF-8, or if it is very long.
+#[inline(never)]
+pub fn lines(path: &CStr, mut each: impl FnMut(&str)) -> Result<()> {
+    let fd = real::open(AT_FDCWD, path, O_RDONLY | O_CLOEXEC, 0)?;
+    let (mut buffer, mut line, mut length) = ([0; 2048], [0; 1024], 0);
+    while let Ok(count @ 1..) = real::read(fd, &mut buffer) {
+        for byte in &buffer[..count] {
+            if *byte == b'\n' {
+                each(line[..core::mem::take(&mut length)].utf8_chunks().next().map_or("", |chunk| chunk.valid()));
+            } else if let Some(place) = line.get_mut(length) {
+                (*place, length) = (*byte, length + 1);
+            }
+        }
+    }
+    real::close(fd);
+    Ok(())
+}
+
+pub fn uptime(task: &mut Task) -> Result<Fd> {
+    let ticks = task.clock().monotonic_ns(task.now_ns()) / (SECOND_NS / 100);
+    text_file(|text| Ok(writeln!(text, "{0}.{1:02} {0}.{1:02}", ticks / 100, ticks % 100)))
+}
+
+pub fn uuid(task: &mut Task) -> Result<Fd> {
+    text_file(|text| Ok(text.add(&random::uuid(&mut task.kernel.random))))
+}
+
+/// Opens the file `name/more` of a process, if it has a text of its own.
+pub fn of_process(task: &mut Task, subject: Subject, name: &str, more: &str) -> Option<Result<Fd>> {
+    let write: fn(&mut Task, Subject, &CStr, &mut Text) -> Result<()> = match (name, more) {
+        ("auxv", "") => auxv,
+        ("children", "") => children,
+        ("fdinfo", _) if !more.is_empty() => fdinfo,
+        ("maps", "") => |task, _, real, text| maps(task, real, text, false),
+        ("smaps", "") => |task, _, real, text| maps(task, real, text, true),
+        ("stat", "") => stat,
+        ("status", "") => status,
+        _ => return None,
+    };
+    let Some([_, outer]) = outer_thread(subject) else { return Some(Err(ENOENT)) };
+    let mut path = [0; 64];
+    let path = match name {
+        "fdinfo" => real::format(&mut path, format_args!("{REAL_PROC}/{outer}/fdinfo/{more}")),
+        "smaps" => real::format(&mut path, format_args!("{REAL_PROC}/{outer}/maps")),
+        "stat" => real::format(&mut path, format_args!("{REAL_PROC}/{outer}/status")),
+        _ => real::format(&mut path, format_args!("{REAL_PROC}/{outer}/{name}")),
+    };
+    Some(text_file(|text| write(task, subject, path, text)))
+}
+
+fn auxv(_: &mut Task, _: Subject, real: &CStr, text: &mut Text) -> Result<()> {
+    let (fd, mut pair) = (real::open(AT_FDCWD, real, O_RDONLY | O_CLOEXEC, 0)?, [0usize; 2]);
+    while real::read(fd, pair.bytes_mut()) == Ok(size_of_val(&pair)) {
+        text.add([pair[0], start::fixed_value(pair[0]).unwrap_or(pair[1])].bytes());
+    }
+    real::close(fd);
+    Ok(())
+}
+
+fn children(task: &mut Task, subject: Subject, _: &CStr, text: &mut Text) -> Result<()> {
+    let schedule = task.schedule();
+    let all = schedule.processes[..schedule.processes_used as usize].iter();
+    all.filter(|child| child.is_alive && child.parent == subject.process && subject.tid == subject.pid)
+        .for_each(|child| write!(text, "{} ", child.pid));
+    Ok(())
+}
+
+fn fdinfo(_: &mut Task, _: Subject, real: &CStr, text: &mut Text) -> Result<()> {
+    lines(real, |line| {
+        if line.starts_with("pos:") || line.starts_with("flags:") {
+            writeln!(text, "{line}");
+        }
+    })
+}
+
+/// The areas that the real kernel adds differ between its versions, and no program uses them here.
+fn maps(task: &mut Task, real: &CStr, text: &mut Text, has_sizes: bool) -> Result<()> {
+    lines(real, |line| {
+        let mut words = line.splitn(6, ' ');
+        let [range, rights, offset, device, inode, path] = core::array::from_fn(|_| words.next().unwrap_or("").trim());
+        if path.starts_with("[v") {
+            return;
+        }
+        let hex = |digits: &str| u64::from_str_radix(digits, 16).unwrap_or(0);
+        let (major, minor) = device.split_once(':').unwrap_or_default();
+        let (device, inode) = match inode.parse().unwrap_or(0) {
+            0 => (0, 0),
+            inode => stat::identity(task, stat::device(hex(major) as u32, hex(minor) as u32), inode),
+        };
+        writeln!(text, "{range} {rights} {offset} {:02x}:{:02x} {inode:<26} {path}", device >> 8, device & 0xff);
+        if has_sizes {
+            let (begin, end) = range.split_once('-').unwrap_or_default();
+            writeln!(text, "Size: {} kB", (hex(end) - hex(begin)) / 1024);
+            for name in ["Rss", "Pss", "Shared_Clean", "Shared_Dirty", "Private_Clean", "Private_Dirty", "Swap"] {
+                writeln!(text, "{name}: 0 kB");
+            }
+        }
+    })
+}
+
+/// Writes the name of a thread. `real` is its real `status`.
+fn name(real: &CStr, text: &mut Text) -> Result<()> {
+    lines(real, |line| text.add(line.strip_prefix("Name:\t").unwrap_or("").as_bytes()))
+}
+
+/// The number of the parent. `real` is the real `status`.
+fn parent(real: &CStr) -> u32 {
+    field(format_args!("{}", real.to_str().unwrap_or("")), "PPid:").and_then(inner).unwrap_or(1)
+}
+
+fn state(task: &mut Task, subject: Subject) -> &'static str {
+    let process = task.schedule().processes[subject.process as usize];
+    match () {
+        () if !process.is_alive => "Z (zombie)",
+        () if process.stopped_by != 0 => "T (stopped)",
+        () if subject.tid == task.thread().tid => "R (running)",
+        () => "S (sleeping)",
+    }
+}
+
+fn stat(task: &mut Task, subject: Subject, real: &CStr, text: &mut Text) -> Result<()> {
+    write!(text, "{} (", subject.tid);
+    name(real, text)?;
+    let (group, session) = (sys!(__NR_getpgid, subject.pid)?, sys!(__NR_getsid, subject.pid)?);
+    write!(text, ") {} {} {group} {session} 0 -1 4194304", &state(task, subject)[..1], parent(real));
+    // Faults and times, the priority, the threads, the start and the memory, as in `statm`.
+    write!(text, " 0 0 0 0 0 0 0 0 20 0 {} 0 100 4096000 500", threads_of(task, subject.process).count().max(1));
+    (25..=52).for_each(|_| text.add(b" 0"));
+    text.add(b"\n");
+    Ok(())
+}
+
+fn status(task: &mut Task, subject: Subject, real: &CStr, text: &mut Text) -> Result<()> {
+    text.add(b"Name:\t");
+    name(real, text)?;
+    let Subject { process, pid, tid } = subject;
+    writeln!(text, "\nState:\t{}\nTgid:\t{pid}\nPid:\t{tid}", state(task, subject));
+    writeln!(text, "PPid:\t{}\nTracerPid:\t0", parent(real));
+    let identity = task.users.identities[process as usize];
+    for (name, [real, effective, saved]) in [("Uid", identity.users), ("Gid", identity.groups)] {
+        writeln!(text, "{name}:\t{real}\t{effective}\t{saved}\t{effective}");
+    }
+    for (name, size) in [("Peak", 4000), ("Size", 4000), ("HWM", 2000), ("RSS", 2000), ("Data", 1000), ("Swap", 0)] {
+        writeln!(text, "Vm{name}:\t{size:8} kB");
+    }
+    writeln!(text, "Threads:\t{}", threads_of(task, process).count().max(1));
+    let found = task.schedule().processes[process as usize];
+    writeln!(text, "SigIgn:\t{:016x}\nSigCgt:\t{:016x}", found.ignored, found.caught);
+    text.add(b"voluntary_ctxt_switches:\t0\nnonvoluntary_ctxt_switches:\t0\n");
+    Ok(())
+}

@@ -1,0 +1,40 @@
+//! The files of the real computer, from the side of the model.
+//!
+//! Their inodes depend on the file system and on the order of installation. So programs get numbers in the order in
+//! which they first meet the files.
+
+/// The places of the table of inodes. Only used pages take memory.
+const PLACES: usize = 1 << 17;
+
+/// The folder of the real kernel's `/proc`. The `/proc` of a machine is a folder that the harness makes.
+pub const REAL_PROC: &str = "/machine/proc";
+
+/// The files that are not on the simulated disk. Zeroes mean that programs have met none.
+#[repr(C)]
+pub struct Outside {
+    /// The device number of [`REAL_PROC`].
+    pub proc: u64,
+    /// The device number of the file system with `/etc`, `/proc` and `/sys`.
+    pub made: u64,
+    count: u64,
+    /// The device, the real inode, and the number that programs see.
+    inodes: [[u64; 3]; PLACES],
+}
+
+impl Outside {
+    /// The inode that programs see. When the table is half full, further files show their real ones.
+    pub fn inode(&mut self, device: u64, real: u64) -> u64 {
+        let mut place = (super::trace::mix(device, real) >> 8) as usize % PLACES;
+        loop {
+            match self.inodes[place] {
+                [_, _, 0] if self.count as usize >= PLACES / 2 => return real | 1 << 62,
+                [_, _, 0] => {
+                    self.count += 1;
+                    self.inodes[place] = [device, real, self.count + 1];
+                }
+                [known_device, known, number] if (known_device, known) == (device, real) => return number,
+                _ => place = (place + 1) % PLACES,
+            }
+        }
+    }
+}
