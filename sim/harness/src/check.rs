@@ -19,6 +19,9 @@ use crate::{
 /// The answer of a checker to an event.
 pub type Judged = Result<(), Box<Violation>>;
 
+/// The site of a violation whose `order` has the edges of a cycle.
+pub(crate) const CYCLE: &str = "cycle";
+
 /// One property.
 pub trait Check<S: System>: Send {
     /// Learns the names of the processes, before the first event.
@@ -128,6 +131,11 @@ impl Violation {
     pub fn without_place_in(mut self: Box<Self>, order: Vec<String>) -> Box<Violation> {
         self.order = order;
         self
+    }
+
+    /// Adds a cycle of transactions: why T1 must come before T2, and so on. Reports draw it.
+    pub fn in_cycle(self: Box<Self>, reasons: Vec<String>) -> Box<Violation> {
+        self.at(CYCLE).without_place_in(reasons)
     }
 
     /// Turns the violation into a note that the checker ran out of its budget.

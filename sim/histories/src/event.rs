@@ -2,7 +2,7 @@
 //!
 //! All formats name the same fields, so this file gives them their meaning for all of them.
 
-use crate::value::Value;
+use crate::{value::Value, workload::Kind};
 
 /// The beginning or the end of an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,6 +50,9 @@ pub enum Function {
     Append,
 }
 
+const KNOWN: &str = "known are registers (read, write, cas, append), transactions (txn), sets and counters (add, read), \
+                     banks (transfer, read), queues (enqueue, dequeue, drain) and mutexes (acquire, release)";
+
 /// Why a map or a line is no event.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EventError {
@@ -74,6 +77,15 @@ pub enum EventError {
     /// The first answer to a read, in a history in which none has a result.
     #[error("no answer to a read has a `value`; add what each read returns, or `null` if the key is absent")]
     NoResult,
+    /// An operation of no kind of history that is judged.
+    #[error("the operation `{0}` cannot be judged; {KNOWN}")]
+    Unknown(Value),
+    /// A history of another workload of Jepsen.
+    #[error("the history seems to be one of Jepsen's workload {0}, which cannot be judged; {KNOWN}")]
+    Workload(&'static str),
+    /// An operation whose values have no meaning in its workload.
+    #[error("{0}")]
+    Malformed(String),
 }
 
 impl Phase {
@@ -114,8 +126,58 @@ impl Event {
         Event { key: Some(key), ..self }
     }
 
+    /// The event of a register that an entry is.
+    pub(crate) fn of(entry: Entry) -> Result<Event, EventError> {
+        let Entry { process, phase, function, key, value, time, .. } = entry;
+        let function = function.ok_or(EventError::Missing("f"))?;
+        let function = Function::named(&function).ok_or(EventError::Function(function))?;
+        Ok(Event { process, phase, function, key, value, time })
+    }
+}
+
+/// The beginning or the end of an operation of any workload.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Entry {
+    pub(crate) process: Value,
+    pub(crate) phase: Phase,
+    pub(crate) function: Option<Value>,
+    pub(crate) key: Option<Value>,
+    pub(crate) value: Option<Value>,
+    pub(crate) time: Option<i64>,
+    pub(crate) copy: Option<Value>,
+}
+
+impl Entry {
+    /// An event of a client. `value` is the argument, or the result.
+    pub fn new(process: Value, phase: Phase, function: &str, value: Value) -> Entry {
+        let function = Some(Value::Name(function.into()));
+        Entry { process, phase, function, key: None, value: Some(value), time: None, copy: None }
+    }
+
+    /// The same event at this time, in nanoseconds.
+    #[must_use]
+    pub fn at(self, time: i64) -> Entry {
+        Entry { time: Some(time), ..self }
+    }
+
+    /// Marks the beginning of a final read. The last such read of each copy must have all that was confirmed.
+    #[must_use]
+    pub fn final_read_of(self, copy: Value) -> Entry {
+        Entry { copy: Some(copy), ..self }
+    }
+
+    /// The name of the operation, or an empty text.
+    pub(crate) fn name(&self) -> &str {
+        self.function.as_ref().and_then(Value::word).unwrap_or_default()
+    }
+
+    /// Whether the value is a transaction, although `f` does not say so.
+    pub(crate) fn has_steps(&self) -> bool {
+        self.function.is_none() && self.value.as_ref().is_some_and(is_transaction)
+    }
+
     /// The event with these fields, or `None` for an event of the nemesis.
-    pub(crate) fn of(fields: Vec<(Value, Value)>) -> Result<Option<Event>, EventError> {
+    pub(crate) fn of(fields: Vec<(Value, Value)>) -> Result<Option<Entry>, EventError> {
         let [mut process, mut phase, mut function, mut key, mut value, mut time] = [const { None }; 6];
         for (name, field) in fields {
             match name.word() {
@@ -128,32 +190,39 @@ impl Event {
                 _ => {}
             }
         }
+        let is_read = function.as_ref().and_then(Value::word) == Some("read");
+        if is_read
+            && phase.as_ref().and_then(Phase::named) == Some(Phase::Invoke)
+            && value.as_ref().is_some_and(is_transaction)
+        {
+            return Err(EventError::Workload("long-fork"));
+        }
         let process = process.ok_or(EventError::Missing("process"))?;
         if is_nemesis(&process, phase.as_ref(), function.as_ref()) {
             return Ok(None);
         }
         let phase = phase.ok_or(EventError::Missing("type"))?;
-        let function = function.ok_or(EventError::Missing("f"))?;
+        let phase = Phase::named(&phase).ok_or(EventError::Phase(phase))?;
         let time = match time {
             None | Some(Value::Nil) => None,
             Some(Value::Integer(time)) => Some(time),
             Some(other) => return Err(EventError::Time(other)),
         };
-        Ok(Some(Event {
-            process,
-            phase: Phase::named(&phase).ok_or(EventError::Phase(phase))?,
-            function: Function::named(&function).ok_or(EventError::Function(function))?,
-            key,
-            value,
-            time,
-        }))
+        Ok(Some(Entry { process, phase, function, key, value, time, copy: None }))
     }
+}
+
+/// Whether a value begins with a step such as `[:r 1 nil]`.
+fn is_transaction(value: &Value) -> bool {
+    let Value::List(steps) = value else { return false };
+    matches!(steps.first(), Some(Value::List(step)) if step.len() == 3 && matches!(step[0].word(), Some("r" | "w" | "append")))
 }
 
 /// Whether an event is one of a process that injects faults.
 ///
 /// Jepsen names such processes by keywords, and gives their events the type `info`. A client may be a keyword, too.
 pub fn is_nemesis(process: &Value, phase: Option<&Value>, function: Option<&Value>) -> bool {
-    let is_fault = phase.and_then(Phase::named) == Some(Phase::Info) && function.and_then(Function::named).is_none();
+    let is_known = |name: &Value| Function::named(name).is_some() || name.word().is_some_and(Kind::any_has);
+    let is_fault = phase.and_then(Phase::named) == Some(Phase::Info) && !function.is_some_and(is_known);
     process.word() == Some("nemesis") || (matches!(process, Value::Name(_)) && is_fault)
 }

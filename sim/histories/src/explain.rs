@@ -15,6 +15,9 @@ const EARLIER: usize = 8;
 /// The number of characters of a value that an explanation shows.
 const VALUE_WIDTH: usize = 40;
 
+/// The value of a mutex that is held. No name in a file has a space.
+pub(crate) const LOCKED: &str = "the lock";
+
 /// Explains the operations of one history.
 pub struct Explainer<'a> {
     history: &'a History,
@@ -118,13 +121,15 @@ pub fn action(action: &Action) -> String {
         Action::Read(None) => "reads".to_owned(),
         Action::Read(Some(value)) => format!("reads {}", shortened(value)),
         Action::Write(value) => format!("writes {}", shortened(value)),
+        Action::CompareAndSet(_, Value::Name(name)) if **name == *LOCKED => format!("acquires {LOCKED}"),
+        Action::CompareAndSet(Value::Name(name), _) if **name == *LOCKED => format!("releases {LOCKED}"),
         Action::CompareAndSet(old, new) => format!("replaces {} by {}", shortened(old), shortened(new)),
         Action::Append(value) => format!("appends {}", shortened(value)),
     }
 }
 
 /// A value with its end, in which long ones differ.
-fn shortened(value: &Value) -> String {
+pub(crate) fn shortened(value: &Value) -> String {
     let text = value.to_string();
     match text.char_indices().rev().nth(VALUE_WIDTH) {
         Some((start, _)) => format!("…{}", &text[start..]),

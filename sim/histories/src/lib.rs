@@ -1,4 +1,5 @@
-//! Decides whether recorded histories are linearizable.
+//! Judges recorded histories: whether those of registers are linearizable, and those of other [workloads](workload)
+//! keep their promises.
 //!
 //! A history lists the operations of several clients: when each one began, when it ended, and what
 //! it returned. It is *linearizable* if the operations have an order, in which each one takes
@@ -10,7 +11,7 @@
 //! ```
 //!
 //! [`reader::read`] makes a history of a file, and [`history::Builder`] of events in memory. [`judge`] decides, and
-//! [`Explainer`] puts the result into words.
+//! [`Explainer`] puts the result into words. [`reader::read_any`] takes a file of any kind.
 
 mod configurations;
 pub mod edn;
@@ -29,5 +30,6 @@ mod target;
 mod value;
 pub mod verdict;
 mod window;
+pub mod workload;
 
 pub use self::{explain::Explainer, history::History, value::Value, verdict::judge};

@@ -1,23 +1,26 @@
 //! Reads the history in a file. The content shows its format.
 //!
-//! | module | format |
+//! | module | contents |
 //! |---|---|
+//! | `any` | recognises the kind of history |
 //! | `maps` | maps, one a line or in one vector, in EDN or JSON |
 //! | `json` | values in JSON |
 //! | `log` | the lines that Jepsen logs |
 
+mod any;
 mod json;
 mod log;
 mod maps;
 
 use std::io::BufRead;
 
+pub use self::any::{Any, read_any};
 use self::{
     log::{Line, LogError},
     maps::{Maps, Notation},
 };
 use crate::{
-    event::{Event, EventError, Function, Phase},
+    event::{Entry, Event, EventError, Function, Phase},
     history::{Builder, History, HistoryError},
     lines::{LineError, Lines},
     value::Value,
@@ -107,7 +110,7 @@ pub enum ReadError {
 }
 
 impl ReadError {
-    fn event(line: u64, cause: EventError) -> Self {
+    pub(crate) fn event(line: u64, cause: EventError) -> Self {
         ReadError::Event { line, cause }
     }
 }
@@ -139,12 +142,40 @@ impl Values {
     }
 }
 
-/// Reads a history.
+/// The events of registers.
+#[derive(Default)]
+struct Registers {
+    builder: Builder,
+    values: Values,
+}
+
+impl Registers {
+    fn take(&mut self, entry: Entry, line: u64) -> Result<(), ReadError> {
+        let event = Event::of(entry).map_err(|cause| ReadError::event(line, cause))?;
+        self.values.check(&event, line)?;
+        self.builder.push(event, line).map_err(|cause| ReadError::History { line, cause })
+    }
+
+    fn finish(self) -> Result<History, ReadError> {
+        if let Some(line) = self.values.without_result.filter(|_| !self.values.has_result) {
+            return Err(ReadError::event(line, EventError::NoResult));
+        }
+        self.builder.finish().map_err(|(line, cause)| ReadError::History { line, cause })
+    }
+}
+
+/// Reads a history of registers.
 pub fn read(from: impl BufRead) -> Result<Recorded, ReadError> {
+    let mut registers = Registers::default();
+    let recorded = scan(from, |entry, line| registers.take(entry, line))?;
+    Ok(Recorded { history: registers.finish()?, ..recorded })
+}
+
+/// Passes on each event with its line. Returns the other lines, with an empty history.
+fn scan(from: impl BufRead, mut pass: impl FnMut(Entry, u64) -> Result<(), ReadError>) -> Result<Recorded, ReadError> {
     let mut lines = Lines::new(from);
     let mut recorded = Recorded::default();
-    let (mut builder, mut values) = (Builder::default(), Values::default());
-    let (mut format, mut first) = (None, 0);
+    let (mut format, mut first, mut has_events) = (None, 0, false);
     while lines.advance().map_err(|cause| ReadError::Line { line: lines.number, cause })? {
         let (line, text) = (lines.number, lines.text());
         if text.is_empty() {
@@ -155,10 +186,10 @@ pub fn read(from: impl BufRead) -> Result<Recorded, ReadError> {
             format = recognise(text);
         }
         let Recorded { nemesis, others, cut, .. } = &mut recorded;
-        let mut take = |event: Option<Event>, line| match event {
+        let mut take = |event: Option<Entry>, line| match event {
             Some(event) => {
-                values.check(&event, line)?;
-                builder.push(event, line).map_err(|cause| ReadError::History { line, cause })
+                has_events = true;
+                pass(event, line)
             }
             None => {
                 *nemesis += 1;
@@ -170,7 +201,7 @@ pub fn read(from: impl BufRead) -> Result<Recorded, ReadError> {
             None => {}
             Some(Format::Maps(maps)) => maps.read(&lines, take)?,
             Some(Format::Log) => match log::line(text) {
-                Ok(Line::Event(Event { value: None, .. })) if !lines.is_ended && line > first => *cut = Some(line),
+                Ok(Line::Event(Entry { value: None, .. })) if !lines.is_ended && line > first => *cut = Some(line),
                 Ok(Line::Event(event)) => take(Some(event), line)?,
                 Ok(Line::Nemesis) => take(None, line)?,
                 Ok(Line::Other) => *others += 1,
@@ -187,11 +218,7 @@ pub fn read(from: impl BufRead) -> Result<Recorded, ReadError> {
     if matches!(format, Some(Format::Log)) && !lines.is_ended {
         recorded.unended = Some(lines.number - 1);
     }
-    if let Some(line) = values.without_result.filter(|_| !values.has_result) {
-        return Err(ReadError::event(line, EventError::NoResult));
-    }
-    recorded.history = builder.finish().map_err(|(line, cause)| ReadError::History { line, cause })?;
-    if recorded.history.events == 0 && recorded.nemesis == 0 && (recorded.others > 0 || recorded.cut.is_some()) {
+    if !has_events && recorded.nemesis == 0 && (recorded.others > 0 || recorded.cut.is_some()) {
         return Err(ReadError::NoEvents { line: first });
     }
     Ok(recorded)

@@ -3,9 +3,11 @@
 //! | module | contents |
 //! |---|---|
 //! | `events` | runs the checkers of the system over a file of events |
-//! | `history` | decides whether a history is linearizable |
-//! | `page` | the page of a history that is not |
+//! | `history` | judges a history of any kind |
+//! | `page` | the page of a history that is not linearizable |
+//! | `anomalies` | the page of the anomalies of other workloads |
 
+mod anomalies;
 mod events;
 mod history;
 mod page;
@@ -27,7 +29,7 @@ const PRECEDENCE: [u8; 5] = [exit::PASSED, exit::NOTHING, exit::VIOLATION, exit:
 
 const HELP: &str = "\
 Exit status:
-  0    no violation; every history is linearizable
+  0    no violation; every history keeps its promise
   1    a violation was found
   2    wrong usage, or a file that cannot be read
   3    the budget ended before a history was decided, or Reenact itself failed
@@ -38,7 +40,7 @@ If files have different results, the status is the first of 2, 3, 1, 4 and 0 tha
 #[derive(clap::Args)]
 #[command(after_help = HELP)]
 pub struct Args {
-    /// Files of events, or histories of Jepsen, Knossos and Porcupine
+    /// Files of events, or histories of Jepsen, Elle, Knossos and Porcupine
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
     /// Leaves out a checker; repeatable

@@ -294,7 +294,9 @@ impl AnyPage<'_> {
                         p { "The end of the run contradicts earlier events:" }
                         ol { @for (moment, why) in contradicted { (self.moment(moment)) p.note { (why) } } }
                     }
-                    @if !self.history.order.is_empty() {
+                    @if self.outcome.verdict.fingerprint.ends_with(&format!("/{}", crate::check::CYCLE)) {
+                        (super::cycle::drawing(&self.history.order))
+                    } @else if !self.history.order.is_empty() {
                         p {
                             "Earlier operations took effect in the order below. The operation at the end of the run "
                             "has no place in it:"

@@ -42,18 +42,46 @@ fn a_history_is_judged_and_a_violation_is_explained() {
 }
 
 #[test]
+fn transactions_are_judged_against_a_model_and_a_cycle_is_drawn() {
+    let folder = folder();
+    let skew = "{:process 0, :type :invoke, :value [[:r :x nil] [:append \"<i>\" 1]]}\r
+                {:process 1, :type :invoke, :value [[:r \"<i>\" nil] [:append :x 1]]}\r
+                {:process 0, :type :ok, :value [[:r :x []] [:append \"<i>\" 1]]}\r
+                {:process 1, :type :ok, :value [[:r \"<i>\" []] [:append :x 1]]}";
+    write(folder.path(), "skew.edn", &format!("\u{feff}; Write skew.\r\n{skew}"));
+    write(folder.path(), "open.edn", skew.lines().next().expect("it has lines"));
+    write(folder.path(), "register.jsonl", &with_read(2));
+    let check = |args: &[&str], status| output(folder.path(), &[&["check"], args].concat(), status);
+
+    let good = check(&["skew.edn", "--model", "snapshot-isolation"], 0);
+    assert_eq!(good, "skew.edn: 2 transactions, 2 clients: snapshot-isolation\n");
+    let bad = check(&["skew.edn", "--model", "serializable", "--html", "skew.html"], 1);
+    assert_contains(
+        &bad,
+        &["not serializable", "G2-item", "line 2 to 4", "T2 must come before T1, because it read []"],
+    );
+    let page = read(folder.path(), "skew.html");
+    assert_contains(&page, &["<circle", "T1 must come before T2", "key &quot;&lt;i&gt;&quot;"]);
+    assert!(!page.contains("<i>"), "keys are escaped");
+
+    assert_contains(&check(&["open.edn"], 4), &["nothing to judge"]);
+    assert_contains(&check(&["skew.edn", "--model", "acid"], 2), &["no isolation level", "read-committed"]);
+    assert_contains(&check(&["register.jsonl", "--model", "serializable"], 2), &["leave out --model"]);
+}
+
+#[test]
 fn several_files_have_a_line_each_and_the_most_important_status() {
     let folder = folder();
     write(folder.path(), "good.jsonl", &with_read(2));
     write(folder.path(), "bad.jsonl", &with_read(1));
     write(folder.path(), "open.jsonl", WRITES);
-    write(folder.path(), "wrong.jsonl", "{\"process\": 0, \"type\": \"invoke\", \"f\": \"txn\"}\n");
+    write(folder.path(), "wrong.jsonl", "{\"process\": 0, \"type\": \"invoke\", \"f\": \"fly\"}\n");
     write(folder.path(), "events.jsonl", "{\"reenact_events\":2,\"nodes\":[\"node\"]}\n");
     let check = |files: &[&str], status| output(folder.path(), &[&["check"], files].concat(), status);
     assert_contains(&check(&["good.jsonl", "open.jsonl"], 4), &["good.jsonl: 3 ", "open.jsonl: 3 "]);
     assert_contains(&check(&["bad.jsonl", "open.jsonl", "events.jsonl"], 1), &["events.jsonl: 0 events"]);
     let all = check(&["wrong.jsonl", "absent.jsonl", "bad.jsonl", "good.jsonl"], 2);
-    assert_contains(&all, &["good.jsonl: 3 ", "error: wrong.jsonl: line 1: the operation `\"txn\"` cannot be judged"]);
+    assert_contains(&all, &["good.jsonl: 3 ", "error: wrong.jsonl: line 1: the operation `\"fly\"` cannot be judged"]);
     assert_contains(&all, &["error: cannot read the events absent.jsonl"]);
     assert_contains(&check(&["bad.jsonl", "good.jsonl", "--html", "page.html"], 2), &["one by one"]);
 }

@@ -5,7 +5,7 @@
 
 use crate::{
     edn::{Edn, EdnError},
-    event::{Event, EventError, Function, Phase, is_nemesis},
+    event::{Entry, EventError, Phase, is_nemesis},
     value::Value,
 };
 
@@ -15,7 +15,7 @@ const LOGGERS: [&str; 2] = ["jepsen.util", "jepsen.print"];
 /// A line of a log.
 pub enum Line {
     /// An event of a client.
-    Event(Event),
+    Event(Entry),
     /// An event of the nemesis.
     Nemesis,
     /// A line about something else.
@@ -42,10 +42,9 @@ pub fn line(text: &str) -> Result<Line, LogError> {
         return Ok(Line::Nemesis);
     }
     let phase = Phase::named(&name).ok_or(EventError::Phase(name))?;
-    let function = function.ok_or(EventError::Missing("f"))??;
-    let function = Function::named(&function).ok_or(EventError::Function(function))?;
+    let function = Some(function.ok_or(EventError::Missing("f"))??);
     let value = rest.peek().map(|_| rest.value()).transpose()?;
-    Ok(Line::Event(Event { process, phase, function, key: None, value, time: None }))
+    Ok(Line::Event(Entry { process, phase, function, key: None, value, time: None, copy: None }))
 }
 
 /// Finds the process and the type of an event, and returns them with the text behind them.

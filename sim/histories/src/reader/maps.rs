@@ -5,7 +5,7 @@
 use super::{ReadError, json};
 use crate::{
     edn::{Edn, EdnError},
-    event::Event,
+    event::Entry,
     lines::Lines,
     value::Value,
 };
@@ -62,7 +62,7 @@ impl Maps {
     pub fn read<R: BufRead>(
         &mut self,
         lines: &Lines<R>,
-        mut take: impl FnMut(Option<Event>, u64) -> Result<(), ReadError>,
+        mut take: impl FnMut(Option<Entry>, u64) -> Result<(), ReadError>,
     ) -> Result<(), ReadError> {
         let (line, text) = (lines.number, lines.text());
         if self.is_open() {
@@ -84,7 +84,7 @@ impl Maps {
             }
             match self.value(rest) {
                 Ok(Parsed { value: Value::Map(fields), length }) => {
-                    let event = Event::of(fields).map_err(|cause| ReadError::event(self.began, cause))?;
+                    let event = Entry::of(fields).map_err(|cause| ReadError::event(self.began, cause))?;
                     take(event, self.began)?;
                     rest = &rest[length..];
                     self.began = line;

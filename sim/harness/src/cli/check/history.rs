@@ -1,4 +1,4 @@
-//! Decides whether a recorded history is linearizable, and explains a violation.
+//! Judges a recorded history, and explains a violation.
 
 use std::{io::BufRead, path::PathBuf};
 
@@ -7,11 +7,12 @@ use histories::{
     history::Action,
     reader::{self, Recorded},
     verdict::{self, Settings, Verdict},
+    workload::{Kind, Level, Promise, Report},
 };
 
 use crate::cli::{
     campaign::keep,
-    check::page,
+    check::{anomalies, page},
     exit, input,
     output::{self, counted},
 };
@@ -21,6 +22,19 @@ use crate::cli::{
 // The group would have the same name as that of the command.
 #[group(skip)]
 pub struct Args {
+    /// The promise for transactions, such as read-committed, snapshot-isolation, repeatable-read or serializable
+    /// [default: strict-serializable]
+    #[arg(long, value_name = "NAME", value_parser = model)]
+    model: Option<Level>,
+    /// Does not judge a transaction's read of a register value that none wrote, like Elle
+    #[arg(long)]
+    ignore_unwritten: bool,
+    /// Allows negative balances in a bank
+    #[arg(long)]
+    negative_balances: bool,
+    /// Demands that a queue delivers no message twice, or after its acknowledgement
+    #[arg(long)]
+    once: bool,
     /// Gives up on a history after this many states of the search; 1,000,000 need about 100 MB
     #[arg(long, value_name = "STATES", default_value_t = 5_000_000)]
     budget: u64,
@@ -30,9 +44,14 @@ pub struct Args {
     /// Does not judge reads that return nil, like the registers of Knossos
     #[arg(long)]
     ignore_nil_reads: bool,
-    /// Writes a page that shows why a history is not linearizable
+    /// Writes a page that shows why a history is not valid
     #[arg(long, value_name = "OUT.html")]
     html: Option<PathBuf>,
+}
+
+/// For a single object, linearizable is the same as strict serializable.
+fn model(name: &str) -> Result<Level, String> {
+    if name == "linearizable" { Ok(Level::StrictSerializable) } else { name.parse() }
 }
 
 impl Args {
@@ -50,7 +69,58 @@ impl Args {
 
 /// Judges the history in the file `name`, and prints the result.
 pub fn judge(name: &str, from: impl BufRead, args: &Args) -> anyhow::Result<u8> {
-    let mut recorded = reader::read(from).map_err(|error| input::Refused(format!("{name}: {error}")))?;
+    let mut promise = Promise::default();
+    promise.ignores_unwritten = args.ignore_unwritten;
+    promise.allows_negative = args.negative_balances;
+    promise.delivers_once = args.once;
+    let any =
+        reader::read_any(from, &promise, args.model).map_err(|error| input::Refused(format!("{name}: {error}")))?;
+    let kind = any.judged.as_ref().map(|(kind, _)| *kind);
+    // Only these kinds have a checker for a weaker promise.
+    let has_models = matches!(kind, Some(Kind::Transactions | Kind::Set | Kind::Counter));
+    if let Some(model) =
+        args.model.filter(|model| !has_models && (kind.is_some() || *model != Level::StrictSerializable))
+    {
+        let kind = kind.map_or(if any.is_mutex { "mutex" } else { "register" }, Kind::as_str);
+        let problem =
+            format!("{name}: the history is that of a {kind}, which cannot be judged as {model}; leave out --model");
+        return Err(input::Refused(problem).into());
+    }
+    match &any.judged {
+        Some((kind, report)) => workload(name, *kind, report, &any.recorded, args),
+        None => registers(name, any.recorded, args),
+    }
+}
+
+fn workload(name: &str, kind: Kind, report: &Report, recorded: &Recorded, args: &Args) -> anyhow::Result<u8> {
+    let (noun, promise) = match kind {
+        Kind::Transactions => ("transaction".to_owned(), args.model.unwrap_or_default().as_str()),
+        _ => (format!("{} operation", kind.as_str()), "valid"),
+    };
+    let (status, result) = match (report.anomalies.is_empty(), report.judged) {
+        (false, _) => (exit::VIOLATION, format!("not {promise}")),
+        (true, 0) => (exit::NOTHING, "nothing to judge: no read has a result that depends on a write".to_owned()),
+        (true, _) => (exit::PASSED, promise.to_owned()),
+    };
+    let sizes = vec![counted(report.operations as u64, &noun), counted(report.processes as u64, "client")];
+    let mut text = format!("{name}: {}: {result}\n", with_ignored(sizes, recorded));
+    text.extend(report.anomalies.iter().map(|anomaly| report.explain(anomaly)));
+    for (anomaly, hint) in [
+        ("unwritten-value", "Elle does not judge such reads of registers. For the same, add --ignore-unwritten."),
+        ("negative-value", "If the bank allows that, add --negative-balances."),
+    ] {
+        text.extend(report.anomalies.iter().any(|found| found.name == anomaly).then(|| format!("  {hint}\n")));
+    }
+    text.extend(report.gaps.iter().map(|gap| format!("  not judged: {gap}\n")));
+    if let Some(out) = args.html.as_ref().filter(|_| status == exit::VIOLATION) {
+        keep::write(out, &anomalies::page(name, &result, report))?;
+        text.push_str(&format!("Page: {}\n", out.display()));
+    }
+    output::print(&text);
+    Ok(status)
+}
+
+fn registers(name: &str, mut recorded: Recorded, args: &Args) -> anyhow::Result<u8> {
     let nil_read = Action::Read(Some(Value::Nil));
     for operation in recorded.history.operations.iter_mut().filter(|it| args.ignore_nil_reads && it.action == nil_read)
     {
@@ -94,12 +164,17 @@ pub fn judge(name: &str, from: impl BufRead, args: &Args) -> anyhow::Result<u8> 
 
 /// The size of the history, and the lines that are not part of it.
 fn contents(recorded: &Recorded) -> String {
-    let Recorded { history, nemesis, others, cut, .. } = recorded;
+    let history = &recorded.history;
     let count = |count: usize, noun| counted(count as u64, noun);
     let mut parts = vec![count(history.operations.len(), "operation"), count(history.processes.len(), "client")];
     if history.keys.len() > 1 {
         parts.push(count(history.keys.len(), "key"));
     }
+    with_ignored(parts, recorded)
+}
+
+fn with_ignored(mut parts: Vec<String>, recorded: &Recorded) -> String {
+    let Recorded { history, nemesis, others, cut, .. } = recorded;
     if *nemesis > 0 {
         parts.push(format!("{} of the nemesis ignored", counted(*nemesis, "event")));
     }

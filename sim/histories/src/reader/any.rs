@@ -1,0 +1,184 @@
+//! Reads a history of any kind. Its operations show the kind.
+//!
+//! Histories of registers and of transactions can be very long, so their events are passed on as soon as one has
+//! shown the kind. The others are read to the end first: only all reads together tell a set from a counter.
+
+use std::{collections::BTreeSet, io::BufRead};
+
+use super::{ReadError, Recorded, Registers, scan};
+use crate::{
+    event::{Entry, EventError, Function, Phase},
+    explain::LOCKED,
+    value::Value,
+    workload::{Checker, Kind, Level, Promise, Report},
+};
+
+/// A history of some kind.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Any {
+    /// The lines that are not part of it. For registers and for a mutex also the operations, for [`crate::judge`].
+    pub recorded: Recorded,
+    /// Whether it is that of a mutex. A mutex is a register that `acquire` and `release` compare and set.
+    pub is_mutex: bool,
+    /// The kind and the verdict of any other history.
+    pub judged: Option<(Kind, Report)>,
+}
+
+/// The names of operations of Jepsen's other workloads, and these workloads.
+const OTHERS: [(&[&str], &str); 5] = [
+    (&["send", "poll", "subscribe", "assign"], "kafka"),
+    (&["generate"], "unique-ids"),
+    (&["broadcast"], "broadcast"),
+    (&["insert"], "adya or monotonic"),
+    (&["read-init"], "causal"),
+];
+
+enum Reading {
+    /// The events so far, with their lines.
+    Waiting(Vec<(Entry, u64)>),
+    Registers(Registers),
+    Mutex(Registers),
+    Transactions(Checker),
+}
+
+/// Reads a history. One of a workload is also judged.
+///
+/// Jepsen's checker of counters demands fresh reads and that of sets does not. Without `level`, this function does
+/// the same. With the level of real time, both need them; with a weaker one, neither does.
+pub fn read_any(from: impl BufRead, promise: &Promise, level: Option<Level>) -> Result<Any, ReadError> {
+    let mut promise = Promise { level: level.unwrap_or_default(), ..promise.clone() };
+    let mut reading = Reading::Waiting(Vec::new());
+    let mut recorded = scan(from, |entry, line| reading.take(entry, line, &promise))?;
+    let is_mutex = matches!(reading, Reading::Mutex(_));
+    let judged = match reading {
+        Reading::Registers(registers) | Reading::Mutex(registers) => {
+            recorded.history = registers.finish()?;
+            None
+        }
+        Reading::Transactions(checker) => Some((Kind::Transactions, checker.finish()?)),
+        Reading::Waiting(mut entries) => match recognise(&mut entries) {
+            Some(kind) => {
+                promise.are_reads_fresh =
+                    level.map_or(kind == Kind::Counter, |level| level == Level::StrictSerializable);
+                promise.has_acknowledgements = entries.iter().any(|(entry, _)| entry.name() == "acknowledge");
+                let mut checker = Checker::new(kind, &promise);
+                entries.into_iter().try_for_each(|(entry, line)| checker.push(as_final(entry), line))?;
+                Some((kind, checker.finish()?))
+            }
+            None => {
+                let mut registers = Registers::default();
+                entries.into_iter().try_for_each(|(entry, line)| registers.take(entry, line))?;
+                recorded.history = registers.finish()?;
+                None
+            }
+        },
+    };
+    Ok(Any { recorded, is_mutex, judged })
+}
+
+impl Reading {
+    fn take(&mut self, entry: Entry, line: u64, promise: &Promise) -> Result<(), ReadError> {
+        let earlier = match self {
+            Reading::Registers(registers) => return registers.take(entry, line),
+            Reading::Mutex(registers) => return registers.take(as_register(entry, line)?, line),
+            Reading::Transactions(checker) => return checker.push(entry, line),
+            Reading::Waiting(earlier) => earlier,
+        };
+        let name = entry.name();
+        let reading = match name {
+            _ if name == "txn" || entry.has_steps() => Reading::Transactions(Checker::new(Kind::Transactions, promise)),
+            "acquire" | "release" => Reading::Mutex(Registers::default()),
+            "read" | "add" | "transfer" | "enqueue" | "dequeue" | "drain" | "acknowledge" => {
+                earlier.push((entry, line));
+                return Ok(());
+            }
+            _ if earlier.last().is_some_and(|(last, _)| last.name() != "read") => {
+                // The checker of the kind names the operations that it knows.
+                earlier.push((entry, line));
+                return Ok(());
+            }
+            "" if entry.value == Some(Value::List(Vec::new())) => {
+                Reading::Transactions(Checker::new(Kind::Transactions, promise))
+            }
+            _ => match (entry.function.as_ref(), OTHERS.iter().find(|(names, _)| names.contains(&name))) {
+                (_, Some((_, workload))) => return Err(ReadError::event(line, EventError::Workload(workload))),
+                (Some(function), None) if Function::named(function).is_none() => {
+                    return Err(ReadError::event(line, EventError::Unknown(function.clone())));
+                }
+                _ => Reading::Registers(Registers::default()),
+            },
+        };
+        let earlier = std::mem::take(earlier);
+        *self = reading;
+        earlier.into_iter().chain([(entry, line)]).try_for_each(|(entry, line)| self.take(entry, line, promise))
+    }
+}
+
+/// The kind of a whole history, unless it only reads registers.
+fn recognise(entries: &mut [(Entry, u64)]) -> Option<Kind> {
+    let first = entries.iter().map(|(entry, _)| entry.name()).find(|name| *name != "read");
+    match first {
+        Some("transfer") => return Some(Kind::Bank),
+        Some("add") => take_keys(entries),
+        Some(_) => return Some(Kind::Queue),
+        None => {
+            let is_balances = |value: &Value| matches!(value, Value::Map(all) if all.iter().all(|(_, it)| matches!(it, Value::Integer(_))));
+            return results(entries).next().is_some_and(is_balances).then_some(Kind::Bank);
+        }
+    }
+    let is_counter = results(entries).next().map_or_else(
+        || {
+            let mut seen = BTreeSet::new();
+            let adds =
+                entries.iter().map(|(entry, _)| entry).filter(|it| it.phase == Phase::Invoke && it.name() == "add");
+            adds.into_iter()
+                .any(|add| matches!(add.value, Some(Value::Integer(_))) && !seen.insert((&add.key, &add.value)))
+        },
+        |result| matches!(result, Value::Integer(_)),
+    );
+    Some(if is_counter { Kind::Counter } else { Kind::Set })
+}
+
+/// The results of reads, other than `nil`.
+fn results(entries: &[(Entry, u64)]) -> impl Iterator<Item = &Value> {
+    let reads = entries.iter().filter(|(entry, _)| entry.phase == Phase::Ok && entry.name() == "read");
+    reads.filter_map(|(entry, _)| entry.value.as_ref()).filter(|value| **value != Value::Nil)
+}
+
+/// Takes the keys out of the values if all are `[key value]`, as those of Jepsen's `independent`.
+fn take_keys(entries: &mut [(Entry, u64)]) {
+    let is_pair =
+        |entry: &Entry| entry.key.is_none() && matches!(&entry.value, Some(Value::List(pair)) if pair.len() == 2);
+    let telling = || entries.iter().map(|(entry, _)| entry).filter(|it| matches!(it.phase, Phase::Invoke | Phase::Ok));
+    if telling().all(is_pair) {
+        for (entry, _) in entries.iter_mut().filter(|(entry, _)| is_pair(entry)) {
+            if let Some(Value::List(mut pair)) = entry.value.take() {
+                (entry.value, entry.key) = (pair.pop(), pair.pop());
+            }
+        }
+    }
+}
+
+/// A file does not mark its final reads, so the last ones count. Jepsen lets a take from an empty queue fail.
+fn as_final(entry: Entry) -> Entry {
+    let is_empty = entry.phase == Phase::Fail && entry.name() == "dequeue";
+    let entry = if is_empty { Entry { phase: Phase::Ok, value: None, ..entry } } else { entry };
+    entry.final_read_of(Value::Nil)
+}
+
+fn as_register(entry: Entry, line: u64) -> Result<Entry, ReadError> {
+    let mut change = vec![Value::Nil, Value::Name(LOCKED.into())];
+    match entry.name() {
+        "acquire" => {}
+        "release" => change.reverse(),
+        other => {
+            let other = other.escape_debug();
+            let problem = format!(
+                "the history seems to be that of a mutex, where `{other}` cannot be judged; known are acquire, release"
+            );
+            return Err(ReadError::event(line, EventError::Malformed(problem)));
+        }
+    }
+    Ok(Entry { function: Some(Value::Name("cas".into())), value: Some(Value::List(change)), ..entry })
+}

@@ -1,0 +1,225 @@
+//! Judges the workloads other than registers: transactions, logs, queues, sets, counters, banks and leases.
+//!
+//! A [`Checker`] takes the events one by one, from a file or from a run. It pairs each answer with its operation, and
+//! gives both to the model of the workload. Most models report an anomaly at the answer that shows it. Transactions
+//! are judged at the end, because a later read shows the order of earlier writes.
+//!
+//! | kind | `f` | `value` of the operation | `value` of the answer |
+//! |---|---|---|---|
+//! | transactions | `txn` | `[["append", key, 5], ["w", key, 5], ["r", key, null]]` | the same, with the results |
+//! | log | `append`, `follow` | the entry; the last known position | its position; `[[position, entry]]` |
+//! | queue | `enqueue`, `dequeue`, `drain`, `acknowledge` | the message | the message or messages |
+//! | set, counter | `add`, `read` | the element or amount | the elements or the sum |
+//! | bank | `transfer`, `read` | `{from, to, amount}` | the balance of each account |
+//! | lease | `acquire`, `renew`, `release` | the holder | `false`, `true` or a fencing token |
+
+mod anomaly;
+mod bank;
+mod counter;
+mod lease;
+mod log;
+mod promise;
+mod queue;
+mod set;
+mod transactions;
+
+use std::collections::BTreeMap;
+
+use self::anomaly::{Draft, Findings};
+pub use self::{
+    anomaly::{Anomaly, Cited, Dependency, Report},
+    promise::{Kind, Level, Promise},
+};
+pub use crate::event::Entry;
+use crate::{
+    event::{EventError, Phase},
+    history::{HistoryError, Moment},
+    reader::ReadError,
+    value::Value,
+};
+
+/// Judges the history of one workload.
+///
+/// ```
+/// use histories::{Value, history::Phase, workload::{Checker, Entry, Kind, Promise}};
+///
+/// let mut checker = Checker::new(Kind::Counter, &Promise::default());
+/// for (line, phase, value) in [(1, Phase::Invoke, Value::Nil), (2, Phase::Ok, Value::Integer(7))] {
+///     checker.push(Entry::new(Value::Integer(0), phase, "read", value), line).expect("the events fit");
+/// }
+/// assert_eq!(checker.finish().expect("the events fit").anomalies[0].name, "too-high");
+/// ```
+pub struct Checker {
+    kind: Kind,
+    promise: Promise,
+    /// Each key has a model of its own. Most histories have no keys.
+    models: BTreeMap<Option<Value>, Box<dyn Model>>,
+    /// The position and the open operation of each process.
+    processes: BTreeMap<Value, (usize, Option<Call>)>,
+    findings: Findings,
+    events: usize,
+}
+
+/// An operation.
+struct Call {
+    /// Its position among all operations.
+    id: usize,
+    function: Function,
+    key: Option<Value>,
+    argument: Value,
+    /// See [`Entry::final_read_of`].
+    copy: Option<Value>,
+    invoked: Moment,
+}
+
+/// The end of an operation.
+#[derive(Clone, Copy)]
+struct End<'a> {
+    phase: Phase,
+    result: &'a Value,
+    moment: Moment,
+}
+
+/// An operation of any workload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Function {
+    Transact,
+    Append,
+    Follow,
+    Put,
+    Take,
+    Drain,
+    Acknowledge,
+    Add,
+    Read,
+    Transfer,
+    Acquire,
+    Renew,
+    Release,
+}
+
+/// An error says why the values of an operation have no meaning.
+type Fits = Result<(), String>;
+
+/// The rules of a workload.
+trait Model: Send {
+    fn begin(&mut self, _call: &Call) -> Fits {
+        Ok(())
+    }
+
+    fn end(&mut self, call: &Call, end: End<'_>, findings: &mut Findings) -> Fits;
+
+    /// Something that was confirmed, and that the final reads so far lack.
+    fn lost(&self, _findings: &Findings) -> Option<Draft> {
+        None
+    }
+
+    /// Judges what only the whole history shows.
+    fn finish(&mut self, _findings: &mut Findings) {}
+}
+
+impl Checker {
+    /// A checker that has seen no event.
+    pub fn new(kind: Kind, promise: &Promise) -> Self {
+        let (models, processes, findings) = Default::default();
+        Self { kind, promise: promise.clone(), models, processes, findings, events: 0 }
+    }
+
+    /// Takes the next event. Errors and explanations name it by `line`.
+    pub fn push(&mut self, entry: Entry, line: u64) -> Result<(), ReadError> {
+        let Entry { process: name, phase, function, key, value, time, copy } = entry;
+        let function = self.kind.function(function.as_ref()).map_err(|cause| ReadError::event(line, cause))?;
+        let (moment, value) = (Moment { event: self.events, line, time }, value.unwrap_or(Value::Nil));
+        self.events += 1;
+        self.findings.note_line(line);
+        if !self.processes.contains_key(&name) {
+            self.processes.insert(name.clone(), (self.findings.add_process(name.clone()), None));
+        }
+        let (process, open) = self.processes.get_mut(&name).expect("the process is known");
+        let wrong = |cause| Err(ReadError::History { line, cause });
+        match (phase, open.take()) {
+            (Phase::Invoke, Some(call)) => wrong(HistoryError::Busy { process: name, open: call.invoked.line }),
+            (Phase::Invoke, None) => {
+                let (id, key) = (self.findings.begin(*process, moment), key.filter(|_| self.kind.has_keys()));
+                let call = open.insert(Call { id, function, key, argument: value, copy, invoked: moment });
+                let model = self.models.entry(call.key.clone()).or_insert_with(|| model(self.kind, &self.promise));
+                model.begin(call).map_err(|problem| malformed(line, problem))
+            }
+            (_, None) => wrong(HistoryError::NotInvoked(name)),
+            (_, Some(call)) if call.function != function => {
+                let problem = format!("the answer is for another operation than that of line {}", call.invoked.line);
+                Err(malformed(line, problem))
+            }
+            (_, Some(call)) => self.end(&call, End { phase, result: &value, moment }),
+        }
+    }
+
+    fn end(&mut self, call: &Call, end: End<'_>) -> Result<(), ReadError> {
+        if end.phase != Phase::Info {
+            self.findings.end(call.id, end.moment);
+        }
+        let model = self.models.get_mut(&call.key).expect("the operation has begun");
+        model.end(call, end, &mut self.findings).map_err(|problem| malformed(end.moment.line, problem))
+    }
+
+    /// The anomalies that the events so far have shown.
+    pub fn anomalies(&self) -> &[Anomaly] {
+        &self.findings.report.anomalies
+    }
+
+    /// The number of results that were judged so far.
+    pub fn judged(&self) -> u64 {
+        self.findings.report.judged
+    }
+
+    /// Whether the final reads so far lack something that was confirmed. A copy that lags may still get it.
+    pub fn lacks_something(&self) -> bool {
+        self.models.values().any(|model| model.lost(&self.findings).is_some())
+    }
+
+    /// Judges the whole history. Operations without an answer may have taken effect.
+    pub fn finish(mut self) -> Result<Report, ReadError> {
+        for call in std::mem::take(&mut self.processes).into_values().filter_map(|(_, open)| open) {
+            self.end(&call, End { phase: Phase::Info, result: &Value::Nil, moment: call.invoked })?;
+        }
+        for model in self.models.values_mut() {
+            if let Some(lost) = model.lost(&self.findings) {
+                self.findings.add("lost", || lost);
+            }
+            model.finish(&mut self.findings);
+        }
+        Ok(self.findings.into_report())
+    }
+}
+
+fn model(kind: Kind, promise: &Promise) -> Box<dyn Model> {
+    match kind {
+        Kind::Transactions => Box::new(transactions::Transactions::new(promise)),
+        Kind::Log => Box::new(log::Log::default()),
+        Kind::Queue => Box::new(queue::Queue::new(promise)),
+        Kind::Set => Box::new(set::Set::new(promise)),
+        Kind::Counter => Box::new(counter::Counter::new(promise)),
+        Kind::Bank => Box::new(bank::Bank::new(promise)),
+        Kind::Lease => Box::new(lease::Lease::new(promise)),
+    }
+}
+
+fn malformed(line: u64, problem: String) -> ReadError {
+    ReadError::event(line, EventError::Malformed(problem))
+}
+
+/// The elements of a list or set. `nil` has none.
+fn elements<'a>(value: &'a Value, what: &str) -> Result<&'a [Value], String> {
+    match value {
+        Value::Nil => Ok(&[]),
+        Value::List(elements) | Value::Set(elements) => Ok(elements),
+        other => Err(format!("`{}` is no list; write a list of {what}", crate::explain::shortened(other))),
+    }
+}
+
+fn integer(value: &Value, what: &str) -> Result<i128, String> {
+    match value {
+        Value::Integer(number) => Ok(i128::from(*number)),
+        other => Err(format!("{what} is `{}`; write a whole number", crate::explain::shortened(other))),
+    }
+}

@@ -1,0 +1,147 @@
+//! A queue delivers each confirmed message, and no other. The order is free.
+//!
+//! With acknowledgements, the queue owes a message until a client has tried to acknowledge it. Without them, a
+//! delivery settles it, and each take without an answer may have removed one message.
+
+use std::collections::BTreeMap;
+
+use super::{Call, Draft, End, Findings, Fits, Function, Model, Promise, elements};
+use crate::{event::Phase, explain::shortened, value::Value};
+
+#[derive(Default)]
+pub struct Queue {
+    promise: Promise,
+    messages: BTreeMap<Value, Message>,
+    /// The number of messages that takes without an answer may have removed.
+    unknown_takes: usize,
+    /// The final take that began last, and found the queue empty.
+    emptied: Option<usize>,
+}
+
+/// The operations with one value. A history may put it several times.
+#[derive(Default)]
+struct Message {
+    /// The puts that were not refused.
+    possible: usize,
+    refusal: Option<usize>,
+    puts: Vec<usize>,
+    takes: Vec<usize>,
+    acknowledgements: Vec<usize>,
+    /// The acknowledgements that were not refused.
+    possible_acknowledgements: usize,
+}
+
+impl Queue {
+    pub fn new(promise: &Promise) -> Self {
+        Self { promise: promise.clone(), ..Self::default() }
+    }
+
+    fn deliver(&mut self, value: &Value, take: usize, findings: &mut Findings) {
+        findings.report.judged += 1;
+        let taken = |id| (id, format!("takes {}", shortened(value)));
+        let Some(message) = self.messages.get_mut(value) else {
+            let sentence = || format!("the queue delivers {}, which nobody put", shortened(value));
+            return findings.add("invented", || Draft::new(sentence(), [taken(take)]));
+        };
+        message.takes.push(take);
+        message.judge_refusal(value, findings);
+        let settled = if self.promise.has_acknowledgements { &message.acknowledgements } else { &message.takes };
+        let last = message.possible.checked_sub(1).and_then(|last| settled.get(last));
+        let Some(&last) = last.filter(|last| self.promise.delivers_once && **last != take) else { return };
+        if !self.promise.has_acknowledgements {
+            let sentence = || format!("the queue delivers {} more often than it was put", shortened(value));
+            findings.add("doubled", || Draft::new(sentence(), [taken(last), taken(take)]));
+        } else if findings.precedes(last, take) {
+            let sentence = || format!("the queue delivers {} after its acknowledgement", shortened(value));
+            let acknowledged = || (last, format!("acknowledges {}", shortened(value)));
+            findings.add("redelivered", || Draft::new(sentence(), [acknowledged(), taken(take)]));
+        }
+    }
+
+    /// The confirmed puts that the queue still owes.
+    fn owed(&self) -> impl Iterator<Item = (&Value, &Message, usize)> {
+        self.messages.iter().flat_map(|(value, message)| {
+            let has_acknowledgements = self.promise.has_acknowledgements;
+            let settled = if has_acknowledgements { message.possible_acknowledgements } else { message.takes.len() };
+            message.puts.iter().skip(settled).map(move |put| (value, message, *put))
+        })
+    }
+}
+
+impl Message {
+    fn judge_refusal(&self, value: &Value, findings: &mut Findings) {
+        if let (0, Some(refusal), Some(take)) = (self.possible, self.refusal, self.takes.first()) {
+            findings.add("refused-write", || {
+                let value = shortened(value);
+                let operations =
+                    [(refusal, format!("puts {value}, which is refused")), (*take, format!("takes {value}"))];
+                Draft::new(format!("the queue delivers {value}, although it has refused it"), operations)
+            });
+        }
+    }
+}
+
+impl Model for Queue {
+    fn begin(&mut self, call: &Call) -> Fits {
+        if call.function == Function::Put {
+            self.messages.entry(call.argument.clone()).or_default().possible += 1;
+        }
+        Ok(())
+    }
+
+    fn end(&mut self, call: &Call, end: End<'_>, findings: &mut Findings) -> Fits {
+        let mut is_empty = false;
+        match (call.function, end.phase, self.messages.get_mut(&call.argument)) {
+            (Function::Put, Phase::Ok, Some(message)) => message.puts.push(call.id),
+            (Function::Put, Phase::Fail, Some(message)) => {
+                (message.possible, message.refusal) = (message.possible - 1, Some(call.id));
+                message.judge_refusal(&call.argument, findings);
+            }
+            (Function::Acknowledge, Phase::Ok | Phase::Info, Some(message)) => {
+                message.possible_acknowledgements += 1;
+                message.acknowledgements.extend((end.phase == Phase::Ok).then_some(call.id));
+            }
+            (Function::Take, Phase::Ok, _) if *end.result == Value::Nil => is_empty = true,
+            (Function::Take, Phase::Ok, _) => self.deliver(end.result, call.id, findings),
+            (Function::Drain, Phase::Ok, _) => {
+                elements(end.result, "messages")?.iter().for_each(|value| self.deliver(value, call.id, findings));
+                is_empty = true;
+            }
+            (Function::Take, Phase::Info, _) if !self.promise.has_acknowledgements => {
+                self.unknown_takes = self.unknown_takes.saturating_add(1);
+            }
+            (Function::Drain, Phase::Info, _) => self.unknown_takes = usize::MAX,
+            _ => {}
+        }
+        if is_empty && call.copy.is_some() {
+            self.emptied = self.emptied.max(Some(call.id));
+        }
+        Ok(())
+    }
+
+    fn lost(&self, findings: &Findings) -> Option<Draft> {
+        let emptied = self.emptied?;
+        let lost: Vec<_> = self.owed().filter(|(.., put)| findings.precedes(*put, emptied)).collect();
+        let (value, message, put) =
+            lost.iter().min_by_key(|(.., put)| *put).filter(|_| lost.len() > self.unknown_takes)?;
+        let (value, take) = (shortened(value), message.takes.last());
+        let fate = if take.is_some() { "never acknowledged, but it does not come again" } else { "never delivered" };
+        let others = match (lost.len(), self.unknown_takes) {
+            (1, _) => String::new(),
+            (all, 0) => format!("; {all} messages are missing"),
+            (all, unknown) => format!("; {all} messages are missing, and takes without an answer explain {unknown}"),
+        };
+        let mut operations = vec![(*put, format!("puts {value}"))];
+        operations.extend(take.map(|take| (*take, format!("takes {value}"))));
+        operations.push((emptied, "finds the queue empty".to_owned()));
+        Some(Draft::new(format!("the message {value} was confirmed and {fate}{others}"), operations))
+    }
+
+    fn finish(&mut self, findings: &mut Findings) {
+        if self.owed().any(|(.., put)| self.emptied.is_none_or(|emptied| !findings.precedes(put, emptied))) {
+            findings.gap("the messages that are still in the queue: no later take finds it empty");
+        } else if self.owed().next().is_some() && self.lost(findings).is_none() {
+            findings.gap("missing messages that a take without an answer may have removed");
+        }
+    }
+}

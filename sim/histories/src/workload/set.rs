@@ -1,0 +1,143 @@
+//! A set has every element that was confirmed or read, and none that nobody added.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Call, Draft, End, Findings, Fits, Function, Model, Promise, elements};
+use crate::{event::Phase, explain::shortened, value::Value};
+
+#[derive(Default)]
+pub struct Set {
+    are_reads_fresh: bool,
+    elements: BTreeMap<Value, Element>,
+    /// The elements that surely exist, in the order in which that became known.
+    known: Vec<Known>,
+    /// The final read of each copy that began last, with its elements.
+    finals: BTreeMap<Value, (usize, BTreeSet<Value>)>,
+}
+
+#[derive(Default)]
+struct Element {
+    /// The additions that were not refused.
+    possible: u64,
+    refusal: Option<usize>,
+    read: Option<usize>,
+    is_known: bool,
+}
+
+struct Known {
+    element: Value,
+    /// The operation that has shown it, and the event of its answer.
+    by: (usize, Function),
+    event: usize,
+}
+
+impl Set {
+    pub fn new(promise: &Promise) -> Self {
+        Self { are_reads_fresh: promise.are_reads_fresh, ..Self::default() }
+    }
+
+    fn learn(&mut self, element: &Value, call: &Call, event: usize) {
+        let state = self.elements.get_mut(element).expect("the element was added");
+        if !std::mem::replace(&mut state.is_known, true) {
+            self.known.push(Known { element: element.clone(), by: (call.id, call.function), event });
+        }
+    }
+
+    fn read(&mut self, call: &Call, end: End<'_>, findings: &mut Findings) -> Fits {
+        let mut found = BTreeSet::new();
+        for element in elements(end.result, "elements")? {
+            let read = || [(call.id, format!("reads a set with {}", shortened(element)))];
+            if !found.insert(element.clone()) {
+                let sentence = || format!("a read has the element {} twice", shortened(element));
+                findings.add("doubled", || Draft::new(sentence(), read()));
+            }
+            let Some(state) = self.elements.get_mut(element) else {
+                let sentence = || format!("a read has the element {}, which nobody added", shortened(element));
+                findings.add("invented", || Draft::new(sentence(), read()));
+                continue;
+            };
+            state.read.get_or_insert(call.id);
+            state.judge(element, findings);
+            self.learn(element, call, end.moment.event);
+        }
+        findings.report.judged += u64::from(!self.elements.is_empty());
+        if let Some(known) = self.are_reads_fresh.then(|| self.missing(&found, call.invoked.event)).flatten() {
+            findings.add("stale-read", || known.lacked_by(call.id, "a later read"));
+        }
+        if let Some(copy) = &call.copy
+            && self.finals.get(copy).is_none_or(|(last, _)| *last < call.id)
+        {
+            self.finals.insert(copy.clone(), (call.id, found));
+        }
+        Ok(())
+    }
+
+    /// The first element that was known before an event, and is not among these.
+    fn missing(&self, found: &BTreeSet<Value>, event: usize) -> Option<&Known> {
+        self.known.iter().take_while(|known| known.event < event).find(|known| !found.contains(&known.element))
+    }
+}
+
+impl Element {
+    fn judge(&self, element: &Value, findings: &mut Findings) {
+        if let (0, Some(refusal), Some(read)) = (self.possible, self.refusal, self.read) {
+            findings.add("refused-write", || {
+                let element = shortened(element);
+                let operations = [
+                    (refusal, format!("adds {element}, which is refused")),
+                    (read, format!("reads a set with {element}")),
+                ];
+                Draft::new(format!("a read has the element {element}, although its addition was refused"), operations)
+            });
+        }
+    }
+}
+
+impl Known {
+    fn lacked_by(&self, read: usize, which: &str) -> Draft {
+        let element = shortened(&self.element);
+        let (how, words) = match self.by.1 {
+            Function::Add => ("confirmed", format!("adds {element}")),
+            _ => ("read", format!("reads a set with {element}")),
+        };
+        let operations = [(self.by.0, words), (read, format!("reads a set without {element}"))];
+        Draft::new(format!("the element {element} was {how}, but {which} lacks it"), operations)
+    }
+}
+
+impl Model for Set {
+    fn begin(&mut self, call: &Call) -> Fits {
+        if call.function == Function::Add {
+            self.elements.entry(call.argument.clone()).or_default().possible += 1;
+        }
+        Ok(())
+    }
+
+    fn end(&mut self, call: &Call, end: End<'_>, findings: &mut Findings) -> Fits {
+        match (call.function, end.phase) {
+            (Function::Read, Phase::Ok) => self.read(call, end, findings)?,
+            (Function::Add, Phase::Ok) => self.learn(&call.argument, call, end.moment.event),
+            (Function::Add, Phase::Fail) => {
+                let state = self.elements.get_mut(&call.argument).expect("the addition has begun");
+                (state.possible, state.refusal) = (state.possible - 1, Some(call.id));
+                state.judge(&call.argument, findings);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn lost(&self, findings: &Findings) -> Option<Draft> {
+        self.finals.values().find_map(|(read, found)| {
+            Some(self.missing(found, findings.spans[*read].invoked.event)?.lacked_by(*read, "the final read"))
+        })
+    }
+
+    fn finish(&mut self, findings: &mut Findings) {
+        let last = self.finals.values().map(|(read, _)| findings.spans[*read].invoked.event).max();
+        let is_unread = |known: &Known| Some(known.event) > last && self.elements[&known.element].read.is_none();
+        if self.known.iter().any(is_unread) {
+            findings.gap("the elements that were added after the last read");
+        }
+    }
+}
