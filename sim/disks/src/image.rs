@@ -1,7 +1,7 @@
 //! Disks as trees of real files.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs, io,
     os::unix::fs::{FileExt as _, MetadataExt as _, PermissionsExt as _, symlink},
     path::Path,
@@ -157,8 +157,8 @@ impl Disk {
             }
         }
         let (root, nodes) = (self.root, std::mem::take(&mut self.nodes));
-        let is_named = |inode: &Inode| *inode == root || kept.values().any(|named| named == inode);
-        self.nodes = nodes.into_iter().filter(|(inode, _)| is_named(inode)).collect();
+        let named: BTreeSet<Inode> = kept.values().copied().chain([root]).collect();
+        self.nodes = nodes.into_iter().filter(|(inode, _)| named.contains(inode)).collect();
         self.nodes.values_mut().for_each(|node| node.length = node.durable.length());
         (self.visible, self.durable) = (kept.clone(), kept);
     }
@@ -166,8 +166,8 @@ impl Disk {
     /// Makes the files in an empty folder. Returns the disk with the inodes that the files got.
     pub fn lay_out(self, folder: &Path) -> io::Result<Self> {
         let mut disk = Self::new(fs::metadata(folder)?.ino());
-        let mode = self.nodes[&self.root].mode;
-        disk.nodes.entry(disk.root).and_modify(|root| root.mode = mode);
+        let Node { mode, ref attributes, .. } = self.nodes[&self.root];
+        disk.nodes.entry(disk.root).and_modify(|root| (root.mode, root.attributes) = (mode, attributes.clone()));
         fs::set_permissions(folder, fs::Permissions::from_mode(mode & 0o7777))?;
         let mut made = BTreeMap::from([(self.root, (disk.root, folder.to_path_buf()))]);
         let mut names: Vec<(&Name, &Inode)> = self.visible.iter().collect();

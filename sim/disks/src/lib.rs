@@ -93,6 +93,8 @@ struct Node {
     replaced: u64,
     /// The time of the last change, in nanoseconds since 1970.
     modified_ns: u64,
+    /// The extended attributes, in a form of the simulator. They survive, as the mode does.
+    attributes: Vec<u8>,
 }
 
 /// A pending change of a file's contents.
@@ -158,6 +160,16 @@ impl Disk {
     pub fn owners(&self) -> impl Iterator<Item = (Inode, u32)> {
         // The upper half of a mode is the user.
         self.nodes.iter().map(|(inode, node)| (*inode, node.mode >> 16)).filter(|(_, user)| *user != 0)
+    }
+
+    /// The files with extended attributes.
+    pub fn attributes(&self) -> impl Iterator<Item = (Inode, &[u8])> {
+        self.nodes.iter().map(|(inode, node)| (*inode, &node.attributes[..])).filter(|(_, all)| !all.is_empty())
+    }
+
+    /// The extended attributes of a file, if the disk has it.
+    pub fn attributes_mut(&mut self, inode: Inode) -> Option<&mut Vec<u8>> {
+        self.nodes.get_mut(&inode).map(|node| &mut node.attributes)
     }
 
     /// A file or a directory is made, or a symbolic link with its target.

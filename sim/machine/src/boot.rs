@@ -16,7 +16,7 @@ use crate::{
     disk::Disk,
     isolate::{self, Watched},
     kernel::{
-        EPOCH_NS, End, Kernel, Settings, Shared, call,
+        EPOCH_NS, End, Settings, Shared, call,
         fault::{FAULTS, Fault},
         outside::REAL_PROC,
         trace,
@@ -149,6 +149,7 @@ impl Machine {
         memory.processor().features = processor::words();
         let device = |path| fs::metadata(path).map(|file| file.dev()).tried("read a file's inode");
         (memory.outside().proc, memory.outside().made) = (device(REAL_PROC)?, device(root::MADE)?);
+        isolate::allow_descriptors().tried("raise the limit of open files")?;
         isolate::settle().tried("choose a processor")?;
         Ok(Self { memory, real_etc, owners: Vec::new() })
     }
@@ -168,7 +169,7 @@ impl Machine {
         root::clear().tried("empty the folders that lose their files")?;
         self.memory.clear_turns();
         self.memory.net().used = 0;
-        *self.memory.kernel() = Kernel::new(settings, PID);
+        self.memory.restart(settings, PID);
         self.memory.files().clear();
         self.memory.kernel().schedule.now_ns = options.now_ns;
         self.own_files(options.user)?;

@@ -8,7 +8,7 @@ mod limits;
 
 use std::{
     collections::BTreeMap,
-    fs, io,
+    fs,
     net::Ipv4Addr,
     path::{Path, PathBuf},
     process::ExitStatus,
@@ -18,8 +18,9 @@ use std::{
 use seeds::Seed;
 
 pub use self::limits::Limits;
+pub(crate) use self::limits::reached;
 use super::{
-    BootOptions, DISK, Machine, MachineError, Program, Tried, boot, isolate,
+    BootOptions, DISK, Machine, MachineError, Program, Tried, attributes, boot, isolate,
     memory::Memory,
     root::{
         self,
@@ -31,9 +32,10 @@ use super::{
 use crate::{
     disk::{self, Disk, DiskModel, Image, Timed},
     kernel::{
-        End, Kernel, Settings,
+        End, Settings,
         costs::Costs,
         fault::{FAULTS, Fault},
+        full::Table,
         net::{self, address::ip_of},
         record::DIED,
         schedule::{HARNESS, State},
@@ -149,10 +151,10 @@ impl Cluster {
         let settings = Settings { calls_max: u64::MAX, until_ns: u64::MAX, cluster: true, lenient: true, ..one };
         let mut memory = machine.memory;
         memory.clear_turns();
-        *memory.kernel() = Kernel::new(settings, 100);
+        memory.restart(settings, 100);
         memory.files().clear();
         let schedule = &mut memory.kernel().schedule;
-        schedule.threads[0].state = State::Free;
+        schedule.set_state(0, State::Free);
         schedule.processes[0].is_alive = false;
         (schedule.threads_used, schedule.holder) = (0, HARNESS);
         schedule.harness_ns = 0;
@@ -213,7 +215,7 @@ impl Cluster {
         self.hosts[id as usize].boots += 1;
         self.own(id).make(self.here_in_tmp.as_deref()).tried("make the folders of a host")?;
         self.begin_boot(id)?;
-        let disk = disk.lay_out(&self.folder(id, "disk")).tried("lay out the disk")?;
+        let disk = attributes::lay_out(disk, &self.folder(id, "disk")).tried("lay out the disk")?;
         for (inode, user) in disk.owners() {
             self.memory.users().give(user::file(inode, true), [user; 2]);
         }
@@ -257,7 +259,7 @@ impl Cluster {
     pub fn start_as(&mut self, host: HostId, program: &Program, user: u32) -> Result<ProgramId, MachineError> {
         let schedule = &mut self.memory.kernel().schedule;
         let Some(slot) = schedule.add_program(host) else {
-            return Err(io::Error::other("too many processes")).tried("start a program");
+            return Err(limits::reached(Table::Threads as u64)).tried("start a program");
         };
         let (process, pid) = (schedule.threads[slot as usize].process, schedule.threads[slot as usize].tid);
         schedule.holder = slot;

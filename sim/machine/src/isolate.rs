@@ -27,7 +27,7 @@ use rustix::{
     thread::{self, CpuSet, UnshareFlags},
 };
 
-use crate::kernel::INTERRUPT;
+use crate::kernel::{INTERRUPT, full::DESCRIPTORS};
 
 /// The result of a function of libc.
 pub fn checked(result: libc::c_int) -> io::Result<()> {
@@ -140,7 +140,8 @@ fn forget_caller() -> io::Result<()> {
 fn set_limits() -> io::Result<()> {
     let limits = [
         (Resource::As, None),
-        (Resource::Data, Some(4 << 30)),
+        // The memory that a machine says it has, and the stacks of the shim.
+        (Resource::Data, Some(9 << 30)),
         (Resource::Stack, Some(8 << 20)),
         (Resource::Core, Some(0)),
         (Resource::Fsize, None),
@@ -155,8 +156,7 @@ fn set_limits() -> io::Result<()> {
 
 /// This process and its programs may have many descriptors, on each machine as many.
 pub fn allow_descriptors() -> io::Result<()> {
-    const DESCRIPTORS: u64 = 16_384;
-    let most = process::getrlimit(Resource::Nofile).maximum.into_iter().chain([DESCRIPTORS]).min();
+    let most = process::getrlimit(Resource::Nofile).maximum.into_iter().chain([DESCRIPTORS as u64]).min();
     Ok(process::setrlimit(Resource::Nofile, Rlimit { current: most, maximum: most })?)
 }
 

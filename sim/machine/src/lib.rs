@@ -28,11 +28,13 @@
 //! | [`record`] | reads what programs have done |
 //! | `output` | decodes what they print |
 //! | [`disk`] | follows the record on a model of the crate `disks` |
+//! | `attributes` | carries extended attributes over a power loss |
 //! | `root` | the file system that programs see |
 //! | `processor` | the features of the real processor |
 //! | `scan` | finds the instructions `cpuid` in a file |
 //! | `isolate` | namespaces, limits and processes |
 
+mod attributes;
 mod boot;
 mod clocks;
 pub mod cluster;

@@ -13,7 +13,7 @@ use crate::{
     inject,
     isolate::{self, Watched},
     kernel::{
-        End, Files, Kernel, Shared, call,
+        End, Files, Kernel, Settings, Shared, call,
         net::Net,
         outside::Outside,
         processor::Processor,
@@ -192,7 +192,7 @@ impl Memory {
             while let value @ 1.. = alive.load(Ordering::Acquire) {
                 let _ = futex::wait(alive, futex::Flags::empty(), value, None);
             }
-            self.kernel().schedule.threads[slot as usize].state = State::Free;
+            self.kernel().schedule.set_state(slot, State::Free);
             self.kernel().schedule.leaving_thread = u32::MAX;
         }
         let pid = std::mem::take(&mut self.kernel().schedule.leaving_process);
@@ -208,10 +208,18 @@ impl Memory {
     pub fn clear_turns(&mut self) {
         // SAFETY: as for `kernel`. Zero is a valid value of the atomic fields.
         unsafe { (&raw mut (*self.0).turns).write_bytes(0, 1) }
-        if self.users().has_others {
-            // SAFETY: as above.
-            unsafe { (&raw mut (*self.0).users).write_bytes(0, 1) }
-        }
+        self.users().clear();
+    }
+
+    /// Starts the model anew, as [`Kernel::new`] does, which is too large for the stack of a test.
+    pub fn restart(&mut self, settings: Settings, pid: u32) {
+        // SAFETY: all zeroes are valid settings, which `configure` replaces.
+        static NEW: Kernel = Kernel::new(unsafe { std::mem::zeroed() }, 0);
+        // SAFETY: the model is plain data.
+        unsafe { std::ptr::copy_nonoverlapping(&NEW, self.kernel(), 1) };
+        self.kernel().configure(settings, pid);
+        // SAFETY: as for `kernel`.
+        unsafe { &mut (*self.0).nameless }.clear();
     }
 
     /// Users and owners. The harness must have the turn.

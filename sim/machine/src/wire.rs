@@ -10,11 +10,13 @@
 //! | `link` | the links between hosts, their faults, and the log |
 //! | `sockets` | calls on the real sockets that std does not offer |
 //! | `streams` | TCP: how bytes travel, and when they are sent again |
+//! | `buffers` | TCP: how many bytes a connection holds |
 //! | `connections` | TCP: how connections begin and end |
 //! | `timeouts` | TCP: when a host gives up a connection that gets no answers |
 //! | `datagrams` | UDP |
 //! | `interfaces` | answers programs that ask for the interfaces of their host |
 
+mod buffers;
 mod connections;
 mod datagrams;
 mod interfaces;
@@ -44,7 +46,7 @@ use crate::kernel::{
     net::{FILL_BYTES, Kind, Protocol, Socket},
     random::Random,
 };
-use crate::{isolate, memory::Memory};
+use crate::memory::Memory;
 
 /// Arrivals within this time happen together, as with a network card that collects them.
 const TOGETHER_NS: u64 = 90_000;
@@ -71,6 +73,8 @@ pub struct Wire {
     has_changed: bool,
     /// The hosts that have received something in this turn, as bits.
     woken: u64,
+    /// The real inodes of the sockets that have changed in this turn.
+    woken_sockets: Vec<u64>,
     /// Sockets without a wire. Programs close them without a message to the wire.
     unseen: Vec<u32>,
     unseen_max: usize,
@@ -96,7 +100,6 @@ impl Wire {
         let packets = sockets::listen_for_packets(Path::new("/machine/post"))?;
         streams.set_nonblocking(true)?;
         packets.set_nonblocking(true)?;
-        isolate::allow_descriptors()?;
         Ok(Self {
             streams,
             packets,
@@ -111,6 +114,7 @@ impl Wire {
             probes: BTreeSet::new(),
             has_changed: false,
             woken: 0,
+            woken_sockets: Vec::new(),
             unseen: Vec::new(),
             unseen_max: connections::UNSEEN_MAX,
             buffer: vec![0; FILL_BYTES + 1],
@@ -160,6 +164,8 @@ impl Wire {
                 Some(&(at_ns, slot)) if at_ns <= now_ns + TOGETHER_NS => {
                     self.due.pop_first();
                     self.advance(slot, memory)?;
+                    self.take_early(slot, memory);
+                    self.drop_padding(slot, memory);
                 }
                 Some(&(at_ns, _)) => break at_ns.min(letter_ns),
                 None => break letter_ns,
@@ -168,6 +174,7 @@ impl Wire {
         if self.woken != 0 {
             memory.kernel().schedule.arrived(std::mem::take(&mut self.woken));
         }
+        self.woken_sockets.drain(..).for_each(|inode| memory.kernel().schedule.socket_changed(inode));
         self.forget_unseen(memory);
         Ok(next_ns.min(probe_ns))
     }
@@ -181,15 +188,17 @@ impl Wire {
             match (note.kind, protocol) {
                 (Kind::Made, Protocol::Stream) => {
                     let (stream, _) = self.streams.accept()?;
-                    self.add(slot, stream, None)?;
+                    self.add(slot, stream, None, memory)?;
                 }
                 (Kind::Made, _) => {
                     let (stream, _) = self.packets.accept()?;
-                    self.add(slot, stream, None)?;
+                    self.add(slot, stream, None, memory)?;
                 }
                 (Kind::Connects, _) => self.post(slot, at_ns, Parcel::Connect, memory),
                 (Kind::Sent, Protocol::Stream) => {
-                    self.post(slot, at_ns, Parcel::Bytes([note.bytes, note.writes]), memory)
+                    self.end(slot).into_iter().for_each(|end| end.unread += note.bytes as usize);
+                    self.post(slot, at_ns, Parcel::Bytes([note.bytes, note.writes]), memory);
+                    self.take_early(slot, memory);
                 }
                 (Kind::Mailed, _) => {
                     let from = letters;
@@ -203,7 +212,10 @@ impl Wire {
                         self.due.insert((at_ns, other));
                     }
                 }
-                (Kind::HasOptions, _) => self.judge_silence(slot, memory),
+                (Kind::HasOptions, _) => {
+                    self.size_buffer(slot, memory)?;
+                    self.judge_silence(slot, memory);
+                }
             }
         }
         memory.net().lettered = 0;
@@ -217,6 +229,7 @@ impl Wire {
     /// Threads of the host that wait for a change try again at the end of this turn.
     fn wake(&mut self, socket: &Socket) {
         self.woken |= 1 << socket.host;
+        self.woken_sockets.push(socket.inode);
     }
 
     /// Writes down what happened to something that a link carried.

@@ -19,6 +19,7 @@ pub const CLOSE_RANGE_CLOEXEC: u32 = 4;
 pub const IPC_NOWAIT: u16 = 0o4000;
 pub const IPC_STAT: u32 = 2;
 pub const MSG_WAITFORONE: u32 = 0x10000;
+pub const NETLINK_SOCK_DIAG: u32 = 4;
 pub const PAGE_SIZE: usize = 4096;
 pub const SIG_DFL: usize = 0;
 pub const SIG_IGN: usize = 1;
@@ -78,9 +79,16 @@ structures! {
     }
     struct Elf64Ehdr { e_ident: [u8; 24]; e_entry, e_phoff: usize; e_shoff: [u8; 16]; e_phnum: u16; rest: [u16; 3]; }
     struct Elf64Phdr { p_type, p_flags: u32; p_offset, p_vaddr, p_paddr, p_filesz, p_memsz, p_align: usize; }
+    struct AioRing { id, nr, head, tail, magic, compat_features, incompat_features, header_length: u32; }
+    /// `aio_buf` includes `aio_nbytes`.
+    struct Iocb {
+        aio_data: u64; aio_key, aio_rw_flags: u32; aio_lio_opcode, aio_reqprio: u16; aio_fildes: i32; aio_buf: Bytes;
+        aio_offset, aio_reserved2: i64; aio_flags: u32; aio_resfd: i32;
+    }
+    struct IoEvent { data: u64; obj, res, res2: usize; }
     struct Pollfd { fd: i32; events, revents: u16; }
     struct Rlimit { rlim_cur, rlim_max: usize; }
-    struct Rusage { all: [u64; 18]; }
+    struct Rusage { ru_utime, ru_stime: Timeval; ru_maxrss: u64; rest: [u64; 13]; }
     struct Sysinfo { uptime: u64; loads: [u64; 3]; totalram, freeram: u64; rest: [u64; 7]; mem_unit, _f: u32; }
     struct Utsname { sysname, nodename, release, version, machine, domainname: [u8; 65]; }
     struct ShmidDs { shm_perm: [u64; 6]; shm_segsz: usize; rest: [u64; 7]; }
@@ -134,9 +142,6 @@ structures! {
 /// A descriptor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fd(pub i32);
-
-/// The descriptors that the tables of a process have room for.
-pub const DESCRIPTORS: usize = 4096;
 
 impl Fd {
     /// Its place in a table of descriptors. A negative one lies beyond each table.
@@ -207,7 +212,7 @@ mod tests {
             Stat = linux::stat: st_mode st_gid st_size st_atime st_mtime st_ctime;
             Statx = linux::statx: stx_uid stx_mode stx_ino stx_atime stx_mtime stx_dev_major stx_mnt_id;
             Statfs = linux::statfs: f_type f_fsid f_flags;
-            Rusage = linux::rusage:;
+            Rusage = linux::rusage: ru_maxrss;
             RobustListHead = linux::robust_list_head: list_op_pending;
             CloneArgs = linux::clone_args: child_tid parent_tid exit_signal stack tls set_tid_size;
             Sigaction = linux::kernel_sigaction: sa_flags sa_restorer sa_mask;

@@ -42,13 +42,17 @@ macro_rules! calls {
     };
 }
 
+pub mod aio;
+mod attributes;
 mod children;
+mod copies;
 mod descriptors;
 mod files;
 mod folders;
 mod futex;
 pub mod maps;
-mod net;
+pub mod net;
+mod open_files;
 mod opens;
 mod polls;
 mod proc;
@@ -57,6 +61,7 @@ mod rights;
 pub mod shared;
 mod signals;
 mod sockets;
+mod space;
 mod stat;
 mod statfs;
 mod syncs;
@@ -158,6 +163,9 @@ pub fn answer(task: &mut Task) -> usize {
         turn::stop(task, End::TooLong, [0; 3]);
     }
     let result = table::dispatch(task);
+    if result == Err(EMFILE) {
+        open_files::notice_limit(task);
+    }
     if task.schedule().watches_files {
         task.schedule().changed();
     }
@@ -172,6 +180,14 @@ pub fn answer(task: &mut Task) -> usize {
     }
     delivery::deliver(task);
     result.word()
+}
+
+/// Makes another call as a part of this one.
+fn perform(task: &mut Task, number: usize, arguments: [usize; 6]) -> Result {
+    let before = (core::mem::replace(&mut task.number, number), core::mem::replace(&mut task.arguments, arguments));
+    let result = table::dispatch(task);
+    (task.number, task.arguments) = before;
+    result
 }
 
 /// The handler of calls that the real kernel answers. They must not wait, change the disk, or tell about the real

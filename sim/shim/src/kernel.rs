@@ -7,6 +7,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `schedule` | threads, and which of them runs next |
+//! | `queues` | finds the threads in a state |
 //! | `process` | processes: their beginnings and ends |
 //! | `futex` | futexes |
 //! | `signal` | which thread gets a signal, and when |
@@ -15,6 +16,7 @@
 //! | `full` | the tables that can be full |
 //! | `clock` | the clocks of the hosts |
 //! | `net` | sockets with addresses, and messages for the wire |
+//! | `nameless` | the inodes of pipes and sockets |
 //! | `record` | the record of disk operations and of output |
 //! | `trace` | a hash and a ring of all calls, to compare runs |
 //! | `processor` | the simulated processor |
@@ -34,10 +36,12 @@ pub mod costs;
 pub mod fault;
 pub mod full;
 pub mod futex;
+pub mod nameless;
 pub mod net;
 pub mod outside;
 pub mod process;
 pub mod processor;
+mod queues;
 pub mod random;
 pub mod record;
 pub mod schedule;
@@ -50,7 +54,7 @@ use costs::Costs;
 use net::HOSTS;
 use process::Process;
 use random::Random;
-use schedule::{Schedule, SharedThread, Thread};
+use schedule::{Schedule, SharedThread};
 use trace::Trace;
 
 /// The place of the shim in every process. No other memory has the same upper half of an address.
@@ -68,8 +72,9 @@ pub const INTERRUPT: u32 = 63;
 /// The simulated time that each call takes.
 const CALL_NS: u64 = 1_000;
 
-/// The number of files that a disk can have. Inodes count from 1.
-pub const INODES: usize = 1 << 14;
+/// The number of files that a run can make. Inodes count from 1, and the real kernel uses none again. Only the used
+/// part of their tables takes memory.
+pub const INODES: usize = 1 << 25;
 
 /// The space for the record of one incarnation, in bytes. Only the used part takes memory.
 pub const RECORD_BYTES: usize = 1 << 30;
@@ -91,6 +96,8 @@ pub struct Shared {
     pub processor: processor::Processor,
     /// The files that are not on the simulated disk.
     pub outside: outside::Outside,
+    /// The inodes of pipes and sockets.
+    pub nameless: nameless::Nameless,
     /// The calls of the trace.
     pub calls: [trace::Entry; trace::ENTRIES],
     /// The record of disk operations and output.
@@ -178,6 +185,8 @@ pub struct Files {
     /// Files from this inode on have not changed.
     used: u64,
     all: [File; INODES],
+    /// The bytes that `fallocate` has reserved for each file. They take no memory.
+    reserved: [u64; INODES],
 }
 
 impl Files {
@@ -193,9 +202,27 @@ impl Files {
         Some(file)
     }
 
+    /// The bytes that are reserved for a file.
+    pub fn reserved(&self, inode: u64) -> u64 {
+        if inode < self.used { self.reserved[inode as usize] } else { 0 }
+    }
+
+    /// Sets them for a file that has changed.
+    pub fn reserve(&mut self, inode: u64, bytes: u64) {
+        self.reserved[inode as usize] = bytes;
+    }
+
+    /// A file that has changed is cut to a length.
+    pub fn reserve_at_most(&mut self, inode: u64, length: u64) {
+        if self.reserved(inode) > length {
+            self.reserve(inode, length.next_multiple_of(crate::abi::PAGE_SIZE as u64));
+        }
+    }
+
     /// Forgets all changes, because the machine starts again.
     pub fn clear(&mut self) {
         self.all[..self.used as usize].fill(File::default());
+        self.reserved[..self.used as usize].fill(0);
         self.used = 0;
     }
 }
@@ -234,15 +261,11 @@ pub struct Kernel {
 impl Kernel {
     /// A machine that has just started, with the first process on its first thread.
     pub const fn new(settings: Settings, pid: u32) -> Self {
-        let mut schedule = Schedule::new(settings.seed, settings.preempt, settings.starve);
-        schedule.threads[0] = Thread { tid: pid, ..Thread::ready(0) };
-        schedule.processes[0] = Process::new(pid, u32::MAX);
-        (schedule.threads_used, schedule.last_tid) = (1, pid);
-        Self {
+        let mut kernel = Self {
             size: size_of::<Shared>() as u64,
             settings,
-            schedule,
-            random: Random::new(settings.seed ^ 0x6279_7465),
+            schedule: Schedule::new(0, 0, false),
+            random: Random::new(0),
             trace: Trace::new(),
             recorded: 0,
             end: End::Open,
@@ -252,12 +275,22 @@ impl Kernel {
             costs: [Costs::NONE; HOSTS],
             has_write_errors: false,
             has_direct_files: false,
-        }
+        };
+        kernel.configure(settings, pid);
+        kernel
+    }
+
+    /// Gives a new machine other settings. A copy of a constant and this call need no large stack, unlike `new`.
+    pub const fn configure(&mut self, settings: Settings, pid: u32) {
+        (self.settings, self.random) = (settings, Random::new(settings.seed ^ 0x6279_7465));
+        self.schedule.set_seed(settings.seed, settings.preempt, settings.starve);
+        self.schedule.begin_first_thread(pid);
+        self.schedule.processes[0] = Process::new(pid, u32::MAX);
     }
 
     /// A thread makes a call: time goes on.
     pub fn begin_call(&mut self) {
-        self.schedule.now_ns += CALL_NS;
+        self.schedule.work(CALL_NS);
         self.schedule.calls += 1;
         if let Some(costs) = self.own_costs() {
             costs.calls += 1;

@@ -20,13 +20,18 @@ pub(crate) use sys;
 #[inline(always)]
 pub fn call<const N: usize>(number: usize, given: [usize; N]) -> Result {
     let [a, b, c, d, e, f] = core::array::from_fn(|index| given.get(index).copied().unwrap_or(0));
-    let result;
-    // SAFETY: no argument is an address in the shim's memory, unless `lend` or a `CStr` vouches for it.
-    unsafe {
-        asm!("syscall", inlateout("rax") number => result, in("rdi") a, in("rsi") b, in("rdx") c, in("r10") d,
+    loop {
+        let result;
+        // SAFETY: no argument is an address in the shim's memory, unless `lend` or a `CStr` vouches for it.
+        unsafe {
+            asm!("syscall", inlateout("rax") number => result, in("rdi") a, in("rsi") b, in("rdx") c, in("r10") d,
             in("r8") e, in("r9") f, out("rcx") _, out("r11") _, options(nostack));
+        }
+        // The signal of the harness comes at a moment of real time, and makes even a `poll` fail that does not wait.
+        if decode(result) != Err(EINTR) {
+            return decode(result);
+        }
     }
-    decode(result)
 }
 
 /// Tells errors from other results.

@@ -6,12 +6,8 @@
 use core::arch::naked_asm;
 
 use crate::{
-    code, fence,
-    kernel::{
-        Shared,
-        processor::OLD_FEATURES,
-        schedule::{State, THREADS},
-    },
+    calls, code, fence,
+    kernel::{Shared, processor::OLD_FEATURES, schedule::THREADS},
     prelude::*,
     processor, traps, vdso,
 };
@@ -81,12 +77,14 @@ fn map() -> Result {
 /// A process has one thread when a program begins.
 fn begin_program(task: &mut Task) {
     let (holder, process) = (task.schedule().holder, task.schedule().process());
-    let others = task.schedule().threads.iter_mut().enumerate().filter(|(slot, _)| *slot != holder as usize);
-    others.filter(|(_, thread)| thread.process == process).for_each(|(_, thread)| thread.state = State::Free);
+    task.schedule().end_threads(process, Some(holder));
     (task.process().caught, task.local.owner) = (0, process);
     let (pid, thread) = (task.process().pid, task.thread());
     (thread.tid, thread.exit_word, thread.robust_list, thread.signal_stack) = (pid, 0, 0, [0, SS_DISABLE, 0]);
     task.schedule().release_parent(process);
+    // `execve` has closed descriptors.
+    task.schedule().changed();
+    calls::net::closed(task);
 }
 
 /// Changes the values with which the kernel describes itself. They follow the arguments and the environment. Returns

@@ -19,11 +19,12 @@ use core::{
 };
 
 use crate::{
-    calls::{maps::Mappings, shared::Regions},
+    calls::{aio::Contexts, maps::Mappings, shared::Regions},
     frames::Own,
     kernel::{
         Files, Kernel, RECORD_BYTES, Shared,
         clock::Clock,
+        nameless::Nameless,
         net::Net,
         outside::Outside,
         process::Process,
@@ -44,6 +45,7 @@ pub struct Task<'a> {
     pub files: Part<Files, { offset_of!(Shared, files) }>,
     pub net: Part<Net, { offset_of!(Shared, net) }>,
     pub users: Part<Users, { offset_of!(Shared, users) }>,
+    pub nameless: Part<Nameless, { offset_of!(Shared, nameless) }>,
     pub calls: Part<[Entry; ENTRIES], { offset_of!(Shared, calls) }>,
     pub record: Part<[u8; RECORD_BYTES], { offset_of!(Shared, record) }>,
     pub processor: Part<Processor, { offset_of!(Shared, processor) }>,
@@ -69,6 +71,7 @@ pub struct Local {
     pub has_timers: bool,
     pub mappings: Mappings,
     pub regions: Regions,
+    pub contexts: Contexts,
     pub areas: [Area; 8],
     pub stepping: Stepping,
     /// The addresses of the known instructions of a loop, from the repeated registers on.
@@ -90,8 +93,22 @@ impl<'a> Task<'a> {
         });
         let (kernel, files, net, users, calls, record) =
             (Part::NEW, Part::NEW, Part::NEW, Part::NEW, Part::NEW, Part::NEW);
-        let (processor, outside, local) = (Part::NEW, Part::NEW, Private(PhantomData));
-        Self { kernel, files, net, users, calls, record, processor, outside, local, number, arguments, program }
+        let (processor, outside, nameless, local) = (Part::NEW, Part::NEW, Part::NEW, Private(PhantomData));
+        Self {
+            kernel,
+            files,
+            net,
+            users,
+            calls,
+            record,
+            processor,
+            outside,
+            nameless,
+            local,
+            number,
+            arguments,
+            program,
+        }
     }
 
     /// The registers with which the program goes on.
@@ -181,6 +198,7 @@ static LOCAL: Guarded = Guarded(UnsafeCell::new(Local {
     has_timers: false,
     mappings: Mappings::NONE,
     regions: Regions::NONE,
+    contexts: Contexts::NONE,
     areas: [Area::NONE; 8],
     stepping: Stepping::IDLE,
     round: Plain::ZERO,

@@ -107,16 +107,18 @@ pub fn arrive(task: &mut Task) {
 /// The thread or process that gave away the turn by ending must be gone: its memory and its locks belong to others now.
 pub fn wait_for_leaving(task: &mut Task) {
     let schedule = task.schedule();
-    if let Some(leaving) = schedule.threads.get_mut(schedule.leaving_thread as usize) {
+    if schedule.leaving_thread != u32::MAX {
         let alive = &shared(schedule.leaving_thread).alive;
         while let value @ 1.. = alive.load(Acquire) {
             futex(alive, FUTEX_WAIT, value);
         }
-        (leaving.state, schedule.leaving_thread) = (State::Free, u32::MAX);
+        schedule.set_state(schedule.leaving_thread, State::Free);
+        schedule.leaving_thread = u32::MAX;
     }
-    if let pid @ 1.. = core::mem::take(&mut schedule.leaving_process)
-        && let Ok(process) = sys!(__NR_pidfd_open, pid, 0).map(real::descriptor)
-    {
+    let pid @ 1.. = core::mem::take(&mut schedule.leaving_process) else { return };
+    // The harness ends the connections of the process.
+    task.net.has_closed = true;
+    if let Ok(process) = sys!(__NR_pidfd_open, pid, 0).map(real::descriptor) {
         while real::poll(process, POLLIN, -1).is_err() {}
         real::close(process);
     }

@@ -1,12 +1,12 @@
 //! Lets a call wait in the model. A real call must never wait, because no other thread has the turn then.
 
 use crate::{
-    calls::timers,
+    calls::{net, timers},
     kernel::schedule::{Key, Wait, WaitKind},
     prelude::*,
 };
 
-const CHANGE: Wait = Wait { kind: WaitKind::Change, bits: 0, key: Key { memory: 0, place: 0 } };
+const CHANGE: Wait = Wait { kind: WaitKind::Change, bits: 0, key: Key::NONE };
 pub const TIME: Wait = Wait { kind: WaitKind::Time, ..CHANGE };
 
 /// Whether a call goes on after a signal whose handler asks for it.
@@ -52,7 +52,12 @@ pub fn for_disk(task: &mut Task, until_ns: u64) {
 
 /// Waits until something changes. Fails with `EAGAIN` if the time is over first.
 pub fn change(task: &mut Task, until_ns: u64, signals: Signals) -> Result<()> {
-    let result = wait(task, CHANGE, until_ns, signals);
+    change_of(task, Key::NONE, until_ns, signals)
+}
+
+/// The same for one socket, if the key names one. Other changes then cost the thread nothing.
+pub fn change_of(task: &mut Task, key: Key, until_ns: u64, signals: Signals) -> Result<()> {
+    let result = wait(task, Wait { key, ..CHANGE }, until_ns, signals);
     // Signals and timers may make a descriptor ready.
     prepare(task);
     result.map_err(|error| if error == ETIMEDOUT { EAGAIN } else { error })
@@ -71,7 +76,8 @@ pub fn until_ready(task: &mut Task, fd: Fd, event: u16, until_ns: u64) -> Result
     let other_direction = if event == POLLIN { O_WRONLY } else { O_RDONLY };
     let waits = |flags| flags & O_NONBLOCK == 0 && flags & O_ACCMODE != other_direction;
     while real::poll(fd, event, 0) == Ok(0) && real::status(fd).is_ok_and(waits) {
-        change(task, until_ns, Signals::with_limit(until_ns))?;
+        let key = net::key(task, fd);
+        change_of(task, key, until_ns, Signals::with_limit(until_ns))?;
     }
     Ok(())
 }
@@ -79,6 +85,17 @@ pub fn until_ready(task: &mut Task, fd: Fd, event: u16, until_ns: u64) -> Result
 /// Repeats a call that does not block, while its result is one of `busy` and the time is not over.
 pub fn retry(
     task: &mut Task,
+    limits: (u64, Signals),
+    busy: &[Result],
+    attempt: impl FnMut(&mut Task) -> Result,
+) -> Result {
+    retry_for(task, Key::NONE, limits, busy, attempt)
+}
+
+/// The same with the key of [`change_of`].
+pub fn retry_for(
+    task: &mut Task,
+    key: Key,
     (until_ns, signals): (u64, Signals),
     busy: &[Result],
     mut attempt: impl FnMut(&mut Task) -> Result,
@@ -88,7 +105,7 @@ pub fn retry(
         if !busy.contains(&result) {
             return result;
         }
-        match change(task, until_ns, signals) {
+        match change_of(task, key, until_ns, signals) {
             Err(EAGAIN) => return attempt(task),
             other => other?,
         }

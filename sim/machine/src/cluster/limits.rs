@@ -42,6 +42,12 @@ impl Limits {
     }
 }
 
+/// The error at the limit of a table of the model.
+pub(crate) fn reached(table: u64) -> io::Error {
+    let (most, contents) = full::LIMITS[table as usize];
+    io::Error::other(format!("the simulated machine has reached its limit of {most} {contents}; test a smaller system"))
+}
+
 /// The bytes of all disks, and of the folders that do not survive a power loss.
 fn used_bytes() -> u64 {
     let used = |folder| rustix::fs::statvfs(folder).map_or(0, |all| (all.f_blocks - all.f_bfree) * all.f_frsize);
@@ -147,7 +153,7 @@ impl Cluster {
                 let call = format!("{}({first:#x}, {second:#x}, …)", call::name(number as usize));
                 format!("the simulated machine does not support this use of `{call}`{note}; {CALLS_HINT}")
             }
-            End::Full => format!("the simulated machine has no room for more {}; {CALLS_HINT}", full::contents(number)),
+            End::Full => reached(number).to_string(),
             other => format!("{other:?}"),
         };
         MachineError { action, source: io::Error::other(problem) }

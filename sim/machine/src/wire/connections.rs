@@ -14,11 +14,15 @@ use events::MessageEnd;
 use rustix::event::epoll::EventFlags;
 
 use super::{
-    Wire, sockets,
+    Wire, buffers, sockets,
     streams::{End, Parcel},
 };
 use crate::{
-    kernel::net::{Protocol, Socket, State},
+    cluster,
+    kernel::{
+        full::Table,
+        net::{Protocol, Socket, State},
+    },
     memory::Memory,
 };
 
@@ -43,13 +47,14 @@ impl Wire {
             return Ok(());
         }
         let (mut program, wire) = UnixStream::pair()?;
+        buffers::set_size(&program, usize::MAX)?;
         // The byte that the wire keeps.
         program.write_all(&[0])?;
         sockets::peek_behind_first(&wire)?;
         let program = File::from(OwnedFd::from(program));
         let inode = program.metadata()?.ino();
         let new = net.add_connected(listener, inode, wanted, from);
-        let new = new.ok_or_else(|| io::Error::other("too many sockets"))?;
+        let new = new.ok_or_else(|| cluster::reached(Table::Sockets as u64))?;
         let Some(end) = self.end(listener) else { return Ok(()) };
         if sockets::send_descriptor(&end.stream, new, &program).is_err() {
             // The queue is longer than a real buffer.
@@ -58,7 +63,7 @@ impl Wire {
             return Ok(());
         }
         net.sockets[listener as usize].queued += 1;
-        self.add(new, wire, Some(slot))?;
+        self.add(new, wire, Some(slot), memory)?;
         if let Some(end) = self.end(slot) {
             (end.other, end.again_ns) = (Some(new), 0);
         }
@@ -100,6 +105,8 @@ impl Wire {
                 self.post(slot, now_ns, if is_reset { Parcel::Reset } else { Parcel::End }, memory);
             }
             if is_closed {
+                // A thread may wait for a descriptor that another one has closed.
+                self.woken_sockets.push(socket.inode);
                 // Bytes may have waited for space.
                 other.into_iter().for_each(|other| _ = self.due.insert((now_ns, other)));
                 self.forget_if_done(slot, memory);

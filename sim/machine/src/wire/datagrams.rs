@@ -8,7 +8,10 @@ use super::{Carried, Wire, link::printable};
 use crate::{
     kernel::net::{
         Protocol, State,
-        address::{ANY, ANY_V4, Address, HEAD, host_of, is_broadcast, own_ip},
+        address::{
+            ANY, ANY_V4, Address, HEAD, LOOPBACK, LOOPBACK_V4, host_of, is_broadcast, is_loopback, is_multicast, is_v4,
+            own_ip,
+        },
     },
     memory::Memory,
 };
@@ -20,7 +23,17 @@ pub struct Letter {
     to_host: u32,
     from: Address,
     to: Address,
+    /// Whether it goes to a group through `lo`.
+    is_local: bool,
     bytes: Vec<u8>,
+}
+
+/// The options of multicast for IPv4 and IPv6, by level and name.
+const MULTICAST_LOOP: [u32; 2] = [34, 41 << 16 | 19];
+const MULTICAST_HOPS: [u32; 2] = [33, 41 << 16 | 18];
+
+fn is_for_many(ip: u128) -> bool {
+    is_broadcast(ip) || is_multicast(ip)
 }
 
 impl Wire {
@@ -38,13 +51,22 @@ impl Wire {
             self.describe_interfaces(slot, &bytes, memory);
             return;
         }
+        let is_local = is_multicast(to.ip) && socket.multicasts_locally;
         let ip = match socket.local.ip {
-            ANY | ANY_V4 => own_ip(socket.host, to.ip),
-            ip => ip,
+            ip if !matches!(ip, ANY | ANY_V4) && !is_for_many(ip) => ip,
+            _ if is_local && is_v4(to.ip) => LOOPBACK_V4,
+            _ if is_local => LOOPBACK,
+            _ => own_ip(socket.host, to.ip),
+        };
+        let is_on = |options: [u32; 2]| socket.option(options[usize::from(!is_v4(to.ip))]) != Some(0);
+        let reaches = |host: &u32| match *host == socket.host {
+            _ if is_broadcast(to.ip) => *host == socket.host || !is_loopback(to.ip),
+            true => is_local || is_on(MULTICAST_LOOP),
+            false => !is_local && is_on(MULTICAST_HOPS),
         };
         let from = Address { ip, port: socket.local.port };
         let receivers = match host_of(to.ip, socket.host) {
-            _ if is_broadcast(to.ip) => (0..self.hosts).filter(|host| *host != socket.host).collect(),
+            _ if is_for_many(to.ip) => (0..self.hosts).filter(reaches).collect(),
             Some(host) => vec![host],
             None => vec![],
         };
@@ -52,7 +74,8 @@ impl Wire {
             let link = self.links.get(socket.host, to_host);
             let due_ns = link.arrival_ns(at_ns, bytes.len() as u64, &mut self.random);
             self.posted += 1;
-            let letter = Letter { sent_ns: at_ns, from_host: socket.host, to_host, from, to, bytes: bytes.clone() };
+            let letter =
+                Letter { sent_ns: at_ns, from_host: socket.host, to_host, from, to, is_local, bytes: bytes.clone() };
             self.letters.insert((due_ns, self.posted), letter);
         }
     }
@@ -60,7 +83,7 @@ impl Wire {
     /// The next datagram arrives, or is lost.
     pub(super) fn deliver_letter(&mut self, memory: &mut Memory) {
         let Some(((due_ns, _), letter)) = self.letters.pop_first() else { return };
-        let Letter { sent_ns, from_host, to_host, from, to, bytes } = letter;
+        let Letter { sent_ns, from_host, to_host, from, to, is_local, bytes } = letter;
         let is_lost = self.links.get(from_host, to_host).loses(&mut self.random)
             || self.down.contains(&to_host)
             || to_host >= self.hosts;
@@ -71,6 +94,13 @@ impl Wire {
             log.push(Carried { from: from_host, to: to_host, sent_ns, ended_ns: due_ns, fate, bytes, text });
         }
         if is_lost {
+            return;
+        }
+        if is_for_many(to.ip) {
+            for slot in memory.net().all_receivers(to_host, from, to, is_local).collect::<Vec<_>>() {
+                self.bytes += bytes.len() as u64;
+                self.hand_over(slot, from, &bytes, memory);
+            }
             return;
         }
         let choose = |count| self.random.below(count);

@@ -98,6 +98,8 @@ impl Wire {
             address(2, own_ip(host, 0xfd00 << 112), 64),
         ];
         let (kind, messages): (u16, Vec<Vec<u8>>) = match kind {
+            // As on a kernel without this module, `ss` then reads `/proc/net`.
+            _ if socket.asks_for_sockets => (ERROR, vec![]),
             GET_LINK => (NEW_LINK, vec![link(1, host), link(2, host)]),
             GET_ADDRESS => {
                 let is_wanted = |message: &Vec<u8>| family == 0 || message[0] == family;

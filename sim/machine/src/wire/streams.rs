@@ -89,8 +89,11 @@ pub struct End {
     /// Whether a firewall on the way has forgotten the connection.
     pub is_forgotten: bool,
     /// The bytes that were delivered, but are still in the buffer, and the writes to which they belong.
-    kept: usize,
+    pub kept: usize,
     kept_writes: u64,
+    /// The bytes of parcels that the wire has taken out of the buffer early, and the number of those behind them.
+    pub early: VecDeque<u8>,
+    pub unread: usize,
     /// Whether the program has said that no more bytes follow.
     pub has_ended: bool,
     /// Whether no program has the socket any more.
@@ -105,8 +108,18 @@ impl End {
         (self.heard_ns, self.probes) = (now_ns, 0);
     }
 
+    /// Copies the next bytes that the program has sent. Returns their number.
+    fn next_bytes(&mut self, bytes: &mut [u8]) -> usize {
+        if let Ok(read @ 1..) = self.early.read(bytes) {
+            return read;
+        }
+        let read = sockets::peek(&self.stream, bytes);
+        (self.kept, self.unread) = (self.kept + read, self.unread.saturating_sub(read));
+        read
+    }
+
     /// Takes the bytes out of the buffer that were delivered, all but one.
-    fn take_kept(&mut self, scratch: &mut [u8]) {
+    pub fn take_kept(&mut self, scratch: &mut [u8]) {
         while self.kept > 1 {
             let most = (self.kept - 1).min(scratch.len());
             match self.stream.read(&mut scratch[..most]) {
@@ -126,7 +139,13 @@ enum Next {
 }
 
 impl Wire {
-    pub(super) fn add(&mut self, slot: u32, stream: UnixStream, other: Option<u32>) -> io::Result<()> {
+    pub(super) fn add(
+        &mut self,
+        slot: u32,
+        stream: UnixStream,
+        other: Option<u32>,
+        memory: &mut Memory,
+    ) -> io::Result<()> {
         stream.set_nonblocking(true)?;
         self.epoll.watch(&stream, u64::from(slot))?;
         let end = End {
@@ -144,6 +163,8 @@ impl Wire {
             is_forgotten: false,
             kept: 1,
             kept_writes: 0,
+            early: VecDeque::new(),
+            unread: 0,
             has_ended: false,
             is_closed: false,
             is_orphan: false,
@@ -152,7 +173,7 @@ impl Wire {
             self.ends.resize_with(slot as usize + 1, || None);
         }
         self.ends[slot as usize] = Some(Box::new(end));
-        Ok(())
+        self.size_buffer(slot, memory)
     }
 
     /// Sends something on its way.
@@ -293,11 +314,11 @@ impl Wire {
         let mut buffer = std::mem::take(&mut self.buffer);
         let mut next = Next::GoesOn;
         while let Some(end) = self.end(slot).filter(|_| left > 0 && next == Next::GoesOn) {
-            let read = sockets::peek(&end.stream, &mut buffer[..left.min(FILL_BYTES)]);
+            let read = end.next_bytes(&mut buffer[..left.min(FILL_BYTES)]);
             if read == 0 {
                 break;
             }
-            (end.kept, end.kept_writes) = (end.kept + read, end.kept_writes + std::mem::take(&mut writes));
+            end.kept_writes += std::mem::take(&mut writes);
             left -= read;
             next = self.deliver(slot, times, &buffer[..read], memory);
             let sender = &memory.net().sockets[slot as usize];
@@ -305,7 +326,7 @@ impl Wire {
             if let Some(end) = self.end(slot).filter(is_due) {
                 end.take_kept(&mut buffer);
                 // A program may wait for space in the buffer.
-                self.woken |= 1 << sender.host;
+                self.wake(sender);
             }
         }
         self.buffer = buffer;
@@ -338,10 +359,11 @@ impl Wire {
         target.hear(memory.kernel().schedule.now_ns);
         self.bytes += at as u64;
         let receiver = &mut memory.net().sockets[other as usize];
-        self.woken |= 1 << receiver.host;
+        self.wake(receiver);
         receiver.is_full = at < bytes.len();
-        let socket = memory.net().sockets[slot as usize];
-        self.write_down(&socket, times, MessageEnd::Delivered, at as u64, &bytes[..at]);
+        let socket = &mut memory.net().sockets[slot as usize];
+        socket.unsent = socket.unsent.saturating_sub(at as u32);
+        self.write_down(socket, times, MessageEnd::Delivered, at as u64, &bytes[..at]);
         if at < bytes.len() {
             if let Some(end) = self.end(slot) {
                 end.parcels.push_front(([times[0], 0], Parcel::Rest(bytes[at..].to_vec())));
@@ -395,7 +417,7 @@ impl Wire {
         sockets::peek_behind_first(&end.stream)?;
         let socket = &mut memory.net().sockets[other as usize];
         socket.state = State::Connected;
-        self.woken |= 1 << socket.host;
+        self.wake(socket);
         Ok(())
     }
 }

@@ -2,6 +2,7 @@
 //! interface, and on a host of a simulated cluster.
 
 mod details;
+mod servers;
 
 use std::{
     io::{self, Read as _, Write as _},
@@ -34,7 +35,13 @@ const PROGRAMS: &[Row] = &[
     ("net-families", details::families),
     ("net-options", details::options),
     ("net-interfaces", details::interfaces),
+    ("net-ends", servers::ends),
+    ("net-buffers", servers::buffers),
+    ("net-groups", servers::groups),
+    ("net-lists", servers::lists),
     ("net-tokio", tasks),
+    // Only the hosts of a cluster have them.
+    ("net-attributes", crate::programs::attributes),
 ];
 
 pub fn names() -> impl Iterator<Item = &'static str> {

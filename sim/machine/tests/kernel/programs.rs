@@ -6,8 +6,10 @@ mod devices;
 mod fifos;
 mod memory;
 mod processes;
+mod resources;
 mod signals;
 mod sockets;
+mod storage;
 mod timers;
 mod users;
 
@@ -28,7 +30,7 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-pub use self::memory::remap_file;
+pub use self::{memory::remap_file, storage::attributes};
 
 type Row = (&'static str, fn() -> io::Result<()>);
 
@@ -39,6 +41,10 @@ const PROGRAMS: &[Row] = &[
     ("bad-arguments", arguments::bad_arguments),
     ("write-flags", arguments::write_flags),
     ("utimes", arguments::utimes),
+    ("fallocate", storage::reservations),
+    ("copies", storage::copies),
+    ("aio", storage::asynchronous),
+    ("resources", resources::resources),
     ("locks", locks),
     ("threads", threads),
     ("waits", waits),

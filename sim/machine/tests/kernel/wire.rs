@@ -1,6 +1,7 @@
 //! The links of a cluster: cuts, loss, slow links, resets, clocks and the log.
 
 mod abandoned;
+mod large;
 mod reports;
 mod timeouts;
 
@@ -29,11 +30,13 @@ const CHECKS: &[Row] = &[
     ("wire-clocks", each_host_has_a_clock_of_its_own),
 ];
 
-/// The seeds of each check.
-const SEEDS: u64 = 3;
+/// The seeds of a check. Those with thousands of threads or files take seconds.
+fn seeds(name: &str) -> u64 {
+    if name.starts_with("large-") || name == "cluster-full" { 2 } else { 3 }
+}
 
 fn checks() -> impl Iterator<Item = &'static Row> {
-    CHECKS.iter().chain(abandoned::CHECKS).chain(reports::CHECKS).chain(timeouts::CHECKS)
+    CHECKS.iter().chain(abandoned::CHECKS).chain(large::CHECKS).chain(reports::CHECKS).chain(timeouts::CHECKS)
 }
 
 pub fn names() -> impl Iterator<Item = &'static str> {
@@ -44,7 +47,7 @@ pub fn names() -> impl Iterator<Item = &'static str> {
 pub fn check(name: &str) -> Option<String> {
     let run = |seed: u64| machine::run_isolated(&format!("net {seed} {name}"), &[]).map_err(|error| error.to_string());
     let mut hashes = Vec::new();
-    for seed in 0..SEEDS {
+    for seed in 0..seeds(name) {
         let (first, second) = (run(seed), run(seed));
         match (first, second) {
             (Err(error), _) | (_, Err(error)) => return Some(format!("seed {seed}: {error}")),
@@ -87,6 +90,7 @@ pub fn run(name: &str) -> bool {
     let Some((_, program)) = PROGRAMS
         .iter()
         .chain(abandoned::PROGRAMS)
+        .chain(large::PROGRAMS)
         .chain(reports::PROGRAMS)
         .chain(timeouts::PROGRAMS)
         .find(|(known, _)| *known == name)

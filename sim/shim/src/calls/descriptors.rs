@@ -74,7 +74,11 @@ pub fn ioctl(task: &mut Task, fd: Fd, request: u32, argument: Ptr<i32>) -> Resul
             task.forward()?;
             argument.store((argument.load()? - HEAD as i32).max(0)).map(|()| 0)
         }
-        FIONREAD | TIOCOUTQ | FIONBIO | FIONCLEX | FIOCLEX => task.forward(),
+        TIOCOUTQ => match net::find(task, fd) {
+            Some(socket) => argument.store(socket.get(task).unsent as i32).map(|()| 0),
+            None => task.forward(),
+        },
+        FIONREAD | FIONBIO | FIONCLEX | FIOCLEX => task.forward(),
         // A signal when a descriptor is ready. nginx asks for it, but does not use it.
         FIOASYNC => Ok(0),
         // No descriptor is a terminal.

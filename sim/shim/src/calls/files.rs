@@ -1,7 +1,7 @@
 //! Calls that change the length, the mode and the times of files.
 
 use super::rights;
-use crate::{kernel::record::Kind, prelude::*};
+use crate::prelude::*;
 
 pub fn truncate(task: &mut Task, path: Ptr<u8>, length: u64) -> Result<()> {
     rights::need_file(task, Path::cwd(path), W_OK)?;
@@ -16,29 +16,12 @@ pub fn ftruncate(task: &mut Task, fd: Fd, length: u64) -> Result<()> {
     sys!(__NR_ftruncate, fd, length)?;
     if let Some(stat) = before {
         record::touch(task, stat.st_ino, true);
+        task.files.reserve_at_most(stat.st_ino, length);
         if stat.st_size != length {
             record::resize(task, stat.st_ino, length);
         }
     }
     Ok(())
-}
-
-pub fn fallocate(task: &mut Task, fd: Fd, mode: u32, offset: u64, length: u64) -> Result {
-    let Some(Stat { st_ino, st_size, .. }) = record::on_disk(task, real::fstat(fd)) else { return task.forward() };
-    record::meet_faults(task, st_ino, Affected::Write)?;
-    task.forward()?;
-    record::touch(task, st_ino, true);
-    if mode & !FALLOC_FL_KEEP_SIZE != 0 {
-        // The range now reads as zeroes. A tmpfs refuses the modes that move bytes.
-        let end = st_size.min(offset + length);
-        for at in (offset..end).step_by(PAGE_SIZE) {
-            record::push(task, Kind::Write, [st_ino, at, 0], &[&[0; PAGE_SIZE][..PAGE_SIZE.min((end - at) as usize)]]);
-        }
-    }
-    if mode & FALLOC_FL_KEEP_SIZE == 0 && offset + length > st_size {
-        record::resize(task, st_ino, offset + length);
-    }
-    Ok(0)
 }
 
 pub fn chmod(task: &mut Task, path: Ptr<u8>) -> Result {

@@ -7,7 +7,10 @@ use super::{
     rights,
     users::EFFECTIVE,
 };
-use crate::{kernel::record::Kind, prelude::*};
+use crate::{
+    kernel::{full::NAMES, record::Kind},
+    prelude::*,
+};
 
 /// The beginning and the end of the last part of a path.
 pub fn last_part(path: &[u8]) -> (usize, usize) {
@@ -145,15 +148,14 @@ pub fn linkat(task: &mut Task, _from: Path, to: Path) -> Result {
     Ok(0)
 }
 
-/// The memory for all entries of a directory, and the most entries.
-const ENTRIES_BYTES: usize = 8 << 20;
-const ENTRIES: usize = 1 << 18;
+/// The memory for all entries of a directory. An entry has at most 280 bytes.
+const ENTRIES_BYTES: usize = NAMES * 280;
 
 /// The places of fields in `struct linux_dirent64`.
 const D_OFF: usize = 8;
 const D_RECLEN: usize = 16;
 const D_TYPE: usize = 18;
-const D_NAME: usize = 19;
+pub const D_NAME: usize = 19;
 
 /// Lists a directory in the order of a hash, as ext4 does. The file system behind the simulated disk has another order,
 /// on which a program must not rely, and that of installed files differs from computer to computer.
@@ -161,7 +163,7 @@ const D_NAME: usize = 19;
 /// The position in a directory is the hash of the last name. So a program that removes files while it lists them misses
 /// none.
 pub fn getdents64(task: &mut Task, fd: Fd, at: Ptr<u8>, length: u32) -> Result {
-    const BYTES: usize = ENTRIES_BYTES + ENTRIES * size_of::<(u64, usize)>();
+    const BYTES: usize = ENTRIES_BYTES + NAMES * size_of::<(u64, usize)>();
     let Some(stat) = real::fstat(fd).ok().filter(|stat| stat.is(S_IFDIR)) else { return task.forward() };
     let listing = proc::listing(task, fd);
     // A descriptor of its own does not move the program's.
@@ -176,7 +178,7 @@ pub fn getdents64(task: &mut Task, fd: Fd, at: Ptr<u8>, length: u32) -> Result {
     // SAFETY: the memory is new, and the slices are not used after it is unmapped.
     let (entries, order) = unsafe {
         let entries = slice::from_raw_parts_mut(memory as *mut u8, ENTRIES_BYTES);
-        (entries, slice::from_raw_parts_mut((memory + ENTRIES_BYTES) as *mut (u64, usize), ENTRIES))
+        (entries, slice::from_raw_parts_mut((memory + ENTRIES_BYTES) as *mut (u64, usize), NAMES))
     };
     let end = match listing {
         Some(Listing::Threads(process)) => Some(write_numbers(proc::threads_of(task, process), entries)),

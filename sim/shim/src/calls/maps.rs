@@ -5,10 +5,14 @@
 //! thus have their place among the operations.
 
 use super::shared::{self, List};
-use crate::{code, kernel::record::Kind, prelude::*};
+use crate::{
+    code,
+    kernel::{full::MAPPINGS, record::Kind},
+    prelude::*,
+};
 
 /// The shared mappings of the disk in one process.
-pub type Mappings = List<Mapping, 64>;
+pub type Mappings = List<Mapping, MAPPINGS>;
 
 /// A shared mapping of the disk.
 #[derive(Clone, Copy)]
@@ -40,8 +44,8 @@ pub fn mmap(task: &mut Task, wanted: Bytes, protection: u32, flags: u32, fd: Fd,
     if flags & MAP_FIXED != 0 {
         forget(task, wanted);
     }
-    if flags & MAP_NORESERVE != 0 && length >= LARGE {
-        // The limit of memory counts what a program only reserves.
+    if flags & MAP_NORESERVE != 0 && length >= LARGE || flags & MAP_STACK != 0 {
+        // The limit of memory counts what a program only reserves, such as the stacks of its threads.
         // SAFETY: the first call writes a `struct rlimit`, and the second reads one.
         let _ = unsafe {
             let limit: Rlimit = real::fetch(|limit| sys!(__NR_getrlimit, RLIMIT_DATA, limit))?;

@@ -8,19 +8,27 @@
 //! | `streams` | TCP: bytes |
 //! | `datagrams` | UDP and Netlink: datagrams |
 //! | `options` | options of sockets |
+//! | `groups` | options of multicast |
+//! | `lists` | the lists of sockets in `/proc/net` |
 //! | `interfaces` | calls that describe network interfaces |
 
 pub mod connect;
 mod datagrams;
+mod groups;
 pub mod interfaces;
+pub mod lists;
 pub mod names;
 pub mod options;
-pub mod streams;
+mod streams;
 
+use super::users::EFFECTIVE;
 use crate::{
-    kernel::net::{
-        Kind, LOCAL_DELAY_NS, Protocol, Socket, State,
-        address::{ANY, ANY_V4, Address},
+    kernel::{
+        net::{
+            Kind, LOCAL_DELAY_NS, Protocol, REAL_BUFFER_BYTES, Socket, State,
+            address::{ANY, ANY_V4, Address},
+        },
+        schedule::Key,
     },
     prelude::*,
 };
@@ -98,13 +106,18 @@ pub fn find(task: &mut Task, fd: Fd) -> Option<Inet> {
     slot.map(|slot| Inet { fd, slot })
 }
 
+/// The key for a wait that concerns only this descriptor.
+pub fn key(task: &mut Task, fd: Fd) -> Key {
+    find(task, fd).map_or(Key::NONE, |socket| Key::of_socket(socket.get(task).inode))
+}
+
 /// Answers `socket` for all families but `AF_UNIX`.
 pub fn make(task: &mut Task, family: u32, kind: u32, number: u32) -> Result {
     let family = u16::try_from(family).map_err(|_| EAFNOSUPPORT)?;
     let protocol = match (family, kind & SOCK_TYPE_MASK, number) {
         (AF_INET | AF_INET6, SOCK_STREAM, 0 | IPPROTO_TCP) => Protocol::Stream,
         (AF_INET | AF_INET6, SOCK_DGRAM, 0 | IPPROTO_UDP | IPPROTO_UDPLITE) => Protocol::Datagram,
-        (AF_NETLINK, SOCK_DGRAM | SOCK_RAW, 0) => Protocol::Interfaces,
+        (AF_NETLINK, SOCK_DGRAM | SOCK_RAW, 0 | NETLINK_SOCK_DIAG) => Protocol::Interfaces,
         (AF_INET | AF_INET6, SOCK_STREAM | SOCK_DGRAM, _) => return Err(EPROTONOSUPPORT),
         (AF_NETLINK, SOCK_DGRAM | SOCK_RAW, _) => return Err(EPROTONOSUPPORT),
         // Raw sockets need a right that programs do not have.
@@ -119,7 +132,9 @@ pub fn make(task: &mut Task, family: u32, kind: u32, number: u32) -> Result {
     let (fd, host) = (make_real(task, protocol, kind & !SOCK_TYPE_MASK)?, task.schedule().host());
     let Some(slot) = task.net.add(host, real::fstat(fd)?.st_ino, protocol) else { turn::full(task, Table::Sockets) };
     let socket = Inet { fd, slot };
+    let user = task.identity().users[EFFECTIVE];
     let own = socket.get(task);
+    (own.user, own.asks_for_sockets) = (user, family == AF_NETLINK && number == NETLINK_SOCK_DIAG);
     (own.is_v6, own.local.ip) = if family == AF_INET6 { (true, ANY) } else { (false, ANY_V4) };
     forget(task, fd);
     socket.note(task, Kind::Made, 0);
@@ -131,6 +146,10 @@ fn make_real(task: &mut Task, protocol: Protocol, flags: u32) -> Result<Fd> {
     let (kind, path) =
         if protocol == Protocol::Stream { (SOCK_STREAM, b"/machine/wire") } else { (SOCK_SEQPACKET, b"/machine/post") };
     let fd = real::descriptor(sys!(__NR_socket, AF_UNIX, kind | flags, 0)?);
+    // The default depends on the computer. Linux doubles the number.
+    let size = REAL_BUFFER_BYTES as u32 / 2;
+    // SAFETY: the call only reads the number.
+    sys!(__NR_setsockopt, fd, SOL_SOCKET, SO_SNDBUF, unsafe { lend(&size) }, u32::BYTES)?;
     let mut address = SockaddrUn { sun_family: AF_UNIX, ..Plain::ZERO };
     address.sun_path[..path.len()].copy_from_slice(path);
     // SAFETY: the call only reads the address.
@@ -165,6 +184,14 @@ pub fn send(task: &mut Task, socket: Inet, buffers: Buffers, flags: u32, to: Byt
         _ if flags & !FLAGS != 0 => Err(EOPNOTSUPP),
         Protocol::Stream => streams::send(task, socket, buffers, flags),
         Protocol::Datagram | Protocol::Interfaces => datagrams::send(task, socket, buffers, flags, to),
+    }
+}
+
+/// Lets the harness free the ports of sockets that programs have closed, and take the datagrams that they have sent.
+fn catch_up(task: &mut Task) {
+    if task.net.has_closed || task.net.noted > 0 {
+        task.schedule().harness_ns = task.now_ns();
+        turn::pass(task);
     }
 }
 

@@ -1,6 +1,6 @@
 //! Calls that open files. Files are those of the real file system, which belongs to this machine alone.
 
-use super::{folders::Name, proc, rights, syncs};
+use super::{folders::Name, net, proc, rights, syncs};
 use crate::prelude::*;
 
 pub fn open(task: &mut Task, path: Ptr<u8>, flags: u32, mode: u32) -> Result<Fd> {
@@ -32,6 +32,9 @@ fn open_file(task: &mut Task, path: Path, mut flags: u32, mode: u32) -> Result<F
     if text == b"/dev/tty" {
         // No process has a terminal.
         return Err(ENXIO);
+    }
+    if let Some(list) = net::lists::open(task, text) {
+        return list;
     }
     if let Some(opened) = proc::open(task, path, text, flags) {
         return opened;
@@ -75,6 +78,7 @@ fn record_open(task: &mut Task, path: Path, flags: u32, before: Option<Stat>, no
         }
         Some(before) if flags & O_TRUNC != 0 && now.is(S_IFREG) => {
             record::touch(task, now.st_ino, true);
+            task.files.reserve_at_most(now.st_ino, 0);
             if before.st_size > 0 {
                 record::resize(task, now.st_ino, 0);
             }

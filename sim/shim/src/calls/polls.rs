@@ -1,10 +1,29 @@
 //! Calls that wait for any of several descriptors.
 
-use crate::prelude::*;
+use super::net;
+use crate::{kernel::schedule::Key, prelude::*};
 
 /// Repeats a real call that does not wait until it finds something, with another signal mask if there is one.
 fn wait(task: &mut Task, until_ns: u64, mask: Ptr<u64>, attempt: impl Fn() -> Result) -> Result {
-    delivery::with_mask(task, mask, |task| waits::retry(task, (until_ns, Signals::End), &[Ok(0)], |_| attempt()))
+    wait_for(task, Key::NONE, until_ns, mask, attempt)
+}
+
+fn wait_for(task: &mut Task, key: Key, until_ns: u64, mask: Ptr<u64>, attempt: impl Fn() -> Result) -> Result {
+    let limits = (until_ns, Signals::End);
+    delivery::with_mask(task, mask, |task| waits::retry_for(task, key, limits, &[Ok(0)], |_| attempt()))
+}
+
+/// Servers with a thread for each connection poll one socket.
+fn wait_for_list(task: &mut Task, all: Ptr<Pollfd>, count: u32, until_ns: u64, mask: Ptr<u64>) -> Result {
+    let key = if count == 1 { net::key(task, Fd(all.load()?.fd)) } else { Key::NONE };
+    wait_for(task, key, until_ns, mask, || sys!(__NR_poll, all, count, 0))
+}
+
+/// Writes the time until the end of a wait into its argument. Linux ignores a failure to do so.
+fn store_left<T: Plain>(task: &Task, until_ns: u64, timeout: Ptr<T>, of: fn(u64) -> T) {
+    if until_ns != NEVER {
+        let _ = timeout.store(of(until_ns.saturating_sub(task.now_ns())));
+    }
 }
 
 /// The end of a wait that lasts some milliseconds, or for ever if the number is negative.
@@ -13,11 +32,14 @@ fn after_ms(task: &Task, timeout_ms: i32) -> u64 {
 }
 
 pub fn poll(task: &mut Task, all: Ptr<Pollfd>, count: u32, timeout_ms: i32) -> Result {
-    wait(task, after_ms(task, timeout_ms), Ptr::NULL, || sys!(__NR_poll, all, count, 0))
+    wait_for_list(task, all, count, after_ms(task, timeout_ms), Ptr::NULL)
 }
 
 pub fn ppoll(task: &mut Task, all: Ptr<Pollfd>, count: u32, timeout: Ptr<Timespec>, mask: Ptr<u64>) -> Result {
-    wait(task, waits::after_timeout(task, timeout)?, mask, || sys!(__NR_poll, all, count, 0))
+    let until_ns = waits::after_timeout(task, timeout)?;
+    let result = wait_for_list(task, all, count, until_ns, mask);
+    store_left(task, until_ns, timeout, Timespec::of);
+    result
 }
 
 pub fn epoll_wait(task: &mut Task, fd: Fd, events: Ptr<u8>, most: i32, timeout_ms: i32) -> Result {
@@ -44,7 +66,9 @@ type Set = Ptr<u64>;
 
 pub fn select(task: &mut Task, count: u32, reads: Set, writes: Set, errors: Set, timeout: Ptr<Timeval>) -> Result {
     let until_ns = waits::after(task, timeout.load_optional()?.map_or(NEVER, |time| time.timespec().ns()));
-    wait_for_sets(task, count, [reads, writes, errors], until_ns, Ptr::NULL)
+    let result = wait_for_sets(task, count, [reads, writes, errors], until_ns, Ptr::NULL);
+    store_left(task, until_ns, timeout, Timeval::of);
+    result
 }
 
 pub fn pselect6(
@@ -57,7 +81,9 @@ pub fn pselect6(
     mask: Ptr<Ptr<u64>>,
 ) -> Result {
     let (until_ns, mask) = (waits::after_timeout(task, timeout)?, mask.load_optional()?.unwrap_or(Ptr::NULL));
-    wait_for_sets(task, count, [reads, writes, errors], until_ns, mask)
+    let result = wait_for_sets(task, count, [reads, writes, errors], until_ns, mask);
+    store_left(task, until_ns, timeout, Timespec::of);
+    result
 }
 
 /// The real call changes the sets, so each attempt begins with copies.

@@ -296,7 +296,18 @@ pub fn read_link(task: &mut Task, path: Path, out: Bytes) -> Result {
     out.at.read(target)?;
     let (pid, tid) = (task.process().pid, task.thread().tid);
     let text = match target.strip_prefix(REAL_PROC.as_bytes()) {
-        None => return Ok(length),
+        None => {
+            let kind = match target.split(|byte| *byte == b'[').next() {
+                Some(b"socket:") => "socket",
+                Some(b"pipe:") => "pipe",
+                _ => return Ok(length),
+            };
+            let Ok(file) = path.stat(0) else { return Ok(length) };
+            real::format(
+                &mut text,
+                format_args!("{kind}:[{}]", task.nameless.inode(file.st_ino, file.st_mode & S_IFMT)),
+            )
+        }
         Some(b"/self") => real::format(&mut text, format_args!("{pid}")),
         Some(b"/thread-self") => real::format(&mut text, format_args!("{pid}/task/{tid}")),
         _ if path.stat(AT_SYMLINK_NOFOLLOW).is_ok_and(|stat| is_link_of_process(task, path, &stat)) => {

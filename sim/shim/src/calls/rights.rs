@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// The key of a file among the owners. The files of the real machine have none, and belong to root.
-fn key(task: &Task, stat: &Stat) -> Option<u64> {
+pub fn key(task: &Task, stat: &Stat) -> Option<u64> {
     let is_on_disk = record::is_on_disk(task, stat);
     (is_on_disk || stat.st_dev == task.kernel.settings.system).then(|| user::file(stat.st_ino, is_on_disk))
 }
@@ -29,7 +29,7 @@ pub fn owner_of(task: &Task, stat: &Stat) -> Owner {
 
 fn give(task: &mut Task, stat: &Stat, owner: Owner) {
     if key(task, stat).is_some_and(|file| !task.users.give(file, owner)) {
-        turn::full(task, Table::Owners);
+        turn::full(task, Table::Files);
     }
 }
 
@@ -140,7 +140,7 @@ pub fn need_to_own(task: &mut Task, stat: &Stat) -> Result<()> {
     if is_limited(task) && owner_of(task, stat)[0] != task.identity().users[EFFECTIVE] { Err(EPERM) } else { Ok(()) }
 }
 
-fn need(task: &mut Task, stat: &Stat, wanted: u32) -> Result<()> {
+pub fn need(task: &mut Task, stat: &Stat, wanted: u32) -> Result<()> {
     let owner = owner_of(task, stat);
     if task.identity().may(owner, stat.st_mode, wanted) { Ok(()) } else { Err(EACCES) }
 }

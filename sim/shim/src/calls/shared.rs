@@ -4,7 +4,7 @@
 use core::ops::{Deref, DerefMut};
 
 use crate::{
-    kernel::{futex::SHARED, schedule::Key},
+    kernel::{full::REGIONS, futex::SHARED, schedule::Key},
     prelude::*,
 };
 
@@ -42,7 +42,7 @@ impl<T, const N: usize> DerefMut for List<T, N> {
 }
 
 /// The shared mappings of one process. Its functions return `None` if the table is full.
-pub type Regions = List<Region, 1024>;
+pub type Regions = List<Region, REGIONS>;
 
 #[derive(Clone, Copy)]
 #[repr(C)]

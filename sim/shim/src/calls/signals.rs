@@ -201,6 +201,6 @@ pub fn rt_sigsuspend(task: &mut Task, mask: Ptr<u64>) -> Result {
 
 pub fn pause(task: &mut Task) -> Result {
     loop {
-        waits::change(task, NEVER, Signals::End)?;
+        waits::wait(task, waits::TIME, NEVER, Signals::End)?;
     }
 }

@@ -3,7 +3,7 @@
 use core::mem::offset_of;
 
 use super::{
-    net::{self, connect, names, options, streams},
+    net::{self, connect, names, options},
     unix,
     writes::partial,
 };
@@ -92,12 +92,6 @@ fn send(task: &mut Task, fd: Fd, buffers: Buffers, flags: u32, message: Msghdr) 
 
 pub fn sendmmsg(task: &mut Task, fd: Fd, messages: Ptr<Mmsghdr>, count: u32, flags: u32) -> Result {
     each_message(messages, count, |_, message| sendmsg(task, fd, message, flags))
-}
-
-pub fn sendfile(task: &mut Task, to: Fd, from: Fd, offset: Ptr<usize>, count: usize) -> Result {
-    // For other descriptors, programs then copy by reading and writing.
-    let socket = net::find(task, to).ok_or(EINVAL)?;
-    streams::send_file(task, socket, from, offset, count)
 }
 
 pub fn recvfrom(task: &mut Task, fd: Fd, bytes: Bytes, flags: u32, sender: Room) -> Result {

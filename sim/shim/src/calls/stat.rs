@@ -1,7 +1,7 @@
 //! Calls that describe files. The real answers contain times of the real clock and numbers that differ from run to
 //! run, or from one file system to the next.
 
-use super::{proc, rights};
+use super::{proc, rights, space};
 use crate::{
     kernel::{EPOCH_NS, File},
     prelude::*,
@@ -21,11 +21,19 @@ pub fn identity(task: &mut Task, device: u64, inode: u64) -> (u64, u64) {
     if device == task.kernel.settings.disk { (DISK, inode) } else { (OTHERS, task.outside.inode(device, inode)) }
 }
 
-/// Removes the traces of the real file system from the description of a file that is not on the simulated disk.
+/// Removes the traces of the real file system from the description of a file.
 fn plain(task: &mut Task, real: Stat) -> Stat {
+    if record::is_on_disk(task, &real) {
+        return Stat { st_blocks: space::blocks(task, &real), ..real };
+    }
     // Pipes, sockets and files in memory have no name, and no file system of the computer.
-    if real.is(S_IFIFO) || real.is(S_IFSOCK) || real.st_nlink == 0 || record::is_on_disk(task, &real) {
-        return real;
+    if real.is(S_IFIFO) || real.is(S_IFSOCK) || real.st_nlink == 0 {
+        let is_own = real.st_dev == task.kernel.settings.system;
+        return if is_own {
+            real
+        } else {
+            Stat { st_ino: task.nameless.inode(real.st_ino, real.st_mode & S_IFMT), ..real }
+        };
     }
     let (st_ino, st_blksize) = (identity(task, real.st_dev, real.st_ino).1, PAGE_SIZE as u64);
     if real.st_dev == task.kernel.settings.system && !real.is(S_IFDIR) || real.st_dev == task.outside.proc {

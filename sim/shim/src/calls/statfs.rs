@@ -1,13 +1,12 @@
 //! Calls that describe file systems. The real ones have the kinds and sizes of the real computer.
 
-use super::rights;
+use super::{rights, space};
 use crate::{
     kernel::{fault::Effect, outside::REAL_PROC},
     prelude::*,
 };
 
-/// The blocks of the simulated disk: 100 GiB. It is large, because servers refuse to work on a small one.
-const DISK_BLOCKS: u64 = (100 << 30) / PAGE_SIZE as u64;
+const DISK_BLOCKS: u64 = space::DISK_BYTES / PAGE_SIZE as u64;
 
 /// The blocks of each other file system: 4 GiB.
 const OTHER_BLOCKS: u64 = (4 << 30) / PAGE_SIZE as u64;
@@ -30,7 +29,7 @@ pub fn fstatfs(task: &mut Task, fd: Fd, out: Ptr<Statfs>) -> Result<()> {
     let path = real::readlink(real::format(&mut name, format_args!("{REAL_PROC}/self/fd/{}", fd.0)), &mut path);
     let (f_type, f_blocks, free) = match () {
         () if record::is_on_disk(task, &stat) => {
-            let free = DISK_BLOCKS.saturating_sub(real.f_blocks - real.f_bfree);
+            let free = space::free_bytes(task) / PAGE_SIZE as u64;
             (EXT4_SUPER_MAGIC, DISK_BLOCKS, if task.kernel.has_disk_fault(Effect::DiskIsFull) { 0 } else { free })
         }
         () if stat.st_dev == task.kernel.settings.system && path != b"/" => (TMPFS_MAGIC, OTHER_BLOCKS, OTHER_BLOCKS),

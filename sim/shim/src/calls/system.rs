@@ -33,14 +33,27 @@ pub fn sched_getaffinity(task: &mut Task, _pid: i32, length: u32, out: Ptr<u8>) 
     out.store((1 << task.kernel.settings.processors()) - 1).map(|()| u64::BYTES)
 }
 
+pub fn sched_getattr(_: &mut Task, _pid: i32, out: Ptr<[u32; 12]>, size: u32, _: Flags<0>) -> Result<()> {
+    // The structure begins with its size. Zeroes are the usual policy.
+    let mut attributes = [0; 12];
+    attributes[0] = size_of_val(&attributes) as u32;
+    if size < attributes[0] { Err(EINVAL) } else { out.store(attributes) }
+}
+
 pub fn getpriority(_: &mut Task) -> Result {
     /// The kernel returns this number less the nice value.
     const NZERO: usize = 20;
     Ok(NZERO)
 }
 
-pub fn getrusage(_: &mut Task, _who: i32, out: Ptr<Rusage>) -> Result<()> {
-    out.store(Plain::ZERO)
+pub fn getrusage(task: &mut Task, who: i32, out: Ptr<Rusage>) -> Result<()> {
+    const RESIDENT_KIB: u64 = 2000;
+    let ru_utime = match who {
+        RUSAGE_SELF | RUSAGE_THREAD => Timeval::of(super::time::worked_ns(task, 0, who == RUSAGE_SELF)),
+        RUSAGE_CHILDREN => return out.store(Plain::ZERO),
+        _ => return Err(EINVAL),
+    };
+    out.store(Rusage { ru_utime, ru_maxrss: RESIDENT_KIB, ..Plain::ZERO })
 }
 
 pub fn times(task: &mut Task) -> Result<u64> {

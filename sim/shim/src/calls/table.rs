@@ -6,7 +6,7 @@
 calls! {
     answered {
         // Time.
-        __NR_clock_gettime => time::clock_gettime, Partly("clocks of processor time show the monotonic clock"), Looks;
+        __NR_clock_gettime => time::clock_gettime, Partly("processor time is the simulated time of calls"), Looks;
         __NR_gettimeofday => time::gettimeofday, Full, Looks;
         __NR_time => time::time, Full, Looks;
         __NR_clock_getres => time::clock_getres, Full;
@@ -62,14 +62,15 @@ calls! {
         __NR_getcpu => system::getcpu, Full;
         __NR_sched_getaffinity => system::sched_getaffinity, Full;
         __NR_getpriority => system::getpriority, Full;
-        __NR_getrusage => system::getrusage, Partly("the use of resources is zero"), Looks;
+        __NR_getrusage => system::getrusage, Partly("only the time of calls counts, and not that of children"), Looks;
         __NR_times => system::times, Partly("it leaves the structure as it is");
         __NR_prctl => system::prctl, Partly("settings of rights have no effect; rare ones fail");
         __NR_arch_prctl => system::arch_prctl, Partly("only the registers FS and GS");
-        __NR_prlimit64 => forward, Full;
-        __NR_getrlimit => forward, Full;
-        __NR_setrlimit => forward, Full;
+        __NR_prlimit64 => open_files::prlimit64, Full;
+        __NR_getrlimit => open_files::getrlimit, Full;
+        __NR_setrlimit => open_files::setrlimit, Full;
         __NR_sched_getparam => forward, Full;
+        __NR_sched_getattr => system::sched_getattr, Partly("the seed alone orders threads");
         __NR_sched_getscheduler => ignore, Partly("the seed alone orders threads");
         __NR_sched_get_priority_max => forward, Full;
         __NR_sched_get_priority_min => forward, Full;
@@ -198,7 +199,7 @@ calls! {
         __NR_pwritev2 => writes::pwritev2, Partly("only `RWF_HIPRI`, `_DSYNC`, `_SYNC` and `_APPEND`");
         __NR_truncate => files::truncate, Full;
         __NR_ftruncate => files::ftruncate, Full;
-        __NR_fallocate => files::fallocate, Full;
+        __NR_fallocate => space::fallocate, Partly("no mode that moves bytes; a power loss keeps only the length");
         __NR_fsync => syncs::fsync, Full, Fast;
         __NR_fdatasync => syncs::fdatasync, Full, Fast;
         __NR_syncfs => syncs::syncfs, Full;
@@ -207,6 +208,14 @@ calls! {
         __NR_lseek => forward, Full, Fast;
         __NR_fadvise64 => forward, Full;
         __NR_readahead => forward, Full;
+        __NR_sendfile => copies::sendfile, Full;
+        __NR_copy_file_range => copies::copy_file_range, Full;
+        __NR_io_setup => aio::io_setup, Full;
+        __NR_io_destroy => aio::io_destroy, Full;
+        __NR_io_submit => aio::io_submit, Partly("each operation ends within the call; no `IOCB_CMD_POLL`");
+        __NR_io_getevents => aio::io_getevents, Full, Looks;
+        __NR_io_cancel => aio::io_cancel, Full;
+        __NR_io_uring_setup => aio::io_uring_setup, Refused("ENOSYS", "programs then use other calls; the log says so");
 
         // The names and properties of files.
         __NR_getdents64 => folders::getdents64, Full;
@@ -237,6 +246,18 @@ calls! {
         __NR_getcwd => forward, Full;
         __NR_fchdir => forward, Full;
         __NR_fstatfs => statfs::fstatfs, Partly("the sizes are fixed");
+        __NR_getxattr => attributes::getxattr, Partly("only in clusters; no access control lists");
+        __NR_lgetxattr => attributes::lgetxattr, Partly("only in clusters; no access control lists");
+        __NR_fgetxattr => attributes::fgetxattr, Partly("only in clusters; no access control lists");
+        __NR_listxattr => attributes::listxattr, Partly("only in clusters; no access control lists");
+        __NR_llistxattr => attributes::llistxattr, Partly("only in clusters; no access control lists");
+        __NR_flistxattr => attributes::flistxattr, Partly("only in clusters; no access control lists");
+        __NR_setxattr => attributes::setxattr, Partly("only in clusters; no access control lists");
+        __NR_lsetxattr => attributes::lsetxattr, Partly("only in clusters; no access control lists");
+        __NR_fsetxattr => attributes::fsetxattr, Partly("only in clusters; no access control lists");
+        __NR_removexattr => attributes::removexattr, Partly("only in clusters; no access control lists");
+        __NR_lremovexattr => attributes::lremovexattr, Partly("only in clusters; no access control lists");
+        __NR_fremovexattr => attributes::fremovexattr, Partly("only in clusters; no access control lists");
 
         // Sockets.
         __NR_socket => sockets::socket, Partly("Unix; in clusters also TCP, UDP and Netlink");
@@ -253,7 +274,6 @@ calls! {
         __NR_sendto => sockets::sendto, Partly("no urgent bytes; `MSG_MORE` has no effect"), Fast;
         __NR_sendmsg => sockets::sendmsg, Partly("no urgent bytes; `MSG_MORE` has no effect"), Fast;
         __NR_sendmmsg => sockets::sendmmsg, Partly("no urgent bytes; `MSG_MORE` has no effect");
-        __NR_sendfile => sockets::sendfile, Partly("only to TCP sockets");
         __NR_recvfrom => sockets::recvfrom, Full, Fast;
         __NR_recvmsg => sockets::recvmsg, Full, Fast;
         __NR_recvmmsg => sockets::recvmmsg, Full;
@@ -261,10 +281,9 @@ calls! {
     }
 
     refused {
-        __NR_copy_file_range => EXDEV, "programs then copy by reading and writing";
         __NR_splice __NR_tee __NR_vmsplice => EINVAL, "programs then copy by reading and writing";
         __NR_rseq => ENOSYS, "it would tell the real processor";
-        __NR_io_uring_setup __NR_io_setup __NR_pkey_alloc __NR_openat2 __NR_execveat __NR_futex_waitv __NR_futex_wake
+        __NR_io_pgetevents __NR_pkey_alloc __NR_openat2 __NR_execveat __NR_futex_waitv __NR_futex_wake
         __NR_futex_wait __NR_futex_requeue __NR_mbind __NR_set_mempolicy __NR_get_mempolicy __NR_migrate_pages
         __NR_move_pages __NR_add_key __NR_request_key __NR_keyctl __NR_landlock_create_ruleset __NR_memfd_secret
         __NR_cachestat __NR_fchmodat2 __NR_sysfs __NR_mq_open __NR_msgget __NR_lookup_dcookie __NR_userfaultfd
@@ -275,20 +294,17 @@ calls! {
         __NR_adjtimex __NR_clock_adjtime __NR_sethostname __NR_setdomainname __NR_iopl __NR_ioperm __NR_bpf
         __NR_perf_event_open __NR_fanotify_init __NR_vhangup
             => EPERM, "a container forbids it even to its root";
-        __NR_getxattr __NR_lgetxattr __NR_fgetxattr __NR_listxattr __NR_llistxattr __NR_flistxattr __NR_setxattr
-        __NR_lsetxattr __NR_fsetxattr __NR_removexattr __NR_lremovexattr __NR_fremovexattr
-            => EOPNOTSUPP, "the disk has no extended attributes";
     }
 
     missing {
         __NR_msgsnd __NR_msgrcv __NR_msgctl __NR_getdents __NR_ptrace __NR_utime __NR_uselib __NR_ustat __NR_modify_ldt
         __NR__sysctl __NR_chroot __NR_create_module __NR_get_kernel_syms __NR_query_module __NR_nfsservctl __NR_getpmsg
-        __NR_putpmsg __NR_afs_syscall __NR_tuxcall __NR_security __NR_set_thread_area __NR_io_destroy __NR_io_getevents
-        __NR_io_submit __NR_io_cancel __NR_get_thread_area __NR_epoll_ctl_old __NR_epoll_wait_old __NR_remap_file_pages
+        __NR_putpmsg __NR_afs_syscall __NR_tuxcall __NR_security __NR_set_thread_area
+        __NR_get_thread_area __NR_epoll_ctl_old __NR_epoll_wait_old __NR_remap_file_pages
         __NR_restart_syscall __NR_vserver __NR_mq_unlink __NR_mq_timedsend __NR_mq_timedreceive
         __NR_mq_notify __NR_mq_getsetattr __NR_kexec_load __NR_futimesat __NR_get_robust_list __NR_fanotify_mark
-        __NR_open_by_handle_at __NR_process_vm_writev __NR_sched_getattr __NR_seccomp __NR_kexec_file_load
-        __NR_pkey_mprotect __NR_pkey_free __NR_io_pgetevents __NR_io_uring_enter __NR_io_uring_register __NR_open_tree
+        __NR_open_by_handle_at __NR_process_vm_writev __NR_seccomp __NR_kexec_file_load
+        __NR_pkey_mprotect __NR_pkey_free __NR_io_uring_enter __NR_io_uring_register __NR_open_tree
         __NR_move_mount __NR_fsopen __NR_fsconfig __NR_fsmount __NR_fspick __NR_pidfd_getfd __NR_process_madvise
         __NR_mount_setattr __NR_quotactl_fd __NR_landlock_add_rule __NR_landlock_restrict_self __NR_process_mrelease
         __NR_set_mempolicy_home_node __NR_statmount __NR_listmount

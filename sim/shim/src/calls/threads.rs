@@ -152,12 +152,13 @@ pub fn execve(task: &mut Task, path: Ptr<u8>) -> Result {
 
 pub fn exit(task: &mut Task, status: u32) -> Result {
     let (me, process) = (task.schedule().holder, task.schedule().process());
-    let threads = task.schedule().threads.iter().filter(|thread| thread.process == process);
-    if threads.filter(|thread| !matches!(thread.state, State::Free | State::Ended)).count() <= 1 {
+    let schedule = task.schedule();
+    let threads = schedule.threads[..schedule.threads_used as usize].iter().filter(|thread| thread.process == process);
+    if threads.filter(|thread| !matches!(thread.state, State::Free | State::Ended)).nth(1).is_none() {
         return exit_group(task, status);
     }
     release_waiters(task);
-    task.thread().state = State::Ended;
+    task.schedule().set_state(me, State::Ended);
     if task.thread().tid == task.process().pid {
         // Its number stays in use until the process ends, and the kernel clears no word for it.
         turn::shared(me).alive.store(0, Relaxed);
@@ -203,7 +204,8 @@ pub fn set_robust_list(task: &mut Task, head: u64) -> Result {
 }
 
 pub fn sched_yield(task: &mut Task) -> Result<()> {
-    task.thread().state = State::Yielded;
+    let schedule = task.schedule();
+    schedule.set_state(schedule.holder, State::Yielded);
     turn::pass(task);
     Ok(())
 }

@@ -14,15 +14,27 @@ fn read(task: &mut Task, clock: u32) -> u64 {
     let (calls, (calls_before, reads)) = (task.schedule().calls, task.local.clock_reads);
     let reads = if calls == calls_before { reads + 1 } else { 0 };
     task.local.clock_reads = (calls, reads);
-    task.schedule().now_ns += READ_NS * (1 + reads / READS);
+    task.schedule().work(READ_NS * (1 + reads / READS));
     // Some threads wait in a loop that makes no other call.
     if task.schedule().is_slice_over() {
         turn::pass(task);
     }
     match clock {
         CLOCK_REALTIME | CLOCK_REALTIME_COARSE | CLOCK_TAI => task.clock().wall_ns(task.now_ns()),
+        CLOCK_PROCESS_CPUTIME_ID => worked_ns(task, 0, true),
+        CLOCK_THREAD_CPUTIME_ID => worked_ns(task, 0, false),
+        // A negative clock has the number of a process, or with this bit that of a thread.
+        _ if (clock as i32) < 0 => worked_ns(task, !clock >> 3, clock & 4 == 0),
         _ => task.clock().monotonic_ns(task.now_ns()),
     }
+}
+
+/// The processor time of a thread or of its process: the simulated time of their calls. Zero is this thread.
+pub fn worked_ns(task: &Task, tid: u32, is_whole: bool) -> u64 {
+    let schedule = &task.kernel.schedule;
+    let is_meant = |slot: &u32| schedule.threads[*slot as usize].tid == tid;
+    let slot = if tid == 0 { Some(schedule.holder) } else { (0..schedule.threads_used).find(is_meant) };
+    slot.map_or(0, |slot| schedule.worked_ns(slot, is_whole))
 }
 
 pub fn clock_gettime(task: &mut Task, clock: u32, out: Ptr<Timespec>) -> Result<()> {

@@ -30,7 +30,7 @@ fn interval(task: &mut Task, clock: u32) -> Result {
     };
     let process = task.schedule().process();
     let is_own = |alarm: &Alarm| alarm.process == process && alarm.purpose == Use::Interval && alarm.clock == clock;
-    let found = task.schedule().alarms.iter().position(is_own);
+    let found = task.schedule().known_alarms().iter().position(is_own);
     let found = found.or_else(|| add(task, Alarm { clock, signal, ..Alarm::NONE }));
     Ok(found.unwrap_or_else(|| turn::full(task, Table::Timers)))
 }
@@ -153,7 +153,7 @@ pub fn fill_descriptors(task: &mut Task) {
     if !task.local.has_timers {
         return;
     }
-    for (timer, alarm) in (1..).zip(&mut task.kernel.schedule.alarms) {
+    for (timer, alarm) in (1..).zip(task.kernel.schedule.known_alarms()) {
         if alarm.purpose == Use::Descriptor
             && alarm.process != FREE
             && alarm.count != 0

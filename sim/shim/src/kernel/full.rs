@@ -1,7 +1,19 @@
 //! The tables that can be full. They have fixed sizes, because the shim has no allocator.
 
+use super::{INODES, RECORD_BYTES, net::SOCKETS, schedule::HARNESS, timer::ALARMS};
+
+/// The most open files of one process, whatever limit it sees. The harness has as many.
+pub const DESCRIPTORS: usize = 16_384;
+
+/// The most shared mappings of one process: those of the disk, and all.
+pub(crate) const MAPPINGS: usize = 4096;
+pub(crate) const REGIONS: usize = 8192;
+
+/// The most names in one folder.
+pub(crate) const NAMES: usize = 1 << 20;
+
 macro_rules! tables {
-    ($($name:ident => $contents:literal,)*) => {
+    ($($name:ident => $most:expr, $contents:literal;)*) => {
         /// A table, by its contents.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         #[non_exhaustive]
@@ -9,34 +21,32 @@ macro_rules! tables {
             $(#[doc = $contents] $name,)*
         }
 
-        /// The contents of the table with this number, for reports.
-        pub fn contents(number: u64) -> &'static str {
-            [$($contents),*].get(number as usize).copied().unwrap_or("(a table without a name)")
-        }
+        /// The size and the contents of each table, by its number.
+        pub const LIMITS: &[(usize, &str)] = &[$(($most, $contents)),*];
     };
 }
 
 tables! {
-    Record => "writes and output in its record",
-    Files => "files",
-    Mappings => "shared mappings of the disk in one process",
-    Names => "names in one folder",
-    Sockets => "sockets",
-    Timers => "timers",
-    Regions => "regions of shared memory in one process",
-    Owners => "owners of files",
-    Threads => "threads and processes",
+    Record => RECORD_BYTES, "bytes of writes and output in its record";
+    Files => INODES, "files made in one run";
+    Mappings => MAPPINGS, "shared mappings of the disk in one process";
+    Names => NAMES, "names in one folder";
+    Sockets => SOCKETS, "sockets at a time";
+    Timers => ALARMS, "timers at a time";
+    Regions => REGIONS, "regions of shared memory in one process";
+    Threads => HARNESS as usize, "threads and processes at a time";
+    Descriptors => DESCRIPTORS, "open files in one process";
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kernel::{Kernel, RECORD_BYTES, Settings};
+    use crate::kernel::{Kernel, Settings};
 
     #[test]
     fn a_full_record_is_named() {
         let mut kernel = Box::new(Kernel::new(Settings::default(), 10));
         assert_eq!(kernel.reserve(RECORD_BYTES), None);
-        assert_eq!(contents(kernel.end_details[0]), "writes and output in its record");
+        assert_eq!(LIMITS[kernel.end_details[0] as usize], (RECORD_BYTES, "bytes of writes and output in its record"));
     }
 }

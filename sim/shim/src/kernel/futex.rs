@@ -1,6 +1,9 @@
 //! Futexes: threads wait for a word in memory, and others wake them.
 
-use super::schedule::{Key, Schedule, State, Thread, Wait, WaitKind};
+use super::{
+    queues::Queue,
+    schedule::{Key, Schedule, State, Thread, Wait, WaitKind},
+};
 
 /// The memory of a [`Key`] from here on belongs to several processes.
 pub const SHARED: u64 = 1 << 62;
@@ -14,14 +17,15 @@ impl Schedule {
     /// Wakes up to `most` threads, in an order that the seed chooses. Returns their number.
     pub fn wake_futex(&mut self, key: Key, bits: u32, most: u32) -> u32 {
         let waits = |thread: &Thread| waits_for(thread, key) && thread.wait.bits & bits != 0;
-        for woken in 0..most {
-            let count = self.slots().filter(|&slot| waits(&self.threads[slot])).count();
-            if count == 0 {
-                return woken;
-            }
-            let nth = self.below(count);
-            let chosen = self.slots().filter(|&slot| waits(&self.threads[slot])).nth(nth);
-            self.threads[chosen.unwrap_or(0)].state = State::Ready;
+        let is_meant = |all: &Self, slot: &u32| waits(&all.threads[*slot as usize]);
+        let count = self.queue(Queue::Key(key)).filter(|slot| is_meant(self, slot)).count();
+        if count <= most as usize {
+            return self.wake(Queue::Key(key), |_, thread| waits(thread));
+        }
+        for woken in 0..most as usize {
+            let nth = self.below(count - woken);
+            let chosen = self.queue(Queue::Key(key)).filter(|slot| is_meant(self, slot)).nth(nth);
+            self.set_state(chosen.unwrap_or(0), State::Ready);
         }
         most
     }
@@ -29,9 +33,9 @@ impl Schedule {
     /// Moves up to `most` threads from one futex to another. Returns their number.
     pub fn requeue_futex(&mut self, from: Key, to: Key, most: u32) -> u32 {
         let mut moved = 0;
-        for slot in self.slots() {
-            if moved < most && waits_for(&self.threads[slot], from) {
-                self.threads[slot].wait.key = to;
+        for slot in 0..self.threads_used {
+            if moved < most && waits_for(&self.threads[slot as usize], from) {
+                self.update(slot, |thread| thread.wait.key = to);
                 moved += 1;
             }
         }
@@ -41,29 +45,13 @@ impl Schedule {
     /// Threads that wait for a futex in memory of several processes look at it again. A process has
     /// ended, and the real kernel has marked the locks that it held.
     pub fn wake_shared_futexes(&mut self) {
-        for slot in self.slots() {
-            let thread = &mut self.threads[slot];
-            let is_shared = thread.wait.kind == WaitKind::Futex && thread.wait.key.memory >= SHARED;
-            if thread.state == State::Waiting && is_shared {
-                thread.state = State::Ready;
-            }
-        }
+        self.wake_any(|thread| thread.wait.kind == WaitKind::Futex && thread.wait.key.memory >= SHARED);
     }
 
     /// The same for all futexes of the running process, because one of its threads has ended.
     pub fn wake_own_futexes(&mut self) {
         let process = self.process();
-        for slot in self.slots() {
-            let thread = &mut self.threads[slot];
-            let waits = thread.state == State::Waiting && thread.wait.kind == WaitKind::Futex;
-            if waits && thread.process == process {
-                thread.state = State::Ready;
-            }
-        }
-    }
-
-    fn slots(&self) -> core::ops::Range<usize> {
-        0..self.threads_used as usize
+        self.wake_any(|thread| thread.wait.kind == WaitKind::Futex && thread.process == process);
     }
 }
 

@@ -9,21 +9,26 @@
 //! |---|---|
 //! | `socket` | what the model knows of one socket |
 //! | `address` | addresses, and the hosts to which they belong |
+//! | `groups` | multicast |
 //! | `table` | finds sockets by inode or by port |
 
 pub mod address;
+mod groups;
 mod socket;
 mod table;
 
+pub(crate) use self::groups::Member;
 pub use self::socket::{Protocol, Socket, State};
 use self::{
     address::{Address, covers},
+    groups::Groups,
     table::Table,
 };
 use super::{clock::Clock, schedule::Schedule};
+use crate::abi::{SO_RCVBUF, SO_SNDBUF, SOL_SOCKET};
 
-/// The most sockets at a time.
-pub const SOCKETS: usize = 8192;
+/// The most sockets at a time. The harness needs a descriptor for each.
+pub const SOCKETS: usize = 16_000;
 
 /// The most hosts.
 pub const HOSTS: usize = 64;
@@ -34,6 +39,14 @@ pub const NOTES: usize = 1 << 14;
 /// The bytes that fill the buffer of a socket that is not connected yet, so that the real kernel
 /// does not call it writable.
 pub const FILL_BYTES: usize = 1 << 16;
+
+/// The size of the buffer of each real socket. Linux allows every user so much.
+pub const REAL_BUFFER_BYTES: usize = 212_992;
+
+/// The keys of `SO_SNDBUF` and `SO_RCVBUF` among the options of a socket.
+pub const SEND_BUFFER: u32 = SOL_SOCKET << 16 | SO_SNDBUF;
+/// See [`SEND_BUFFER`].
+pub const RECEIVE_BUFFER: u32 = SOL_SOCKET << 16 | SO_RCVBUF;
 
 /// The space for the bytes that programs send without a real call, between two turns of the harness.
 const LETTERS_BYTES: usize = 1 << 18;
@@ -63,7 +76,7 @@ pub enum Kind {
     Mailed,
     /// It has read, so there is space again.
     HasSpace,
-    /// It has set an option of a connection while some are silent.
+    /// It has set the size of its buffer, or an option of a connection while some are silent.
     HasOptions,
 }
 
@@ -130,6 +143,7 @@ pub struct Net {
     by_port: Table,
     kept: [Kept; KEPT],
     next_kept: u32,
+    pub(crate) groups: Groups,
 }
 
 /// The shortest time from host to host. The harness gets the turn so long after a program has sent.
@@ -206,6 +220,7 @@ impl Net {
             return;
         }
         self.release_port(slot);
+        self.groups.leave(|member| member.slot == slot);
         let socket = &mut self.sockets[slot as usize];
         socket.state = State::Free;
         self.by_inode.remove(socket.inode, slot);
@@ -345,6 +360,10 @@ impl Net {
         if kind == Kind::Mailed {
             self.lettered += bytes as u32;
             self.sockets[socket as usize].mailed += bytes as u32;
+        }
+        let sender = &mut self.sockets[socket as usize];
+        if matches!(kind, Kind::Sent | Kind::Mailed) && sender.protocol == Protocol::Stream {
+            sender.unsent += bytes as u32;
         }
         // Bytes that follow each other at once travel together.
         let last = self.noted.checked_sub(1).map(|last| &mut self.notes[last as usize]);

@@ -1,13 +1,20 @@
 //! Processes: their beginnings and ends.
 
 use super::{
-    schedule::{NEVER, Schedule, State, Thread, Wait, WaitKind},
+    full::DESCRIPTORS,
+    schedule::{NEVER, Schedule, State, THREADS, Wait, WaitKind},
     signal::{CHILD, News, Notice},
     timer::Alarm,
 };
 
-/// The most processes of an incarnation.
-pub const PROCESSES: usize = 2048;
+/// The most processes at a time.
+pub const PROCESSES: usize = THREADS;
+
+/// The most open files that a process may ask for: the default of `nr_open`.
+pub const OPEN_FILES_MAX: u32 = 1 << 20;
+
+/// The soft and the hard limit of open files with which a program starts.
+pub(super) const OPEN_FILES: [u32; 2] = [DESCRIPTORS as u32, OPEN_FILES_MAX];
 
 /// A process.
 #[repr(C)]
@@ -66,9 +73,11 @@ impl Schedule {
     /// The slot that the next process gets. Those of ended ones come last, because the record names them
     /// until the harness reads it.
     pub fn next_process(&self) -> Option<u32> {
+        // The processes of a program name its first one, also after its end.
+        let is_named = |slot: u32| self.processes.iter().any(|other| other.is_alive && other.program == slot);
         let free = |slot: &u32| {
             let process = &self.processes[*slot as usize];
-            *slot >= self.processes_used || !process.is_alive && process.program != *slot
+            *slot >= self.processes_used || !process.is_alive && (process.program != *slot || !is_named(*slot))
         };
         let all = PROCESSES as u32;
         (1..=all).map(|step| (self.last_process + step) % all).find(free)
@@ -91,6 +100,8 @@ impl Schedule {
     fn add(&mut self, process: Process) -> Option<(u32, u32)> {
         let slot = self.next_process()?;
         self.processes[slot as usize] = Process { pid: self.last_tid + 1, ..process };
+        self.processes_ns[slot as usize] = 0;
+        self.open_files[slot as usize] = self.open_files.get(process.parent as usize).copied().unwrap_or(OPEN_FILES);
         (self.processes_used, self.last_process) = (self.processes_used.max(slot + 1), slot);
         self.add_thread(slot).map(|thread| (slot, thread))
     }
@@ -98,25 +109,23 @@ impl Schedule {
     /// The real kernel refused to make a thread, or a process with this thread.
     pub fn forget(&mut self, slot: u32) {
         let process = self.threads[slot as usize].process;
-        self.threads[slot as usize].state = State::Free;
+        self.set_state(slot, State::Free);
         if process != self.process() {
             self.processes[process as usize].is_alive = false;
         }
-        self.running().state = State::Ready;
+        self.set_state(self.holder, State::Ready);
     }
 
     /// A process ends with all its threads. The next thread waits until it is gone.
     pub fn end_process(&mut self, process: u32) {
         self.processes[process as usize].is_alive = false;
-        self.alarms.iter_mut().filter(|alarm| alarm.process == process).for_each(|alarm| *alarm = Alarm::NONE);
+        self.known_alarms().iter_mut().filter(|alarm| alarm.process == process).for_each(|alarm| *alarm = Alarm::NONE);
         for notice in self.notices.iter_mut().filter(|notice| notice.process == process) {
             *notice = Notice::NONE;
             self.notified -= 1;
         }
         self.leaving_process = self.processes[process as usize].pid;
-        for thread in self.known().iter_mut().filter(|thread| thread.process == process) {
-            thread.state = State::Free;
-        }
+        self.end_threads(process, None);
         self.release_parent(process);
         for child in 0..self.processes_used {
             let Process { parent, is_alive, orphan_signal: signal, .. } = self.processes[child as usize];
@@ -139,17 +148,23 @@ impl Schedule {
         self.changed_on(self.processes[process as usize].host);
     }
 
+    /// The threads of a process end, all but one if it is named.
+    pub fn end_threads(&mut self, process: u32, kept: Option<u32>) {
+        for slot in (0..self.threads_used).filter(|slot| Some(*slot) != kept) {
+            if self.threads[slot as usize].process == process {
+                self.set_state(slot, State::Free);
+            }
+        }
+    }
+
     /// The parent of a process goes on if it waits because the child used its memory.
     pub fn release_parent(&mut self, process: u32) {
         let parent = self.processes[process as usize].parent;
         // Other children may end while it waits for this one.
-        let waits = |thread: &&mut Thread| {
+        self.wake_any(|thread| {
             let Wait { kind, key, .. } = thread.wait;
             thread.process == parent && kind == WaitKind::Child && key.memory == u64::from(process)
-        };
-        for thread in self.known().iter_mut().filter(waits).filter(|thread| thread.state == State::Waiting) {
-            thread.state = State::Ready;
-        }
+        });
     }
 }
 
@@ -168,6 +183,20 @@ mod tests {
             let process = schedule.threads[thread as usize].process;
             assert_ne!(process, 0);
             schedule.end_process(process);
+        }
+    }
+
+    #[test]
+    fn the_slot_of_a_program_is_used_again_after_its_last_process() {
+        let mut schedule = Box::new(Schedule::new(1, 0, false));
+        schedule.holder = schedule.add_program(0).expect("there is a slot");
+        let first = schedule.process();
+        schedule.add_process();
+        schedule.end_process(first);
+        for _ in 0..3 * PROCESSES {
+            schedule.holder = schedule.add_program(0).expect("there is a slot");
+            assert_ne!(schedule.process(), first);
+            schedule.end_process(schedule.process());
         }
     }
 

@@ -7,14 +7,15 @@
 use core::sync::atomic::{AtomicU8, AtomicU32};
 
 use super::{
-    process::{PROCESSES, Process},
+    process::{OPEN_FILES, PROCESSES, Process},
+    queues::{Queue, Queues},
     random::Random,
     signal::{NOTICES, Notice},
     timer::{ALARMS, Alarm},
 };
 
-/// The most threads at a time.
-pub const THREADS: usize = 512;
+/// The most threads at a time. Unit tests have fewer, because they build the model on a small stack.
+pub const THREADS: usize = if cfg!(test) { 512 } else { 8192 };
 
 /// The place of the harness among the threads. In a cluster it moves the bytes of the network and
 /// carries out the story, so it needs a turn like a thread.
@@ -83,7 +84,8 @@ pub enum WaitKind {
     Time = 0,
     /// For a futex.
     Futex,
-    /// For a change of a pipe, a lock, a child or the like. The thread then tries its call again.
+    /// For a change of a pipe, a lock, a child or the like, or of the one socket in the key. The thread then tries its
+    /// call again.
     Change,
     /// For the end, or the next program, of a child that uses the memory of this process. The key has the
     /// position of the child.
@@ -100,11 +102,21 @@ pub struct Key {
     pub place: u64,
 }
 
+impl Key {
+    /// The key of a wait that has none.
+    pub const NONE: Self = Self { memory: 0, place: 0 };
+
+    /// The key of a wait for the socket with this real inode.
+    pub const fn of_socket(inode: u64) -> Self {
+        Self { memory: u64::MAX, place: inode }
+    }
+}
+
 /// A thread.
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
 pub struct Thread {
-    /// The state.
+    /// The state. Only [`Schedule::set_state`] and waits may change it.
     pub state: State,
     /// The process, as a position.
     pub process: u32,
@@ -139,7 +151,7 @@ pub struct Thread {
 impl Thread {
     /// A thread of a process that can run.
     pub const fn ready(process: u32) -> Self {
-        let wait = Wait { kind: WaitKind::Time, bits: 0, key: Key { memory: 0, place: 0 } };
+        let wait = Wait { kind: WaitKind::Time, bits: 0, key: Key::NONE };
         Self {
             state: State::Ready,
             process,
@@ -203,6 +215,8 @@ pub struct Schedule {
     idle_rings: u32,
     /// The next time of a timer.
     pub alarm_ns: u64,
+    /// Places of timers beyond this one are free.
+    pub(super) alarms_used: u32,
     /// The timers.
     pub alarms: [Alarm; ALARMS],
     /// The signals that the real kernel does not hold yet, and their number.
@@ -213,7 +227,16 @@ pub struct Schedule {
     pub threads: [Thread; THREADS],
     /// The processes.
     pub processes: [Process; PROCESSES],
+    /// The limits of open files that each process sees.
+    pub(crate) open_files: [[u32; 2]; PROCESSES],
+    pub(super) queues: Queues,
+    /// The simulated time for which each thread and each process has worked.
+    pub(super) threads_ns: [u64; THREADS],
+    pub(super) processes_ns: [u64; PROCESSES],
 }
+
+/// Makes the stream of the schedule differ from others with the same seed.
+const TURNS: u64 = 0x7475_726E;
 
 /// The rounds after which threads that only yield see the next timer.
 const IDLE_YIELDS_MAX: u32 = 100;
@@ -246,19 +269,42 @@ impl Schedule {
             shared_memories: 0,
             switches: 0,
             idle_yields: 0,
-            random: Random::new(seed ^ 0x7475_726E),
+            random: Random::new(seed ^ TURNS),
             preempt,
             starve,
             next_starving_ns: 0,
             paused: 0,
             idle_rings: 0,
             alarm_ns: NEVER,
+            alarms_used: 0,
             alarms: [Alarm::NONE; ALARMS],
             notices: [Notice::NONE; NOTICES],
             notified: 0,
             threads: [Thread { state: State::Free, ..Thread::ready(0) }; THREADS],
             processes: [Process { is_alive: false, ..Process::new(0, u32::MAX) }; PROCESSES],
+            open_files: [OPEN_FILES; PROCESSES],
+            queues: Queues::EMPTY,
+            threads_ns: [0; THREADS],
+            processes_ns: [0; PROCESSES],
         }
+    }
+
+    /// The same for a schedule without threads, in its place.
+    pub(super) const fn set_seed(&mut self, seed: u64, preempt: u64, starve: bool) {
+        (self.random, self.preempt, self.starve) = (Random::new(seed ^ TURNS), preempt, starve);
+    }
+
+    /// The running thread works for a time.
+    pub fn work(&mut self, ns: u64) {
+        self.now_ns += ns;
+        self.threads_ns[self.holder as usize] += ns;
+        self.processes_ns[self.process() as usize] += ns;
+    }
+
+    /// The time for which a thread, or its whole process, has worked.
+    pub fn worked_ns(&self, slot: u32, is_whole: bool) -> u64 {
+        let process = self.threads[slot as usize].process;
+        if is_whole { self.processes_ns[process as usize] } else { self.threads_ns[slot as usize] }
     }
 
     /// The thread that has the turn.
@@ -279,11 +325,14 @@ impl Schedule {
     /// Adds a thread, which gets the next number.
     pub fn add_thread(&mut self, process: u32) -> Option<u32> {
         let slot = (0..HARNESS as usize).find(|&slot| self.threads[slot].state == State::Free)?;
-        let is_free =
-            |stack: &u32| !self.threads.iter().any(|thread| thread.state != State::Free && thread.stack == *stack);
-        let stack = (0..THREADS as u32).find(is_free)?;
+        let mut is_used = [false; THREADS];
+        let alive = self.known().iter().filter(|thread| thread.state != State::Free);
+        alive.for_each(|thread| is_used[thread.stack as usize] = true);
+        let stack = is_used.iter().position(|is_used| !is_used)? as u32;
         self.last_tid += 1;
-        self.threads[slot] = Thread { tid: self.last_tid, stack, ..Thread::ready(process) };
+        let tid = self.last_tid;
+        self.update(slot as u32, |thread| *thread = Thread { tid, stack, ..Thread::ready(process) });
+        self.threads_ns[slot] = 0;
         self.threads_used = self.threads_used.max(slot as u32 + 1);
         Some(slot as u32)
     }
@@ -306,31 +355,29 @@ impl Schedule {
 
     /// The same for a host.
     pub fn changed_on(&mut self, host: u32) {
-        for slot in 0..self.threads_used as usize {
-            let thread = &self.threads[slot];
-            let waits = thread.state == State::Waiting && thread.wait.kind == WaitKind::Change;
-            if waits && self.processes[thread.process as usize].host == host {
-                self.threads[slot].state = State::Ready;
-            }
-        }
+        self.wake(Queue::Change, |all, thread| all.processes[thread.process as usize].host == host);
     }
 
     /// Something has arrived from the network, at the hosts that are the bits of a number.
     pub fn arrived(&mut self, hosts: u64) {
-        for thread in &mut self.threads[..self.threads_used as usize] {
-            let process = &self.processes[thread.process as usize];
-            let waits = thread.state == State::Waiting && thread.wait.kind == WaitKind::Change;
-            if waits && process.uses_network && hosts >> process.host & 1 != 0 {
-                thread.state = State::Ready;
-            }
-        }
+        self.wake(Queue::Change, |all, thread| {
+            let process = &all.processes[thread.process as usize];
+            process.uses_network && hosts >> process.host & 1 != 0
+        });
+    }
+
+    /// The socket with this real inode has changed: threads that wait for it alone try again.
+    pub fn socket_changed(&mut self, inode: u64) {
+        let key = Key::of_socket(inode);
+        self.wake(Queue::Key(key), |_, thread| thread.wait.key == key);
     }
 
     /// The running thread waits. It must give away the turn next.
     pub fn wait(&mut self, wait: Wait, until_ns: u64) {
-        let thread = self.running();
-        (thread.timed_out, thread.interrupted, thread.idle_calls) = (false, false, 0);
-        (thread.wait, thread.until_ns, thread.state) = (wait, until_ns, State::Waiting);
+        self.update(self.holder, |thread| {
+            (thread.timed_out, thread.interrupted, thread.idle_calls) = (false, false, 0);
+            (thread.wait, thread.until_ns, thread.state) = (wait, until_ns, State::Waiting);
+        });
     }
 
     /// Whether the running thread gives away the turn although it could go on.
@@ -393,9 +440,7 @@ impl Schedule {
     }
 
     fn next_timer_ns(&self) -> u64 {
-        let threads = self.threads[..self.threads_used as usize].iter();
-        let next_ns = threads.filter(|thread| thread.state == State::Waiting).map(|thread| thread.until_ns).min();
-        let next_ns = next_ns.unwrap_or(NEVER).min(self.alarm_ns);
+        let next_ns = self.first_wait_ns().min(self.alarm_ns);
         if next_ns < FOREVER_NS { next_ns.min(self.harness_ns) } else { self.harness_ns }
     }
 
@@ -404,9 +449,9 @@ impl Schedule {
         // The time stands still, so a thread that gets no turn for a while would never get one.
         self.known().iter_mut().for_each(|thread| thread.starved_until_ns = 0);
         self.calls += 1;
-        let others_run = self.known().iter().filter(|thread| thread.state == State::Ready).count() > 1;
+        let others_run = self.queue(Queue::Ready).nth(1).is_some();
         if others_run {
-            self.running().state = State::Yielded;
+            self.set_state(self.holder, State::Yielded);
         } else if self.next_timer_ns() != NEVER {
             let until_ns = self.next_timer_ns();
             self.wait(Thread::ready(0).wait, until_ns);
@@ -429,21 +474,18 @@ impl Schedule {
         if self.starve && self.now_ns >= self.next_starving_ns {
             self.draw_starving();
         }
-        let is_ready = |thread: &&Thread| {
-            let process = &self.processes[thread.process as usize];
-            thread.state == State::Ready && process.stopped_by == 0 && self.paused >> process.host & 1 == 0
+        let may_run = |all: &Self, slot: u32, is_preferred: bool| {
+            let thread = &all.threads[slot as usize];
+            let process = &all.processes[thread.process as usize];
+            let is_starved = is_preferred && thread.starved_until_ns > all.now_ns;
+            process.stopped_by == 0 && all.paused >> process.host & 1 == 0 && !is_starved
         };
-        let is_preferred = |thread: &&Thread| is_ready(thread) && thread.starved_until_ns <= self.now_ns;
-        let threads = &self.threads[..self.threads_used as usize];
-        let preferred = threads.iter().filter(is_preferred).count();
-        let ready = threads.iter().filter(is_ready).count();
-        if ready == 0 {
-            return None;
-        }
-        let nth = self.random.below(if preferred > 0 { preferred } else { ready } as u64) as usize;
-        let counts = |thread: &&Thread| if preferred > 0 { is_preferred(thread) } else { is_ready(thread) };
-        let mut slots = (0..self.threads_used).filter(|slot| counts(&&self.threads[*slot as usize]));
-        slots.nth(nth)
+        let (is_preferred, count) = [true, false].into_iter().find_map(|is_preferred| {
+            let count = self.queue(Queue::Ready).filter(|slot| may_run(self, *slot, is_preferred)).count();
+            (count > 0).then_some((is_preferred, count))
+        })?;
+        let nth = self.below(count);
+        self.queue(Queue::Ready).filter(|slot| may_run(self, *slot, is_preferred)).nth(nth)
     }
 
     /// Draws the threads that get no turn for a while: none, or about a third of them.
@@ -458,21 +500,8 @@ impl Schedule {
         }
     }
 
-    fn end_waits(&mut self) {
-        let now_ns = self.now_ns;
-        for thread in self.known().iter_mut().filter(|thread| thread.state == State::Waiting) {
-            if thread.until_ns <= now_ns {
-                (thread.state, thread.timed_out) = (State::Ready, true);
-            }
-        }
-    }
-
     fn release_yielded(&mut self) -> bool {
-        let mut some = false;
-        for thread in self.known().iter_mut().filter(|thread| thread.state == State::Yielded) {
-            (thread.state, some) = (State::Ready, true);
-        }
-        some
+        self.wake(Queue::Yielded, |_, _| true) > 0
     }
 }
 
@@ -533,7 +562,7 @@ mod tests {
         let mut schedule = schedule(3, 2);
         for _ in 0..20 {
             schedule.holder = 0;
-            schedule.running().state = State::Yielded;
+            schedule.set_state(0, State::Yielded);
             assert_eq!(schedule.next_thread(), Some(1));
         }
     }

@@ -7,6 +7,7 @@
 
 use super::{
     process::Process,
+    queues::Queue,
     schedule::{Schedule, State, Thread, WaitKind},
 };
 use crate::abi::*;
@@ -74,7 +75,7 @@ pub struct Notice {
 pub const FREE: u32 = u32::MAX;
 
 /// The most notices at a time.
-pub const NOTICES: usize = 256;
+pub const NOTICES: usize = 1024;
 
 impl Notice {
     /// A free place.
@@ -142,11 +143,12 @@ impl Schedule {
             Some(slot) => self.threads[slot as usize].pending |= bit(signal),
             None => self.processes[process as usize].pending |= bit(signal),
         }
-        match taker.map(|slot| &mut self.threads[slot as usize]) {
-            Some(taker) if taker.state == State::Waiting && taker.wait.kind != WaitKind::Child => {
-                (taker.state, taker.interrupted) = (State::Ready, true);
-            }
-            Some(_) => {}
+        match taker {
+            Some(slot) => self.update(slot, |taker| {
+                if taker.state == State::Waiting && taker.wait.kind != WaitKind::Child {
+                    (taker.state, taker.interrupted) = (State::Ready, true);
+                }
+            }),
             // Threads that wait for it with `sigwait` or `signalfd` look again.
             None => self.changed_in(process),
         }
@@ -272,11 +274,7 @@ impl Schedule {
 
     /// Threads of a process that wait for a change try again.
     fn changed_in(&mut self, process: u32) {
-        let waits = |thread: &&mut Thread| thread.process == process && thread.wait.kind == WaitKind::Change;
-        let threads = self.threads[..self.threads_used as usize].iter_mut();
-        threads.filter(waits).filter(|thread| thread.state == State::Waiting).for_each(|thread| {
-            thread.state = State::Ready;
-        });
+        self.wake(Queue::Change, |_, thread| thread.process == process);
     }
 
     /// The process with this number in the real kernel.
@@ -342,7 +340,7 @@ mod tests {
     #[test]
     fn a_stopped_process_gets_no_turn_until_it_continues() {
         let mut schedule = waiting();
-        schedule.threads[0].state = State::Ready;
+        schedule.set_state(0, State::Ready);
         schedule.post(0, None, STOP);
         assert_eq!(schedule.next_thread(), None);
         schedule.post(0, None, CONTINUE);

@@ -1,13 +1,13 @@
 //! Timers that send signals, or that a program reads from a descriptor.
 
 use super::{
-    schedule::{NEVER, Schedule},
+    schedule::{NEVER, Schedule, THREADS},
     signal::{FREE, Notice},
 };
 use crate::abi::{SI_KERNEL, SI_TIMER, SIGALRM};
 
 /// The most timers at a time.
-pub const ALARMS: usize = 256;
+pub const ALARMS: usize = THREADS;
 
 /// The signal of `alarm` and `setitimer`.
 pub const ALARM: u32 = SIGALRM;
@@ -67,8 +67,13 @@ impl Schedule {
     /// Adds a timer, which does not run yet.
     pub fn add_alarm(&mut self, alarm: Alarm) -> Option<usize> {
         let place = self.alarms.iter().position(|alarm| alarm.process == FREE)?;
-        self.alarms[place] = alarm;
+        (self.alarms[place], self.alarms_used) = (alarm, self.alarms_used.max(place as u32 + 1));
         Some(place)
+    }
+
+    /// The timers that exist or existed.
+    pub fn known_alarms(&mut self) -> &mut [Alarm] {
+        &mut self.alarms[..self.alarms_used as usize]
     }
 
     /// The time until a timer's next signal, and its interval.
@@ -92,7 +97,7 @@ impl Schedule {
         if self.now_ns < self.alarm_ns {
             return;
         }
-        for place in 0..ALARMS {
+        for place in 0..self.alarms_used as usize {
             let alarm = &mut self.alarms[place];
             if alarm.process == FREE || alarm.at_ns > self.now_ns {
                 continue;
@@ -110,7 +115,7 @@ impl Schedule {
                 self.notify(Notice { process, thread, signal, code, details, value });
             }
         }
-        self.alarm_ns = self.alarms.iter().map(|alarm| alarm.at_ns).min().unwrap_or(NEVER);
+        self.alarm_ns = self.known_alarms().iter().map(|alarm| alarm.at_ns).min().unwrap_or(NEVER);
     }
 }
 

@@ -3,11 +3,11 @@
 //! In the real kernel, all processes of the machine belong to one user, because an ordinary user may
 //! run it. So the model keeps the users that they pretend to be, and the owners of files.
 
-use super::process::PROCESSES;
+use super::{INODES, process::PROCESSES};
 use crate::abi::{R_OK, S_IFDIR, S_IFMT, W_OK, X_OK};
 
-/// The most files with an owner other than root.
-const OWNED: usize = 1 << 15;
+/// The folder with the extended attributes of each [`file`], under its number.
+pub const ATTRIBUTES: &str = "/machine/attributes";
 
 /// The most further groups of a process.
 pub const GROUPS: usize = 15;
@@ -31,14 +31,6 @@ pub struct Identity {
 /// The owner of a file: its user and its group.
 pub type Owner = [u32; 2];
 
-#[repr(C)]
-#[derive(Clone, Copy)]
-struct Owned {
-    /// The file, or zero if the place is free.
-    file: u64,
-    owner: Owner,
-}
-
 /// All users. All zeroes mean that everything belongs to root.
 #[repr(C)]
 pub struct Users {
@@ -46,7 +38,10 @@ pub struct Users {
     pub identities: [Identity; PROCESSES],
     /// Whether any process or file does not belong to root.
     pub has_others: bool,
-    owned: [Owned; OWNED],
+    /// Files from this one on belong to root.
+    used: usize,
+    /// The owner of each [`file`].
+    owned: [Owner; 2 * INODES],
 }
 
 /// A file: its inode, and whether it is on the simulated disk.
@@ -59,40 +54,24 @@ impl Users {
     pub fn clear(&mut self) {
         if self.has_others {
             self.identities.fill(Identity::default());
-            self.owned.fill(Owned { file: 0, owner: [0; 2] });
-            self.has_others = false;
+            self.owned[..self.used].fill([0; 2]);
+            (self.has_others, self.used) = (false, 0);
         }
     }
 
     /// The owner of a file.
     pub fn owner(&self, file: u64) -> Owner {
-        if !self.has_others {
-            return [0; 2];
-        }
-        let place = self.place(file);
-        place.map_or([0; 2], |place| self.owned[place].owner)
+        self.owned[..self.used].get(file as usize).copied().unwrap_or_default()
     }
 
     /// Gives a file to an owner. Returns false if there is no space.
     pub fn give(&mut self, file: u64, owner: Owner) -> bool {
+        let Some(place) = self.owned.get_mut(file as usize) else { return false };
         self.has_others |= owner != [0; 2];
-        if !self.has_others {
-            return true;
+        if self.has_others {
+            (*place, self.used) = (owner, self.used.max(file as usize + 1));
         }
-        match self.place(file) {
-            Some(place) => {
-                self.owned[place] = Owned { file, owner };
-                true
-            }
-            None => false,
-        }
-    }
-
-    /// The place of a file, or the one that it would get.
-    fn place(&self, file: u64) -> Option<usize> {
-        let first = (file.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 49) as usize;
-        let mut places = (0..OWNED).map(|step| (first + step) % OWNED);
-        places.find(|place| matches!(self.owned[*place].file, known if known == file || known == 0))
+        true
     }
 }
 

@@ -19,7 +19,7 @@ use super::c::{checked, show};
 const NOWHERE: usize = 8;
 const UNKNOWN: usize = 1 << 29;
 
-fn call(name: &str, number: libc::c_long, [a, b, c, d, e, f]: [usize; 6]) {
+pub fn call(name: &str, number: libc::c_long, [a, b, c, d, e, f]: [usize; 6]) {
     // SAFETY: each address leads to memory of the right size, or to none.
     println!("{name}: {}", show(checked(unsafe { libc::syscall(number, a, b, c, d, e, f) })));
 }

@@ -23,6 +23,10 @@ pub fn name_of(error: &io::Error) -> &'static str {
         Some(libc::EACCES) => "EACCES",
         Some(libc::EPIPE) => "EPIPE",
         Some(libc::ESRCH) => "ESRCH",
+        Some(libc::EBADF) => "EBADF",
+        Some(libc::EEXIST) => "EEXIST",
+        Some(libc::ENODATA) => "ENODATA",
+        Some(libc::ERANGE) => "ERANGE",
         _ => "another error",
     }
 }

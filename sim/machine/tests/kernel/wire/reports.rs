@@ -2,7 +2,7 @@
 
 use std::{io, time::Duration};
 
-use machine::cluster::HostId;
+use machine::cluster::{Happened, HostId};
 
 use super::{Program, Row};
 use crate::net::Stage;
@@ -11,12 +11,16 @@ pub const CHECKS: &[Row] = &[
     ("cluster-characters", output_has_whole_characters),
     ("cluster-unsupported", an_unsupported_call_is_explained),
     ("cluster-full", a_full_table_is_explained),
+    ("cluster-descriptors", the_real_limit_of_open_files_is_explained),
+    ("cluster-ring", io_uring_is_refused_and_reported),
 ];
 
 pub const PROGRAMS: &[Program] = &[
     ("cluster-bytewise", write_bytewise),
     ("cluster-remap", crate::programs::remap_file),
     ("cluster-threads", start_threads),
+    ("cluster-descriptors", open_files),
+    ("cluster-ring", ask_for_ring),
 ];
 
 /// Writes to both descriptors in turn, and ends inside a character.
@@ -55,17 +59,50 @@ fn error_of(stage: &mut Stage, [one, two]: [HostId; 2], name: &str) -> String {
     let error = result.expect_err("the machine ends the run").to_string();
     let now = Duration::from_millis(stage.cluster.now_ns() / 1_000_000);
     assert!(error.starts_with(&format!("at {now:?}, `reenact` on `two` cannot go on: ")), "{error}");
-    assert!(error.contains("`reenact list calls`"), "{error}");
     assert_eq!(stage.cluster.kill(two), 1, "the harness can still end the program");
     error
 }
 
 fn an_unsupported_call_is_explained(stage: &mut Stage, hosts: [HostId; 2]) {
     let error = error_of(stage, hosts, "cluster-remap");
+    assert!(error.contains("`reenact list calls`"), "{error}");
     assert!(error.contains("`mremap(") && error.contains("not for shared mappings of the disk"), "{error}");
 }
 
 fn a_full_table_is_explained(stage: &mut Stage, hosts: [HostId; 2]) {
     let error = error_of(stage, hosts, "cluster-threads");
-    assert!(error.contains("no room for more threads and processes"), "{error}");
+    assert!(error.contains("its limit of 8191 threads and processes"), "{error}");
+}
+
+fn open_files() -> io::Result<()> {
+    let high = rustix::process::Rlimit { current: Some(100_000), maximum: Some(100_000) };
+    rustix::process::setrlimit(rustix::process::Resource::Nofile, high)?;
+    loop {
+        std::mem::forget(rustix::io::dup(io::stdin())?);
+    }
+}
+
+fn the_real_limit_of_open_files_is_explained(stage: &mut Stage, hosts: [HostId; 2]) {
+    let error = error_of(stage, hosts, "cluster-descriptors");
+    assert!(error.contains("its limit of 16384 open files in one process"), "{error}");
+}
+
+#[expect(unsafe_code, reason = "there is no safe form of the call")]
+fn ask_for_ring() -> io::Result<()> {
+    // SAFETY: the parameters outlive the call.
+    unsafe { libc::syscall(libc::SYS_io_uring_setup, 8, &mut [0u8; 120]) };
+    println!("{:?}", io::Error::last_os_error().raw_os_error());
+    Ok(())
+}
+
+fn io_uring_is_refused_and_reported(stage: &mut Stage, [one, two]: [HostId; 2]) {
+    stage.run(one, "wire-asker");
+    stage.cluster.start(two, &machine::Program::own("cluster-ring")).expect("the program starts");
+    let mut events = Vec::new();
+    while !matches!(events.last(), Some(Happened::Ended(_))) {
+        stage.cluster.go_on(u64::MAX).expect("the run goes on");
+        events.extend(stage.cluster.take_events().into_iter().map(|event| event.what));
+    }
+    let expected = [Happened::Missed("io_uring_setup(0x8, 0x0, …)".into()), Happened::Printed("Some(38)\n".into())];
+    assert_eq!(events[..2], expected);
 }

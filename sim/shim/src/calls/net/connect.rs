@@ -1,18 +1,18 @@
 //! Connections begin and end.
 
-use super::{Inet, QUIETLY, closed, forget, make_real, names};
+use super::{Inet, QUIETLY, catch_up, closed, forget, make_real, names};
 use crate::{
     kernel::net::{
         FILL_BYTES, Kind, Protocol, State,
-        address::{ANY, ANY_V4, Address, LOOPBACK, LOOPBACK_V4, host_of, is_near, is_v4, own_ip},
+        address::{ANY, ANY_V4, Address, LOOPBACK, LOOPBACK_V4, host_of, is_multicast, is_near, is_v4, own_ip},
     },
     prelude::*,
 };
 
-/// Fills the buffer of a socket, so that the real kernel does not call it writable.
-fn fill(fd: Fd) {
+/// Fills the buffer of a socket, so that the real kernel does not call it writable. Returns the bytes.
+pub fn fill(fd: Fd) -> usize {
     // SAFETY: the call only reads the bytes.
-    let _ = real::send(fd, &[unsafe { lend_bytes(const { &[0; FILL_BYTES] }) }], QUIETLY);
+    real::send(fd, &[unsafe { lend_bytes(const { &[0; FILL_BYTES] }) }], QUIETLY).unwrap_or(0)
 }
 
 pub fn connect(task: &mut Task, socket: Inet, address: Bytes) -> Result<()> {
@@ -38,7 +38,9 @@ pub fn connect(task: &mut Task, socket: Inet, address: Bytes) -> Result<()> {
     if socket.get(task).only_v6 && is_v4(peer.ip) {
         return Err(ENETUNREACH);
     }
-    find_route(task, peer.ip)?;
+    if is_stream || !is_multicast(peer.ip) {
+        find_route(task, peer.ip)?;
+    }
     names::ensure_port(task, socket)?;
     let own = socket.get(task);
     if matches!(own.local.ip, ANY | ANY_V4) {
@@ -97,6 +99,7 @@ pub fn listen(task: &mut Task, socket: Inet, backlog: u32) -> Result<()> {
     };
     names::ensure_port(task, socket)?;
     if state == State::Fresh {
+        catch_up(task);
         if !task.net.may_listen(socket.slot) {
             return Err(EADDRINUSE);
         }
@@ -155,6 +158,8 @@ pub fn shut_down(task: &mut Task, socket: Inet, how: u32) -> Result<()> {
         _ => return Err(ENOTCONN),
     }
     closed(task);
+    let inode = socket.get(task).inode;
+    task.schedule().socket_changed(inode);
     task.schedule().changed();
     task.forward().map(drop)
 }

@@ -9,7 +9,7 @@ use super::{
 use crate::{
     kernel::net::{
         Kind, Protocol, State,
-        address::{Address, HEAD, is_broadcast},
+        address::{Address, HEAD, is_broadcast, is_multicast},
     },
     prelude::*,
 };
@@ -62,6 +62,7 @@ fn receiver(task: &mut Task, socket: Inet, given: Bytes) -> Result<Address> {
         _ if to.port == 0 => Err(EINVAL),
         true if options::number(own, (SOL_SOCKET, SO_BROADCAST)) == Some(0) => Err(EACCES),
         true => Ok(to),
+        false if is_multicast(to.ip) => Ok(to),
         false => find_route(task, to.ip).map(|()| to),
     }
 }

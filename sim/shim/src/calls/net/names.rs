@@ -2,11 +2,11 @@
 
 use core::mem::offset_of;
 
-use super::Inet;
+use super::{Inet, catch_up};
 use crate::{
     kernel::net::{
         Protocol, Socket, State,
-        address::{Address, from_v4, host_of, is_v4},
+        address::{Address, from_v4, host_of, is_broadcast, is_multicast, is_v4},
     },
     prelude::*,
 };
@@ -55,8 +55,12 @@ pub fn bind(task: &mut Task, socket: Inet, given: Bytes) -> Result<()> {
     if own.local.port != 0 || own.state != State::Fresh || own.only_v6 && is_v4(address.ip) {
         return Err(EINVAL);
     }
-    if host_of(address.ip, own.host) != Some(own.host) {
+    let is_for_many = own.protocol == Protocol::Datagram && (is_multicast(address.ip) || is_broadcast(address.ip));
+    if !is_for_many && host_of(address.ip, own.host) != Some(own.host) {
         return Err(EADDRNOTAVAIL);
+    }
+    if address.port != 0 {
+        catch_up(task);
     }
     let is_kept = task.net.is_kept(socket.slot, address.port, task.now_ns());
     if !is_kept && task.net.bind(socket.slot, address.ip, address.port) { Ok(()) } else { Err(EADDRINUSE) }

@@ -1,6 +1,6 @@
 //! Options of sockets.
 
-use super::Inet;
+use super::{Inet, catch_up, groups};
 use crate::{
     kernel::net::{Kind, Protocol, Socket, State},
     prelude::*,
@@ -26,6 +26,7 @@ const NUMBERS: &[(u32, &[(u32, i32)])] = &[
     (SOL_IP, &[
         (IP_TOS, 0), (IP_TTL, 64), (IP_PKTINFO, 0), (IP_MTU_DISCOVER, 1), (IP_RECVERR, 0), (IP_RECVTTL, 0),
         (IP_RECVTOS, 0), (IP_FREEBIND, 0), (IP_BIND_ADDRESS_NO_PORT, 0), (IP_MULTICAST_TTL, 1), (IP_MULTICAST_LOOP, 1),
+        (IP_MULTICAST_ALL, 1),
     ]),
     (SOL_IPV6, &[
         (IPV6_UNICAST_HOPS, 64), (IPV6_MULTICAST_HOPS, 1), (IPV6_MULTICAST_LOOP, 1), (IPV6_MTU_DISCOVER, 1),
@@ -60,13 +61,28 @@ fn key((level, option): Name) -> u32 {
 }
 
 pub fn set(task: &mut Task, socket: Inet, name: Name, value: Ptr<i32>, length: usize) -> Result<()> {
+    if matches!(
+        name,
+        (SOL_IP, IP_MULTICAST_IF..=IP_MULTICAST_LOOP) | (SOL_IPV6, IPV6_MULTICAST_IF..=IPV6_MULTICAST_LOOP)
+    ) {
+        // Earlier datagrams keep the earlier value.
+        catch_up(task);
+    }
     let own = socket.get(task);
     match name {
         _ if !has_level(own, name.0) => return Err(ENOPROTOOPT),
-        // The name of an algorithm, members of groups, filters and devices change nothing here.
-        (SOL_TCP, TCP_CONGESTION) | (SOL_IP, IP_MULTICAST_IF | IP_ADD_MEMBERSHIP..=MCAST_BLOCK_SOURCE) => {}
-        (SOL_IPV6, IPV6_MULTICAST_IF | IPV6_ADD_MEMBERSHIP | IPV6_DROP_MEMBERSHIP) | (SOL_NETLINK, _) => {}
+        (SOL_IP, IP_MULTICAST_IF) | (SOL_IPV6, IPV6_MULTICAST_IF) => {
+            groups::choose_interface(task, socket, name.0, Bytes { at: value.cast(), length })?;
+        }
+        (SOL_IP, IP_ADD_MEMBERSHIP | IP_DROP_MEMBERSHIP)
+        | (SOL_IPV6, IPV6_ADD_MEMBERSHIP | IPV6_DROP_MEMBERSHIP)
+        | (SOL_IP | SOL_IPV6, MCAST_JOIN_GROUP | MCAST_LEAVE_GROUP) => {
+            groups::change(task, socket, name, Bytes { at: value.cast(), length })?;
+        }
+        // The name of an algorithm, filters and devices change nothing here.
+        (SOL_TCP, TCP_CONGESTION) | (SOL_NETLINK, _) => {}
         (SOL_SOCKET, SO_BINDTODEVICE | SO_ATTACH_FILTER | SO_DETACH_FILTER) => {}
+        (SOL_IP, _) if (1..i32::BYTES).contains(&length) => remember(own, name, value.cast::<u8>().load()?.into())?,
         _ if length < i32::BYTES => return Err(EINVAL),
         (SOL_SOCKET, SO_LINGER) if length >= size_of_val(&own.linger) => own.linger = value.cast().load()?,
         (SOL_SOCKET, SO_RCVTIMEO | SO_SNDTIMEO) if length >= Timeval::BYTES => {
@@ -81,7 +97,7 @@ pub fn set(task: &mut Task, socket: Inet, name: Name, value: Ptr<i32>, length: u
             remember(own, name, value.load()?)?;
             let is_timeout =
                 matches!(name, (SOL_SOCKET, SO_KEEPALIVE) | (SOL_TCP, TCP_KEEPIDLE..=TCP_KEEPCNT | TCP_USER_TIMEOUT));
-            if task.net.has_silence && is_timeout {
+            if task.net.has_silence && is_timeout || matches!(name, (SOL_SOCKET, SO_RCVBUF | SO_RCVBUFFORCE)) {
                 socket.note(task, Kind::HasOptions, 0);
             }
         }
@@ -156,10 +172,9 @@ pub fn get(task: &mut Task, socket: Inet, name: Name, out: Room) -> Result<()> {
     give(value.bytes())
 }
 
-/// `struct tcp_info`, as far as a program can rely on it.
-fn describe(socket: &Socket) -> TcpInfo {
-    const SEGMENT: u32 = 1448;
-    let tcpi_state = match socket.state {
+/// The state of a socket, as Linux numbers it.
+pub fn state(socket: &Socket) -> u8 {
+    match socket.state {
         State::Connected if socket.is_at_end && socket.sends_no_more => TCP_LAST_ACK,
         State::Connected if socket.is_at_end => TCP_CLOSE_WAIT,
         State::Connected if socket.sends_no_more => TCP_FIN_WAIT2,
@@ -167,7 +182,13 @@ fn describe(socket: &Socket) -> TcpInfo {
         State::Connecting => TCP_SYN_SENT,
         State::Listening => TCP_LISTEN,
         _ => TCP_CLOSE,
-    };
+    }
+}
+
+/// `struct tcp_info`, as far as a program can rely on it.
+fn describe(socket: &Socket) -> TcpInfo {
+    const SEGMENT: u32 = 1448;
+    let tcpi_state = state(socket);
     let mut info =
         TcpInfo { tcpi_state, tcpi_rto: 200_000, tcpi_rtt: 100, tcpi_rttvar: 50, tcpi_snd_cwnd: 10, ..Plain::ZERO };
     (info.tcpi_snd_mss, info.tcpi_rcv_mss, info.tcpi_advmss) = (SEGMENT, TCP_MSS_DEFAULT, SEGMENT);

@@ -1,9 +1,9 @@
 //! TCP: bytes.
 
-use super::{Inet, QUIETLY};
+use super::{Inet, QUIETLY, connect::fill};
 use crate::{
     calls::writes::partial,
-    kernel::net::{Kind, Protocol, State},
+    kernel::net::{Kind, REAL_BUFFER_BYTES, SEND_BUFFER, State},
     prelude::*,
 };
 
@@ -97,6 +97,7 @@ fn send_parts(task: &mut Task, socket: Inet, mut parts: &mut [Bytes], flags: u32
     // A few bytes go through the memory of the machine, which costs no real call.
     if left > 0
         && !socket.get(task).wants_space
+        && left <= room(task, socket)
         && let Some(mut letter) = task.net.letter(socket.slot, left)
     {
         parts
@@ -107,7 +108,12 @@ fn send_parts(task: &mut Task, socket: Inet, mut parts: &mut [Bytes], flags: u32
         return Ok(());
     }
     while left > 0 {
-        match real::send(socket.fd, parts, QUIETLY) {
+        let sent = match room(task, socket) {
+            0 => Err(EAGAIN),
+            room if room < left => real::send(socket.fd, &[parts[0].split(room).0], QUIETLY),
+            _ => real::send(socket.fd, parts, QUIETLY),
+        };
+        match sent {
             Ok(mut sent) => {
                 socket.note(task, Kind::Sent, sent);
                 (*total, left) = (*total + sent, left - sent);
@@ -128,30 +134,19 @@ fn send_parts(task: &mut Task, socket: Inet, mut parts: &mut [Bytes], flags: u32
     Ok(())
 }
 
-/// Answers `sendfile`.
-#[inline(never)]
-pub fn send_file(task: &mut Task, socket: Inet, file: Fd, offset: Ptr<usize>, count: usize) -> Result {
-    const PIECE: usize = 16384;
-    if socket.get(task).protocol != Protocol::Stream {
-        return Err(EINVAL);
+/// The bytes that a socket may send now, if its program has asked for a smaller buffer than the real one. Without any,
+/// padding fills the real buffer, so that `poll` agrees.
+fn room(task: &mut Task, socket: Inet) -> usize {
+    let own = socket.get(task);
+    let size = own.option(SEND_BUFFER).map(|bytes| bytes as usize).filter(|bytes| *bytes < REAL_BUFFER_BYTES);
+    let room = match size {
+        _ if own.state != State::Connected => usize::MAX,
+        _ if own.padding > 0 => return 0,
+        Some(size) => size.saturating_sub(own.unsent as usize),
+        None => usize::MAX,
+    };
+    if room == 0 {
+        own.padding = fill(socket.fd) as u32;
     }
-    let (mut buffer, mut total) = ([0; PIECE], 0);
-    while total < count {
-        let at = offset.load_optional()?.map_or_else(|| real::position(file), Ok)?;
-        let read = match real::pread(file, &mut buffer[..PIECE.min(count - total)], at) {
-            Ok(read @ 1..) => read,
-            end => return partial(total, end),
-        };
-        // SAFETY: the function only reads the bytes.
-        let sent = match send(task, socket, Buffers::One(unsafe { lend_bytes(&buffer[..read]) }), 0) {
-            Ok(sent) => sent,
-            failed => return partial(total, failed),
-        };
-        if offset.is_null() { sys!(__NR_lseek, file, at + sent, SEEK_SET).map(drop) } else { offset.store(at + sent) }?;
-        total += sent;
-        if sent < read {
-            break;
-        }
-    }
-    Ok(total)
+    room
 }

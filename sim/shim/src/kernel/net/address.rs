@@ -56,6 +56,11 @@ pub const fn is_broadcast(ip: u128) -> bool {
     is_v4(ip) && matches!(ip as u32, 0xffff_ffff | 0x7fff_ffff | 0x0a00_00ff)
 }
 
+/// Whether an address is that of a group.
+pub const fn is_multicast(ip: u128) -> bool {
+    if is_v4(ip) { ip as u32 >> 28 == 0xe } else { ip >> 120 == 0xff }
+}
+
 /// Whether an address belongs to IPv4.
 pub const fn is_v4(ip: u128) -> bool {
     ip >> 32 == V4 >> 32

@@ -74,6 +74,16 @@ pub struct Socket {
     pub wants_space: bool,
     /// The bytes that it sent without its buffer, and that have not arrived.
     pub mailed: u32,
+    /// All bytes of a stream that it sent, and that have not arrived.
+    pub unsent: u32,
+    /// The bytes behind them that only fill the real buffer, because the program has asked for a smaller one.
+    pub padding: u32,
+    /// The user who made it.
+    pub user: u32,
+    /// Whether it sends to groups through `lo`.
+    pub multicasts_locally: bool,
+    /// Whether a Netlink socket is for `sock_diag`.
+    pub asks_for_sockets: bool,
     /// Whether a program has the descriptor: `accept` has returned it.
     pub is_accepted: bool,
     /// The option `SO_LINGER`: whether it is on, and seconds.
@@ -89,7 +99,7 @@ pub struct Socket {
 }
 
 /// The options that a socket remembers.
-pub const OPTIONS: usize = 12;
+pub const OPTIONS: usize = 16;
 
 impl Socket {
     pub(super) const fn new(host: u32, inode: u64, protocol: Protocol) -> Self {
@@ -113,6 +123,11 @@ impl Socket {
             is_full: false,
             wants_space: false,
             mailed: 0,
+            unsent: 0,
+            padding: 0,
+            user: 0,
+            multicasts_locally: false,
+            asks_for_sockets: false,
             is_accepted: true,
             linger: [0; 2],
             backlog: 0,
