@@ -49,6 +49,7 @@ mod summary;
 mod swarm;
 mod system;
 mod system_file;
+mod used;
 
 pub use self::{
     bench::measure as bench,

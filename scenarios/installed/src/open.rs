@@ -22,6 +22,9 @@ pub struct State {
     pub plan: String,
     /// The disk of each machine.
     pub disks: BTreeMap<String, Image>,
+    /// The names of the files that the run has used.
+    #[serde(default)]
+    pub used: Vec<String>,
 }
 
 /// Arguments of `open`.

@@ -38,7 +38,9 @@ mod world;
 
 use std::{
     fmt,
+    fs::File,
     io::ErrorKind,
+    path::Path,
     process::ExitCode,
     time::{Duration, Instant},
 };
@@ -101,7 +103,7 @@ pub fn outside(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Durat
         std::thread::spawn(move || halted::name_processes(Nanos(stop_at_ns)));
     }
     let answer = machine::ask(&Request::new(plan, options, (Purpose::Test, limit)), &[]);
-    answer.unwrap_or_else(Answer::<()>::of_broken_machine).write_files(options)
+    answer.unwrap_or_else(Answer::<()>::of_broken_machine).write_files(&RunOptions { record: None, ..options.clone() })
 }
 
 /// Runs a plan without judging it, in an isolated process. Returns the processor time in seconds.
@@ -122,7 +124,12 @@ pub fn control() -> ExitCode {
 }
 
 fn run(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Duration>) -> Result<Answer<()>, Box<Outcome>> {
+    // A trace can be larger than the memory, so this process writes it, and opens it before it gets another root.
+    let unwritten = |error: &dyn fmt::Display| Box::new(Outcome::harness("files", error.to_string()));
+    let create = |path: &Path| File::create(path).map_err(|error| format!("cannot write {}: {error}", path.display()));
+    let trace = options.record.as_deref().map(create).transpose().map_err(|error| unwritten(&error))?;
     let mut world = World::new(plan, options)?;
+    trace.into_iter().for_each(|file| world.cluster.transcribe(file));
     world.cluster.limits.deadline = limit.and_then(|limit| Instant::now().checked_add(limit));
     let failure = match world.play().and_then(|()| world.demand_proof()) {
         Ok(()) | Err(Stop::Violated) => None,
@@ -131,8 +138,8 @@ fn run(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Duration>) ->
     let (steps, trace_hash, simulated_ns) = world.finish();
     let mut recorded = world.recorder.recorded();
     recorded.coverage.points_reached.extend(world.counts());
-    let trace = if options.record.is_some() { world.trace() } else { String::new() };
-    Ok(Answer::new(plan, Ended { steps, trace_hash, simulated_ns, failure }, recorded, trace, || world.state()))
+    world.cluster.end_transcript().map_err(|error| unwritten(&error))?;
+    Ok(Answer::new(plan, Ended { steps, trace_hash, simulated_ns, failure }, recorded, String::new(), || world.state()))
 }
 
 impl World<'_> {

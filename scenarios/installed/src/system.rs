@@ -1,6 +1,9 @@
 //! Installed programs as a system for the harness.
 
-use std::{path::Path, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use failpoints::Catalog;
 use harness::{
@@ -23,7 +26,7 @@ use crate::{
     steps::{Action, kinds},
     summary,
     swarm::{self, FAULTS, drawn},
-    system_file,
+    system_file, used,
 };
 
 failpoints::defects! {
@@ -70,6 +73,14 @@ impl System for Installed {
     /// A run takes seconds, and its options do not change its power losses.
     fn explain(_: &Plan<Self>) -> Vec<String> {
         Vec::new()
+    }
+
+    fn used_files(outcome: &Outcome) -> Vec<String> {
+        outcome.state.as_deref().map(used::of_state).unwrap_or_default()
+    }
+
+    fn place_of_file(system: &Description, name: &str) -> PathBuf {
+        used::place(system, name)
     }
 
     fn swarm() -> &'static Scenario<Self> {

@@ -18,6 +18,7 @@
 pub mod action;
 pub mod error;
 pub mod field;
+pub(crate) mod files;
 pub mod knobs;
 pub mod name;
 mod old_names;

@@ -5,7 +5,12 @@
 
 mod named;
 
-use std::{collections::BTreeSet, fmt, path::Path, time::Duration};
+use std::{
+    collections::BTreeSet,
+    fmt,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use failpoints::Points;
 use serde::{Serialize, de::DeserializeOwned};
@@ -216,6 +221,18 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
         options: &GenerateOptions,
     ) -> Plan<Self> {
         Plan { setup: setup.clone(), ..(scenario.generate)(seed, options) }
+    }
+
+    /// The names of the files that a failing run has used, if runs depend on files. Its plan keeps their hashes.
+    fn used_files(outcome: &Outcome) -> Vec<String> {
+        let _ = outcome;
+        Vec::new()
+    }
+
+    /// The place of such a file on this computer.
+    fn place_of_file(setup: &Self::Setup, name: &str) -> PathBuf {
+        let _ = setup;
+        name.into()
     }
 
     /// Explains the failure of a plan, with further runs if that helps. Reports show these lines.

@@ -5,6 +5,7 @@
 //! runs, so it can look at everything and change everything.
 
 mod limits;
+mod witness;
 
 use std::{
     collections::BTreeMap,

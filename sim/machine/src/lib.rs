@@ -25,6 +25,7 @@
 //! | `program` | a program, and its start |
 //! | `inject` | puts the shim into each new program |
 //! | `memory` | the kernel model, from the side of the harness |
+//! | `silence` | judges a thread that makes no call |
 //! | [`record`] | reads what programs have done |
 //! | `output` | decodes what they print |
 //! | [`disk`] | follows the record on a model of the crate `disks` |
@@ -50,6 +51,7 @@ mod program;
 pub mod record;
 mod root;
 mod scan;
+mod silence;
 pub mod wire;
 
 use std::io;

@@ -2,7 +2,13 @@
 
 #![allow(unsafe_code, reason = "other processes use the same memory")]
 
-use std::{fs::File, io, ptr::null_mut, sync::atomic::Ordering, time::Duration};
+use std::{
+    fs::File,
+    io::{self, Write as _},
+    ptr::null_mut,
+    sync::atomic::Ordering,
+    time::Duration,
+};
 
 use rustix::{
     mm::{MapFlags, ProtFlags, mmap},
@@ -16,19 +22,20 @@ use crate::{
         End, Files, Kernel, Settings, Shared, call,
         net::Net,
         outside::Outside,
+        process::PROCESSES,
         processor::Processor,
-        schedule::{EXECUTES, HARNESS, SCANS, SharedThread, State, THREADS, TURN},
+        schedule::{EXECUTES, HARNESS, SCANS, SharedThread, State, THREADS, TRANSCRIBES, TURN},
         trace::{ENTRIES, Entry},
+        transcript::Transcript,
+        used::Used,
         user::Users,
     },
     scan,
+    silence::{Action, Silence},
 };
 
-/// A program that makes no call for so long is stuck.
-const STUCK: Duration = Duration::from_secs(10);
-
-/// Memory that this process shares with the programs of the machine.
-pub struct Memory(*mut Shared);
+/// Memory that this process shares with the programs of the machine, and the file for their transcript.
+pub struct Memory(*mut Shared, Option<io::Result<File>>);
 
 // SAFETY: the pointer stays valid, and `&mut self` guards every access.
 unsafe impl Send for Memory {}
@@ -38,7 +45,7 @@ impl Memory {
     pub fn map(file: &File) -> io::Result<Self> {
         let (protection, flags) = (ProtFlags::READ | ProtFlags::WRITE, MapFlags::SHARED | MapFlags::NORESERVE);
         // SAFETY: the kernel chooses the place, so the mapping replaces nothing.
-        Ok(Self(unsafe { mmap(null_mut(), size_of::<Shared>(), protection, flags, file, 0) }?.cast()))
+        Ok(Self(unsafe { mmap(null_mut(), size_of::<Shared>(), protection, flags, file, 0) }?.cast(), None))
     }
 
     /// The kernel model. No program of the machine may run.
@@ -99,25 +106,51 @@ impl Memory {
         let _ = futex::wake(word, futex::Flags::empty(), 1);
     }
 
-    /// Waits until the harness has the turn, or `is_over`. A thread that makes no call for the time `quiet` is
+    /// Waits until the harness has the turn, or `is_over`. A thread that works for the time `quiet` without a call is
     /// asked whether it waits in a loop. The error is the thread that makes no call for too long.
     pub fn wait(&mut self, quiet: Duration, is_over: impl Fn() -> bool) -> Result<(), Option<u32>> {
-        let (mut last, mut silent, mut pause) = ((0, None), Duration::ZERO, quiet);
-        while !self.wait_for_turn(pause) && !is_over() {
-            let progress = self.progress();
-            if progress != last {
-                (last, silent, pause) = (progress, Duration::ZERO, quiet);
+        let (mut last, mut silence) = (None, Silence::new(Duration::ZERO, quiet));
+        while !self.wait_for_turn(silence.pause()) && !is_over() {
+            let progress @ (_, pid, thread) = self.progress();
+            let used = processor_time(pid);
+            if last.replace(progress) != Some(progress) {
+                silence = Silence::new(used, quiet);
                 continue;
             }
-            silent += pause;
-            if silent > STUCK {
-                return Err(progress.1);
+            match silence.look(used) {
+                Action::Wait => {}
+                Action::Ask => thread.into_iter().for_each(isolate::interrupt),
+                Action::GiveUp => return Err(thread),
             }
-            progress.1.into_iter().for_each(isolate::interrupt);
-            // A long computation is not disturbed often.
-            pause *= 2;
         }
         Ok(())
+    }
+
+    /// Lets the shim write the transcript, which goes to a file.
+    pub fn transcribe(&mut self, file: File) -> &mut Transcript {
+        self.1 = Some(Ok(file));
+        // SAFETY: as for `kernel`.
+        let transcript = unsafe { &mut (*self.0).transcript };
+        transcript.is_wanted = true;
+        transcript
+    }
+
+    fn write_transcript(&mut self) {
+        // SAFETY: as for `kernel`.
+        let text = unsafe { &mut (*self.0).transcript }.take();
+        self.1 = self.1.take().map(|file| file.and_then(|mut file| file.write_all(text).map(|()| file)));
+    }
+
+    /// Writes the rest of the transcript. Returns the first error of its file.
+    pub fn end_transcript(&mut self) -> io::Result<()> {
+        self.write_transcript();
+        self.1.take().transpose().map(drop)
+    }
+
+    /// The files that programs have used. No program of the machine may run.
+    pub fn used(&mut self) -> &Used {
+        // SAFETY: as for `kernel`.
+        unsafe { &(*self.0).used }
     }
 
     /// Waits until the harness has the turn. Returns false if the time is over first, or a thread had a
@@ -132,6 +165,12 @@ impl Memory {
         match value {
             0 => false,
             EXECUTES => self.follow_program(),
+            TRANSCRIBES => {
+                self.write_transcript();
+                let slot = self.kernel().schedule.holder;
+                self.wake(slot);
+                false
+            }
             SCANS => {
                 self.scan_file();
                 false
@@ -228,16 +267,30 @@ impl Memory {
         unsafe { &mut (*self.0).users }
     }
 
-    /// The number of calls so far, and the thread that has the turn, if the shim has begun in it. A
-    /// running program changes both.
-    fn progress(&self) -> (u64, Option<u32>) {
+    /// The number of calls so far, the process that has the turn, and its thread if the shim has begun in it. A
+    /// running program changes them.
+    fn progress(&self) -> (u64, u32, Option<u32>) {
         // SAFETY: the places are valid and aligned, and any bits are valid numbers.
         unsafe {
             let schedule = &raw const (*self.0).kernel.schedule;
             let holder = (&raw const (*schedule).holder).read_volatile() as usize % THREADS;
             let tid = (&raw const (*schedule).threads[holder].tid).read_volatile();
             let has_begun = (*self.0).turns[holder].selector.load(Ordering::Relaxed) == 1;
-            ((&raw const (*schedule).calls).read_volatile(), has_begun.then_some(tid))
+            let process = (&raw const (*schedule).threads[holder].process).read_volatile() as usize % PROCESSES;
+            let pid = (&raw const (*schedule).processes[process].pid).read_volatile();
+            ((&raw const (*schedule).calls).read_volatile(), pid, has_begun.then_some(tid))
         }
     }
+}
+
+/// The processor time of a process, or zero if it has ended. Only one of its threads runs at a time.
+fn processor_time(pid: u32) -> Duration {
+    let (mut clock, mut time) = (0, libc::timespec { tv_sec: 0, tv_nsec: 0 });
+    // SAFETY: both values outlive the calls.
+    unsafe {
+        if libc::clock_getcpuclockid(pid as i32, &mut clock) == 0 {
+            libc::clock_gettime(clock, &mut time);
+        }
+    }
+    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }

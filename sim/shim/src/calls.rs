@@ -174,6 +174,9 @@ pub fn answer(task: &mut Task) -> usize {
     if let Some(free) = task.calls.get_mut(task.kernel.trace.add(entry)) {
         *free = entry;
     }
+    if task.transcript.is_wanted {
+        witness::transcribe(task, result);
+    }
     spins::notice_call(task, result);
     if task.schedule().preempts() {
         turn::pass(task);

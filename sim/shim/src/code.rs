@@ -38,6 +38,7 @@ pub fn patch_program(task: &mut Task, entry: usize, base: usize) {
 /// the loader.
 fn patch_file(task: &mut Task, path: impl Word, shift: impl Fn(usize) -> usize) -> Option<Ptr<u8>> {
     let fd = real::open(AT_FDCWD, path, O_RDONLY | O_CLOEXEC, 0).ok()?;
+    witness::opened(task, fd, b"");
     let mut head = Elf64Ehdr::ZERO;
     let _ = real::pread(fd, head.bytes_mut(), 0);
     let (shift, mut loader) = (shift(head.e_entry), None);

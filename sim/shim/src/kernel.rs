@@ -19,6 +19,8 @@
 //! | `nameless` | the inodes of pipes and sockets |
 //! | `record` | the record of disk operations and of output |
 //! | `trace` | a hash and a ring of all calls, to compare runs |
+//! | `transcript` | each call with its bytes, as text |
+//! | `used` | the files of the real computer that programs have used |
 //! | `processor` | the simulated processor |
 //! | `outside` | the files of the real computer |
 //! | `call` | the numbers and names of system calls |
@@ -48,6 +50,8 @@ pub mod schedule;
 pub mod signal;
 pub mod timer;
 pub mod trace;
+pub mod transcript;
+pub mod used;
 pub mod user;
 
 use costs::Costs;
@@ -98,6 +102,10 @@ pub struct Shared {
     pub outside: outside::Outside,
     /// The inodes of pipes and sockets.
     pub nameless: nameless::Nameless,
+    /// The files of the real computer that programs have used.
+    pub used: used::Used,
+    /// The lines that the harness has not taken yet.
+    pub transcript: transcript::Transcript,
     /// The calls of the trace.
     pub calls: [trace::Entry; trace::ENTRIES],
     /// The record of disk operations and output.

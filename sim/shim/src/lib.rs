@@ -20,6 +20,7 @@
 //! | `turn` | passes the turn from thread to thread |
 //! | `waits` | lets a call wait |
 //! | `spins` | finds threads that wait in a loop |
+//! | `witness` | notes used files, and writes the transcript |
 //! | `start` | the beginning of a program |
 //! | `traps` | the signal handlers of the shim |
 //! | `patches` | makes frequent calls of the C library fast |
@@ -58,6 +59,7 @@ mod traps;
 mod turn;
 mod vdso;
 mod waits;
+mod witness;
 
 pub use calls::{CALLS, Call, Support};
 

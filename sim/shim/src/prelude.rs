@@ -18,4 +18,5 @@ pub(crate) use crate::{
     task::Task,
     turn,
     waits::{self, FOR_EVER, Signals},
+    witness,
 };

@@ -161,6 +161,7 @@ fn pass_after(task: &mut Task, steps: usize) {
     if steps == 0 {
         stop(task);
         task.kernel.spins += 1;
+        witness::spins(task);
         task.schedule().spin();
         turn::pass(task);
         // The runtime of Go ends such loops by a signal.

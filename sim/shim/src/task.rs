@@ -8,7 +8,7 @@
 //! * **A fault of the shim** makes no task if it was a copy. Otherwise the process ends, and the call never goes on.
 //! * **The signal of the harness**, and the trap after a single step, return without a task if the shim was running.
 //!
-//! One access lies outside of these rules. While a program runs, the harness reads three numbers of the schedule to
+//! One access lies outside of these rules. While a program runs, the harness reads some numbers of the schedule to
 //! see whether it makes progress. It writes nothing, and an old value does no harm.
 
 use core::{
@@ -31,6 +31,8 @@ use crate::{
         processor::Processor,
         schedule::{Schedule, Thread},
         trace::{ENTRIES, Entry},
+        transcript::Transcript,
+        used::Used,
         user::{Identity, Users},
     },
     patches::Area,
@@ -50,6 +52,8 @@ pub struct Task<'a> {
     pub record: Part<[u8; RECORD_BYTES], { offset_of!(Shared, record) }>,
     pub processor: Part<Processor, { offset_of!(Shared, processor) }>,
     pub outside: Part<Outside, { offset_of!(Shared, outside) }>,
+    pub used: Part<Used, { offset_of!(Shared, used) }>,
+    pub transcript: Part<Transcript, { offset_of!(Shared, transcript) }>,
     pub local: Private,
     /// The call, as the program made it.
     pub number: usize,
@@ -104,6 +108,8 @@ impl<'a> Task<'a> {
             processor,
             outside,
             nameless,
+            used: Part::NEW,
+            transcript: Part::NEW,
             local,
             number,
             arguments,

@@ -160,12 +160,7 @@ impl<'a> World<'a> {
     pub fn state(&mut self) -> State {
         let names = self.system.nodes.iter().map(|node| node.name.clone());
         let disks = names.enumerate().map(|(node, name)| (name, self.cluster.image(node as HostId))).collect();
-        State { plan: self.plan.to_string(), disks }
-    }
-
-    /// All calls as text.
-    pub fn trace(&mut self) -> String {
-        self.cluster.calls().iter().map(|call| format!("{call}\n")).collect()
+        State { plan: self.plan.to_string(), disks, used: crate::used::names(self.cluster.used_files()) }
     }
 
     pub fn stamp(&mut self) -> Stamp {

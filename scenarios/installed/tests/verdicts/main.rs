@@ -3,6 +3,7 @@
 //! The tests in `python` need Python, so they belong to the slow check `systems`.
 
 mod commands;
+mod differences;
 mod ends;
 mod folder;
 mod promises;

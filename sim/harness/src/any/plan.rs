@@ -4,7 +4,8 @@ use std::{any::Any, fmt, sync::Arc};
 
 use super::AnySystem;
 use crate::{
-    plan::{Action as _, Plan, Recorded},
+    plan::{Action as _, Plan, PlanError, Recorded, files::UsedFiles},
+    run::Outcome,
     system::{Setup as _, System},
 };
 
@@ -18,6 +19,8 @@ pub(crate) struct AnyPlan {
     pub defects: Vec<String>,
     pub test_defects: Vec<String>,
     pub recorded: Option<Recorded>,
+    /// The files of the recorded run. Only [`AnyPlan::kept`] prints such a table.
+    pub files: Arc<UsedFiles>,
     pub body: Arc<Body>,
 }
 
@@ -44,6 +47,7 @@ impl AnyPlan {
             defects: plan.defects.clone(),
             test_defects: plan.test_defects.clone(),
             recorded: plan.recorded.clone(),
+            files: Arc::default(),
             body: Arc::new(Body {
                 steps: plan.steps.iter().map(|step| step.action.kind()).collect(),
                 endpoints: plan.setup.endpoints(),
@@ -56,6 +60,29 @@ impl AnyPlan {
     /// The same for a plan from outside of the command line.
     pub fn of<S: System>(plan: &Plan<S>) -> Self {
         Self::new(AnySystem::of::<S>(), plan.clone())
+    }
+
+    /// Adds the recorded files from the text of the plan.
+    pub(super) fn with_files_of(self, text: &str) -> Result<Self, PlanError> {
+        let files = if self.recorded.is_some() { UsedFiles::of_plan(text)? } else { UsedFiles::default() };
+        Ok(Self { files: Arc::new(files), ..self })
+    }
+
+    /// The text of the plan with the outcome of its run, and with the hashes of the files that the run has used.
+    pub fn kept(&self, outcome: &Outcome, build: &str) -> String {
+        let mut text = Self { recorded: Some(Recorded::of(&outcome.verdict, build)), ..self.clone() }.to_string();
+        let typed = self.system.typed;
+        UsedFiles::of(typed.used_files(outcome), &|name| typed.place_of_file(self, name)).write(&mut text);
+        text
+    }
+
+    /// A sentence for each file of the recorded run that has changed.
+    pub fn changed_files(&self) -> Vec<String> {
+        self.files.changes(&|name| self.system.typed.place_of_file(self, name))
+    }
+
+    pub(super) fn setup<S: System>(&self) -> &S::Setup {
+        &self.body.typed.downcast_ref::<Plan<S>>().expect("a system gets only its own plans").setup
     }
 
     /// The plan with its type.

@@ -2,7 +2,11 @@
 //!
 //! The compiler translates this file again for each system, so its methods only pass calls on.
 
-use std::{marker::PhantomData, path::Path, time::Duration};
+use std::{
+    marker::PhantomData,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use super::{AnyPlan, AnySystem};
 use crate::{
@@ -36,6 +40,8 @@ pub(crate) trait Typed: Sync {
     fn generate(&self, system: &'static AnySystem, wanted: Wanted<'_>, options: &GenerateOptions) -> AnyPlan;
     fn run(&self, plan: &AnyPlan, options: &RunOptions, limit: Option<Duration>) -> Outcome;
     fn explain(&self, plan: &AnyPlan) -> Vec<String>;
+    fn used_files(&self, outcome: &Outcome) -> Vec<String>;
+    fn place_of_file(&self, plan: &AnyPlan, name: &str) -> PathBuf;
     fn summary(&self, setup: &AnyPlan, coverage: &Coverage) -> Vec<String>;
     fn left_out(&self, setup: Option<&AnyPlan>) -> Vec<LeftOut>;
     fn search(&self, plan: &AnyPlan) -> Box<dyn AnySearch>;
@@ -64,7 +70,7 @@ pub(crate) trait AnySearch {
 
 impl<S: System> Typed for PhantomData<S> {
     fn parse(&self, system: &'static AnySystem, text: &str) -> Result<AnyPlan, PlanError> {
-        Ok(AnyPlan::new(system, Plan::<S>::parse(text, &system.vocabulary)?))
+        AnyPlan::new(system, Plan::<S>::parse(text, &system.vocabulary)?).with_files_of(text)
     }
 
     fn old_names(&self, text: &str) -> Vec<(Place, &'static Renamed)> {
@@ -112,6 +118,14 @@ impl<S: System> Typed for PhantomData<S> {
             Some(limit) => S::run_within(&plan.typed(), options, limit),
             None => S::run(&plan.typed(), options),
         }
+    }
+
+    fn used_files(&self, outcome: &Outcome) -> Vec<String> {
+        S::used_files(outcome)
+    }
+
+    fn place_of_file(&self, plan: &AnyPlan, name: &str) -> PathBuf {
+        S::place_of_file(plan.setup::<S>(), name)
     }
 
     fn explain(&self, plan: &AnyPlan) -> Vec<String> {

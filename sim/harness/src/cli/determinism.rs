@@ -31,6 +31,9 @@ use crate::{
 /// The number of events that are shown before the first difference.
 const CONTEXT: usize = 10;
 
+/// The most runs that record their trace. A difference may appear only in some runs.
+const RECORDINGS: usize = 4;
+
 const HELP: &str = "\
 Exit status:
   0  all traces are equal
@@ -117,46 +120,66 @@ pub fn determinism(systems: Systems, args: Args) -> anyhow::Result<u8> {
     Ok(if differing + failed > 0 { exit::VOID } else { exit::PASSED })
 }
 
-/// Records the trace of the plan twice, and describes the first difference.
+/// Records the trace of the plan until two differ, and describes the first difference.
 fn first_difference(args: &Args, plan: &AnyPlan) -> anyhow::Result<String> {
     let folder = std::env::temp_dir().join(format!("reenact-determinism-{}", std::process::id()));
     std::fs::create_dir_all(&folder)?;
-    let paths = [folder.join("first.jsonl"), folder.join("second.jsonl")];
-    for path in &paths {
-        let options = RunOptions { record: Some(path.clone()), ..RunOptions::default() };
+    let (first, other) = (folder.join("first.jsonl"), folder.join("other.jsonl"));
+    let record = |path: &Path| {
+        let options = RunOptions { record: Some(path.to_owned()), ..RunOptions::default() };
         let job = Job { options, ..Job::new(0, plan) };
-        args.pool(plan.system).run([job].into_iter(), |_| ControlFlow::Continue(()))?;
-    }
-    let text = compare(&paths[0], &paths[1]);
+        args.pool(plan.system).run([job].into_iter(), |_| ControlFlow::Continue(()))
+    };
+    let difference = record(&first).and_then(|()| {
+        let mut attempts = (1..RECORDINGS).map(|_| record(&other).and_then(|()| compare(&first, &other)));
+        attempts.find_map(Result::transpose).transpose()
+    });
     std::fs::remove_dir_all(&folder)?;
-    Ok(text?)
+    let reason = "so the difference is rare, or depends on earlier runs";
+    Ok(difference?.unwrap_or(format!("  {RECORDINGS} more runs in fresh processes gave equal traces, {reason}\n")))
 }
 
 /// The first line in which two traces differ, with the lines before it.
-fn compare(first: &Path, second: &Path) -> std::io::Result<String> {
+///
+/// The bytes of a call stand behind a tab. Other bytes may have no effect, as when a program writes memory that it has
+/// never set. So the first line that differs in another way follows.
+fn compare(first: &Path, second: &Path) -> std::io::Result<Option<String>> {
     if !first.exists() || !second.exists() {
-        return Ok("  no trace was written\n".to_owned());
+        return Ok(Some("  no trace was written\n".to_owned()));
     }
     let (mut a, mut b) = (BufReader::new(File::open(first)?).lines(), BufReader::new(File::open(second)?).lines());
-    let mut before = VecDeque::new();
+    let (mut before, mut text) = (VecDeque::<String>::new(), None::<String>);
     for number in 1u64.. {
-        match (a.next().transpose()?, b.next().transpose()?) {
+        let lines = match (a.next().transpose()?, b.next().transpose()?) {
             (None, None) => break,
-            (a, b) if a == b => {
-                before.extend(a);
-                if before.len() > CONTEXT {
-                    before.pop_front();
-                }
-            }
-            (a, b) => {
-                let end = || "the end of the trace".to_owned();
-                let before: String = before.iter().map(|line| format!("      {line}\n")).collect();
-                let (a, b) = (a.unwrap_or_else(end), b.unwrap_or_else(end));
-                return Ok(format!("  first differing event: {number}\n{before}    < {a}\n    > {b}\n"));
-            }
+            (a, b) => [a, b].map(|line| line.unwrap_or_else(|| "the end of the trace".to_owned())),
+        };
+        let has_effect = lines[0].split('\t').next() != lines[1].split('\t').next();
+        if has_effect || text.is_none() && lines[0] != lines[1] {
+            let title = if text.is_none() { "first differing event" } else { "first that differs in more than bytes" };
+            let context: String = before.drain(..).map(|line| format!("      {}\n", around(&line, 0))).collect();
+            let column = lines[0].bytes().zip(lines[1].bytes()).take_while(|(a, b)| a == b).count();
+            let [a, b] = lines.each_ref().map(|line| around(line, column));
+            *text.get_or_insert_default() += &*format!("  {title}: {number}\n{context}    < {a}\n    > {b}\n");
+        } else {
+            before.extend(lines.into_iter().next());
+            before.drain(..before.len().saturating_sub(CONTEXT));
+        }
+        if has_effect {
+            break;
         }
     }
-    Ok("  two more runs in fresh processes gave equal traces, so the difference depends on earlier runs\n".to_owned())
+    Ok(text)
+}
+
+/// A line, with only the bytes near a column.
+fn around(line: &str, column: usize) -> String {
+    const NEAR: usize = 60;
+    let Some((call, bytes)) = line.split_once('\t') else { return line.to_owned() };
+    let column = column.saturating_sub(call.len() + 1);
+    let [from, to] = [column.saturating_sub(NEAR), column + NEAR].map(|at| bytes.floor_char_boundary(at));
+    let dots = |is_cut: bool| if is_cut { "…" } else { "" };
+    format!("{call}  \"{}{}{}\"", dots(from > 0), &bytes[from..to], dots(to < bytes.len()))
 }
 
 #[cfg(test)]
@@ -172,10 +195,18 @@ mod tests {
             path
         };
         let (a, b) = (write("a", "x\ny\nz\n"), write("b", "x\ny\nw\n"));
-        let text = compare(&a, &b).expect("both files exist");
+        let found = |a: &Path, b: &Path| compare(a, b).expect("both files exist").unwrap_or_default();
+        let text = found(&a, &b);
         assert_eq!(text, "  first differing event: 3\n      x\n      y\n    < z\n    > w\n");
         let short = write("c", "x\n");
-        assert!(compare(&a, &short).expect("both files exist").contains("> the end of the trace"));
-        assert!(compare(&a, &a).expect("the file exists").contains("equal"));
+        assert!(found(&a, &short).contains("> the end of the trace"));
+        assert_eq!(found(&a, &a), "");
+        let calls = |name: &str| write(name, &format!("read\t{}{name}\nwrite\t{name}\n{name}\n", ".".repeat(99)));
+        let near = ".".repeat(60);
+        let expected = format!(
+            "  first differing event: 1\n    < read  \"…{near}d\"\n    > read  \"…{near}e\"\n  \
+             first that differs in more than bytes: 3\n      write  \"d\"\n    < d\n    > e\n"
+        );
+        assert_eq!(found(&calls("d"), &calls("e")), expected);
     }
 }

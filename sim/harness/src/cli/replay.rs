@@ -41,6 +41,9 @@ With --bisect, for `git bisect run`:
 /// The time-out of a run that waits for a debugger: a year.
 const NEVER: Duration = Duration::from_secs(365 * 24 * 3600);
 
+/// The most changed files that are named. Another version of the operating system changes all.
+const CHANGES_SHOWN: usize = 20;
+
 /// Exit statuses from the least to the most important. The command returns the most important one.
 const PRECEDENCE: [u8; 5] = [exit::PASSED, exit::BISECT_SKIP, exit::VOID, exit::VIOLATION, exit::NOT_AS_RECORDED];
 
@@ -129,6 +132,13 @@ pub fn replay(systems: Systems, args: Args) -> anyhow::Result<u8> {
         let mut text = format!("{}{comparison}: {}\n", verdict.class, inline(&file.to_string_lossy()));
         for difference in differences.iter().flatten() {
             text.push_str(&format!("  {}\n", inline(difference)));
+        }
+        let changed = plan.changed_files();
+        for change in changed.iter().take(CHANGES_SHOWN) {
+            text.push_str(&format!("  {}\n", inline(change)));
+        }
+        if changed.len() > CHANGES_SHOWN {
+            text.push_str(&format!("  … and {} more files of `[recorded.files]`\n", changed.len() - CHANGES_SHOWN));
         }
         text.push_str(&format!("  {:<12} {}, seed {}\n", "scenario:", plan.scenario, plan.seed));
         text.push_str(&match verdict.class {

@@ -26,7 +26,7 @@ use crate::{
         run::PoolArgs,
         worker::Job,
     },
-    plan::{Nanos, Recorded, comment},
+    plan::{Nanos, comment},
     report::RunHistory,
     run::Outcome,
     verdict::Class,
@@ -141,8 +141,7 @@ impl Shrunk {
     /// The text of the file: a comment that describes the failure, the plan, and the recorded
     /// outcome.
     pub fn text(&self) -> String {
-        let recorded = Recorded::of(&self.outcome.verdict, &campaign::build());
-        let plan = AnyPlan { recorded: Some(recorded), ..self.plan.clone() };
+        let plan = self.plan.kept(&self.outcome, &campaign::build());
         format!("{}\n{plan}", comment(&self.description()))
     }
 

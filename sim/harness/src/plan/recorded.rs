@@ -6,6 +6,7 @@
 use super::{
     error::PlanError,
     field::{Spot, quote},
+    files::UsedFiles,
 };
 use crate::verdict::{Class, Verdict};
 
@@ -65,7 +66,8 @@ impl Recorded {
 
     pub(super) fn read(spot: &Spot<'_, '_>) -> Result<Self, PlanError> {
         let fields = spot.fields("[recorded]")?;
-        fields.only(&["class", "check", "fingerprint", "step", "trace", "build"])?;
+        fields.only(&["class", "check", "fingerprint", "step", "trace", "build", "files"])?;
+        UsedFiles::read(&fields)?;
         let class = fields.spot("class");
         let names: Vec<&str> = Class::ALL.iter().map(|class| class.as_str()).collect();
         let class = match class {

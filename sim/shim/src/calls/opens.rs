@@ -51,6 +51,9 @@ fn open_file(task: &mut Task, path: Path, mut flags: u32, mode: u32) -> Result<F
         opened = real::open(path.directory, path.text, flags, mode);
     }
     let fd = opened?;
+    if flags & O_PATH == 0 {
+        witness::opened(task, fd, text);
+    }
     task.kernel.has_direct_files |= flags & O_DIRECT != 0;
     if (changes || task.kernel.has_write_errors)
         && let Some(now) = record::on_disk(task, real::fstat(fd))

@@ -142,6 +142,7 @@ pub fn execve(task: &mut Task, path: Ptr<u8>) -> Result {
     rights::need_file(task, Path::cwd(path), X_OK)?;
     task.identity().keeps_rights = false;
     maps::record_changes(task);
+    witness::runs(task, path);
     turn::announce_program(task);
     let error = task.forward();
     // Only the harness sees this signal. It leaves the thread alone then.

@@ -48,6 +48,9 @@ pub const EXECUTES: u32 = 2;
 /// The thread with the turn waits for the places of `cpuid` in a file. Only the harness gets this value.
 pub const SCANS: u32 = 3;
 
+/// The thread with the turn has filled the buffer of the transcript. Only the harness gets this value.
+pub const TRANSCRIBES: u32 = 8;
+
 /// The state of a thread.
 #[repr(u32)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -15,7 +15,6 @@ use anyhow::Context;
 use crate::{
     any::AnyPlan,
     cli::{campaign::pool::Done, output::any_failure, report},
-    plan::Recorded,
     report::page::Others,
 };
 
@@ -46,8 +45,7 @@ pub fn keep(out: &Path, plan: &AnyPlan, done: &Done, build: &str) -> anyhow::Res
     let page = history.as_ref().map(|_| file("html"));
     let state = outcome.state.as_ref().map(|_| file("state"));
     let kept = FailureFiles { plan: file("toml"), report: file("txt"), page, state };
-    let recorded = Some(Recorded::of(&outcome.verdict, build));
-    write(&kept.plan, &AnyPlan { recorded, ..plan.clone() }.to_string())?;
+    write(&kept.plan, &plan.kept(outcome, build))?;
     write(&kept.report, &any_failure::report(plan, outcome, stderr))?;
     if let (Some(page), Some(history)) = (&kept.page, history) {
         report::write(page, &kept.plan, plan, outcome, history, &Others::default())?;

@@ -19,7 +19,7 @@ use crate::{
         output::any_failure::report,
         report as page,
     },
-    plan::{Recorded, error::Problem, text_of},
+    plan::{error::Problem, text_of},
     report::page::Others,
     verdict::Class,
 };
@@ -193,8 +193,7 @@ impl Record {
     /// Writes the files of a run to an existing folder.
     pub fn write(&self, folder: &Path, plan: &AnyPlan, done: &Done) -> anyhow::Result<()> {
         let Done { outcome, stderr, history, .. } = done;
-        let kept = AnyPlan { recorded: Some(Recorded::of(&outcome.verdict, &self.build)), ..plan.clone() };
-        keep::write(&folder.join(ORIGINAL), &kept.to_string())?;
+        keep::write(&folder.join(ORIGINAL), &plan.kept(outcome, &self.build))?;
         keep::write(&folder.join(REPORT), &report(plan, outcome, stderr))?;
         if let Some(history) = history {
             // The folder may still have another name.

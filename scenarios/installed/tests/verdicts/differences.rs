@@ -1,0 +1,57 @@
+//! If two runs of one plan differ, the commands say why.
+
+use std::{
+    fs,
+    sync::atomic::{AtomicBool, Ordering},
+    thread,
+    time::Duration,
+};
+
+use crate::folder::{CLIENT, Folder};
+
+#[test]
+fn replay_names_the_files_that_have_changed() {
+    let folder = Folder::new(&format!("[node.db]\ncommand = 'sh /here/start.sh'\n{CLIENT}faults = ['kill']\n"));
+    let start = "exec /here/keeper serve log --loses\n";
+    folder.write("start.sh", start);
+    folder.write("unused.sh", "");
+    assert_eq!(folder.run(&["run", "system.toml", "--seed", "1"]).0, 1);
+    let plan = "target/reenact/faults-1.toml";
+    let kept = fs::read_to_string(folder.path(plan)).expect("the run keeps its plan");
+    for name in ["\"/here/start.sh\" = ", "\"/here/keeper\" = ", "/libc.so.6\" = "] {
+        assert!(kept.contains(name), "{name} is not in {kept}");
+    }
+    folder.write("unused.sh", "other");
+    let (status, text) = folder.run(&["replay", plan]);
+    assert!(status == 0 && !text.contains("has changed"), "{text}");
+    folder.write("start.sh", &start.replace(" --loses", ""));
+    let (status, text) = folder.run(&["replay", plan]);
+    assert_eq!((status, text.matches("has changed").count()), (5, 1), "{text}");
+    assert!(text.contains("/here/start.sh has changed since the plan was kept"), "{text}");
+}
+
+#[test]
+fn determinism_shows_the_bytes_that_differ_after_a_million_calls() {
+    let setup = "dd if=/dev/zero of=/dev/null bs=1 count=530000; . /here/changing/file; sleep 0.0$n";
+    let system = format!("[node.db]\ncommand = '/here/keeper serve log'\nsetup = '{setup}'\n{CLIENT}");
+    let (folder, is_over) = (Folder::new(&system.replace("10s", "1s")), AtomicBool::new(false));
+    folder.write("changing/file", "n=0");
+    let (status, text) = thread::scope(|scope| {
+        // The file stands for anything of this computer that shows through.
+        scope.spawn(|| {
+            for number in (1..).take_while(|_| !is_over.load(Ordering::Relaxed)) {
+                folder.write("changing/next", &format!("n={number:07}"));
+                fs::rename(folder.path("changing/next"), folder.path("changing/file")).expect("the file exists");
+                thread::sleep(Duration::from_millis(10));
+            }
+        });
+        let result = folder.run(&["determinism", "system.toml", "--seeds", "1..1"]);
+        is_over.store(true, Ordering::Relaxed);
+        result
+    });
+    let (_, found) = text.split_once("first differing event: ").unwrap_or_else(|| panic!("{text}"));
+    let number: u64 = found.lines().next().and_then(|number| number.parse().ok()).expect("the event has a number");
+    assert!(status == 3 && number > 1 << 20, "{text}");
+    let is_shown = |mark| found.lines().any(|line| line.starts_with(mark) && line.contains("read = 9  \"n=00"));
+    assert!(is_shown("    < ") && is_shown("    > "), "{text}");
+}

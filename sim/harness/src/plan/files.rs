@@ -1,0 +1,119 @@
+//! The table `[recorded.files]` of a plan: hashes of the files that its run has used.
+//!
+//! A run of real programs repeats only with the same files, so `replay` names those that have changed. A name such as
+//! `folder/*.py` stands for all files of a folder with this ending.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs::{self, File},
+    io::{self, Read as _},
+    path::{Path, PathBuf},
+};
+
+use xxhash_rust::xxh3::Xxh3;
+
+use super::{
+    Vocabulary,
+    error::PlanError,
+    field::{Fields, quote},
+    parse::read_file,
+};
+
+/// The hash of each name.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct UsedFiles(BTreeMap<String, String>);
+
+/// Finds the file that a name means on this computer.
+pub(crate) type Place<'a> = &'a dyn Fn(&str) -> PathBuf;
+
+impl UsedFiles {
+    /// The hashes that the files have now.
+    pub fn of(names: Vec<String>, place: Place<'_>) -> Self {
+        Self(names.into_iter().filter_map(|name| hash(&place(&name)).ok().map(|hash| (name, hash))).collect())
+    }
+
+    /// The table in the text of a plan, if it has one.
+    pub fn of_plan(text: &str) -> Result<Self, PlanError> {
+        read_file(text, "the plan", &Vocabulary::default(), |plan| match plan.spot("recorded") {
+            Some(recorded) => Self::read(&recorded.fields("[recorded]")?),
+            None => Ok(Self::default()),
+        })
+    }
+
+    pub(super) fn read(recorded: &Fields<'_, '_>) -> Result<Self, PlanError> {
+        let Some(spot) = recorded.spot("files") else { return Ok(Self::default()) };
+        let files = spot.fields("[recorded.files]")?;
+        let entries =
+            files.spots().map(|(name, hash)| Ok((name.get_ref().to_string(), hash.text("a hash")?.to_owned())));
+        entries.collect::<Result<_, _>>().map(Self)
+    }
+
+    /// Appends the table to a plan that ends with `[recorded]`.
+    pub fn write(&self, out: &mut String) {
+        if !self.0.is_empty() {
+            out.push_str("\n[recorded.files] # hashes of the files that the run used\n");
+        }
+        for (name, hash) in &self.0 {
+            quote(name, out);
+            out.push_str(&format!(" = \"{hash}\"\n"));
+        }
+    }
+
+    /// A sentence for each file that is not as recorded.
+    pub fn changes(&self, place: Place<'_>) -> Vec<String> {
+        let change = |(name, recorded): (&String, &String)| match hash(&place(name)) {
+            Ok(now) if now == *recorded => None,
+            Ok(_) => Some(format!("{name} has changed since the plan was kept")),
+            Err(error) => Some(format!("{name} cannot be read any more: {error}")),
+        };
+        self.0.iter().filter_map(change).collect()
+    }
+}
+
+fn hash(path: &Path) -> io::Result<String> {
+    let mut hash = Xxh3::new();
+    match (path.parent(), path.file_stem()) {
+        (Some(folder), Some(stem)) if stem == "*" => {
+            let all = fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<io::Result<BTreeSet<_>>>()?;
+            for file in all.iter().filter(|file| file.extension() == path.extension() && file.is_file()) {
+                hash.update(file.file_name().unwrap_or_default().as_encoded_bytes());
+                add(&mut hash, file)?;
+            }
+        }
+        _ => add(&mut hash, path)?,
+    }
+    Ok(format!("{:016x}", hash.digest()))
+}
+
+fn add(hash: &mut Xxh3, path: &Path) -> io::Result<()> {
+    // A plan may name a pipe or a device, or a file of `/proc` without an end.
+    let length = Some(path.metadata()?).filter(fs::Metadata::is_file).ok_or(io::Error::other("it is no file"))?.len();
+    let (mut file, mut buffer) = (File::open(path)?.take(length), vec![0; 1 << 16]);
+    while let count @ 1.. = file.read(&mut buffer)? {
+        hash.update(&buffer[..count]);
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_plan_names_the_files_that_have_changed() {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let place = |name: &str| folder.path().join(name);
+        let write = |name: &str, text: &str| fs::write(place(name), text).expect("the folder is writable");
+        ["a.py", "gone", "\"odd\"", "same.so"].into_iter().for_each(|name| write(name, "before"));
+        let mut text = "[recorded]\n".to_owned();
+        UsedFiles::of(["*.py", "gone", "\"odd\"", "same.so"].map(String::from).to_vec(), &place).write(&mut text);
+        let used = UsedFiles::of_plan(&text).expect("it was just written");
+        assert_eq!(used.changes(&place), [""; 0]);
+        ["b.py", "\"odd\""].into_iter().for_each(|name| write(name, "after"));
+        fs::remove_file(place("gone")).expect("the file exists");
+        let changes = used.changes(&place);
+        let found: Vec<_> =
+            changes.iter().map(|change| change.split(' ').take(2).collect::<Vec<_>>().join(" ")).collect();
+        assert_eq!(found, ["\"odd\" has", "*.py has", "gone cannot"]);
+    }
+}

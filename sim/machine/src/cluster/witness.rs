@@ -1,0 +1,35 @@
+//! What explains a difference between two runs: the transcript of all calls, and the files that programs have used.
+
+use std::{
+    ffi::OsStr,
+    fs::File,
+    os::unix::{ffi::OsStrExt as _, fs::MetadataExt as _},
+    path::{Path, PathBuf},
+};
+
+use super::Cluster;
+use crate::{MachineError, Tried};
+
+impl Cluster {
+    /// Writes each further call to a file, as a line with its bytes. Call it after the last host is added.
+    pub fn transcribe(&mut self, file: File) {
+        let transcript = self.memory.transcribe(file);
+        for (host, room) in self.hosts.iter().zip(&mut transcript.hosts) {
+            room.iter_mut().zip(host.name.bytes()).for_each(|(place, byte)| *place = byte);
+        }
+    }
+
+    /// Writes the rest of the transcript, if there is one.
+    pub fn end_transcript(&mut self) -> Result<(), MachineError> {
+        self.memory.end_transcript().tried("write the trace")
+    }
+
+    /// The programs, libraries and other files of this computer that programs have used. Those that only some hosts
+    /// have at their path are left out.
+    pub fn used_files(&mut self) -> Vec<PathBuf> {
+        let all = self.memory.used().all().map(|(identity, path)| (identity, Path::new(OsStr::from_bytes(path))));
+        let is_there = |identity, path: &Path| path.metadata().is_ok_and(|file| [file.dev(), file.ino()] == identity);
+        let known = all.filter(|(identity, path)| is_there(*identity, path) && !path.starts_with(crate::SYSTEM));
+        known.map(|(_, path)| path.components().collect()).collect()
+    }
+}
