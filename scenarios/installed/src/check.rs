@@ -5,16 +5,22 @@
 //! | `acknowledged` | the system returns all that it has confirmed, and nothing else |
 //! | `agree` | all machines return the same |
 //! | `reports` | each program comes back, none ends by itself, and so on: one event breaks the property |
+//! | `invariants` | the answers to the invariants of the system file have their properties |
 //! | `order` | all operations have one order that explains their results |
 
 mod acknowledged;
 mod agree;
+mod invariants;
 mod order;
 mod reports;
 
 use harness::{check::CheckSpec, verdict::Class};
 
+pub use self::invariants::number;
 use crate::system::Installed;
+
+/// The name of the checker of admin commands and procedures.
+pub const PROCEDURES_END: &str = "procedures-end";
 
 /// All checkers. Of several failures at the same time, the first one counts.
 pub const ALL: &[CheckSpec<Installed>] = &[
@@ -35,11 +41,20 @@ pub const ALL: &[CheckSpec<Installed>] = &[
         Box::new(order::Order::default())
     }),
     spec("client-agrees", Class::Safety, "the client has no objection", || Box::new(reports::Reports::VERDICTS)),
+    spec(
+        "invariants",
+        Class::Safety,
+        "the invariants of the system file and the checks of its procedures hold",
+        || Box::new(invariants::Invariants::default()),
+    ),
+    spec(PROCEDURES_END, Class::Liveness, "once all faults have ended, each admin command soon succeeds", || {
+        Box::new(reports::Reports::PROCEDURES)
+    }),
 ];
 
 /// The things that the checkers judge, in the order of [`ALL`].
 pub const JUDGES: [&str; ALL.len()] =
-    ["program state", "log line", "answer", "value", "comparison", "operation", "verdict"];
+    ["program state", "log line", "answer", "value", "comparison", "operation", "verdict", "answer", "procedure"];
 
 const fn spec(
     name: &'static str,

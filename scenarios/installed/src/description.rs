@@ -1,6 +1,9 @@
 //! The system file: machines with their programs, the client, and the limits of a run.
 
+pub(crate) mod choices;
 mod keys;
+pub(crate) mod operator;
+pub(crate) mod paths;
 pub(crate) mod settings;
 
 use std::{
@@ -100,7 +103,17 @@ pub struct Limits {
 impl Description {
     /// Reads a system file. `folder` is the one that contains it.
     pub fn parse(text: &str, folder: &str) -> Result<Self, PlanError> {
-        Self::read_text(text, folder, true).map(|(system, _)| system)
+        let (system, _) = Self::read_text(text, folder, true)?;
+        // A procedure may name a machine that some runs lack, and some runs may have too many.
+        for is_most in [false, true] {
+            let text = choices::made(&system.text, |choice| choice.extreme(is_most));
+            if text != system.text {
+                let place = |problem| PlanError { problem, ..PlanError::at(&system.text, 0..0, Problem::Empty) };
+                let explained = |error: PlanError| format!("with another value of `count`, {}", error.problem);
+                Self::read_text(&text, folder, false).map_err(|error| place(Problem::Conflict(explained(error))))?;
+            }
+        }
+        Ok(system)
     }
 
     /// The keys that this type has no fields for.
@@ -129,7 +142,7 @@ impl Description {
     }
 
     fn read_tables(text: &str, folder: &str, file: &Fields<'_, '_>) -> Result<(Self, Settings), PlanError> {
-        file.only(&["node", "client", "run"])?;
+        file.only(&["node", "client", "run", "choices", "role", "admin", "invariant", "path"])?;
         let example = Some("[node.server]");
         let missing = || file.error(Problem::Missing { what: file.inside.clone(), key: "node", example });
         let table = file.spot("node").ok_or_else(missing)?;
@@ -151,7 +164,13 @@ impl Description {
         let run = file.spot("run").map(|spot| spot.fields("the table `run`")).transpose()?;
         let client = of_client.as_ref().map(read_client).transpose()?.unwrap_or_default();
         let (limits, alarms) = read_run(run.as_ref())?;
-        let settings = Settings::read(of_nodes, of_client.as_ref(), run.as_ref())?;
+        let settings = Settings::read(file, (&nodes, of_nodes), of_client.as_ref(), run.as_ref())?;
+        if settings.members().next().is_none() {
+            return Err(table.wrong_value("all machines have `spare`, so none would start"));
+        }
+        for node in nodes.iter_mut().filter(|_| settings.paths.upgrade.is_some()) {
+            node.upgrade.get_or_insert_with(|| node.command.clone());
+        }
         if nodes.len() as u64 + client.count > MACHINES_MAX {
             let why =
                 format!("{} nodes and {} clients are more than {MACHINES_MAX} machines", nodes.len(), client.count);
@@ -228,14 +247,18 @@ fn read_node(spot: &Spot<'_, '_>, fields: &Fields<'_, '_>) -> Result<Vec<Node>, 
 
 /// The number of machines that a table asks for.
 fn count(fields: &Fields<'_, '_>) -> Result<Option<u64>, PlanError> {
-    match (fields.optional("count")?, fields.spot("count")) {
-        (Some(0), Some(spot)) => Err(spot.wrong_value("at least one machine is needed")),
-        (count, _) => Ok(count),
-    }
+    let read = |spot: Spot<'_, '_>| match u64::read(&spot)? {
+        0 => Err(spot.wrong_value("at least one machine is needed")),
+        count => Ok(count),
+    };
+    let Some(spot) = fields.spot("count") else { return Ok(None) };
+    Ok(choices::values(spot)?.into_iter().map(read).collect::<Result<Vec<_>, _>>()?.first().copied())
 }
 
 fn read_client(fields: &Fields<'_, '_>) -> Result<Client, PlanError> {
     fields.only(&keys::of("client"))?;
+    // Only nodes can have a list.
+    fields.optional::<u64>("count")?;
     let client = Client {
         command: fields.optional("command")?,
         setup: fields.optional("setup")?,
@@ -292,6 +315,35 @@ impl Setup for Description {
         Self::read_text(&text, &folder, false).map(|(system, _)| system).map_err(|error| {
             let (place, problem) = (error.place, error.problem);
             spot.error(Problem::Conflict(format!("the system file in this plan, {place}: {problem}")))
+        })
+    }
+
+    fn scenarios(&self) -> Vec<String> {
+        swarm::scenarios(self)
+    }
+
+    fn check_steps(&self, steps: &[Fields<'_, '_>]) -> Result<(), PlanError> {
+        let operator = self.settings().operator;
+        let roles = operator.roles.iter().map(|(name, _)| name.clone());
+        let targets: Vec<String> = self.nodes().into_iter().chain(roles).chain([operator::SAME.to_owned()]).collect();
+        let admins: Vec<&str> = operator.admins.iter().map(|admin| &admin.name[..]).collect();
+        for step in steps {
+            step.spot("node").map(|spot| spot.word("node", &targets)).transpose()?;
+            let is_admin = step.spot("do").is_some_and(|spot| spot.text("") == Ok("admin"));
+            step.spot("name").filter(|_| is_admin).map(|spot| spot.word("admin table", &admins)).transpose()?;
+        }
+        Ok(())
+    }
+
+    fn with_paths(&self, path: Option<&Path>, upgrade: Option<&Path>) -> Result<Self, String> {
+        paths::add(self, path, upgrade)
+    }
+
+    fn with_choices_of(&self, other: &Self) -> Self {
+        let made = choices::all(&other.text);
+        self.chosen(|choice| {
+            let made = made.iter().find(|made| (&made.key, made.is_count) == (&choice.key, choice.is_count));
+            made.and_then(|made| choice.values.iter().position(|value| *value == made.values[0])).unwrap_or(0)
         })
     }
 

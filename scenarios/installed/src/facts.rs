@@ -7,6 +7,8 @@ use harness::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::description::operator::Property;
+
 /// Makes [`Fact`] from a table. Steps can wait for the fields in the first braces, and only checkers see the others.
 macro_rules! facts {
     ($(#[doc = $doc:literal] $variant:ident $name:literal { $($field:ident: $kind:ident),* } { $($more:ident: $type:ty),* })*) => {
@@ -81,6 +83,28 @@ facts! {
     FirstContents "first-contents" {} { entries: Option<Entries>, are_reads_fresh: bool }
     /// A program that was asked to stop did not, and is killed.
     NotStopped "not-stopped" {} {}
+    /// A program has started in the other release.
+    Upgraded "upgraded" {} {}
+    /// A program has started in the first release again.
+    RolledBack "rolled-back" {} {}
+    /// The operator begins a command or a procedure, for this machine.
+    AdminBegan "admin-began" { name: Text } {}
+    /// A step of a procedure begins.
+    AdminStep "admin-step" { name: Text, step: Number, does: Text } {}
+    /// A command or a procedure has succeeded.
+    AdminEnded "admin-ended" { name: Text } {}
+    /// A command or a step of a procedure still fails, although everything was healed.
+    AdminFailed "admin-failed" { name: Text, why: Text } { site: String, is_check: bool }
+    /// A procedure has taken away so many copies that writes may be lost. Those in `kept` must stay.
+    MayLose "may-lose" {} { kept: Option<Entries> }
+    /// A machine has answered the question of an invariant.
+    Answered "answered" { name: Text, value: Text } { machine: String, holds: Vec<Property>, asked_ns: u64, is_at_rest: bool }
+    /// The command of an invariant objects.
+    Objected "objected" { name: Text, why: Text } { site: String }
+    /// A file of a machine was damaged.
+    Damaged "damaged" { path: Text, offset: Number } {}
+    /// A machine is no part of the system any longer.
+    Lost "lost" {} {}
 }
 
 /// A function of the system that clients call.

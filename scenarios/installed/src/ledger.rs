@@ -34,6 +34,8 @@ pub struct Ledger {
     /// Otherwise, the values that reads have found before any write gave them. An empty one is a missing key.
     found_first: Contents,
     are_reads_fresh: bool,
+    /// Whether a procedure may have lost the contents from before the first operation.
+    may_lack_first: bool,
     /// The number of reads that were judged.
     pub reads: u64,
 }
@@ -54,6 +56,8 @@ struct Key {
 struct Written {
     /// Those that have no answer yet, or never get one.
     unknown: u64,
+    /// The event with which the first one began.
+    began: u64,
     /// The event of the last confirmation.
     confirmed: Option<u64>,
 }
@@ -73,6 +77,8 @@ struct Open {
     began: u64,
     /// The write that a read must not fall behind.
     latest: Option<Confirmed>,
+    /// Whether a procedure may have lost this write while its answer was on the way.
+    may_be_lost: bool,
 }
 
 impl State<Installed> for Ledger {
@@ -94,8 +100,25 @@ impl Ledger {
                 (self.first, self.are_reads_fresh) = (entries.as_ref().map(contents), *are_reads_fresh);
                 Ok(())
             }
+            Body::Node(Fact::MayLose { kept }) => {
+                self.may_lack_first |= kept.is_none();
+                self.fall_back(&kept.as_ref().map(contents).unwrap_or_default());
+                Ok(())
+            }
             Body::Client(operation) => self.operate(event.seq, operation),
             _ => Ok(()),
+        }
+    }
+
+    /// From now on, each key needs only its value in `kept`, or a later one.
+    fn fall_back(&mut self, kept: &Contents) {
+        self.open.values_mut().for_each(|open| (open.latest, open.may_be_lost) = (None, true));
+        for (name, key) in &mut self.keys {
+            let value = kept.get(name).cloned().unwrap_or_default();
+            key.appends.iter_mut().for_each(|appends| appends.retain(|append| value.contains(&append.value)));
+            let written = key.values.get(&value).filter(|_| !value.is_empty());
+            let events = written.map(|written| (written.began, written.confirmed.unwrap_or(written.began)));
+            key.latest = events.map(|(began, ended)| Confirmed { value, began, ended });
         }
     }
 
@@ -106,7 +129,13 @@ impl Ledger {
                 let value = plain(&text(if *function == Function::Cas { &value[1] } else { &value }));
                 let known = self.keys.entry(key.clone()).or_default();
                 match function {
-                    Function::Write | Function::Cas => known.values.entry(value.clone()).or_default().unknown += 1,
+                    Function::Write | Function::Cas => {
+                        known
+                            .values
+                            .entry(value.clone())
+                            .or_insert(Written { began: seq, ..<_>::default() })
+                            .unknown += 1;
+                    }
                     Function::Append => {
                         known.appends.get_or_insert_default();
                         known.possible_appends.push(value.clone());
@@ -114,7 +143,8 @@ impl Ledger {
                     Function::Read => {}
                 }
                 let latest = known.latest.clone().filter(|_| self.are_reads_fresh);
-                self.open.insert(*number, Open { function: *function, key, value, began: seq, latest });
+                self.open
+                    .insert(*number, Open { function: *function, key, value, began: seq, latest, may_be_lost: false });
                 Ok(())
             }
             Operation::Ends { number, answer, value } => match self.open.remove(number) {
@@ -131,7 +161,7 @@ impl Ledger {
                     }
                     self.compare(&read.key, &found, read.latest.as_ref(), "in a read")
                 }
-                Some(write) if write.function != Function::Read && *answer != Answer::Info => {
+                Some(write) if write.function != Function::Read && *answer != Answer::Info && !write.may_be_lost => {
                     self.settle(write, (*answer == Answer::Ok).then_some(seq));
                     Ok(())
                 }
@@ -204,7 +234,9 @@ impl Ledger {
     fn keeps_first(&self, name: &str, found: &str, place: &str) -> Judged {
         let removals = self.keys.get(name).and_then(|key| key.values.get(""));
         let first = self.first.as_ref().and_then(|first| first.get(name));
-        let Some(first) = first.filter(|_| found.is_empty() && removals.is_none()) else { return Ok(()) };
+        let Some(first) = first.filter(|_| found.is_empty() && removals.is_none() && !self.may_lack_first) else {
+            return Ok(());
+        };
         let (name, first) = (quoted(name), quoted(first));
         Err(Violation::new("lost-write", format!("{place}, {name} does not exist, although it was {first} at first")))
     }
@@ -216,13 +248,13 @@ impl Ledger {
         let is_first = found.is_empty() || first.map_or(self.first.is_none() && written.is_none(), |old| old == found);
         // The last event after which a write may have given the key this value.
         let until = written.and_then(|written| if written.unknown > 0 { Some(u64::MAX) } else { written.confirmed });
-        let (name, value) = (quoted(name), quoted(found));
+        let (name, value) = (quoted(name), short(found));
         let Some(until) = until.or(is_first.then_some(0)) else {
             let why = if written.is_some() { "whose write was refused" } else { "which no client has written" };
             return Err(Violation::new(INVENTED, format!("{place}, {name} is {value}, {why}")));
         };
         let Some(lost) = latest.filter(|latest| latest.began > until) else { return Ok(()) };
-        let (rule, detail) = match (quoted(&lost.value), lost.value.is_empty(), found.is_empty()) {
+        let (rule, detail) = match (short(&lost.value), lost.value.is_empty(), found.is_empty()) {
             (_, true, _) => ("lost-removal", format!("is {value}, although its removal was confirmed")),
             (lost, _, true) => ("lost-write", format!("does not exist, although {lost} was confirmed")),
             (lost, ..) => ("lost-write", format!("is {value}, although the later value {lost} was confirmed")),
@@ -305,6 +337,15 @@ pub fn entries(contents: &Contents) -> Entries {
 
 fn parsed(json: &str) -> Value {
     json.parse().unwrap_or_default()
+}
+
+/// A value as messages show it: a long one has only its beginning.
+fn short(value: &str) -> String {
+    const SHOWN: usize = 60;
+    match value.char_indices().nth(SHOWN) {
+        Some((end, _)) => format!("{}… ({} bytes)", quoted(&value[..end]), value.len()),
+        None => quoted(value),
+    }
 }
 
 /// A text in quotes, with escapes for control characters.

@@ -15,6 +15,7 @@
 //! | [`description`] | the system file |
 //! | `files` | the files of the user that programs see |
 //! | `steps` | the steps of plans |
+//! | `knobs` | the settings of plans |
 //! | `facts` | the events that programs and clients cause |
 //! | `system` | the interface to the harness |
 //! | `swarm` | draws random plans |
@@ -38,6 +39,7 @@ mod client;
 pub mod description;
 mod facts;
 mod files;
+mod knobs;
 mod last_words;
 mod ledger;
 mod open;

@@ -14,6 +14,12 @@
 //! | `start` | first part of a run: starts the system |
 //! | `trial` | second part: each kind of operation succeeds once |
 //! | `faults` | third part: carries out steps, and ends faults that last |
+//! | `targets` | finds the machines that steps name |
+//! | `moments` | changes of files as events, and the survey of a system |
+//! | `damage` | damages a file of a stopped machine |
+//! | `operator` | begins the admin steps of the plan |
+//! | `procedures` | carries out the steps of a procedure |
+//! | `invariants` | asks the questions of the invariants |
 //! | `recovery` | last part: heals everything, reads every key, and writes again |
 //! | `proof` | decides whether a run has proved anything |
 //! | `costs` | counts the messages, the disk calls and the system calls |
@@ -23,15 +29,21 @@ mod clients;
 pub mod commands;
 mod contents;
 mod costs;
+mod damage;
 mod faults;
 mod halted;
+mod invariants;
 mod logs;
+mod moments;
 mod operations;
+mod operator;
+mod procedures;
 mod programs;
 mod proof;
 mod recovery;
 mod servers;
 mod start;
+mod targets;
 mod trial;
 mod workload;
 mod world;
@@ -48,14 +60,17 @@ use std::{
 use harness::{
     Outcome, Plan, RunOptions,
     isolated::{Answer, Request},
-    plan::Nanos,
+    plan::{Knobs, Nanos, Step, When},
     run::{Ended, Failure},
 };
 use machine::MachineError;
 use serde::{Deserialize, Serialize};
 
-pub use self::world::World;
-use crate::{bench, system::Installed};
+pub use self::{
+    moments::{Moment, Survey},
+    world::World,
+};
+use crate::{bench, check::PROCEDURES_END, knobs, steps::Action, system::Installed};
 
 /// The purpose of a run.
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -66,6 +81,8 @@ pub enum Purpose {
     Measure,
     /// To measure it on the real kernel.
     MeasureRealKernel,
+    /// To learn the moments at which faults can strike.
+    Survey,
 }
 
 /// Why a run ends early.
@@ -102,8 +119,31 @@ pub fn outside(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Durat
     if let Some(stop_at_ns) = options.stop_at_ns {
         std::thread::spawn(move || halted::name_processes(Nanos(stop_at_ns)));
     }
-    let answer = machine::ask(&Request::new(plan, options, (Purpose::Test, limit)), &[]);
-    answer.unwrap_or_else(Answer::<()>::of_broken_machine).write_files(&RunOptions { record: None, ..options.clone() })
+    let run = |plan: &Plan<Installed>, options: &RunOptions| {
+        let answer = machine::ask(&Request::new(plan, options, (Purpose::Test, limit)), &[]);
+        answer.unwrap_or_else(Answer::<()>::of_broken_machine).write_files(&RunOptions { record: None, ..options.clone() })
+    };
+    let outcome = run(plan, options);
+    // A command that also fails without the faults shows a mistake of the system file.
+    let control = (outcome.verdict.check == PROCEDURES_END).then(|| run(&without_faults(plan), &RunOptions::default()));
+    control.filter(|control| control.verdict.check == operator::ADMIN_WORKS).unwrap_or(outcome)
+}
+
+/// The plan with the first admin step of each table, all at the beginning.
+fn without_faults(plan: &Plan<Installed>) -> Plan<Installed> {
+    let mut steps: Vec<Step<Action>> = Vec::new();
+    for step in &plan.steps {
+        let Action::Admin { name, .. } = &step.action else { continue };
+        let step = Step { when: When::At(Nanos::ZERO), action: Action::Admin { name: name.clone(), node: None } };
+        steps.extend(Some(step).filter(|step| !steps.contains(step)));
+    }
+    Plan { steps, knobs: Knobs::default(), trigger: Vec::new(), ..plan.clone() }
+}
+
+/// Runs a plan up to the end of its faults, in an isolated process. A run that fails has fewer moments, or none.
+pub fn survey(plan: &Plan<Installed>) -> Survey {
+    machine::ask(&Request::new(plan, &RunOptions::default(), (Purpose::Survey, None::<Duration>)), &[])
+        .unwrap_or_default()
 }
 
 /// Runs a plan without judging it, in an isolated process. Returns the processor time in seconds.
@@ -116,6 +156,9 @@ pub fn control() -> ExitCode {
     machine::serve(|request: Request<(Purpose, Option<Duration>)>| {
         request.answer(|plan| match request.purpose {
             (Purpose::Test, limit) => run(plan, &request.options, limit).unwrap_or_else(|outcome| (*outcome).into()),
+            (Purpose::Survey, _) => {
+                machine::answer(&serde_json::to_string(&look(plan)).expect("a survey is plain data"))
+            }
             (purpose, _) => {
                 machine::answer(&serde_json::to_string(&bench::seconds(plan, purpose)).expect("a number is plain data"))
             }
@@ -128,6 +171,7 @@ fn run(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Duration>) ->
     let unwritten = |error: &dyn fmt::Display| Box::new(Outcome::harness("files", error.to_string()));
     let create = |path: &Path| File::create(path).map_err(|error| format!("cannot write {}: {error}", path.display()));
     let trace = options.record.as_deref().map(create).transpose().map_err(|error| unwritten(&error))?;
+    let plan = &shortened(plan);
     let mut world = World::new(plan, options)?;
     trace.into_iter().for_each(|file| world.cluster.transcribe(file));
     world.cluster.limits.deadline = limit.and_then(|limit| Instant::now().checked_add(limit));
@@ -142,16 +186,39 @@ fn run(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Duration>) ->
     Ok(Answer::new(plan, Ended { steps, trace_hash, simulated_ns, failure }, recorded, String::new(), || world.state()))
 }
 
+/// The plan with the time of its knob in the place of that of the system file.
+fn shortened(plan: &Plan<Installed>) -> Plan<Installed> {
+    let mut plan = plan.clone();
+    plan.setup.limits.time = plan.setup.limits.time.min(plan.knobs.get(knobs::TIME));
+    plan
+}
+
+fn look(plan: &Plan<Installed>) -> Survey {
+    let plan = &shortened(plan);
+    let Ok(mut world) = World::new(plan, &RunOptions::default()) else { return Survey::default() };
+    world.surveyor = Some(<_>::default());
+    // The runs of the plans report what went wrong.
+    let _ = world.work_once().and_then(|()| world.pause(Nanos::secs(1)));
+    world.surveyor.take().unwrap_or_default().into()
+}
+
 impl World<'_> {
     /// The whole run.
     pub fn play(&mut self) -> Result<(), Stop> {
+        self.work_once()?;
+        self.recover()
+    }
+
+    /// The run up to the end of its faults and its procedures.
+    fn work_once(&mut self) -> Result<(), Stop> {
         self.start_all()?;
         self.try_clients()?;
+        self.try_roles()?;
+        self.ask_at_rest()?;
         self.begin()?;
         let before = self.costs();
-        let until_ns = self.after(self.system.limits.time);
-        self.go_on(until_ns, &|_| false)?;
+        self.work()?;
         self.report_costs(before);
-        self.recover()
+        Ok(())
     }
 }

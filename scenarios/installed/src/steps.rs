@@ -1,6 +1,6 @@
 //! The steps of plans. They suit every system.
 
-use harness::plan::{Action as _, Endpoint, Nanos, Node, Ratio, Sides, SignedNanos, Size};
+use harness::plan::{Action as _, Endpoint, Nanos, Ratio, Sides, SignedNanos, Size};
 use machine::disk::DiskModel;
 
 harness::closed_list! {
@@ -15,39 +15,58 @@ harness::closed_list! {
     }
 }
 
+harness::closed_list! {
+    /// A kind of damage to a file.
+    Damage, "kind of damage", "bit|zeros|garbage" {
+        /// One bit flips.
+        Bit = "bit",
+        /// A block of 4 KiB becomes zeros.
+        Zeros = "zeros",
+        /// A block gets other bytes.
+        Garbage = "garbage",
+    }
+}
+
+// The system file knows these names, so `check_steps` of the description refuses wrong ones.
+harness::checked_names! {
+    /// A machine, a role, or `same`: the machine of the awaited fact, or that of the earlier step.
+    Target, "node, role or same", |spot| spot.text("the name of a node")?,
+        |draw| draw.stream.pick(draw.nodes).cloned().unwrap_or_default();
+}
+
 harness::actions! {
     /// All processes of a machine are killed, and start again later.
     Kill "kill", r#"{ at = "1s", do = "kill", node = "server", down = "2s" }"# {
         /// The machine.
-        node "node": Node,
+        node "node": Target,
         /// How long it stays down.
         down "down": Nanos = Nanos::millis(500),
     }
     /// A program is asked to stop, and starts again when it has stopped.
     Restart "restart", r#"{ at = "1s", do = "restart", node = "server" }"# {
         /// The machine.
-        node "node": Node,
+        node "node": Target,
         /// How long it stays down.
         down "down": Nanos = Nanos::millis(500),
     }
     /// A program is asked to stop, and the other release starts on the same data.
     Upgrade "upgrade", r#"{ at = "1s", do = "upgrade", node = "server" }"# {
         /// The machine.
-        node "node": Node,
+        node "node": Target,
         /// Whether the first release returns.
         back "back": bool = false,
     }
     /// A machine makes no progress for a while. Its clocks go on.
     Pause "pause", r#"{ at = "1s", do = "pause", node = "server", for = "3s" }"# {
         /// The machine.
-        node "node": Node,
+        node "node": Target,
         /// How long.
         lasting "for": Nanos = Nanos::secs(1),
     }
     /// A machine loses power, and starts again later.
     PowerLoss "power-loss", r#"{ at = "1s", do = "power-loss", node = "server" }"# {
         /// The machine.
-        node "node": Node,
+        node "node": Target,
         /// How long it stays down.
         down "down": Nanos = Nanos::secs(1),
         /// The rules for what survives. By default those of the system file.
@@ -101,7 +120,7 @@ harness::actions! {
     /// The wall clock of a machine jumps.
     Clock "clock", r#"{ at = "1s", do = "clock", node = "server", by = "-2s" }"# {
         /// The machine.
-        node "node": Node,
+        node "node": Target,
         /// The jump.
         by "by": SignedNanos = SignedNanos(0),
         /// How much faster its clocks run from now on, in parts per million.
@@ -110,7 +129,7 @@ harness::actions! {
     /// Some calls for the disk of a machine fail or take long.
     DiskFault "disk-fault", r#"{ at = "1s", do = "disk-fault", node = "server", kind = "sync-eio" }"# {
         /// The machine.
-        node "node": Node,
+        node "node": Target,
         /// The kind of fault.
         kind "kind": DiskFault,
         /// The calls that it does not affect at first.
@@ -121,9 +140,72 @@ harness::actions! {
     /// The disk of a machine is full.
     DiskFull "disk-full", r#"{ at = "1s", do = "disk-full", node = "server", for = "5s" }"# {
         /// The machine.
-        node "node": Node,
+        node "node": Target,
         /// How long.
         lasting "for": Nanos = Nanos::secs(5),
+    }
+    /// A machine is cut off from the other machines. Clients still reach it.
+    Isolate "isolate", r#"{ at = "1s", do = "isolate", node = "leader", for = "5s" }"# {
+        /// The machine.
+        node "node": Target,
+        /// How long.
+        lasting "for": Nanos = Nanos::secs(5),
+    }
+    /// The disk of a machine stands still: syncs end only after this time. Other calls go on.
+    Stall "stall", r#"{ at = "1s", do = "stall", node = "server", for = "8s" }"# {
+        /// The machine.
+        node "node": Target,
+        /// How long.
+        lasting "for": Nanos = Nanos::secs(5),
+    }
+    /// The thread that has caused the awaited change of a file or line of a log stays in its call. Others go on.
+    Hold "hold", r#"{ on = { fact = "file-renamed", to = "*.snap" }, within = "9s", do = "hold", for = "1s" }"# {
+        /// How long.
+        lasting "for": Nanos = Nanos::secs(1),
+    }
+    /// A machine is killed, one of its files is damaged, and it starts again. It may then refuse to work.
+    Damage "damage", r#"{ at = "1s", do = "damage", node = "server", path = "data/*.log", place = "50%" }"# {
+        /// The machine.
+        node "node": Target,
+        /// The files. `*` stands for any text in a name.
+        path "path": String,
+        /// The place, in all these files together, without the zeros at their ends.
+        place "place": Ratio = Ratio::percent(50),
+        /// The kind of damage.
+        kind "kind": Damage = Damage::Bit,
+    }
+    /// The operator begins a command or a procedure of the system file, once no procedure runs.
+    Admin "admin", r#"{ at = "1s", do = "admin", name = "compact" }"# {
+        /// The name of its table.
+        name "name": String,
+        /// The machine that it works on. By default the first one that the table allows.
+        node "node": Option<Target> = None,
+    }
+    /// Nothing happens. Later steps can count their time from this one.
+    Mark "mark", r#"{ on = { fact = "log", line = "*snapshot*" }, within = "9s", do = "mark" }"# {}
+}
+
+impl Action {
+    /// The machine that the step names, if it is about one.
+    pub fn target(&self) -> Option<&Target> {
+        use Action::*;
+        match self {
+            Kill { node, .. }
+            | Restart { node, .. }
+            | Upgrade { node, .. }
+            | Pause { node, .. }
+            | PowerLoss { node, .. }
+            | Clock { node, .. }
+            | DiskFault { node, .. }
+            | DiskFull { node, .. }
+            | Isolate { node, .. }
+            | Stall { node, .. }
+            | Damage { node, .. } => Some(node),
+            Admin { node, .. } => node.as_ref(),
+            Partition { .. } | Cut { .. } | SlowLink { .. } | Reset { .. } | Forget { .. } | Hold { .. } | Mark {} => {
+                None
+            }
+        }
     }
 }
 

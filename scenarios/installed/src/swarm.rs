@@ -1,14 +1,29 @@
-//! Random plans for a system of installed programs.
+//! The scenarios of a system file, and their random plans.
+//!
+//! Each admin table has a scenario that aims faults into it, and so has an upgrade. The scenario `faults` mixes these
+//! with all other situations.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `situations` | groups of steps after which systems often fail |
+//! | `aims` | faults that strike at the moments that a survey has found |
+//! | `single` | single steps |
+
+mod aims;
+mod single;
+mod situations;
 
 use harness::{
     GenerateOptions, Plan, Scenario, Seed, Stream,
-    plan::{Endpoint, Nanos, Node, Ratio, Sides, SignedNanos, Size, Step, When},
+    plan::{Nanos, Ratio, Size},
     system::Setup as _,
 };
 
+use self::{aims::Surveys, situations::Draw};
 use crate::{
-    description::Description,
-    steps::{Action, DiskFault, kinds},
+    description::{Description, operator::UPGRADE},
+    knobs,
+    steps::kinds,
     system::Installed,
 };
 
@@ -17,165 +32,138 @@ pub const FAULTS: Scenario<Installed> = Scenario {
     name: "faults",
     doc: "Random faults, then time to recover, and questions to every machine.",
     histories: &[],
-    generate: |seed, options| generate(&Description::parse(IDLE, ".").expect("the text is valid"), seed, options),
+    generate: |seed, options| {
+        let system = Description::parse(IDLE, ".").expect("the text is valid");
+        Planner { surveys: Surveys::none(), system }.plan("faults", seed, options)
+    },
 };
 
 /// The system of a program that asks for a plan without a system file. No command does.
 const IDLE: &str = "node.server.command = 'sleep infinity'";
 
-/// The kinds of steps that random plans have.
-pub fn drawn(system: &Description) -> Vec<&'static str> {
-    if system.settings().has_faults { suitable(system) } else { Vec::new() }
+/// The scenarios of a system, without that of random plans.
+pub fn scenarios(system: &Description) -> Vec<String> {
+    let admins = system.settings().operator.admins.clone();
+    let upgrade = system.nodes.iter().any(|node| node.upgrade.is_some()).then(|| UPGRADE.to_owned());
+    admins.into_iter().filter(|admin| admin.is_drawn).map(|admin| admin.name).chain(upgrade).collect()
 }
 
-/// The kinds of steps that a system can take, of those that its file names.
+/// The kinds of steps that a large campaign must reach. A system may have no moment for `hold` and `mark`.
+pub fn drawn(system: &Description) -> Vec<&'static str> {
+    let settings = system.settings();
+    let faults = suitable(system).into_iter().filter(|kind| settings.has_faults && *kind != "hold");
+    faults.chain(settings.operator.admins.iter().any(|admin| admin.is_drawn).then_some("admin")).collect()
+}
+
+/// The knobs that no plan of a system has.
+pub fn knobs_left_out(system: &Description) -> Vec<&'static str> {
+    let settings = system.settings();
+    let is_left_out =
+        |name: &&str| !settings.has_faults || *name == knobs::VALUE_SIZE.name() && settings.value_size.0 == 0;
+    knobs::TABLE.iter().map(|knob| knob.name).filter(is_left_out).collect()
+}
+
+/// The kinds of faults that a system can take, of those that its file names.
 pub fn suitable(system: &Description) -> Vec<&'static str> {
     // Few programs promise to survive these.
     const ON_DEMAND: [&str; 2] = ["disk-fault", "disk-full"];
     const OF_LINKS: [&str; 5] = ["partition", "cut", "slow-link", "reset", "forget"];
-    let is_alone = system.endpoints().len() < 2;
+    let (is_alone, settings) = (system.endpoints().len() < 2, system.settings());
+    let is_asked = |kind: &str| system.limits.faults.iter().any(|asked| asked == kind);
     let suits = |kind: &&str| match *kind {
+        "admin" | "mark" => false,
         kind if is_alone && OF_LINKS.contains(&kind) => false,
         "upgrade" if system.nodes.iter().all(|node| node.upgrade.is_none()) => false,
+        "upgrade" if settings.paths.upgrade.is_some() => true,
+        "isolate" if system.nodes.len() < 2 => false,
+        "isolate" if is_asked("partition") => true,
+        "damage" => settings.holders().len() > 2 && settings.nodes.iter().any(|node| !node.damage.is_empty()),
         kind if system.limits.faults.is_empty() => !ON_DEMAND.contains(&kind),
-        kind => system.limits.faults.iter().any(|asked| asked == kind),
+        kind => is_asked(kind),
     };
     kinds().into_iter().filter(suits).collect()
 }
 
-/// The most steps of a random plan.
-const STEPS_MAX: u64 = 8;
-
-/// The plan of a seed.
-pub fn generate(system: &Description, seed: u64, options: &GenerateOptions) -> Plan<Installed> {
-    let mut plan = Plan::new(FAULTS.name, seed, system.clone());
-    plan.defects.clone_from(&options.defects);
-    let stream = &mut Seed::new(seed).split("faults").stream();
-    // Plans with few kinds of steps reach states that plans with all kinds miss.
-    let (forgets, all): (Vec<&str>, Vec<&str>) = drawn(system).into_iter().partition(|kind| *kind == "forget");
-    let mut kinds = all.clone();
-    kinds.retain(|_| stream.ratio(1, 2));
-    if kinds.is_empty() {
-        kinds.clone_from(&all);
-    }
-    let draw = Draw { nodes: system.nodes(), endpoints: system.endpoints(), system };
-    for _ in 0..stream.range(1..=STEPS_MAX) {
-        let Some(kind) = stream.pick(&kinds) else { break };
-        let at = Nanos::millis(stream.below(system.limits.time.0 / 1_000_000));
-        plan.steps.push(Step { when: When::At(at), action: draw.action(kind, stream) });
-    }
-    let can_lose_power = all.contains(&"power-loss");
-    // A system without open connections has nothing to reset, and the run would prove nothing.
-    if plan.steps.iter().all(|step| matches!(step.action, Action::Reset { .. })) {
-        let others: Vec<&str> = all.into_iter().filter(|kind| *kind != "reset").collect();
-        if let Some(kind) = stream.pick(&others) {
-            plan.steps[0].action = draw.action(kind, stream);
-        }
-    }
-    // Replicas hide what a single machine has lost, so only this shows writes that no disk has kept.
-    if can_lose_power && plan.steps.iter().all(|step| !matches!(step.action, Action::PowerLoss { .. })) {
-        let at = Nanos::millis(stream.below(system.limits.time.0 / 1_000_000));
-        let outage = system.nodes().into_iter().map(|name| Action::PowerLoss {
-            node: Node::new(name),
-            down: Nanos::secs(1),
-            disk: None,
-        });
-        plan.steps.extend(outage.map(|action| Step { when: When::At(at), action }));
-    }
-    // Own random numbers leave the other steps of a seed as they are.
-    let stream = &mut Seed::new(seed).split("forget").stream();
-    if let Some(kind) = forgets.first().filter(|_| stream.ratio(1, 3) || plan.steps.is_empty()) {
-        let at = Nanos::millis(stream.below(system.limits.time.0 / 1_000_000));
-        plan.steps.push(Step { when: When::At(at), action: draw.action(kind, stream) });
-    }
-    plan.steps.sort_by_key(|step| match step.when {
-        When::At(at) => at,
-        _ => Nanos::ZERO,
-    });
-    plan
+/// Makes the plans of one system file.
+pub struct Planner {
+    system: Description,
+    surveys: Surveys,
 }
 
-struct Draw<'a> {
-    nodes: Vec<String>,
-    endpoints: Vec<String>,
-    system: &'a Description,
+impl Planner {
+    pub fn new(system: &Description) -> Self {
+        Self { system: system.clone(), surveys: Surveys::of(system) }
+    }
+
+    /// The plan of a scenario and a seed.
+    pub fn plan(&self, scenario: &str, seed: u64, options: &GenerateOptions) -> Plan<Installed> {
+        let root = Seed::new(seed).split(scenario);
+        let admins = self.system.settings().operator.admins.clone();
+        let admin = admins.iter().position(|admin| admin.name == scenario);
+        let system = self.choose(root, admin.map_or(1, |admin| admins[admin].machines));
+        let mut plan = Plan::new(scenario, seed, system.clone());
+        plan.defects.clone_from(&options.defects);
+        if system.settings().has_faults {
+            draw_knobs(&mut plan, &mut root.split("knobs").stream());
+        }
+        let time = system.limits.time.min(plan.knobs.get(knobs::TIME));
+        let mut draw = Draw::new(&system, time, &self.surveys, root.stream());
+        match admin {
+            Some(admin) => {
+                draw.around_admin(admin);
+                plan.trigger.push("admin-ended".to_owned());
+            }
+            None if scenario == UPGRADE => plan.trigger.push(draw.around_upgrade().to_owned()),
+            None => draw.mixed(),
+        }
+        plan.steps = draw.finish();
+        plan
+    }
+
+    /// Draws the choices of the system file, with at least so many machines if it allows that.
+    fn choose(&self, seed: Seed, machines: u64) -> Description {
+        const ATTEMPTS: u64 = 16;
+        let attempt = |number: u64| {
+            let stream = &mut seed.split("choices").split(number).stream();
+            self.system.chosen(|choice| stream.below(choice.values.len() as u64) as usize)
+        };
+        let mut all = (0..ATTEMPTS).map(attempt);
+        all.find(|system| system.settings().members().count() as u64 >= machines).unwrap_or_else(|| attempt(0))
+    }
 }
 
-impl Draw<'_> {
-    fn action(&self, kind: &str, stream: &mut Stream) -> Action {
-        let node = Node::new(stream.pick(&self.nodes).expect("a system has a node"));
-        let lasting = Nanos::millis(100 << stream.below(8));
-        match kind {
-            "kill" => Action::Kill { node, down: lasting },
-            "restart" => Action::Restart { node, down: lasting },
-            "upgrade" => {
-                let can: Vec<&str> =
-                    self.system.nodes.iter().filter(|node| node.upgrade.is_some()).map(|node| &node.name[..]).collect();
-                Action::Upgrade {
-                    node: Node::new(*stream.pick(&can).expect("the kind suits")),
-                    back: stream.ratio(1, 3),
-                }
-            }
-            "pause" => Action::Pause { node, lasting },
-            "power-loss" => Action::PowerLoss { node, down: lasting, disk: None },
-            "partition" => Action::Partition { sides: self.sides(stream), lasting },
-            "cut" => {
-                let [from, to] = self.pair(stream);
-                Action::Cut { from, to, lasting }
-            }
-            "slow-link" => {
-                let [from, to] = self.pair(stream);
-                let delay = Nanos::millis(1 << stream.below(10));
-                let loss = if stream.ratio(1, 2) { Ratio::percent(stream.range(1..=30) as u32) } else { Ratio::ZERO };
-                let rate = stream.ratio(1, 4).then(|| Size::kib(1 << stream.range(3..=10)));
-                Action::SlowLink { from, to, delay, loss, rate, lasting }
-            }
-            "reset" => {
-                let [from, to] = self.pair(stream);
-                Action::Reset { from, to }
-            }
-            "forget" => {
-                let [from, to] = self.pair(stream);
-                Action::Forget { from, to }
-            }
-            "clock" => {
-                let bits = stream.range(10..=35);
-                let by = stream.range(0..=1 << bits) as i64;
-                let drift = if stream.ratio(1, 2) { stream.range(0..=400) as i64 - 200 } else { 0 };
-                Action::Clock { node, by: SignedNanos(if stream.ratio(1, 2) { by } else { -by }), drift }
-            }
-            "disk-fault" => {
-                let kind = *stream.pick(DiskFault::ALL).expect("the list is not empty");
-                Action::DiskFault { node, kind, skip: stream.below(60), count: stream.range(1..=3) }
-            }
-            "disk-full" => Action::DiskFull { node, lasting },
-            other => unreachable!("the table has no kind of step {other}"),
-        }
-    }
+/// The shortest time of a run that is shorter than its system file allows.
+const TIME_MIN: Nanos = Nanos::secs(8);
 
-    /// Two different machines.
-    fn pair(&self, stream: &mut Stream) -> [Endpoint; 2] {
-        let first = stream.below(self.endpoints.len() as u64) as usize;
-        let others = self.endpoints.len().max(2) as u64 - 1;
-        let second = (first + 1 + stream.below(others) as usize) % self.endpoints.len();
-        [first, second].map(|position| Endpoint::new(&self.endpoints[position]))
+fn draw_knobs(plan: &mut Plan<Installed>, stream: &mut Stream) {
+    let (time, value_size) = (plan.setup.limits.time, plan.setup.settings().value_size);
+    // Short runs have more faults for their cost, and long ones reach the timers of programs.
+    let shorter = Nanos::millis((time.0 / stream.range(1..=3)).max(TIME_MIN.0) / 1_000_000);
+    plan.knobs.set(knobs::TIME, shorter.min(time));
+    let (least, most) = if stream.ratio(1, 4) { (20_000, 300_000) } else { (100, 20_000) };
+    plan.knobs.set(knobs::SYNC_TIME, spread(stream, Nanos(least * 1000), Nanos(most * 1000)));
+    // Otherwise, one bug of the first start would hide all others.
+    if stream.ratio(7, 8) {
+        plan.knobs.set(knobs::SETTLED, true);
     }
+    // A pause must stay short enough for several bursts in a run.
+    let burst_max = (shorter.min(time).0 / plan.setup.client.every.0.max(1) / 6).max(1);
+    if let Some(burst) = stream.pick(&[None, None, Some(2), Some(32)]).copied().flatten() {
+        plan.knobs.set(knobs::BURST, burst_max.min(burst));
+    }
+    if stream.ratio(1, 3) {
+        plan.knobs.set(knobs::REMOVALS, Ratio::percent(40));
+    }
+    if value_size.0 > 0 && stream.ratio(1, 2) {
+        plan.knobs.set(knobs::VALUE_SIZE, Size(value_size.0 >> (2 * stream.below(3))));
+    }
+}
 
-    /// Two sides, each with a machine.
-    fn sides(&self, stream: &mut Stream) -> Sides {
-        let mut sides = vec![Vec::new(), Vec::new()];
-        let [first, second] = self.pair(stream);
-        for name in &self.endpoints {
-            let end = Endpoint::new(name);
-            let side = if end == first {
-                0
-            } else if end == second {
-                1
-            } else {
-                stream.below(2) as usize
-            };
-            sides[side].push(end);
-        }
-        Sides(sides)
-    }
+/// A time between two others, with two digits. Each time is about as likely as its half.
+fn spread(stream: &mut Stream, least: Nanos, most: Nanos) -> Nanos {
+    let (least, most) = (least.0.clamp(1, most.0.max(1)), most.0.max(1));
+    let low = least << stream.below(u64::from((most / least).ilog2()).max(1));
+    let time = stream.range(low..=most.min(low.saturating_mul(3)));
+    let unit = 10_u64.pow(time.ilog10().saturating_sub(1));
+    Nanos(time / unit * unit)
 }

@@ -11,9 +11,10 @@ use harness::{
     check::CheckSpec,
     cli::input::Refused,
     event::{Event, Value},
-    plan::FactSpec,
+    plan::{FactSpec, KnobSpec},
     registry::{Entry, List},
     run::{Coverage, LeftOut, Target},
+    system::Planner,
 };
 use machine::disk::DiskModel;
 
@@ -21,6 +22,7 @@ use crate::{
     check,
     description::{Description, KEYS},
     facts::{Fact, Operation},
+    knobs,
     ledger::Ledger,
     run,
     steps::{Action, kinds},
@@ -126,7 +128,16 @@ impl System for Installed {
     }
 
     fn generate_for(system: &Description, _: &Scenario<Self>, seed: u64, options: &GenerateOptions) -> Plan<Self> {
-        swarm::generate(system, seed, options)
+        swarm::Planner::new(system).plan(FAULTS.name, seed, options)
+    }
+
+    fn planner(system: &Description) -> Option<Planner<Self>> {
+        let planner = swarm::Planner::new(system);
+        Some(Box::new(move |scenario, seed, options| planner.plan(scenario, seed, options)))
+    }
+
+    fn knobs() -> &'static [KnobSpec] {
+        knobs::TABLE
     }
 
     fn left_out() -> Vec<LeftOut> {
@@ -134,19 +145,38 @@ impl System for Installed {
     }
 
     fn left_out_for(system: &Description) -> Vec<LeftOut> {
-        left_out(&drawn(system))
+        let reason = "the system file does not ask for it";
+        let knobs =
+            swarm::knobs_left_out(system).into_iter().map(|name| LeftOut { target: Target::Knob, name, reason });
+        left_out(&drawn(system)).into_iter().chain(knobs).collect()
     }
 
     fn timeline_facts() -> &'static [&'static str] {
-        &["silent", "ended", "alarm", "power-lost", "judged", "not-stopped"]
+        &[
+            "silent",
+            "ended",
+            "alarm",
+            "power-lost",
+            "judged",
+            "not-stopped",
+            "admin-step",
+            "admin-ended",
+            "may-lose",
+            "damaged",
+            "lost",
+        ]
     }
 }
 
 /// The keys of the system file.
 fn keys() -> Vec<Entry> {
     let entry = |&(table, key, default, meaning): &(&str, &str, &str, &str)| {
-        let header = if table == "node" { "node.NAME" } else { table };
-        let entry = Entry::new(format!("{table}.{key}"), meaning, format!("{header}.{key} = …"));
+        let line = match table {
+            "node" | "admin" | "invariant" => format!("{table}.NAME.{key} = …"),
+            "do" => format!("admin.NAME.steps = [{{ do = \"{key}\" }}]"),
+            _ => format!("{table}.{key} = …"),
+        };
+        let entry = Entry::new(format!("{table}.{key}"), meaning, line);
         if default.is_empty() { entry } else { entry.with("default", default) }
     };
     KEYS.iter().map(entry).collect()

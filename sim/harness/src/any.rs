@@ -16,7 +16,7 @@ mod typed;
 use std::{marker::PhantomData, time::Duration};
 
 use self::typed::Typed;
-pub(crate) use self::{plan::AnyPlan, systems::Systems};
+pub(crate) use self::{plan::AnyPlan, systems::Systems, typed::AnyPlanner};
 use crate::{
     plan::{Action as _, Kind, KnobSpec, Vocabulary, vocabulary},
     scenario::{self, History},

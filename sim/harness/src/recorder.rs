@@ -295,6 +295,11 @@ impl<S: System> EventRecorder<S> {
         self.inner.lock().waiting.iter().any(|step| step.is_waiting(now_ns))
     }
 
+    /// Whether a step still waits for a fact with this name.
+    pub fn is_waiting_for(&self, fact: &str, now_ns: u64) -> bool {
+        self.inner.lock().waiting.iter().any(|step| step.is_waiting(now_ns) && step.fact() == fact)
+    }
+
     /// Whether a checker has reported a violation.
     pub fn has_violation(&self) -> bool {
         self.inner.lock().violation.is_some()

@@ -235,6 +235,13 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
         name.into()
     }
 
+    /// Makes the plans of a system file, in place of [`System::generate_for`]. One command has one planner, so it
+    /// can keep what it learns about the system. A plan must not depend on the plans before it.
+    fn planner(setup: &Self::Setup) -> Option<Planner<Self>> {
+        let _ = setup;
+        None
+    }
+
     /// Explains the failure of a plan, with further runs if that helps. Reports show these lines.
     fn explain(plan: &Plan<Self>) -> Vec<String> {
         losses::explain(plan)
@@ -269,6 +276,9 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
     fn leak_entropy() {}
 }
 
+/// Makes the plan of a scenario and a seed. The scenario is that of random plans, or one of [`Setup::scenarios`].
+pub type Planner<S> = Box<dyn Fn(&str, u64, &GenerateOptions) -> Plan<S> + Send + Sync>;
+
 /// The sections of a plan that only one system has.
 pub trait Setup: Clone + fmt::Debug + PartialEq + Eq + Send + Sync + 'static {
     /// The keys of these sections, in the order of printing.
@@ -292,6 +302,30 @@ pub trait Setup: Clone + fmt::Debug + PartialEq + Eq + Send + Sync + 'static {
     /// any text. Commands report them as known, and do not fail because of them.
     fn known_failures(&self) -> Vec<String> {
         Vec::new()
+    }
+
+    /// The scenarios that only this setup has. [`System::planner`] makes their plans.
+    fn scenarios(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Refuses steps with names that this setup does not have, other than those of processes.
+    fn check_steps(&self, steps: &[Fields<'_, '_>]) -> Result<(), PlanError> {
+        let _ = steps;
+        Ok(())
+    }
+
+    /// The setup with the programs of the folders that `--path` and `--upgrade-path` name.
+    fn with_paths(&self, path: Option<&Path>, upgrade: Option<&Path>) -> Result<Self, String> {
+        let _ = (path, upgrade);
+        Err("this system has no installed programs".to_owned())
+    }
+
+    /// The setup with the values that have been drawn for `other`, wherever both leave a choice.
+    #[must_use]
+    fn with_choices_of(&self, other: &Self) -> Self {
+        let _ = other;
+        self.clone()
     }
 
     /// Simpler setups, each with the change in words. No change may undo another, or shrinking

@@ -5,6 +5,7 @@
 //! runs, so it can look at everything and change everything.
 
 mod limits;
+mod pace;
 mod witness;
 
 use std::{
@@ -18,7 +19,7 @@ use std::{
 
 use seeds::Seed;
 
-pub use self::limits::Limits;
+pub use self::{limits::Limits, pace::{FileChange, Watched}};
 pub(crate) use self::limits::reached;
 use super::{
     BootOptions, DISK, Machine, MachineError, Program, Tried, attributes, boot, isolate,
@@ -67,6 +68,7 @@ struct Host {
     kept_bytes: u64,
     /// The last time at which a fault of the disk let a call fail.
     disk_error_ns: Option<u64>,
+    names: pace::Names,
 }
 
 /// A program of a host.
@@ -128,6 +130,8 @@ pub struct Cluster {
     here_in_tmp: Option<PathBuf>,
     real_etc: RealEtc,
     deaths: Vec<Death>,
+    watches_files: bool,
+    file_changes: Vec<(HostId, FileChange)>,
     seed: Seed,
     hosts: Vec<Host>,
     /// All programs that were ever started.
@@ -169,6 +173,8 @@ impl Cluster {
             here_in_tmp: here_in_tmp.filter(|path| path.file_name().is_some()),
             real_etc: machine.real_etc,
             deaths: Vec::new(),
+            watches_files: false,
+            file_changes: Vec::new(),
             seed: Seed::new(options.seed),
             hosts: Vec::new(),
             programs: Vec::new(),
@@ -182,7 +188,15 @@ impl Cluster {
     pub fn host(&mut self, name: &str) -> Result<HostId, MachineError> {
         let id = self.hosts.len() as HostId;
         let (name, disk, operations) = (name.to_owned(), Disk::new(0), Vec::new());
-        self.hosts.push(Host { name, disk, operations, boots: 0, kept_bytes: 0, disk_error_ns: None });
+        self.hosts.push(Host {
+            name,
+            disk,
+            operations,
+            boots: 0,
+            kept_bytes: 0,
+            disk_error_ns: None,
+            names: <_>::default(),
+        });
         self.lay_out(id, Disk::new(0))?;
         self.wire.hosts = id + 1;
         let line = |(id, host): (u32, &Host)| format!("{} {}\n", Ipv4Addr::from(ip_of(id)), host.name);
@@ -221,7 +235,7 @@ impl Cluster {
             self.memory.users().give(user::file(inode, true), [user; 2]);
         }
         let host = &mut self.hosts[id as usize];
-        (host.disk, host.operations, host.kept_bytes) = (disk, Vec::new(), 0);
+        (host.names, host.disk, host.operations, host.kept_bytes) = (pace::Names::of(&disk), disk, Vec::new(), 0);
         Ok(())
     }
 
@@ -316,7 +330,8 @@ impl Cluster {
             self.check_limits()?;
             let wire_ns = self.wire.work(&mut self.memory).tried("carry bytes")?;
             let schedule = &mut self.memory.kernel().schedule;
-            if schedule.now_ns >= until_ns || !self.events.is_empty() || !self.deaths.is_empty() {
+            let has_news = !(self.events.is_empty() && self.deaths.is_empty() && self.file_changes.is_empty());
+            if schedule.now_ns >= until_ns || has_news {
                 return Ok(());
             }
             schedule.harness_ns = wire_ns.min(until_ns);
@@ -391,6 +406,10 @@ impl Cluster {
                     }
                 }
                 operation => {
+                    let names = &mut self.hosts[host as usize].names;
+                    let change = self.watches_files.then(|| names.change(&operation)).flatten();
+                    self.file_changes.extend(change.map(|change| (host, change)));
+                    names.follow(&operation);
                     let (costs, host) =
                         (&mut self.memory.kernel().costs[host as usize], &mut self.hosts[host as usize]);
                     let before = costs.written_bytes;

@@ -178,6 +178,7 @@ pub fn answer(task: &mut Task) -> usize {
         witness::transcribe(task, result);
     }
     spins::notice_call(task, result);
+    record::report(task);
     if task.schedule().preempts() {
         turn::pass(task);
     }

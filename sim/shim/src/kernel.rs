@@ -41,6 +41,7 @@ pub mod futex;
 pub mod nameless;
 pub mod net;
 pub mod outside;
+pub mod pace;
 pub mod process;
 pub mod processor;
 mod queues;
@@ -264,6 +265,8 @@ pub struct Kernel {
     pub has_write_errors: bool,
     /// Whether a program has opened a file with `O_DIRECT`.
     pub has_direct_files: bool,
+    /// The time that disks take, and the calls that the harness watches.
+    pub pace: pace::Pace,
 }
 
 impl Kernel {
@@ -283,6 +286,7 @@ impl Kernel {
             costs: [Costs::NONE; HOSTS],
             has_write_errors: false,
             has_direct_files: false,
+            pace: pace::Pace::NONE,
         };
         kernel.configure(settings, pid);
         kernel

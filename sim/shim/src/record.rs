@@ -36,6 +36,7 @@ pub fn push_from(task: &mut Task, kind: Kind, words: [u64; 3], parts: &[Bytes]) 
 /// Writes the head of an entry. Returns the place of its payload.
 fn reserve<'a>(task: &'a mut Task, kind: Kind, [a, b, c]: [u64; 3], bytes: usize) -> &'a mut [u8] {
     let (thread, now_ns) = (task.schedule().holder | task.schedule().process() << 16, task.now_ns());
+    task.kernel.notice_entry(kind);
     let Some(at) = task.kernel.reserve(bytes) else { turn::full(task, Table::Record) };
     let (head, payload) = task.record[at..].split_at_mut(size_of::<Head>());
     // SAFETY: the slice has the size of a head.
@@ -84,9 +85,28 @@ pub fn resize(task: &mut Task, inode: u64, length: u64) {
     file(task, inode).size = length;
 }
 
-/// A fault may affect a call on a file of the simulated disk.
+/// Waits as long as a sync takes.
+pub fn wait_for_sync(task: &mut Task) {
+    let until_ns = task.kernel.sync_end_ns();
+    waits::for_disk(task, until_ns);
+}
+
+/// Gives the harness the turn if it watches the call that has just ended. It may keep the thread in this call.
+pub fn report(task: &mut Task) {
+    if core::mem::take(&mut task.kernel.pace.has_news) {
+        let (thread, now_ns) = (task.thread().tid, task.now_ns());
+        (task.kernel.pace.reporter, task.kernel.schedule.harness_ns) = (thread, now_ns);
+        turn::pass(task);
+        waits::for_disk(task, task.kernel.pace.held_until_ns(thread));
+    }
+}
+
+/// A fault may affect a call on a file of the simulated disk. A sync takes its time before it has an effect.
 pub fn meet_faults(task: &mut Task, inode: u64, call: Affected) -> Result<()> {
     const STALL_NS: u64 = 200_000_000;
+    if call == Affected::Sync {
+        wait_for_sync(task);
+    }
     let Some(effect) = task.kernel.disk_fault(call) else { return Ok(()) };
     push(task, Kind::Fault, [inode, effect as u64, 0], &[]);
     match effect {

@@ -1,6 +1,6 @@
 //! All operations have one order that explains their results.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use harness::{
     Event,
@@ -36,6 +36,8 @@ pub struct Order {
     ledger: Ledger,
     /// The names of the machines and clients.
     nodes: Vec<String>,
+    /// The keys that a write from before the last loss of data may still remove. `None` without such a loss.
+    lost: Option<BTreeSet<String>>,
     reached: u64,
 }
 
@@ -55,6 +57,10 @@ impl Check<Installed> for Order {
                 Ok(())
             }
             Body::Node(Fact::HistoryEnded {}) => self.judge(),
+            Body::Node(Fact::MayLose { .. }) => {
+                self.begin_anew();
+                Ok(())
+            }
             _ => Ok(()),
         }
     }
@@ -65,10 +71,57 @@ impl Check<Installed> for Order {
 }
 
 impl Order {
+    /// A procedure may have lost writes. The operations before it are one history, and those after it another one.
+    fn begin_anew(&mut self) {
+        let mut removals = BTreeMap::new();
+        for (_, operation) in std::mem::take(&mut self.events) {
+            match operation {
+                Operation::Begins { number, function: Function::Write, key, value } if value == "null" => {
+                    removals.insert(number, key);
+                }
+                Operation::Ends { number, answer: Answer::Fail, .. } => drop(removals.remove(&number)),
+                _ => {}
+            }
+        }
+        self.lost.get_or_insert_default().extend(removals.into_values());
+        self.processes.clear();
+    }
+
+    /// The keys and values that operations find, and that no operation since the last loss of data has written.
+    fn older_values(&self) -> BTreeSet<(&str, String)> {
+        let mut older: BTreeSet<_> = self.lost.iter().flatten().map(|key| (&key[..], "null".to_owned())).collect();
+        let (mut keys, mut written) = (BTreeMap::new(), BTreeSet::new());
+        for (_, operation) in &self.events {
+            match operation {
+                Operation::Begins { number, function: Function::Read, key, .. } => drop(keys.insert(number, &key[..])),
+                Operation::Begins { function: Function::Cas, key, value, .. } => {
+                    let pair: serde_json::Value = value.parse().unwrap_or_default();
+                    older.extend(Some((&key[..], pair[0].to_string())).filter(|found| !written.contains(found)));
+                    written.insert((&key[..], pair[1].to_string()));
+                }
+                Operation::Begins { key, value, .. } => drop(written.insert((&key[..], value.clone()))),
+                Operation::Ends { number, answer: Answer::Ok, value } if value != "null" => {
+                    older.extend(
+                        keys.get(number).map(|key| (*key, value.clone())).filter(|found| !written.contains(found)),
+                    );
+                }
+                Operation::Ends { .. } => {}
+            }
+        }
+        older
+    }
+
     /// The writes of the set-up, then the operations. The lines of the history are the numbers of the events.
     fn history(&self) -> Result<Builder, Box<Violation>> {
         let mut history = Builder::default();
-        for (key, value) in self.ledger.first_values() {
+        // The checker `acknowledged` judges which of the older values may be left.
+        for (key, value) in self.lost.iter().flat_map(|_| self.older_values()) {
+            let (key, value): (Value, _) = (parse(key)?, plain(&parse(&value)?, Function::Write));
+            let process = Value::List([key.clone(), value.clone()].into_iter().collect());
+            let write = history::Event::new(process, Phase::Invoke, history::Function::Write, value);
+            history.push(write.with_key(key), 0).map_err(unreadable)?;
+        }
+        for (key, value) in self.ledger.first_values().filter(|_| self.lost.is_none()) {
             for phase in [Phase::Invoke, Phase::Ok] {
                 let write =
                     history::Event::new(Value::Nil, phase, history::Function::Write, Value::Text(value[..].into()));

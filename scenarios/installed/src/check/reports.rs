@@ -47,6 +47,15 @@ impl Reports {
         _ => None,
     });
 
+    /// Each command and procedure of the operator ends.
+    pub const PROCEDURES: Self = Self::new(|fact| match fact {
+        Fact::AdminEnded { .. } => Some(Ok(())),
+        Fact::AdminFailed { name, why, site, is_check: false } => {
+            broken("stuck", format!("the operator cannot finish: `{name}` fails {why}"), site)
+        }
+        _ => None,
+    });
+
     const fn new(judge: Judge) -> Self {
         Self { judge, reached: 0 }
     }

@@ -2,7 +2,14 @@
 //!
 //! Programs of users build and match its types, so these cannot grow.
 
+use std::sync::Arc;
+
 use harness::plan::{Field as _, Fields, PlanError, Size, Spot};
+
+use super::{Node, choices, operator::Operator, paths::Paths};
+
+/// Variables of commands, with their values.
+pub type Variables = Vec<(String, String)>;
 
 harness::closed_list! {
     /// The data of clients that a machine has.
@@ -13,6 +20,15 @@ harness::closed_list! {
         Part = "part",
         /// No key. Clients do not ask it.
         Nothing = "nothing",
+    }
+    /// The ends after which a program starts again, and which are no failures. A crash by a signal always is one.
+    Restart, "restart policy", "never|on-failure|always" {
+        /// None.
+        Never = "never",
+        /// Those with a status other than 0.
+        OnFailure = "on-failure",
+        /// All.
+        Always = "always",
     }
 }
 
@@ -33,6 +49,16 @@ pub struct Settings {
     pub disk_space: Size,
     /// The limit of all logs.
     pub log_space: Size,
+    /// The size of the longest value.
+    pub value_size: Size,
+    /// Whether a machine may go back to the first release.
+    pub has_rollback: bool,
+    /// The variables of the table `choices`.
+    pub choices: Variables,
+    /// The folders of the releases.
+    pub paths: Paths,
+    /// The roles, procedures and invariants.
+    pub operator: Arc<Operator>,
 }
 
 /// Further keys of a node.
@@ -46,6 +72,14 @@ pub struct NodeSettings {
     pub holds: Holds,
     /// The patterns of its log files.
     pub logs: Vec<String>,
+    /// The ends that its program may have.
+    pub restart: Restart,
+    /// Whether a procedure has to add it.
+    pub is_spare: bool,
+    /// Whether it is no part of the system at present. A run changes this in its copy.
+    pub is_absent: bool,
+    /// The patterns of the files that plans may damage.
+    pub damage: Vec<String>,
 }
 
 /// The user and the variables of commands.
@@ -54,19 +88,29 @@ pub struct Login {
     /// The number of the user.
     pub user: u32,
     /// The variables. Their values may name other variables.
-    pub env: Vec<(String, String)>,
+    pub env: Variables,
 }
 
 impl Settings {
-    /// Reads the keys of the tables `client` and `run`.
+    /// Reads the keys of all tables but those of the machines.
     pub fn read(
-        nodes: Vec<NodeSettings>,
+        file: &Fields<'_, '_>,
+        (machines, nodes): (&[Node], Vec<NodeSettings>),
         client: Option<&Fields<'_, '_>>,
         run: Option<&Fields<'_, '_>>,
     ) -> Result<Self, PlanError> {
         let of_run = |key| run.and_then(|run| run.spot(key));
         let size = |key, default| of_run(key).map_or(Ok(default), |spot| Size::read(&spot));
+        let value_size = match client.and_then(|client| client.spot("value-size")) {
+            Some(spot) if Size::read(&spot)? > Size::kib(64) => return Err(spot.wrong_value("the most is 64KiB")),
+            spot => spot.map_or(Ok(Size(0)), |spot| Size::read(&spot))?,
+        };
         Ok(Self {
+            value_size,
+            has_rollback: of_run("rollback").map_or(Ok(true), |spot| bool::read(&spot))?,
+            choices: choices::variables(file)?,
+            paths: Paths::read(file)?,
+            operator: Arc::new(Operator::read(file, machines, &nodes)?),
             // A single machine has no copy that could lag behind.
             are_reads_fresh: nodes.len() == 1 && client.is_some_and(|client| client.spot("linearizable").is_none()),
             nodes,
@@ -80,7 +124,12 @@ impl Settings {
 
     /// The machines that have data, by position.
     pub fn holders(&self) -> Vec<usize> {
-        (0..self.nodes.len()).filter(|node| self.nodes[*node].holds != Holds::Nothing).collect()
+        self.members().filter(|node| self.nodes[*node].holds != Holds::Nothing).collect()
+    }
+
+    /// The machines that are a part of the system at present, by position.
+    pub fn members(&self) -> impl Iterator<Item = usize> {
+        (0..self.nodes.len()).filter(|node| !self.nodes[*node].is_absent)
     }
 }
 
@@ -88,24 +137,39 @@ impl NodeSettings {
     /// Reads the keys of the node with this name.
     pub fn read(kind: &str, node: &Fields<'_, '_>) -> Result<Self, PlanError> {
         let holds = node.optional("holds")?.unwrap_or(Holds::All);
-        Ok(Self { kind: kind.to_owned(), login: Login::read(node)?, holds, logs: texts(node.spot("logs"))? })
+        let is_spare = node.optional("spare")?.unwrap_or(false);
+        Ok(Self {
+            kind: kind.to_owned(),
+            login: Login::read(node)?,
+            holds,
+            logs: texts(node.spot("logs"))?,
+            restart: node.optional("restart")?.unwrap_or(Restart::Never),
+            is_spare,
+            is_absent: is_spare,
+            damage: texts(node.spot("damage"))?,
+        })
     }
 }
 
 impl Login {
     fn read(table: &Fields<'_, '_>) -> Result<Self, PlanError> {
-        let mut env = Vec::new();
-        if let Some(spot) = table.spot("env") {
-            for (_, variable) in spot.fields("the table of variables")?.spots() {
-                let value = word(&variable)?;
-                if variable.key.is_empty() || variable.key.contains(['=', '\0']) || value.contains('\0') {
-                    return Err(variable.wrong_value("a variable needs a name without `=`, and has no zero byte"));
-                }
-                env.push((variable.key.to_owned(), value));
-            }
-        }
-        Ok(Self { user: table.spot("user").map_or(Ok(0), |spot| user(&spot))?, env })
+        Ok(Self { user: table.spot("user").map_or(Ok(0), |spot| user(&spot))?, env: environment(table)? })
     }
+}
+
+/// The key `env` of a table.
+pub fn environment(table: &Fields<'_, '_>) -> Result<Variables, PlanError> {
+    let Some(spot) = table.spot("env") else { return Ok(Vec::new()) };
+    spot.fields("the table of variables")?.spots().map(|(_, spot)| variable(&spot)).collect()
+}
+
+/// A variable with its value.
+pub fn variable(spot: &Spot<'_, '_>) -> Result<(String, String), PlanError> {
+    let value = word(spot)?;
+    if spot.key.is_empty() || spot.key.contains(['=', '\0']) || value.contains('\0') {
+        return Err(spot.wrong_value("a variable needs a name without `=`, and has no zero byte"));
+    }
+    Ok((spot.key.to_owned(), value))
 }
 
 /// The number of a user.

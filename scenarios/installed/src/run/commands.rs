@@ -3,12 +3,12 @@
 use harness::{Plan, plan::Nanos};
 use machine::{DISK, HERE, Program};
 
-use super::workload::Workload;
+use super::{World, workload::Workload};
 use crate::{
     client::Job,
     description::{
         Client, Description,
-        settings::{Login, Settings},
+        settings::{Login, Settings, Variables},
     },
     orders::{Kind, Order},
     system::Installed,
@@ -20,14 +20,22 @@ pub const PYTHON: &str = "/machine/python";
 /// The folders in which machines look for programs.
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-type Variables = Vec<(String, String)>;
-
 /// A command of a machine with a program.
 pub fn of_node(system: &Description, settings: &Settings, node: usize, text: &str) -> Program {
     // Python would keep its log in a buffer, where no alarm is seen.
     let own = [("NODE", system.nodes[node].name.clone()), ("PYTHONUNBUFFERED", "1".to_owned())];
-    let environment = variables(system, &settings.nodes[node].login, own);
+    let environment = variables(system, settings, &settings.nodes[node].login, own);
     Program { environment, ..Program::shell(text, "") }
+}
+
+impl World<'_> {
+    /// A command of a machine, with the programs of its present release and the variables of a procedure.
+    pub fn of_release(&self, node: usize, text: &str) -> Program {
+        let (mut program, server) = (of_node(self.system, &self.settings, node, text), &self.servers[node]);
+        add(&mut program.environment, &server.variables);
+        put_first(&mut program.environment, self.settings.paths.upgrade.as_ref().filter(|_| server.wants_upgrade));
+        program
+    }
 }
 
 /// A command of a client. It runs in the folder of the system file.
@@ -71,29 +79,48 @@ fn commands(client: &Client) -> Vec<(Kind, String)> {
 fn client_variables(plan: &Plan<Installed>, settings: &Settings, number: usize) -> Variables {
     let (system, seconds) = (&plan.setup, |time: Nanos| time.duration().as_secs_f64().to_string());
     let own = [
-        ("NODE", system.nodes[settings.holders()[0]].name.clone()),
+        ("NODE", system.nodes[settings.holders().first().copied().unwrap_or(0)].name.clone()),
         ("CLIENT", number.to_string()),
         ("SEED", plan.seed.to_string()),
         ("SECONDS_TO_RUN", seconds(system.limits.time)),
         ("KEYS", system.client.keys.to_string()),
         ("EVERY", seconds(system.client.every)),
     ];
-    let mut all = variables(system, &settings.client, own);
+    let mut all = variables(system, settings, &settings.client, own);
     let of_user = value(&all, "PYTHONPATH").map(|folders| format!("{folders}:")).unwrap_or_default();
     all.push(("PYTHONPATH".to_owned(), of_user + PYTHON));
     all
 }
 
 /// The variables of a command. Of several with one name, the last one counts.
-fn variables<'a>(system: &Description, login: &Login, own: impl IntoIterator<Item = (&'a str, String)>) -> Variables {
+fn variables<'a>(
+    system: &Description,
+    settings: &Settings,
+    login: &Login,
+    own: impl IntoIterator<Item = (&'a str, String)>,
+) -> Variables {
     let nodes: Vec<&str> = system.nodes.iter().map(|node| &node.name[..]).collect();
-    let shared = [("PATH", PATH.to_owned()), ("NODES", nodes.join(" "))];
+    let members: Vec<&str> = settings.members().map(|node| nodes[node]).collect();
+    let shared = [("PATH", PATH.to_owned()), ("NODES", nodes.join(" ")), ("MEMBERS", members.join(" "))];
     let mut all: Variables = shared.into_iter().chain(own).map(|(name, value)| (name.to_owned(), value)).collect();
-    for (name, text) in &login.env {
-        let text = expand(text, &all);
+    add(&mut all, &settings.choices);
+    add(&mut all, &login.env);
+    put_first(&mut all, settings.paths.first.as_ref());
+    all
+}
+
+/// Adds variables whose values may name earlier ones.
+fn add(all: &mut Variables, more: &Variables) {
+    for (name, text) in more {
+        let text = expand(text, all);
         all.push((name.clone(), text));
     }
-    all
+}
+
+/// Puts a folder first in `PATH`.
+fn put_first(all: &mut Variables, folder: Option<&String>) {
+    let path = folder.map(|folder| format!("{folder}:{}", value(all, "PATH").unwrap_or(PATH)));
+    all.extend(path.map(|path| ("PATH".to_owned(), path)));
 }
 
 fn value<'a>(all: &'a Variables, name: &str) -> Option<&'a str> {

@@ -150,10 +150,15 @@ impl World<'_> {
 
     /// The output of `dump` for a machine.
     pub fn dump(&mut self, node: usize) -> Result<Reply<String>, Stop> {
+        self.dump_from(self.servers.len(), node)
+    }
+
+    /// The same, asked from another machine than that of the first client.
+    pub fn dump_from(&mut self, host: usize, node: usize) -> Result<Reply<String>, Stop> {
         let command = self.system.client.dump.as_ref().expect("the system file has the command");
         let mut program = of_client(self.plan, &self.settings, command, 0);
         program.environment.push(("NODE".to_owned(), self.name(node)));
-        self.ask(self.servers.len(), &program, ANSWER_MAX)
+        self.ask(host, &program, ANSWER_MAX)
     }
 
     /// The keys and values in the output of `dump`.

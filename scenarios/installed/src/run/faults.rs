@@ -12,6 +12,7 @@ use machine::{
 
 use super::{
     Stop,
+    programs::Reply,
     world::{Phase, Task, World},
 };
 use crate::{
@@ -30,6 +31,10 @@ pub enum Lasting {
     Slow(usize, usize, Quality),
     /// A full disk: the machine, and the number of the fault.
     Disk(usize, usize),
+    /// The disk of a machine stands still.
+    Stall,
+    /// A thread stays in a call.
+    Hold,
 }
 
 /// The quality of a link.
@@ -43,19 +48,53 @@ pub struct Quality {
 impl World<'_> {
     /// A step of the plan takes effect.
     pub fn step(&mut self, position: usize) -> Result<(), Stop> {
+        let action = &self.plan.steps[position].action;
         if self.phase != Phase::Work {
             return Ok(());
         }
-        self.note_missed_faults();
-        let step = &self.plan.steps[position];
-        let now_ns = self.cluster.now_ns();
-        self.recorder.step_done(position, &step.action, now_ns);
-        self.log(None, || format!("step {}: {}", position + 1, step.action.kind()));
-        if let Err(why) = self.cause(position, &step.action)? {
-            self.recorder.step_did_nothing(position, why);
-        } else {
-            self.recorder.fault(step.action.kind());
+        if let Action::Admin { .. } = action {
+            self.operator.queue.push_back(position);
+            return Ok(());
         }
+        let node = match action.target() {
+            Some(name) => self.target(position, name.as_str())?.map(Some),
+            None => Ok(self.subject(position)),
+        };
+        // The question for a role takes time.
+        if self.phase != Phase::Work {
+            return Ok(());
+        }
+        self.begin_step(position);
+        let done = match node {
+            Ok(Some(node)) if action.target().is_some() && self.settings.nodes[node].is_absent => {
+                Err(format!("{} was no part of the system", self.name(node)))
+            }
+            Ok(node) => self.cause(position, action, node.unwrap_or(0))?.map(|()| node),
+            Err(why) => Err(why),
+        };
+        if done.is_ok() && *action != (Action::Mark {}) {
+            self.has_faulted = true;
+            self.recorder.fault(action.kind());
+        }
+        self.end_step(position, done);
+        Ok(())
+    }
+
+    /// Notes that a step begins.
+    pub fn begin_step(&mut self, position: usize) {
+        self.note_missed_faults();
+        let (action, now_ns) = (&self.plan.steps[position].action, self.cluster.now_ns());
+        self.recorder.step_done(position, action, now_ns);
+        self.log(None, || format!("step {}: {}", position + 1, action.kind()));
+    }
+
+    /// Notes the machine of a step, or why it did nothing. The steps after it begin to wait.
+    pub fn end_step(&mut self, position: usize, done: Reply<Option<usize>>) {
+        match done {
+            Ok(node) => self.subjects.extend(node.map(|node| (position, node))),
+            Err(why) => self.recorder.step_did_nothing(position, why),
+        }
+        let now_ns = self.cluster.now_ns();
         self.recorder.start_waiting_after(position, now_ns);
         for (next, step) in self.plan.steps.iter().enumerate() {
             if let When::After { step, wait } = step.when
@@ -64,27 +103,25 @@ impl World<'_> {
                 self.at(wait, Task::Step(next));
             }
         }
-        Ok(())
     }
 
-    /// Carries out an action. Returns the reason if it does nothing.
-    fn cause(&mut self, position: usize, action: &Action) -> Result<Result<(), String>, Stop> {
+    /// Carries out an action. `node` is the machine that it names, if any. Returns the reason if it does nothing.
+    fn cause(&mut self, position: usize, action: &Action, node: usize) -> Result<Reply<()>, Stop> {
         let endpoints = self.system.endpoints();
         let machine = |name: &str| endpoints.iter().position(|known| known == name).expect("the parser knows the name");
-        let is_down = |name: &str| Ok(Err(format!("{name} was down")));
+        let name = &endpoints[node];
+        let is_down = || Ok(Err(format!("{name} was down")));
         match action {
-            Action::Kill { node: name, down } => {
-                let node = machine(name.as_str());
+            Action::Kill { down, .. } => {
                 if self.servers[node].program.is_none() {
-                    return is_down(name.as_str());
+                    return is_down();
                 }
                 self.kill(node, Exit::Killed);
                 self.at(*down, Task::Start(node));
             }
-            Action::PowerLoss { node: name, down, disk } => {
-                let node = machine(name.as_str());
+            Action::PowerLoss { down, disk, .. } => {
                 if self.servers[node].is_off {
-                    return is_down(name.as_str());
+                    return is_down();
                 }
                 // After a kill, the disk has not written everything yet.
                 if self.servers[node].program.is_some() {
@@ -97,28 +134,25 @@ impl World<'_> {
                 self.fact(node, Fact::PowerLost { changes: changes as u64, lost: lost as u64 });
                 self.at(*down, Task::Start(node));
             }
-            Action::Restart { node: name, down } => {
-                if !self.ask_to_stop(machine(name.as_str()), *down) {
-                    return is_down(name.as_str());
+            Action::Restart { down, .. } => {
+                if !self.ask_to_stop(node, *down) {
+                    return is_down();
                 }
             }
-            Action::Upgrade { node: name, back } => {
-                let node = machine(name.as_str());
+            Action::Upgrade { back, .. } => {
                 if self.system.nodes[node].upgrade.is_none() {
                     return Ok(Err(format!("{name} has no `upgrade` in the system file")));
                 }
                 if self.servers[node].wants_upgrade != *back {
                     return Ok(Err(format!("{name} already runs this release")));
                 }
-                if !self.ask_to_stop(node, Nanos::ZERO) {
-                    return is_down(name.as_str());
-                }
+                // A program that is down changes its release with its next start.
+                self.ask_to_stop(node, Nanos::ZERO);
                 self.servers[node].wants_upgrade = !back;
             }
-            Action::Pause { node: name, lasting } => {
-                let node = machine(name.as_str());
+            Action::Pause { lasting, .. } => {
                 if self.servers[node].program.is_none() {
-                    return is_down(name.as_str());
+                    return is_down();
                 }
                 self.happened(node, SimulatorEvent::Paused {});
                 self.last(position, Lasting::Pause(node), *lasting);
@@ -158,28 +192,54 @@ impl World<'_> {
                     return Ok(Err("there was no connection".to_owned()));
                 }
             }
-            Action::Clock { node, by, drift } => {
-                let host = machine(node.as_str()) as HostId;
+            Action::Clock { by, drift, .. } => {
+                let host = node as HostId;
                 self.cluster.step_clock(host, by.0);
                 self.cluster.set_clock_drift(host, *drift);
             }
-            Action::DiskFault { node, kind, skip, count } => {
+            Action::DiskFault { kind, skip, count, .. } => {
                 let effect = match kind {
                     DiskFault::WriteEio => Effect::WriteFails,
                     DiskFault::SyncEio => Effect::SyncFails,
                     DiskFault::Stall => Effect::SyncStalls,
                 };
-                return Ok(self.disk_fault(machine(node.as_str()), effect, (*skip, *count)).map(|_| ()));
+                return Ok(self.disk_fault(node, effect, (*skip, *count)).map(|_| ()));
             }
-            Action::DiskFull { node, lasting } => {
-                let node = machine(node.as_str());
-                match self.disk_fault(node, Effect::DiskIsFull, (0, u64::MAX)) {
-                    Ok(number) => self.last(position, Lasting::Disk(node, number), *lasting),
-                    Err(why) => return Ok(Err(why)),
+            Action::DiskFull { lasting, .. } => match self.disk_fault(node, Effect::DiskIsFull, (0, u64::MAX)) {
+                Ok(number) => self.last(position, Lasting::Disk(node, number), *lasting),
+                Err(why) => return Ok(Err(why)),
+            },
+            Action::Isolate { lasting, .. } => {
+                let others = (0..self.servers.len()).filter(|other| *other != node);
+                let cuts: Vec<_> = others.flat_map(|other| [(node, other), (other, node)]).collect();
+                if cuts.is_empty() {
+                    return Ok(Err("there is no other machine".to_owned()));
                 }
+                self.last(position, Lasting::Cuts(cuts), *lasting);
             }
+            Action::Stall { lasting, .. } => {
+                let until_ns = self.end_of(*lasting);
+                self.cluster.stall(node as HostId, until_ns);
+                self.last(position, Lasting::Stall, *lasting);
+            }
+            Action::Hold { lasting } => {
+                let lasting_ns = self.end_of(*lasting) - self.cluster.now_ns();
+                if !matches!(self.plan.steps[position].when, When::On(_)) || !self.cluster.hold(lasting_ns) {
+                    return Ok(Err("no thread of a machine had just changed a file or printed".to_owned()));
+                }
+                self.last(position, Lasting::Hold, *lasting);
+            }
+            Action::Damage { path, place, kind, .. } => return self.damage(node, path, *place, *kind),
+            Action::Mark {} => {}
+            Action::Admin { .. } => unreachable!("the operator takes this step"),
         }
         Ok(Ok(()))
+    }
+
+    /// The time at which a fault ends that begins now. Nothing can end it early once a thread waits for it.
+    fn end_of(&mut self, lasting: Nanos) -> u64 {
+        let healed_ns = self.began_ns.saturating_add(self.system.limits.time.0);
+        self.after(lasting).min(healed_ns).max(self.cluster.now_ns())
     }
 
     fn disk_fault(&mut self, node: usize, effect: Effect, (skip, count): (u64, u64)) -> Result<usize, String> {
@@ -205,7 +265,7 @@ impl World<'_> {
                 self.happened(node, SimulatorEvent::Resumed {});
             }
             Lasting::Disk(_, number) => self.cluster.remove_disk_fault(number),
-            Lasting::Cuts(_) | Lasting::Slow(..) => {}
+            Lasting::Cuts(_) | Lasting::Slow(..) | Lasting::Stall | Lasting::Hold => {}
         }
         let now_ns = self.cluster.now_ns();
         self.recorder.fault_ended(position, now_ns);
@@ -230,7 +290,7 @@ impl World<'_> {
                     let slower = |rate: Size| link.bytes_per_second.map_or(rate.0, |known| known.min(rate.0)).max(1);
                     link.bytes_per_second = quality.rate.map(slower).or(link.bytes_per_second);
                 }
-                Lasting::Disk(..) => {}
+                Lasting::Disk(..) | Lasting::Stall | Lasting::Hold => {}
             }
         }
     }

@@ -64,8 +64,13 @@ impl World<'_> {
         if let Some(server) = self.servers.get_mut(host) {
             server.words.note(at_ns, line);
         }
+        if host < self.servers.len() {
+            self.survey_line(&last_words::shown(line));
+        }
+        // A program is right to complain about a damaged file.
+        let is_damaged = self.servers.get(host).is_some_and(|server| server.is_damaged);
         let alarm = self.system.alarms.iter().find_map(|alarm| Some((alarm, find(alarm, line)?)));
-        let Some((alarm, at)) = alarm else {
+        let Some((alarm, at)) = alarm.filter(|_| !is_damaged) else {
             self.fact(host, Fact::Log { line: Text::from(last_words::shown(line)) });
             return Ok(());
         };
@@ -77,7 +82,7 @@ impl World<'_> {
 
     /// The machines with a program that have printed nothing.
     pub fn quiet_nodes(&self) -> Vec<usize> {
-        (0..self.servers.len()).filter(|node| !self.logs.bytes.contains_key(node)).collect()
+        self.settings.members().filter(|node| !self.logs.bytes.contains_key(node)).collect()
     }
 
     /// Ends the run if the logs are too large, together with the `unfinished` bytes of a machine.
@@ -148,7 +153,7 @@ impl World<'_> {
 
     /// A log file that never existed is probably misspelt, and then its alarms were not seen.
     pub fn demand_log_files(&self) -> Result<(), Stop> {
-        for (node, settings) in self.settings.nodes.iter().enumerate() {
+        for (node, settings) in self.settings.nodes.iter().enumerate().filter(|(_, node)| !node.is_absent) {
             if let Some(pattern) = settings.logs.iter().find(|log| !self.logs.found.contains(&(node, (*log).clone()))) {
                 let remedy = "correct `logs`, or create the file in `setup`; it must be below /disk, /tmp or /run";
                 return Self::fail(
@@ -162,7 +167,7 @@ impl World<'_> {
 }
 
 /// The paths that match a pattern, in order.
-fn matching(pattern: &Path) -> Vec<PathBuf> {
+pub fn matching(pattern: &Path) -> Vec<PathBuf> {
     pattern.iter().fold(vec![PathBuf::new()], |folders, part| {
         let Some(part) = part.to_str().filter(|part| part.contains('*')) else {
             return folders.into_iter().map(|folder| folder.join(part)).collect();

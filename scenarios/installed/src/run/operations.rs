@@ -4,7 +4,7 @@ use harness::{Body, event::NodeId, recorder::Stamp, system::ClientEvent as _};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{Stop, World, servers::Server, world::Phase};
+use super::{Stop, World, world::Phase};
 use crate::{
     facts::{Answer, Function, Operation},
     last_words::shown,
@@ -97,10 +97,9 @@ impl World<'_> {
     }
 
     fn operation_begins(&mut self, client: usize, event: Line, line: &str, at_ns: u64) -> Result<(), Stop> {
-        let is_up = |server: &Server| server.program.is_some() && !server.is_stopping();
         // The trial repeats its orders until they succeed, but a program's own work may be over before the faults.
         let is_work = self.phase == Phase::Work || self.phase == Phase::Trial && self.clients.all[client].can.is_none();
-        let is_calm = is_work && self.lasting.is_empty() && self.servers.iter().all(is_up);
+        let is_calm = is_work && self.is_calm();
         let (known, function) = (&mut self.clients.all[client], event.f);
         if event.value.is_none() && function != Function::Read {
             return wrong_line(line, "it has no `value`; a removal has `null`");

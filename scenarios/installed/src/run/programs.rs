@@ -75,16 +75,32 @@ impl World<'_> {
         self.wait_for(id, time)
     }
 
-    fn wait_for(&mut self, id: ProgramId, time: Nanos) -> Result<Reply<String>, Stop> {
+    /// Waits for the end of a program of the harness, at most for a time. Returns its output.
+    pub fn wait_for(&mut self, id: ProgramId, time: Nanos) -> Result<Reply<String>, Stop> {
         let until_ns = self.after(time);
         self.go_on(until_ns, &|world| world.programs.started[&id].ended.is_some())?;
+        self.result(id, &format!("within {time}"))
+    }
+
+    /// The same without waiting. `None` if the program still runs, and may do so.
+    pub fn reply(&mut self, id: ProgramId, until_ns: u64) -> Result<Option<Reply<String>>, Stop> {
+        let is_over = self.programs.started[&id].ended.is_some() || self.cluster.now_ns() >= until_ns;
+        is_over.then(|| self.result(id, "in time")).transpose()
+    }
+
+    /// The exit status of a program, if it has one.
+    pub fn status(&self, id: ProgramId) -> Option<i32> {
+        self.programs.started[&id].ended?.code()
+    }
+
+    fn result(&mut self, id: ProgramId, in_time: &str) -> Result<Reply<String>, Stop> {
         let started = self.programs.started.get_mut(&id).expect("it was just started");
         let [output, errors] = std::mem::take(&mut started.texts);
         let words = || last_words::of_output(&format!("{output}\n{errors}"));
         match started.ended {
             None => {
                 self.cluster.kill_program(id);
-                Ok(Err(format!("it did not end within {time}; {}", words())))
+                Ok(Err(format!("it did not end {in_time}; {}", words())))
             }
             Some(status) if status.success() => Ok(Ok(output)),
             Some(status) if is_not_found(status) => Self::not_found("a command", &words()),

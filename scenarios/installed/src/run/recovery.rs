@@ -28,10 +28,13 @@ const UNUSED_KEYS_MAX: u64 = 8;
 impl World<'_> {
     /// Heals everything, and lets the checkers see whether the system has recovered.
     pub fn recover(&mut self) -> Result<(), Stop> {
-        self.heal()?;
+        // A task kills each program that takes too long.
+        self.go_on(u64::MAX, &|world| !world.servers.iter().any(Server::is_stopping))?;
+        self.happened(0, SimulatorEvent::Healed {});
+        self.lose_damaged()?;
         let recovery = self.system.limits.recovery;
         let until_ns = self.after(recovery);
-        for node in 0..self.servers.len() {
+        for node in self.settings.members().collect::<Vec<_>>() {
             if let Err(why) = self.wait_until_ready(node, until_ns)? {
                 let what = why.split([';', ':']).next().unwrap_or_default();
                 return self.silent(node, format!("{recovery} after all faults had ended: {why}"), what);
@@ -41,6 +44,7 @@ impl World<'_> {
         self.wait_for_clients()?;
         self.has_talked();
         self.judge_contents()?;
+        self.repeat_commands()?;
         self.write_again()?;
         for client in 0..self.clients.all.len() {
             if self.clients.all[client].can.is_some() {
@@ -53,23 +57,22 @@ impl World<'_> {
         if self.system.client.is_linearizable {
             self.fact(0, Fact::HistoryEnded {});
         }
+        self.ask_at_rest()?;
         self.verify()?;
         self.end_all_lines()?;
         self.happened(0, SimulatorEvent::AtRest {});
         Ok(())
     }
 
-    fn heal(&mut self) -> Result<(), Stop> {
-        self.phase = Phase::Healed;
+    /// Ends all faults, and starts the programs that are down.
+    pub fn heal(&mut self) -> Result<(), Stop> {
+        (self.phase, self.healed_ns) = (Phase::Healed, self.cluster.now_ns());
+        self.cluster.set_sync_time(0);
         self.forget_tasks();
         let lasting: Vec<usize> = self.lasting.keys().copied().collect();
         lasting.into_iter().for_each(|position| self.end_fault(position));
         self.cluster.remove_disk_faults();
-        (0..self.servers.len()).try_for_each(|node| self.start(node))?;
-        // A task kills each program that takes too long.
-        self.go_on(u64::MAX, &|world| !world.servers.iter().any(Server::is_stopping))?;
-        self.happened(0, SimulatorEvent::Healed {});
-        Ok(())
+        (0..self.servers.len()).try_for_each(|node| self.start(node))
     }
 
     /// A machine has not recovered. `words` tell this failure from others.

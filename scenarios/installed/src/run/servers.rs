@@ -10,12 +10,12 @@ use machine::cluster::{Death, HostId, ProgramId};
 
 use super::{
     Stop, World,
-    commands::of_node,
     faults::Lasting,
     programs::{Owner, is_not_found},
     world::{Phase, Task},
 };
 use crate::{
+    description::settings::{Restart, Variables},
     facts::Fact,
     last_words::{self, LastWords},
 };
@@ -52,6 +52,14 @@ pub struct Server {
     pub wants_upgrade: bool,
     /// Whether the last one was.
     is_upgraded: bool,
+    /// Whether a procedure keeps the program down.
+    pub is_held: bool,
+    /// The variables that a procedure gives it.
+    pub variables: Variables,
+    /// Whether a file of it was damaged.
+    pub is_damaged: bool,
+    /// Whether it has started among the faults, and does not listen yet.
+    pub is_starting: bool,
     /// The number of starts.
     pub starts: u32,
     /// The ports on which it has listened before its first fault.
@@ -93,19 +101,26 @@ impl World<'_> {
     /// Starts the program of a machine, unless it runs.
     pub fn start(&mut self, node: usize) -> Result<(), Stop> {
         let (server, description) = (&mut self.servers[node], &self.system.nodes[node]);
-        if server.program.is_some() {
+        if server.program.is_some() || self.settings.nodes[node].is_absent {
             return Ok(());
         }
         if std::mem::take(&mut server.is_off) {
             self.cluster.power_on(node as HostId);
         }
+        if server.is_held {
+            return Ok(());
+        }
         (server.starts, server.started_ns, server.words) =
             (server.starts + 1, self.cluster.now_ns(), LastWords::default());
-        server.is_upgraded = server.wants_upgrade;
+        server.is_starting = self.phase == Phase::Work;
+        let was_upgraded = std::mem::replace(&mut server.is_upgraded, server.wants_upgrade);
         let upgrade = description.upgrade.as_ref().filter(|_| server.is_upgraded);
-        let program = of_node(self.system, &self.settings, node, upgrade.unwrap_or(&description.command));
+        let program = self.of_release(node, upgrade.unwrap_or(&description.command));
         let release = Text::from(if upgrade.is_some() { "the other release" } else { "" });
         self.happened(node, SimulatorEvent::ProcessStarted { release });
+        if was_upgraded != upgrade.is_some() {
+            self.fact(node, if was_upgraded { Fact::RolledBack {} } else { Fact::Upgraded {} });
+        }
         self.servers[node].program = Some(self.run(node, Owner::Server(node), &program)?);
         Ok(())
     }
@@ -129,7 +144,7 @@ impl World<'_> {
         self.cluster.kill(node as HostId);
         self.happened(node, SimulatorEvent::ProcessExited { cause });
         let server = &mut self.servers[node];
-        (server.program, server.status) = (None, None);
+        (server.program, server.status, server.is_starting) = (None, None, false);
         server.stopping.take()
     }
 
@@ -152,8 +167,9 @@ impl World<'_> {
     /// The first process of a machine's program has ended, and no step has killed it.
     pub fn ended(&mut self, node: usize, status: ExitStatus) -> Result<(), Stop> {
         let server = &mut self.servers[node];
+        let is_first = self.settings.nodes[node].is_spare && server.starts == 1;
         // A daemon goes to the background at each start. Another program has ended, whatever helpers it leaves.
-        server.is_daemon |= !server.is_stopping() && (self.phase == Phase::Start || server.is_upgraded);
+        server.is_daemon |= !server.is_stopping() && (self.phase == Phase::Start || server.is_upgraded || is_first);
         let is_serving =
             !server.ports.is_empty() && server.missing_port(&self.cluster.listens(node as HostId)).is_none();
         // The first process of a program that stops may be just a shell.
@@ -200,7 +216,13 @@ impl World<'_> {
             return Self::not_found(&format!("`command` of `{name}`"), &words);
         }
         self.kill(node, Exit::Exited(Text::from(status.to_string())));
-        if self.is_effect_of_disk(node, &words) {
+        let policy = self.settings.nodes[node].restart;
+        if self.servers[node].is_damaged {
+            self.lose(node)?;
+        } else if policy == Restart::Always
+            || policy == Restart::OnFailure && !status.success()
+            || self.is_effect_of_disk(node, &words)
+        {
             self.at(EFFECT, Task::Start(node));
         } else if self.phase != Phase::Start {
             // Without words, only the status tells ends apart.
@@ -217,7 +239,9 @@ impl World<'_> {
             return Ok(());
         };
         let reason = self.reason(node, LastWords::error)?;
-        if may_be_of_disk && self.is_effect_of_disk(node, reason.as_deref().unwrap_or_default()) {
+        if self.servers[node].is_damaged
+            || may_be_of_disk && self.is_effect_of_disk(node, reason.as_deref().unwrap_or_default())
+        {
             return Ok(());
         }
         let name = last_words::shown(&death.path.file_name().unwrap_or_default().to_string_lossy());
@@ -244,6 +268,12 @@ impl World<'_> {
         let Some(reason) = reason else { return Fact::Ended { how: Text::from(how), site } };
         let how = Text::from(format!("{how}: {}", last_words::shown(&reason)));
         Fact::Ended { how, site: format!("{site}: {}", last_words::cause(&reason)) }
+    }
+
+    /// Whether no fault lasts, no procedure runs, and all programs do.
+    pub fn is_calm(&self) -> bool {
+        let is_up = |node: usize| self.servers[node].program.is_some() && !self.servers[node].is_stopping();
+        self.lasting.is_empty() && !self.operator.is_busy && self.settings.members().all(is_up)
     }
 
     /// The kind of a machine, for fingerprints. Two releases are two programs, with bugs of their own.

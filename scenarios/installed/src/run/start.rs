@@ -3,11 +3,11 @@
 use std::{fs, path::Path};
 
 use harness::plan::Nanos;
-use machine::{Program, cluster::HostId};
+use machine::{Program, cluster::HostId, disk::DiskModel};
 
 use super::{
     Stop, World,
-    commands::{PYTHON, of_client, of_node},
+    commands::{PYTHON, of_client},
     programs::Reply,
     world::Phase,
 };
@@ -33,17 +33,23 @@ impl World<'_> {
         if let Err(error) = written {
             return Self::fail("files", format!("cannot write the module for Python: {error}"));
         }
-        for node in 0..self.servers.len() {
-            self.prepare(node)?;
+        let members: Vec<usize> = self.settings.members().collect();
+        for spare in (0..self.servers.len()).filter(|node| !members.contains(node)) {
+            self.cluster.lose_power(spare as HostId, DiskModel::Kill)?;
+            self.servers[spare].is_off = true;
+        }
+        self.find_paths(members[0])?;
+        for node in members.clone() {
+            self.prepare(node)?.or_else(|why| Self::fail("node-setup", why))?;
             self.start(node)?;
         }
         let until_ns = self.after(self.system.limits.recovery);
-        for node in 0..self.servers.len() {
+        for node in members.clone() {
             self.check_start(node, until_ns)?;
         }
         // A part of a program may fail a moment later, for example because its port is taken.
         self.pause(QUIET_START)?;
-        for node in 0..self.servers.len() {
+        for node in members {
             self.check_start(node, until_ns)?;
             self.note_ports(node);
             self.fact(node, Fact::Ready {});
@@ -52,8 +58,9 @@ impl World<'_> {
         for node in 0..self.servers.len() {
             self.servers[node].early_crash.take().into_iter().for_each(|crash| self.fact(node, crash));
         }
-        for number in 0..self.system.client.count as usize {
-            self.give_disk(self.servers.len() + number, self.settings.client.user)?;
+        for number in 0..self.system.client.count as usize + usize::from(self.settings.operator.is_needed()) {
+            self.give_disk(self.servers.len() + number, self.settings.client.user)?
+                .or_else(|why| Self::fail("files", why))?;
         }
         let Some(setup) = &self.system.client.setup else { return Ok(()) };
         let program = of_client(self.plan, &self.settings, setup, 0);
@@ -73,6 +80,21 @@ impl World<'_> {
         }
     }
 
+    /// Machines must see the folders of the releases. Otherwise, they would run the programs of other folders.
+    fn find_paths(&mut self, node: usize) -> Result<(), Stop> {
+        for folder in self.settings.paths.clone().all() {
+            let environment = vec![("FOLDER".to_owned(), folder.clone())];
+            if self
+                .ask(node, &Program { environment, ..Program::shell(r#"test -x "$FOLDER""#, "") }, SETUP_MAX)?
+                .is_err()
+            {
+                let remedy = "install the release there, in a place that all users can read, such as /opt";
+                return Self::fail("commands", format!("the machines do not see the folder {folder}; {remedy}"));
+            }
+        }
+        Ok(())
+    }
+
     fn check_start(&mut self, node: usize, until_ns: u64) -> Result<(), Stop> {
         let name = &self.system.nodes[node].name;
         self.wait_until_ready(node, until_ns)?.or_else(|why| {
@@ -85,38 +107,40 @@ impl World<'_> {
     }
 
     /// Writes the files of a machine, and runs its set-up.
-    fn prepare(&mut self, node: usize) -> Result<(), Stop> {
-        self.give_disk(node, self.settings.nodes[node].login.user)?;
+    pub fn prepare(&mut self, node: usize) -> Result<Reply<()>, Stop> {
+        if let Err(why) = self.give_disk(node, self.settings.nodes[node].login.user)? {
+            return Ok(Err(why));
+        }
         let description = &self.system.nodes[node];
         for (path, text) in &description.files {
             let write = r#"mkdir -p "$(dirname "$FILE")" && cat > "$FILE""#;
             let environment = vec![("FILE".to_owned(), path.clone())];
             if let Err(why) = self.ask(node, &Program { environment, ..Program::shell(write, text) }, SETUP_MAX)? {
-                return Self::fail("files", format!("cannot write `{path}`: {why}"));
+                return Ok(Err(format!("cannot write `{path}`: {why}")));
             }
         }
         if let Some(setup) = &description.setup
-            && let Err(why) = self.ask(node, &of_node(self.system, &self.settings, node, setup), SETUP_MAX)?
+            && let Err(why) = self.ask(node, &self.of_release(node, setup), SETUP_MAX)?
         {
-            return Self::fail("node-setup", format!("`setup` of `{}` fails: {why}", description.name));
+            return Ok(Err(format!("`setup` of `{}` fails: {why}", description.name)));
         }
         self.cluster.sync_disk(node as HostId);
-        Ok(())
+        Ok(Ok(()))
     }
 
     /// Gives the disk of a machine to its user.
-    fn give_disk(&mut self, host: usize, user: u32) -> Result<(), Stop> {
+    fn give_disk(&mut self, host: usize, user: u32) -> Result<Reply<()>, Stop> {
         if user == 0 {
-            return Ok(());
+            return Ok(Ok(()));
         }
         let reply = self.ask_as_root(host, &Program::shell(&format!("chown {user}:{user} ."), ""), SETUP_MAX)?;
-        reply.map(drop).or_else(|why| Self::fail("files", format!("cannot give the disk to its user: {why}")))
+        Ok(reply.map(drop).map_err(|why| format!("cannot give the disk to its user: {why}")))
     }
 
     /// Waits until a program can be used.
     pub fn wait_until_ready(&mut self, node: usize, until_ns: u64) -> Result<Reply<()>, Stop> {
         loop {
-            let Err(why) = self.is_ready(node)? else { return Ok(Ok(())) };
+            let Err(why) = self.check_ready(node)? else { return Ok(Ok(())) };
             let left_ns = until_ns.saturating_sub(self.cluster.now_ns());
             if left_ns == 0 || self.servers[node].program.is_none() && !self.will_start(node) {
                 let last =
@@ -127,23 +151,41 @@ impl World<'_> {
         }
     }
 
-    /// Whether a program can be used now.
-    fn is_ready(&mut self, node: usize) -> Result<Reply<()>, Stop> {
-        let (server, listens) = (&self.servers[node], self.cluster.listens(node as HostId));
-        let missing = server.missing_port(&listens);
-        Ok(match (&self.system.nodes[node].ready, missing) {
-            _ if server.program.is_none() => Err("the program has ended".to_owned()),
-            (Some(ready), _) => {
-                let reply = self.ask(node, &of_node(self.system, &self.settings, node, ready), ANSWER_MAX)?;
-                reply.map(drop).map_err(|why| format!("`{}` fails: {why}", shown(ready)))
+    /// Reports the programs that listen again after a start among the faults, and asks them the invariants.
+    pub fn notice_starts(&mut self) -> Result<(), Stop> {
+        for node in 0..self.servers.len() {
+            if self.servers[node].is_starting && self.phase == Phase::Work && self.is_listening(node).is_ok() {
+                self.servers[node].is_starting = false;
+                self.fact(node, Fact::Ready {});
+                (0..self.settings.operator.invariants.len())
+                    .try_for_each(|number| self.ask_invariant(number, Some(node)))?;
             }
-            (None, Some(port)) => Err(format!(
+        }
+        Ok(())
+    }
+
+    /// Whether a program can be used now.
+    pub fn check_ready(&mut self, node: usize) -> Result<Reply<()>, Stop> {
+        let Some(ready) = self.system.nodes[node].ready.as_ref().filter(|_| self.servers[node].program.is_some())
+        else {
+            return Ok(self.is_listening(node));
+        };
+        let reply = self.ask(node, &self.of_release(node, ready), ANSWER_MAX)?;
+        Ok(reply.map(drop).map_err(|why| format!("`{}` fails: {why}", shown(ready))))
+    }
+
+    /// Whether a program listens on its ports. With the key `ready`, one of them is enough.
+    fn is_listening(&mut self, node: usize) -> Reply<()> {
+        let (server, listens) = (&self.servers[node], self.cluster.listens(node as HostId));
+        match server.missing_port(&listens).filter(|_| self.system.nodes[node].ready.is_none()) {
+            _ if server.program.is_none() => Err("the program has ended".to_owned()),
+            Some(port) => Err(format!(
                 "it does not listen on port {port}; if only some machines do, the key `ready` can say when it works"
             )),
-            (None, None) if listens.is_empty() && self.cluster.now_ns() < server.started_ns + QUIET_START.0 => {
+            None if listens.is_empty() && self.cluster.now_ns() < server.started_ns + QUIET_START.0 => {
                 Err("it listens on no port".to_owned())
             }
-            (None, None) => Ok(()),
-        })
+            None => Ok(()),
+        }
     }
 }

@@ -8,19 +8,16 @@ use machine::kernel::EPOCH_NS;
 
 use crate::{
     description::settings::Settings,
+    knobs,
     orders::{Kind, Order, Request},
     system::Installed,
 };
-
-/// The mean number of operations between two pauses. They follow each other at once, so that a fault soon after an
-/// answer is likely.
-const BURST: u64 = 8;
 
 /// The operations of a run.
 pub struct Workload {
     stream: Stream,
     /// The names of the machines with data.
-    nodes: Vec<String>,
+    pub nodes: Vec<String>,
     every: Nanos,
     time: Nanos,
     /// The keys with lower numbers than this are written again and again.
@@ -29,6 +26,12 @@ pub struct Workload {
     once_keys: u64,
     used_keys: u64,
     values: u64,
+    /// The mean number of operations between two pauses. They follow each other at once, so that a fault soon after
+    /// an answer is likely.
+    burst: u64,
+    /// The weight of removals, beside 5 for writes and 4 for reads.
+    removals: usize,
+    value_size: u64,
 }
 
 /// The name of a key.
@@ -39,6 +42,7 @@ pub fn key(number: u64) -> String {
 impl Workload {
     pub fn new(plan: &Plan<Installed>, settings: &Settings) -> Self {
         let (system, keys) = (&plan.setup, plan.setup.client.keys);
+        let removals = plan.knobs.get(knobs::REMOVALS).as_ppm();
         Self {
             stream: Seed::new(plan.seed).split("client").stream(),
             nodes: settings.holders().into_iter().map(|node| system.nodes[node].name.clone()).collect(),
@@ -48,13 +52,23 @@ impl Workload {
             once_keys: keys / 2,
             used_keys: 0,
             values: 0,
+            burst: plan.knobs.get(knobs::BURST),
+            removals: (9 * removals / (1_000_000 - removals)) as usize,
+            value_size: plan.knobs.get(knobs::VALUE_SIZE).0,
         }
     }
 
     /// A value that no other write has.
     pub fn value(&mut self, client: usize) -> String {
         self.values += 1;
-        format!("v{client}-{}", self.values)
+        let mut value = format!("v{client}-{}", self.values);
+        if self.value_size > 0 {
+            let size = self.value_size >> self.stream.below(u64::from(self.value_size.ilog2()) + 1);
+            // Random letters cannot be compressed much.
+            let letter = |_| char::from(b'a' + self.stream.below(26) as u8);
+            value.extend((value.len() as u64..size).map(letter).collect::<Vec<_>>());
+        }
+        value
     }
 
     /// A key that no other write has, if one is left.
@@ -70,15 +84,15 @@ impl Workload {
         let weight = |kind: &Kind| match kind {
             Kind::Write => 5,
             Kind::Read => 4,
-            Kind::Remove => 1,
+            Kind::Remove => self.removals,
         };
         let kinds: Vec<Kind> = kinds.iter().flat_map(|kind| [*kind].repeat(weight(kind))).collect();
-        let pause_max = self.every.0.saturating_mul(2 * BURST);
+        let pause_max = self.every.0.saturating_mul(2 * self.burst);
         // An order is drawn about one pause before its time.
         let passed = u128::from((now_ns - began_ns).saturating_add(pause_max));
         let allowed = (u128::from(self.once_keys) * passed / u128::from(self.time.0.max(1))) as u64;
         let mut requests = Vec::new();
-        while requests.is_empty() || !self.stream.ratio(1, BURST) {
+        while requests.is_empty() || !self.stream.ratio(1, self.burst) {
             let kind = *self.stream.pick(&kinds).expect("the client has an operation");
             let is_once = kind == Kind::Write && self.used_keys <= allowed && self.stream.ratio(1, 2);
             let keys = self.busy_keys + if kind == Kind::Read { self.used_keys } else { 0 };
@@ -94,7 +108,7 @@ impl Workload {
 
     /// As many operations as a client makes in a run, without pauses.
     pub fn whole(&mut self, client: usize, kinds: &[Kind]) -> Vec<Order> {
-        let bursts = (self.time.0 / self.every.0.max(1_000_000)).div_ceil(BURST);
+        let bursts = (self.time.0 / self.every.0.max(1_000_000)).div_ceil(self.burst);
         let burst = |_| Order { pause: 0.0, until: Some(f64::MAX), ..self.burst(client, kinds, 0, self.time.0) };
         (0..bursts).map(burst).collect()
     }

@@ -21,12 +21,16 @@ use machine::{
     wire::Carried,
 };
 
-use super::{Stop, clients::Clients, faults::Lasting, logs::Logs, programs::Programs, servers::Server};
+use super::{
+    Stop, clients::Clients, faults::Lasting, invariants::Questions, logs::Logs, moments::Surveyor, operator::Operator,
+    programs::Programs, servers::Server,
+};
 use crate::{
-    description::{Description, settings::Settings},
+    description::{Description, operator::MACHINE, settings::Settings},
     facts::Fact,
-    files,
+    files, knobs,
     open::State,
+    steps::Action,
     system::{Installed, defects::SYNCS_DO_NOTHING},
 };
 
@@ -57,6 +61,10 @@ pub enum Task {
     Start(usize),
     /// The program of a machine, in its start with this number, has had enough time to stop.
     Kill(usize, u32),
+    /// The machines get the question of an invariant.
+    Ask(usize),
+    /// The time of faults is over.
+    Heal,
     /// A debugger wants to look at the machines.
     Halt,
 }
@@ -91,6 +99,18 @@ pub struct World<'a> {
     pub gaps: Vec<String>,
     /// Whether a step has taken effect.
     pub has_stepped: bool,
+    /// Whether a fault has.
+    pub has_faulted: bool,
+    /// The beginning of [`Phase::Healed`].
+    pub healed_ns: u64,
+    /// The machine of each step that has seen its fact or taken effect, by position.
+    pub subjects: BTreeMap<usize, usize>,
+    pub operator: Operator,
+    pub questions: Questions,
+    /// The moments so far, if the run is a survey.
+    pub surveyor: Option<Surveyor>,
+    /// The names of all machines.
+    names: Vec<String>,
     options: RunOptions,
     seen: Arc<Seen>,
     agenda: BTreeMap<(u64, u64), Task>,
@@ -102,12 +122,14 @@ pub struct World<'a> {
 impl<'a> World<'a> {
     pub fn new(plan: &'a Plan<Installed>, options: &RunOptions) -> Result<Self, Box<Outcome>> {
         let (system, settings) = (&plan.setup, plan.setup.settings());
-        let header = Header::new(system.endpoints(), "");
+        let operator = settings.operator.is_needed().then(|| MACHINE.to_owned());
+        let names: Vec<String> = system.endpoints().into_iter().chain(operator).collect();
+        let header = Header::new(names.clone(), "");
         let recorder = EventRecorder::new(plan, &header, options)
             .map_err(|error| Box::new(Outcome::harness("runner", error.to_string())))?;
         let seen = Arc::new(Seen::default());
         recorder.set_runner(Arc::downgrade(&seen) as Weak<dyn StepRunner>);
-        let mut cluster = machines(plan)?;
+        let mut cluster = machines(plan, &names)?;
         cluster.limits.space = Some(settings.disk_space.0);
         cluster.wire.log = recorder.wants_messages().then(Vec::new);
         Ok(Self {
@@ -125,6 +147,13 @@ impl<'a> World<'a> {
             began_ns: 0,
             gaps: Vec::new(),
             has_stepped: false,
+            has_faulted: false,
+            healed_ns: 0,
+            subjects: BTreeMap::new(),
+            operator: Operator::default(),
+            questions: Questions::default(),
+            surveyor: None,
+            names,
             options: options.clone(),
             seen,
             agenda: BTreeMap::new(),
@@ -137,10 +166,21 @@ impl<'a> World<'a> {
     pub fn begin(&mut self) -> Result<(), Stop> {
         (self.phase, self.began_ns) = (Phase::Work, self.cluster.now_ns());
         self.recorder.begin(self.began_ns);
+        self.cluster.set_sync_time(self.plan.knobs.get(knobs::SYNC_TIME).0);
+        if self.plan.knobs.get(knobs::SETTLED) {
+            (0..self.servers.len()).for_each(|node| self.cluster.sync_disk(node as HostId));
+        }
         for (position, step) in self.plan.steps.iter().enumerate() {
+            if matches!(step.action, Action::Admin { .. } | Action::Mark {}) {
+                self.recorder.step_is_command(position);
+            }
             if let When::At(at) = step.when {
                 self.at(at, Task::Step(position));
             }
+        }
+        self.at(self.system.limits.time, Task::Heal);
+        for (number, invariant) in self.settings.operator.clone().invariants.iter().enumerate() {
+            self.at(invariant.every, Task::Ask(number));
         }
         if let Some(stop_at_ns) = self.options.stop_at_ns {
             self.at(Nanos(stop_at_ns), Task::Halt);
@@ -189,9 +229,9 @@ impl<'a> World<'a> {
         self.agenda.values().any(|task| *task == Task::Start(node))
     }
 
-    /// The name of a machine with a program or a client.
+    /// The name of a machine.
     pub fn name(&self, host: usize) -> String {
-        self.system.endpoints().swap_remove(host)
+        self.names[host].clone()
     }
 
     /// Records a fact about a machine.
@@ -204,17 +244,32 @@ impl<'a> World<'a> {
             }
             Fact::Judged { objection } => format!("<judged> {objection}"),
             Fact::PowerLost { changes, lost } => format!("<loses power, and {lost} of {changes} pending changes>"),
+            Fact::AdminStep { name, step, does } => format!("<admin-step> {name} {step}: {does}"),
+            Fact::AdminBegan { name } | Fact::AdminEnded { name } => format!("<{}> {name}", fact.name()),
+            Fact::Answered { name, value, .. } => format!("<answered> {name}: {value}"),
             other => format!("<{}>", other.name()),
         });
+        if let (Some(surveyor), Fact::AdminEnded { .. }) = (&mut self.surveyor, &fact) {
+            surveyor.ended_ns = Some(self.cluster.now_ns() - self.began_ns);
+        }
+        self.record(node, Body::Node(fact));
+    }
+
+    fn record(&mut self, node: usize, body: Body<Installed>) {
         let stamp = self.stamp();
-        self.recorder.record(node as NodeId, self.incarnation(node), stamp, Body::Node(fact));
+        self.recorder.record(node as NodeId, self.incarnation(node), stamp, body);
+        for position in self.seen.0.lock().unwrap_or_else(PoisonError::into_inner).iter() {
+            self.subjects.entry(*position).or_insert(node);
+        }
     }
 
     /// Records what happened to a machine.
     pub fn happened(&mut self, node: usize, event: SimulatorEvent) {
-        self.log(Some(node), || format!("<{}>", event.in_words().unwrap_or_else(|| event.name().to_owned())));
-        let stamp = self.stamp();
-        self.recorder.simulator(node as NodeId, self.incarnation(node), stamp, event);
+        self.log(Some(node), || match event.path("path").or(event.path("to")) {
+            Some(path) => format!("<{}> {path}", event.name()),
+            None => format!("<{}>", event.in_words().unwrap_or_else(|| event.name().to_owned())),
+        });
+        self.record(node, Body::Simulator(event));
     }
 
     /// Writes a line of a machine or of the plan to standard error, if the command asks for a log.
@@ -245,14 +300,22 @@ impl<'a> World<'a> {
             }
             let due_ns = self.agenda.first_key_value().map_or(until_ns, |((at_ns, _), _)| *at_ns);
             let has_files = self.settings.nodes.iter().any(|node| !node.logs.is_empty());
-            let has_silent_work =
-                has_files || self.phase != Phase::Work || self.servers.iter().any(Server::is_in_background);
+            let now_ns = self.cluster.now_ns();
+            let awaits_ready =
+                self.recorder.is_waiting_for("ready", now_ns) || !self.settings.operator.invariants.is_empty();
+            let is_silent = |server: &Server| server.is_in_background() || awaits_ready && server.is_starting;
+            let has_silent_work = has_files || self.phase != Phase::Work || self.servers.iter().any(is_silent);
+            self.watch();
             let look_ns = self.after(if has_silent_work { LOOK } else { Nanos::secs(1) });
             self.cluster.go_on(due_ns.min(until_ns).min(look_ns))?;
             self.report_messages();
+            self.take_file_changes();
             self.take_events()?;
             self.follow_log_files(false)?;
             self.watch_background()?;
+            self.notice_starts()?;
+            self.follow_commands()?;
+            self.follow_questions()?;
         }
     }
 
@@ -314,6 +377,8 @@ impl<'a> World<'a> {
                 Task::End(position) => self.end_fault(position),
                 Task::Start(node) => self.start(node)?,
                 Task::Kill(node, start) => self.end_stop(node, start)?,
+                Task::Ask(invariant) => self.ask_regularly(invariant)?,
+                Task::Heal => self.heal()?,
                 Task::Halt => halt(self.cluster.now_ns() - self.began_ns),
             }
         }
@@ -326,7 +391,7 @@ impl<'a> World<'a> {
 }
 
 /// The machines of a plan, without programs.
-fn machines(plan: &Plan<Installed>) -> Result<Cluster, Box<Outcome>> {
+fn machines(plan: &Plan<Installed>, names: &[String]) -> Result<Cluster, Box<Outcome>> {
     let (folder, here) = (Path::new(&plan.setup.folder), plan.setup.here());
     let refused = |problem: &str| Box::new(Outcome::harness("folder", format!("{} {problem}", folder.display())));
     if !folder.is_dir() {
@@ -348,8 +413,8 @@ fn machines(plan: &Plan<Installed>) -> Result<Cluster, Box<Outcome>> {
     };
     let machine = |error: MachineError| Box::new(Outcome::harness("machine", error.to_string()));
     let mut cluster = Cluster::new(options, &here).map_err(machine)?;
-    for name in plan.setup.endpoints() {
-        cluster.host(&name).map_err(machine)?;
+    for name in names {
+        cluster.host(name).map_err(machine)?;
     }
     cluster.syncs_do_nothing = plan.defects.iter().any(|defect| defect == SYNCS_DO_NOTHING.id());
     Ok(cluster)

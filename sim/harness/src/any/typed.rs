@@ -5,6 +5,7 @@
 use std::{
     marker::PhantomData,
     path::{Path, PathBuf},
+    sync::Arc,
     time::Duration,
 };
 
@@ -22,7 +23,7 @@ use crate::{
     run::{Coverage, LeftOut, Outcome, RunOptions},
     scenario::{self, GenerateOptions},
     shrink::{self, Attempt, Search},
-    system::{State, System},
+    system::{Setup as _, State, System},
 };
 
 /// The functions of a [`System`] and of its plans. `system` is always the owner of this value. A plan stands for
@@ -38,6 +39,9 @@ pub(crate) trait Typed: Sync {
     /// A plan without steps that has the setup of a system file.
     fn read_setup(&self, system: &'static AnySystem, file: &Path) -> Option<Result<AnyPlan, Refused>>;
     fn generate(&self, system: &'static AnySystem, wanted: Wanted<'_>, options: &GenerateOptions) -> AnyPlan;
+    fn with_paths(&self, setup: &AnyPlan, path: Option<&Path>, upgrade: Option<&Path>) -> Result<AnyPlan, String>;
+    /// The scenarios that only this setup has, and the maker of its plans.
+    fn planner(&self, setup: &AnyPlan) -> (Vec<String>, Option<AnyPlanner>);
     fn run(&self, plan: &AnyPlan, options: &RunOptions, limit: Option<Duration>) -> Outcome;
     fn explain(&self, plan: &AnyPlan) -> Vec<String>;
     fn used_files(&self, outcome: &Outcome) -> Vec<String>;
@@ -55,6 +59,9 @@ pub(crate) trait Typed: Sync {
 
 /// The scenario, the setup if a system file gives it, and the seed of a plan.
 pub(crate) type Wanted<'a> = (&'a str, Option<&'a AnyPlan>, u64);
+
+/// A [`Planner`](crate::system::Planner) of any system.
+pub(crate) type AnyPlanner = Arc<dyn Fn(&str, u64, &GenerateOptions) -> AnyPlan + Send + Sync>;
 
 /// Reads the lines of a file of events. With `true`, it follows an event. With `false`, it returns the time and the
 /// words of an event that might come next.
@@ -92,7 +99,21 @@ impl<S: System> Typed for PhantomData<S> {
     }
 
     fn with_setup(&self, plan: &AnyPlan, setup: &AnyPlan) -> AnyPlan {
-        AnyPlan::new(plan.system, Plan { setup: setup.typed::<S>().setup, ..plan.typed::<S>() })
+        let typed = plan.typed::<S>();
+        AnyPlan::new(plan.system, Plan { setup: setup.typed::<S>().setup.with_choices_of(&typed.setup), ..typed })
+    }
+
+    fn with_paths(&self, setup: &AnyPlan, path: Option<&Path>, upgrade: Option<&Path>) -> Result<AnyPlan, String> {
+        let typed = setup.typed::<S>();
+        Ok(AnyPlan::new(setup.system, Plan { setup: typed.setup.with_paths(path, upgrade)?, ..typed }))
+    }
+
+    fn planner(&self, setup: &AnyPlan) -> (Vec<String>, Option<AnyPlanner>) {
+        let (system, setup) = (setup.system, setup.typed::<S>().setup);
+        let planner = S::planner(&setup).map(|plan| -> AnyPlanner {
+            Arc::new(move |scenario, seed, options| AnyPlan::new(system, plan(scenario, seed, options)))
+        });
+        (setup.scenarios(), planner)
     }
 
     fn read_setup(&self, system: &'static AnySystem, file: &Path) -> Option<Result<AnyPlan, Refused>> {

@@ -18,7 +18,7 @@ use crate::{
         output::{self, progress},
         run::PoolArgs,
         seeds::Seeds,
-        tested::Tested,
+        tested::{Paths, Tested},
         worker::Job,
     },
     costs::{Change, Comparison, RUNS_MIN, TIME, WAITING},
@@ -178,7 +178,7 @@ fn sides(
         let program = std::fs::metadata(before)
             .and_then(|_| std::path::absolute(before))
             .map_err(|error| input::Refused(format!("cannot find the earlier build {}: {error}", name(before))))?;
-        let (tested, scenarios) = Tested::of_names(systems, names)?;
+        let (tested, scenarios) = Tested::of_names(systems, names, &Paths::default())?;
         let side = |name: &str, program| Side { name: name.to_owned(), program, setup: None };
         let sides = [side("the earlier build", Some(&*Box::leak(program.into_boxed_path()))), side("this build", None)];
         return Ok((sides, tested, scenarios));
@@ -189,7 +189,7 @@ fn sides(
         let why = format!("name the system file to compare with {} behind it{found}", name(before));
         return Err(input::Refused(why));
     };
-    let scenarios = names[1..].iter().map(|name| input::scenario_of(tested.system, name)).collect::<Result<_, _>>()?;
+    let scenarios = names[1..].iter().map(|name| tested.scenario(name)).collect::<Result<_, _>>()?;
     let machines = [Some(&earlier), tested.setup()].map(|setup| setup.map_or(&[][..], |setup| &setup.body.endpoints));
     let names = [name(before), names[0].clone()];
     for (here, there) in [(0, 1), (1, 0)] {

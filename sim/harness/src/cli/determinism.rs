@@ -20,7 +20,7 @@ use crate::{
         output::{self, progress},
         run::PoolArgs,
         seeds::Seeds,
-        tested::Tested,
+        tested::{Paths, Tested},
         worker::Job,
     },
     run::{Outcome, RunOptions},
@@ -54,6 +54,8 @@ pub struct Args {
     #[arg(long, value_name = "ID")]
     defect: Vec<String>,
     #[command(flatten)]
+    paths: Paths,
+    #[command(flatten)]
     pool: PoolArgs,
     /// Makes runs depend on the kernel's randomness, to test this command
     #[arg(long, hide = true)]
@@ -68,7 +70,7 @@ impl Args {
 
 /// Compares the traces, and shows the first difference of each plan.
 pub fn determinism(systems: Systems, args: Args) -> anyhow::Result<u8> {
-    let (tested, scenarios) = Tested::of_names(systems, &args.scenarios)?;
+    let (tested, scenarios) = Tested::of_names(systems, &args.scenarios, &args.paths)?;
     let generate = GenerateOptions { defects: input::defects_of(tested.system, &args.defect)? };
     let plans = tested.plans(scenarios, args.seeds, &generate);
     let bar = progress::bar(2 * plans.len() as u64);

@@ -59,6 +59,7 @@ use crate::{
         output::server::{self, Server},
         run::PoolArgs,
         seeds::Seeds,
+        tested::Paths,
         worker::Job,
     },
     run::RunOptions,
@@ -120,6 +121,8 @@ pub struct Args {
     #[arg(long, value_name = "FILE.toml")]
     plan: Vec<PathBuf>,
     #[command(flatten)]
+    paths: Paths,
+    #[command(flatten)]
     pool: PoolArgs,
     /// Begins a new campaign if the corpus belongs to another build, system file or other plans
     #[arg(long)]
@@ -151,7 +154,7 @@ fn minutes(text: &str) -> Result<Duration, String> {
 /// Runs the campaign and prints the results.
 pub fn fuzz(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let shard = shard(args.shard.as_deref())?;
-    let source = Source::new(systems, args.system.as_deref(), &args.plan, &args.defect)?;
+    let source = Source::new(systems, args.system.as_deref(), &args.paths, &args.plan, &args.defect)?;
     let (system, identity) = (source.tested.system, source.identity());
     let server = args.server.server()?;
     interrupt::listen()?;

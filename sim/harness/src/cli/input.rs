@@ -120,12 +120,6 @@ pub fn plans<S: System>(
     Ok(scenarios.into_iter().flat_map(of).collect())
 }
 
-/// Checks the name of a scenario.
-pub(crate) fn scenario_of(system: &AnySystem, name: &str) -> Result<&'static str, Refused> {
-    let known = || system.scenarios.iter().map(|(name, _)| *name);
-    known().find(|known| *known == name).ok_or_else(|| unknown("scenario", name, known()))
-}
-
 /// Checks the name of a fact that processes report.
 pub fn fact<S: System>(name: &str) -> Result<(), Refused> {
     names("fact", &[name.to_owned()], S::facts().iter().map(|fact| fact.name)).map(drop)
@@ -169,7 +163,7 @@ pub(crate) fn not_kept(error: anyhow::Error) -> anyhow::Error {
     Refused(format!("cannot keep the failure: {error:#}; make room, or name another path with --out")).into()
 }
 
-fn unknown<'a>(what: &str, word: &str, known: impl Iterator<Item = &'a str>) -> Refused {
+pub(crate) fn unknown<'a>(what: &str, word: &str, known: impl Iterator<Item = &'a str>) -> Refused {
     let known: Vec<String> = known.map(str::to_owned).collect();
     if known.is_empty() {
         return Refused(format!("unknown {what} `{word}`; this program has none"));

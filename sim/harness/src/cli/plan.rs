@@ -2,7 +2,10 @@
 
 use crate::{
     any::Systems,
-    cli::{exit, input, output, tested::Tested},
+    cli::{
+        exit, input, output,
+        tested::{Paths, Tested},
+    },
     scenario::GenerateOptions,
 };
 
@@ -12,17 +15,26 @@ pub struct Args {
     /// The scenario that makes the plan, or a system file
     #[arg(value_name = "SCENARIO|SYSTEM.toml")]
     scenario: String,
+    /// A scenario of the system file [default: faults]
+    #[arg(value_name = "SCENARIO")]
+    of_file: Option<String>,
     /// The seed of the plan
     #[arg(long, value_name = "N")]
     seed: u64,
     /// Switches on a historic defect; repeatable
     #[arg(long, value_name = "ID")]
     defect: Vec<String>,
+    #[command(flatten)]
+    paths: Paths,
 }
 
 /// Prints the plan.
 pub fn plan(systems: Systems, args: Args) -> anyhow::Result<u8> {
-    let (tested, scenarios) = Tested::of_names(systems, &[args.scenario])?;
+    let names: Vec<String> = [args.scenario].into_iter().chain(args.of_file).collect();
+    let (tested, scenarios) = Tested::of_names(systems, &names, &args.paths)?;
+    if scenarios.len() > 1 {
+        return Err(input::Refused("a plan has one scenario; name only that".to_owned()).into());
+    }
     let options = GenerateOptions { defects: input::defects_of(tested.system, &args.defect)? };
     let scenario = scenarios.first().copied().unwrap_or(tested.system.swarm());
     output::print(&tested.plan(scenario, args.seed, &options).to_string());

@@ -23,7 +23,7 @@ use crate::{
         exit, input,
         output::{self, any_failure, case::Case, counted, progress, server, table, text},
         seeds::Seeds,
-        tested::Tested,
+        tested::{Paths, Tested},
         worker::Job,
     },
     plan::Nanos,
@@ -70,6 +70,8 @@ pub struct Args {
     /// Leaves out a checker; repeatable
     #[arg(long, value_name = "NAME")]
     without_check: Vec<String>,
+    #[command(flatten)]
+    paths: Paths,
     #[command(flatten)]
     pool: PoolArgs,
     /// Stops at the first failure that is not known
@@ -176,11 +178,11 @@ struct Results {
 
 /// Runs the plans and prints the results.
 pub fn run(systems: Systems, args: Args) -> anyhow::Result<u8> {
-    let (tested, named) = Tested::of_names(systems, &args.scenarios)?;
+    let (tested, named) = Tested::of_names(systems, &args.scenarios, &args.paths)?;
     let system = tested.system;
     let defects = input::defects_of(system, &args.defect)?;
     input::names("checker", &args.without_check, system.checks.iter().map(|check| check.name))?;
-    let scenarios = choose(system, named, &defects)?;
+    let scenarios = choose(&tested, named, &defects)?;
     let seeds = args.seed.map_or(args.seeds, |seed| Seeds { first: seed, last: seed });
     let server = args.server.server()?;
     input::out_folder("--out", &args.out)?;
@@ -306,13 +308,14 @@ fn show(mut failures: Vec<&Failure>) {
 
 /// The scenarios to run: the named ones, or those that re-enact the defects, or all.
 fn choose(
-    system: &AnySystem,
+    tested: &Tested,
     mut names: Vec<&'static str>,
     defects: &[String],
 ) -> Result<Vec<&'static str>, input::Refused> {
+    let system = tested.system;
     // A system without scenarios has only random plans.
     if names.is_empty() && (defects.is_empty() || system.scenarios.len() == 1) {
-        return Ok(system.catalog());
+        return Ok(tested.catalog());
     }
     if names.is_empty() {
         for defect in defects {

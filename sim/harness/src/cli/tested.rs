@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use crate::{
-    any::{AnyPlan, AnySystem, Systems},
+    any::{AnyPlan, AnyPlanner, AnySystem, Systems},
     cli::{
         input::{self, Refused},
         seeds::Seeds,
@@ -11,19 +11,64 @@ use crate::{
     scenario::GenerateOptions,
 };
 
+/// The folders with the releases to test.
+#[derive(clap::Args, Clone, Default)]
+pub struct Paths {
+    /// Puts a folder first in the `PATH` of all machines of a system file, to test the release in it
+    #[arg(long, value_name = "DIR")]
+    path: Option<PathBuf>,
+    /// The same for the release to upgrade to
+    #[arg(long, value_name = "DIR")]
+    upgrade_path: Option<PathBuf>,
+}
+
+impl Paths {
+    /// The folders as text, which is empty without any.
+    pub fn identity(&self) -> String {
+        let folder = |(flag, path): (&str, &Option<PathBuf>)| Some(format!(" {flag} {}", path.as_ref()?.display()));
+        [("--path", &self.path), ("--upgrade-path", &self.upgrade_path)].into_iter().filter_map(folder).collect()
+    }
+}
+
 /// A system, with the system file that a command names.
 #[derive(Clone)]
 pub struct Tested {
     pub system: &'static AnySystem,
     /// The path of the file, and a plan without steps that has its setup.
     pub file: Option<(PathBuf, AnyPlan)>,
+    /// The scenarios that only this file has.
+    own: Vec<&'static str>,
+    planner: Option<AnyPlanner>,
 }
 
 impl Tested {
+    /// A system without a system file.
+    pub fn of_system(system: &'static AnySystem) -> Self {
+        Self { system, file: None, own: Vec::new(), planner: None }
+    }
+
+    fn of_setup(file: PathBuf, setup: AnyPlan) -> Self {
+        let (own, planner) = setup.system.typed.planner(&setup);
+        // A command reads few files, and the names of other scenarios last as long as the program, too.
+        let own = own.into_iter().map(|name| &*name.leak()).collect();
+        Self { system: setup.system, file: Some((file, setup)), own, planner }
+    }
+
+    /// The same with the releases of these folders.
+    pub fn with_paths(self, paths: &Paths) -> Result<Self, Refused> {
+        if paths.path.is_none() && paths.upgrade_path.is_none() {
+            return Ok(self);
+        }
+        let needs_file = || Refused("`--path` and `--upgrade-path` need a system file; name one".to_owned());
+        let (file, setup) = self.file.ok_or_else(needs_file)?;
+        let setup = self.system.typed.with_paths(&setup, paths.path.as_deref(), paths.upgrade_path.as_deref());
+        Ok(Self::of_setup(file, setup.map_err(Refused)?))
+    }
+
     /// Reads a system file. `None` if no system takes the name for that of such a file.
     pub fn read(systems: Systems, name: &Path) -> Result<Option<Self>, Refused> {
         let setup = systems.iter().find_map(|system| system.typed.read_setup(system, name)).transpose()?;
-        Ok(setup.map(|setup| Self { system: setup.system, file: Some((name.to_owned(), setup)) }))
+        Ok(setup.map(|setup| Self::of_setup(name.to_owned(), setup)))
     }
 
     /// The system of a system file, or the first system.
@@ -36,17 +81,18 @@ impl Tested {
                 "name a system file, such as `{0} run redis.toml`; `{0} list steps` shows the faults",
                 systems.first().command
             ))),
-            None => Ok(Self { system: systems.first(), file: None }),
+            None => Ok(Self::of_system(systems.first())),
         }
     }
 
     /// Tells the system file among the arguments from the scenarios. Returns these, too. The name of a scenario is
     /// never that of a file.
-    pub fn of_names(systems: Systems, names: &[String]) -> Result<(Self, Vec<&'static str>), Refused> {
+    pub fn of_names(systems: Systems, names: &[String], paths: &Paths) -> Result<(Self, Vec<&'static str>), Refused> {
         let is_scenario = |name: &str| systems.iter().flat_map(|system| &system.scenarios).any(|(own, _)| *own == name);
-        let (mut tested, mut others) = (None, Vec::new());
+        let (mut tested, mut others) = (None::<Self>, Vec::new());
         for name in names {
-            match if is_scenario(name) { None } else { Self::read(systems, Path::new(name))? } {
+            let is_own = tested.as_ref().is_some_and(|tested| tested.own.contains(&&name[..]));
+            match if is_own || is_scenario(name) { None } else { Self::read(systems, Path::new(name))? } {
                 Some(_) if tested.is_some() => {
                     return Err(Refused(format!("{name} is a second system file; name one for each command")));
                 }
@@ -54,10 +100,20 @@ impl Tested {
                 None => others.push(name),
             }
         }
-        let tested = tested.map_or_else(|| Self::of_file(systems, None), Ok)?;
-        let scenarios = others.into_iter().map(|name| input::scenario_of(tested.system, name));
-        let scenarios = scenarios.collect::<Result<_, _>>()?;
+        let tested = tested.map_or_else(|| Self::of_file(systems, None), Ok)?.with_paths(paths)?;
+        let scenarios = others.into_iter().map(|name| tested.scenario(name)).collect::<Result<_, _>>()?;
         Ok((tested, scenarios))
+    }
+
+    /// Checks the name of a scenario.
+    pub fn scenario(&self, name: &str) -> Result<&'static str, Refused> {
+        let known = || self.own.iter().copied().chain(self.system.scenarios.iter().map(|(name, _)| *name));
+        known().find(|known| *known == name).ok_or_else(|| input::unknown("scenario", name, known()))
+    }
+
+    /// The scenarios that run without being named.
+    pub fn catalog(&self) -> Vec<&'static str> {
+        self.own.iter().copied().chain(self.system.catalog()).collect()
     }
 
     /// A plan without steps that has the setup of the system file.
@@ -67,12 +123,15 @@ impl Tested {
 
     /// The plan of a seed.
     pub fn plan(&self, scenario: &str, seed: u64, options: &GenerateOptions) -> AnyPlan {
-        self.system.typed.generate(self.system, (scenario, self.setup(), seed), options)
+        match &self.planner {
+            Some(plan) => plan(scenario, seed, options),
+            None => self.system.typed.generate(self.system, (scenario, self.setup(), seed), options),
+        }
     }
 
     /// The plans of these scenarios and seeds. Without scenarios, those of the catalog.
     pub fn plans(&self, scenarios: Vec<&str>, seeds: Seeds, options: &GenerateOptions) -> Vec<AnyPlan> {
-        let scenarios = if scenarios.is_empty() { self.system.catalog() } else { scenarios };
+        let scenarios = if scenarios.is_empty() { self.catalog() } else { scenarios };
         scenarios.iter().flat_map(|name| seeds.iter().map(|seed| self.plan(name, seed, options))).collect()
     }
 }

@@ -175,12 +175,10 @@ pub fn file_events() -> Vec<FactSpec> {
 
 /// Whether a path matches a pattern. `*` matches any text, including slashes.
 pub fn path_matches(pattern: &str, path: &str) -> bool {
-    match pattern.split_once('*') {
-        None => pattern == path,
-        Some((head, tail)) => path.strip_prefix(head).is_some_and(|rest| {
-            (0..=rest.len()).any(|at| rest.is_char_boundary(at) && path_matches(tail, &rest[at..]))
-        }),
-    }
+    let Some((head, parts)) = pattern.split_once('*') else { return pattern == path };
+    let (parts, tail) = parts.rsplit_once('*').unwrap_or(("", parts));
+    let between = path.strip_prefix(head).and_then(|rest| rest.strip_suffix(tail));
+    between.and_then(|rest| parts.split('*').try_fold(rest, |rest, part| Some(rest.split_once(part)?.1))).is_some()
 }
 
 impl SimulatorEvent {

@@ -169,7 +169,7 @@ impl<'a, 'i> Fields<'a, 'i> {
     }
 
     /// All keys and their values, in the order of the text.
-    pub fn spots(&self) -> impl Iterator<Item = (&'a Spanned<std::borrow::Cow<'i, str>>, Spot<'a, 'i>)> {
+    pub fn spots(&self) -> impl Iterator<Item = (&'a Spanned<std::borrow::Cow<'i, str>>, Spot<'a, 'i>)> + use<'a, 'i> {
         let (table, context) = (self.table, self.context);
         table.iter().map(move |(key, value)| (key, Spot { key: key.get_ref(), value, context }))
     }

@@ -47,7 +47,13 @@ impl<S: System> Plan<S> {
     fn read(fields: &Fields<'_, '_>, setup: S::Setup) -> Result<Self, PlanError> {
         let vocabulary = fields.context.vocabulary;
         let name = |key, what, allowed: &[&str]| fields.spot(key).map(|spot| spot.word(what, allowed)).transpose();
-        let scenario = match name("scenario", "scenario", &vocabulary.scenarios)? {
+        let own = setup.scenarios();
+        let scenarios: Vec<&str> = vocabulary.scenarios.iter().copied().chain(own.iter().map(String::as_str)).collect();
+        if let Some(steps) = fields.spot("steps") {
+            let steps = steps.items("a list of steps")?.map(|step| step.fields("a step"));
+            setup.check_steps(&steps.collect::<Result<Vec<_>, _>>()?)?;
+        }
+        let scenario = match name("scenario", "scenario", &scenarios)? {
             Some(scenario) => scenario.to_owned(),
             None => return Err(missing(fields, "scenario")),
         };

@@ -54,6 +54,11 @@ impl WaitingStep {
         }
     }
 
+    /// The name of its fact.
+    pub fn fact(&self) -> &str {
+        &self.on.fact
+    }
+
     /// Whether the step still waits.
     pub fn is_waiting(&self, now_ns: u64) -> bool {
         !self.done && self.until_ns.is_some_and(|until_ns| now_ns <= until_ns)
@@ -93,7 +98,7 @@ impl WaitingStep {
 fn is_equal(wanted: &FactValue, found: &Value<'_>) -> bool {
     match (wanted, found) {
         (FactValue::Number(wanted), Value::Number(found)) => wanted == found,
-        (FactValue::Text(wanted), Value::Text(found)) => wanted == found,
+        (FactValue::Text(wanted), Value::Text(found)) => path_matches(wanted, found),
         (FactValue::Flag(wanted), Value::Flag(found)) => wanted == found,
         _ => false,
     }

@@ -60,6 +60,9 @@ fn write_at(task: &mut Task, fd: Fd, buffers: Buffers, offset: Option<usize>, fl
         record::file(task, stat.st_ino).size = stat.st_size.max(end as u64);
         record_pages(task, stat.st_ino, end - count..end, is_durable, buffers)?;
         record::touch(task, stat.st_ino, true);
+        if is_durable {
+            record::wait_for_sync(task);
+        }
     }
     Ok(count)
 }

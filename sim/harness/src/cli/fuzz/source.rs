@@ -14,7 +14,7 @@ use crate::{
         campaign,
         corpus::{self, folder::Identity},
         input::{self, Refused},
-        tested::Tested,
+        tested::{Paths, Tested},
     },
     scenario::GenerateOptions,
 };
@@ -26,6 +26,8 @@ pub struct Source {
     plans: Vec<AnyPlan>,
     /// Defects that are switched on in every plan.
     defects: Vec<String>,
+    /// The folders of the releases, as text.
+    paths: String,
 }
 
 impl Source {
@@ -33,21 +35,26 @@ impl Source {
     pub fn new(
         systems: Systems,
         system_file: Option<&Path>,
+        paths: &Paths,
         files: &[PathBuf],
         defects: &[String],
     ) -> Result<Self, Refused> {
         let plans: Vec<_> = files.iter().map(|file| input::any_plan_file(systems, file)).collect::<Result<_, _>>()?;
         let tested = match (system_file, plans.first()) {
-            (None, Some(plan)) => Tested { system: plan.system, file: None },
+            (None, Some(plan)) => Tested::of_system(plan.system),
             _ => Tested::of_file(systems, system_file)?,
         };
+        if !plans.is_empty() && !paths.identity().is_empty() {
+            return Err(Refused("a plan names its own programs; leave out `--path` and `--upgrade-path`".to_owned()));
+        }
+        let tested = tested.with_paths(paths)?;
         if let Some((file, plan)) = files.iter().zip(&plans).find(|(_, plan)| !plan.system.is(tested.system)) {
             let (file, its, ours) = (file.display(), plan.system.name, tested.system.name);
             return Err(Refused(format!(
                 "{file} tests the system `{its}`, not `{ours}`; give it a campaign of its own"
             )));
         }
-        Ok(Self { defects: input::defects_of(tested.system, defects)?, tested, plans })
+        Ok(Self { defects: input::defects_of(tested.system, defects)?, tested, plans, paths: paths.identity() })
     }
 
     /// The plan of a seed. Plans from files take turns.
@@ -75,8 +82,8 @@ impl Source {
         // Shards may find the same system file in different folders, so its path must not count.
         let file = self.tested.file.as_ref().filter(|(path, _)| self.is_random() && path.is_file());
         let text = file.and_then(|(path, _)| std::fs::read_to_string(path).ok());
-        let setup = text.map(|text| format!("{:016x}", corpus::hash(&text)));
-        let setups = (0..self.plans.len().max(1) as u64).map(|seed| self.plan(seed));
+        let setup = text.map(|text| format!("{:016x}", corpus::hash(&(text + &self.paths))));
+        let setups = self.plans.iter().chain(self.tested.setup().filter(|_| self.is_random()));
         let known: BTreeSet<String> = setups.flat_map(|plan| plan.body.known_failures.clone()).collect();
         Identity {
             tests: system.name.to_owned(),

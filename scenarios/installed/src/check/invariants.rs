@@ -1,0 +1,120 @@
+//! The answers to the invariants of the system file have the properties that it names.
+
+use std::{cmp::Ordering, collections::BTreeMap};
+
+use harness::{
+    Event,
+    check::{Check, Judged, Violation},
+    event::{Body, NodeId, SimulatorEvent, Text},
+};
+
+use crate::{description::operator::Property, facts::Fact, last_words::shown, system::Installed};
+
+/// Compares each answer with the earlier ones.
+#[derive(Default)]
+pub struct Invariants {
+    /// The last answer to each invariant, by machine.
+    last: BTreeMap<Text, BTreeMap<NodeId, Last>>,
+    /// An answer to a question from before this time may come from data that is lost now.
+    lost_ns: u64,
+    reached: u64,
+}
+
+struct Last {
+    machine: String,
+    value: Text,
+    seq: u64,
+    is_at_rest: bool,
+    /// The machine had this value when its first such answer came, and when the last question was sent.
+    since_ns: u64,
+    until_ns: u64,
+}
+
+/// A number that a command has printed. Whole numbers keep all their digits.
+#[derive(Clone, Copy, PartialEq)]
+pub struct Number(Option<i128>, f64);
+
+/// The number in a text.
+pub fn number(text: &str) -> Option<Number> {
+    Some(Number(text.parse().ok(), text.parse().ok().filter(|number: &f64| number.is_finite())?))
+}
+
+impl PartialOrd for Number {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        self.0.zip(other.0).map_or_else(|| self.1.partial_cmp(&other.1), |(one, other)| Some(one.cmp(&other)))
+    }
+}
+
+impl Check<Installed> for Invariants {
+    fn on(&mut self, event: &Event<Installed>, (): &()) -> Judged {
+        match &event.body {
+            Body::Node(Fact::Answered { name, value, machine, holds, asked_ns, is_at_rest })
+                if *asked_ns >= self.lost_ns =>
+            {
+                let all = self.last.entry(name.clone()).or_default();
+                let before = all.remove(&event.node);
+                let since_ns =
+                    before.as_ref().filter(|last| last.value == *value).map_or(event.time_ns, |last| last.since_ns);
+                let (machine, value, is_at_rest) = (machine.clone(), value.clone(), *is_at_rest);
+                let now = Last { machine, value, seq: event.seq, is_at_rest, since_ns, until_ns: *asked_ns };
+                self.reached += 1;
+                let judged = holds.iter().try_for_each(|property| judge(*property, name, &now, before.as_ref(), all));
+                // An answer without a number must not hide the last one that had one.
+                let is_unknown = holds.contains(&Property::NeverFalls) && number(&now.value).is_none();
+                all.insert(event.node, before.filter(|_| is_unknown && !is_at_rest).unwrap_or(now));
+                judged
+            }
+            Body::Node(Fact::Objected { name, why, site }) => {
+                broken("objection", site, format!("`{name}` fails {why}"), None)
+            }
+            Body::Node(Fact::AdminFailed { name, why, site, is_check: true }) => {
+                broken("check-fails", site, format!("`{name}` fails {why}"), None)
+            }
+            Body::Node(Fact::MayLose { .. }) => {
+                (self.last, self.lost_ns) = (BTreeMap::new(), event.time_ns);
+                Ok(())
+            }
+            Body::Node(Fact::Lost {}) | Body::Simulator(SimulatorEvent::DiskWiped {}) => {
+                self.last.values_mut().for_each(|all| drop(all.remove(&event.node)));
+                Ok(())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn reached(&self) -> u64 {
+        self.reached
+    }
+}
+
+fn judge(property: Property, name: &str, now: &Last, before: Option<&Last>, others: &BTreeMap<NodeId, Last>) -> Judged {
+    let (machine, value) = (&now.machine, shown(&now.value));
+    let mut others = others.values();
+    let (rule, other) = match property {
+        Property::Succeeds => return Ok(()),
+        Property::NeverFalls => {
+            let is_lower = |before: Number| number(&now.value).map_or(now.is_at_rest, |now| now < before);
+            ("falls", before.filter(|before| number(&before.value).is_some_and(is_lower)))
+        }
+        Property::EqualAtRest => {
+            ("differs", others.find(|other| now.is_at_rest && other.is_at_rest && other.value != now.value))
+        }
+        Property::AtMostOne => {
+            let overlaps = |other: &Last| now.since_ns.max(other.since_ns) <= now.until_ns.min(other.until_ns);
+            ("held-twice", others.find(|other| !now.value.is_empty() && other.value == now.value && overlaps(other)))
+        }
+    };
+    let Some(other) = other else { return Ok(()) };
+    let (there, found) = (&other.machine, shown(&other.value));
+    let detail = match property {
+        Property::NeverFalls => format!("`{name}` falls from {found} to `{value}` on {machine}"),
+        Property::EqualAtRest => format!("at rest, `{name}` is {value} on {machine}, and {found} on {there}"),
+        _ => format!("`{name}` is {value} on {machine} and on {there} at the same time"),
+    };
+    broken(rule, name, detail, Some(other.seq))
+}
+
+fn broken(rule: &'static str, site: &str, detail: String, against: Option<u64>) -> Judged {
+    let violation = Box::new(Violation { site: site.to_owned(), ..*Violation::new(rule, detail) });
+    Err(if let Some(seq) = against { violation.against(seq, "this was the other answer") } else { violation })
+}

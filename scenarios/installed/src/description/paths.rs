@@ -1,0 +1,84 @@
+//! The folders of the releases to test. `--path` and `--upgrade-path` add the table `path` to the system file, so
+//! plans have them, too.
+
+use std::{
+    fs,
+    os::unix::fs::PermissionsExt as _,
+    path::{Path, PathBuf},
+};
+
+use harness::plan::{Fields, PlanError, field::quote};
+
+use super::{Description, keys};
+
+/// Longer files are no scripts.
+const SCRIPT_MAX: u64 = 1 << 20;
+
+/// The table `path`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Paths {
+    /// The first folder in the `PATH` of all machines.
+    pub first: Option<String>,
+    /// The folder before it, on a machine that runs the other release.
+    pub upgrade: Option<String>,
+}
+
+impl Paths {
+    /// Reads the table, if the file has it.
+    pub fn read(file: &Fields<'_, '_>) -> Result<Self, PlanError> {
+        let Some(table) = file.spot("path") else { return Ok(Self::default()) };
+        let table = table.fields("the table `path`")?;
+        table.only(&keys::of("path"))?;
+        let folder = |key| match (table.optional::<String>(key)?, table.spot(key)) {
+            (Some(folder), Some(spot)) if !folder.starts_with('/') || folder.contains([':', '\0']) => {
+                Err(spot.wrong_value("name one folder, with a path that begins with `/` and has no `:`"))
+            }
+            (folder, _) => Ok(folder),
+        };
+        Ok(Self { first: folder("first")?, upgrade: folder("upgrade")? })
+    }
+
+    /// The folders.
+    pub fn all(&self) -> impl Iterator<Item = &String> {
+        self.first.iter().chain(&self.upgrade)
+    }
+}
+
+/// The system with the folders of the command line.
+pub fn add(system: &Description, path: Option<&Path>, upgrade: Option<&Path>) -> Result<Description, String> {
+    if system.settings().paths != Paths::default() {
+        return Err("the system file has a table `path`; remove it, or name the folders there".to_owned());
+    }
+    let mut text = format!("{}\n\n[path]\n", system.text.trim_end());
+    for (flag, key, folder) in [("--path", "first", path), ("--upgrade-path", "upgrade", upgrade)] {
+        let Some(folder) = folder else { continue };
+        let found = programs_of(system, folder).map_err(|why| format!("{flag} {}: {why}", folder.display()))?;
+        text.push_str(&format!("{key} = "));
+        quote(&found.to_string_lossy(), &mut text);
+        text.push('\n');
+    }
+    Description::parse(&text, &system.folder).map_err(|error| error.problem.to_string())
+}
+
+/// The folder, or its `bin`, if it has a program that the system uses. Otherwise, runs would pass for another release.
+fn programs_of(system: &Description, folder: &Path) -> Result<PathBuf, String> {
+    let folder = fs::canonicalize(folder).map_err(|error| format!("cannot find the folder: {error}"))?;
+    if !folder.is_dir() {
+        return Err("this is no folder; name the one that contains the program".to_owned());
+    }
+    let is_script = |file: &PathBuf| file.metadata().is_ok_and(|file| file.is_file() && file.len() <= SCRIPT_MAX);
+    let scripts = system.here().into_iter().filter(is_script).filter_map(|file| fs::read_to_string(file).ok());
+    let texts: Vec<String> = scripts.chain([system.text.clone()]).collect();
+    let is_in_word = |c: char| c.is_alphanumeric() || "-_./".contains(c);
+    let words: std::collections::BTreeSet<&str> =
+        texts.iter().flat_map(|text| text.split(|c| !is_in_word(c))).collect();
+    let is_used = |entry: fs::DirEntry| {
+        let is_program =
+            entry.path().metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0);
+        is_program && words.contains(&*entry.file_name().to_string_lossy())
+    };
+    let has_program = |folder: &PathBuf| fs::read_dir(folder).into_iter().flatten().flatten().any(is_used);
+    let remedy = "name the folder with the programs, and let the system file name them without a path";
+    let found = [folder.clone(), folder.join("bin")].into_iter().find(has_program);
+    found.ok_or_else(|| format!("the system file uses no program of this folder; {remedy}"))
+}

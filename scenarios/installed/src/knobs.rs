@@ -1,0 +1,19 @@
+//! The settings that a plan draws for the machines and for the workload. With their defaults, a plan runs as those
+//! of release 0.2.0 did.
+
+use harness::plan::{Nanos, Ratio, Size};
+
+harness::knobs! {
+    /// The time with operations and faults, if it is shorter than that of the system file.
+    TIME "time": Nanos = Nanos::secs(86_400), Nanos::millis(1) => Nanos::secs(86_400);
+    /// The mean time that a sync takes while faults go on.
+    SYNC_TIME "sync-time": Nanos = Nanos::ZERO, Nanos::ZERO => Nanos::secs(60);
+    /// Whether everything that the first start has written is durable when the faults begin.
+    SETTLED "settled": bool = false, false => true;
+    /// The mean number of operations between two pauses of a client.
+    BURST "burst": u64 = 8, 1 => 1000;
+    /// The share of removals among the operations on keys.
+    REMOVALS "removals": Ratio = Ratio::percent(10), Ratio::percent(10) => Ratio::percent(50);
+    /// The size of the longest value. Each size up to it is about as frequent as its half.
+    VALUE_SIZE "value-size": Size = Size(0), Size(0) => Size::kib(64);
+}

@@ -1,0 +1,196 @@
+//! Faults that strike at events: a sync, a rename, a line of a log.
+//!
+//! A *survey* is a run that notes the moments of a system: one with a few faults, and one for each admin table. It has
+//! a fixed seed, so the plan of a seed stays the same. Each moment gets the same share of the faults, however often
+//! it comes, and changes of files get at least half of them, because logs have far more moments.
+
+use std::sync::OnceLock;
+
+use harness::{
+    Plan,
+    plan::{Nanos, On, Step, When, vocabulary::HAND_WRITTEN},
+};
+
+use super::{
+    situations::{Draw, ENDS},
+    spread, suitable,
+};
+use crate::{
+    description::{Description, operator::SAME},
+    knobs,
+    run::{self, Moment, Survey},
+    steps::{Action, Target},
+};
+
+/// The time before the first step of a survey. The lines of the start end in its first third.
+const CALM: Nanos = Nanos::secs(6);
+
+/// The effects of a command may come so long after its end.
+const AFTERMATH: Nanos = Nanos::secs(1);
+
+/// The most strikes of one situation.
+const STRIKES_MAX: u64 = 8;
+
+/// The surveys of a system. Each is made when a plan first needs it.
+pub struct Surveys {
+    system: Option<Description>,
+    /// That with faults, then those of the admin tables.
+    all: Vec<OnceLock<Survey>>,
+}
+
+/// A moment, and how often it came.
+type Aim = (Moment, u64);
+
+impl Surveys {
+    /// The surveys of a system with its first choices, and its most machines.
+    pub fn of(system: &Description) -> Self {
+        let all = (0..=system.settings().operator.admins.len()).map(|_| OnceLock::new()).collect();
+        Self { system: Some(system.chosen(|choice| choice.extreme(true))), all }
+    }
+
+    /// No survey finds a moment.
+    pub fn none() -> Self {
+        Self { system: None, all: vec![OnceLock::new()] }
+    }
+
+    fn get(&self, admin: Option<usize>) -> &Survey {
+        let survey = |system| run::survey(&Self::plan(system, admin));
+        self.all[admin.map_or(0, |admin| admin + 1)]
+            .get_or_init(|| self.system.as_ref().map(survey).unwrap_or_default())
+    }
+
+    /// The time of the first step.
+    fn calm(&self) -> Nanos {
+        self.system.as_ref().map_or(CALM, |system| CALM.min(Nanos(system.limits.time.0 / 3)))
+    }
+
+    fn plan(system: &Description, admin: Option<usize>) -> Plan<crate::Installed> {
+        let (mut plan, settings) = (Plan::new(HAND_WRITTEN, 0, system.clone()), system.settings());
+        let calm = CALM.min(Nanos(system.limits.time.0 / 3));
+        let at = |halves: u64, action| Step { when: When::At(Nanos(calm.0 / 2 * halves)), action };
+        plan.knobs.set(knobs::SETTLED, true);
+        if let Some(admin) = admin {
+            plan.steps = vec![at(2, Action::Admin { name: settings.operator.admins[admin].name.clone(), node: None })];
+            plan.knobs.set(knobs::TIME, Nanos(calm.0 + AFTERMATH.0));
+        } else if suitable(system).iter().any(|kind| ENDS.contains(kind)) {
+            let members: Vec<usize> = settings.members().collect();
+            let [first, last] = [0, members.len() - 1].map(|at| Target::new(&system.nodes[members[at]].name));
+            let (long, short) = (Nanos(calm.0 * 3 / 4), Nanos::millis(100));
+            plan.steps =
+                vec![at(2, Action::Kill { node: first, down: long }), at(5, Action::Kill { node: last, down: short })];
+            plan.knobs.set(knobs::TIME, Nanos(3 * calm.0));
+        }
+        plan
+    }
+
+    /// The moments that have come in a span of time.
+    fn between(&self, admin: Option<usize>, from: Nanos, to: Nanos) -> Vec<Aim> {
+        let count = |times: &[u64]| times.iter().filter(|at_ns| (from.0..to.0).contains(at_ns)).count() as u64;
+        let moments = self.get(admin).moments.iter();
+        moments.map(|(moment, times)| (moment.clone(), count(times))).filter(|(_, count)| *count > 0).collect()
+    }
+}
+
+impl Draw<'_> {
+    /// Strikes at one moment of the normal work, again and again: the state differs each time. Returns false if the
+    /// system has no such moment.
+    pub fn aim_at_any(&mut self) -> bool {
+        let calm = self.surveys.calm();
+        let Some(aim) = self.choose(self.surveys.between(None, Nanos(calm.0 / 3), calm)) else { return false };
+        let Some(kind) = self.strike_kind() else { return false };
+        let at = self.before(Nanos(self.time.0 / 2));
+        let mut steps = vec![Step { when: When::At(at), action: Action::Mark {} }];
+        let strikes = self.stream.range(1..=STRIKES_MAX);
+        for left in (0..strikes).rev() {
+            self.strike_at(&mut steps, &aim, kind, left == 0);
+        }
+        self.add(at, steps);
+        true
+    }
+
+    /// Adds a strike at a moment that comes only after a fault. Returns false if it does not.
+    pub fn aim_at_recovery(&mut self, steps: &mut Vec<Step<Action>>) -> bool {
+        if self.stream.ratio(1, 2) {
+            return false;
+        }
+        let calm = self.surveys.calm();
+        let usual = self.surveys.between(None, Nanos(calm.0 / 3), calm);
+        let mut later = self.surveys.between(None, calm, Nanos(u64::MAX));
+        later.retain(|(moment, _)| usual.iter().all(|(known, _)| known != moment));
+        let Some((aim, kind)) = self.choose(later).zip(self.strike_kind()) else { return false };
+        self.strike_at(steps, &aim, kind, false);
+        true
+    }
+
+    /// An admin table with a strike inside it. A command comes several times, each with a strike.
+    pub fn aim_into(&mut self, admin: usize) {
+        let rounds = if self.is_command(admin) { self.stream.range(1..=STRIKES_MAX) } else { 1 };
+        let (share, mut kind) = (self.time.0 * 9 / 10 / rounds, self.strike_kind());
+        for round in 0..rounds {
+            // Before a procedure, the system must have lived, and after it, there must be time for faults.
+            let at = Nanos::millis((share * round + share / 8 + self.before(Nanos(share * 5 / 8)).0) / 1_000_000);
+            let mut steps = vec![Step { when: When::At(at), action: self.admin_action(admin) }];
+            if self.stream.ratio(1, 4) {
+                kind = self.strike_kind();
+            }
+            // Some bugs of a procedure need no fault, and a fault may hide them.
+            if let Some(kind) = kind.filter(|_| self.is_command(admin) || self.stream.ratio(3, 4)) {
+                self.strike_into(&mut steps, admin, kind, round + 1 == rounds);
+            }
+            self.add(at, steps);
+        }
+    }
+
+    fn strike_into(&mut self, steps: &mut Vec<Step<Action>>, admin: usize, kind: &'static str, is_last: bool) {
+        let (calm, ended_ns) = (self.surveys.calm(), self.surveys.get(Some(admin)).ended_ns);
+        let took = ended_ns.map_or(AFTERMATH, |ended_ns| Nanos(ended_ns.saturating_sub(calm.0)));
+        let aims = self.surveys.between(Some(admin), calm, Nanos(calm.0 + took.0 + AFTERMATH.0));
+        match self.choose(aims).filter(|_| kind == "hold" || self.stream.ratio(2, 3)) {
+            Some(aim) => self.strike_at(steps, &aim, kind, is_last),
+            None if kind == "hold" => {}
+            None => {
+                let wait = Nanos(self.stream.below(took.0 * 5 / 4 / 1000 + 1) * 1000);
+                let action = self.strike(kind, is_last);
+                steps.push(Step { when: When::After { step: steps.len() as u64, wait }, action });
+            }
+        }
+    }
+
+    /// Adds a strike at a moment after the last step: at once, or when the thread has gone on for a while.
+    fn strike_at(&mut self, steps: &mut Vec<Step<Action>>, (moment, count): &Aim, kind: &'static str, is_last: bool) {
+        let on = On::new(&moment.fact, self.time).with(&moment.field, &moment.pattern[..]).after(steps.len() as u64);
+        let most = if self.stream.ratio(1, 2) { 3 } else { 30 };
+        let mut when = When::On(On { nth: self.stream.range(1..=most.min(*count)), ..on });
+        if kind != "hold" && self.stream.ratio(1, 2) {
+            let wait = spread(&mut self.stream, Nanos(100_000), Nanos::millis(100));
+            let is_held = self.allows("hold") && self.stream.ratio(1, 3);
+            let action = if is_held { Action::Hold { lasting: Nanos(2 * wait.0) } } else { Action::Mark {} };
+            steps.push(Step { when, action });
+            when = When::After { step: steps.len() as u64, wait };
+        }
+        steps.push(Step { when, action: self.strike(kind, is_last) });
+    }
+
+    /// A fault, mostly on the machine of the moment. If others are to follow, it is mostly short.
+    fn strike(&mut self, kind: &str, is_last: bool) -> Action {
+        let node = if self.stream.ratio(3, 4) { Target::new(SAME) } else { self.victim() };
+        let lasting = match self.stream.ratio(if is_last { 4 } else { 1 }, 6) {
+            true => self.long(),
+            false if ENDS.contains(&kind) => self.short(),
+            false => spread(&mut self.stream, Nanos::millis(100), Nanos::secs(3)),
+        };
+        self.action(kind, node, lasting)
+    }
+
+    fn strike_kind(&mut self) -> Option<&'static str> {
+        let weighted = [["kill"; 4].as_slice(), &["power-loss"; 3], &["isolate", "pause", "hold", "stall"]].concat();
+        let kinds = Some(self.allowed_of(&weighted)).filter(|kinds| !kinds.is_empty());
+        self.stream.pick(&kinds.unwrap_or_else(|| self.allowed_of(&ENDS))).copied()
+    }
+
+    fn choose(&mut self, aims: Vec<Aim>) -> Option<Aim> {
+        let (lines, files): (Vec<Aim>, Vec<Aim>) = aims.into_iter().partition(|(moment, _)| moment.fact == "log");
+        let are_files = lines.is_empty() || !files.is_empty() && self.stream.ratio(1, 2);
+        self.stream.pick(if are_files { &files } else { &lines }).cloned()
+    }
+}

@@ -1,0 +1,71 @@
+//! The time that disks take, and the calls after which the harness gets the turn at once.
+//!
+//! A sync that takes time leaves a window in which other threads go on, although nothing is durable yet. A fault can
+//! strike at a call only if nothing runs between the call and the harness.
+
+use super::{Kernel, net::HOSTS, record::Kind};
+
+/// The most threads that stay in a call at one time.
+const HOLDS: usize = 8;
+
+/// The pace of all disks. At first, no call takes time, and none is watched.
+#[repr(C)]
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Pace {
+    /// The mean time of a sync.
+    pub sync_ns: u64,
+    /// The time before which no sync of each host ends.
+    pub stalled_until_ns: [u64; HOSTS],
+    /// The kinds of entries that give the harness the turn, with one bit for each [`Kind`].
+    pub watched_kinds: u32,
+    /// The hosts on which they do so, with one bit for each.
+    pub watched_hosts: u64,
+    /// Whether the running call has made such an entry.
+    pub has_news: bool,
+    /// The id of the thread that has made the last one.
+    pub reporter: u32,
+    /// Threads that stay in such a call, by id, each until a time.
+    holds: [(u32, u64); HOLDS],
+}
+
+impl Pace {
+    pub(super) const NONE: Self = Self {
+        sync_ns: 0,
+        stalled_until_ns: [0; HOSTS],
+        watched_kinds: 0,
+        watched_hosts: 0,
+        has_news: false,
+        reporter: 0,
+        holds: [(0, 0); HOLDS],
+    };
+
+    /// The last reporter stays in its call until a time. It takes the place of the hold that ends first.
+    pub fn hold(&mut self, until_ns: u64) {
+        if let Some(hold) = self.holds.iter_mut().min_by_key(|hold| hold.1) {
+            *hold = (self.reporter, until_ns);
+        }
+    }
+
+    /// The time until which a thread stays in its call.
+    pub fn held_until_ns(&self, thread: u32) -> u64 {
+        self.holds.iter().filter(|hold| hold.0 == thread).map(|hold| hold.1).max().unwrap_or(0)
+    }
+}
+
+impl Kernel {
+    /// The running call makes an entry of the record.
+    pub fn notice_entry(&mut self, kind: Kind) {
+        let pace = &mut self.pace;
+        pace.has_news |=
+            pace.watched_kinds >> kind as u32 & 1 != 0 && pace.watched_hosts >> self.schedule.host() & 1 != 0;
+    }
+
+    /// The time at which a sync ends that begins now. It takes between half and one and a half times the mean.
+    pub fn sync_end_ns(&mut self) -> u64 {
+        let (mean_ns, now_ns) = (self.pace.sync_ns, self.schedule.now_ns);
+        let stalled_ns = self.pace.stalled_until_ns.get(self.schedule.host() as usize).copied().unwrap_or(0);
+        let spread = now_ns.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 24;
+        stalled_ns.max(now_ns + mean_ns / 2 + spread % mean_ns.max(1))
+    }
+}
