@@ -1,61 +1,54 @@
-"""A client of NATS without a library: a stream that keeps the last message of each subject."""
-import base64
+"""The client and the operator of NATS, without a library. The first argument names a function below.
+
+The stream keeps the last message of each subject. An empty message removes a key.
+"""
+
+from __future__ import annotations
+
+import binascii
+import itertools
 import json
 import os
-import random
 import socket
 import sys
 import time
+from collections.abc import Callable
+from io import BufferedRWPair
+from typing import Any
 
-import reenact
-
-NODES = os.environ["NODES"].split()
-API = "$JS.API.STREAM"
-
-
-class Connection:
-    """A connection to one server."""
-
-    def __init__(self, node, timeout=3):
-        self.socket = socket.create_connection((node, 4222), timeout=timeout)
-        self.file = self.socket.makefile("rb")
-        self.file.readline()
-        self.send(b'CONNECT {"verbose": false, "headers": true, "no_responders": true}\r\nSUB answer 1\r\n')
-
-    def send(self, data):
-        self.socket.sendall(data)
-
-    def ask(self, subject, data=b""):
-        """Publishes a message, and returns the answer as JSON."""
-        self.send(b"PUB %s answer %d\r\n%s\r\n" % (subject.encode(), len(data), data))
-        while line := self.file.readline().split():
-            if line[0] == b"PING":
-                self.send(b"PONG\r\n")
-            elif line[0] == b"HMSG":
-                raise OSError("no server answers")
-            elif line[0] == b"MSG":
-                answer = json.loads(self.file.read(int(line[-1])))
-                self.file.readline()
-                if "error" in answer:
-                    raise OSError(answer["error"])
-                return answer
-            elif line[0] == b"-ERR":
-                raise OSError(line)
-        raise OSError("the connection has ended")
-
-    def close(self):
-        self.socket.close()
+NODE, API = os.environ["NODE"], "$JS.API.STREAM"
+STREAM = {"name": "S", "subjects": ["kv.*"], "num_replicas": 3, "storage": "file", "max_msgs_per_subject": 1}
+links: dict[str, BufferedRWPair] = {}
+numbers = itertools.count()
 
 
-def ask(subject, data=b"", node=None):
-    connection = Connection(node or random.choice(NODES))
-    try:
-        return connection.ask(subject, data)
-    finally:
-        connection.close()
+def connect(node: str) -> BufferedRWPair:
+    link = socket.create_connection((node, 4222), timeout=2).makefile("rwb")
+    link.write(b'CONNECT {"verbose": false, "headers": true, "no_responders": true}\r\n')
+    return link
 
 
-def until(function, seconds=40):
+def ask(subject: str, data: str = "", node: str = NODE) -> Any:
+    """Publishes a message, and returns the answer. Each answer has a subject of its own, so a late one gets lost."""
+    link, number = links.pop(node, None) or connect(node), next(numbers)
+    inbox = f"answer.{socket.gethostname()}.{os.getpid()}.{number}"
+    link.write(f"SUB {inbox} {number}\r\nUNSUB {number} 1\r\nPUB {subject} {inbox} {len(data)}\r\n{data}\r\n".encode())
+    link.flush()
+    while line := link.readline().split():
+        if line[0] == b"PING":
+            link.write(b"PONG\r\n")
+        elif line[0] in (b"HMSG", b"-ERR"):
+            raise OSError("no server answers" if line[0] == b"HMSG" else line)
+        elif line[0] == b"MSG":
+            answer = json.loads(link.read(int(line[-1]) + 2))
+            links[node] = link
+            if "error" in answer:
+                raise OSError(answer["error"])
+            return answer
+    raise OSError("the connection has ended")
+
+
+def until(function: Callable[[], Any], seconds: float = 40) -> Any:
     """Tries again until it works."""
     end = time.monotonic() + seconds
     while True:
@@ -67,35 +60,52 @@ def until(function, seconds=40):
             time.sleep(0.5)
 
 
-def setup():
-    stream = {"name": "S", "subjects": ["kv.*"], "num_replicas": 3, "storage": "file", "max_msgs_per_subject": 1,
-              "retention": "limits", "discard": "old"}
-    until(lambda: ask(f"{API}.CREATE.S", json.dumps(stream).encode()))
+def setup() -> None:
+    until(lambda: ask(f"{API}.CREATE.S", json.dumps(STREAM)))
 
 
-def dump(node):
+def dump() -> None:
     """Lets this member lead, because only the leader answers, and prints the last value of each key."""
     for _ in range(40):
-        info = until(lambda: ask(f"{API}.INFO.S", b'{"subjects_filter": ">"}', node))
-        if info["cluster"].get("leader") == node:
+        info = until(lambda: ask(f"{API}.INFO.S", '{"subjects_filter": ">"}'))
+        if info["cluster"].get("leader") == NODE:
             break
-        until(lambda: ask(f"{API}.LEADER.STEPDOWN.S", b"", node))
-        time.sleep(2)
+        until(step_down)
+        time.sleep(1)
     else:
-        sys.exit(f"{node} does not lead")
+        sys.exit(f"{NODE} does not lead")
     for subject in info["state"].get("subjects") or {}:
-        found = until(lambda: ask(f"{API}.MSG.GET.S", json.dumps({"last_by_subj": subject}).encode(), node))
-        value = base64.b64decode(found["message"].get("data", "")).decode()
-        if value:
-            print(subject.removeprefix("kv."), value)
+        found = ask(f"{API}.MSG.GET.S", json.dumps({"last_by_subj": subject}))
+        print(subject.removeprefix("kv."), binascii.a2b_base64(found["message"].get("data", "")).decode())
 
 
-if sys.argv[1:] == ["setup"]:
-    setup()
-elif sys.argv[1:] == ["dump"]:
-    dump(os.environ["NODE"])
-else:
+def leader() -> None:
+    print(ask(f"{API}.INFO.S")["cluster"].get("leader", ""))
+
+
+def step_down() -> None:
+    ask(f"{API}.LEADER.STEPDOWN.S")
+
+
+def current(copies: int = 3) -> None:
+    replicas = ask(f"{API}.INFO.S")["cluster"].get("replicas", [])
+    if len(replicas) != copies - 1 or not all(replica.get("current") for replica in replicas):
+        sys.exit("a copy of the stream is not up to date")
+
+
+def scale(copies: str) -> None:
+    if ask(f"{API}.INFO.S")["config"]["num_replicas"] != int(copies):
+        ask(f"{API}.UPDATE.S", json.dumps({**STREAM, "num_replicas": int(copies)}))
+    current(int(copies))
+
+
+def work() -> None:
+    import reenact
+
     reenact.run(
-        write=lambda key, value: ask(f"kv.{key}", value.encode()),
-        remove=lambda key: ask(f"kv.{key}"),
+        write=lambda key, value: ask(f"kv.{key}", value, reenact.node()),
+        remove=lambda key: ask(f"kv.{key}", "", reenact.node()),
     )
+
+
+globals()[sys.argv[1] if sys.argv[1:] else "work"](*sys.argv[2:])

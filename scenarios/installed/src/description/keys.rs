@@ -34,7 +34,7 @@ pub const KEYS: &[(&str, &str, &str, &str)] = &[
     ("run", "time", "`30s`", "the time with operations and faults"),
     ("run", "recovery", "`60s`", "the time in which programs must start, return their data, and accept a write"),
     ("run", "faults", "all but `disk-fault` and `disk-full`", "the kinds of steps in random plans; `[]` means none"),
-    ("run", "rollback", "`true`", "`false`: a machine never goes back to the release before an upgrade"),
+    ("run", "rollback", "`true`", "`false`: no machine goes back after an upgrade, and all of them end in the new release"),
     ("run", "disk", "`ext4`", "the rules for what a power loss leaves"),
     ("run", "alarms", "", "texts that no line of a log may have; `*` stands for any text"),
     ("run", "known", "", "parts of the fingerprints of known failures; `*` stands for any text"),

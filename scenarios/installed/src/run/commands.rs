@@ -3,7 +3,7 @@
 use harness::{Plan, plan::Nanos};
 use machine::{DISK, HERE, Program};
 
-use super::{World, workload::Workload};
+use super::{World, workload::Workload, world::Phase};
 use crate::{
     client::Job,
     description::{
@@ -32,6 +32,8 @@ impl World<'_> {
     /// A command of a machine, with the programs of its present release and the variables of a procedure.
     pub fn of_release(&self, node: usize, text: &str) -> Program {
         let (mut program, server) = (of_node(self.system, &self.settings, node, text), &self.servers[node]);
+        let first = if self.phase == Phase::Start { "yes" } else { "" };
+        program.environment.push(("FIRST".to_owned(), first.to_owned()));
         add(&mut program.environment, &server.variables);
         put_first(&mut program.environment, self.settings.paths.upgrade.as_ref().filter(|_| server.wants_upgrade));
         program

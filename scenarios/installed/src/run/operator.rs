@@ -46,13 +46,6 @@ struct Running {
     until_ns: u64,
 }
 
-impl Operator {
-    /// Whether neither a procedure nor a command runs.
-    pub fn is_idle(&self) -> bool {
-        !self.is_busy && self.running.is_empty()
-    }
-}
-
 impl World<'_> {
     /// Lets the time of operations and faults pass, and carries out the admin steps meanwhile.
     pub fn work(&mut self) -> Result<(), Stop> {

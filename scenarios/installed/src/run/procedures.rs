@@ -172,12 +172,15 @@ impl World<'_> {
             }
         }
         for node in nodes {
-            (self.servers[*node].is_held, self.servers[*node].variables) = (false, variables.clone());
+            let server = &mut self.servers[*node];
+            (server.is_held, server.is_awaited, server.variables) = (false, true, variables.clone());
             self.start(*node)?;
         }
         for node in nodes {
-            self.insist(procedure, *node, |world| world.check_ready(*node))?;
-            self.servers[*node].variables.clear();
+            self.insist(procedure, *node, |world| {
+                Ok(world.check_ready(*node)?.map_err(|why| world.with_last_words(*node, why)))
+            })?;
+            (self.servers[*node].is_awaited, self.servers[*node].variables) = (false, Vec::new());
         }
         Ok(())
     }

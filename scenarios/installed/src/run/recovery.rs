@@ -72,6 +72,14 @@ impl World<'_> {
         let lasting: Vec<usize> = self.lasting.keys().copied().collect();
         lasting.into_iter().for_each(|position| self.end_fault(position));
         self.cluster.remove_disk_faults();
+        // Releases without a way back need not work together for ever.
+        if !self.settings.has_rollback && self.servers.iter().any(|server| server.wants_upgrade) {
+            for node in (0..self.servers.len()).filter(|node| self.system.nodes[*node].upgrade.is_some()) {
+                if !std::mem::replace(&mut self.servers[node].wants_upgrade, true) {
+                    self.ask_to_stop(node, Nanos::ZERO);
+                }
+            }
+        }
         (0..self.servers.len()).try_for_each(|node| self.start(node))
     }
 

@@ -56,6 +56,8 @@ pub struct Server {
     pub is_held: bool,
     /// The variables that a procedure gives it.
     pub variables: Variables,
+    /// Whether a procedure has started it, and waits until it is ready.
+    pub is_awaited: bool,
     /// Whether a file of it was damaged.
     pub is_damaged: bool,
     /// Whether it has started among the faults, and does not listen yet.
@@ -216,13 +218,13 @@ impl World<'_> {
             return Self::not_found(&format!("`command` of `{name}`"), &words);
         }
         self.kill(node, Exit::Exited(Text::from(status.to_string())));
-        let policy = self.settings.nodes[node].restart;
+        let (policy, server) = (self.settings.nodes[node].restart, &self.servers[node]);
+        // A program that joins a cluster may give up while faults keep it from its peers. Its operator tries again.
+        let is_retried = server.is_awaited && self.has_faulted && !server.words.has_panic();
+        let may_end = is_retried || policy == Restart::Always || policy == Restart::OnFailure && !status.success();
         if self.servers[node].is_damaged {
             self.lose(node)?;
-        } else if policy == Restart::Always
-            || policy == Restart::OnFailure && !status.success()
-            || self.is_effect_of_disk(node, &words)
-        {
+        } else if may_end || self.is_effect_of_disk(node, &words) {
             self.at(EFFECT, Task::Start(node));
         } else if self.phase != Phase::Start {
             // Without words, only the status tells ends apart.

@@ -143,12 +143,16 @@ impl World<'_> {
             let Err(why) = self.check_ready(node)? else { return Ok(Ok(())) };
             let left_ns = until_ns.saturating_sub(self.cluster.now_ns());
             if left_ns == 0 || self.servers[node].program.is_none() && !self.will_start(node) {
-                let last =
-                    self.servers[node].words.reason().map(|line| format!("; its log ends with `{}`", shown(&line)));
-                return Ok(Err(why + &last.unwrap_or_default()));
+                return Ok(Err(self.with_last_words(node, why)));
             }
             self.pause(Nanos(left_ns.min(AGAIN.0)))?;
         }
+    }
+
+    /// The reason why a program cannot be used, with the end of its log.
+    pub fn with_last_words(&self, node: usize, why: String) -> String {
+        let last = self.servers[node].words.reason().map(|line| format!("; its log ends with `{}`", shown(&line)));
+        why + &last.unwrap_or_default()
     }
 
     /// Reports the programs that listen again after a start among the faults, and asks them the invariants.

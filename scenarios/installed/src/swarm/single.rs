@@ -13,7 +13,7 @@ impl Draw<'_> {
             "restart" => Action::Restart { node, down: lasting },
             "upgrade" => {
                 let node = Target::new(self.pick(&self.upgradable()));
-                Action::Upgrade { node, back: self.settings.has_rollback && self.stream.ratio(1, 3) }
+                Action::Upgrade { node, back: self.stream.ratio(1, 3) }
             }
             "pause" => Action::Pause { node, lasting },
             "power-loss" => Action::PowerLoss { node, down: lasting, disk: None },

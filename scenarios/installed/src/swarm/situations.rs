@@ -38,8 +38,11 @@ impl<'a> Draw<'a> {
     pub fn new(system: &'a Description, time: Nanos, surveys: &'a Surveys, mut stream: Stream) -> Self {
         let settings = system.settings();
         let allowed = if settings.has_faults { suitable(system) } else { Vec::new() };
+        // Without a way back, an upgrade goes through all machines.
+        let is_single =
+            |kind: &&str| !["hold", "damage"].contains(kind) && (*kind != "upgrade" || settings.has_rollback);
         // Plans with few kinds of steps reach states that plans with all kinds miss.
-        let mut kinds: Vec<&str> = allowed.iter().copied().filter(|kind| !["hold", "damage"].contains(kind)).collect();
+        let mut kinds: Vec<&str> = allowed.iter().copied().filter(is_single).collect();
         let some: Vec<&str> = kinds.iter().copied().filter(|_| stream.ratio(1, 2)).collect();
         if !some.is_empty() {
             kinds = some;
@@ -71,7 +74,7 @@ impl<'a> Draw<'a> {
         for admin in own {
             if self.stream.ratio(2, 3) { self.aim_into(admin) } else { self.admin(admin) }
         }
-        if self.allows("upgrade") && self.stream.ratio(2, 3) {
+        if self.allows("upgrade") && (self.allowed == ["upgrade"] || self.stream.ratio(2, 3)) {
             self.roll();
         }
         let most = if self.groups.is_empty() { SITUATIONS_MAX } else { SITUATIONS_MAX / 2 };
@@ -205,7 +208,7 @@ impl<'a> Draw<'a> {
                 .allowed
                 .iter()
                 .copied()
-                .filter(|kind| !["reset", "forget", "hold", "damage"].contains(kind))
+                .filter(|kind| !["reset", "forget", "hold", "damage", "upgrade"].contains(kind))
                 .collect();
             if let Some(kind) = self.stream.pick(&sure).copied() {
                 let (node, at, lasting) = (self.victim(), self.moment(), self.short());
@@ -249,7 +252,7 @@ impl<'a> Draw<'a> {
         let mut nodes = self.upgradable();
         self.stream.shuffle(&mut nodes);
         let goes_back = self.settings.has_rollback && self.stream.ratio(1, 2);
-        if goes_back || self.stream.ratio(1, 3) {
+        if goes_back || self.settings.has_rollback && self.stream.ratio(1, 3) {
             nodes.truncate(self.stream.range(1..=(nodes.len() as u64 - 1).max(1)) as usize);
         }
         let back = nodes.iter().rev().filter(|_| goes_back).map(|node| (node.clone(), true));

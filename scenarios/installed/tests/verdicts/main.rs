@@ -6,7 +6,9 @@ mod commands;
 mod differences;
 mod ends;
 mod folder;
+mod operator;
 mod promises;
 #[cfg(feature = "systems")]
 mod python;
+mod search;
 mod setup;

@@ -1,0 +1,124 @@
+"""The client and the operator of Redis Cluster. The first argument names a function below."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import socket
+import sys
+import time
+from typing import Any
+
+from resp import Error, ask, info, last_word, reading, writing
+
+NODE, MEMBERS, SEED = os.environ["NODE"], os.environ["MEMBERS"].split(), int(os.environ["SEED"])
+# Keys with the same tag share a slot. Each of these slots begins on another primary.
+TAGS = ["{b}", "{c}", "{a}"]
+
+
+def address(node: str) -> str:
+    return socket.gethostbyname(node)
+
+
+def cli(*words: str) -> None:
+    if os.spawnlp(os.P_WAIT, "redis-cli", "redis-cli", "--cluster", *words, "--cluster-yes"):
+        sys.exit(1)
+
+
+def nodes(node: str) -> list[dict[str, Any]]:
+    lines = [line.split() for line in ask(node, "CLUSTER NODES").splitlines()]
+    return [{"id": w[0], "host": w[1].split(":")[0], "flags": w[2], "primary": w[3], "slots": w[8:]} for w in lines]
+
+
+def setup() -> None:
+    cli("create", *(f"{address(node)}:6379" for node in MEMBERS), "--cluster-replicas", "1")
+    while any(info(node).get("master_link_status") == "down" for node in MEMBERS):
+        time.sleep(0.2)
+
+
+def slots() -> None:
+    """Each machine must know the same primaries, and a replica must have as many keys as its primary."""
+    state = info(NODE)
+    if info(NODE, "CLUSTER INFO")["cluster_state"] != "ok":
+        sys.exit("the cluster is down")
+    if state["role"] == "slave" and ask(NODE, "DBSIZE") != ask(state["master_host"], "DBSIZE"):
+        sys.exit("the replica has other keys than its primary")
+    print(*sorted(f"{first}-{last}:{primary[0]}" for first, last, primary, *_ in ask(NODE, "CLUSTER SLOTS")))
+
+
+def reshard() -> None:
+    """Moves a slot with keys, as the specification of the cluster describes it."""
+    if any("[" in ask(node, "CLUSTER NODES") for node in MEMBERS):
+        return cli("fix", f"{address(NODE)}:6379")
+    slot = ask(NODE, f"CLUSTER KEYSLOT {TAGS[SEED % len(TAGS)]}")
+    [host] = [primary[0] for first, last, primary, *_ in ask(NODE, "CLUSTER SLOTS") if first <= slot <= last]
+    primaries = [node for node in nodes(host) if node["slots"]]
+    [source] = [node for node in primaries if "myself" in node["flags"]]
+    target = [node for node in primaries if node is not source][SEED // 3 % 2]
+    ask(target["host"], f"CLUSTER SETSLOT {slot} IMPORTING {source['id']}")
+    ask(host, f"CLUSTER SETSLOT {slot} MIGRATING {target['id']}")
+    while keys := ask(host, f"CLUSTER GETKEYSINSLOT {slot} 1"):
+        ask(host, f"MIGRATE {target['host']} 6379 {keys[0]} 0 1000")
+    for node in [target, source]:
+        ask(node["host"], f"CLUSTER SETSLOT {slot} NODE {target['id']}")
+
+
+def failover() -> None:
+    """Lets the machine take the place of its primary, or give its own place to its replica."""
+    known = nodes(NODE)
+    [me] = [node for node in known if "myself" in node["flags"]]
+    [replica] = [NODE] if me["primary"] != "-" else [node["host"] for node in known if node["primary"] == me["id"]]
+    ask(replica, "CLUSTER FAILOVER")
+    while info(replica)["role"] != "master":
+        time.sleep(0.1)
+
+
+def rewrite() -> None:
+    ask(NODE, "BGREWRITEAOF")
+
+
+def meet() -> None:
+    ask(NODE, f"CLUSTER MEET {address(MEMBERS[0])} 6379")
+    if len(nodes(NODE)) < len(MEMBERS):
+        sys.exit("the new machine does not know all others")
+
+
+def forget() -> None:
+    for member in MEMBERS:
+        for node in nodes(member):
+            if node["host"] == address(NODE):
+                ask(member, f"CLUSTER FORGET {node['id']}")
+
+
+def work() -> None:
+    import reenact
+
+    def route(*commands: str) -> tuple[str, Any]:
+        """Follows the redirections. Returns the machine that has answered, and its answer."""
+        node, first = reenact.node(), []
+        for _ in range(5):
+            try:
+                return node, ask(node, *first, *commands)
+            except ConnectionRefusedError as error:
+                raise reenact.Refused(error) from error
+            except Error as error:
+                kind, *_, place = str(error).split()
+                if kind not in ("MOVED", "ASK"):
+                    raise reenact.Refused(error) from error
+                node, first = place.split(":")[0], ["ASKING"] if kind == "ASK" else []
+        raise reenact.Refused("the machines send the client to each other")
+
+    def tagged(key: str) -> str:
+        return TAGS[int(key[1:]) % len(TAGS)] + key
+
+    def write(key: str, value: str | None = None) -> None:
+        node, _ = route(*writing(tagged(key), value))
+        with contextlib.suppress(Error):
+            if ask(node, "WAIT 1 500") > 0:
+                return
+        raise TimeoutError("the replica has not confirmed the write")
+
+    reenact.run(write=write, remove=write, read=lambda key: last_word(route(reading(tagged(key)))[1]))
+
+
+globals()[sys.argv[1] if sys.argv[1:] else "work"](*sys.argv[2:])

@@ -1,0 +1,180 @@
+//! Admin commands, procedures, roles and invariants. Each passes on a sound system, and fails on a broken one.
+
+use crate::{
+    folder::{Folder, SERVER},
+    promises::CLOCK,
+};
+
+const CLIENT: &str = "[client]\nwrite = './keeper set $NODE $KEY $VALUE'\nread = './keeper get $NODE $KEY'\n\
+                      dump = './keeper dump $NODE'\nkeys = 16\nevery = '30ms'\n";
+const RUN: &str = "[run]\ntime = '3s'\nrecovery = '3s'\n";
+const RELAY: &str = "[node.relay]\ncommand = '/here/keeper relay db'\n";
+const KILL: &str = "{ at = '1s', do = 'kill', node = 'db', down = '100ms' }";
+
+fn admin(name: &str) -> String {
+    format!("{{ at = '2s', do = 'admin', name = '{name}' }}")
+}
+
+#[test]
+fn a_command_that_faults_interrupt_must_succeed_at_the_end() {
+    let (folder, table) = (Folder::new(""), "[admin.clean]\ncommand = './keeper del $NODE old'\n");
+    let steps = format!("{{ at = '1.9s', do = 'kill', node = 'db' }}, {}", admin("clean"));
+    folder.expect(&format!("{SERVER}{table}{RUN}"), &steps, 0, "`procedures-end` judged 1 procedure");
+    let refuses = SERVER.replace("log", "log --refuses");
+    folder.expect(&format!("{refuses}{table}{RUN}"), &steps, 1, "`clean` fails for db: read-only");
+}
+
+#[test]
+fn a_command_that_never_works_is_a_mistake_of_the_file() {
+    let system = format!("{SERVER}[admin.clean]\ncommand = './keeper del nowhere old'\n{RUN}");
+    for steps in [admin("clean"), format!("{KILL}, {}", admin("clean"))] {
+        Folder::new("").expect(&system, &steps, 3, "`clean` fails for `db`, although no fault is the cause");
+    }
+}
+
+#[test]
+fn a_forced_recovery_must_keep_what_the_survivor_had() {
+    let system = |switch: &str| {
+        format!(
+            "[node.db]\ncommand = '/here/keeper serve log --$SWITCH'\n{RELAY}{CLIENT}linearizable = true\n{RUN}\
+             [admin.force]\nsteps = [{{ do = 'lose', node = 'relay' }}, {{ do = 'restart', env = {{ SWITCH = '{switch}' }} }}]\n"
+        )
+    };
+    let folder = Folder::new("");
+    folder.expect(&system("none"), &admin("force"), 0, "`linearizable` judged");
+    folder.expect(&system("loses"), &admin("force"), 1, "was confirmed");
+}
+
+#[test]
+fn a_restore_may_lose_only_writes_after_its_backup() {
+    let system = |remember: &str, filter: &str, may_lose: &str| {
+        format!(
+            r#"{SERVER}[node.vault]
+            command = '/here/keeper serve log'
+            holds = 'nothing'
+            {CLIENT}linearizable = true
+            {RUN}[admin.restore]
+            steps = [
+              {remember}
+              {{ do = 'run', command = './keeper dump $NODE | grep . | while read k v; do ./keeper set vault $k $v || exit; done' }},
+              {{ do = 'wait', for = '1s' }},
+              {{ do = 'wipe'{may_lose} }},
+              {{ do = 'run', local = true, command = "/here/keeper dump vault | {filter} | grep . | sed 's/^/set /' | tr ' ' '\\t' > log" }},
+              {{ do = 'start' }},
+            ]"#
+        )
+    };
+    let (folder, step) = (Folder::new(""), "{ at = '1.5s', do = 'admin', name = 'restore' }");
+    let remember = "{ do = 'remember' },";
+    folder.expect(&system(remember, "cat", ""), step, 0, "`acknowledged` judged");
+    folder.expect(&system(remember, "head -n 1", ""), step, 1, "was confirmed");
+    folder.expect(&system(remember, "cat", ", may-lose = false"), step, 1, "was confirmed");
+    folder.expect(&system("", "head -n 1", ""), step, 0, "not judged: the writes that `restore` must keep");
+}
+
+#[test]
+fn a_machine_that_is_added_is_judged_like_the_others() {
+    let system = |command: &str| {
+        format!(
+            "{SERVER}[node.new]\nspare = true\ncommand = '/here/keeper {command}'\n{CLIENT}{RUN}\
+             [admin.grow]\nnode = 'new'\nsteps = [{{ do = 'start' }}, {{ do = 'check', command = 'test \"$MEMBERS\" = \"db new\"' }}]\n"
+        )
+    };
+    let folder = Folder::new("");
+    folder.expect(&system("relay db"), &admin("grow"), 0, "`machines-agree` judged");
+    folder.expect(&system("serve log"), &admin("grow"), 1, "was confirmed");
+    folder.expect(&system("serve log"), CLOCK, 0, "`acknowledged` judged");
+    folder.expect(
+        &system("relay db").replace("db new", "db"),
+        &admin("grow"),
+        1,
+        "`grow` fails for new: step 2, `check`",
+    );
+}
+
+#[test]
+fn each_property_of_an_invariant_can_fail() {
+    // The file `starts` has one line for each start, and `tmp` loses them with the power.
+    let node = "[node.db]\ncount = 2\ncommand = 'echo >> starts; echo >> /tmp/starts; exec /here/keeper serve log'\n";
+    let steps = "{ at = '0.5s', do = 'kill', node = 'db-1', down = '100ms' }, \
+                 { at = '1.5s', do = 'power-loss', node = 'db-1', down = '100ms', disk = 'kill' }";
+    for (holds, command, status, text) in [
+        ("'never-falls'", "wc -l < starts", 0, "`invariants` judged"),
+        ("'never-falls'", "wc -l < /tmp/starts", 1, "`it` falls from 2 to `1` on db-1"),
+        ("'never-falls'", "echo many", 3, "prints `many`, which is no number"),
+        ("'equal-at-rest'", "wc -l < /tmp/starts", 0, "`invariants` judged"),
+        ("['never-falls', 'equal-at-rest']", "wc -l < starts", 1, "at rest, `it` is 1 on db-2, and 3 on db-1"),
+        ("'equal-at-rest'", "echo $NODE", 3, "differs: `db-1`, `db-2`"),
+        ("'equal-at-rest'", "true", 3, "prints nothing"),
+        ("'at-most-one'", "[ $NODE = db-1 ] || echo leads", 0, "`invariants` judged"),
+        ("'at-most-one'", "[ $NODE$(wc -l < starts) = db-11 ] || echo leads", 1, "`it` is leads on db-"),
+        ("'succeeds'", "[ $(wc -l < starts) != 2 ]", 0, "`invariants` judged"),
+        ("'succeeds'", "[ $(wc -l < starts) != 2 ] || { echo two starts; exit 99; }", 1, "fails on db-1: two starts"),
+        ("'succeeds'", "[ $(wc -l < starts) != 3 ]", 1, "`it` fails on db-1"),
+        ("'succeeds'", "false", 3, "before any fault, the invariant `it` of `db-1` fails"),
+    ] {
+        let table = format!("[invariant.it]\nlocal = true\nholds = {holds}\ncommand = '{command}'\n");
+        Folder::new("").expect(&format!("{node}{RUN}{table}"), steps, status, text);
+    }
+}
+
+#[test]
+fn steps_can_name_a_role() {
+    let system =
+        |role: &str| format!("{}{RELAY}{CLIENT}{RUN}[role]\nleader = '{role}'", SERVER.replace("log", "log --loses"));
+    let (folder, step) = (Folder::new(""), "{ at = '2s', do = 'kill', node = 'leader', down = '100ms' }");
+    folder.expect(&system("echo relay"), step, 0, "`acknowledged` judged");
+    folder.expect(&system("echo db"), step, 1, "was confirmed");
+    folder.expect(&system("echo 10.0.0.1"), step, 3, "prints `10.0.0.1`, which is no machine");
+    folder.expect(&system("echo db"), &step.replace("leader", "leadr"), 2, "did you mean `leader`");
+}
+
+#[test]
+fn a_restart_policy_allows_ends_but_no_loop_and_no_crash() {
+    let system = |policy: &str, command: &str| format!("[node.db]\nrestart = '{policy}'\ncommand = '{command}'\n{RUN}");
+    let (folder, serve) = (Folder::new(""), "exec /here/keeper serve log");
+    let once = format!("echo >> starts; [ $(wc -l < starts) != 2 ] || exit 1; {serve}");
+    folder.expect(&system("never", &once), KILL, 1, "no program ends by itself");
+    folder.expect(&system("on-failure", &once), KILL, 0, "`comes-back` judged");
+    folder.expect(&system("on-failure", &once.replace("exit 1", "exit 0")), KILL, 1, "no program ends by itself");
+    folder.expect(&system("always", &once.replace("!= 2", "= 1")), KILL, 1, "can soon be used again");
+    folder.expect(&system("always", &format!("{serve} --child-crashes")), KILL, 1, "dies of SIGSEGV");
+}
+
+#[test]
+fn a_damaged_machine_may_refuse_to_work_but_not_lie() {
+    // The machine `cache` passes requests on. It needs the name of the server from its file.
+    let system = |check: &str| {
+        format!(
+            "{SERVER}[node.cache]\nfiles.conf = 'db'\ncommand = '''[ \"$(cat conf)\" = db ] && exec /here/keeper relay db\n\
+             {check}'''\n{CLIENT}{RUN}"
+        )
+    };
+    let (folder, step) = (Folder::new(""), "{ at = '2s', do = 'damage', node = 'cache', path = 'co*' }");
+    folder.expect(&system("echo wrong checksum; exit 1"), step, 0, "`acknowledged` judged");
+    folder.expect(&system("exec /here/keeper serve empty"), step, 1, "was confirmed");
+    folder.expect(&system("exit 1"), &step.replace("co*", "none"), 3, "no file matched");
+}
+
+#[test]
+fn mistakes_in_the_tables_name_their_place() {
+    for (table, text) in [
+        ("[admin.a]\ncomand = 'x'", "did you mean `command`"),
+        ("[admin]\na = 'x'", "`[admin.compact]`"),
+        ("[admin.faults]\ncommand = 'x'", "has a meaning already"),
+        ("[admin.'../a']\ncommand = 'x'", "letters, digits"),
+        ("[admin.a]\nsteps = []", "needs a step"),
+        ("[admin.a]\nsteps = [{ do = 'loose' }]", "did you mean `lose`"),
+        ("[admin.a]\nsteps = [{ do = 'stop', node = 'bd' }]", "unknown node `bd`"),
+        ("[admin.a]\nsteps = [{ do = 'admin', name = 'a' }]", "earlier admin table"),
+        ("[invariant.a]\ncommand = 'x'\nholds = 'never-fails'", "did you mean `never-falls`"),
+        ("[invariant.a]\ncommand = 'x'\nevery = '0s'", "the least is 10ms"),
+        ("[choices]\nA = []", "a value to choose"),
+        ("count = [1, 0]", "at least one machine"),
+        ("count = [1, 70]", "with another value of `count`"),
+        ("spare = true", "none would start"),
+    ] {
+        let (status, found) = Folder::new(&format!("{SERVER}{table}\n")).run(&["run", "system.toml"]);
+        assert!(status == 2 && found.contains(text) && found.contains("system.toml:"), "{table}: {found}");
+    }
+}

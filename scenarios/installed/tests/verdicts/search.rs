@@ -1,0 +1,123 @@
+//! The scenarios of a system file, and the bugs that need aimed faults, slow disks or a drawn value.
+
+use std::{fs, os::unix::fs::PermissionsExt as _};
+
+use crate::folder::{Folder, SERVER, one_line};
+
+const RUN: &str = "[run]\ntime = '3s'\nrecovery = '2s'\n";
+
+/// Runs some seeds. Returns the status, and the output on one line.
+fn run(folder: &Folder, arguments: &[&str]) -> (i32, String) {
+    let (status, text) = folder.run(&[&["run", "system.toml", "--fail-fast"], arguments].concat());
+    (status, one_line(&text))
+}
+
+/// A server that replaces its file `state` with a command, and cannot start without it.
+fn replacing(replace: &str, more: &str) -> Folder {
+    Folder::new(&format!(
+        "[node.db]\nfiles.state = 'x'\ncommand = '''[ -e state ] || {{ echo no state; exit 1; }}\n{replace}\n\
+         exec /here/keeper serve log'''\n{RUN}faults = ['kill']\n{more}"
+    ))
+}
+
+#[test]
+fn an_aimed_fault_meets_a_window_of_microseconds() {
+    let every = |replace: &str| replacing(&format!("while sleep 0.3; do echo x > new; {replace}; done &"), "");
+    let (status, text) = run(&every("rm state; mv new state"), &["--seeds", "1..30"]);
+    assert!(status == 1 && text.contains("no state") && text.contains("file-removed"), "{text}");
+    assert_eq!(run(&every("mv new state"), &["--seeds", "1..6"]).0, 0);
+}
+
+#[test]
+fn the_scenario_of_an_admin_table_aims_into_it() {
+    let with = |replace| replacing("", &format!("[admin.save]\nlocal = true\ncommand = 'echo x > new; {replace}'"));
+    let (status, text) = run(&with("rm -f state; mv new state"), &["save", "--seeds", "1..30"]);
+    assert!(status == 1 && text.contains("no state") && text.contains("admin, name = \"save\""), "{text}");
+    let (status, text) = run(&with("mv new state"), &["--seeds", "1..3"]);
+    assert!(status == 0 && text.contains("2 scenarios") && text.contains("`procedures-end` judged"), "{text}");
+}
+
+#[test]
+fn a_run_whose_procedure_did_not_happen_is_unarmed() {
+    let folder = Folder::new(&format!("{SERVER}{RUN}[admin.shrink]\nmachines = 3\ncommand = 'true'"));
+    let (status, text) = run(&folder, &["shrink", "--seed", "1"]);
+    assert!(status == 3 && text.contains("unarmed") && text.contains("admin-ended"), "{text}");
+}
+
+#[test]
+fn a_slow_sync_leaves_a_window_for_a_power_loss() {
+    let system = "[node.db]\ncommand = '''[ ! -e log ] || [ -s state ] || { echo no state; exit 1; }\n\
+                  (sleep 2; echo x > state; echo saving; sync state .) & exec /here/keeper serve log'''\n";
+    let steps = "{ on = { fact = 'log', line = 'sav*' }, within = '3s', do = 'mark' }, \
+                 { after = 1, wait = '20ms', do = 'power-loss', node = 'same', disk = 'posix' }";
+    let folder = Folder::new("");
+    for (knobs, more, wanted) in
+        [("", "", 0), ("sync-time = '200ms'", "", 1), ("", ", { at = '0s', do = 'stall', node = 'db' }", 1)]
+    {
+        folder.write_plan(&format!("{system}{RUN}"), &format!("{steps}{more}"));
+        let plan = fs::read_to_string(folder.path("plan.toml")).expect("it was just written");
+        folder.write("plan.toml", &format!("{plan}knobs = {{ {knobs} }}\n"));
+        let (status, text) = folder.run(&["replay", "plan.toml", "--seeds", "1..6"]);
+        assert_eq!(status, wanted, "{knobs}{more}: {text}");
+    }
+}
+
+#[test]
+fn a_held_thread_stands_while_others_go_on() {
+    let system = format!(
+        "[node.db]\nfiles.a = ''\ncommand = '''(sleep 2; mv a b && mv b a) & (sleep 2.5; [ -e a ] || echo missing) &\n\
+         exec /here/keeper serve log'''\n{RUN}alarms = ['missing']"
+    );
+    let step =
+        |time| format!("{{ on = {{ fact = 'file-renamed', to = 'b' }}, within = '3s', do = 'hold', for = '{time}' }}");
+    Folder::new("").expect(&system, &step("100ms"), 0, "`no-alarms` judged");
+    Folder::new("").expect(&system, &step("1s"), 1, "missing");
+    Folder::new("").expect(&system, "{ at = '1s', do = 'hold' }", 3, "no thread of a machine");
+}
+
+#[test]
+fn a_plan_has_the_values_that_its_run_has_drawn() {
+    let node =
+        "[node.db]\ncount = [2, 1]\ncommand = '[ $SIZE$NODES != 7db-1 ] || exit 1; exec /here/keeper serve log'\n";
+    let folder = Folder::new(&format!("{node}{RUN}faults = ['pause']\n[choices]\nSIZE = [100, 7]\n"));
+    let plan = |seed: u64| folder.run(&["plan", "system.toml", "--seed", &seed.to_string()]).1;
+    let has = |seed: &u64, size: &str| {
+        plan(*seed).contains("count = 1\n") && plan(*seed).contains(&format!("SIZE = {size}\n"))
+    };
+    for (size, status) in [("7", 3), ("100", 0)] {
+        let seed = (1..40).find(|seed| has(seed, size)).expect("some seed draws these values");
+        assert_eq!(run(&folder, &["--seed", &seed.to_string()]).0, status);
+    }
+}
+
+#[test]
+fn an_upgrade_rolls_through_the_machines_and_goes_back() {
+    let folder = Folder::new(&format!("[node.db]\ncount = 3\ncommand = 'server'\n{RUN}faults = ['pause']\n"));
+    // Machines see no folder below /tmp but that of the system file.
+    let releases = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder can be made");
+    let release = |name: &str, first: &str| {
+        let program = releases.path().join(name).join("bin/server");
+        fs::create_dir_all(program.parent().expect("it is in a folder")).expect("the folder is writable");
+        fs::write(&program, format!("#!/bin/sh\n{first}\nexec /here/keeper serve log\n"))
+            .expect("the folder is writable");
+        fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).expect("the file exists");
+        releases.path().join(name).display().to_string()
+    };
+    let old = release("old", "[ ! -e format ] || { echo unknown format; exit 1; }");
+    let (sound, broken) = (release("sound", ""), release("broken", "echo 2 > format"));
+    let with =
+        |new: &str| run(&folder, &["upgrade-rollback", "--seeds", "1..8", "--path", &old, "--upgrade-path", new]);
+    assert_eq!(with(&sound).0, 0);
+    let (status, text) = with(&broken);
+    assert!(status == 1 && text.contains("unknown format") && text.contains("back = true"), "{text}");
+    let (status, text) = with("/usr/share");
+    assert!(status == 2 && text.contains("uses no program of this folder"), "{text}");
+    let plan = |seed: u64| {
+        folder
+            .run(&["plan", "system.toml", "upgrade-rollback", "--seed", &seed.to_string(), "--upgrade-path", &sound])
+            .1
+    };
+    assert!(
+        (1..20).map(plan).any(|plan| plan.matches("do = \"upgrade\"").count() == 3 && !plan.contains("back = true"))
+    );
+}
