@@ -18,6 +18,8 @@ use crate::{Store, bench};
 /// The commands that the harness does not have.
 #[derive(clap::Subcommand)]
 enum Command {
+    /// Writes a system file that comes with the program, and its client, into this folder
+    Init(installed::InitArgs),
     /// Measures how fast runs are: the store against raft-rs alone, or a system file against the real kernel
     Bench {
         /// Measures the installed programs of this system file
@@ -35,6 +37,7 @@ impl Commands for Command {
         match self {
             Self::Bench { system: Some(file), args } => Ok(installed::bench(&file, args.repeat)?),
             Self::Bench { system: None, args } => bench::bench(args),
+            Self::Init(args) => Ok(args.init()?),
             Self::Open(args) => Ok(args.open()?),
         }
     }

@@ -1,4 +1,4 @@
-//! `bench`: measures how much processor time the simulated machines need, next to the real kernel.
+//! `bench`: measures what a second of processor time buys, and how the simulated machines compare with the real kernel.
 
 use std::{
     path::{Path, PathBuf},
@@ -7,17 +7,19 @@ use std::{
 };
 
 use harness::{
-    Plan, RunOptions, System as _,
+    GenerateOptions, Plan, RunOptions,
     cli::{exit, input::Refused, meter::medians, output},
     system::Setup as _,
 };
 use machine::{MachineError, native::RealKernel};
+use serde::{Deserialize, Serialize};
 
 use crate::{
     run::{
-        self, Purpose, World,
+        self, Purpose, Stop, World,
         commands::{of_node, operations_without_a_run},
     },
+    swarm::{FAULTS, Planner},
     system::Installed,
     system_file,
 };
@@ -36,33 +38,72 @@ pub struct Args {
     pub repeat: Option<u64>,
 }
 
+/// The costs and the work of a run.
+#[derive(Default, Serialize, Deserialize)]
+pub struct Measured {
+    /// The processor time of the harness and of all programs.
+    seconds: f64,
+    /// The operations that have succeeded, and the faults that have taken effect.
+    operations: u64,
+    faults: u64,
+}
+
 /// Measures and prints the times of a system file.
 pub fn measure(file: &Path, repeat: Option<u64>) -> Result<u8, Refused> {
-    let mut plan = Plan::<Installed>::new(Installed::swarm().name, 1, system_file::read(file).map_err(Refused)?);
-    let [simulated, real] = medians(repeat.unwrap_or(5), |seed| {
-        plan.seed = seed;
-        Ok([run::measure(&plan, Purpose::Measure)?, run::measure(&plan, Purpose::MeasureRealKernel)?])
-    })
-    .map_err(|error: String| Refused(format!("cannot measure: {error}")))?;
+    let (system, repeat) = (system_file::read(file).map_err(Refused)?, repeat.unwrap_or(5));
+    let refused = |error: String| Refused(format!("cannot measure: {error}"));
+    let (planner, mut all) = (Planner::new(&system), Measured::default());
+    for seed in 1..=repeat {
+        let plan = planner.plan(FAULTS.name, seed, &GenerateOptions::default());
+        let Measured { seconds, operations, faults } = run::measure(&plan, Purpose::Count).map_err(refused)?;
+        all = Measured {
+            seconds: all.seconds + seconds,
+            operations: all.operations + operations,
+            faults: all.faults + faults,
+        };
+    }
+    let [runs, operations, faults] =
+        [repeat, all.operations, all.faults].map(|count| count as f64 / all.seconds.max(0.001));
     output::print(&format!(
-        "The processor time of servers and clients, without faults:\n\
-         simulated machines  {simulated:>7.2} s\n\
-         real kernel         {real:>7.2} s, all programs on one address\n\
-         ratio               {:>7.2}\n",
-        simulated / real.max(0.001)
+        "For each second of processor time, all programs included, in the random plans of seeds 1 to {repeat}:\n\
+         runs                {runs:>7.2}\n\
+         operations          {operations:>7.0}\n\
+         faults              {faults:>7.1}\n\n"
+    ));
+    let mut plan = Plan::<Installed>::new(FAULTS.name, 1, system);
+    let times = medians(repeat, |seed| {
+        plan.seed = seed;
+        let real = run::measure(&plan, Purpose::MeasureRealKernel)?;
+        Ok([run::measure(&plan, Purpose::Measure)?.seconds, real.seconds])
+    });
+    output::print(&times.map_or_else(
+        |why: String| format!("The system cannot be compared with the real kernel: {why}\n"),
+        |[simulated, real]| {
+            format!(
+                "The processor time of servers and clients, without faults:\n\
+                 simulated machines  {simulated:>7.2} s\n\
+                 real kernel         {real:>7.2} s, all programs on one address\n\
+                 ratio               {:>7.2}\n",
+                simulated / real.max(0.001)
+            )
+        },
     ));
     Ok(exit::PASSED)
 }
 
-/// Runs a plan in this isolated process. Returns the processor time.
-pub fn seconds(plan: &Plan<Installed>, purpose: Purpose) -> Result<f64, String> {
-    if matches!(purpose, Purpose::MeasureRealKernel) { real(plan) } else { simulated(plan) }
-}
-
-fn simulated(plan: &Plan<Installed>) -> Result<f64, String> {
+/// Runs a plan in this isolated process.
+pub fn run(plan: &Plan<Installed>, purpose: Purpose) -> Result<Measured, String> {
+    if matches!(purpose, Purpose::MeasureRealKernel) {
+        return real(plan).map(|seconds| Measured { seconds, ..Measured::default() });
+    }
     let mut world = World::new(plan, &RunOptions::default()).map_err(|outcome| outcome.verdict.detail)?;
-    world.play().map_err(|stop| stop.to_string())?;
-    Ok(world.cluster.stop().0.iter().sum())
+    match (world.play(), purpose) {
+        // A campaign has runs that fail, too.
+        (Ok(()), _) | (Err(Stop::Violated), Purpose::Count) => {}
+        (Err(stop), _) => return Err(stop.to_string()),
+    }
+    let (seconds, recorded) = (world.cluster.stop().0.iter().sum(), world.recorder.recorded());
+    Ok(Measured { seconds, operations: recorded.operations, faults: recorded.faults.values().sum() })
 }
 
 fn real(plan: &Plan<Installed>) -> Result<f64, String> {

@@ -1,11 +1,13 @@
 //! The commands that only installed programs have.
 
-use crate::{bench, open};
+use crate::{bench, init, open};
 
 /// The commands.
 #[derive(clap::Subcommand)]
 pub enum Commands {
-    /// Measures the processor time of simulated machines, compared with the real kernel
+    /// Writes a system file that comes with the program, and its client, into this folder
+    Init(init::Args),
+    /// Measures the runs, operations and faults of a CPU second, and compares the machines with the real kernel
     Bench(bench::Args),
     /// Starts a real program on the disk that a failure has left
     Open(open::Args),
@@ -14,6 +16,7 @@ pub enum Commands {
 impl harness::cli::Commands for Commands {
     fn run(self) -> anyhow::Result<u8> {
         match self {
+            Self::Init(args) => Ok(args.init()?),
             Self::Bench(args) => Ok(bench::measure(&args.system, args.repeat)?),
             Self::Open(args) => Ok(args.open()?),
         }

@@ -27,6 +27,7 @@
 //! | `summary` | says what runs have judged |
 //! | `check` | the checkers, which know no program |
 //! | `cli` | the commands that only installed programs have |
+//! | `init` | writes the system files that come with the program |
 //! | `bench` | compares the processor time with that of the real kernel |
 //! | `open` | starts a real program on the disk of a failure |
 //! | `system_file` | finds and reads the system file that a command names |
@@ -39,6 +40,7 @@ mod client;
 pub mod description;
 mod facts;
 mod files;
+mod init;
 mod knobs;
 mod last_words;
 mod ledger;
@@ -55,6 +57,7 @@ mod used;
 
 pub use self::{
     bench::measure as bench,
+    init::Args as InitArgs,
     open::Args as OpenArgs,
     program::{alone, inside, main, system},
     system::Installed,

@@ -72,6 +72,9 @@ pub use self::{
 };
 use crate::{bench, check::PROCEDURES_END, knobs, steps::Action, system::Installed};
 
+/// The module for clients in Python.
+pub const MODULE: &str = include_str!("reenact.py");
+
 /// The purpose of a run.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub enum Purpose {
@@ -81,6 +84,8 @@ pub enum Purpose {
     Measure,
     /// To measure it on the real kernel.
     MeasureRealKernel,
+    /// To count its processor time, its operations and its faults.
+    Count,
     /// To learn the moments at which faults can strike.
     Survey,
 }
@@ -146,8 +151,8 @@ pub fn survey(plan: &Plan<Installed>) -> Survey {
         .unwrap_or_default()
 }
 
-/// Runs a plan without judging it, in an isolated process. Returns the processor time in seconds.
-pub fn measure(plan: &Plan<Installed>, purpose: Purpose) -> Result<f64, String> {
+/// Runs a plan without judging it, in an isolated process.
+pub fn measure(plan: &Plan<Installed>, purpose: Purpose) -> Result<bench::Measured, String> {
     machine::ask(&Request::new(plan, &RunOptions::default(), (purpose, None::<Duration>)), &[])?
 }
 
@@ -159,9 +164,9 @@ pub fn control() -> ExitCode {
             (Purpose::Survey, _) => {
                 machine::answer(&serde_json::to_string(&look(plan)).expect("a survey is plain data"))
             }
-            (purpose, _) => {
-                machine::answer(&serde_json::to_string(&bench::seconds(plan, purpose)).expect("a number is plain data"))
-            }
+            (purpose, _) => machine::answer(
+                &serde_json::to_string(&bench::run(&shortened(plan), purpose)).expect("a number is plain data"),
+            ),
         })
     })
 }

@@ -23,6 +23,20 @@ impl OpenArgs {
     }
 }
 
+/// Arguments of `init`.
+#[derive(clap::Args)]
+pub struct InitArgs {
+    /// The system
+    #[arg(value_name = "NAME")]
+    name: Option<String>,
+}
+
+impl InitArgs {
+    pub fn init(&self) -> Result<u8, Refused> {
+        Err(needs_machine(Path::new(self.name.as_deref().unwrap_or("init"))))
+    }
+}
+
 pub fn bench(file: &Path, _repeat: Option<u64>) -> Result<u8, Refused> {
     Err(needs_machine(file))
 }

@@ -19,8 +19,11 @@ use std::{
 
 use seeds::Seed;
 
-pub use self::{limits::Limits, pace::{FileChange, Watched}};
 pub(crate) use self::limits::reached;
+pub use self::{
+    limits::Limits,
+    pace::{FileChange, Watched},
+};
 use super::{
     BootOptions, DISK, Machine, MachineError, Program, Tried, attributes, boot, isolate,
     memory::Memory,

@@ -29,7 +29,7 @@ impl World<'_> {
     /// Starts all programs, and waits until they can be used.
     pub fn start_all(&mut self) -> Result<(), Stop> {
         let module = Path::new(PYTHON).join("reenact.py");
-        let written = fs::create_dir(PYTHON).and_then(|()| fs::write(module, include_str!("../reenact.py")));
+        let written = fs::create_dir(PYTHON).and_then(|()| fs::write(module, super::MODULE));
         if let Err(error) = written {
             return Self::fail("files", format!("cannot write the module for Python: {error}"));
         }

@@ -94,7 +94,8 @@ fn compare_names_the_costs_of_another_setting() {
     }
     let (status, text) = folder.run(&["compare", "lazy.toml", "synced.toml", "--seeds", "1..14"]);
     let grown: Vec<&str> = text.lines().filter(|line| line.ends_with("grown")).collect();
-    assert!(status == 1 && grown.len() == 1 && grown[0].starts_with(" disk syncs "), "{text}");
+    assert!(status == 1 && grown.len() == 2, "{text}");
+    assert!(grown[0].starts_with(" disk syncs ") && grown[1].starts_with(" waiting time of clients "), "{text}");
     assert!(text.contains("lazy.toml  synced.toml"), "{text}");
 }
 
