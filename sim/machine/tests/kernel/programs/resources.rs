@@ -1,4 +1,4 @@
-//! What a process uses, and its limits.
+//! The resources that a process uses, and its limits.
 
 use std::{fs::File, io, process::Command, time::Duration};
 
