@@ -126,7 +126,9 @@ pub fn outside(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Durat
     }
     let run = |plan: &Plan<Installed>, options: &RunOptions| {
         let answer = machine::ask(&Request::new(plan, options, (Purpose::Test, limit)), &[]);
-        answer.unwrap_or_else(Answer::<()>::of_broken_machine).write_files(&RunOptions { record: None, ..options.clone() })
+        answer
+            .unwrap_or_else(Answer::<()>::of_broken_machine)
+            .write_files(&RunOptions { record: None, ..options.clone() })
     };
     let outcome = run(plan, options);
     // A command that also fails without the faults shows a mistake of the system file.

@@ -219,7 +219,7 @@ impl<'a> Draw<'a> {
     }
 
     fn end_all(&mut self, kind: &str, at: Nanos) {
-        let nodes = self.system.nodes();
+        let nodes = self.members();
         let step = |name| Step { when: When::At(at), action: self.action(kind, Target::new(name), Nanos::millis(500)) };
         let steps = nodes.into_iter().map(step).collect();
         self.add(at, steps);

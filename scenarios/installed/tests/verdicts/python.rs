@@ -86,3 +86,9 @@ fn modules_and_virtual_environments_are_there() {
         folder.expect(&system(command), KILL, 0, "`acknowledged` judged");
     }
 }
+
+#[test]
+fn python_uses_the_compiled_form_of_its_library() {
+    let command = "python3 -v -c 'import json' 2>&1 | grep 'json/__pycache__.* matches' && exec /here/keeper serve log";
+    Folder::new("").expect(&format!("[node.db]\ncommand = \"{command}\"\n[run]\ntime = '1s'"), CLOCK, 0, "pass");
+}

@@ -11,6 +11,8 @@ use crate::{
 const DISK: u64 = device(8, 1);
 const OTHERS: u64 = device(8, 2);
 
+const SECOND_NS: u64 = 1_000_000_000;
+
 /// `makedev`.
 pub const fn device(major: u32, minor: u32) -> u64 {
     (minor as u64 & 0xff) | (major as u64) << 8 | (minor as u64 & !0xff) << 12
@@ -75,7 +77,22 @@ pub fn newfstatat(task: &mut Task, path: Path, out: Ptr<Stat>, flags: u32) -> Re
     rights::need_file(task, path, 0)?;
     let stat = path.stat(flags)?;
     let stat = if proc::is_link_of_process(task, path, &stat) { path.stat(0)? } else { stat };
-    out.store(steady(task, stat))
+    let seen = steady(task, stat);
+    let is_module = stat.is(S_IFREG) && !record::is_on_disk(task, &stat) && is_installed_module(path);
+    out.store(if is_module {
+        Stat { st_mtime: Timespec::of(stat.st_mtime.ns() / SECOND_NS * SECOND_NS), ..seen }
+    } else {
+        seen
+    })
+}
+
+/// Whether a path is that of an installed module of Python. It keeps the second of its last change, which its compiled
+/// form has, too. With any other time, Python compiles its whole library at each start, which takes four times as long.
+#[inline(never)]
+fn is_installed_module(path: Path) -> bool {
+    const LIBRARY: &[u8] = b"/lib/python";
+    let is_one = |text: &mut [u8]| text.ends_with(b".py") && text.windows(LIBRARY.len()).any(|part| part == LIBRARY);
+    path.text.text(&mut [0; PATH_MAX]).is_ok_and(is_one)
 }
 
 pub fn statx(task: &mut Task, path: Path, flags: u32, mask: u32, out: Ptr<Statx>) -> Result<()> {
