@@ -6,6 +6,7 @@
 //! | `agree` | all machines return the same |
 //! | `reports` | each program comes back, none ends by itself, and so on: one event breaks the property |
 //! | `invariants` | the answers to the invariants of the system file have their properties |
+//! | `workload` | transactions, logs, queues and the other workloads keep their promises |
 //! | `order` | all operations have one order that explains their results |
 
 mod acknowledged;
@@ -13,10 +14,13 @@ mod agree;
 mod invariants;
 mod order;
 mod reports;
+mod workload;
 
 use harness::{check::CheckSpec, verdict::Class};
+use histories::workload::Kind;
 
 pub use self::invariants::number;
+use self::workload::Workload;
 use crate::system::Installed;
 
 /// The name of the checker of admin commands and procedures.
@@ -40,6 +44,26 @@ pub const ALL: &[CheckSpec<Installed>] = &[
     spec("linearizable", Class::Safety, "all operations have one order that explains their results", || {
         Box::new(order::Order::default())
     }),
+    spec(
+        "transactions",
+        Class::Safety,
+        "transactions keep their isolation level, and those that committed stay",
+        || Workload::of(Kind::Transactions),
+    ),
+    spec("log", Class::Safety, "every follower gets each confirmed entry once, in one order", || {
+        Workload::of(Kind::Log)
+    }),
+    spec("queue", Class::Safety, "the queue delivers each confirmed message, and no other", || {
+        Workload::of(Kind::Queue)
+    }),
+    spec("set", Class::Safety, "the set has each confirmed element, and none that nobody added", || {
+        Workload::of(Kind::Set)
+    }),
+    spec("counter", Class::Safety, "the counter is a sum that the additions can give", || Workload::of(Kind::Counter)),
+    spec("bank", Class::Safety, "transfers keep the sum of all accounts", || Workload::of(Kind::Bank)),
+    spec("lease", Class::Safety, "the lease has one holder at a time, for as long as promised", || {
+        Workload::of(Kind::Lease)
+    }),
     spec("client-agrees", Class::Safety, "the client has no objection", || Box::new(reports::Reports::VERDICTS)),
     spec(
         "invariants",
@@ -53,8 +77,24 @@ pub const ALL: &[CheckSpec<Installed>] = &[
 ];
 
 /// The things that the checkers judge, in the order of [`ALL`].
-pub const JUDGES: [&str; ALL.len()] =
-    ["program state", "log line", "answer", "value", "comparison", "operation", "verdict", "answer", "procedure"];
+pub const JUDGES: [&str; ALL.len()] = [
+    "program state",
+    "log line",
+    "answer",
+    "value",
+    "comparison",
+    "operation",
+    "read",
+    "received value",
+    "message",
+    "read",
+    "read",
+    "read",
+    "answer",
+    "verdict",
+    "answer",
+    "procedure",
+];
 
 const fn spec(
     name: &'static str,

@@ -5,6 +5,7 @@ mod keys;
 pub(crate) mod operator;
 pub(crate) mod paths;
 pub(crate) mod settings;
+pub(crate) mod workloads;
 
 use std::{
     fmt::Write as _,
@@ -23,6 +24,9 @@ use crate::{files, swarm};
 
 /// The most machines of a system, with those of the clients.
 const MACHINES_MAX: u64 = 60;
+
+/// The time after which an operation has no answer, unless the file has another.
+const TIMEOUT: Nanos = Nanos::secs(5);
 
 /// A system under test.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -100,6 +104,13 @@ pub struct Limits {
     pub disk: DiskModel,
 }
 
+impl Client {
+    /// Whether it makes operations on keys, or judges by itself. Otherwise only workloads use its machines.
+    pub(crate) fn has_program(&self) -> bool {
+        [&self.command, &self.write, &self.read, &self.remove].iter().any(|command| command.is_some())
+    }
+}
+
 impl Description {
     /// Reads a system file. `folder` is the one that contains it.
     pub fn parse(text: &str, folder: &str) -> Result<Self, PlanError> {
@@ -142,7 +153,7 @@ impl Description {
     }
 
     fn read_tables(text: &str, folder: &str, file: &Fields<'_, '_>) -> Result<(Self, Settings), PlanError> {
-        file.only(&["node", "client", "run", "choices", "role", "admin", "invariant", "path"])?;
+        file.only(&["node", "client", "workload", "run", "choices", "role", "admin", "invariant", "path"])?;
         let example = Some("[node.server]");
         let missing = || file.error(Problem::Missing { what: file.inside.clone(), key: "node", example });
         let table = file.spot("node").ok_or_else(missing)?;
@@ -162,9 +173,15 @@ impl Description {
         }
         let of_client = file.spot("client").map(|spot| spot.fields("the client")).transpose()?;
         let run = file.spot("run").map(|spot| spot.fields("the table `run`")).transpose()?;
-        let client = of_client.as_ref().map(read_client).transpose()?.unwrap_or_default();
+        let workloads = workloads::read(file)?;
+        let client = match &of_client {
+            Some(fields) => read_client(fields, !workloads.is_empty())?,
+            None if workloads.is_empty() => Client::default(),
+            None => Client { count: 1, timeout: TIMEOUT, ..Client::default() },
+        };
         let (limits, alarms) = read_run(run.as_ref())?;
-        let settings = Settings::read(file, (&nodes, of_nodes), of_client.as_ref(), run.as_ref())?;
+        let settings =
+            Settings { workloads, ..Settings::read(file, (&nodes, of_nodes), of_client.as_ref(), run.as_ref())? };
         if settings.members().next().is_none() {
             return Err(table.wrong_value("all machines have `spare`, so none would start"));
         }
@@ -176,9 +193,9 @@ impl Description {
                 format!("{} nodes and {} clients are more than {MACHINES_MAX} machines", nodes.len(), client.count);
             return Err(table.wrong_value(why));
         }
-        if let Some(client) = of_client.filter(|_| settings.holders().is_empty()) {
+        if client.count > 0 && settings.holders().is_empty() {
             let problem = "the client has no machine to ask: all have `holds = \"nothing\"`";
-            return Err(client.error(Problem::Conflict(problem.to_owned())));
+            return Err(of_client.as_ref().unwrap_or(file).error(Problem::Conflict(problem.to_owned())));
         }
         let (text, folder) = (text.to_owned(), folder.to_owned());
         Ok((Self { text, folder, nodes, client, limits, alarms }, settings))
@@ -255,7 +272,7 @@ fn count(fields: &Fields<'_, '_>) -> Result<Option<u64>, PlanError> {
     Ok(choices::values(spot)?.into_iter().map(read).collect::<Result<Vec<_>, _>>()?.first().copied())
 }
 
-fn read_client(fields: &Fields<'_, '_>) -> Result<Client, PlanError> {
+fn read_client(fields: &Fields<'_, '_>, has_workloads: bool) -> Result<Client, PlanError> {
     fields.only(&keys::of("client"))?;
     // Only nodes can have a list.
     fields.optional::<u64>("count")?;
@@ -270,12 +287,12 @@ fn read_client(fields: &Fields<'_, '_>) -> Result<Client, PlanError> {
         count: count(fields)?.unwrap_or(1),
         keys: fields.optional("keys")?.unwrap_or(80).max(1),
         every: fields.optional("every")?.unwrap_or(Nanos::millis(200)),
-        timeout: fields.optional("timeout")?.unwrap_or(Nanos::secs(5)),
+        timeout: fields.optional("timeout")?.unwrap_or(TIMEOUT),
         is_linearizable: fields.optional("linearizable")?.unwrap_or(false),
     };
     let has_operations = client.write.is_some() || client.read.is_some() || client.remove.is_some();
     match (&client.command, has_operations) {
-        (None, false) => Err(fields.error(Problem::Conflict(
+        (None, false) if !has_workloads => Err(fields.error(Problem::Conflict(
             "the client needs `command`, or commands for operations, such as `write` and `read`".to_owned(),
         ))),
         _ if client.write.is_some() && client.read.is_none() && client.dump.is_none() => {

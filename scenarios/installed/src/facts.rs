@@ -7,7 +7,11 @@ use harness::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::description::operator::Property;
+use crate::{
+    description::{operator::Property, workloads::Promise},
+    last_words::shown,
+    workloads,
+};
 
 /// Makes [`Fact`] from a table. Steps can wait for the fields in the first braces, and only checkers see the others.
 macro_rules! facts {
@@ -77,6 +81,10 @@ facts! {
     Contents "contents" {} { machine: String, entries: Entries }
     /// The operations of all clients are complete.
     HistoryEnded "history-ended" {} {}
+    /// The run has drawn this workload.
+    WorkloadBegan "workload-began" { name: Text } { promise: Promise }
+    /// The operations of the workload so far are complete. Later reads need not show their writes.
+    WorkloadEnded "workload-ended" {} {}
     /// A client has judged the system.
     Judged "judged" { objection: Text } {}
     /// The system has these keys before the first operation.
@@ -171,20 +179,47 @@ pub enum Operation {
         /// The result, as JSON.
         value: String,
     },
+    /// A worker calls a function of the workload.
+    Calls {
+        /// The number of the operation.
+        number: u64,
+        /// The number of the worker.
+        worker: u64,
+        /// The function.
+        function: workloads::Function,
+        /// The argument, as JSON.
+        value: String,
+        /// The machine of which this is a final read.
+        copy: Option<String>,
+    },
+    /// The function returns, or fails.
+    Returns {
+        /// The number of the operation.
+        number: u64,
+        /// The number of the worker.
+        worker: u64,
+        /// The answer.
+        answer: Answer,
+        /// The result, as JSON.
+        value: String,
+    },
 }
 
 impl ClientEvent for Operation {
     fn begins(&self) -> Option<(u64, &'static str)> {
         match self {
             Self::Begins { number, function, .. } => Some((*number, function.as_str())),
-            Self::Ends { .. } => None,
+            Self::Calls { number, function, .. } => Some((*number, function.as_str())),
+            Self::Ends { .. } | Self::Returns { .. } => None,
         }
     }
 
     fn ends(&self) -> Option<(u64, bool)> {
         match self {
-            Self::Begins { .. } => None,
-            Self::Ends { number, answer, .. } => Some((*number, *answer == Answer::Ok)),
+            Self::Begins { .. } | Self::Calls { .. } => None,
+            Self::Ends { number, answer, .. } | Self::Returns { number, answer, .. } => {
+                Some((*number, *answer == Answer::Ok))
+            }
         }
     }
 
@@ -197,6 +232,14 @@ impl ClientEvent for Operation {
             Self::Ends { answer: Answer::Ok, .. } => "gets an answer without a value".to_owned(),
             Self::Ends { answer: Answer::Fail, .. } => "gets a refusal".to_owned(),
             Self::Ends { answer: Answer::Info, .. } => "gets no answer".to_owned(),
+            Self::Calls { worker, function, value, .. } => {
+                let argument = if value == "null" { String::new() } else { shown(value) };
+                format!("calls {}({argument}) in worker {worker}", function.as_str())
+            }
+            Self::Returns { number, worker, answer, value } => {
+                let words = Self::Ends { number: *number, answer: *answer, value: shown(value) }.in_words()?;
+                format!("{words} in worker {worker}")
+            }
         })
     }
 }

@@ -167,6 +167,7 @@ impl Ledger {
                 }
                 _ => Ok(()),
             },
+            Operation::Calls { .. } | Operation::Returns { .. } => Ok(()),
         }
     }
 

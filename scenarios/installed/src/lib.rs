@@ -22,6 +22,7 @@
 //! | `run` | runs a plan |
 //! | `orders` | the operations that a run asks of its clients |
 //! | `client` | the client that runs the user's commands, as a program on a simulated machine |
+//! | `workloads` | transactions, logs, queues and the other workloads beside the keys |
 //! | `ledger` | the values that each key may have |
 //! | `last_words` | finds the cause of an end in a log |
 //! | `summary` | says what runs have judged |
@@ -54,6 +55,7 @@ mod swarm;
 mod system;
 mod system_file;
 mod used;
+mod workloads;
 
 pub use self::{
     bench::measure as bench,

@@ -28,6 +28,9 @@ pub struct Request {
     pub key: String,
     /// The value of a write.
     pub value: Option<String>,
+    /// The value that a compare-and-set expects.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub old: Option<String>,
     /// The machine to ask.
     pub node: String,
 }
@@ -42,6 +45,8 @@ pub enum Kind {
     Read,
     /// Removes a key.
     Remove,
+    /// Stores a value if the key has the expected one.
+    Cas,
 }
 
 impl Kind {
@@ -51,6 +56,7 @@ impl Kind {
             Self::Write => "write",
             Self::Read => "read",
             Self::Remove => "remove",
+            Self::Cas => "cas",
         }
     }
 }

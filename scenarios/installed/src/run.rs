@@ -10,6 +10,8 @@
 //! | `clients` | the programs of clients, and their orders |
 //! | `workload` | draws the operations |
 //! | `operations` | the lines that clients print |
+//! | `workers` | the programs of a workload other than keys |
+//! | `promises` | the trial and the final reads of that workload |
 //! | `contents` | asks each machine for all that it has |
 //! | `start` | first part of a run: starts the system |
 //! | `trial` | second part: each kind of operation succeeds once |
@@ -39,12 +41,14 @@ mod operations;
 mod operator;
 mod procedures;
 mod programs;
+mod promises;
 mod proof;
 mod recovery;
 mod servers;
 mod start;
 mod targets;
 mod trial;
+mod workers;
 mod workload;
 mod world;
 
@@ -220,9 +224,11 @@ impl World<'_> {
     fn work_once(&mut self) -> Result<(), Stop> {
         self.start_all()?;
         self.try_clients()?;
+        self.try_workload()?;
         self.try_roles()?;
         self.ask_at_rest()?;
         self.begin()?;
+        self.resume_workload()?;
         let before = self.costs();
         self.work()?;
         self.report_costs(before);

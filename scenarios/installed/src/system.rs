@@ -173,6 +173,7 @@ fn keys() -> Vec<Entry> {
     let entry = |&(table, key, default, meaning): &(&str, &str, &str, &str)| {
         let line = match table {
             "node" | "admin" | "invariant" => format!("{table}.NAME.{key} = …"),
+            "workload" => format!("workload.KIND.{key} = …"),
             "do" => format!("admin.NAME.steps = [{{ do = \"{key}\" }}]"),
             _ => format!("{table}.{key} = …"),
         };

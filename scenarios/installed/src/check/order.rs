@@ -105,7 +105,7 @@ impl Order {
                         keys.get(number).map(|key| (*key, value.clone())).filter(|found| !written.contains(found)),
                     );
                 }
-                Operation::Ends { .. } => {}
+                _ => {}
             }
         }
         older
@@ -136,6 +136,7 @@ impl Order {
                 Operation::Ends { number, answer: Answer::Ok, value } => (number, Phase::Ok, value),
                 Operation::Ends { number, answer: Answer::Fail, value } => (number, Phase::Fail, value),
                 Operation::Ends { number, answer: Answer::Info, value } => (number, Phase::Info, value),
+                Operation::Calls { .. } | Operation::Returns { .. } => continue,
             };
             let Some((_, function)) = self.processes.get(&process(*number)) else { continue };
             let value = if is_exact { parse(value)? } else { plain(&parse(value)?, *function) };

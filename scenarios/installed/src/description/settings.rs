@@ -41,6 +41,8 @@ pub struct Settings {
     pub client: Login,
     /// Whether each read must see all writes that were confirmed before it.
     pub are_reads_fresh: bool,
+    /// The command for compare-and-set.
+    pub cas: Option<String>,
     /// Whether random plans have steps.
     pub has_faults: bool,
     /// Parts of the fingerprints of known failures.
@@ -59,6 +61,8 @@ pub struct Settings {
     pub paths: Paths,
     /// The roles, procedures and invariants.
     pub operator: Arc<Operator>,
+    /// The workloads, of which each run draws one.
+    pub workloads: Vec<super::workloads::Workload>,
 }
 
 /// Further keys of a node.
@@ -115,10 +119,12 @@ impl Settings {
             are_reads_fresh: nodes.len() == 1 && client.is_some_and(|client| client.spot("linearizable").is_none()),
             nodes,
             client: client.map(Login::read).transpose()?.unwrap_or_default(),
+            cas: client.map(|client| client.optional("cas")).transpose()?.flatten(),
             has_faults: of_run("faults").is_none() || !texts(of_run("faults"))?.is_empty(),
             known: texts(of_run("known"))?,
             disk_space: size("disk-space", Size(1 << 30))?,
             log_space: size("log-space", Size(32 << 20))?,
+            workloads: Vec::new(),
         })
     }
 

@@ -32,7 +32,7 @@ use crate::{
 };
 
 /// The folder of the files with orders.
-const ORDERS: &str = "/machine/orders";
+pub const ORDERS: &str = "/machine/orders";
 
 /// The time that a question may take.
 pub const ANSWER_MAX: Nanos = Nanos::secs(60);
@@ -207,7 +207,7 @@ impl World<'_> {
     /// The same for one operation.
     pub fn request_one(&mut self, client: usize, kind: Kind, key: &str, node: usize) -> Result<Reply<String>, Stop> {
         let value = (kind == Kind::Write).then(|| self.clients.workload.value(client));
-        let request = Request { kind, key: key.to_owned(), value, node: self.name(node) };
+        let request = Request { kind, key: key.to_owned(), value, old: None, node: self.name(node) };
         Ok(self.request(client, vec![request])?.pop().expect("a request has a reply"))
     }
 

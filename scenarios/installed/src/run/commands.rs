@@ -5,10 +5,11 @@ use machine::{DISK, HERE, Program};
 
 use super::{World, workload::Workload, world::Phase};
 use crate::{
-    client::Job,
+    client::{Job, worker},
     description::{
         Client, Description,
         settings::{Login, Settings, Variables},
+        workloads,
     },
     orders::{Kind, Order},
     system::Installed,
@@ -60,21 +61,37 @@ pub fn operations_without_a_run(plan: &Plan<Installed>, settings: &Settings, num
     if client.command.is_some() {
         return operations(plan, settings, number);
     }
-    let kinds: Vec<Kind> = commands(client).into_iter().map(|(kind, _)| kind).collect();
+    let kinds: Vec<Kind> = commands(client, settings).into_iter().map(|(kind, _)| kind).collect();
     with_commands(plan, settings, number, Workload::new(plan, settings).whole(number, &kinds))
 }
 
 /// The client that runs the commands `write`, `read` and `remove`.
 pub fn with_commands(plan: &Plan<Installed>, settings: &Settings, number: usize, orders: Vec<Order>) -> Program {
     let client = &plan.setup.client;
-    let job = Job { commands: commands(client), timeout: client.timeout.duration(), orders };
+    let job = Job { commands: commands(client, settings), timeout: client.timeout.duration(), orders };
     let mut program = Program::own(serde_json::to_string(&job).expect("a job is plain data"));
     program.environment.extend(client_variables(plan, settings, number));
     program
 }
 
-fn commands(client: &Client) -> Vec<(Kind, String)> {
-    let all = [(Kind::Write, &client.write), (Kind::Read, &client.read), (Kind::Remove, &client.remove)];
+/// The program of the worker with this number.
+pub fn worker(plan: &Plan<Installed>, settings: &Settings, table: &workloads::Workload, number: usize) -> Program {
+    if let Some(command) = &table.command {
+        return of_client(plan, settings, command, number);
+    }
+    let job = worker::Job { commands: table.commands.clone(), timeout: plan.setup.client.timeout.duration() };
+    let mut program = Program::own(serde_json::to_string(&job).expect("a job is plain data"));
+    program.environment.extend(client_variables(plan, settings, number));
+    program
+}
+
+fn commands(client: &Client, settings: &Settings) -> Vec<(Kind, String)> {
+    let all = [
+        (Kind::Write, &client.write),
+        (Kind::Read, &client.read),
+        (Kind::Remove, &client.remove),
+        (Kind::Cas, &settings.cas),
+    ];
     all.into_iter().filter_map(|(kind, command)| Some((kind, command.clone()?))).collect()
 }
 

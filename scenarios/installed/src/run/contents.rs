@@ -126,8 +126,13 @@ impl World<'_> {
             let reader =
                 self.answering(Kind::Read, is_late && failures > 0)?.expect("the trial has found a way to read");
             self.clients.all[reader].is_recorded = false;
-            let request =
-                |key: &String| Request { kind: Kind::Read, key: key.clone(), value: None, node: name.clone() };
+            let request = |key: &String| Request {
+                kind: Kind::Read,
+                key: key.clone(),
+                value: None,
+                old: None,
+                node: name.clone(),
+            };
             for reply in self.request(reader, reading.keys.iter().map(request).collect())? {
                 match reply.map(|value| plain(&value)) {
                     Ok(value) => {

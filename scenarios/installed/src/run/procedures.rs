@@ -45,7 +45,7 @@ impl World<'_> {
         }
         self.operator.is_busy = false;
         self.fact(node, Fact::AdminEnded { name: Text::from(&admin.name[..]) });
-        Ok(())
+        self.resume_workload()
     }
 
     fn procedure(&mut self, admin: &Admin, node: usize) -> Result<(), Stop> {
@@ -250,7 +250,7 @@ impl World<'_> {
             self.fact(0, Fact::HistoryEnded {});
         }
         self.fact(procedure.node, Fact::MayLose { kept });
-        Ok(())
+        self.conclude_workload()
     }
 
     /// All that these machines have, if the system file has `dump`.

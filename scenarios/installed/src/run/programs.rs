@@ -24,6 +24,8 @@ pub enum Owner {
     Server(usize),
     /// A client, by its position.
     Client(usize),
+    /// A worker of the workload, by its position.
+    Worker(usize),
     /// The harness, which waits for the result.
     Harness,
 }
@@ -146,6 +148,7 @@ impl World<'_> {
                 Owner::Server(node) if self.servers[node].program == Some(program) => self.ended(node, status)?,
                 Owner::Server(_) | Owner::Harness => {}
                 Owner::Client(client) => self.client_ended(client, status)?,
+                Owner::Worker(worker) => self.worker_ended(worker, status)?,
             }
         }
         Ok(())
@@ -164,6 +167,7 @@ impl World<'_> {
         for line in lines.split('\n').map(|line| line.trim_end_matches('\r')) {
             match owner {
                 Owner::Client(client) if self.client_printed(client, line, at_ns)? => {}
+                Owner::Worker(worker) if self.worker_printed(worker, line, at_ns)? => {}
                 _ => self.log_line(host, line, at_ns)?,
             }
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use harness::{run::Failure, verdict::Class};
 
-use super::{Stop, World};
+use super::{Stop, World, operations::Counts};
 use crate::{facts::Function, orders::Kind, summary};
 
 /// Of the operations of a kind that begin while no fault lasts, one in so many must succeed.
@@ -33,9 +33,10 @@ impl World<'_> {
         if let Some(problem) = self.never_worked().filter(|_| !self.clients.were_tried) {
             return unarmed(problem);
         }
-        for (function, counts) in &self.clients.counts {
+        self.demand_judged_workload()?;
+        for (function, counts) in self.all_counts() {
             if counts.calm >= CALM_MIN && counts.calm_succeeded * CALM_SHARE < counts.calm {
-                let (succeeded, all, function) = (counts.calm_succeeded, counts.calm, function.as_str());
+                let (succeeded, all) = (counts.calm_succeeded, counts.calm);
                 let error = counts.error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
                 return unarmed(format!(
                     "while no fault lasted, only {succeeded} of {all} {function}s succeeded{error}"
@@ -55,6 +56,13 @@ impl World<'_> {
         }
     }
 
+    /// The operations on keys and those of the workload, by the name of their function.
+    fn all_counts(&self) -> impl Iterator<Item = (&'static str, &Counts)> {
+        let of_keys = self.clients.counts.iter().map(|(function, counts)| (function.as_str(), counts));
+        of_keys
+            .chain(self.crew.iter().flat_map(|crew| &crew.counts).map(|(function, counts)| (function.as_str(), counts)))
+    }
+
     fn has_writes(&self) -> bool {
         self.clients.counts.iter().any(|(function, counts)| *function != Function::Read && counts.succeeded > 0)
     }
@@ -67,7 +75,7 @@ impl World<'_> {
         let gaps = [
             (file.count == 0, "the data: the system file has no client"),
             (
-                file.count > 0 && !has_operations,
+                file.has_program() && !has_operations,
                 "the data: the client prints no operations, so only its own verdict counts",
             ),
             (has_operations && !self.has_writes(), "writes: the client makes none"),
@@ -105,7 +113,7 @@ impl World<'_> {
 
     /// The counts for the [summary](crate::summary) of runs.
     pub fn counts(&self) -> BTreeMap<String, u64> {
-        let sum = |count: fn(&super::operations::Counts) -> u64| self.clients.counts.values().map(count).sum();
+        let sum = |count: fn(&Counts) -> u64| self.all_counts().map(|(_, counts)| count(counts)).sum();
         let operations =
             [sum(|all| all.succeeded), sum(|all| all.failed), sum(|all| all.begun - all.succeeded - all.failed)];
         summary::counts(operations, &self.recorder.tallies(), &self.gaps)

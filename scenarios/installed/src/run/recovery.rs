@@ -32,6 +32,7 @@ impl World<'_> {
         self.go_on(u64::MAX, &|world| !world.servers.iter().any(Server::is_stopping))?;
         self.happened(0, SimulatorEvent::Healed {});
         self.lose_damaged()?;
+        self.end_rounds()?;
         let recovery = self.system.limits.recovery;
         let until_ns = self.after(recovery);
         for node in self.settings.members().collect::<Vec<_>>() {
@@ -46,6 +47,7 @@ impl World<'_> {
         self.judge_contents()?;
         self.repeat_commands()?;
         self.write_again()?;
+        self.judge_workload()?;
         for client in 0..self.clients.all.len() {
             if self.clients.all[client].can.is_some() {
                 self.order(client, None)?;
@@ -84,7 +86,7 @@ impl World<'_> {
     }
 
     /// A machine has not recovered. `words` tell this failure from others.
-    fn silent(&mut self, node: usize, why: String, words: &str) -> Result<(), Stop> {
+    pub fn silent(&mut self, node: usize, why: String, words: &str) -> Result<(), Stop> {
         let site = format!("{}: {}", self.kind(node), cause(words));
         self.fact(node, Fact::Silent { why: Text::from(why), site });
         Err(Stop::Violated)
@@ -107,6 +109,7 @@ impl World<'_> {
     /// Lets the checkers see all that each machine has.
     fn judge_contents(&mut self) -> Result<(), Stop> {
         let question = match self.system.client.dump.is_some() {
+            true if !self.system.client.has_program() => return Ok(()),
             true => Question::Dump,
             false if self.clients.operations == 0 || self.answering(Kind::Read, false)?.is_none() => return Ok(()),
             false => {

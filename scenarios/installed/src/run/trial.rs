@@ -10,7 +10,7 @@ use crate::{
     facts::{Fact, Function},
     last_words::shown,
     ledger::{self, Contents, plain, quoted},
-    orders::Kind,
+    orders::{Kind, Request},
 };
 
 /// The longest time that the faults wait for the first operation of a program that chooses its own.
@@ -26,7 +26,7 @@ impl World<'_> {
     /// Starts the clients, and returns when they have shown that they work.
     pub fn try_clients(&mut self) -> Result<(), Stop> {
         let system = self.system;
-        if system.client.count == 0 {
+        if !system.client.has_program() {
             return Ok(());
         }
         let has_setup = system.client.setup.is_some() || system.nodes.iter().any(|node| node.setup.is_some());
@@ -117,6 +117,9 @@ impl World<'_> {
             return Self::fail("client-works", "`reenact.run` has no function; give it `write` and `read`");
         }
         self.demand_final_read(has(self, Kind::Write))?;
+        if has(self, Kind::Cas) {
+            self.try_cas(client)?;
+        }
         if has(self, Kind::Remove) {
             if has(self, Kind::Write) {
                 self.try_once(client, Kind::Write, &key(0))?;
@@ -146,6 +149,25 @@ impl World<'_> {
         let reply = self.persist(|world, _| world.request_of_any(client, kind, key))?;
         reply.or_else(|why| {
             Self::fail("client-works", format!("no {} succeeded, although no fault occurred: {why}", kind.as_str()))
+        })
+    }
+
+    /// A `cas` that never stores its value would pass for one that always finds another.
+    fn try_cas(&mut self, client: usize) -> Result<(), Stop> {
+        if !self.clients.all[client].has(Kind::Write) {
+            return Self::fail("client-works", "the client has `cas`, but no `write` that gives a key its first value");
+        }
+        let mut reply = Err(String::new());
+        for node in self.settings.holders() {
+            let old = Some(self.try_once(client, Kind::Write, &key(0))?);
+            let (value, node) = (Some(self.clients.workload.value(client)), self.name(node));
+            reply = self.request(client, vec![Request { kind: Kind::Cas, key: key(0), value, old, node }])?.remove(0);
+            if reply.is_ok() {
+                break;
+            }
+        }
+        reply.map(drop).or_else(|why| {
+            Self::fail("client-works", format!("no cas succeeded, although it expected the last value: {why}"))
         })
     }
 

@@ -3,6 +3,8 @@
 //! The next write of a key hides the loss of the one before. So half of the keys are written at most once, at times
 //! that are spread over the run.
 
+use std::collections::BTreeMap;
+
 use harness::{Plan, Seed, Stream, plan::Nanos};
 use machine::kernel::EPOCH_NS;
 
@@ -26,6 +28,8 @@ pub struct Workload {
     once_keys: u64,
     used_keys: u64,
     values: u64,
+    /// The value that was drawn last for each key. A compare-and-set expects it.
+    last_values: BTreeMap<String, String>,
     /// The mean number of operations between two pauses. They follow each other at once, so that a fault soon after
     /// an answer is likely.
     burst: u64,
@@ -52,6 +56,7 @@ impl Workload {
             once_keys: keys / 2,
             used_keys: 0,
             values: 0,
+            last_values: BTreeMap::new(),
             burst: plan.knobs.get(knobs::BURST),
             removals: (9 * removals / (1_000_000 - removals)) as usize,
             value_size: plan.knobs.get(knobs::VALUE_SIZE).0,
@@ -84,6 +89,7 @@ impl Workload {
         let weight = |kind: &Kind| match kind {
             Kind::Write => 5,
             Kind::Read => 4,
+            Kind::Cas => 3,
             Kind::Remove => self.removals,
         };
         let kinds: Vec<Kind> = kinds.iter().flat_map(|kind| [*kind].repeat(weight(kind))).collect();
@@ -99,7 +105,10 @@ impl Workload {
             let once = if is_once { self.unused_key() } else { None };
             let key = once.unwrap_or_else(|| key(self.stream.below(keys)));
             let node = self.stream.pick(&self.nodes).expect("a machine has data").clone();
-            requests.push(Request { kind, key, value: (kind == Kind::Write).then(|| self.value(client)), node });
+            let value = matches!(kind, Kind::Write | Kind::Cas).then(|| self.value(client));
+            let last = value.as_ref().map(|value| self.last_values.insert(key.clone(), value.clone()));
+            let old = last.filter(|_| kind == Kind::Cas).map(|last| last.unwrap_or_else(|| self.value(client)));
+            requests.push(Request { kind, key, value, old, node });
         }
         let seconds = |ns: u64| ns as f64 / 1e9;
         let until = Some(seconds(EPOCH_NS) + seconds(began_ns) + seconds(self.time.0));

@@ -88,6 +88,7 @@ pub struct World<'a> {
     pub recorder: Arc<EventRecorder<Installed>>,
     pub servers: Vec<Server>,
     pub clients: Clients,
+    pub crew: Option<super::workers::Crew>,
     pub programs: Programs,
     pub logs: Logs,
     /// The faults that last, by the position of their step.
@@ -139,6 +140,7 @@ impl<'a> World<'a> {
             recorder,
             servers: system.nodes.iter().map(|_| Server::default()).collect(),
             clients: Clients::new(plan, &settings),
+            crew: super::workers::Crew::new(plan, &settings),
             settings,
             programs: Programs::default(),
             logs: Logs::default(),

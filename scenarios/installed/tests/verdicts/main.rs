@@ -12,3 +12,4 @@ mod promises;
 mod python;
 mod search;
 mod setup;
+mod workloads;

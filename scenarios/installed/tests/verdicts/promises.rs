@@ -67,6 +67,24 @@ fn a_program_with_a_dump_notices_every_switch() {
     every_switch_is_noticed(&Folder::new(""), "command = './keeper work'\ndump = './keeper dump $NODE'");
 }
 
+/// Runs a client with `cas`, with these keys, against a correct server and against one that does not compare.
+pub fn a_careless_cas_is_noticed(folder: &Folder, client: &str) {
+    for (switch, status, text) in [("", 0, "`linearizable` judged"), ("careless", 1, " replaces ")] {
+        let system = format!(
+            "[node.db]\ncommand = '/here/keeper serve log --{switch}'\n[client]\n{client}\nlinearizable = true\n\
+             keys = 4\nevery = '20ms'\n[run]\ntime = '1s'\n"
+        );
+        folder.expect(&system, CLOCK, status, text);
+    }
+}
+
+#[test]
+fn a_compare_and_set_is_judged_and_must_work() {
+    let (folder, client) = (Folder::new(""), format!("{COMMANDS}\ncas = './keeper cas $NODE $KEY $OLD $VALUE'"));
+    a_careless_cas_is_noticed(&folder, &client);
+    folder.expect(&format!("{SERVER}[client]\n{COMMANDS}\ncas = 'echo 0'"), CLOCK, 3, "no cas succeeded");
+}
+
 #[test]
 fn later_writes_do_not_hide_a_loss() {
     let system = "[node.db]\ncommand = '/here/keeper serve log --loses'\n[client]\nwrite = './keeper set db $KEY $VALUE'\n\

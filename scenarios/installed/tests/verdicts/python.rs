@@ -22,6 +22,22 @@ fn python_notices_every_switch() {
 }
 
 #[test]
+fn python_serves_every_workload() {
+    let folder = Folder::new("");
+    folder.write("client.py", include_str!("../programs/keeper/workloads.py"));
+    // A copy for editors gives way to the module of the run.
+    folder.write("reenact.py", &include_str!("../../src/reenact.py").replace("def run_", "def old_"));
+    crate::workloads::every_switch_is_noticed(&folder, Some("python3 client.py"));
+}
+
+#[test]
+fn python_has_compare_and_set() {
+    let folder = Folder::new("");
+    folder.write("client.py", &CLIENT.replace("run(", "run(cas=lambda *words: ask('cas', *words) == '1',"));
+    crate::promises::a_careless_cas_is_noticed(&folder, "command = 'python3 client.py'");
+}
+
+#[test]
 fn mistakes_of_a_client_name_their_exception() {
     let folder = Folder::new("");
     for (client, message) in [

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! keeper serve FILE [--SWITCH]   # a switch breaks one promise; see `server`
+//! keeper services FILE --SWITCH  # transactions, a log, a queue and others; see `services`
 //! keeper relay HOST              # a second machine, which passes all requests on
 //! keeper set HOST KEY VALUE      # also: get HOST KEY, del HOST KEY, dump HOST
 //! keeper work                    # a client that chooses its operations, and prints them
@@ -10,6 +11,7 @@
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a program")]
 
 mod server;
+mod services;
 
 use std::{
     env,
@@ -29,6 +31,7 @@ fn main() -> ExitCode {
     let result = match words[..] {
         ["serve", file] => server::serve(file, ""),
         ["serve", file, switch] => server::serve(file, switch.trim_start_matches('-')),
+        ["services", file, switch] => services::serve(file, switch.trim_start_matches('-')),
         ["relay", host] => server::relay(host),
         ["work"] => work(),
         [command, host, ref words @ ..] => {
@@ -38,6 +41,7 @@ fn main() -> ExitCode {
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,
+        Err(error) if error.to_string() == "refused" => ExitCode::from(98),
         Err(error) => {
             eprintln!("{error}");
             ExitCode::FAILURE

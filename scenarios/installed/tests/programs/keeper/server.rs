@@ -7,6 +7,7 @@
 //! | `brings-back` | a start undoes removals |
 //! | `invents` | after a restart, missing keys have a value |
 //! | `stale` | in its first four seconds, every third read returns the value before the last write |
+//! | `careless` | a compare-and-set does not compare |
 //! | `late` | after a restart, each answer takes ten seconds |
 //! | `differs` | some writes get no answer, and the relay never shows them |
 //! | `refuses` | after a restart, it refuses writes |
@@ -77,7 +78,7 @@ pub fn relay(host: &str) -> io::Result<()> {
 }
 
 /// Gives each request its answer or its refusal.
-fn listen(mut answer: impl FnMut(&str) -> io::Result<Result<String, String>>) -> io::Result<()> {
+pub fn listen(mut answer: impl FnMut(&str) -> io::Result<Result<String, String>>) -> io::Result<()> {
     for connection in TcpListener::bind(("0.0.0.0", PORT))?.incoming() {
         let connection = connection?;
         let mut request = String::new();
@@ -105,6 +106,10 @@ impl Server<'_> {
         let contents = if is_relayed { &self.answered } else { &self.contents };
         let ghost = || Some("ghost".to_owned()).filter(|_| after_restart == "invents");
         Ok(Ok(match request.trim_end().split('\t').collect::<Vec<_>>()[..] {
+            ["cas", key, old, _] if contents.get(key).is_none_or(|value| value != old) && switch != "careless" => {
+                "0".to_owned()
+            }
+            ["cas", key, _, new] => return Ok(self.answer(&format!("set\t{key}\t{new}\n"))?.map(|_| "1".to_owned())),
             ["set" | "del", ..] if after_restart == "refuses" => return Ok(Err("read-only".to_owned())),
             ["set" | "del", ..] if after_restart == "forgets" => String::new(),
             ["set" | "del", key, ..] => {

@@ -1,0 +1,131 @@
+//! The worker that runs the user's commands for a [workload](crate::workloads). `reenact.py` does the same for functions.
+
+use std::{collections::BTreeMap, io, time::Duration};
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::{is_yes, next_order, now, run, say};
+use crate::{
+    facts::Answer,
+    ledger::text,
+    workloads::{Function, Notice, Order, Request, What, results},
+};
+
+/// The exit status with which a command says that its operation had no effect, and never will.
+const REFUSED: i32 = 98;
+
+/// The commands of a workload.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Job {
+    pub commands: Vec<(Function, String)>,
+    /// The time after which an operation has no answer.
+    pub timeout: Duration,
+}
+
+struct Worker {
+    job: Job,
+    /// The last position that each machine has given.
+    positions: BTreeMap<String, Value>,
+    /// The name under which it has the lease.
+    holder: Option<u64>,
+}
+
+/// Carries out orders until the run ends the program.
+pub fn serve(job: Job, mut orders: impl io::BufRead) -> io::Result<()> {
+    say(json!(Notice::Serves { functions: job.commands.iter().map(|(function, _)| *function).collect() }))?;
+    let mut worker = Worker { job, positions: BTreeMap::new(), holder: None };
+    while let Some(order) = next_order::<Order>(&mut orders)? {
+        std::thread::sleep(Duration::from_secs_f64((order.at - now()).max(0.0)));
+        for request in order.requests.iter().take_while(|_| now() < order.until) {
+            if !worker.carry_out(request)? {
+                return say(json!(Notice::Crashes));
+            }
+        }
+        say(json!(Notice::Done))?;
+    }
+    Ok(())
+}
+
+impl Worker {
+    /// Returns whether the worker goes on.
+    fn carry_out(&mut self, Request { what, node }: &Request) -> io::Result<bool> {
+        match (what, self.holder) {
+            (What::Call { f, value }, _) => drop(self.call(*f, value, node, "")?),
+            (What::Follow { anew }, _) => {
+                let after = self.positions.remove(node).filter(|_| !anew).unwrap_or_default();
+                let lines = self.call(Function::Follow, &after, node, "")?.unwrap_or_default();
+                let entries = results::shape("", Function::Follow, &after, &lines.into()).unwrap_or_default();
+                let last = entries.as_array().and_then(|entries| entries.last());
+                self.positions.insert(node.clone(), last.map_or(after, |entry| entry[0].clone()));
+            }
+            (What::Take { crashes }, _) => {
+                let taken = self.call(Function::Take, &Value::Null, node, "")?.unwrap_or_default();
+                let (message, receipt) = split(&taken);
+                if !message.is_empty() && self.command(Function::Acknowledge).is_some() {
+                    if *crashes {
+                        return Ok(false);
+                    }
+                    self.call(Function::Acknowledge, &message.into(), node, receipt)?;
+                }
+            }
+            (What::Hold { holder }, None) => {
+                let answer = self.call(Function::Acquire, &json!(holder), node, "")?;
+                self.holder = answer.filter(|answer| is_yes(answer)).map(|_| *holder);
+            }
+            (What::Hold { .. }, Some(holder)) => {
+                let answer = self.call(Function::Renew, &json!(holder), node, "")?;
+                self.holder = answer.is_none_or(|answer| is_yes(&answer)).then_some(holder);
+            }
+            (What::Release { .. }, None) => {}
+            (What::Release { crashes: true }, Some(_)) => return Ok(false),
+            (What::Release { crashes: false }, Some(holder)) => {
+                self.holder = None;
+                self.call(Function::Release, &json!(holder), node, "")?;
+            }
+        }
+        Ok(true)
+    }
+
+    fn command(&self, function: Function) -> Option<&str> {
+        self.job.commands.iter().find(|(known, _)| *known == function).map(|(_, command)| &command[..])
+    }
+
+    /// Runs a command. Returns its output if it has succeeded.
+    fn call(&self, f: Function, value: &Value, node: &str, receipt: &str) -> io::Result<Option<String>> {
+        let variables = match f {
+            Function::Transact => vec![("STEPS", steps(value))],
+            Function::Follow => vec![("POSITION", text(value))],
+            Function::Transfer => ["FROM", "TO", "AMOUNT"].map(|name| (name, text(&value[name.to_lowercase()]))).into(),
+            Function::Acquire | Function::Renew | Function::Release => vec![("HOLDER", text(value))],
+            _ => vec![("VALUE", text(value)), ("RECEIPT", receipt.to_owned())],
+        };
+        let variables: Vec<_> =
+            variables.iter().map(|(name, value)| (*name, &value[..])).chain([("NODE", node)]).collect();
+        say(json!(Notice::Calls { f, value: value.clone() }))?;
+        let ended = run(self.command(f).unwrap_or_default(), &variables, self.job.timeout)?;
+        let (answer, value) = match (&ended, f) {
+            (Ok(output), Function::Take) => (Answer::Ok, split(output).0.into()),
+            (Ok(output), Function::Acquire | Function::Renew) if !is_yes(output) => (Answer::Ok, false.into()),
+            (Ok(output), _) => (Answer::Ok, output[..].into()),
+            (Err((Some(REFUSED), words)), _) => (Answer::Fail, words[..].into()),
+            (Err((_, words)), _) => (Answer::Info, words[..].into()),
+        };
+        say(json!(Notice::Returns { answer, value }))?;
+        Ok(ended.ok())
+    }
+}
+
+/// `read:3 append:4:17`
+fn steps(steps: &Value) -> String {
+    let word = |step: &Value| {
+        if step[0] == "r" { format!("read:{}", step[1]) } else { format!("append:{}:{}", step[1], step[2]) }
+    };
+    steps.as_array().into_iter().flatten().map(word).collect::<Vec<_>>().join(" ")
+}
+
+/// The message that `take` prints, and the receipt behind it.
+fn split(output: &str) -> (&str, &str) {
+    let (message, receipt) = output.trim().split_once(char::is_whitespace).unwrap_or((output.trim(), ""));
+    (message, receipt.trim())
+}
