@@ -428,8 +428,9 @@ fn without_machine(root: &Path) -> anyhow::Result<Count> {
     let build = with_sim("build", &["scenarios"], &["-p", "reenact", "--features", "scenarios/without-machine"]);
     anyhow::ensure!(cargo(root, &build, |_| ())?, "the program does not build without the machine");
     count += Count::one(run_program(root, &["run", "--seed", "1", "swarm"])?);
-    for command in ["run", "bench"] {
-        let output = Command::new(root.join(PROGRAM)).args([command, "redis.toml"]).output()?;
+    let plan = "scenarios/installed/findings/zookeeper-stays-out.toml";
+    for arguments in [["run", "redis.toml"], ["bench", "redis.toml"], ["replay", plan]] {
+        let output = Command::new(root.join(PROGRAM)).args(arguments).current_dir(root).output()?;
         let errors = String::from_utf8_lossy(&output.stderr);
         print!("{errors}");
         count += Count::one(output.status.code() == Some(2) && errors.contains("needs the simulated Linux machine"));

@@ -40,14 +40,12 @@ mod names;
 mod crash;
 mod fault;
 mod file;
-mod losses;
 
 use crash::{Crash, Progress};
 use fault::{FaultHit, Faults, Patches};
 use file::Content;
 use names::{NameStatus, Names, Node};
 
-pub(crate) use losses::Losses;
 
 pub use control::{DiskControl, FaultGuard};
 pub use crash::CrashKeep;

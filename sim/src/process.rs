@@ -311,7 +311,10 @@ impl Process {
     /// which of them survive.
     pub fn crash(&self, keep: CrashKeep) {
         self.kill();
-        self.core.losses.lose(&self.cell.name, &self.cell.disk, keep, self.core.queue.now_ns());
+        let (mut losses, now_ns) = (self.core.losses.lock(), self.core.queue.now_ns());
+        let (other, description) = losses.begin(&self.cell.name, now_ns);
+        self.cell.disk.crash(keep, other, description, now_ns);
+        drop(losses);
         let describe = |describer| self.cell.disk.describe_files(describer);
         let files = self.core.file_describer.as_ref().map(describe).unwrap_or_default();
         self.core.step(self.cell.id, 0, Event::Process(ProcessEvent::DiskCrashed { files }));

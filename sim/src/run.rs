@@ -26,7 +26,7 @@ use harness::{
 pub use recorder::Recorder;
 pub use steps::{ActiveFault, Actor, Busy, Steps};
 
-use crate::{End, Simulation, World, disk::Losses, event::Direction};
+use crate::{End, Simulation, World, event::Direction};
 
 /// One run of a plan.
 pub struct Run<S: System> {
@@ -115,8 +115,8 @@ where
     let world = if wants_frames { world.describe_frames(config.describe_frame) } else { world };
     let hashes = !options.without_hash || wants_frames || options.redraw.is_some();
     let world = if hashes { world } else { world.without_hash() };
-    let losses = Arc::new(Losses::new(options.losses.clone()));
-    let world = world.losses(losses.clone());
+    let losses = world.losses.clone();
+    losses.lock().wanted.clone_from(&options.losses);
     let ended = {
         let (plan, recorder, nodes) = (plan.clone(), recorder.clone(), config.nodes.clone());
         world.run(move |sim| {
@@ -145,7 +145,8 @@ where
     // A process that has failed is often the reason why the run did not end as it should.
     let failure = failed::failure(&ended.refused_calls, judged_by_system, &config.nodes).or(failure(ended.end));
     let outcome = Outcome::new(&plan, Ended { steps, trace_hash, simulated_ns, failure }, recorded);
-    options.write_files(Outcome { losses: losses.take(), ..outcome }, events.as_deref(), lines.as_bytes())
+    let losses = std::mem::take(&mut losses.lock().happened);
+    options.write_files(Outcome { losses, ..outcome }, events.as_deref(), lines.as_bytes())
 }
 
 /// Drives the phases until they end or a checker reports a violation.

@@ -18,7 +18,7 @@ use spin::Mutex;
 
 use crate::{
     clock::{ClockCell, Segment, WALL_ORIGIN_NS},
-    disk::{DiskCell, DiskConfig, Losses},
+    disk::{DiskCell, DiskConfig},
     event::{ClockChange, ClockEvent, Event, FileDescriber, FrameDescriber, Observer, Stamp, SystemEvent, TraceStep},
     event_queue::{Driver, EventQueue, QueuedEvent},
     fabric::{Fabric, FabricCell},
@@ -40,7 +40,7 @@ pub(crate) struct Core {
     observers: Vec<Arc<dyn Observer>>,
     processes: Mutex<Vec<Arc<Cell>>>,
     disk_config: DiskConfig,
-    pub(crate) losses: Arc<Losses>,
+    pub(crate) losses: Arc<spin::Mutex<disks::Losses>>,
     pub(crate) frame_describer: Option<FrameDescriber>,
     pub(crate) file_describer: Option<FileDescriber>,
     /// Whether the trace hashes and keeps its steps.

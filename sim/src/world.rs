@@ -21,7 +21,7 @@ use spin::Mutex;
 
 use crate::{
     allocator,
-    disk::{DiskConfig, Losses},
+    disk::DiskConfig,
     entropy::{self, RefusedCall},
     event::{Direction, FileDescriber, FrameDescriber, Observer},
     fork,
@@ -40,7 +40,7 @@ pub struct World {
     pub(crate) recording: bool,
     pub(crate) hashing: bool,
     pub(crate) disk_config: DiskConfig,
-    pub(crate) losses: Arc<Losses>,
+    pub(crate) losses: Arc<spin::Mutex<disks::Losses>>,
     pub(crate) frame_describer: Option<FrameDescriber>,
     pub(crate) file_describer: Option<FileDescriber>,
 }
@@ -191,11 +191,6 @@ impl World {
     /// Only counts the steps of the trace. Observers see no facts.
     pub(crate) fn without_hash(mut self) -> Self {
         self.hashing = false;
-        self
-    }
-
-    pub(crate) fn losses(mut self, losses: Arc<Losses>) -> Self {
-        self.losses = losses;
         self
     }
 

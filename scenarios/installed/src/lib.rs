@@ -25,6 +25,7 @@
 //! | `workloads` | transactions, logs, queues and the other workloads beside the keys |
 //! | `ledger` | the values that each key may have |
 //! | `last_words` | finds the cause of an end in a log |
+//! | `explain` | what a power loss had to lose, and the keys that a page shows |
 //! | `summary` | says what runs have judged |
 //! | `check` | the checkers, which know no program |
 //! | `cli` | the commands that only installed programs have |
@@ -39,6 +40,7 @@ mod check;
 mod cli;
 mod client;
 pub mod description;
+mod explain;
 mod facts;
 mod files;
 mod init;

@@ -186,6 +186,7 @@ fn run(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Duration>) ->
     let mut world = World::new(plan, options)?;
     trace.into_iter().for_each(|file| world.cluster.transcribe(file));
     world.cluster.limits.deadline = limit.and_then(|limit| Instant::now().checked_add(limit));
+    world.cluster.losses.wanted.clone_from(&options.losses);
     let failure = match world.play().and_then(|()| world.demand_proof()) {
         Ok(()) | Err(Stop::Violated) => None,
         Err(Stop::Failed(failure)) => Some(failure),
@@ -194,7 +195,10 @@ fn run(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Duration>) ->
     let mut recorded = world.recorder.recorded();
     recorded.coverage.points_reached.extend(world.counts());
     world.cluster.end_transcript().map_err(|error| unwritten(&error))?;
-    Ok(Answer::new(plan, Ended { steps, trace_hash, simulated_ns, failure }, recorded, String::new(), || world.state()))
+    let ended = Ended { steps, trace_hash, simulated_ns, failure };
+    let mut answer = Answer::new(plan, ended, recorded, String::new(), || world.state());
+    answer.outcome.losses = std::mem::take(&mut world.cluster.losses.happened);
+    Ok(answer)
 }
 
 /// The plan with the time of its knob in the place of that of the system file.

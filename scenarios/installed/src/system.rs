@@ -72,9 +72,12 @@ impl System for Installed {
         summary::lines(system, coverage)
     }
 
-    /// A run takes seconds, and its options do not change its power losses.
-    fn explain(_: &Plan<Self>) -> Vec<String> {
-        Vec::new()
+    fn explain(plan: &Plan<Self>) -> Vec<String> {
+        crate::explain::losses(plan)
+    }
+
+    fn subjects(event: &Event<Self>, _: &Ledger) -> Vec<harness::report::Subject> {
+        crate::explain::subjects(event)
     }
 
     fn used_files(outcome: &Outcome) -> Vec<String> {

@@ -18,6 +18,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `choose` | chooses which pending changes survive |
+//! | `other` | other choices, for the explanation of a failure |
 //! | `explain` | finds the changes that must have survived for a state to appear |
 //! | `describe` | pending changes in words |
 //! | `followed` | disks whose changes a simulator has followed by itself |
@@ -29,6 +30,7 @@ mod explain;
 mod followed;
 mod image;
 mod model;
+mod other;
 
 use std::{collections::BTreeMap, ops::Range};
 
@@ -39,6 +41,7 @@ pub use explain::{Found, Tree};
 pub use followed::{COMMITTED_AFTER, WRITTEN_AFTER};
 pub use image::{Contents, Image};
 pub use model::{DiskModel, Survivors};
+pub use other::{Losses, Lost, OtherLoss, OtherLosses, PowerLoss, Wanted};
 
 /// The number of a file, which names keep when they change.
 pub type Inode = u64;

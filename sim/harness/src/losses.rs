@@ -13,7 +13,10 @@ use crate::{
 };
 
 /// The most runs of one search.
-const RUNS: u32 = 80;
+const RUNS: u64 = 80;
+
+/// The runs that a search may always make. They find one change among a hundred.
+const RUNS_MIN: u64 = 16;
 
 /// The random choices that are tried for each milder model.
 const DRAWS: u64 = 10;
@@ -23,40 +26,53 @@ const LISTED: usize = 20;
 
 /// Explains the failure of a plan by its power losses. Without any, there is nothing to say.
 pub fn explain<S: System>(plan: &Plan<S>) -> Vec<String> {
-    let mut search = Search { plan, check: None, runs: 0 };
+    explain_within(plan, DiskModel::Posix, u64::MAX)
+}
+
+/// The same for a system whose runs are expensive. No power loss of the plan follows a rougher model than `roughest`.
+/// Apart from the first few runs, all together have at most `steps_max` steps.
+pub fn explain_within<S: System>(plan: &Plan<S>, roughest: DiskModel, steps_max: u64) -> Vec<String> {
+    let mut search = Search { plan, check: None, runs_left: RUNS, is_cut_short: false };
     let first = search.run(OtherLosses::new());
     if first.losses.is_empty() || !first.verdict.class.is_violation() {
         return Vec::new();
     }
+    search.runs_left = (steps_max / first.verdict.step.max(1)).clamp(RUNS_MIN, search.runs_left);
     search.check = Some(first.verdict.check);
-    let Some((model, losses, happened)) = search.mildest(first.losses) else { return Vec::new() };
+    let (model, losses, happened) = search.mildest(roughest, first.losses);
     let happened = search.least(model, losses, happened);
-    lines(model, &happened, first.stats.began_ns)
+    let mut lines = lines(model, &happened, first.stats.began_ns);
+    if search.is_cut_short {
+        lines.push("the search has used all of its runs, so less may be enough; shrink the plan first".to_owned());
+    }
+    lines
 }
 
 struct Search<'a, S: System> {
     plan: &'a Plan<S>,
     /// The check that fails.
     check: Option<String>,
-    runs: u32,
+    runs_left: u64,
+    /// Whether a choice was not tried for lack of runs.
+    is_cut_short: bool,
 }
 
 impl<S: System> Search<'_, S> {
     fn run(&mut self, losses: OtherLosses) -> Outcome {
-        self.runs += 1;
-        S::run(self.plan, &RunOptions { losses: Some(losses), ..RunOptions::default() })
+        self.runs_left -= 1;
+        S::run_within(self.plan, &RunOptions { losses: Some(losses), ..RunOptions::default() }, S::RUN_TIMEOUT)
     }
 
     /// The power losses of the run with these choices, if it fails in the same way.
     fn fails(&mut self, losses: &OtherLosses) -> Option<Vec<PowerLoss>> {
-        let outcome = (self.runs < RUNS).then(|| self.run(losses.clone()))?;
+        self.is_cut_short |= self.runs_left == 0;
+        let outcome = (self.runs_left > 0).then(|| self.run(losses.clone()))?;
         (Some(outcome.verdict.check) == self.check).then_some(outcome.losses)
     }
 
-    /// The mildest model that shows the failure, with choices that do. `None` in place of a model: that of the
-    /// plan.
-    fn mildest(&mut self, happened: Vec<PowerLoss>) -> Option<(Option<DiskModel>, OtherLosses, Vec<PowerLoss>)> {
-        for model in [DiskModel::Kill, DiskModel::Ext4, DiskModel::Rough] {
+    /// The mildest model that shows the failure, with choices that do.
+    fn mildest(&mut self, roughest: DiskModel, happened: Vec<PowerLoss>) -> (DiskModel, OtherLosses, Vec<PowerLoss>) {
+        for model in DiskModel::ALL.iter().copied().take_while(|model| *model < roughest) {
             let draws = if model == DiskModel::Kill { 1 } else { DRAWS };
             for draw in 0..draws {
                 let other = |position| (position as u32, OtherLoss { model, lost: Lost::Drawn(draw) });
@@ -65,24 +81,23 @@ impl<S: System> Search<'_, S> {
                 loop {
                     let losses: OtherLosses = (0..count).map(other).collect();
                     match self.fails(&losses) {
-                        Some(happened) if happened.len() <= count => return Some((Some(model), losses, happened)),
+                        Some(happened) if happened.len() <= count => return (model, losses, happened),
                         Some(happened) => count = happened.len(),
                         None => break,
                     }
                 }
             }
         }
-        Some((None, OtherLosses::new(), happened))
+        (roughest, OtherLosses::new(), happened)
     }
 
     /// Keeps as many changes as possible. The first power losses come first, because all later ones depend on them.
     fn least(
         &mut self,
-        model: Option<DiskModel>,
+        model: DiskModel,
         mut losses: OtherLosses,
         mut happened: Vec<PowerLoss>,
     ) -> Vec<PowerLoss> {
-        let model = model.unwrap_or(DiskModel::Posix);
         let mut position = 0;
         while position < happened.len() {
             let mut lost: BTreeSet<u32> = happened[position].lost.iter().map(|(change, _)| *change).collect();
@@ -110,7 +125,7 @@ impl<S: System> Search<'_, S> {
 }
 
 /// The explanation. Times count from the first step, as in the rest of a report.
-fn lines(model: Option<DiskModel>, happened: &[PowerLoss], began_ns: u64) -> Vec<String> {
+fn lines(model: DiskModel, happened: &[PowerLoss], began_ns: u64) -> Vec<String> {
     let mut lines = Vec::new();
     for loss in happened.iter().filter(|loss| !loss.lost.is_empty()) {
         lines.push(format!(
@@ -128,7 +143,6 @@ fn lines(model: Option<DiskModel>, happened: &[PowerLoss], began_ns: u64) -> Vec
     if lines.is_empty() {
         lines.push("no disk has to lose anything: it is enough that the processes die".to_owned());
     }
-    let model = model.unwrap_or(DiskModel::Posix);
     lines.push(format!("the mildest disk model that shows the failure: {model}"));
     lines
 }

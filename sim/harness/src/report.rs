@@ -15,6 +15,7 @@
 pub(crate) mod cycle;
 mod end;
 pub mod history;
+mod operations;
 pub mod page;
 pub mod recording;
 mod select;

@@ -127,6 +127,8 @@ pub struct Cluster {
     pub syncs_do_nothing: bool,
     /// The space and the real time that it may use.
     pub limits: Limits,
+    /// The power losses, for the explanation of a failure.
+    pub losses: disks::Losses,
     /// The time of the last look at the used space.
     looked_ns: u64,
     /// The place of the user's folder below `/tmp` of this computer, if it is there.
@@ -172,6 +174,7 @@ impl Cluster {
             wire,
             syncs_do_nothing: false,
             limits: Limits::default(),
+            losses: disks::Losses::default(),
             looked_ns: 0,
             here_in_tmp: here_in_tmp.filter(|path| path.file_name().is_some()),
             real_etc: machine.real_etc,
@@ -519,7 +522,7 @@ impl Cluster {
         let done = disk::seen(operations.drain(..), self.syncs_do_nothing);
         // The draw does not depend on the time, so a plan with fewer steps often fails in the same way.
         let seed = self.seed.split("power").split(&**name).split(u64::from(*boots));
-        let loss = disk::lose_power(disk.clone(), &done, now_ns, model, seed);
+        let loss = disk::lose_power_as(disk.clone(), &done, now_ns, (model, seed), self.losses.begin(name, now_ns));
         let counts = (loss.kept.len(), loss.lost());
         self.lay_out(host, loss.after).map(|()| counts)
     }

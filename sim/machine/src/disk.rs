@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use disks::{COMMITTED_AFTER, Synced, Through, WRITTEN_AFTER};
+use disks::{COMMITTED_AFTER, Synced, Through, WRITTEN_AFTER, Wanted};
 use seeds::Seed;
 
 use crate::{
@@ -38,10 +38,23 @@ pub fn seen(operations: impl Iterator<Item = Timed>, lies: bool) -> Vec<Timed> {
 }
 
 /// A disk follows operations, and loses power at `now_ns`. The seed draws the changes that survive.
-pub fn lose_power(mut disk: Disk, operations: &[Timed], now_ns: u64, model: DiskModel, seed: Seed) -> Loss {
+pub fn lose_power(disk: Disk, operations: &[Timed], now_ns: u64, model: DiskModel, seed: Seed) -> Loss {
+    lose_power_as(disk, operations, now_ns, (model, seed), (None, None))
+}
+
+/// The same for the explanation of a failure. `other` takes the place of the model and the seed.
+pub(crate) fn lose_power_as(
+    mut disk: Disk,
+    operations: &[Timed],
+    now_ns: u64,
+    (model, seed): (DiskModel, Seed),
+    (other, description): Wanted<'_>,
+) -> Loss {
+    let model = other.map_or(model, |other| other.model);
     follow(&mut disk, operations, now_ns, model);
     let items = disk.items(model);
-    let kept = disk.draw(&items, model, &mut seed.stream());
+    let kept = other.map_or_else(|| disk.draw(&items, model, &mut seed.stream()), |other| other.kept(&disk, &items));
+    description.into_iter().for_each(|loss| loss.describe(&disk, &items, &kept));
     Loss { after: disk.after_loss(&items, &kept), kept }
 }
 

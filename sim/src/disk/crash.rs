@@ -10,14 +10,14 @@ use std::{
 };
 
 use disks::{COMMITTED_AFTER, Disk, DiskModel, Item, Name, WRITTEN_AFTER, cut};
-use harness::survival::{Lost, OtherLoss, PowerLoss, Survivors};
+use harness::survival::{OtherLoss, PowerLoss, Survivors};
 use spin::Mutex;
 
 use super::{
     Inode,
     names::{Change, Names, Node, Tree, parent},
 };
-use crate::seed::{Seed, Stream};
+use crate::seed::Stream;
 
 /// Which unsynced changes survive a crash.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -189,22 +189,11 @@ impl Crash {
             self.disk.commit_up_to(self.committed);
         }
         let items = self.disk.items(model);
-        let kept = match other.map(|other| &other.lost) {
+        let kept = match other {
             None => keep.draw(&self.disk, &items, model, stream),
-            Some(Lost::Drawn(number)) => {
-                self.disk.draw(&items, model, &mut Seed::new(*number).split("power-loss").stream())
-            }
-            Some(Lost::These(lost)) => {
-                let mut kept: Vec<bool> = (0..items.len() as u32).map(|position| !lost.contains(&position)).collect();
-                self.disk.make_possible(&items, model, &mut kept);
-                kept
-            }
+            Some(other) => other.kept(&self.disk, &items),
         };
-        if let Some(description) = description {
-            let lost = (0..).zip(&items).zip(&kept).filter(|(_, kept)| !**kept);
-            description.pending = items.len() as u32;
-            description.lost = lost.map(|((at, item), _)| (at, self.disk.describe_item(item))).collect();
-        }
+        description.into_iter().for_each(|loss| loss.describe(&self.disk, &items, &kept));
         self.after(&items, &kept)
     }
 

@@ -5,6 +5,7 @@
 mod commands;
 mod differences;
 mod ends;
+mod explanations;
 mod folder;
 mod operator;
 mod promises;

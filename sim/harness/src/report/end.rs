@@ -1,19 +1,16 @@
 //! The end of a run: the things that the violation concerns, and the events that it contradicts.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::RangeInclusive,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     Subject,
-    recording::{Carried, Recording, What},
+    operations::Span,
+    recording::{Recording, What},
 };
-use crate::{
-    event::{Body, Event},
-    recorder::ViolationRecord,
-    system::{ClientEvent as _, System},
-};
+use crate::{recorder::ViolationRecord, system::System};
+
+/// The number of operations on the same things that matter because they are the last ones.
+const OPERATIONS: usize = 6;
 
 /// How the run ended.
 pub(super) struct End {
@@ -29,24 +26,11 @@ pub(super) struct End {
     pub(super) operations: Vec<Span>,
 }
 
-/// An operation of a client: its process, and the steps between which it took place.
-pub(super) struct Span {
-    lane: u16,
-    steps: RangeInclusive<u64>,
-}
-
-impl Span {
-    /// Whether the client sent or received the message for this operation.
-    pub(super) fn has(&self, message: &Carried) -> bool {
-        message.from == self.lane && self.steps.contains(&message.sent.step)
-            || message.to == self.lane && self.steps.contains(&message.end.step)
-    }
-}
-
 impl End {
     pub(super) fn of<S: System>(
         recording: &Recording<S>,
         subjects: &[Vec<Subject>],
+        operations: &BTreeMap<usize, Span>,
         record: Option<&ViolationRecord>,
     ) -> Self {
         let mut end = End {
@@ -70,8 +54,11 @@ impl End {
         end.focus.extend(known.iter().filter(|name| names(&violation.detail, name)).map(|name| (*name).clone()));
         for position in of_event.iter().chain(end.contradicted.keys()) {
             end.focus.extend(subjects[*position].iter().map(|subject| subject.name.clone()));
-            end.operations.extend(operation(recording, *position));
+            end.operations.extend(operations.get(position).cloned());
         }
+        let is_related = |span: &&Span| !end.focus.is_empty() && end.concerns(&subjects[span.positions[0]]);
+        let earlier = operations.range(..end.position).rev().map(|(_, span)| span);
+        let last: Vec<Span> = earlier.filter(is_related).take(OPERATIONS).cloned().collect();
         // The messages of an operation name further things with a state, such as the region of a key.
         let known: BTreeSet<&String> = subjects
             .iter()
@@ -83,6 +70,7 @@ impl End {
             let text = (message.describe)();
             end.focus.extend(known.iter().filter(|name| names(&text, name)).map(|name| (*name).clone()));
         }
+        end.operations.extend(last);
         end
     }
 
@@ -90,19 +78,6 @@ impl End {
     pub(super) fn concerns(&self, subjects: &[Subject]) -> bool {
         self.focus.is_empty() || subjects.iter().any(|subject| self.focus.contains(&subject.name))
     }
-}
-
-/// The operation that a client's event ends.
-fn operation<S: System>(recording: &Recording<S>, position: usize) -> Option<Span> {
-    let client_event = |position: usize| match &recording.entries[position].what {
-        What::Event(Event { node, body: Body::Client(event), .. }) => Some((*node, event)),
-        _ => None,
-    };
-    let (lane, event) = client_event(position)?;
-    let (operation, _) = event.ends()?;
-    let begins = |event: &S::ClientEvent| event.begins().is_some_and(|(begun, _)| begun == operation);
-    let begun = (0..position).rev().find(|at| client_event(*at).is_some_and(|(_, event)| begins(event)))?;
-    Some(Span { lane, steps: recording.entries[begun].at.step..=recording.entries[position].at.step })
 }
 
 /// Whether a text has this name as a word of its own.

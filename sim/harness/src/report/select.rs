@@ -13,6 +13,7 @@ use super::{
     Subject,
     end::{End, names},
     history::{Fate, Kind, Lane, Message, Moment, RunHistory, Thing},
+    operations,
     recording::{Carried, Recording, What},
 };
 use crate::{
@@ -35,6 +36,8 @@ const MATTERS_MAX: usize = 120;
 const LAST: usize = 6;
 /// The number of lost or held messages that matter because they are the last ones.
 const LOST_MAX: usize = 4;
+/// The number of messages of one operation that matter because they are its last ones.
+const OWN_MAX: usize = 4;
 /// The length at which a description is cut.
 const WIDTH: usize = 240;
 
@@ -45,12 +48,21 @@ pub(super) fn history<S: System>(
     state: &S::State,
     end_ns: u64,
 ) -> RunHistory {
-    let subjects: Vec<_> = recording.entries.iter().map(|entry| subjects::<S>(&entry.what, state)).collect();
-    let end = End::of(&recording, &subjects, violation);
+    let mut subjects: Vec<_> = recording.entries.iter().map(|entry| subjects::<S>(&entry.what, state)).collect();
+    // An answer that does not say what it is about takes that from its question.
+    let operations = operations::all(&recording);
+    let mut questions = BTreeMap::new();
+    for [question, answer] in operations.values().map(|span| span.positions) {
+        if subjects[answer].is_empty() {
+            subjects[answer] = subjects[question].clone();
+            questions.insert(answer, &recording.entries[question].what);
+        }
+    }
+    let end = End::of(&recording, &subjects, &operations, violation);
     let messages = read(&recording, &end);
     let past = Past::of(&recording, &end, &messages);
     let mut chosen = Chosen::moments(&recording, &subjects, &end, &past, &nearest(&recording, &end, &messages));
-    let messages = messages_of(&recording, messages, &chosen, &past);
+    let messages = messages_of(&recording, messages, &chosen, &end, &past);
     chosen.fill(recording.entries.len());
 
     let mut things = Things::default();
@@ -61,7 +73,11 @@ pub(super) fn history<S: System>(
         if !kept.remove(&position) {
             continue;
         }
-        let (kind, text) = describe(&recording, &entry.what, state);
+        let (kind, mut text) = describe(&recording, &entry.what, state);
+        if let Some(question) = questions.get(&position) {
+            // A long value in the question must leave room for the answer.
+            text = format!("{}, and {text}", cut_at(describe(&recording, question, state).1, WIDTH / 2));
+        }
         moments.push(Moment {
             time_ns: entry.at.time_ns,
             step: entry.at.step,
@@ -124,7 +140,7 @@ struct Read {
 
 /// Reads the last messages before the end.
 fn read<S: System>(recording: &Recording<S>, end: &End) -> Vec<Read> {
-    let until = recording.messages.iter().rposition(|message| message.sent.step < end.at.1).map_or(0, |last| last + 1);
+    let until = recording.messages.iter().rposition(|message| message.sent.step <= end.at.1).map_or(0, |last| last + 1);
     let read = |position: usize| {
         let message = &recording.messages[position];
         let text = (message.describe)();
@@ -253,6 +269,7 @@ impl Chosen {
                 matter.insert(position);
             }
         }
+        matter.extend(end.operations.iter().flat_map(|span| span.positions));
         let kept = matter.iter().copied().chain(related.into_iter().take(MOMENTS_MAX / 2)).collect();
         Chosen { matter, kept }
     }
@@ -270,7 +287,7 @@ impl Chosen {
 
 /// The messages of the report. Of those that arrived, the last one before a moment that matters may
 /// have caused it.
-fn messages_of<S: System>(recording: &Recording<S>, read: Vec<Read>, chosen: &Chosen, past: &Past) -> Vec<Message> {
+fn messages_of<S: System>(recording: &Recording<S>, read: Vec<Read>, chosen: &Chosen, end: &End, past: &Past) -> Vec<Message> {
     let mut arrivals = BTreeMap::<u16, BTreeMap<u64, usize>>::new();
     let mut lost = Vec::new();
     for (at, message) in read.iter().enumerate().filter(|(_, message)| message.related) {
@@ -287,6 +304,10 @@ fn messages_of<S: System>(recording: &Recording<S>, read: Vec<Read>, chosen: &Ch
         }
     }
     let mut matter: BTreeSet<usize> = lost.iter().rev().take(LOST_MAX).copied().collect();
+    for span in &end.operations {
+        let own = read.iter().enumerate().rev().filter(|(_, read)| span.has(&recording.messages[read.position]));
+        matter.extend(own.take(OWN_MAX).map(|(at, _)| at));
+    }
     let mut before = BTreeMap::<u16, u64>::new();
     for position in &chosen.matter {
         let entry = &recording.entries[*position];
@@ -375,7 +396,11 @@ fn describe<S: System>(recording: &Recording<S>, what: &What<S>, state: &S::Stat
 }
 
 fn cut(text: String) -> String {
-    match text.char_indices().nth(WIDTH) {
+    cut_at(text, WIDTH)
+}
+
+fn cut_at(text: String, width: usize) -> String {
+    match text.char_indices().nth(width) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text,
     }
