@@ -346,7 +346,11 @@ impl Member {
             && let Some(before) = earlier_releases.pop()
         {
             mark!(points, site::RELEASE_BEFORE_NEVER_SERVED, !earlier_releases.is_empty());
+            mark!(points, site::MANY_RELEASES_ARE_REFUSED, earlier_releases.len() >= 4);
             *release = before;
+            // The next start is that of another program, so the supervisor counts anew. If no release is left to
+            // return to, refusals still add up to a crash loop.
+            self.process.forget_exits();
             // The refused release no longer needs the exported raft log.
             *self.exporting.lock() = None;
         }

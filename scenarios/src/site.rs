@@ -46,6 +46,8 @@ failpoints::sites! {
         CLIENTS_WOULD_GIVE_UP: Mark = "clients-would-give-up";
         /// A store goes back from a refused release, and has not served as the release before it.
         RELEASE_BEFORE_NEVER_SERVED: Mark = "release-before-never-served";
+        /// A store goes back from a refused release, and has not served as the four before it either.
+        MANY_RELEASES_ARE_REFUSED: Mark = "many-releases-are-refused";
         /// A step gives a store another release at the moment when the store has started.
         RELEASE_CHANGES_AS_A_STORE_STARTS: Mark = "release-changes-as-a-store-starts";
         /// A store gets the release that it has, while it still exports its raft log for that release.

@@ -10,7 +10,8 @@
 //! * The log was compacted up to an index that the engine had durably applied. Nothing is missing.
 //! * A newer peer has replaced a removed one, and the log still belongs to the removed peer.
 //!   Recovery deletes that log.
-//! * A tombstone is written, and the log or the data is still there. Recovery deletes both.
+//! * A tombstone is written, and the log is still there. Recovery deletes it.
+//! * A peer has given up a range, and the data is still there. Recovery cleans every range that no peer has.
 
 use std::sync::Arc;
 
@@ -45,7 +46,7 @@ pub(super) struct Recovered {
     pub peers: Vec<RecoveredPeer>,
     pub removed: SortedVectorMap<RegionId, PeerId>,
     pub tombstones: SortedVectorMap<RegionId, Tombstone>,
-    /// Ranges of removed peers that may still have data.
+    /// The ranges that no peer has. They may still have data.
     pub leftovers: Vec<Destroy>,
 }
 
@@ -81,10 +82,11 @@ pub(super) async fn recover(env: &Env, engine: &Engine, options: raftlog::Option
     let (raftlog, mut logs) = RaftLog::open(env.clone(), "", options).await?;
     let mut fixes = LogBatch::new();
     let (mut removed, mut tombstones) = (SortedVectorMap::new(), SortedVectorMap::new());
-    let mut tombstone_regions = Vec::new();
+    let has_states = !states.is_empty();
     let mut living = Vec::new();
     for (id, mut states) in states {
         let (state, displaced) = states.settle();
+        mark!(env.points, site::NEW_PEER_HIDES_A_TOMBSTONE, displaced.is_some());
         removed.extend(displaced.map(|peer| (id, peer)));
         let Some(state) = state else { continue };
         if let Some(log) = logs.get(&id).filter(|log| log.peer != state.peer.id) {
@@ -109,7 +111,6 @@ pub(super) async fn recover(env: &Env, engine: &Engine, options: raftlog::Option
                 id,
                 Tombstone { epoch: state.region.epoch, merged: state.merge, by_recovery: state.by_recovery },
             );
-            tombstone_regions.push(state.region);
             continue;
         }
         living.push((id, state, states.apply, states.snapshot, states.sources));
@@ -162,12 +163,11 @@ pub(super) async fn recover(env: &Env, engine: &Engine, options: raftlog::Option
         let log = read_log(&raftlog, &state, apply, log_state, rewritten.get(&id).copied()).await?;
         peers.push(RecoveredPeer { state, apply, log, sources: sources.unwrap_or_default() });
     }
-    let mut leftovers = Vec::new();
-    for tombstone in tombstone_regions.into_iter().filter(Region::is_initialized) {
-        for (start, end) in uncovered(&tombstone, peers.iter().map(|peer| &peer.state.region)) {
-            leftovers.push(Destroy { region: tombstone.id, start, end, after: None, reply: None });
-        }
-    }
+    // Tombstones cannot say which ranges are left: a newer peer of the region replaces its tombstone, and a snapshot
+    // that shrinks a region leaves none. A store without states has never had data, and may found the first region.
+    let gaps = has_states.then(|| uncovered(&Region::default(), peers.iter().map(|peer| &peer.state.region)));
+    let destroy = |(start, end)| Destroy { region: 0, start, end, after: None, reply: None };
+    let leftovers = gaps.into_iter().flatten().map(destroy).collect();
     Ok(Recovered { raftlog, peers, removed, tombstones, leftovers })
 }
 
@@ -247,23 +247,20 @@ pub(super) fn uncovered<'a>(
     range: &Region,
     living: impl Iterator<Item = &'a Region>,
 ) -> Vec<(bytes::Bytes, bytes::Bytes)> {
-    let mut pieces = vec![(range.start.clone(), range.end.clone())];
-    for other in living.filter(|region| region.is_initialized()) {
-        let mut rest = Vec::new();
-        for (start, end) in pieces {
-            let piece = Region { start: start.clone(), end: end.clone(), ..Region::default() };
-            if !piece.overlaps(other) {
-                rest.push((start, end));
-                continue;
-            }
-            if start < other.start {
-                rest.push((start, other.start.clone()));
-            }
-            if !other.end.is_empty() && (end.is_empty() || other.end < end) {
-                rest.push((other.end.clone(), end));
-            }
+    let mut living: Vec<_> = living.filter(|region| region.is_initialized() && region.overlaps(range)).collect();
+    living.sort_by_key(|region| &region.start);
+    let (mut pieces, mut from) = (Vec::new(), &range.start);
+    for region in living {
+        if *from < region.start {
+            pieces.push((from.clone(), region.start.clone()));
         }
-        pieces = rest;
+        if region.end.is_empty() {
+            return pieces;
+        }
+        from = from.max(&region.end);
+    }
+    if range.end.is_empty() || *from < range.end {
+        pieces.push((from.clone(), range.end.clone()));
     }
     pieces
 }
@@ -289,6 +286,7 @@ mod tests {
         };
         assert_eq!(left(&[]), ["b-y"]);
         assert_eq!(left(&[region("a", "c"), region("m", "p")]), ["c-m", "p-y"]);
+        assert_eq!(left(&[region("x", "z"), region("c", "p"), region("d", "e")]), ["b-c", "p-x"]);
         assert_eq!(left(&[region("", "")]), [""; 0]);
         assert_eq!(left(&[region("y", "")]), ["b-y"]);
     }

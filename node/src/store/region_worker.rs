@@ -78,7 +78,7 @@ pub struct Apply {
 
 /// Clean the user keys `start..end`.
 pub struct Destroy {
-    /// The region that the range belonged to.
+    /// The region that the range belonged to, or 0 if a store that starts does not know it.
     pub region: RegionId,
     pub start: Bytes,
     /// The exclusive end. An empty end means the end of the key space.

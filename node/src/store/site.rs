@@ -119,6 +119,8 @@ failpoints::sites! {
         SOURCE_STILL_HAS_TO_SPLIT: Mark = "source-still-has-to-split";
         /// A snapshot replaces both regions of a merge, and apply waits for one of them.
         SNAPSHOT_REPLACES_SOURCE_AND_TARGET: Mark = "snapshot-replaces-source-and-target";
+        /// A store starts with a new peer of a region, whose record hides the range of the removed one.
+        NEW_PEER_HIDES_A_TOMBSTONE: Mark = "new-peer-hides-a-tombstone";
         /// A snapshot replaces a region by a smaller one.
         SNAPSHOT_SHRINKS_A_REGION: Mark = "snapshot-shrinks-a-region";
 

@@ -48,6 +48,11 @@ impl Process {
         self.cell.state.lock().supervised = Some(Watch { supervision, exits_ns: VecDeque::new() });
     }
 
+    /// Earlier exits no longer count towards a crash loop, nor towards the delay of the next restart.
+    pub fn forget_exits(&self) {
+        self.cell.state.lock().supervised.iter_mut().for_each(|watch| watch.exits_ns.clear());
+    }
+
     /// No longer restarts the process.
     pub fn stop_supervising(&self) {
         let mut state = self.cell.state.lock();
