@@ -14,6 +14,7 @@
 //! | `failpoints` | failpoints, and slow components |
 //! | `faults` | faults of processes and of the network |
 //! | `commands` | admin commands that meet each other and faults |
+//! | `requests` | requests that are held up while their region changes |
 //! | `cached` | cached regions |
 //! | `elections` | regions that change their leader |
 //! | `snapshots` | stores that need snapshots |
@@ -32,6 +33,7 @@ pub mod focus;
 pub mod recovery;
 mod regions;
 pub mod releases;
+pub mod requests;
 pub mod settings;
 pub mod snapshots;
 pub mod splits;

@@ -16,24 +16,28 @@
 //! | `knobs` | the knobs |
 //! | `topology` | changes of stores and releases, each at most once in a plan |
 //! | `kinds` | everything that can happen often |
+//! | `strikes` | faults at every kind of fact and file operation alike |
+//! | `aged` | stores whose data has aged before the first step |
 //! | `schedule` | when each group begins |
 //! | `limits` | rules that keep plans within what the store promises to survive |
 
+mod aged;
 mod kinds;
 mod knobs;
 mod limits;
 mod schedule;
 mod shape;
+mod strikes;
 mod theme;
 mod topology;
 
 use harness::Seed;
 
 pub use self::limits::{EXCLUDED, KNOBS_LEFT};
-use self::{kinds::KINDS, schedule::Schedule, theme::Theme};
+use self::{kinds::KINDS, schedule::Schedule, strikes::Targets, theme::Theme};
 use crate::{
     catalog::Scenario,
-    plan::{Plan, PlanBuilder, builder::one_of},
+    plan::{Nanos, Plan, PlanBuilder, builder::one_of},
     situations::{
         failpoints,
         focus::Focus,
@@ -79,6 +83,11 @@ pub fn generate(seed: u64) -> Plan {
     if let Some(theme) = theme {
         theme.tune(&mut builder.plan.knobs, root);
     }
+    let mut age = builder.stream("age");
+    let is_aged = theme.is_none() && age.ratio(1, 3);
+    if is_aged {
+        aged::prepare(&mut builder.plan, &mut age);
+    }
     limits::prepare_cluster(&mut builder.plan, &changes);
     let schedule = Schedule::draw(&builder, &changes, theme);
     let focus = Focus::draw(&builder);
@@ -106,11 +115,26 @@ pub fn generate(seed: u64) -> Plan {
         }
     }
     schedule.add_collisions(&mut groups, builder.seed("collisions"));
+    let mut stream = builder.stream("strikes");
+    if stream.ratio(1, if theme.is_some() { 8 } else { 2 }) {
+        let plan = &builder.plan;
+        let targets = Targets::new(plan.setup.workload.lasting, |fact| schedule::can_occur(plan, &changes, fact));
+        for number in 1..=stream.range(8..=16) {
+            let (on, fault) = targets.draw(&focus, &mut stream);
+            let (name, start, group) = (("strike", number), Start::Fact(on, Nanos::ZERO), fault.into());
+            groups.push(ScheduledGroup { name, start, is_shock: true, is_topology_change: false, is_fixed: true, group });
+        }
+    }
     let groups = limits::apply(&builder.plan, &changes, schedule.without_quiet_periods(groups));
     if limits::allow_failpoints(&changes) {
         failpoints::add_permanent(&mut builder);
     }
-    step_group::place(&mut builder, groups.into_iter().map(|group| (group.start, group.group)));
+    let mut groups: Vec<_> = groups.into_iter().map(|group| (group.start, group.group)).collect();
+    if is_aged {
+        builder.plan.setup.workload.lasting.0 += aged::AGE.0;
+        groups = groups.into_iter().map(aged::postpone).collect();
+    }
+    step_group::place(&mut builder, groups.into_iter());
     builder.plan
 }
 

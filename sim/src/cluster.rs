@@ -55,13 +55,13 @@ harness::actions! {
     }
 
     /// The connections of a process break once. Both ends notice it and can connect again.
-    ResetConnections "reset-connections", r#"{ at = "4s", do = "reset-connections", node = "node-1" }"# {
+    ResetConnections "reset", r#"{ at = "4s", do = "reset", node = "node-1" }"# {
         /// The process whose connections break.
         node "node": Node,
     }
 
     /// A firewall forgets the connections of a process: nothing passes on them any more. New ones work.
-    ForgetConnections "forget-connections", r#"{ at = "4s", do = "forget-connections", node = "node-1" }"# {
+    ForgetConnections "forget", r#"{ at = "4s", do = "forget", node = "node-1" }"# {
         /// The process whose connections are forgotten.
         node "node": Node,
     }

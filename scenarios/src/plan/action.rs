@@ -140,7 +140,7 @@ harness::actions! {
     }
 
     /// The connections of a process break once. Both ends notice it and connect again.
-    ResetConnections "reset-connections", r#"{ at = "4s", do = "reset-connections", node = "store-1", with = "store-2" }"# {
+    ResetConnections "reset", r#"{ at = "4s", do = "reset", node = "store-1", with = "store-2" }"# {
         /// The process whose connections break.
         node "node": Node,
         /// The other end of the connections. Without it, all connections break.
@@ -148,7 +148,7 @@ harness::actions! {
     }
 
     /// A firewall forgets connections: nothing passes on them any more, without an error. New ones work.
-    ForgetConnections "forget-connections", r#"{ at = "4s", do = "forget-connections", node = "store-1", with = "store-2" }"# {
+    ForgetConnections "forget", r#"{ at = "4s", do = "forget", node = "store-1", with = "store-2" }"# {
         /// The process whose connections are forgotten.
         node "node": Node,
         /// The other end of the connections. Without it, all connections are forgotten.

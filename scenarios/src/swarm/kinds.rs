@@ -10,7 +10,7 @@ use crate::{
     situations::{
         cached, commands, elections, failpoints, faults,
         focus::Focus,
-        snapshots, splits,
+        requests, snapshots, splits,
         step_group::{StepGroup, any_duration, fault_duration, keep},
     },
 };
@@ -126,6 +126,7 @@ pub const KINDS: &[Kind] = &[
     shock("interrupted-snapshot", |focus, stream| snapshots::interrupted_snapshot(focus, false, stream)),
     shock("interrupted-merge", |focus, stream| snapshots::interrupted_snapshot(focus, true, stream)),
     shock("repeated-snapshot", snapshots::repeated_snapshot),
+    kind("held-requests", requests::held_requests),
     kind("slow-disk", commands::commands_on_a_slow_disk),
     kind("contested-merge", commands::contested_merge),
     shock("late-splits", splits::late_splits),

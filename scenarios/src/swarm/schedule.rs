@@ -12,12 +12,19 @@ use harness::{Seed, Stream};
 
 use super::{ScheduledGroup, theme::Theme, topology::TopologyChange};
 use crate::{
-    plan::{Cluster, FactSpec, Nanos, Node, On, PlanBuilder, builder::one_of, knobs},
+    plan::{Cluster, FactSpec, Nanos, Node, On, Plan, PlanBuilder, builder::one_of, knobs},
     situations::{
         facts::{nth, usual_facts},
         step_group::Start,
     },
 };
+
+/// Whether a process of this plan can report a fact. Waiting for others is useless.
+pub(super) fn can_occur(plan: &Plan, changes: &[TopologyChange], fact: &str) -> bool {
+    let is_of_recovery = ["recovery-", "force-leader-", "demotion-"].iter().any(|family| fact.starts_with(family));
+    let has_recovery = changes.iter().any(|change| change.recovers());
+    (plan.knobs.get(knobs::CACHE_ENABLED) || !fact.starts_with("cache-")) && (has_recovery || !is_of_recovery)
+}
 
 /// Draws when groups begin.
 pub(super) struct Schedule {
@@ -53,14 +60,8 @@ impl Schedule {
             if !has_theme && stream.ratio(1, 2) { Nanos::millis(stream.range(200..=3_000)) } else { Nanos::ZERO };
         let bursts = if stream.ratio(1, 3) { stream.range(1..=3) } else { 0 };
         let bursts_ms = (0..bursts).map(|_| stream.range(100..=last_ms)).collect();
-        // Facts that no process of this plan reports are useless.
-        let has_cache = plan.knobs.get(knobs::CACHE_ENABLED);
-        let has_recovery = changes.iter().any(|change| change.recovers());
-        let of_recovery =
-            |name: &str| ["recovery-", "force-leader-", "demotion-"].iter().any(|family| name.starts_with(family));
         let mut facts = usual_facts();
-        facts.retain(|fact| has_cache || !fact.name.starts_with("cache-"));
-        facts.retain(|fact| has_recovery || !of_recovery(fact.name));
+        facts.retain(|fact| can_occur(plan, changes, fact.name));
         let on_facts = one_of(&mut stream, &[0, 1, 2, 4]);
         let collisions = one_of(&mut stream, &[0, 0, 2, 4]);
         let stores = plan.setup.cluster.stores;

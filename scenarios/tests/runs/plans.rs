@@ -90,7 +90,7 @@ fn a_cluster_survives_connection_resets() {
     let outcome = run::run(&plan, &RunOptions::default());
     assert_eq!(outcome.verdict.class, Class::Pass, "{:?}", outcome.verdict);
     let faults = &outcome.stats.faults_fired;
-    assert_eq!(faults.get("reset-connections"), Some(&5), "{faults:?}");
+    assert_eq!(faults.get("reset"), Some(&5), "{faults:?}");
     assert!(faults.get("connection-reset").is_some_and(|broken| *broken >= 10), "{faults:?}");
 }
 
@@ -126,4 +126,25 @@ fn random_plans_reach_conflicts_of_raft_logs() {
     };
     let reached = plans.take(30).filter(has_conflict).count();
     assert!(reached >= 6, "only {reached} of the 30 plans that wait for a conflict reach one");
+}
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "the test reads events from its own temporary folder")]
+fn aged_plans_have_several_levels_and_dropped_versions_before_their_first_step() {
+    use node::{engine::fact::Fact::Compacted, fact::Fact};
+    let is_aged = |plan: &Plan| plan.to_string().contains(r#""engine.level1" = "4KiB""#);
+    for mut plan in (1..).map(scenarios::swarm::generate).filter(is_aged).take(3) {
+        let is_early = |at: harness::plan::Nanos| (1..3_000_000_000).contains(&at.0);
+        assert!(!plan.steps.iter().any(|step| matches!(step.when, harness::plan::When::At(at) if is_early(at))));
+        (plan.steps, plan.setup.workload.lasting) = (Vec::new(), harness::plan::Nanos::secs(3));
+        let folder = tempfile::tempdir().expect("the system has a temporary folder");
+        let path = folder.path().join("events.jsonl");
+        run::run(&plan, &RunOptions { events: Some(path.clone()), ..RunOptions::default() });
+        let text = std::fs::read_to_string(path).expect("the run has written its events");
+        let events = text.lines().skip(1).map(|line| serde_json::from_str(line).expect("each line is an event"));
+        let is_deep = |event: &scenarios::event::Event| {
+            matches!(event.body, Body::Node(Fact::Engine(Compacted { level: 1.., dropped: 1.., .. })))
+        };
+        assert!(events.filter(is_deep).count() > 0, "seed {}", plan.seed);
+    }
 }

@@ -106,8 +106,8 @@ fn each_step_takes_effect_and_ends() {
         (r#"{ at = "100ms", do = "pause", node = "node-2", for = "50ms" }"#, Some("paused")),
         (r#"{ at = "100ms", do = "isolate", node = "node-2", for = "50ms" }"#, None),
         (r#"{ at = "100ms", do = "cut", from = "node-2", to = "client", for = "50ms" }"#, None),
-        (r#"{ at = "100ms", do = "reset-connections", node = "node-2" }"#, None),
-        (r#"{ at = "100ms", do = "forget-connections", node = "node-2" }"#, None),
+        (r#"{ at = "100ms", do = "reset", node = "node-2" }"#, None),
+        (r#"{ at = "100ms", do = "forget", node = "node-2" }"#, None),
     ] {
         let outcome = outcome("beats", step);
         assert_eq!(outcome.verdict.class, Class::Pass, "{step}: {:?}", outcome.verdict);

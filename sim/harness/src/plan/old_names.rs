@@ -22,6 +22,8 @@ const KEYS: &[Renamed] = &[Renamed { kind: NameKind::PlanKey, old: "plant", new:
 const STEPS: &[Renamed] = &[
     Renamed { kind: NameKind::Step, old: "bounce", new: "power-loss" },
     Renamed { kind: NameKind::Step, old: "clog", new: "cut" },
+    Renamed { kind: NameKind::Step, old: "reset-connections", new: "reset" },
+    Renamed { kind: NameKind::Step, old: "forget-connections", new: "forget" },
 ];
 
 impl<S: System> Plan<S> {

@@ -1,0 +1,80 @@
+//! Strikes: a process fails at the very moment at which it reports a fact, or changes a file.
+//!
+//! Faults at random times hit the frequent states, and situations hit the facts that their authors thought of. Here
+//! each kind of fact has the same chance, and so has each operation on each kind of file. A new fact is a target at
+//! once. Many targets never occur in a run, so a plan has a dozen strikes.
+
+use harness::{Stream, System as _};
+
+use crate::{
+    Store,
+    plan::{Action, Cluster, Nanos, Node, On},
+    situations::{
+        facts::nth,
+        faults::{FILES, cut_off},
+        focus::Focus,
+        step_group::{any_duration, fault_duration, keep},
+    },
+};
+
+/// The events for which a strike can wait, each with a store or with the placement driver.
+pub(super) struct Targets(Vec<(On, bool)>);
+
+impl Targets {
+    /// All targets. Facts for which `can_occur` is false are left out.
+    pub(super) fn new(within: Nanos, can_occur: impl Fn(&str) -> bool) -> Self {
+        let facts = Store::facts().into_iter().filter(|fact| can_occur(fact.name));
+        let mut all: Vec<_> = facts.map(|fact| (On::new(fact.name, within), fact.component == "placement")).collect();
+        for event in harness::event::file_events() {
+            let on = On::new(event.name, within);
+            all.push((on.clone(), true));
+            match event.name {
+                "dir-synced" => all.push((on, false)),
+                name => {
+                    let field = if name == "file-renamed" { "to" } else { "path" };
+                    all.extend(FILES.map(|files| (on.clone().with(field, files), false)));
+                }
+            }
+        }
+        Self(all)
+    }
+
+    /// Draws an event, and the fault of the process that causes it.
+    pub(super) fn draw(&self, focus: &Focus<'_>, stream: &mut Stream) -> (On, Action) {
+        let (on, is_of_pd) = stream.pick(&self.0).expect("the store has facts");
+        let node = if *is_of_pd { Node::new(Cluster::PD) } else { focus.store(stream) };
+        let on = On { nth: nth(&on.fact, stream), ..on.clone().by(&node) };
+        let lasting = fault_duration(stream);
+        let fault = match stream.below(4) {
+            0 => Action::Pause { node, lasting: Some(lasting) },
+            1 if !is_of_pd => cut_off(focus, &node, lasting, stream),
+            _ => Action::Bounce { node, keep: keep(stream), down: any_duration(stream) },
+        };
+        (on, fault)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use harness::Seed;
+
+    use super::*;
+    use crate::{plan::PlanBuilder, swarm::generate};
+
+    #[test]
+    fn each_fact_and_file_operation_gets_as_many_strikes_at_the_process_that_reports_it() {
+        let builder = PlanBuilder::new(generate(1), Seed::new(1));
+        let (targets, focus) = (Targets::new(Nanos::secs(1), |_| true), Focus::draw(&builder));
+        let (mut counts, mut stream) = (BTreeMap::<String, u64>::new(), builder.stream("a test"));
+        for _ in 0..200 * targets.0.len() {
+            let (on, fault) = targets.draw(&focus, &mut stream);
+            assert!(fault.effect().nodes.iter().all(|node| Some(node) == on.node.as_ref()), "{on:?} {fault:?}");
+            let is_of_pd = on.node == Some(Node::new(Cluster::PD));
+            *counts.entry(format!("{} {:?} {is_of_pd}", on.fact, on.fields)).or_default() += 1;
+        }
+        assert!(counts.len() > Store::facts().len() + 5 * FILES.len(), "{}", counts.len());
+        assert!(counts.values().all(|count| (140..260).contains(count)), "{counts:?}");
+    }
+}
