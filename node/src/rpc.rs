@@ -51,7 +51,7 @@ pub fn one_way_of(service: u32, len: usize, write: impl FnOnce(&mut Vec<u8>)) ->
     put_body(service, len, &mut out);
     let header_end = out.len();
     write(&mut out);
-    debug_assert_eq!(out.len(), header_end + len, "the body has a different length than its header says");
+    assert_eq!(out.len(), header_end + len, "the body has a different length than its header says");
     out.into()
 }
 

@@ -122,7 +122,14 @@ pub fn generate(seed: u64) -> Plan {
         for number in 1..=stream.range(8..=16) {
             let (on, fault) = targets.draw(&focus, &mut stream);
             let (name, start, group) = (("strike", number), Start::Fact(on, Nanos::ZERO), fault.into());
-            groups.push(ScheduledGroup { name, start, is_shock: true, is_topology_change: false, is_fixed: true, group });
+            groups.push(ScheduledGroup {
+                name,
+                start,
+                is_shock: true,
+                is_topology_change: false,
+                is_fixed: true,
+                group,
+            });
         }
     }
     let groups = limits::apply(&builder.plan, &changes, schedule.without_quiet_periods(groups));

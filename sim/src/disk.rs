@@ -46,7 +46,6 @@ use fault::{FaultHit, Faults, Patches};
 use file::Content;
 use names::{NameStatus, Names, Node};
 
-
 pub use control::{DiskControl, FaultGuard};
 pub use crash::CrashKeep;
 pub use disks::DiskModel;

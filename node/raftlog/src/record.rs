@@ -90,7 +90,7 @@ impl LogBatch {
 
     /// Appends the changes of another batch. Neither batch may be staged.
     pub fn extend(&mut self, other: LogBatch) {
-        debug_assert!(self.staged.is_none() && other.staged.is_none(), "a staged batch must not change");
+        assert!(self.staged.is_none() && other.staged.is_none(), "a staged batch must not change");
         self.ops.extend(other.ops);
     }
 
@@ -108,7 +108,7 @@ impl LogBatch {
     }
 
     fn push(&mut self, region: RegionId, peer: PeerId, op: Op) {
-        debug_assert!(self.staged.is_none(), "a staged batch must not change");
+        assert!(self.staged.is_none(), "a staged batch must not change");
         self.ops.push((region, peer, op));
     }
 }

@@ -123,7 +123,7 @@ impl Manager {
 
     fn transition(&mut self, region: RegionId, next: State, cause: &'static str) {
         let Some(meta) = self.regions.get_mut(&region) else { return };
-        debug_assert!(meta.state.may_become(next), "{:?} -> {next:?}", meta.state);
+        assert!(meta.state.may_become(next), "{:?} -> {next:?}", meta.state);
         let before = std::mem::replace(&mut meta.state, next);
         let span = meta.span.clone();
         self.record_transition(&span, before.name(), next.name(), cause);

@@ -118,7 +118,7 @@ pub struct MessageHeader(Vec<u8>);
 impl MessageHeader {
     /// Encodes the header of a message that has no content yet.
     pub fn of(message: &PeerMessage) -> MessageHeader {
-        debug_assert!(message.raft.is_none() && message.extra.is_none(), "a header has no content");
+        assert!(message.raft.is_none() && message.extra.is_none(), "a header has no content");
         MessageHeader(message.encode_to_vec())
     }
 

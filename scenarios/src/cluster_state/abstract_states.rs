@@ -6,7 +6,7 @@
 //! store has which replica. A new state is counted when a role, an epoch, a snapshot or the cache
 //! changes, but not for each commit.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use node::{
     cache::{fact as cache, region::State},
@@ -14,6 +14,7 @@ use node::{
     region::RegionId,
     store::fact::{raft, region, snapshot},
 };
+use sorted_vector_map::SortedVectorMap;
 
 use crate::{
     event::{NodeId, SimulatorEvent},
@@ -26,7 +27,7 @@ const MOST: usize = 20_000;
 /// The replicas of all regions, and the states seen so far.
 #[derive(Default)]
 pub(super) struct AbstractStates {
-    regions: BTreeMap<RegionId, Vec<(NodeId, Replica)>>,
+    regions: SortedVectorMap<RegionId, Vec<(NodeId, Replica)>>,
     seen: BTreeSet<u64>,
 }
 

@@ -1,9 +1,10 @@
 //! Files that a store has to delete, judged by the events of its disk and not by its own count.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 
 use harness::event::Text;
 use node::{engine::fact as engine, raftlog::fact as raftlog, region::RegionId};
+use sorted_vector_map::{SortedVectorMap, SortedVectorSet};
 
 use crate::{check::context::files::file_name, event::SimulatorEvent};
 
@@ -14,10 +15,10 @@ pub(super) struct DeadFiles {
     segments: BTreeSet<u64>,
     /// The entries of each raft log, oldest first: a segment, and the last index that was appended to it. Segment 0
     /// stands for those of earlier incarnations.
-    entries: BTreeMap<RegionId, VecDeque<(u64, u64)>>,
-    manifests: BTreeSet<String>,
+    entries: SortedVectorMap<RegionId, VecDeque<(u64, u64)>>,
+    manifests: SortedVectorSet<String>,
     /// The blob files that the engine has begun to collect.
-    collected: BTreeSet<String>,
+    collected: SortedVectorSet<String>,
 }
 
 impl DeadFiles {

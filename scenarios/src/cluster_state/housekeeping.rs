@@ -4,10 +4,7 @@
 //! their caches. The placement driver raises the safe point and evens out the load. If one of these
 //! never happens, no client notices it for a long time.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use node::{
@@ -19,6 +16,7 @@ use node::{
     region::{Region, RegionId, Role, StoreId},
     store::fact::{raft, region, snapshot},
 };
+use sorted_vector_map::{SortedVectorMap, SortedVectorSet};
 
 use super::{ClusterState, dead_files::DeadFiles, ranges::Ranges};
 use crate::event::{Body, ClientEvent, Event, Exit, NodeId, SimulatorEvent};
@@ -53,31 +51,31 @@ pub struct Goals {
 /// The state of all housekeeping, as events tell it.
 #[derive(Debug, Default)]
 pub(super) struct Housekeeping {
-    engines: BTreeMap<NodeId, EngineFiles>,
-    dead_files: BTreeMap<NodeId, DeadFiles>,
+    engines: SortedVectorMap<NodeId, EngineFiles>,
+    dead_files: SortedVectorMap<NodeId, DeadFiles>,
     /// Regions whose state in a cache is about to change.
-    caches: BTreeMap<(NodeId, RegionId), String>,
+    caches: SortedVectorMap<(NodeId, RegionId), String>,
     /// The stores in service, and whether each is columnar.
-    stores: BTreeMap<StoreId, bool>,
+    stores: SortedVectorMap<StoreId, bool>,
     safe_point: u64,
     newest_timestamp: u64,
     /// The first index of each raft log.
-    logs: BTreeMap<(NodeId, RegionId), u64>,
+    logs: SortedVectorMap<(NodeId, RegionId), u64>,
     /// The ranges in which each store may have data.
-    data: BTreeMap<NodeId, Ranges>,
+    data: SortedVectorMap<NodeId, Ranges>,
     /// Up to which timestamp each store may drop old versions of a region.
-    safe_points: BTreeMap<(NodeId, RegionId), u64>,
+    safe_points: SortedVectorMap<(NodeId, RegionId), u64>,
     /// Peers that hibernate.
-    hibernated: BTreeSet<(NodeId, RegionId)>,
+    hibernated: SortedVectorSet<(NodeId, RegionId)>,
     /// When each store last looked for old snapshots, or started.
-    collected_ns: BTreeMap<NodeId, u64>,
+    collected_ns: SortedVectorMap<NodeId, u64>,
     now_ns: u64,
 }
 
 #[derive(Debug, Default)]
 struct EngineFiles {
     /// The paths of all tables and blob files.
-    existing: BTreeSet<Box<str>>,
+    existing: SortedVectorSet<Box<str>>,
     /// The number of these files that the engine refers to.
     in_use: u64,
 }

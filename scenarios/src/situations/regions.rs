@@ -4,7 +4,7 @@
 //! region. Faults and the placement driver also change regions. So a run may still refuse some commands, which tests
 //! the refusals.
 
-use std::collections::{BTreeMap, BTreeSet};
+use sorted_vector_map::{SortedVectorMap, SortedVectorSet};
 
 use super::step_group::{Start, StepGroup, Steps};
 use crate::{
@@ -33,7 +33,7 @@ pub fn aim(setup: &Setup, groups: &mut [(Start, StepGroup)]) {
 /// The regions that exist if all commands so far have succeeded.
 struct Regions {
     /// The first keys of all regions but the first.
-    borders: BTreeSet<Key>,
+    borders: SortedVectorSet<Key>,
     /// The key that halves the workload.
     middle: Key,
 }
@@ -43,8 +43,8 @@ impl Regions {
         let mut by_time: Vec<usize> = (0..steps.len()).collect();
         by_time.sort_by_key(|position| steps[*position].0);
         // The leaders that these steps have chosen, by the border of their region.
-        let mut leaders: BTreeMap<Option<Key>, Node> = BTreeMap::new();
-        let (mut repeated, mut splits) = (BTreeSet::new(), Steps::new());
+        let mut leaders: SortedVectorMap<Option<Key>, Node> = SortedVectorMap::new();
+        let (mut repeated, mut splits) = (SortedVectorSet::new(), Steps::new());
         for position in by_time {
             let (at, action) = &mut steps[position];
             match action {

@@ -22,7 +22,7 @@
 //! - Nothing else happens shortly before and after a restore, because all regions need leaders
 //!   first.
 
-use std::collections::BTreeMap;
+use sorted_vector_map::SortedVectorMap;
 
 use super::{ScheduledGroup, topology::TopologyChange};
 use crate::{
@@ -167,7 +167,7 @@ fn isolate_restore(groups: &mut Vec<ScheduledGroup>) {
 
 /// Removes groups with disk errors that would stop a store too often.
 fn limit_store_stops(groups: &mut Vec<ScheduledGroup>) {
-    let mut stops: BTreeMap<Node, usize> = BTreeMap::new();
+    let mut stops: SortedVectorMap<Node, usize> = SortedVectorMap::new();
     groups.retain(|group| {
         let mut is_allowed = true;
         for action in group.group.actions() {

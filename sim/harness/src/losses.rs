@@ -92,12 +92,7 @@ impl<S: System> Search<'_, S> {
     }
 
     /// Keeps as many changes as possible. The first power losses come first, because all later ones depend on them.
-    fn least(
-        &mut self,
-        model: DiskModel,
-        mut losses: OtherLosses,
-        mut happened: Vec<PowerLoss>,
-    ) -> Vec<PowerLoss> {
+    fn least(&mut self, model: DiskModel, mut losses: OtherLosses, mut happened: Vec<PowerLoss>) -> Vec<PowerLoss> {
         let mut position = 0;
         while position < happened.len() {
             let mut lost: BTreeSet<u32> = happened[position].lost.iter().map(|(change, _)| *change).collect();

@@ -109,7 +109,7 @@ impl TableBuilder {
 
     /// Appends an entry to the buffer. The caller must call `write` when `is_full` returns true.
     pub(crate) fn push(&mut self, key: &Bytes, sequence: u64, stored: Stored<'_>) {
-        debug_assert!(self.first.is_none() || self.last[..] < key[..], "keys must ascend");
+        assert!(self.first.is_none() || self.last[..] < key[..], "keys must ascend");
         self.block.add(key, sequence, stored);
         self.hashes.push(filter::hash(key));
         if let Some(prefix) = range::version_prefix(key)

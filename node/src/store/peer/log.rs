@@ -108,7 +108,7 @@ impl Log {
 
     /// Puts recovered entries into memory. The last one must be the last entry of the log.
     pub fn load(&mut self, entries: Vec<Entry>) {
-        debug_assert!(entries.last().is_none_or(|entry| entry.index == self.last));
+        assert!(entries.last().is_none_or(|entry| entry.index == self.last));
         self.cache = entries.into();
     }
 

@@ -2,7 +2,7 @@
 //!
 //! The engine serves the reads that the cache does not serve, so no client notices a cache that is always empty.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use harness::verdict::Class;
 use node::{
@@ -11,6 +11,7 @@ use node::{
     region::{Region, RegionId},
     store::fact::region,
 };
+use sorted_vector_map::SortedVectorMap;
 
 use super::super::{Check, CheckContext, CheckSpec, Judged, Store, Violation};
 use crate::{
@@ -34,15 +35,15 @@ const COLD_ROUNDS_MIN: u64 = 8;
 
 #[derive(Default)]
 struct CacheDecisionsHaveReasons {
-    caches: BTreeMap<NodeId, Cache>,
+    caches: SortedVectorMap<NodeId, Cache>,
     judged: u64,
 }
 
 #[derive(Default)]
 struct Cache {
-    cached: BTreeMap<RegionId, Cached>,
+    cached: SortedVectorMap<RegionId, Cached>,
     /// The range of each version of each region of the store.
-    ranges: BTreeMap<(RegionId, u64), Arc<Region>>,
+    ranges: SortedVectorMap<(RegionId, u64), Arc<Region>>,
     /// The number of regions that have split and still have readers.
     historical: u64,
     /// The pending region and its version, if the last transition has replaced it.

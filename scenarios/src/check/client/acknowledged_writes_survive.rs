@@ -8,9 +8,8 @@
 //! Unsafe recovery may lose acknowledged writes, but only if no surviving voter has the first lost
 //! entry.
 
-use std::collections::BTreeMap;
-
 use node::{fact::Fact, region::RegionId, store::fact::raft};
+use sorted_vector_map::SortedVectorMap;
 
 use harness::verdict::Class;
 
@@ -34,7 +33,7 @@ const ACKNOWLEDGED: &str = "the client learns here that its write is safe";
 
 #[derive(Default)]
 struct AcknowledgedWrites {
-    regions: BTreeMap<RegionId, RegionWrites>,
+    regions: SortedVectorMap<RegionId, RegionWrites>,
     judged: u64,
 }
 

@@ -10,6 +10,7 @@ use node::{
     fact::Fact,
     store::fact::{lifecycle, raft, region},
 };
+use sorted_vector_map::SortedVectorMap;
 
 use super::super::{Check, CheckContext, CheckSpec, Judged, Store, Violation};
 use crate::{
@@ -32,9 +33,9 @@ struct FailuresHaveReasons {
     /// The beginning of each read of one key, in true time.
     reads_ns: BTreeMap<u64, u64>,
     /// When each store last won an election.
-    elected_ns: BTreeMap<NodeId, u64>,
+    elected_ns: SortedVectorMap<NodeId, u64>,
     /// When a peer of each store last changed its role or its region, or closed. It then drops its proposals.
-    changed_ns: BTreeMap<NodeId, u64>,
+    changed_ns: SortedVectorMap<NodeId, u64>,
     judged: u64,
 }
 
@@ -48,7 +49,7 @@ impl Check<Store> for FailuresHaveReasons {
                 let process = node.and_then(|node| context.processes().get(node));
                 let since_ns = process.and_then(|process| process.serves_since_ns);
                 let has_served = since_ns.is_some_and(|since_ns| since_ns + waited_ns < event.time_ns);
-                let happened = |times_ns: &BTreeMap<NodeId, u64>| {
+                let happened = |times_ns: &SortedVectorMap<NodeId, u64>| {
                     node.and_then(|node| times_ns.get(&node)).is_some_and(|at_ns| at_ns + waited_ns >= event.time_ns)
                 };
                 if reason.as_str() == "unknown" && has_served {

@@ -7,13 +7,14 @@ use node::{
     region::{Peer, PeerId, Region, RegionId, StoreId},
     store::fact::{lifecycle, raft, region},
 };
+use sorted_vector_map::SortedVectorMap;
 
 use crate::event::{Body, Event, NodeId, SimulatorEvent};
 
 #[derive(Default)]
 pub struct Processes {
-    all: BTreeMap<NodeId, Process>,
-    nodes: BTreeMap<StoreId, NodeId>,
+    all: SortedVectorMap<NodeId, Process>,
+    nodes: SortedVectorMap<StoreId, NodeId>,
     has_seen_fault: bool,
 }
 

@@ -2,18 +2,19 @@
 //!
 //! It may crash after it has saved a record and before it reports it. So older reports are not certain.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use node::{
     fact::Text,
     pd::fact::Fact,
     region::{Region, RegionId, StoreId},
 };
+use sorted_vector_map::SortedVectorMap;
 
 #[derive(Default)]
 pub struct Records {
-    stores: BTreeMap<StoreId, StoreRecord>,
-    regions: BTreeMap<RegionId, Arc<Region>>,
+    stores: SortedVectorMap<StoreId, StoreRecord>,
+    regions: SortedVectorMap<RegionId, Arc<Region>>,
 }
 
 pub struct StoreRecord {

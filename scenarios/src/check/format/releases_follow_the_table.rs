@@ -2,8 +2,6 @@
 //!
 //! After a needless refusal, the store goes back to its old release, and the upgrade never happens.
 
-use std::collections::BTreeMap;
-
 use harness::verdict::Class;
 use node::{
     fact::{Fact, Text},
@@ -12,6 +10,7 @@ use node::{
     release::Release,
     store::fact::lifecycle,
 };
+use sorted_vector_map::SortedVectorMap;
 
 use super::super::{Check, CheckContext, CheckSpec, Judged, Store, Violation};
 use crate::event::{Body, Event, NodeId, SimulatorEvent, Topic};
@@ -29,9 +28,9 @@ pub const RELEASES_FOLLOW_THE_TABLE: CheckSpec<Store> = CheckSpec {
 #[derive(Default)]
 struct ReleasesFollowTheTable {
     /// All releases as which each process has started, the newest last.
-    started: BTreeMap<NodeId, Vec<&'static Release>>,
+    started: SortedVectorMap<NodeId, Vec<&'static Release>>,
     /// The release in each record that the placement driver has reported since its start.
-    recorded: BTreeMap<StoreId, &'static Release>,
+    recorded: SortedVectorMap<StoreId, &'static Release>,
     judged: u64,
 }
 

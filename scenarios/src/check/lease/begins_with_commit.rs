@@ -3,7 +3,7 @@
 //! When an entry is committed, a quorum has heard from the leader since it proposed this entry. So the new
 //! lease must begin before the entry got into the leader's own log, or at that moment.
 
-use std::{collections::BTreeMap, ops::RangeInclusive};
+use std::ops::RangeInclusive;
 
 use node::{
     env::Instant,
@@ -12,6 +12,7 @@ use node::{
     region::{PeerId, RegionId},
     store::fact::raft,
 };
+use sorted_vector_map::SortedVectorMap;
 
 use harness::verdict::Class;
 
@@ -31,9 +32,9 @@ pub const LEASE_BEGINS_WITH_COMMIT: CheckSpec<Store> = CheckSpec {
 #[derive(Default)]
 struct LeaseBeginsWithCommit {
     /// The entries that each peer has not committed yet.
-    appended: BTreeMap<(NodeId, RegionId, PeerId), Vec<Written>>,
+    appended: SortedVectorMap<(NodeId, RegionId, PeerId), Vec<Written>>,
     /// The last commit of each process, and when its newest entry was written.
-    committed: BTreeMap<NodeId, Commit>,
+    committed: SortedVectorMap<NodeId, Commit>,
     judged: u64,
 }
 

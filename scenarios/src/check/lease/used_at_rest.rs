@@ -4,14 +4,13 @@
 //! time. After the cluster has converged, clients work for a while. Then a leader that commits writes must
 //! renew its lease. A leader that has started to hand over its leadership has none for the rest of its term.
 
-use std::collections::BTreeMap;
-
 use node::{
     env::Instant,
     fact::Fact,
     region::{PeerId, RegionId},
     store::fact::{raft, recovery},
 };
+use sorted_vector_map::SortedVectorMap;
 
 use harness::verdict::Class;
 
@@ -36,7 +35,7 @@ const READS_MIN: u64 = 14;
 
 #[derive(Default)]
 struct LeasesUsedAtRest {
-    leaders: BTreeMap<(NodeId, RegionId, PeerId), Leader>,
+    leaders: SortedVectorMap<(NodeId, RegionId, PeerId), Leader>,
     has_converged: bool,
     by_lease: u64,
     /// Reads that asked a quorum, although the leader had a lease.

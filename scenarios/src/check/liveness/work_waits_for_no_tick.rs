@@ -3,7 +3,7 @@
 //! Ticks and heartbeats make up for a lost wake-up, so everything still ends. But a read or a split then takes a
 //! whole tick, which is a second in production. The checker measures from each cause to its effect.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use harness::verdict::Class;
 use node::{
@@ -12,6 +12,7 @@ use node::{
     region::{RegionId, StoreId},
     store::fact::{apply, lifecycle, raft, region, snapshot},
 };
+use sorted_vector_map::{SortedVectorMap, SortedVectorSet};
 
 use super::super::{Check, CheckContext, CheckSpec, Judged, Store, Violation};
 use crate::{
@@ -52,10 +53,10 @@ const PEERS_MAX: usize = 32;
 #[derive(Default)]
 struct WorkWaitsForNoTick {
     /// The last cause of each kind, by process and region.
-    causes: BTreeMap<(NodeId, RegionId), Causes>,
+    causes: SortedVectorMap<(NodeId, RegionId), Causes>,
     /// The elections that the placement driver has not heard of, by region and term.
-    elections: BTreeMap<(RegionId, u64), Cause>,
-    connected: BTreeSet<(NodeId, StoreId)>,
+    elections: SortedVectorMap<(RegionId, u64), Cause>,
+    connected: SortedVectorSet<(NodeId, StoreId)>,
     /// The hibernated leaders that have lost the connection to a follower.
     alarmed: BTreeMap<(NodeId, RegionId), Cause>,
     judged: u64,

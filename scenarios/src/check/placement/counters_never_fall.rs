@@ -3,10 +3,9 @@
 //! A repeated id or recovery step does harm only if it meets its first use. A store that collects too many
 //! versions does harm only if a client asks for them.
 
-use std::collections::BTreeMap;
-
 use harness::verdict::Class;
 use node::{cache::fact as cache, fact::Fact, pd::fact, store::fact::region};
+use sorted_vector_map::SortedVectorMap;
 
 use super::super::{Check, CheckContext, CheckSpec, Judged, Store, Violation};
 use crate::event::{Body, Event, NodeId, SimulatorEvent, Topic};
@@ -26,7 +25,7 @@ const SAFE_POINT: &str = "safe point";
 #[derive(Default)]
 struct CountersNeverFall {
     /// The last value of each counter, with the number of the event.
-    counters: BTreeMap<&'static str, (u64, u64)>,
+    counters: SortedVectorMap<&'static str, (u64, u64)>,
     placement: Option<NodeId>,
     /// Whether the placement driver has started and not reported its safe point yet.
     is_starting: bool,

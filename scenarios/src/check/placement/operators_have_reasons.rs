@@ -3,14 +3,13 @@
 //! The next repair undoes a needless change, so the cluster still converges. But each change copies a whole
 //! replica, and the region has less redundancy meanwhile.
 
-use std::collections::BTreeMap;
-
 use harness::verdict::Class;
 use node::{
     fact::Fact,
     pd::fact,
     region::{Peer, Region, RegionId, Role, StoreId},
 };
+use sorted_vector_map::SortedVectorMap;
 
 use super::super::{Check, CheckContext, CheckSpec, Judged, Store, Violation};
 use crate::{
@@ -30,9 +29,9 @@ pub const OPERATORS_HAVE_REASONS: CheckSpec<Store> = CheckSpec {
 
 #[derive(Default)]
 struct OperatorsHaveReasons {
-    running: BTreeMap<RegionId, Operator>,
+    running: SortedVectorMap<RegionId, Operator>,
     /// The range of each table, and the number of TiFlash replicas that it wants.
-    rules: BTreeMap<u64, (Region, u64)>,
+    rules: SortedVectorMap<u64, (Region, u64)>,
     judged: u64,
 }
 

@@ -2,10 +2,9 @@
 //!
 //! A command that does nothing breaks no other property: the cluster just stays as it is.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use harness::verdict::Class;
 use node::{fact::Fact, pd::fact, region::StoreId};
+use sorted_vector_map::{SortedVectorMap, SortedVectorSet};
 
 use super::super::{Check, CheckContext, CheckSpec, Judged, Store, Violation};
 use crate::{
@@ -26,11 +25,11 @@ pub const STORE_COMMANDS_TAKE_EFFECT: CheckSpec<Store> = CheckSpec {
 #[derive(Default)]
 struct StoreCommandsTakeEffect {
     /// The stores whose disk the administrator has declared destroyed.
-    destroyed: BTreeSet<StoreId>,
+    destroyed: SortedVectorSet<StoreId>,
     /// After a restart, the placement driver may know of more of them.
     has_restarted: bool,
     /// When each store became a tombstone, in true time.
-    tombstones_ns: BTreeMap<StoreId, u64>,
+    tombstones_ns: SortedVectorMap<StoreId, u64>,
     /// When the administrator last asked to delete the tombstones.
     asked_ns: Option<u64>,
     judged: u64,

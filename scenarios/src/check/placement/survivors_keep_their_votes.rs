@@ -2,8 +2,6 @@
 //!
 //! The placement driver would promote a surviving one again. Until then, the region depends on one store.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use harness::verdict::Class;
 use node::{
     fact::Fact,
@@ -11,6 +9,7 @@ use node::{
     region::{Peer, PeerId, Role, StoreId},
     store::fact::recovery,
 };
+use sorted_vector_map::{SortedVectorMap, SortedVectorSet};
 
 use super::super::{Check, CheckContext, CheckSpec, Judged, Store, Violation};
 use crate::event::{Body, Event, Topic};
@@ -27,9 +26,9 @@ pub const SURVIVORS_KEEP_THEIR_VOTES: CheckSpec<Store> = CheckSpec {
 
 #[derive(Default)]
 struct SurvivorsKeepTheirVotes {
-    failed: BTreeSet<StoreId>,
+    failed: SortedVectorSet<StoreId>,
     /// The voters that ran when each force leader began its demotion.
-    survivors: BTreeMap<PeerId, Vec<Peer>>,
+    survivors: SortedVectorMap<PeerId, Vec<Peer>>,
     judged: u64,
 }
 

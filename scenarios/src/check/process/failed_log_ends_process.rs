@@ -2,9 +2,8 @@
 //!
 //! The log then has a hole, and recovery stops there. A later sync succeeds, but does not close the hole.
 
-use std::collections::BTreeMap;
-
 use harness::{event::Text, verdict::Class};
+use sorted_vector_map::SortedVectorMap;
 
 use super::super::{Check, CheckContext, CheckSpec, Judged, Store, Violation};
 use crate::event::{Body, Event, NodeId, SimulatorEvent, Topic};
@@ -22,7 +21,7 @@ pub const FAILED_LOG_ENDS_PROCESS: CheckSpec<Store> = CheckSpec {
 #[derive(Default)]
 struct FailedLogEndsProcess {
     /// The first log that has failed in each running process, with the number of the event.
-    failed: BTreeMap<NodeId, (Text, u64)>,
+    failed: SortedVectorMap<NodeId, (Text, u64)>,
     judged: u64,
 }
 

@@ -3,10 +3,9 @@
 //! A missing sync does harm only if the power fails within a few milliseconds, and the disk then loses the right
 //! change. The order of the calls shows the mistake in every run.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use harness::verdict::Class;
 use node::{engine::fact as engine, fact::Fact, store::fact::snapshot};
+use sorted_vector_map::{SortedVectorMap, SortedVectorSet};
 
 use super::super::{Check, CheckContext, CheckSpec, Judged, Store, Violation};
 use crate::{
@@ -26,7 +25,7 @@ pub const FILES_DURABLE_BEFORE_USE: CheckSpec<Store> = CheckSpec {
 
 #[derive(Default)]
 struct FilesDurableBeforeUse {
-    nodes: BTreeMap<NodeId, Unsynced>,
+    nodes: SortedVectorMap<NodeId, Unsynced>,
     judged: u64,
 }
 
@@ -34,9 +33,9 @@ struct FilesDurableBeforeUse {
 #[derive(Default)]
 struct Unsynced {
     /// Files that were never synced.
-    contents: BTreeSet<String>,
+    contents: SortedVectorSet<String>,
     /// Files whose directory was not synced since they got their names.
-    names: BTreeSet<String>,
+    names: SortedVectorSet<String>,
 }
 
 impl Check<Store> for FilesDurableBeforeUse {

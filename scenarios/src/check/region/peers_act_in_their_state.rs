@@ -2,14 +2,13 @@
 //!
 //! Each of these mistakes needs a rare second event to do harm, such as a restart or a late message.
 
-use std::collections::BTreeMap;
-
 use harness::verdict::Class;
 use node::{
     fact::Fact,
     region::{PeerId, Role},
     store::fact::{apply, raft, region, snapshot},
 };
+use sorted_vector_map::SortedVectorMap;
 
 use super::super::{Check, CheckContext, CheckSpec, Judged, Store, Violation};
 use crate::event::{Body, Event, NodeId, SimulatorEvent, Topic};
@@ -27,7 +26,7 @@ pub const PEERS_ACT_IN_THEIR_STATE: CheckSpec<Store> = CheckSpec {
 #[derive(Default)]
 struct PeersActInTheirState {
     /// The peers whose data is deleted or being replaced, with the number of the event.
-    without_data: BTreeMap<(NodeId, PeerId), u64>,
+    without_data: SortedVectorMap<(NodeId, PeerId), u64>,
     judged: u64,
 }
 

@@ -2,8 +2,6 @@
 //!
 //! The leader would build and send the snapshot again, so only disks and the network notice.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use harness::verdict::Class;
 use node::{
     fact::Fact,
@@ -13,6 +11,7 @@ use node::{
         state::{INIT_INDEX, INIT_TERM},
     },
 };
+use sorted_vector_map::{SortedVectorMap, SortedVectorSet};
 
 use super::super::{Check, CheckContext, CheckSpec, Judged, Store, Violation};
 use crate::{
@@ -34,13 +33,13 @@ pub const USABLE_SNAPSHOTS_STAY: CheckSpec<Store> = CheckSpec {
 #[derive(Default)]
 struct UsableSnapshotsStay {
     /// When each store first began to build each snapshot, in true time.
-    begun_ns: BTreeMap<(NodeId, Key), u64>,
+    begun_ns: SortedVectorMap<(NodeId, Key), u64>,
     /// The regions whose raft log may have been compacted.
-    compacted: BTreeSet<RegionId>,
+    compacted: SortedVectorSet<RegionId>,
     /// When each store first began to receive each snapshot, in true time.
-    receiving_ns: BTreeMap<(NodeId, Key), u64>,
+    receiving_ns: SortedVectorMap<(NodeId, Key), u64>,
     /// The greatest term and the greatest index at which the raft log of a peer may begin.
-    reached: BTreeMap<(NodeId, RegionId), (u64, u64)>,
+    reached: SortedVectorMap<(NodeId, RegionId), (u64, u64)>,
     judged: u64,
 }
 

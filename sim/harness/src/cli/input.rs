@@ -78,7 +78,9 @@ pub(crate) fn any_plan_file(systems: Systems, path: &Path) -> Result<AnyPlan, Re
 /// Whether a plan contains a system file, although no system of this program has such plans.
 fn has_foreign_system_file(systems: Systems, path: &Path) -> bool {
     const KEY: &str = "system";
-    let has_key = |text: &str| crate::plan::read_file(text, "the plan", &Vocabulary::default(), |plan| Ok(plan.spot(KEY).is_some()));
+    let has_key = |text: &str| {
+        crate::plan::read_file(text, "the plan", &Vocabulary::default(), |plan| Ok(plan.spot(KEY).is_some()))
+    };
     let is_read = systems.iter().any(|system| system.keys.contains(&KEY));
     !is_read && std::fs::read_to_string(path).is_ok_and(|text| matches!(has_key(&text), Ok(true)))
 }

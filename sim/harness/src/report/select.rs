@@ -287,7 +287,13 @@ impl Chosen {
 
 /// The messages of the report. Of those that arrived, the last one before a moment that matters may
 /// have caused it.
-fn messages_of<S: System>(recording: &Recording<S>, read: Vec<Read>, chosen: &Chosen, end: &End, past: &Past) -> Vec<Message> {
+fn messages_of<S: System>(
+    recording: &Recording<S>,
+    read: Vec<Read>,
+    chosen: &Chosen,
+    end: &End,
+    past: &Past,
+) -> Vec<Message> {
     let mut arrivals = BTreeMap::<u16, BTreeMap<u64, usize>>::new();
     let mut lost = Vec::new();
     for (at, message) in read.iter().enumerate().filter(|(_, message)| message.related) {
