@@ -1,10 +1,6 @@
 //! The events that programs and clients cause.
 
-use harness::{
-    event::{Text, Value},
-    plan::{FactSpec, FieldKind},
-    system::ClientEvent,
-};
+use harness::{event::Text, system::ClientEvent};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -13,58 +9,11 @@ use crate::{
     workloads,
 };
 
-/// Makes [`Fact`] from a table. Steps can wait for the fields in the first braces, and only checkers see the others.
-macro_rules! facts {
-    ($(#[doc = $doc:literal] $variant:ident $name:literal { $($field:ident: $kind:ident),* } { $($more:ident: $type:ty),* })*) => {
-        /// An event of a machine.
-        #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-        #[serde(tag = "fact", rename_all = "kebab-case")]
-        pub enum Fact {
-            $(#[doc = $doc] $variant { $($field: $kind,)* $(#[serde(default)] $more: $type,)* },)*
-        }
-
-        impl Fact {
-            /// The kinds of facts.
-            pub fn specs() -> Vec<FactSpec> {
-                vec![$(FactSpec {
-                    name: $name,
-                    component: "",
-                    doc: $doc.trim_ascii_start(),
-                    fields: vec![$((stringify!($field), FieldKind::$kind)),*],
-                }),*]
-            }
-
-            /// The position of the kind in [`Fact::specs`].
-            pub fn index(&self) -> usize {
-                enum Row { $($variant),* }
-                match self { $(Self::$variant { .. } => Row::$variant as usize),* }
-            }
-
-            /// The name of the kind.
-            pub fn name(&self) -> &'static str {
-                match self { $(Self::$variant { .. } => $name),* }
-            }
-
-            /// The value of a field.
-            pub fn field(&self, name: &str) -> Option<Value<'_>> {
-                match self { $(Self::$variant { $($field,)* .. } => {
-                    $(if name == stringify!($field) { return Some(Value::$kind(facts!(@$kind $field))); })*
-                    None
-                })* }
-            }
-        }
-    };
-    (@Text $field:ident) => { $field.as_str().to_owned().into() };
-    (@Number $field:ident) => { *$field };
-}
-
-type Number = u64;
-
 /// Keys and values, as JSON.
 pub type Entries = Vec<(Text, Text)>;
 
 // `site` tells failures of one checker apart: it has the kind of machine and the cause, without numbers.
-facts! {
+harness::facts! {
     /// A program can be used.
     Ready "ready" {} {}
     /// A program could not be used in time, although everything was healed.

@@ -1,19 +1,8 @@
 //! The steps of plans. They suit every system.
 
+pub use harness::isolated::DiskFault;
 use harness::plan::{Action as _, Endpoint, Nanos, Ratio, Sides, SignedNanos, Size};
 use machine::disk::DiskModel;
-
-harness::closed_list! {
-    /// A kind of disk fault.
-    DiskFault, "kind of disk fault", "write-eio|sync-eio|stall" {
-        /// A write fails with EIO.
-        WriteEio = "write-eio",
-        /// A sync fails with EIO. The bytes that it should write never reach the disk.
-        SyncEio = "sync-eio",
-        /// A sync takes 200 ms.
-        Stall = "stall",
-    }
-}
 
 harness::closed_list! {
     /// A kind of damage to a file.

@@ -6,6 +6,7 @@ use std::{
 };
 
 use failpoints::Catalog;
+pub use harness::isolated::defects;
 use harness::{
     GenerateOptions, Outcome, Plan, RunOptions, Scenario, System,
     check::CheckSpec,
@@ -30,14 +31,6 @@ use crate::{
     swarm::{self, FAULTS, drawn},
     system_file, used,
 };
-
-failpoints::defects! {
-    /// Defects of the machines, which show that a test would notice them.
-    pub mod defects {
-        /// The disks confirm each sync, but write nothing.
-        SYNCS_DO_NOTHING: "syncs-do-nothing" from "disks that lie" = "disks confirm syncs and do nothing";
-    }
-}
 
 /// A system of installed programs.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use std::{process::ExitCode, sync::Arc};
 use harness::{
     Body, GenerateOptions, Outcome, Plan, RunOptions, Seed,
     event::Header,
-    isolated::{Answer, Request},
+    isolated::{Answer, Request, defects::SYNCS_DO_NOTHING},
     plan::When,
     recorder::{EventRecorder, Stamp},
     run::{Ended as RunEnded, Failure},
@@ -25,7 +25,7 @@ use machine::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    system::{Action, Fact, Tested, defects::SYNCS_DO_NOTHING},
+    system::{Action, Fact, Tested, effect},
     worker::{Job, Step, Work},
 };
 
@@ -123,7 +123,7 @@ fn incarnations(plan: &Plan<Tested>) -> Result<Vec<Incarnation>, &'static str> {
                 if now.faults.len() == FAULTS {
                     return Err("the disk can have at most 8 faults before it loses power");
                 }
-                now.faults.push(Fault { effect: kind.into(), from_ns: at - start_ns, skip, count });
+                now.faults.push(Fault { effect: effect(kind), from_ns: at - start_ns, skip, count });
                 continue;
             }
             Action::PowerLoss { disk, back, keep } => {

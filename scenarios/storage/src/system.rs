@@ -4,6 +4,7 @@ use failpoints::Catalog;
 use harness::{
     GenerateOptions, Outcome, Plan, RunOptions, Scenario, Seed, System,
     check::CheckSpec,
+    isolated::{DiskFault as FaultKind, defects},
     plan::{Nanos, Step, When},
     registry::{Entry, List},
     verdict::Class,
@@ -12,36 +13,13 @@ use machine::{disk::DiskModel, kernel::fault::Effect};
 
 use crate::{check::AtomicAndDurable, run};
 
-failpoints::defects! {
-    /// Defects of the machine, which show that a test would notice them.
-    pub mod defects {
-        /// The disk confirms each sync, but writes nothing.
-        SYNCS_DO_NOTHING: "syncs-do-nothing" from "disks that lie" = "the disk confirms syncs and does nothing";
-    }
-}
-
-harness::closed_list! {
-    /// A kind of disk fault.
-    FaultKind, "kind of disk fault", "write-eio|enospc|sync-eio|stall" {
-        /// A write fails with EIO.
-        WriteEio = "write-eio",
-        /// A write fails with ENOSPC.
-        NoSpace = "enospc",
-        /// A sync fails with EIO. The bytes that it should write never reach the disk.
-        SyncEio = "sync-eio",
-        /// A sync takes 200 ms.
-        Stall = "stall",
-    }
-}
-
-impl From<FaultKind> for Effect {
-    fn from(kind: FaultKind) -> Self {
-        match kind {
-            FaultKind::WriteEio => Self::WriteFails,
-            FaultKind::NoSpace => Self::DiskIsFull,
-            FaultKind::SyncEio => Self::SyncFails,
-            FaultKind::Stall => Self::SyncStalls,
-        }
+/// What a kind of fault does on the machine.
+pub fn effect(kind: FaultKind) -> Effect {
+    match kind {
+        FaultKind::WriteEio => Effect::WriteFails,
+        FaultKind::NoSpace => Effect::DiskIsFull,
+        FaultKind::SyncEio => Effect::SyncFails,
+        FaultKind::Stall => Effect::SyncStalls,
     }
 }
 

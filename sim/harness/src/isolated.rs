@@ -1,10 +1,33 @@
-//! The request and the answer of a run in another process, for systems whose runs need namespaces of their own.
+//! What the systems on the simulated Linux machine share: the faults of its disks, and the request and the answer of a
+//! run in another process, which has namespaces of its own.
 
 use std::fmt::Display;
 
 use serde::{Deserialize, Serialize};
 
 use crate::{Outcome, Plan, RunOptions, System, plan::Vocabulary, recorder::RecordedRun, run::Ended};
+
+failpoints::defects! {
+    /// Defects of the machine, which show that a test would notice them.
+    pub mod defects {
+        /// The disk confirms each sync, but writes nothing.
+        SYNCS_DO_NOTHING: "syncs-do-nothing" from "disks that lie" = "disks confirm syncs and do nothing";
+    }
+}
+
+crate::closed_list! {
+    /// A kind of disk fault.
+    DiskFault, "kind of disk fault", "write-eio|enospc|sync-eio|stall" {
+        /// A write fails with EIO.
+        WriteEio = "write-eio",
+        /// A write fails with ENOSPC.
+        NoSpace = "enospc",
+        /// A sync fails with EIO. The bytes that it should write never reach the disk.
+        SyncEio = "sync-eio",
+        /// A sync takes 200 ms.
+        Stall = "stall",
+    }
+}
 
 /// A run that the other process has to do. `P` says what the system wants of it.
 #[derive(Serialize, Deserialize)]

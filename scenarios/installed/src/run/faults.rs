@@ -200,6 +200,7 @@ impl World<'_> {
             Action::DiskFault { kind, skip, count, .. } => {
                 let effect = match kind {
                     DiskFault::WriteEio => Effect::WriteFails,
+                    DiskFault::NoSpace => Effect::DiskIsFull,
                     DiskFault::SyncEio => Effect::SyncFails,
                     DiskFault::Stall => Effect::SyncStalls,
                 };

@@ -51,7 +51,9 @@ impl Draw<'_> {
                 Action::Clock { node, by: SignedNanos(if self.stream.ratio(1, 2) { by } else { -by }), drift }
             }
             "disk-fault" => {
-                let kind = *self.stream.pick(DiskFault::ALL).expect("the list is not empty");
+                // The step `disk-full` stands for `enospc`.
+                let kinds = [DiskFault::WriteEio, DiskFault::SyncEio, DiskFault::Stall];
+                let kind = *self.stream.pick(&kinds).expect("the list is not empty");
                 Action::DiskFault { node, kind, skip: self.stream.below(60), count: self.stream.range(1..=3) }
             }
             "disk-full" => Action::DiskFull { node, lasting },

@@ -9,14 +9,33 @@
 /// }
 /// assert_eq!(Fact::Acknowledged { value: 7 }.index(), 0);
 /// ```
+///
+/// In the long form, a field is a `Number` or a `Text`. Steps can wait for the fields in the first braces, and only
+/// checkers see the others, which have any type.
+///
+/// ```
+/// harness::facts! {
+///     /// A program ended by itself.
+///     Ended "ended" { how: Text } { last_lines: Vec<String> }
+/// }
+/// assert!(Fact::Ended { how: "a signal".into(), last_lines: Vec::new() }.field("how").is_some());
+/// ```
 #[macro_export]
 macro_rules! facts {
     ($(#[doc = $doc:literal] $variant:ident $name:literal { $($field:ident),* },)*) => {
+        $crate::facts! { $(#[doc = $doc] $variant $name { $($field: Number),* } {})* }
+
+        impl Copy for Fact {}
+    };
+    ($(#[doc = $doc:literal] $variant:ident $name:literal { $($field:ident: $kind:ident),* } { $($more:ident: $type:ty),* })*) => {
         /// An event that a process reports about itself.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, $crate::serde::Serialize, $crate::serde::Deserialize)]
+        #[derive(Clone, Debug, PartialEq, Eq, $crate::serde::Serialize, $crate::serde::Deserialize)]
         #[serde(crate = "harness::serde", tag = "fact", rename_all = "kebab-case")]
         pub enum Fact {
-            $(#[doc = $doc] $variant { $(#[doc = "A number."] $field: u64),* },)*
+            $(#[doc = $doc] $variant {
+                $(#[doc = "A field for which steps can wait."] $field: $crate::facts!(@$kind),)*
+                $(#[doc = "A field for checkers."] #[serde(default)] $more: $type,)*
+            },)*
         }
 
         impl Fact {
@@ -25,8 +44,8 @@ macro_rules! facts {
                 vec![$($crate::plan::FactSpec {
                     name: $name,
                     component: "",
-                    doc: $doc,
-                    fields: vec![$((stringify!($field), $crate::plan::FieldKind::Number)),*],
+                    doc: $doc.trim_ascii_start(),
+                    fields: vec![$((stringify!($field), $crate::plan::FieldKind::$kind)),*],
                 }),*]
             }
 
@@ -43,13 +62,17 @@ macro_rules! facts {
 
             /// The value of a field.
             pub fn field(&self, name: &str) -> Option<$crate::event::Value<'static>> {
-                match self { $(Self::$variant { $($field),* } => {
-                    $(if name == stringify!($field) { return Some($crate::event::Value::Number(*$field)); })*
+                match self { $(Self::$variant { $($field,)* .. } => {
+                    $(if name == stringify!($field) { return Some($crate::facts!(@$kind $field)); })*
                     None
                 })* }
             }
         }
     };
+    (@Number) => { u64 };
+    (@Text) => { $crate::event::Text };
+    (@Number $field:ident) => { $crate::event::Value::Number(*$field) };
+    (@Text $field:ident) => { $crate::event::Value::Text($field.as_str().to_owned().into()) };
 }
 
 /// The items of `impl System` that a small system does not write itself. It has no sections of its
