@@ -144,11 +144,13 @@ pub fn replay(systems: Systems, args: Args) -> anyhow::Result<u8> {
         text.push_str(&match verdict.class {
             Class::Pass => format!("  {:<12} step {}, trace {:016x}\n", "at:", verdict.step, verdict.trace),
             // With a log, standard error is there already.
-            _ => {
-                any_failure::short(plan.system, &done.outcome, if args.log.is_some() { "" } else { &done.stderr })
-                    + &any_failure::explanation(plan, &done.outcome)
-            }
+            _ => any_failure::short(plan.system, &done.outcome, if args.log.is_some() { "" } else { &done.stderr }),
         });
+        // The explanation can take many runs, so the failure comes first. These flags ask for one run only.
+        if !args.bisect && args.log.is_none() && args.record.is_none() {
+            output::print(&std::mem::take(&mut text));
+            text = any_failure::explanation(plan, &done.outcome);
+        }
         for idle in &done.outcome.stats.idle_steps {
             text.push_str(&format!("  step {} (`{}`) did nothing: {}\n", idle.step, idle.kind, inline(&idle.why)));
         }

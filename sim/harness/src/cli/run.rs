@@ -287,7 +287,7 @@ fn show(mut failures: Vec<&Failure>) {
     for (position, (failure @ Failure { plan, done, .. }, count)) in groups.into_iter().enumerate() {
         let (outcome, class) = (&done.outcome, done.outcome.verdict.class);
         let mut text = match position < SHOWN {
-            true => any_failure::summary(plan, outcome, &done.stderr) + &any_failure::explanation(plan, outcome),
+            true => any_failure::summary(plan, outcome, &done.stderr),
             false if class.is_violation() => format!("{class}: {}\n", text::inline(&outcome.verdict.fingerprint)),
             false => format!(
                 "{}: seed {}\n{}",
@@ -296,13 +296,16 @@ fn show(mut failures: Vec<&Failure>) {
                 any_failure::message(plan.system, outcome)
             ),
         };
+        // The explanation can take many runs, so the failure comes first.
+        output::print(&format!("\n{text}"));
+        text = if position < SHOWN { any_failure::explanation(plan, outcome) } else { String::new() };
         text.extend((count > 1).then(|| format!("{count} runs failed in this way.\n")));
         let not_kept = || text::guarded(&format!("This failure could not be kept. Its plan:\n\n{plan}\n"));
         text.push_str(&failure.commands().unwrap_or_else(not_kept));
         text.extend(
             (class.is_violation() && plan.system.needs_file).then(|| known::advice(&outcome.verdict.fingerprint)),
         );
-        output::print(&format!("\n{text}"));
+        output::print(&text);
     }
 }
 

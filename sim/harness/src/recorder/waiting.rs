@@ -60,6 +60,7 @@ impl WaitingStep {
     }
 
     /// Whether the step still waits.
+    #[inline]
     pub fn is_waiting(&self, now_ns: u64) -> bool {
         !self.done && self.until_ns.is_some_and(|until_ns| now_ns <= until_ns)
     }
