@@ -522,7 +522,9 @@ impl Cluster {
         let done = disk::seen(operations.drain(..), self.syncs_do_nothing);
         // The draw does not depend on the time, so a plan with fewer steps often fails in the same way.
         let seed = self.seed.split("power").split(&**name).split(u64::from(*boots));
-        let loss = disk::lose_power_as(disk.clone(), &done, now_ns, (model, seed), self.losses.begin(name, now_ns));
+        // An end that keeps everything stays as it is when an explanation tries other choices.
+        let wanted = if model == DiskModel::Kill { (None, None) } else { self.losses.begin(name, now_ns) };
+        let loss = disk::lose_power_as(disk.clone(), &done, now_ns, (model, seed), wanted);
         let counts = (loss.kept.len(), loss.lost());
         self.lay_out(host, loss.after).map(|()| counts)
     }
