@@ -93,11 +93,18 @@ def work() -> None:
         rows = sql(reenact.node(), "select v from kv where k = %s", key)
         return str(rows[0][0]) if rows else None
 
+    def change(statement: str, *values: str) -> None:
+        try:
+            links[PRIMARY] = links.get(PRIMARY) or connect(PRIMARY)
+        except psycopg2.OperationalError as error:
+            raise reenact.Refused(error) from error
+        sql(PRIMARY, statement, *values)
+
     store = "insert into kv values (%s, %s) on conflict (k) do update set v = excluded.v"
     reenact.run(
-        write=lambda key, value: sql(PRIMARY, store, key, value),
+        write=lambda key, value: change(store, key, value),
         read=read,
-        remove=lambda key: sql(PRIMARY, "delete from kv where k = %s", key),
+        remove=lambda key: change("delete from kv where k = %s", key),
     )
 
 

@@ -30,7 +30,6 @@ impl World<'_> {
     pub fn recover(&mut self) -> Result<(), Stop> {
         // A task kills each program that takes too long.
         self.go_on(u64::MAX, &|world| !world.servers.iter().any(Server::is_stopping))?;
-        self.happened(0, SimulatorEvent::Healed {});
         self.lose_damaged()?;
         self.end_rounds()?;
         let recovery = self.system.limits.recovery;
@@ -82,7 +81,9 @@ impl World<'_> {
                 }
             }
         }
-        (0..self.servers.len()).try_for_each(|node| self.start(node))
+        (0..self.servers.len()).try_for_each(|node| self.start(node))?;
+        self.happened(0, SimulatorEvent::Healed {});
+        Ok(())
     }
 
     /// A machine has not recovered. `words` tell this failure from others.
