@@ -17,21 +17,26 @@ macro_rules! files {
 /// A system that comes with the program: its name, what it is, and its files. The first one is the system file.
 type Shipped = (&'static str, &'static str, &'static [(&'static str, &'static str)]);
 
-const REDIS: &[(&str, &str)] = files!["redis.toml", "redis.py", "resp.py"];
+const REDIS: &[(&str, &str)] = files!["redis.toml", "redis.py", "redis-stream.py", "resp.py"];
 const CLUSTER: &[(&str, &str)] = files!["redis-cluster.toml", "cluster.py", "resp.py"];
 
 const SYSTEMS: &[Shipped] = &[
-    ("etcd", "etcd with three members, or one", files!["etcd.toml", "etcd.py"]),
+    ("etcd", "etcd with three members, or one", files!["etcd.toml", "etcd.py", "etcd-workloads.py"]),
     ("memcached", "one memcached", files!["memcached.toml", "memcached.py"]),
-    ("nats", "NATS with a stream on three members", files!["nats.toml", "nats.py"]),
+    ("nats", "NATS with a stream on three members", files!["nats.toml", "nats.py", "nats-stream.py"]),
     ("nginx", "nginx as a proxy", files!["nginx.toml", "nginx.conf", "nginx.sh"]),
     ("postgres", "PostgreSQL with a standby", files!["postgres.toml", "postgres.py"]),
+    (
+        "postgres-transactions",
+        "one PostgreSQL with serializable transactions",
+        files!["postgres-transactions.toml", "postgres-transactions.py"],
+    ),
     ("redis", "redis with a replica", REDIS),
     ("redis-cluster", "Redis Cluster with six machines", CLUSTER),
     ("redis-sentinel", "redis with a replica and three sentinels", files!["redis-sentinel.toml", "redis-sentinel.sh"]),
     ("valkey", "valkey with a replica", REDIS),
     ("valkey-cluster", "a cluster of valkey with six machines", CLUSTER),
-    ("zookeeper", "ZooKeeper with three members", files!["zookeeper.toml", "zookeeper.py"]),
+    ("zookeeper", "ZooKeeper with three members", files!["zookeeper.toml", "zookeeper.py", "zookeeper-lock.py"]),
 ];
 
 /// Arguments of `init`.
@@ -47,7 +52,7 @@ impl Args {
     pub fn init(&self) -> Result<u8, Refused> {
         let command = Installed::command();
         let Some(name) = &self.name else {
-            let rows: String = SYSTEMS.iter().map(|(name, about, _)| format!("{name:<16}{about}\n")).collect();
+            let rows: String = SYSTEMS.iter().map(|(name, about, _)| format!("{name:<23}{about}\n")).collect();
             output::print(&format!("{rows}\n`{command} init NAME` writes the files of a system into this folder.\n"));
             return Ok(exit::PASSED);
         };

@@ -17,7 +17,7 @@ from io import BufferedRWPair
 from typing import Any
 
 NODE, API = os.environ["NODE"], "$JS.API.STREAM"
-STREAM = {"name": "S", "subjects": ["kv.*"], "num_replicas": 3, "storage": "file", "max_msgs_per_subject": 1}
+STREAM = {"name": "S", "subjects": ["kv.*", "log.*"], "num_replicas": 3, "storage": "file", "max_msgs_per_subject": 1}
 links: dict[str, BufferedRWPair] = {}
 numbers = itertools.count()
 
@@ -67,7 +67,7 @@ def setup() -> None:
 def dump() -> None:
     """Lets this member lead, because only the leader answers, and prints the last value of each key."""
     for _ in range(40):
-        info = until(lambda: ask(f"{API}.INFO.S", '{"subjects_filter": ">"}'))
+        info = until(lambda: ask(f"{API}.INFO.S", '{"subjects_filter": "kv.*"}'))
         if info["cluster"].get("leader") == NODE:
             break
         until(step_down)
@@ -108,4 +108,5 @@ def work() -> None:
     )
 
 
-globals()[sys.argv[1] if sys.argv[1:] else "work"](*sys.argv[2:])
+if __name__ == "__main__":
+    globals()[sys.argv[1] if sys.argv[1:] else "work"](*sys.argv[2:])

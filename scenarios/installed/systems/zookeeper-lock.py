@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-import os
 from typing import Any
 
-from kazoo.client import KazooClient
 from kazoo.exceptions import NodeExistsError, NoNodeError
+from zookeeper import NODES, connect
 
 import reenact
 
-# The nodes lie below that of ZooKeeper itself, where `dump` does not look. Each holder has one beside the lock.
-LOCK, PATIENCE = "/zookeeper/lock", 1
-server = KazooClient(",".join(f"{node}:2181" for node in os.environ["NODES"].split()), timeout=4)
-server.start(timeout=30)
+# Each holder has a node of its own beside the lock.
+LOCK, PATIENCE = "/lock", 1
+server = connect(NODES, 30)
 unreleased: list[int] = []
 
 

@@ -57,4 +57,5 @@ def work() -> None:
     reenact.run(write=write, read=read, remove=remove)
 
 
-globals()[sys.argv[1] if sys.argv[1:] else "work"](*sys.argv[2:])
+if __name__ == "__main__":
+    globals()[sys.argv[1] if sys.argv[1:] else "work"](*sys.argv[2:])

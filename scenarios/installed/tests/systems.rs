@@ -95,6 +95,11 @@ fn postgres_and_its_standby_agree() {
 }
 
 #[test]
+fn the_transactions_of_postgres_are_serializable() {
+    run("postgres-transactions.toml", "1..1");
+}
+
+#[test]
 fn the_production_program_keeps_what_it_has_confirmed() {
     assert!(production_program().is_some(), "build it first: `cargo check-all check --only production`");
     run("store.toml", "1..3");

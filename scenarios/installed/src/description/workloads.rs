@@ -21,7 +21,7 @@ pub struct Workload {
     pub promise: Promise,
 }
 
-/// What the table promises. A fact takes it to the checker.
+/// The promises of the table. A fact takes them to the checker.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Promise {
     /// The isolation level of transactions.

@@ -29,7 +29,7 @@ pub struct Report {
 pub struct Anomaly {
     /// Its kind. Those of transactions have the names that Elle gives them, such as `G1a`.
     pub name: &'static str,
-    /// What is wrong.
+    /// The contradiction in one sentence.
     pub sentence: String,
     /// The operations.
     pub operations: Vec<Cited>,
@@ -45,7 +45,7 @@ pub struct Anomaly {
 pub struct Cited {
     /// The client.
     pub process: Value,
-    /// What it does, such as `adds 5`.
+    /// Its action, such as `adds 5`.
     pub words: String,
     /// Its beginning.
     pub invoked: Moment,

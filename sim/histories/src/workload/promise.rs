@@ -89,7 +89,7 @@ impl Kind {
     }
 }
 
-/// What a system promises. Each workload reads the fields that concern it.
+/// The promises of a system. Each workload reads the fields that concern it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Promise {

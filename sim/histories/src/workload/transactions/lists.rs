@@ -12,7 +12,7 @@ use super::{
     table::{Action, NONE, Table},
 };
 
-/// What the reads show.
+/// The orders that the reads show.
 pub struct Lists {
     /// The appends of each key in their order. `None` if a read has an element that no single append explains.
     orders: Vec<Option<Vec<u32>>>,
