@@ -28,7 +28,7 @@ def release(package: str, folder: Path) -> Path:
 
 def shows(bug: dict[str, Any], program: Path, kept: Path, folder: Path) -> bool:
     """Whether the plan, the report or the logs of a kept failure have the pattern of the bug."""
-    plan = folder / kept / "plan.toml"
+    plan = folder / kept / "original.toml"
     replay = [program, "replay", plan, "--log", "info", "--bisect"]
     output = subprocess.run(replay, cwd=folder, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False).stdout
     return re.search(bug["shows"], plan.read_text() + output.decode(errors="replace")) is not None

@@ -7,9 +7,13 @@ import os
 import socket
 import sys
 import time
-from typing import Any
 
 from resp import Error, ask, info, last_word, reading, writing
+
+# Each command starts Python anew, so it imports little, and the system file leaves out `site` with `-S`.
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
 
 NODE, MEMBERS, SEED = os.environ["NODE"], os.environ["MEMBERS"].split(), int(os.environ["SEED"])
 # Keys with the same tag share a slot. Each of these slots begins on another primary.

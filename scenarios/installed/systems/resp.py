@@ -3,8 +3,12 @@
 from __future__ import annotations
 
 import socket
-from io import BufferedRWPair
-from typing import Any
+
+# Each command starts Python anew, so it imports little, and the system file leaves out `site` with `-S`.
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from io import BufferedRWPair
+    from typing import Any
 
 links: dict[str, BufferedRWPair] = {}
 

@@ -48,6 +48,9 @@ impl World<'_> {
     pub fn ask_invariant(&mut self, number: usize, only: Option<usize>) -> Result<(), Stop> {
         let tables = self.settings.operator.clone();
         let invariant = &tables.invariants[number];
+        if invariant.holds == [Property::EqualAtRest] {
+            return Ok(());
+        }
         for node in self.machines_to_ask(invariant) {
             let is_due = only.is_none_or(|only| only == node) && self.servers[node].program.is_some();
             if is_due
