@@ -30,6 +30,8 @@ enum Command {
     },
     /// Starts a real program on the disk that a failure has left
     Open(installed::OpenArgs),
+    /// Tries all that system files need from this computer, and names the remedy for a refusal
+    Doctor,
 }
 
 impl Commands for Command {
@@ -39,6 +41,7 @@ impl Commands for Command {
             Self::Bench { system: None, args } => bench::bench(args),
             Self::Init(args) => Ok(args.init()?),
             Self::Open(args) => Ok(args.open()?),
+            Self::Doctor => Ok(installed::doctor()?),
         }
     }
 }

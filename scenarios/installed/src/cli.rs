@@ -1,6 +1,6 @@
 //! The commands that only installed programs have.
 
-use crate::{bench, init, open};
+use crate::{bench, doctor, init, open};
 
 /// The commands.
 #[derive(clap::Subcommand)]
@@ -11,6 +11,8 @@ pub enum Commands {
     Bench(bench::Args),
     /// Starts a real program on the disk that a failure has left
     Open(open::Args),
+    /// Tries all that system files need from this computer, and names the remedy for a refusal
+    Doctor,
 }
 
 impl harness::cli::Commands for Commands {
@@ -19,6 +21,7 @@ impl harness::cli::Commands for Commands {
             Self::Init(args) => Ok(args.init()?),
             Self::Bench(args) => Ok(bench::measure(&args.system, args.repeat)?),
             Self::Open(args) => Ok(args.open()?),
+            Self::Doctor => Ok(doctor::examine()?),
         }
     }
 }

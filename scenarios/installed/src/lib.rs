@@ -32,6 +32,7 @@
 //! | `init` | writes the system files that come with the program |
 //! | `bench` | compares the processor time with that of the real kernel |
 //! | `open` | starts a real program on the disk of a failure |
+//! | `doctor` | tries all that a run needs from the computer |
 //! | `system_file` | finds and reads the system file that a command names |
 //! | `program` | the `main` functions |
 
@@ -41,6 +42,7 @@ mod cli;
 mod client;
 pub mod description;
 mod explain;
+mod doctor;
 mod facts;
 mod files;
 mod init;
@@ -61,6 +63,7 @@ mod workloads;
 
 pub use self::{
     bench::measure as bench,
+    doctor::examine as doctor,
     init::Args as InitArgs,
     open::Args as OpenArgs,
     program::{alone, inside, main, system},

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use harness::{any::AnySystem, cli};
 use machine::Role;
 
-use crate::{cli::Commands, client, run, system::Installed};
+use crate::{cli::Commands, client, open, run, system::Installed};
 
 /// The `main` function of a program that has no other system.
 pub fn alone() -> ExitCode {
@@ -26,7 +26,7 @@ pub fn system() -> &'static AnySystem {
 /// Does the work of this process if a run has started it, to control machines or to be a client on one.
 pub fn inside() -> Option<ExitCode> {
     match machine::role() {
-        Role::Control => Some(run::control()),
+        Role::Control => Some(open::inside().unwrap_or_else(run::control)),
         Role::Program => Some(client::main()),
         Role::Outside | Role::Native => None,
     }

@@ -66,6 +66,7 @@ use harness::{
     isolated::{Answer, Request},
     plan::{Knobs, Nanos, Step, When},
     run::{Ended, Failure},
+    verdict::Class,
 };
 use machine::MachineError;
 use serde::{Deserialize, Serialize};
@@ -135,6 +136,9 @@ pub fn outside(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Durat
             .write_files(&RunOptions { record: None, ..options.clone() })
     };
     let outcome = run(plan, options);
+    if let Some(refusal) = (outcome.verdict.class == Class::Harness).then(machine::needs::refusal).flatten() {
+        return Outcome::harness("computer", refusal);
+    }
     // A command that also fails without the faults shows a mistake of the system file.
     let control = (outcome.verdict.check == PROCEDURES_END).then(|| run(&without_faults(plan), &RunOptions::default()));
     control.filter(|control| control.verdict.check == operator::ADMIN_WORKS).unwrap_or(outcome)

@@ -41,6 +41,10 @@ pub fn bench(file: &Path, _repeat: Option<u64>) -> Result<u8, Refused> {
     Err(needs_machine(file))
 }
 
+pub fn doctor() -> Result<u8, Refused> {
+    Err(needs_machine(Path::new("a system file")))
+}
+
 pub fn inside() -> Option<ExitCode> {
     None
 }

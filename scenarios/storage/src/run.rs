@@ -79,7 +79,10 @@ pub fn test(path: &str) {
 
 /// `explain` says whether the answer explains a failure.
 fn ask(plan: &Plan<Tested>, options: &RunOptions, explain: bool, arguments: &[&str]) -> Answer<Vec<String>> {
-    machine::ask(&Request::new(plan, options, explain), arguments).unwrap_or_else(Answer::of_broken_machine)
+    let answer = machine::ask(&Request::new(plan, options, explain), arguments);
+    let answer: Answer<_> = answer.unwrap_or_else(Answer::of_broken_machine);
+    let has_no_verdict = answer.outcome.verdict.class == harness::verdict::Class::Harness;
+    has_no_verdict.then(machine::needs::refusal).flatten().map_or(answer, Answer::of_broken_machine)
 }
 
 /// The `main` function of the isolated process.

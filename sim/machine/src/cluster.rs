@@ -11,7 +11,6 @@ mod witness;
 use std::{
     collections::BTreeMap,
     fs,
-    net::Ipv4Addr,
     path::{Path, PathBuf},
     process::ExitStatus,
     time::Duration,
@@ -41,7 +40,7 @@ use crate::{
         costs::Costs,
         fault::{FAULTS, Fault},
         full::Table,
-        net::{self, address::ip_of},
+        net,
         record::DIED,
         schedule::{HARNESS, State},
         trace, user,
@@ -205,9 +204,7 @@ impl Cluster {
         });
         self.lay_out(id, Disk::new(0))?;
         self.wire.hosts = id + 1;
-        let line = |(id, host): (u32, &Host)| format!("{} {}\n", Ipv4Addr::from(ip_of(id)), host.name);
-        let names: String = (0..).zip(&self.hosts).map(line).collect();
-        root::etc::set_names(&names).tried("write the names of the hosts")?;
+        root::etc::set_hosts(self.hosts.iter().map(|host| &*host.name)).tried("write the names of the hosts")?;
         Ok(id)
     }
 

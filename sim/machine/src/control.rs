@@ -7,7 +7,7 @@ use std::{
 
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::{MachineError, Tried, isolate};
+use crate::{MachineError, Tried, isolate, needs};
 
 /// The variable that tells a process of this program its part in a run.
 pub const PART: &str = "REENACT_MACHINE";
@@ -56,8 +56,7 @@ pub fn run_isolated(job: &str, arguments: &[&str]) -> Result<String, MachineErro
     set_role(&mut command, Role::Control);
     command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped());
     isolate::isolate(&mut command);
-    let action = "make namespaces; the kernel setting `user.max_user_namespaces` must not be 0";
-    let mut child = command.spawn().tried(action)?;
+    let mut child = command.spawn().map_err(refused)?;
     // If the process ends early, its exit status says more than the broken pipe.
     let _ = child.stdin.take().expect("it was just made").write_all(job.as_bytes());
     let output = child.wait_with_output().tried("read from the isolated process")?;
@@ -69,6 +68,12 @@ pub fn run_isolated(job: &str, arguments: &[&str]) -> Result<String, MachineErro
             Err(MachineError { action: "the isolated process failed".to_owned(), source: problem })
         }
     }
+}
+
+/// The error for an isolated process that does not start.
+pub(crate) fn refused(error: io::Error) -> MachineError {
+    let source = needs::refusal().map_or(error, io::Error::other);
+    MachineError { action: "cannot make namespaces".to_owned(), source }
 }
 
 /// Sends a request to an isolated process, and returns its answer. Both are JSON.

@@ -5,6 +5,7 @@
 use std::{
     ffi::{CStr, CString},
     io::{self, Write as _},
+    net::Ipv4Addr,
     ops::RangeInclusive,
     os::{
         fd::{AsRawFd as _, OwnedFd},
@@ -49,14 +50,53 @@ pub fn isolate(command: &mut Command) {
 fn enter() -> io::Result<()> {
     forget_caller()?;
     set_limits()?;
+    enter_namespaces()?;
+    become_first()
+}
+
+/// Starts a command as [`isolate`] does, but with the limits of the user. Root keeps all users of the computer.
+pub fn isolate_for_user(command: &mut Command) {
+    let enter = || {
+        // SAFETY: the table of descriptors is not among them.
+        if !process::getuid().is_root() || unsafe { thread::unshare_unsafe(NAMESPACES) }.is_err() {
+            enter_namespaces()?;
+        }
+        become_first()
+    };
+    // SAFETY: after `fork`, the closure only makes system calls, and allocates nothing.
+    unsafe { command.pre_exec(enter) };
+}
+
+/// The namespaces of a run, besides that of users.
+const NAMESPACES: UnshareFlags = UnshareFlags::NEWNS
+    .union(UnshareFlags::NEWNET)
+    .union(UnshareFlags::NEWPID)
+    .union(UnshareFlags::NEWIPC)
+    .union(UnshareFlags::NEWUTS);
+
+/// Makes this process root in new namespaces.
+pub fn enter_namespaces() -> io::Result<()> {
+    become_user(0, NAMESPACES)
+}
+
+/// The only user and group of a new namespace are those of this process, with this number.
+fn become_user(number: u32, further: UnshareFlags) -> io::Result<()> {
     let (user, group) = (process::getuid().as_raw(), process::getgid().as_raw());
-    let own = UnshareFlags::NEWUSER | UnshareFlags::NEWNS | UnshareFlags::NEWNET | UnshareFlags::NEWPID;
     // SAFETY: the table of descriptors is not among them.
-    unsafe { thread::unshare_unsafe(own | UnshareFlags::NEWIPC | UnshareFlags::NEWUTS) }?;
+    unsafe { thread::unshare_unsafe(UnshareFlags::NEWUSER | further) }?;
     write(c"/proc/self/setgroups", format_args!("deny"))?;
-    // The first user and group of the namespace are those of this process.
-    write(c"/proc/self/uid_map", format_args!("0 {user} 1"))?;
-    write(c"/proc/self/gid_map", format_args!("0 {group} 1"))?;
+    write(c"/proc/self/uid_map", format_args!("{number} {user} 1"))?;
+    write(c"/proc/self/gid_map", format_args!("{number} {group} 1"))
+}
+
+/// Lets a command take itself for another user.
+pub fn pretend_user(command: &mut Command, user: u32) {
+    // SAFETY: after `fork`, the closure only makes system calls, and allocates nothing.
+    unsafe { command.pre_exec(move || become_user(user, UnshareFlags::empty())) };
+}
+
+/// Goes on as the first process of the new namespace.
+fn become_first() -> io::Result<()> {
     // A new namespace for users would undo this.
     end_with_parent()?;
     // Only a child is in the new namespace of processes. This process waits for it.
@@ -184,20 +224,35 @@ pub fn settle() -> io::Result<()> {
 
 /// Switches on the loopback interface of a new network namespace.
 pub fn raise_loopback() -> io::Result<()> {
+    configure(b"lo", libc::SIOCSIFFLAGS, &(libc::IFF_UP as u16).to_ne_bytes())
+}
+
+/// Gives the loopback interface one more address.
+pub fn add_address(address: Ipv4Addr) -> io::Result<()> {
+    // The beginning of a `struct sockaddr_in`: the family, the port and the address.
+    let value = |address: Ipv4Addr| [&(libc::AF_INET as u16).to_ne_bytes()[..], &[0; 2], &address.octets()].concat();
+    configure(b"lo:1", libc::SIOCSIFADDR, &value(address))?;
+    configure(b"lo:1", libc::SIOCSIFNETMASK, &value(Ipv4Addr::BROADCAST))
+}
+
+fn configure(interface: &[u8], setting: libc::c_ulong, value: &[u8]) -> io::Result<()> {
     let socket = rustix::net::socket(AddressFamily::INET, SocketType::DGRAM, None)?;
-    // SAFETY: all zeroes are a valid request, which outlives the call.
-    unsafe {
-        let mut request: libc::ifreq = std::mem::zeroed();
-        (request.ifr_name[0], request.ifr_name[1]) = (b'l' as libc::c_char, b'o' as libc::c_char);
-        request.ifr_ifru.ifru_flags = libc::IFF_UP as libc::c_short;
-        checked(libc::ioctl(socket.as_raw_fd(), libc::SIOCSIFFLAGS, &request))
-    }
+    let mut request = [0; size_of::<libc::ifreq>()];
+    request[..interface.len()].copy_from_slice(interface);
+    request[libc::IFNAMSIZ..][..value.len()].copy_from_slice(value);
+    // SAFETY: the request has the size of a `struct ifreq`, and outlives the call.
+    checked(unsafe { libc::ioctl(socket.as_raw_fd(), setting, request.as_mut_ptr()) })
 }
 
 /// Makes a mount and all mounts below it read-only.
 pub fn make_read_only(target: &Path) -> io::Result<()> {
+    make_read_only_at(&text(target))
+}
+
+/// The same without the allocator.
+pub fn make_read_only_at(target: &CStr) -> io::Result<()> {
     let wanted = libc::mount_attr { attr_set: libc::MOUNT_ATTR_RDONLY, attr_clr: 0, propagation: 0, userns_fd: 0 };
-    let (target, size) = (text(target), size_of_val(&wanted));
+    let size = size_of_val(&wanted);
     // SAFETY: the text and the attributes outlive the call.
     let result = unsafe {
         libc::syscall(libc::SYS_mount_setattr, libc::AT_FDCWD, target.as_ptr(), libc::AT_RECURSIVE, &wanted, size)
@@ -248,21 +303,22 @@ impl Watched {
         self.0.as_raw_fd()
     }
 
-    /// Calls a function with the contents of a file that the process has open, and that no process changes.
-    pub fn with_file<T>(&self, descriptor: i32, length: usize, read: impl FnOnce(&[u8]) -> T) -> io::Result<T> {
-        let file = process::pidfd_getfd(&self.0, descriptor, process::PidfdGetfdFlags::empty())?;
-        // SAFETY: the kernel chooses the place, and the slice is not used after the mapping has ended.
-        unsafe {
-            let at = mm::mmap(std::ptr::null_mut(), length, mm::ProtFlags::READ, mm::MapFlags::PRIVATE, file, 0)?;
-            let result = read(std::slice::from_raw_parts(at.cast(), length));
-            mm::munmap(at, length)?;
-            Ok(result)
-        }
-    }
-
     /// Waits until the process ends. Returns false if the time is over first.
     pub fn ends_within(&self, time: Duration) -> bool {
         poll(&mut [PollFd::new(&self.0, PollFlags::IN)], time.try_into().ok().as_ref()) != Ok(0)
+    }
+}
+
+/// Calls a function with the contents of a file that no process changes.
+pub fn with_contents<T>(path: &Path, read: impl FnOnce(&[u8]) -> T) -> io::Result<T> {
+    let file = std::fs::File::open(path)?;
+    let length = file.metadata()?.len() as usize;
+    // SAFETY: the kernel chooses the place, and the slice is not used after the mapping has ended.
+    unsafe {
+        let at = mm::mmap(std::ptr::null_mut(), length, mm::ProtFlags::READ, mm::MapFlags::PRIVATE, file, 0)?;
+        let result = read(std::slice::from_raw_parts(at.cast(), length));
+        mm::munmap(at, length)?;
+        Ok(result)
     }
 }
 

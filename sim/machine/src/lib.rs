@@ -20,7 +20,8 @@
 //! | `boot` | one machine, which runs one program from its start to a power loss |
 //! | [`cluster`] | many hosts on one network |
 //! | [`wire`] | that network |
-//! | [`native`] | the real kernel with the same file system, to compare the speed |
+//! | [`native`] | the real kernel with the same file system, to compare the speed or to look at a disk |
+//! | [`needs`] | the things that machines need from the computer, and remedies |
 //! | `control` | the isolated process: its request and its answer |
 //! | `program` | a program, and its start |
 //! | `inject` | puts the shim into each new program |
@@ -45,6 +46,7 @@ mod inject;
 mod isolate;
 mod memory;
 pub mod native;
+pub mod needs;
 mod output;
 mod processor;
 mod program;

@@ -30,7 +30,7 @@ use crate::{
         used::Used,
         user::Users,
     },
-    scan,
+    root, scan,
     silence::{Action, Silence},
 };
 
@@ -186,10 +186,10 @@ impl Memory {
     fn scan_file(&mut self) {
         let schedule = &self.kernel().schedule;
         let (slot, pid) = (schedule.holder, schedule.processes[schedule.process() as usize].pid);
-        let ([_, _, length, _], descriptor) = self.processor().question;
+        let (_, descriptor) = self.processor().question;
+        let path = root::real_folder(pid).unwrap_or_default().join(format!("fd/{descriptor}"));
         // The file may be empty, or the process may have lost its first thread. Its code then stays as it is.
-        let changes =
-            Watched::new(pid).and_then(|process| process.with_file(descriptor, length as usize, scan::changes));
+        let changes = isolate::with_contents(&path, scan::changes);
         self.processor().answer(&changes.unwrap_or_default());
         self.wake(slot);
     }

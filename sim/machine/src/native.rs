@@ -1,4 +1,6 @@
-//! The real kernel with the file system of the machine, to compare the speed of both.
+//! The real kernel with the file system of the machine, to compare the speed of both, or to look at a disk.
+
+mod alone;
 
 use std::{
     fs::{self, File},
@@ -6,6 +8,7 @@ use std::{
     process::{Child, Stdio},
 };
 
+pub use self::alone::Alone;
 use super::{DISK, MachineError, Program, Tried, isolate, root};
 
 /// The real kernel. All hosts share one address.

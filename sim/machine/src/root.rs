@@ -24,7 +24,8 @@ use std::{
 };
 
 use rustix::mount::{
-    MountFlags, MountPropagationFlags, UnmountFlags, mount, mount_bind, mount_bind_recursive, mount_change, unmount,
+    MountFlags, MountPropagationFlags, UnmountFlags, mount, mount_bind, mount_bind_recursive, mount_change, mount_move,
+    unmount,
 };
 
 use self::etc::RealEtc;
@@ -48,6 +49,11 @@ const OWN: [&str; 10] = ["boot", "dev", "disk", "etc", "here", "machine", "proc"
 /// Builds the file system and makes it the root of this process. `here` are files and folders of the user. On the real
 /// kernel, random bytes are random, and `/proc` is the real one.
 pub fn make(here: &[PathBuf], is_simulated: bool) -> io::Result<RealEtc> {
+    make_with(here, is_simulated, |_| Ok(()))
+}
+
+/// The same. `add` gets the folder of the new root while the real files are still within reach.
+pub fn make_with(here: &[PathBuf], is_simulated: bool, add: impl Fn(&Path) -> io::Result<()>) -> io::Result<RealEtc> {
     isolate::end_with_parent()?;
     mount_change("/", MountPropagationFlags::REC | MountPropagationFlags::PRIVATE)?;
     mount("none", PLACE, "tmpfs", MountFlags::empty(), c"mode=755,size=75%")?;
@@ -73,7 +79,11 @@ pub fn make(here: &[PathBuf], is_simulated: bool) -> io::Result<RealEtc> {
     mount_bind_recursive(if is_simulated { made.join("proc") } else { inside(REAL_PROC) }, inside("proc"))?;
     rustix::system::sethostname(NAME.as_bytes())?;
     rustix::system::setdomainname(b"(none)")?;
-    std::os::unix::fs::chroot(PLACE)?;
+    add(Path::new(PLACE))?;
+    // A process can make a namespace for users only if its root is that of all mounts.
+    std::env::set_current_dir(PLACE)?;
+    mount_move(".", "/")?;
+    std::os::unix::fs::chroot(".")?;
     std::env::set_current_dir("/").map(|()| real_etc)
 }
 

@@ -21,10 +21,16 @@ pub fn read<T: DeserializeOwned>(path: &Path) -> Result<T, Refused> {
 
 /// Writes the files of a disk into a new folder. Returns its whole path.
 pub fn lay_out(disk: Image, folder: &Path) -> Result<PathBuf, Refused> {
+    lay_out_disk(disk, folder).map(|(folder, _)| folder)
+}
+
+/// The same. It also returns the disk, with the inodes of the new files.
+pub fn lay_out_disk(disk: Image, folder: &Path) -> Result<(PathBuf, Disk), Refused> {
     let name = folder.display();
     if folder.exists() {
         return Err(Refused(format!("{name} exists already; remove it, or name another folder with --out")));
     }
     let written = fs::create_dir_all(folder).and_then(|()| Disk::from(disk).lay_out(folder));
-    written.and_then(|_| fs::canonicalize(folder)).map_err(|error| Refused(format!("cannot write to {name}: {error}")))
+    let whole = written.and_then(|disk| Ok((fs::canonicalize(folder)?, disk)));
+    whole.map_err(|error| Refused(format!("cannot write to {name}: {error}")))
 }

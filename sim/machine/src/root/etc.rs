@@ -7,6 +7,7 @@ use std::{
     ffi::OsStr,
     fs::{self, File},
     io,
+    net::Ipv4Addr,
     os::unix::fs::{PermissionsExt as _, symlink},
     path::Path,
 };
@@ -17,7 +18,7 @@ use rustix::{
 };
 
 use super::{MADE, accounts, write_all};
-use crate::{Program, isolate};
+use crate::{Program, isolate, kernel::net::address::ip_of};
 
 /// The names of the loopback interface. The first line answers programs that take any family of addresses.
 const LOCAL_NAMES: &str = "127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n";
@@ -138,7 +139,12 @@ impl RealEtc {
     }
 }
 
-/// Sets the addresses and names of all machines: the lines of `/etc/hosts`.
+/// Gives the machines of a cluster their addresses, in order.
+pub fn set_hosts<'a>(names: impl Iterator<Item = &'a str>) -> io::Result<()> {
+    set_names(&(0..).zip(names).map(|(id, name)| format!("{} {name}\n", Ipv4Addr::from(ip_of(id)))).collect::<String>())
+}
+
+/// Sets the further lines of `/etc/hosts`.
 pub fn set_names(lines: &str) -> io::Result<()> {
     fs::write(Path::new(MADE).join("etc/hosts"), format!("{LOCAL_NAMES}{lines}"))
 }

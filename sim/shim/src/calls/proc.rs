@@ -322,6 +322,16 @@ pub fn read_link(task: &mut Task, path: Path, out: Bytes) -> Result {
     out.at.write(text).map(|()| text.len())
 }
 
+/// The current folder may be that of a process.
+pub fn getcwd(task: &mut Task, out: Bytes) -> Result {
+    let (mut buffer, mut text) = ([0; _], [0; 80]);
+    let Some(path) = below_proc(task, AT_FDCWD, b"", &mut buffer).filter(|path| !path.is_empty()) else {
+        return task.forward();
+    };
+    let text = real::format(&mut text, format_args!("/proc/{path}")).to_bytes_with_nul();
+    if text.len() > out.length { Err(ERANGE) } else { out.at.write(text).map(|()| text.len()) }
+}
+
 /// Opens a file with a text.
 pub fn text_file(write: impl FnOnce(&mut Text) -> Result<()>) -> Result<Fd> {
     let mut text = Text::new()?;

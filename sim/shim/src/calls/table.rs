@@ -243,7 +243,7 @@ calls! {
         __NR_fstat => stat::fstat, Full, Fast;
         __NR_newfstatat => stat::newfstatat, Full, Fast;
         __NR_statx => stat::statx, Full;
-        __NR_getcwd => forward, Full;
+        __NR_getcwd => proc::getcwd, Full;
         __NR_fchdir => forward, Full;
         __NR_fstatfs => statfs::fstatfs, Partly("the sizes are fixed");
         __NR_getxattr => attributes::getxattr, Partly("only in clusters; no access control lists");

@@ -1,0 +1,21 @@
+# An image with Reenact and the programs of your system. Build it in the folder of an unpacked release:
+#
+#     docker build --build-arg PACKAGES=redis-server --tag reenact .
+#     docker run --rm --network none --security-opt seccomp=unconfined --security-opt apparmor=unconfined \
+#         --user "$(id -u):$(id -g)" --volume "$PWD:/work" reenact run systems/redis.toml
+#
+# docs/hosts.md explains the options. Keep the image: a failure repeats with the same programs.
+ARG BASE=debian:bookworm-slim
+FROM $BASE
+
+# Packages of Debian or Ubuntu, with spaces between them.
+ARG PACKAGES=""
+RUN if [ -n "$PACKAGES" ]; then \
+        apt-get update \
+        && DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends $PACKAGES \
+        && rm --recursive /var/lib/apt/lists; \
+    fi
+
+COPY reenact /usr/local/bin/reenact
+WORKDIR /work
+ENTRYPOINT ["reenact"]
