@@ -176,7 +176,7 @@ fn forget_caller() -> io::Result<()> {
     checked(unsafe { libc::close_range(3, libc::c_uint::MAX, libc::CLOSE_RANGE_CLOEXEC as libc::c_int) })
 }
 
-/// Sets the limits that programs see. They may reserve any range of addresses, but not use much memory.
+/// Sets the real limits; programs see those of the model. They may reserve any range of addresses, but not use much memory.
 fn set_limits() -> io::Result<()> {
     let limits = [
         (Resource::As, None),
@@ -185,7 +185,9 @@ fn set_limits() -> io::Result<()> {
         (Resource::Stack, Some(8 << 20)),
         (Resource::Core, Some(0)),
         (Resource::Fsize, None),
-        (Resource::Memlock, Some(8 << 20)),
+        (Resource::Cpu, None),
+        (Resource::Nproc, None),
+        (Resource::Sigpending, None),
     ];
     for (resource, most) in limits {
         let maximum = process::getrlimit(resource).maximum;

@@ -50,6 +50,7 @@ mod descriptors;
 mod files;
 mod folders;
 mod futex;
+pub mod limits;
 pub mod maps;
 pub mod net;
 mod open_files;

@@ -22,7 +22,7 @@
 //! | `transcript` | each call with its bytes, as text |
 //! | `used` | the files of the real computer that programs have used |
 //! | `processor` | the simulated processor |
-//! | `outside` | the files of the real computer |
+//! | `outside` | inodes and limits in place of those of the real computer |
 //! | `call` | the numbers and names of system calls |
 //! | `user` | users, groups and the owners of files |
 //! | `costs` | what the programs of each host cost |

@@ -59,6 +59,7 @@ unsafe extern "C" fn start(stack: Ptr<usize>, file: i32, is_first: bool) {
     code::patch_program(task, entry, base);
     if is_first {
         fence::install();
+        crate::calls::limits::begin(task);
     }
     traps::install(task);
     processor::hide();

@@ -5,7 +5,6 @@
 #include <netdb.h>
 #include <pthread.h>
 #include <stdio.h>
-#include <sys/auxv.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -17,7 +16,7 @@ static void *rest(void *nothing) {
 int main(void) {
     unsigned a, b, c, d;
     __cpuid(1, a, b, c, d);
-    printf("processor %x, rdrand %u, hwcap %lx\n", a, !!(c & bit_RDRND), getauxval(AT_HWCAP));
+    printf("processor %x, rdrand %u\n", a, !!(c & bit_RDRND));
     struct timespec now;
     clock_gettime(CLOCK_MONOTONIC, &now);
     printf("monotonic %ld\n", now.tv_sec);

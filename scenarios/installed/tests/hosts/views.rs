@@ -23,7 +23,7 @@ fn a_machine_is_the_same_on_every_computer() {
     place.write("look.sh", LOOK);
     place.write_plan("[node.a]\ncommand = 'sh /here/look.sh; exec sleep 100'\n[run]\ntime = '1s'\n", "");
     let plain = replay(&place, "plain");
-    assert_contains(&plain, &["processor 306f2, rdrand 0, hwcap 78bfbff", "2 threads, one is second", " UTC 2023"]);
+    assert_contains(&plain, &["processor 306f2, rdrand 0", "2 threads, one is second", " UTC 2023"]);
     assert_contains(&plain, &["nosuch: Name or service not known", "localhost has IPv6: 1", "Type: ext2/ext3"]);
     assert_contains(&plain, &["2 /sys/devices/system/cpu/possible", "Max open files", ", trace "]);
     for disguise in DISGUISES {

@@ -125,6 +125,7 @@ const FILES: &[(&str, &str)] = &[
     ("1/coredump_filter", "00000033\n"),
     ("1/environ", ""),
     ("1/io", "rchar: 0\nwchar: 0\nsyscr: 0\nsyscw: 0\nread_bytes: 0\nwrite_bytes: 0\ncancelled_write_bytes: 0\n"),
+    ("1/limits", ""),
     ("1/maps", ""),
     ("1/mountinfo", MOUNTINFO),
     ("1/mounts", MOUNTS),

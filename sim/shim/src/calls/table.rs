@@ -66,9 +66,9 @@ calls! {
         __NR_times => system::times, Partly("it leaves the structure as it is");
         __NR_prctl => system::prctl, Partly("settings of rights have no effect; rare ones fail");
         __NR_arch_prctl => system::arch_prctl, Partly("only the registers FS and GS");
-        __NR_prlimit64 => open_files::prlimit64, Full;
-        __NR_getrlimit => open_files::getrlimit, Full;
-        __NR_setrlimit => open_files::setrlimit, Full;
+        __NR_prlimit64 => limits::prlimit64, Partly("only the limits of memory and of files have an effect");
+        __NR_getrlimit => limits::getrlimit, Partly("only the limits of memory and of files have an effect");
+        __NR_setrlimit => limits::setrlimit, Partly("only the limits of memory and of files have an effect");
         __NR_sched_getparam => forward, Full;
         __NR_sched_getattr => system::sched_getattr, Partly("the seed alone orders threads");
         __NR_sched_getscheduler => ignore, Partly("the seed alone orders threads");
@@ -146,11 +146,11 @@ calls! {
         __NR_shmctl => forward, Full;
         __NR_brk => forward, Full;
         __NR_madvise => forward, Full;
-        __NR_mlock => forward, Full;
-        __NR_mlock2 => forward, Full;
-        __NR_munlock => forward, Full;
-        __NR_mlockall => forward, Full;
-        __NR_munlockall => forward, Full;
+        __NR_mlock => ignore, Partly("the machine has no swap, so it locks nothing");
+        __NR_mlock2 => ignore, Partly("the machine has no swap, so it locks nothing");
+        __NR_munlock => ignore, Partly("the machine has no swap, so it locks nothing");
+        __NR_mlockall => ignore, Partly("the machine has no swap, so it locks nothing");
+        __NR_munlockall => ignore, Partly("the machine has no swap, so it locks nothing");
         __NR_mincore => forward, Full;
         __NR_process_vm_readv => proc::forward, Full;
 

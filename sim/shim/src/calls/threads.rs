@@ -46,7 +46,8 @@ fn make(task: &mut Task, wanted: CloneArgs) -> Result {
         child.exit_word = wanted.child_tid.address() as u64;
     }
     task.users.identities[child.process as usize] = identity;
-    let tid = child.tid;
+    let (tid, process) = (child.tid, child.process as usize);
+    task.outside.limits[process] = task.outside.limits[task.kernel.schedule.process() as usize];
     turn::shared(slot).alive.store(tid, Relaxed);
     turn::shared(slot).go.store(0, Relaxed);
     // SAFETY: the call only reads the one number.

@@ -1,7 +1,10 @@
-//! The files of the real computer, from the side of the model.
+//! The things that the model keeps because the real ones depend on the computer: inodes, and limits.
 //!
-//! Their inodes depend on the file system and on the order of installation. So programs get numbers in the order in
+//! Inodes depend on the file system and on the order of installation. So programs get numbers in the order in
 //! which they first meet the files.
+
+use super::process::PROCESSES;
+use crate::abi::RLIM_NLIMITS;
 
 /// The places of the table of inodes. Only used pages take memory.
 const PLACES: usize = 1 << 17;
@@ -9,13 +12,15 @@ const PLACES: usize = 1 << 17;
 /// The folder of the real kernel's `/proc`. The `/proc` of a machine is a folder that the harness makes.
 pub const REAL_PROC: &str = "/machine/proc";
 
-/// The files that are not on the simulated disk. Zeroes mean that programs have met none.
+/// The limits, and the files that are not on the simulated disk. Zeroes mean that programs have met none.
 #[repr(C)]
 pub struct Outside {
     /// The device number of [`REAL_PROC`].
     pub proc: u64,
     /// The device number of the file system with `/etc`, `/proc` and `/sys`.
     pub made: u64,
+    /// The soft and hard limits of each process, by position.
+    pub(crate) limits: [[[usize; 2]; RLIM_NLIMITS]; PROCESSES],
     count: u64,
     /// The device, the real inode, and the number that programs see.
     inodes: [[u64; 3]; PLACES],

@@ -6,7 +6,7 @@ use core::{ffi::CStr, fmt};
 
 use super::{Subject, field, inner, outer_thread, text_file, threads_of};
 use crate::{
-    calls::stat,
+    calls::{limits, stat},
     kernel::{outside::REAL_PROC, random},
     prelude::*,
     start,
@@ -73,11 +73,17 @@ pub fn lines(path: &CStr, mut each: impl FnMut(&str)) -> Result<()> {
 
 pub fn uptime(task: &mut Task) -> Result<Fd> {
     let ticks = task.clock().monotonic_ns(task.now_ns()) / (SECOND_NS / 100);
-    text_file(|text| Ok(writeln!(text, "{0}.{1:02} {0}.{1:02}", ticks / 100, ticks % 100)))
+    text_file(|text| {
+        writeln!(text, "{0}.{1:02} {0}.{1:02}", ticks / 100, ticks % 100);
+        Ok(())
+    })
 }
 
 pub fn uuid(task: &mut Task) -> Result<Fd> {
-    text_file(|text| Ok(text.add(&random::uuid(&mut task.kernel.random))))
+    text_file(|text| {
+        text.add(&random::uuid(&mut task.kernel.random));
+        Ok(())
+    })
 }
 
 /// Opens the file `name/more` of a process, if it has a text of its own.
@@ -86,6 +92,12 @@ pub fn of_process(task: &mut Task, subject: Subject, name: &str, more: &str) -> 
         ("auxv", "") => auxv,
         ("children", "") => children,
         ("fdinfo", _) if !more.is_empty() => fdinfo,
+        ("limits", "") => {
+            return Some(text_file(|text| {
+                limits::describe(task, subject.process, text);
+                Ok(())
+            }));
+        }
         ("maps", "") => |task, _, real, text| maps(task, real, text, false),
         ("smaps", "") => |task, _, real, text| maps(task, real, text, true),
         ("stat", "") => stat,
