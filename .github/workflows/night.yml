@@ -87,3 +87,24 @@ jobs:
       - name: Search for the defects again
         run: >
           cargo reenact defects --compare docs/defects.json --within 1000 --seconds 1200
+
+  # All findings must have the same trace on disguised computers and in a container. That container gets this one's
+  # /usr, so it needs an engine of Docker here.
+  hosts:
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    container:
+      image: rust:1-bookworm
+      options: --privileged
+    env:
+      DOCKER_HOST: unix:///run/own-docker.sock
+    steps:
+      - uses: actions/checkout@v5
+      - name: Install the packages of .ci/run, and start Docker
+        shell: bash
+        run: |
+          eval "$(sed --quiet '/^packages=(/,/)$/p' .ci/run)"
+          apt-get update
+          DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends "${packages[@]}"
+          dockerd --host "$DOCKER_HOST" --storage-driver vfs --bridge none --iptables=false >/dev/null 2>&1 &
+      - run: cargo test --profile sim -p installed --features systems --test hosts nightly

@@ -1,6 +1,8 @@
 # Runs a campaign as an Indexed Job: `kubectl apply -f campaign.yml`.
 #
-# Build the image with the program from `cargo build --profile sim --package reenact`.
+# Build the image with ci/docker/Dockerfile, and copy the folder of your system file to /work in it. SYSTEM names the
+# file. If it is empty, the campaign tests the store, which needs no `securityContext`.
+#
 # Each pod has its own folder on the volume. When all pods have ended, join the folders with
 # `reenact corpus merge`.
 #
@@ -43,12 +45,21 @@ spec:
   template:
     spec:
       restartPolicy: Never
+      securityContext: { runAsUser: 1000, runAsGroup: 1000, fsGroup: 1000 }
       containers:
         - name: reenact
           image: registry.example/reenact:latest
           command: ["/bin/sh", "-c"]
-          args: ["exec reenact fuzz --minutes 300 --jobs 4 --shard auto --new-build --corpus /corpus/$JOB_COMPLETION_INDEX --json"]
+          args: ["exec reenact fuzz $SYSTEM --minutes 300 --jobs 4 --shard auto --new-build --corpus /corpus/$JOB_COMPLETION_INDEX --json"]
+          # Simulated machines need namespaces and mounts, but no root and no capability.
+          securityContext:
+            seccompProfile: { type: Unconfined }
+            appArmorProfile: { type: Unconfined }
+            allowPrivilegeEscalation: false
+            capabilities: { drop: [ALL] }
           env:
+            - name: SYSTEM
+              value: /work/system.toml
             - name: REENACT_SHARDS
               value: "8"
           resources:

@@ -5,8 +5,8 @@
 #SBATCH --mem=8G
 #SBATCH --time=06:00:00
 #SBATCH --requeue
-# Runs a campaign as a job array. Call `sbatch campaign.sh` in the folder in which you have built
-# `target/sim/reenact`.
+# Runs a campaign as a job array. `sbatch campaign.sh system.toml` tests a system file, whose programs all nodes
+# must have, and `sbatch campaign.sh` the store. REENACT names the program, if it is not `target/sim/reenact`.
 #
 # If Slurm starts a task again, the task continues where it was. To run one task again yourself, call
 # `sbatch --array=3 campaign.sh`. Slurm's variables describe only that submission, so SHARDS must equal
@@ -14,5 +14,7 @@
 # `reenact corpus merge`.
 set -euo pipefail
 SHARDS=8
-exec target/sim/reenact fuzz --minutes 330 --shard "$((SLURM_ARRAY_TASK_ID + 1))/$SHARDS" \
+reenact=${REENACT:-target/sim/reenact}
+if [ $# -gt 0 ]; then "$reenact" doctor; fi
+exec "$reenact" fuzz "$@" --minutes "${MINUTES:-330}" --shard "$((SLURM_ARRAY_TASK_ID + 1))/$SHARDS" \
     --jobs "${SLURM_CPUS_PER_TASK:-1}" --corpus "corpus/$SLURM_ARRAY_TASK_ID" --new-build

@@ -35,6 +35,7 @@ pub enum Name {
     ProductionTests,
     Libraries,
     Systems,
+    Hosts,
     Users,
     Histories,
     Pages,
@@ -108,6 +109,12 @@ const STEPS: &[Step] = &[
         property: "clusters of installed servers keep their promises on simulated machines",
         is_slow: true,
         run: systems,
+    },
+    Step {
+        name: Name::Hosts,
+        property: "a finding has the same trace on disguised computers and in containers; needs Docker",
+        is_slow: true,
+        run: hosts,
     },
     Step {
         name: Name::Users,
@@ -370,6 +377,13 @@ fn systems(root: &Path) -> anyhow::Result<Count> {
     let mut count = tests(&["systems"])?;
     count += tests(&["verdicts", "python::"])?;
     Ok(count)
+}
+
+/// The step `tests` has the other tests of this program, and the workflow `night` the long one.
+fn hosts(root: &Path) -> anyhow::Result<Count> {
+    let selection = ["--test", "hosts", "--", "docker::", "examples::", "findings::", "--skip", "nightly"];
+    let arguments = [&["--workspace", "--features", "installed/systems"], &selection[..]].concat();
+    count_tests(root, &with_sim("test", &[], &arguments), || ())
 }
 
 /// Runs the comparison with the real kernel that only root can run. Fails for other users.

@@ -31,7 +31,7 @@ names! {
     general as u16: POLLIN POLLOUT;
     general as u64: EXT4_SUPER_MAGIC PROC_SUPER_MAGIC SYSFS_MAGIC TMPFS_MAGIC;
     general as u8: DT_DIR;
-    general as u32: RLIMIT_AS RLIMIT_FSIZE RLIMIT_STACK;
+    general as u32: O_NOFOLLOW RLIMIT_AS RLIMIT_FSIZE RLIMIT_STACK;
     general as usize: RLIM_NLIMITS;
     general as u32: STATX_BASIC_STATS STATX_BTIME STATX_MNT_ID;
     errno as Errno: ENOENT;

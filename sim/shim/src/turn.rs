@@ -158,6 +158,6 @@ pub fn arm(task: &mut Task) {
     // SAFETY: the kernel only reads the byte, which stays for as long as the process.
     let selector = unsafe { lend(selector.as_ptr()) };
     if sys!(__NR_prctl, PR_SET_SYSCALL_USER_DISPATCH, PR_SYS_DISPATCH_ON, SHIM, start::own_bytes(), selector).is_err() {
-        real::fail(format_args!("this kernel has no syscall user dispatch: Linux 5.11 or newer is needed"));
+        real::fail(format_args!("this kernel has no syscall user dispatch: Linux 5.12 or newer is needed"));
     }
 }

@@ -3,6 +3,8 @@
 #[cfg(feature = "systems")]
 mod docker;
 #[cfg(feature = "systems")]
+mod examples;
+#[cfg(feature = "systems")]
 mod findings;
 mod open;
 mod place;

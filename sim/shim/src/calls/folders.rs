@@ -168,7 +168,7 @@ pub fn getdents64(task: &mut Task, fd: Fd, at: Ptr<u8>, length: u32) -> Result {
     let listing = proc::listing(task, fd);
     // A descriptor of its own does not move the program's.
     let own = match listing {
-        Some(Listing::Real) => return task.forward(),
+        Some(Listing::Real) => return task.forward().and_then(|length| hide_inodes(Bytes { at, length })),
         Some(Listing::Process) => real::open(AT_FDCWD, c"/proc/1", O_DIRECTORY, 0)?,
         _ => real::open(fd, c".", O_DIRECTORY, 0)?,
     };
@@ -200,6 +200,17 @@ pub fn getdents64(task: &mut Task, fd: Fd, at: Ptr<u8>, length: u32) -> Result {
     let _ = sys!(__NR_munmap, memory, BYTES);
     real::close(own);
     result
+}
+
+/// Gives each entry that the real kernel has written its position as its inode. Returns their bytes.
+fn hide_inodes(entries: Bytes) -> Result {
+    let mut done = 0;
+    while done < entries.length {
+        let entry = entries.at.element(done);
+        entry.cast::<u64>().store(entry.field(D_OFF).load()?)?;
+        done += usize::from(entry.field::<u16>(D_RECLEN).load()?);
+    }
+    Ok(done)
 }
 
 fn entry_length(entries: &[u8], at: usize) -> usize {

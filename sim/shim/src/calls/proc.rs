@@ -62,6 +62,18 @@ pub fn open(task: &mut Task, path: Path, text: &[u8], flags: u32) -> Option<Resu
     })
 }
 
+/// Makes a call with a file whose path the real kernel does not find, because it has the number of a thread.
+#[inline(never)]
+pub fn with_file<T>(task: &mut Task, path: Path, flags: u32, call: impl FnOnce(Fd) -> Result<T>) -> Result<T> {
+    let mut copy = [0; PATH_MAX];
+    let text = path.text.text(&mut copy)?;
+    let flags = O_PATH | O_CLOEXEC | if flags & AT_SYMLINK_NOFOLLOW != 0 { O_NOFOLLOW } else { 0 };
+    let fd = open(task, path, text, flags).ok_or(ENOENT)??;
+    let result = call(fd);
+    real::close(fd);
+    result
+}
+
 /// The first part of a path, and the rest.
 fn split(path: &str) -> (&str, &str) {
     path.split_once('/').unwrap_or((path, ""))

@@ -38,8 +38,18 @@ fn plain(task: &mut Task, real: Stat) -> Stat {
         };
     }
     let (st_ino, st_blksize) = (identity(task, real.st_dev, real.st_ino).1, PAGE_SIZE as u64);
-    if real.st_dev == task.kernel.settings.system && !real.is(S_IFDIR) || real.st_dev == task.outside.proc {
+    if real.st_dev == task.kernel.settings.system && !real.is(S_IFDIR) {
         return Stat { st_ino, st_blksize, ..real };
+    }
+    if real.st_dev == task.outside.proc {
+        // The links of `task` count its threads, and those of the real `/proc` itself all processes.
+        return Stat {
+            st_ino,
+            st_blksize,
+            st_size: 0,
+            st_nlink: if real.st_ino == 1 { 1 } else { real.st_nlink },
+            ..real
+        };
     }
     // With one link, a folder says nothing about the number of its subfolders.
     let st_size = if real.is(S_IFDIR) { st_blksize } else { real.st_size };
@@ -75,7 +85,10 @@ pub fn fstat(task: &mut Task, fd: Fd, out: Ptr<Stat>) -> Result<()> {
 
 pub fn newfstatat(task: &mut Task, path: Path, out: Ptr<Stat>, flags: u32) -> Result<()> {
     rights::need_file(task, path, 0)?;
-    let stat = path.stat(flags)?;
+    let stat = match path.stat(flags) {
+        Err(ENOENT) => proc::with_file(task, path, flags, real::fstat),
+        other => other,
+    }?;
     let stat = if proc::is_link_of_process(task, path, &stat) { path.stat(0)? } else { stat };
     let seen = steady(task, stat);
     let is_module = stat.is(S_IFREG) && !record::is_on_disk(task, &stat) && is_installed_module(path);
@@ -97,7 +110,10 @@ fn is_installed_module(path: Path) -> bool {
 
 pub fn statx(task: &mut Task, path: Path, flags: u32, mask: u32, out: Ptr<Statx>) -> Result<()> {
     rights::need_file(task, path, 0)?;
-    task.forward()?;
+    match task.forward() {
+        Err(ENOENT) => proc::with_file(task, path, flags, |fd| sys!(__NR_statx, fd, c"", AT_EMPTY_PATH, mask, out)),
+        other => other,
+    }?;
     let mut statx = out.load()?;
     let found = Stat {
         st_dev: device(statx.stx_dev_major, statx.stx_dev_minor),

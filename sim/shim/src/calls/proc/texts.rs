@@ -140,29 +140,65 @@ fn fdinfo(_: &mut Task, _: Subject, real: &CStr, text: &mut Text) -> Result<()> 
     })
 }
 
-/// The areas that the real kernel adds differ between its versions, and no program uses them here.
-fn maps(task: &mut Task, real: &CStr, text: &mut Text, has_sizes: bool) -> Result<()> {
-    lines(real, |line| {
+/// A line of `maps`.
+struct Area {
+    begin: u64,
+    end: u64,
+    rights: [u8; 4],
+    offset: u64,
+    /// The device and the inode.
+    file: (u64, u64),
+    path: [u8; 512],
+}
+
+impl Area {
+    fn parse(task: &mut Task, line: &str) -> Option<Self> {
+        let hex = |digits: &str| u64::from_str_radix(digits, 16).ok();
         let mut words = line.splitn(6, ' ');
-        let [range, rights, offset, device, inode, path] = core::array::from_fn(|_| words.next().unwrap_or("").trim());
-        if path.starts_with("[v") {
-            return;
-        }
-        let hex = |digits: &str| u64::from_str_radix(digits, 16).unwrap_or(0);
-        let (major, minor) = device.split_once(':').unwrap_or_default();
-        let (device, inode) = match inode.parse().unwrap_or(0) {
+        let [range, rights, offset, device, inode, name] = core::array::from_fn(|_| words.next().unwrap_or("").trim());
+        let ((begin, end), (major, minor), mut path) = (range.split_once('-')?, device.split_once(':')?, [0; _]);
+        real::format(&mut path, format_args!("{name}"));
+        let file = match inode.parse().ok()? {
             0 => (0, 0),
-            inode => stat::identity(task, stat::device(hex(major) as u32, hex(minor) as u32), inode),
+            inode => stat::identity(task, stat::device(hex(major)? as u32, hex(minor)? as u32), inode),
         };
-        writeln!(text, "{range} {rights} {offset} {:02x}:{:02x} {inode:<26} {path}", device >> 8, device & 0xff);
+        let rights = rights.as_bytes().try_into().ok()?;
+        Some(Self { begin: hex(begin)?, end: hex(end)?, rights, offset: hex(offset)?, file, path })
+    }
+
+    fn goes_on_with(&self, next: &Self) -> bool {
+        let offset = if self.file == (0, 0) { 0 } else { self.offset + (self.end - self.begin) };
+        (self.end, self.rights, offset, self.file) == (next.begin, next.rights, next.offset, next.file)
+            && self.path == next.path
+    }
+
+    fn write(&self, text: &mut Text, has_sizes: bool) {
+        let Self { begin, end, offset, file: (device, inode), .. } = self;
+        write!(text, "{begin:08x}-{end:08x} ");
+        text.add(&self.rights);
+        write!(text, " {offset:08x} {:02x}:{:02x} {inode:<26} ", device >> 8, device & 0xff);
+        text.add(CStr::from_bytes_until_nul(&self.path).unwrap_or_default().to_bytes());
+        text.add(b"\n");
         if has_sizes {
-            let (begin, end) = range.split_once('-').unwrap_or_default();
-            writeln!(text, "Size: {} kB", (hex(end) - hex(begin)) / 1024);
+            writeln!(text, "Size: {} kB", (end - begin) / 1024);
             for name in ["Rss", "Pss", "Shared_Clean", "Shared_Dirty", "Private_Clean", "Private_Dirty", "Swap"] {
                 writeln!(text, "{name}: 0 kB");
             }
         }
-    })
+    }
+}
+
+/// Areas that fit together become one, because the real kernel joins them only on some file systems. Those that it adds
+/// itself, such as `[vvar]`, differ between its versions, and no program uses them here.
+fn maps(task: &mut Task, real: &CStr, text: &mut Text, has_sizes: bool) -> Result<()> {
+    let mut last: Option<Area> = None;
+    lines(real, |line| match (Area::parse(task, line).filter(|area| !area.path.starts_with(b"[v")), &mut last) {
+        (Some(next), Some(last)) if last.goes_on_with(&next) => last.end = next.end,
+        (Some(next), last) => last.replace(next).into_iter().for_each(|done| done.write(text, has_sizes)),
+        (None, _) => {}
+    })?;
+    last.into_iter().for_each(|done| done.write(text, has_sizes));
+    Ok(())
 }
 
 /// Writes the name of a thread. `real` is its real `status`.

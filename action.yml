@@ -1,0 +1,46 @@
+# A GitHub action that tests a system file. docs/hosts.md has an example, and ci/github/action.sh does the work.
+name: Reenact
+description: Tests a cluster of installed programs on simulated machines, and keeps the failures
+
+inputs:
+  system:
+    description: The system file
+    required: true
+  packages:
+    description: Packages of Ubuntu with the programs of the system, with spaces between them
+    default: ""
+  command:
+    description: "`run`, or `fuzz` for a campaign"
+    default: run
+  options:
+    description: Options of the command, such as `--seeds 1..100` or `--minutes 30`
+    default: ""
+  archive:
+    description: The address of the archive of a release. By default it has the version of the action, or the latest one.
+    default: ""
+  artifact:
+    description: The name of the artifact with the failures. Each job needs its own.
+    default: reenact-failures
+
+runs:
+  using: composite
+  steps:
+    - name: Install Reenact, prepare the computer, and run the system file
+      shell: bash
+      # The inputs are variables, so that no shell reads them as commands.
+      env:
+        SYSTEM: ${{ inputs.system }}
+        PACKAGES: ${{ inputs.packages }}
+        COMMAND: ${{ inputs.command }}
+        OPTIONS: ${{ inputs.options }}
+        ARCHIVE: ${{ inputs.archive }}
+        REPOSITORY: ${{ github.action_repository || github.repository }}
+        VERSION: ${{ github.action_ref }}
+      run: bash "$GITHUB_ACTION_PATH/ci/github/action.sh"
+    - name: Keep the failures
+      if: failure()
+      uses: actions/upload-artifact@v6
+      with:
+        name: ${{ inputs.artifact }}
+        path: target/reenact/
+        if-no-files-found: ignore

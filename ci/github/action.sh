@@ -1,0 +1,33 @@
+#!/bin/bash
+# The work of the GitHub action: installs a release, prepares the computer, and runs a system file.
+# action.yml describes the variables.
+set -euo pipefail
+as_root() { if [ "$(id -u)" = 0 ]; then "$@"; else sudo "$@"; fi; }
+
+if [ -z "${ARCHIVE:-}" ]; then
+    case ${VERSION:-} in
+    v*.*.*) release=download/$VERSION ;;
+    *) release=latest/download ;;
+    esac
+    ARCHIVE=$GITHUB_SERVER_URL/$REPOSITORY/releases/$release/reenact-x86_64-unknown-linux-gnu.tgz
+fi
+folder=$(mktemp --directory --tmpdir="$RUNNER_TEMP")
+curl --fail --silent --show-error --location "$ARCHIVE" | tar --extract --gzip --strip-components=1 --directory="$folder"
+echo "$folder" >>"$GITHUB_PATH"
+
+read -ra packages <<<"${PACKAGES//$'\n'/ }"
+if [ ${#packages[@]} -gt 0 ]; then
+    as_root apt-get update
+    as_root env DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends -- "${packages[@]}"
+fi
+
+# Ubuntu 24.04 forbids user namespaces. The action changes that only on a runner that ends with its job.
+restriction=/proc/sys/kernel/apparmor_restrict_unprivileged_userns
+if [ "${RUNNER_ENVIRONMENT:-}" = github-hosted ] && grep --quiet --no-messages 1 $restriction; then
+    # In a container the setting is read-only, and `doctor` names the remedy.
+    as_root sysctl --write kernel.apparmor_restrict_unprivileged_userns=0 || true
+fi
+"$folder/reenact" doctor
+
+read -ra options <<<"${OPTIONS//$'\n'/ }"
+exec "$folder/reenact" "$COMMAND" "$SYSTEM" "${options[@]}"
