@@ -134,6 +134,7 @@ impl Machine {
     /// The same. Programs see these files and folders in `/here`, read-only.
     pub fn with_files(here: &[PathBuf]) -> Result<Self, MachineError> {
         isolate::test_dispatch().tried("intercept system calls, which needs Linux 5.12 or newer")?;
+        crate::needs::filters().tried("filter system calls")?;
         let real_etc = root::make(here, true).tried("make the file system of the machine")?;
         let system = Path::new(SYSTEM);
         fs::write(system.join("shim"), shim::IMAGE).tried("write the shim")?;

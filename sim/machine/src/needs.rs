@@ -67,7 +67,8 @@ fn numbers() -> io::Result<()> {
     }
 }
 
-fn filters() -> io::Result<()> {
+/// Asks the kernel whether it has filters of calls.
+pub(crate) fn filters() -> io::Result<()> {
     let action = libc::SECCOMP_RET_KILL_PROCESS;
     // SAFETY: the call only reads the number.
     isolate::checked(unsafe { libc::syscall(libc::SYS_seccomp, libc::SECCOMP_GET_ACTION_AVAIL, 0, &action) } as i32)

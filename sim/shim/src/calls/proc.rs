@@ -49,12 +49,14 @@ pub fn open(task: &mut Task, path: Path, text: &[u8], flags: u32) -> Option<Resu
     }
     let slash = if more.is_empty() { "" } else { "/" };
     let open = |path: core::fmt::Arguments<'_>| real::open(AT_FDCWD, real::format(&mut [0; 320], path), flags, 0);
+    let is_real = matches!(name, "cmdline" | "comm" | "cwd" | "environ" | "exe" | "fd" | "mem" | "root" | "..");
     Some(match name {
-        "cmdline" | "comm" | "cwd" | "environ" | "exe" | "fd" | "mem" | "root" | ".." if !is_thread => return None,
-        "" | "task" | "cmdline" | "comm" | "cwd" | "environ" | "exe" | "fd" | "mem" | "root" => {
+        _ if is_real && !is_thread => return None,
+        // A descriptor with `O_PATH` gives no contents.
+        _ if is_real || matches!(name, "" | "task") || flags & O_PATH != 0 => {
             outer_thread(subject).ok_or(ENOENT).and_then(|[pid, tid]| match is_thread {
                 true => open(format_args!("{REAL_PROC}/{pid}/task/{tid}/{name}{slash}{more}")),
-                false => open(format_args!("{REAL_PROC}/{pid}/{name}")),
+                false => open(format_args!("{REAL_PROC}/{pid}/{name}{slash}{more}")),
             })
         }
         _ => texts::of_process(task, subject, name, more)
