@@ -15,6 +15,9 @@ use crate::{
 /// The most situations of a plan of the scenario `faults`.
 const SITUATIONS_MAX: u64 = 8;
 
+/// The most admin tables of such a plan.
+const ADMINS_MAX: u64 = 6;
+
 /// The kinds of faults that end a program.
 pub const ENDS: [&str; 3] = ["kill", "power-loss", "restart"];
 
@@ -67,12 +70,12 @@ impl<'a> Draw<'a> {
             self.damage();
             return (0..self.stream.below(3)).for_each(|_| self.fault());
         }
-        let admins = self.admins();
-        // A plan repeats few admin tables, so that they meet each other.
-        let count = if admins.is_empty() { 0 } else { self.stream.below(4) };
-        let own: Vec<usize> = (0..count).map(|_| self.pick(&admins)).collect();
-        for admin in own {
-            if self.stream.ratio(2, 3) { self.aim_into(admin) } else { self.admin(admin) }
+        let mut admins = self.admins();
+        self.stream.shuffle(&mut admins);
+        // Some bugs need the state that another table leaves. Faults aim into few of them, or none would end.
+        admins.truncate(self.stream.range(0..=ADMINS_MAX) as usize);
+        for (number, admin) in admins.into_iter().enumerate() {
+            if number < 2 && self.stream.ratio(3, 4) { self.aim_into(admin) } else { self.admin(admin) }
         }
         if self.allows("upgrade") && (self.allowed == ["upgrade"] || self.stream.ratio(2, 3)) {
             self.roll();
