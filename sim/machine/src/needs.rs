@@ -19,8 +19,11 @@ use rustix::{
 
 use crate::{isolate, processor};
 
-/// Each need, with its calls. A test may count on those before it, and only makes system calls.
-const NEEDS: [(&str, fn() -> io::Result<()>); 9] = [
+/// A test may count on those before it, and only makes system calls.
+type Test = fn() -> io::Result<()>;
+
+/// Each need, with its calls.
+const NEEDS: [(&str, Test); 9] = [
     ("interception of system calls (`prctl`)", isolate::test_dispatch),
     ("namespaces (`unshare`)", isolate::enter_namespaces),
     ("mounts (`mount`)", mounts),

@@ -19,9 +19,9 @@ pub fn place() -> Place {
 /// The finding that takes the least time.
 pub const REDIS: &str = "scenarios/installed/findings/redis-never-starts-again.toml";
 
-/// The trace of a finding, which must fail.
+/// The trace of a finding, which must fail. With `--bisect`, no further runs explain the failure.
 pub fn trace_of(mut command: Command, finding: &str) -> String {
-    trace(&expect(command.args(["replay", finding]), 1)).to_owned()
+    trace(&expect(command.args(["replay", "--bisect", finding]), 1)).to_owned()
 }
 
 #[test]

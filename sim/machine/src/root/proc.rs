@@ -1,7 +1,7 @@
 //! The `/proc` of a machine: a plain folder with fixed texts, because the real files describe the real computer.
 //!
-//! The shim adds the processes of the machine, and the texts that change; see `calls/proc` there. A program can write to
-//! the settings in `sys`, which has no effect.
+//! The shim adds the processes of the machine, and the texts that change; see `calls/proc` there. A program can write
+//! to the settings in `sys`, which has no effect.
 
 use std::{fs, io, os::unix::fs::symlink, path::Path};
 
