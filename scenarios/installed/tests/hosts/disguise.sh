@@ -13,8 +13,9 @@ after() {
     unshare --map-root-user --mount sh -ec "$script"'; exec "$@"' "$folder" "$@"
 }
 
-# The copy has other inodes, and another order of names. An ordinary user cannot read all files.
-copy='cp -RP --preserve=mode /etc "$0/etc" 2>/dev/null || true; cd "$0/etc"'
+# The copy has other inodes, and another order of names. It keeps the times, as packages do, because Python
+# compares that of `sitecustomize.py`. An ordinary user cannot read all files.
+copy='cp -RP --preserve=mode,timestamps /etc "$0/etc" 2>/dev/null || true; cd "$0/etc"'
 use='cd "$OLDPWD"; mount --bind "$0/etc" /etc'
 
 case $kind in

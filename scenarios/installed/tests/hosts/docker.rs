@@ -20,7 +20,7 @@ for program in ./reenact $(for name; do command -v "$name"; done); do
     test "$program" = ./reenact || copy "$program" || true
 done
 cp -RP --parents /usr/lib/*/ld-linux* /usr/lib/*/gconv /usr/lib/locale /usr/lib/ssl /usr/lib/os-release "$root"
-cp -RP /etc work "$root" 2>/dev/null || true
+cp -RP --preserve=timestamps /etc work "$root" 2>/dev/null || true
 cp reenact root/reenact
 tar --create --directory=root . | docker import - "$name"
 "#;
