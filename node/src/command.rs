@@ -1,5 +1,6 @@
 //! The commands of `reenact-node`, and the options that all servers share.
 
+pub mod admin;
 pub mod client;
 pub mod pd;
 pub mod store;

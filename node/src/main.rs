@@ -13,7 +13,7 @@ use std::{io::IsTerminal, process::ExitCode};
 
 use clap::{Parser, Subcommand};
 
-use command::{client, pd, store, up};
+use command::{admin, client, pd, store, up};
 
 const VERSION: &str = if failpoints::PRESENT {
     concat!(env!("CARGO_PKG_VERSION"), "\npoints: present")
@@ -49,6 +49,8 @@ enum Command {
     Del(client::Del),
     /// Print the stores, regions and TiFlash tables of the cluster
     Status(client::Status),
+    /// Split, merge and move regions, remove stores, and recover from their loss
+    Admin(admin::Args),
 }
 
 fn main() -> ExitCode {
@@ -80,6 +82,7 @@ fn main() -> ExitCode {
             Command::Scan(args) => client::scan(args).await,
             Command::Del(args) => client::del(args).await,
             Command::Status(args) => client::status(args).await,
+            Command::Admin(args) => admin::run(args).await.map(|()| ExitCode::SUCCESS),
         }
     });
     // A blocked read of standard input must not delay the exit.

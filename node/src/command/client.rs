@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use bytes::Bytes;
 use node::{
     client::{Client, Options},
-    env::real,
+    env::{Env, real},
     wire::{
         kv::ReadBy,
         placement::{Located, Progress},
@@ -15,7 +15,7 @@ use node::{
 #[derive(clap::Args)]
 pub struct Cluster {
     /// The address of the placement driver
-    #[arg(long, default_value = "127.0.0.1:20160")]
+    #[arg(long, default_value = "127.0.0.1:20160", global = true)]
     pd: String,
 }
 
@@ -63,11 +63,14 @@ pub struct Status {
 }
 
 impl Cluster {
-    fn client(&self) -> anyhow::Result<Client> {
-        // A client has no files. It never writes to this directory.
-        let env = real::env(&std::env::temp_dir(), None)?;
-        Ok(Client::new(&env, &self.pd, Options::default()))
+    pub fn client(&self) -> anyhow::Result<Client> {
+        Ok(Client::new(&env()?, &self.pd, Options::default()))
     }
+}
+
+/// The environment of a client. It has no files, and never writes to its directory.
+pub fn env() -> anyhow::Result<Env> {
+    Ok(real::env(&std::env::temp_dir(), None)?)
 }
 
 pub async fn put(args: Put) -> anyhow::Result<ExitCode> {
