@@ -108,3 +108,26 @@ jobs:
           DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends "${packages[@]}"
           dockerd --host "$DOCKER_HOST" --storage-driver vfs --bridge none --iptables=false >/dev/null 2>&1 &
       - run: cargo test --profile sim -p installed --features systems --test hosts nightly
+
+  # The share of public bugs that the files of `init` find.
+  known-bugs:
+    runs-on: ubuntu-latest
+    timeout-minutes: 300
+    container:
+      image: rust:1-bookworm
+      options: --privileged
+    steps:
+      - uses: actions/checkout@v5
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+      - name: Install the packages of .ci/run
+        shell: bash
+        run: |
+          eval "$(sed --quiet '/^packages=(/,/)$/p' .ci/run)"
+          apt-get update
+          DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends "${packages[@]}"
+      - run: cargo build --profile sim --package reenact
+      - name: Search for each bug for ten minutes
+        shell: bash
+        run: ci/known-bugs.py --out /opt/known-bugs | tee -a "$GITHUB_STEP_SUMMARY"

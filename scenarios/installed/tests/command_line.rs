@@ -219,3 +219,27 @@ fn the_list_of_calls_says_how_far_each_is_supported() {
     let found = ["read", "futex", "mount", "ptrace"].map(support);
     assert_eq!(found, [Some("Supported"), Some("Partly"), Some("Refused"), Some("Missing")]);
 }
+
+#[test]
+fn init_writes_whole_systems_and_replaces_nothing() {
+    let list = Folder::new("").run("init", 0);
+    let names: Vec<&str> = list.lines().map_while(|line| line.split_whitespace().next()).collect();
+    assert!(names.contains(&"etcd") && names.contains(&"valkey-cluster"), "{list}");
+    for name in names {
+        let folder = Folder::new("");
+        assert_contains(&folder.run(&format!("init {name}"), 0), &["wrote"]);
+        assert_contains(&folder.run(&format!("init {name}"), 0), &["wrote"]);
+        assert_contains(&folder.run(&format!("list steps {name}.toml"), 0), &["power-loss"]);
+        let system = folder.read(&format!("{name}.toml"));
+        let words = system.lines().filter(|line| !line.starts_with('#')).flat_map(|line| line.split([' ', '"', '/']));
+        for script in words.filter(|word| word.ends_with(".py") || word.ends_with(".sh")) {
+            assert!(!folder.read(script).is_empty(), "{name}: {script}");
+        }
+        assert!(!name.starts_with("valkey") || !system.contains("redis"), "{system}");
+    }
+    let folder = Folder::new("");
+    folder.write("etcd.py", "mine");
+    assert_contains(&folder.run("init etcd", 2), &["etcd.py exists"]);
+    assert!(folder.read("etcd.py") == "mine" && !folder.0.path().join("etcd.toml").exists());
+    assert_contains(&folder.run("init etcetera", 2), &["etcd, "]);
+}

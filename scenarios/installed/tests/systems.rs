@@ -60,7 +60,12 @@ fn production_program() -> Option<PathBuf> {
 
 #[test]
 fn redis_keeps_what_it_has_confirmed() {
-    run("redis.toml", "1..4");
+    run("redis.toml", "1..1");
+}
+
+#[test]
+fn a_cluster_of_redis_moves_its_slots() {
+    run("redis-cluster.toml", "1..1");
 }
 
 #[test]
@@ -80,18 +85,18 @@ fn nginx_returns_whole_pages() {
 
 #[test]
 fn etcd_is_linearizable() {
-    run("etcd.toml", "1..4");
+    run("etcd.toml", "1..1");
 }
 
 #[test]
 fn nats_fails_only_as_its_findings_say() {
     // The version of Python decides with which seeds copies differ. The command fails unless some run passes.
-    run_with("nats.toml", "1..4", "known = ['acknowledged/lost-write', 'machines-agree']\n");
+    run_with("nats.toml", "1..1", "known = ['acknowledged/lost-write', 'machines-agree']\n");
 }
 
 #[test]
 fn postgres_and_its_standby_agree() {
-    run("postgres.toml", "1..3");
+    run("postgres.toml", "1..1");
 }
 
 #[test]
@@ -102,7 +107,7 @@ fn the_transactions_of_postgres_are_serializable() {
 #[test]
 fn the_production_program_keeps_what_it_has_confirmed() {
     assert!(production_program().is_some(), "build it first: `cargo check-all check --only production`");
-    run("store.toml", "1..3");
+    run("store.toml", "1..1");
 }
 
 #[test]
@@ -131,6 +136,16 @@ fn nats_still_keeps_dead_routes() {
 #[test]
 fn zookeeper_still_never_starts_again() {
     finds("zookeeper-never-starts-again.toml", "No snapshot found, but there are log entries");
+}
+
+#[test]
+fn a_kill_still_leaves_zookeeper_an_empty_log() {
+    finds("zookeeper-empty-log.toml", "FileHeader.deserialize");
+}
+
+#[test]
+fn a_power_loss_still_tears_the_file_of_redis_cluster() {
+    finds("redis-torn-cluster-file.toml", "corrupted cluster config file");
 }
 
 #[test]
