@@ -62,7 +62,7 @@ use std::{
 };
 
 use harness::{
-    Outcome, Plan, RunOptions,
+    Outcome, Plan, RunOptions, System as _,
     isolated::{Answer, Request},
     plan::{Knobs, Nanos, Step, When},
     run::{Ended, Failure},
@@ -216,6 +216,7 @@ fn look(plan: &Plan<Installed>) -> Survey {
     let plan = &shortened(plan);
     let Ok(mut world) = World::new(plan, &RunOptions::default()) else { return Survey::default() };
     world.surveyor = Some(<_>::default());
+    world.cluster.limits.deadline = Instant::now().checked_add(Installed::RUN_TIMEOUT);
     // The runs of the plans report what went wrong.
     let _ = world.work_once().and_then(|()| world.pause(Nanos::secs(1)));
     world.surveyor.take().unwrap_or_default().into()

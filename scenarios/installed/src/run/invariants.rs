@@ -109,6 +109,9 @@ impl World<'_> {
             match last.clone().unwrap_or_else(|last| last) {
                 Err((node, why)) if is_first => return self.never_holds(invariant, node, &format!("fails: {why}")),
                 Err((node, why)) => return self.objects(invariant, node, &why),
+                Ok(round) if round.is_empty() && !is_first => {
+                    self.gaps.push(format!("the invariant `{}`: none of its machines is a member", invariant.name));
+                }
                 Ok(round) if is_first && last.is_err() => {
                     let values: Vec<String> = round.iter().map(|(_, _, value)| format!("`{}`", shown(value))).collect();
                     return self.never_holds(invariant, round[0].0, &format!("differs: {}", values.join(", ")));

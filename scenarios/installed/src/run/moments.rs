@@ -85,6 +85,12 @@ impl World<'_> {
         }
     }
 
+    /// Whether the run is a survey, and has used up its calls. A program in a loop must not hold up all plans.
+    pub fn is_survey_over(&mut self) -> bool {
+        const CALLS_MAX: u64 = 5_000_000;
+        self.surveyor.is_some() && self.stamp().step > CALLS_MAX
+    }
+
     /// Notes a line of a log, if the run is a survey.
     pub fn survey_line(&mut self, line: &str) {
         self.survey("log", "line", || line_pattern(line));

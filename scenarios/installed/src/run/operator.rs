@@ -3,7 +3,7 @@
 //! A command runs once, and faults may interrupt it. The operator repeats it only after the data has been judged, so
 //! that the repair hides nothing. A procedure runs alone, and to its end.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 
 use harness::{Seed, event::Text};
 use machine::{Program, cluster::ProgramId};
@@ -32,8 +32,8 @@ pub struct Operator {
     /// Whether a procedure runs.
     pub is_busy: bool,
     running: Vec<Running>,
-    /// The tables whose command has failed the last time, each with its machine.
-    failed: BTreeMap<usize, usize>,
+    /// The tables and machines for which the last command has failed.
+    failed: BTreeSet<(usize, usize)>,
     /// The number of commands so far.
     commands: u64,
 }
@@ -89,7 +89,7 @@ impl World<'_> {
                 let until_ns = self.after(admin.timeout);
                 match self.start_command(command, node)? {
                     Ok(program) => self.operator.running.push(Running { program, admin: number, node, until_ns }),
-                    Err(_) => drop(self.operator.failed.insert(number, node)),
+                    Err(_) => drop(self.operator.failed.insert((number, node))),
                 }
                 Ok(())
             }
@@ -116,12 +116,12 @@ impl World<'_> {
             let name = Text::from(&self.settings.operator.admins[running.admin].name[..]);
             match reply {
                 Ok(_) => {
-                    self.operator.failed.remove(&running.admin);
+                    self.operator.failed.remove(&(running.admin, running.node));
                     self.fact(running.node, Fact::AdminEnded { name });
                 }
                 Err(why) => {
                     self.log(Some(running.node), || format!("<`{name}` fails> {why}"));
-                    self.operator.failed.insert(running.admin, running.node);
+                    self.operator.failed.insert((running.admin, running.node));
                 }
             }
         }

@@ -294,7 +294,7 @@ impl<'a> World<'a> {
     pub fn go_on(&mut self, until_ns: u64, is_done: &dyn Fn(&Self) -> bool) -> Result<(), Stop> {
         loop {
             self.do_due()?;
-            if self.recorder.has_violation() {
+            if self.recorder.has_violation() || self.is_survey_over() {
                 return Err(Stop::Violated);
             }
             if self.cluster.now_ns() >= until_ns || is_done(self) {

@@ -69,6 +69,7 @@ impl Surveys {
         let calm = CALM.min(Nanos(system.limits.time.0 / 3));
         let at = |halves: u64, action| Step { when: When::At(Nanos(calm.0 / 2 * halves)), action };
         plan.knobs.set(knobs::SETTLED, true);
+        plan.knobs.set(knobs::TIME, Nanos(3 * calm.0));
         if let Some(admin) = admin {
             plan.steps = vec![at(2, Action::Admin { name: settings.operator.admins[admin].name.clone(), node: None })];
             plan.knobs.set(knobs::TIME, Nanos(calm.0 + AFTERMATH.0));
@@ -78,7 +79,6 @@ impl Surveys {
             let (long, short) = (Nanos(calm.0 * 3 / 4), Nanos::millis(100));
             plan.steps =
                 vec![at(2, Action::Kill { node: first, down: long }), at(5, Action::Kill { node: last, down: short })];
-            plan.knobs.set(knobs::TIME, Nanos(3 * calm.0));
         }
         plan
     }
