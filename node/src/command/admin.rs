@@ -87,7 +87,8 @@ pub async fn run(args: Args) -> anyhow::Result<()> {
 async fn id(client: &Client, name: &str) -> anyhow::Result<StoreId> {
     let has_host = |address: &str| address.rsplit_once(':').is_some_and(|(host, _)| host == name);
     let stores = client.pd().all_stores().await?;
-    let found = stores.iter().rfind(|store| store.id.to_string() == name || store.address == name || has_host(&store.address));
+    let found =
+        stores.iter().rfind(|store| store.id.to_string() == name || store.address == name || has_host(&store.address));
     found.map(|store| store.id).with_context(|| format!("the cluster has no store `{name}`; `status` lists its stores"))
 }
 
