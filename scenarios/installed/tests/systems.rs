@@ -85,7 +85,8 @@ fn nginx_returns_whole_pages() {
 
 #[test]
 fn etcd_is_linearizable() {
-    run("etcd.toml", "1..1");
+    // Debian's release has two bugs that the workloads can meet; see the head of the file.
+    run_with("etcd.toml", "1..1", "[run]\nknown = ['log/goes-back', 'lease/ends-early']\n");
 }
 
 #[test]
