@@ -12,8 +12,11 @@ use node::{
 
 use super::client::{Cluster, env};
 
-/// The pause between two questions about a recovery.
+/// The pause between two questions about a recovery or a transfer.
 const PAUSE: Duration = Duration::from_millis(200);
+
+/// How often a transfer is requested.
+const TRANSFER_ATTEMPTS: u32 = 25;
 
 #[derive(clap::Args)]
 pub struct Args {
@@ -96,13 +99,26 @@ async fn transfer(client: &Client, store: StoreId, key: Option<String>) -> anyho
     let is_single = key.is_some();
     let mut next = Some(key.map(Bytes::from).unwrap_or_default());
     while let Some(key) = next {
-        let located = client.pd().region(key.clone()).await?;
-        if located.leader.is_none_or(|leader| leader.store != store) {
-            client.transfer_to_store(&key, store).await?;
-        }
-        next = Some(located.region.end).filter(|end| !end.is_empty() && !is_single);
+        next = Some(lead(client, store, key).await?.end).filter(|end| !end.is_empty() && !is_single);
     }
     Ok(())
+}
+
+/// Returns when the store leads the region of a key. A leader accepts a transfer at once, and may then give it up.
+async fn lead(client: &Client, store: StoreId, key: Bytes) -> anyhow::Result<Region> {
+    let env = env()?;
+    for attempt in 0..TRANSFER_ATTEMPTS {
+        let located = client.pd().region(key.clone()).await?;
+        if located.leader.is_some_and(|leader| leader.store == store) {
+            return Ok(located.region);
+        }
+        // The store may lead already, before the placement driver knows it.
+        if let (Err(error), 0) = (client.transfer_to_store(&key, store).await, attempt) {
+            return Err(error.into());
+        }
+        env.sleep(PAUSE).await;
+    }
+    bail!("store {store} has not become the leader; it may be down, or lag behind")
 }
 
 async fn recover(client: &Client, names: &[String], limit: Duration) -> anyhow::Result<()> {
