@@ -236,7 +236,8 @@ fn read_move(spot: &Spot<'_, '_>, names: &[String], earlier: &[Admin]) -> Result
     fields.required::<String>("do", Some(r#"{ do = "run", command = "sh repair.sh" }"#))?;
     let kind = fields.spot("do").expect("it was just read").word("step of a procedure", &keys::of("do"))?;
     fields.inside = format!("a `{kind}` step");
-    let (own, action): (&[&str], fn(&Fields<'_, '_>, &[Admin]) -> Result<Do, PlanError>) = match kind {
+    type Read = fn(&Fields<'_, '_>, &[Admin]) -> Result<Do, PlanError>;
+    let (own, action): (&[&str], Read) = match kind {
         "run" => (&["node", "command", "local"], |fields, _| command(fields).map(Do::Run)),
         "check" => (&["node", "command", "local"], |fields, _| command(fields).map(Do::Check)),
         "stop" => (&["node"], |_, _| Ok(Do::Stop)),
