@@ -24,9 +24,8 @@ pub fn push_as_is(task: &mut Task, kind: Kind, words: [u64; 3], parts: &[&[u8]])
     }
 }
 
-/// The same as [`push`] for bytes of the program.
+/// The same as [`push_as_is`] for bytes of the program. A call with many entries looks for changes through memory once.
 pub fn push_from(task: &mut Task, kind: Kind, words: [u64; 3], parts: &[Bytes]) -> Result<()> {
-    maps::record_changes(task);
     let before = task.kernel.recorded;
     let mut payload = reserve(task, kind, words, parts.iter().map(|part| part.length).sum());
     let copy = |part: &Bytes| part.at.read(payload.split_off_mut(..part.length).expect("it is reserved"));

@@ -71,7 +71,7 @@ impl World<'_> {
         let is_damaged = self.servers.get(host).is_some_and(|server| server.is_damaged);
         let alarm = self.system.alarms.iter().find_map(|alarm| Some((alarm, find(alarm, line)?)));
         let Some((alarm, at)) = alarm.filter(|_| !is_damaged) else {
-            self.fact(host, Fact::Log { line: Text::from(last_words::shown(line)) });
+            self.fact_at(host, at_ns, Fact::Log { line: Text::from(last_words::shown(line)) });
             return Ok(());
         };
         let near = &line[line.floor_char_boundary(at.saturating_sub(BEFORE_ALARM))..];

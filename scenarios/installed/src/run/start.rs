@@ -22,6 +22,9 @@ const AGAIN: Nanos = Nanos::millis(250);
 /// The time that the question itself may take.
 const ANSWER_MAX: Nanos = Nanos::secs(10);
 
+/// The longest wait for further ports after `setup` of the client has failed.
+const MORE_PORTS_MAX: Nanos = Nanos::secs(20);
+
 /// A program without a port is ready when it has run for so long.
 const QUIET_START: Nanos = Nanos::secs(1);
 
@@ -64,7 +67,11 @@ impl World<'_> {
         }
         let Some(setup) = &self.system.client.setup else { return Ok(()) };
         let program = of_client(self.plan, &self.settings, setup, 0);
-        match self.ask(self.servers.len(), &program, SETUP_MAX)? {
+        let mut reply = self.ask(self.servers.len(), &program, SETUP_MAX)?;
+        while reply.is_err() && self.wait_for_more_ports()? {
+            reply = self.ask(self.servers.len(), &program, SETUP_MAX)?;
+        }
+        match reply {
             Ok(_) => Ok(()),
             Err(why) => {
                 let is_unsure =
@@ -78,6 +85,29 @@ impl World<'_> {
                 Self::fail("client-setup", format!("`setup` of the client fails: {why}{}", hint.unwrap_or_default()))
             }
         }
+    }
+
+    /// Waits a while for programs without `ready` to open further ports. Returns whether one has: it was not ready
+    /// before, as RabbitMQ, which listens for its peers long before it does for clients.
+    fn wait_for_more_ports(&mut self) -> Result<bool, Stop> {
+        let until_ns = self.after(self.system.limits.recovery.min(MORE_PORTS_MAX));
+        let mut has_more = false;
+        while self.cluster.now_ns() < until_ns {
+            self.pause(QUIET_START)?;
+            let before = self.servers.iter().map(|server| server.ports.len()).sum::<usize>();
+            for node in (0..self.servers.len()).filter(|node| self.system.nodes[*node].ready.is_none()) {
+                let listens = self.cluster.listens(node as HostId);
+                if listens.len() > self.servers[node].ports.len() {
+                    self.servers[node].ports = listens;
+                }
+            }
+            match self.servers.iter().map(|server| server.ports.len()).sum::<usize>() > before {
+                true => has_more = true,
+                false if has_more => break,
+                false => {}
+            }
+        }
+        Ok(has_more)
     }
 
     /// Machines must see the folders of the releases. Otherwise, they would run the programs of other folders.

@@ -116,6 +116,8 @@ pub struct World<'a> {
     seen: Arc<Seen>,
     agenda: BTreeMap<(u64, u64), Task>,
     noted: u64,
+    /// The time of the fact that is being recorded, if it is not the present.
+    written_ns: Option<u64>,
     /// The number of messages that reports know.
     messages: u64,
 }
@@ -160,6 +162,7 @@ impl<'a> World<'a> {
             seen,
             agenda: BTreeMap::new(),
             noted: 0,
+            written_ns: None,
             messages: 0,
         })
     }
@@ -205,8 +208,15 @@ impl<'a> World<'a> {
         State { plan: self.plan.to_string(), disks, used: crate::used::names(self.cluster.used_files()) }
     }
 
+    /// Records a line of a log with the time at which its program wrote it.
+    pub fn fact_at(&mut self, node: usize, at_ns: u64, fact: Fact) {
+        self.written_ns = Some(at_ns);
+        self.fact(node, fact);
+        self.written_ns = None;
+    }
+
     pub fn stamp(&mut self) -> Stamp {
-        Stamp { step: self.cluster.trace().0.count, time_ns: self.cluster.now_ns() }
+        Stamp { step: self.cluster.trace().0.count, time_ns: self.written_ns.unwrap_or(self.cluster.now_ns()) }
     }
 
     /// The time after a while.
@@ -277,7 +287,7 @@ impl<'a> World<'a> {
     /// Writes a line of a machine or of the plan to standard error, if the command asks for a log.
     pub fn log(&mut self, host: Option<usize>, text: impl FnOnce() -> String) {
         if self.options.log.is_some() {
-            let seconds = self.cluster.now_ns().saturating_sub(self.began_ns) as f64 / 1e9;
+            let seconds = self.stamp().time_ns.saturating_sub(self.began_ns) as f64 / 1e9;
             let time = if self.phase < Phase::Work { "set-up".to_owned() } else { format!("{seconds:.6}") };
             let name = host.map_or("plan".to_owned(), |host| self.name(host));
             let text: String = text().chars().filter(|c| !c.is_control()).collect();

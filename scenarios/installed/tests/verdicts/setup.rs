@@ -168,3 +168,21 @@ fn a_run_ends_at_its_limits_and_names_the_machine() {
     let text = one_line(&text);
     assert!(status == 3 && text.contains("of simulated time have passed") && text.contains("`cat` on `hog`"), "{text}");
 }
+
+#[test]
+fn the_setup_of_the_client_runs_again_if_a_program_opens_its_port_late() {
+    let client = format!("[client]\nsetup = './keeper get db a'\n{WRITE}\n{READ}\n[run]\ntime = '1s'\n");
+    for (delay, status, text) in [(3, 0, "pass"), (99, 3, "`setup` of the client fails")] {
+        let server = format!("[node.db]\ncommand = 'sleep {delay}; /here/keeper serve log'\n");
+        Folder::new("").expect(&(server + &client), CLOCK, status, text);
+    }
+}
+
+#[test]
+fn a_line_of_a_log_has_the_time_of_its_write() {
+    let folder = Folder::new("");
+    folder.write_plan("[node.db]\ncommand = 'while sleep 0.3; do echo tick; done'\n[run]\ntime = '3s'\n", "");
+    let (_, text) = folder.run(&["replay", "plan.toml", "--log", "info"]);
+    let times: Vec<f64> = text.lines().filter_map(|line| line.strip_suffix(" db: tick")?.trim().parse().ok()).collect();
+    assert!(times.len() >= 9 && times.windows(2).all(|pair| (0.29..0.31).contains(&(pair[1] - pair[0]))), "{text}");
+}

@@ -2,7 +2,7 @@
 
 use core::ops::Range;
 
-use super::{net, reads, unix};
+use super::{maps, net, reads, unix};
 use crate::{kernel::record::Kind, prelude::*};
 
 pub fn write(task: &mut Task, fd: Fd, bytes: Bytes) -> Result {
@@ -33,6 +33,7 @@ fn write_at(task: &mut Task, fd: Fd, buffers: Buffers, offset: Option<usize>, fl
     let stat = real::fstat(fd)?;
     for (inode, kind) in [(task.kernel.settings.notes, Kind::Note), (task.kernel.settings.output, Kind::Output)] {
         if record::is_special(task, &stat, inode) {
+            maps::record_changes(task);
             buffers.parts().try_for_each(|part| record::push_from(task, kind, [fd.0 as u64, 0, 0], &[part]))?;
             return Ok(buffers.length());
         }
@@ -69,6 +70,7 @@ fn write_at(task: &mut Task, fd: Fd, buffers: Buffers, offset: Option<usize>, fl
 
 /// Writes down a write. The real kernel writes page after page, and a power loss can come between two of them.
 fn record_pages(task: &mut Task, inode: u64, range: Range<usize>, is_durable: bool, buffers: Buffers) -> Result<()> {
+    maps::record_changes(task);
     // The parts of the next entry lie between `begin` and `at`.
     let (mut parts, mut used, mut begin, mut at) = ([Bytes::ZERO; 64], 0, range.start, range.start);
     for part in buffers.parts() {
