@@ -69,6 +69,8 @@ pub struct Local {
     pub actions: [Sigaction; _NSIG as usize + 1],
     /// For each descriptor: zero if unknown, one if it has no socket with an address, or its slot and two.
     pub sockets: [u16; DESCRIPTORS],
+    /// The lower half of the inode of each such socket.
+    pub inodes: [u32; DESCRIPTORS],
     /// For each descriptor: zero, or its timer and one.
     pub timers: [u16; DESCRIPTORS],
     /// Whether the process has ever had a descriptor with a timer.
@@ -200,6 +202,7 @@ static LOCAL: Guarded = Guarded(UnsafeCell::new(Local {
     owner: 0,
     actions: Plain::ZERO,
     sockets: Plain::ZERO,
+    inodes: Plain::ZERO,
     timers: Plain::ZERO,
     has_timers: false,
     mappings: Mappings::NONE,

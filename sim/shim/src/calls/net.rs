@@ -98,11 +98,17 @@ pub fn find(task: &mut Task, fd: Fd) -> Option<Inet> {
         return None;
     }
     if let Some(known @ 1..) = known(task, fd).copied() {
-        return known.checked_sub(2).map(|slot| Inet { fd, slot: slot.into() });
+        // The harness frees the slot of a connection that has ended in both directions, although a program may still
+        // have its descriptor. Another socket may have the slot by now.
+        let is_same = |slot: &u16| task.net.sockets[usize::from(*slot)].inode as u32 == task.local.inodes[fd.index()];
+        return known.checked_sub(2).filter(is_same).map(|slot| Inet { fd, slot: slot.into() });
     }
     let stat = real::fstat(fd).ok()?;
     let slot = if stat.is(S_IFSOCK) { task.net.find(stat.st_ino) } else { None };
-    known(task, fd).into_iter().for_each(|known| *known = slot.map_or(1, |slot| slot as u16 + 2));
+    if let Some(known) = known(task, fd) {
+        *known = slot.map_or(1, |slot| slot as u16 + 2);
+        task.local.inodes[fd.index()] = stat.st_ino as u32;
+    }
     slot.map(|slot| Inet { fd, slot })
 }
 

@@ -3,7 +3,7 @@
 use std::{
     fs,
     io::{self, Read as _, Write as _},
-    net::{Ipv4Addr, TcpListener, TcpStream, UdpSocket},
+    net::{Ipv4Addr, Shutdown, TcpListener, TcpStream, UdpSocket},
     os::fd::OwnedFd,
     process::Command,
     time::Duration,
@@ -28,6 +28,17 @@ pub fn ends() -> io::Result<()> {
     child.wait()?;
     client.set_read_timeout(Some(Duration::from_secs(30)))?;
     show("after the peer was killed", client.read(&mut [0]));
+    // A descriptor whose connection has ended must not reach newer sockets.
+    client.shutdown(Shutdown::Both)?;
+    std::thread::sleep(Duration::from_millis(20));
+    let listeners = [(); 4].map(|()| TcpListener::bind(ANY_PORT));
+    let _ = client.shutdown(Shutdown::Both);
+    for listener in listeners {
+        show(
+            "it still listens",
+            TcpStream::connect(listener.as_ref().map_err(io::Error::kind)?.local_addr()?).map(drop),
+        );
+    }
     Ok(())
 }
 

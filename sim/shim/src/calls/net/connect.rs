@@ -87,6 +87,7 @@ fn renew(task: &mut Task, socket: Inet) -> Result<()> {
     let _ = sys!(__NR_dup3, new, socket.fd, closes);
     real::close(new);
     task.net.set_inode(socket.slot, real::fstat(socket.fd)?.st_ino);
+    forget(task, socket.fd);
     socket.note(task, Kind::Made, 0);
     Ok(())
 }
