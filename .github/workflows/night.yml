@@ -131,3 +131,24 @@ jobs:
       - name: Search for each bug for ten minutes
         shell: bash
         run: ci/known-bugs.py --out /opt/known-bugs | tee -a "$GITHUB_STEP_SUMMARY"
+
+  # MongoDB, Galera and Patroni must run, and their runs must repeat.
+  large-systems:
+    runs-on: ubuntu-latest
+    timeout-minutes: 180
+    container:
+      image: rust:1-bookworm
+      options: --privileged
+    steps:
+      - uses: actions/checkout@v5
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+      - name: Install the systems
+        run: |
+          apt-get update
+          DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends curl iproute2 \
+            mariadb-server galera-4 rsync python3-pymysql patroni postgresql etcd-server python3-etcd python3-psycopg2
+          micromamba create --yes --prefix /opt/mongodb --channel conda-forge mongodb=8 pymongo
+      - run: cargo build --profile sim -p installed --features systems --bins
+      - run: ci/large-systems target/sim/installed /opt/mongodb/bin
