@@ -11,7 +11,7 @@ const STUCK: Duration = Duration::from_secs(10);
 /// A thread that gets no processor time at all for so long waits in a real call, which would never end.
 const BLOCKED: Duration = Duration::from_secs(60);
 
-/// What the harness does about a thread.
+/// The next action of the harness for a thread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     Wait,

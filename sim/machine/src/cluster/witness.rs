@@ -1,4 +1,4 @@
-//! What explains a difference between two runs: the transcript of all calls, and the files that programs have used.
+//! The transcript of all calls, and the files that programs have used. Both explain a difference between two runs.
 
 use std::{
     ffi::OsStr,
