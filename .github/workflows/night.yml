@@ -152,3 +152,11 @@ jobs:
           micromamba create --yes --prefix /opt/mongodb --channel conda-forge mongodb=8 pymongo
       - run: cargo build --profile sim -p installed --features systems --bins
       - run: ci/large-systems target/sim/installed /opt/mongodb/bin
+
+  compose:
+    runs-on: ubuntu-latest
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v5
+      - name: Compare compose files with Compose
+        run: cargo test --profile sim -p compose --test oracle

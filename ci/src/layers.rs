@@ -46,7 +46,7 @@ pub const CRATES: [Crate; 24] = [
     Crate {
         folder: "scenarios/installed",
         name: "installed",
-        may_use: &["failpoints", "harness", "histories", "machine"],
+        may_use: &["compose", "failpoints", "harness", "histories", "images", "machine"],
         never: STORE,
     },
     Crate { folder: "scenarios/installed/compose", name: "compose", may_use: &[], never: NO_HARNESS },

@@ -109,6 +109,9 @@ pub fn run(plan: &Plan<Installed>, purpose: Purpose) -> Result<Measured, String>
 fn real(plan: &Plan<Installed>) -> Result<f64, String> {
     let say = |error: MachineError| error.to_string();
     let (system, settings) = (&plan.setup, plan.setup.settings());
+    if !crate::containers::names(&settings).is_empty() {
+        return Err("images run only on simulated machines; name a system file of installed programs".to_owned());
+    }
     let kernel = RealKernel::new(&system.endpoints(), &system.here()).map_err(say)?;
     let mut servers = Vec::new();
     for (number, node) in system.nodes.iter().enumerate() {

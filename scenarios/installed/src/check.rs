@@ -74,6 +74,9 @@ pub const ALL: &[CheckSpec<Installed>] = &[
     spec(PROCEDURES_END, Class::Liveness, "once all faults have ended, each admin command soon succeeds", || {
         Box::new(reports::Reports::PROCEDURES)
     }),
+    spec("assertions", Class::Safety, "the assertions inside of programs hold, and test commands succeed", || {
+        Box::new(reports::Reports::ASSERTIONS)
+    }),
 ];
 
 /// The things that the checkers judge, in the order of [`ALL`].
@@ -94,6 +97,7 @@ pub const JUDGES: [&str; ALL.len()] = [
     "verdict",
     "answer",
     "procedure",
+    "assertion",
 ];
 
 const fn spec(

@@ -1,6 +1,7 @@
 //! The system file: machines with their programs, the client, and the limits of a run.
 
 pub(crate) mod choices;
+pub(crate) mod container;
 mod keys;
 pub(crate) mod operator;
 pub(crate) mod paths;
@@ -153,7 +154,7 @@ impl Description {
     }
 
     fn read_tables(text: &str, folder: &str, file: &Fields<'_, '_>) -> Result<(Self, Settings), PlanError> {
-        file.only(&["node", "client", "workload", "run", "choices", "role", "admin", "invariant", "path"])?;
+        file.only(&["node", "images", "client", "workload", "run", "choices", "role", "admin", "invariant", "path"])?;
         let example = Some("[node.server]");
         let missing = || file.error(Problem::Missing { what: file.inside.clone(), key: "node", example });
         let table = file.spot("node").ok_or_else(missing)?;
@@ -187,6 +188,17 @@ impl Description {
         }
         for node in nodes.iter_mut().filter(|_| settings.paths.upgrade.is_some()) {
             node.upgrade.get_or_insert_with(|| node.command.clone());
+        }
+        let is_taken = |name: &str| {
+            client.count > 0
+                && name.starts_with("client")
+                && name[6..].trim_start_matches('-').chars().all(char::is_numeric)
+        };
+        if let Some((_, spot)) = table.fields("the table of nodes")?.spots().find(|(_, spot)| is_taken(spot.key)) {
+            return Err(spot.wrong_value("a machine of the client has this name; choose another one"));
+        }
+        if settings.members().all(|node| settings.nodes[node].is_kept_up) {
+            return Err(table.wrong_value("all machines have `keep-up`, so faults have no target"));
         }
         if nodes.len() as u64 + client.count > MACHINES_MAX {
             let why =
@@ -233,7 +245,10 @@ impl Description {
 fn read_node(spot: &Spot<'_, '_>, fields: &Fields<'_, '_>) -> Result<Vec<Node>, PlanError> {
     let name = spot.key;
     let is_plain = |c: char| c.is_ascii_alphanumeric() || c == '-';
-    if name.is_empty() || !name.chars().all(is_plain) || name == "localhost" || name.starts_with("client") {
+    let is_of_compose = fields.spot("image").is_some() && container::is_name(name);
+    if name == "localhost"
+        || !is_of_compose && (name.is_empty() || !name.chars().all(is_plain) || name.starts_with("client"))
+    {
         let why = "a machine's name has letters, digits and `-`, and does not begin with `client`";
         return Err(spot.wrong_value(why));
     }
@@ -247,10 +262,11 @@ fn read_node(spot: &Spot<'_, '_>, fields: &Fields<'_, '_>) -> Result<Vec<Node>, 
     let count = count(fields)?;
     let node = Node {
         name: name.to_owned(),
-        command: fields.required("command", Some("command = \"redis-server --port 6379\""))?,
-        upgrade: fields.optional("upgrade")?,
+        command: container::command(fields, "command")?
+            .map_or_else(|| fields.required("command", Some("command = \"redis-server --port 6379\"")), Ok)?,
+        upgrade: container::command(fields, "upgrade")?,
         setup: fields.optional("setup")?,
-        ready: fields.optional("ready")?,
+        ready: container::command(fields, "ready")?,
         files,
     };
     Ok(match count {

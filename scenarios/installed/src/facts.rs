@@ -58,6 +58,14 @@ harness::facts! {
     Answered "answered" { name: Text, value: Text } { machine: String, holds: Vec<Property>, asked_ns: u64, is_at_rest: bool }
     /// The command of an invariant objects.
     Objected "objected" { name: Text, why: Text } { site: String }
+    /// An assertion inside of a program has held, or a command of a test template has succeeded.
+    AssertionHeld "assertion-held" { message: Text, kind: Text } {}
+    /// Such an assertion is false, or such a command has failed.
+    AssertionFailed "assertion-failed" { message: Text, kind: Text, place: Text, details: Text } {}
+    /// A program has sent an event through an SDK of Antithesis.
+    Event "event" { name: Text, details: Text } {}
+    /// A command of a test template begins.
+    CommandBegan "command-began" { name: Text } {}
     /// A file of a machine was damaged.
     Damaged "damaged" { path: Text, offset: Number } {}
     /// A machine is no part of the system any longer.

@@ -13,6 +13,7 @@
 //! | module | contents |
 //! |---|---|
 //! | [`description`] | the system file |
+//! | `containers` | machines with an image, and compose files |
 //! | `files` | the files of the user that programs see |
 //! | `steps` | the steps of plans |
 //! | `knobs` | the settings of plans |
@@ -40,6 +41,7 @@ mod bench;
 mod check;
 mod cli;
 mod client;
+mod containers;
 pub mod description;
 mod doctor;
 mod explain;

@@ -75,6 +75,10 @@ impl Args {
             let names: Vec<&str> = nodes.iter().map(|node| &node.name[..]).collect();
             return Err(refused(format!("there is no machine `{name}`; there are: {}", names.join(", "))));
         };
+        if !self.only_files && plan.setup.settings().nodes[node].login.container.is_some() {
+            let remedy = "add --only-files, and give the folders of its data to a container";
+            return Err(refused(format!("`{name}` has an image, which only Docker starts for real; {remedy}")));
+        }
         if let Some(refusal) = (!self.only_files).then(machine::needs::refusal).flatten() {
             return Err(Refused(format!("{refusal}; --only-files needs nothing of that")));
         }

@@ -7,6 +7,9 @@
 //! | `programs` | passes the output and the ends of programs to their owners |
 //! | `servers` | the programs of the system: their starts, and every way in which they end |
 //! | `logs` | output and log files, with their alarms and their limit |
+//! | `containers` | the machines that have an image, and the order of the first starts |
+//! | `assertions` | the messages that programs send through the SDKs of Antithesis |
+//! | `templates` | the commands of test templates |
 //! | `clients` | the programs of clients, and their orders |
 //! | `workload` | draws the operations |
 //! | `operations` | the lines that clients print |
@@ -27,8 +30,10 @@
 //! | `costs` | counts the messages, the disk calls and the system calls |
 //! | `halted` | names the processes of a run that a debugger can look at |
 
+mod assertions;
 mod clients;
 pub mod commands;
+mod containers;
 mod contents;
 mod costs;
 mod damage;
@@ -47,6 +52,7 @@ mod recovery;
 mod servers;
 mod start;
 mod targets;
+mod templates;
 mod trial;
 mod workers;
 mod workload;
@@ -126,6 +132,9 @@ impl From<MachineError> for Stop {
 
 /// Runs a plan in an isolated process.
 pub fn outside(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Duration>) -> Outcome {
+    if let Err(problem) = crate::containers::fetch(&plan.setup) {
+        return Outcome::harness("images", problem);
+    }
     if let Some(stop_at_ns) = options.stop_at_ns {
         std::thread::spawn(move || halted::name_processes(Nanos(stop_at_ns)));
     }
@@ -197,7 +206,7 @@ fn run(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Duration>) ->
     };
     let (steps, trace_hash, simulated_ns) = world.finish();
     let mut recorded = world.recorder.recorded();
-    recorded.coverage.points_reached.extend(world.counts());
+    recorded.coverage.points_reached.extend(world.counts().into_iter().chain(world.assertions.marks()));
     world.cluster.end_transcript().map_err(|error| unwritten(&error))?;
     let ended = Ended { steps, trace_hash, simulated_ns, failure };
     let mut answer = Answer::new(plan, ended, recorded, String::new(), || world.state());
@@ -232,6 +241,7 @@ impl World<'_> {
     /// The run up to the end of its faults and its procedures.
     fn work_once(&mut self) -> Result<(), Stop> {
         self.start_all()?;
+        self.begin_template()?;
         self.try_clients()?;
         self.try_workload()?;
         self.try_roles()?;

@@ -33,6 +33,7 @@ pub fn lines(system: &Description, coverage: &Coverage) -> Vec<String> {
         let judged = count(&format!("{JUDGED}{}", spec.name));
         lines.extend((judged > 0).then(|| format!("`{}` judged {}", spec.name, counted(judged, thing))));
     }
+    lines.extend(harness::properties::lines(&coverage.points_reached));
     lines.extend(coverage.points_reached.keys().filter(|mark| mark.starts_with(NOT_JUDGED)).cloned());
     if let Some(kills) = coverage.facts.get("not-stopped") {
         lines.push(format!("{} ended with a kill, because a process ignored SIGTERM", counted(*kills, "stop")));

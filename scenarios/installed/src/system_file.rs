@@ -9,7 +9,11 @@ use std::{
 
 use harness::{System as _, cli::called::word, plan::is_plan};
 
-use crate::{description::Description, system::Installed};
+use crate::{
+    containers::{self, translate},
+    description::Description,
+    system::Installed,
+};
 
 /// The longest system file, in bytes. Each plan contains it.
 const BYTES_MAX: u64 = 1 << 20;
@@ -17,7 +21,9 @@ const BYTES_MAX: u64 = 1 << 20;
 /// Whether an argument stands for a system file, and not for a scenario or a program. The file need not exist.
 pub fn is_named(name: &Path) -> bool {
     let is_toml = name.extension().is_some_and(|ending| ending.eq_ignore_ascii_case("toml"));
-    is_toml || fs::metadata(name).is_ok_and(|file| !file.is_file() || file.permissions().mode() & 0o111 == 0)
+    is_toml
+        || translate::is_named(name)
+        || fs::metadata(name).is_ok_and(|file| !file.is_file() || file.permissions().mode() & 0o111 == 0)
 }
 
 /// Reads a system file.
@@ -47,7 +53,16 @@ pub fn read(path: &Path) -> Result<Description, String> {
         let replay = format!("{} replay {}", Installed::command(), word(path));
         return Err(format!("{name} is a plan; name the system file that it was made from, or run `{replay}`"));
     }
-    Description::parse(&text, &folder_of(path).to_string_lossy()).map_err(|error| error.render(&name, &text))
+    let folder = folder_of(path);
+    let plain = || Description::parse(&text, &folder.to_string_lossy()).map_err(|error| error.render(&name, &text));
+    containers::pinned(match translate::is_named(path) {
+        // Compose reads the files beside a link, not those beside its target.
+        true => translate::of_compose_file(
+            path,
+            path.parent().filter(|own| *own != Path::new("")).unwrap_or(Path::new(".")),
+        )?,
+        false => translate::of_system_file(path, &text, &folder).unwrap_or_else(plain)?,
+    })
 }
 
 /// The folder with the scripts of a system file. For a link, it is that of the target. It stays relative if it can,

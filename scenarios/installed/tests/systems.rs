@@ -18,6 +18,9 @@ fn run_with(file: &str, seeds: &str, more: &str) {
     let systems = Path::new(env!("CARGO_MANIFEST_DIR")).join("systems");
     for entry in fs::read_dir(systems).expect("the crate has system files") {
         let path = entry.expect("the folder can be read").path();
+        if path.is_dir() {
+            continue;
+        }
         fs::copy(&path, folder.path().join(path.file_name().expect("a file has a name")))
             .expect("the folder is writable");
     }

@@ -18,6 +18,7 @@
 //! | [`check`] | the checker framework |
 //! | [`recorder`] | passes each event of a run to checkers, triggers and waiting steps |
 //! | [`trigger`] | counts the events that a run must reach to prove anything |
+//! | [`properties`] | the assertions of programs, and their results over many runs |
 //! | [`report`] | the page that explains a run |
 //! | [`run`] | options and outcome of a run |
 //! | [`verdict`] | classes and fingerprints of outcomes |
@@ -45,6 +46,7 @@ pub mod generate;
 pub mod isolated;
 pub mod losses;
 pub mod plan;
+pub mod properties;
 pub mod recorder;
 pub mod registry;
 pub mod renamed;

@@ -4,8 +4,12 @@
 //! the network has something to do, or when the story goes on. While it has the turn, nothing else
 //! runs, so it can look at everything and change everything.
 
+mod faults;
 mod limits;
+mod names;
+mod notes;
 mod pace;
+mod roots;
 mod witness;
 
 use std::{
@@ -21,7 +25,9 @@ use seeds::Seed;
 pub(crate) use self::limits::reached;
 pub use self::{
     limits::Limits,
+    notes::{NOTES, Note},
     pace::{FileChange, Watched},
+    roots::{Content, Files, Mount, OF_MACHINE, Outside, Root},
 };
 use super::{
     BootOptions, DISK, Machine, MachineError, Program, Tried, attributes, boot, isolate,
@@ -38,7 +44,6 @@ use crate::{
     kernel::{
         End, Settings,
         costs::Costs,
-        fault::{FAULTS, Fault},
         full::Table,
         net,
         record::DIED,
@@ -134,6 +139,8 @@ pub struct Cluster {
     here_in_tmp: Option<PathBuf>,
     real_etc: RealEtc,
     deaths: Vec<Death>,
+    notes: notes::Notes,
+    roots: roots::Roots,
     watches_files: bool,
     file_changes: Vec<(HostId, FileChange)>,
     seed: Seed,
@@ -178,6 +185,8 @@ impl Cluster {
             here_in_tmp: here_in_tmp.filter(|path| path.file_name().is_some()),
             real_etc: machine.real_etc,
             deaths: Vec::new(),
+            notes: notes::Notes::default(),
+            roots: roots::Roots::default(),
             watches_files: false,
             file_changes: Vec::new(),
             seed: Seed::new(options.seed),
@@ -204,8 +213,7 @@ impl Cluster {
         });
         self.lay_out(id, Disk::new(0))?;
         self.wire.hosts = id + 1;
-        root::etc::set_hosts(self.hosts.iter().map(|host| &*host.name)).tried("write the names of the hosts")?;
-        Ok(id)
+        self.name_hosts(Vec::new()).map(|()| id)
     }
 
     /// The parts of the root that a host has for itself now.
@@ -221,6 +229,9 @@ impl Cluster {
     /// The place at which the harness can read a file of a host. A relative path begins at its disk. `None` if
     /// programs cannot write there.
     pub fn real_path(&self, id: HostId, path: &Path) -> Option<PathBuf> {
+        if let Some(path) = self.path_in_root(id, path) {
+            return Some(path);
+        }
         let path = Path::new(DISK).join(path);
         WRITABLE.iter().find_map(|(name, to)| Some(self.folder(id, name).join(path.strip_prefix(to).ok()?)))
     }
@@ -237,6 +248,7 @@ impl Cluster {
         for (inode, user) in disk.owners() {
             self.memory.users().give(user::file(inode, true), [user; 2]);
         }
+        self.give_first_owners(id);
         let host = &mut self.hosts[id as usize];
         (host.names, host.disk, host.operations, host.kept_bytes) = (pace::Names::of(&disk), disk, Vec::new(), 0);
         Ok(())
@@ -273,8 +285,22 @@ impl Cluster {
         self.start_as(host, program, 0)
     }
 
-    /// The same, as the user with this number.
+    /// The same, as the user with this number. A [`Root`] has a user of its own.
     pub fn start_as(&mut self, host: HostId, program: &Program, user: u32) -> Result<ProgramId, MachineError> {
+        self.start_in_root(host, program).unwrap_or_else(|| {
+            self.real_etc.show_named(program);
+            let identity = user::Identity { users: [user; 3], groups: [user; 3], ..Default::default() };
+            self.start_with(host, program, identity, self.own(host).view())
+        })
+    }
+
+    fn start_with(
+        &mut self,
+        host: HostId,
+        program: &Program,
+        identity: user::Identity,
+        view: isolate::View,
+    ) -> Result<ProgramId, MachineError> {
         let schedule = &mut self.memory.kernel().schedule;
         let Some(slot) = schedule.add_program(host) else {
             return Err(limits::reached(Table::Threads as u64)).tried("start a program");
@@ -282,17 +308,15 @@ impl Cluster {
         let (process, pid) = (schedule.threads[slot as usize].process, schedule.threads[slot as usize].tid);
         schedule.holder = slot;
         let users = self.memory.users();
-        users.identities[process as usize] =
-            user::Identity { users: [user; 3], groups: [user; 3], ..Default::default() };
-        users.has_others |= user != 0;
+        users.identities[process as usize] = identity;
+        users.has_others |= identity != user::Identity::default();
         let schedule = &mut self.memory.kernel().schedule;
         schedule.harness_ns = schedule.now_ns + 1;
         let turn = self.memory.turn(slot);
         turn.go.store(0, std::sync::atomic::Ordering::Relaxed);
         turn.selector.store(0, std::sync::atomic::Ordering::Relaxed);
         let id = self.programs.len();
-        self.real_etc.show_named(program);
-        program.start(pid, &format!("input.{id}"), Some(self.own(host).view()))?;
+        program.start(pid, &format!("input.{id}"), Some(view))?;
         self.programs.push(Running { host, pid, has_ended: false });
         self.owners.insert(process, id);
         self.wait()?;
@@ -334,7 +358,7 @@ impl Cluster {
             let wire_ns = self.wire.work(&mut self.memory).tried("carry bytes")?;
             let schedule = &mut self.memory.kernel().schedule;
             let has_news = !(self.events.is_empty() && self.deaths.is_empty() && self.file_changes.is_empty());
-            if schedule.now_ns >= until_ns || has_news {
+            if schedule.now_ns >= until_ns || has_news || !self.notes.lines.is_empty() {
                 return Ok(());
             }
             schedule.harness_ns = wire_ns.min(until_ns);
@@ -358,6 +382,7 @@ impl Cluster {
                 running.has_ended = true;
                 // A process that lives on may still complete a character.
                 if self.processes(program).is_empty() {
+                    self.notes.end(program);
                     for descriptor in self.decoder.end(program) {
                         self.print(at_ns, program, descriptor, char::REPLACEMENT_CHARACTER.into());
                     }
@@ -406,6 +431,8 @@ impl Cluster {
                         && let (Ok(signal), Some(program)) = (signal.parse(), self.owner(entry.process))
                     {
                         self.deaths.push(Death { program, signal, path: path.into() });
+                    } else if let Some(program) = self.owner(entry.process) {
+                        self.notes.add(program, entry.process, &note);
                     }
                 }
                 operation => {
@@ -553,38 +580,6 @@ impl Cluster {
         self.read_record();
         let now_ns = self.now_ns();
         self.hosts[host as usize].operations.push((now_ns, Operation::SyncAll));
-    }
-
-    /// Breaks all connections between two hosts. Returns the number of their ends.
-    pub fn reset(&mut self, one: HostId, other: HostId) -> usize {
-        self.wire.reset(one, other);
-        let net = self.memory.net();
-        net.sockets[..net.used as usize].iter().filter(|socket| socket.is_between(one, other)).count()
-    }
-
-    /// A firewall between two hosts forgets their connections: from now on, nothing passes on them, and no end gets
-    /// an error. Returns the number of their ends.
-    pub fn forget(&mut self, one: HostId, other: HostId) -> usize {
-        self.wire.forget(one, other, &mut self.memory)
-    }
-
-    /// Adds a fault of a host's disk. Returns its number, or `None` if there are too many.
-    pub fn add_disk_fault(&mut self, host: HostId, fault: Fault) -> Option<usize> {
-        let kernel = self.memory.kernel();
-        let is_over = |known: &Option<Fault>| known.is_none_or(|known| known.count == 0);
-        let number = kernel.settings.faults.iter().position(is_over)?;
-        (kernel.settings.faults[number], kernel.fault_hosts[number]) = (Some(fault), host);
-        Some(number)
-    }
-
-    /// Ends a fault of a disk.
-    pub fn remove_disk_fault(&mut self, number: usize) {
-        self.memory.kernel().settings.faults[number] = None;
-    }
-
-    /// Ends all faults of disks.
-    pub fn remove_disk_faults(&mut self) {
-        self.memory.kernel().settings.faults = [None; FAULTS];
     }
 
     /// The TCP ports on which programs of a host listen.

@@ -23,6 +23,7 @@ use rustix::{
     event::{PollFd, PollFlags, poll},
     fs::{Mode, OFlags},
     mm,
+    mount::{mount_bind, mount_bind_recursive},
     net::{AddressFamily, SocketType},
     process::{self, Pid, PidfdFlags, Resource, Rlimit, Signal, WaitOptions},
     thread::{self, CpuSet, UnshareFlags},
@@ -264,16 +265,27 @@ pub fn make_read_only_at(target: &CStr) -> io::Result<()> {
 
 /// The view of a host: folders that its programs see at other places, and its name.
 pub struct View {
-    /// The folders, and where programs see them.
-    folders: Vec<(CString, CString)>,
+    /// The folders, where programs see them, and whether they are read-only.
+    folders: Vec<(CString, CString, bool)>,
     name: String,
+    /// The folder that becomes the root, if another one does.
+    root: Option<CString>,
+    /// The folder in which programs begin.
+    home: CString,
 }
 
 impl View {
     /// Describes a view.
     pub fn new(name: &str, folders: &[(PathBuf, &str)]) -> Self {
-        let folders = folders.iter().map(|(from, to)| (text(from), text(Path::new(to)))).collect();
-        Self { folders, name: name.to_owned() }
+        let folders = folders.iter().map(|(from, to)| (text(from), text(Path::new(to)), false)).collect();
+        Self { folders, name: name.to_owned(), root: None, home: c"/disk".into() }
+    }
+
+    /// Describes a view with another root. The mounts below each folder come with it.
+    pub fn with_root(name: &str, root: &Path, folders: &[(PathBuf, &str, bool)], home: &str) -> Self {
+        let below = |to: &str| text(&root.join(to.trim_start_matches('/')));
+        let folders = folders.iter().map(|(from, to, is_read_only)| (text(from), below(to), *is_read_only)).collect();
+        Self { folders, name: name.to_owned(), root: Some(text(root)), home: text(Path::new(home)) }
     }
 
     /// Gives this view to a command.
@@ -282,8 +294,15 @@ impl View {
             // SAFETY: the table of descriptors is not among them.
             unsafe { thread::unshare_unsafe(UnshareFlags::NEWNS | UnshareFlags::NEWUTS | UnshareFlags::NEWIPC) }?;
             rustix::system::sethostname(self.name.as_bytes())?;
-            self.folders.iter().try_for_each(|(from, to)| rustix::mount::mount_bind(&**from, &**to))?;
-            Ok(process::chdir(c"/disk")?)
+            let mount = if self.root.is_some() { mount_bind_recursive::<&CStr, &CStr> } else { mount_bind };
+            for (from, to, is_read_only) in &self.folders {
+                mount(from, to)?;
+                if *is_read_only {
+                    make_read_only_at(to)?;
+                }
+            }
+            self.root.as_deref().map_or(Ok(()), process::chroot)?;
+            Ok(process::chdir(&*self.home)?)
         };
         // SAFETY: after `fork`, the closure only makes system calls, and allocates nothing.
         unsafe { command.pre_exec(enter) };

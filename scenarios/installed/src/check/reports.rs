@@ -56,6 +56,23 @@ impl Reports {
         _ => None,
     });
 
+    /// No assertion inside of a program is false. Its message alone tells it from others.
+    pub const ASSERTIONS: Self = Self::new(|fact| match fact {
+        Fact::AssertionHeld { .. } => Some(Ok(())),
+        Fact::AssertionFailed { message, kind, place, details } => {
+            let (rule, what) = match kind.as_str() {
+                "command" => ("command-fails", "fails"),
+                "unreachable" => ("reached", "is reached"),
+                _ => ("false", "is false"),
+            };
+            let part =
+                |before: &str, text: &str| if text.is_empty() { String::new() } else { format!("{before}{text}") };
+            let detail = format!("`{message}` {what}{}{}", part(" at ", place), part(": ", details));
+            Some(Err(Box::new(Violation { site: message.to_string(), ..*Violation::new(rule, detail) })))
+        }
+        _ => None,
+    });
+
     const fn new(judge: Judge) -> Self {
         Self { judge, reached: 0 }
     }

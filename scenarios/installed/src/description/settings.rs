@@ -2,11 +2,16 @@
 //!
 //! Programs of users build and match its types, so these cannot grow.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use harness::plan::{Field as _, Fields, PlanError, Size, Spot};
 
-use super::{Node, choices, operator::Operator, paths::Paths};
+use super::{
+    Node, choices,
+    container::{self, Container, State},
+    operator::Operator,
+    paths::Paths,
+};
 
 /// Variables of commands, with their values.
 pub type Variables = Vec<(String, String)>;
@@ -59,6 +64,12 @@ pub struct Settings {
     pub choices: Variables,
     /// The folders of the releases.
     pub paths: Paths,
+    /// The digest of each image, by its name.
+    pub digests: BTreeMap<String, String>,
+    /// For each machine, those that it waits for before its first start.
+    pub after: Vec<Vec<(usize, State)>>,
+    /// The only test template that runs.
+    pub template: Option<String>,
     /// The roles, procedures and invariants.
     pub operator: Arc<Operator>,
     /// The workloads, of which each run draws one.
@@ -82,6 +93,8 @@ pub struct NodeSettings {
     pub is_spare: bool,
     /// Whether it is no part of the system at present. A run changes this in its copy.
     pub is_absent: bool,
+    /// Whether random plans aim only faults of links at it.
+    pub is_kept_up: bool,
     /// The patterns of the files that plans may damage.
     pub damage: Vec<String>,
 }
@@ -93,6 +106,8 @@ pub struct Login {
     pub user: u32,
     /// The variables. Their values may name other variables.
     pub env: Variables,
+    /// The image in which they run. It has users of its own.
+    pub container: Option<Arc<Container>>,
 }
 
 impl Settings {
@@ -114,6 +129,9 @@ impl Settings {
             has_rollback: of_run("rollback").map_or(Ok(true), |spot| bool::read(&spot))?,
             choices: choices::variables(file)?,
             paths: Paths::read(file)?,
+            digests: container::digests(file)?,
+            after: container::after(file, &nodes.iter().map(|node| &node.kind[..]).collect::<Vec<_>>())?,
+            template: of_run("template").map(|spot| String::read(&spot)).transpose()?,
             operator: Arc::new(Operator::read(file, machines, &nodes)?),
             // A single machine has no copy that could lag behind.
             are_reads_fresh: nodes.len() == 1 && client.is_some_and(|client| client.spot("linearizable").is_none()),
@@ -152,6 +170,7 @@ impl NodeSettings {
             restart: node.optional("restart")?.unwrap_or(Restart::Never),
             is_spare,
             is_absent: is_spare,
+            is_kept_up: node.optional("keep-up")?.unwrap_or(false),
             damage: texts(node.spot("damage"))?,
         })
     }
@@ -159,7 +178,9 @@ impl NodeSettings {
 
 impl Login {
     fn read(table: &Fields<'_, '_>) -> Result<Self, PlanError> {
-        Ok(Self { user: table.spot("user").map_or(Ok(0), |spot| user(&spot))?, env: environment(table)? })
+        let container = Container::read(table)?.map(Arc::new);
+        let user = table.spot("user").filter(|_| container.is_none()).map_or(Ok(0), |spot| user(&spot))?;
+        Ok(Self { user, env: environment(table)?, container })
     }
 }
 
@@ -189,7 +210,7 @@ fn user(spot: &Spot<'_, '_>) -> Result<u32, PlanError> {
 }
 
 /// A string, or a number or boolean as it stands in the file.
-fn word(spot: &Spot<'_, '_>) -> Result<String, PlanError> {
+pub fn word(spot: &Spot<'_, '_>) -> Result<String, PlanError> {
     let value = spot.value.get_ref();
     if value.is_integer() || value.is_float() || value.is_bool() {
         return Ok(spot.context.text[spot.value.span()].to_owned());

@@ -19,7 +19,7 @@ use crate::{
 pub const PYTHON: &str = "/machine/python";
 
 /// The folders in which machines look for programs.
-const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+pub const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// A command of a machine with a program.
 pub fn of_node(system: &Description, settings: &Settings, node: usize, text: &str) -> Program {

@@ -66,6 +66,9 @@ impl World<'_> {
         }
         self.begin_step(position);
         let done = match node {
+            _ if self.cluster.now_ns() < self.assertions.calm_until_ns => {
+                Err("a program has stopped faults".to_owned())
+            }
             Ok(Some(node)) if action.target().is_some() && self.settings.nodes[node].is_absent => {
                 Err(format!("{} was no part of the system", self.name(node)))
             }

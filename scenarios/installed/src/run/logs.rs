@@ -61,6 +61,7 @@ impl World<'_> {
         if line.trim().is_empty() {
             return Ok(());
         }
+        self.containers.note(host, line, at_ns);
         if let Some(server) = self.servers.get_mut(host) {
             server.words.note(at_ns, line);
         }

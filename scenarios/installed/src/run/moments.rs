@@ -68,7 +68,7 @@ impl World<'_> {
                 _ if node >= self.servers.len() => continue,
                 FileChange::Created(path) => ("path", SimulatorEvent::FileCreated { path: text(path) }),
                 FileChange::Synced(path) => {
-                    let file = self.cluster.real_path(host, path.as_ref()).and_then(|path| path.metadata().ok());
+                    let file = self.cluster.disk_path(host, &path).metadata().ok();
                     (
                         "path",
                         SimulatorEvent::FileSynced { path: text(path), durable: file.map_or(0, |file| file.len()) },
@@ -96,7 +96,7 @@ impl World<'_> {
         self.survey("log", "line", || line_pattern(line));
     }
 
-    fn survey(&mut self, fact: &str, field: &str, pattern: impl FnOnce() -> Option<String>) {
+    pub fn survey(&mut self, fact: &str, field: &str, pattern: impl FnOnce() -> Option<String>) {
         let Some(surveyor) = self.surveyor.as_mut().filter(|_| self.phase >= Phase::Work) else { return };
         let Some(pattern) = pattern() else { return };
         let moment = Moment { fact: fact.to_owned(), field: field.to_owned(), pattern };

@@ -26,6 +26,8 @@ pub enum Owner {
     Client(usize),
     /// A worker of the workload, by its position.
     Worker(usize),
+    /// The test template.
+    Command,
     /// The harness, which waits for the result.
     Harness,
 }
@@ -60,7 +62,11 @@ impl World<'_> {
     }
 
     fn run_as(&mut self, host: usize, owner: Owner, program: &Program, user: u32) -> Result<ProgramId, Stop> {
-        let id = self.cluster.start_as(host as HostId, program, user)?;
+        let program = &self.in_container(host, owner, program)?;
+        let id = self
+            .cluster
+            .start_as(host as HostId, program, user)
+            .map_err(|error| self.cannot_start(host, program, error))?;
         self.programs.started.insert(id, Started { owner, host, texts: Default::default(), ended: None });
         Ok(id)
     }
@@ -134,6 +140,9 @@ impl World<'_> {
                 Happened::Ended(status) => ends.push((program, status)),
             }
         }
+        for note in self.cluster.take_notes() {
+            self.noted(self.programs.started[&note.program].host, &note.line)?;
+        }
         for death in self.cluster.take_deaths() {
             if let Owner::Server(node) = self.programs.started[&death.program].owner {
                 self.end_lines(death.program)?;
@@ -147,6 +156,7 @@ impl World<'_> {
             match started.owner {
                 Owner::Server(node) if self.servers[node].program == Some(program) => self.ended(node, status)?,
                 Owner::Server(_) | Owner::Harness => {}
+                Owner::Command => self.command_ended(program, status)?,
                 Owner::Client(client) => self.client_ended(client, status)?,
                 Owner::Worker(worker) => self.worker_ended(worker, status)?,
             }
@@ -168,6 +178,10 @@ impl World<'_> {
             match owner {
                 Owner::Client(client) if self.client_printed(client, line, at_ns)? => {}
                 Owner::Worker(worker) if self.worker_printed(worker, line, at_ns)? => {}
+                Owner::Command => {
+                    self.command_printed(program, line, at_ns);
+                    self.log_line(host, line, at_ns)?;
+                }
                 _ => self.log_line(host, line, at_ns)?,
             }
         }

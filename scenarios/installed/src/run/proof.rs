@@ -73,7 +73,7 @@ impl World<'_> {
         let has_reads = self.clients.counts.contains_key(&Function::Read)
             || self.clients.all.iter().any(|client| client.has(Kind::Read));
         let gaps = [
-            (file.count == 0, "the data: the system file has no client"),
+            (file.count == 0 && self.template.is_none(), "the data: the system file has no client"),
             (
                 file.has_program() && !has_operations,
                 "the data: the client prints no operations, so only its own verdict counts",
@@ -102,6 +102,7 @@ impl World<'_> {
             ),
             (self.plan.steps.is_empty(), "faults: the plan has none"),
         ];
+        self.gaps.extend(self.containers.gaps.iter().cloned());
         self.gaps.extend(gaps.into_iter().filter(|(applies, _)| *applies).map(|(_, gap)| gap.to_owned()));
         for node in self.quiet_nodes().into_iter().filter(|_| !self.system.alarms.is_empty()) {
             self.gaps.push(format!(

@@ -60,6 +60,7 @@ impl World<'_> {
         }
         self.ask_at_rest()?;
         self.verify()?;
+        self.end_template()?;
         self.end_all_lines()?;
         self.happened(0, SimulatorEvent::AtRest {});
         Ok(())

@@ -134,7 +134,7 @@ impl World<'_> {
         }
         self.note_ports(node);
         self.servers[node].stopping = Some(down);
-        self.cluster.signal(node as HostId, libc::SIGTERM);
+        self.cluster.signal(node as HostId, self.containers.stop_signal(node));
         self.at(STOP_MAX, Task::Kill(node, self.servers[node].starts));
         true
     }
@@ -168,6 +168,9 @@ impl World<'_> {
 
     /// The first process of a machine's program has ended, and no step has killed it.
     pub fn ended(&mut self, node: usize, status: ExitStatus) -> Result<(), Stop> {
+        if self.ends_its_work(node, status)? {
+            return Ok(());
+        }
         let server = &mut self.servers[node];
         let is_first = self.settings.nodes[node].is_spare && server.starts == 1;
         // A daemon goes to the background at each start. Another program has ended, whatever helpers it leaves.

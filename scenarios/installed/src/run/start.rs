@@ -36,16 +36,16 @@ impl World<'_> {
         if let Err(error) = written {
             return Self::fail("files", format!("cannot write the module for Python: {error}"));
         }
+        if let Err(error) = super::assertions::make_files() {
+            return Self::fail("files", format!("cannot make the files for assertions: {error}"));
+        }
         let members: Vec<usize> = self.settings.members().collect();
         for spare in (0..self.servers.len()).filter(|node| !members.contains(node)) {
             self.cluster.lose_power(spare as HostId, DiskModel::Kill)?;
             self.servers[spare].is_off = true;
         }
         self.find_paths(members[0])?;
-        for node in members.clone() {
-            self.prepare(node)?.or_else(|why| Self::fail("node-setup", why))?;
-            self.start(node)?;
-        }
+        self.start_in_order()?;
         let until_ns = self.after(self.system.limits.recovery);
         for node in members.clone() {
             self.check_start(node, until_ns)?;
@@ -212,6 +212,7 @@ impl World<'_> {
     fn is_listening(&mut self, node: usize) -> Reply<()> {
         let (server, listens) = (&self.servers[node], self.cluster.listens(node as HostId));
         match server.missing_port(&listens).filter(|_| self.system.nodes[node].ready.is_none()) {
+            _ if self.containers.done.contains(&node) => Ok(()),
             _ if server.program.is_none() => Err("the program has ended".to_owned()),
             Some(port) => Err(format!(
                 "it does not listen on port {port}; if only some machines do, the key `ready` can say when it works"

@@ -17,7 +17,8 @@ impl World<'_> {
         if name != SAME {
             return self.role(name);
         }
-        Ok(self.subject(position).ok_or_else(|| "no fact or step before it names a machine".to_owned()))
+        let subject = self.subject(position).filter(|node| !self.settings.nodes[*node].is_kept_up);
+        Ok(subject.ok_or_else(|| "no fact or step before it names a machine that faults may strike".to_owned()))
     }
 
     /// The machine of the fact that a step has waited for, or else that of the step before it.

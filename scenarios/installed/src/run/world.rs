@@ -22,8 +22,18 @@ use machine::{
 };
 
 use super::{
-    Stop, clients::Clients, faults::Lasting, invariants::Questions, logs::Logs, moments::Surveyor, operator::Operator,
-    programs::Programs, servers::Server,
+    Stop,
+    assertions::Assertions,
+    clients::Clients,
+    containers::{Containers, Opened},
+    faults::Lasting,
+    invariants::Questions,
+    logs::Logs,
+    moments::Surveyor,
+    operator::Operator,
+    programs::Programs,
+    servers::Server,
+    templates::Template,
 };
 use crate::{
     description::{Description, operator::MACHINE, settings::Settings},
@@ -65,6 +75,8 @@ pub enum Task {
     Ask(usize),
     /// The time of faults is over.
     Heal,
+    /// Commands of the test template start.
+    Drive,
     /// A debugger wants to look at the machines.
     Halt,
 }
@@ -91,6 +103,9 @@ pub struct World<'a> {
     pub crew: Option<super::workers::Crew>,
     pub programs: Programs,
     pub logs: Logs,
+    pub containers: Containers,
+    pub assertions: Assertions,
+    pub template: Option<Template>,
     /// The faults that last, by the position of their step.
     pub lasting: BTreeMap<usize, Lasting>,
     pub phase: Phase,
@@ -132,7 +147,10 @@ impl<'a> World<'a> {
             .map_err(|error| Box::new(Outcome::harness("runner", error.to_string())))?;
         let seen = Arc::new(Seen::default());
         recorder.set_runner(Arc::downgrade(&seen) as Weak<dyn StepRunner>);
+        let refused = |problem| Box::new(Outcome::harness("images", problem));
+        let opened = Opened::new(system, &settings).map_err(refused)?;
         let mut cluster = machines(plan, &names)?;
+        let containers = opened.install(&names, &settings, &mut cluster).map_err(refused)?;
         cluster.limits.space = Some(settings.disk_space.0);
         cluster.wire.log = recorder.wants_messages().then(Vec::new);
         Ok(Self {
@@ -146,6 +164,9 @@ impl<'a> World<'a> {
             settings,
             programs: Programs::default(),
             logs: Logs::default(),
+            containers,
+            assertions: Assertions::default(),
+            template: None,
             lasting: BTreeMap::new(),
             phase: Phase::Start,
             began_ns: 0,
@@ -186,6 +207,9 @@ impl<'a> World<'a> {
         self.at(self.system.limits.time, Task::Heal);
         for (number, invariant) in self.settings.operator.clone().invariants.iter().enumerate() {
             self.at(invariant.every, Task::Ask(number));
+        }
+        if self.template.is_some() {
+            self.at(Nanos::ZERO, Task::Drive);
         }
         if let Some(stop_at_ns) = self.options.stop_at_ns {
             self.at(Nanos(stop_at_ns), Task::Halt);
@@ -254,6 +278,10 @@ impl<'a> World<'a> {
             Fact::Silent { why: text, .. } | Fact::Ended { how: text, .. } | Fact::Alarm { line: text, .. } => {
                 format!("<{}> {text}", fact.name())
             }
+            Fact::AssertionHeld { message: text, .. }
+            | Fact::AssertionFailed { message: text, .. }
+            | Fact::Event { name: text, .. }
+            | Fact::CommandBegan { name: text } => format!("<{}> {text}", fact.name()),
             Fact::Judged { objection } => format!("<judged> {objection}"),
             Fact::PowerLost { changes, lost } => format!("<loses power, and {lost} of {changes} pending changes>"),
             Fact::AdminStep { name, step, does } => format!("<admin-step> {name} {step}: {does}"),
@@ -391,6 +419,7 @@ impl<'a> World<'a> {
                 Task::Kill(node, start) => self.end_stop(node, start)?,
                 Task::Ask(invariant) => self.ask_regularly(invariant)?,
                 Task::Heal => self.heal()?,
+                Task::Drive => self.drive()?,
                 Task::Halt => halt(self.cluster.now_ns() - self.began_ns),
             }
         }

@@ -74,7 +74,7 @@ impl Surveys {
             plan.steps = vec![at(2, Action::Admin { name: settings.operator.admins[admin].name.clone(), node: None })];
             plan.knobs.set(knobs::TIME, Nanos(calm.0 + AFTERMATH.0));
         } else if suitable(system).iter().any(|kind| ENDS.contains(kind)) {
-            let members: Vec<usize> = settings.members().collect();
+            let members: Vec<usize> = settings.members().filter(|node| !settings.nodes[*node].is_kept_up).collect();
             let [first, last] = [0, members.len() - 1].map(|at| Target::new(&system.nodes[members[at]].name));
             let (long, short) = (Nanos(calm.0 * 3 / 4), Nanos::millis(100));
             plan.steps =

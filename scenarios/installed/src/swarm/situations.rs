@@ -310,7 +310,8 @@ impl<'a> Draw<'a> {
     }
 
     fn members(&self) -> Vec<String> {
-        self.settings.members().map(|node| self.system.nodes[node].name.clone()).collect()
+        let struck = self.settings.members().filter(|node| !self.settings.nodes[*node].is_kept_up);
+        struck.map(|node| self.system.nodes[node].name.clone()).collect()
     }
 
     pub fn upgradable(&self) -> Vec<String> {

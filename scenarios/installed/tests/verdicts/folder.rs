@@ -51,6 +51,7 @@ impl Folder {
     /// Runs the program. Returns its status, and all that it has printed.
     pub fn run(&self, arguments: &[&str]) -> (i32, String) {
         let mut command = Command::new(env!("CARGO_BIN_EXE_installed"));
+        command.env("REENACT_CACHE", self.path("target/cache"));
         let output = command.args(arguments).current_dir(self.root()).output().expect("the program starts");
         let text = [&output.stdout[..], &output.stderr[..]].concat();
         (output.status.code().unwrap_or(-1), String::from_utf8_lossy(&text).into_owned())

@@ -2,11 +2,14 @@
 //!
 //! The tests in `python` need Python, so they belong to the slow check `systems`.
 
+mod assertions;
 mod commands;
+mod containers;
 mod differences;
 mod ends;
 mod explanations;
 mod folder;
+mod image;
 mod operator;
 mod promises;
 #[cfg(feature = "systems")]

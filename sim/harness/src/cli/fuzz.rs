@@ -390,6 +390,7 @@ fn status(totals: &Totals, gaps: &[Gap]) -> u8 {
     let is_void = totals.count(Class::Harness) + totals.count(Class::Inconclusive) > 0
         || totals.unarmed().next().is_some()
         || !holes(totals, gaps).is_empty()
+        || !totals.missed_properties().is_empty()
         || known::hide_everything(&totals.known, totals.count(Class::Pass), 0);
     if totals.runs == 0 {
         exit::NOTHING

@@ -145,7 +145,7 @@ impl Cluster {
     pub fn wipe(&mut self, host: HostId) -> Result<(), MachineError> {
         self.kill(host);
         self.read_record();
-        self.lay_out(host, Disk::new(0))
+        self.lay_out(host, self.first_disk(host))
     }
 
     /// Overwrites bytes of a file on a host's disk, for good. `path` comes from [`Cluster::real_path`].

@@ -75,10 +75,10 @@ fn address(index: u8, ip: u128, prefix: u8) -> Vec<u8> {
 }
 
 /// The way to the other hosts: through `eth0`.
-fn route(host: u32) -> Vec<u8> {
+fn route(own: u32) -> Vec<u8> {
     let mut message = vec![INET, 24, 0, 0, 254, 2, 253, 1, 0, 0, 0, 0];
-    add(&mut message, 1, &[10, 0, 0, 0]);
-    add(&mut message, 7, &(own_ip(host, u128::from(0xffff_0a00_0000u64)) as u32).to_be_bytes());
+    add(&mut message, 1, &(own & !255).to_be_bytes());
+    add(&mut message, 7, &own.to_be_bytes());
     add(&mut message, 4, &2u32.to_ne_bytes());
     message
 }
@@ -91,9 +91,10 @@ impl Wire {
         let Some(head) = question.first_chunk::<HEAD>() else { return };
         let (kind, family) = (u16::from_ne_bytes([head[4], head[5]]), question.get(HEAD).copied().unwrap_or(0));
         let host = socket.host;
+        let own = memory.net().fixed.outer(own_ip(host, 0xffff_0a00_0000));
         let addresses = [
             address(1, LOOPBACK_V4, 8),
-            address(2, own_ip(host, 0xffff_0a00_0000), 24),
+            address(2, own, 24),
             address(1, LOOPBACK, 128),
             address(2, own_ip(host, 0xfd00 << 112), 64),
         ];
@@ -105,7 +106,7 @@ impl Wire {
                 let is_wanted = |message: &Vec<u8>| family == 0 || message[0] == family;
                 (NEW_ADDRESS, addresses.into_iter().filter(is_wanted).collect())
             }
-            GET_ROUTE if family != INET6 => (NEW_ROUTE, vec![route(host)]),
+            GET_ROUTE if family != INET6 => (NEW_ROUTE, vec![route(own as u32)]),
             GET_ROUTE => (NEW_ROUTE, vec![]),
             _ => (ERROR, vec![]),
         };

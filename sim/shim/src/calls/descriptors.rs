@@ -86,7 +86,7 @@ pub fn ioctl(task: &mut Task, fd: Fd, request: u32, argument: Ptr<i32>) -> Resul
         // A tmpfs has none of these.
         FICLONE | FICLONERANGE | FS_IOC_GETFLAGS | FS_IOC_SETFLAGS | FS_IOC_FIEMAP => Err(EOPNOTSUPP),
         SIOCGIFNAME..=SIOCGIFTXQLEN if real::fstat(fd).is_ok_and(|stat| stat.is(S_IFSOCK)) => {
-            net::interfaces::answer(task.schedule().host(), request, argument.cast()).map(|()| 0)
+            net::interfaces::answer(task, request, argument.cast()).map(|()| 0)
         }
         _ => missing(task, ENOTTY),
     }

@@ -59,7 +59,7 @@ pub fn getsockname(task: &mut Task, fd: Fd, out: Room) -> Result<()> {
 
 pub fn getpeername(task: &mut Task, fd: Fd, out: Room) -> Result<()> {
     let Some(socket) = net::find(task, fd) else { return unix::forward(task) };
-    names::peer(socket.get(task), out)
+    names::peer(task, socket, out)
 }
 
 pub fn setsockopt(task: &mut Task, fd: Fd, level: u32, option: u32, value: Ptr<i32>, length: u32) -> Result<()> {
@@ -97,7 +97,7 @@ pub fn sendmmsg(task: &mut Task, fd: Fd, messages: Ptr<Mmsghdr>, count: u32, fla
 pub fn recvfrom(task: &mut Task, fd: Fd, bytes: Bytes, flags: u32, sender: Room) -> Result {
     let Some(socket) = net::find(task, fd) else { return unix::receive_from(task, fd, bytes, flags, sender) };
     let received = net::receive(task, socket, Buffers::One(bytes), flags)?;
-    names::write(socket.get(task), received.sender, sender).map(|()| received.count)
+    names::write(task, socket, received.sender, sender).map(|()| received.count)
 }
 
 pub fn recvmsg(task: &mut Task, fd: Fd, message: Ptr<Msghdr>, flags: u32) -> Result {
@@ -110,7 +110,7 @@ pub fn recvmsg(task: &mut Task, fd: Fd, message: Ptr<Msghdr>, flags: u32) -> Res
     let (msg_control, msg_flags) = (Bytes { length: 0, ..given.msg_control }, received.flags);
     message.store(Msghdr { msg_namelen, msg_control, msg_flags, ..given })?;
     let sender = Room { at: given.msg_name, length: message.field(offset_of!(Msghdr, msg_namelen)) };
-    names::write(socket.get(task), received.sender, sender).map(|()| received.count)
+    names::write(task, socket, received.sender, sender).map(|()| received.count)
 }
 
 pub fn recvmmsg(task: &mut Task, fd: Fd, all: Ptr<Mmsghdr>, count: u32, flags: u32, timeout: Ptr<Timespec>) -> Result {

@@ -35,6 +35,8 @@ fn write_at(task: &mut Task, fd: Fd, buffers: Buffers, offset: Option<usize>, fl
         if record::is_special(task, &stat, inode) {
             maps::record_changes(task);
             buffers.parts().try_for_each(|part| record::push_from(task, kind, [fd.0 as u64, 0, 0], &[part]))?;
+            // A note may be a failure, which ends the run at this moment.
+            task.kernel.pace.has_news |= kind == Kind::Note && task.kernel.settings.cluster;
             return Ok(buffers.length());
         }
     }

@@ -128,6 +128,8 @@ pub struct Net {
     ports: [u16; HOSTS],
     /// The clock of each host.
     pub clocks: [Clock; HOSTS],
+    /// The addresses that programs use for the hosts.
+    pub fixed: address::Fixed,
     /// The sockets.
     pub sockets: [Socket; SOCKETS],
     /// The notes.

@@ -178,6 +178,12 @@ impl Totals {
         Class::ALL.iter().filter(|class| class.is_violation()).map(|class| self.count(*class)).sum()
     }
 
+    /// The properties that make the campaign fail, because no run has reached them. A small campaign has none.
+    pub fn missed_properties(&self) -> Vec<crate::properties::Property> {
+        let all = crate::properties::of(&self.points_reached).into_iter();
+        all.filter(|property| self.runs >= gaps::RUNS_MIN && property.is_missed()).collect()
+    }
+
     /// The sum of what the runs reached, without their states.
     pub fn coverage(&self) -> Coverage {
         Coverage {

@@ -32,6 +32,10 @@ pub(super) fn cases(overview: &Overview, totals: &Totals, holes: &[&Gap], has_ca
         let name = format!("never reached: {} {}", gap.what.as_str(), gap.name);
         of_campaign(&name, "no run of this campaign reached it, and no reason is known")
     }));
+    cases.extend(totals.missed_properties().iter().map(|property| {
+        let name = inline(&format!("never held: {} {}", property.kind, property.name));
+        of_campaign(&name, "no run of this campaign reached it, so the workload or the assertion is wrong")
+    }));
     cases.extend(totals.unarmed().map(|name| {
         let name = format!("unarmed: {name}");
         of_campaign(&name, "too many runs did not reach their trigger, so they prove nothing")

@@ -53,7 +53,7 @@ pub fn page(systems: Systems, dir: &Path) -> anyhow::Result<(String, String)> {
                 }
             }
             @for note in &reader.notes { p.note { (note) } }
-            @if let Some(summary) = &overview.summary { (covered(system, summary)) }
+            @if let Some(summary) = &overview.summary { (properties(summary)) (covered(system, summary)) }
             (trend(&earlier, overview.summary.as_ref()))
         }
     };
@@ -93,6 +93,22 @@ fn failure(system: &AnySystem, Sorted { failure, count, .. }: &Sorted) -> Markup
             p.note { "fingerprint: " code { (record.fingerprint) } }
             @if !steps.is_empty() { pre { (steps.join("\n")) } }
             pre.commands { code { (failure.reproduce().trim_start_matches("Reproduce: ")) } }
+        }
+    }
+}
+
+/// The properties that the programs have declared, if there are any.
+fn properties(summary: &Summary) -> Markup {
+    let all = crate::properties::of(&summary.totals.points_reached);
+    html! {
+        @if !all.is_empty() {
+            section aria-labelledby="properties" {
+                h2 #properties { "Assertions of the programs" }
+                table {
+                    thead { tr { @for name in ["kind", "message", "result"] { th scope="col" { (name) } } } }
+                    tbody { @for own in &all { tr { td { (own.kind) } td { (own.name) } td { (own.result()) } } } }
+                }
+            }
         }
     }
 }

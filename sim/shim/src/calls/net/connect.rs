@@ -25,7 +25,7 @@ pub fn connect(task: &mut Task, socket: Inet, address: Bytes) -> Result<()> {
         }
         return if own.state == State::Fresh { Ok(()) } else { Err(EINVAL) };
     }
-    let peer = reachable(names::read(own, address)?);
+    let (peer, own) = (reachable(names::read(task, socket, address)?), socket.get(task));
     match own.state {
         _ if !is_stream => {}
         State::Connecting if !real::blocks(socket.fd) => return Err(EALREADY),
@@ -141,7 +141,8 @@ pub fn accept(task: &mut Task, socket: Inet, peer: Room, flags: u32) -> Result {
     socket.get(task).queued -= 1;
     let new = accepted.get(task);
     new.is_accepted = true;
-    names::write(new, Some(new.peer), peer).map(|()| accepted.fd.index())
+    let address = new.peer;
+    names::write(task, accepted, Some(address), peer).map(|()| accepted.fd.index())
 }
 
 pub fn shut_down(task: &mut Task, socket: Inet, how: u32) -> Result<()> {

@@ -56,8 +56,9 @@ fn receiver(task: &mut Task, socket: Inet, given: Bytes) -> Result<Address> {
         _ if own.protocol == Protocol::Interfaces => return Ok(Address::default()),
         true if own.state == State::Connected => own.peer,
         true => return Err(EDESTADDRREQ),
-        false => names::read(own, given)?,
+        false => names::read(task, socket, given)?,
     });
+    let own = socket.get(task);
     match is_broadcast(to.ip) {
         _ if to.port == 0 => Err(EINVAL),
         true if options::number(own, (SOL_SOCKET, SO_BROADCAST)) == Some(0) => Err(EACCES),

@@ -1,6 +1,9 @@
 //! Requests of `ioctl` that describe network interfaces: `lo`, and `eth0`, which leads to the other hosts.
 
-use crate::{kernel::net::address::ip_of, prelude::*};
+use crate::{
+    kernel::net::address::{from_v4, ip_of},
+    prelude::*,
+};
 
 struct Interface {
     index: u32,
@@ -14,8 +17,8 @@ struct Interface {
     hardware: (u16, [u8; 6]),
 }
 
-fn interfaces(host: u32) -> [Interface; 2] {
-    let (ip, up) = (ip_of(host).to_be_bytes(), IFF_UP | IFF_RUNNING);
+fn interfaces(ip: u32) -> [Interface; 2] {
+    let (ip, up) = (ip.to_be_bytes(), IFF_UP | IFF_RUNNING);
     #[rustfmt::skip]
     let all = [
         Interface {
@@ -34,16 +37,18 @@ fn address(sin_addr: [u8; 4]) -> SockaddrIn {
     SockaddrIn { sin_family: AF_INET, sin_addr, ..Plain::ZERO }
 }
 
-pub fn answer(host: u32, request: u32, at: Ptr<Ifreq>) -> Result<()> {
+pub fn answer(task: &mut Task, request: u32, at: Ptr<Ifreq>) -> Result<()> {
+    let host = task.schedule().host();
+    let ip = task.net.fixed.outer(from_v4(ip_of(host))) as u32;
     if request == SIOCGIFCONF {
-        return list(at.cast(), &interfaces(host));
+        return list(at.cast(), &interfaces(ip));
     }
     let (given, out) = (at.load()?, at.field::<u8>(IFNAMSIZ));
     let is_meant = |known: &Interface| match request {
         SIOCGIFNAME => given.ifr_ifru.starts_with(known.index.bytes()),
         _ => given.ifr_name.starts_with(known.name),
     };
-    let found = interfaces(host).into_iter().find(is_meant).ok_or(ENODEV)?;
+    let found = interfaces(ip).into_iter().find(is_meant).ok_or(ENODEV)?;
     match request {
         SIOCGIFNAME => at.cast().write(found.name),
         SIOCGIFINDEX => out.cast().store(found.index),

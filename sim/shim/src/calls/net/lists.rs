@@ -37,6 +37,7 @@ fn write(task: &mut Task, text: &mut Text, (protocol, is_v6): (Protocol, bool)) 
         };
         if is_listed && (socket.host, socket.protocol, socket.is_v6) == (host, protocol, is_v6) {
             let Socket { local, peer, unsent, queued, user, .. } = socket;
+            let [local, peer] = [local, peer].map(|own| Address { ip: task.net.fixed.outer(own.ip), ..own });
             let (state, inode) = (options::state(&socket), task.nameless.inode(socket.inode, S_IFSOCK));
             write!(text, "{line:4}: {} {} {state:02X} ", Hex(local, is_v6), Hex(peer, is_v6));
             writeln!(text, "{unsent:08X}:{queued:08X} 00:00000000 00000000 {user:5} {:8} {inode} 1 {0:016}", 0);

@@ -12,7 +12,8 @@ use crate::{
 };
 
 /// Reads an address of the program, which must have the family of the socket.
-pub fn read(own: &Socket, given: Bytes) -> Result<Address> {
+pub fn read(task: &mut Task, socket: Inet, given: Bytes) -> Result<Address> {
+    let own = socket.get(task);
     let (family, bytes) =
         if own.is_v6 { (AF_INET6, offset_of!(SockaddrIn6, sin6_scope_id)) } else { (AF_INET, SockaddrIn::BYTES) };
     if given.length < bytes {
@@ -25,16 +26,17 @@ pub fn read(own: &Socket, given: Bytes) -> Result<Address> {
         true => u128::from_be_bytes(given.at.field(offset_of!(SockaddrIn6, sin6_addr)).load()?),
         false => from_v4(u32::from_be_bytes(v4.sin_addr)),
     };
-    Ok(Address { ip, port: u16::from_be_bytes(v4.sin_port) })
+    Ok(Address { ip: task.net.fixed.inner(ip), port: u16::from_be_bytes(v4.sin_port) })
 }
 
 /// Writes an address, or that there is none, if the program wants it.
-pub fn write(own: &Socket, address: Option<Address>, out: Room) -> Result<()> {
+pub fn write(task: &mut Task, socket: Inet, address: Option<Address>, out: Room) -> Result<()> {
     if out.at.is_null() || out.length.is_null() {
         return Ok(());
     }
     let give = |bytes: &[u8]| out.write(bytes).and_then(|_| out.length.store(bytes.len() as u32));
     let Some(Address { ip, port }) = address else { return give(&[]) };
+    let (ip, own) = (task.net.fixed.outer(ip), socket.get(task));
     if own.protocol == Protocol::Interfaces {
         give(SockaddrNl { nl_family: AF_NETLINK, nl_pid: port.into(), ..Plain::ZERO }.bytes())
     } else if own.is_v6 {
@@ -51,7 +53,7 @@ pub fn bind(task: &mut Task, socket: Inet, given: Bytes) -> Result<()> {
     if own.protocol == Protocol::Interfaces {
         return ensure_port(task, socket);
     }
-    let address = read(own, given)?;
+    let (address, own) = (read(task, socket, given)?, socket.get(task));
     if own.local.port != 0 || own.state != State::Fresh || own.only_v6 && is_v4(address.ip) {
         return Err(EINVAL);
     }
@@ -81,11 +83,12 @@ pub fn own(task: &mut Task, socket: Inet, out: Room) -> Result<()> {
     if socket.get(task).protocol == Protocol::Interfaces {
         ensure_port(task, socket)?;
     }
-    let own = socket.get(task);
-    write(own, Some(own.local), out)
+    let local = socket.get(task).local;
+    write(task, socket, Some(local), out)
 }
 
 /// Answers `getpeername`.
-pub fn peer(own: &Socket, out: Room) -> Result<()> {
-    if own.state == State::Connected { write(own, Some(own.peer), out) } else { Err(ENOTCONN) }
+pub fn peer(task: &mut Task, socket: Inet, out: Room) -> Result<()> {
+    let Socket { state, peer, .. } = *socket.get(task);
+    if state == State::Connected { write(task, socket, Some(peer), out) } else { Err(ENOTCONN) }
 }

@@ -106,6 +106,33 @@ pub const fn host_of(ip: u128, from: u32) -> Option<u32> {
     if number != 0 && number <= HOSTS as u128 { Some(number as u32 - 1) } else { None }
 }
 
+/// The IPv4 address that programs use for each host, if a compose file fixes some. All zeroes mean that it does not.
+///
+/// The model keeps its own addresses. The shim exchanges them where programs pass or get one.
+#[repr(C)]
+pub struct Fixed(pub [u32; HOSTS]);
+
+impl Fixed {
+    /// The address that programs see for one of the model.
+    pub fn outer(&self, ip: u128) -> u128 {
+        let host = host_of(ip, 0).filter(|host| ip == from_v4(ip_of(*host)) && self.0[*host as usize] != 0);
+        host.map_or(ip, |host| from_v4(self.0[host as usize]))
+    }
+
+    /// The address of the model for one that a program uses.
+    pub fn inner(&self, ip: u128) -> u128 {
+        if self.0[0] == 0 || !is_v4(ip) || ip == ANY_V4 {
+            return ip;
+        }
+        match self.0.iter().position(|fixed| *fixed == ip as u32) {
+            Some(host) => from_v4(ip_of(host as u32)),
+            // No host has it, but there is a way to it.
+            None if self.outer(ip) != ip => from_v4(ip_of(253)),
+            None => ip,
+        }
+    }
+}
+
 /// Whether a socket with the address `own` receives data for `ip`.
 pub const fn covers(own: u128, only_v6: bool, ip: u128) -> bool {
     own == ip || own == ANY_V4 && is_v4(ip) || own == ANY && !(only_v6 && is_v4(ip))

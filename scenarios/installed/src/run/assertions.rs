@@ -1,0 +1,200 @@
+//! The assertions inside of programs, through the open interface of the SDKs of Antithesis.
+//!
+//! An SDK sends each message as a line of JSON: through a library if the machine has an image, or else to a file that a
+//! variable names. All ways end in the notes of the machine.
+
+use std::{
+    collections::BTreeMap,
+    fs::{self, Permissions},
+    io,
+    os::unix::fs::PermissionsExt as _,
+};
+
+use harness::{event::Text, plan::Nanos, properties::Property};
+use machine::cluster::NOTES;
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::{
+    Stop, World,
+    world::{Phase, Task},
+};
+use crate::{description::settings::Variables, facts::Fact, last_words::shown};
+
+/// The folder in which the SDKs look for their library.
+pub const LIBRARY_FOLDER: &str = "/usr/lib";
+
+/// The name and the bytes of the library.
+pub const LIBRARY: (&str, &[u8]) = ("libvoidstar.so", include_bytes!(concat!(env!("OUT_DIR"), "/libvoidstar.so")));
+
+/// The variable that names the program that stops faults for some seconds.
+const STOP_FAULTS: (&str, &str) = ("ANTITHESIS_STOP_FAULTS", "/machine/stop-faults");
+
+/// The folder for the output of programs, and the file of messages in it.
+const OUTPUT: (&str, &str) = ("/machine/output-of-programs", "/machine/output-of-programs/sdk.jsonl");
+
+/// The most properties of a run.
+const PROPERTIES_MAX: usize = 10_000;
+
+/// The messages of a run so far.
+#[derive(Default)]
+pub struct Assertions {
+    /// By kind and by message.
+    properties: BTreeMap<(&'static str, String), Property>,
+    /// Whether a program has said that the system is set up.
+    pub is_set_up: bool,
+    /// The time until which a program has stopped all faults.
+    pub calm_until_ns: u64,
+    bytes: usize,
+}
+
+/// The value of `antithesis_assert`.
+#[derive(Deserialize)]
+struct Assertion {
+    message: Option<String>,
+    id: Option<String>,
+    assert_type: String,
+    #[serde(default = "yes")]
+    hit: bool,
+    #[serde(default = "yes")]
+    must_hit: bool,
+    condition: Option<bool>,
+    #[serde(default)]
+    location: Value,
+    #[serde(default)]
+    details: Value,
+}
+
+fn yes() -> bool {
+    true
+}
+
+/// Makes the files that the variables name.
+pub fn make_files() -> io::Result<()> {
+    fs::create_dir(OUTPUT.0)?;
+    fs::set_permissions(OUTPUT.0, Permissions::from_mode(0o1777))?;
+    fs::hard_link(NOTES, OUTPUT.1)?;
+    fs::write(STOP_FAULTS.1, include_bytes!(concat!(env!("OUT_DIR"), "/stop-faults")))?;
+    fs::set_permissions(STOP_FAULTS.1, Permissions::from_mode(0o755))
+}
+
+/// The variables of all programs.
+pub fn variables() -> Variables {
+    let all = [("ANTITHESIS_OUTPUT_DIR", OUTPUT.0), ("ANTITHESIS_SDK_LOCAL_OUTPUT", OUTPUT.1), STOP_FAULTS];
+    all.map(|(name, value)| (name.to_owned(), value.to_owned())).into()
+}
+
+impl Assertions {
+    /// The coverage marks of all properties.
+    pub fn marks(&self) -> impl Iterator<Item = (String, u64)> {
+        self.properties.values().flat_map(Property::marks)
+    }
+
+    /// A property. It is declared if it is new.
+    pub fn property(&mut self, kind: &'static str, message: &str, is_needed: bool) -> &mut Property {
+        self.properties.entry((kind, message.to_owned())).or_insert_with(|| Property::new(kind, message, is_needed))
+    }
+}
+
+impl World<'_> {
+    /// A program has sent a line.
+    pub fn noted(&mut self, host: usize, line: &str) -> Result<(), Stop> {
+        self.assertions.bytes += line.len();
+        self.check_log_space(host, self.assertions.bytes)?;
+        // A shell script may send any number of messages in one line.
+        for message in serde_json::Deserializer::from_str(line).into_iter::<BTreeMap<String, Value>>() {
+            let message = message.map_err(|error| self.unreadable(host, line, &error))?;
+            for (key, value) in message {
+                match &key[..] {
+                    "antithesis_assert" => {
+                        let assertion =
+                            Assertion::deserialize(value).map_err(|error| self.unreadable(host, line, &error))?;
+                        self.asserted(host, assertion, line)?;
+                    }
+                    "antithesis_sdk" | "antithesis_guidance" => {}
+                    "reenact_stop_faults" => self.stop_faults(value.as_str().and_then(|seconds| seconds.parse().ok())),
+                    _ => {
+                        self.assertions.is_set_up |= key == "antithesis_setup";
+                        self.survey("event", "name", || Some(shown(&key)));
+                        self.fact(host, Fact::Event { name: Text::from(shown(&key)), details: details(&value) });
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// A message that cannot be read may have been a false assertion, so the run proves nothing.
+    fn unreadable(&self, host: usize, line: &str, why: &dyn std::fmt::Display) -> Stop {
+        let (name, line) = (self.name(host), shown(line));
+        let detail = format!(
+            "`{name}` sends a message that cannot be read ({why}): {line}; send one object of JSON in each line"
+        );
+        Stop::Failed(harness::run::Failure::harness("messages", detail))
+    }
+
+    fn asserted(&mut self, host: usize, assertion: Assertion, line: &str) -> Result<(), Stop> {
+        let Assertion { message, id, assert_type, hit, must_hit, condition, location, details: data } = assertion;
+        let (kind, holds) = match (&assert_type[..], must_hit, condition.or((!hit).then_some(false))) {
+            ("reachability", true, _) => ("reachable", true),
+            ("reachability", false, _) => ("unreachable", false),
+            ("always", true, Some(holds)) => ("always", holds),
+            ("always", false, Some(holds)) => ("always-or-unreachable", holds),
+            ("sometimes", _, Some(holds)) => ("sometimes", holds),
+            _ => return Err(self.unreadable(host, line, &"it needs a known `assert_type`, and a `condition`")),
+        };
+        let message: String = shown(&message.or(id).unwrap_or_default()).replace(char::is_control, " ");
+        if self.assertions.properties.len() >= PROPERTIES_MAX {
+            let problem = format!(
+                "programs have more than {PROPERTIES_MAX} assertions; keep changing values out of their messages"
+            );
+            return Self::fail("messages", problem);
+        }
+        let property = self.assertions.property(kind, &message, must_hit);
+        if !hit || kind == "sometimes" && !holds {
+            return Ok(());
+        }
+        *if holds { &mut property.held } else { &mut property.failed } += 1;
+        self.survey("assertion-held", "message", || holds.then(|| message.clone()));
+        let (message, kind) = (Text::from(message), Text::from(kind));
+        let fact = match holds {
+            true => Fact::AssertionHeld { message, kind },
+            false => Fact::AssertionFailed { message, kind, place: place(&location), details: details(&data) },
+        };
+        self.fact(host, fact);
+        Ok(())
+    }
+
+    /// Ends all faults, and lets no step take effect for some seconds.
+    fn stop_faults(&mut self, seconds: Option<f64>) {
+        let until_ns = self.after(Nanos((seconds.unwrap_or(0.0) * 1e9) as u64));
+        self.assertions.calm_until_ns = self.assertions.calm_until_ns.max(until_ns);
+        if self.phase != Phase::Work {
+            return;
+        }
+        self.lasting.keys().copied().collect::<Vec<_>>().into_iter().for_each(|position| self.end_fault(position));
+        self.cluster.remove_disk_faults();
+        for node in 0..self.servers.len() {
+            if self.will_start(node) {
+                self.at(Nanos::ZERO, Task::Start(node));
+            }
+        }
+    }
+}
+
+/// The file, the line and the function of an assertion, as far as they are known.
+fn place(location: &Value) -> Text {
+    let part = |key: &str, before: &str| match &location[key] {
+        Value::String(text) if !text.is_empty() => format!("{before}{text}"),
+        Value::Number(number) => format!("{before}{number}"),
+        _ => String::new(),
+    };
+    Text::from(shown(&[part("file", ""), part("begin_line", ":"), part("function", " in ")].concat()))
+}
+
+fn details(value: &Value) -> Text {
+    const BYTES_MAX: usize = 2000;
+    let is_empty = value.is_null() || value.as_object().is_some_and(serde_json::Map::is_empty);
+    let text = if is_empty { String::new() } else { value.to_string() };
+    Text::from(&text[..text.floor_char_boundary(BYTES_MAX)])
+}

@@ -1,0 +1,154 @@
+//! Machines with an image, and compose files.
+
+use std::fs;
+
+use serde_json::json;
+
+use crate::image::{self, expect};
+
+/// The client runs in the image, too.
+const CLIENT: &str = "
+x-reenact:
+  client:
+    image: target/db.tar
+    write: keeper set db $$KEY $$VALUE
+    read: keeper get db $$KEY
+    dump: keeper dump $$NODE
+  run: {time: 4s}
+";
+
+const SHORT: &str = "\nx-reenact: {run: {time: 4s, recovery: 5s}}\n";
+
+const POWER_LOSS: &str = "{ at = '2s', do = 'power-loss', node = 'db' }";
+
+/// A compose file whose only service runs a script, and then a server.
+fn script(script: &str, more: &str) -> String {
+    let entrypoint = json!(["sh", "-c", format!("{script}; exec keeper serve log").replace('$', "$$")]);
+    format!("services:\n  db: {{image: target/db.tar, entrypoint: {entrypoint}, {more}}}{SHORT}")
+}
+
+#[test]
+fn a_power_loss_takes_what_a_program_in_an_image_has_not_synced() {
+    let folder = image::folder(&[]);
+    let with = |keys: &str| format!("services:\n  db: {{image: target/db.tar, {keys}}}{CLIENT}");
+    for volumes in ["", "volumes: [/var/lib/db]"] {
+        expect(folder.compose(&with(volumes), POWER_LOSS), 0, &["`acknowledged` judged"]);
+        expect(folder.compose(&with(&format!("command: log --lazy, {volumes}")), POWER_LOSS), 1, &["acknowledged"]);
+    }
+    expect(folder.compose(&with("tmpfs: /var/lib/db"), POWER_LOSS), 1, &["acknowledged"]);
+}
+
+#[test]
+fn a_program_gets_the_user_the_variables_and_the_files_of_its_service() {
+    let folder = image::folder(&[("/srv/group/", 0o770, [0, 8], "")]);
+    folder.write("conf/a", "bound");
+    folder.write(".env", "OUTER=outer\n");
+    let text = script(
+        "echo \"$(id) $PWD $HOME $FROM $REPLACED $(cat /etc/hostname /conf/a /run/secrets/key)\"; \
+         echo changed >/conf/a; echo x >/srv/group/a && sync && echo group writes; echo x >/ro/a; echo x >/etc/a",
+        "hostname: first, environment: [REPLACED=$OUTER$$HOME], volumes: ['./conf:/conf', './absent:/ro:ro'], \
+         secrets: [key], tmpfs: /run, ports: [80]",
+    ) + "secrets: {key: {environment: OUTER}}";
+    let (status, log) = folder.compose(&text, POWER_LOSS);
+    let first = "uid=999(db) gid=998(db) groups=998(db),8(mail) /var/lib/db /var/lib/db image outer$HOME first";
+    assert_eq!(log.matches("group writes").count(), 2, "{log}");
+    expect((status, log), 0, &[first, "boundouter", "changed", "/ro/a: Read-only", "/etc/a: Permission denied"]);
+    assert_eq!(fs::read_to_string(folder.path("conf/a")).unwrap(), "bound");
+    expect(folder.run(&["plan", "compose.yaml", "--seed", "1"]), 0, &["these keys have no effect: ports"]);
+}
+
+#[test]
+fn services_start_in_their_order_and_share_a_volume() {
+    let text = r#"
+services:
+  a_user:
+    image: target/db.tar
+    entrypoint: sh -c 'cat /s/note; keeper set 172.28.0.9 k v && keeper get alias k && keeper dump 172.28.0.2; exec sleep 1d'
+    depends_on: {db: {condition: service_healthy}, job: {condition: service_completed_successfully}}
+    volumes: ['shared:/s:ro']
+  db:
+    image: target/db.tar
+    entrypoint: sh -c 'sleep 3; exec keeper serve log'
+    healthcheck: {test: [CMD, keeper, dump, 172.28.0.9]}
+    networks: {default: {ipv4_address: 172.28.0.9, aliases: [alias]}}
+  job:
+    image: target/db.tar
+    user: root
+    entrypoint: sh -c 'sleep 1; echo from the job >/s/note; exit STATUS'
+    volumes: ['shared:/s']
+volumes: {shared: }"#;
+    let folder = image::folder(&[]);
+    let texts = ["a_user: from the job", "a_user: v", "a_user: Connection refused", "machines share it"];
+    expect(folder.compose(&(text.replace("STATUS", "0") + SHORT), POWER_LOSS), 0, &texts);
+    expect(folder.compose(&(text.replace("STATUS", "3") + SHORT), ""), 3, &["`a_user` waits in vain for `job`"]);
+}
+
+#[test]
+fn an_upgrade_replaces_the_image_and_keeps_only_the_volumes() {
+    let folder = image::folder(&[]);
+    let config = json!({ "Cmd": ["sh", "-c", "echo second image; exec keeper serve log"], "User": "db", "WorkingDir": "/var/lib/db" });
+    image::write(&folder, "next", &config, &[]);
+    let with = |keys: &str| {
+        format!(
+            "services:\n  db: {{image: target/db.tar, x-reenact: {{upgrade: {{image: target/next.tar}}}}, {keys}}}{CLIENT}"
+        )
+    };
+    let steps = "{ at = '1s', do = 'upgrade', node = 'db' }, { at = '3s', do = 'power-loss', node = 'db' }";
+    expect(folder.compose(&with("volumes: [/var/lib/db]"), steps), 0, &["db: second image"]);
+    expect(folder.compose(&with(""), steps), 1, &["db: second image", "acknowledged"]);
+}
+
+#[test]
+fn a_plan_keeps_its_image_by_the_digest() {
+    let folder = image::folder(&[]);
+    folder.write("system.toml", "[node.db]\nimage = 'target/db.tar'\n[run]\ntime = '2s'\n");
+    let (_, plan) = folder.run(&["plan", "system.toml", "--seed", "1"]);
+    assert!(plan.contains("\"target/db.tar\" = \"sha256:"), "{plan}");
+    folder.write("plan.toml", &plan);
+    let trace = || {
+        expect(folder.run(&["replay", "plan.toml", "--record", "target/trace"]), 0, &[]);
+        fs::read_to_string(folder.path("target/trace")).unwrap()
+    };
+    let first = trace();
+    fs::remove_dir_all(folder.path("target/cache")).unwrap();
+    assert!(first == trace(), "the run depends on the inodes of the cache");
+    image::write(&folder, "db", &json!({ "Cmd": ["sleep", "1d"] }), &[]);
+    assert!(first == trace(), "the run uses the newer image");
+    fs::remove_dir_all(folder.path("target/cache")).unwrap();
+    expect(folder.run(&["replay", "plan.toml"]), 3, &["is now the image"]);
+}
+
+#[test]
+fn a_system_file_can_name_a_compose_file() {
+    let folder = image::folder(&[]);
+    folder.write("deploy/compose.yml", "services:\n  db: {image: target/db.tar, volumes: ['./a:/a']}");
+    folder.write("system.toml", "compose = 'deploy/compose.yml'\nnode.db.holds = 'part'\n[run]\ntime = '2s'\n");
+    expect(
+        folder.run(&["plan", "system.toml", "--seed", "1"]),
+        0,
+        &["holds = \"part\"", "path = \"deploy/a\"", "time = \"2s\""],
+    );
+    folder.write("system.toml", "compose = 'deploy/compose.yml'\n[run]\ntim = '2s'\n");
+    expect(folder.run(&["plan", "system.toml", "--seed", "1"]), 2, &["system.toml:3:", "unknown key `tim`"]);
+}
+
+#[test]
+fn a_wrong_service_gets_its_remedy() {
+    let folder = image::folder(&[("/usr/share/db/a", 0o644, [0; 2], "")]);
+    let with = |keys: &str| format!("services:\n  db:\n    image: target/db.tar\n    {keys}{SHORT}");
+    let writes = "echo x >/usr/share/db/b || exit 1";
+    for (text, status, message) in [
+        (script(writes, "user: root"), 3, "make a volume of the folder"),
+        (script(writes, "user: root, volumes: [/usr/share/db]"), 0, ""),
+        (with("entrypoint: absent"), 3, "its image lacks this program"),
+        (with("user: absent"), 3, "its image has no user `absent`"),
+        (with("entrypoint: sleep 0"), 3, "nothing is left to test"),
+        (with("depends_on: [db]"), 2, "compose.yaml:4:5: "),
+        (with("volumes: ['/var/run/docker.sock:/a']"), 2, "compose.yaml:4:15: "),
+        (with("x-reenact: {hold: all}"), 2, "compose.yaml:4:17: unknown key `hold`"),
+        ("services: {db: {image: 'absent:1'}}".to_owned(), 2, "docker pull --platform linux/amd64 absent:1"),
+        ("services: {db: {build: .}}".to_owned(), 2, "docker compose --file compose.yaml build"),
+    ] {
+        expect(folder.compose(&text, ""), status, &[message]);
+    }
+}

@@ -1,0 +1,112 @@
+//! The properties that programs declare about themselves, and their results over many runs.
+//!
+//! One run cannot show that something never happens. So each run reports its properties as coverage marks, campaigns
+//! add them up, and a large campaign fails if a property that must hold in some run has held in none.
+
+use std::collections::BTreeMap;
+
+use crate::cli::output::counted;
+
+/// The beginning of the marks. It is followed by the result, the kind, `!` or `?`, and the name.
+const MARK: &str = "property ";
+
+/// A property, and its results.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Property {
+    /// One word, such as `always` or `sometimes`.
+    pub kind: String,
+    /// The message of its assertion.
+    pub name: String,
+    /// Whether it must hold in some run.
+    pub is_needed: bool,
+    /// The number of runs in which it held.
+    pub held: u64,
+    /// The number of runs that it ended as a failure.
+    pub failed: u64,
+}
+
+impl Property {
+    /// A property without results.
+    pub fn new(kind: &str, name: &str, is_needed: bool) -> Self {
+        Self { kind: kind.to_owned(), name: name.to_owned(), is_needed, held: 0, failed: 0 }
+    }
+
+    /// The marks of one run.
+    pub fn marks(&self) -> impl Iterator<Item = (String, u64)> {
+        let results = [("declared", true), ("held", self.held > 0 && self.failed == 0), ("failed", self.failed > 0)];
+        let (kind, needed, name) = (&self.kind, if self.is_needed { '!' } else { '?' }, &self.name);
+        results
+            .into_iter()
+            .filter(|(_, is)| *is)
+            .map(move |(result, _)| (format!("{MARK}{result} {kind} {needed} {name}"), 1))
+    }
+
+    /// Whether it had to hold in some run, and no run has reached that.
+    pub fn is_missed(&self) -> bool {
+        self.is_needed && self.held + self.failed == 0
+    }
+
+    /// Its results in words.
+    pub fn result(&self) -> String {
+        match (self.held, self.failed) {
+            (0, 0) if self.is_needed => "NEVER held".to_owned(),
+            (0, 0) => "was not reached".to_owned(),
+            (held, 0) => format!("held in {}", counted(held, "run")),
+            (held, failed) => format!("FAILED in {}, and held in {held}", counted(failed, "run")),
+        }
+    }
+}
+
+/// The properties in a sum of marks. Those that failed or were missed come first.
+pub fn of(marks: &BTreeMap<String, u64>) -> Vec<Property> {
+    let mut all = BTreeMap::new();
+    for (mark, count) in marks {
+        let parts: Vec<&str> = mark.strip_prefix(MARK).unwrap_or_default().splitn(4, ' ').collect();
+        let [result, kind, needed, name] = parts[..] else { continue };
+        let property = all.entry((name, kind)).or_insert_with(|| Property::new(kind, name, needed == "!"));
+        match result {
+            "held" => property.held += count,
+            "failed" => property.failed += count,
+            _ => {}
+        }
+    }
+    let mut all: Vec<Property> = all.into_values().collect();
+    all.sort_by_key(|property| (property.failed == 0, !property.is_missed()));
+    all
+}
+
+/// Lines for the summary of some runs: all properties that failed or were missed, and the first others.
+pub fn lines(marks: &BTreeMap<String, u64>) -> Vec<String> {
+    const OTHERS_MAX: usize = 20;
+    let all = of(marks);
+    let shown = all.partition_point(|property| property.failed > 0 || property.is_missed()) + OTHERS_MAX;
+    let line = |property: &Property| format!("{} `{}` {}", property.kind, property.name, property.result());
+    let rest = (all.len() > shown)
+        .then(|| format!("{} more did not fail; the page of a campaign lists all", all.len() - shown));
+    all.iter().take(shown).map(line).chain(rest).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_needed_property_that_no_run_reached_is_missed() {
+        let all = [
+            Property { held: 7, ..Property::new("always", "a b", true) },
+            Property::new("sometimes", "c", true),
+            Property::new("unreachable", "d", false),
+            Property { held: 1, failed: 1, ..Property::new("always", "e", true) },
+        ];
+        let marks = all.iter().flat_map(Property::marks).collect();
+        let expected = [
+            "always `e` FAILED in 1 run, and held in 0",
+            "sometimes `c` NEVER held",
+            "always `a b` held in 1 run",
+            "unreachable `d` was not reached",
+        ];
+        assert_eq!(lines(&marks), expected);
+        assert_eq!(of(&marks).iter().filter(|property| property.is_missed()).count(), 1);
+    }
+}
