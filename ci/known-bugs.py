@@ -29,7 +29,7 @@ def release(package: str, folder: Path) -> Path:
 def shows(bug: dict[str, Any], program: Path, kept: Path, folder: Path) -> bool:
     """Whether the plan, the report or the logs of a kept failure have the pattern of the bug."""
     plan = folder / kept / "original.toml"
-    replay = [program, "replay", plan, "--log", "info", "--bisect"]
+    replay: list[str | Path] = [program, "replay", plan, "--log", "info", "--bisect"]
     output = subprocess.run(replay, cwd=folder, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False).stdout
     return re.search(bug["shows"], plan.read_text() + output.decode(errors="replace")) is not None
 
@@ -39,7 +39,8 @@ def search(bug: dict[str, Any], program: Path, minutes: float, out: Path) -> tup
     folder = out / f"{bug['name']}-{time.time_ns()}"
     folder.mkdir(parents=True)
     subprocess.run([program, "init", bug["system"]], cwd=folder, check=True, stdout=subprocess.DEVNULL)
-    command = [program, "fuzz", f"{bug['system']}.toml", "--jobs=1", f"--minutes={minutes}", "--no-shrink", "--json"]
+    command: list[str | Path] = [program, "fuzz", f"{bug['system']}.toml", f"--minutes={minutes}"]
+    command += ["--jobs=1", "--no-shrink", "--json"]
     for key, flag in [("package", "--path"), ("upgrade", "--upgrade-path")]:
         command += [flag, release(bug[key], out)] if key in bug else []
     began, runs, others = time.monotonic(), 0, set()

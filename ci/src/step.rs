@@ -412,7 +412,10 @@ fn outside(root: &Path) -> anyhow::Result<Count> {
 
 /// Checks the Python files, and the types of the module for clients.
 fn python(root: &Path) -> anyhow::Result<Count> {
-    let mypy = ["--strict", "--cache-dir=target/mypy", "scenarios/installed/src/reenact.py"];
+    // The clients use libraries without types, and that of memcached is older than the check.
+    let options = ["--strict", "--cache-dir=target/mypy", "--ignore-missing-imports", "--exclude=memcached.py"];
+    let sources = ["scenarios/installed/src/reenact.py", "scenarios/installed/systems", "ci/known-bugs.py"];
+    let mypy = [&options[..], &sources].concat();
     let mut count = Count::default();
     for (tool, arguments) in [("ruff", &["check"][..]), ("ruff", &["format", "--check"]), ("mypy", &mypy)] {
         println!("$ {tool} {}", arguments.join(" "));

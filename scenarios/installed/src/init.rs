@@ -22,9 +22,12 @@ const CLUSTER: &[(&str, &str)] = files!["redis-cluster.toml", "cluster.py", "res
 
 const SYSTEMS: &[Shipped] = &[
     ("etcd", "etcd with three members, or one", files!["etcd.toml", "etcd.py", "etcd-workloads.py"]),
+    ("galera", "MariaDB with Galera on three machines", files!["galera.toml", "galera.py"]),
     ("memcached", "one memcached", files!["memcached.toml", "memcached.py"]),
+    ("mongodb", "a replica set of MongoDB", files!["mongodb.toml", "mongodb.py"]),
     ("nats", "NATS with a stream on three members", files!["nats.toml", "nats.py", "nats-stream.py"]),
     ("nginx", "nginx as a proxy", files!["nginx.toml", "nginx.conf", "nginx.sh"]),
+    ("patroni", "PostgreSQL with a standby under Patroni", files!["patroni.toml", "patroni_client.py"]),
     ("postgres", "PostgreSQL with a standby", files!["postgres.toml", "postgres.py"]),
     (
         "postgres-transactions",

@@ -99,7 +99,7 @@ def work() -> None:
 
     def route(*commands: str) -> tuple[str, Any]:
         """Follows the redirections. Returns the machine that has answered, and its answer."""
-        node, first = reenact.node(), []
+        node, first = reenact.node(), list[str]()
         for _ in range(5):
             try:
                 return node, ask(node, *first, *commands)

@@ -1,4 +1,5 @@
 """Transactions of PostgreSQL, at the isolation level that its configuration has."""
+
 import psycopg2
 
 import reenact
