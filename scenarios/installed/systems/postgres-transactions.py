@@ -12,7 +12,7 @@ db = psycopg2.connect(SERVER)
 
 def transact(steps: list[reenact.Step]) -> list[list[int]]:
     global db
-    db, lists = psycopg2.connect(SERVER) if db.closed else db, []
+    db, lists = psycopg2.connect(SERVER) if db.closed else db, list[list[int]]()
     try:
         with db, db.cursor() as cursor:
             for key, value in steps:
