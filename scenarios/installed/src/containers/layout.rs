@@ -189,7 +189,7 @@ pub fn copy_listed(listing: &[PathBuf], owner: [u32; 2], files: &mut Files, to: 
         let content = match () {
             () if file.is_dir() => Content::Folder,
             () if file.is_file() => Content::File(&fs::read(path)?),
-            () if file.is_symlink() => Content::Link(&fs::read_link(path)?.to_string_lossy().into_owned()),
+            () if file.is_symlink() => Content::Link(&fs::read_link(path)?.to_string_lossy()),
             () => continue,
         };
         let mode = file.permissions().mode();

@@ -245,8 +245,14 @@ impl Maker<'_> {
         let fill = |files: &mut Files, to: &str| match (source, &listing) {
             (_, Some(listing)) => layout::copy_listed(listing, owner, files, to),
             (Source::Volume(_), _) => layout::volume(image, target, files, to),
-            (Source::Text(text), _) => Ok(files.add(to, Content::File(text.as_bytes()), 0o444, owner, 0)),
-            _ => Ok(files.add(to, Content::Folder, 0o755, owner, 0)),
+            (Source::Text(text), _) => {
+                files.add(to, Content::File(text.as_bytes()), 0o444, owner, 0);
+                Ok(())
+            }
+            _ => {
+                files.add(to, Content::Folder, 0o755, owner, 0);
+                Ok(())
+            }
         };
         if !self.shared.contains_key(source) {
             return fill(files, place).map(|()| (Mount::Disk(place.to_owned(), *is_read_only), is_folder));

@@ -36,7 +36,7 @@ pub fn choose_interface(task: &mut Task, socket: Inet, level: u32, value: Bytes)
     let chosen = match value.length {
         ..4 => return Err(EINVAL),
         _ if level == SOL_IPV6 => interface(own.host, value.at.cast().load()?, [0; 4]).ok_or(ENODEV),
-        ..8 => interface(own.host, 0, value.at.cast().load()?).ok_or(EADDRNOTAVAIL),
+        4..8 => interface(own.host, 0, value.at.cast().load()?).ok_or(EADDRNOTAVAIL),
         _ => read_v4(own.host, value)?.1.ok_or(EADDRNOTAVAIL),
     };
     own.multicasts_locally = chosen? == LOOPBACK;

@@ -20,7 +20,10 @@ pub fn open(task: &mut Task, path: &[u8]) -> Option<Result<Fd>> {
         _ => return None,
     };
     catch_up(task);
-    Some(proc::text_file(|text| Ok(write(task, text, kind))))
+    Some(proc::text_file(|text| {
+        write(task, text, kind);
+        Ok(())
+    }))
 }
 
 fn write(task: &mut Task, text: &mut Text, (protocol, is_v6): (Protocol, bool)) {
