@@ -13,7 +13,7 @@ use machine::{disk::DiskModel, kernel::fault::Effect};
 
 use crate::{check::AtomicAndDurable, run};
 
-/// What a kind of fault does on the machine.
+/// The effect of a kind of fault on the machine.
 pub fn effect(kind: FaultKind) -> Effect {
     match kind {
         FaultKind::WriteEio => Effect::WriteFails,

@@ -1,5 +1,5 @@
-//! What the systems on the simulated Linux machine share: the faults of its disks, and the request and the answer of a
-//! run in another process, which has namespaces of its own.
+//! The systems on the simulated Linux machine share the faults of its disks, and the request and the answer of a run
+//! in another process, which has namespaces of its own.
 
 use std::fmt::Display;
 

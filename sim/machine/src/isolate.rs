@@ -177,7 +177,8 @@ fn forget_caller() -> io::Result<()> {
     checked(unsafe { libc::close_range(3, libc::c_uint::MAX, libc::CLOSE_RANGE_CLOEXEC as libc::c_int) })
 }
 
-/// Sets the real limits; programs see those of the model. They may reserve any range of addresses, but not use much memory.
+/// Sets the real limits; programs see those of the model. They may reserve any range of addresses, but
+/// not use much memory.
 fn set_limits() -> io::Result<()> {
     let limits = [
         (Resource::As, None),

@@ -1,4 +1,5 @@
-//! The worker that runs the user's commands for a [workload](crate::workloads). `reenact.py` does the same for functions.
+//! The worker that runs the user's commands for a [workload](crate::workloads). `reenact.py` does the
+//! same for functions.
 
 use std::{collections::BTreeMap, io, time::Duration};
 

@@ -186,10 +186,14 @@ pub fn copy_listed(listing: &[PathBuf], owner: [u32; 2], files: &mut Files, to: 
         let inner =
             path.strip_prefix(&listing[0]).unwrap_or(path).iter().map(|part| format!("/{}", part.to_string_lossy()));
         let file = fs::symlink_metadata(path)?;
+        let target;
         let content = match () {
             () if file.is_dir() => Content::Folder,
             () if file.is_file() => Content::File(&fs::read(path)?),
-            () if file.is_symlink() => Content::Link(&fs::read_link(path)?.to_string_lossy()),
+            () if file.is_symlink() => {
+                target = fs::read_link(path)?.to_string_lossy().into_owned();
+                Content::Link(&target)
+            }
             () => continue,
         };
         let mode = file.permissions().mode();
