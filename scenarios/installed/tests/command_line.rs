@@ -7,8 +7,9 @@ use tempfile::TempDir;
 
 const IDLE: &str = "[node.db]\ncommand = 'sleep infinity'\n[run]\ntime = '1s'\nfaults = ['clock']\n";
 
-/// A program that never starts again. Some seeds never stop it.
-const FRAGILE: &str = "[node.db]\ncommand = 'test -e started && exit 7; touch started; exec sleep infinity'\n\
+/// A program that never starts again, with a setting that some seeds draw.
+const FRAGILE: &str = "[choices]\nMARK = ['started', 'other']\n\
+                       [node.db]\ncommand = 'test -e started && exit 7; touch $MARK; exec sleep infinity'\n\
                        [run]\ntime = '2s'\nrecovery = '20s'\nfaults = ['kill', 'clock', 'pause']\n";
 
 struct Folder(TempDir);
