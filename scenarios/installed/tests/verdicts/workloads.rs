@@ -5,9 +5,11 @@ use crate::{folder::Folder, promises::CLOCK};
 const KILL: &str = "{ at = '1s', do = 'kill', node = 'db', down = '100ms' }";
 const LAST_KILL: &str = "{ at = '1.999s', do = 'kill', node = 'db', down = '100ms' }";
 
+type Switches = &'static [(&'static str, &'static str)];
+
 /// The kind, its promise, and the arguments of `keeper` for each function.
 #[rustfmt::skip]
-const TABLES: &[(&str, &str, &[(&str, &str)])] = &[
+const TABLES: &[(&str, &str, Switches)] = &[
     ("transactions", "isolation = 'strict-serializable'\nclients = 2", &[("transact", "transact $NODE $STEPS")]),
     ("log", "", &[("append", "append $NODE $VALUE"), ("follow", "follow $NODE $POSITION")]),
     ("queue", "once = true", &[("put", "put $NODE $VALUE"), ("take", "take $NODE"), ("acknowledge", "acknowledge $NODE $RECEIPT")]),
