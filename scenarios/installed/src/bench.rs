@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     run::{
-        self, Purpose, Stop, World,
+        self, Purpose, World,
         commands::{of_node, operations_without_a_run},
     },
     swarm::{FAULTS, Planner},
@@ -97,10 +97,10 @@ pub fn run(plan: &Plan<Installed>, purpose: Purpose) -> Result<Measured, String>
         return real(plan).map(|seconds| Measured { seconds, ..Measured::default() });
     }
     let mut world = World::new(plan, &RunOptions::default()).map_err(|outcome| outcome.verdict.detail)?;
-    match (world.play(), purpose) {
-        // A campaign has runs that fail, too.
-        (Ok(()), _) | (Err(Stop::Violated), Purpose::Count) => {}
-        (Err(stop), _) => return Err(stop.to_string()),
+    let played = world.play();
+    // A campaign also pays for the runs that its faults end early.
+    if !(matches!(purpose, Purpose::Count) && world.began_ns > 0) {
+        played.map_err(|stop| stop.to_string())?;
     }
     let (seconds, recorded) = (world.cluster.stop().0.iter().sum(), world.recorder.recorded());
     Ok(Measured { seconds, operations: recorded.operations, faults: recorded.faults.values().sum() })
