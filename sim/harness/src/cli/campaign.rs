@@ -22,11 +22,6 @@ pub mod tally;
 /// are comparable only within one build.
 pub fn build() -> String {
     let program = std::fs::read("/proc/self/exe").unwrap_or_default();
-    // FNV-1a over words instead of bytes, because the program has many megabytes.
-    let hash = program.chunks(8).fold(0xcbf2_9ce4_8422_2325_u64, |hash, chunk| {
-        let mut word = [0; 8];
-        word[..chunk.len()].copy_from_slice(chunk);
-        (hash ^ u64::from_le_bytes(word)).wrapping_mul(0x0000_0100_0000_01b3).rotate_left(23)
-    });
+    let hash = xxhash_rust::xxh3::xxh3_64(&program);
     format!("{} {hash:016x}", env!("CARGO_PKG_VERSION"))
 }
