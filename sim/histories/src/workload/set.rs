@@ -1,4 +1,4 @@
-//! A set has every element that was confirmed or read, and none that nobody added.
+//! A set has every element that was confirmed or read, and none that no client added.
 
 use std::collections::{BTreeMap, BTreeSet};
 
