@@ -16,4 +16,12 @@ harness::knobs! {
     REMOVALS "removals": Ratio = Ratio::percent(10), Ratio::percent(10) => Ratio::percent(50);
     /// The size of the longest value. Each size up to it is about as frequent as its half.
     VALUE_SIZE "value-size": Size = Size(0), Size(0) => Size::kib(64);
+    /// Whether the scripts of clients and of the operator start by `fork` from a Python that has their libraries.
+    FORKS "forks": bool = false, false => true;
+    /// Whether clients in Python avoid a machine for a while if it has let them wait.
+    IMPATIENT "impatient": bool = false, false => true;
+    /// The time for which the clients stand still when an admin command begins.
+    QUIET "quiet": Nanos = Nanos::ZERO, Nanos::ZERO => Nanos::secs(10);
+    /// Whether the run has only the operations on keys, although the system file has workloads, too.
+    ONLY_KEYS "only-keys": bool = false, false => true;
 }

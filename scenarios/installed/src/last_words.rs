@@ -127,6 +127,12 @@ pub fn names_a_mistake(message: &str) -> bool {
     is_of_shell || MISTAKES.iter().any(|words| lower.contains(words))
 }
 
+/// Whether a line may come from a program that refuses to run as root, or that gives up root for a part of its work.
+pub fn names_root(line: &str) -> bool {
+    let lower = line.to_lowercase();
+    ["as root", "\"root\" execution", "permission denied"].iter().any(|words| lower.contains(words))
+}
+
 /// The words of a line that do not change from run to run: it has no time, no number and no quoted value.
 pub fn cause(line: &str) -> String {
     const TIMES: &str = "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec Mon Tue Wed Thu Fri Sat Sun UTC GMT";

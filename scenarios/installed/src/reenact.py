@@ -59,9 +59,7 @@ def run(
     for order in orders:
         until = order["until"] or float("inf")
         time.sleep(max(0, min(order["pause"], until - time.time())))
-        for request in order["requests"]:
-            if time.time() >= until:
-                break
+        for request in _requests(order["requests"], until):
             if not _operate(functions[request["kind"]], **request) and not order["until"]:
                 break
         _say(reenact="done")
@@ -168,11 +166,24 @@ def _serve(workload: str, **functions: Callable[..., Any] | None) -> None:
     _say(reenact="serves", functions=list(worker.functions))
     for order in orders:
         time.sleep(max(0, order["at"] - time.time()))
-        for request in order["requests"]:
-            if time.time() < order["until"]:
-                os.environ["NODE"] = request.pop("node")
-                getattr(worker, request.pop("do"))(**request)
+        for request in _requests(order["requests"], order["until"]):
+            os.environ["NODE"] = request.pop("node")
+            getattr(worker, request.pop("do"))(**request)
         _say(reenact="done")
+
+
+def _requests(requests: list[dict[str, Any]], until: float) -> Iterator[dict[str, Any]]:
+    """The requests for which there is time. Only the questions of the run have no end, and must keep their machine."""
+    for request in requests:
+        began = time.time()
+        if began >= until:
+            return
+        if _IS_IMPATIENT and until < 1e300:
+            others = (other["node"] for other in [request, *requests] if _avoided.get(other["node"], 0) < began)
+            request = {**request, "node": next(others, request["node"])}
+        yield {**request}
+        if _IS_IMPATIENT and (waited := time.time() - began) >= 1:
+            _avoided[request["node"]] = began + 4 * waited
 
 
 class _Steps(list[Step]):
@@ -317,7 +328,9 @@ def _say(**fields: object) -> None:
 
 _PATH = os.environ.get("REENACT_ORDERS")
 _WORKLOAD = os.environ.get("REENACT_WORKLOAD")
+_IS_IMPATIENT = "REENACT_IMPATIENT" in os.environ
 _OUTPUT = os.dup(1)
+_avoided: dict[str, float] = {}
 _thread = threading.local()
 _chance = random.Random()
 _CURRENT = "/machine/python/reenact.py"

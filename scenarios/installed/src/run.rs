@@ -5,6 +5,8 @@
 //! | `world` | the machines, and the loop that lets their time go on |
 //! | `commands` | the commands of the system file as programs |
 //! | `programs` | passes the output and the ends of programs to their owners |
+//! | `forks` | starts scripts of Python without a new interpreter |
+//! | `users` | an ordinary user for programs that refuse root |
 //! | `servers` | the programs of the system: their starts, and every way in which they end |
 //! | `logs` | output and log files, with their alarms and their limit |
 //! | `containers` | the machines that have an image, and the order of the first starts |
@@ -38,6 +40,7 @@ mod contents;
 mod costs;
 mod damage;
 mod faults;
+mod forks;
 mod halted;
 mod invariants;
 mod logs;
@@ -54,6 +57,7 @@ mod start;
 mod targets;
 mod templates;
 mod trial;
+mod users;
 mod workers;
 mod workload;
 mod world;
@@ -101,6 +105,16 @@ pub enum Purpose {
     Survey,
 }
 
+/// The request for a run.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+struct Job {
+    purpose: Purpose,
+    /// The real time that it may take.
+    limit: Option<Duration>,
+    /// Whether the programs of the system run as an ordinary user, in place of root.
+    has_user: bool,
+}
+
 /// Why a run ends early.
 pub enum Stop {
     /// A checker has reported a violation.
@@ -138,12 +152,13 @@ pub fn outside(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Durat
     if let Some(stop_at_ns) = options.stop_at_ns {
         std::thread::spawn(move || halted::name_processes(Nanos(stop_at_ns)));
     }
-    let run = |plan: &Plan<Installed>, options: &RunOptions| {
-        let answer = machine::ask(&Request::new(plan, options, (Purpose::Test, limit)), &[]);
+    let run_as = |plan: &Plan<Installed>, options: &RunOptions, has_user| {
+        let answer = machine::ask(&Request::new(plan, options, Job { purpose: Purpose::Test, limit, has_user }), &[]);
         answer
             .unwrap_or_else(Answer::<()>::of_broken_machine)
             .write_files(&RunOptions { record: None, ..options.clone() })
     };
+    let run = |plan: &Plan<Installed>, options: &RunOptions| users::with_fit_user(|user| run_as(plan, options, user));
     let outcome = run(plan, options);
     if let Some(refusal) = (outcome.verdict.class == Class::Harness).then(machine::needs::refusal).flatten() {
         return Outcome::harness("computer", refusal);
@@ -166,31 +181,35 @@ fn without_faults(plan: &Plan<Installed>) -> Plan<Installed> {
 
 /// Runs a plan up to the end of its faults, in an isolated process. A run that fails has fewer moments, or none.
 pub fn survey(plan: &Plan<Installed>) -> Survey {
-    machine::ask(&Request::new(plan, &RunOptions::default(), (Purpose::Survey, None::<Duration>)), &[])
-        .unwrap_or_default()
+    let look = |has_user| -> Survey {
+        let job = Job { purpose: Purpose::Survey, limit: None, has_user };
+        machine::ask(&Request::new(plan, &RunOptions::default(), job), &[]).unwrap_or_default()
+    };
+    Some(look(false)).filter(|survey| !survey.needs_user).unwrap_or_else(|| look(true))
 }
 
 /// Runs a plan without judging it, in an isolated process.
 pub fn measure(plan: &Plan<Installed>, purpose: Purpose) -> Result<bench::Measured, String> {
-    machine::ask(&Request::new(plan, &RunOptions::default(), (purpose, None::<Duration>)), &[])?
+    machine::ask(&Request::new(plan, &RunOptions::default(), Job { purpose, limit: None, has_user: false }), &[])?
 }
 
 /// The `main` function of the isolated process.
 pub fn control() -> ExitCode {
-    machine::serve(|request: Request<(Purpose, Option<Duration>)>| {
-        request.answer(|plan| match request.purpose {
-            (Purpose::Test, limit) => run(plan, &request.options, limit).unwrap_or_else(|outcome| (*outcome).into()),
-            (Purpose::Survey, _) => {
-                machine::answer(&serde_json::to_string(&look(plan)).expect("a survey is plain data"))
+    machine::serve(|request: Request<Job>| {
+        let job = request.purpose;
+        request.answer(|plan| match job.purpose {
+            Purpose::Test => run(plan, &request.options, job).unwrap_or_else(|outcome| (*outcome).into()),
+            Purpose::Survey => {
+                machine::answer(&serde_json::to_string(&look(plan, job)).expect("a survey is plain data"))
             }
-            (purpose, _) => machine::answer(
+            purpose => machine::answer(
                 &serde_json::to_string(&bench::run(&shortened(plan), purpose)).expect("a number is plain data"),
             ),
         })
     })
 }
 
-fn run(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Duration>) -> Result<Answer<()>, Box<Outcome>> {
+fn run(plan: &Plan<Installed>, options: &RunOptions, job: Job) -> Result<Answer<()>, Box<Outcome>> {
     // A trace can be larger than the memory, so this process writes it, and opens it before it gets another root.
     let unwritten = |error: &dyn fmt::Display| Box::new(Outcome::harness("files", error.to_string()));
     let create = |path: &Path| File::create(path).map_err(|error| format!("cannot write {}: {error}", path.display()));
@@ -198,11 +217,12 @@ fn run(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Duration>) ->
     let plan = &shortened(plan);
     let mut world = World::new(plan, options)?;
     trace.into_iter().for_each(|file| world.cluster.transcribe(file));
-    world.cluster.limits.deadline = limit.and_then(|limit| Instant::now().checked_add(limit));
+    world.choose_user(job.has_user);
+    world.cluster.limits.deadline = job.limit.and_then(|limit| Instant::now().checked_add(limit));
     world.cluster.losses.wanted.clone_from(&options.losses);
     let failure = match world.play().and_then(|()| world.demand_proof()) {
         Ok(()) | Err(Stop::Violated) => None,
-        Err(Stop::Failed(failure)) => Some(failure),
+        Err(Stop::Failed(failure)) => Some(world.blame_root(failure)),
     };
     let (steps, trace_hash, simulated_ns) = world.finish();
     let mut recorded = world.recorder.recorded();
@@ -221,14 +241,18 @@ fn shortened(plan: &Plan<Installed>) -> Plan<Installed> {
     plan
 }
 
-fn look(plan: &Plan<Installed>) -> Survey {
+fn look(plan: &Plan<Installed>, job: Job) -> Survey {
     let plan = &shortened(plan);
     let Ok(mut world) = World::new(plan, &RunOptions::default()) else { return Survey::default() };
     world.surveyor = Some(<_>::default());
     world.cluster.limits.deadline = Instant::now().checked_add(Installed::RUN_TIMEOUT);
+    world.choose_user(job.has_user);
     // The runs of the plans report what went wrong.
-    let _ = world.work_once().and_then(|()| world.pause(Nanos::secs(1)));
-    world.surveyor.take().unwrap_or_default().into()
+    let needs_user = match world.work_once().and_then(|()| world.pause(Nanos::secs(1))) {
+        Err(Stop::Failed(failure)) => world.blame_root(failure).check == users::NEEDS_USER,
+        _ => false,
+    };
+    Survey { needs_user, ..world.surveyor.take().unwrap_or_default().into() }
 }
 
 impl World<'_> {

@@ -5,11 +5,13 @@
 //!
 //! | module | contents |
 //! |---|---|
+//! | `shapes` | the kinds of plans |
 //! | `situations` | groups of steps after which systems often fail |
 //! | `aims` | faults that strike at the moments that a survey has found |
 //! | `single` | single steps |
 
 mod aims;
+mod shapes;
 mod single;
 mod situations;
 
@@ -19,7 +21,7 @@ use harness::{
     system::Setup as _,
 };
 
-use self::{aims::Surveys, situations::Draw};
+use self::{aims::Surveys, shapes::Shape, situations::Draw};
 use crate::{
     description::{Description, operator::UPGRADE},
     knobs,
@@ -58,9 +60,16 @@ pub fn drawn(system: &Description) -> Vec<&'static str> {
 /// The knobs that no plan of a system has.
 pub fn knobs_left_out(system: &Description) -> Vec<&'static str> {
     let settings = system.settings();
-    let is_left_out =
-        |name: &&str| !settings.has_faults || *name == knobs::VALUE_SIZE.name() && settings.value_size.0 == 0;
-    knobs::TABLE.iter().map(|knob| knob.name).filter(is_left_out).collect()
+    let has_admin = settings.operator.admins.iter().any(|admin| admin.is_drawn);
+    let is_drawn = |name: &str| match name {
+        _ if name == knobs::FORKS.name() => true,
+        _ if !settings.has_faults => false,
+        _ if name == knobs::VALUE_SIZE.name() => settings.value_size.0 > 0,
+        _ if name == knobs::QUIET.name() => has_admin,
+        _ if name == knobs::ONLY_KEYS.name() => has_admin && !settings.workloads.is_empty(),
+        _ => true,
+    };
+    knobs::TABLE.iter().map(|knob| knob.name).filter(|name| !is_drawn(name)).collect()
 }
 
 /// The kinds of faults that a system can take, of those that its file names.
@@ -108,13 +117,19 @@ impl Planner {
         }
         let time = system.limits.time.min(plan.knobs.get(knobs::TIME));
         let mut draw = Draw::new(&system, time, &self.surveys, root.stream());
-        match admin {
-            Some(admin) => {
-                draw.around_admin(admin);
-                plan.trigger.push("admin-ended".to_owned());
-            }
-            None if scenario == UPGRADE => plan.trigger.push(draw.around_upgrade().to_owned()),
-            None => draw.mixed(),
+        let shape = match admin {
+            Some(admin) => Shape::Admin(admin),
+            None if scenario == UPGRADE => Shape::Upgrade,
+            None => draw.shape(),
+        };
+        let trigger = draw.steps(shape).filter(|_| scenario != FAULTS.name);
+        plan.trigger.extend(trigger.map(str::to_owned));
+        if system.settings().has_faults && matches!(shape, Shape::Admin(_) | Shape::Tour) {
+            draw_knobs_of_admin(&mut plan, &mut root.split("admin").stream(), shape);
+        }
+        plan.knobs.set(knobs::FORKS, true);
+        if draw.time != time {
+            plan.knobs.set(knobs::TIME, draw.time);
         }
         plan.steps = draw.finish();
         plan
@@ -151,11 +166,24 @@ fn draw_knobs(plan: &mut Plan<Installed>, stream: &mut Stream) {
     if let Some(burst) = stream.pick(&[None, None, Some(2), Some(32)]).copied().flatten() {
         plan.knobs.set(knobs::BURST, burst_max.min(burst));
     }
-    if stream.ratio(1, 3) {
+    if stream.ratio(1, 2) {
         plan.knobs.set(knobs::REMOVALS, Ratio::percent(40));
     }
     if value_size.0 > 0 && stream.ratio(1, 2) {
         plan.knobs.set(knobs::VALUE_SIZE, Size(value_size.0 >> (2 * stream.below(3))));
+    }
+    if stream.ratio(2, 3) {
+        plan.knobs.set(knobs::IMPATIENT, true);
+    }
+}
+
+/// Load hides the states that an admin command leaves, and so do the writes of a workload.
+fn draw_knobs_of_admin(plan: &mut Plan<Installed>, stream: &mut Stream, shape: Shape) {
+    if stream.ratio(1, 2) {
+        plan.knobs.set(knobs::QUIET, Nanos::millis(stream.range(2..=8) * 100));
+    }
+    if shape != Shape::Tour && !plan.setup.settings().workloads.is_empty() && stream.ratio(2, 3) {
+        plan.knobs.set(knobs::ONLY_KEYS, true);
     }
 }
 

@@ -5,10 +5,12 @@
 //! runs, so it can look at everything and change everything.
 
 mod faults;
+mod forks;
 mod limits;
 mod names;
 mod notes;
 mod pace;
+mod power;
 mod roots;
 mod witness;
 
@@ -40,7 +42,7 @@ use super::{
     wire::Wire,
 };
 use crate::{
-    disk::{self, Disk, DiskModel, Image, Timed},
+    disk::{Disk, Timed},
     kernel::{
         End, Settings,
         costs::Costs,
@@ -84,6 +86,8 @@ struct Running {
     /// The number of its first process.
     pid: u32,
     has_ended: bool,
+    /// Its state, if another program starts it.
+    fork: Option<forks::Fork>,
 }
 
 /// Something that a program did, and the time.
@@ -317,7 +321,7 @@ impl Cluster {
         turn.selector.store(0, std::sync::atomic::Ordering::Relaxed);
         let id = self.programs.len();
         program.start(pid, &format!("input.{id}"), Some(view))?;
-        self.programs.push(Running { host, pid, has_ended: false });
+        self.programs.push(Running { host, pid, has_ended: false, fork: None });
         self.owners.insert(process, id);
         self.wait()?;
         Ok(id)
@@ -377,19 +381,22 @@ impl Cluster {
         }
         let at_ns = self.now_ns();
         for (pid, status) in isolate::reap() {
-            let ended = |running: &Running| running.pid == pid && !running.has_ended;
-            if let Some((program, running)) = self.programs.iter_mut().enumerate().find(|(_, running)| ended(running)) {
-                running.has_ended = true;
-                // A process that lives on may still complete a character.
-                if self.processes(program).is_empty() {
-                    self.notes.end(program);
-                    for descriptor in self.decoder.end(program) {
-                        self.print(at_ns, program, descriptor, char::REPLACEMENT_CHARACTER.into());
-                    }
-                }
-                self.events.push(Event { at_ns, program, what: Happened::Ended(status) });
+            if let Some(program) = self.programs.iter().position(|running| running.pid == pid && !running.has_ended) {
+                self.end_program(program, at_ns, status);
             }
         }
+    }
+
+    fn end_program(&mut self, program: ProgramId, at_ns: u64, status: ExitStatus) {
+        self.programs[program].has_ended = true;
+        // A process that lives on may still complete a character.
+        if self.processes(program).is_empty() {
+            self.notes.end(program);
+            for descriptor in self.decoder.end(program) {
+                self.print(at_ns, program, descriptor, char::REPLACEMENT_CHARACTER.into());
+            }
+        }
+        self.events.push(Event { at_ns, program, what: Happened::Ended(status) });
     }
 
     /// The events since the last call.
@@ -426,6 +433,7 @@ impl Cluster {
                         self.events.push(Event { at_ns: entry.now_ns, program, what: Happened::Missed(call) });
                     }
                 }
+                Operation::Note(note) if self.follow_fork(entry.process, &note, entry.now_ns).is_some() => {}
                 Operation::Note(note) => {
                     if let Some((signal, path)) = note.strip_prefix(DIED).and_then(|rest| rest.split_once(' '))
                         && let (Ok(signal), Some(program)) = (signal.parse(), self.owner(entry.process))
@@ -503,6 +511,9 @@ impl Cluster {
 
     /// Kills a program and everything that it has started.
     pub fn kill_program(&mut self, program: ProgramId) {
+        if self.programs[program].fork == Some(forks::Fork::Expected) {
+            self.programs[program].fork = Some(forks::Fork::Unwanted);
+        }
         let processes = self.processes(program);
         self.kill_all(&processes);
     }
@@ -532,54 +543,6 @@ impl Cluster {
     /// The processes of a host make no progress from now on, or go on.
     pub fn pause(&mut self, host: HostId, stands: bool) {
         self.memory.kernel().schedule.pause(host, stands);
-    }
-
-    /// A host loses power. Its connections end without a word, and its disk keeps what the model
-    /// allows. Returns the number of pending changes, and of those that are lost.
-    pub fn lose_power(&mut self, host: HostId, model: DiskModel) -> Result<(usize, usize), MachineError> {
-        self.read_record();
-        self.kill(host);
-        self.wire.lose(host, &mut self.memory);
-        self.wire.down.insert(host);
-        let now_ns = self.now_ns();
-        let Host { name, disk, operations, boots, .. } = &mut self.hosts[host as usize];
-        let done = disk::seen(operations.drain(..), self.syncs_do_nothing);
-        // The draw does not depend on the time, so a plan with fewer steps often fails in the same way.
-        let seed = self.seed.split("power").split(&**name).split(u64::from(*boots));
-        // An end that keeps everything stays as it is when an explanation tries other choices.
-        let wanted = if model == DiskModel::Kill { (None, None) } else { self.losses.begin(name, now_ns) };
-        let loss = disk::lose_power_as(disk.clone(), &done, now_ns, (model, seed), wanted);
-        let counts = (loss.kept.len(), loss.lost());
-        self.lay_out(host, loss.after).map(|()| counts)
-    }
-
-    /// A host has power again, and its monotonic clock begins anew. Its programs have to be started.
-    pub fn power_on(&mut self, host: HostId) {
-        if self.wire.down.remove(&host) {
-            let now_ns = self.now_ns();
-            self.memory.net().clocks[host as usize].boot(now_ns);
-            // `lay_out` has made the same files, so there is room for them.
-            let _ = self.begin_boot(host);
-        }
-    }
-
-    fn begin_boot(&mut self, host: HostId) -> Result<(), MachineError> {
-        let boot_time_ns = self.memory.net().clocks[host as usize].boot_time_ns();
-        self.own(host).begin(self.seed, boot_time_ns).tried("make the files of /proc")
-    }
-
-    /// The files of a host as its programs see them now.
-    pub fn image(&mut self, host: HostId) -> Image {
-        self.read_record();
-        let Host { disk, operations, .. } = &self.hosts[host as usize];
-        Image::from(&disk::lose_power(disk.clone(), operations, 0, DiskModel::Kill, self.seed).after)
-    }
-
-    /// Everything that is on the disk of a host now survives power losses.
-    pub fn sync_disk(&mut self, host: HostId) {
-        self.read_record();
-        let now_ns = self.now_ns();
-        self.hosts[host as usize].operations.push((now_ns, Operation::SyncAll));
     }
 
     /// The TCP ports on which programs of a host listen.

@@ -1,6 +1,7 @@
 //! A program, and its start on a simulated machine.
 
 use std::{
+    collections::BTreeMap,
     fs::{self, OpenOptions},
     path::{Path, PathBuf},
     process::Command,
@@ -47,15 +48,19 @@ impl Program {
     /// The command of the program, with the environment that all programs get. It begins in its home.
     pub(crate) fn command(&self, home: &Path) -> Command {
         let mut command = Command::new(&self.path);
+        command.args(&self.arguments).env_clear().envs(self.variables_in(&home.to_string_lossy())).current_dir(home);
         command
-            .args(&self.arguments)
-            .env_clear()
-            .env("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin")
-            .env("HOME", home)
-            .env("LANG", "C.UTF-8")
-            .envs(self.environment.iter().map(|(name, value)| (name, value)))
-            .current_dir(home);
-        command
+    }
+
+    /// All variables that it gets on a machine.
+    pub fn variables(&self) -> BTreeMap<&str, &str> {
+        self.variables_in(DISK)
+    }
+
+    fn variables_in<'a>(&'a self, home: &'a str) -> BTreeMap<&'a str, &'a str> {
+        let path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+        let own = self.environment.iter().map(|(name, value)| (&name[..], &value[..]));
+        [("PATH", path), ("HOME", home), ("LANG", "C.UTF-8")].into_iter().chain(own).collect()
     }
 
     /// Starts the program with the shim in it, as the process `pid`. The model must have given it the turn. `input`

@@ -244,6 +244,11 @@ impl World<'_> {
         Ok(Some(new))
     }
 
+    /// The machines of the clients stand still, or go on.
+    pub fn hold_clients(&mut self, stand: bool) {
+        (self.servers.len()..self.operator_host()).for_each(|host| self.cluster.pause(host as HostId, stand));
+    }
+
     /// Kills a client.
     pub fn dismiss(&mut self, client: usize) {
         let client = &mut self.clients.all[client];

@@ -11,6 +11,7 @@ use crate::{
         settings::{Login, Settings, Variables},
         workloads,
     },
+    knobs,
     orders::{Kind, Order},
     system::Installed,
 };
@@ -106,6 +107,7 @@ fn client_variables(plan: &Plan<Installed>, settings: &Settings, number: usize) 
         ("EVERY", seconds(system.client.every)),
     ];
     let mut all = variables(system, settings, &settings.client, own);
+    all.extend(plan.knobs.get(knobs::IMPATIENT).then(|| ("REENACT_IMPATIENT".to_owned(), "yes".to_owned())));
     let of_user = value(&all, "PYTHONPATH").map(|folders| format!("{folders}:")).unwrap_or_default();
     all.push(("PYTHONPATH".to_owned(), of_user + PYTHON));
     all

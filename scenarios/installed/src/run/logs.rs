@@ -11,7 +11,10 @@ use std::{
 use harness::event::Text;
 use machine::cluster::HostId;
 
-use super::{Stop, World, world::LOOK};
+use super::{
+    Stop, World,
+    world::{LOOK, Phase},
+};
 use crate::{facts::Fact, last_words};
 
 /// The characters before an alarm that its message shows.
@@ -64,6 +67,7 @@ impl World<'_> {
         self.containers.note(host, line, at_ns);
         if let Some(server) = self.servers.get_mut(host) {
             server.words.note(at_ns, line);
+            self.doubts_root |= self.phase < Phase::Work && last_words::names_root(line);
         }
         if host < self.servers.len() {
             self.survey_line(&last_words::shown(line));

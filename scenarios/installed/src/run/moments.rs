@@ -31,6 +31,8 @@ pub struct Survey {
     pub moments: Vec<(Moment, Vec<u64>)>,
     /// The time at which the last command or procedure has ended.
     pub ended_ns: Option<u64>,
+    /// Whether the system has refused to start as root.
+    pub needs_user: bool,
 }
 
 /// A survey in the making.
@@ -42,7 +44,7 @@ pub struct Surveyor {
 
 impl From<Surveyor> for Survey {
     fn from(Surveyor { moments, ended_ns }: Surveyor) -> Self {
-        Self { moments: moments.into_iter().collect(), ended_ns }
+        Self { moments: moments.into_iter().collect(), ended_ns, needs_user: false }
     }
 }
 

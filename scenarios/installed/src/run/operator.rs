@@ -5,18 +5,19 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use harness::{Seed, event::Text};
+use harness::{Seed, event::Text, plan::Nanos};
 use machine::{Program, cluster::ProgramId};
 
 use super::{
     Stop, World,
     commands::of_client,
     programs::{Owner, Reply},
-    world::Phase,
+    world::{Phase, Task},
 };
 use crate::{
     description::operator::{Admin, Command, Do},
     facts::Fact,
+    knobs,
     last_words::{cause, names_a_mistake},
     steps::Action,
 };
@@ -71,6 +72,7 @@ impl World<'_> {
         let admin = &tables.admins[number];
         if !admin.is_command {
             self.wait_for_commands()?;
+            self.hold_clients(false);
         }
         let node = match node.as_ref().map(|node| node.as_str()).or(admin.node.as_deref()) {
             Some(name) => self.target(position, name)?,
@@ -86,7 +88,12 @@ impl World<'_> {
         self.fact(node, Fact::AdminBegan { name: Text::from(&name[..]) });
         match &admin.moves[0].action {
             Do::Run(command) if admin.is_command => {
-                let until_ns = self.after(admin.timeout);
+                let (until_ns, quiet) = (self.after(admin.timeout), self.plan.knobs.get(knobs::QUIET));
+                // The next write would cover the state that the command leaves.
+                if quiet > Nanos::ZERO {
+                    self.hold_clients(true);
+                    self.at(quiet, Task::Resume);
+                }
                 match self.start_command(command, node)? {
                     Ok(program) => self.operator.running.push(Running { program, admin: number, node, until_ns }),
                     Err(_) => drop(self.operator.failed.insert((number, node))),

@@ -49,6 +49,13 @@ struct Started {
     ended: Option<ExitStatus>,
 }
 
+impl Programs {
+    /// Notes a new program.
+    pub fn add(&mut self, id: ProgramId, owner: Owner, host: usize) {
+        self.started.insert(id, Started { owner, host, texts: Default::default(), ended: None });
+    }
+}
+
 /// Whether this is the status of a shell that cannot start a program.
 pub fn is_not_found(status: ExitStatus) -> bool {
     matches!(status.code(), Some(126 | 127))
@@ -62,12 +69,15 @@ impl World<'_> {
     }
 
     fn run_as(&mut self, host: usize, owner: Owner, program: &Program, user: u32) -> Result<ProgramId, Stop> {
-        let program = &self.in_container(host, owner, program)?;
-        let id = self
-            .cluster
-            .start_as(host as HostId, program, user)
-            .map_err(|error| self.cannot_start(host, program, error))?;
-        self.programs.started.insert(id, Started { owner, host, texts: Default::default(), ended: None });
+        let program = &mut self.in_container(host, owner, program)?;
+        let id = match self.fork(host, program)? {
+            Some(id) => id,
+            None => {
+                let started = self.cluster.start_as(host as HostId, program, user);
+                started.map_err(|error| self.cannot_start(host, program, error))?
+            }
+        };
+        self.programs.add(id, owner, host);
         Ok(id)
     }
 

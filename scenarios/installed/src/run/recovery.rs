@@ -71,6 +71,7 @@ impl World<'_> {
         (self.phase, self.healed_ns) = (Phase::Healed, self.cluster.now_ns());
         self.cluster.set_sync_time(0);
         self.forget_tasks();
+        self.hold_clients(false);
         let lasting: Vec<usize> = self.lasting.keys().copied().collect();
         lasting.into_iter().for_each(|position| self.end_fault(position));
         self.cluster.remove_disk_faults();

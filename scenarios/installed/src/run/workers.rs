@@ -23,6 +23,7 @@ use super::{
 use crate::{
     description::{settings::Settings, workloads::Workload},
     facts::{Answer, Operation},
+    knobs,
     last_words::{LastWords, shown},
     ledger, orders,
     system::Installed,
@@ -84,7 +85,8 @@ impl Crew {
     /// Draws one of the workloads of the system file, if it has any.
     pub fn new(plan: &Plan<Installed>, settings: &Settings) -> Option<Self> {
         let mut stream = Seed::new(plan.seed).split("workload").stream();
-        let table = stream.pick(&settings.workloads)?.clone();
+        let is_left_out = plan.knobs.get(knobs::ONLY_KEYS) && plan.setup.client.has_program();
+        let table = stream.pick(&settings.workloads).filter(|_| !is_left_out)?.clone();
         let (draw, counts) = (Draw::new(table.kind, table.every, stream), BTreeMap::new());
         Some(Self {
             table,

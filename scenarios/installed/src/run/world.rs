@@ -27,6 +27,7 @@ use super::{
     clients::Clients,
     containers::{Containers, Opened},
     faults::Lasting,
+    forks::Forks,
     invariants::Questions,
     logs::Logs,
     moments::Surveyor,
@@ -73,6 +74,8 @@ pub enum Task {
     Kill(usize, u32),
     /// The machines get the question of an invariant.
     Ask(usize),
+    /// The clients go on after the beginning of an admin command.
+    Resume,
     /// The time of faults is over.
     Heal,
     /// Commands of the test template start.
@@ -102,6 +105,7 @@ pub struct World<'a> {
     pub clients: Clients,
     pub crew: Option<super::workers::Crew>,
     pub programs: Programs,
+    pub forks: Forks,
     pub logs: Logs,
     pub containers: Containers,
     pub assertions: Assertions,
@@ -113,6 +117,8 @@ pub struct World<'a> {
     pub began_ns: u64,
     /// Things that the run could not judge, for its summary.
     pub gaps: Vec<String>,
+    /// Whether a program has complained about being root, or about a permission, before the first fault.
+    pub doubts_root: bool,
     /// Whether a step has taken effect.
     pub has_stepped: bool,
     /// Whether a fault has.
@@ -163,6 +169,7 @@ impl<'a> World<'a> {
             crew: super::workers::Crew::new(plan, &settings),
             settings,
             programs: Programs::default(),
+            forks: Forks::new(),
             logs: Logs::default(),
             containers,
             assertions: Assertions::default(),
@@ -171,6 +178,7 @@ impl<'a> World<'a> {
             phase: Phase::Start,
             began_ns: 0,
             gaps: Vec::new(),
+            doubts_root: false,
             has_stepped: false,
             has_faulted: false,
             healed_ns: 0,
@@ -418,6 +426,7 @@ impl<'a> World<'a> {
                 Task::Start(node) => self.start(node)?,
                 Task::Kill(node, start) => self.end_stop(node, start)?,
                 Task::Ask(invariant) => self.ask_regularly(invariant)?,
+                Task::Resume => self.hold_clients(false),
                 Task::Heal => self.heal()?,
                 Task::Drive => self.drive()?,
                 Task::Halt => halt(self.cluster.now_ns() - self.began_ns),

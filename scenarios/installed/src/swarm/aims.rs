@@ -28,6 +28,9 @@ const CALM: Nanos = Nanos::secs(6);
 /// The effects of a command may come so long after its end.
 const AFTERMATH: Nanos = Nanos::secs(1);
 
+/// The time that most systems need to work again after a short strike.
+const ROUND: Nanos = Nanos::millis(1200);
+
 /// The most strikes of one situation.
 const STRIKES_MAX: u64 = 8;
 
@@ -69,6 +72,7 @@ impl Surveys {
         let calm = CALM.min(Nanos(system.limits.time.0 / 3));
         let at = |halves: u64, action| Step { when: When::At(Nanos(calm.0 / 2 * halves)), action };
         plan.knobs.set(knobs::SETTLED, true);
+        plan.knobs.set(knobs::FORKS, true);
         plan.knobs.set(knobs::TIME, Nanos(3 * calm.0));
         if let Some(admin) = admin {
             plan.steps = vec![at(2, Action::Admin { name: settings.operator.admins[admin].name.clone(), node: None })];
@@ -124,7 +128,8 @@ impl Draw<'_> {
 
     /// An admin table with a strike inside it. A command comes several times, each with a strike.
     pub fn aim_into(&mut self, admin: usize) {
-        let rounds = if self.is_command(admin) { self.stream.range(1..=STRIKES_MAX) } else { 1 };
+        let most = (self.time.0 / ROUND.0).clamp(STRIKES_MAX / 2, 2 * STRIKES_MAX);
+        let rounds = if self.is_command(admin) { self.stream.range(most / 3..=most) } else { 1 };
         let (share, mut kind) = (self.time.0 * 9 / 10 / rounds, self.strike_kind());
         for round in 0..rounds {
             // Before a procedure, the system must have lived, and after it, there must be time for faults.

@@ -12,12 +12,6 @@ use crate::{
     steps::{Action, Damage, Target},
 };
 
-/// The most situations of a plan of the scenario `faults`.
-const SITUATIONS_MAX: u64 = 8;
-
-/// The most admin tables of such a plan.
-const ADMINS_MAX: u64 = 6;
-
 /// The kinds of faults that end a program.
 pub const ENDS: [&str; 3] = ["kill", "power-loss", "restart"];
 
@@ -31,8 +25,8 @@ pub struct Draw<'a> {
     /// The time with faults.
     pub time: Nanos,
     /// The kinds of faults that the system can take, and those of them that this plan prefers.
-    allowed: Vec<&'static str>,
-    kinds: Vec<&'static str>,
+    pub allowed: Vec<&'static str>,
+    pub kinds: Vec<&'static str>,
     /// The situations, each with its beginning. In their steps, `after` counts from their own first step.
     groups: Vec<(Nanos, Vec<Step<Action>>)>,
 }
@@ -63,50 +57,6 @@ impl<'a> Draw<'a> {
         }
     }
 
-    /// The steps of the scenario `faults`.
-    pub fn mixed(&mut self) {
-        if self.allows("damage") && self.stream.ratio(1, 10) {
-            // A procedure could take away the other copies.
-            self.damage();
-            return (0..self.stream.below(3)).for_each(|_| self.fault());
-        }
-        let mut admins = self.admins();
-        self.stream.shuffle(&mut admins);
-        // Some bugs need the state that another table leaves. Faults aim into few of them, or none would end.
-        admins.truncate(self.stream.range(0..=ADMINS_MAX) as usize);
-        for (number, admin) in admins.into_iter().enumerate() {
-            if number < 2 && self.stream.ratio(3, 4) { self.aim_into(admin) } else { self.admin(admin) }
-        }
-        if self.allows("upgrade") && (self.allowed == ["upgrade"] || self.stream.ratio(2, 3)) {
-            self.roll();
-        }
-        let most = if self.groups.is_empty() { SITUATIONS_MAX } else { SITUATIONS_MAX / 2 };
-        (0..self.stream.range(1..=most)).for_each(|_| self.fault());
-        self.end();
-    }
-
-    /// The steps of the scenario of an admin table.
-    pub fn around_admin(&mut self, admin: usize) {
-        // Other commands prepare states that this one meets.
-        let commands: Vec<usize> = self.admins().into_iter().filter(|other| self.is_command(*other)).collect();
-        for _ in 0..if commands.is_empty() { 0 } else { self.stream.below(3) } {
-            let other = self.pick(&commands);
-            self.admin(other);
-        }
-        self.aim_into(admin);
-        (0..self.stream.below(3)).for_each(|_| self.fault());
-        self.end();
-    }
-
-    /// The steps of the scenario of upgrades. Returns the fact that shows that the upgrade has happened.
-    pub fn around_upgrade(&mut self) -> &'static str {
-        let goes_back = self.roll();
-        self.kinds.retain(|kind| *kind != "upgrade");
-        (0..self.stream.below(3)).for_each(|_| self.fault());
-        self.end();
-        if goes_back { "rolled-back" } else { "upgraded" }
-    }
-
     /// All steps, in the order of their situations.
     pub fn finish(mut self) -> Vec<Step<Action>> {
         self.groups.sort_by_key(|(at, _)| *at);
@@ -125,7 +75,7 @@ impl<'a> Draw<'a> {
     }
 
     /// One situation with faults.
-    fn fault(&mut self) {
+    pub fn fault(&mut self) {
         let (ends, can_split) = (self.allowed_of(&ENDS), self.allows("isolate"));
         match self.stream.below(12) {
             _ if self.kinds.is_empty() => {}
@@ -186,7 +136,7 @@ impl<'a> Draw<'a> {
     }
 
     /// The last faults of a plan.
-    fn end(&mut self) {
+    pub fn end(&mut self) {
         let steps = || self.groups.iter().flat_map(|(_, steps)| steps);
         // A step that waits for a fact, or that needs a connection, may do nothing.
         let is_sure = |step: &Step<Action>| {
@@ -197,15 +147,16 @@ impl<'a> Draw<'a> {
         };
         let has_sure_fault = steps().any(is_sure);
         let has_power_loss = steps().any(|step| is_sure(step) && matches!(step.action, Action::PowerLoss { .. }));
-        let ends = self.allowed_of(&ENDS);
+        let (ends, last) = (self.allowed_of(&ENDS), Nanos::millis(self.time.0 / 1_000_000 * 99 / 100));
         // Replicas hide what a single machine has lost, so only this shows writes that no disk has kept.
         if self.allows("power-loss") && !has_power_loss {
-            let at = self.moment();
+            // At the end, it disturbs no other situation.
+            let at = if self.stream.ratio(1, 3) { self.moment() } else { last };
             self.end_all("power-loss", at);
         } else if !ends.is_empty() && (!has_sure_fault || self.stream.ratio(1, 2)) {
             // The last read then gets the data from the disks.
             let kind = self.pick(&ends);
-            self.end_all(kind, Nanos::millis(self.time.0 / 1_000_000 * 99 / 100));
+            self.end_all(kind, last);
         } else if !has_sure_fault {
             let sure: Vec<&str> = self
                 .allowed
@@ -229,7 +180,7 @@ impl<'a> Draw<'a> {
     }
 
     /// An admin table, a few times if it is a command.
-    fn admin(&mut self, admin: usize) {
+    pub fn admin(&mut self, admin: usize) {
         for _ in 0..if self.is_command(admin) { self.stream.range(1..=3) } else { 1 } {
             let (at, action) = (self.moment(), self.admin_action(admin));
             self.add(at, vec![Step { when: When::At(at), action }]);
@@ -251,7 +202,7 @@ impl<'a> Draw<'a> {
 
     /// An upgrade of one machine after the other. It goes through, or stops half-way, and may go back. Returns
     /// whether it does.
-    fn roll(&mut self) -> bool {
+    pub fn roll(&mut self) -> bool {
         let mut nodes = self.upgradable();
         self.stream.shuffle(&mut nodes);
         let goes_back = self.settings.has_rollback && self.stream.ratio(1, 2);
@@ -273,7 +224,7 @@ impl<'a> Draw<'a> {
         goes_back
     }
 
-    fn damage(&mut self) {
+    pub fn damage(&mut self) {
         let has_files = |node: &usize| !self.settings.nodes[*node].damage.is_empty();
         let nodes: Vec<usize> = self.settings.members().filter(has_files).collect();
         let Some(node) = self.stream.pick(&nodes).copied() else { return };
@@ -300,7 +251,7 @@ impl<'a> Draw<'a> {
     }
 
     /// The admin tables that random plans of this system can have, by position.
-    fn admins(&self) -> Vec<usize> {
+    pub fn admins(&self) -> Vec<usize> {
         let (admins, machines) = (&self.settings.operator.admins, self.settings.members().count() as u64);
         (0..admins.len()).filter(|admin| admins[*admin].is_drawn && admins[*admin].machines <= machines).collect()
     }
