@@ -3,17 +3,14 @@
 from __future__ import annotations
 
 import contextlib
+import fcntl
 import os
 import socket
 import sys
 import time
+from typing import Any
 
 from resp import Error, ask, info, last_word, reading, writing
-
-# Each command starts Python anew, so it imports little, and the system file leaves out `site` with `-S`.
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Any
 
 NODE, MEMBERS, SEED = os.environ["NODE"], os.environ["MEMBERS"].split(), int(os.environ["SEED"])
 # Keys with the same tag share a slot. Each of these slots begins on another primary.
@@ -52,6 +49,7 @@ def slots() -> None:
 
 def reshard() -> None:
     """Moves a slot with keys, as the specification of the cluster describes it."""
+    fcntl.flock(os.open("/tmp/lock", os.O_CREAT), fcntl.LOCK_EX)
     if any("[" in ask(node, "CLUSTER NODES") for node in MEMBERS):
         return cli("fix", f"{address(NODE)}:6379")
     slot = ask(NODE, f"CLUSTER KEYSLOT {TAGS[SEED % len(TAGS)]}")

@@ -12,13 +12,9 @@ import os
 import socket
 import sys
 import time
-
-# Each command starts Python anew, so it imports little, and the system file leaves out `site` with `-S`.
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from io import BufferedRWPair
-    from typing import Any
+from collections.abc import Callable
+from io import BufferedRWPair
+from typing import Any
 
 NODE, API = os.environ["NODE"], "$JS.API.STREAM"
 STREAM = {"name": "S", "subjects": ["kv.*", "log.*"], "num_replicas": 3, "storage": "file", "max_msgs_per_subject": 1}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import fcntl
 import os
 import sys
 from typing import Any
@@ -60,7 +61,13 @@ def on_primary(*statements: str) -> None:
     sql(PRIMARY, statements[SEED % len(statements)])
 
 
+def take_turn() -> None:
+    """Waits for the end of other commands that have called this."""
+    fcntl.flock(os.open("/tmp/lock", os.O_CREAT), fcntl.LOCK_EX)
+
+
 def finish_prepared() -> None:
+    take_turn()
     for (name,) in sql(PRIMARY, "select gid from pg_prepared_xacts"):
         sql(PRIMARY, "commit prepared %s", name)
 
@@ -77,6 +84,7 @@ def prepare() -> None:
 
 
 def copy() -> None:
+    take_turn()
     sql(PRIMARY, "drop database if exists copy")
     sql(PRIMARY, "create database copy")
 

@@ -3,12 +3,8 @@
 from __future__ import annotations
 
 import socket
-
-# Each command starts Python anew, so it imports little, and the system file leaves out `site` with `-S`.
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from io import BufferedRWPair
-    from typing import Any
+from io import BufferedRWPair
+from typing import Any
 
 links: dict[str, BufferedRWPair] = {}
 

@@ -196,6 +196,8 @@ pub struct Files {
     all: [File; INODES],
     /// The bytes that `fallocate` has reserved for each file. They take no memory.
     reserved: [u64; INODES],
+    /// Whether each file has changed since its last sync, and while syncs take time.
+    is_dirty: [bool; INODES],
 }
 
 impl Files {
@@ -209,6 +211,18 @@ impl Files {
         let file = self.all.get_mut(inode as usize)?;
         self.used = self.used.max(inode + 1);
         Some(file)
+    }
+
+    /// Whether the sync of a file has something to write.
+    pub fn is_dirty(&self, inode: u64) -> bool {
+        inode < self.used && self.is_dirty[inode as usize]
+    }
+
+    /// Sets that for a file that has changed.
+    pub fn set_dirty(&mut self, inode: u64, is_dirty: bool) {
+        if inode < self.used {
+            self.is_dirty[inode as usize] = is_dirty;
+        }
     }
 
     /// The bytes that are reserved for a file.
@@ -232,6 +246,7 @@ impl Files {
     pub fn clear(&mut self) {
         self.all[..self.used as usize].fill(File::default());
         self.reserved[..self.used as usize].fill(0);
+        self.is_dirty[..self.used as usize].fill(false);
         self.used = 0;
     }
 }

@@ -76,6 +76,7 @@ pub fn touch(task: &mut Task, inode: u64, has_new_contents: bool) {
     if has_new_contents {
         file.modified_ns = now_ns;
     }
+    task.files.set_dirty(inode, task.kernel.pace.sync_ns > 0);
 }
 
 /// A file has got another length.
@@ -84,9 +85,9 @@ pub fn resize(task: &mut Task, inode: u64, length: u64) {
     file(task, inode).size = length;
 }
 
-/// Waits as long as a sync takes.
-pub fn wait_for_sync(task: &mut Task) {
-    let until_ns = task.kernel.sync_end_ns();
+/// Waits as long as a sync takes. One that has nothing to write waits only for a disk that stands still.
+pub fn wait_for_sync(task: &mut Task, has_work: bool) {
+    let until_ns = task.kernel.sync_end_ns(has_work);
     waits::for_disk(task, until_ns);
 }
 
@@ -100,12 +101,9 @@ pub fn report(task: &mut Task) {
     }
 }
 
-/// A fault may affect a call on a file of the simulated disk. A sync takes its time before it has an effect.
+/// A fault may affect a call on a file of the simulated disk.
 pub fn meet_faults(task: &mut Task, inode: u64, call: Affected) -> Result<()> {
     const STALL_NS: u64 = 200_000_000;
-    if call == Affected::Sync {
-        wait_for_sync(task);
-    }
     let Some(effect) = task.kernel.disk_fault(call) else { return Ok(()) };
     push(task, Kind::Fault, [inode, effect as u64, 0], &[]);
     match effect {

@@ -6,7 +6,7 @@ The arguments are the number of the server, the file with its orders, and then t
 from __future__ import annotations
 
 import _ast
-import _signal  # type: ignore[import-not-found]
+import _signal
 import gc
 import json
 import os
@@ -32,6 +32,7 @@ def prepare(path: str) -> None:
         return
     with open(path, "rb") as file:
         tree = compile(file.read(), path, "exec", _ast.PyCF_ONLY_AST, dont_inherit=True)
+    assert isinstance(tree, _ast.Module)
     codes[path] = compile(tree, path, "exec", dont_inherit=True)
     for statement in tree.body:
         if isinstance(statement, _ast.Import):

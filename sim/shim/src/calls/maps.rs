@@ -120,6 +120,7 @@ pub fn msync(task: &mut Task, range: Bytes, flags: Flags<{ MS_SYNC | MS_ASYNC | 
     let synced = task.local.mappings.iter().find(|mapping| flags.0 & MS_SYNC != 0 && mapping.overlaps(range));
     if let Some(&Mapping { at, offset, inode, .. }) = synced {
         let start = offset + range.at.address().saturating_sub(at.address());
+        record::wait_for_sync(task, true);
         record::meet_faults(task, inode, Affected::Sync)?;
         let end = start + range.length.next_multiple_of(PAGE_SIZE);
         record::push(task, Kind::Sync, [inode, start as u64, end as u64], &[]);

@@ -38,6 +38,9 @@ fn sync_file(task: &mut Task, fd: Fd, entry: fn(u64) -> (Kind, [u64; 3])) -> Res
         // A real sync would cost time, and means nothing for the files of the machine itself.
         return if stat.is(S_IFREG) || stat.is(S_IFDIR) { Ok(()) } else { Err(EINVAL) };
     }
+    let (kind, words) = entry(stat.st_ino);
+    // After a crash, PostgreSQL syncs a thousand files that have not changed.
+    record::wait_for_sync(task, kind == Kind::SyncAll || task.files.is_dirty(stat.st_ino));
     if let Err(error) = record::meet_faults(task, stat.st_ino, Affected::Sync) {
         task.kernel.has_write_errors = true;
         let file = record::file(task, stat.st_ino);
@@ -51,7 +54,7 @@ fn sync_file(task: &mut Task, fd: Fd, entry: fn(u64) -> (Kind, [u64; 3])) -> Res
         know_errors(task, fd, stat.st_ino);
         return Err(EIO);
     }
-    let (kind, words) = entry(stat.st_ino);
+    task.files.set_dirty(stat.st_ino, false);
     record::push(task, kind, words, &[]);
     Ok(())
 }

@@ -21,7 +21,7 @@ calls! {
         __NR_timer_getoverrun => timers::timer_getoverrun, Full;
         __NR_timer_delete => timers::timer_delete, Full;
         __NR_timerfd_create => timers::timerfd_create, Full;
-        __NR_timerfd_settime => timers::timerfd_settime, Partly("`TFD_TIMER_CANCEL_ON_SET` has no effect");
+        __NR_timerfd_settime => timers::timerfd_settime, Partly("`TFD_TIMER_CANCEL_ON_SET` has no effect"), Fast;
         __NR_timerfd_gettime => timers::timerfd_gettime, Full;
 
         // Threads and processes.
@@ -168,7 +168,7 @@ calls! {
         __NR_inotify_add_watch => descriptors::inotify, Full;
         __NR_inotify_rm_watch => descriptors::inotify, Full;
         __NR_poll => polls::poll, Full, Fast, Looks;
-        __NR_ppoll => polls::ppoll, Full, Looks;
+        __NR_ppoll => polls::ppoll, Full, Fast, Looks;
         __NR_select => polls::select, Partly("at most 1,024 descriptors"), Looks;
         __NR_pselect6 => polls::pselect6, Partly("at most 1,024 descriptors"), Looks;
         __NR_epoll_wait => polls::epoll_wait, Full, Fast, Looks;
@@ -218,7 +218,7 @@ calls! {
         __NR_io_uring_setup => aio::io_uring_setup, Refused("ENOSYS", "programs then use other calls; the log says so");
 
         // The names and properties of files.
-        __NR_getdents64 => folders::getdents64, Full;
+        __NR_getdents64 => folders::getdents64, Full, Fast;
         __NR_rename => folders::rename, Full;
         __NR_renameat => folders::renameat, Full;
         __NR_renameat2 => folders::renameat2, Partly("no `RENAME_WHITEOUT`");

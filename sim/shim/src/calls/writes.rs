@@ -64,7 +64,7 @@ fn write_at(task: &mut Task, fd: Fd, buffers: Buffers, offset: Option<usize>, fl
         record_pages(task, stat.st_ino, end - count..end, is_durable, buffers)?;
         record::touch(task, stat.st_ino, true);
         if is_durable {
-            record::wait_for_sync(task);
+            record::wait_for_sync(task, true);
         }
     }
     Ok(count)

@@ -62,8 +62,8 @@ impl Kernel {
     }
 
     /// The time at which a sync ends that begins now. It takes between half and one and a half times the mean.
-    pub fn sync_end_ns(&mut self) -> u64 {
-        let (mean_ns, now_ns) = (self.pace.sync_ns, self.schedule.now_ns);
+    pub fn sync_end_ns(&mut self, has_work: bool) -> u64 {
+        let (mean_ns, now_ns) = (if has_work { self.pace.sync_ns } else { 0 }, self.schedule.now_ns);
         let stalled_ns = self.pace.stalled_until_ns.get(self.schedule.host() as usize).copied().unwrap_or(0);
         let spread = now_ns.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 24;
         stalled_ns.max(now_ns + mean_ns / 2 + spread % mean_ns.max(1))
