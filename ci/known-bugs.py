@@ -26,12 +26,21 @@ def release(package: str, folder: Path) -> Path:
     return prefix
 
 
-def shows(bug: dict[str, Any], program: Path, kept: Path, folder: Path) -> bool:
+def shows(bug: dict[str, Any], program: Path, plan: Path, folder: Path) -> bool:
     """Whether the plan, the report or the logs of a kept failure have the pattern of the bug."""
-    plan = folder / kept / "original.toml"
     replay: list[str | Path] = [program, "replay", plan, "--log", "info", "--bisect"]
     output = subprocess.run(replay, cwd=folder, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False).stdout
     return re.search(bug["shows"], plan.read_text() + output.decode(errors="replace")) is not None
+
+
+def shrink(bug: dict[str, Any], program: Path, plan: Path, folder: Path) -> str:
+    """Returns words about the shrunk plan."""
+    shrunk = folder / "shrunk.toml"
+    command: list[str | Path] = [program, "shrink", plan, "--out", shrunk, "--jobs=1", "--budget=2m"]
+    subprocess.run(command, cwd=folder, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, check=True)
+    before, after = (len(tomllib.loads(file.read_text()).get("steps", [])) for file in (plan, shrunk))
+    result = "show it" if shows(bug, program, shrunk, folder) else "show another failure"
+    return f"shrunk from {before} to {after} steps, which {result}"
 
 
 def search(bug: dict[str, Any], program: Path, minutes: float, out: Path) -> tuple[bool, str]:
@@ -48,14 +57,15 @@ def search(bug: dict[str, Any], program: Path, minutes: float, out: Path) -> tup
         for event in map(json.loads, campaign.stdout or []):
             runs += event["event"] == "run"
             if event["event"] == "run" and event["novelty"] == "new":
-                seconds = time.monotonic() - began
-                if shows(bug, program, Path(event["kept"]), folder):
+                seconds, plan = time.monotonic() - began, folder / event["kept"] / "original.toml"
+                if shows(bug, program, plan, folder):
                     campaign.terminate()
-                    return True, f"found in run {runs}, after {seconds:.0f} s: {folder / event['kept']}"
+                    shrunk = shrink(bug, program, plan, folder)
+                    return True, f"found in run {runs}, after {seconds:.0f} s; {shrunk}: {folder}"
                 others.add(event["fingerprint"])
     if runs == 0:
         raise SystemExit(f"{bug['name']}: no run took place; the campaign ended with status {campaign.returncode}")
-    return False, f"not found in {runs} runs; {len(others)} other kinds of failure"
+    return False, f"not found in {runs} runs; {len(others)} other kinds of failure: {folder}"
 
 
 def main() -> None:

@@ -56,7 +56,7 @@ pub const ALL: &[CheckSpec<Installed>] = &[
     spec("queue", Class::Safety, "the queue delivers each confirmed message, and no other", || {
         Workload::of(Kind::Queue)
     }),
-    spec("set", Class::Safety, "the set has each confirmed element, and none that nobody added", || {
+    spec("set", Class::Safety, "the set has each confirmed element, and only those that clients have added", || {
         Workload::of(Kind::Set)
     }),
     spec("counter", Class::Safety, "the counter is a sum that the additions can give", || Workload::of(Kind::Counter)),

@@ -26,7 +26,8 @@ def setup() -> None:
     members = [{"_id": number, "host": f"{node}:27017"} for number, node in enumerate(NODES)]
     settings = {"electionTimeoutMillis": 2000, "heartbeatIntervalMillis": 500}
     member().admin.command("replSetInitiate", {"_id": "rs", "members": members, "settings": settings})
-    MongoClient(NODES, replicaSet="rs", w=len(NODES)).test.create_collection("kv")
+    for name in ["kv", "lists"]:
+        MongoClient(NODES, replicaSet="rs", w=len(NODES)).test.create_collection(name)
 
 
 def dump() -> None:

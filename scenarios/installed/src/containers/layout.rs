@@ -23,6 +23,9 @@ const COPIES_MAX: Extent = (1500, 16 << 20);
 /// The most entries and bytes of a volume, or of a folder of this computer that programs can change.
 const VOLUME_MAX: Extent = (10_000, 256 << 20);
 
+/// The same for such a folder that is mounted read-only. Its copy only gives it the owner that programs expect.
+const READ_ONLY_MAX: Extent = (500, 2 << 20);
+
 /// The folders of programs. Below them, only the reasons in [`open_folders`] open a folder.
 const PROGRAMS: [&str; 8] = ["bin", "lib", "lib32", "lib64", "libx32", "nix", "sbin", "usr"];
 
@@ -162,16 +165,17 @@ fn copy_one(image: &Image, path: &str, files: &mut Files, to: &str) -> io::Resul
 }
 
 /// The paths at and below a file or a folder of this computer, in order. `None` if they are too many for a copy.
-pub fn listing(top: &Path) -> io::Result<Option<Vec<PathBuf>>> {
+pub fn listing(top: &Path, is_read_only: bool) -> io::Result<Option<Vec<PathBuf>>> {
+    let most = if is_read_only { READ_ONLY_MAX } else { VOLUME_MAX };
     let (mut all, mut bytes, mut next) = (vec![top.to_owned()], 0, 0);
     while let Some(path) = all.get(next) {
         let file = fs::symlink_metadata(path)?;
         if file.is_dir() {
-            let inner = fs::read_dir(path)?.take(VOLUME_MAX.0).map(|entry| Ok(entry?.path()));
+            let inner = fs::read_dir(path)?.take(most.0).map(|entry| Ok(entry?.path()));
             all.extend(inner.collect::<io::Result<Vec<_>>>()?);
         }
         (bytes, next) = (bytes + if file.is_file() { file.len() } else { 0 }, next + 1);
-        if all.len() > VOLUME_MAX.0 || bytes > VOLUME_MAX.1 {
+        if all.len() > most.0 || bytes > most.1 {
             return Ok(None);
         }
     }

@@ -236,7 +236,7 @@ impl Maker<'_> {
             (_, _, Some(Some(shared))) => return Ok((Mount::Real(shared.clone(), *is_read_only), is_folder)),
             (Source::Memory, ..) => return Ok((Mount::Memory, true)),
             (_, Some(real), _) if real == Path::new(HERE) => return Ok((Mount::Real(HERE.into(), true), true)),
-            (_, Some(real), _) => match layout::listing(real)? {
+            (_, Some(real), _) => match layout::listing(real, *is_read_only && !self.shared.contains_key(source))? {
                 None => return Ok((Mount::Real(real.clone(), true), is_folder)),
                 found => listing = found,
             },

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import _ast
 import _signal
+import atexit
 import gc
 import json
 import os
@@ -16,6 +17,7 @@ from types import CodeType, ModuleType
 
 OWN = "/machine/python"
 codes: dict[str, CodeType] = {}
+status: int | None = None
 
 
 class Current:
@@ -92,14 +94,34 @@ def serve(orders: str) -> None:
 
 def run() -> None:
     """Runs `sys.argv` as Python does."""
+    global status
     path = os.path.realpath(sys.argv[0])
     # A script may be missing, and the threads of a library do not survive `fork`.
     if path not in codes or "threading" in sys.modules and sys.modules["threading"].active_count() > 1:
         os.execv(sys.executable, [sys.executable, *["-S"] * sys.flags.no_site, *sys.argv])
     sys.path.insert(0, os.path.dirname(path))
-    sys.modules["__main__"] = main = ModuleType("__main__")
+    sys.modules["__fork__"], main = sys.modules["__main__"], ModuleType("__main__")
+    sys.modules["__main__"] = main
     main.__file__ = path
-    exec(codes[path], vars(main))
+    try:
+        exec(codes[path], vars(main))
+        status = 0
+    except Exception as error:
+        error.__traceback__ = error.__traceback__ and error.__traceback__.tb_next
+        sys.excepthook(type(error), error, error.__traceback__)
+        status = 1
+
+
+@atexit.register
+def leave() -> None:
+    """Python would free all libraries, and copy their pages for that. Only the user's modules have files to close."""
+    if status is not None:
+        for module in list(sys.modules.values()):
+            if type(module) is ModuleType and vars(module).get("__file__") in codes:
+                vars(module).clear()
+        sys.stdout.flush()
+        sys.stderr.flush()
+        os._exit(status)
 
 
 _, server, orders, *sys.argv = sys.argv

@@ -64,6 +64,35 @@ impl Drop for Image {
 }
 
 #[test]
+fn an_image_gives_the_same_failure_from_docker_and_from_its_file() {
+    let (programs, place) = (Place::new(), Place::new());
+    let image = Image::new(&programs, &["redis-server", "redis-cli"]);
+    let base = format!("{}-base", image.0);
+    let file = include_str!("../../systems/redis.yaml").replace("debian-redis", &base);
+    let command = |disguise, cache: &str| {
+        let mut command = place.command(disguise);
+        command.env("REENACT_CACHE", place.work().join("target").join(cache));
+        command
+    };
+    place.write("safe.yaml", &file.replace("--dir", "--appendfsync always --dir"));
+    succeed(command("plain", "first").args(["run", "safe.yaml", "--seed", "1"]));
+    place.write("redis.yaml", &file);
+    let steps = "steps = [{ at = '0s', do = 'power-loss', node = 'redis', disk = 'posix' }]";
+    let plan = succeed(command("plain", "first").args(["plan", "redis.yaml", "--seed", "1"]));
+    let system = &plan[plan.find("reenact = 1").expect("it is a plan")..plan.find("\nknobs").expect("it has knobs")];
+    place.write("plan.toml", &format!("{system}\n{steps}\n"));
+    let from_docker = trace_of(command("plain", "first"), "plan.toml");
+
+    let saved = place.root().join("image.tar");
+    succeed(Command::new("sh").args(["-c", "docker save $0 > $1", &base]).arg(&saved));
+    drop(image);
+    succeed(Command::new("chmod").args(["-R", "a+rwX"]).arg(place.root()));
+    let mut as_user = command("user", "second");
+    as_user.env("REENACT_IMAGES", saved);
+    assert_eq!(trace_of(as_user, "plan.toml"), from_docker);
+}
+
+#[test]
 fn a_container_needs_only_the_options_that_doctor_names() {
     let place = findings::place();
     let image = Image::new(&place, &["cat", "sleep", "redis-server", "redis-cli"]);

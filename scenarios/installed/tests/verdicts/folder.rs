@@ -28,19 +28,24 @@ pub fn one_line(text: &str) -> String {
     text.split_whitespace().filter(|word| *word != "|").collect::<Vec<_>>().join(" ")
 }
 
-/// The folder.
-pub struct Folder(TempDir);
+/// The folder, and the knobs of its plans.
+pub struct Folder(TempDir, &'static str);
 
 impl Folder {
     /// A folder with this text as `system.toml`.
     pub fn new(system: &str) -> Self {
-        let folder = Self(tempfile::tempdir().expect("a folder can be made"));
+        let folder = Self(tempfile::tempdir().expect("a folder can be made"), "");
         for (name, program) in [("keeper", env!("CARGO_BIN_EXE_keeper")), ("prisoner", env!("CARGO_BIN_EXE_prisoner"))]
         {
             std::os::unix::fs::symlink(program, folder.path(name)).expect("the folder is writable");
         }
         folder.write("system.toml", system);
         folder
+    }
+
+    /// An empty folder whose plans have these knobs.
+    pub fn with_knobs(knobs: &'static str) -> Self {
+        Self(Self::new("").0, knobs)
     }
 
     /// A system of one server.
@@ -67,10 +72,9 @@ impl Folder {
     /// Writes such a plan as `plan.toml`.
     pub fn write_plan(&self, system: &str, steps: &str) {
         let system = serde_json::to_string(system).expect("a text is plain data");
-        self.write(
-            "plan.toml",
-            &format!("reenact = 1\nscenario = 'faults'\nseed = '1'\nsystem = {system}\nsteps = [{steps}]\n"),
-        );
+        let knobs = if self.1.is_empty() { String::new() } else { format!("knobs = {{ {} }}\n", self.1) };
+        let head = format!("reenact = 1\nscenario = 'faults'\nseed = '1'\n{knobs}");
+        self.write("plan.toml", &format!("{head}system = {system}\nsteps = [{steps}]\n"));
     }
 
     /// Demands a status and a text from such a plan.

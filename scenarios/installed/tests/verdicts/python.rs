@@ -16,14 +16,14 @@ fn system(command: &str) -> String {
 
 #[test]
 fn python_notices_every_switch() {
-    let folder = Folder::new("");
+    let folder = Folder::with_knobs("forks = true, impatient = true");
     folder.write("client.py", CLIENT);
     every_switch_is_noticed(&folder, "command = 'python3 client.py'");
 }
 
 #[test]
 fn python_serves_every_workload() {
-    let folder = Folder::new("");
+    let folder = Folder::with_knobs("forks = true");
     folder.write("client.py", include_str!("../programs/keeper/workloads.py"));
     // A copy for editors gives way to the module of the run.
     folder.write("reenact.py", &include_str!("../../src/reenact.py").replace("def run_", "def old_"));
@@ -39,7 +39,7 @@ fn python_has_compare_and_set() {
 
 #[test]
 fn mistakes_of_a_client_name_their_exception() {
-    let folder = Folder::new("");
+    let folder = Folder::with_knobs("forks = true");
     for (client, message) in [
         (CLIENT.replace("socket.create", "sock.create"), "NameError: name 'sock' is not defined (/here/client.py:9)"),
         (format!("import nothing\n{CLIENT}"), "No module named 'nothing'"),
@@ -90,7 +90,7 @@ fn a_server_shows_its_log_and_may_have_a_port_that_the_kernel_chooses() {
 
 #[test]
 fn modules_and_virtual_environments_are_there() {
-    let folder = Folder::new("");
+    let folder = Folder::with_knobs("forks = true");
     let made = Command::new("/usr/bin/python3")
         .args(["-m", "venv", "--without-pip", ".venv"])
         .current_dir(folder.root())
@@ -107,4 +107,54 @@ fn modules_and_virtual_environments_are_there() {
 fn python_uses_the_compiled_form_of_its_library() {
     let command = "python3 -v -c 'import json' 2>&1 | grep 'json/__pycache__.* matches' && exec /here/keeper serve log";
     Folder::new("").expect(&format!("[node.db]\ncommand = \"{command}\"\n[run]\ntime = '1s'"), CLOCK, 0, "pass");
+}
+
+#[test]
+fn a_forked_script_behaves_as_one_that_python_starts() {
+    let script = r#"
+import atexit, os, subprocess, sys, time
+import helper
+if sys.argv[1] == "write":
+    kept = open("/tmp/note", "w")
+    kept.write("text")
+    atexit.register(lambda: os.mkdir("/tmp/left"))
+    os.environ["MARK"] = helper.mark = "x"
+elif sys.argv[1] == "read":
+    assert open("/tmp/note").read() == "text" and os.path.exists("/tmp/left") and __name__ == "__main__"
+    assert "MARK" not in os.environ and not hasattr(helper, "mark") and helper.NODE == "db"
+    assert subprocess.run(["sh", "-c", "exit 3"]).returncode == 3 and ("__fork__" in sys.modules) == FORKS
+else:
+    print("last words", flush=True)
+    {"exit": lambda: sys.exit(4), "raise": lambda: 1 / 0, "hang": lambda: time.sleep(999)}[sys.argv[1]]()
+"#;
+    for (knobs, forks) in [("forks = true", "True"), ("forks = false", "False")] {
+        let folder = Folder::with_knobs(knobs);
+        folder.write("a.py", &script.replace("FORKS", forks));
+        folder.write("helper.py", "import os\nNODE = os.environ['NODE']");
+        for (last, status, text) in [
+            ("read", 0, "judged 1 procedure"),
+            ("exit", 1, "last words"),
+            ("raise", 1, "ZeroDivisionError"),
+            ("hang", 1, "it did not end within 1s; last words"),
+        ] {
+            let step = |kind, word| format!("{{ do = '{kind}', command = 'python3 a.py {word}' }}");
+            let steps = [step("run", "write"), step("check", "read"), step("check", last)].join(", ");
+            let system = format!("{SERVER}[run]\ntime = '1s'\nrecovery = '1s'\n[admin.it]\ntimeout = '1s'\nsteps = [{steps}]");
+            folder.expect(&system, &format!("{CLOCK}, {{ at = '0s', do = 'admin', name = 'it' }}"), status, text);
+        }
+    }
+}
+
+#[test]
+fn an_impatient_client_avoids_a_silent_machine() {
+    let succeeded = |knobs| {
+        let folder = Folder::with_knobs(knobs);
+        folder.write("client.py", CLIENT);
+        let relay = "[node.relay]\ncommand = '/here/keeper relay db'\n[client]\nevery = '20ms'";
+        let system = system("python3 client.py").replace("[client]", relay).replace("'1s'", "'10s'");
+        let (_, text) = folder.replay(&system, "{ at = '0s', do = 'pause', node = 'relay', for = '10s' }");
+        let count = text.split_once("operations: ").and_then(|(_, rest)| rest.split(' ').next()?.parse::<u64>().ok());
+        count.unwrap_or_else(|| panic!("{text}"))
+    };
+    assert!(succeeded("impatient = true") > 3 * succeeded("impatient = false"));
 }

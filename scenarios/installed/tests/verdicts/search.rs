@@ -2,7 +2,10 @@
 
 use std::{fs, os::unix::fs::PermissionsExt as _};
 
-use crate::folder::{Folder, SERVER, one_line};
+use crate::{
+    folder::{Folder, SERVER, one_line},
+    promises::CLOCK,
+};
 
 const RUN: &str = "[run]\ntime = '3s'\nrecovery = '2s'\n";
 
@@ -120,4 +123,33 @@ fn an_upgrade_rolls_through_the_machines_and_goes_back() {
     assert!(
         (1..20).map(plan).any(|plan| plan.matches("do = \"upgrade\"").count() == 3 && !plan.contains("back = true"))
     );
+}
+
+#[test]
+fn only_a_sync_with_work_takes_time() {
+    let system = |change: &str| {
+        let syncs = format!("sleep 2; for n in 1 2 3 4 5 6; do {change} sync a; done; echo finished");
+        format!("[node.db]\nfiles.a = 'x'\ncommand = '({syncs}) & exec /here/keeper serve log'\n{RUN}alarms = ['finished']")
+    };
+    let folder = Folder::with_knobs("sync-time = '1s'");
+    folder.expect(&system(""), CLOCK, 1, "finished");
+    folder.expect(&system("echo >> a;"), CLOCK, 0, "`no-alarms` judged");
+}
+
+#[test]
+fn random_plans_meet_the_state_that_another_table_leaves() {
+    let table = |name, command| format!("[admin.{name}]\nsteps = [{{ do = 'check', local = true, command = '{command}' }}]\n");
+    let tables = [table("one", "touch one"), table("two", "! test -e one || touch two"), table("three", "! ls two")];
+    let (status, text) = run(&replacing("", &tables.concat()), &["faults", "--seeds", "1..100"]);
+    assert!(status == 1 && text.contains("`three` fails for db"), "{text}");
+}
+
+#[test]
+fn clients_can_stand_still_during_an_admin_command() {
+    let client = "[client]\nwrite = './keeper set db $KEY $VALUE'\nread = './keeper get db $KEY'\nevery = '10ms'\n";
+    let command = "sleep 0.1; cp log old; sleep 0.5; cmp -s log old || rm log";
+    let system = format!("{SERVER}{client}{RUN}[admin.look]\nlocal = true\ncommand = '{command}'");
+    let steps = "{ at = '2s', do = 'admin', name = 'look' }, { at = '2.9s', do = 'kill', node = 'db' }";
+    Folder::with_knobs("quiet = '700ms'").expect(&system, steps, 0, "`acknowledged` judged");
+    Folder::new("").expect(&system, steps, 1, "was confirmed");
 }

@@ -186,3 +186,16 @@ fn a_line_of_a_log_has_the_time_of_its_write() {
     let times: Vec<f64> = text.lines().filter_map(|line| line.strip_suffix(" db: tick")?.trim().parse().ok()).collect();
     assert!(times.len() >= 9 && times.windows(2).all(|pair| (0.29..0.31).contains(&(pair[1] - pair[0]))), "{text}");
 }
+
+#[test]
+fn a_program_that_refuses_root_runs_as_an_ordinary_user() {
+    let system = |words: &str, switch: &str| {
+        let command = format!("[ $(id -u) != 0 ] || {{ echo {words}; exit 1; }}; exec /here/keeper serve log {switch}");
+        format!("[node.db]\ncommand = '{command}'\n[client]\n{WRITE}\n{READ}\n{RUN}")
+    };
+    let (folder, kill) = (Folder::new(""), "{ at = '0.5s', do = 'kill', node = 'db' }");
+    folder.expect(&system("cannot be run as root", ""), kill, 0, "they ran as `user`");
+    folder.expect(&system("cannot be run as root", "--loses"), kill, 1, "was confirmed");
+    folder.expect(&system("bad luck", ""), kill, 3, "bad luck");
+    folder.expect(&system("cannot be run as root", "").replace("[ $(id -u) != 0 ]", "false"), kill, 3, "as root");
+}

@@ -96,7 +96,11 @@ pub fn determinism(systems: Systems, args: Args) -> anyhow::Result<u8> {
         traces = traces.rotate_left(7) ^ a.trace_hash;
         if a == b {
             // Two runs that never began are equal, too.
-            failed += u64::from(a.verdict.class == Class::Harness);
+            if a.verdict.class == Class::Harness {
+                failed += 1;
+                let (scenario, seed, why) = (&plan.scenario, plan.seed, &a.verdict.detail);
+                output::print_guarded(&format!("no verdict: scenario = \"{scenario}\", seed = \"{seed}\"\n  {why}\n"));
+            }
             continue;
         }
         differing += 1;
@@ -117,7 +121,7 @@ pub fn determinism(systems: Systems, args: Args) -> anyhow::Result<u8> {
         "{equal} of {total} plans gave equal traces in two processes, {steps} steps each, all together {traces:016x}\n"
     ));
     if failed > 0 {
-        output::print(&format!("{failed} of them have no verdict; the command `run` shows why.\n"));
+        output::print(&format!("{failed} of them have no verdict.\n"));
     }
     Ok(if differing + failed > 0 { exit::VOID } else { exit::PASSED })
 }

@@ -102,7 +102,7 @@ impl Log {
     fn place(&mut self, at: &Position, seen: &Seen, findings: &mut Findings) -> bool {
         let value = || shortened(&seen.value);
         let Some(append) = self.appends.get_mut(&seen.value) else {
-            let sentence = || format!("a follower gets the entry {}, which nobody appended", value());
+            let sentence = || format!("a follower gets the entry {}, which no client has appended", value());
             findings.add("invented", || Draft::new(sentence(), [seen.cited()]));
             return false;
         };

@@ -40,7 +40,7 @@ impl Queue {
         findings.report.judged += 1;
         let taken = |id| (id, format!("takes {}", shortened(value)));
         let Some(message) = self.messages.get_mut(value) else {
-            let sentence = || format!("the queue delivers {}, which nobody put", shortened(value));
+            let sentence = || format!("the queue delivers {}, which no client has put", shortened(value));
             return findings.add("invented", || Draft::new(sentence(), [taken(take)]));
         };
         message.takes.push(take);

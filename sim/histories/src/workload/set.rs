@@ -52,7 +52,7 @@ impl Set {
                 findings.add("doubled", || Draft::new(sentence(), read()));
             }
             let Some(state) = self.elements.get_mut(element) else {
-                let sentence = || format!("a read has the element {}, which nobody added", shortened(element));
+                let sentence = || format!("a read has the element {}, which no client has added", shortened(element));
                 findings.add("invented", || Draft::new(sentence(), read()));
                 continue;
             };
