@@ -26,46 +26,51 @@ def release(package: str, folder: Path) -> Path:
     return prefix
 
 
-def shows(bug: dict[str, Any], program: Path, plan: Path, folder: Path) -> bool:
-    """Whether the plan, the report or the logs of a kept failure have the pattern of the bug."""
+def report(program: Path, plan: Path, folder: Path) -> str:
+    """The plan, the logs and the report of a failure."""
     replay: list[str | Path] = [program, "replay", plan, "--log", "info", "--bisect"]
     output = subprocess.run(replay, cwd=folder, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False).stdout
-    return re.search(bug["shows"], plan.read_text() + output.decode(errors="replace")) is not None
+    return plan.read_text() + output.decode(errors="replace")
 
 
 def shrink(bug: dict[str, Any], program: Path, plan: Path, folder: Path) -> str:
     """Returns words about the shrunk plan."""
-    shrunk = folder / "shrunk.toml"
+    shrunk = folder / f"{bug['name']}.toml"
     command: list[str | Path] = [program, "shrink", plan, "--out", shrunk, "--jobs=1", "--budget=2m"]
     subprocess.run(command, cwd=folder, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, check=True)
     before, after = (len(tomllib.loads(file.read_text()).get("steps", [])) for file in (plan, shrunk))
-    result = "show it" if shows(bug, program, shrunk, folder) else "show another failure"
+    result = "show it" if re.search(bug["shows"], report(program, shrunk, folder)) else "show another failure"
     return f"shrunk from {before} to {after} steps, which {result}"
 
 
-def search(bug: dict[str, Any], program: Path, minutes: float, out: Path) -> tuple[bool, str]:
-    """Returns whether a campaign finds the bug, and a line about it."""
-    folder = out / f"{bug['name']}-{time.time_ns()}"
+def search(bugs: list[dict[str, Any]], program: Path, minutes: float, out: Path) -> set[str]:
+    """Runs one campaign for bugs of the same releases, and prints a line about each. Returns those that it finds."""
+    system, folder = bugs[0]["system"], out / f"{bugs[0]['name']}-{time.time_ns()}"
     folder.mkdir(parents=True)
-    subprocess.run([program, "init", bug["system"]], cwd=folder, check=True, stdout=subprocess.DEVNULL)
-    command: list[str | Path] = [program, "fuzz", f"{bug['system']}.toml", f"--minutes={minutes}"]
+    subprocess.run([program, "init", system], cwd=folder, check=True, stdout=subprocess.DEVNULL)
+    command: list[str | Path] = [program, "fuzz", f"{system}.toml", f"--minutes={minutes}"]
     command += ["--jobs=1", "--no-shrink", "--json"]
     for key, flag in [("package", "--path"), ("upgrade", "--upgrade-path")]:
-        command += [flag, release(bug[key], out)] if key in bug else []
-    began, runs, others = time.monotonic(), 0, set()
+        command += [flag, release(bugs[0][key], out)] if key in bugs[0] else []
+    began, runs, found = time.monotonic(), 0, dict[str, tuple[str, Path]]()
     with subprocess.Popen(command, cwd=folder, stdout=subprocess.PIPE, text=True) as campaign:
         for event in map(json.loads, campaign.stdout or []):
             runs += event["event"] == "run"
             if event["event"] == "run" and event["novelty"] == "new":
-                seconds, plan = time.monotonic() - began, folder / event["kept"] / "original.toml"
-                if shows(bug, program, plan, folder):
-                    campaign.terminate()
-                    shrunk = shrink(bug, program, plan, folder)
-                    return True, f"found in run {runs}, after {seconds:.0f} s; {shrunk}: {folder}"
-                others.add(event["fingerprint"])
+                when = f"in run {runs}, after {time.monotonic() - began:.0f} s"
+                plan = folder / event["kept"] / "original.toml"
+                text = report(program, plan, folder)
+                found = {bug["name"]: (when, plan) for bug in bugs if re.search(bug["shows"], text)} | found
+            if len(found) == len(bugs):
+                campaign.terminate()
+                break
     if runs == 0:
-        raise SystemExit(f"{bug['name']}: no run took place; the campaign ended with status {campaign.returncode}")
-    return False, f"not found in {runs} runs; {len(others)} other kinds of failure: {folder}"
+        raise SystemExit(f"{folder}: no run took place; the campaign ended with status {campaign.returncode}")
+    for bug in bugs:
+        when, plan = found.get(bug["name"], ("", folder))
+        result = f"found {when}; {shrink(bug, program, plan, folder)}" if when else f"not found in {runs} runs"
+        print(f"{bug['name']}: {result}: {plan}", flush=True)
+    return set(found)
 
 
 def main() -> None:
@@ -78,14 +83,16 @@ def main() -> None:
     bugs = tomllib.loads(Path(__file__).with_suffix(".toml").read_text())["bug"]
     if unknown := set(args.names) - {bug["name"] for bug in bugs}:
         parser.error(f"known-bugs.toml has no bug {', '.join(sorted(unknown))}")
-    results: dict[bool, list[bool]] = {False: [], True: []}
-    for bug in (bug for bug in bugs if bug["name"] in args.names or not args.names):
-        is_found, line = search(bug, args.program.resolve(), args.minutes, args.out.resolve())
-        results[bug.get("tuned", False)].append(is_found)
-        print(f"{bug['name']}: {line}", flush=True)
-    for is_tuned, found in results.items():
-        print(f"{sum(found)} of {len(found)} {'tuned' if is_tuned else 'unknown'} bugs found")
-    raise SystemExit(0 if all(results[True]) else 1)
+    bugs = [bug for bug in bugs if bug["name"] in args.names or not args.names]
+    campaigns: dict[object, list[dict[str, Any]]] = {}
+    for bug in bugs:
+        campaigns.setdefault((bug["system"], bug.get("package"), bug.get("upgrade")), []).append(bug)
+    found: set[str] = set()
+    for group in campaigns.values():
+        found |= search(group, args.program.resolve(), args.minutes, args.out.resolve())
+    tuned, unknown = ({bug["name"] for bug in bugs if ("tuned" in bug) == is_tuned} for is_tuned in (True, False))
+    print(f"found: {len(unknown & found)} of {len(unknown)} unknown bugs, {len(tuned & found)} of {len(tuned)} tuned")
+    raise SystemExit(0 if tuned <= found else 1)
 
 
 if __name__ == "__main__":

@@ -25,7 +25,11 @@ const SYSTEMS: &[Shipped] = &[
     ("galera", "MariaDB with Galera on three machines", files!["galera.toml", "galera.py"]),
     ("memcached", "one memcached", files!["memcached.toml", "memcached.py"]),
     ("mongodb", "a replica set of MongoDB", files!["mongodb.toml", "mongodb.py", "mongodb-transactions.py"]),
-    ("mongodb-sharded", "MongoDB with two shards", files!["mongodb-sharded.toml", "mongodb-sharded.py", "mongodb-transactions.py"]),
+    (
+        "mongodb-sharded",
+        "MongoDB with two shards",
+        files!["mongodb-sharded.toml", "mongodb-sharded.py", "mongodb-transactions.py"],
+    ),
     ("nats", "NATS with a stream on three members", files!["nats.toml", "nats.py", "nats-stream.py"]),
     ("nginx", "nginx as a proxy", files!["nginx.toml", "nginx.conf", "nginx.sh"]),
     ("patroni", "PostgreSQL with a standby under Patroni", files!["patroni.toml", "patroni_client.py"]),

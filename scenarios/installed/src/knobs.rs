@@ -18,6 +18,8 @@ harness::knobs! {
     VALUE_SIZE "value-size": Size = Size(0), Size(0) => Size::kib(64);
     /// Whether the scripts of clients and of the operator start by `fork` from a Python that has their libraries.
     FORKS "forks": bool = false, false => true;
+    /// Whether all links get 5 ms slower while programs send thousands of messages a second without a reason.
+    THROTTLE "throttle": bool = false, false => true;
     /// Whether clients in Python avoid a machine for a while if it has let them wait.
     IMPATIENT "impatient": bool = false, false => true;
     /// The time for which the clients stand still when an admin command begins.

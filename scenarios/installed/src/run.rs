@@ -21,6 +21,7 @@
 //! | `start` | first part of a run: starts the system |
 //! | `trial` | second part: each kind of operation succeeds once |
 //! | `faults` | third part: carries out steps, and ends faults that last |
+//! | `throttle` | slows programs down that send messages in a loop |
 //! | `targets` | finds the machines that steps name |
 //! | `moments` | changes of files as events, and the survey of a system |
 //! | `damage` | damages a file of a stopped machine |
@@ -56,6 +57,7 @@ mod servers;
 mod start;
 mod targets;
 mod templates;
+mod throttle;
 mod trial;
 mod users;
 mod workers;

@@ -172,6 +172,7 @@ fn draw_knobs(plan: &mut Plan<Installed>, stream: &mut Stream) {
     if value_size.0 > 0 && stream.ratio(1, 2) {
         plan.knobs.set(knobs::VALUE_SIZE, Size(value_size.0 >> (2 * stream.below(3))));
     }
+    plan.knobs.set(knobs::THROTTLE, true);
     if stream.ratio(2, 3) {
         plan.knobs.set(knobs::IMPATIENT, true);
     }

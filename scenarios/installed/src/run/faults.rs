@@ -277,8 +277,12 @@ impl World<'_> {
     }
 
     /// Sets machines and links as all lasting faults want them. Several may concern the same one.
-    fn apply(&mut self) {
+    pub fn apply(&mut self) {
         self.cluster.wire.heal_all();
+        let hosts = if self.throttle.until_ns.is_some() { self.operator_host() as HostId + 1 } else { 0 };
+        for (from, to) in (0..hosts).flat_map(|from| (0..hosts).map(move |to| (from, to))) {
+            self.cluster.wire.link(from, to).delay_ns += super::throttle::DELAY.0;
+        }
         for fault in self.lasting.values() {
             match fault {
                 Lasting::Pause(node) => self.cluster.pause(*node as HostId, true),

@@ -57,7 +57,7 @@ impl World<'_> {
     }
 
     /// The operations on keys and those of the workload, by the name of their function.
-    fn all_counts(&self) -> impl Iterator<Item = (&'static str, &Counts)> {
+    pub fn all_counts(&self) -> impl Iterator<Item = (&'static str, &Counts)> {
         let of_keys = self.clients.counts.iter().map(|(function, counts)| (function.as_str(), counts));
         of_keys
             .chain(self.crew.iter().flat_map(|crew| &crew.counts).map(|(function, counts)| (function.as_str(), counts)))

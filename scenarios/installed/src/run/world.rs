@@ -35,6 +35,7 @@ use super::{
     programs::Programs,
     servers::Server,
     templates::Template,
+    throttle::Throttle,
 };
 use crate::{
     description::{Description, operator::MACHINE, settings::Settings},
@@ -112,6 +113,7 @@ pub struct World<'a> {
     pub template: Option<Template>,
     /// The faults that last, by the position of their step.
     pub lasting: BTreeMap<usize, Lasting>,
+    pub throttle: Throttle,
     pub phase: Phase,
     /// The beginning of [`Phase::Work`].
     pub began_ns: u64,
@@ -175,6 +177,7 @@ impl<'a> World<'a> {
             assertions: Assertions::default(),
             template: None,
             lasting: BTreeMap::new(),
+            throttle: Throttle::default(),
             phase: Phase::Start,
             began_ns: 0,
             gaps: Vec::new(),
@@ -356,6 +359,7 @@ impl<'a> World<'a> {
             self.watch();
             let look_ns = self.after(if has_silent_work { LOOK } else { Nanos::secs(1) });
             self.cluster.go_on(due_ns.min(until_ns).min(look_ns))?;
+            self.throttle();
             self.report_messages();
             self.take_file_changes();
             self.take_events()?;

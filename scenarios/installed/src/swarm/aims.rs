@@ -73,6 +73,7 @@ impl Surveys {
         let at = |halves: u64, action| Step { when: When::At(Nanos(calm.0 / 2 * halves)), action };
         plan.knobs.set(knobs::SETTLED, true);
         plan.knobs.set(knobs::FORKS, true);
+        plan.knobs.set(knobs::THROTTLE, true);
         plan.knobs.set(knobs::TIME, Nanos(3 * calm.0));
         if let Some(admin) = admin {
             plan.steps = vec![at(2, Action::Admin { name: settings.operator.admins[admin].name.clone(), node: None })];

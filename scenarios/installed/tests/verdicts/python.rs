@@ -139,7 +139,8 @@ else:
         ] {
             let step = |kind, word| format!("{{ do = '{kind}', command = 'python3 a.py {word}' }}");
             let steps = [step("run", "write"), step("check", "read"), step("check", last)].join(", ");
-            let system = format!("{SERVER}[run]\ntime = '1s'\nrecovery = '1s'\n[admin.it]\ntimeout = '1s'\nsteps = [{steps}]");
+            let system =
+                format!("{SERVER}[run]\ntime = '1s'\nrecovery = '1s'\n[admin.it]\ntimeout = '1s'\nsteps = [{steps}]");
             folder.expect(&system, &format!("{CLOCK}, {{ at = '0s', do = 'admin', name = 'it' }}"), status, text);
         }
     }
@@ -157,4 +158,19 @@ fn an_impatient_client_avoids_a_silent_machine() {
         count.unwrap_or_else(|| panic!("{text}"))
     };
     assert!(succeeded("impatient = true") > 3 * succeeded("impatient = false"));
+}
+
+#[test]
+fn the_throttle_bounds_the_cost_of_a_loop_of_requests() {
+    let calls = |knobs| {
+        let folder = Folder::with_knobs(knobs);
+        let asks = "while True:\n    with socket.create_connection(('db', 7000)) as link:\n        \
+                    link.sendall(b'get\\ta\\n'); link.recv(99)";
+        folder.write("loop.py", &format!("import socket, time\ntime.sleep(2)\n{asks}"));
+        let system = format!("{SERVER}[node.asker]\ncommand = 'python3 /here/loop.py'\n[run]\ntime = '4s'");
+        let (status, text) = folder.replay(&system, CLOCK);
+        let count = text.split_once("at: step ").and_then(|(_, rest)| rest.split(',').next()?.parse::<u64>().ok());
+        count.filter(|_| status == 0).unwrap_or_else(|| panic!("{text}"))
+    };
+    assert!(2 * calls("throttle = true") < calls("throttle = false"));
 }

@@ -129,7 +129,9 @@ fn an_upgrade_rolls_through_the_machines_and_goes_back() {
 fn only_a_sync_with_work_takes_time() {
     let system = |change: &str| {
         let syncs = format!("sleep 2; for n in 1 2 3 4 5 6; do {change} sync a; done; echo finished");
-        format!("[node.db]\nfiles.a = 'x'\ncommand = '({syncs}) & exec /here/keeper serve log'\n{RUN}alarms = ['finished']")
+        format!(
+            "[node.db]\nfiles.a = 'x'\ncommand = '({syncs}) & exec /here/keeper serve log'\n{RUN}alarms = ['finished']"
+        )
     };
     let folder = Folder::with_knobs("sync-time = '1s'");
     folder.expect(&system(""), CLOCK, 1, "finished");
@@ -138,7 +140,8 @@ fn only_a_sync_with_work_takes_time() {
 
 #[test]
 fn random_plans_meet_the_state_that_another_table_leaves() {
-    let table = |name, command| format!("[admin.{name}]\nsteps = [{{ do = 'check', local = true, command = '{command}' }}]\n");
+    let table =
+        |name, command| format!("[admin.{name}]\nsteps = [{{ do = 'check', local = true, command = '{command}' }}]\n");
     let tables = [table("one", "touch one"), table("two", "! test -e one || touch two"), table("three", "! ls two")];
     let (status, text) = run(&replacing("", &tables.concat()), &["faults", "--seeds", "1..100"]);
     assert!(status == 1 && text.contains("`three` fails for db"), "{text}");
