@@ -186,7 +186,7 @@ impl ClientEvent for Operation {
             Self::Begins { function: Function::Write, key, value, .. } if value == "null" => format!("removes {key}"),
             Self::Begins { function, key, value, .. } => format!("{}s {value} to {key}", function.as_str()),
             Self::Ends { answer: Answer::Ok, value, .. } if value != "null" => format!("gets the answer {value}"),
-            Self::Ends { answer: Answer::Ok, .. } => "gets an answer without a value".to_owned(),
+            Self::Ends { answer: Answer::Ok, .. } => "gets a confirmation without a value".to_owned(),
             Self::Ends { answer: Answer::Fail, .. } => "gets a refusal".to_owned(),
             Self::Ends { answer: Answer::Info, .. } => "gets no answer".to_owned(),
             Self::Calls { worker, function, value, .. } => {

@@ -30,6 +30,7 @@ pub use self::{
     anomaly::{Anomaly, Cited, Dependency, Report},
     promise::{Kind, Level, Promise},
 };
+pub use self::queue::EXCUSED;
 pub use crate::event::Entry;
 use crate::{
     event::{EventError, Phase},

@@ -3,8 +3,8 @@
 //! As for keys, each function must succeed before the first fault, and a write must succeed after the last one. Then
 //! each machine with data returns all that it has, until no copy lags or the time of recovery is over.
 
-use harness::event::Text;
-use histories::workload::Kind;
+use harness::{event::Text, run::Failure, verdict::Class};
+use histories::workload::{EXCUSED, Kind};
 use serde_json::Value;
 
 use super::{Stop, World, programs::Reply, workers::Worker};
@@ -147,6 +147,17 @@ impl World<'_> {
     /// Makes a write and the final reads with a new worker, and lets the checker judge the whole history.
     pub fn judge_workload(&mut self) -> Result<(), Stop> {
         let Some(kind) = self.crew.as_ref().map(|crew| crew.table.kind) else { return Ok(()) };
+        self.write_and_read_at_last(kind)?;
+        // A message whose acknowledgement had no effect may come again long after the queue was empty.
+        if kind == Kind::Queue && self.crew().table.promise.is_once {
+            self.stop_workload();
+            self.pause(self.system.limits.recovery)?;
+            self.write_and_read_at_last(kind)?;
+        }
+        self.conclude_workload()
+    }
+
+    fn write_and_read_at_last(&mut self, kind: Kind) -> Result<(), Stop> {
         let mut has_written = false;
         // The inner error says that the reads work, but lack something.
         let last = self.persist(|world, is_late| {
@@ -171,7 +182,7 @@ impl World<'_> {
             let first = self.settings.holders()[0];
             return self.silent(first, format!("although all faults have ended, {why}"), &why);
         }
-        self.conclude_workload()
+        Ok(())
     }
 
     fn write_at_last(&mut self, worker: usize) -> Result<Reply<()>, Stop> {
@@ -183,28 +194,33 @@ impl World<'_> {
             return Ok(Err("the accounts have no money".to_owned()));
         }
         let function = Function::of(kind)[0];
-        Ok(self
-            .use_function(worker, function)?
-            .map(drop)
-            .map_err(|why| format!("no `{}` works: {why}", function.as_str())))
+        self.cluster.wire.forget_contacts();
+        let (reply, name) = (self.use_function(worker, function)?, function.as_str());
+        if reply.is_ok() && !(0..self.servers.len()).any(|node| self.has_asked(node)) {
+            return Self::fail("client-works", format!("`{name}` succeeds, although it talks to no machine"));
+        }
+        Ok(reply.map(drop).map_err(|why| format!("no `{name}` works: {why}")))
     }
 
     fn read_at_last(&mut self, worker: usize) -> Result<Reply<()>, Stop> {
-        let (kind, mut reply) = (self.crew().table.kind, Ok(()));
+        let (kind, mut replies) = (self.crew().table.kind, Vec::new());
         for node in self.settings.holders() {
             // A queue has no copies that a client could read: one machine that empties it is enough.
             self.crew().copy = Some(if kind == Kind::Queue { String::new() } else { self.name(node) });
             self.cluster.wire.forget_contacts();
-            reply = self.read_copy(worker, node)?.map_err(|why| format!("`{}` gives no data: {why}", self.name(node)));
-            if reply.is_ok() == (kind == Kind::Queue) {
-                break;
+            let hint = if kind == Kind::Queue { " (for an empty queue, `take` must return nothing)" } else { "" };
+            let reply = self.read_copy(worker, node)?;
+            let reply = reply.map_err(|why| format!("`{}` gives no data{hint}: {why}", self.name(node)));
+            if reply.is_err() && kind != Kind::Queue {
+                return Ok(reply);
             }
             if reply.is_ok() && kind != Kind::Lease && !self.has_asked(node) {
                 let (name, machine) = (kind.as_str(), self.name(node));
                 self.gaps.push(format!("the copy on `{machine}`: the workload `{name}` does not talk to it"));
             }
+            replies.push(reply);
         }
-        Ok(reply)
+        Ok(replies.into_iter().reduce(|first, next| next.or(first)).unwrap_or(Ok(())))
     }
 
     fn read_copy(&mut self, worker: usize, node: usize) -> Result<Reply<()>, Stop> {
@@ -230,6 +246,10 @@ impl World<'_> {
         let (kind, promise) = (crew.table.kind, &crew.table.promise);
         if crew.judge.as_ref().is_none_or(|judge| judge.judged() == 0) {
             return Self::fail("data-judged", format!("the workload `{}` has no result to judge", crew.name()));
+        }
+        if let Some(gap) = self.gaps.iter().find(|gap| gap.starts_with(EXCUSED)) {
+            let detail = format!("there are {gap}; add `acknowledge`, or refuse a `take` that has sent nothing");
+            return Err(Stop::Failed(Failure { class: Class::Unarmed, check: "data-judged", detail }));
         }
         let gaps = [
             (crew.table.clients == 1, "operations at the same time: the workload has one client"),

@@ -115,6 +115,20 @@ fn a_workload_that_judges_nothing_does_not_pass() {
 }
 
 #[test]
+fn a_queue_does_not_pass_by_an_excuse() {
+    let folder = Folder::new("");
+    let short = system("queue", "ignores", None).replace("'2s'", "'300ms'").replace("'100ms'", "'10ms'");
+    folder.expect(&short, "{ at = '0s', do = 'clock', node = 'db', by = '1ms' }", 1, "after its acknowledgement");
+    // Some takes remove a message and then fail.
+    let takes = "set -- $(./keeper take $NODE); [ -n \"$1\" ] || exit 0; ./keeper acknowledge $NODE $2; [ $1 != 3 ] && echo $1";
+    let lossy = system("queue", "", None).replace("acknowledge = './keeper acknowledge $NODE $RECEIPT'\n", "");
+    folder.expect(&lossy.replace("./keeper take $NODE", takes), CLOCK, 3, "may have removed (1); add `acknowledge`");
+    let local = "[workload.set]\nadd = 'echo $VALUE >> /tmp/set'\nread = './keeper elements $NODE; cat /tmp/set'\n";
+    let local = format!("[node.db]\ncommand = '/here/keeper services log'\n{local}[run]\ntime = '2s'");
+    folder.expect(&local, CLOCK, 3, "`add` succeeds, although it talks to no machine");
+}
+
+#[test]
 fn only_a_procedure_that_may_lose_writes_excuses_their_loss() {
     let (folder, steps) = (Folder::new(""), "{ at = '1s', do = 'admin', name = 'renew' }");
     for (kind, may_lose, status) in [("log", true, 0), ("transactions", true, 0), ("log", false, 1)] {

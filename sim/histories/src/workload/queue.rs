@@ -8,6 +8,9 @@ use std::collections::BTreeMap;
 use super::{Call, Draft, End, Findings, Fits, Function, Model, Promise, elements};
 use crate::{event::Phase, explain::shortened, value::Value};
 
+/// The beginning of the gap of a history that lacks messages, although it is valid.
+pub const EXCUSED: &str = "missing messages that takes without an answer may have removed";
+
 #[derive(Default)]
 pub struct Queue {
     promise: Promise,
@@ -141,7 +144,7 @@ impl Model for Queue {
         if self.owed().any(|(.., put)| self.emptied.is_none_or(|emptied| !findings.precedes(put, emptied))) {
             findings.gap("the messages that are still in the queue: no later take finds it empty");
         } else if self.owed().next().is_some() && self.lost(findings).is_none() {
-            findings.gap("missing messages that a take without an answer may have removed");
+            findings.gap(&format!("{EXCUSED} ({})", self.owed().count()));
         }
     }
 }
