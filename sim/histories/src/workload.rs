@@ -26,11 +26,11 @@ mod transactions;
 use std::collections::BTreeMap;
 
 use self::anomaly::{Draft, Findings};
+pub use self::queue::EXCUSED;
 pub use self::{
     anomaly::{Anomaly, Cited, Dependency, Report},
     promise::{Kind, Level, Promise},
 };
-pub use self::queue::EXCUSED;
 pub use crate::event::Entry;
 use crate::{
     event::{EventError, Phase},

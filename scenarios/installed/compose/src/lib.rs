@@ -94,6 +94,9 @@ pub fn read(path: &Path, environment: &Variables) -> Result<Project, Error> {
         match &key[..] {
             "version" | "name" | "services" | "networks" | "volumes" | "secrets" | "configs" => {}
             "include" | "models" => return Err(node.error(format!("`{key}` is not supported; {}", keys::FLATTEN))),
+            key if file.get(EXTENSION).is_none() && is_typo(key) => {
+                return Err(node.error(format!("unknown key `{key}`; did you mean `{EXTENSION}`?")));
+            }
             key if key.starts_with("x-") => {}
             _ => {
                 return Err(node.error(format!("unknown key `{key}`; a compose file lists its programs in `services`")));
@@ -105,6 +108,16 @@ pub fn read(path: &Path, environment: &Variables) -> Result<Project, Error> {
     let services = services(&mut context)?;
     let Context { ignored, unset, .. } = context;
     Ok(Project { name, services, extension: file.get(EXTENSION).cloned(), ignored, unset })
+}
+
+/// Whether a key has the letters of [`EXTENSION`], but for one. Ignoring it would drop the whole test.
+fn is_typo(key: &str) -> bool {
+    let key = key.to_lowercase();
+    let surplus = |one: &str, other: &str| {
+        let letters = BTreeSet::from_iter(one.chars()).into_iter();
+        letters.map(|letter| one.matches(letter).count().saturating_sub(other.matches(letter).count())).sum::<usize>()
+    };
+    key.starts_with("x-r") && surplus(&key, EXTENSION) <= 1 && surplus(EXTENSION, &key) <= 1
 }
 
 fn services(context: &mut Context<'_>) -> Result<Vec<Service>, Error> {

@@ -83,6 +83,10 @@ fn translate(path: &Path, folder: &Path, inner: &Path, own: Option<Node>) -> Res
     if !ignored.is_empty() {
         hint(&format!("{}: these keys have no effect: {}", path.display(), Vec::from_iter(ignored).join(", ")));
     }
+    let other = path.with_extension(format!("override.{}", path.extension().unwrap_or_default().display()));
+    if other.is_file() {
+        hint(&format!("{} has no effect; `docker compose config` joins both files into one", other.display()));
+    }
     if !project.unset.is_empty() {
         hint(&format!("{}: these variables are not set: {}", path.display(), Vec::from_iter(project.unset).join(", ")));
     }

@@ -41,6 +41,7 @@ impl World<'_> {
             }
             self.fact(node, Fact::Ready {});
         }
+        (0..self.servers.len()).try_for_each(|node| self.demand_rest(node))?;
         self.wait_for_clients()?;
         self.has_talked();
         self.judge_contents()?;
@@ -63,6 +64,25 @@ impl World<'_> {
         self.end_template()?;
         self.end_all_lines()?;
         self.happened(0, SimulatorEvent::AtRest {});
+        Ok(())
+    }
+
+    /// A program that has ended with a failure, as `restart` allows, must now run for longer than it did then.
+    fn demand_rest(&mut self, node: usize) -> Result<(), Stop> {
+        if self.servers[node].failures == 0 || self.settings.nodes[node].is_absent {
+            return Ok(());
+        }
+        let life = Nanos((self.servers[node].longest_life.0 + Nanos::secs(2).0).min(self.system.limits.recovery.0));
+        let stays = self.persist(|world, _| {
+            let failures = world.servers[node].failures;
+            world.pause(life)?;
+            Ok(if world.servers[node].failures == failures { Ok(()) } else { Err(()) })
+        })?;
+        if stays.is_err() {
+            let why = self.with_last_words(node, "it ends again and again, although all faults have ended".to_owned());
+            return self.silent(node, why, "it ends again and again");
+        }
+        self.gaps.push(format!("the ends of `{}` with an error: `restart` allows them", self.kind(node)));
         Ok(())
     }
 

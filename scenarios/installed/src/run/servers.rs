@@ -70,6 +70,9 @@ pub struct Server {
     pub words: LastWords,
     /// A crash during the first start. It counts if the system then works, and otherwise the set-up is wrong.
     pub early_crash: Option<Fact>,
+    /// The longest time that it has run before a failure which `restart` allows, and the number of those.
+    pub longest_life: Nanos,
+    pub failures: u32,
     /// The time of the present start.
     pub started_ns: u64,
     /// How long it stays down after it has stopped, if it was asked to stop.
@@ -228,6 +231,11 @@ impl World<'_> {
         if self.servers[node].is_damaged {
             self.lose(node)?;
         } else if may_end || self.is_effect_of_disk(node, &words) {
+            if policy != Restart::Never && !status.success() {
+                let (now_ns, server) = (self.cluster.now_ns(), &mut self.servers[node]);
+                server.longest_life = server.longest_life.max(Nanos(now_ns - server.started_ns));
+                server.failures += 1;
+            }
             self.at(EFFECT, Task::Start(node));
         } else if self.phase != Phase::Start {
             // Without words, only the status tells ends apart.

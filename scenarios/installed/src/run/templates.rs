@@ -103,7 +103,7 @@ impl World<'_> {
     }
 
     fn choose_template(&mut self) -> Result<Option<Template>, Stop> {
-        let mut all = self.templates();
+        let mut all = self.templates()?;
         if let Some(wanted) = &self.settings.template {
             let names: Vec<&str> = all.keys().map(String::as_str).collect();
             if !all.contains_key(wanted) {
@@ -145,7 +145,7 @@ impl World<'_> {
     }
 
     /// The commands of all machines, by the name of their template.
-    fn templates(&mut self) -> BTreeMap<String, Vec<Command>> {
+    fn templates(&mut self) -> Result<BTreeMap<String, Vec<Command>>, Stop> {
         let names = |folder: &Path| -> BTreeSet<String> {
             let entries = fs::read_dir(folder).into_iter().flatten().flatten();
             entries
@@ -158,23 +158,30 @@ impl World<'_> {
             let real = |name: &str| {
                 self.cluster.real_path(node as HostId, &Path::new(TEMPLATES).join(name)).unwrap_or_default()
             };
+            let kind_of = |file: &str| PREFIXES.into_iter().find(|(prefix, _)| file.starts_with(prefix));
             for template in names(&real("")) {
+                if kind_of(&template).is_some() && !real(&template).is_dir() {
+                    let remedy = format!("move it into a folder, such as {TEMPLATES}/main");
+                    return Self::fail("template", format!("the command `{template}` is in no template; {remedy}"));
+                }
                 for file in names(&real(&template)) {
-                    let Some((_, kind)) = PREFIXES.into_iter().find(|(prefix, _)| file.starts_with(prefix)) else {
-                        continue;
-                    };
-                    let (commands, name) = (all.entry(template.clone()).or_default(), format!("{template}/{file}"));
-                    if fs::symlink_metadata(real(&name))
-                        .is_ok_and(|file| !file.is_dir() && file.permissions().mode() & 0o111 != 0)
-                    {
-                        commands.push(Command { node, kind, name });
-                    } else {
-                        self.gaps.push(format!("the command `{name}`: it is not executable"));
+                    let name = format!("{template}/{file}");
+                    let found = fs::symlink_metadata(real(&name)).ok().filter(|file| !file.is_dir());
+                    match (kind_of(&file), found.map(|file| file.permissions().mode() & 0o111 != 0)) {
+                        (Some((_, kind)), Some(true)) => {
+                            all.entry(template.clone()).or_default().push(Command { node, kind, name })
+                        }
+                        (Some(_), Some(false)) => {
+                            let problem = format!("the command `{name}` is not executable; use `chmod +x`");
+                            return Self::fail("template", problem);
+                        }
+                        (None, Some(true)) => self.gaps.push(format!("`{name}`: its name is not that of a command")),
+                        _ => {}
                     }
                 }
             }
         }
-        all
+        Ok(all)
     }
 
     /// Starts some commands, and does so again after a while.

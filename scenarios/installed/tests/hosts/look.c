@@ -5,6 +5,8 @@
 #include <netdb.h>
 #include <pthread.h>
 #include <stdio.h>
+#include <sys/mman.h>
+#include <sys/shm.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -23,6 +25,11 @@ int main(void) {
     struct addrinfo *found, six = {.ai_family = AF_INET6};
     printf("nosuch: %s\n", gai_strerror(getaddrinfo("nosuch", NULL, NULL, &found)));
     printf("localhost has IPv6: %d\n", !getaddrinfo("localhost", NULL, &six, &found));
+    unsigned char page = 0;
+    struct shmid_ds segment = {.shm_ctime = 1};
+    mincore(mmap(NULL, 4096, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0), 4096, &page);
+    shmctl(shmget(IPC_PRIVATE, 4096, 0600), IPC_STAT, &segment);
+    printf("page in memory %d, segment made at %ld\n", page, segment.shm_ctime);
     pthread_t thread;
     char name[16] = "";
     pthread_create(&thread, NULL, rest, NULL);

@@ -26,6 +26,7 @@ fn a_machine_is_the_same_on_every_computer() {
     assert_contains(&plain, &["processor 306f2, rdrand 0", "2 threads, one is second", " UTC 2023"]);
     assert_contains(&plain, &["nosuch: Name or service not known", "localhost has IPv6: 1", "Type: ext2/ext3"]);
     assert_contains(&plain, &["2 /sys/devices/system/cpu/possible", "Max open files", ", trace "]);
+    assert_contains(&plain, &["page in memory 1, segment made at 0"]);
     for disguise in DISGUISES {
         let disguised = replay(&place, disguise);
         let difference = plain.lines().zip(disguised.lines()).find(|(one, other)| one != other);

@@ -72,7 +72,9 @@ fn a_large_campaign_fails_if_a_sometimes_never_holds() {
 fn with_template(commands: &[(&str, &str)], steps: &str) -> (i32, String) {
     let texts: Vec<_> = commands
         .iter()
-        .map(|(name, text)| (format!("/opt/antithesis/test/v1/t/{name}"), format!("#!/bin/sh\n{text}\n")))
+        .map(|(name, text)| {
+            (format!("/opt/antithesis/test/v1/t/{name}").replace("t/../", ""), format!("#!/bin/sh\n{text}\n"))
+        })
         .collect();
     let items: Vec<Item<'_>> = texts.iter().map(|(path, text)| (&path[..], 0o755, [0; 2], &text[..])).collect();
     let setup = "sleep 3; : >up; echo '{\"antithesis_setup\": {}}' >$$ANTITHESIS_OUTPUT_DIR/sdk.jsonl; exec sleep 1d";
@@ -106,6 +108,9 @@ fn a_command_that_fails_is_a_failure_unless_a_step_has_killed_it() {
     let waits = [("singleton_driver_a", "sleep 1d"), ("eventually_b", "exit 1")];
     expect(with_template(&waits, kill), 1, &["`t/eventually_b` fails"]);
     expect(with_template(&[("first_a", "")], ""), 3, &["has no driver"]);
+    expect(with_template(&[("../finally_a", "")], ""), 3, &["`finally_a` is in no template"]);
+    let misnamed = [("singleton_driver_a", ""), ("final_b", "exit 1")];
+    expect(with_template(&misnamed, ""), 0, &["not judged: `t/final_b`: its name is not that of a command"]);
 }
 
 #[test]

@@ -145,6 +145,7 @@ fn a_wrong_service_gets_its_remedy() {
         (with("entrypoint: sleep 0"), 3, "nothing is left to test"),
         (with("depends_on: [db]"), 2, "compose.yaml:4:5: "),
         (with("volumes: ['/var/run/docker.sock:/a']"), 2, "compose.yaml:4:15: "),
+        ("services: {db: {image: a}}\nx-renact: {}".to_owned(), 2, "did you mean `x-reenact`"),
         (with("x-reenact: {hold: all}"), 2, "compose.yaml:4:17: unknown key `hold`"),
         ("services: {db: {image: 'absent:1'}}".to_owned(), 2, "docker pull --platform linux/amd64 absent:1"),
         ("services: {db: {build: .}}".to_owned(), 2, "docker compose --file compose.yaml build"),

@@ -138,6 +138,8 @@ fn a_restart_policy_allows_ends_but_no_loop_and_no_crash() {
     folder.expect(&system("on-failure", &once), KILL, 0, "`comes-back` judged");
     folder.expect(&system("on-failure", &once.replace("exit 1", "exit 0")), KILL, 1, "no program ends by itself");
     folder.expect(&system("always", &once.replace("!= 2", "= 1")), KILL, 1, "can soon be used again");
+    let slow_loop = "/here/keeper serve log & sleep 4; exit 1";
+    folder.expect(&system("always", slow_loop).replace("'3s'", "'9s'"), CLOCK, 1, "it ends again and again");
     folder.expect(&system("always", &format!("{serve} --child-crashes")), KILL, 1, "dies of SIGSEGV");
 }
 

@@ -120,7 +120,8 @@ fn a_queue_does_not_pass_by_an_excuse() {
     let short = system("queue", "ignores", None).replace("'2s'", "'300ms'").replace("'100ms'", "'10ms'");
     folder.expect(&short, "{ at = '0s', do = 'clock', node = 'db', by = '1ms' }", 1, "after its acknowledgement");
     // Some takes remove a message and then fail.
-    let takes = "set -- $(./keeper take $NODE); [ -n \"$1\" ] || exit 0; ./keeper acknowledge $NODE $2; [ $1 != 3 ] && echo $1";
+    let takes =
+        "set -- $(./keeper take $NODE); [ -n \"$1\" ] || exit 0; ./keeper acknowledge $NODE $2; [ $1 != 3 ] && echo $1";
     let lossy = system("queue", "", None).replace("acknowledge = './keeper acknowledge $NODE $RECEIPT'\n", "");
     folder.expect(&lossy.replace("./keeper take $NODE", takes), CLOCK, 3, "may have removed (1); add `acknowledge`");
     let local = "[workload.set]\nadd = 'echo $VALUE >> /tmp/set'\nread = './keeper elements $NODE; cat /tmp/set'\n";

@@ -56,6 +56,27 @@ pub fn getrusage(task: &mut Task, who: i32, out: Ptr<Rusage>) -> Result<()> {
     out.store(Rusage { ru_utime, ru_maxrss: RESIDENT_KIB, ..Plain::ZERO })
 }
 
+/// The real answer depends on the memory and the page cache of the computer.
+pub fn mincore(task: &mut Task, _address: usize, length: usize, pages: Ptr<u8>) -> Result<()> {
+    task.forward()?;
+    Bytes { at: pages, length: length.div_ceil(PAGE_SIZE) }.fill(|bytes| bytes.fill(1))
+}
+
+/// The command of `semctl` and `shmctl` that returns a structure with real times.
+const IPC_STAT: u32 = 2;
+
+/// The times are the words 6 to 9 of `struct semid_ds`.
+pub fn semctl(task: &mut Task, _set: i32, _number: i32, command: u32, out: Ptr<u64>) -> Result {
+    let result = task.forward()?;
+    if command == IPC_STAT { out.element(6).write(&[0; 4]).map(|()| result) } else { Ok(result) }
+}
+
+/// The times are the words 7 to 9 of `struct shmid_ds`.
+pub fn shmctl(task: &mut Task, _segment: i32, command: u32, out: Ptr<u64>) -> Result {
+    let result = task.forward()?;
+    if command == IPC_STAT { out.element(7).write(&[0; 3]).map(|()| result) } else { Ok(result) }
+}
+
 pub fn times(task: &mut Task) -> Result<u64> {
     const USER_HZ: u64 = 100;
     Ok(task.clock().monotonic_ns(task.now_ns()) / (SECOND_NS / USER_HZ))

@@ -53,7 +53,7 @@ calls! {
         __NR_personality => forward, Full;
         __NR_membarrier => forward, Full;
         __NR_semget => forward, Full;
-        __NR_semctl => forward, Full;
+        __NR_semctl => system::semctl, Partly("all times are zero");
 
         // The computer.
         __NR_uname => system::uname, Full;
@@ -143,7 +143,7 @@ calls! {
         __NR_shmat => shared::shmat, Full;
         __NR_shmdt => shared::shmdt, Full;
         __NR_shmget => forward, Full;
-        __NR_shmctl => forward, Full;
+        __NR_shmctl => system::shmctl, Partly("all times are zero");
         __NR_brk => forward, Full;
         __NR_madvise => forward, Full;
         __NR_mlock => ignore, Partly("the machine has no swap, so it locks nothing");
@@ -151,7 +151,7 @@ calls! {
         __NR_munlock => ignore, Partly("the machine has no swap, so it locks nothing");
         __NR_mlockall => ignore, Partly("the machine has no swap, so it locks nothing");
         __NR_munlockall => ignore, Partly("the machine has no swap, so it locks nothing");
-        __NR_mincore => forward, Full;
+        __NR_mincore => system::mincore, Partly("all pages are in memory");
         __NR_process_vm_readv => proc::forward, Full;
 
         // Descriptors.
