@@ -180,8 +180,8 @@ fn draw_knobs(plan: &mut Plan<Installed>, stream: &mut Stream) {
 
 /// Load hides the states that an admin command leaves, and so do the writes of a workload.
 fn draw_knobs_of_admin(plan: &mut Plan<Installed>, stream: &mut Stream, shape: Shape) {
-    if stream.ratio(1, 2) {
-        plan.knobs.set(knobs::QUIET, Nanos::millis(stream.range(2..=8) * 100));
+    if stream.ratio(2, 3) {
+        plan.knobs.set(knobs::QUIET, Nanos::millis(stream.range(4..=10) * 100));
     }
     if shape != Shape::Tour && !plan.setup.settings().workloads.is_empty() && stream.ratio(2, 3) {
         plan.knobs.set(knobs::ONLY_KEYS, true);

@@ -29,7 +29,7 @@ const CALM: Nanos = Nanos::secs(6);
 const AFTERMATH: Nanos = Nanos::secs(1);
 
 /// The time that most systems need to work again after a short strike.
-const ROUND: Nanos = Nanos::millis(1200);
+const ROUND: Nanos = Nanos::millis(1500);
 
 /// The most strikes of one situation.
 const STRIKES_MAX: u64 = 8;
@@ -130,7 +130,7 @@ impl Draw<'_> {
     /// An admin table with a strike inside it. A command comes several times, each with a strike.
     pub fn aim_into(&mut self, admin: usize) {
         let most = (self.time.0 / ROUND.0).clamp(STRIKES_MAX / 2, 2 * STRIKES_MAX);
-        let rounds = if self.is_command(admin) { self.stream.range(most / 3..=most) } else { 1 };
+        let rounds = if self.is_command(admin) { self.stream.range(most / 2..=most) } else { 1 };
         let (share, mut kind) = (self.time.0 * 9 / 10 / rounds, self.strike_kind());
         for round in 0..rounds {
             // Before a procedure, the system must have lived, and after it, there must be time for faults.
@@ -151,7 +151,7 @@ impl Draw<'_> {
         let (calm, ended_ns) = (self.surveys.calm(), self.surveys.get(Some(admin)).ended_ns);
         let took = ended_ns.map_or(AFTERMATH, |ended_ns| Nanos(ended_ns.saturating_sub(calm.0)));
         let aims = self.surveys.between(Some(admin), calm, Nanos(calm.0 + took.0 + AFTERMATH.0));
-        match self.choose(aims).filter(|_| kind == "hold" || self.stream.ratio(2, 3)) {
+        match self.choose(aims).filter(|_| kind == "hold" || self.stream.ratio(3, 4)) {
             Some(aim) => self.strike_at(steps, &aim, kind, is_last),
             None if kind == "hold" => {}
             None => {

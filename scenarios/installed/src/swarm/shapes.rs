@@ -4,7 +4,7 @@
 
 use harness::plan::{Nanos, Step, When};
 
-use super::situations::Draw;
+use super::situations::{Draw, SITUATIONS_COMPOSED};
 
 /// The most situations of a storm.
 const SITUATIONS_MAX: u64 = 8;
@@ -38,7 +38,7 @@ impl Draw<'_> {
             (admin, 3 + admins.len().min(6)),
             (self.allows("upgrade").then_some(Shape::Upgrade), 6),
             ((admins.len() > 1).then_some(Shape::Tour), 4),
-            (Some(Shape::Calm), if admins.is_empty() { 2 } else { 4 }),
+            (Some(Shape::Calm), if admins.is_empty() { 2 } else { 6 }),
             (Some(Shape::Storm), if admins.is_empty() { 7 } else { 3 }),
             (self.allows("damage").then_some(Shape::Damage), 1),
         ];
@@ -59,7 +59,10 @@ impl Draw<'_> {
                 self.kinds.retain(|kind| *kind != "upgrade");
             }
             Shape::Tour => self.tour(),
-            Shape::Calm if self.allowed != ["upgrade"] => faults += 1,
+            Shape::Calm if self.allowed != ["upgrade"] => {
+                self.situation(SITUATIONS_COMPOSED);
+                faults = faults.min(1);
+            }
             Shape::Calm | Shape::Storm => {
                 let admins = self.some_admins(0, 2);
                 admins.into_iter().for_each(|admin| self.aim_into(admin));

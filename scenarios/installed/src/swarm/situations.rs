@@ -15,6 +15,9 @@ use crate::{
 /// The kinds of faults that end a program.
 pub const ENDS: [&str; 3] = ["kill", "power-loss", "restart"];
 
+/// The first situations of [`Draw::situation`] have a long outage or several faults.
+pub const SITUATIONS_COMPOSED: u64 = 8;
+
 /// A plan in the making.
 pub struct Draw<'a> {
     pub system: &'a Description,
@@ -76,8 +79,13 @@ impl<'a> Draw<'a> {
 
     /// One situation with faults.
     pub fn fault(&mut self) {
+        self.situation(12);
+    }
+
+    /// One of the first so many situations.
+    pub fn situation(&mut self, count: u64) {
         let (ends, can_split) = (self.allowed_of(&ENDS), self.allows("isolate"));
-        match self.stream.below(12) {
+        match self.stream.below(count) {
             _ if self.kinds.is_empty() => {}
             0 | 1 if !ends.is_empty() => self.outage(&ends),
             2 | 3 if !ends.is_empty() && can_split => self.inside_partition(&ends),
@@ -106,10 +114,11 @@ impl<'a> Draw<'a> {
         let at = self.before(Nanos(self.time.0.saturating_sub(lasting.0)));
         let cut = Action::Isolate { node: Target::new(&nodes[0]), lasting };
         let mut steps = vec![Step { when: When::At(at), action: cut }];
-        let whole = self.stream.ratio(1, 2);
+        let whole = self.stream.ratio(2, 3);
         for node in nodes.split_off(usize::from(whole)) {
             if whole || self.stream.ratio(1, 2) {
-                let (kind, wait, down) = (self.pick(ends), self.before(lasting), self.short());
+                let (kind, wait, down) =
+                    (self.pick(ends), self.before(lasting).max(self.before(lasting)), self.short());
                 steps.push(Step {
                     when: When::After { step: 1, wait },
                     action: self.action(kind, Target::new(node), down),
