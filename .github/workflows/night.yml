@@ -88,6 +88,17 @@ jobs:
         run: >
           cargo reenact defects --compare docs/defects.json --within 1000 --seconds 1200
 
+  # The slow checks for which .ci/run has no time.
+  checks:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    container:
+      image: rust:1-bookworm
+      options: --privileged
+    steps:
+      - uses: actions/checkout@v5
+      - run: cargo check-all check --only profiles,more-seeds,libraries,without-machine
+
   # All findings must have the same trace on disguised computers and in a container. That container gets this one's
   # /usr, so it needs an engine of Docker here.
   hosts:
@@ -132,10 +143,10 @@ jobs:
         shell: bash
         run: ci/known-bugs.py --out /opt/known-bugs | tee -a "$GITHUB_STEP_SUMMARY"
 
-  # MongoDB, Galera and Patroni must run, and their runs must repeat.
+  # The large systems must run, their runs must repeat, and their findings must fail.
   large-systems:
     runs-on: ubuntu-latest
-    timeout-minutes: 180
+    timeout-minutes: 300
     container:
       image: rust:1-bookworm
       options: --privileged
@@ -148,8 +159,11 @@ jobs:
         run: |
           apt-get update
           DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends curl iproute2 \
-            mariadb-server galera-4 rsync python3-pymysql patroni postgresql etcd-server python3-etcd python3-psycopg2
+            mariadb-server galera-4 rsync python3-pymysql patroni postgresql etcd-server python3-etcd python3-psycopg2 \
+            rabbitmq-server python3-pika
           micromamba create --yes --prefix /opt/mongodb --channel conda-forge mongodb=8 pymongo
+          micromamba create --yes --prefix /opt/valkey --channel conda-forge valkey-server=9.1.0
+          micromamba create --yes --prefix /opt/seaweedfs --channel conda-forge seaweedfs=4.18
       - run: cargo build --profile sim -p installed --features systems --bins
       - run: ci/large-systems target/sim/installed /opt/mongodb/bin
 

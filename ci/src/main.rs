@@ -51,6 +51,9 @@ enum Command {
         /// Runs only these steps
         #[arg(long, value_delimiter = ',', value_name = "STEP")]
         only: Vec<step::Name>,
+        /// Leaves these steps out
+        #[arg(long, value_delimiter = ',', value_name = "STEP")]
+        except: Vec<step::Name>,
         /// Prints the steps and runs none
         #[arg(long)]
         list: bool,
@@ -58,7 +61,7 @@ enum Command {
 }
 
 fn main() -> anyhow::Result<ExitCode> {
-    let Command::Check { slow, only, list } = Cli::parse().command;
+    let Command::Check { slow, only, except, list } = Cli::parse().command;
     if list {
         step::print_list();
         return Ok(ExitCode::SUCCESS);
@@ -66,5 +69,5 @@ fn main() -> anyhow::Result<ExitCode> {
     // Cargo sets the variable for the program, too. A checkout can move after its build.
     let package = std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
     let root = Path::new(&package).parent().expect("the crate is in a folder of the workspace");
-    Ok(if step::run(root, &only, slow)? { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(if step::run(root, &only, &except, slow)? { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -182,11 +182,11 @@ pub fn print_list() {
 
 /// Runs the steps in `only`. If `only` is empty, it runs either all slow steps or all others.
 /// Prints a summary and returns whether all steps passed.
-pub fn run(root: &Path, only: &[Name], slow: bool) -> anyhow::Result<bool> {
+pub fn run(root: &Path, only: &[Name], except: &[Name], slow: bool) -> anyhow::Result<bool> {
     let is_selected = |step: &&Step| if only.is_empty() { step.is_slow == slow } else { only.contains(&step.name) };
     let mut total = Count::default();
     let mut summary = Vec::new();
-    for step in STEPS.iter().filter(is_selected) {
+    for step in STEPS.iter().filter(is_selected).filter(|step| !except.contains(&step.name)) {
         println!("== {}: {}", step.name, step.property);
         let started = Instant::now();
         let count = (step.run)(root).unwrap_or_else(|error| {
@@ -414,7 +414,7 @@ fn outside(root: &Path) -> anyhow::Result<Count> {
 fn python(root: &Path) -> anyhow::Result<Count> {
     // The clients use libraries without types, and that of memcached is older than the check.
     let options = ["--strict", "--cache-dir=target/mypy", "--ignore-missing-imports", "--exclude=memcached.py"];
-    let sources = ["scenarios/installed/src/reenact.py", "scenarios/installed/systems", "ci/known-bugs.py"];
+    let sources = ["scenarios/installed/src", "scenarios/installed/systems", "ci/known-bugs.py"];
     let mypy = [&options[..], &sources].concat();
     let mut count = Count::default();
     for (tool, arguments) in [("ruff", &["check"][..]), ("ruff", &["format", "--check"]), ("mypy", &mypy)] {

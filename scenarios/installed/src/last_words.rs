@@ -20,10 +20,11 @@ const CAUSE_MAX: usize = 100;
 const CRASHES: [&str; 5] = ["panic", "assert", "unrecoverable", "fatal error", "crashed"];
 
 /// Words of errors, the most telling ones first. The last line with one has the cause.
-const ERRORS: [&[&str]; 3] = [
+const ERRORS: [&[&str]; 4] = [
     &["caused by"],
     &["fatal", "emerg"],
     &["error", "exception", "fail", "cannot", "can't", "could not", "not found", "bad ", "corrupt", "invalid"],
+    &["unsupported"],
 ];
 
 /// Words of lines that name no cause, although they have one of the words above.
@@ -74,8 +75,10 @@ impl LastWords {
     /// The line that names an error.
     pub fn error(&self) -> Option<String> {
         let has = |line: &str, words: &[&str]| words.iter().any(|word| line.contains(word));
-        // Stack traces are indented.
-        let lines = self.0.iter().map(|(_, line)| (line, line.to_lowercase()));
+        // Stack traces are indented, but for the names of functions in those of Go.
+        let is_place = |at: usize| self.0.get(at).is_some_and(|(_, line)| line.starts_with('\t') && line.contains(".go:"));
+        let lines = self.0.iter().enumerate().filter(|(at, _)| !is_place(at + 1));
+        let lines = lines.map(|(_, (_, line))| (line, line.to_lowercase()));
         let lines: Vec<_> = lines.filter(|(line, _)| !line.starts_with([' ', '\t'])).collect();
         if let Some(first) = lines.iter().position(|(_, lower)| has(lower, &CRASHES)) {
             // A headline has its details on the next line.

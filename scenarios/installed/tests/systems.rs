@@ -88,8 +88,9 @@ fn nginx_returns_whole_pages() {
 
 #[test]
 fn etcd_is_linearizable() {
-    // Debian's release has two bugs that the workloads can meet; see the head of the file.
-    run_with("etcd.toml", "1..1", "[run]\nknown = ['log/goes-back', 'lease/ends-early']\n");
+    // Debian's release has these bugs; see FINDINGS.md.
+    let known = "'log/goes-back', 'lease/ends-early', 'invariants/*/revision', 'etcd has other members'";
+    run_with("etcd.toml", "1..1", &format!("[run]\nknown = [{known}]\n"));
 }
 
 #[test]
@@ -155,6 +156,11 @@ fn a_power_loss_still_tears_the_file_of_redis_cluster() {
 #[test]
 fn a_follower_of_zookeeper_still_stays_out() {
     finds("zookeeper-stays-out.toml", "ZooKeeperServer not running");
+}
+
+#[test]
+fn a_follower_of_etcd_still_cannot_promote() {
+    finds("etcd-promotes-in-a-loop.toml", "auth: user name is empty");
 }
 
 #[test]

@@ -6,13 +6,13 @@ x-python: &python
 services:
   bank:
     <<: *python
-    command: python3 /bank.py
+    command: ${BANK:-python3 /bank.py}
     working_dir: /data
-    volumes: [./bank.py:/bank.py:ro, ./sdk:/sdk:ro, /data]
+    volumes: [./bank.py:/bank.py:ro, ./bin:/opt/bin:ro, ./sdk:/sdk:ro, /data]
   workload:
     <<: *python
     command: sleep infinity
-    volumes: [./template:/opt/antithesis/test/v1/bank:ro, ./sdk:/sdk:ro]
+    volumes: [./template:/opt/antithesis/test/v1/bank:ro]
 
 networks:
   default:

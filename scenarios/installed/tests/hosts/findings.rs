@@ -41,7 +41,8 @@ fn nightly_all_findings_fail_in_the_same_way_everywhere() {
     let folder = "scenarios/installed/findings";
     let files = std::fs::read_dir(place.work().join(folder)).expect("there are findings").flatten();
     let mut different = Vec::new();
-    for finding in files.map(|file| format!("{folder}/{}", file.file_name().display())) {
+    let names = files.map(|file| format!("{folder}/{}", file.file_name().display()));
+    for finding in names.filter(|name| name.ends_with(".toml")) {
         let plain = trace_of(place.command("plain"), &finding);
         let disguised = DISGUISES.map(|disguise| (disguise, place.command(disguise)));
         let container = ("container", image.command(&["--volume=/usr:/usr:ro", "--user=1000"], true));
