@@ -181,6 +181,7 @@ mod tests {
             ("=== ASSERTION FAILED ===\n==> a.c:12 'ok' is not true\nerrors:0", "ASSERTION FAILED 'ok' is not true"),
             ("ERROR no start\nCaused by: Empty: no snapshot\n\tat A.b\nERROR Exiting", "Caused by: Empty: no snapshot"),
             ("Error: Cannot find module 'dep'\n    at load\nNode.js v20", "Error: Cannot find module 'dep'"),
+            ("F11 Unsupported volume 2\nglog.Fatalf(...)\n\tglog.go:3", "Unsupported volume"),
             ("WARNING a save may fail\nlisten: address in use", "listen: address in use"),
         ] {
             assert_eq!(cause_of(log), wanted, "{log}");
