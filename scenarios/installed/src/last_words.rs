@@ -76,7 +76,8 @@ impl LastWords {
     pub fn error(&self) -> Option<String> {
         let has = |line: &str, words: &[&str]| words.iter().any(|word| line.contains(word));
         // Stack traces are indented, but for the names of functions in those of Go.
-        let is_place = |at: usize| self.0.get(at).is_some_and(|(_, line)| line.starts_with('\t') && line.contains(".go:"));
+        let is_place =
+            |at: usize| self.0.get(at).is_some_and(|(_, line)| line.starts_with('\t') && line.contains(".go:"));
         let lines = self.0.iter().enumerate().filter(|(at, _)| !is_place(at + 1));
         let lines = lines.map(|(_, (_, line))| (line, line.to_lowercase()));
         let lines: Vec<_> = lines.filter(|(line, _)| !line.starts_with([' ', '\t'])).collect();

@@ -241,6 +241,11 @@ impl<S: System> EventRecorder<S> {
         self.inner.lock().effects.steps[position].idle.get_or_insert_with(|| why.into());
     }
 
+    /// Leaves a step out of the timeline. Steps that did nothing would crowd out the cause of a failure.
+    pub fn hide_step(&self, position: usize) {
+        self.inner.lock().timeline.forget_step(position);
+    }
+
     /// Whether a failpoint with this name has fired in any process.
     pub fn has_fired(&self, site: &str) -> bool {
         self.inner.lock().counters.fired.contains_key(site)

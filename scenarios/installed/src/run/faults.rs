@@ -95,7 +95,10 @@ impl World<'_> {
     pub fn end_step(&mut self, position: usize, done: Reply<Option<usize>>) {
         match done {
             Ok(node) => self.subjects.extend(node.map(|node| (position, node))),
-            Err(why) => self.recorder.step_did_nothing(position, why),
+            Err(why) => {
+                self.recorder.step_did_nothing(position, why);
+                self.recorder.hide_step(position);
+            }
         }
         let now_ns = self.cluster.now_ns();
         self.recorder.start_waiting_after(position, now_ns);

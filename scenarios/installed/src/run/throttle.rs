@@ -23,8 +23,8 @@ const MESSAGES_MAX: (u64, u64) = (1000, 50);
 pub struct Throttle {
     /// The time, the messages and the operations at the beginning of the window.
     began: [u64; 3],
-    /// Whether the last window had too many. A single one may be the copy of a file.
-    was_full: bool,
+    /// Whether the last window had too many, or was delayed. A single one may be the copy of a file.
+    pub is_alert: bool,
     /// The end of the delay, while it lasts.
     pub until_ns: Option<u64>,
 }
@@ -39,10 +39,10 @@ impl World<'_> {
         let now = [now_ns, self.cluster.wire.sent[0], self.all_counts().map(|(_, counts)| counts.begun).sum()];
         let most = MESSAGES_MAX.0 * (now_ns - began_ns) / WINDOW.0 + MESSAGES_MAX.1 * (now[2] - operations);
         let (is_full, state) = (self.phase >= Phase::Work && now[1] - messages > most, &mut self.throttle);
-        let until_ns = (is_full && state.was_full).then_some(now_ns + LASTING.0);
+        let until_ns = (is_full && state.is_alert).then_some(now_ns + LASTING.0);
         let until_ns = until_ns.or(state.until_ns.filter(|until_ns| now_ns < *until_ns));
         let has_changed = until_ns.is_some() != state.until_ns.is_some();
-        *state = Throttle { began: now, was_full: is_full, until_ns };
+        *state = Throttle { began: now, is_alert: is_full || state.until_ns.is_some(), until_ns };
         if has_changed {
             self.log(None, || format!("the throttle is {}", if until_ns.is_some() { "on" } else { "off" }));
             self.apply();

@@ -167,7 +167,7 @@ fn the_throttle_bounds_the_cost_of_a_loop_of_requests() {
         let asks = "while True:\n    with socket.create_connection(('db', 7000)) as link:\n        \
                     link.sendall(b'get\\ta\\n'); link.recv(99)";
         folder.write("loop.py", &format!("import socket, time\ntime.sleep(2)\n{asks}"));
-        let system = format!("{SERVER}[node.asker]\ncommand = 'python3 /here/loop.py'\n[run]\ntime = '4s'");
+        let system = format!("{SERVER}[node.asker]\ncommand = 'python3 /here/loop.py'\n[run]\ntime = '6s'");
         let (status, text) = folder.replay(&system, CLOCK);
         let count = text.split_once("at: step ").and_then(|(_, rest)| rest.split(',').next()?.parse::<u64>().ok());
         count.filter(|_| status == 0).unwrap_or_else(|| panic!("{text}"))

@@ -125,7 +125,7 @@ fn a_queue_does_not_pass_by_an_excuse() {
     let lossy = system("queue", "", None).replace("acknowledge = './keeper acknowledge $NODE $RECEIPT'\n", "");
     folder.expect(&lossy.replace("./keeper take $NODE", takes), CLOCK, 3, "may have removed (1); add `acknowledge`");
     let local = "[workload.set]\nadd = 'echo $VALUE >> /tmp/set'\nread = './keeper elements $NODE; cat /tmp/set'\n";
-    let local = format!("[node.db]\ncommand = '/here/keeper services log'\n{local}[run]\ntime = '2s'");
+    let local = format!("[node.db]\ncommand = '/here/keeper services log --'\n{local}[run]\ntime = '2s'");
     folder.expect(&local, CLOCK, 3, "`add` succeeds, although it talks to no machine");
 }
 

@@ -46,6 +46,11 @@ impl<S: System> Timeline<S> {
         self.keep(time_ns, Entry::Step(position, action.clone()));
     }
 
+    /// Takes a step out again.
+    pub(super) fn forget_step(&mut self, position: usize) {
+        self.entries.retain(|(_, entry)| !matches!(entry, Entry::Step(known, _) if *known == position));
+    }
+
     /// Adds an event if the timeline shows its kind, or if a step waited for it.
     #[inline]
     pub(super) fn on(&mut self, event: &Event<S>, is_awaited: bool) {
