@@ -47,7 +47,8 @@ impl Workspace {
     }
 
     pub fn manifests(&self) -> impl Iterator<Item = &File> {
-        self.files.iter().filter(|file| file.path.ends_with("/Cargo.toml"))
+        // An example with a workspace of its own is a program of a user.
+        self.files.iter().filter(|file| file.path.ends_with("/Cargo.toml") && !file.text.contains("\n[workspace]\n"))
     }
 
     pub fn lockfile(&self) -> Option<&File> {

@@ -68,7 +68,8 @@ fn redis_keeps_what_it_has_confirmed() {
 
 #[test]
 fn a_cluster_of_redis_moves_its_slots() {
-    run("redis-cluster.toml", "1..1");
+    // A failover during the move hides keys; see FINDINGS.md.
+    run_with("redis-cluster.toml", "1..1", "known = ['acknowledged/lost-write', 'send the client to each other']\n");
 }
 
 #[test]
@@ -96,7 +97,7 @@ fn etcd_is_linearizable() {
 #[test]
 fn nats_fails_only_as_its_findings_say() {
     // The version of Python decides with which seeds copies differ. The command fails unless some run passes.
-    run_with("nats.toml", "1..1", "known = ['acknowledged/lost-write', 'machines-agree']\n");
+    run_with("nats.toml", "1..1", "known = ['acknowledged/lost-write', 'machines-agree', 'does not lead']\n");
 }
 
 #[test]

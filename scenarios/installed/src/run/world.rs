@@ -355,7 +355,8 @@ impl<'a> World<'a> {
             let awaits_ready =
                 self.recorder.is_waiting_for("ready", now_ns) || !self.settings.operator.invariants.is_empty();
             let is_silent = |server: &Server| server.is_in_background() || awaits_ready && server.is_starting;
-            let has_silent_work = has_files || self.throttle.is_alert || self.phase != Phase::Work || self.servers.iter().any(is_silent);
+            let has_silent_work =
+                has_files || self.throttle.is_alert || self.phase != Phase::Work || self.servers.iter().any(is_silent);
             self.watch();
             let look_ns = self.after(if has_silent_work { LOOK } else { Nanos::secs(1) });
             self.cluster.go_on(due_ns.min(until_ns).min(look_ns))?;

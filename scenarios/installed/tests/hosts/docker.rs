@@ -76,8 +76,8 @@ fn an_image_gives_the_same_failure_from_docker_and_from_its_file() {
     };
     place.write("safe.yaml", &file.replace("--dir", "--appendfsync always --dir"));
     succeed(command("plain", "first").args(["run", "safe.yaml", "--seed", "1"]));
-    place.write("redis.yaml", &file);
-    let steps = "steps = [{ at = '0s', do = 'power-loss', node = 'redis', disk = 'posix' }]";
+    place.write("redis.yaml", &file.replace("--appendonly yes", "--appendonly no"));
+    let steps = "steps = [{ at = '0s', do = 'kill', node = 'redis' }]";
     let plan = succeed(command("plain", "first").args(["plan", "redis.yaml", "--seed", "1"]));
     let system = &plan[plan.find("reenact = 1").expect("it is a plan")..plan.find("\nknobs").expect("it has knobs")];
     place.write("plan.toml", &format!("{system}\n{steps}\n"));
