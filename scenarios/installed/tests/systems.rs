@@ -14,6 +14,12 @@ fn run(file: &str, seeds: &str) {
 
 /// The same, with further lines at the end of the file.
 fn run_with(file: &str, seeds: &str, more: &str) {
+    let (status, text) = run_scenarios(file, &[], seeds, more);
+    assert_eq!(status, Some(0), "{file}:\n{text}");
+}
+
+/// The exit status and the output of some scenarios of a file, or of all.
+fn run_scenarios(file: &str, scenarios: &[&str], seeds: &str, more: &str) -> (Option<i32>, String) {
     let folder = tempfile::tempdir().expect("a folder can be made");
     let systems = Path::new(env!("CARGO_MANIFEST_DIR")).join("systems");
     for entry in fs::read_dir(systems).expect("the crate has system files") {
@@ -30,10 +36,19 @@ fn run_with(file: &str, seeds: &str, more: &str) {
         fs::copy(program, folder.path().join("reenact-node")).expect("the folder is writable");
     }
     let mut command = Command::new(env!("CARGO_BIN_EXE_installed"));
-    let output = command.args(["run", file, "--seeds", seeds]).current_dir(folder.path()).output();
+    let output =
+        command.args(["run", file]).args(scenarios).args(["--seeds", seeds]).current_dir(folder.path()).output();
     let output = output.expect("the program starts");
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    assert!(output.status.success(), "{file} ends with {}:\n{text}", output.status);
+    (output.status.code(), text)
+}
+
+/// Runs seed 1 of some scenarios, and then of one that may meet a further known failure.
+fn run_apart(file: &str, (others, known): (&[&str], &str), (scenario, also_known): (&str, &str)) {
+    for (scenarios, known) in [(others, known.to_owned()), (&[others[0], scenario], format!("{known}{also_known}"))] {
+        let (status, text) = run_scenarios(file, scenarios, "1..1", &format!("known = [{known}]\n"));
+        assert_eq!(status, Some(0), "{file}:\n{text}");
+    }
 }
 
 /// Repeats a finding, which must fail as `FINDINGS.md` says.
@@ -69,7 +84,8 @@ fn redis_keeps_what_it_has_confirmed() {
 #[test]
 fn a_cluster_of_redis_moves_its_slots() {
     // A failover during the move hides keys; see FINDINGS.md.
-    run_with("redis-cluster.toml", "1..1", "known = ['acknowledged/lost-write', 'send the client to each other']\n");
+    let others = ["rewrite-log", "add-and-forget", "failover", "faults"];
+    run_apart("redis-cluster.toml", (&others, ""), ("reshard", "'acknowledged/lost-write'"));
 }
 
 #[test]
@@ -90,14 +106,14 @@ fn nginx_returns_whole_pages() {
 #[test]
 fn etcd_is_linearizable() {
     // Debian's release has these bugs; see FINDINGS.md.
-    let known = "'log/goes-back', 'lease/ends-early', 'invariants/*/revision', 'etcd has other members'";
-    run_with("etcd.toml", "1..1", &format!("[run]\nknown = [{known}]\n"));
+    run_with("etcd.toml", "1..1", "[run]\nknown = ['log/goes-back', 'lease/ends-early']\n");
 }
 
 #[test]
 fn nats_fails_only_as_its_findings_say() {
     // The version of Python decides with which seeds copies differ. The command fails unless some run passes.
-    run_with("nats.toml", "1..1", "known = ['acknowledged/lost-write', 'machines-agree', 'does not lead']\n");
+    let others = (&["step-down", "replace-member", "faults"][..], "'acknowledged/lost-write', 'machines-agree', ");
+    run_apart("nats.toml", others, ("scale", "'does not lead'"));
 }
 
 #[test]

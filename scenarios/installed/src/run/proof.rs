@@ -100,6 +100,7 @@ impl World<'_> {
                 self.has_writes() && !self.clients.all.iter().any(|client| client.has(Kind::Write)),
                 "whether the write at the end stays: the program makes it, and it is not read",
             ),
+            (self.crew.is_none() && !self.settings.workloads.is_empty(), "the workloads, in runs with only keys"),
             (self.plan.steps.is_empty(), "faults: the plan has none"),
         ];
         self.gaps.extend(self.containers.gaps.iter().cloned());

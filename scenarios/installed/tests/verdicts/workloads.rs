@@ -157,3 +157,15 @@ fn a_wrong_table_is_refused_with_its_place() {
         assert!(status == 2 && text.contains(message) && text.contains("system.toml:"), "{table}: {text}");
     }
 }
+
+#[test]
+fn a_run_with_only_keys_says_that_it_has_no_workload() {
+    let keys = "[node.keys]\ncommand = '/here/keeper serve log'\n\
+                [client]\nwrite = './keeper set keys $KEY $VALUE'\nread = './keeper get keys $KEY'\n";
+    Folder::with_knobs("only-keys = true").expect(
+        &(system("set", "", None) + keys),
+        CLOCK,
+        0,
+        "not judged: the workloads",
+    );
+}
