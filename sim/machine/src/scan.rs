@@ -1,4 +1,4 @@
-//! Finds the instructions `cpuid` in an ELF file, so that the shim can replace them.
+//! Finds the instructions `cpuid` in an ELF file, and `pthread_mutex_unlock`, so that the shim can replace them.
 //!
 //! A search for their two bytes gives candidates. Most are parts of other instructions, or data: OpenSSL keeps tables
 //! among its code, so a decoder cannot go straight through. A candidate in a function that `.eh_frame` describes is
@@ -9,7 +9,7 @@ use std::ops::Range;
 use iced_x86::{Decoder, DecoderOptions, Instruction, Mnemonic::*, OpKind, Register};
 use memchr::memmem;
 
-use crate::kernel::processor::Change;
+use crate::kernel::processor::{Change, UNLOCK, UNLOCK_MARK};
 
 const CPUID: &[u8] = b"\x0f\xa2";
 
@@ -48,7 +48,19 @@ pub fn changes(file: &[u8]) -> Vec<Change> {
         // mov REGISTER, 0xa2cd; nop
         all.extend((offset as u32..).zip([0xb8 + register, INT, 0xa2, 0, 0, 0x66, 0x90]));
     }
+    all.extend(unlock(file, names).into_iter().flat_map(|offset| (offset as u32..).zip(UNLOCK_MARK)));
     all
+}
+
+/// The offset of [`UNLOCK`], if the file defines that function. `names` are those of its symbols.
+fn unlock(file: &[u8], names: &[u8]) -> Option<usize> {
+    const NAME: &[u8] = b"pthread_mutex_unlock\0";
+    const ENDBR64: &[u8] = b"\xf3\x0f\x1e\xfa";
+    let is_named = |symbol: &&[u8]| number(symbol, 0, 4).and_then(|at| names.get(at..at + NAME.len())) == Some(NAME);
+    let (symbol, code) = (section(file, ".dynsym")?.bytes.chunks_exact(24).find(is_named)?, section(file, ".text")?);
+    let begin = number(symbol, 8, 8)?.checked_sub(code.address)?;
+    let at = begin + if code.bytes.get(begin..)?.starts_with(ENDBR64) { ENDBR64.len() } else { 0 };
+    code.bytes[at..].starts_with(&UNLOCK).then_some(code.offset + at)
 }
 
 fn judge(code: &Part<'_>, at: usize, functions: &[Range<usize>]) -> Found {

@@ -20,6 +20,7 @@
 //! | `turn` | passes the turn from thread to thread |
 //! | `waits` | lets a call wait |
 //! | `spins` | finds threads that wait in a loop |
+//! | `unlocks` | does so after a fixed number of rounds, if the loop has a mutex |
 //! | `witness` | notes used files, and writes the transcript |
 //! | `start` | the beginning of a program |
 //! | `traps` | the signal handlers of the shim |
@@ -57,6 +58,7 @@ mod start;
 mod task;
 mod traps;
 mod turn;
+mod unlocks;
 mod vdso;
 mod waits;
 mod witness;

@@ -126,10 +126,10 @@ fn site(task: &mut Task) -> Ptr<u8> {
     unsafe { Ptr::at(task.program().registers.rip.wrapping_sub(SYSCALL.len())) }
 }
 
-/// Writes a jump.
-fn jump_from(from: Ptr<u8>, to: Ptr<u8>) -> Result<()> {
+/// The instruction that jumps from one place to another.
+fn jump_from(from: Ptr<u8>, to: Ptr<u8>) -> [u8; JUMP_BYTES] {
     let [a, b, c, d] = (to.address().wrapping_sub(from.address() + JUMP_BYTES) as u32).to_le_bytes();
-    from.write(&[JUMP, a, b, c, d])
+    [JUMP, a, b, c, d]
 }
 
 /// Replaces the instruction of this call, if it can.
@@ -141,18 +141,29 @@ pub fn patch(task: &mut Task) -> Option<()> {
     if instruction != SYSCALL || !matches!(comparison, [0x48, 0x3d, 0 | 1, 0xf0, 0xff, 0xff]) {
         return None;
     }
-    let stub = new_stub(&mut task.local.areas, site.address())?;
     // mov r11, jump; lea rcx, [rip + 3]; jmp r11
     let target = (jump as *const () as usize).to_le_bytes();
+    let parts = [&[0x49, 0xbb], &target[..], &[0x48, 0x8d, 0x0d, 3, 0, 0, 0, 0x41, 0xff, 0xe3], comparison];
+    divert(task, site, code.len(), &parts)
+}
+
+/// Lets a stub with these parts run in place of so many bytes of the program.
+pub fn divert(task: &mut Task, site: Ptr<u8>, length: usize, parts: &[&[u8]]) -> Option<()> {
+    let stub = new_stub(&mut task.local.areas, site.address())?;
     let mut end = stub;
-    for part in [&[0x49, 0xbb], &target[..], &[0x48, 0x8d, 0x0d, 3, 0, 0, 0, 0x41, 0xff, 0xe3], comparison] {
+    for part in parts {
         end.write(part).ok()?;
         end = end.element(part.len());
     }
-    jump_from(end, site.element(code.len())).ok()?;
+    end.write(&jump_from(end, site.element(length))).ok()?;
+    overwrite(site, &jump_from(site, stub))
+}
+
+/// Changes the code of the program.
+pub fn overwrite(site: Ptr<u8>, code: &[u8]) -> Option<()> {
     let page = site.address() / PAGE_SIZE * PAGE_SIZE;
-    let protect = |more| sys!(__NR_mprotect, page, site.address() + JUMP_BYTES - page, PROT_READ | PROT_EXEC | more);
-    protect(PROT_WRITE).and_then(|_| jump_from(site, stub)).and_then(|()| protect(0)).ok().map(drop)
+    let protect = |more| sys!(__NR_mprotect, page, site.address() + code.len() - page, PROT_READ | PROT_EXEC | more);
+    protect(PROT_WRITE).and_then(|_| site.write(code)).and_then(|()| protect(0)).ok().map(drop)
 }
 
 /// A call that came as a signal ends. If a jump has replaced it since, the thread goes on in the stub.

@@ -9,7 +9,8 @@
 //! The moment of the signal is real time, so it must change nothing in the run. The thread may hold
 //! a lock in one part of the loop. Therefore the seed chooses the instruction at which others get
 //! the turn. The number of finished rounds still depends on real time. It matters only to a program
-//! that changes more than its registers in each round.
+//! that changes more than its registers in each round. Loops with a mutex often do, so `unlocks`
+//! ends those.
 
 use crate::{
     calls,
@@ -38,13 +39,20 @@ const PERIOD_NS: u64 = 1_500_000;
 const STACK_BYTES: usize = 4096;
 
 /// The state of a thread at one instruction.
-struct Moment {
+#[derive(PartialEq)]
+pub struct Moment {
     registers: Registers,
     /// The hash of the near part of the stack.
     stack: u64,
 }
 
 impl Moment {
+    /// The state of the thread that has the turn.
+    pub fn of(task: &mut Task) -> Self {
+        let registers = comparable(task);
+        Self { registers, stack: hash_stack(&registers) }
+    }
+
     /// Whether the thread is in the same state again.
     fn is(&self, registers: &Registers) -> bool {
         self.registers == *registers && self.stack == hash_stack(registers)
@@ -67,11 +75,21 @@ pub struct Stepping {
     known: usize,
     /// The steps after which the thread gives away the turn.
     passes_after: Option<usize>,
+    /// The unlocks of the process at the first step.
+    unlocks: i64,
 }
 
 impl Stepping {
-    pub const IDLE: Self =
-        Self { steps_left: 0, first: None, repeated: None, periods: 0, released_ns: 0, known: 0, passes_after: None };
+    pub const IDLE: Self = Self {
+        steps_left: 0,
+        first: None,
+        repeated: None,
+        periods: 0,
+        released_ns: 0,
+        known: 0,
+        passes_after: None,
+        unlocks: 0,
+    };
 }
 
 /// The time of the processor that this thread has used.
@@ -111,10 +129,14 @@ fn has_other_threads(task: &Task) -> bool {
 /// The harness has seen no call for a while.
 pub fn on_interrupt(task: &mut Task) {
     if has_other_threads(task) && task.local.stepping.known == 0 {
-        let (registers, is_released) = (comparable(task), task.program().registers.eflags & TRAP == 0);
+        let (now, is_released) = (Moment::of(task), task.program().registers.eflags & TRAP == 0);
+        let unlocks = task.local.unlocks.count();
         let state = &mut task.local.stepping;
+        if core::mem::replace(&mut state.unlocks, unlocks) != unlocks {
+            state.repeated = None;
+        }
         state.periods += u32::from(is_released && processor_ns() - state.released_ns > PERIOD_NS);
-        (state.steps_left, state.first) = (STEPS_MAX, Some(Moment { registers, stack: hash_stack(&registers) }));
+        (state.steps_left, state.first) = (STEPS_MAX, Some(now));
         task.program().registers.eflags |= TRAP;
     }
 }
@@ -126,6 +148,8 @@ pub fn on_step(task: &mut Task) {
     state.steps_left = state.steps_left.saturating_sub(1);
     if let Some(steps) = state.passes_after {
         pass_after(task, steps - 1);
+    } else if state.unlocks != local.unlocks.count() {
+        stop(task);
     } else if state.repeated.as_ref().is_some_and(|repeated| repeated.is(&now)) {
         if state.known > 0 {
             let steps = task.kernel.schedule.choose_in_loop(&local.round[..state.known]);
@@ -146,6 +170,18 @@ pub fn on_step(task: &mut Task) {
         release(task);
     } else if state.steps_left == 0 {
         stop(task);
+    }
+}
+
+/// The thread waits in a loop, and is at the same place in each run. The seed chooses the instruction at which it gives
+/// away the turn.
+pub fn pass_soon(task: &mut Task) {
+    /// The loop may hold a lock in one part, so the choice covers a whole round of most loops.
+    const STEPS: usize = 256;
+    if has_other_threads(task) {
+        let steps = 1 + task.schedule().below(STEPS);
+        task.program().registers.eflags |= TRAP;
+        pass_after(task, steps);
     }
 }
 

@@ -39,6 +39,7 @@ use crate::{
     prelude::*,
     spins::{STEPS_MAX, Stepping},
     start::{STACK_BYTES, STACKS},
+    unlocks::Unlocks,
 };
 
 /// The thread that has the turn, inside of the shim.
@@ -80,6 +81,7 @@ pub struct Local {
     pub contexts: Contexts,
     pub areas: [Area; 8],
     pub stepping: Stepping,
+    pub unlocks: Unlocks,
     /// The addresses of the known instructions of a loop, from the repeated registers on.
     pub round: [usize; STEPS_MAX],
     /// The number of calls at the last read of a clock, and the reads since then.
@@ -210,6 +212,7 @@ static LOCAL: Guarded = Guarded(UnsafeCell::new(Local {
     contexts: Contexts::NONE,
     areas: [Area::NONE; 8],
     stepping: Stepping::IDLE,
+    unlocks: Unlocks::NONE,
     round: Plain::ZERO,
     clock_reads: (0, 0),
 }));

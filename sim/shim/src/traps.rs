@@ -8,7 +8,7 @@
 
 use core::arch::{asm, naked_asm};
 
-use crate::{calls, guest, patches, prelude::*, processor, spins, start};
+use crate::{calls, guest, patches, prelude::*, processor, spins, start, unlocks};
 
 type Handler = unsafe extern "C" fn(u32, &Siginfo, &mut Context);
 
@@ -63,7 +63,7 @@ unsafe extern "C" fn on_fault(signal: u32, info: &Siginfo, context: &mut Context
         delivery::die(task, signal);
     }
     // The kernel gives this reason for forbidden instructions.
-    if info.si_code != SI_KERNEL || !processor::answer(task) {
+    if info.si_code != SI_KERNEL || !(processor::answer(task) || unlocks::answer(task)) {
         delivery::on_fault(task, signal, info);
     }
 }

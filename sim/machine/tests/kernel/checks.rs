@@ -15,12 +15,13 @@ use super::{SEEDS, programs};
 type Check = fn() -> Vec<String>;
 
 /// The checks.
-pub const ALL: [(&str, Check); 5] = [
+pub const ALL: [(&str, Check); 6] = [
     ("outside", nothing_leads_out),
     ("writes", writes_are_cut_at_pages),
     ("disk", the_disk_is_a_real_one),
     ("loss", a_power_loss_keeps_times),
-    ("chance", replays_are_equal),
+    ("chance", || replays_are_equal(programs::CHANCE)),
+    ("rounds", || replays_are_equal(programs::ROUNDS)),
 ];
 
 /// The real kernel lets programs connect to a socket even if they may only read its file system.
@@ -97,9 +98,9 @@ pub fn control_loss() {
     machine::answer(&(synced + &second.output));
 }
 
-/// The same seeds give the same answers again, also from files with random texts.
-fn replays_are_equal() -> Vec<String> {
-    let [first, second] = [0, 1].map(|_| machine::run_isolated(programs::CHANCE, &[]).unwrap_or_default());
+/// The same seeds give the same answers again, also from files with random texts, or from a loop that waits.
+fn replays_are_equal(name: &str) -> Vec<String> {
+    let [first, second] = [0, 1].map(|_| machine::run_isolated(name, &[]).unwrap_or_default());
     let answers: Vec<String> = serde_json::from_str(&first).unwrap_or_default();
     if first == second && answers.len() as u64 == SEEDS && answers[0] != answers[1] {
         return Vec::new();

@@ -92,6 +92,9 @@ pub const LOSS: &str = "loss";
 /// A program whose answers the real kernel never repeats.
 pub const CHANCE: &str = "chance";
 
+/// The same for a thread that counts the rounds of its wait.
+pub const ROUNDS: &str = "rounds";
+
 pub fn run(name: &str) {
     processes::lead_session();
     let result = match name.split_once(' ') {
@@ -100,6 +103,7 @@ pub fn run(name: &str) {
         _ if name == DISK => use_disk(),
         _ if name == LOSS => memory::see_power_loss(),
         _ if name == CHANCE => devices::chance(),
+        _ if name == ROUNDS => count_rounds(),
         _ => {
             let (_, program) = PROGRAMS.iter().find(|(known, _)| *known == name).expect("the name is in the table");
             program()
@@ -340,6 +344,32 @@ fn spins() -> io::Result<()> {
         thread.join().expect("no thread panics");
         println!("the loop ends");
     }
+    Ok(())
+}
+
+/// The loop makes no call. Its count is in memory alone, as in the statistics of a mutex.
+fn count_rounds() -> io::Result<()> {
+    static ROUNDS: AtomicUsize = AtomicUsize::new(0);
+    static IS_DONE: AtomicBool = AtomicBool::new(false);
+    static mut MUTEX: libc::pthread_mutex_t = libc::PTHREAD_MUTEX_INITIALIZER;
+    fn locked<T>(work: impl FnOnce() -> T) -> T {
+        // SAFETY: only the C library touches the mutex.
+        unsafe { libc::pthread_mutex_lock(&raw mut MUTEX) };
+        let result = work();
+        // SAFETY: this thread holds it.
+        unsafe { libc::pthread_mutex_unlock(&raw mut MUTEX) };
+        result
+    }
+    let thread = thread::spawn(|| {
+        thread::sleep(Duration::from_millis(1));
+        locked(|| IS_DONE.store(true, Ordering::Relaxed));
+    });
+    while !locked(|| IS_DONE.load(Ordering::Relaxed)) {
+        // SAFETY: the instruction changes only the atomic number.
+        unsafe { std::arch::asm!("lock inc qword ptr [{}]", "xor eax, eax", in(reg) ROUNDS.as_ptr(), out("eax") _) };
+    }
+    thread.join().expect("no thread panics");
+    println!("{}", ROUNDS.load(Ordering::Relaxed));
     Ok(())
 }
 

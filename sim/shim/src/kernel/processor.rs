@@ -36,6 +36,12 @@ pub const FEATURES: [(&str, usize, u32); 19] = [
     ("abm", 2, 5),
 ];
 
+/// `mov esi, 1`: the first instruction of `pthread_mutex_unlock` in the GNU C library.
+pub const UNLOCK: [u8; 5] = [0xbe, 1, 0, 0, 0];
+
+/// The same with `int 0xa3` over its beginning; see `unlocks`.
+pub const UNLOCK_MARK: [u8; 5] = [0xcd, 0xa3, 0, 0, 0];
+
 /// A file: its device, inode, size and time of change.
 pub type Key = [u64; 4];
 
