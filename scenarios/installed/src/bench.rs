@@ -92,11 +92,12 @@ pub fn measure(file: &Path, repeat: Option<u64>) -> Result<u8, Refused> {
 }
 
 /// Runs a plan in this isolated process.
-pub fn run(plan: &Plan<Installed>, purpose: Purpose) -> Result<Measured, String> {
+pub fn run(plan: &Plan<Installed>, purpose: Purpose, disks: run::Disks) -> Result<Measured, String> {
     if matches!(purpose, Purpose::MeasureRealKernel) {
         return real(plan).map(|seconds| Measured { seconds, ..Measured::default() });
     }
     let mut world = World::new(plan, &RunOptions::default()).map_err(|outcome| outcome.verdict.detail)?;
+    world.disks = disks;
     let played = world.play();
     // A campaign also pays for the runs that its faults end early.
     if !(matches!(purpose, Purpose::Count) && world.began_ns > 0) {

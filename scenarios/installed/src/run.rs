@@ -6,6 +6,7 @@
 //! | `commands` | the commands of the system file as programs |
 //! | `programs` | passes the output and the ends of programs to their owners |
 //! | `forks` | starts scripts of Python without a new interpreter |
+//! | `once` | makes a disk once for many runs |
 //! | `users` | an ordinary user for programs that refuse root |
 //! | `servers` | the programs of the system: their starts, and every way in which they end |
 //! | `logs` | output and log files, with their alarms and their limit |
@@ -21,6 +22,7 @@
 //! | `start` | first part of a run: starts the system |
 //! | `trial` | second part: each kind of operation succeeds once |
 //! | `faults` | third part: carries out steps, and ends faults that last |
+//! | `rest` | ends the faults early if nothing more can happen |
 //! | `throttle` | slows programs down that send messages in a loop |
 //! | `targets` | finds the machines that steps name |
 //! | `moments` | changes of files as events, and the survey of a system |
@@ -46,6 +48,7 @@ mod halted;
 mod invariants;
 mod logs;
 mod moments;
+mod once;
 mod operations;
 mod operator;
 mod procedures;
@@ -53,6 +56,7 @@ mod programs;
 mod promises;
 mod proof;
 mod recovery;
+mod rest;
 mod servers;
 mod start;
 mod targets;
@@ -81,10 +85,12 @@ use harness::{
     verdict::Class,
 };
 use machine::MachineError;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 pub use self::{
     moments::{Moment, Survey},
+    once::Disks,
+    rest::finale,
     world::World,
 };
 use crate::{bench, check::PROCEDURES_END, knobs, steps::Action, system::Installed};
@@ -105,16 +111,31 @@ pub enum Purpose {
     Count,
     /// To learn the moments at which faults can strike.
     Survey,
+    /// To make the disk of a node with the key `once`, as a user.
+    Keep { node: usize, user: u32 },
 }
 
 /// The request for a run.
-#[derive(Clone, Copy, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 struct Job {
     purpose: Purpose,
     /// The real time that it may take.
     limit: Option<Duration>,
     /// Whether the programs of the system run as an ordinary user, in place of root.
     has_user: bool,
+    disks: Disks,
+}
+
+impl Job {
+    fn new(plan: &Plan<Installed>, purpose: Purpose, has_user: bool) -> Self {
+        Self { purpose, limit: None, has_user, disks: once::disks(plan, has_user) }
+    }
+
+    /// Lets an isolated process do it.
+    fn ask<T: DeserializeOwned>(self, plan: &Plan<Installed>, options: &RunOptions) -> Result<T, String> {
+        let request = Request::new(plan, options, self);
+        machine::ask_with(&request, &once::bytes(&request.purpose.disks), &[]).map(|(answer, _)| answer)
+    }
 }
 
 /// Why a run ends early.
@@ -155,7 +176,7 @@ pub fn outside(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Durat
         std::thread::spawn(move || halted::name_processes(Nanos(stop_at_ns)));
     }
     let run_as = |plan: &Plan<Installed>, options: &RunOptions, has_user| {
-        let answer = machine::ask(&Request::new(plan, options, Job { purpose: Purpose::Test, limit, has_user }), &[]);
+        let answer = Job { limit, ..Job::new(plan, Purpose::Test, has_user) }.ask(plan, options);
         answer
             .unwrap_or_else(Answer::<()>::of_broken_machine)
             .write_files(&RunOptions { record: None, ..options.clone() })
@@ -184,34 +205,35 @@ fn without_faults(plan: &Plan<Installed>) -> Plan<Installed> {
 /// Runs a plan up to the end of its faults, in an isolated process. A run that fails has fewer moments, or none.
 pub fn survey(plan: &Plan<Installed>) -> Survey {
     let look = |has_user| -> Survey {
-        let job = Job { purpose: Purpose::Survey, limit: None, has_user };
-        machine::ask(&Request::new(plan, &RunOptions::default(), job), &[]).unwrap_or_default()
+        Job::new(plan, Purpose::Survey, has_user).ask(plan, &RunOptions::default()).unwrap_or_default()
     };
     Some(look(false)).filter(|survey| !survey.needs_user).unwrap_or_else(|| look(true))
 }
 
 /// Runs a plan without judging it, in an isolated process.
 pub fn measure(plan: &Plan<Installed>, purpose: Purpose) -> Result<bench::Measured, String> {
-    machine::ask(&Request::new(plan, &RunOptions::default(), Job { purpose, limit: None, has_user: false }), &[])?
+    Job::new(plan, purpose, false).ask(plan, &RunOptions::default())?
 }
 
 /// The `main` function of the isolated process.
 pub fn control() -> ExitCode {
-    machine::serve(|request: Request<Job>| {
-        let job = request.purpose;
+    machine::serve(|mut request: Request<Job>| {
+        once::receive(&mut request.purpose.disks);
+        let job = &request.purpose;
         request.answer(|plan| match job.purpose {
             Purpose::Test => run(plan, &request.options, job).unwrap_or_else(|outcome| (*outcome).into()),
-            Purpose::Survey => {
-                machine::answer(&serde_json::to_string(&look(plan, job)).expect("a survey is plain data"))
-            }
-            purpose => machine::answer(
-                &serde_json::to_string(&bench::run(&shortened(plan), purpose)).expect("a number is plain data"),
-            ),
+            Purpose::Survey => answer(&look(plan, job)),
+            Purpose::Keep { node, user } => once::answer(plan, node, user),
+            purpose => answer(&bench::run(&shortened(plan), purpose, job.disks.clone())),
         })
     })
 }
 
-fn run(plan: &Plan<Installed>, options: &RunOptions, job: Job) -> Result<Answer<()>, Box<Outcome>> {
+fn answer(result: &impl Serialize) -> ! {
+    machine::answer(&serde_json::to_string(result).expect("an answer is plain data"))
+}
+
+fn run(plan: &Plan<Installed>, options: &RunOptions, job: &Job) -> Result<Answer<()>, Box<Outcome>> {
     // A trace can be larger than the memory, so this process writes it, and opens it before it gets another root.
     let unwritten = |error: &dyn fmt::Display| Box::new(Outcome::harness("files", error.to_string()));
     let create = |path: &Path| File::create(path).map_err(|error| format!("cannot write {}: {error}", path.display()));
@@ -220,6 +242,7 @@ fn run(plan: &Plan<Installed>, options: &RunOptions, job: Job) -> Result<Answer<
     let mut world = World::new(plan, options)?;
     trace.into_iter().for_each(|file| world.cluster.transcribe(file));
     world.choose_user(job.has_user);
+    world.disks.clone_from(&job.disks);
     world.cluster.limits.deadline = job.limit.and_then(|limit| Instant::now().checked_add(limit));
     world.cluster.losses.wanted.clone_from(&options.losses);
     let failure = match world.play().and_then(|()| world.demand_proof()) {
@@ -243,12 +266,13 @@ fn shortened(plan: &Plan<Installed>) -> Plan<Installed> {
     plan
 }
 
-fn look(plan: &Plan<Installed>, job: Job) -> Survey {
+fn look(plan: &Plan<Installed>, job: &Job) -> Survey {
     let plan = &shortened(plan);
     let Ok(mut world) = World::new(plan, &RunOptions::default()) else { return Survey::default() };
     world.surveyor = Some(<_>::default());
     world.cluster.limits.deadline = Instant::now().checked_add(Installed::RUN_TIMEOUT);
     world.choose_user(job.has_user);
+    world.disks.clone_from(&job.disks);
     // The runs of the plans report what went wrong.
     let needs_user = match world.work_once().and_then(|()| world.pause(Nanos::secs(1))) {
         Err(Stop::Failed(failure)) => world.blame_root(failure).check == users::NEEDS_USER,

@@ -8,9 +8,11 @@
 //! | `shapes` | the kinds of plans |
 //! | `situations` | groups of steps after which systems often fail |
 //! | `aims` | faults that strike at the moments that a survey has found |
+//! | `flapping` | short faults, again and again |
 //! | `single` | single steps |
 
 mod aims;
+mod flapping;
 mod shapes;
 mod single;
 mod situations;
@@ -175,6 +177,10 @@ fn draw_knobs(plan: &mut Plan<Installed>, stream: &mut Stream) {
     plan.knobs.set(knobs::THROTTLE, true);
     if stream.ratio(2, 3) {
         plan.knobs.set(knobs::IMPATIENT, true);
+    }
+    // Some bugs show only when a timer of the system ends, long after the fault.
+    if stream.ratio(3, 4) {
+        plan.knobs.set(knobs::REST, Nanos::secs(stream.range(2..=4)));
     }
 }
 

@@ -9,6 +9,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use bytes::Bytes;
 use rustix::fs::{CWD, FileType, Mode, mknodat};
 use serde::{Deserialize, Serialize};
 
@@ -31,9 +32,21 @@ struct SavedNode {
     target: Option<String>,
     length: u64,
     /// The blocks, by number.
-    blocks: Vec<(usize, Vec<u8>)>,
+    blocks: Vec<(usize, Bytes)>,
     #[serde(default)]
     modified_ns: u64,
+}
+
+impl Image {
+    /// A form for other processes of the same build. It is much faster than JSON.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        bincode::serialize(self).expect("an image is plain data")
+    }
+
+    /// Reads that form.
+    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        bincode::deserialize(bytes).ok()
+    }
 }
 
 /// The contents of a file. Zeroes at the end take no memory.
@@ -119,7 +132,7 @@ impl From<&Disk> for Image {
         let save = |(inode, node): (&Inode, &Node)| {
             let blocks = node.durable.bytes.chunks(BLOCK_BYTES).enumerate();
             let blocks = blocks.filter(|(_, block)| block.iter().any(|byte| *byte != 0));
-            let blocks = blocks.map(|(number, block)| (number, block.to_vec())).collect();
+            let blocks = blocks.map(|(number, block)| (number, Bytes::copy_from_slice(block))).collect();
             let (mode, target, length) = (node.mode, node.target.clone(), node.durable.length);
             (*inode, SavedNode { mode, target, length, blocks, modified_ns: node.modified_ns })
         };

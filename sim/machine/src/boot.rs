@@ -177,7 +177,7 @@ impl Machine {
         root::proc::boot(Path::new("/proc"), options.seed, EPOCH_NS).tried("make the files of /proc")?;
         program.start(PID, "input", None)?;
         let program = Watched::new(PID).tried("watch the program")?;
-        let is_stuck = self.memory.wait(QUIET, || program.ends_within(Duration::ZERO)).is_err();
+        let is_stuck = self.memory.wait([Duration::ZERO, QUIET], || program.ends_within(Duration::ZERO)).is_err();
         if is_stuck {
             isolate::kill(PID, libc::SIGKILL);
         }

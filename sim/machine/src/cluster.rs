@@ -66,6 +66,10 @@ pub type ProgramId = usize;
 /// than most programs compute between two calls.
 const QUIET: Duration = Duration::from_millis(8);
 
+/// The first question comes so much later. Java often computes for so long while it starts, and with one processor few
+/// programs wait in loops.
+const GRACE: Duration = Duration::from_millis(40);
+
 struct Host {
     name: String,
     /// The disk when the host started, and what happened to it since.
@@ -334,7 +338,7 @@ impl Cluster {
             is_exceeded.set(limits.are_far_exceeded());
             is_exceeded.get()
         };
-        if let Err(thread) = self.memory.wait(QUIET, is_over) {
+        if let Err(thread) = self.memory.wait([GRACE, QUIET], is_over) {
             let error = self.stuck(thread);
             self.read_record();
             return Err(error);

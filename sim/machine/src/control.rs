@@ -1,7 +1,7 @@
 //! The isolated process in which a run happens: its start, its request and its answer.
 
 use std::{
-    io::{self, Write as _},
+    io::{self, BufRead as _, Read as _, Write as _},
     process::{Command, ExitCode, Stdio},
 };
 
@@ -52,18 +52,24 @@ const ANSWER: &str = "--- the answer of the machine ---\n";
 /// Runs a job in an isolated process of this program, and returns its answer. There, [`role`]
 /// returns [`Role::Control`], the job is the standard input, and [`answer`] ends the process.
 pub fn run_isolated(job: &str, arguments: &[&str]) -> Result<String, MachineError> {
+    exchange(&[job.as_bytes()], arguments).map(|answer| String::from_utf8_lossy(&answer).into_owned())
+}
+
+fn exchange(input: &[&[u8]], arguments: &[&str]) -> Result<Vec<u8>, MachineError> {
     let mut command = Command::new("/proc/self/exe");
     set_role(&mut command, Role::Control);
+    // The process keeps the disks in its heap, and forks for each command. Huge pages make both cheaper.
+    command.env("GLIBC_TUNABLES", "glibc.malloc.hugetlb=1");
     command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped());
     isolate::isolate(&mut command);
     let mut child = command.spawn().map_err(refused)?;
     // If the process ends early, its exit status says more than the broken pipe.
-    let _ = child.stdin.take().expect("it was just made").write_all(job.as_bytes());
-    let output = child.wait_with_output().tried("read from the isolated process")?;
-    let text = String::from_utf8_lossy(&output.stdout);
-    match text.split_once(ANSWER) {
-        Some((_, answer)) if output.status.success() => Ok(answer.to_owned()),
+    let _ = child.stdin.take().map(|mut pipe| input.iter().try_for_each(|part| pipe.write_all(part)));
+    let mut output = child.wait_with_output().tried("read from the isolated process")?;
+    match memchr::memmem::find(&output.stdout, ANSWER.as_bytes()) {
+        Some(at) if output.status.success() => Ok(output.stdout.split_off(at + ANSWER.len())),
         _ => {
+            let text = String::from_utf8_lossy(&output.stdout);
             let problem = io::Error::other(format!("it ended with {} and printed `{text}`", output.status));
             Err(MachineError { action: "the isolated process failed".to_owned(), source: problem })
         }
@@ -78,19 +84,49 @@ pub(crate) fn refused(error: io::Error) -> MachineError {
 
 /// Sends a request to an isolated process, and returns its answer. Both are JSON.
 pub fn ask<T: DeserializeOwned>(request: &impl Serialize, arguments: &[&str]) -> Result<T, String> {
-    let request = serde_json::to_string(request).expect("a request is plain data");
-    let answer = run_isolated(&request, arguments).map_err(|error| error.to_string())?;
-    serde_json::from_str(&answer).map_err(|error| format!("the isolated process answered `{answer}`: {error}"))
+    ask_with(request, &[], arguments).map(|(answer, _)| answer)
+}
+
+/// The same with bytes that are too many for JSON. Those of the request come out of [`attached`], and those of the
+/// answer go into [`answer_with`].
+pub fn ask_with<T: DeserializeOwned>(
+    request: &impl Serialize,
+    bytes: &[&[u8]],
+    arguments: &[&str],
+) -> Result<(T, Vec<u8>), String> {
+    let request = serde_json::to_string(request).expect("a request is plain data") + "\n";
+    let mut answer =
+        exchange(&[&[request.as_bytes()], bytes].concat(), arguments).map_err(|error| error.to_string())?;
+    // JSON has no zero byte.
+    let bytes = memchr::memchr(0, &answer).map(|end| answer.split_off(end).split_off(1)).unwrap_or_default();
+    let unread = |error| format!("the isolated process answered `{}`: {error}", String::from_utf8_lossy(&answer));
+    Ok((serde_json::from_slice(&answer).map_err(unread)?, bytes))
+}
+
+/// The next so many bytes of a request.
+pub fn attached(length: usize) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; length];
+    io::stdin().read_exact(&mut bytes).map(|()| bytes)
 }
 
 /// The `main` function of an isolated process: answers the request of [`ask`]. Returns only if there is none.
 pub fn serve<Q: DeserializeOwned, A: Serialize>(work: impl FnOnce(Q) -> A) -> ExitCode {
-    let Ok(request) = serde_json::from_reader(io::stdin().lock()) else { return ExitCode::FAILURE };
+    let line = io::stdin().lock().lines().next().and_then(Result::ok).unwrap_or_default();
+    let Ok(request) = serde_json::from_str(&line) else { return ExitCode::FAILURE };
     answer(&serde_json::to_string(&work(request)).expect("an answer is plain data"))
 }
 
 /// Answers the job of an isolated process, and ends the process.
 pub fn answer(text: &str) -> ! {
-    let written = io::stdout().write_all(format!("\n{ANSWER}{text}").as_bytes()).and_then(|()| io::stdout().flush());
-    std::process::exit(written.is_err().into())
+    end_with(&[text.as_bytes()])
+}
+
+/// The same with JSON and further bytes.
+pub fn answer_with(json: &str, bytes: &[u8]) -> ! {
+    end_with(&[json.as_bytes(), &[0], bytes])
+}
+
+fn end_with(parts: &[&[u8]]) -> ! {
+    let written = [b"\n", ANSWER.as_bytes()].iter().chain(parts).try_for_each(|part| io::stdout().write_all(part));
+    std::process::exit(written.and_then(|()| io::stdout().flush()).is_err().into())
 }

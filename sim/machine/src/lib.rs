@@ -62,7 +62,7 @@ pub use shim::{CALLS, Call, Support, kernel};
 
 pub use self::{
     boot::{Boot, BootOptions, Ended, Machine},
-    control::{Role, answer, ask, role, run_isolated, serve, set_role},
+    control::{Role, answer, answer_with, ask, ask_with, attached, role, run_isolated, serve, set_role},
     isolate::notice_children,
     program::Program,
     root::accounts::users,

@@ -106,15 +106,16 @@ impl Memory {
         let _ = futex::wake(word, futex::Flags::empty(), 1);
     }
 
-    /// Waits until the harness has the turn, or `is_over`. A thread that works for the time `quiet` without a call is
-    /// asked whether it waits in a loop. The error is the thread that makes no call for too long.
-    pub fn wait(&mut self, quiet: Duration, is_over: impl Fn() -> bool) -> Result<(), Option<u32>> {
+    /// Waits until the harness has the turn, or `is_over`. A thread that works for the time `quiet` without a call, and
+    /// for `grace` before that, is asked whether it waits in a loop. The error is the thread that makes no call for too
+    /// long.
+    pub fn wait(&mut self, [grace, quiet]: [Duration; 2], is_over: impl Fn() -> bool) -> Result<(), Option<u32>> {
         let (mut last, mut silence) = (None, Silence::new(Duration::ZERO, quiet));
         while !self.wait_for_turn(silence.pause()) && !is_over() {
             let progress @ (_, pid, thread) = self.progress();
             let used = processor_time(pid);
             if last.replace(progress) != Some(progress) {
-                silence = Silence::new(used, quiet);
+                silence = Silence::new(used, quiet).after(grace);
                 continue;
             }
             match silence.look(used) {

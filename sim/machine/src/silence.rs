@@ -38,6 +38,11 @@ impl Silence {
         Self { began: used, last: used, period: quiet, due: used + quiet, blocked: Duration::ZERO }
     }
 
+    /// The first question comes so much later.
+    pub fn after(self, grace: Duration) -> Self {
+        Self { due: self.due + grace, ..self }
+    }
+
     /// The real time until the next look.
     pub fn pause(&self) -> Duration {
         self.due.saturating_sub(self.last).max(self.period / 4)

@@ -5,7 +5,8 @@
 pub const KEYS: &[(&str, &str, &str, &str)] = &[
     ("node", "command", "", "starts the program, which stays in the foreground"),
     ("node", "count", "", "the number of such machines: `[node.db]` with `count = 2` gives `db-1` and `db-2`; of a list, each run draws one"),
-    ("node", "setup", "", "runs once, before the first start"),
+    ("node", "setup", "", "runs in each run, before the first start"),
+    ("node", "once", "", "runs once for many runs, alone on an empty disk; each such machine begins with its files"),
     ("node", "ready", "the program listens on its ports", "succeeds when the program can be used"),
     ("node", "upgrade", "", "starts another release on the same data, for the step `upgrade`"),
     ("node", "files", "", "files on the disk of the machine: `files = { \"server.conf\" = \"port 7000\" }`"),

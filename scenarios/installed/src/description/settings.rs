@@ -97,6 +97,8 @@ pub struct NodeSettings {
     pub is_kept_up: bool,
     /// The patterns of the files that plans may damage.
     pub damage: Vec<String>,
+    /// The command that makes its first files, for all runs.
+    pub once: Option<String>,
 }
 
 /// The user and the variables of commands.
@@ -162,6 +164,9 @@ impl NodeSettings {
     pub fn read(kind: &str, node: &Fields<'_, '_>) -> Result<Self, PlanError> {
         let holds = node.optional("holds")?.unwrap_or(Holds::All);
         let is_spare = node.optional("spare")?.unwrap_or(false);
+        if let Some(spot) = node.spot("once").filter(|_| node.spot("image").is_some()) {
+            return Err(spot.wrong_value("a machine with an image begins with its files; put these into the image"));
+        }
         Ok(Self {
             kind: kind.to_owned(),
             login: Login::read(node)?,
@@ -172,6 +177,7 @@ impl NodeSettings {
             is_absent: is_spare,
             is_kept_up: node.optional("keep-up")?.unwrap_or(false),
             damage: texts(node.spot("damage"))?,
+            once: node.optional("once")?,
         })
     }
 }

@@ -30,6 +30,16 @@ pub fn of_node(system: &Description, settings: &Settings, node: usize, text: &st
     Program { environment, ..Program::shell(text, "") }
 }
 
+/// The command `once` of a machine. It gets only the variables that its table names.
+pub fn once(settings: &Settings, node: usize) -> Option<Program> {
+    let node = &settings.nodes[node];
+    let mut environment = [&settings.choices[..], &[("PATH".to_owned(), PATH.to_owned())]].concat();
+    add(&mut environment, &node.login.env);
+    put_first(&mut environment, settings.paths.first.as_ref());
+    environment.drain(..settings.choices.len());
+    Some(Program { environment, ..Program::shell(node.once.as_ref()?, "") })
+}
+
 impl World<'_> {
     /// A command of a machine, with the programs of its present release and the variables of a procedure.
     pub fn of_release(&self, node: usize, text: &str) -> Program {

@@ -39,6 +39,13 @@ pub struct Operator {
     commands: u64,
 }
 
+impl Operator {
+    /// Whether it has nothing to do.
+    pub fn is_idle(&self) -> bool {
+        self.queue.is_empty() && !self.is_busy && self.running.is_empty()
+    }
+}
+
 /// A command that runs beside others.
 struct Running {
     program: ProgramId,
@@ -54,7 +61,8 @@ impl World<'_> {
             match self.operator.queue.pop_front() {
                 Some(position) => self.operate(position)?,
                 None => {
-                    self.go_on(u64::MAX, &|world| world.phase != Phase::Work || !world.operator.queue.is_empty())?
+                    let until_ns = self.skip_idle_time();
+                    self.go_on(until_ns, &|world| world.phase != Phase::Work || !world.operator.queue.is_empty())?;
                 }
             }
         }

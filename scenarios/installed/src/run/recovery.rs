@@ -117,7 +117,10 @@ impl World<'_> {
 
     /// Waits until the clients have done their work. One that goes on for too long makes the run worthless.
     fn wait_for_clients(&mut self) -> Result<(), Stop> {
-        let until_ns = self.after(Nanos(self.system.client.timeout.0.saturating_add(self.system.limits.recovery.0)));
+        // After an early end, their last orders may last until the planned one.
+        let ends_ns = self.cluster.now_ns().max(self.began_ns.saturating_add(self.system.limits.time.0));
+        let until_ns =
+            ends_ns.saturating_add(self.system.client.timeout.0).saturating_add(self.system.limits.recovery.0);
         self.go_on(until_ns, &|world| world.clients.all.iter().all(|client| client.is_idle()))?;
         let Some(client) = self.clients.all.iter().find(|client| !client.is_idle()) else { return Ok(()) };
         let remedy = match (client.open.is_empty(), client.can.is_some()) {

@@ -14,7 +14,7 @@ use super::{
 use crate::{facts::Fact, last_words::shown};
 
 /// The time that a command may take before the run begins.
-const SETUP_MAX: Nanos = Nanos::secs(600);
+pub const SETUP_MAX: Nanos = Nanos::secs(600);
 
 /// The time between two questions whether a program is ready.
 const AGAIN: Nanos = Nanos::millis(250);
@@ -138,6 +138,7 @@ impl World<'_> {
 
     /// Writes the files of a machine, and runs its set-up.
     pub fn prepare(&mut self, node: usize) -> Result<Reply<()>, Stop> {
+        self.copy_kept_disk(node)?;
         if let Err(why) = self.give_disk(node, self.settings.nodes[node].login.user)? {
             return Ok(Err(why));
         }

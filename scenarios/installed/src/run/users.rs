@@ -14,7 +14,7 @@ pub const NEEDS_USER: &str = "system-starts-as-root";
 const OF_START: [&str; 2] = ["system-starts", "client-setup"];
 
 /// The number of the account `user`.
-const USER: u32 = 1000;
+pub const USER: u32 = 1000;
 
 /// Makes a run as root, and again as the ordinary user if it needs one.
 pub fn with_fit_user(run: impl Fn(bool) -> Outcome) -> Outcome {

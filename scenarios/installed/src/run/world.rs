@@ -133,11 +133,13 @@ pub struct World<'a> {
     pub questions: Questions,
     /// The moments so far, if the run is a survey.
     pub surveyor: Option<Surveyor>,
+    pub disks: super::once::Disks,
+    /// The things to do, by their time and in the order in which they were noted.
+    pub agenda: BTreeMap<(u64, u64), Task>,
     /// The names of all machines.
     names: Vec<String>,
     options: RunOptions,
     seen: Arc<Seen>,
-    agenda: BTreeMap<(u64, u64), Task>,
     noted: u64,
     /// The time of the fact that is being recorded, if it is not the present.
     written_ns: Option<u64>,
@@ -189,6 +191,7 @@ impl<'a> World<'a> {
             operator: Operator::default(),
             questions: Questions::default(),
             surveyor: None,
+            disks: <_>::default(),
             names,
             options: options.clone(),
             seen,
@@ -240,7 +243,9 @@ impl<'a> World<'a> {
     pub fn state(&mut self) -> State {
         let names = self.system.nodes.iter().map(|node| node.name.clone());
         let disks = names.enumerate().map(|(node, name)| (name, self.cluster.image(node as HostId))).collect();
-        State { plan: self.plan.to_string(), disks, used: crate::used::names(self.cluster.used_files()) }
+        let mut used = self.cluster.used_files();
+        used.extend(self.disks.values().flatten().flat_map(|kept| kept.used.clone()));
+        State { plan: self.plan.to_string(), disks, used: crate::used::names(used) }
     }
 
     /// Records a line of a log with the time at which its program wrote it.

@@ -77,6 +77,9 @@ impl Draw<'_> {
         if shape != Shape::Damage {
             self.end();
         }
+        if matches!(shape, Shape::Calm | Shape::Storm) && self.stream.ratio(2, 3) {
+            self.flap();
+        }
         trigger
     }
 

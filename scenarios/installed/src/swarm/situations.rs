@@ -156,7 +156,7 @@ impl<'a> Draw<'a> {
         };
         let has_sure_fault = steps().any(is_sure);
         let has_power_loss = steps().any(|step| is_sure(step) && matches!(step.action, Action::PowerLoss { .. }));
-        let (ends, last) = (self.allowed_of(&ENDS), Nanos::millis(self.time.0 / 1_000_000 * 99 / 100));
+        let (ends, last) = (self.allowed_of(&ENDS), crate::run::finale(self.time));
         // Replicas hide what a single machine has lost, so only this shows writes that no disk has kept.
         if self.allows("power-loss") && !has_power_loss {
             // At the end, it disturbs no other situation.
@@ -269,7 +269,7 @@ impl<'a> Draw<'a> {
         self.settings.operator.admins[admin].is_command
     }
 
-    fn members(&self) -> Vec<String> {
+    pub fn members(&self) -> Vec<String> {
         let struck = self.settings.members().filter(|node| !self.settings.nodes[*node].is_kept_up);
         struck.map(|node| self.system.nodes[node].name.clone()).collect()
     }

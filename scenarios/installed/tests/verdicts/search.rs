@@ -3,7 +3,7 @@
 use std::{fs, os::unix::fs::PermissionsExt as _};
 
 use crate::{
-    folder::{Folder, SERVER, one_line},
+    folder::{CLIENT, Folder, SERVER, one_line},
     promises::CLOCK,
 };
 
@@ -155,4 +155,63 @@ fn clients_can_stand_still_during_an_admin_command() {
     let steps = "{ at = '2s', do = 'admin', name = 'look' }, { at = '2.9s', do = 'kill', node = 'db' }";
     Folder::with_knobs("quiet = '700ms'").expect(&system, steps, 0, "`acknowledged` judged");
     Folder::new("").expect(&system, steps, 1, "was confirmed");
+}
+
+#[test]
+fn random_plans_meet_a_bug_that_needs_many_short_faults() {
+    let system = |most: u32| {
+        let folder = Folder::new(&format!(
+            "[node.db]\ncommand = 'bash /here/count.sh & exec /here/keeper serve log'\n\
+             [run]\ntime = '8s'\nfaults = ['pause']\nalarms = ['gives up']"
+        ));
+        let is_late = "${EPOCHREALTIME/./} - began > 15000";
+        let round = format!("began=${{EPOCHREALTIME/./}}; read -t 0.01 -u 3; (({is_late} && ++late > {most}))");
+        folder.write("count.sh", &format!("mkfifo /tmp/a; exec 3<>/tmp/a; until {round}; do :; done; echo gives up"));
+        folder
+    };
+    let (status, text) = run(&system(12), &["--seeds", "1..30"]);
+    assert!(status == 1 && text.contains("gives up"), "{text}");
+    assert_eq!(run(&system(1000), &["--seeds", "1..4"]).0, 0);
+}
+
+#[test]
+fn a_run_ends_early_but_has_its_last_steps() {
+    let system = |command: &str| format!("[node.db]\ncommand = '{command}'\n{CLIENT}alarms = ['late']");
+    let (early, whole) = (Folder::with_knobs("rest = '1s'"), Folder::new(""));
+    let slow = system("(sleep 9; echo late) & exec /here/keeper serve log");
+    early.expect(&slow, CLOCK, 0, "`acknowledged` judged");
+    whole.expect(&slow, CLOCK, 1, "late");
+    for step in [
+        "{ at = '9s', do = 'clock', node = 'db', by = '1s' }",
+        "{ at = '0s', do = 'slow-link', from = 'db', to = 'client', delay = '1ms', for = '9s' }",
+        "{ on = { fact = 'log', line = 'never' }, within = '9s', do = 'mark' }",
+    ] {
+        early.expect(&slow, &format!("{CLOCK}, {step}"), 1, "late");
+    }
+    let forgetful = system("rm -f log; exec /here/keeper serve log");
+    early.expect(&forgetful, "{ at = '9.9s', do = 'kill', node = 'db' }", 1, "was confirmed");
+}
+
+#[test]
+fn all_runs_begin_with_the_files_of_once() {
+    let folder = Folder::new("");
+    let system = |once: &str, alarm: &str| {
+        format!(
+            "[node.db]\ncount = 2\nuser = 'user'\nenv.A = '$SIZE'\nonce = '{once}'\nsetup = 'echo $NODE >> made/a'\n\
+             command = 'echo $(cat made/a); exec /here/keeper serve log'\n{RUN}alarms = ['{alarm}']\n\
+             [choices]\nSIZE = [7]\n[admin.renew]\nsteps = [{{ do = 'wipe' }}, {{ do = 'start' }}]"
+        )
+    };
+    let once = "mkdir made; echo $A-$SIZE-$NODE $(od -An -N8 -tx8 /dev/urandom) > made/a";
+    let chance = |seed: &str| {
+        folder.write("system.toml", &system(once, "7-- * db-2"));
+        let (status, text) = run(&folder, &["faults", "--seed", seed]);
+        let printed = text.split("7-- ").find(|rest| !rest.starts_with('*') && rest.get(16..21) == Some(" db-2"));
+        assert_eq!(status, 1, "{text}");
+        printed.unwrap_or_else(|| panic!("{text}"))[..16].to_owned()
+    };
+    assert_eq!(chance("1"), chance("2"));
+    let steps = "{ at = '0s', do = 'admin', name = 'renew' }, { at = '2s', do = 'power-loss', node = 'db-1' }";
+    folder.expect(&system(once, "No such file"), steps, 0, "`procedures-end` judged");
+    folder.expect(&system("echo no space; false", "x"), CLOCK, 3, "`once` of `db` fails: exit status: 1; no space");
 }

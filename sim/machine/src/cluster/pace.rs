@@ -143,9 +143,14 @@ impl Cluster {
 
     /// Kills the programs of a host, and gives it an empty disk.
     pub fn wipe(&mut self, host: HostId) -> Result<(), MachineError> {
+        self.replace_disk(host, self.first_disk(host))
+    }
+
+    /// Kills the programs of a host, and gives it another disk.
+    pub fn replace_disk(&mut self, host: HostId, disk: crate::disk::Disk) -> Result<(), MachineError> {
         self.kill(host);
         self.read_record();
-        self.lay_out(host, self.first_disk(host))
+        self.lay_out(host, disk)
     }
 
     /// Overwrites bytes of a file on a host's disk, for good. `path` comes from [`Cluster::real_path`].

@@ -1,0 +1,127 @@
+//! The key `once`: a command whose files are the first ones of a machine in every run.
+//!
+//! It runs on a machine of its own with a fixed seed, and sees nothing of the plan. So every process that makes the disk
+//! gets the same one, and keeps it for all of its runs.
+
+use std::{
+    collections::BTreeMap,
+    path::PathBuf,
+    sync::{Arc, Mutex, PoisonError},
+    time::Instant,
+};
+
+use harness::{Plan, RunOptions, System as _, isolated::Request};
+use machine::{
+    BootOptions, Program,
+    cluster::{Cluster, Happened, HostId},
+    disk::{Disk, Image},
+};
+use serde::{Deserialize, Serialize};
+
+use super::{Job, Purpose, Stop, World, commands, programs::Reply, start::SETUP_MAX};
+use crate::{last_words, system::Installed};
+
+/// The disk that a command has left.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Kept {
+    /// The bytes of an [`Image`], which travel behind the JSON of a request, and their number.
+    #[serde(skip)]
+    bytes: Arc<Vec<u8>>,
+    length: usize,
+    /// The files of this computer that the command has used.
+    pub used: Vec<PathBuf>,
+}
+
+/// The disks of a system, by the kind of machine.
+pub type Disks = BTreeMap<String, Reply<Kept>>;
+
+/// Everything that a disk depends on: the folder, the user, the command and its variables.
+type Recipe = (String, u32, Vec<String>, Vec<(String, String)>);
+
+/// The disks of a plan. It makes those that this process does not have yet.
+pub fn disks(plan: &Plan<Installed>, has_user: bool) -> Disks {
+    static KNOWN: Mutex<BTreeMap<Recipe, Reply<Kept>>> = Mutex::new(BTreeMap::new());
+    let settings = plan.setup.settings();
+    let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
+    let disk = |node: usize| {
+        let Program { arguments, environment, .. } = commands::once(&settings, node)?;
+        let user = if has_user { super::users::USER } else { settings.nodes[node].login.user };
+        let job = Job { purpose: Purpose::Keep { node, user }, limit: None, has_user, disks: Disks::new() };
+        let make = || {
+            let (used, bytes): (Reply<_>, _) =
+                machine::ask_with(&Request::new(plan, &RunOptions::default(), job), &[], &[])?;
+            Ok(Kept { length: bytes.len(), bytes: Arc::new(bytes), used: used? })
+        };
+        let disk = known.entry((plan.setup.folder.clone(), user, arguments, environment)).or_insert_with(make);
+        Some((settings.nodes[node].kind.clone(), disk.clone()))
+    };
+    (0..settings.nodes.len()).filter_map(disk).collect()
+}
+
+/// The bytes that a request with these disks must have behind it.
+pub fn bytes(disks: &Disks) -> Vec<&[u8]> {
+    disks.values().flatten().map(|kept| &kept.bytes[..]).collect()
+}
+
+/// Reads them in the isolated process.
+pub fn receive(disks: &mut Disks) {
+    for kept in disks.values_mut().flatten() {
+        kept.bytes = Arc::new(machine::attached(kept.length).unwrap_or_default());
+    }
+}
+
+/// Runs the command of a node in this isolated process, and answers with its disk.
+pub fn answer(plan: &Plan<Installed>, node: usize, user: u32) -> ! {
+    let (used, bytes) = match make(plan, node, user) {
+        Ok((used, image)) => (Ok(used), image.to_bytes()),
+        Err(stop) => (Err(stop.to_string()), Vec::new()),
+    };
+    machine::answer_with(&serde_json::to_string(&used).expect("paths and texts are plain data"), &bytes)
+}
+
+fn make(plan: &Plan<Installed>, node: usize, user: u32) -> Result<(Vec<String>, Image), Stop> {
+    let program = commands::once(&plan.setup.settings(), node).expect("the node has the key");
+    let mut cluster = Cluster::new(BootOptions::default(), &plan.setup.here())?;
+    cluster.limits.deadline = Instant::now().checked_add(Installed::RUN_TIMEOUT);
+    cluster.limits.space = Some(plan.setup.settings().disk_space.0);
+    let host = cluster.host("once")?;
+    for (program, user) in [(Program::shell(&format!("chown {user}:{user} ."), ""), 0), (program, user)] {
+        finish(&mut cluster, host, &program, user)?.or_else(|why| World::fail("node-setup", why))?;
+    }
+    cluster.kill(host);
+    let used = cluster.used_files().into_iter().filter_map(|path| path.into_os_string().into_string().ok());
+    Ok((used.collect(), cluster.image(host)))
+}
+
+/// Runs a program to its end.
+fn finish(cluster: &mut Cluster, host: HostId, program: &Program, user: u32) -> Result<Reply<()>, Stop> {
+    let (until_ns, mut output) = (cluster.now_ns() + SETUP_MAX.0, String::new());
+    let id = cluster.start_as(host, program, user)?;
+    while cluster.now_ns() < until_ns {
+        cluster.go_on(until_ns)?;
+        drop((cluster.take_deaths(), cluster.take_notes()));
+        for event in cluster.take_events().into_iter().filter(|event| event.program == id) {
+            match event.what {
+                Happened::Printed(text) | Happened::Complained(text) => output += &text,
+                Happened::Ended(status) if status.success() => return Ok(Ok(())),
+                Happened::Ended(status) => return Ok(Err(format!("{status}; {}", last_words::of_output(&output)))),
+                Happened::Missed(_) => {}
+            }
+        }
+    }
+    Ok(Err(format!("it did not end within {SETUP_MAX}; {}", last_words::of_output(&output))))
+}
+
+impl World<'_> {
+    /// Gives a machine the files of `once`, if it has the key.
+    pub fn copy_kept_disk(&mut self, node: usize) -> Result<(), Stop> {
+        let kind = &self.settings.nodes[node].kind;
+        let kept = match self.disks.get(kind) {
+            Some(Ok(kept)) => kept,
+            Some(Err(why)) => return Self::fail("node-setup", format!("`once` of `{kind}` fails: {why}")),
+            None => return Ok(()),
+        };
+        let image = Image::from_bytes(&kept.bytes).expect("the same program has written the bytes");
+        Ok(self.cluster.replace_disk(node as HostId, Disk::from(image))?)
+    }
+}
