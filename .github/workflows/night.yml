@@ -143,6 +143,32 @@ jobs:
         shell: bash
         run: ci/known-bugs.py --out /opt/known-bugs | tee -a "$GITHUB_STEP_SUMMARY"
 
+  # The files of `init` on the newest releases. Only failures that FINDINGS.md explains may happen.
+  newest-systems:
+    runs-on: ubuntu-latest
+    timeout-minutes: 355
+    container:
+      image: rust:1-bookworm
+      options: --privileged
+    steps:
+      - uses: actions/checkout@v5
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+      - name: Install the packages of .ci/run
+        shell: bash
+        run: |
+          eval "$(sed --quiet '/^packages=(/,/)$/p' .ci/run)"
+          apt-get update
+          DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends "${packages[@]}"
+      - run: cargo build --profile sim --package reenact
+      - run: ci/newest-systems target/sim/reenact /opt/newest 35
+      - uses: actions/upload-artifact@v6
+        if: failure()
+        with:
+          name: newest-systems
+          path: /opt/newest/*/corpus
+
   # The large systems must run, their runs must repeat, and their findings must fail.
   large-systems:
     runs-on: ubuntu-latest

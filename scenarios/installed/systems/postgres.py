@@ -9,9 +9,11 @@ import sys
 from typing import Any
 
 import psycopg2
+import psycopg2.errors
 
 NODE, SEED = os.environ["NODE"], int(os.environ["SEED"])
 PRIMARY = ",".join(os.environ["NODES"].split())
+FOLDERS = 40
 links: dict[str, Any] = {}
 
 
@@ -87,6 +89,20 @@ def copy() -> None:
     take_turn()
     sql(PRIMARY, "drop database if exists copy")
     sql(PRIMARY, "create database copy")
+
+
+def use_tablespace() -> None:
+    """Makes a tablespace, uses it, and drops it. A crash may leave files there, so each attempt takes a free folder."""
+    take_turn()
+    name = f"space{SEED}"
+    for number in range(FOLDERS):
+        with contextlib.suppress(psycopg2.errors.ObjectInUse):
+            sql(PRIMARY, f"create tablespace {name} location '/disk/spaces/{number}'")
+            break
+    of_table = [f"alter table kv set tablespace {name}", "alter table kv set tablespace pg_default"]
+    for statement in of_table if SEED % 2 else [f"create database {name} tablespace {name}", f"drop database {name}"]:
+        sql(PRIMARY, statement)
+    sql(PRIMARY, f"drop tablespace {name}")
 
 
 def promote() -> None:

@@ -166,6 +166,20 @@ fn a_kill_still_leaves_zookeeper_an_empty_log() {
 }
 
 #[test]
+fn a_rejected_snapshot_still_removes_a_node_of_zookeeper() {
+    let script = repository().join("scenarios/installed/findings/zookeeper-rejected-snapshot.py");
+    for (arguments, result) in [(&[][..], "the node is lost"), (&["unreadable"], "the node exists")] {
+        let output = Command::new("/usr/bin/python3").arg(&script).args(arguments).output().expect("Python starts");
+        assert!(String::from_utf8_lossy(&output.stdout).contains(result), "{output:?}");
+    }
+}
+
+#[test]
+fn a_power_loss_still_tears_the_first_file_of_etcd() {
+    finds("etcd-torn-first-file.toml", "panic: invalid page type");
+}
+
+#[test]
 fn a_power_loss_still_tears_the_file_of_redis_cluster() {
     finds("redis-torn-cluster-file.toml", "corrupted cluster config file");
 }
