@@ -213,5 +213,5 @@ fn all_runs_begin_with_the_files_of_once() {
     assert_eq!(chance("1"), chance("2"));
     let steps = "{ at = '0s', do = 'admin', name = 'renew' }, { at = '2s', do = 'power-loss', node = 'db-1' }";
     folder.expect(&system(once, "No such file"), steps, 0, "`procedures-end` judged");
-    folder.expect(&system("echo no space; false", "x"), CLOCK, 3, "`once` of `db` fails: exit status: 1; no space");
+    folder.expect(&system("echo no space; false", "x"), steps, 3, "`once` of `db` fails: exit status: 1; no space");
 }
