@@ -6,7 +6,7 @@ use harness::plan::{Nanos, Ratio, Size};
 harness::knobs! {
     /// The time with operations and faults, if it is shorter than that of the system file.
     TIME "time": Nanos = Nanos::secs(86_400), Nanos::millis(1) => Nanos::secs(86_400);
-    /// The time for which a run goes on when its steps and faults are over. Steps in its last hundredth move with the end.
+    /// The time for which a run goes on after its steps and faults. Steps in its last hundredth move with its end.
     REST "rest": Nanos = Nanos::secs(86_400), Nanos::ZERO => Nanos::secs(86_400);
     /// The mean time that a sync takes while faults go on.
     SYNC_TIME "sync-time": Nanos = Nanos::ZERO, Nanos::ZERO => Nanos::secs(60);

@@ -1,10 +1,10 @@
 //! The key `once`: a command whose files are the first ones of a machine in every run.
 //!
-//! It runs on a machine of its own with a fixed seed, and sees nothing of the plan. So every process that makes the disk
-//! gets the same one, and keeps it for all of its runs.
+//! It runs on a machine of its own with a fixed seed, and sees nothing of the plan. So every process that makes the
+//! disk gets the same one, and keeps it for all of its runs.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, btree_map::Entry},
     path::PathBuf,
     sync::{Arc, Mutex, PoisonError},
     time::Instant,
@@ -40,22 +40,26 @@ type Recipe = (String, u32, Vec<String>, Vec<(String, String)>);
 
 /// The disks of a plan. It makes those that this process does not have yet.
 pub fn disks(plan: &Plan<Installed>, has_user: bool) -> Disks {
-    static KNOWN: Mutex<BTreeMap<Recipe, Reply<Kept>>> = Mutex::new(BTreeMap::new());
+    static KNOWN: Mutex<BTreeMap<Recipe, Kept>> = Mutex::new(BTreeMap::new());
     let settings = plan.setup.settings();
     let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
     let disk = |node: usize| {
         let Program { arguments, environment, .. } = commands::once(&settings, node)?;
         let user = if has_user { super::users::USER } else { settings.nodes[node].login.user };
         let job = Job { purpose: Purpose::Keep { node, user }, limit: None, has_user, disks: Disks::new() };
-        let make = || {
+        let make = || -> Reply<Kept> {
             let (used, bytes): (Reply<_>, _) =
                 machine::ask_with(&Request::new(plan, &RunOptions::default(), job), &[], &[])?;
             Ok(Kept { length: bytes.len(), bytes: Arc::new(bytes), used: used? })
         };
-        let disk = known.entry((plan.setup.folder.clone(), user, arguments, environment)).or_insert_with(make);
-        Some((settings.nodes[node].kind.clone(), disk.clone()))
+        let disk = match known.entry((plan.setup.folder.clone(), user, arguments, environment)) {
+            Entry::Occupied(entry) => Ok(entry.get().clone()),
+            Entry::Vacant(entry) => make().map(|kept| entry.insert(kept).clone()),
+        };
+        Some((settings.nodes[node].kind.clone(), disk))
     };
-    (0..settings.nodes.len()).filter_map(disk).collect()
+    let is_first = |node: &usize| *node == 0 || settings.nodes[*node - 1].kind != settings.nodes[*node].kind;
+    (0..settings.nodes.len()).filter(is_first).filter_map(disk).collect()
 }
 
 /// The bytes that a request with these disks must have behind it.
