@@ -160,10 +160,10 @@ fn clients_can_stand_still_during_an_admin_command() {
 #[test]
 fn random_plans_meet_a_bug_that_needs_many_short_faults() {
     let system = |most: u32| {
-        let folder = Folder::new(&format!(
+        let folder = Folder::new(
             "[node.db]\ncommand = 'bash /here/count.sh & exec /here/keeper serve log'\n\
-             [run]\ntime = '8s'\nfaults = ['pause']\nalarms = ['gives up']"
-        ));
+             [run]\ntime = '8s'\nfaults = ['pause']\nalarms = ['gives up']",
+        );
         let is_late = "${EPOCHREALTIME/./} - began > 15000";
         let round = format!("began=${{EPOCHREALTIME/./}}; read -t 0.01 -u 3; (({is_late} && ++late > {most}))");
         folder.write("count.sh", &format!("mkfifo /tmp/a; exec 3<>/tmp/a; until {round}; do :; done; echo gives up"));
