@@ -91,13 +91,13 @@ jobs:
   # The slow checks for which .ci/run has no time.
   checks:
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 120
     container:
       image: rust:1-bookworm
       options: --privileged
     steps:
       - uses: actions/checkout@v5
-      - run: cargo check-all check --only profiles,more-seeds,libraries,without-machine
+      - run: cargo check-all check --only profiles,more-seeds,production-tests,libraries,outside,without-machine
 
   # All findings must have the same trace on disguised computers and in a container. That container gets this one's
   # /usr, so it needs an engine of Docker here.
