@@ -6,11 +6,11 @@ use std::{
     os::unix::fs::{FileExt as _, MetadataExt as _, PermissionsExt as _, symlink},
     path::Path,
     sync::Arc,
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 
 use bytes::Bytes;
-use rustix::fs::{CWD, FileType, Mode, mknodat};
+use rustix::fs::{AtFlags, CWD, FileType, Mode, Timestamps, mknodat, utimensat};
 use serde::{Deserialize, Serialize};
 
 use super::{Disk, Inode, Name, Names, Node, PAGE};
@@ -211,9 +211,11 @@ impl Disk {
         }
         disk.durable.clone_from(&disk.visible);
         // A directory changes with each name in it, so the times come last.
-        for (inode, (_, path)) in made.iter().filter(|(inode, _)| self.nodes[inode].has_times()) {
-            let modified = SystemTime::UNIX_EPOCH + Duration::from_nanos(self.nodes[inode].modified_ns);
-            fs::File::open(path)?.set_modified(modified)?;
+        for (inode, (_, path)) in &made {
+            let time = Duration::from_nanos(self.nodes[inode].modified_ns).try_into().map_err(io::Error::other)?;
+            // The folder itself may be named by a link.
+            let flags = if *inode == self.root { AtFlags::empty() } else { AtFlags::SYMLINK_NOFOLLOW };
+            utimensat(CWD, path, &Timestamps { last_access: time, last_modification: time }, flags)?;
         }
         Ok(disk)
     }
@@ -245,11 +247,6 @@ impl Disk {
 }
 
 impl Node {
-    /// Whether the file can be opened at once, to set its time.
-    fn has_times(&self) -> bool {
-        self.target.is_none() && !self.is_special()
-    }
-
     /// Whether this is a named pipe or the name of a socket.
     fn is_special(&self) -> bool {
         matches!(FileType::from_raw_mode(self.mode), FileType::Fifo | FileType::Socket)

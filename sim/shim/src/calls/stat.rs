@@ -23,13 +23,18 @@ pub fn identity(task: &mut Task, device: u64, inode: u64) -> (u64, u64) {
     if device == task.kernel.settings.disk { (DISK, inode) } else { (OTHERS, task.outside.inode(device, inode)) }
 }
 
+/// Whether a file that is not on the disk is a pipe, a socket or a file in memory. These have no name, and no file
+/// system of the computer.
+pub fn is_nameless(real: &Stat) -> bool {
+    real.is(S_IFIFO) || real.is(S_IFSOCK) || real.st_nlink == 0
+}
+
 /// Removes the traces of the real file system from the description of a file.
 fn plain(task: &mut Task, real: Stat) -> Stat {
     if record::is_on_disk(task, &real) {
         return Stat { st_blocks: space::blocks(task, &real), ..real };
     }
-    // Pipes, sockets and files in memory have no name, and no file system of the computer.
-    if real.is(S_IFIFO) || real.is(S_IFSOCK) || real.st_nlink == 0 {
+    if is_nameless(&real) {
         let is_own = real.st_dev == task.kernel.settings.system;
         return if is_own {
             real
@@ -61,8 +66,10 @@ fn steady(task: &mut Task, real: Stat) -> Stat {
     let is_on_disk = record::is_on_disk(task, &real);
     let start = File { size: 0, modified_ns: EPOCH_NS, changed_ns: EPOCH_NS, errors: 0 };
     let known = task.files.get(real.st_ino).filter(|_| is_on_disk).unwrap_or(start);
-    // The harness sets the times of the files with which the machine starts.
-    let time = |ns: u64| Timespec::of(if ns == 0 { real.st_mtime.ns().max(EPOCH_NS) } else { ns });
+    // The harness sets the times of the files with which the machine starts. The real kernel gives a named pipe the real
+    // time at each write.
+    let first_ns = if real.is(S_IFIFO) { EPOCH_NS } else { real.st_mtime.ns().max(EPOCH_NS) };
+    let time = |ns: u64| Timespec::of(if ns == 0 { first_ns } else { ns });
     let (st_mtime, st_ctime, [st_uid, st_gid]) =
         (time(known.modified_ns), time(known.changed_ns), rights::owner_of(task, &real));
     let is_random = record::is_special(task, &real, task.kernel.settings.random);
