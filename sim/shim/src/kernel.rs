@@ -16,7 +16,7 @@
 //! | `full` | the tables that can be full |
 //! | `clock` | the clocks of the hosts |
 //! | `net` | sockets with addresses, and messages for the wire |
-//! | `nameless` | the inodes of pipes and sockets |
+//! | `nameless` | the inodes and owners of pipes and sockets |
 //! | `record` | the record of disk operations and of output |
 //! | `trace` | a hash and a ring of all calls, to compare runs |
 //! | `transcript` | each call with its bytes, as text |
@@ -101,7 +101,7 @@ pub struct Shared {
     pub processor: processor::Processor,
     /// The files that are not on the simulated disk.
     pub outside: outside::Outside,
-    /// The inodes of pipes and sockets.
+    /// The inodes and owners of pipes and sockets.
     pub nameless: nameless::Nameless,
     /// The files of the real computer that programs have used.
     pub used: used::Used,

@@ -2,6 +2,7 @@
 
 use super::{
     proc,
+    stat::is_nameless,
     users::{EFFECTIVE, SAME},
 };
 use crate::{
@@ -24,12 +25,18 @@ pub fn owner_of(task: &Task, stat: &Stat) -> Owner {
         let own = &task.users.identities[task.kernel.schedule.process() as usize];
         return [own.users[EFFECTIVE], own.groups[EFFECTIVE]];
     }
-    key(task, stat).map_or([0; 2], |file| task.users.owner(file))
+    match key(task, stat) {
+        Some(file) => task.users.owner(file),
+        None if is_nameless(stat) => task.nameless.owner(stat.st_ino, stat.st_mode & S_IFMT),
+        None => [0; 2],
+    }
 }
 
 fn give(task: &mut Task, stat: &Stat, owner: Owner) {
-    if key(task, stat).is_some_and(|file| !task.users.give(file, owner)) {
-        turn::full(task, Table::Files);
+    match key(task, stat) {
+        Some(file) if !task.users.give(file, owner) => turn::full(task, Table::Files),
+        None if is_nameless(stat) => task.nameless.give(stat.st_ino, stat.st_mode & S_IFMT, owner),
+        _ => {}
     }
 }
 
@@ -39,6 +46,31 @@ pub fn own_new(task: &mut Task, stat: &Stat) {
     if !own.is_root() {
         give(task, stat, [own.users[EFFECTIVE], own.groups[EFFECTIVE]]);
     }
+}
+
+/// The user owns the pipe, the socket or the file in memory behind a new descriptor.
+pub fn own_descriptor(task: &mut Task, fd: Fd) {
+    if is_limited(task)
+        && let Ok(stat) = real::fstat(fd)
+    {
+        own_new(task, &stat);
+    }
+}
+
+pub fn pipe(task: &mut Task, ends: Ptr<[u32; 2]>) -> Result<()> {
+    task.forward()?;
+    ends.load()?.into_iter().for_each(|end| own_descriptor(task, real::descriptor(end as usize)));
+    Ok(())
+}
+
+pub use self::pipe as pipe2;
+
+pub fn socketpair(task: &mut Task, _family: u32, _kind: u32, _protocol: u32, ends: Ptr<[u32; 2]>) -> Result<()> {
+    pipe(task, ends)
+}
+
+pub fn memfd_create(task: &mut Task) -> Result {
+    task.forward().inspect(|fd| own_descriptor(task, real::descriptor(*fd)))
 }
 
 /// The mode of a file for the record, with a user in the upper half.
@@ -70,7 +102,9 @@ pub fn fchownat(task: &mut Task, path: Path, user: u32, group: u32, flags: Flags
 }
 
 fn set_owner(task: &mut Task, stat: &Stat, wanted: Owner) -> Result<()> {
-    key(task, stat).ok_or(EROFS)?;
+    if key(task, stat).is_none() && !is_nameless(stat) {
+        return Err(EROFS);
+    }
     let (before, own) = (owner_of(task, stat), task.identity());
     let owner @ [user, group] = [0, 1].map(|part| if wanted[part] == SAME { before[part] } else { wanted[part] });
     let keeps_user = own.users[EFFECTIVE] == before[0] && user == before[0];

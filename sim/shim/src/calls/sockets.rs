@@ -4,14 +4,15 @@ use core::mem::offset_of;
 
 use super::{
     net::{self, connect, names, options},
-    unix,
+    rights, unix,
     writes::partial,
 };
 use crate::prelude::*;
 
 pub fn socket(task: &mut Task, family: u32, kind: u32, protocol: u32) -> Result {
     task.process().uses_network = true;
-    if family == AF_UNIX.into() { task.forward() } else { net::make(task, family, kind, protocol) }
+    let made = if family == AF_UNIX.into() { task.forward() } else { net::make(task, family, kind, protocol) };
+    made.inspect(|fd| rights::own_descriptor(task, real::descriptor(*fd)))
 }
 
 /// The bytes of an address. Their number is an `int`.
@@ -43,8 +44,11 @@ pub fn accept(task: &mut Task, fd: Fd, peer: Room) -> Result {
 }
 
 pub fn accept4(task: &mut Task, fd: Fd, peer: Room, flags: Flags<{ O_CLOEXEC | O_NONBLOCK }>) -> Result {
-    let Some(socket) = net::find(task, fd) else { return unix::without_blocking(task, fd, SO_RCVTIMEO) };
-    connect::accept(task, socket, peer, flags.0)
+    let accepted = match net::find(task, fd) {
+        Some(socket) => connect::accept(task, socket, peer, flags.0),
+        None => unix::without_blocking(task, fd, SO_RCVTIMEO),
+    };
+    accepted.inspect(|fd| rights::own_descriptor(task, real::descriptor(*fd)))
 }
 
 pub fn shutdown(task: &mut Task, fd: Fd, how: u32) -> Result<()> {

@@ -177,11 +177,11 @@ calls! {
         __NR_epoll_create => forward, Full;
         __NR_epoll_create1 => forward, Full;
         __NR_epoll_ctl => forward, Full, Fast, Looks;
-        __NR_pipe => forward, Full;
-        __NR_pipe2 => forward, Full;
+        __NR_pipe => rights::pipe, Full;
+        __NR_pipe2 => rights::pipe2, Full;
         __NR_eventfd => forward, Full;
         __NR_eventfd2 => forward, Full;
-        __NR_memfd_create => forward, Full;
+        __NR_memfd_create => rights::memfd_create, Full;
 
         // The contents of files.
         __NR_open => opens::open, Partly("no `O_TMPFILE`, and no new file behind a link");
@@ -277,7 +277,7 @@ calls! {
         __NR_recvfrom => sockets::recvfrom, Full, Fast;
         __NR_recvmsg => sockets::recvmsg, Full, Fast;
         __NR_recvmmsg => sockets::recvmmsg, Full;
-        __NR_socketpair => forward, Full;
+        __NR_socketpair => rights::socketpair, Full;
     }
 
     refused {

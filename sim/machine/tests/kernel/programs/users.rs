@@ -3,7 +3,13 @@
 use std::{
     fs::{self, File, OpenOptions},
     io,
-    os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown},
+    os::{
+        fd::{AsRawFd, FromRawFd as _, OwnedFd},
+        unix::{
+            fs::{MetadataExt as _, PermissionsExt as _, chown, fchown},
+            net::{UnixListener, UnixStream},
+        },
+    },
 };
 
 use super::c::{self, fork, kill, wait};
@@ -34,8 +40,13 @@ pub fn users() -> io::Result<()> {
     }
     println!("given to {}", fs::metadata("given")?.uid());
     let parent = std::process::id() as i32;
+    let (of_root, given) = (io::pipe()?, io::pipe()?);
+    fchown(&given.0, Some(USER), Some(USER))?;
     let child = fork(|| {
         as_user(parent).expect("the user can do the rest");
+        show("open a pipe of root", File::open(path_of(&of_root.0)));
+        show("open a pipe that root has given away", File::open(path_of(&given.0)));
+        files_without_a_name().expect("the user can make them");
         0
     });
     println!("{}", wait(child, 0));
@@ -66,5 +77,27 @@ fn as_user(parent: i32) -> io::Result<()> {
     show("change the mode of a file of root", fs::set_permissions("open", fs::Permissions::from_mode(0o666)));
     show("look into a folder of root", fs::read_dir("/root"));
     show("signal root", kill(parent, 0));
+    Ok(())
+}
+
+fn path_of(descriptor: &impl AsRawFd) -> String {
+    format!("/dev/fd/{}", descriptor.as_raw_fd())
+}
+
+/// Pipes, sockets and files in memory belong to the user who makes them.
+fn files_without_a_name() -> io::Result<()> {
+    let ((reader, writer), (left, right)) = (io::pipe()?, UnixStream::pair()?);
+    show("open a pipe of one's own", File::open(path_of(&reader)));
+    let listener = UnixListener::bind("own/socket")?;
+    let (client, (server, _)) = (UnixStream::connect("own/socket")?, listener.accept()?);
+    // SAFETY: the name ends with a zero, and nothing else owns the new descriptor.
+    let memory = unsafe { OwnedFd::from_raw_fd(libc::memfd_create(c"memory".as_ptr(), 0)) };
+    for descriptor in [writer.into(), left.into(), right.into(), listener.into(), client.into(), server.into(), memory]
+    {
+        let file = File::from(descriptor);
+        println!("belongs to {}:{}", file.metadata()?.uid(), file.metadata()?.gid());
+        show("change its mode", file.set_permissions(fs::Permissions::from_mode(0o600)));
+        show("give it away", fchown(&file, Some(0), None));
+    }
     Ok(())
 }
