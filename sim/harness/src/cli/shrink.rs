@@ -34,7 +34,7 @@ use crate::{
 
 const HELP: &str = "\
 Exit status:
-  0    a smaller plan was written, or the plan passes
+  0    the smallest plan that was found is written, or the plan passes
   2    wrong usage, a plan that cannot be read, or a result that cannot be written
   3    the plan does not fail in the same way twice, or does not fail because of the system
   130  interrupted; the smallest plan so far is written";
@@ -83,18 +83,21 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
     keep::write(&out, &shrunk.text()).map_err(input::not_kept)?;
     let page = shrunk.write_page(&runner.pool, &out, args.budget.duration())?;
     let Shrunk { plan: small, outcome, attempts, is_done, .. } = &shrunk;
-    let end = match (interrupt::happened(), *is_done) {
-        (true, _) => "; interrupted, so a smaller plan may exist",
-        (false, false) => "; the time ran out, so a smaller plan may exist",
-        (false, true) => "",
+    let (before, after) = (plan.body.steps.len(), small.body.steps.len());
+    let attempts = counted(*attempts, "attempt");
+    let left = format!("{after} of {} left after {attempts}", counted(before as u64, "step"));
+    let result = match (interrupt::happened(), *is_done) {
+        (true, _) => format!("{left}; interrupted, so a smaller plan may exist"),
+        (false, false) if after == before => {
+            format!("the time ran out after {attempts}, and no step was removed; --budget gives more time")
+        }
+        (false, false) => format!("{left}; the time ran out, so a smaller plan may exist"),
+        (false, true) => left,
     };
     output::print_guarded(&format!(
-        "{small}\n{}: {}\n{} of {} left after {}{end}\nReproduce: {} replay {}\n{page}",
+        "{small}\n{}: {}\n{result}\nReproduce: {} replay {}\n{page}",
         outcome.verdict.class,
         text::continued(&plan.system.sentence(outcome), ""),
-        small.body.steps.len(),
-        counted(plan.body.steps.len() as u64, "step"),
-        counted(*attempts, "attempt"),
         plan.system.command,
         called::word(&out)
     ));
@@ -185,7 +188,9 @@ impl Runner {
     pub fn run_confirmed(&self, plan: &AnyPlan) -> anyhow::Result<(Outcome, Option<Box<RunHistory>>)> {
         let mut result = None;
         let pool = Pool { confirm: true, report: true, jobs: 1, ..self.pool };
-        pool.run(std::iter::once(Job::new(0, plan)), |done| {
+        // An outcome may contain its plan, and the plans of the search have no record.
+        let plan = AnyPlan { recorded: None, ..plan.clone() };
+        pool.run(std::iter::once(Job::new(0, &plan)), |done| {
             result = Some((done.outcome, done.history));
             ControlFlow::Continue(())
         })?;
