@@ -402,6 +402,11 @@ impl Setup for Description {
         self.nodes().into_iter().chain(self.clients()).collect()
     }
 
+    /// The text has the digests of the images, and the variables of a compose file.
+    fn identity(&self) -> String {
+        self.text.clone()
+    }
+
     fn known_failures(&self) -> Vec<String> {
         self.settings().known
     }

@@ -304,6 +304,15 @@ pub trait Setup: Clone + fmt::Debug + PartialEq + Eq + Send + Sync + 'static {
         Vec::new()
     }
 
+    /// Everything that the setup says about the system under test, but not where its file lies. A campaign goes on only
+    /// while this text stays the same.
+    #[doc(hidden)]
+    fn identity(&self) -> String {
+        let mut text = String::new();
+        Self::KEYS.iter().for_each(|key| self.write(key, &mut text));
+        text
+    }
+
     /// The scenarios that only this setup has. [`System::planner`] makes their plans.
     fn scenarios(&self) -> Vec<String> {
         Vec::new()

@@ -34,6 +34,8 @@ pub(crate) trait Typed: Sync {
     fn text(&self, plan: &AnyPlan) -> String;
     /// Each step as text.
     fn steps(&self, plan: &AnyPlan) -> Vec<String>;
+    /// See [`Setup::identity`](crate::system::Setup::identity).
+    fn identity(&self, setup: &AnyPlan) -> String;
     fn without_step(&self, plan: &AnyPlan, position: usize) -> AnyPlan;
     fn with_setup(&self, plan: &AnyPlan, setup: &AnyPlan) -> AnyPlan;
     /// A plan without steps that has the setup of a system file.
@@ -92,6 +94,10 @@ impl<S: System> Typed for PhantomData<S> {
         let mut texts = vec![String::new(); plan.body.steps.len()];
         plan.typed::<S>().steps.iter().zip(&mut texts).for_each(|(step, text)| step.write(text));
         texts
+    }
+
+    fn identity(&self, setup: &AnyPlan) -> String {
+        setup.setup::<S>().identity()
     }
 
     fn without_step(&self, plan: &AnyPlan, position: usize) -> AnyPlan {

@@ -174,7 +174,7 @@ fn sides(
     names: &[String],
 ) -> Result<([Side; 2], Tested, Vec<&'static str>), input::Refused> {
     let name = |path: &Path| path.display().to_string();
-    let Some(Tested { file: Some((_, earlier)), .. }) = Tested::read(systems, before)? else {
+    let Some(Tested { setup: Some(earlier), .. }) = Tested::read(systems, before)? else {
         let program = std::fs::metadata(before)
             .and_then(|_| std::path::absolute(before))
             .map_err(|error| input::Refused(format!("cannot find the earlier build {}: {error}", name(before))))?;

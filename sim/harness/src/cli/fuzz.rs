@@ -124,7 +124,7 @@ pub struct Args {
     paths: Paths,
     #[command(flatten)]
     pool: PoolArgs,
-    /// Begins a new campaign if the corpus belongs to another build, system file or other plans
+    /// Begins a new campaign if the corpus belongs to another build, system file, image or other plans
     #[arg(long)]
     new_build: bool,
     /// Does not shrink failures

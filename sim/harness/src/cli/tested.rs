@@ -34,8 +34,8 @@ impl Paths {
 #[derive(Clone)]
 pub struct Tested {
     pub system: &'static AnySystem,
-    /// The path of the file, and a plan without steps that has its setup.
-    pub file: Option<(PathBuf, AnyPlan)>,
+    /// A plan without steps that has the setup of the file.
+    pub setup: Option<AnyPlan>,
     /// The scenarios that only this file has.
     own: Vec<&'static str>,
     planner: Option<AnyPlanner>,
@@ -44,14 +44,14 @@ pub struct Tested {
 impl Tested {
     /// A system without a system file.
     pub fn of_system(system: &'static AnySystem) -> Self {
-        Self { system, file: None, own: Vec::new(), planner: None }
+        Self { system, setup: None, own: Vec::new(), planner: None }
     }
 
-    fn of_setup(file: PathBuf, setup: AnyPlan) -> Self {
+    fn of_setup(setup: AnyPlan) -> Self {
         let (own, planner) = setup.system.typed.planner(&setup);
         // A command reads few files, and the names of other scenarios last as long as the program, too.
         let own = own.into_iter().map(|name| &*name.leak()).collect();
-        Self { system: setup.system, file: Some((file, setup)), own, planner }
+        Self { system: setup.system, setup: Some(setup), own, planner }
     }
 
     /// The same with the releases of these folders.
@@ -60,15 +60,15 @@ impl Tested {
             return Ok(self);
         }
         let needs_file = || Refused("`--path` and `--upgrade-path` need a system file; name one".to_owned());
-        let (file, setup) = self.file.ok_or_else(needs_file)?;
+        let setup = self.setup.ok_or_else(needs_file)?;
         let setup = self.system.typed.with_paths(&setup, paths.path.as_deref(), paths.upgrade_path.as_deref());
-        Ok(Self::of_setup(file, setup.map_err(Refused)?))
+        Ok(Self::of_setup(setup.map_err(Refused)?))
     }
 
     /// Reads a system file. `None` if no system takes the name for that of such a file.
     pub fn read(systems: Systems, name: &Path) -> Result<Option<Self>, Refused> {
         let setup = systems.iter().find_map(|system| system.typed.read_setup(system, name)).transpose()?;
-        Ok(setup.map(|setup| Self::of_setup(name.to_owned(), setup)))
+        Ok(setup.map(Self::of_setup))
     }
 
     /// The system of a system file, or the first system.
@@ -118,7 +118,7 @@ impl Tested {
 
     /// A plan without steps that has the setup of the system file.
     pub fn setup(&self) -> Option<&AnyPlan> {
-        self.file.as_ref().map(|(_, setup)| setup)
+        self.setup.as_ref()
     }
 
     /// The plan of a seed.

@@ -42,7 +42,7 @@ pub struct Identity {
     /// The name of the system. Empty if it has none, and in corpora of earlier versions.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub tests: String,
-    /// The hash of the system file, if there is one.
+    /// The hash of the system file and its images, if there is one.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub setup: String,
     /// The failures that the team knows.
@@ -380,7 +380,7 @@ impl Folder {
         let what = match known.build == wanted.build {
             false => format!("belongs to build {}, and this is build {}", known.build, wanted.build),
             true if known.tests == wanted.tests && known.setup != wanted.setup => {
-                "belongs to another system file, or to an earlier text of it".to_owned()
+                "belongs to another system file, or to an earlier text, image or variable of it".to_owned()
             }
             true => format!("runs {}, and this one would run {}", known.describe(), wanted.describe()),
         };

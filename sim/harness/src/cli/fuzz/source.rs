@@ -26,8 +26,8 @@ pub struct Source {
     plans: Vec<AnyPlan>,
     /// Defects that are switched on in every plan.
     defects: Vec<String>,
-    /// The folders of the releases, as text.
-    paths: String,
+    /// The hash of the system file, its images and the folders of the releases. Empty without such a file.
+    setup: String,
 }
 
 impl Source {
@@ -47,6 +47,8 @@ impl Source {
         if !plans.is_empty() && !paths.identity().is_empty() {
             return Err(Refused("a plan names its own programs; leave out `--path` and `--upgrade-path`".to_owned()));
         }
+        let setup = tested.setup().filter(|_| plans.is_empty()).map(|setup| tested.system.typed.identity(setup));
+        let setup = setup.map(|text| format!("{:016x}", corpus::hash(&(text + &paths.identity())))).unwrap_or_default();
         let tested = tested.with_paths(paths)?;
         if let Some((file, plan)) = files.iter().zip(&plans).find(|(_, plan)| !plan.system.is(tested.system)) {
             let (file, its, ours) = (file.display(), plan.system.name, tested.system.name);
@@ -54,7 +56,7 @@ impl Source {
                 "{file} tests the system `{its}`, not `{ours}`; give it a campaign of its own"
             )));
         }
-        Ok(Self { defects: input::defects_of(tested.system, defects)?, tested, plans, paths: paths.identity() })
+        Ok(Self { defects: input::defects_of(tested.system, defects)?, tested, plans, setup })
     }
 
     /// The plan of a seed. Plans from files take turns.
@@ -79,15 +81,11 @@ impl Source {
             true => system.swarm().to_owned(),
             false => format!("{} plans {:016x}", self.plans.len(), corpus::hash(&text)),
         };
-        // Shards may find the same system file in different folders, so its path must not count.
-        let file = self.tested.file.as_ref().filter(|(path, _)| self.is_random() && path.is_file());
-        let text = file.and_then(|(path, _)| std::fs::read_to_string(path).ok());
-        let setup = text.map(|text| format!("{:016x}", corpus::hash(&(text + &self.paths))));
         let setups = self.plans.iter().chain(self.tested.setup().filter(|_| self.is_random()));
         let known: BTreeSet<String> = setups.flat_map(|plan| plan.body.known_failures.clone()).collect();
         Identity {
             tests: system.name.to_owned(),
-            setup: setup.unwrap_or_default(),
+            setup: self.setup.clone(),
             known: known.into_iter().collect(),
             build: campaign::build(),
             source,
