@@ -1,17 +1,19 @@
 //! Files of earlier versions stay readable. `tests/released/README.md` says what wrote them.
 
 use std::{
+    collections::BTreeSet,
     path::{Path, PathBuf},
     process::Command,
 };
 
 use harness::plan::Vocabulary;
 use scenarios::{Store, plan::Plan};
+use serde_json::{Value, json};
 
 use crate::{read, reenact, stdout, write};
 
 /// A copy of the files that this commit wrote, because commands may change them.
-fn files_of(commit: &str) -> tempfile::TempDir {
+pub fn files_of(commit: &str) -> tempfile::TempDir {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let files = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/released").join(commit).join(".");
     let copied = Command::new("cp").arg("-r").arg(files).arg(folder.path()).status();
@@ -131,4 +133,63 @@ fn a_corpus_of_installed_programs_keeps_its_failures_in_a_merge() {
         assert!(run(&["report", corpus]).starts_with("2 new, "));
         assert!(read(folder.path(), &format!("{corpus}/index.html")).contains("Promised: "));
     }
+}
+
+#[test]
+fn system_files_with_operations_and_workloads_stay_readable() {
+    let folder = files_of("d6043f4");
+    let files = std::fs::read_dir(folder.path().join("init")).expect("the folder exists").flatten();
+    let files: Vec<String> = files.map(|file| format!("init/{}", file.file_name().display())).collect();
+    assert_eq!(files.len(), 17);
+    for file in files.iter().map(String::as_str).chain(["redis/plan-3.toml"]) {
+        assert!(stdout(&reenact(folder.path(), &["list", "steps", file]), 0).contains("slow-link"), "{file}");
+    }
+}
+
+/// The fields of an earlier JSON value that a later one lacks.
+pub fn missing_fields(before: &Value, now: &Value) -> Vec<String> {
+    let lacks = |(name, value): (&String, &Value)| match now.get(name) {
+        Some(own) => missing_fields(value, own).iter().map(|inner| format!("{name}.{inner}")).collect(),
+        None => vec![name.clone()],
+    };
+    match before {
+        Value::Object(fields) => fields.iter().flat_map(lacks).collect(),
+        Value::Array(items) => items.iter().take(1).flat_map(|first| missing_fields(first, &now[0])).collect(),
+        _ => Vec::new(),
+    }
+}
+
+#[test]
+fn the_list_of_a_corpus_keeps_its_fields() {
+    let folder = files_of("d6043f4");
+    let now = stdout(&reenact(&folder.path().join("redis"), &["corpus", "list", "--corpus", "corpus", "--json"]), 0);
+    let [before, now] = [read(folder.path(), "corpus-list.json"), now].map(|text| text.parse().expect("it is JSON"));
+    assert_eq!(missing_fields(&before, &now), Vec::<String>::new());
+    assert!(missing_fields(&before, &json!({ "campaign": {} })).contains(&"campaign.seeds".to_owned()));
+}
+
+/// The options in a help, each with its default, and the exit statuses.
+fn guarantees(help: &str) -> BTreeSet<String> {
+    let of_line = |line: &str| {
+        let first = line.strip_prefix("  ")?.split_whitespace().next()?;
+        let option = line.split_whitespace().take(2).find(|word| word.starts_with("--") && first.starts_with('-'));
+        // Other defaults are sentences, which may get better words.
+        let default = line.split_once("[default: ").map(|(_, rest)| rest).filter(|rest| !rest.contains(' '));
+        let option = option.map(|option| format!("{option} {}", default.unwrap_or_default()));
+        option.or(first.parse::<u8>().ok().map(|status| format!("status {status}")))
+    };
+    help.lines().filter_map(of_line).collect()
+}
+
+#[test]
+fn commands_keep_their_options_defaults_and_statuses() {
+    let folder = files_of("d6043f4");
+    let helps = read(folder.path(), "help.txt");
+    let mut count = 0;
+    for (command, help) in helps.split("=== ").filter_map(|part| part.split_once('\n')) {
+        let (before, now) = (guarantees(help), guarantees(&stdout(&reenact(folder.path(), &["help", command]), 0)));
+        assert!(before.is_subset(&now), "`{command}` has lost {:?}", before.difference(&now));
+        count += before.len();
+    }
+    assert!(count > 100, "the test has read only {count} options and statuses");
 }
