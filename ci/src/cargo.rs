@@ -3,34 +3,31 @@
 //! The child does not inherit `RUSTFLAGS`, because this variable replaces the flags in
 //! `.cargo/config.toml`.
 
-use std::borrow::Borrow;
-use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 use anyhow::Context;
 
-/// An argument of a command.
-pub trait Argument: Borrow<str> + AsRef<OsStr> {}
+/// The command `cargo` with `arguments` in `root`.
+pub fn command(root: &Path, arguments: &[&str]) -> Command {
+    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    command.args(arguments).current_dir(root).stdin(Stdio::null());
+    command.env_remove("RUSTFLAGS").env_remove("RUSTDOCFLAGS").env_remove("CARGO_ENCODED_RUSTFLAGS");
+    command
+}
 
-impl<T: Borrow<str> + AsRef<OsStr>> Argument for T {}
+/// Runs that command, and returns whether it succeeded.
+pub fn succeeds(root: &Path, arguments: &[&str]) -> anyhow::Result<bool> {
+    run(&mut command(root, arguments), |_| ())
+}
 
-/// Runs `cargo` with `arguments` in `root`, and returns whether it succeeded. The output of cargo
-/// appears on the terminal. `on_line` also gets each line of its standard output.
-pub fn cargo(root: &Path, arguments: &[impl Argument], mut on_line: impl FnMut(&str)) -> anyhow::Result<bool> {
-    let command = format!("cargo {}", arguments.join(" "));
+/// Runs cargo, and returns whether it succeeded. Its output appears on the terminal. `on_line` also gets each line of
+/// its standard output.
+pub fn run(cargo: &mut Command, mut on_line: impl FnMut(&str)) -> anyhow::Result<bool> {
+    let command = cargo.get_args().fold("cargo".to_owned(), |line, word| format!("{line} {}", word.display()));
     println!("$ {command}");
-    let mut child = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
-        .args(arguments)
-        .current_dir(root)
-        .env_remove("RUSTFLAGS")
-        .env_remove("RUSTDOCFLAGS")
-        .env_remove("CARGO_ENCODED_RUSTFLAGS")
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .spawn()
-        .with_context(|| format!("start `{command}`"))?;
+    let mut child = cargo.stdout(Stdio::piped()).spawn().with_context(|| format!("start `{command}`"))?;
     let output = child.stdout.take().expect("standard output is piped");
     let mut output = BufReader::new(output);
     let mut line = Vec::new();

@@ -5,6 +5,9 @@
 //! | module | contents |
 //! |---|---|
 //! | `step` | the steps of the check, and their summary |
+//! | `test` | calls of `cargo test` that use the build of `cargo reenact` |
+//! | `program` | builds and runs the program `reenact` |
+//! | `count` | counts the checks that pass and fail |
 //! | `style` | rules for single source files |
 //! | `layers` | rules for dependencies between crates and between modules |
 //! | `lockfile` | rules for `Cargo.lock`, as part of the step `layers` |
@@ -19,13 +22,16 @@
 
 mod archive;
 mod cargo;
+mod count;
 mod finding;
 mod layers;
 mod lexer;
 mod lockfile;
 mod production;
+mod program;
 mod step;
 mod style;
+mod test;
 mod workspace;
 
 use std::path::Path;
@@ -45,7 +51,7 @@ struct Cli {
 enum Command {
     /// Checks format, style, dependencies, tests and scenarios; changes no source file
     Check {
-        /// Runs the slow steps instead, which build the workspace again with other settings
+        /// Runs the slow steps instead, which search many seeds, need servers, or build with other settings
         #[arg(long, conflicts_with = "only")]
         slow: bool,
         /// Runs only these steps
@@ -58,16 +64,31 @@ enum Command {
         #[arg(long)]
         list: bool,
     },
+    /// Runs the quick tests of one crate, and compiles only what has changed in it
+    Test {
+        /// The crate, such as `installed`
+        #[arg(value_name = "CRATE")]
+        name: String,
+        /// Runs only the tests with this text in their names, also slow ones
+        filter: Option<String>,
+    },
 }
 
 fn main() -> anyhow::Result<ExitCode> {
-    let Command::Check { slow, only, except, list } = Cli::parse().command;
-    if list {
-        step::print_list();
-        return Ok(ExitCode::SUCCESS);
-    }
     // Cargo sets the variable for the program, too. A checkout can move after its build.
     let package = std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
     let root = Path::new(&package).parent().expect("the crate is in a folder of the workspace");
-    Ok(if step::run(root, &only, &except, slow)? { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    let has_passed = match Cli::parse().command {
+        Command::Check { list: true, .. } => {
+            step::print_list();
+            true
+        }
+        Command::Check { slow, only, except, .. } => step::run(root, &only, &except, slow)?,
+        Command::Test { name, filter } => {
+            let count = test::of_crate(root, &name, filter.as_deref())?;
+            println!("{count}");
+            count.failed == 0
+        }
+    };
+    Ok(if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

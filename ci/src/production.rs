@@ -11,7 +11,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::Context;
 
-use crate::cargo::cargo;
+use crate::cargo;
 use crate::lexer::{Kind, Token, tokens};
 use crate::workspace::Workspace;
 
@@ -26,7 +26,7 @@ const PROGRAM: &str = "target/production/release/reenact-node";
 /// Builds the production program and returns its problems, one line each.
 pub fn check(root: &Path) -> anyhow::Result<Vec<String>> {
     let build = [&["build", "--release", "-p", "node", "--target-dir", TARGET], &QUICK[..]].concat();
-    let built = cargo(root, &build, |_| ())?;
+    let built = cargo::succeeds(root, &build)?;
     if !built {
         return Ok(vec!["the production build failed; remedy: run the command above".to_owned()]);
     }

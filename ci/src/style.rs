@@ -99,11 +99,15 @@ fn names(file: &File) -> Vec<Finding> {
     segments.filter(|segment| VAGUE_NAMES.contains(segment)).map(finding).collect()
 }
 
+/// The slow steps run all ignored tests, so being slow is the only reason to ignore one.
 fn ignored_tests(file: &File) -> Vec<Finding> {
     let tokens = tokens(&file.text);
     let ignore = [Kind::Punctuation('#'), Kind::Punctuation('['), Kind::Ident("ignore")];
-    let found = tokens.windows(3).filter(|window| window.iter().map(|token| &token.kind).eq(&ignore));
-    found.map(|window| Finding::new(file, window[0].line, "an ignored test", "repair the test or delete it")).collect()
+    let is_slow = |token: &Token<'_>| matches!(token.kind, Kind::Literal(reason) if reason.starts_with("slow: "));
+    let is_ignored = |window: &&[Token<'_>]| window[..3].iter().map(|token| &token.kind).eq(&ignore);
+    let found = tokens.windows(5).filter(is_ignored).filter(|window| !is_slow(&window[4]));
+    let remedy = "repair the test or delete it; a slow one needs a reason that begins with `slow: `";
+    found.map(|window| Finding::new(file, window[0].line, "an ignored test", remedy)).collect()
 }
 
 /// Reports each `thread_local!`, and each `static` whose value can change.
@@ -169,7 +173,7 @@ mod tests {
             ("node/src/a.rs", &*long, 601, "601 lines, more than 600"),
             ("node/src/utils.rs", "//! A.", 1, "the name `utils` does not tell the contents"),
             ("node/src/common/a.rs", "//! A.", 1, "the name `common` does not tell the contents"),
-            ("node/src/a.rs", "//! A.\n#[test]\n#[ignore = \"slow\"]\nfn a() {}", 3, "an ignored test"),
+            ("node/src/a.rs", "//! A.\n#[test]\n#[ignore = \"flaky\"]\nfn a() {}", 3, "an ignored test"),
             ("sim/src/a.rs", "//! A.\nstatic A: AtomicU8 = AtomicU8::new(0);", 2, "global mutable state"),
             ("sim/src/a.rs", "//! A.\npub static A: LazyLock<u8> = LazyLock::new(f);", 2, "global mutable state"),
             ("sim/src/a.rs", "//! A.\nthread_local! {}", 2, "global mutable state"),

@@ -45,7 +45,10 @@ impl ServerArgs {
         let env = real::env(&self.data, facts);
         let env = env.with_context(|| format!("cannot use the directory `{}`", self.data.display()))?;
         let Some(address) = &self.metrics else { return Ok(env) };
+        #[cfg(feature = "metrics")]
         let env = real::serve_metrics(env, &node::fact::METRICS, address).await;
+        #[cfg(not(feature = "metrics"))]
+        let env = Err(anyhow::anyhow!("this build lacks the feature `metrics`; build it with the default features"));
         env.with_context(|| format!("cannot show metrics at `{address}`"))
     }
 

@@ -246,8 +246,18 @@ fn is_valid(history: &History, initial: &Value, violation: &Violation) -> bool {
 
 #[test]
 fn the_search_agrees_with_one_that_tries_every_order() {
+    compare(HISTORIES / 10);
+}
+
+#[test]
+#[ignore = "slow: it tries every order of many histories"]
+fn the_searches_agree_on_many_histories() {
+    compare(HISTORIES);
+}
+
+fn compare(cases: u32) {
     let (linearizable, violations) = (Cell::new(0), Cell::new(0));
-    let config = Config { cases: HISTORIES, failure_persistence: None, ..Config::default() };
+    let config = Config { cases, failure_persistence: None, ..Config::default() };
     let mut runner = TestRunner::new_with_rng(config, TestRng::deterministic_rng(RngAlgorithm::ChaCha));
     let strategy = (0..3usize, any::<bool>(), any::<bool>(), select(PADDINGS), vec(any::<u16>(), 0..90));
     let outcome = runner.run(&strategy, |(kind, is_unique, has_initial, padding, choices)| {
@@ -276,6 +286,6 @@ fn the_search_agrees_with_one_that_tries_every_order() {
     });
     outcome.unwrap_or_else(|error| panic!("{error}"));
     let (linearizable, violations) = (linearizable.get(), violations.get());
-    assert!(linearizable > HISTORIES / 10, "only {linearizable} histories are linearizable");
-    assert!(violations > HISTORIES / 10, "only {violations} histories have a violation");
+    assert!(linearizable > cases / 10, "only {linearizable} histories are linearizable");
+    assert!(violations > cases / 10, "only {violations} histories have a violation");
 }

@@ -64,6 +64,7 @@ impl Drop for Image {
 }
 
 #[test]
+#[ignore = "slow: it needs Docker"]
 fn an_image_gives_the_same_failure_from_docker_and_from_its_file() {
     let (programs, place) = (Place::new(), Place::new());
     let image = Image::new(&programs, &["redis-server", "redis-cli"]);
@@ -93,6 +94,7 @@ fn an_image_gives_the_same_failure_from_docker_and_from_its_file() {
 }
 
 #[test]
+#[ignore = "slow: it needs Docker"]
 fn a_container_needs_only_the_options_that_doctor_names() {
     let place = findings::place();
     let image = Image::new(&place, &["cat", "sleep", "redis-server", "redis-cli"]);
@@ -105,4 +107,9 @@ fn a_container_needs_only_the_options_that_doctor_names() {
     for user in [&["--user=0"][..], &["--user=1000", "--cap-drop=ALL", "--security-opt=no-new-privileges"]] {
         assert_eq!(trace_of(image.command(user, true), REDIS), plain, "with {user:?}");
     }
+    let profile =
+        concat!("--security-opt=seccomp=", env!("CARGO_MANIFEST_DIR"), "/../../ci/docker/reenact-seccomp.json");
+    // The profile for AppArmor would have to be loaded on this host.
+    let narrow = [profile, "--security-opt=apparmor=unconfined", "--user=1000", "--cap-drop=ALL"];
+    assert_eq!(trace_of(image.command(&narrow, false), REDIS), plain, "with the seccomp profile");
 }

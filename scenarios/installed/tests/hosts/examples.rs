@@ -16,6 +16,7 @@ fn script(place: &Place, path: &str) -> Command {
 }
 
 #[test]
+#[ignore = "slow: it needs curl"]
 fn the_action_installs_an_archive_and_leaves_the_failures() {
     let place = Place::new();
     succeed(Command::new("sh").args(["-c", "tar -c ./reenact | gzip -1 > release.tgz"]).current_dir(place.root()));
@@ -28,6 +29,7 @@ fn the_action_installs_an_archive_and_leaves_the_failures() {
 }
 
 #[test]
+#[ignore = "slow: it needs curl"]
 fn a_task_of_slurm_runs_a_campaign_of_a_system_file() {
     let place = Place::new();
     let mut task = script(&place, "ci/slurm/campaign.sh");

@@ -1,6 +1,6 @@
 //! The findings of this repository fail with the same trace on disguised computers, and in a container.
 
-use std::{path::Path, process::Command};
+use std::{collections::BTreeSet, path::Path, process::Command};
 
 use crate::{
     docker::Image,
@@ -25,6 +25,7 @@ pub fn trace_of(mut command: Command, finding: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow: it needs servers"]
 fn redis_fails_in_the_same_way_on_disguised_computers() {
     let place = place();
     let plain = trace_of(place.command("plain"), REDIS);
@@ -33,8 +34,9 @@ fn redis_fails_in_the_same_way_on_disguised_computers() {
     }
 }
 
-/// It takes several minutes, so only the workflow `night` runs it.
+/// It takes several minutes, so only `ci/jobs/hosts` runs it. `REENACT_FINDINGS` limits the number of findings.
 #[test]
+#[ignore = "slow: it needs servers"]
 fn nightly_all_findings_fail_in_the_same_way_everywhere() {
     let place = place();
     let image = Image::new(&place, &[]);
@@ -42,7 +44,9 @@ fn nightly_all_findings_fail_in_the_same_way_everywhere() {
     let files = std::fs::read_dir(place.work().join(folder)).expect("there are findings").flatten();
     let mut different = Vec::new();
     let names = files.map(|file| format!("{folder}/{}", file.file_name().display()));
-    for finding in names.filter(|name| name.ends_with(".toml")) {
+    let plans: BTreeSet<String> = names.filter(|name| name.ends_with(".toml")).collect();
+    let most = std::env::var("REENACT_FINDINGS").map_or(Ok(plans.len()), |most| most.parse());
+    for finding in plans.into_iter().take(most.ok().filter(|most| *most > 0).expect("the test needs some findings")) {
         let plain = trace_of(place.command("plain"), &finding);
         let disguised = DISGUISES.map(|disguise| (disguise, place.command(disguise)));
         let container = ("container", image.command(&["--volume=/usr:/usr:ro", "--user=1000"], true));

@@ -23,7 +23,7 @@ impl Place {
         for folder in [place.root(), &place.work()] {
             fs::set_permissions(folder, Permissions::from_mode(0o777)).expect("the folder is ours");
         }
-        fs::copy(env!("CARGO_BIN_EXE_installed"), place.program()).expect("the folder is writable");
+        fs::copy(crate::tested::program(), place.program()).expect("the folder is writable");
         place
     }
 

@@ -16,10 +16,22 @@ fn failures(folder: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
+#[ignore = "slow: it searches many seeds"]
 fn a_store_that_syncs_keeps_what_it_has_confirmed() {
     let folder = Folder::with_server("log");
     let (status, text) = folder.run(&["run", "system.toml", "--seeds", "1..20"]);
     assert_eq!(status, 0, "{text}");
+}
+
+#[test]
+fn a_kept_plan_with_a_power_loss_fails_only_without_syncs() {
+    let folder = Folder::new("");
+    for (switch, status, text) in [("", 0, "`acknowledged` judged"), ("--lazy", 1, "confirmed")] {
+        let system = format!("[node.db]\ncommand = '/here/keeper serve log {switch}'\n{}", CLIENT.replace("10s", "3s"));
+        folder.write_plan(&system, "{ at = '2.5s', do = 'power-loss', node = 'db' }");
+        let found = folder.run(&["replay", "plan.toml", "--bisect"]);
+        assert!(found.0 == status && found.1.contains(text), "{found:?}");
+    }
 }
 
 #[test]
@@ -33,6 +45,7 @@ fn a_client_with_long_pauses_ends_with_the_run() {
 }
 
 #[test]
+#[ignore = "slow: it searches many seeds"]
 fn a_store_without_syncs_loses_writes_and_the_failure_repeats() {
     let folder = Folder::with_server("log --lazy");
     let system = fs::read_to_string(folder.path("system.toml")).expect("the file was written");
@@ -60,6 +73,7 @@ fn a_store_without_syncs_loses_writes_and_the_failure_repeats() {
 }
 
 #[test]
+#[ignore = "slow: it draws many plans"]
 fn every_random_plan_takes_the_power_away() {
     let folder = Folder::with_server("log");
     for seed in 1..=20 {
@@ -80,6 +94,7 @@ fn every_machine_is_asked_by_a_script_that_knows_its_name() {
 }
 
 #[test]
+#[ignore = "slow: it runs 56 plans"]
 fn compare_names_the_costs_of_another_setting() {
     let folder = Folder::with_server("log");
     let system = fs::read_to_string(folder.path("system.toml")).expect("the file was written") + "faults = ['kill']\n";
@@ -159,7 +174,7 @@ fn the_caller_changes_nothing() {
     let run_after = |preparation: &str| {
         let script = format!("{preparation}\nexec \"$0\" replay plan.toml --log info 2>&1");
         let mut shell = Command::new("bash");
-        shell.args(["-c", &script, env!("CARGO_BIN_EXE_installed")]).current_dir(folder.root());
+        shell.args(["-c", &script]).arg(crate::tested::program()).current_dir(folder.root());
         let output = shell.output().expect("the shell starts");
         assert!(output.status.success(), "{preparation}: {}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8_lossy(&output.stdout).into_owned()
@@ -233,7 +248,7 @@ fn a_killed_command_leaves_no_process() {
         "[node.db]\ncommand = '/here/keeper serve log-of-a-killed-run'\n\
          [client]\ncommand = 'while :; do /here/keeper get db key >/dev/null 2>&1; done'\n[run]\ntime = '9h'\n",
     );
-    let mut command = Command::new(env!("CARGO_BIN_EXE_installed"));
+    let mut command = Command::new(crate::tested::program());
     let run = command.args(["run", "system.toml", "--seed", "1"]).current_dir(folder.root()).stdout(Stdio::null());
     let mut run = run.spawn().expect("the program starts");
     let is_there = || {

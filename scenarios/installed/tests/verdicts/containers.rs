@@ -119,6 +119,29 @@ fn a_plan_keeps_its_image_by_the_digest() {
 }
 
 #[test]
+fn another_image_or_variable_needs_a_new_campaign() {
+    let folder = image::folder(&[("/answer", 0o644, [0; 2], "0")]);
+    let client = "client: {image: target/db.tar, command: sleep 1, verify: 'keeper dump db; exit $$((VALUE))'}";
+    let client = client.replace("VALUE", "$$(cat /answer) + ${MORE:-0}");
+    let run = "run: {time: 1s, faults: [kill]}";
+    folder
+        .write("compose.yaml", &format!("services: {{db: {{image: target/db.tar}}}}\nx-reenact: {{{client}, {run}}}"));
+    let fuzz =
+        |more: &[&str]| folder.run(&[&["fuzz", "compose.yaml", "--seeds", "1..1", "--no-shrink"], more].concat());
+    expect(fuzz(&[]), 0, &["campaign 1"]);
+    expect(fuzz(&[]), 0, &["resumed"]);
+    fs::copy(folder.path("target/db.tar"), folder.path("target/good.tar")).unwrap();
+    let other = image::folder(&[("/answer", 0o644, [0; 2], "1")]);
+    fs::copy(other.path("target/db.tar"), folder.path("target/db.tar")).unwrap();
+    expect(fuzz(&[]), 2, &["image", "--new-build"]);
+    expect(fuzz(&["--new-build"]), 1, &["campaign 2"]);
+    fs::copy(folder.path("target/good.tar"), folder.path("target/db.tar")).unwrap();
+    expect(fuzz(&["--new-build"]), 0, &["campaign 3"]);
+    folder.write(".env", "MORE=1");
+    expect(fuzz(&[]), 2, &["variable", "--new-build"]);
+}
+
+#[test]
 fn a_system_file_can_name_a_compose_file() {
     let folder = image::folder(&[]);
     folder.write("deploy/compose.yml", "services:\n  db: {image: target/db.tar, volumes: ['./a:/a']}");

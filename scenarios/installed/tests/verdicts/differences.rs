@@ -31,6 +31,7 @@ fn replay_names_the_files_that_have_changed() {
 }
 
 #[test]
+#[ignore = "slow: it records two million calls"]
 fn determinism_shows_the_bytes_that_differ_after_a_million_calls() {
     let setup = "dd if=/dev/zero of=/dev/null bs=1 count=530000; . /here/changing/file; sleep 0.0$n";
     let system = format!("[node.db]\ncommand = '/here/keeper serve log'\nsetup = '{setup}'\n{CLIENT}");
@@ -54,4 +55,27 @@ fn determinism_shows_the_bytes_that_differ_after_a_million_calls() {
     assert!(status == 3 && number > 1 << 20, "{text}");
     let is_shown = |mark| found.lines().any(|line| line.starts_with(mark) && line.contains("read = 9  \"n=00"));
     assert!(is_shown("    < ") && is_shown("    > "), "{text}");
+}
+
+#[test]
+fn files_of_every_kind_have_simulated_times_after_a_power_loss() {
+    let first = "ln -s v1 link; mkfifo pipe; mkdir folder; echo >file; sync";
+    let look = "exec 3<>pipe; echo >&3; echo years: $(stat -c \"%y %z\" link pipe folder file . | grep -o 20..-)";
+    let system = format!(
+        "[node.db]\ncommand = 'if test -L link; then {look}; else {first}; fi; exec sleep 1d'\n[run]\ntime = '1s'"
+    );
+    let folder = Folder::new("");
+    folder.write_plan(&system, "{ at = '100ms', do = 'power-loss', node = 'db', down = '100ms' }");
+    let (status, log) = folder.run(&["replay", "plan.toml", "--log", "info"]);
+    assert!(status == 0 && log.contains(&format!("years:{}\n", " 2023-".repeat(10))), "{log}");
+}
+
+#[test]
+fn a_search_without_time_does_not_claim_that_runs_differ() {
+    let program = "test -e started && exit 7; touch started; sync; exec sleep 1d";
+    let folder = Folder::new(&format!("[node.db]\ncommand = '{program}'\n[run]\ntime = '2s'\nfaults = ['kill']"));
+    assert_eq!(folder.run(&["run", "system.toml", "--seed", "1"]).0, 1);
+    let (status, text) = folder.run(&["shrink", "target/reenact/faults-1.toml", "--budget", "1ms", "-o", "small.toml"]);
+    assert!(status == 0 && text.contains("the time ran out after 0 attempts, and no step was removed"), "{text}");
+    assert!(folder.run(&["replay", "small.toml"]).1.contains("as recorded"));
 }

@@ -55,7 +55,7 @@ impl Folder {
 
     /// Runs the program. Returns its status, and all that it has printed.
     pub fn run(&self, arguments: &[&str]) -> (i32, String) {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_installed"));
+        let mut command = Command::new(crate::tested::program());
         command.env("REENACT_CACHE", self.path("target/cache"));
         let output = command.args(arguments).current_dir(self.root()).output().expect("the program starts");
         let text = [&output.stdout[..], &output.stderr[..]].concat();

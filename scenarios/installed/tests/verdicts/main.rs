@@ -1,8 +1,9 @@
 //! The commands on small systems of installed programs. Their program is `keeper`.
 //!
-//! The tests in `python` need Python, so they belong to the slow check `systems`.
+//! Of the slow tests, those in `python` belong to the step `systems`, and the others to `searches`.
 
 mod assertions;
+mod command_line;
 mod commands;
 mod containers;
 mod differences;
@@ -12,8 +13,9 @@ mod folder;
 mod image;
 mod operator;
 mod promises;
-#[cfg(feature = "systems")]
 mod python;
 mod search;
 mod setup;
+#[path = "../programs/tested.rs"]
+mod tested;
 mod workloads;

@@ -33,8 +33,12 @@ const COMMANDS: &str = "write = './keeper set $NODE $KEY $VALUE'\nread = './keep
 
 /// Runs every switch with these keys of the client.
 pub fn every_switch_is_noticed(folder: &Folder, client: &str) {
+    are_noticed(folder, client, |_| true);
+}
+
+fn are_noticed(folder: &Folder, client: &str, is_wanted: fn(&str) -> bool) {
     let mut wrong = Vec::new();
-    for (switch, steps, more, status, texts) in SWITCHES {
+    for (switch, steps, more, status, texts) in SWITCHES.iter().filter(|row| is_wanted(row.0)) {
         let system = format!(
             "[node.db]\ncommand = '/here/keeper serve log --{switch}'\n[node.relay]\ncommand = '/here/keeper relay db'\n\
              [client]\n{client}\n{more}\nkeys = 16\nevery = '20ms'\n[run]\ntime = '3s'\nrecovery = '10s'\nalarms = ['corrupt']\n"
@@ -48,16 +52,24 @@ pub fn every_switch_is_noticed(folder: &Folder, client: &str) {
 }
 
 #[test]
+fn commands_notice_a_lost_write_and_a_stale_read() {
+    are_noticed(&Folder::new(""), COMMANDS, |switch| ["loses", "stale"].contains(&switch));
+}
+
+#[test]
+#[ignore = "slow: each operation starts a process"]
 fn commands_notice_every_switch() {
     every_switch_is_noticed(&Folder::new(""), COMMANDS);
 }
 
 #[test]
+#[ignore = "slow: each operation starts a process"]
 fn commands_with_a_dump_notice_every_switch() {
     every_switch_is_noticed(&Folder::new(""), &format!("{COMMANDS}\ndump = './keeper dump $NODE'"));
 }
 
 #[test]
+#[ignore = "slow: each operation starts a process"]
 fn a_program_notices_every_switch() {
     every_switch_is_noticed(&Folder::new(""), "command = './keeper work'\nread = './keeper get $NODE \"$KEY\"'");
 }

@@ -15,6 +15,7 @@ fn system(command: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow: it needs Python"]
 fn python_notices_every_switch() {
     let folder = Folder::with_knobs("forks = true, impatient = true");
     folder.write("client.py", CLIENT);
@@ -22,6 +23,7 @@ fn python_notices_every_switch() {
 }
 
 #[test]
+#[ignore = "slow: it needs Python"]
 fn python_serves_every_workload() {
     let folder = Folder::with_knobs("forks = true");
     folder.write("client.py", include_str!("../programs/keeper/workloads.py"));
@@ -31,6 +33,7 @@ fn python_serves_every_workload() {
 }
 
 #[test]
+#[ignore = "slow: it needs Python"]
 fn python_has_compare_and_set() {
     let folder = Folder::new("");
     folder.write("client.py", &CLIENT.replace("run(", "run(cas=lambda *words: ask('cas', *words) == '1',"));
@@ -38,6 +41,7 @@ fn python_has_compare_and_set() {
 }
 
 #[test]
+#[ignore = "slow: it needs Python"]
 fn mistakes_of_a_client_name_their_exception() {
     let folder = Folder::with_knobs("forks = true");
     for (client, message) in [
@@ -59,6 +63,7 @@ fn mistakes_of_a_client_name_their_exception() {
 }
 
 #[test]
+#[ignore = "slow: it needs Python"]
 fn a_client_runs_once_and_may_judge_afterwards() {
     let folder = Folder::new("");
     let once = "open('/tmp/once', 'x'); print('no line break', end='', flush=True)";
@@ -69,6 +74,7 @@ fn a_client_runs_once_and_may_judge_afterwards() {
 }
 
 #[test]
+#[ignore = "slow: it needs Python"]
 fn a_client_that_never_connects_again_does_not_blame_the_system() {
     let folder = Folder::new("");
     let gives_up = "first = ask\nerrors = []\ndef ask(*words):\n    try:\n        assert not errors\n        return first(*words)\n    \
@@ -79,6 +85,7 @@ fn a_client_that_never_connects_again_does_not_blame_the_system() {
 }
 
 #[test]
+#[ignore = "slow: it needs Python"]
 fn a_server_shows_its_log_and_may_have_a_port_that_the_kernel_chooses() {
     let folder = Folder::new("");
     let listens = "all = [socket.create_server(('', 0)) for _ in os.listdir('/run')][-1:]";
@@ -89,6 +96,7 @@ fn a_server_shows_its_log_and_may_have_a_port_that_the_kernel_chooses() {
 }
 
 #[test]
+#[ignore = "slow: it needs Python"]
 fn modules_and_virtual_environments_are_there() {
     let folder = Folder::with_knobs("forks = true");
     let made = Command::new("/usr/bin/python3")
@@ -104,12 +112,14 @@ fn modules_and_virtual_environments_are_there() {
 }
 
 #[test]
+#[ignore = "slow: it needs Python"]
 fn python_uses_the_compiled_form_of_its_library() {
     let command = "python3 -v -c 'import json' 2>&1 | grep 'json/__pycache__.* matches' && exec /here/keeper serve log";
     Folder::new("").expect(&format!("[node.db]\ncommand = \"{command}\"\n[run]\ntime = '1s'"), CLOCK, 0, "pass");
 }
 
 #[test]
+#[ignore = "slow: it needs Python"]
 fn a_forked_script_behaves_as_one_that_python_starts() {
     let script = r#"
 import atexit, os, subprocess, sys, time
@@ -147,6 +157,7 @@ else:
 }
 
 #[test]
+#[ignore = "slow: it needs Python"]
 fn an_impatient_client_avoids_a_silent_machine() {
     let succeeded = |knobs| {
         let folder = Folder::with_knobs(knobs);
@@ -161,6 +172,7 @@ fn an_impatient_client_avoids_a_silent_machine() {
 }
 
 #[test]
+#[ignore = "slow: it needs Python"]
 fn the_throttle_bounds_the_cost_of_a_loop_of_requests() {
     let calls = |knobs| {
         let folder = Folder::with_knobs(knobs);

@@ -24,11 +24,21 @@ fn replacing(replace: &str, more: &str) -> Folder {
 }
 
 #[test]
+#[ignore = "slow: it searches many seeds"]
 fn an_aimed_fault_meets_a_window_of_microseconds() {
     let every = |replace: &str| replacing(&format!("while sleep 0.3; do echo x > new; {replace}; done &"), "");
     let (status, text) = run(&every("rm state; mv new state"), &["--seeds", "1..30"]);
     assert!(status == 1 && text.contains("no state") && text.contains("file-removed"), "{text}");
     assert_eq!(run(&every("mv new state"), &["--seeds", "1..6"]).0, 0);
+}
+
+#[test]
+fn a_kept_plan_kills_a_machine_right_after_a_file_operation() {
+    let step = "{ on = { fact = 'file-removed' }, within = '3s', do = 'kill', node = 'db', down = '100ms' }";
+    for (replace, status, text) in [("rm state; mv new state", 1, "no state"), ("rm new", 0, "pass")] {
+        let folder = replacing(&format!("while sleep 0.3; do echo x > new; {replace}; done &"), "");
+        folder.expect(&fs::read_to_string(folder.path("system.toml")).expect("it exists"), step, status, text);
+    }
 }
 
 #[test]
@@ -139,6 +149,7 @@ fn only_a_sync_with_work_takes_time() {
 }
 
 #[test]
+#[ignore = "slow: it searches many seeds"]
 fn random_plans_meet_the_state_that_another_table_leaves() {
     let table =
         |name, command| format!("[admin.{name}]\nsteps = [{{ do = 'check', local = true, command = '{command}' }}]\n");
@@ -158,6 +169,7 @@ fn clients_can_stand_still_during_an_admin_command() {
 }
 
 #[test]
+#[ignore = "slow: it searches many seeds"]
 fn random_plans_meet_a_bug_that_needs_many_short_faults() {
     let system = |most: u32| {
         let folder = Folder::new(
@@ -194,6 +206,7 @@ fn a_run_ends_early_but_has_its_last_steps() {
 }
 
 #[test]
+#[ignore = "slow: it draws many plans"]
 fn random_plans_can_do_without_each_part_of_the_search() {
     let plans = |without: &str| {
         let folder = Folder::new(&format!(

@@ -150,6 +150,7 @@ fn an_empty_list_of_faults_gives_none() {
 }
 
 #[test]
+#[ignore = "slow: it fills the limits of a run"]
 fn a_run_ends_at_its_limits_and_names_the_machine() {
     let folder = Folder::new("");
     let run = format!("{RUN}disk-space = '32MiB'\nlog-space = '1MiB'\n");
@@ -185,6 +186,13 @@ fn a_line_of_a_log_has_the_time_of_its_write() {
     let (_, text) = folder.run(&["replay", "plan.toml", "--log", "info"]);
     let times: Vec<f64> = text.lines().filter_map(|line| line.strip_suffix(" db: tick")?.trim().parse().ok()).collect();
     assert!(times.len() >= 9 && times.windows(2).all(|pair| (0.29..0.31).contains(&(pair[1] - pair[0]))), "{text}");
+}
+
+#[test]
+fn a_user_can_open_its_own_pipes_by_their_paths() {
+    let command = "bash -c 'cat <(echo secret) && echo word | cat /dev/stdin && exec sleep 1d'";
+    let system = format!("[node.db]\nuser = 'nobody'\ncommand = \"{command}\"\n[run]\ntime = '1s'\n");
+    Folder::new("").expect(&system, "{ at = '0s', do = 'kill', node = 'db' }", 0, "pass");
 }
 
 #[test]

@@ -9,7 +9,7 @@ use machine::{
     record::Operation,
 };
 
-use super::{SEEDS, programs};
+use super::{job, programs, seeds};
 
 /// A check returns the problems that it found.
 type Check = fn() -> Vec<String>;
@@ -29,7 +29,7 @@ fn nothing_leads_out() -> Vec<String> {
     let path = super::visible_folder().join(format!("socket-{}", std::process::id()));
     let listener = UnixListener::bind(&path).expect("the folder is writable");
     listener.set_nonblocking(true).expect("it is a socket");
-    let answers = machine::run_isolated(&format!("{} {}", programs::CONNECT, path.display()), &[]);
+    let answers = machine::run_isolated(&job(&format!("{} {}", programs::CONNECT, path.display())), &[]);
     let answers = answers.unwrap_or_else(|error| error.to_string());
     std::fs::remove_file(&path).expect("the file is there");
     let mut problems = Vec::new();
@@ -100,9 +100,9 @@ pub fn control_loss() {
 
 /// The same seeds give the same answers again, also from files with random texts, or from a loop that waits.
 fn replays_are_equal(name: &str) -> Vec<String> {
-    let [first, second] = [0, 1].map(|_| machine::run_isolated(name, &[]).unwrap_or_default());
+    let [first, second] = [0, 1].map(|_| machine::run_isolated(&job(name), &[]).unwrap_or_default());
     let answers: Vec<String> = serde_json::from_str(&first).unwrap_or_default();
-    if first == second && answers.len() as u64 == SEEDS && answers[0] != answers[1] {
+    if first == second && answers.len() as u64 == seeds() && answers[0] != answers[1] {
         return Vec::new();
     }
     vec![format!("the first run: {first}\nthe second run: {second}")]

@@ -23,7 +23,7 @@ pub fn answers(name: &str) -> (String, Vec<String>) {
     compiler.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/kernel/linked.c")).arg("-o").arg(&path);
     assert!(compiler.status().is_ok_and(|status| status.success()), "cc cannot link `{name}`");
     let real = Command::new(&path).output().expect("the program starts");
-    let answers = machine::run_isolated(name, &[]).unwrap_or_else(|error| error.to_string());
+    let answers = machine::run_isolated(&super::job(name), &[]).unwrap_or_else(|error| error.to_string());
     let real = String::from_utf8_lossy(&real.stdout).into_owned();
     (real, serde_json::from_str(&answers).unwrap_or_else(|_| vec![answers]))
 }

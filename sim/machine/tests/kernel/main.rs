@@ -21,7 +21,10 @@ use machine::kernel::call as calls;
 use machine::record::Operation;
 use machine::{BootOptions, Ended, Machine, Program, Role};
 
-const SEEDS: u64 = 12;
+/// The seeds of each program. Three have each rate of preemption. The slow steps ask for ignored tests, and get more.
+fn seeds() -> u64 {
+    if std::env::args().any(|argument| argument.ends_with("-ignored")) { 12 } else { 3 }
+}
 
 /// The calls that a report shows if a program ends badly.
 const LAST_CALLS: usize = 25;
@@ -41,16 +44,18 @@ fn main() -> ExitCode {
 }
 
 fn compare_all() -> ExitCode {
-    let filters: Vec<String> = std::env::args().skip(1).filter(|argument| !argument.starts_with('-')).collect();
+    let arguments: Vec<String> = std::env::args().collect();
+    let filters = arguments.windows(2).filter(|pair| pair[0] != "--skip" && !pair[1].starts_with('-'));
+    let filters: Vec<String> = filters.map(|pair| pair[1].clone()).collect();
     let is_wanted = |name: &str| match name {
         // It needs root, so it runs only by its name, as in the slow check `users`.
         "users" => filters.iter().any(|filter| filter == name),
         _ => filters.is_empty() || filters.iter().any(|filter| name.contains(filter.as_str())),
     };
-    let mut failed = 0;
+    let (mut passed, mut failed) = (0, 0);
     for name in programs::names_of_all().chain(linked::NAMES).chain(net::names()).filter(|name| is_wanted(name)) {
         let (real, answers) = match name {
-            _ if name.starts_with("net-") => net::answers(name, SEEDS),
+            _ if name.starts_with("net-") => net::answers(name, seeds()),
             _ if linked::NAMES.contains(&name) => linked::answers(name),
             _ => answers(name),
         };
@@ -60,7 +65,10 @@ fn compare_all() -> ExitCode {
             continue;
         }
         match answers.iter().position(|simulated| *simulated != real) {
-            None => println!("{name}: {} lines, equal with {} seeds", real.lines().count(), answers.len()),
+            None => {
+                passed += 1;
+                println!("{name}: {} lines, equal with {} seeds", real.lines().count(), answers.len());
+            }
             Some(seed) => {
                 failed += 1;
                 println!("{name}: FAILED with seed {seed}\n{}", difference(&real, &answers[seed]));
@@ -69,7 +77,10 @@ fn compare_all() -> ExitCode {
     }
     for name in wire::names().filter(|name| is_wanted(name)) {
         match wire::check(name) {
-            None => println!("{name}: passed"),
+            None => {
+                passed += 1;
+                println!("{name}: passed");
+            }
             Some(problem) => {
                 failed += 1;
                 println!("{name}: FAILED, {problem}");
@@ -79,11 +90,13 @@ fn compare_all() -> ExitCode {
     for (name, check) in checks::ALL.iter().filter(|(name, _)| is_wanted(name)) {
         let problems = check();
         if problems.is_empty() {
+            passed += 1;
             println!("{name}: passed");
         }
         failed += problems.len();
         problems.iter().for_each(|problem| println!("{name}: FAILED, {problem}"));
     }
+    println!("test result: {}. {passed} passed; {failed} failed", if failed == 0 { "ok" } else { "FAILED" });
     if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
@@ -91,8 +104,13 @@ fn compare_all() -> ExitCode {
 fn answers(name: &str) -> (String, Vec<String>) {
     let folder = tempfile::tempdir().expect("the test can make a folder");
     let real = run_on_the_real_kernel(name, folder.path());
-    let answers = machine::run_isolated(name, &[]).unwrap_or_else(|error| error.to_string());
+    let answers = machine::run_isolated(&job(name), &[]).unwrap_or_else(|error| error.to_string());
     (real, serde_json::from_str(&answers).unwrap_or_else(|_| vec![answers]))
+}
+
+/// The job that runs a program with each seed.
+fn job(name: &str) -> String {
+    format!("{} {name}", seeds())
 }
 
 fn run_on_the_real_kernel(name: &str, folder: &Path) -> String {
@@ -141,7 +159,8 @@ fn control() {
     if let Some(job) = name.strip_prefix("net ") {
         return net::control(job);
     }
-    let program = linked::program(&name).unwrap_or_else(|| Program::own(name.as_str()));
+    let (seeds, name) = name.split_once(' ').expect("the job has a number of seeds and a name");
+    let program = linked::program(name).unwrap_or_else(|| Program::own(name));
     let mut machine = Machine::new().expect("the test can make a machine");
     let run = |seed| {
         machine.install(machine::disk::Disk::new(0)).expect("the disk can be mounted");
@@ -166,6 +185,6 @@ fn control() {
         });
         said.collect::<String>() + &end
     };
-    let answers: Vec<String> = (0..SEEDS).map(run).collect();
+    let answers: Vec<String> = (0..seeds.parse().expect("it is a number")).map(run).collect();
     machine::answer(&serde_json::to_string(&answers).expect("texts can be written as JSON"));
 }

@@ -34,7 +34,7 @@ impl Folder {
 
     /// All output of a command on GitHub, after a check of its status.
     fn run(&self, arguments: &str, status: i32) -> String {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_installed"));
+        let mut command = Command::new(crate::tested::program());
         command.args(arguments.split(' ')).current_dir(self.0.path());
         command.env("GITHUB_ACTIONS", "true").env("GITHUB_STEP_SUMMARY", "summary.md").env("CLICOLOR_FORCE", "1");
         let output = command.output().expect("the program starts");
@@ -81,7 +81,6 @@ fn a_wrong_file_gets_the_remedy() {
     folder.write("empty.toml", "");
     fs::write(folder.0.path().join("wide.toml"), b"\xff\xfe[\0").expect("the folder is writable");
     for (arguments, message) in [
-        ("run", "name a system file"),
         ("run empty.toml", "empty.toml:1:1: the system file needs `node`"),
         ("run wide.toml", "wide.toml:1: the file is not text in UTF-8"),
         ("fuzz MISSING.TOML", "cannot read the system file MISSING.TOML: no such file"),
@@ -90,6 +89,17 @@ fn a_wrong_file_gets_the_remedy() {
         ("run system.toml system.toml", "a second system file"),
     ] {
         assert_contains(&folder.run(arguments, 2), &[message]);
+    }
+}
+
+#[test]
+fn the_program_without_the_store_runs_system_files_and_needs_one() {
+    let folder = Folder::new(IDLE);
+    for (arguments, status, message) in [("run", 2, "name a system file"), ("run system.toml --seed 1", 0, "1 pass")] {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_installed"));
+        let output = command.args(arguments.split(' ')).current_dir(folder.0.path()).output().expect("it starts");
+        assert_eq!(output.status.code(), Some(status), "{output:?}");
+        assert_contains(&String::from_utf8_lossy(&[output.stdout, output.stderr].concat()), &[message]);
     }
 }
 

@@ -1,0 +1,98 @@
+//! The steps that need a build with other settings than those of `cargo reenact`.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
+
+use anyhow::{Context, ensure};
+
+use crate::count::{self, Count};
+use crate::{cargo, production, program, test};
+
+/// Builds the program as for other processors, and with the store and its simulator unoptimised. One build serves
+/// two steps. Returns a copy, because all builds of the program have one path.
+fn other_program(root: &Path) -> anyhow::Result<PathBuf> {
+    let mut build = cargo::command(root, &["build", "--profile", "sim", "-p", "reenact"]);
+    build.arg("--features=scenarios/without-machine");
+    build.args(["node", "scenarios", "sim"].map(|name| format!("--config=profile.sim.package.{name}.opt-level=0")));
+    ensure!(cargo::run(&mut build, |_| ())?, "the program does not build without the machine");
+    let copy = root.join("target/sim/reenact-unoptimised");
+    fs::copy(root.join(program::PATH), &copy).with_context(|| format!("write {}", copy.display()))?;
+    program::build(root)?;
+    Ok(copy)
+}
+
+fn output(root: &Path, program: &Path, arguments: &[&str]) -> anyhow::Result<Output> {
+    println!("$ {} {}", program.display(), arguments.join(" "));
+    let output = Command::new(program).args(arguments).current_dir(root).output();
+    let output = output.with_context(|| format!("run {}", program.display()))?;
+    print!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    Ok(output)
+}
+
+/// Runs the command `determinism` with and without optimisation, and compares the trace hashes that
+/// it prints.
+pub fn profiles(root: &Path) -> anyhow::Result<Count> {
+    let determinism = |program: &Path| output(root, program, &["determinism", "--seeds", "1..2"]);
+    let (plain, optimised) = (determinism(&other_program(root)?)?, determinism(&root.join(program::PATH))?);
+    if !(plain.status.success() && optimised.status.success()) || plain.stdout.is_empty() {
+        return Ok(Count::one(false));
+    }
+    let equal = plain.stdout == optimised.stdout;
+    if !equal {
+        println!("the code gives different traces with and without optimisation");
+        println!("remedy: run `replay PLAN --record FILE` with both programs, and compare the files");
+    }
+    Ok(Count::one(equal))
+}
+
+/// Looks at the dependencies for other computers. Their compilers may be missing, so a feature builds their program.
+pub fn without_machine(root: &Path) -> anyhow::Result<Count> {
+    let mut count = Count::default();
+    for target in ["aarch64-unknown-linux-gnu", "x86_64-unknown-linux-musl"] {
+        let tree = ["tree", "-p", "reenact", "-e", "no-dev", "--prefix", "none", "--target", target];
+        let mut has_machine = false;
+        let listed = cargo::run(&mut cargo::command(root, &tree), |line| has_machine |= line.starts_with("machine "))?;
+        count += Count::one(listed && !has_machine);
+    }
+    let program = other_program(root)?;
+    count += Count::one(output(root, &program, &["run", "--seed", "1", "swarm"])?.status.success());
+    let plan = "scenarios/installed/findings/zookeeper-stays-out.toml";
+    for arguments in [["run", "redis.toml"], ["bench", "redis.toml"], ["replay", plan]] {
+        let Output { status, stderr, .. } = output(root, &program, &arguments)?;
+        let says_so = String::from_utf8_lossy(&stderr).contains("needs the simulated Linux machine");
+        count += Count::one(status.code() == Some(2) && says_so);
+    }
+    Ok(count)
+}
+
+pub fn production(root: &Path) -> anyhow::Result<Count> {
+    let problems = production::check(root)?;
+    for problem in &problems {
+        println!("{problem}");
+    }
+    Ok(Count::one(problems.is_empty()))
+}
+
+/// Runs the tests that need a build without failpoints, or with metrics. Two of them run a real cluster and record
+/// its events, which the program `reenact` then checks.
+pub fn production_tests(root: &Path) -> anyhow::Result<Count> {
+    let mut tests = cargo::command(root, &["test", "--release", "-p", "env", "-p", "failpoints", "-p", "node"]);
+    tests.args(["--target-dir", production::TARGET, "--no-fail-fast"]).args(production::QUICK);
+    let mut count = count::tests(&mut tests)?;
+    program::build(root)?;
+    for name in ["real-cluster", "real-storm"] {
+        count += program::run(root, &["check", &format!("{}/tmp/{name}.jsonl", production::TARGET)])?;
+    }
+    Ok(count)
+}
+
+/// Tests storage libraries of others.
+pub fn libraries(root: &Path) -> anyhow::Result<Count> {
+    count::tests(&mut test::of_workspace(root, &["--features", "adapters/tested", "--test", "libraries"])?)
+}
+
+/// Builds and runs crates in other folders.
+pub fn outside(root: &Path) -> anyhow::Result<Count> {
+    count::tests(&mut test::of_workspace(root, &["--test", "outside"])?)
+}

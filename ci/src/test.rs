@@ -1,0 +1,87 @@
+//! Calls of `cargo test` that compile no library of `cargo reenact` again.
+//!
+//! Cargo compiles a crate once for each set of features, and the set depends on the crates that a command names. So
+//! each call names `reenact`, and leaves out the feature `metrics` of `node`. `ci/rustc-for-tests` keeps the test
+//! programs themselves cheap.
+
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::Context;
+use serde::Deserialize;
+
+use crate::count::{self, Count};
+use crate::{cargo, program};
+
+/// The variable that tells the tests of `installed` which program they start.
+const TESTED: &str = "REENACT_TESTED_PROGRAM";
+
+fn command(root: &Path) -> Command {
+    let mut command = cargo::command(root, &["test", "--profile", "sim", "--no-default-features", "--no-fail-fast"]);
+    // The program has neither crate, and their tests spend little time in them.
+    command.args(["adapters", "storage"].map(|name| format!("--config=profile.sim.package.{name}.opt-level=0")));
+    command.env("NEXT_RUSTC_WRAPPER", std::env::var_os("RUSTC_WRAPPER").unwrap_or_default());
+    command.env("RUSTC_WRAPPER", root.join("ci/rustc-for-tests")).env_remove(TESTED);
+    command
+}
+
+/// Builds the program `reenact`, and returns a command that tests it. `selection` has further arguments.
+pub fn of_workspace(root: &Path, selection: &[&str]) -> anyhow::Result<Command> {
+    program::build(root)?;
+    let mut command = command(root);
+    // The tools `mutator` and `interface` are no default members, because they need other features.
+    command.args(selection).env(TESTED, root.join(program::PATH));
+    Ok(command)
+}
+
+/// Runs the tests of one crate that have `filter` in their names. It builds no crate that depends on this one, and
+/// compiles only the changed parts of the crate again. The tests of `installed` start its own small program.
+pub fn of_crate(root: &Path, name: &str, filter: Option<&str>) -> anyhow::Result<Count> {
+    let mut command = command(root);
+    command.args(["-p", "reenact", "-p", name]).args(targets(root, name)?);
+    // With other settings, cargo keeps this build beside that of `cargo reenact`.
+    let settings = ["incremental=true", "codegen-units=256"];
+    command.args(settings.map(|setting| format!("--config=profile.sim.package.{name}.{setting}")));
+    // A name also selects slow tests.
+    command.args(filter.into_iter().flat_map(|filter| ["--", "--include-ignored", filter]));
+    count::tests(&mut command)
+}
+
+#[derive(Deserialize)]
+struct Metadata {
+    packages: Vec<Package>,
+}
+
+#[derive(Deserialize)]
+struct Package {
+    name: String,
+    targets: Vec<Target>,
+}
+
+#[derive(Deserialize)]
+struct Target {
+    name: String,
+    kind: Vec<String>,
+    test: bool,
+    #[serde(default, rename = "required-features")]
+    required_features: Vec<String>,
+}
+
+/// The options of cargo that select the test programs of a crate.
+fn targets(root: &Path, name: &str) -> anyhow::Result<Vec<String>> {
+    let output = cargo::command(root, &["metadata", "--no-deps", "--format-version=1"]).output();
+    let output = output.context("start `cargo metadata`")?;
+    let Metadata { packages } = serde_json::from_slice(&output.stdout)
+        .with_context(|| format!("`cargo metadata` fails: {}", String::from_utf8_lossy(&output.stderr)))?;
+    let names = || packages.iter().map(|package| &package.name[..]).collect::<Vec<_>>().join(", ");
+    let package = packages.iter().find(|package| package.name == name);
+    let package = package.with_context(|| format!("there is no crate `{name}`; name one of {}", names()))?;
+    let option = |target: &Target| match target.kind.first().map(String::as_str) {
+        Some(kind @ ("test" | "bin" | "example")) => format!("--{kind}={}", target.name),
+        _ => "--lib".to_owned(),
+    };
+    let tested = package.targets.iter().filter(|target| target.test && target.required_features.is_empty());
+    let options: Vec<String> = tested.map(option).collect();
+    anyhow::ensure!(!options.is_empty(), "`{name}` has no quick tests; `check --list` shows the slow steps");
+    Ok(options)
+}
