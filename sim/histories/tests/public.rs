@@ -1,7 +1,7 @@
 //! Compares the verdicts with the known answers of public histories.
 //!
-//! The histories are not part of the project. CONTRIBUTING.md says where they come from. The slow check `histories`
-//! runs this test.
+//! The histories are not part of the project. `ci/fetch-histories` fetches them, and `ci/answers` says where they
+//! come from. The check `histories` runs this test.
 
 use std::{
     fs::File,
@@ -22,7 +22,7 @@ fn answers(variable: &str, default: &str) -> (PathBuf, String) {
     let folder = root.join(std::env::var_os(variable).map_or(default.into(), PathBuf::from));
     let list = folder.join("answers.tsv");
     let answers = std::fs::read_to_string(&list).unwrap_or_else(|error| {
-        let remedy = format!("get the public histories as CONTRIBUTING.md says, and set {variable} to their folder");
+        let remedy = format!("run `ci/fetch-histories ../shared`, or name another directory in {variable}");
         panic!("cannot read {}: {error}; {remedy}", list.display())
     });
     assert!(answers.contains('\t'), "{} lists no history", list.display());
