@@ -1,8 +1,9 @@
 # An image with Reenact and the programs of your system. Build it in the folder of an unpacked release:
 #
 #     docker build --build-arg PACKAGES=redis-server --tag reenact .
-#     docker run --rm --network none --security-opt seccomp=unconfined --security-opt apparmor=unconfined \
-#         --user "$(id -u):$(id -g)" --volume "$PWD:/work" reenact run systems/redis.toml
+#     sudo apparmor_parser --replace reenact-apparmor     # only on a host with AppArmor
+#     docker run --rm --network none --security-opt seccomp=reenact-seccomp.json --security-opt apparmor=reenact \
+#         --cap-drop ALL --user "$(id -u):$(id -g)" --volume "$PWD:/work" reenact run systems/redis.toml
 #
 # docs/hosts.md explains the options. Keep the image: a failure repeats with the same programs.
 ARG BASE=debian:bookworm-slim

@@ -19,33 +19,12 @@ need_program() {
     REENACT=$root/target/sim/reenact
 }
 
+# Removes the output of an earlier run of the job.
+clear_output() {
+    find "$out" -mindepth 1 -delete
+}
+
 fail() {
     echo "$(basename "$0"): $*" >&2
     exit 1
-}
-
-# wait_until WHAT COMMAND...: waits for a server that starts, for at most five minutes.
-wait_until() {
-    local deadline=$((SECONDS + 300))
-    until "${@:2}" >/dev/null 2>&1; do
-        [ $SECONDS -lt $deadline ] || fail "waited in vain until $1; the logs are in $out"
-        sleep 1
-    done
-}
-
-# start NAME COMMAND...: starts a server with the log `$out/NAME.log`. `stop_servers` ends them, the newest first.
-servers=()
-start() {
-    "${@:2}" >"$out/$1.log" 2>&1 </dev/null &
-    servers=("$!" "${servers[@]}")
-}
-
-stop_servers() {
-    local server
-    for server in "${servers[@]}"; do
-        # A server may have ended by itself.
-        kill "$server" 2>/dev/null || true
-        wait "$server" || true
-    done
-    servers=()
 }
