@@ -10,10 +10,10 @@
 #
 # If Slurm starts a task again, the task continues where it was. To run one task again yourself, call
 # `sbatch --array=3 campaign.sh`. Slurm's variables describe only that submission, so SHARDS must equal
-# the size of the whole array. When all tasks have ended, join their folders with
-# `reenact corpus merge`.
+# the size of the whole array: `SHARDS=2 sbatch --array=0-1 campaign.sh`. When all tasks have ended, join their
+# directories with `reenact corpus merge corpus/*`.
 set -euo pipefail
-SHARDS=8
+SHARDS=${SHARDS:-8}
 reenact=${REENACT:-target/sim/reenact}
 if [ $# -gt 0 ]; then "$reenact" doctor; fi
 exec "$reenact" fuzz "$@" --minutes "${MINUTES:-330}" --shard "$((SLURM_ARRAY_TASK_ID + 1))/$SHARDS" \
