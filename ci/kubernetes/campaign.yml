@@ -1,7 +1,13 @@
 # Runs a campaign as an Indexed Job: `kubectl apply -f campaign.yml`.
 #
 # Build the image with ci/docker/Dockerfile, and copy the folder of your system file to /work in it. SYSTEM names the
-# file. If it is empty, the campaign tests the store, which needs no `securityContext`.
+# file. If it is empty, the campaign tests the store, which needs neither of the two profiles.
+#
+# Each node needs the profiles of ci/docker. Copy `reenact-seccomp.json` to /var/lib/kubelet/seccomp, and load
+# `reenact-apparmor`. If the nodes have no AppArmor, remove `appArmorProfile`. The Pod Security level `baseline` accepts
+# these pods.
+#
+# For a compose file, also put the output of `docker save` into the image, and name it in REENACT_IMAGES.
 #
 # Each pod has its own folder on the volume. When all pods have ended, join the folders with
 # `reenact corpus merge`.
@@ -50,11 +56,14 @@ spec:
         - name: reenact
           image: registry.example/reenact:latest
           command: ["/bin/sh", "-c"]
-          args: ["exec reenact fuzz $SYSTEM --minutes 300 --jobs 4 --shard auto --new-build --corpus /corpus/$JOB_COMPLETION_INDEX --json"]
+          args:
+            - >-
+              exec reenact fuzz $SYSTEM --minutes $MINUTES --jobs 4 --shard auto --new-build
+              --corpus /corpus/$JOB_COMPLETION_INDEX --json
           # Simulated machines need namespaces and mounts, but no root and no capability.
           securityContext:
-            seccompProfile: { type: Unconfined }
-            appArmorProfile: { type: Unconfined }
+            seccompProfile: { type: Localhost, localhostProfile: reenact-seccomp.json }
+            appArmorProfile: { type: Localhost, localhostProfile: reenact }
             allowPrivilegeEscalation: false
             capabilities: { drop: [ALL] }
           env:
@@ -62,12 +71,20 @@ spec:
               value: /work/system.toml
             - name: REENACT_SHARDS
               value: "8"
+            - name: MINUTES
+              value: "300"
+            # The images of a compose file are unpacked here, because the user has no home directory.
+            - name: REENACT_CACHE
+              value: /cache
           resources:
             requests: { cpu: "4", memory: 4Gi }
             limits: { memory: 8Gi }
           volumeMounts:
             - { name: corpus, mountPath: /corpus }
+            - { name: cache, mountPath: /cache }
       volumes:
         - name: corpus
           persistentVolumeClaim:
             claimName: reenact-corpus
+        - name: cache
+          emptyDir: {}
