@@ -16,10 +16,12 @@ inputs:
     description: Options of the command, such as `--seeds 1..100` or `--minutes 30`
     default: ""
   archive:
-    description: The address of the archive of a release. By default it has the version of the action, or the latest one.
+    description: The address of a release's archive. By default it has the version of the action, or the latest one.
     default: ""
   artifact:
-    description: The name of the artifact with the failures. Each job needs its own.
+    description: >-
+      The name of the artifact with the failures. Each job needs its own. Its plans hold the values of all variables of
+      a compose file, including passwords.
     default: reenact-failures
 
 runs:

@@ -1,7 +1,5 @@
-# Builds the program `reenact` for each tag `v*`, tries it in an empty folder, and attaches it to the
-# release of the tag, together with a package of the sources.
-#
-# `cargo binstall` downloads the program. scenarios/reenact/Cargo.toml has its address.
+# Builds the program `reenact` for each tag `v*`, tries it in an empty directory, and attaches it to the release of the
+# tag, together with a package of the sources.
 name: release
 
 on:
@@ -9,36 +7,41 @@ on:
     tags: ["v*"]
 
 permissions:
-  contents: write
+  contents: read
 
 env:
-  NAME: reenact-x86_64-unknown-linux-gnu
+  TAG: ${{ github.ref_name }}
 
 jobs:
-  linux:
-    # The program runs on systems whose C library is at least as new as this one.
-    runs-on: ubuntu-22.04
-    timeout-minutes: 60
+  archive:
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    # Ubuntu 22.04 with git and a C compiler. The program runs wherever glibc is at least as new as here: 2.35.
+    container: buildpack-deps:jammy
     steps:
       - uses: actions/checkout@v5
-      - name: Compare the tag with the version
-        run: test "$GITHUB_REF_NAME" = "v$(cargo pkgid --package reenact | sed 's/.*[#@]//')"
-      - name: Pack the sources
-        run: git archive --prefix="reenact-$GITHUB_REF_NAME/" --output=reenact-source.tar.gz HEAD
-      - name: Build the archive from these sources
-        run: |
-          rustup component add llvm-tools
-          tar --extract --gzip --file=reenact-source.tar.gz --directory="$RUNNER_TEMP"
-          archive=$("$RUNNER_TEMP/reenact-$GITHUB_REF_NAME/ci/package")
-          cp "$archive" .
-      - name: Try it in an empty folder
-        run: |
-          cd "$(mktemp --directory)"
-          tar --extract --strip-components=1 --file="$GITHUB_WORKSPACE/$NAME.tgz"
-          ./reenact run --seeds 1..5
-      - name: Attach both to the release
+      - uses: dtolnay/rust-toolchain@stable
+        with: { components: llvm-tools }
+      - uses: ./.github/actions/prepare
+        with: { cache: archive }
+      - run: ci/jobs/archive 200
+      - uses: actions/upload-artifact@v6
+        with:
+          name: archive
+          path: target/jobs/archive
+
+  release:
+    needs: archive
+    runs-on: ubuntu-latest
+    timeout-minutes: 20
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/download-artifact@v7
+        with:
+          name: archive
+          path: target/jobs/archive
+      - run: ci/jobs/release 5
         env:
           GH_TOKEN: ${{ github.token }}
-        run: |
-          gh release view "$GITHUB_REF_NAME" || gh release create "$GITHUB_REF_NAME" --verify-tag --generate-notes
-          gh release upload "$GITHUB_REF_NAME" "$NAME.tgz" reenact-source.tar.gz --clobber

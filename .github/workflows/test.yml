@@ -1,7 +1,7 @@
 # Runs all tests and checks of this repository for each change.
 #
-# The container has the versions of the servers that FINDINGS.md names. Simulated machines need namespaces and
-# mounts, which Docker allows only with `--privileged`.
+# The container has the versions of the servers that FINDINGS.md names. It has a Docker engine of its own, which needs
+# `--privileged` and the control groups of the host. `--init` collects the processes whose parents have ended.
 name: test
 
 on:
@@ -15,21 +15,15 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    timeout-minutes: 100
     container:
       image: rust:1-bookworm
-      options: --privileged
+      options: --privileged --cgroupns=host --init
     steps:
       - uses: actions/checkout@v5
         with:
-          path: reenact
-      - uses: actions/checkout@v5
-        with:
-          repository: anishathalye/porcupine
-          ref: 55508eb201b314c218d7e8412c3ea4b9499a5f53
-          path: porcupine
-      - name: List the verdicts of the public histories
-        run: |
-          reenact/ci/list-histories porcupine > porcupine/test_data/answers.tsv
-          echo "REENACT_HISTORIES=$PWD/porcupine/test_data" >> "$GITHUB_ENV"
-      - run: reenact/.ci/run
+          # The check of the interface reads the released commits.
+          fetch-depth: 0
+      - uses: ./.github/actions/prepare
+        with: { cache: test, micromamba: true }
+      - run: ci/jobs/test 90

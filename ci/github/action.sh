@@ -1,6 +1,7 @@
 #!/bin/bash
 # The work of the GitHub action: installs a release, prepares the computer, and runs a system file.
 # action.yml describes the variables.
+# shellcheck disable=SC2153
 set -euo pipefail
 as_root() { if [ "$(id -u)" = 0 ]; then "$@"; else sudo "$@"; fi; }
 
@@ -12,7 +13,8 @@ if [ -z "${ARCHIVE:-}" ]; then
     ARCHIVE=$GITHUB_SERVER_URL/$REPOSITORY/releases/$release/reenact-x86_64-unknown-linux-gnu.tgz
 fi
 folder=$(mktemp --directory --tmpdir="$RUNNER_TEMP")
-curl --fail --silent --show-error --location "$ARCHIVE" | tar --extract --gzip --strip-components=1 --directory="$folder"
+curl --fail --silent --show-error --location "$ARCHIVE" |
+    tar --extract --gzip --strip-components=1 --directory="$folder"
 echo "$folder" >>"$GITHUB_PATH"
 
 read -ra packages <<<"${PACKAGES//$'\n'/ }"
