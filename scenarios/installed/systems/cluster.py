@@ -10,7 +10,7 @@ import sys
 import time
 from typing import Any
 
-from resp import Error, ask, info, last_word, reading, writing
+from resp import PATIENCE, Error, ask, info, last_word, reading, writing
 
 NODE, MEMBERS, SEED = os.environ["NODE"], os.environ["MEMBERS"].split(), int(os.environ["SEED"])
 # Keys with the same tag share a slot. Each of these slots begins on another primary.
@@ -64,9 +64,22 @@ def reshard() -> None:
     ask(target["host"], f"CLUSTER SETSLOT {slot} IMPORTING {source['id']}")
     ask(host, f"CLUSTER SETSLOT {slot} MIGRATING {target['id']}")
     while keys := ask(host, f"CLUSTER GETKEYSINSLOT {slot} 1"):
-        ask(host, f"MIGRATE {target['host']} 6379 {keys[0]} 0 1000")
+        ask(host, f"MIGRATE {target['host']} 6379 {keys[0]} 0 {PATIENCE * 1000 // 2}")
     for node in [target, source]:
         ask(node["host"], f"CLUSTER SETSLOT {slot} NODE {target['id']}")
+
+
+def agreed_reshard() -> None:
+    """Moves a slot once all machines know the last move. Its target takes the next epoch without asking the others."""
+
+    def view(node: str) -> str:
+        owners = sorted((first, last, primary[0]) for first, last, primary, *_ in ask(node, "CLUSTER SLOTS"))
+        return f"{info(node, 'CLUSTER INFO')['cluster_current_epoch']} {owners}"
+
+    fcntl.flock(os.open("/tmp/turn", os.O_CREAT), fcntl.LOCK_EX)
+    while len(set(map(view, MEMBERS))) > 1:
+        time.sleep(0.1)
+    reshard()
 
 
 def failover() -> None:

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import os
 import socket
 from io import BufferedRWPair
 from typing import Any
 
+# The seconds that an answer may take.
+PATIENCE = int(os.environ.get("PATIENCE", 2))
 links: dict[str, BufferedRWPair] = {}
 
 # For each type of key: the command that stores a value, and the one that returns it as its last word.
@@ -40,7 +43,7 @@ def answer(link: BufferedRWPair) -> Any:
 
 def ask(node: str, *commands: str) -> Any:
     """Sends commands, each as words with spaces between them. Returns the last answer."""
-    link = links.pop(node, None) or socket.create_connection((node, 6379), timeout=2).makefile("rwb")
+    link = links.pop(node, None) or socket.create_connection((node, 6379), timeout=PATIENCE).makefile("rwb")
     for words in (command.split() for command in commands):
         link.write((f"*{len(words)}\r\n" + "".join(f"${len(word)}\r\n{word}\r\n" for word in words)).encode())
     link.flush()
