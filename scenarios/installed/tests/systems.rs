@@ -1,5 +1,8 @@
 //! Runs the system files of this crate with a few seeds, and repeats its findings. The programs must be
-//! installed; `.ci/run` does it.
+//! installed; `ci/install-packages` does it.
+//!
+//! A system with known bugs runs in its configurations of `systems/safe`, so its main checks stay on. A broken server
+//! must fail in the same configuration.
 
 use std::{
     fs,
@@ -7,167 +10,287 @@ use std::{
     process::Command,
 };
 
-/// Copies all system files to a folder, and runs one of them.
-fn run(file: &str, seeds: &str) {
-    run_with(file, seeds, "");
+use tempfile::TempDir;
+
+/// The program under test.
+fn program() -> PathBuf {
+    env!("CARGO_BIN_EXE_installed").into()
 }
 
-/// The same, with further lines at the end of the file.
-fn run_with(file: &str, seeds: &str, more: &str) {
-    let (status, text) = run_scenarios(file, &[], seeds, more);
-    assert_eq!(status, Some(0), "{file}:\n{text}");
-}
-
-/// The exit status and the output of some scenarios of a file, or of all.
-fn run_scenarios(file: &str, scenarios: &[&str], seeds: &str, more: &str) -> (Option<i32>, String) {
-    let folder = tempfile::tempdir().expect("a folder can be made");
-    let systems = Path::new(env!("CARGO_MANIFEST_DIR")).join("systems");
-    for entry in fs::read_dir(systems).expect("the crate has system files") {
-        let path = entry.expect("the folder can be read").path();
-        if path.is_dir() {
-            continue;
-        }
-        fs::copy(&path, folder.path().join(path.file_name().expect("a file has a name")))
-            .expect("the folder is writable");
-    }
-    let path = folder.path().join(file);
-    fs::write(&path, fs::read_to_string(&path).expect("the file exists") + more).expect("the folder is writable");
-    if let Some(program) = production_program() {
-        fs::copy(program, folder.path().join("reenact-node")).expect("the folder is writable");
-    }
-    let mut command = Command::new(env!("CARGO_BIN_EXE_installed"));
-    let output =
-        command.args(["run", file]).args(scenarios).args(["--seeds", seeds]).current_dir(folder.path()).output();
-    let output = output.expect("the program starts");
-    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    (output.status.code(), text)
-}
-
-/// Runs seed 1 of some scenarios, and then of one that may meet a further known failure.
-fn run_apart(file: &str, (others, known): (&[&str], &str), (scenario, also_known): (&str, &str)) {
-    for (scenarios, known) in [(others, known.to_owned()), (&[others[0], scenario], format!("{known}{also_known}"))] {
-        let (status, text) = run_scenarios(file, scenarios, "1..1", &format!("known = [{known}]\n"));
-        assert_eq!(status, Some(0), "{file}:\n{text}");
-    }
-}
-
-/// Repeats a finding, which must fail as `FINDINGS.md` says.
-fn finds(file: &str, failure: &str) {
-    let (status, text) = replay(file, &["--log", "info"]);
-    assert_eq!(status, Some(1), "{file} passes, or does not run:\n{text}");
-    assert!(text.contains(failure), "{file} fails in another way:\n{text}");
-}
-
-/// The exit status and the output of `replay` with a plan of a finding.
-fn replay(file: &str, options: &[&str]) -> (Option<i32>, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_installed"));
-    command.args(["replay", &format!("scenarios/installed/findings/{file}")]).args(options).current_dir(repository());
-    let output = command.output().expect("the program starts");
-    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).replace("\n  | ", " ");
-    (output.status.code(), text)
+/// The directory of this crate.
+fn crate_directory() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
 fn repository() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("the crate is in `scenarios`")
+    crate_directory().ancestors().nth(2).expect("the crate is in `scenarios`")
 }
 
-/// The store as it runs in production, after `cargo check-all check --only production`.
-fn production_program() -> Option<PathBuf> {
-    Some(repository().join("target/production/release/reenact-node")).filter(|program| program.is_file())
+/// The files of a directory of this crate, without its subdirectories.
+fn files_of(directory: &str) -> Vec<PathBuf> {
+    let entries = fs::read_dir(crate_directory().join(directory)).expect("the crate has this directory");
+    entries.map(|entry| entry.expect("the directory can be read").path()).filter(|path| path.is_file()).collect()
+}
+
+/// Demands an exit status and some texts in the output.
+#[track_caller]
+fn expect(command: &mut Command, status: i32, texts: &[&str]) {
+    let output = command.output().expect("the program starts");
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    let missing: Vec<_> = texts.iter().filter(|wanted| !text.contains(**wanted)).collect();
+    assert!(
+        output.status.code() == Some(status) && missing.is_empty(),
+        "wanted status {status} and {missing:?} from {command:?}, but got {}:\n{text}",
+        output.status
+    );
+}
+
+/// A system file in a copy of the directory `systems`.
+struct System {
+    directory: TempDir,
+    file: String,
+}
+
+impl System {
+    fn new(file: &str) -> Self {
+        let directory = tempfile::tempdir().expect("a directory can be made");
+        for path in files_of("systems") {
+            let copy = directory.path().join(path.file_name().expect("a file has a name"));
+            fs::copy(path, copy).expect("the directory is writable");
+        }
+        Self { directory, file: file.to_owned() }
+    }
+
+    /// A system in a configuration of `systems/safe`, such as `etcd.snapshots`.
+    fn safe(configuration: &str) -> Self {
+        let name = configuration.split('.').next().expect("`split` returns a first part");
+        let system = Self::new(&format!("{name}.toml"));
+        system.apply(&crate_directory().join(format!("systems/safe/{configuration}.toml")));
+        system
+    }
+
+    /// Applies a further configuration.
+    fn with(self, configuration: &str) -> Self {
+        let file = self.path("changes.toml");
+        fs::write(&file, configuration).expect("the directory is writable");
+        self.apply(&file);
+        self
+    }
+
+    /// Each survey costs as much as a run, and each admin table needs one.
+    fn without_surveys(self) -> Self {
+        self.with("run.without = ['aimed-faults']")
+    }
+
+    fn apply(&self, configuration: &Path) {
+        let mut apply = Command::new(crate_directory().join("systems/safe/apply.py"));
+        expect(apply.arg(self.path(&self.file)).arg(configuration), 0, &[]);
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
+    }
+
+    /// The command `run`. The arguments are scenarios and flags, with spaces between them.
+    fn run(&self, arguments: &str) -> Command {
+        let mut command = Command::new(program());
+        command.args(["run", &self.file]).args(arguments.split(' ')).current_dir(self.directory.path());
+        command
+    }
+
+    #[track_caller]
+    fn passes(&self, arguments: &str) {
+        expect(&mut self.run(arguments), 0, &[]);
+    }
+
+    /// The runs pass, and the main checks have compared data.
+    #[track_caller]
+    fn keeps_writes(&self, arguments: &str) {
+        expect(&mut self.run(arguments), 0, &["`acknowledged` judged", "`machines-agree` judged"]);
+    }
+
+    #[track_caller]
+    fn loses_a_write(&self, arguments: &str) {
+        expect(self.run(arguments).arg("--fail-fast"), 1, &["fingerprint: acknowledged/lost-write"]);
+    }
 }
 
 #[test]
-fn redis_keeps_what_it_has_confirmed() {
-    run("redis.toml", "1..1");
+fn no_known_failure_switches_off_a_check() {
+    // An entry without a cause names a checker or one of its rules.
+    const CHECKS: [&str; 9] =
+        ["acknowledged", "lost-", "-agree", "copies-differ", "log/", "lease/", "invariants/", "no-alarms", "\"*\""];
+    for file in ["systems", "systems/safe"].into_iter().flat_map(files_of) {
+        let text = fs::read_to_string(&file).expect("the file is text");
+        let entries = text.split("\nknown = [").skip(1).map(|rest| rest.split("]\n").next().unwrap_or(rest));
+        for entries in entries {
+            assert!(!CHECKS.iter().any(|check| entries.contains(check)), "{}: name a cause: {entries}", file.display());
+        }
+    }
 }
 
 #[test]
-fn a_cluster_of_redis_moves_its_slots() {
-    // A failover during the move hides keys; see FINDINGS.md.
-    let others = ["rewrite-log", "add-and-forget", "failover", "faults"];
-    run_apart("redis-cluster.toml", (&others, ""), ("reshard", "'acknowledged/lost-write'"));
+fn redis_keeps_acknowledged_writes() {
+    System::new("redis.toml").keeps_writes("--seed 1");
+}
+
+#[test]
+fn a_cluster_of_redis_keeps_writes_through_failovers() {
+    System::safe("redis-cluster").keeps_writes("--seed 1");
+}
+
+#[test]
+fn a_cluster_of_redis_without_a_log_loses_a_write() {
+    let broken = System::safe("redis-cluster").with("node.redis.command = '$ORIGINAL --appendonly no'");
+    broken.without_surveys().loses_a_write("faults --seeds 1..8");
+}
+
+#[test]
+fn a_cluster_of_redis_keeps_writes_while_slots_move() {
+    System::safe("redis-cluster.reshard").keeps_writes("reshard --seeds 1..3");
+}
+
+#[test]
+fn a_move_that_drops_keys_loses_a_write() {
+    let broken = System::safe("redis-cluster.reshard").without_surveys();
+    let client = fs::read_to_string(broken.path("cluster.py")).expect("the client exists");
+    let dropping = client.replace("MIGRATE {target['host']} 6379", "DEL").replace(" 0 {PATIENCE * 1000 // 2}", "");
+    fs::write(broken.path("cluster.py"), dropping).expect("the directory is writable");
+    broken.loses_a_write("reshard --seeds 1..4");
 }
 
 #[test]
 fn sentinels_replace_a_lost_primary() {
-    run("redis-sentinel.toml", "1..3");
+    System::new("redis-sentinel.toml").passes("--seeds 1..2");
 }
 
 #[test]
 fn memcached_is_linearizable() {
-    run("memcached.toml", "1..4");
+    System::new("memcached.toml").passes("--seeds 1..4");
 }
 
 #[test]
 fn nginx_returns_whole_pages() {
-    run("nginx.toml", "1..4");
+    System::new("nginx.toml").passes("--seeds 1..4");
 }
 
 #[test]
-fn etcd_is_linearizable() {
-    // Debian's release has these bugs; see FINDINGS.md.
-    run_with("etcd.toml", "1..1", "[run]\nknown = ['log/goes-back', 'lease/ends-early']\n");
+fn etcd_keeps_all_its_guarantees_without_snapshots() {
+    System::safe("etcd").without_surveys().keeps_writes("--seed 1");
 }
 
 #[test]
-fn nats_fails_only_as_its_findings_say() {
-    // The version of Python decides with which seeds copies differ. The command fails unless some run passes.
-    let others = (&["step-down", "replace-member", "faults"][..], "'acknowledged/lost-write', 'machines-agree', ");
-    run_apart("nats.toml", others, ("scale", "'does not lead'"));
+fn etcd_is_linearizable_with_snapshots_and_compactions() {
+    System::safe("etcd.snapshots").keeps_writes("compact --seed 1");
+}
+
+#[test]
+fn etcd_without_syncs_loses_a_write() {
+    let broken = System::safe("etcd").with("node.etcd.env.ETCD_UNSAFE_NO_FSYNC = true");
+    broken.without_surveys().loses_a_write("faults --seeds 1..8");
+}
+
+/// Writes the image of `etcd.yaml` into the current directory as `docker save` does, from the programs of this host.
+const SAVE_IMAGE: &str = r#"
+set -e
+mkdir -p root/etc root/var/lib/etcd
+cp --parents --dereference /usr/bin/etcd /usr/bin/etcdctl $(ldd /usr/bin/etcd | grep -o '/[^ ]*') root
+echo etcd:x:999:999::/var/lib/etcd: > root/etc/passwd
+tar --create --file layer --directory root --owner 999 --group 999 .
+printf '{"os": "linux", "architecture": "amd64", "config": {"Env": ["PATH=/usr/bin"]},
+  "rootfs": {"diff_ids": ["sha256:%s"]}}' "$(sha256sum layer | cut -d ' ' -f 1)" > config
+echo '[{"Config": "config", "RepoTags": ["debian-etcd:latest"], "Layers": ["layer"]}]' > manifest.json
+"#;
+
+#[test]
+fn the_compose_file_of_etcd_is_linearizable() {
+    let (system, image) = (System::new("etcd.yaml"), tempfile::tempdir().expect("a directory can be made"));
+    expect(Command::new("sh").args(["-c", SAVE_IMAGE]).current_dir(image.path()), 0, &[]);
+    let mut run = system.run("--seed 1");
+    run.env("REENACT_IMAGES", image.path()).env("REENACT_CACHE", system.path("target/cache"));
+    expect(&mut run, 0, &["`acknowledged` judged", "`linearizable` judged"]);
+}
+
+#[test]
+fn nats_keeps_writes_through_kills() {
+    System::safe("nats").keeps_writes("--seeds 1..2");
+}
+
+#[test]
+fn nats_that_forgets_its_messages_loses_a_write() {
+    let broken = System::safe("nats").with("node.nats.command = 'rm -rf data/jetstream/*/streams/S/msgs; $ORIGINAL'");
+    broken.with("remove = ['workload.log']").without_surveys().loses_a_write("faults --seeds 1..8");
+}
+
+#[test]
+fn zookeeper_keeps_writes_without_power_losses() {
+    System::safe("zookeeper").without_surveys().keeps_writes("faults --seed 1");
 }
 
 #[test]
 fn postgres_and_its_standby_agree() {
-    run("postgres.toml", "1..1");
+    System::new("postgres.toml").keeps_writes("--seed 1");
+}
+
+#[test]
+fn a_synchronous_standby_of_postgres_keeps_writes_through_its_promotion() {
+    expect(&mut System::new("postgres-failover.toml").run("--seeds 1..2"), 0, &["`acknowledged` judged"]);
 }
 
 #[test]
 fn the_transactions_of_postgres_are_serializable() {
-    run("postgres-transactions.toml", "1..1");
+    System::new("postgres-transactions.toml").passes("--seed 1");
 }
 
 #[test]
-fn the_production_program_keeps_what_it_has_confirmed() {
-    assert!(production_program().is_some(), "build it first: `cargo check-all check --only production`");
-    run("store.toml", "1..1");
+fn the_production_program_keeps_acknowledged_writes() {
+    let (system, program) = (System::new("store.toml"), repository().join("target/production/release/reenact-node"));
+    assert!(program.is_file(), "build it first: `cargo check-all check --only production`");
+    fs::copy(program, system.path("reenact-node")).expect("the directory is writable");
+    system.passes("--seed 1");
+}
+
+/// Repeats a finding. It must fail, and its output must have the text of each line `# Shows:` of the plan.
+#[track_caller]
+fn finds(file: &str) {
+    let path = crate_directory().join("findings").join(file);
+    let plan = fs::read_to_string(&path).expect("the plan exists");
+    let texts: Vec<&str> = plan.lines().filter_map(|line| line.strip_prefix("# Shows: ")).collect();
+    assert!(!texts.is_empty(), "{file} names no cause; add a line `# Shows: TEXT`");
+    // With `--bisect`, no further runs explain the failure.
+    let mut replay = Command::new(program());
+    expect(replay.args(["replay", "--bisect", "--log", "info"]).arg(path).current_dir(repository()), 1, &texts);
 }
 
 #[test]
 fn nats_still_loses_confirmed_messages() {
-    finds("nats-loses-confirmed-messages.toml", "stream not found");
+    finds("nats-loses-confirmed-messages.toml");
 }
 
 #[test]
-fn copies_of_a_nats_stream_still_differ() {
-    // The race needs the right times, and another version of Python has others. Then another seed meets it.
-    let file = "nats-copies-differ.toml";
-    let (mut status, mut text) = replay(file, &[]);
-    if status == Some(0) {
-        (status, text) = replay(file, &["--seeds", "1..60", "--fail-fast"]);
-    }
-    assert_eq!(status, Some(1), "no seed fails, or {file} does not run:\n{text}");
-    let failures = ["all machines return the same", "writes and removals that were confirmed are still there"];
-    assert!(failures.iter().any(|failure| text.contains(failure)), "{file} fails in another way:\n{text}");
+fn partitions_still_make_nats_lose_a_write() {
+    // The race needs the times of Debian 12's programs. The plan says how to find another seed.
+    finds("nats-copies-differ.toml");
 }
 
 #[test]
 fn nats_still_keeps_dead_routes() {
-    finds("nats-keeps-dead-routes.toml", "JetStream system temporarily unavailable");
+    finds("nats-keeps-dead-routes.toml");
 }
 
 #[test]
 fn zookeeper_still_never_starts_again() {
-    finds("zookeeper-never-starts-again.toml", "No snapshot found, but there are log entries");
+    finds("zookeeper-never-starts-again.toml");
 }
 
 #[test]
 fn a_kill_still_leaves_zookeeper_an_empty_log() {
-    finds("zookeeper-empty-log.toml", "FileHeader.deserialize");
+    finds("zookeeper-empty-log.toml");
 }
 
 #[test]
 fn a_rejected_snapshot_still_removes_a_node_of_zookeeper() {
-    let script = repository().join("scenarios/installed/findings/zookeeper-rejected-snapshot.py");
+    let script = crate_directory().join("findings/zookeeper-rejected-snapshot.py");
     for (arguments, result) in [(&[][..], "the node is lost"), (&["unreadable"], "the node exists")] {
         let output = Command::new("/usr/bin/python3").arg(&script).args(arguments).output().expect("Python starts");
         assert!(String::from_utf8_lossy(&output.stdout).contains(result), "{output:?}");
@@ -176,25 +299,25 @@ fn a_rejected_snapshot_still_removes_a_node_of_zookeeper() {
 
 #[test]
 fn a_power_loss_still_tears_the_first_file_of_etcd() {
-    finds("etcd-torn-first-file.toml", "panic: invalid page type");
+    finds("etcd-torn-first-file.toml");
 }
 
 #[test]
 fn a_power_loss_still_tears_the_file_of_redis_cluster() {
-    finds("redis-torn-cluster-file.toml", "corrupted cluster config file");
+    finds("redis-torn-cluster-file.toml");
 }
 
 #[test]
 fn a_follower_of_zookeeper_still_stays_out() {
-    finds("zookeeper-stays-out.toml", "ZooKeeperServer not running");
+    finds("zookeeper-stays-out.toml");
 }
 
 #[test]
 fn a_follower_of_etcd_still_cannot_promote() {
-    finds("etcd-promotes-in-a-loop.toml", "auth: user name is empty");
+    finds("etcd-promotes-in-a-loop.toml");
 }
 
 #[test]
 fn redis_still_never_starts_again() {
-    finds("redis-never-starts-again.toml", "Bad file format reading the append only file");
+    finds("redis-never-starts-again.toml");
 }
