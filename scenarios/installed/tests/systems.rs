@@ -4,18 +4,18 @@
 //! A system with known bugs runs in its configurations of `systems/safe`, so its main checks stay on. A broken server
 //! must fail in the same configuration.
 
+#[path = "programs/tested.rs"]
+mod tested;
+
 use std::{
     fs,
     path::{Path, PathBuf},
     process::Command,
 };
 
-use tempfile::TempDir;
+use tested::program;
 
-/// The program under test.
-fn program() -> PathBuf {
-    env!("CARGO_BIN_EXE_installed").into()
-}
+use tempfile::TempDir;
 
 /// The directory of this crate.
 fn crate_directory() -> &'static Path {

@@ -166,7 +166,6 @@ impl Computer {
         } else {
             format!("start the container with `{CONTAINER_OPTIONS}`")
         };
-        let of_container = format!("{of_container} (docs/hosts.md has narrower profiles)");
         match () {
             // A container's filter also answers `ENOSYS` for calls that the kernel has.
             () if is_unknown && (!is_inside || need == NEEDS[0].0) => {
