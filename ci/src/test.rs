@@ -16,7 +16,8 @@ use crate::{cargo, program};
 /// The variable that tells the tests of `installed` which program they start.
 const TESTED: &str = "REENACT_TESTED_PROGRAM";
 
-fn command(root: &Path) -> Command {
+/// The command `cargo test`, for tests that do not start the program.
+pub fn command(root: &Path) -> Command {
     let mut command = cargo::command(root, &["test", "--profile", "sim", "--no-default-features", "--no-fail-fast"]);
     // The program has neither crate, and their tests spend little time in them.
     command.args(["adapters", "storage"].map(|name| format!("--config=profile.sim.package.{name}.opt-level=0")));

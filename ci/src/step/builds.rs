@@ -87,12 +87,14 @@ pub fn production_tests(root: &Path) -> anyhow::Result<Count> {
     Ok(count)
 }
 
-/// Tests storage libraries of others.
+/// Tests storage libraries of others. They need other features of most dependencies, so they have a build of their own.
 pub fn libraries(root: &Path) -> anyhow::Result<Count> {
-    count::tests(&mut test::of_workspace(root, &["--features", "adapters/tested", "--test", "libraries"])?)
+    let mut tests = test::command(root);
+    tests.args(["-p", "adapters", "--features", "tested", "--test", "libraries", "--target-dir", "target/libraries"]);
+    count::tests(tests.arg("--config=profile.sim.package.'*'.opt-level=0"))
 }
 
 /// Builds and runs crates in other folders.
 pub fn outside(root: &Path) -> anyhow::Result<Count> {
-    count::tests(&mut test::of_workspace(root, &["--test", "outside"])?)
+    count::tests(test::command(root).args(["-p", "ci", "--test", "outside"]))
 }

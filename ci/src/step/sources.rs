@@ -36,8 +36,11 @@ fn report(findings: &[Finding]) -> Count {
 
 pub fn lints(root: &Path) -> anyhow::Result<Count> {
     // This has the adapters without a library. The features of the others would take many minutes to compile.
-    let arguments = ["clippy", "--workspace", "--all-targets", "--profile", "sim", "--", "-D", "warnings"];
-    Ok(Count::one(cargo::succeeds(root, &arguments)?))
+    let mut clippy = cargo::command(root, &["clippy", "--workspace", "--all-targets", "--profile", "sim"]);
+    // These test programs are not part of `--all-targets`. With a directory of its own, clippy waits for no other step.
+    clippy.args(["systems", "outside", "oracle", "browser", "public"].map(|name| format!("--test={name}")));
+    clippy.args(["--target-dir", "target/lints", "--", "-D", "warnings"]);
+    Ok(Count::one(cargo::run(&mut clippy, |_| ())?))
 }
 
 pub fn interface(root: &Path) -> anyhow::Result<Count> {
