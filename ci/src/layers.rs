@@ -24,7 +24,7 @@ const STORE: &[&str] = &["madsim", "node", "raft", "scenarios", "sim"];
 /// The crates that simulate a machine know neither plans nor a command line.
 const NO_HARNESS: &[&str] = &["harness", "madsim", "node", "raft", "scenarios", "sim"];
 
-pub const CRATES: [Crate; 24] = [
+pub const CRATES: [Crate; 25] = [
     Crate { folder: "failpoints", name: "failpoints", may_use: &[], never: &["madsim", "tokio"] },
     Crate { folder: "sim/seeds", name: "seeds", may_use: &[], never: NO_HARNESS },
     Crate { folder: "sim/disks", name: "disks", may_use: &["seeds"], never: NO_HARNESS },
@@ -94,6 +94,7 @@ pub const CRATES: [Crate; 24] = [
     },
     Crate { folder: "scenarios/reenact", name: "reenact", may_use: &["harness", "installed", "scenarios"], never: &[] },
     Crate { folder: "ci", name: "ci", may_use: &[], never: &["madsim"] },
+    Crate { folder: "ci/interface", name: "interface", may_use: &[], never: &["madsim"] },
     Crate { folder: "ci/mutator", name: "mutator", may_use: &[], never: &["madsim"] },
 ];
 

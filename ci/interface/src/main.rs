@@ -1,0 +1,145 @@
+//! Compares the public items of all libraries with those of the releases, so that programs of users go on compiling
+//! and nothing becomes public by accident. Items with `#[doc(hidden)]` count, too.
+//!
+//! | module | job |
+//! |---|---|
+//! | `rustdoc` | lets rustdoc describe each library as JSON |
+//! | `paths` | finds all paths of each item, also through re-exports of other crates |
+//! | `signatures` | describes each item in lines, with the crate `public-api` |
+//! | `python` | does the same for the module of Python clients |
+//! | `listing` | the text of the files in `listings/` |
+//! | `rules` | finds breaks and additions |
+//! | `page` | compares the documented items with `docs/stability.md` |
+//!
+//! `cargo-semver-checks` ignores hidden items and additions. Neither it nor `cargo-public-api` follows an item that has
+//! moved to another crate.
+//!
+//! The check does not see auto traits such as `Send`, the values of constants, the rules of macros, or the methods of a
+//! type that has no public path.
+
+#![allow(clippy::print_stdout, clippy::print_stderr, reason = "a program")]
+
+mod listing;
+mod page;
+mod paths;
+mod python;
+mod rules;
+mod rustdoc;
+mod signatures;
+
+use std::{
+    env, fs,
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
+
+use anyhow::Context as _;
+
+use listing::Listing;
+use rules::Release;
+use signatures::Interface;
+
+/// The released commits, the newest first. Its listing is whole. The others have only the lines that it lacks.
+///
+/// After a release, add its commit here, and run the commands `releases` and `add`.
+const RELEASES: [&str; 3] = ["d6043f4", "605ba12", "18c80a2"];
+
+const ADDED: &str = "ci/interface/listings/added.txt";
+const ACCEPTED: &str = "ci/interface/accepted.txt";
+const PAGE: &str = "docs/stability.md";
+
+const USAGE: &str = "usage: cargo run -p interface -- COMMAND
+
+  check     fails if a released item is gone or has changed, or if a new item is not listed
+  add       lists all new items, and then checks
+  releases  makes the listings of the releases again, from their commits";
+
+fn main() -> ExitCode {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("the crate is in ci/interface");
+    let arguments: Vec<String> = env::args().skip(1).collect();
+    let passed = match arguments.as_slice() {
+        _ if rustdoc::is_wrapper() => rustdoc::wrap(&arguments),
+        [command] if command == "check" => today(root).and_then(|today| check(root, &today)),
+        [command] if command == "add" => today(root).and_then(|today| add(root, &today)),
+        [command] if command == "releases" => list_releases(root).map(|()| true),
+        _ => Err(anyhow::anyhow!("no such command\n{USAGE}")),
+    };
+    match passed {
+        Ok(passed) => ExitCode::from(u8::from(!passed)),
+        Err(error) => {
+            eprintln!("error: {error:#}");
+            ExitCode::from(2)
+        }
+    }
+}
+
+fn today(root: &Path) -> anyhow::Result<Interface> {
+    describe(root, &rustdoc::of_working_tree(root)?)
+}
+
+/// Describes the libraries of a tree from their JSON, and its module for Python if it has one.
+fn describe(tree: &Path, json: &rustdoc::Json) -> anyhow::Result<Interface> {
+    let mut interface = signatures::describe(json)?;
+    if let Some(file) = python::FILES.iter().map(|file| tree.join(file)).find(|file| file.exists()) {
+        interface.listing.extend(python::items(&read(&file)?));
+    }
+    Ok(interface)
+}
+
+fn check(root: &Path, today: &Interface) -> anyhow::Result<bool> {
+    let added = Listing::parse(&read(&root.join(ADDED))?).context(ADDED)?;
+    let accepted = rules::parse_accepted(&read(&root.join(ACCEPTED))?).context(ACCEPTED)?;
+    let mut problems = rules::check(today, &releases(root)?, &added, &accepted);
+    problems.extend(page::check(today, &read(&root.join(PAGE))?));
+    for problem in &problems {
+        println!("{problem}\n");
+    }
+    let items = || today.listing.items().iter().filter(|item| !item.name().starts_with(python::MODULE));
+    let documented = items().filter(|item| item.paths.iter().any(|path| today.documented.contains(path))).count();
+    let counts = format!("{} public items, {documented} of them documented", items().count());
+    println!("{counts}; accepted differences: {}; problems: {}", accepted.len(), problems.len());
+    Ok(problems.is_empty())
+}
+
+fn add(root: &Path, today: &Interface) -> anyhow::Result<bool> {
+    let head = "# The public items that no release has. `cargo run -p interface -- add` writes this file.";
+    write(&root.join(ADDED), &format!("{head}\n{}", rules::additions(&today.listing, &releases(root)?)))?;
+    check(root, today)
+}
+
+fn list_releases(root: &Path) -> anyhow::Result<()> {
+    let mut newest = None;
+    for commit in RELEASES {
+        let (tree, json) = rustdoc::of_commit(root, commit)?;
+        let whole = describe(&tree, &json)?.listing;
+        let (part, text) = match &newest {
+            None => (String::new(), whole.to_string()),
+            Some(newest) => (format!(" that {} lacks", RELEASES[0]), rules::lacking(&whole, newest).to_string()),
+        };
+        let head =
+            format!("# The public items of {commit}{part}. `cargo run -p interface -- releases` writes this file.");
+        write(&file_of(root, commit), &format!("{head}\n{text}"))?;
+        newest.get_or_insert(whole);
+    }
+    Ok(())
+}
+
+fn releases(root: &Path) -> anyhow::Result<Vec<Release>> {
+    let release = |commit| {
+        let file = file_of(root, commit);
+        Ok(Release { commit, listing: Listing::parse(&read(&file)?).with_context(|| file.display().to_string())? })
+    };
+    RELEASES.into_iter().map(release).collect()
+}
+
+fn file_of(root: &Path, commit: &str) -> PathBuf {
+    root.join(format!("ci/interface/listings/{commit}.txt"))
+}
+
+fn read(file: &Path) -> anyhow::Result<String> {
+    fs::read_to_string(file).with_context(|| format!("read {}", file.display()))
+}
+
+fn write(file: &Path, text: &str) -> anyhow::Result<()> {
+    fs::write(file, text).with_context(|| format!("write {}", file.display()))
+}
