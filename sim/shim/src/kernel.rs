@@ -251,6 +251,19 @@ impl Files {
     }
 }
 
+/// The most answers of the processor that the model of release 0.2.0 keeps.
+pub const ANSWERS: usize = 128;
+
+/// An answer of the instruction `cpuid`. Only the deprecated [`Kernel::processor`] has such answers.
+#[repr(C)]
+#[derive(Clone, Copy, Debug)]
+pub struct Answer {
+    /// The values of eax and ecx before the instruction.
+    pub question: [u32; 2],
+    /// The values of eax, ebx, ecx and edx behind it.
+    pub answer: [u32; 4],
+}
+
 /// The model.
 #[repr(C)]
 pub struct Kernel {
@@ -282,6 +295,9 @@ pub struct Kernel {
     pub has_direct_files: bool,
     /// The time that disks take, and the calls that the harness watches.
     pub pace: pace::Pace,
+    /// The answers of the real processor so far. The machine asks it nothing, so each `question` stays `u32::MAX`.
+    #[deprecated(note = "use `describe` of `Shared::processor`, which gives the answers that programs see")]
+    pub processor: [Answer; ANSWERS],
 }
 
 impl Kernel {
@@ -302,6 +318,8 @@ impl Kernel {
             has_write_errors: false,
             has_direct_files: false,
             pace: pace::Pace::NONE,
+            #[expect(deprecated, reason = "the field needs a value")]
+            processor: [Answer { question: [u32::MAX; 2], answer: [0; 4] }; ANSWERS],
         };
         kernel.configure(settings, pid);
         kernel
@@ -329,6 +347,12 @@ impl Kernel {
         let thread = self.schedule.threads.get(self.schedule.holder as usize)?;
         let process = self.schedule.processes.get(thread.process as usize)?;
         self.costs.get_mut(process.host as usize)
+    }
+
+    /// The time on the wall of a host whose clock is right.
+    #[deprecated(note = "use `wall_ns` of the host's `Clock`")]
+    pub fn wall_ns(&self) -> u64 {
+        EPOCH_NS + self.schedule.now_ns
     }
 
     /// Ends the run early. The first reason counts.

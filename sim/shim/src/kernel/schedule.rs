@@ -7,12 +7,15 @@
 use core::sync::atomic::{AtomicU8, AtomicU32};
 
 use super::{
-    process::{OPEN_FILES, PROCESSES, Process},
+    process::OPEN_FILES,
     queues::{Queue, Queues},
     random::Random,
     signal::{NOTICES, Notice},
     timer::{ALARMS, Alarm},
 };
+
+// The first release had these here. New code takes them from `process`.
+pub use super::process::{PROCESSES, Process};
 
 /// The most threads at a time. Unit tests have fewer, because they build the model on a small stack.
 pub const THREADS: usize = if cfg!(test) { 512 } else { 8192 };
