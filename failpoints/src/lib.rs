@@ -62,10 +62,12 @@ mod site;
 #[cfg(not(feature = "points"))]
 mod absent;
 #[cfg(feature = "points")]
+#[doc(hidden)]
 pub mod mutation;
 #[cfg(feature = "points")]
 mod points;
 #[cfg(feature = "points")]
+#[doc(hidden)]
 pub mod watch;
 
 use std::pin::Pin;

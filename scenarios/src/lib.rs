@@ -30,6 +30,7 @@
 //! | `mutations` | searches for small wrong changes that a program puts into the store |
 //! | `bench` | its command that measures speed |
 
+#![doc(hidden)]
 #![allow(missing_docs, reason = "only crates that others use document every item")]
 
 pub mod baseline;

@@ -109,10 +109,12 @@ mod caller;
 pub mod clock;
 pub mod cluster;
 pub mod disk;
+#[doc(hidden)]
 pub mod entropy;
 pub mod event;
 mod event_queue;
 pub mod fabric;
+#[doc(hidden)]
 pub mod fork;
 pub mod latency;
 mod panics;
@@ -120,6 +122,7 @@ pub mod process;
 pub mod run;
 mod sim_env;
 pub mod simulation;
+#[doc(hidden)]
 pub mod trace;
 pub mod world;
 

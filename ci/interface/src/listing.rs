@@ -8,7 +8,7 @@
 //! seeds::Seed harness::Seed
 //!   fn @::split(self, &str) -> @
 //!   impl Clone + Copy for @
-//!   struct @(_)
+//!   struct @
 //! ```
 
 use std::{

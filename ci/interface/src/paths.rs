@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context as _;
-use rustdoc_types::{Attribute, Crate, Id, Item, ItemEnum, ItemKind, Use};
+use rustdoc_types::{Attribute, Crate, Id, Item, ItemEnum, ItemKind, Type, Use};
 
 /// The thing that a path names.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -94,6 +94,7 @@ impl<'a> Paths<'a> {
                 (_, Some(text)) => (text, Target::Ours(*at, item.id)),
                 (_, None) => continue,
             };
+            let target = self.behind_alias(target);
             let kind = self.item(&target).map(|item| item.inner.item_kind());
             if !matches!(&item.inner, ItemEnum::Use(import) if import.is_glob) {
                 names.insert(text.clone() + kind.map_or("", suffix), Name { target, is_hidden: is_hidden(item) });
@@ -130,6 +131,20 @@ impl<'a> Paths<'a> {
         }
     }
 
+    /// Returns the type of ours for which an alias without parameters stands. Such an alias is one more path of it.
+    fn behind_alias(&self, target: Target) -> Target {
+        if let (Target::Ours(at, _), Some(ItemEnum::TypeAlias(alias))) =
+            (&target, self.item(&target).map(|item| &item.inner))
+            && let Type::ResolvedPath(path) = &alias.type_
+            && alias.generics.params.is_empty()
+            && path.args.is_none()
+            && let Some(ours @ Target::Ours(..)) = self.target(*at, path.id)
+        {
+            return self.behind_alias(ours);
+        }
+        target
+    }
+
     pub fn item(&self, target: &Target) -> Option<&'a Item> {
         let Target::Ours(at, id) = target else { return None };
         self.crates[*at].index.get(id)
@@ -143,8 +158,9 @@ impl<'a> Paths<'a> {
     /// Returns the first path of each public type and trait, by each of its paths and by the place of its definition.
     pub fn type_names(&self) -> BTreeMap<&str, &str> {
         let public = self.of_item.iter().flat_map(|(target, all)| all.iter().map(move |path| (path, target)));
-        let name = |(path, target)| {
+        let name = |(path, target): (_, &Target)| {
             use ItemKind::{Enum, Struct, Trait, TypeAlias, Union};
+            let target = &self.behind_alias(target.clone());
             let is_type = matches!(self.item(target)?.inner.item_kind(), Enum | Struct | Trait | TypeAlias | Union);
             is_type.then_some((String::as_str(path), self.of_item.get(target)?[0].as_str()))
         };

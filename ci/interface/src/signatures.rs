@@ -228,7 +228,13 @@ fn shorten(text: &str, owner: &str, is_item: bool, paths: &Paths, types: &BTreeM
             None => foreign(path),
         }
     });
-    line.replace("Self", "@")
+    // The form of a struct is private if all its fields are.
+    match line.rsplit_once('(') {
+        Some((head, fields)) if head.contains("struct @") && fields.trim_matches(['_', ',', ' ']) == ")" => {
+            head.to_owned()
+        }
+        _ => line.replace("Self", "@"),
+    }
 }
 
 /// Shortens the path of a type of another library. Its private modules change, and so do those of std.

@@ -10,6 +10,7 @@
 //!
 //! The defects `titan-323` and `titan-329` change the formats in the engine, not in this table.
 
+#![doc(hidden)]
 #![allow(missing_docs, reason = "only crates that others use document every item")]
 
 pub mod defects;

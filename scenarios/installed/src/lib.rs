@@ -37,6 +37,8 @@
 //! | `system_file` | finds and reads the system file that a command names |
 //! | `program` | the `main` functions |
 
+#![doc(hidden)]
+
 mod bench;
 mod check;
 mod cli;

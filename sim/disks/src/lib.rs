@@ -24,6 +24,8 @@
 //! | `followed` | disks whose changes a simulator has followed by itself |
 //! | `image` | disks as files that can be saved, and as real files |
 
+#![doc(hidden)]
+
 mod choose;
 mod describe;
 mod explain;

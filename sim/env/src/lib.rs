@@ -43,9 +43,11 @@
 //! ```
 
 pub mod clock;
+#[doc(hidden)]
 pub mod contract;
 pub mod disk;
 pub mod event;
+#[doc(hidden)]
 pub mod memory;
 pub mod net;
 pub mod process;

@@ -13,6 +13,8 @@
 //! | [`header`] | the first line of an event file |
 //! | `message` | the fate of a message |
 
+#![doc(hidden)]
+
 pub mod field;
 pub mod header;
 mod message;
@@ -53,6 +55,7 @@ pub trait NamedEvent {
 /// }
 /// assert_eq!(Fact::Elected { peer: 1, term: 5 }.field("term"), Some(events::Value::Number(5)));
 /// ```
+#[doc(hidden)]
 #[macro_export]
 macro_rules! facts {
     (component $component:literal; $($(#[doc = $doc:literal])+ $variant:ident $name:literal { $($field:ident : $type:ty),* $(,)? })*) => {

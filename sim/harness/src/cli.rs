@@ -16,6 +16,7 @@
 //! | `called` | the command that started the program, for lines to copy |
 //! | `meter` | processor time and memory |
 
+#[doc(hidden)]
 pub mod called;
 mod campaign;
 pub(crate) mod check;
@@ -28,7 +29,9 @@ mod explain;
 mod fuzz;
 pub mod input;
 mod list;
+#[doc(hidden)]
 pub mod meter;
+#[doc(hidden)]
 pub mod output;
 mod plan;
 mod reference;
@@ -37,6 +40,7 @@ mod report;
 mod run;
 mod seeds;
 mod shrink;
+#[doc(hidden)]
 pub mod state;
 mod tested;
 mod worker;

@@ -36,16 +36,22 @@
 //! The harness knows no store and no simulator, so a system may run in any way, as long as its runs
 //! repeat exactly.
 
+#[doc(hidden)]
 pub mod any;
 pub mod check;
 pub mod cli;
 pub mod costs;
+#[doc(hidden)]
 pub mod counter;
 pub mod event;
+#[doc(hidden)]
 pub mod generate;
+#[doc(hidden)]
 pub mod isolated;
+#[doc(hidden)]
 pub mod losses;
 pub mod plan;
+#[doc(hidden)]
 pub mod properties;
 pub mod recorder;
 pub mod registry;
@@ -53,6 +59,7 @@ pub mod renamed;
 pub mod report;
 pub mod run;
 pub mod scenario;
+#[doc(hidden)]
 pub mod shrink;
 pub mod survival;
 pub mod system;

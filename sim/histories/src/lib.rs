@@ -13,6 +13,8 @@
 //! [`reader::read`] makes a history of a file, and [`history::Builder`] of events in memory. [`judge`] decides, and
 //! [`Explainer`] puts the result into words. [`reader::read_any`] takes a file of any kind.
 
+#![doc(hidden)]
+
 mod configurations;
 pub mod edn;
 mod event;

@@ -36,6 +36,8 @@
 //! | `scan` | finds the instructions `cpuid` in a file |
 //! | `isolate` | namespaces, limits and processes |
 
+#![doc(hidden)]
+
 mod attributes;
 mod boot;
 mod clocks;

@@ -33,6 +33,7 @@
 //! | `frames` | runs the signal handlers of the program |
 //! | `runtime` | functions that compiled code expects |
 
+#![doc(hidden)]
 #![cfg_attr(not(test), no_std)]
 #![allow(unsafe_code, reason = "the shim takes the place of the kernel")]
 #![warn(clippy::undocumented_unsafe_blocks)]

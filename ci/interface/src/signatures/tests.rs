@@ -45,6 +45,13 @@ fn an_item_that_moves_to_another_crate_keeps_its_lines() {
 }
 
 #[test]
+fn an_alias_is_one_more_path_of_its_type() {
+    let today = interface("pub struct New; pub type Old = New; pub fn f(_: Old) {}", "");
+    assert_eq!(today.listing.get("low::Old").unwrap().paths, ["low::New", "low::Old"]);
+    assert_eq!(lines(&today, "low::f()"), ["fn @(low::New)"]);
+}
+
+#[test]
 fn hidden_items_are_listed_but_not_documented() {
     let today = interface("#[doc(hidden)] pub mod m { pub fn f() {} pub fn g() {} }", "pub use low::m::g;");
     assert_eq!(lines(&today, "low::m::f()"), ["fn @()"]);
@@ -54,7 +61,7 @@ fn hidden_items_are_listed_but_not_documented() {
 
 #[test]
 fn only_sets_that_users_can_name_in_full_are_closed() {
-    let source = "pub struct Private { x: u8 }
+    let source = "pub struct Private(u8);
         #[non_exhaustive] pub enum Open { A { x: u8 } }
         pub enum Closed { A, B }
         pub trait T { fn must(); fn may() {} }

@@ -12,6 +12,8 @@
 //! | `mounts` | volumes, bind mounts, secrets and configs |
 //! | `words` | splits a command into arguments |
 
+#![doc(hidden)]
+
 mod keys;
 mod mounts;
 mod service;

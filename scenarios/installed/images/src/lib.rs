@@ -13,6 +13,8 @@
 //! | `cache` | keeps unpacked images, and notices damage |
 //! | `tree` | the list of the files of an image |
 
+#![doc(hidden)]
+
 mod archive;
 mod cache;
 mod docker;
