@@ -45,6 +45,7 @@ pub enum Name {
     Pages,
     Outside,
     Interface,
+    Tools,
     Python,
     Workflows,
     Packages,
@@ -173,6 +174,12 @@ const STEPS: &[Step] = &[
         property: "the public items are those of the releases, and the listed additions",
         is_slow: true,
         run: sources::interface,
+    },
+    Step {
+        name: Name::Tools,
+        property: "the tests of `interface` and `mutator` pass",
+        is_slow: true,
+        run: builds::tools,
     },
     Step { name: Name::Python, property: "ruff and mypy have no warnings", is_slow: true, run: sources::python },
     Step {

@@ -98,3 +98,12 @@ pub fn libraries(root: &Path) -> anyhow::Result<Count> {
 pub fn outside(root: &Path) -> anyhow::Result<Count> {
     count::tests(test::command(root).args(["-p", "ci", "--test", "outside"]))
 }
+
+/// Tests the crates that are no default members.
+pub fn tools(root: &Path) -> anyhow::Result<Count> {
+    let mut count = Count::default();
+    for name in ["interface", "mutator"] {
+        count += count::tests(&mut cargo::command(root, &["test", "-p", name]))?;
+    }
+    Ok(count)
+}

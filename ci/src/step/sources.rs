@@ -44,7 +44,7 @@ pub fn lints(root: &Path) -> anyhow::Result<Count> {
 }
 
 pub fn interface(root: &Path) -> anyhow::Result<Count> {
-    Ok(Count::one(cargo::succeeds(root, &["run", "--profile", "sim", "-p", "interface", "--", "check"])?))
+    Ok(Count::one(cargo::succeeds(root, &["run", "-p", "interface", "--", "check"])?))
 }
 
 /// Checks the Python files, and the types of the module for clients.
