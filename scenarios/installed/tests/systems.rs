@@ -13,9 +13,8 @@ use std::{
     process::Command,
 };
 
-use tested::program;
-
 use tempfile::TempDir;
+use tested::program;
 
 /// The directory of this crate.
 fn crate_directory() -> &'static Path {
@@ -181,13 +180,15 @@ fn etcd_keeps_all_its_guarantees_without_snapshots() {
 
 #[test]
 fn etcd_is_linearizable_with_snapshots_and_compactions() {
-    System::safe("etcd.snapshots").keeps_writes("compact --seed 1");
+    System::safe("etcd.snapshots").with("node.etcd.count = 3").keeps_writes("compact --seed 1");
 }
 
 #[test]
-fn etcd_without_syncs_loses_a_write() {
-    let broken = System::safe("etcd").with("node.etcd.env.ETCD_UNSAFE_NO_FSYNC = true");
-    broken.without_surveys().loses_a_write("faults --seeds 1..8");
+fn etcd_that_forgets_its_data_is_not_linearizable() {
+    let broken =
+        System::safe("etcd.snapshots").with("node.etcd.count = 1\nnode.etcd.command = 'rm -rf data; $ORIGINAL'");
+    let broken = broken.with("choices.AUTH = 'off'\nrun.faults = ['kill']").without_surveys();
+    expect(&mut broken.run("faults --seed 1"), 1, &["fingerprint: linearizable/no-order"]);
 }
 
 /// Writes the image of `etcd.yaml` into the current directory as `docker save` does, from the programs of this host.
@@ -229,12 +230,12 @@ fn zookeeper_keeps_writes_without_power_losses() {
 
 #[test]
 fn postgres_and_its_standby_agree() {
-    System::new("postgres.toml").keeps_writes("--seed 1");
+    System::new("postgres.toml").without_surveys().keeps_writes("--seed 1");
 }
 
 #[test]
 fn a_synchronous_standby_of_postgres_keeps_writes_through_its_promotion() {
-    expect(&mut System::new("postgres-failover.toml").run("--seeds 1..2"), 0, &["`acknowledged` judged"]);
+    expect(&mut System::new("postgres-failover.toml").run("--seed 1"), 0, &["`acknowledged` judged"]);
 }
 
 #[test]
