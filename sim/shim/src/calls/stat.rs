@@ -66,8 +66,8 @@ fn steady(task: &mut Task, real: Stat) -> Stat {
     let is_on_disk = record::is_on_disk(task, &real);
     let start = File { size: 0, modified_ns: EPOCH_NS, changed_ns: EPOCH_NS, errors: 0 };
     let known = task.files.get(real.st_ino).filter(|_| is_on_disk).unwrap_or(start);
-    // The harness sets the times of the files with which the machine starts. The real kernel gives a named pipe the real
-    // time at each write.
+    // The harness sets the times of the files with which the machine starts. The real kernel gives a named pipe the
+    // real time at each write.
     let first_ns = if real.is(S_IFIFO) { EPOCH_NS } else { real.st_mtime.ns().max(EPOCH_NS) };
     let time = |ns: u64| Timespec::of(if ns == 0 { first_ns } else { ns });
     let (st_mtime, st_ctime, [st_uid, st_gid]) =
