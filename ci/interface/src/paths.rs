@@ -58,8 +58,8 @@ impl<'a> Paths<'a> {
     fn visit(&mut self, path: String, name: Name, above: &mut Vec<Target>) -> anyhow::Result<()> {
         let item = self.item(&name.target);
         // Rustdoc shows the macros of a hidden crate.
-        let is_own_macro = matches!((&above[..], &name.target), ([Target::Ours(root, _)], Target::Ours(at, _)) if root == at)
-            && path.ends_with('!');
+        let is_own = matches!((&above[..], &name.target), ([Target::Ours(root, _)], Target::Ours(at, _)) if root == at);
+        let is_own_macro = is_own && path.ends_with('!');
         let is_hidden = name.is_hidden && !is_own_macro || item.is_some_and(is_hidden);
         if !above.contains(&name.target) {
             above.push(name.target.clone());
