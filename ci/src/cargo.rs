@@ -9,6 +9,9 @@ use std::process::{Command, Stdio};
 
 use anyhow::Context;
 
+/// An option for tools that run briefly: the profile `dev` would optimise their dependencies.
+pub const UNOPTIMISED: &str = "--config=profile.dev.package.'*'.opt-level=0";
+
 /// The command `cargo` with `arguments` in `root`.
 pub fn command(root: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));

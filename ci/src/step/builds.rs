@@ -6,6 +6,7 @@ use std::process::{Command, Output};
 
 use anyhow::{Context, ensure};
 
+use super::sources::LINTS;
 use crate::count::{self, Count};
 use crate::{cargo, production, program, test};
 
@@ -103,7 +104,8 @@ pub fn outside(root: &Path) -> anyhow::Result<Count> {
 pub fn tools(root: &Path) -> anyhow::Result<Count> {
     let mut count = Count::default();
     for name in ["interface", "mutator"] {
-        count += count::tests(&mut cargo::command(root, &["test", "-p", name]))?;
+        count +=
+            count::tests(&mut cargo::command(root, &["test", cargo::UNOPTIMISED, "-p", name, "--target-dir", LINTS]))?;
     }
     Ok(count)
 }

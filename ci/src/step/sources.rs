@@ -11,6 +11,9 @@ use crate::finding::Finding;
 use crate::workspace::Workspace;
 use crate::{layers, style};
 
+/// The target directory of the steps that compile without making a program.
+pub const LINTS: &str = "target/lints";
+
 pub fn format(root: &Path) -> anyhow::Result<Count> {
     let formatted = cargo::succeeds(root, &["fmt", "--all", "--check"])?;
     if !formatted {
@@ -39,12 +42,14 @@ pub fn lints(root: &Path) -> anyhow::Result<Count> {
     let mut clippy = cargo::command(root, &["clippy", "--workspace", "--all-targets", "--profile", "sim"]);
     // These test programs are not part of `--all-targets`. With a directory of its own, clippy waits for no other step.
     clippy.args(["systems", "outside", "oracle", "browser", "public"].map(|name| format!("--test={name}")));
-    clippy.args(["--target-dir", "target/lints", "--", "-D", "warnings"]);
+    clippy.args(["--target-dir", LINTS, "--", "-D", "warnings"]);
     Ok(Count::one(cargo::run(&mut clippy, |_| ())?))
 }
 
 pub fn interface(root: &Path) -> anyhow::Result<Count> {
-    Ok(Count::one(cargo::succeeds(root, &["run", "-p", "interface", "--", "check"])?))
+    let mut check = cargo::command(root, &["run", cargo::UNOPTIMISED, "-p", "interface", "--", "check"]);
+    // Rustdoc uses the dependencies that clippy has checked.
+    Ok(Count::one(cargo::run(check.env("CARGO_TARGET_DIR", root.join(LINTS)), |_| ())?))
 }
 
 /// Checks the Python files, and the types of the module for clients.
