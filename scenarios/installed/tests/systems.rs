@@ -184,11 +184,11 @@ fn etcd_is_linearizable_with_snapshots_and_compactions() {
 }
 
 #[test]
-fn etcd_that_forgets_its_data_is_not_linearizable() {
+fn etcd_that_forgets_its_data_loses_a_write() {
     let broken =
         System::safe("etcd.snapshots").with("node.etcd.count = 1\nnode.etcd.command = 'rm -rf data; $ORIGINAL'");
     let broken = broken.with("choices.AUTH = 'off'\nrun.faults = ['kill']").without_surveys();
-    expect(&mut broken.run("faults --seed 1"), 1, &["fingerprint: linearizable/no-order"]);
+    broken.loses_a_write("faults --seed 1");
 }
 
 /// Writes the image of `etcd.yaml` into the current directory as `docker save` does, from the programs of this host.
@@ -230,12 +230,12 @@ fn zookeeper_keeps_writes_without_power_losses() {
 
 #[test]
 fn postgres_and_its_standby_agree() {
-    System::new("postgres.toml").without_surveys().keeps_writes("--seed 1");
+    System::new("postgres.toml").keeps_writes("--seed 1");
 }
 
 #[test]
 fn a_synchronous_standby_of_postgres_keeps_writes_through_its_promotion() {
-    expect(&mut System::new("postgres-failover.toml").run("--seed 1"), 0, &["`acknowledged` judged"]);
+    expect(&mut System::new("postgres-failover.toml").run("--seeds 1..2"), 0, &["`acknowledged` judged"]);
 }
 
 #[test]
