@@ -1,7 +1,7 @@
-//! Calls of `cargo test` that compile no library of `cargo reenact` again.
+//! Calls of `cargo test`. Those for the workspace compile no library of `cargo reenact` again.
 //!
 //! Cargo compiles a crate once for each set of features, and the set depends on the crates that a command names. So
-//! each call names `reenact`, and leaves out the feature `metrics` of `node`. `ci/rustc-for-tests` keeps the test
+//! these calls include `reenact`, and leave out the feature `metrics` of `node`. `ci/rustc-for-tests` keeps the test
 //! programs themselves cheap.
 
 use std::path::Path;

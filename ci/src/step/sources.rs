@@ -11,7 +11,7 @@ use crate::finding::Finding;
 use crate::workspace::Workspace;
 use crate::{layers, style};
 
-/// The target directory of the steps that compile without making a program.
+/// The target directory of the steps `lints`, `interface` and `tools`.
 pub const LINTS: &str = "target/lints";
 
 pub fn format(root: &Path) -> anyhow::Result<Count> {
