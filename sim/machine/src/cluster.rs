@@ -6,6 +6,7 @@
 
 mod faults;
 mod forks;
+mod libraries;
 mod limits;
 mod names;
 mod notes;
@@ -26,6 +27,7 @@ use seeds::Seed;
 
 pub(crate) use self::limits::reached;
 pub use self::{
+    libraries::add_library,
     limits::Limits,
     notes::{NOTES, Note},
     pace::{FileChange, Watched},

@@ -50,6 +50,7 @@ mod descriptors;
 mod files;
 mod folders;
 mod futex;
+mod libraries;
 pub mod limits;
 pub mod maps;
 pub mod net;
@@ -163,7 +164,10 @@ pub fn answer(task: &mut Task) -> usize {
     if schedule.calls > settings.calls_max || schedule.now_ns > settings.until_ns {
         turn::stop(task, End::TooLong, [0; 3]);
     }
-    let result = table::dispatch(task);
+    let result = match table::dispatch(task) {
+        Err(ENOENT) if task.kernel.settings.cluster => libraries::retry(task),
+        result => result,
+    };
     if result == Err(EMFILE) {
         open_files::notice_limit(task);
     }

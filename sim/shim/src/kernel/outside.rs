@@ -12,6 +12,12 @@ const PLACES: usize = 1 << 17;
 /// The folder of the real kernel's `/proc`. The `/proc` of a machine is a folder that the harness makes.
 pub const REAL_PROC: &str = "/machine/proc";
 
+/// The folder in which programs find added libraries.
+pub const LIBRARIES: &str = "/usr/lib";
+
+/// The folder that has them.
+pub const ADDED_LIBRARIES: &str = "/machine/made/lib";
+
 /// The limits, and the files that are not on the simulated disk. Zeroes mean that programs have met none.
 #[repr(C)]
 pub struct Outside {
