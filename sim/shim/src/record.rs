@@ -60,6 +60,11 @@ pub fn is_special(task: &Task, stat: &Stat, inode: u64) -> bool {
     stat.st_dev == task.kernel.settings.system && stat.st_ino == inode
 }
 
+/// Whether a file is the notes that all programs of a cluster share.
+pub fn is_notes_of_cluster(task: &Task, stat: &Stat) -> bool {
+    task.kernel.settings.cluster && is_special(task, stat, task.kernel.settings.notes)
+}
+
 /// The model's part of a file.
 pub fn file<'a>(task: &'a mut Task, inode: u64) -> &'a mut File {
     if task.files.get(inode).is_none() {

@@ -29,13 +29,25 @@ pub fn chmod(task: &mut Task, path: Ptr<u8>) -> Result {
 }
 
 pub fn fchmodat(task: &mut Task, path: Path) -> Result {
+    if keeps_mode(task, path.stat(0)) {
+        return Ok(0);
+    }
     rights::need_owner(task, path)?;
     task.forward().inspect(|_| record_mode(task, path.stat(0)))
 }
 
 pub fn fchmod(task: &mut Task, fd: Fd) -> Result {
-    rights::need_to_own(task, &real::fstat(fd)?)?;
+    let stat = real::fstat(fd)?;
+    if keeps_mode(task, Ok(stat)) {
+        return Ok(0);
+    }
+    rights::need_to_own(task, &stat)?;
     task.forward().inspect(|_| record_mode(task, real::fstat(fd)))
+}
+
+/// Each program takes the notes for a file of its own. Its change of the mode must neither fail nor lock out others.
+fn keeps_mode(task: &Task, stat: Result<Stat>) -> bool {
+    stat.is_ok_and(|stat| record::is_notes_of_cluster(task, &stat))
 }
 
 fn record_mode(task: &mut Task, stat: Result<Stat>) {

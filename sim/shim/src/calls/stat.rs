@@ -87,7 +87,18 @@ pub fn lstat(task: &mut Task, path: Ptr<u8>, out: Ptr<Stat>) -> Result<()> {
 }
 
 pub fn fstat(task: &mut Task, fd: Fd, out: Ptr<Stat>) -> Result<()> {
-    out.store(steady(task, real::fstat(fd)?))
+    out.store(of_descriptor(task, real::fstat(fd)?))
+}
+
+/// The description of an open file. The notes look like a terminal, for which the C library writes each line at once.
+/// For a regular file, it would keep the lines of a program that never flushes or exits.
+fn of_descriptor(task: &mut Task, real: Stat) -> Stat {
+    const UNIX98_PTY_SLAVE_MAJOR: u32 = 136;
+    let seen = steady(task, real);
+    if !record::is_notes_of_cluster(task, &real) {
+        return seen;
+    }
+    Stat { st_mode: seen.st_mode & !S_IFMT | S_IFCHR, st_rdev: device(UNIX98_PTY_SLAVE_MAJOR, 0), ..seen }
 }
 
 pub fn newfstatat(task: &mut Task, path: Path, out: Ptr<Stat>, flags: u32) -> Result<()> {
@@ -97,7 +108,7 @@ pub fn newfstatat(task: &mut Task, path: Path, out: Ptr<Stat>, flags: u32) -> Re
         other => other,
     }?;
     let stat = if proc::is_link_of_process(task, path, &stat) { path.stat(0)? } else { stat };
-    let seen = steady(task, stat);
+    let seen = if flags & AT_EMPTY_PATH != 0 { of_descriptor(task, stat) } else { steady(task, stat) };
     let is_module = stat.is(S_IFREG) && !record::is_on_disk(task, &stat) && is_installed_module(path);
     out.store(if is_module {
         Stat { st_mtime: Timespec::of(stat.st_mtime.ns() / SECOND_NS * SECOND_NS), ..seen }
