@@ -1,4 +1,4 @@
-//! Compiles `src/voidstar.c` into a library and a program, which machines with an image get.
+//! Compiles `src/voidstar.c` into a library and a program, which all machines get.
 
 use std::{env, path::PathBuf, process::Command};
 

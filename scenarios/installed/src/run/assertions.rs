@@ -1,7 +1,7 @@
 //! The assertions inside of programs, through the open interface of the SDKs of Antithesis.
 //!
-//! An SDK sends each message as a line of JSON: through a library if the machine has an image, or else to a file that a
-//! variable names. All ways end in the notes of the machine.
+//! An SDK sends each message as a line of JSON: through a library, or else to a file that a variable names. All ways
+//! end in the notes of the machine.
 
 use std::{
     collections::BTreeMap,
@@ -69,8 +69,9 @@ fn yes() -> bool {
     true
 }
 
-/// Makes the files that the variables name.
+/// Makes the files that the variables name, and the library of the machines without an image.
 pub fn make_files() -> io::Result<()> {
+    machine::cluster::add_library(LIBRARY.0, LIBRARY.1)?;
     fs::create_dir(OUTPUT.0)?;
     fs::set_permissions(OUTPUT.0, Permissions::from_mode(0o1777))?;
     fs::hard_link(NOTES, OUTPUT.1)?;
