@@ -12,6 +12,7 @@
 //! | `logs` | output and log files, with their alarms and their limit |
 //! | `containers` | the machines that have an image, and the order of the first starts |
 //! | `assertions` | the messages that programs send through the SDKs of Antithesis |
+//! | `lenient` | repairs the numbers in these messages that JSON does not have |
 //! | `templates` | the commands of test templates |
 //! | `clients` | the programs of clients, and their orders |
 //! | `workload` | draws the operations |
@@ -46,6 +47,7 @@ mod faults;
 mod forks;
 mod halted;
 mod invariants;
+mod lenient;
 mod logs;
 mod moments;
 mod once;

@@ -102,8 +102,9 @@ impl World<'_> {
     pub fn noted(&mut self, host: usize, line: &str) -> Result<(), Stop> {
         self.assertions.bytes += line.len();
         self.check_log_space(host, self.assertions.bytes)?;
+        let repaired = super::lenient::quote_non_finite(line);
         // A shell script may send any number of messages in one line.
-        for message in serde_json::Deserializer::from_str(line).into_iter::<BTreeMap<String, Value>>() {
+        for message in serde_json::Deserializer::from_str(&repaired).into_iter::<BTreeMap<String, Value>>() {
             let message = message.map_err(|error| self.unreadable(host, line, &error))?;
             for (key, value) in message {
                 match &key[..] {
