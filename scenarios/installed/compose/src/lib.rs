@@ -136,6 +136,7 @@ fn services(context: &mut Context<'_>) -> Result<Vec<Service>, Error> {
     if services.is_empty() {
         return Err(listed.error("no service starts; add one, or name a profile in COMPOSE_PROFILES"));
     }
+    mounts::refuse_shared_memory(&services)?;
     service::connect(&mut services, &mut context.ignored)?;
     Ok(services)
 }

@@ -1,8 +1,11 @@
 //! The volumes, bind mounts, secrets and configs of a service.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
-use crate::{Context, Error, Node, Place, Value, clean};
+use crate::{Context, Error, Node, Place, Service, Value, clean};
 
 /// Something that a service sees at a path.
 #[derive(Clone, Debug)]
@@ -16,6 +19,8 @@ pub struct Mount {
     pub target: String,
     /// Whether the service cannot change it.
     pub is_read_only: bool,
+    /// The name of its volume, whatever the options of the driver make of that.
+    volume: Option<String>,
 }
 
 /// The thing behind a mount.
@@ -33,7 +38,7 @@ pub enum Source {
 }
 
 /// All mounts of a service.
-pub fn read(service: &Node, context: &Context<'_>) -> Result<Vec<Mount>, Error> {
+pub fn read(service: &Node, context: &mut Context<'_>) -> Result<Vec<Mount>, Error> {
     let items = |key| service.get(key).map_or(Ok(&[][..]), Node::items);
     let mut mounts = Vec::new();
     for item in items("volumes")? {
@@ -55,40 +60,41 @@ pub fn read(service: &Node, context: &Context<'_>) -> Result<Vec<Mount>, Error> 
         }
     }
     // Of two mounts at one path, the later one counts.
-    let mut targets = std::collections::BTreeSet::new();
+    let mut targets = BTreeSet::new();
     mounts.reverse();
     mounts.retain(|mount| targets.insert(mount.target.clone()));
     mounts.reverse();
     Ok(mounts)
 }
 
-fn short(item: &Node, context: &Context<'_>) -> Result<Mount, Error> {
+fn short(item: &Node, context: &mut Context<'_>) -> Result<Mount, Error> {
     let (source, target, options) = match item.text()?.split(':').collect::<Vec<_>>()[..] {
         [target] => return mount(item, Source::Volume(None), target, false),
         [source, target] if !source.is_empty() => (source, target, ""),
         [source, target, options] if !source.is_empty() => (source, target, options),
         _ => return Err(item.error("expected `SOURCE:TARGET` or `SOURCE:TARGET:ro`")),
     };
-    let source = if source.starts_with(['.', '/', '~']) {
-        Source::Path(context.path(source))
+    let is_read_only = options.split(',').any(|option| option == "ro");
+    if source.starts_with(['.', '/', '~']) {
+        mount(item, Source::Path(context.path(source)), target, is_read_only)
     } else {
-        volume(source, item, context)?
-    };
-    mount(item, source, target, options.split(',').any(|option| option == "ro"))
+        volume(item, source, target, is_read_only, context)
+    }
 }
 
-fn long(item: &Node, context: &Context<'_>) -> Result<Mount, Error> {
+fn long(item: &Node, context: &mut Context<'_>) -> Result<Mount, Error> {
     if let Some(subpath) = item.get("volume").and_then(|volume| volume.get("subpath")) {
         return Err(subpath.error("`subpath` is not supported; use a volume for each folder"));
     }
+    let (target, is_read_only) = (item.text_of("target")?.unwrap_or_default(), item.flag("read_only")? == Some(true));
     let source = match (item.text_of("type")?.as_deref(), item.text_of("source")?) {
-        (Some("volume"), Some(name)) => volume(&name, item, context)?,
+        (Some("volume"), Some(name)) => return volume(item, &name, &target, is_read_only, context),
         (Some("volume"), None) => Source::Volume(None),
         (Some("bind"), Some(path)) => Source::Path(context.path(&path)),
         (Some("tmpfs"), _) => Source::Memory,
         _ => return Err(item.error("a mount needs the `type` `volume` or `tmpfs`, or `bind` with a `source`")),
     };
-    mount(item, source, &item.text_of("target")?.unwrap_or_default(), item.flag("read_only")?.unwrap_or(false))
+    mount(item, source, &target, is_read_only)
 }
 
 fn mount(item: &Node, source: Source, target: &str, is_read_only: bool) -> Result<Mount, Error> {
@@ -96,17 +102,66 @@ fn mount(item: &Node, source: Source, target: &str, is_read_only: bool) -> Resul
     if !target.is_absolute() || target.file_name().is_none() {
         return Err(item.error("the target of a mount must be a path below `/`"));
     }
-    Ok(Mount { place: item.place.clone(), source, target: target.to_string_lossy().into(), is_read_only })
+    Ok(Mount { place: item.place.clone(), source, target: target.to_string_lossy().into(), is_read_only, volume: None })
 }
 
-/// A volume begins empty, also one that is `external`. Options of the driver can make it a bind mount.
-fn volume(name: &str, item: &Node, context: &Context<'_>) -> Result<Source, Error> {
-    let options = declared("volumes", name, item, context)?.get("driver_opts");
-    let option = |key| options.map_or(Ok(None), |options| options.text_of(key));
-    Ok(match option("device")? {
-        Some(device) if option("o")?.is_some_and(|o| o.contains("bind")) => Source::Path(context.path(&device)),
-        _ => Source::Volume(Some(name.to_owned())),
-    })
+/// The remedy for a volume that simulated machines cannot have.
+const PLAIN: &str = "remove `driver` and `driver_opts` to test with an ordinary volume";
+
+/// A volume begins empty, also one that is `external`. Docker passes the options of its driver to `mount`, so they can
+/// make it a bind mount or a folder in memory. Other file systems lose other writes than a disk does, and are refused.
+fn volume(
+    item: &Node,
+    name: &str,
+    target: &str,
+    is_read_only: bool,
+    context: &mut Context<'_>,
+) -> Result<Mount, Error> {
+    let declared = declared("volumes", name, item, context)?;
+    if let Some(driver) = declared.get("driver")
+        && !["local", ""].contains(&driver.text()?)
+    {
+        return Err(driver.error(format!("the volume `{name}` has a driver other than `local`; {PLAIN}")));
+    }
+    let options = declared.get("driver_opts");
+    for (key, node) in options.map(Node::map).transpose()?.into_iter().flatten() {
+        match &key[..] {
+            "type" | "o" | "device" => {}
+            "size" => drop(context.ignored.insert("driver_opts.size".to_owned())),
+            _ => return Err(node.error(format!("unknown option `{key}`; expected `type`, `o`, `device` or `size`"))),
+        }
+    }
+    let (place, option) = (options.unwrap_or(declared), |key| options.map_or(Ok(None), |all| all.text_of(key)));
+    let (kind, device, flags) = (option("type")?, option("device")?, option("o")?.unwrap_or_default());
+    let flags: Vec<&str> = flags.split(',').map(str::trim).filter(|flag| !flag.is_empty()).collect();
+    let is_bind = flags.contains(&"bind") || flags.contains(&"rbind");
+    let source = match (kind.as_deref(), device.filter(|device| !device.is_empty())) {
+        (_, Some(device)) if is_bind => Source::Path(context.path(&device)),
+        _ if is_bind => return Err(place.error(format!("the volume `{name}` binds nothing; give it a `device`"))),
+        (Some("tmpfs" | "ramfs"), _) => Source::Memory,
+        (None, None) if flags.is_empty() => Source::Volume(Some(name.to_owned())),
+        _ => return Err(place.error(format!("the volume `{name}` has neither `type: tmpfs` nor `o: bind`; {PLAIN}"))),
+    };
+    let unused = flags.iter().filter(|flag| !["bind", "rbind", "ro", "rw"].contains(flag));
+    context.ignored.extend(unused.map(|flag| format!("driver_opts.o.{}", flag.split('=').next().unwrap_or(flag))));
+    let mount = mount(item, source, target, is_read_only || flags.contains(&"ro"))?;
+    Ok(Mount { volume: Some(name.to_owned()), ..mount })
+}
+
+/// In Docker, all mounts of a volume in memory show the same files. Here, each would have a folder of its own.
+pub fn refuse_shared_memory(services: &[Service]) -> Result<(), Error> {
+    let mut mounted = BTreeSet::new();
+    for service in services.iter().filter(|service| service.replicas > 0) {
+        for mount in service.mounts.iter().filter(|mount| mount.source == Source::Memory) {
+            if let Some(name) = mount.volume.as_ref().filter(|name| !mounted.insert(*name) || service.replicas > 1) {
+                let remedy = "remove its `driver_opts` to share a folder that keeps its files, or use the key `tmpfs`";
+                return Err(mount
+                    .place
+                    .error(format!("the volume `{name}` is in memory, and cannot be shared; {remedy}")));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// The source of a secret or a config.

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use compose::{Project, Variables};
+use compose::{Project, Source, Variables};
 
 fn read(files: &[(&str, &[u8])]) -> Result<Project, String> {
     let folder = tempfile::tempdir().unwrap();
@@ -63,6 +63,47 @@ fn a_mistake_has_its_place_and_its_remedy() {
     }
     assert!(read(&[("compose.yaml", b"")]).unwrap_err().contains("the file is empty"));
     assert!(read(&[("compose.yaml", b"\xff\xfes\0")]).unwrap_err().contains("UTF-8"));
+}
+
+/// Reads a service with the volume `v`, and with further lines.
+fn with_volume(volume: &str, more: &str) -> Result<Project, String> {
+    let text = format!("volumes:\n  v: {volume}\nservices:\n  a:\n    image: a\n    volumes: [v:/v]\n{more}");
+    read(&[("compose.yaml", text.as_bytes())])
+}
+
+#[test]
+fn the_options_of_a_driver_choose_the_source_of_a_volume() {
+    let (plain, path) = (Source::Volume(Some("v".to_owned())), Source::Path("/srv".into()));
+    for (volume, source, is_read_only, ignored) in [
+        ("", &plain, false, ""),
+        ("{driver: local, driver_opts: {size: 1G}}", &plain, false, "driver_opts.size"),
+        ("{driver_opts: {type: tmpfs}}", &Source::Memory, false, ""),
+        ("{driver_opts: {type: tmpfs, device: tmpfs, o: 'rw,uid=7'}}", &Source::Memory, false, "driver_opts.o.uid"),
+        ("{driver_opts: {type: none, device: /srv, o: bind}}", &path, false, ""),
+        ("{driver_opts: {type: none, device: /srv, o: 'ro,rbind'}}", &path, true, ""),
+    ] {
+        let project = with_volume(volume, "").unwrap();
+        let mount = &project.services[0].mounts[0];
+        assert_eq!((&mount.source, mount.is_read_only), (source, is_read_only), "{volume}");
+        assert_eq!(String::from_iter(project.ignored), ignored);
+    }
+}
+
+#[test]
+fn a_volume_that_machines_cannot_have_is_refused() {
+    let memory = "{driver_opts: {type: tmpfs, device: tmpfs}}";
+    for (volume, more, message) in [
+        ("{driver: rexray}", "", "2:7: the volume `v` has a driver other than `local`; remove"),
+        ("{driver_opts: {type: nfs, o: addr=bind.example, device: ':/a'}}", "", "neither `type: tmpfs` nor `o: bind`"),
+        ("{driver_opts: {type: ext4, device: /dev/sdb}}", "", "remove `driver` and `driver_opts`"),
+        ("{driver_opts: {o: bind}}", "", "give it a `device`"),
+        ("{driver_opts: {typ: tmpfs}}", "", "unknown option `typ`"),
+        (memory, "  b: {image: b, volumes: [v:/v]}", "7:27: the volume `v` is in memory, and cannot be shared"),
+        (memory, "    scale: 2", "cannot be shared"),
+    ] {
+        let error = with_volume(volume, more).unwrap_err();
+        assert!(error.contains(message), "{volume}: {error}");
+    }
 }
 
 #[test]
