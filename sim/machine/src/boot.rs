@@ -24,6 +24,7 @@ use crate::{
     },
     memory::Memory,
     processor,
+    program::Input,
     record::{self, Entry, Inode, Operation},
     root::{self, etc::RealEtc},
 };
@@ -175,7 +176,7 @@ impl Machine {
         self.memory.kernel().schedule.now_ns = options.now_ns;
         self.own_files(options.user)?;
         root::proc::boot(Path::new("/proc"), options.seed, EPOCH_NS).tried("make the files of /proc")?;
-        program.start(PID, "input", None)?;
+        program.start(PID, ("input", Input::Text), None)?;
         let program = Watched::new(PID).tried("watch the program")?;
         let is_stuck = self.memory.wait([Duration::ZERO, QUIET], || program.ends_within(Duration::ZERO)).is_err();
         if is_stuck {

@@ -36,6 +36,7 @@ pub use self::{
 use super::{
     BootOptions, DISK, Machine, MachineError, Program, Tried, attributes, boot, isolate,
     memory::Memory,
+    program::Input,
     root::{
         self,
         etc::RealEtc,
@@ -300,7 +301,7 @@ impl Cluster {
         self.start_in_root(host, program).unwrap_or_else(|| {
             self.real_etc.show_named(program);
             let identity = user::Identity { users: [user; 3], groups: [user; 3], ..Default::default() };
-            self.start_with(host, program, identity, self.own(host).view())
+            self.start_with(host, program, Input::Text, identity, self.own(host).view())
         })
     }
 
@@ -308,6 +309,7 @@ impl Cluster {
         &mut self,
         host: HostId,
         program: &Program,
+        input: Input,
         identity: user::Identity,
         view: isolate::View,
     ) -> Result<ProgramId, MachineError> {
@@ -326,7 +328,7 @@ impl Cluster {
         turn.go.store(0, std::sync::atomic::Ordering::Relaxed);
         turn.selector.store(0, std::sync::atomic::Ordering::Relaxed);
         let id = self.programs.len();
-        program.start(pid, &format!("input.{id}"), Some(view))?;
+        program.start(pid, (&format!("input.{id}"), input), Some(view))?;
         self.programs.push(Running { host, pid, has_ended: false, fork: None });
         self.owners.insert(process, id);
         self.wait()?;

@@ -7,6 +7,8 @@ use std::{
     process::Command,
 };
 
+use rustix::fs::{CWD, FileType, Mode, mknodat};
+
 use crate::{
     DISK, MachineError, SYSTEM, Tried,
     control::PART,
@@ -26,6 +28,15 @@ pub struct Program {
     pub input: String,
     /// Variables of its environment, besides those that every program gets.
     pub environment: Vec<(String, String)>,
+}
+
+/// The standard input of a program.
+#[derive(Clone, Copy)]
+pub(crate) enum Input {
+    /// A file with [`Program::input`].
+    Text,
+    /// An empty pipe that stays open.
+    Open,
 }
 
 impl Program {
@@ -65,11 +76,17 @@ impl Program {
 
     /// Starts the program with the shim in it, as the process `pid`. The model must have given it the turn. `input`
     /// names the file for its standard input, and `view` has the folders of its host.
-    pub(crate) fn start(&self, pid: u32, input: &str, view: Option<View>) -> Result<(), MachineError> {
+    pub(crate) fn start(&self, pid: u32, (input, kind): (&str, Input), view: Option<View>) -> Result<(), MachineError> {
         let system = Path::new(SYSTEM);
         // The next process gets the next number. That saves `with_number` a process, unless the file is read-only.
         let _ = fs::write(format!("{REAL_PROC}/sys/kernel/ns_last_pid"), (pid - 1).to_string());
-        fs::write(system.join(input), &self.input).tried("write the input")?;
+        match kind {
+            Input::Text => fs::write(system.join(input), &self.input).tried("write the input")?,
+            // The program itself has the pipe open for writing, so no read meets its end.
+            Input::Open => {
+                mknodat(CWD, system.join(input), FileType::Fifo, Mode::from(0o644), 0).tried("make the input")?
+            }
+        }
         let open =
             |name| OpenOptions::new().read(true).write(true).open(system.join(name)).tried("open a standard stream");
         let mut command = self.command(Path::new(DISK));

@@ -23,6 +23,7 @@ use crate::{
     disk::Disk,
     isolate::{self, View},
     kernel::user::{self, Identity},
+    program::Input,
     root,
 };
 
@@ -124,6 +125,8 @@ pub struct Root {
     pub owner: [u32; 2],
     /// Their further groups.
     pub groups: Vec<u32>,
+    /// Whether their standard input is an empty pipe that stays open, in place of [`Program::input`].
+    pub is_stdin_open: bool,
 }
 
 /// A mounted file or folder.
@@ -244,8 +247,9 @@ impl Cluster {
         for (place, group) in identity.more_groups.iter_mut().zip(&root.groups) {
             (*place, identity.more) = (*group, identity.more + 1);
         }
+        let input = if root.is_stdin_open { Input::Open } else { Input::Text };
         let view = self.view_of_root(host, root).tried("mount the folders of a machine");
-        Some(view.and_then(|view| self.start_with(host, &with_own_libraries(program), identity, view)))
+        Some(view.and_then(|view| self.start_with(host, &with_own_libraries(program), input, identity, view)))
     }
 
     fn view_of_root(&self, host: HostId, root: &Root) -> io::Result<View> {
