@@ -19,8 +19,18 @@ harness::closed_list! {
 }
 
 /// The keys that mean something only together with `image`.
-const KEYS: [&str; 9] =
-    ["entrypoint", "literal-env", "folder", "groups", "mounts", "hostname", "aliases", "address", "stop-signal"];
+const KEYS: [&str; 10] = [
+    "entrypoint",
+    "literal-env",
+    "folder",
+    "groups",
+    "mounts",
+    "hostname",
+    "aliases",
+    "address",
+    "stop-signal",
+    "stdin-open",
+];
 
 /// The signals that can ask a program to stop.
 const SIGNALS: [(&str, i32); 9] = [
@@ -52,6 +62,8 @@ pub struct Container {
     pub aliases: Vec<String>,
     pub address: Option<Ipv4Addr>,
     pub stop_signal: Option<i32>,
+    /// Whether the standard input of its program stays open.
+    pub is_stdin_open: bool,
 }
 
 /// Something that a machine sees at a path.
@@ -109,6 +121,7 @@ impl Container {
             aliases: texts(table.spot("aliases"))?,
             address: table.spot("address").map(address).transpose()?,
             stop_signal: table.spot("stop-signal").map(stop).transpose()?,
+            is_stdin_open: table.optional("stdin-open")?.unwrap_or(false),
         };
         for (key, names) in [("hostname", container.hostname.as_slice()), ("aliases", &container.aliases)] {
             let most = if key == "hostname" { 64 } else { 253 };

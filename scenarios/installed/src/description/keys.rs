@@ -29,6 +29,7 @@ pub const KEYS: &[(&str, &str, &str, &str)] = &[
     ("node", "aliases", "", "further names of a machine with an image"),
     ("node", "address", "", "the fixed IPv4 address of a machine with an image"),
     ("node", "stop-signal", "that of the image", "the signal that asks its programs to stop"),
+    ("node", "stdin-open", "`false`", "`true`: the standard input of the program of its image stays open, and is empty"),
     ("client", "write", "", "stores `$VALUE` for `$KEY`"),
     ("client", "read", "", "prints the value of `$KEY` on `$NODE`, or nothing if the key does not exist"),
     ("client", "remove", "", "removes `$KEY`"),

@@ -167,6 +167,7 @@ impl Maker<'_> {
             (root.top, root.home) = (top.to_owned(), if home.is_empty() { "/".to_owned() } else { home.clone() });
             root.name = container.hostname.clone().unwrap_or_else(|| name.to_owned());
             (root.owner, root.groups) = (user.owner, user.groups.clone());
+            root.is_stdin_open = container.is_stdin_open;
 
             let volume = |target: &String| container::Mount {
                 source: Source::Volume(None),
@@ -320,7 +321,9 @@ impl World<'_> {
             self.containers.refused.remove(&host);
         }
         let Some(release) = self.containers.release(host) else { return Ok(program) };
-        self.cluster.set_root(host as HostId, release.root.clone());
+        let mut root = release.root.clone();
+        root.is_stdin_open &= owner == Owner::Server(host);
+        self.cluster.set_root(host as HostId, root);
         // The variables of the system come after those of the image. But the image knows where its programs are.
         let path = release.env.iter().rfind(|(name, _)| name == "PATH").map_or(PATH, |(_, value)| value);
         for (_, value) in program.environment.iter_mut().filter(|(name, _)| name == "PATH") {
