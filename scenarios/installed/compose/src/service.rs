@@ -43,6 +43,8 @@ pub struct Service {
     pub restart: Option<String>,
     /// The signal that asks it to stop.
     pub stop_signal: Option<String>,
+    /// Whether its standard input stays open. That of a terminal does, also without `stdin_open`.
+    pub is_stdin_open: bool,
     /// The name that it sees for itself.
     pub hostname: Option<String>,
     /// Further names under which others reach it.
@@ -78,6 +80,8 @@ impl Service {
         let image = image.or_else(|| is_built.then(|| format!("{}-{name}", context.name)));
         let replicas = node.get("scale").or_else(|| node.get("deploy")?.get("replicas"));
         let number = |node: &Node| node.text()?.parse().map_err(|_| node.error("expected a number"));
+        let has_terminal = node.flag("tty")? == Some(true);
+        context.ignored.extend(has_terminal.then(|| "tty (it only keeps the input open)".to_owned()));
         let mut service = Self {
             name: name.to_owned(),
             written: node.clone(),
@@ -93,6 +97,7 @@ impl Service {
             depends_on: BTreeMap::new(),
             restart: node.get("restart").map(restart).transpose()?,
             stop_signal: node.text_of("stop_signal")?,
+            is_stdin_open: node.flag("stdin_open")? == Some(true) || has_terminal,
             hostname: node.text_of("hostname")?.filter(|name| !name.is_empty()),
             aliases: node.text_of("container_name")?.into_iter().collect(),
             address: None,

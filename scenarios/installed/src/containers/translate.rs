@@ -197,6 +197,7 @@ fn node(service: &Service, inner: &Path) -> Table {
         ("folder", "working_dir", service.working_dir.as_ref().map(text)),
         ("restart", "restart", restart.map(|policy| Value::Text(policy.to_owned()))),
         ("stop-signal", "stop_signal", service.stop_signal.as_ref().map(text)),
+        ("stdin-open", "stdin_open", service.is_stdin_open.then(|| Value::Literal("true".to_owned()))),
         ("hostname", "hostname", service.hostname.as_ref().map(text)),
         ("aliases", "networks", some("networks", &aliases)),
         ("address", "networks", service.address.map(|address| Value::Text(address.to_string()))),
