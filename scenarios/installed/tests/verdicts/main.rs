@@ -14,6 +14,7 @@ mod image;
 mod operator;
 mod promises;
 mod python;
+mod sdk;
 mod search;
 mod setup;
 #[path = "../programs/tested.rs"]
