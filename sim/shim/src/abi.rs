@@ -55,7 +55,9 @@ macro_rules! structures {
         pub struct $name { $($(pub $field: $kind,)+)* }
 
         // SAFETY: the assertion proves that all fields are plain, and that they fill the structure.
-        unsafe impl Plain for $name {}
+        unsafe impl Plain for $name {
+            const HAS_POINTERS: bool = false $(|| <$kind as Plain>::HAS_POINTERS)*;
+        }
         const _: () = assert!(size_of::<$name>() == 0 $($(+ { stringify!($field); <$kind as Plain>::BYTES })+)*);
     )*};
 }

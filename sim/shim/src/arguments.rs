@@ -7,8 +7,8 @@ use core::{array::IntoIter, ffi::CStr};
 
 use crate::prelude::*;
 
-/// The registers that no parameter has taken yet.
-type Rest = IntoIter<usize, 6>;
+/// The registers that no parameter has taken yet. Only a [`Handler`] makes one, so no other number becomes a [`Ptr`].
+pub struct Rest(IntoIter<usize, 6>);
 
 /// The type of a parameter.
 pub trait Argument: Sized {
@@ -20,12 +20,18 @@ pub trait Word {
     fn word(self) -> usize;
 }
 
+/// A path that ends with a zero byte, for a real call that only reads it.
+pub trait Pathname: Word {}
+
+impl Pathname for &CStr {}
+impl Pathname for Ptr<u8> {}
+
 macro_rules! numbers {
     ($($kind:ty),*) => {$(
         /// The kernel, too, ignores the upper part of the register.
         impl Argument for $kind {
             fn decode(rest: &mut Rest) -> Result<Self> {
-                Ok(rest.next().expect("a call has six arguments") as Self)
+                Ok(rest.0.next().expect("a call has six arguments") as Self)
             }
         }
 
@@ -50,7 +56,8 @@ impl<const KNOWN: u32> Argument for Flags<KNOWN> {
 
 impl<T> Argument for Ptr<T> {
     fn decode(rest: &mut Rest) -> Result<Self> {
-        // SAFETY: the address comes from a register of the program.
+        // SAFETY: the address comes from a register of the program, or the caller of `Task::replace_call` vouches
+        // for it.
         usize::decode(rest).map(|address| unsafe { Self::at(address) })
     }
 }
@@ -117,7 +124,7 @@ macro_rules! handlers {
             H: FnOnce(&mut Task, $($parameter),*) -> Result<R>,
         {
             fn answer(self, task: &mut Task) -> Result {
-                let _rest = &mut task.arguments.into_iter();
+                let _rest = &mut Rest(task.arguments().into_iter());
                 self(task, $($parameter::decode(_rest)?),*).map(R::word)
             }
         }
@@ -131,7 +138,7 @@ mod tests {
 
     #[test]
     fn parameters_take_their_registers_in_order() {
-        let rest = &mut [0xdead_ffff_ff9c, 64, 7 << 32 | 5, 6, 0, 0].into_iter();
+        let rest = &mut Rest([0xdead_ffff_ff9c, 64, 7 << 32 | 5, 6, 0, 0].into_iter());
         assert_eq!(Path::decode(rest).map(|path| (path.directory, path.text.address())), Ok((AT_FDCWD, 64)));
         assert_eq!(Flags::<5>::decode(rest).map(|flags| flags.0), Ok(5));
         assert_eq!(Flags::<5>::decode(rest).map(|flags| flags.0), Err(EINVAL));

@@ -33,7 +33,7 @@ macro_rules! calls {
         #[deny(unreachable_patterns)]
         #[allow(non_upper_case_globals)]
         pub(super) fn dispatch(task: &mut Task) -> Result {
-            match task.number {
+            match task.number() {
                 $($name => $handler.answer(task),)*
                 $($($refused)|+ => Err($errno),)*
                 _ => missing(task, ENOSYS),
@@ -175,7 +175,7 @@ pub fn answer(task: &mut Task) -> usize {
         task.schedule().changed();
     }
     let (thread, digest) = (task.schedule().holder as u16, task.now_ns() as u32);
-    let entry = Entry { call: task.number as u16, thread, digest, result: result.word() as i64 };
+    let entry = Entry { call: task.number() as u16, thread, digest, result: result.word() as i64 };
     if let Some(free) = task.calls.get_mut(task.kernel.trace.add(entry)) {
         *free = entry;
     }
@@ -192,10 +192,16 @@ pub fn answer(task: &mut Task) -> usize {
 }
 
 /// Makes another call as a part of this one.
-fn perform(task: &mut Task, number: usize, arguments: [usize; 6]) -> Result {
-    let before = (core::mem::replace(&mut task.number, number), core::mem::replace(&mut task.arguments, arguments));
+///
+/// # Safety
+///
+/// As for [`Task::replace_call`].
+unsafe fn perform(task: &mut Task, number: usize, arguments: [usize; 6]) -> Result {
+    // SAFETY: the caller promises it.
+    let before = unsafe { task.replace_call((number, arguments)) };
     let result = table::dispatch(task);
-    (task.number, task.arguments) = before;
+    // SAFETY: the task had this call before.
+    unsafe { task.replace_call(before) };
     result
 }
 
@@ -212,11 +218,11 @@ fn ignore(_: &mut Task) -> Result<()> {
 
 /// The machine does not have the call, or this form of it; see [`Support::Missing`].
 fn missing(task: &mut Task, error: Errno) -> Result {
-    let [first, second, ..] = task.arguments;
+    let [first, second, ..] = task.arguments();
     if !task.kernel.settings.lenient {
         turn::unsupported(task, [first, second]);
     }
-    record::push(task, Kind::Missing, [task.number, first, second].map(|word| word as u64), &[]);
+    record::push(task, Kind::Missing, [task.number(), first, second].map(|word| word as u64), &[]);
     Err(error)
 }
 

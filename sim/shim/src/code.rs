@@ -19,7 +19,8 @@ pub fn patch(task: &mut Task, fd: Fd, mapping: Bytes, offset: usize, protection:
     let changes = changes.map(|(at, byte)| ((*at as usize).wrapping_sub(offset), *byte));
     let mut changes = changes.filter(|(at, _)| *at < mapping.length).peekable();
     // The whole mapping changes its rights, so it stays one mapping.
-    let protect = |protection| sys!(__NR_mprotect, mapping.at, mapping.length, protection);
+    // SAFETY: the mapping belongs to the program.
+    let protect = |protection| unsafe { sys!(__NR_mprotect, mapping.at, mapping.length, protection) };
     if changes.peek().is_some() && protect(protection | PROT_WRITE).is_ok() {
         changes.for_each(|(at, byte)| _ = mapping.at.element(at).store(byte));
         let _ = protect(protection);
@@ -36,7 +37,7 @@ pub fn patch_program(task: &mut Task, entry: usize, base: usize) {
 
 /// `shift` gets the entry in the file, and returns the distance to the addresses in memory. The result is the path of
 /// the loader.
-fn patch_file(task: &mut Task, path: impl Word, shift: impl Fn(usize) -> usize) -> Option<Ptr<u8>> {
+fn patch_file(task: &mut Task, path: impl Pathname, shift: impl Fn(usize) -> usize) -> Option<Ptr<u8>> {
     let fd = real::open(AT_FDCWD, path, O_RDONLY | O_CLOEXEC, 0).ok()?;
     witness::opened(task, fd, b"");
     let mut head = Elf64Ehdr::ZERO;

@@ -122,10 +122,10 @@ pub fn adopt(task: &mut Task, signals: u64) {
         let info = unsafe { lend(&info) };
         // A fault would reach another thread, which has no turn.
         let _ = if thread != FREE || bit(signal) & FAULTS != 0 {
-            sys!(__NR_rt_tgsigqueueinfo, pid, real::gettid(), signal, info)
+            real::rt_tgsigqueueinfo(pid as i32, real::gettid() as i32, signal, info)
         } else {
             // Only the first thread may give some of the reasons.
-            sys!(__NR_rt_sigqueueinfo, pid, signal, info).or_else(|_| sys!(__NR_kill, pid, signal))
+            real::rt_sigqueueinfo(pid as i32, signal, info).or_else(|_| real::kill(pid as i32, signal))
         };
     }
 }
@@ -174,7 +174,10 @@ pub fn die(task: &mut Task, signal: u32) -> ! {
         record::push_as_is(task, Kind::Note, [0; 3], &parts);
     }
     turn::leave(task, || {
-        real::sigaction(signal, Some(&Sigaction { sa_handler: SIG_DFL, sa_flags: SA_RESTORER, ..Plain::ZERO }));
+        // SAFETY: the handler is `SIG_DFL`.
+        unsafe {
+            real::sigaction(signal, Some(&Sigaction { sa_handler: SIG_DFL, sa_flags: SA_RESTORER, ..Plain::ZERO }))
+        };
         real::raise(signal);
         real::sigprocmask(SIG_SETMASK, 0);
         BY_SIGNAL + signal

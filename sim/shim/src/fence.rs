@@ -24,7 +24,8 @@ pub fn install() {
         end_with(SECCOMP_RET_ALLOW),
         end_with(SECCOMP_RET_KILL_PROCESS),
     ];
-    let _ = sys!(__NR_prctl, PR_SET_NO_NEW_PRIVS, 1);
+    // SAFETY: this option takes a number, and touches no memory.
+    let _ = unsafe { sys!(__NR_prctl, PR_SET_NO_NEW_PRIVS, 1) };
     // SAFETY: the call only reads the program and its instructions.
     let installed = unsafe {
         let program = SockFprog { len: filter.len(), filter: lend(filter.as_ptr()) };

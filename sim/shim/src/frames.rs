@@ -170,14 +170,16 @@ pub fn run(task: &mut Task, signal: u32, action: &Sigaction, info: &Siginfo, blo
     // SAFETY: the instruction only reads a register.
     unsafe { asm!("mov {}, rsp", out(reg) pointer, options(nomem, preserves_flags)) };
     let (here, whole) = ((pointer - ROOM) & !63, signal_stack(task.thread().stack));
-    let before = real::sigaltstack(None);
+    // SAFETY: the call sets no stack.
+    let before = unsafe { real::sigaltstack(None) };
     let signal_stack = if whole.holds(here) { task.program().uc_stack } else { before };
     let own = running(task);
     let (outer, jump_stack) = (own.inner, own.jump_stack);
     let mut inner = Inner { frame: frame.address(), alternate, shim: 0, outer, signal_stack, jump_stack };
     let inner = &raw mut inner;
     if whole.holds(here) {
-        real::sigaltstack(Some(&Stack { ss_size: here as u64 - whole.ss_sp, ..whole }));
+        // SAFETY: this part of the signal stack lies below all frames that are in use.
+        unsafe { real::sigaltstack(Some(&Stack { ss_size: here as u64 - whole.ss_sp, ..whole })) };
     } else {
         own.jump_stack = here;
     }
@@ -188,7 +190,8 @@ pub fn run(task: &mut Task, signal: u32, action: &Sigaction, info: &Siginfo, blo
     // SAFETY: the program has named the handler, which returns through `finish`. The task is borrowed until then.
     unsafe { enter_handler(rdi, rsi, rdx, &raw mut (*inner).shim, frame.address(), action.sa_handler) };
     real::sigprocmask(SIG_BLOCK, bit(INTERRUPT));
-    real::sigaltstack(Some(&before));
+    // SAFETY: it was the signal stack when this function began.
+    unsafe { real::sigaltstack(Some(&before)) };
     (running(task).inner, running(task).jump_stack) = (outer, jump_stack);
     use_jump_stack(task);
     take_back(task, frame);
@@ -218,7 +221,8 @@ pub fn enter(task: &mut Task) {
         (running(task).inner, running(task).jump_stack) = (inner.outer, inner.jump_stack);
         if task.program().uc_stack.ss_size == 0 {
             // This call came by a jump.
-            real::sigaltstack(Some(&inner.signal_stack));
+            // SAFETY: it was the signal stack before the handler, whose frames never go on.
+            unsafe { real::sigaltstack(Some(&inner.signal_stack)) };
         } else {
             task.program().uc_stack = inner.signal_stack;
         }

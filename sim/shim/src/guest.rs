@@ -9,7 +9,7 @@
 
 use core::{arch::naked_asm, ffi::CStr, marker::PhantomData, slice};
 
-use crate::prelude::*;
+use crate::{prelude::*, start};
 
 /// Copies `count` bytes. Returns the number of those that a fault has left. The third argument only moves `count`
 /// into rcx.
@@ -34,9 +34,10 @@ pub fn end_copy(registers: &mut Registers) -> bool {
 ///
 /// # Safety
 ///
-/// All bytes are a valid value, and the type has no padding.
+/// All bytes are a valid value, the type has no padding, and `HAS_POINTERS` is true if it contains a [`Ptr`].
 pub unsafe trait Plain: Copy {
     const BYTES: usize = size_of::<Self>();
+    const HAS_POINTERS: bool = false;
 
     // SAFETY: all bytes are a valid value.
     const ZERO: Self = unsafe { core::mem::zeroed() };
@@ -46,7 +47,9 @@ pub unsafe trait Plain: Copy {
         unsafe { slice::from_raw_parts((&raw const *self).cast(), Self::BYTES) }
     }
 
+    /// It does not compile for a type with a [`Ptr`], because the caller could write any address.
     fn bytes_mut(&mut self) -> &mut [u8] {
+        const { assert!(!Self::HAS_POINTERS) };
         // SAFETY: the type has no padding, and all bytes are a valid value.
         unsafe { slice::from_raw_parts_mut((&raw mut *self).cast(), Self::BYTES) }
     }
@@ -54,22 +57,35 @@ pub unsafe trait Plain: Copy {
 
 macro_rules! plain {
     ($($kind:ty),*) => {$(
-        // SAFETY: it consists of numbers of one size.
+        // SAFETY: it is a number.
         unsafe impl Plain for $kind {}
     )*};
 }
-plain!(u8, u16, u32, u64, usize, i32, i64, Bytes);
+plain!(u8, u16, u32, u64, usize, i32, i64);
+
+// SAFETY: it consists of numbers of one size.
+unsafe impl Plain for Bytes {
+    const HAS_POINTERS: bool = true;
+}
 
 // SAFETY: it is a number.
-unsafe impl<T: Copy> Plain for Ptr<T> {}
+unsafe impl<T: Copy> Plain for Ptr<T> {
+    const HAS_POINTERS: bool = true;
+}
 
 // SAFETY: an array has no padding between its elements.
-unsafe impl<T: Plain, const N: usize> Plain for [T; N] {}
+unsafe impl<T: Plain, const N: usize> Plain for [T; N] {
+    const HAS_POINTERS: bool = T::HAS_POINTERS;
+}
 
 /// The address of a `T` in the memory of the program.
 ///
 /// Its functions are safe for two reasons. The address comes from the program, so no reference of the shim leads to
 /// the same memory. And if there is no memory, the copy fails.
+///
+/// Safe code gets one only from an argument of a call, from the memory of the program, or at an offset from such a
+/// pointer. No offset leads away from null, or into the image, the model or the stacks of the shim. Offsets are not
+/// checked otherwise: a wrong one reaches what the program could have named itself.
 #[repr(transparent)]
 #[derive(Clone, Copy, PartialEq)]
 pub struct Ptr<T>(usize, PhantomData<T>);
@@ -98,9 +114,11 @@ impl<T> Ptr<T> {
         self.field(index.wrapping_mul(size_of::<T>()))
     }
 
-    /// The field at an offset in bytes.
+    /// The field at an offset in bytes. It is null if no such field can exist.
     pub fn field<U>(self, offset: usize) -> Ptr<U> {
-        Ptr(self.0.wrapping_add(offset), PhantomData)
+        let address = self.0.wrapping_add(offset);
+        let is_forged = self.is_null() || start::is_reserved(address) && !start::is_reserved(self.0);
+        Ptr(if is_forged { 0 } else { address }, PhantomData)
     }
 
     pub fn cast<U>(self) -> Ptr<U> {
@@ -126,6 +144,14 @@ impl<T: Plain> Ptr<T> {
     pub fn load(self) -> Result<T> {
         let mut value = T::ZERO;
         self.read(slice::from_mut(&mut value)).map(|()| value)
+    }
+
+    /// Reads a structure of which the program may have only the first bytes. The others are zero.
+    pub fn load_first(self, bytes: usize) -> Result<T> {
+        let mut value = T::ZERO;
+        // SAFETY: see `Ptr`. The copy stays within the value, and all bytes are a valid `T`.
+        let left = unsafe { copy((&raw mut value).cast(), self.0 as *const u8, 0, bytes.min(T::BYTES)) };
+        if left == 0 { Ok(value) } else { Err(EFAULT) }
     }
 
     pub fn store(self, value: T) -> Result<()> {
@@ -273,6 +299,16 @@ mod tests {
     fn guest<T: Copy>(values: &[T]) -> Ptr<T> {
         // SAFETY: the memory is never freed, and nothing else uses it.
         unsafe { lend(values.to_vec().leak().as_mut_ptr()) }
+    }
+
+    #[test]
+    fn no_offset_leads_from_null_or_into_the_shim() {
+        let (own, given) = (7u8, guest(&[1u8, 2]));
+        assert!(Ptr::<u8>::NULL.field::<u8>(&raw const own as usize).is_null());
+        for address in [SHIM, ADDRESS, start::STACKS] {
+            assert!(given.element(address.wrapping_sub(given.address())).is_null());
+        }
+        assert_eq!(given.element(1).load(), Ok(2));
     }
 
     #[test]

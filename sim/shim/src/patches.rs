@@ -134,7 +134,7 @@ fn jump_from(from: Ptr<u8>, to: Ptr<u8>) -> [u8; JUMP_BYTES] {
 
 /// Replaces the instruction of this call, if it can.
 pub fn patch(task: &mut Task) -> Option<()> {
-    let site = calls::FAST.has(task.number).then(|| site(task))?;
+    let site = calls::FAST.has(task.number()).then(|| site(task))?;
     let code: [u8; 8] = site.cast().load().ok()?;
     let (instruction, comparison) = code.split_at(SYSCALL.len());
     // cmp rax, -4096 or -4095
@@ -162,7 +162,9 @@ pub fn divert(task: &mut Task, site: Ptr<u8>, length: usize, parts: &[&[u8]]) ->
 /// Changes the code of the program.
 pub fn overwrite(site: Ptr<u8>, code: &[u8]) -> Option<()> {
     let page = site.address() / PAGE_SIZE * PAGE_SIZE;
-    let protect = |more| sys!(__NR_mprotect, page, site.address() + code.len() - page, PROT_READ | PROT_EXEC | more);
+    // SAFETY: the pages have code of the program.
+    let protect =
+        |more| unsafe { sys!(__NR_mprotect, page, site.address() + code.len() - page, PROT_READ | PROT_EXEC | more) };
     protect(PROT_WRITE).and_then(|_| site.write(code)).and_then(|()| protect(0)).ok().map(drop)
 }
 

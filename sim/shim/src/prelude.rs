@@ -2,7 +2,7 @@
 
 pub(crate) use crate::{
     abi::*,
-    arguments::{Flags, Word},
+    arguments::{Flags, Pathname, Word},
     delivery::{self, BLOCKABLE, FAULTS},
     frames,
     guest::{Buffers, Bytes, Path, Plain, Ptr, Room},

@@ -22,8 +22,11 @@ const PATCHED: &[u8] = &[0xcd, 0xa2];
 /// Makes the instructions faults. Only some processors can do it for `cpuid`. There it also finds the instructions that
 /// `code` has missed.
 pub fn hide() {
-    let _ = sys!(__NR_prctl, PR_SET_TSC, PR_TSC_SIGSEGV);
-    let _ = sys!(__NR_arch_prctl, ARCH_SET_CPUID, 0);
+    // SAFETY: both options take a number, and touch no memory. The shim uses neither instruction.
+    unsafe {
+        let _ = sys!(__NR_prctl, PR_SET_TSC, PR_TSC_SIGSEGV);
+        let _ = sys!(__NR_arch_prctl, ARCH_SET_CPUID, 0);
+    }
 }
 
 /// Answers in place of the processor. Returns false if the instruction is another one.

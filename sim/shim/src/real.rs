@@ -1,14 +1,17 @@
 //! Calls of the real kernel. The kernel does not send them back, because the code of the shim is exempt.
 //!
-//! [`sys!`] takes numbers, paths and pointers of the program. A call with such arguments changes only memory of the
-//! program, to which the shim has no reference. The shim's own memory goes to the kernel through [`lend`], which is
-//! unsafe. The functions here do that for the calls that the shim needs often.
+//! [`sys!`] makes any call, and is unsafe: a call can write to an address, unmap it, or run code there. The functions
+//! here and in `typed` fix the call and the types of its arguments, and most of them are safe. The shim's own memory
+//! goes to the kernel through [`lend`].
+
+mod typed;
 
 use core::{arch::asm, ffi::CStr, fmt};
 
+pub use self::typed::*;
 use crate::prelude::*;
 
-/// Makes a real call, as in `sys!(__NR_close, fd)`.
+/// Makes a real call, as in `sys!(__NR_close, fd)`. It is as unsafe as [`call`].
 macro_rules! sys {
     ($number:expr $(, $argument:expr)*) => {
         $crate::real::call($number, [$($crate::arguments::Word::word($argument)),*])
@@ -17,12 +20,16 @@ macro_rules! sys {
 pub(crate) use sys;
 
 /// The function behind [`sys!`].
+///
+/// # Safety
+///
+/// The call changes, maps and unmaps only memory of the program, or memory that the caller may use in this way.
 #[inline(always)]
-pub fn call<const N: usize>(number: usize, given: [usize; N]) -> Result {
+pub unsafe fn call<const N: usize>(number: usize, given: [usize; N]) -> Result {
     let [a, b, c, d, e, f] = core::array::from_fn(|index| given.get(index).copied().unwrap_or(0));
     loop {
         let result;
-        // SAFETY: no argument is an address in the shim's memory, unless `lend` or a `CStr` vouches for it.
+        // SAFETY: the caller vouches for the call. The instruction changes no other register, and uses no stack.
         unsafe {
             asm!("syscall", inlateout("rax") number => result, in("rdi") a, in("rsi") b, in("rdx") c, in("r10") d,
             in("r8") e, in("r9") f, out("rcx") _, out("r11") _, options(nostack));
@@ -80,12 +87,14 @@ pub fn descriptor(result: usize) -> Fd {
     Fd(result as i32)
 }
 
-pub fn open(directory: Fd, path: impl Word, flags: u32, mode: u32) -> Result<Fd> {
-    sys!(__NR_openat, directory, path, flags, mode).map(descriptor)
+pub fn open(directory: Fd, path: impl Pathname, flags: u32, mode: u32) -> Result<Fd> {
+    // SAFETY: the call only reads the path.
+    unsafe { sys!(__NR_openat, directory, path, flags, mode) }.map(descriptor)
 }
 
 pub fn close(fd: Fd) {
-    let _ = sys!(__NR_close, fd);
+    // SAFETY: the call takes numbers, and touches no memory.
+    let _ = unsafe { sys!(__NR_close, fd) };
 }
 
 pub fn fstat(fd: Fd) -> Result<Stat> {
@@ -93,18 +102,20 @@ pub fn fstat(fd: Fd) -> Result<Stat> {
     unsafe { fetch(|stat| sys!(__NR_fstat, fd, stat)) }
 }
 
-pub fn stat(directory: Fd, path: impl Word, flags: u32) -> Result<Stat> {
+pub fn stat(directory: Fd, path: impl Pathname, flags: u32) -> Result<Stat> {
     // SAFETY: the call writes a `struct stat`.
     unsafe { fetch(|stat| sys!(__NR_newfstatat, directory, path, stat, flags)) }
 }
 
 /// The flags of an open file, such as `O_NONBLOCK`.
 pub fn status(fd: Fd) -> Result<u32> {
-    sys!(__NR_fcntl, fd, F_GETFL).map(|flags| flags as u32)
+    // SAFETY: this command takes numbers, and touches no memory.
+    unsafe { sys!(__NR_fcntl, fd, F_GETFL) }.map(|flags| flags as u32)
 }
 
 pub fn set_status(fd: Fd, flags: u32) {
-    let _ = sys!(__NR_fcntl, fd, F_SETFL, flags);
+    // SAFETY: this command takes numbers, and touches no memory.
+    let _ = unsafe { sys!(__NR_fcntl, fd, F_SETFL, flags) };
 }
 
 /// Whether calls on a descriptor wait.
@@ -113,33 +124,33 @@ pub fn blocks(fd: Fd) -> bool {
 }
 
 pub fn position(fd: Fd) -> Result {
-    sys!(__NR_lseek, fd, 0, SEEK_CUR)
+    lseek(fd, 0, SEEK_CUR)
 }
 
 pub fn read(fd: Fd, buffer: &mut [u8]) -> Result {
-    // SAFETY: the call gets the length.
-    sys!(__NR_read, fd, unsafe { lend(buffer.as_mut_ptr()) }, buffer.len())
+    // SAFETY: the call writes at most as many bytes as the buffer has.
+    unsafe { sys!(__NR_read, fd, lend(buffer.as_mut_ptr()), buffer.len()) }
 }
 
 pub fn pread(fd: Fd, buffer: &mut [u8], offset: usize) -> Result {
-    // SAFETY: the call gets the length.
-    sys!(__NR_pread64, fd, unsafe { lend(buffer.as_mut_ptr()) }, buffer.len(), offset)
+    // SAFETY: the call writes at most as many bytes as the buffer has.
+    unsafe { sys!(__NR_pread64, fd, lend(buffer.as_mut_ptr()), buffer.len(), offset) }
 }
 
 pub fn write(fd: Fd, bytes: &[u8]) {
     // SAFETY: the call gets the length, and only reads.
-    let _ = sys!(__NR_write, fd, unsafe { lend(bytes.as_ptr()) }, bytes.len());
+    let _ = write_from(fd, unsafe { lend(bytes.as_ptr()) }, bytes.len());
 }
 
 pub fn getdents(fd: Fd, buffer: &mut [u8]) -> Result {
-    // SAFETY: the call gets the length.
-    sys!(__NR_getdents64, fd, unsafe { lend(buffer.as_mut_ptr()) }, buffer.len())
+    // SAFETY: the call writes at most as many bytes as the buffer has.
+    unsafe { sys!(__NR_getdents64, fd, lend(buffer.as_mut_ptr()), buffer.len()) }
 }
 
 /// The target of a link, which is empty if there is none.
 pub fn readlink<'a>(path: &CStr, buffer: &'a mut [u8]) -> &'a [u8] {
-    // SAFETY: the call gets the length.
-    let length = sys!(__NR_readlink, path, unsafe { lend(buffer.as_mut_ptr()) }, buffer.len());
+    // SAFETY: the call writes at most as many bytes as the buffer has.
+    let length = unsafe { sys!(__NR_readlink, path, lend(buffer.as_mut_ptr()), buffer.len()) };
     &buffer[..length.unwrap_or(0)]
 }
 
@@ -147,12 +158,13 @@ pub fn readlink<'a>(path: &CStr, buffer: &'a mut [u8]) -> &'a [u8] {
 pub fn poll(fd: Fd, events: u16, timeout_ms: i32) -> Result {
     let mut poll = Pollfd { fd: fd.0, events, revents: 0 };
     // SAFETY: the call gets one structure.
-    sys!(__NR_poll, unsafe { lend(&raw mut poll) }, 1, timeout_ms)
+    poll_all(unsafe { lend(&raw mut poll) }, 1, timeout_ms)
 }
 
 /// Maps new memory, at `wanted` if it is free. Returns its address.
 pub fn map_anonymous(wanted: usize, length: usize, protection: u32, flags: u32) -> Result {
-    sys!(__NR_mmap, wanted, length, protection, flags | MAP_ANONYMOUS, Fd(-1), 0)
+    // SAFETY: without `MAP_FIXED`, the call replaces no memory.
+    unsafe { sys!(__NR_mmap, wanted, length, protection, flags & !MAP_FIXED | MAP_ANONYMOUS, Fd(-1), 0) }
 }
 
 pub fn getsockopt<T: Plain>(fd: Fd, option: u32) -> Result<T> {
@@ -162,19 +174,19 @@ pub fn getsockopt<T: Plain>(fd: Fd, option: u32) -> Result<T> {
 }
 
 pub fn sendmsg(fd: Fd, message: &Msghdr, flags: u32) -> Result {
-    // SAFETY: the call only reads the structure.
-    sys!(__NR_sendmsg, fd, unsafe { lend(message) }, flags)
+    // SAFETY: the call only reads the structure, and the memory that it names.
+    unsafe { sys!(__NR_sendmsg, fd, lend(message), flags) }
 }
 
 pub fn recvmsg(fd: Fd, message: &mut Msghdr, flags: u32) -> Result {
     // SAFETY: the call changes only lengths and flags in the structure.
-    sys!(__NR_recvmsg, fd, unsafe { lend(&raw mut *message) }, flags)
+    recvmsg_at(fd, unsafe { lend(&raw mut *message) }, flags)
 }
 
 /// Sends ranges on a connected socket.
 pub fn send(fd: Fd, parts: &[Bytes], flags: u32) -> Result {
     if let [one] = parts {
-        return sys!(__NR_sendto, fd, one.at, one.length, flags);
+        return sendto(fd, one.at, one.length, flags);
     }
     // SAFETY: the call only reads the array.
     let msg_iov = unsafe { lend(parts.as_ptr()) };
@@ -192,7 +204,7 @@ pub fn receive(fd: Fd, parts: &[Bytes], msg_control: Bytes, flags: u32) -> Resul
 /// The same for the buffers of a call. Returns the number of bytes.
 pub fn receive_into(fd: Fd, buffers: Buffers, flags: u32) -> Result {
     match buffers {
-        Buffers::One(bytes) => sys!(__NR_recvfrom, fd, bytes.at, bytes.length, flags),
+        Buffers::One(bytes) => recvfrom(fd, bytes.at, bytes.length, flags, Ptr::NULL, Ptr::NULL),
         Buffers::Many { array, count, .. } => {
             recvmsg(fd, &mut Msghdr { msg_iov: array, msg_iovlen: count, ..Plain::ZERO }, flags)
         }
@@ -200,26 +212,32 @@ pub fn receive_into(fd: Fd, buffers: Buffers, flags: u32) -> Result {
 }
 
 pub fn getpid() -> u32 {
-    sys!(__NR_getpid).word() as u32
+    // SAFETY: the call has no arguments.
+    unsafe { sys!(__NR_getpid) }.word() as u32
 }
 
 pub fn gettid() -> u32 {
-    sys!(__NR_gettid).word() as u32
+    // SAFETY: the call has no arguments.
+    unsafe { sys!(__NR_gettid) }.word() as u32
 }
 
 /// Sends a signal to this thread.
 pub fn raise(signal: u32) {
-    let _ = sys!(__NR_tgkill, getpid(), gettid(), signal);
+    let _ = tgkill(getpid() as i32, gettid() as i32, signal);
 }
 
 pub fn sigprocmask(how: u32, set: u64) {
     // SAFETY: the call only reads the set.
-    let _ = sys!(__NR_rt_sigprocmask, how, unsafe { lend(&set) }, 0, u64::BYTES);
+    let _ = unsafe { sys!(__NR_rt_sigprocmask, how, lend(&set), 0, u64::BYTES) };
 }
 
 /// Sets the action of a signal, if there is a new one. Returns the one before.
-pub fn sigaction(signal: u32, new: Option<&Sigaction>) -> Sigaction {
-    // SAFETY: the call reads one structure, and writes one.
+///
+/// # Safety
+///
+/// A new handler is `SIG_DFL`, `SIG_IGN`, or a function that can run wherever the signal is not blocked.
+pub unsafe fn sigaction(signal: u32, new: Option<&Sigaction>) -> Sigaction {
+    // SAFETY: the call reads one structure, and writes one. The caller vouches for the handler.
     let before = unsafe {
         fetch(|old| sys!(__NR_rt_sigaction, signal, new.map_or(Ptr::NULL, |new| lend(new)), old, u64::BYTES))
     };
@@ -227,8 +245,12 @@ pub fn sigaction(signal: u32, new: Option<&Sigaction>) -> Sigaction {
 }
 
 /// Sets the stack of the shim's handlers, if there is a new one. Returns the one before.
-pub fn sigaltstack(new: Option<&Stack>) -> Stack {
-    // SAFETY: the call reads one structure, and writes one.
+///
+/// # Safety
+///
+/// The kernel may write to a new stack whenever a signal arrives.
+pub unsafe fn sigaltstack(new: Option<&Stack>) -> Stack {
+    // SAFETY: the call reads one structure, and writes one. The caller vouches for the stack.
     let before = unsafe { fetch(|old| sys!(__NR_sigaltstack, new.map_or(Ptr::NULL, |new| lend(new)), old)) };
     before.unwrap_or_else(|_| fail(format_args!("the shim cannot set a signal stack")))
 }
@@ -244,7 +266,8 @@ pub const FAILED: u32 = 125;
 
 pub fn exit_group(status: u32) -> ! {
     loop {
-        let _ = sys!(__NR_exit_group, status);
+        // SAFETY: no code of the process runs afterwards.
+        let _ = unsafe { sys!(__NR_exit_group, status) };
     }
 }
 

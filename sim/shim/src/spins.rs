@@ -222,7 +222,7 @@ pub fn notice_call(task: &mut Task, result: Result) {
     /// The first wait. Each one is twice as long as the one before, up to a tenth of a second.
     const FIRST_NS: u64 = 100_000;
     const DOUBLINGS: u32 = 10;
-    let idle_calls = if result.is_ok() && !calls::LOOKS.has(task.number) { 0 } else { task.thread().idle_calls + 1 };
+    let idle_calls = if result.is_ok() && !calls::LOOKS.has(task.number()) { 0 } else { task.thread().idle_calls + 1 };
     task.thread().idle_calls = idle_calls;
     let schedule = task.schedule();
     schedule.idle_spins[schedule.holder as usize] = 0;

@@ -46,7 +46,8 @@ unsafe extern "C" fn reenact_enter() {
 /// `stack` begins with the number of arguments. `file` is the descriptor of the shim's file.
 unsafe extern "C" fn start(stack: Ptr<usize>, file: i32, is_first: bool) {
     real::close(Fd(file));
-    if let Err(Errno(number)) = map() {
+    // SAFETY: this is the first code of the program.
+    if let Err(Errno(number)) = unsafe { map() } {
         real::fail(format_args!("the shim cannot map the memory of a simulated machine: error {number}"));
     }
     // SAFETY: the model is mapped now. The thread has kept the turn through `execve`, or the harness waits for it.
@@ -67,12 +68,20 @@ unsafe extern "C" fn start(stack: Ptr<usize>, file: i32, is_first: bool) {
 }
 
 /// Maps the kernel model and the stacks. No program uses their addresses.
-fn map() -> Result {
+///
+/// # Safety
+///
+/// The process has not used them yet.
+unsafe fn map() -> Result {
     let (protection, flags) = (PROT_READ | PROT_WRITE, MAP_FIXED | MAP_NORESERVE);
     let fd = real::open(AT_FDCWD, c"/machine/shared", O_RDWR | O_CLOEXEC, 0)?;
-    sys!(__NR_mmap, ADDRESS, size_of::<Shared>(), protection, MAP_SHARED | flags, fd, 0)?;
+    // SAFETY: the range is reserved for the model, and the caller promises that it is unused.
+    unsafe { sys!(__NR_mmap, ADDRESS, size_of::<Shared>(), protection, MAP_SHARED | flags, fd, 0) }?;
     real::close(fd);
-    real::map_anonymous(STACKS, THREADS * STACK_BYTES, protection, MAP_PRIVATE | flags)
+    // SAFETY: the same holds for the stacks.
+    unsafe {
+        sys!(__NR_mmap, STACKS, THREADS * STACK_BYTES, protection, MAP_PRIVATE | MAP_ANONYMOUS | flags, Fd(-1), 0)
+    }
 }
 
 /// A process has one thread when a program begins.
@@ -117,6 +126,11 @@ pub fn fixed_value(kind: usize) -> Option<usize> {
         AT_MINSIGSTKSZ => Some(PAGE_SIZE),
         _ => None,
     }
+}
+
+/// Whether an address lies in the range with the shim's image, the model and the stacks.
+pub fn is_reserved(address: usize) -> bool {
+    (SHIM..STACKS + THREADS * STACK_BYTES).contains(&address)
 }
 
 /// Whether an address is in the shim's code.

@@ -14,7 +14,7 @@
 use core::{
     cell::UnsafeCell,
     marker::PhantomData,
-    mem::offset_of,
+    mem::{offset_of, replace},
     ops::{Deref, DerefMut},
 };
 
@@ -29,7 +29,7 @@ use crate::{
         outside::Outside,
         process::Process,
         processor::Processor,
-        schedule::{Schedule, Thread},
+        schedule::{Schedule, THREADS, Thread},
         trace::{ENTRIES, Entry},
         transcript::Transcript,
         used::Used,
@@ -57,8 +57,8 @@ pub struct Task<'a> {
     pub transcript: Part<Transcript, { offset_of!(Shared, transcript) }>,
     pub local: Private,
     /// The call, as the program made it.
-    pub number: usize,
-    pub arguments: [usize; 6],
+    number: usize,
+    arguments: [usize; 6],
     program: Option<&'a mut Context>,
 }
 
@@ -126,9 +126,30 @@ impl<'a> Task<'a> {
         self.program.as_mut().expect("the program entered by a call or a signal")
     }
 
+    /// The number of the call.
+    pub fn number(&self) -> usize {
+        self.number
+    }
+
+    /// The registers with its arguments.
+    pub fn arguments(&self) -> [usize; 6] {
+        self.arguments
+    }
+
+    /// Takes another call for that of the program. Returns the one before.
+    ///
+    /// # Safety
+    ///
+    /// Handlers trust the arguments. So each address among them comes from the program, or from [`lend`].
+    pub unsafe fn replace_call(&mut self, (number, arguments): (usize, [usize; 6])) -> (usize, [usize; 6]) {
+        (replace(&mut self.number, number), replace(&mut self.arguments, arguments))
+    }
+
     /// Lets the real kernel do the call as the program made it.
     pub fn forward(&mut self) -> Result {
-        real::call(self.number, self.arguments)
+        // SAFETY: the program chose the call and its addresses, and the shim does not defend itself against the
+        // program. For another call, the caller of `replace_call` vouches.
+        unsafe { real::call(self.number, self.arguments) }
     }
 
     pub fn schedule(&mut self) -> &mut Schedule {
@@ -164,6 +185,7 @@ impl<'a> Task<'a> {
 
     /// The memory of the thread that uses a stack of the shim.
     pub fn own(&mut self, stack: u32) -> &mut Own {
+        assert!((stack as usize) < THREADS, "each thread has one stack");
         // SAFETY: `start` mapped the stacks, any bits are valid, and only a task reaches their low ends.
         unsafe { &mut *((STACKS + stack as usize * STACK_BYTES) as *mut Own) }
     }

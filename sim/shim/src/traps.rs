@@ -17,7 +17,8 @@ pub fn install(task: &mut Task) {
     let stack = task.thread().stack;
     frames::begin_thread(task, stack);
     frames::use_jump_stack(task);
-    real::sigaltstack(Some(&frames::signal_stack(stack)));
+    // SAFETY: this part of the thread's stack serves only for signals.
+    unsafe { real::sigaltstack(Some(&frames::signal_stack(stack))) };
     let faults = [SIGILL, SIGBUS, SIGFPE, SIGSEGV].map(|signal| (signal, on_fault as Handler));
     for (signal, handler) in
         [(SIGSYS, on_call as Handler), (SIGTRAP, on_loop), (INTERRUPT, on_loop)].into_iter().chain(faults)
@@ -29,7 +30,8 @@ pub fn install(task: &mut Task) {
             // The harness must not interrupt a real call: some then fail.
             sa_mask: !FAULTS | bit(INTERRUPT),
         };
-        real::sigaction(signal, Some(&action));
+        // SAFETY: each handler has the signature for `SA_SIGINFO`. It makes a task only as the head of `task` allows.
+        unsafe { real::sigaction(signal, Some(&action)) };
     }
     real::sigprocmask(SIG_SETMASK, !FAULTS);
 }
@@ -39,7 +41,7 @@ unsafe extern "C" fn on_call(_: u32, _: &Siginfo, context: &mut Context) {
     // SAFETY: the kernel sends back only calls of the program.
     let task = &mut unsafe { Task::enter(Some(context)) };
     frames::enter(task);
-    if task.number == __NR_rt_sigreturn {
+    if task.number() == __NR_rt_sigreturn {
         frames::finish(task);
         delivery::deliver(task);
         return;

@@ -52,8 +52,8 @@ fn wake(slot: u32, value: u32) {
 }
 
 fn futex(word: &AtomicU32, operation: u32, value: u32) {
-    // SAFETY: both operations only read the word.
-    let _ = sys!(__NR_futex, unsafe { lend(word.as_ptr()) }, operation, value);
+    // SAFETY: the word is atomic, and the call gets no other address.
+    let _ = unsafe { sys!(__NR_futex, lend(word.as_ptr()), operation, value) };
 }
 
 /// Tells the harness that this thread changes its program, and waits until the harness follows it.
@@ -118,7 +118,7 @@ pub fn wait_for_leaving(task: &mut Task) {
     let pid @ 1.. = core::mem::take(&mut schedule.leaving_process) else { return };
     // The harness ends the connections of the process.
     task.net.has_closed = true;
-    if let Ok(process) = sys!(__NR_pidfd_open, pid, 0).map(real::descriptor) {
+    if let Ok(process) = real::pidfd_open(pid, 0).map(real::descriptor) {
         while real::poll(process, POLLIN, -1).is_err() {}
         real::close(process);
     }
@@ -131,7 +131,7 @@ pub fn full(task: &mut Task, table: Table) -> ! {
 
 /// Ends the whole run because the machine cannot do the call with these arguments.
 pub fn unsupported(task: &mut Task, details: [usize; 2]) -> ! {
-    stop(task, End::Unsupported, [task.number, details[0], details[1]].map(|word| word as u64))
+    stop(task, End::Unsupported, [task.number(), details[0], details[1]].map(|word| word as u64))
 }
 
 /// Ends the whole run early.
@@ -143,11 +143,11 @@ pub fn stop(task: &mut Task, reason: End, details: [u64; 3]) -> ! {
     if is_cluster {
         // The harness ends everything.
         loop {
-            let _ = sys!(__NR_pause);
+            let _ = real::pause();
         }
     }
     // All processes of the machine, apart from the first one, which is the harness.
-    let _ = sys!(__NR_kill, -1, SIGKILL);
+    let _ = real::kill(-1, SIGKILL);
     real::exit_group(real::FAILED)
 }
 
@@ -155,9 +155,12 @@ pub fn stop(task: &mut Task, reason: End, details: [u64; 3]) -> ! {
 pub fn arm(task: &mut Task) {
     let selector = &shared(task.schedule().holder).selector;
     selector.store(SYSCALL_DISPATCH_FILTER_BLOCK, Relaxed);
-    // SAFETY: the kernel only reads the byte, which stays for as long as the process.
-    let selector = unsafe { lend(selector.as_ptr()) };
-    if sys!(__NR_prctl, PR_SET_SYSCALL_USER_DISPATCH, PR_SYS_DISPATCH_ON, SHIM, start::own_bytes(), selector).is_err() {
+    // SAFETY: the kernel only reads the byte, which stays for as long as the process. It only compares the range.
+    let armed = unsafe {
+        let selector = lend(selector.as_ptr());
+        sys!(__NR_prctl, PR_SET_SYSCALL_USER_DISPATCH, PR_SYS_DISPATCH_ON, SHIM, start::own_bytes(), selector)
+    };
+    if armed.is_err() {
         real::fail(format_args!("this kernel has no syscall user dispatch: Linux 5.12 or newer is needed"));
     }
 }

@@ -62,10 +62,10 @@ pub fn spins(task: &mut Task) {
 /// Writes the line of a call that has ended. A tab separates its bytes from the rest.
 #[inline(never)]
 pub fn transcribe(task: &mut Task, result: Result) {
-    let (name, arguments) = (call::name(task.number), task.arguments);
+    let (name, arguments) = (call::name(task.number()), task.arguments());
     // SAFETY: the addresses come from registers of the program.
     let at = |position: usize| unsafe { Ptr::<u8>::at(arguments[position]) };
-    let path = match task.number {
+    let path = match task.number() {
         __NR_open | __NR_stat | __NR_lstat | __NR_statfs | __NR_access | __NR_readlink | __NR_execve => at(0),
         __NR_openat | __NR_newfstatat | __NR_statx | __NR_readlinkat | __NR_faccessat | __NR_faccessat2 => at(1),
         _ => Ptr::NULL,
@@ -75,7 +75,7 @@ pub fn transcribe(task: &mut Task, result: Result) {
     let (path, space) = (path[..path.len().min(512)].escape_ascii(), if path.is_empty() { "" } else { " " });
     begin(task, format_args!("{name}{space}{path} = {}", result.word() as i64));
     let one = |position, length| Ok((Buffers::One(Bytes { at: at(position), length }), length));
-    let bytes = result.and_then(|count| match task.number {
+    let bytes = result.and_then(|count| match task.number() {
         __NR_read | __NR_pread64 | __NR_recvfrom | __NR_getdents64 | __NR_readlink => one(1, count),
         __NR_write | __NR_pwrite64 | __NR_sendto => one(1, count),
         __NR_readlinkat => one(2, count),

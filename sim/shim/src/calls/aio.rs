@@ -47,7 +47,8 @@ pub fn io_setup(task: &mut Task, events: u32, out: Ptr<Ptr<AioRing>>) -> Result<
     // SAFETY: the memory is new, and belongs to the program.
     let ring = unsafe { Ptr::at(real::map_anonymous(0, bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE)?) };
     if !task.local.contexts.add(ring, Ptr::is_null) {
-        return sys!(__NR_munmap, ring, bytes).and(Err(EAGAIN));
+        // SAFETY: the range is the new one, and nothing leads to it.
+        return unsafe { sys!(__NR_munmap, ring, bytes) }.and(Err(EAGAIN));
     }
     let (nr, header_length) = (((bytes - AioRing::BYTES) / IoEvent::BYTES) as u32, AioRing::BYTES as u32);
     ring.store(AioRing { nr, magic: AIO_RING_MAGIC, compat_features: 1, header_length, ..Plain::ZERO })?;
@@ -58,7 +59,8 @@ pub fn io_destroy(task: &mut Task, ring: Ptr<AioRing>) -> Result {
     let head = known(task, ring)?;
     task.local.contexts.iter_mut().filter(|known| **known == ring).for_each(|known| *known = Ptr::NULL);
     task.schedule().changed();
-    sys!(__NR_munmap, ring, ring_bytes(head.nr))
+    // SAFETY: the ring and its length belong to the program, which could unmap the same range itself.
+    unsafe { sys!(__NR_munmap, ring, ring_bytes(head.nr)) }
 }
 
 pub fn io_submit(task: &mut Task, ring: Ptr<AioRing>, count: i64, requests: Ptr<Ptr<Iocb>>) -> Result {
@@ -86,7 +88,8 @@ fn submit(task: &mut Task, ring: Ptr<AioRing>, at: Ptr<Iocb>) -> Result<()> {
         if request.aio_lio_opcode <= 1 { one } else { [request.aio_buf.at.address(), request.aio_buf.length] };
     let arguments =
         [request.aio_fildes.word(), array, parts, request.aio_offset.word(), 0, request.aio_rw_flags.word()];
-    let res = match perform(task, number, arguments) {
+    // SAFETY: the array is the lent range or the program's, and the program has named all ranges in it.
+    let res = match unsafe { perform(task, number, arguments) } {
         Err(EBADF) => return Err(EBADF),
         result => result.word(),
     };

@@ -13,7 +13,7 @@ pub fn wait4(task: &mut Task, pid: i32, status: Ptr<u32>, options: Flags<OPTIONS
     let Flags(options) = options;
     usage.store_optional(Plain::ZERO)?;
     waits::retry(task, FOR_EVER, if options & WNOHANG == 0 { &[Ok(0)] } else { &[] }, |task| {
-        let Some(news) = take_news(task, options, pid) else { return sys!(__NR_wait4, pid, status, options | WNOHANG) };
+        let Some(news) = take_news(task, options, pid) else { return real::wait4(pid, status, options | WNOHANG) };
         let word = if news.si_code == CLD_STOPPED { (news.value as u32) << 8 | STOPPED } else { CONTINUED };
         status.store_optional(word).map(|()| news.details[0] as usize)
     })
@@ -60,8 +60,8 @@ fn take_news(task: &mut Task, options: u32, wanted: i32) -> Option<Siginfo> {
     };
     let is_meant = |child: u32| match wanted {
         -1 => true,
-        0 => sys!(__NR_getpgid, child) == sys!(__NR_getpgid, 0),
-        ..0 => sys!(__NR_getpgid, child) == Ok(wanted.unsigned_abs() as usize),
+        0 => real::getpgid(child) == real::getpgid(0),
+        ..0 => real::getpgid(child) == Ok(wanted.unsigned_abs() as usize),
         pid => pid == child as i32,
     };
     let schedule = task.schedule();

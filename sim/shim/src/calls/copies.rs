@@ -53,18 +53,21 @@ fn copy(task: &mut Task, (from, from_offset): Side, (to, to_offset): Side, count
         let (at, to_at) = (place((from, from_offset))?, to_offset.load_optional()?);
         // SAFETY: the calls get the length, and nothing else uses the buffer.
         let buffer = unsafe { lend(buffer.as_mut_ptr()) }.address();
-        let read = match perform(task, __NR_pread64, [from.word(), buffer, PIECE.min(count - total), at, 0, 0]) {
-            Ok(read @ 1..) => read,
-            end => return partial(total, end),
-        };
+        // SAFETY: the only address is that of the lent buffer, and the call writes at most its length.
+        let read =
+            match unsafe { perform(task, __NR_pread64, [from.word(), buffer, PIECE.min(count - total), at, 0, 0]) } {
+                Ok(read @ 1..) => read,
+                end => return partial(total, end),
+            };
         let number = if to_at.is_some() { __NR_pwrite64 } else { __NR_write };
-        let written = match perform(task, number, [to.word(), buffer, read, to_at.unwrap_or(0), 0, 0]) {
+        // SAFETY: the only address is that of the lent buffer, of which the call reads a part.
+        let written = match unsafe { perform(task, number, [to.word(), buffer, read, to_at.unwrap_or(0), 0, 0]) } {
             Ok(written) => written,
             failed => return partial(total, failed),
         };
         to_offset.store_optional(to_at.unwrap_or(0) + written)?;
         if from_offset.is_null() {
-            sys!(__NR_lseek, from, at + written, SEEK_SET)?;
+            real::lseek(from, at + written, SEEK_SET)?;
         }
         from_offset.store_optional(at + written)?;
         total += written;

@@ -44,12 +44,14 @@ fn release(task: &mut Task) -> Result {
     task.forward()
 }
 
-pub fn fcntl(task: &mut Task, fd: Fd, command: u32, argument: usize) -> Result {
+pub fn fcntl(task: &mut Task, fd: Fd, command: u32, lock: Ptr<u8>) -> Result {
     match command {
         F_SETLKW | F_OFD_SETLKW => {
             task.schedule().changed();
             let command = if command == F_SETLKW { F_SETLK } else { F_OFD_SETLK };
-            waits::retry(task, FOR_EVER, &[Err(EAGAIN), Err(EACCES)], |_| sys!(__NR_fcntl, fd, command, argument))
+            // SAFETY: both commands only read the description of the lock.
+            let attempt = |_: &mut Task| unsafe { sys!(__NR_fcntl, fd, command, lock) };
+            waits::retry(task, FOR_EVER, &[Err(EAGAIN), Err(EACCES)], attempt)
         }
         // Duplicates, flags, locks, the sizes of pipes, seals and hints.
         F_DUPFD..=F_SETLK | F_OFD_GETLK | F_OFD_SETLK | F_DUPFD_CLOEXEC..=F_SET_FILE_RW_HINT => {
@@ -64,7 +66,7 @@ pub fn fcntl(task: &mut Task, fd: Fd, command: u32, argument: usize) -> Result {
 pub fn flock(task: &mut Task, fd: Fd, operation: u32) -> Result {
     task.schedule().changed();
     let busy: &[_] = if operation & LOCK_NB == 0 { &[Err(EAGAIN)] } else { &[] };
-    waits::retry(task, FOR_EVER, busy, |_| sys!(__NR_flock, fd, operation | LOCK_NB))
+    waits::retry(task, FOR_EVER, busy, |_| real::flock(fd, operation | LOCK_NB))
 }
 
 pub fn ioctl(task: &mut Task, fd: Fd, request: u32, argument: Ptr<i32>) -> Result {

@@ -13,7 +13,7 @@ pub fn truncate(task: &mut Task, path: Ptr<u8>, length: u64) -> Result<()> {
 
 pub fn ftruncate(task: &mut Task, fd: Fd, length: u64) -> Result<()> {
     let before = record::on_disk(task, real::fstat(fd));
-    sys!(__NR_ftruncate, fd, length)?;
+    real::ftruncate(fd, length)?;
     if let Some(stat) = before {
         record::touch(task, stat.st_ino, true);
         task.files.reserve_at_most(stat.st_ino, length);

@@ -197,7 +197,8 @@ pub fn getdents64(task: &mut Task, fd: Fd, at: Ptr<u8>, length: u32) -> Result {
         make_plain(entries, order, listing.is_some(), may_change);
     }
     let result = list(fd, entries, order, Bytes { at, length: length as usize });
-    let _ = sys!(__NR_munmap, memory, BYTES);
+    // SAFETY: this function mapped the range, and has made the last use of its slices.
+    let _ = unsafe { sys!(__NR_munmap, memory, BYTES) };
     real::close(own);
     result
 }
@@ -297,7 +298,7 @@ fn list(fd: Fd, entries: &mut [u8], order: &[(u64, usize)], out: Bytes) -> Resul
         out.at.element(used).write(entry)?;
         (used, position) = (used + entry.len(), hash);
     }
-    sys!(__NR_lseek, fd, position, SEEK_SET).map(|_| used)
+    real::lseek(fd, position as usize, SEEK_SET).map(|_| used)
 }
 
 /// The place of a name in the order. The directory itself and its parent come first.

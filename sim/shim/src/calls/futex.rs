@@ -72,7 +72,7 @@ pub fn semtimedop(task: &mut Task, set: i32, operations: Ptr<Sembuf>, count: u32
     let busy: &[_] = if all.iter().all(|operation| operation.sem_flg & IPC_NOWAIT == 0) { &[Err(EAGAIN)] } else { &[] };
     all.iter_mut().for_each(|operation| operation.sem_flg |= IPC_NOWAIT);
     // SAFETY: the call only reads the operations.
-    let attempt = |_: &mut Task| sys!(__NR_semop, set, unsafe { lend(all.as_ptr()) }, count);
+    let attempt = |_: &mut Task| unsafe { sys!(__NR_semop, set, lend(all.as_ptr()), count) };
     let result = waits::retry(task, (waits::after_timeout(task, timeout)?, Signals::End), busy, attempt);
     task.schedule().changed();
     result

@@ -14,12 +14,12 @@ use crate::{
 /// Answers a call that has failed with `ENOENT`.
 #[inline(never)]
 pub fn retry(task: &mut Task) -> Result {
-    let position = match task.number {
+    let position = match task.number() {
         __NR_open | __NR_stat | __NR_lstat | __NR_access | __NR_readlink => 0,
         __NR_openat | __NR_newfstatat | __NR_statx | __NR_faccessat | __NR_faccessat2 | __NR_readlinkat => 1,
         _ => return Err(ENOENT),
     };
-    let (mut arguments, mut given, mut added) = (task.arguments, [0; PATH_MAX], [0; 2 * NAME_MAX]);
+    let (mut arguments, mut given, mut added) = (task.arguments(), [0; PATH_MAX], [0; 2 * NAME_MAX]);
     // SAFETY: the address comes from a register of the program.
     let given = unsafe { Ptr::at(arguments[position]) }.text(&mut given).map_err(|_| ENOENT)?;
     let name = given.strip_prefix(LIBRARIES.as_bytes()).and_then(|rest| rest.strip_prefix(b"/"));
@@ -27,5 +27,6 @@ pub fn retry(task: &mut Task) -> Result {
     let added = real::format(&mut added, format_args!("{ADDED_LIBRARIES}/{name}"));
     real::stat(AT_FDCWD, added, 0).map_err(|_| ENOENT)?;
     arguments[position] = added.word();
-    perform(task, task.number, arguments)
+    // SAFETY: the new path outlives the call, which only reads it. All other arguments are the program's.
+    unsafe { perform(task, task.number(), arguments) }
 }

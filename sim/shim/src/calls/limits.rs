@@ -59,7 +59,7 @@ pub fn prlimit64(task: &mut Task, pid: u32, resource: u32, new: Ptr<Rlimit>, old
             let most = real_limit(resource)?.rlim_max;
             let real = Rlimit { rlim_cur: new.rlim_cur.min(most), rlim_max: most };
             // SAFETY: the call only reads the structure.
-            sys!(__NR_prlimit64, pid, resource, unsafe { lend(&real) }, 0)?;
+            unsafe { sys!(__NR_prlimit64, pid, resource, lend(&real), 0) }?;
         }
         match resource {
             RLIMIT_NOFILE => task.schedule().open_files[process as usize] = [new.rlim_cur as u32, new.rlim_max as u32],

@@ -28,7 +28,9 @@ pub struct Mapping {
 }
 
 // SAFETY: it consists of numbers of one size.
-unsafe impl Plain for Mapping {}
+unsafe impl Plain for Mapping {
+    const HAS_POINTERS: bool = true;
+}
 
 impl Mapping {
     fn overlaps(&self, range: Bytes) -> bool {
@@ -145,7 +147,8 @@ fn forget(task: &mut Task, range: Bytes) {
             _ if end <= own || own + whole <= begin => {}
             (true, true) => {
                 if mapping.copy != 0 {
-                    let _ = sys!(__NR_munmap, mapping.copy, whole);
+                    // SAFETY: `copy_of` mapped this range. No slice of it exists, and the entry becomes free.
+                    let _ = unsafe { sys!(__NR_munmap, mapping.copy, whole) };
                 }
                 mapping.length = 0;
             }

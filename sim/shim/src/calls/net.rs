@@ -151,15 +151,15 @@ pub fn make(task: &mut Task, family: u32, kind: u32, number: u32) -> Result {
 fn make_real(task: &mut Task, protocol: Protocol, flags: u32) -> Result<Fd> {
     let (kind, path) =
         if protocol == Protocol::Stream { (SOCK_STREAM, b"/machine/wire") } else { (SOCK_SEQPACKET, b"/machine/post") };
-    let fd = real::descriptor(sys!(__NR_socket, AF_UNIX, kind | flags, 0)?);
+    let fd = real::descriptor(real::socket(AF_UNIX, kind | flags, 0)?);
     // The default depends on the computer. Linux doubles the number.
     let size = REAL_BUFFER_BYTES as u32 / 2;
     // SAFETY: the call only reads the number.
-    sys!(__NR_setsockopt, fd, SOL_SOCKET, SO_SNDBUF, unsafe { lend(&size) }, u32::BYTES)?;
+    unsafe { sys!(__NR_setsockopt, fd, SOL_SOCKET, SO_SNDBUF, lend(&size), u32::BYTES) }?;
     let mut address = SockaddrUn { sun_family: AF_UNIX, ..Plain::ZERO };
     address.sun_path[..path.len()].copy_from_slice(path);
     // SAFETY: the call only reads the address.
-    if let Err(Errno(error)) = sys!(__NR_connect, fd, unsafe { lend(&address) }, SockaddrUn::BYTES) {
+    if let Err(Errno(error)) = unsafe { sys!(__NR_connect, fd, lend(&address), SockaddrUn::BYTES) } {
         turn::unsupported(task, [error.into(), 0]);
     }
     Ok(fd)

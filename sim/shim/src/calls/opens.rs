@@ -92,7 +92,7 @@ fn record_open(task: &mut Task, path: Path, flags: u32, before: Option<Stat>, no
 
 /// Opens a named pipe for one direction, which waits until the other end is open, too.
 fn open_fifo(task: &mut Task, path: Path, flags: u32) -> Result<Fd> {
-    let attempt = |_: &mut Task| sys!(__NR_openat, path.directory, path.text, flags | O_NONBLOCK, 0);
+    let attempt = |_: &mut Task| real::open(path.directory, path.text, flags | O_NONBLOCK, 0).map(Fd::word);
     let fd = real::descriptor(waits::retry(task, FOR_EVER, &[Err(ENXIO)], attempt)?);
     task.schedule().changed();
     // The real kernel reports the end of the file only after there was a writer. Without an event, the pipe is empty,

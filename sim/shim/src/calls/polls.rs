@@ -16,7 +16,7 @@ fn wait_for(task: &mut Task, key: Key, until_ns: u64, mask: Ptr<u64>, attempt: i
 /// Servers with a thread for each connection poll one socket.
 fn wait_for_list(task: &mut Task, all: Ptr<Pollfd>, count: u32, until_ns: u64, mask: Ptr<u64>) -> Result {
     let key = if count == 1 { net::key(task, Fd(all.load()?.fd)) } else { Key::NONE };
-    wait_for(task, key, until_ns, mask, || sys!(__NR_poll, all, count, 0))
+    wait_for(task, key, until_ns, mask, || real::poll_all(all, count, 0))
 }
 
 /// Writes the time until the end of a wait into its argument. Linux ignores a failure to do so.
@@ -47,7 +47,7 @@ pub fn epoll_wait(task: &mut Task, fd: Fd, events: Ptr<u8>, most: i32, timeout_m
 }
 
 pub fn epoll_pwait(task: &mut Task, fd: Fd, events: Ptr<u8>, most: i32, timeout_ms: i32, mask: Ptr<u64>) -> Result {
-    wait(task, after_ms(task, timeout_ms), mask, || sys!(__NR_epoll_wait, fd, events, most, 0))
+    wait(task, after_ms(task, timeout_ms), mask, || real::epoll_wait(fd, events, most, 0))
 }
 
 pub fn epoll_pwait2(
@@ -58,7 +58,7 @@ pub fn epoll_pwait2(
     timeout: Ptr<Timespec>,
     mask: Ptr<u64>,
 ) -> Result {
-    wait(task, waits::after_timeout(task, timeout)?, mask, || sys!(__NR_epoll_wait, fd, out, most, 0))
+    wait(task, waits::after_timeout(task, timeout)?, mask, || real::epoll_wait(fd, out, most, 0))
 }
 
 /// An `fd_set`.
@@ -98,8 +98,8 @@ fn wait_for_sets(task: &mut Task, count: u32, sets: [Set; 3], until_ns: u64, mas
     let result = wait(task, until_ns, mask, || {
         let mut none = Timeval::ZERO;
         reset()?;
-        // SAFETY: the call reads the time, and writes what is left of it.
-        sys!(__NR_select, count, sets[0], sets[1], sets[2], unsafe { lend(&raw mut none) })
+        // SAFETY: the sets belong to the program. The call reads the time, and writes what is left of it.
+        unsafe { sys!(__NR_select, count, sets[0], sets[1], sets[2], lend(&raw mut none)) }
     });
     // The manual: an error leaves the sets as they are.
     result.or_else(|error| reset().and(Err(error)))

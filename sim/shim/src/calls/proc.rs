@@ -186,7 +186,7 @@ fn outer_behind(Fd(fd): Fd) -> Option<u32> {
 
 /// The outer number of a process, unless its parent has waited for its end.
 fn outer(pid: u32) -> Option<u32> {
-    let fd = sys!(__NR_pidfd_open, pid, 0).map(real::descriptor).ok()?;
+    let fd = real::pidfd_open(pid, 0).map(real::descriptor).ok()?;
     let found = outer_behind(fd);
     real::close(fd);
     found
@@ -246,9 +246,9 @@ pub fn prepare(task: &mut Task, path: Path) {
 fn link(number: u32, subject: Option<Subject>) {
     let mut name = [0; 24];
     let name = real::format(&mut name, format_args!("/proc/{number}"));
-    let _ = sys!(__NR_unlink, name);
+    let _ = real::unlink(name);
     if let Some([_, outer]) = subject.and_then(outer_thread) {
-        let _ = sys!(__NR_symlink, real::format(&mut [0; 32], format_args!("{REAL_PROC}/{outer}")), name);
+        let _ = real::symlink(real::format(&mut [0; 32], format_args!("{REAL_PROC}/{outer}")), name);
     }
 }
 

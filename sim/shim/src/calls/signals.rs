@@ -20,14 +20,16 @@ pub fn rt_sigaction(task: &mut Task, signal: u32, new: Ptr<Sigaction>, old: Ptr<
         return old
             .store_optional(action.map_or(Plain::ZERO, |action| core::mem::replace(action, new.unwrap_or(*action))));
     }
-    let real = real::sigaction(signal, None);
+    // SAFETY: the call sets no handler.
+    let real = unsafe { real::sigaction(signal, None) };
     let before = if real.sa_handler > SIG_IGN { task.local.actions[signal as usize] } else { real };
     if let Some(new) = new {
         delivery::drop_stale(task, bit(signal));
         delivery::note_action(task, signal, new);
         // The shim looks at faults first.
         if bit(signal) & FAULTS == 0 {
-            real::sigaction(signal, Some(&new));
+            // SAFETY: the real kernel blocks the signal, so it never runs the program's handler; see `traps`.
+            unsafe { real::sigaction(signal, Some(&new)) };
         }
     }
     old.store_optional(before)
@@ -70,17 +72,17 @@ pub fn kill(task: &mut Task, pid: i32, signal: u32) -> Result {
         return kill_group(task, pid, signal);
     }
     let notice = notice(task, signal, SI_USER);
-    send(task, pid, None, notice, || sys!(__NR_kill, pid, signal))
+    send(task, pid, None, notice, || real::kill(pid, signal))
 }
 
 /// Sends a signal to a group of processes, or to all other processes of the host. This process comes last.
 fn kill_group(task: &mut Task, group: i32, signal: u32) -> Result {
     const ALL: i32 = -1;
-    let wanted = if group == 0 { sys!(__NR_getpgid, 0) } else { Ok(group.unsigned_abs() as usize) };
+    let wanted = if group == 0 { real::getpgid(0) } else { Ok(group.unsigned_abs() as usize) };
     let (me, host, mut result) = (task.schedule().process(), task.schedule().host(), Err(ESRCH));
     for process in (0..task.schedule().processes_used).filter(|process| *process != me).chain([me]) {
         let found = task.schedule().processes[process as usize];
-        let is_meant = || if group == ALL { process != me } else { sys!(__NR_getpgid, found.pid) == wanted };
+        let is_meant = || if group == ALL { process != me } else { real::getpgid(found.pid) == wanted };
         if found.is_alive && found.host == host && is_meant() {
             result = result.or(kill(task, found.pid as i32, signal));
         }
@@ -97,15 +99,15 @@ pub fn tkill(task: &mut Task, tid: i32, signal: u32) -> Result {
 
 pub fn tgkill(task: &mut Task, pid: i32, tid: i32, signal: u32) -> Result {
     let notice = notice(task, signal, SI_TKILL);
-    send(task, pid, Some(tid), notice, || sys!(__NR_tgkill, pid, tid, signal))
+    send(task, pid, Some(tid), notice, || real::tgkill(pid, tid, signal))
 }
 
 pub fn rt_sigqueueinfo(task: &mut Task, pid: i32, signal: u32, info: Ptr<Siginfo>) -> Result {
-    send(task, pid, None, queued(signal, info)?, || sys!(__NR_rt_sigqueueinfo, pid, signal, info))
+    send(task, pid, None, queued(signal, info)?, || real::rt_sigqueueinfo(pid, signal, info))
 }
 
 pub fn rt_tgsigqueueinfo(task: &mut Task, pid: i32, tid: i32, signal: u32, info: Ptr<Siginfo>) -> Result {
-    send(task, pid, Some(tid), queued(signal, info)?, || sys!(__NR_rt_tgsigqueueinfo, pid, tid, signal, info))
+    send(task, pid, Some(tid), queued(signal, info)?, || real::rt_tgsigqueueinfo(pid, tid, signal, info))
 }
 
 pub fn pidfd_send_signal(task: &mut Task, fd: Fd, signal: u32, info: Ptr<Siginfo>, _: Flags<0>) -> Result {
@@ -131,7 +133,7 @@ fn send(task: &mut Task, pid: i32, tid: Option<i32>, notice: Notice, real: impl 
     }
     proc::need_own(task, pid)?;
     // The real kernel knows whether there is such a process.
-    tid.map_or_else(|| sys!(__NR_kill, pid, 0), |tid| sys!(__NR_tgkill, pid, tid, 0))?;
+    tid.map_or_else(|| real::kill(pid, 0), |tid| real::tgkill(pid, tid, 0))?;
     let schedule = task.schedule();
     let mut threads = schedule.threads[..schedule.threads_used as usize].iter();
     let lives = |state| !matches!(state, State::Free | State::Ended);
@@ -149,7 +151,7 @@ fn send(task: &mut Task, pid: i32, tid: Option<i32>, notice: Notice, real: impl 
         0 => {}
         SIGKILL if process == schedule.process() => delivery::die(task, signal),
         SIGKILL => {
-            let _ = sys!(__NR_kill, schedule.processes[process as usize].pid, SIGKILL);
+            let _ = real::kill(schedule.processes[process as usize].pid as i32, SIGKILL);
             schedule.end_process(process);
             turn::wait_for_leaving(task);
         }
@@ -167,7 +169,7 @@ fn send(task: &mut Task, pid: i32, tid: Option<i32>, notice: Notice, real: impl 
 /// go on, so the signals of a terminal do not stop it.
 fn is_orphaned(schedule: &Schedule, process: u32) -> bool {
     let all = &schedule.processes[..schedule.processes_used as usize];
-    let (group, session) = (|pid: u32| sys!(__NR_getpgid, pid), |pid: u32| sys!(__NR_getsid, pid));
+    let (group, session) = (|pid: u32| real::getpgid(pid), |pid: u32| real::getsid(pid));
     let own = group(all[process as usize].pid);
     !all.iter().filter(|member| member.is_alive && group(member.pid) == own).any(|member| {
         let parent = all.get(member.parent as usize).filter(|parent| parent.is_alive);

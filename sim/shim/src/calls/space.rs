@@ -39,11 +39,11 @@ pub fn fallocate(task: &mut Task, fd: Fd, mode: u32, offset: u64, length: u64) -
     }
     if how != 0 {
         record_zeros(task, fd, st_ino, offset, end.min(st_size))?;
-        sys!(__NR_fallocate, fd, PUNCHES, offset, length)?;
+        real::fallocate(fd, PUNCHES, offset, length)?;
     }
     record::touch(task, st_ino, true);
     if mode & FALLOC_FL_KEEP_SIZE == 0 && end > st_size {
-        sys!(__NR_ftruncate, fd, end)?;
+        real::ftruncate(fd, end)?;
         record::resize(task, st_ino, end);
     }
     task.files.reserve(st_ino, reserved);
@@ -53,11 +53,13 @@ pub fn fallocate(task: &mut Task, fd: Fd, mode: u32, offset: u64, length: u64) -
 /// Writes down that a range gets zeros. Its holes have them already.
 fn record_zeros(task: &mut Task, fd: Fd, inode: u64, mut at: u64, end: u64) -> Result {
     let position = real::position(fd)?;
-    while let Some(data) = sys!(__NR_lseek, fd, at, SEEK_DATA).ok().map(|data| data as u64).filter(|data| *data < end) {
+    while let Some(data) =
+        real::lseek(fd, at as usize, SEEK_DATA).ok().map(|data| data as u64).filter(|data| *data < end)
+    {
         at = end.min((data + 1).next_multiple_of(BLOCK_BYTES));
         record::push(task, Kind::Write, [inode, data, 0], &[&[0; PAGE_SIZE][..(at - data) as usize]]);
     }
-    sys!(__NR_lseek, fd, position, SEEK_SET)
+    real::lseek(fd, position, SEEK_SET)
 }
 
 /// The bytes that a file of the disk takes.

@@ -129,7 +129,7 @@ fn is_installed_module(path: Path) -> bool {
 pub fn statx(task: &mut Task, path: Path, flags: u32, mask: u32, out: Ptr<Statx>) -> Result<()> {
     rights::need_file(task, path, 0)?;
     match task.forward() {
-        Err(ENOENT) => proc::with_file(task, path, flags, |fd| sys!(__NR_statx, fd, c"", AT_EMPTY_PATH, mask, out)),
+        Err(ENOENT) => proc::with_file(task, path, flags, |fd| real::statx(fd, c"", AT_EMPTY_PATH, mask, out)),
         other => other,
     }?;
     let mut statx = out.load()?;
@@ -139,7 +139,7 @@ pub fn statx(task: &mut Task, path: Path, flags: u32, mask: u32, out: Ptr<Statx>
         ..Plain::ZERO
     };
     if proc::is_link_of_process(task, path, &found) {
-        sys!(__NR_statx, path.directory, path.text, flags & !AT_SYMLINK_NOFOLLOW, mask, out)?;
+        real::statx(path.directory, path.text, flags & !AT_SYMLINK_NOFOLLOW, mask, out)?;
         statx = out.load()?;
     }
     let (st_dev, st_mode) = (device(statx.stx_dev_major, statx.stx_dev_minor), statx.stx_mode.into());

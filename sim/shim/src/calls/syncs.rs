@@ -48,9 +48,7 @@ fn sync_file(task: &mut Task, fd: Fd, entry: fn(u64) -> (Kind, [u64; 3])) -> Res
         know_errors(task, fd, stat.st_ino);
         return Err(error);
     }
-    if task.kernel.has_write_errors
-        && sys!(__NR_fcntl, fd, F_GETSIG) != Ok(record::file(task, stat.st_ino).errors as usize)
-    {
+    if task.kernel.has_write_errors && known_errors(fd) != Ok(record::file(task, stat.st_ino).errors as usize) {
         know_errors(task, fd, stat.st_ino);
         return Err(EIO);
     }
@@ -59,7 +57,14 @@ fn sync_file(task: &mut Task, fd: Fd, entry: fn(u64) -> (Kind, [u64; 3])) -> Res
     Ok(())
 }
 
+/// The number of errors that a descriptor knows.
+fn known_errors(fd: Fd) -> Result {
+    // SAFETY: this command takes numbers, and touches no memory.
+    unsafe { sys!(__NR_fcntl, fd, F_GETSIG) }
+}
+
 /// The descriptor knows all errors so far.
 pub fn know_errors(task: &mut Task, fd: Fd, inode: u64) {
-    let _ = sys!(__NR_fcntl, fd, F_SETSIG, record::file(task, inode).errors);
+    // SAFETY: this command takes numbers, and touches no memory.
+    let _ = unsafe { sys!(__NR_fcntl, fd, F_SETSIG, record::file(task, inode).errors) };
 }

@@ -11,8 +11,7 @@ use crate::{
 };
 
 pub fn clone3(task: &mut Task, given: Bytes) -> Result {
-    let mut wanted = CloneArgs::ZERO;
-    given.at.read(&mut wanted.bytes_mut()[..given.length.min(CloneArgs::BYTES)])?;
+    let wanted: CloneArgs = given.at.cast().load_first(given.length)?;
     // Without its handlers, the child would lose the shim. C libraries then use `clone`, as on older kernels.
     if wanted.set_tid_size != 0 || wanted.flags & CLONE_CLEAR_SIGHAND != 0 {
         return Err(EINVAL);
@@ -123,10 +122,11 @@ unsafe extern "C" fn begin(slot: u32) -> ! {
 /// Starts a child with a copy of the memory. It keeps the stack on which this function runs.
 fn copy_memory(task: &mut Task, slot: u32, wanted: CloneArgs) -> Result {
     task.schedule().threads[slot as usize].stack = task.thread().stack;
-    let flags = wanted.flags & !(CLONE_CHILD_CLEARTID | CLONE_VFORK | CLONE_PARENT_SETTID);
+    let flags = wanted.flags & !(CLONE_VM | CLONE_CHILD_CLEARTID | CLONE_VFORK | CLONE_PARENT_SETTID);
     let real = CloneArgs { flags, stack: 0, ..wanted };
-    // SAFETY: the call only reads the structure. The child waits for the turn before it uses its copy of the task.
-    let pid = sys!(__NR_clone3, unsafe { lend(&real) }, CloneArgs::BYTES)?;
+    // SAFETY: without `CLONE_VM`, the child has a copy of the stack. It waits for the turn before it uses its copy of
+    // the task. The call writes only to addresses that the program has given.
+    let pid = unsafe { sys!(__NR_clone3, lend(&real), CloneArgs::BYTES) }?;
     if pid == 0 {
         turn::wait(task, slot);
         task.local.owner = task.schedule().process();
@@ -170,7 +170,8 @@ pub fn exit(task: &mut Task, status: u32) -> Result {
     // SAFETY: the thread ends.
     unsafe { turn::hand_to(task, next) };
     loop {
-        let _ = sys!(__NR_exit, status);
+        // SAFETY: no code of the thread runs afterwards. The kernel clears only its atomic word `alive`.
+        let _ = unsafe { sys!(__NR_exit, status) };
     }
 }
 

@@ -120,7 +120,7 @@ pub fn timerfd_create(task: &mut Task, clock: u32, flags: Flags<{ TFD_CLOEXEC | 
     if ![CLOCK_REALTIME, CLOCK_MONOTONIC, CLOCK_BOOTTIME, CLOCK_REALTIME_ALARM, CLOCK_BOOTTIME_ALARM].contains(&clock) {
         return Err(EINVAL);
     }
-    let fd = sys!(__NR_eventfd2, 0, flags.0)?;
+    let fd = real::eventfd2(0, flags.0)?;
     let place = add(task, Alarm { purpose: Use::Descriptor, clock, ..Alarm::NONE });
     let Some(place) = place.filter(|_| fd < DESCRIPTORS) else { turn::full(task, Table::Timers) };
     (task.local.has_timers, task.local.timers[fd]) = (true, place as u16 + 1);

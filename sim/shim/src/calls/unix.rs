@@ -94,7 +94,7 @@ pub fn receive_from(task: &mut Task, fd: Fd, bytes: Bytes, flags: u32, sender: R
     let (real, mut total) = (flags & !MSG_WAITALL | MSG_DONTWAIT, 0);
     loop {
         let rest = bytes.split(total).1;
-        let attempt = |_: &mut Task| sys!(__NR_recvfrom, fd, rest.at, rest.length, real, sender.at, sender.length);
+        let attempt = |_: &mut Task| real::recvfrom(fd, rest.at, rest.length, real, sender.at, sender.length);
         match retry(task, fd, flags, SO_RCVTIMEO, attempt) {
             Ok(count @ 1..) => total += count,
             end => return partial(total, end),
@@ -107,7 +107,7 @@ pub fn receive_from(task: &mut Task, fd: Fd, bytes: Bytes, flags: u32, sender: R
 }
 
 pub fn receive_message(task: &mut Task, fd: Fd, message: Ptr<Msghdr>, flags: u32) -> Result {
-    retry(task, fd, flags, SO_RCVTIMEO, |_| sys!(__NR_recvmsg, fd, message, flags & !MSG_WAITALL | MSG_DONTWAIT))
+    retry(task, fd, flags, SO_RCVTIMEO, |_| real::recvmsg_at(fd, message, flags & !MSG_WAITALL | MSG_DONTWAIT))
 }
 
 pub fn read(task: &mut Task, fd: Fd, buffers: Buffers) -> Result {

@@ -95,7 +95,7 @@ fn record_pages(task: &mut Task, inode: u64, range: Range<usize>, is_durable: bo
 fn write_in_turns(task: &mut Task, fd: Fd, buffers: Buffers, has_offset: bool) -> Result {
     let write = |task: &mut Task, piece: Option<Bytes>| {
         let real = |task: &mut Task| {
-            piece.map_or_else(|| task.forward(), |piece| sys!(__NR_write, fd, piece.at, piece.length))
+            piece.map_or_else(|| task.forward(), |piece| real::write_from(fd, piece.at, piece.length))
         };
         let written = waits::until_ready(task, fd, POLLOUT, NEVER).and_then(|()| real(task));
         task.schedule().changed();

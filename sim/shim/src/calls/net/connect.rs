@@ -82,9 +82,11 @@ fn finish(task: &mut Task, socket: Inet) -> Result<()> {
 
 /// Gives a socket whose connection failed a new wire. Copies of the descriptor keep the old one.
 fn renew(task: &mut Task, socket: Inet) -> Result<()> {
-    let closes = if sys!(__NR_fcntl, socket.fd, F_GETFD)? as u32 & FD_CLOEXEC != 0 { O_CLOEXEC } else { 0 };
+    // SAFETY: this command takes numbers, and touches no memory.
+    let flags = unsafe { sys!(__NR_fcntl, socket.fd, F_GETFD) }? as u32;
+    let closes = if flags & FD_CLOEXEC != 0 { O_CLOEXEC } else { 0 };
     let new = make_real(task, Protocol::Stream, real::status(socket.fd)? & O_NONBLOCK)?;
-    let _ = sys!(__NR_dup3, new, socket.fd, closes);
+    let _ = real::dup3(new, socket.fd, closes);
     real::close(new);
     task.net.set_inode(socket.slot, real::fstat(socket.fd)?.st_ino);
     forget(task, socket.fd);
@@ -117,7 +119,7 @@ pub fn accept(task: &mut Task, socket: Inet, peer: Room, flags: u32) -> Result {
         return Err(EOPNOTSUPP);
     }
     // Without a free descriptor, the connection has to stay in the queue.
-    real::close(real::descriptor(sys!(__NR_dup, socket.fd)?));
+    real::close(real::descriptor(real::dup(socket.fd)?));
     let (mut slot, mut rights) = (0, Rights::ZERO);
     let real = MSG_DONTWAIT | if flags & O_CLOEXEC != 0 { MSG_CMSG_CLOEXEC } else { 0 };
     loop {

@@ -21,7 +21,7 @@ pub struct Text {
 
 impl Text {
     pub(super) fn new() -> Result<Self> {
-        let file = real::descriptor(sys!(__NR_memfd_create, c"proc", MFD_CLOEXEC)?);
+        let file = real::descriptor(real::memfd_create(c"proc", MFD_CLOEXEC)?);
         Ok(Self { file, buffer: [0; _], used: 0 })
     }
 
@@ -41,7 +41,7 @@ impl Text {
 
     pub(super) fn finish(self) -> Fd {
         real::write(self.file, &self.buffer[..self.used]);
-        let _ = sys!(__NR_lseek, self.file, 0, SEEK_SET);
+        let _ = real::lseek(self.file, 0, SEEK_SET);
         self.file
     }
 }
@@ -224,7 +224,7 @@ fn state(task: &mut Task, subject: Subject) -> &'static str {
 fn stat(task: &mut Task, subject: Subject, real: &CStr, text: &mut Text) -> Result<()> {
     write!(text, "{} (", subject.tid);
     name(real, text)?;
-    let (group, session) = (sys!(__NR_getpgid, subject.pid)?, sys!(__NR_getsid, subject.pid)?);
+    let (group, session) = (real::getpgid(subject.pid)?, real::getsid(subject.pid)?);
     write!(text, ") {} {} {group} {session} 0 -1 4194304", &state(task, subject)[..1], parent(real));
     // Faults and times, the priority, the threads, the start and the memory, as in `statm`.
     write!(text, " 0 0 0 0 0 0 0 0 20 0 {} 0 100 4096000 500", threads_of(task, subject.process).count().max(1));
