@@ -159,13 +159,24 @@ pub fn divert(task: &mut Task, site: Ptr<u8>, length: usize, parts: &[&[u8]]) ->
     overwrite(site, &jump_from(site, stub))
 }
 
-/// Changes the code of the program.
+/// Changes a few bytes of the code of the program. They may lie in two pages, and each keeps its protection.
 pub fn overwrite(site: Ptr<u8>, code: &[u8]) -> Option<()> {
-    let page = site.address() / PAGE_SIZE * PAGE_SIZE;
-    // SAFETY: the pages have code of the program.
-    let protect =
-        |more| unsafe { sys!(__NR_mprotect, page, site.address() + code.len() - page, PROT_READ | PROT_EXEC | more) };
-    protect(PROT_WRITE).and_then(|_| site.write(code)).and_then(|()| protect(0)).ok().map(drop)
+    // No call tells the protection. A page with code that the shim has read is readable and executable, and a write of
+    // the same byte shows the rest.
+    let is_read_only = |byte: &Ptr<u8>| byte.load().and_then(|same| byte.store(same)).is_err();
+    let last = Some(site.element(code.len() - 1)).filter(|last| page_of(*last) != page_of(site));
+    let read_only = [Some(site), last].map(|byte| byte.filter(is_read_only));
+    let protect = |more| {
+        // SAFETY: the page has code of the program.
+        let one = |byte| unsafe { sys!(__NR_mprotect, page_of(byte), PAGE_SIZE, PROT_READ | PROT_EXEC | more) };
+        read_only.into_iter().flatten().try_for_each(|byte| one(byte).map(drop))
+    };
+    let written = protect(PROT_WRITE).and_then(|()| site.write(code));
+    protect(0).and(written).ok()
+}
+
+fn page_of(byte: Ptr<u8>) -> usize {
+    byte.address() / PAGE_SIZE * PAGE_SIZE
 }
 
 /// A call that came as a signal ends. If a jump has replaced it since, the thread goes on in the stub.

@@ -65,6 +65,7 @@ const PROGRAMS: &[Row] = &[
     ("users", users::users),
     ("futexes", memory::futexes),
     ("reservations", memory::reservations),
+    ("generated-code", memory::generated_code),
     ("unix-sockets", sockets::unix_sockets),
     ("randomness", devices::randomness),
     ("devices", devices::devices),

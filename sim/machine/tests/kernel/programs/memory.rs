@@ -28,6 +28,34 @@ fn map_file(name: &str, behind: usize) -> io::Result<*mut libc::sem_t> {
     }
 }
 
+/// The shim patches the code of a frequent call. The pages must keep their protection, also if the code lies in two.
+pub fn generated_code() -> io::Result<()> {
+    const PAGE: usize = 4096;
+    // mov eax, SYS_read; syscall; cmp rax, -4095; ret
+    const READ: [u8; 14] = [0xb8, 0, 0, 0, 0, 0x0f, 0x05, 0x48, 0x3d, 0x01, 0xf0, 0xff, 0xff, 0xc3];
+    let (fixed, writable) = (libc::PROT_READ | libc::PROT_EXEC, libc::PROT_READ | libc::PROT_EXEC | libc::PROT_WRITE);
+    let zeros = File::open("/dev/zero")?;
+    for protections in [[writable, writable], [writable, fixed], [fixed, writable], [fixed, fixed]] {
+        for offset in [64, PAGE - 7] {
+            // SAFETY: the memory is new, and the code is a function of this type. No read overwrites it.
+            unsafe {
+                let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS;
+                let first = libc::mmap(ptr::null_mut(), 2 * PAGE, writable, flags, -1, 0);
+                let (code, pages) = (first.add(offset), [first, first.add(PAGE)]);
+                code.cast::<[u8; 14]>().write(READ);
+                for (page, protection) in pages.into_iter().zip(protections) {
+                    libc::mprotect(page, PAGE, protection);
+                }
+                let read: extern "C" fn(i32, *mut u8, usize) -> isize = std::mem::transmute(code);
+                let results = [(); 2].map(|()| read(zeros.as_raw_fd(), &mut 1, 1));
+                let writes = pages.map(|page| libc::read(zeros.as_raw_fd(), page, 1));
+                println!("{protections:?} at {offset}: calls give {results:?}, and writes {writes:?}");
+            }
+        }
+    }
+    Ok(())
+}
+
 pub fn futexes() -> io::Result<()> {
     let semaphore: *mut libc::sem_t = shared_page().cast();
     // SAFETY: the memory is large enough.
