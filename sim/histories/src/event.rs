@@ -145,13 +145,14 @@ pub struct Entry {
     pub(crate) value: Option<Value>,
     pub(crate) time: Option<i64>,
     pub(crate) copy: Option<Value>,
+    pub(crate) is_kept: bool,
 }
 
 impl Entry {
     /// An event of a client. `value` is the argument, or the result.
     pub fn new(process: Value, phase: Phase, function: &str, value: Value) -> Entry {
         let function = Some(Value::Name(function.into()));
-        Entry { process, phase, function, key: None, value: Some(value), time: None, copy: None }
+        Entry { process, phase, function, key: None, value: Some(value), time: None, copy: None, is_kept: false }
     }
 
     /// The same event at this time, in nanoseconds.
@@ -164,6 +165,15 @@ impl Entry {
     #[must_use]
     pub fn final_read_of(self, copy: Value) -> Entry {
         Entry { copy: Some(copy), ..self }
+    }
+
+    /// Marks the beginning of a read whose result the next [loss](crate::workload::Checker::allow_loss) must keep.
+    ///
+    /// It is a `read`, a `follow`, or a transaction that only reads. It may be stale under every promise, and is
+    /// otherwise checked like any read. Several kept reads add up.
+    #[must_use]
+    pub fn kept(self) -> Entry {
+        Entry { is_kept: true, ..self }
     }
 
     /// The name of the operation, or an empty text.
@@ -208,7 +218,7 @@ impl Entry {
             Some(Value::Integer(time)) => Some(time),
             Some(other) => return Err(EventError::Time(other)),
         };
-        Ok(Some(Entry { process, phase, function, key, value, time, copy: None }))
+        Ok(Some(Entry { process, phase, function, key, value, time, copy: None, is_kept: false }))
     }
 }
 

@@ -4,6 +4,9 @@
 //! gives both to the model of the workload. Most models report an anomaly at the answer that shows it. Transactions
 //! are judged at the end, because a later read shows the order of earlier writes.
 //!
+//! A restore or a failover may return the system to an older state. [`Checker::allow_loss`] excuses only that, and the
+//! models go on with all that they know.
+//!
 //! | kind | `f` | `value` of the operation | `value` of the answer |
 //! |---|---|---|---|
 //! | transactions | `txn` | `[["append", key, 5], ["w", key, 5], ["r", key, null]]` | the same, with the results |
@@ -23,7 +26,7 @@ mod queue;
 mod set;
 mod transactions;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use self::anomaly::{Draft, Findings};
 pub use self::queue::EXCUSED;
@@ -57,6 +60,8 @@ pub struct Checker {
     models: BTreeMap<Option<Value>, Box<dyn Model>>,
     /// The position and the open operation of each process.
     processes: BTreeMap<Value, (usize, Option<Call>)>,
+    /// The processes whose open operation a loss has made indeterminate. Its answer may still come.
+    interrupted: BTreeSet<Value>,
     findings: Findings,
     events: usize,
 }
@@ -70,6 +75,10 @@ struct Call {
     argument: Value,
     /// See [`Entry::final_read_of`].
     copy: Option<Value>,
+    /// Whether the next loss must keep its result.
+    is_kept: bool,
+    /// Whether it began as a kept read, which may ask a copy that lags.
+    may_lag: bool,
     invoked: Moment,
 }
 
@@ -115,6 +124,12 @@ trait Model: Send {
         None
     }
 
+    /// Drops the results of the kept reads.
+    fn forget_kept(&mut self) {}
+
+    /// Excuses the acknowledged writes that no kept read shows, and returns their number. No operation is open.
+    fn allow_loss(&mut self, findings: &mut Findings) -> u64;
+
     /// Judges what only the whole history shows.
     fn finish(&mut self, _findings: &mut Findings) {}
 }
@@ -122,14 +137,20 @@ trait Model: Send {
 impl Checker {
     /// A checker that has seen no event.
     pub fn new(kind: Kind, promise: &Promise) -> Self {
-        let (models, processes, findings) = Default::default();
-        Self { kind, promise: promise.clone(), models, processes, findings, events: 0 }
+        let (models, processes, interrupted, findings) = Default::default();
+        Self { kind, promise: promise.clone(), models, processes, interrupted, findings, events: 0 }
     }
 
     /// Takes the next event. Errors and explanations name it by `line`.
     pub fn push(&mut self, entry: Entry, line: u64) -> Result<(), ReadError> {
-        let Entry { process: name, phase, function, key, value, time, copy } = entry;
+        let Entry { process: name, phase, function, key, value, time, copy, is_kept } = entry;
         let function = self.kind.function(function.as_ref()).map_err(|cause| ReadError::event(line, cause))?;
+        if self.interrupted.remove(&name) && phase != Phase::Invoke {
+            return Ok(());
+        }
+        if is_kept && !matches!(function, Function::Read | Function::Follow | Function::Transact) {
+            return Err(malformed(line, "the operation is marked as kept, but is no read; mark only reads".to_owned()));
+        }
         let (moment, value) = (Moment { event: self.events, line, time }, value.unwrap_or(Value::Nil));
         self.events += 1;
         self.findings.note_line(line);
@@ -142,7 +163,9 @@ impl Checker {
             (Phase::Invoke, Some(call)) => wrong(HistoryError::Busy { process: name, open: call.invoked.line }),
             (Phase::Invoke, None) => {
                 let (id, key) = (self.findings.begin(*process, moment), key.filter(|_| self.kind.has_keys()));
-                let call = open.insert(Call { id, function, key, argument: value, copy, invoked: moment });
+                let call =
+                    Call { id, function, key, argument: value, copy, is_kept, may_lag: is_kept, invoked: moment };
+                let call = open.insert(call);
                 let model = self.models.entry(call.key.clone()).or_insert_with(|| model(self.kind, &self.promise));
                 model.begin(call).map_err(|problem| malformed(line, problem))
             }
@@ -178,11 +201,43 @@ impl Checker {
         self.models.values().any(|model| model.lost(&self.findings).is_some())
     }
 
-    /// Judges the whole history. Operations without an answer may have taken effect.
-    pub fn finish(mut self) -> Result<Report, ReadError> {
-        for call in std::mem::take(&mut self.processes).into_values().filter_map(|(_, open)| open) {
+    /// Drops the [kept](Entry::kept) reads so far, also the open ones, as when a newer backup replaces an older one.
+    pub fn forget_kept(&mut self) {
+        self.processes.values_mut().flat_map(|(_, open)| open).for_each(|call| call.is_kept = false);
+        self.models.values_mut().for_each(|model| model.forget_kept());
+    }
+
+    /// Allows the system to return to an older state before the next operation. That state has all that the
+    /// [kept](Entry::kept) reads have shown since the last call of this function or of [`Checker::forget_kept`].
+    ///
+    /// Open operations become indeterminate, and their answers are ignored. The history so far is checked as a whole,
+    /// so [`Checker::anomalies`] may grow. Returns the number of acknowledged writes that no earlier call has excused,
+    /// and that may now be lost.
+    pub fn allow_loss(&mut self) -> Result<u64, ReadError> {
+        self.end_open_operations()?;
+        let mut excused = 0;
+        for model in self.models.values_mut() {
+            if let Some(lost) = model.lost(&self.findings) {
+                self.findings.add("lost", || lost);
+            }
+            excused += model.allow_loss(&mut self.findings);
+        }
+        self.forget_kept();
+        Ok(excused)
+    }
+
+    fn end_open_operations(&mut self) -> Result<(), ReadError> {
+        let open = self.processes.iter_mut().filter_map(|(name, (_, open))| Some((open.take()?, name.clone())));
+        for (call, name) in open.collect::<Vec<_>>() {
+            self.interrupted.insert(name);
             self.end(&call, End { phase: Phase::Info, result: &Value::Nil, moment: call.invoked })?;
         }
+        Ok(())
+    }
+
+    /// Judges the whole history. Operations without an answer may have taken effect.
+    pub fn finish(mut self) -> Result<Report, ReadError> {
+        self.end_open_operations()?;
         for model in self.models.values_mut() {
             if let Some(lost) = model.lost(&self.findings) {
                 self.findings.add("lost", || lost);

@@ -44,7 +44,7 @@ pub fn line(text: &str) -> Result<Line, LogError> {
     let phase = Phase::named(&name).ok_or(EventError::Phase(name))?;
     let function = Some(function.ok_or(EventError::Missing("f"))??);
     let value = rest.peek().map(|_| rest.value()).transpose()?;
-    Ok(Line::Event(Entry { process, phase, function, key: None, value, time: None, copy: None }))
+    Ok(Line::Event(Entry { process, phase, function, key: None, value, time: None, copy: None, is_kept: false }))
 }
 
 /// Finds the process and the type of an event, and returns them with the text behind them.

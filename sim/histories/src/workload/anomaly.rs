@@ -15,6 +15,9 @@ pub struct Report {
     pub judged: u64,
     /// The things that the history gives no way to judge.
     pub gaps: Vec<String>,
+    /// The number of missing messages that takes without an answer may have removed. If there are some, the history
+    /// of a queue is valid, but does not show that the queue keeps its messages.
+    pub excused_messages: u64,
     /// The number of operations.
     pub operations: usize,
     /// The number of clients.

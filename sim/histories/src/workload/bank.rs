@@ -66,4 +66,8 @@ impl Model for Bank {
         }
         Ok(())
     }
+
+    fn allow_loss(&mut self, _: &mut Findings) -> u64 {
+        0
+    }
 }

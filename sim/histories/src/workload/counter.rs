@@ -2,6 +2,9 @@
 //!
 //! Each read has a lower and an upper bound. An addition that is refused later widens them while it is open, so the
 //! end of the history judges all reads again without the refused ones.
+//!
+//! A read of `n` shows additions of that sign whose sum is at least `n`. After a loss, those of the kept reads take the
+//! place of the confirmed ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,6 +19,10 @@ pub struct Counter {
     refused: BTreeSet<usize>,
     /// The final read of each copy that began last.
     finals: BTreeMap<Value, Read>,
+    /// The sums that the kept reads show.
+    kept: BySign,
+    /// The confirmed amounts that no loss has excused.
+    owed: Vec<i128>,
 }
 
 /// An event of an operation.
@@ -25,7 +32,8 @@ enum Change {
     AddConfirmed(i128),
     AddRefused(i128),
     ReadBegins,
-    ReadReturns(i128),
+    ReadReturns { value: i128, is_fresh: bool },
+    Loss { kept: BySign },
 }
 
 /// The sums of the negative and of the positive amounts.
@@ -44,6 +52,7 @@ struct Sums {
 struct Read {
     id: usize,
     value: i128,
+    is_fresh: bool,
     confirmed: BySign,
     possible: BySign,
 }
@@ -58,10 +67,14 @@ impl Counter {
         self.sums.apply(id, change)
     }
 
-    fn judge(&self, read: Read, findings: &mut Findings) {
-        let read = if self.are_reads_fresh { read } else { Read { confirmed: [0, 0], ..read } };
-        if let Some((name, draft)) = read.objection() {
-            findings.add(name, || draft);
+    /// Judges all reads again, without the additions that were refused after them.
+    fn judge_again(&self, findings: &mut Findings) {
+        if !findings.report.anomalies.is_empty() {
+            return;
+        }
+        let mut sums = Sums::default();
+        for (id, change) in self.changes.iter().filter(|(id, _)| !self.refused.contains(id)) {
+            sums.apply(*id, *change).into_iter().for_each(|read| read.judge(findings));
         }
     }
 }
@@ -73,15 +86,23 @@ impl Sums {
             Change::AddRefused(amount) => self.possible[usize::from(amount > 0)] -= amount,
             Change::AddConfirmed(amount) => self.confirmed[usize::from(amount > 0)] += amount,
             Change::ReadBegins => drop(self.reads.insert(id, self.confirmed)),
-            Change::ReadReturns(value) => {
-                return Some(Read { id, value, confirmed: self.reads.remove(&id)?, possible: self.possible });
+            Change::ReadReturns { value, is_fresh } => {
+                return Some(Read { id, value, is_fresh, confirmed: self.reads.remove(&id)?, possible: self.possible });
             }
+            Change::Loss { kept } => self.confirmed = kept,
         }
         None
     }
 }
 
 impl Read {
+    fn judge(self, findings: &mut Findings) {
+        let read = if self.is_fresh { self } else { Read { confirmed: [0, 0], ..self } };
+        if let Some((name, draft)) = read.objection() {
+            findings.add(name, || draft);
+        }
+    }
+
     fn objection(&self) -> Option<(&'static str, Draft)> {
         let (low, high) = (self.confirmed[1] + self.possible[0], self.confirmed[0] + self.possible[1]);
         let (name, bound) = match self.value {
@@ -107,20 +128,28 @@ impl Model for Counter {
     }
 
     fn end(&mut self, call: &Call, end: End<'_>, findings: &mut Findings) -> Fits {
+        let is_fresh = self.are_reads_fresh && !call.may_lag;
         let change = match (call.function, end.phase) {
-            (Function::Add, Phase::Ok) => Change::AddConfirmed(integer(&call.argument, "the amount")?),
+            (Function::Add, Phase::Ok) => {
+                let amount = integer(&call.argument, "the amount")?;
+                self.owed.push(amount);
+                Change::AddConfirmed(amount)
+            }
             (Function::Add, Phase::Fail) => {
                 self.refused.insert(call.id);
                 Change::AddRefused(integer(&call.argument, "the amount")?)
             }
-            (Function::Read, Phase::Ok) if *end.result == Value::Nil => Change::ReadReturns(0),
-            (Function::Read, Phase::Ok) => Change::ReadReturns(integer(end.result, "the counter")?),
+            (Function::Read, Phase::Ok) if *end.result == Value::Nil => Change::ReadReturns { value: 0, is_fresh },
+            (Function::Read, Phase::Ok) => Change::ReadReturns { value: integer(end.result, "the counter")?, is_fresh },
             _ => return Ok(()),
         };
         let Some(read) = self.note(call.id, change) else { return Ok(()) };
         findings.report.judged += u64::from(read.possible != [0, 0]);
-        self.judge(read, findings);
-        if let Some(copy) = call.copy.as_ref().filter(|_| !self.are_reads_fresh)
+        read.judge(findings);
+        if call.is_kept {
+            self.kept = [self.kept[0].min(read.value), self.kept[1].max(read.value)];
+        }
+        if let Some(copy) = call.copy.as_ref().filter(|_| !is_fresh)
             && self.finals.get(copy).is_none_or(|last| last.id < call.id)
         {
             self.finals.insert(copy.clone(), read);
@@ -132,13 +161,25 @@ impl Model for Counter {
         self.finals.values().find_map(|read| Some(read.objection()?.1))
     }
 
+    fn forget_kept(&mut self) {
+        self.kept = [0, 0];
+    }
+
+    /// A sum does not name its additions, so the earliest ones that fit into it count as kept.
+    fn allow_loss(&mut self, findings: &mut Findings) -> u64 {
+        self.judge_again(findings);
+        self.note(usize::MAX, Change::Loss { kept: self.kept });
+        self.finals.clear();
+        let (all, mut left) = (self.owed.len(), self.kept.map(i128::abs));
+        self.owed.retain(|amount| {
+            let left = &mut left[usize::from(*amount > 0)];
+            *left -= amount.abs();
+            *left >= 0
+        });
+        (all - self.owed.len()) as u64
+    }
+
     fn finish(&mut self, findings: &mut Findings) {
-        if !findings.report.anomalies.is_empty() {
-            return;
-        }
-        let mut sums = Sums::default();
-        for (id, change) in self.changes.iter().filter(|(id, _)| !self.refused.contains(id)) {
-            sums.apply(*id, *change).into_iter().for_each(|read| self.judge(read, findings));
-        }
+        self.judge_again(findings);
     }
 }

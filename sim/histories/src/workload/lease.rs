@@ -4,6 +4,9 @@
 //! until the promised time has passed since its last successful request began, or until it asks for the release.
 //! The system starts its own timer later than that, so a correct one never ends the lease earlier. The times of the
 //! events must come from one true clock.
+//!
+//! A loss may undo grants, renewals and releases. So no earlier holder can rely on the lease until it renews it, and
+//! the tokens may fall back once.
 
 use std::collections::BTreeMap;
 
@@ -18,6 +21,8 @@ pub struct Lease {
     holders: BTreeMap<Value, usize>,
     /// The terms whose token was the highest so far, each with this token.
     tokens: Vec<(usize, i64)>,
+    /// The holders from before a loss, each with the operation that has acquired the lease.
+    excused: BTreeMap<Value, usize>,
 }
 
 /// The time in which a holder can rely on the lease.
@@ -52,19 +57,20 @@ impl Lease {
         Self { lease_ns: promise.lease_ns, ..Self::default() }
     }
 
-    fn grant(&mut self, call: &Call, end: End<'_>, findings: &mut Findings) -> Fits {
+    /// Begins a term with the answer to a request.
+    fn grant(&mut self, acquire: usize, call: &Call, end: End<'_>, findings: &mut Findings) -> Fits {
         let (began_ns, term) = (time(call.invoked)?, self.terms.len());
         self.holders.insert(call.argument.clone(), term);
         self.terms.push(Term {
             holder: format!("holder {}", shortened(&call.argument)),
-            acquire: call.id,
+            acquire,
             from_ns: time(end.moment)?,
             until_ns: began_ns.saturating_add(self.lease_ns),
             renewal: (call.id, began_ns),
             is_released: false,
         });
         self.judge_overlap(term, findings);
-        let Value::Integer(token) = *end.result else { return Ok(()) };
+        let (Function::Acquire, &Value::Integer(token)) = (call.function, end.result) else { return Ok(()) };
         let earlier =
             self.tokens.iter().rev().find(|(other, _)| findings.precedes(self.terms[*other].acquire, call.id));
         if let Some(&(other, higher)) = earlier.filter(|(_, higher)| *higher >= token) {
@@ -112,7 +118,11 @@ impl Model for Lease {
         let is_granted = !matches!(end.result, Value::Nil | Value::Bool(false));
         let term = self.holders.get(&call.argument).copied().filter(|term| !self.terms[*term].is_released);
         match (call.function, term, is_granted) {
-            (Function::Acquire, _, true) => self.grant(call, end, findings)?,
+            (Function::Acquire, _, true) => self.grant(call.id, call, end, findings)?,
+            (Function::Renew, None, true) => match self.excused.remove(&call.argument) {
+                Some(acquire) => self.grant(acquire, call, end, findings)?,
+                None => return Ok(()),
+            },
             (Function::Renew, Some(position), true) => {
                 let (term, began_ns) = (&mut self.terms[position], time(call.invoked)?);
                 (term.renewal, term.until_ns) = ((call.id, began_ns), began_ns.saturating_add(self.lease_ns));
@@ -131,5 +141,13 @@ impl Model for Lease {
         }
         findings.report.judged += 1;
         Ok(())
+    }
+
+    fn allow_loss(&mut self, _: &mut Findings) -> u64 {
+        let (holders, terms) = (std::mem::take(&mut self.holders), std::mem::take(&mut self.terms));
+        let unreleased = holders.into_iter().filter(|(_, term)| !terms[*term].is_released);
+        self.excused.extend(unreleased.map(|(holder, term)| (holder, terms[term].acquire)));
+        self.tokens.clear();
+        terms.len() as u64
     }
 }

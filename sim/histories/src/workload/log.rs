@@ -2,6 +2,9 @@
 //!
 //! Positions need not be consecutive: revisions and time stamps have gaps. So the model remembers the gaps that
 //! followers have passed, and no entry may turn up inside of one.
+//!
+//! A loss may cut the log anywhere after the last entry of the kept reads, and new entries may take the free positions.
+//! An entry that survives has its old position, and all entries before it survive, too.
 
 use std::collections::BTreeMap;
 
@@ -19,12 +22,23 @@ pub struct Log {
     gaps: BTreeMap<Position, (Position, usize)>,
     /// For each copy: its last final read, and the position that this has reached.
     finals: BTreeMap<Value, (usize, Position)>,
+    /// The last position that a kept read has got.
+    kept: Position,
 }
 
 struct Append {
     id: usize,
     phase: Phase,
     position: Option<Position>,
+    /// Its place before a loss, until an operation shows that it has survived.
+    former: Option<Box<Former>>,
+}
+
+struct Former {
+    at: Position,
+    seen: Seen,
+    /// The entry before it.
+    previous: Option<Value>,
 }
 
 /// An entry, as an operation has shown it.
@@ -90,6 +104,9 @@ impl Log {
                     self.gaps.insert(at.clone(), (last, call.id));
                 }
             }
+            if call.is_kept && self.kept < at {
+                self.kept.clone_from(&at);
+            }
             (last, last_shown) = (at, shown);
         }
         if let Some(copy) = &call.copy {
@@ -100,6 +117,22 @@ impl Log {
 
     /// Notes the position of an entry. Returns whether it agrees with the entries that are known.
     fn place(&mut self, at: &Position, seen: &Seen, findings: &mut Findings) -> bool {
+        let mut take_former = |value: &Value| self.appends.get_mut(value)?.former.take();
+        if let Some(former) = take_former(&seen.value) {
+            if former.at != *at {
+                let sentence = || format!("the entry {} has another position after a loss", shortened(&seen.value));
+                findings.add("doubled", || Draft::new(sentence(), [former.seen.cited(), seen.cited()]));
+                return false;
+            }
+            let survivors = std::iter::successors(Some(former), |later| take_former(later.previous.as_ref()?));
+            for survivor in survivors.skip(1).collect::<Vec<_>>().iter().rev() {
+                self.insert(&survivor.at, &survivor.seen, findings);
+            }
+        }
+        self.insert(at, seen, findings)
+    }
+
+    fn insert(&mut self, at: &Position, seen: &Seen, findings: &mut Findings) -> bool {
         let value = || shortened(&seen.value);
         let Some(append) = self.appends.get_mut(&seen.value) else {
             let sentence = || format!("a follower gets the entry {}, which no client has appended", value());
@@ -127,6 +160,23 @@ impl Log {
         self.entries.insert(at.clone(), seen.clone());
         true
     }
+
+    /// The positions keep the order of real time.
+    fn judge_order(&self, findings: &mut Findings) {
+        // Of the entries so far, the one whose append began last.
+        let mut latest: Option<(usize, &Seen)> = None;
+        for seen in self.entries.values() {
+            let append = &self.appends[&seen.value];
+            if let Some((other, before)) = latest.filter(|(other, _)| findings.precedes(append.id, *other)) {
+                let (first, second) = (shortened(&seen.value), shortened(&before.value));
+                let sentence = format!("{first} was confirmed before {second} was appended, but has a later position");
+                let operations =
+                    [(append.id, format!("appends {}", seen.words())), (other, format!("appends {}", before.words()))];
+                findings.add("reordered", || Draft::new(sentence, operations));
+            }
+            latest = latest.filter(|(other, _)| *other > append.id).or(Some((append.id, seen)));
+        }
+    }
 }
 
 impl Append {
@@ -143,7 +193,7 @@ impl Append {
 
 impl Model for Log {
     fn begin(&mut self, call: &Call) -> Fits {
-        let append = Append { id: call.id, phase: Phase::Invoke, position: None };
+        let append = Append { id: call.id, phase: Phase::Invoke, position: None, former: None };
         if call.function == Function::Append && self.appends.insert(call.argument.clone(), append).is_some() {
             return Err(format!("`{}` is appended twice; give each entry its own value", shortened(&call.argument)));
         }
@@ -187,19 +237,33 @@ impl Model for Log {
         })
     }
 
-    fn finish(&mut self, findings: &mut Findings) {
-        // Of the entries so far, the one whose append began last.
-        let mut latest: Option<(usize, &Seen)> = None;
-        for seen in self.entries.values() {
-            let append = &self.appends[&seen.value];
-            if let Some((other, before)) = latest.filter(|(other, _)| findings.precedes(append.id, *other)) {
-                let (first, second) = (shortened(&seen.value), shortened(&before.value));
-                let sentence = format!("{first} was confirmed before {second} was appended, but has a later position");
-                let operations =
-                    [(append.id, format!("appends {}", seen.words())), (other, format!("appends {}", before.words()))];
-                findings.add("reordered", || Draft::new(sentence, operations));
-            }
-            latest = latest.filter(|(other, _)| *other > append.id).or(Some((append.id, seen)));
+    fn forget_kept(&mut self) {
+        self.kept.clear();
+    }
+
+    fn allow_loss(&mut self, findings: &mut Findings) -> u64 {
+        self.judge_order(findings);
+        let first_excused: Position = self.kept.iter().copied().chain([0]).collect();
+        let excused = self.entries.split_off(&first_excused);
+        self.gaps.split_off(&first_excused);
+        self.finals.clear();
+        let mut previous = self.entries.values().next_back().map(|seen| seen.value.clone());
+        for (at, seen) in excused {
+            let append = self.appends.get_mut(&seen.value).expect("the entry was appended");
+            let previous = previous.replace(seen.value.clone());
+            (append.position, append.former) = (None, Some(Box::new(Former { at, seen, previous })));
         }
+        // An append without a position is kept if it was confirmed before that of a kept entry began.
+        let last_kept = self.entries.values().map(|seen| self.appends[&seen.value].id).max();
+        let is_kept = |append: &Append| {
+            append.position.is_some()
+                || (append.former.is_none() && last_kept.is_some_and(|kept| findings.precedes(append.id, kept)))
+        };
+        let excused = self.appends.values_mut().filter(|append| append.phase == Phase::Ok && !is_kept(append));
+        excused.map(|append| append.phase = Phase::Info).count() as u64
+    }
+
+    fn finish(&mut self, findings: &mut Findings) {
+        self.judge_order(findings);
     }
 }

@@ -107,6 +107,8 @@ pub struct Promise {
     pub allows_negative: bool,
     /// Lease: the time that it lasts after a request to acquire or renew it, in nanoseconds.
     pub lease_ns: i64,
+    /// The history is that of a file, whose users compare the verdict with that of Jepsen.
+    pub(crate) follows_jepsen: bool,
 }
 
 /// An isolation level, as Adya and Elle define it.

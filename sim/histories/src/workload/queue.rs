@@ -2,13 +2,16 @@
 //!
 //! With acknowledgements, the queue owes a message until a client has tried to acknowledge it. Without them, a
 //! delivery settles it, and each take without an answer may have removed one message.
+//!
+//! A loss may undo puts, takes and acknowledgements. So each earlier message may vanish, or come as if it were new.
 
 use std::collections::BTreeMap;
 
 use super::{Call, Draft, End, Findings, Fits, Function, Model, Promise, elements};
 use crate::{event::Phase, explain::shortened, value::Value};
 
-/// The beginning of the gap of a history that lacks messages, although it is valid.
+/// The beginning of the gap of a history that lacks messages, although it is valid. See
+/// [`Report::excused_messages`](super::Report::excused_messages).
 pub const EXCUSED: &str = "missing messages that takes without an answer may have removed";
 
 #[derive(Default)]
@@ -28,6 +31,8 @@ struct Message {
     possible: usize,
     refusal: Option<usize>,
     puts: Vec<usize>,
+    /// A confirmed put that a loss may have undone.
+    excused: Option<usize>,
     takes: Vec<usize>,
     acknowledgements: Vec<usize>,
     /// The acknowledgements that were not refused.
@@ -47,6 +52,10 @@ impl Queue {
             return findings.add("invented", || Draft::new(sentence(), [taken(take)]));
         };
         message.takes.push(take);
+        // The message has survived the loss, so the queue owes it again.
+        if message.puts.is_empty() && message.possible == 1 {
+            message.puts.extend(message.excused.take());
+        }
         message.judge_refusal(value, findings);
         let settled = if self.promise.has_acknowledgements { &message.acknowledgements } else { &message.takes };
         let last = message.possible.checked_sub(1).and_then(|last| settled.get(last));
@@ -140,10 +149,23 @@ impl Model for Queue {
         Some(Draft::new(format!("the message {value} was confirmed and {fate}{others}"), operations))
     }
 
+    fn allow_loss(&mut self, _: &mut Findings) -> u64 {
+        let excused = self.owed().count() as u64;
+        for message in self.messages.values_mut() {
+            message.excused = message.puts.drain(..).next_back().or(message.excused);
+            message.takes.clear();
+            // Those without an answer may still take effect.
+            message.possible_acknowledgements -= message.acknowledgements.drain(..).len();
+        }
+        self.emptied = None;
+        excused
+    }
+
     fn finish(&mut self, findings: &mut Findings) {
         if self.owed().any(|(.., put)| self.emptied.is_none_or(|emptied| !findings.precedes(put, emptied))) {
             findings.gap("the messages that are still in the queue: no later take finds it empty");
         } else if self.owed().next().is_some() && self.lost(findings).is_none() {
+            findings.report.excused_messages += self.owed().count() as u64;
             findings.gap(&format!("{EXCUSED} ({})", self.owed().count()));
         }
     }

@@ -1,4 +1,7 @@
 //! A set has every element that was confirmed or read, and none that no client added.
+//!
+//! After a loss, only the elements of the kept reads surely exist. A fresh read shows which others have survived. A
+//! read that may be stale does not, because its copy may still have the state from before the loss.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,6 +16,10 @@ pub struct Set {
     known: Vec<Known>,
     /// The final read of each copy that began last, with its elements.
     finals: BTreeMap<Value, (usize, BTreeSet<Value>)>,
+    /// The elements of the kept reads, each with such a read.
+    kept: BTreeMap<Value, usize>,
+    /// The first fresh read that has ended since the last loss.
+    first_fresh: Option<usize>,
 }
 
 #[derive(Default)]
@@ -22,6 +29,10 @@ struct Element {
     refusal: Option<usize>,
     read: Option<usize>,
     is_known: bool,
+    /// An addition that was confirmed.
+    confirmation: Option<usize>,
+    /// Whether a loss may have removed it since its last confirmation.
+    is_excused: bool,
 }
 
 struct Known {
@@ -44,7 +55,7 @@ impl Set {
     }
 
     fn read(&mut self, call: &Call, end: End<'_>, findings: &mut Findings) -> Fits {
-        let mut found = BTreeSet::new();
+        let (mut found, is_fresh) = (BTreeSet::new(), self.are_reads_fresh && !call.may_lag);
         for element in elements(end.result, "elements")? {
             let read = || [(call.id, format!("reads a set with {}", shortened(element)))];
             if !found.insert(element.clone()) {
@@ -58,10 +69,24 @@ impl Set {
             };
             state.read.get_or_insert(call.id);
             state.judge(element, findings);
-            self.learn(element, call, end.moment.event);
+            if call.is_kept {
+                self.kept.insert(element.clone(), call.id);
+            }
+            // A confirmed addition cannot take effect later. If it has survived, each fresh read must have it.
+            if let (Some(add), Some(earlier)) = (state.confirmation, self.first_fresh)
+                && (is_fresh && state.is_excused && !state.is_known && state.possible == 1)
+            {
+                let known = Known { element: element.clone(), by: (add, Function::Add), event: 0 };
+                findings.add("stale-read", || known.lacked_by(earlier, "it has survived a loss, and a later read"));
+            }
+            // A copy may have an element before the fresh reads do.
+            if is_fresh || !(self.are_reads_fresh || state.is_excused) {
+                self.learn(element, call, end.moment.event);
+            }
         }
+        self.first_fresh = self.first_fresh.or(is_fresh.then_some(call.id));
         findings.report.judged += u64::from(!self.elements.is_empty());
-        if let Some(known) = self.are_reads_fresh.then(|| self.missing(&found, call.invoked.event)).flatten() {
+        if let Some(known) = is_fresh.then(|| self.missing(&found, call.invoked.event)).flatten() {
             findings.add("stale-read", || known.lacked_by(call.id, "a later read"));
         }
         if let Some(copy) = &call.copy
@@ -70,6 +95,21 @@ impl Set {
             self.finals.insert(copy.clone(), (call.id, found));
         }
         Ok(())
+    }
+
+    /// A confirmed element that has survived a loss on one copy, and that the final read of another one lacks.
+    fn survivor_lacked(&self) -> Option<Draft> {
+        let is_settled = |state: &&Element| state.is_excused && state.possible == 1 && state.confirmation.is_some();
+        let mut survivors = BTreeMap::new();
+        for (read, found) in self.finals.values() {
+            let excused = found.iter().filter(|it| self.elements.get(*it).filter(is_settled).is_some());
+            survivors.extend(excused.map(|element| (element, *read)));
+        }
+        self.finals.values().find_map(|(read, found)| {
+            let (element, by) = survivors.iter().find(|(element, _)| !found.contains(**element))?;
+            let known = Known { element: (*element).clone(), by: (*by, Function::Read), event: 0 };
+            Some(known.lacked_by(*read, "the final read of another copy"))
+        })
     }
 
     /// The first element that was known before an event, and is not among these.
@@ -116,7 +156,11 @@ impl Model for Set {
     fn end(&mut self, call: &Call, end: End<'_>, findings: &mut Findings) -> Fits {
         match (call.function, end.phase) {
             (Function::Read, Phase::Ok) => self.read(call, end, findings)?,
-            (Function::Add, Phase::Ok) => self.learn(&call.argument, call, end.moment.event),
+            (Function::Add, Phase::Ok) => {
+                let state = self.elements.get_mut(&call.argument).expect("the addition has begun");
+                (state.confirmation, state.is_excused) = (Some(call.id), false);
+                self.learn(&call.argument, call, end.moment.event);
+            }
             (Function::Add, Phase::Fail) => {
                 let state = self.elements.get_mut(&call.argument).expect("the addition has begun");
                 (state.possible, state.refusal) = (state.possible - 1, Some(call.id));
@@ -128,9 +172,28 @@ impl Model for Set {
     }
 
     fn lost(&self, findings: &Findings) -> Option<Draft> {
-        self.finals.values().find_map(|(read, found)| {
+        let lacked = self.finals.values().find_map(|(read, found)| {
             Some(self.missing(found, findings.spans[*read].invoked.event)?.lacked_by(*read, "the final read"))
-        })
+        });
+        lacked.or_else(|| self.survivor_lacked())
+    }
+
+    fn forget_kept(&mut self) {
+        self.kept.clear();
+    }
+
+    fn allow_loss(&mut self, _: &mut Findings) -> u64 {
+        let mut excused = 0;
+        for (element, state) in &mut self.elements {
+            state.is_known = self.kept.contains_key(element);
+            excused += u64::from(state.confirmation.is_some() && !state.is_known && !state.is_excused);
+            state.is_excused = !state.is_known;
+        }
+        let known = |(element, read)| Known { element, by: (read, Function::Read), event: 0 };
+        self.known = std::mem::take(&mut self.kept).into_iter().map(known).collect();
+        self.finals.clear();
+        self.first_fresh = None;
+        excused
     }
 
     fn finish(&mut self, findings: &mut Findings) {

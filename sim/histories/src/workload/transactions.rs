@@ -11,11 +11,13 @@
 //! | `lists`, `registers` | compare reads with writes, and infer the dependencies |
 //! | `graph` | the dependencies, with the orders of clients and of real time |
 //! | `cycle` | finds a shortest forbidden cycle |
+//! | `losses` | the transactions that have survived a loss |
 //! | `words` | the sentences |
 
 mod cycle;
 mod graph;
 mod lists;
+mod losses;
 mod own;
 mod registers;
 mod table;
@@ -26,7 +28,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use self::{
     cycle::Pattern,
     graph::{Graph, PROCESS, READ_WRITE, REAL_TIME, WRITE_READ, WRITE_WRITE},
-    table::{Action, Table},
+    lists::Lists,
+    losses::Losses,
+    table::{Action, NONE, Step, Table},
 };
 use super::{Call, Draft, End, Findings, Fits, Level, Model, Promise};
 use crate::{event::Phase, value::Value};
@@ -36,6 +40,7 @@ pub struct Transactions {
     table: Table,
     /// The last final read of each key on each copy.
     finals: BTreeMap<(u32, Value), u32>,
+    losses: Losses,
 }
 
 /// The analysis of a whole history.
@@ -43,6 +48,7 @@ struct Analysis<'a> {
     table: &'a Table,
     promise: &'a Promise,
     findings: &'a mut Findings,
+    losses: &'a Losses,
     /// Whether each transaction has committed. One without an answer has if a read shows one of its writes.
     is_committed: Vec<bool>,
     graph: Graph,
@@ -122,7 +128,41 @@ fn patterns(level: Level) -> Vec<Pattern> {
 
 impl Transactions {
     pub fn new(promise: &Promise) -> Self {
-        Self { promise: promise.clone(), table: Table::default(), finals: BTreeMap::new() }
+        Self { promise: promise.clone(), table: Table::default(), finals: BTreeMap::new(), losses: Losses::default() }
+    }
+
+    fn final_reads(&self, key: u32) -> impl Iterator<Item = u32> {
+        self.finals.range((key, Value::Nil)..(key + 1, Value::Nil)).map(|(_, read)| *read)
+    }
+
+    /// Judges the transactions since the last loss, together with those that have survived it.
+    fn analyse(&mut self, findings: &mut Findings) -> Lists {
+        let undone = self.undone();
+        undone.iter().for_each(|id| self.table.set_confirmed(*id, false));
+        let (table, promise, losses) = (&self.table, &self.promise, &self.losses);
+        let is_new = |step: &Step| step.transaction as usize >= losses.first_new;
+        let is_judged = |step: &Step| step.action == Action::Read && table.is_written(step.key) && is_new(step);
+        findings.report.judged += table.steps_where(is_judged).count() as u64;
+        let is_committed = table.transactions.iter().map(|transaction| transaction.phase == Phase::Ok).collect();
+        let graph = Graph::new(table.transactions.len());
+        let mut analysis = Analysis { table, promise, findings, losses, is_committed, graph };
+        let updates = analysis.compare_own_steps();
+        let lists = analysis.read_lists();
+        let reads = analysis.read_registers();
+        analysis.link_lists(&lists, &updates);
+        analysis.link_registers(reads, &updates);
+        let Analysis { mut graph, is_committed, .. } = analysis;
+        graph.add_order(
+            demands(promise.level).1,
+            &findings.spans,
+            |id| is_committed[id] && !losses.lagging.contains(&id),
+            |id| table.transactions[id].phase == Phase::Ok,
+        );
+        if let Some(cycle) = cycle::find(graph, &patterns(promise.level)) {
+            findings.add(words::name(&cycle), || table.explain(&cycle));
+        }
+        undone.iter().for_each(|id| self.table.set_confirmed(*id, true));
+        lists
     }
 }
 
@@ -183,6 +223,13 @@ impl Model for Transactions {
             return Err("the answer has no `value`; repeat the steps, with the result of each read".to_owned());
         }
         let steps = self.table.add(call.id, end.phase, if is_ok { end.result } else { &call.argument })?;
+        if call.may_lag {
+            if steps.clone().any(|step| self.table.step(step).is_write()) {
+                return Err("the transaction is marked as kept, but writes; mark only reads".to_owned());
+            }
+            self.losses.lagging.insert(call.id);
+            self.losses.next_kept.extend((call.is_kept && is_ok).then_some(call.id));
+        }
         if let Some(copy) = call.copy.as_ref().filter(|_| is_ok) {
             let reads = steps.filter(|step| self.table.step(*step).action == Action::Read);
             self.finals.extend(reads.map(|read| ((self.table.step(read).key, copy.clone()), read)));
@@ -191,43 +238,42 @@ impl Model for Transactions {
     }
 
     fn lost(&self, findings: &Findings) -> Option<Draft> {
-        let table = &self.table;
+        self.finals.first_key_value()?;
+        let (table, witnesses) = (&self.table, self.witnesses());
         let found: BTreeSet<(u32, u32)> =
             self.finals.values().flat_map(|read| table.result(*read).iter().map(|value| (*read, *value))).collect();
-        let appends = table.steps_where(|step| step.action == Action::Append && table.is_confirmed(step));
-        appends.filter(|_| !self.finals.is_empty()).find_map(|append| {
-            let step = table.step(append);
-            let reads = self.finals.range((step.key, Value::Nil)..(step.key + 1, Value::Nil));
-            let (writer, reader) = reads
-                .filter(|(_, read)| !found.contains(&(**read, step.value)))
-                .map(|(_, read)| (step.transaction, table.step(*read).transaction))
-                .find(|(writer, reader)| findings.precedes(*writer as usize, *reader as usize))?;
-            let sentence = format!("T1 committed, but the final read T2 lacks its {}", table.change(append));
-            Some(Draft::new(sentence, table.cited([writer, reader])))
+        table.steps_where(Step::is_write).filter(|write| witnesses[*write as usize] != NONE).find_map(|write| {
+            let (step, witness) = (table.step(write), witnesses[write as usize]);
+            // Another value of a register may be a later one.
+            let lacks = |read: &u32| match step.action {
+                Action::Append => !found.contains(&(*read, step.value)),
+                _ => table.result(*read).is_empty(),
+            };
+            let since = if table.is_confirmed(step) { step.transaction } else { witness };
+            let mut readers = self.final_reads(step.key).filter(lacks).map(|read| table.step(read).transaction);
+            let reader = readers.find(|reader| findings.precedes(since as usize, *reader as usize))?;
+            let change = table.change(write);
+            Some(if witness == step.transaction || witness == reader {
+                let sentence = format!("T1 committed, but the final read T2 lacks its {change}");
+                Draft::new(sentence, table.cited([step.transaction, reader]))
+            } else {
+                let sentence = format!("T2 saw a write of T1, but the final read T3 lacks T1's {change}");
+                Draft::new(sentence, table.cited([step.transaction, witness, reader]))
+            })
         })
     }
 
+    fn forget_kept(&mut self) {
+        self.losses.next_kept.clear();
+    }
+
+    fn allow_loss(&mut self, findings: &mut Findings) -> u64 {
+        let lists = self.analyse(findings);
+        self.finals.clear();
+        self.excuse(&lists)
+    }
+
     fn finish(&mut self, findings: &mut Findings) {
-        let (table, promise) = (&self.table, &self.promise);
-        let is_judged = |step: &table::Step| step.action == Action::Read && table.is_written(step.key);
-        findings.report.judged += table.steps_where(is_judged).count() as u64;
-        let is_committed = table.transactions.iter().map(|transaction| transaction.phase == Phase::Ok).collect();
-        let graph = Graph::new(table.transactions.len());
-        let mut analysis = Analysis { table, promise, findings, is_committed, graph };
-        let updates = analysis.compare_own_steps();
-        let lists = analysis.read_lists();
-        let reads = analysis.read_registers();
-        analysis.link_lists(&lists, &updates);
-        analysis.link_registers(reads, &updates);
-        let Analysis { mut graph, is_committed, .. } = analysis;
-        graph.add_order(
-            demands(promise.level).1,
-            &findings.spans,
-            |id| is_committed[id],
-            |id| table.transactions[id].phase == Phase::Ok,
-        );
-        if let Some(cycle) = cycle::find(graph, &patterns(promise.level)) {
-            findings.add(words::name(&cycle), || table.explain(&cycle));
-        }
+        self.analyse(findings);
     }
 }

@@ -2,5 +2,6 @@
 
 mod exhaustive;
 mod files;
+mod losses;
 mod rules;
 mod second_opinion;

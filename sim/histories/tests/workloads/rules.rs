@@ -9,32 +9,50 @@ use histories::{
 /// Judges operations with `;` between them. Each is `f argument result`, where the result may be `fail` or `info`.
 ///
 /// `(f argument` begins an operation that stays open until `) result`. `f!` is a final read. Each event takes 100 ms.
-fn judged(kind: Kind, promise: &Promise, script: &str) -> Report {
+/// `f!!` is a final read of a second copy, and `f*` is a kept read. `forget` drops the kept reads. `loss N` allows a
+/// loss that must excuse N writes.
+pub fn judged(kind: Kind, promise: &Promise, script: &str) -> Report {
+    played(kind, promise, script).finish().expect(script)
+}
+
+pub fn played(kind: Kind, promise: &Promise, script: &str) -> Checker {
     let (mut checker, mut open, mut line) = (Checker::new(kind, promise), Vec::new(), 0);
-    let mut push = |process: usize, phase, function: &str, value| {
+    let mut push = |checker: &mut Checker, process: usize, phase, function: &str, value| {
         line += 1;
-        let entry = Entry::new(Value::Integer(process as i64), phase, function.trim_end_matches('!'), value);
-        let entry = if function.ends_with('!') { entry.final_read_of(Value::Nil) } else { entry };
+        let name = function.trim_end_matches(['!', '*']);
+        let entry = Entry::new(Value::Integer(process as i64), phase, name, value);
+        let entry = match &function[name.len()..] {
+            "" => entry,
+            "*" => entry.kept(),
+            copy => entry.final_read_of(Value::Text(copy.into())),
+        };
         checker.push(entry.at(line as i64 * 100_000_000), line).expect(script);
     };
     for (process, operation) in script.split("; ").enumerate() {
+        if operation == "forget" {
+            checker.forget_kept();
+            continue;
+        } else if let Some(excused) = operation.strip_prefix("loss ") {
+            assert_eq!(checker.allow_loss().expect(script).to_string(), excused, "{script}");
+            continue;
+        }
         let (function, values) = operation.split_once(' ').expect(script);
         let Ok(Value::List(mut values)) = format!("[{values}]").parse() else { panic!("{script}") };
         if function != ")" {
             open.push((process, function.trim_start_matches('(')));
-            push(process, Phase::Invoke, function.trim_start_matches('('), values.remove(0));
+            push(&mut checker, process, Phase::Invoke, function.trim_start_matches('('), values.remove(0));
         }
         if let Some(result) = values.pop() {
             let (process, function) = open.pop().expect(script);
-            push(process, Phase::named(&result).unwrap_or(Phase::Ok), function, result);
+            push(&mut checker, process, Phase::named(&result).unwrap_or(Phase::Ok), function, result);
         }
     }
-    checker.finish().expect(script)
+    checker
 }
 
 /// Each row has the anomaly, if there is one, and the operations.
 #[track_caller]
-fn expect(kind: Kind, change: fn(&mut Promise), rows: &[(&str, &str)]) {
+pub fn expect(kind: Kind, change: fn(&mut Promise), rows: &[(&str, &str)]) {
     let mut promise = Promise::default();
     change(&mut promise);
     for (name, script) in rows {

@@ -20,6 +20,16 @@ pub struct Lists {
     positions: Vec<u32>,
     /// The reads that are a prefix of the order.
     reads: Vec<u32>,
+    /// The longest read of each key.
+    longest: Vec<u32>,
+}
+
+impl Lists {
+    /// Each append that has a place in an order, with the read that shows it.
+    pub fn placed(&self) -> impl Iterator<Item = (u32, u32)> {
+        let orders = self.orders.iter().zip(&self.longest);
+        orders.flat_map(|(order, read)| order.iter().flatten().map(|append| (*append, *read)))
+    }
 }
 
 impl Analysis<'_> {
@@ -45,7 +55,7 @@ impl Analysis<'_> {
                 self.judge_stray(read, longest);
             }
         }
-        Lists { orders, positions, reads: prefixes }
+        Lists { orders, positions, reads: prefixes, longest }
     }
 
     /// The appends of the longest read of a key.
@@ -61,6 +71,13 @@ impl Analysis<'_> {
             if std::mem::replace(&mut positions[append as usize], order.len() as u32) != NONE {
                 self.flag_duplicate(read, *value);
                 return None;
+            }
+            // An append that survives a loss has the same elements before it.
+            let last_two = order.len().saturating_sub(1)..=order.len();
+            if let Some(&former) = self.losses.places.get(&append)
+                && table.result(former).get(last_two.clone()) != table.result(read).get(last_two)
+            {
+                self.flag_incompatible(former, read);
             }
             order.push(append);
             if !self.observe(append, read) {
@@ -81,15 +98,20 @@ impl Analysis<'_> {
         Some(order)
     }
 
-    /// A read that is no prefix of the longest one.
-    fn judge_stray(&mut self, read: u32, longest: u32) {
-        let (table, key) = (self.table, self.table.step(read).key);
+    fn flag_incompatible(&mut self, read: u32, longest: u32) {
+        let key = self.table.step(read).key;
         self.flag(Flaw::IncompatibleOrder, &[read, longest], |table| {
             let mut pairs = table.result(read).iter().zip(table.result(longest)).zip(1..);
             let ((one, other), place) = pairs.find(|((one, other), _)| one != other).expect("it is no prefix");
             let (key, one, other) = (table.key(key), table.value(*one), table.value(*other));
             format!("element {place} of {key} is {one} in one read and {other} in another, but lists only grow")
         });
+    }
+
+    /// A read that is no prefix of the longest one.
+    fn judge_stray(&mut self, read: u32, longest: u32) {
+        let (table, key) = (self.table, self.table.step(read).key);
+        self.flag_incompatible(read, longest);
         let mut seen = BTreeSet::new();
         for value in table.result(read) {
             match table.writer(key, *value) {

@@ -87,6 +87,12 @@ pub struct Step {
     pub is_last: bool,
 }
 
+impl Step {
+    pub fn is_write(&self) -> bool {
+        matches!(self.action, Action::Append | Action::Write)
+    }
+}
+
 pub struct Key {
     name: u32,
     /// Whether it is a list, if a step has shown that.
@@ -194,6 +200,16 @@ impl Table {
             self.keys.push(Key { name, is_list: None, last_write: NONE });
             self.keys.len() as u32 - 1
         })
+    }
+
+    /// Hides the answer of a confirmed transaction, or shows it again.
+    pub fn set_confirmed(&mut self, id: usize, is_confirmed: bool) {
+        let (phase, read) =
+            if is_confirmed { (Phase::Ok, Action::Read) } else { (Phase::Info, Action::ReadWithoutResult) };
+        let transaction = &mut self.transactions[id];
+        transaction.phase = phase;
+        let steps = &mut self.steps[transaction.steps.start as usize..transaction.steps.end as usize];
+        steps.iter_mut().filter(|step| !step.is_write()).for_each(|step| step.action = read);
     }
 
     pub fn step(&self, step: u32) -> &Step {
