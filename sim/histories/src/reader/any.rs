@@ -61,9 +61,10 @@ pub fn read_any(from: impl BufRead, promise: &Promise, level: Option<Level>) -> 
             Some(kind) => {
                 promise.are_reads_fresh =
                     level.map_or(kind == Kind::Counter, |level| level == Level::StrictSerializable);
+                promise.follows_jepsen = true;
                 promise.has_acknowledgements = entries.iter().any(|(entry, _)| entry.name() == "acknowledge");
                 let mut checker = Checker::new(kind, &promise);
-                entries.into_iter().try_for_each(|(entry, line)| checker.push(as_final(entry), line))?;
+                entries.into_iter().try_for_each(|(entry, line)| checker.push(as_final(entry, kind), line))?;
                 Some((kind, checker.finish()?))
             }
             None => {
@@ -161,10 +162,10 @@ fn take_keys(entries: &mut [(Entry, u64)]) {
 }
 
 /// A file does not mark its final reads, so the last ones count. Jepsen lets a take from an empty queue fail.
-fn as_final(entry: Entry) -> Entry {
+fn as_final(entry: Entry, kind: Kind) -> Entry {
     let is_empty = entry.phase == Phase::Fail && entry.name() == "dequeue";
     let entry = if is_empty { Entry { phase: Phase::Ok, value: None, ..entry } } else { entry };
-    entry.final_read_of(Value::Nil)
+    if kind == Kind::Bank { entry } else { entry.final_read_of(Value::Nil) }
 }
 
 fn as_register(entry: Entry, line: u64) -> Result<Entry, ReadError> {

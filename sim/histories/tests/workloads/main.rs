@@ -1,5 +1,6 @@
 //! The checkers of transactions, logs, queues, sets, counters, banks and leases.
 
+mod bank;
 mod exhaustive;
 mod files;
 mod losses;
