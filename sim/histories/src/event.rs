@@ -2,7 +2,7 @@
 //!
 //! All formats name the same fields, so this file gives them their meaning for all of them.
 
-use crate::{value::Value, workload::Kind};
+use crate::{explain::shortened, value::Value, workload::Kind};
 
 /// The beginning or the end of an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -188,7 +188,7 @@ impl Entry {
 
     /// The event with these fields, or `None` for an event of the nemesis.
     pub(crate) fn of(fields: Vec<(Value, Value)>) -> Result<Option<Entry>, EventError> {
-        let [mut process, mut phase, mut function, mut key, mut value, mut time] = [const { None }; 6];
+        let [mut process, mut phase, mut function, mut key, mut value, mut time, mut mark] = [const { None }; 7];
         for (name, field) in fields {
             match name.word() {
                 Some("process") => process = Some(field),
@@ -197,6 +197,7 @@ impl Entry {
                 Some("key") => key = Some(field),
                 Some("value") => value = Some(field),
                 Some("time") => time = Some(field),
+                Some("final?") => mark = Some(field),
                 _ => {}
             }
         }
@@ -218,7 +219,14 @@ impl Entry {
             Some(Value::Integer(time)) => Some(time),
             Some(other) => return Err(EventError::Time(other)),
         };
-        Ok(Some(Entry { process, phase, function, key, value, time, copy: None, is_kept: false }))
+        let copy = match mark {
+            None | Some(Value::Nil | Value::Bool(false)) => None,
+            Some(Value::Bool(true)) => Some(Value::Nil),
+            Some(other) => {
+                return Err(EventError::Malformed(format!("`final?` is `{}`; write true or false", shortened(&other))));
+            }
+        };
+        Ok(Some(Entry { process, phase, function, key, value, time, copy, is_kept: false }))
     }
 }
 

@@ -212,6 +212,13 @@ impl Builder {
         Ok(())
     }
 
+    /// The value and the line of the open write to which this event is the answer.
+    pub(crate) fn open_write(&self, answer: &Event) -> Option<(&Value, u64)> {
+        let draft = &self.drafts[self.processes.get(&answer.process)?.1?];
+        (draft.function == answer.function && draft.function != Function::Read)
+            .then_some((&draft.argument, draft.invoked.line))
+    }
+
     /// The history of all events. An error has the line of its event.
     pub fn finish(self) -> Result<History, (u64, HistoryError)> {
         let has_tuples = self.drafts.iter().any(Draft::has_tuple);

@@ -2,11 +2,13 @@
 //!
 //! | module | contents |
 //! |---|---|
+//! | `answers` | compares the answer to a write with its `invoke` |
 //! | `any` | recognises the kind of history |
 //! | `maps` | maps, one a line or in one vector, in EDN or JSON |
 //! | `json` | values in JSON |
 //! | `log` | the lines that Jepsen logs |
 
+pub(crate) mod answers;
 mod any;
 mod json;
 mod log;
@@ -136,10 +138,21 @@ impl Values {
             (Phase::Invoke, function, None) if function != Function::Read => {
                 return Err(ReadError::event(line, EventError::NoValue));
             }
+            (Phase::Invoke, Function::Read, Some(value)) if has_version(value) => {
+                let problem = "the read seems to ask for a version and a value, which cannot be judged; \
+                               remove the versions from all values, or write `[key nil]`";
+                return Err(ReadError::event(line, EventError::Malformed(problem.to_owned())));
+            }
             _ => {}
         }
         Ok(())
     }
+}
+
+/// Whether the value is `[key [nil nil]]`. The writes of such a history do not know the values that reads return.
+fn has_version(value: &Value) -> bool {
+    let Value::List(pair) = value else { return false };
+    matches!(&pair[..], [_, Value::List(parts)] if parts[..] == [Value::Nil, Value::Nil])
 }
 
 /// The events of registers.
@@ -153,6 +166,11 @@ impl Registers {
     fn take(&mut self, entry: Entry, line: u64) -> Result<(), ReadError> {
         let event = Event::of(entry).map_err(|cause| ReadError::event(line, cause))?;
         self.values.check(&event, line)?;
+        if let (Phase::Ok, Some(answer)) = (event.phase, &event.value)
+            && let Some((argument, invoked)) = self.builder.open_write(&event)
+        {
+            answers::compare(argument, invoked, answer).map_err(|cause| ReadError::event(line, cause))?;
+        }
         self.builder.push(event, line).map_err(|cause| ReadError::History { line, cause })
     }
 

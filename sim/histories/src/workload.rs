@@ -38,7 +38,7 @@ pub use crate::event::Entry;
 use crate::{
     event::{EventError, Phase},
     history::{HistoryError, Moment},
-    reader::ReadError,
+    reader::{ReadError, answers},
     value::Value,
 };
 
@@ -80,6 +80,19 @@ struct Call {
     /// Whether it began as a kept read, which may ask a copy that lags.
     may_lag: bool,
     invoked: Moment,
+}
+
+impl Call {
+    /// Refuses the value of an `ok` that contradicts the operation.
+    fn compare(&self, answer: &Value) -> Result<(), EventError> {
+        match self.function {
+            Function::Transact => answers::compare_steps(&self.argument, self.invoked.line, answer),
+            Function::Add | Function::Put | Function::Acknowledge | Function::Transfer => {
+                answers::compare(&self.argument, self.invoked.line, answer)
+            }
+            _ => Ok(()),
+        }
+    }
 }
 
 /// The end of an operation.
@@ -174,7 +187,19 @@ impl Checker {
                 let problem = format!("the answer is for another operation than that of line {}", call.invoked.line);
                 Err(malformed(line, problem))
             }
-            (_, Some(call)) => self.end(&call, End { phase, result: &value, moment }),
+            (_, Some(Call { key: Some(invoked), invoked: at, .. }))
+                if key.as_ref().is_some_and(|it| *it != invoked) =>
+            {
+                wrong(HistoryError::OtherKey { answer: key.expect("it differs"), invoked, line: at.line })
+            }
+            (_, Some(mut call)) => {
+                if phase == Phase::Ok {
+                    call.compare(&value).map_err(|cause| ReadError::event(line, cause))?;
+                }
+                // A file may mark a final read only in its answer.
+                call.copy = call.copy.or(copy);
+                self.end(&call, End { phase, result: &value, moment })
+            }
         }
     }
 

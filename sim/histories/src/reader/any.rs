@@ -46,10 +46,21 @@ enum Reading {
 ///
 /// Jepsen's checker of counters demands fresh reads and that of sets does not. Without `level`, this function does
 /// the same. With the level of real time, both need them; with a weaker one, neither does.
+///
+/// Each read with `:final? true` must have all that was confirmed before it. As in Maelstrom, the other reads of such a
+/// history may be stale, unless `level` is that of real time.
 pub fn read_any(from: impl BufRead, promise: &Promise, level: Option<Level>) -> Result<Any, ReadError> {
     let mut promise = Promise { level: level.unwrap_or_default(), ..promise.clone() };
     let mut reading = Reading::Waiting(Vec::new());
-    let mut recorded = scan(from, |entry, line| reading.take(entry, line, &promise))?;
+    let mut marks = 0;
+    let mut recorded = scan(from, |mut entry, line| {
+        // Each final read counts as that of another copy, so that no later one replaces it.
+        if let Some(copy) = &mut entry.copy {
+            marks += 1;
+            *copy = Value::Integer(marks);
+        }
+        reading.take(entry, line, &promise)
+    })?;
     let is_mutex = matches!(reading, Reading::Mutex(_));
     let judged = match reading {
         Reading::Registers(registers) | Reading::Mutex(registers) => {
@@ -59,12 +70,18 @@ pub fn read_any(from: impl BufRead, promise: &Promise, level: Option<Level>) -> 
         Reading::Transactions(checker) => Some((Kind::Transactions, checker.finish()?)),
         Reading::Waiting(mut entries) => match recognise(&mut entries) {
             Some(kind) => {
+                demand_values(&entries)?;
+                let has_marks = entries.iter().any(|(entry, _)| entry.copy.is_some() && is_read(entry));
                 promise.are_reads_fresh =
-                    level.map_or(kind == Kind::Counter, |level| level == Level::StrictSerializable);
-                promise.follows_jepsen = true;
+                    level.map_or(kind == Kind::Counter && !has_marks, |level| level == Level::StrictSerializable);
+                promise.follows_jepsen = level.is_none();
                 promise.has_acknowledgements = entries.iter().any(|(entry, _)| entry.name() == "acknowledge");
                 let mut checker = Checker::new(kind, &promise);
-                entries.into_iter().try_for_each(|(entry, line)| checker.push(as_final(entry, kind), line))?;
+                for (entry, line) in entries {
+                    // Without marks, the last reads count. Jepsen does not expect that of a bank to be fresh.
+                    let entry = if has_marks || kind == Kind::Bank { entry } else { entry.final_read_of(Value::Nil) };
+                    checker.push(as_empty_take(entry), line)?;
+                }
                 Some((kind, checker.finish()?))
             }
             None => {
@@ -161,11 +178,31 @@ fn take_keys(entries: &mut [(Entry, u64)]) {
     }
 }
 
-/// A file does not mark its final reads, so the last ones count. Jepsen lets a take from an empty queue fail.
-fn as_final(entry: Entry, kind: Kind) -> Entry {
+fn is_read(entry: &Entry) -> bool {
+    matches!(entry.name(), "read" | "dequeue" | "take" | "drain")
+}
+
+/// Notices values that stand in a field of another name. They would all count as `nil`.
+fn demand_values(entries: &[(Entry, u64)]) -> Result<(), ReadError> {
+    let is_write = |entry: &Entry| entry.phase == Phase::Invoke && matches!(entry.name(), "add" | "enqueue" | "put");
+    if let Some((_, line)) = entries.iter().find(|(entry, _)| is_write(entry) && entry.value.is_none()) {
+        let problem = "the operation has no `value`; write what it adds".to_owned();
+        return Err(ReadError::event(*line, EventError::Malformed(problem)));
+    }
+    let mut answers = entries.iter().filter(|(entry, _)| entry.phase == Phase::Ok && is_read(entry));
+    match answers.clone().next() {
+        Some((_, line)) if answers.all(|(entry, _)| entry.value.is_none()) => {
+            let problem = "no answer to a read has a `value`; add what each one returns, or `null` for nothing";
+            Err(ReadError::event(*line, EventError::Malformed(problem.to_owned())))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Jepsen lets a take from an empty queue fail.
+fn as_empty_take(entry: Entry) -> Entry {
     let is_empty = entry.phase == Phase::Fail && entry.name() == "dequeue";
-    let entry = if is_empty { Entry { phase: Phase::Ok, value: None, ..entry } } else { entry };
-    if kind == Kind::Bank { entry } else { entry.final_read_of(Value::Nil) }
+    if is_empty { Entry { phase: Phase::Ok, value: None, ..entry } } else { entry }
 }
 
 fn as_register(entry: Entry, line: u64) -> Result<Entry, ReadError> {
@@ -180,6 +217,18 @@ fn as_register(entry: Entry, line: u64) -> Result<Entry, ReadError> {
             );
             return Err(ReadError::event(line, EventError::Malformed(problem)));
         }
+    }
+    let problem = match (entry.phase, &entry.value) {
+        (Phase::Ok, Some(Value::Bool(false))) => {
+            Some("the answer is `false`; use the type `fail` if the operation had no effect")
+        }
+        (Phase::Invoke, Some(Value::List(pair))) if entry.key.is_none() && matches!(pair[..], [_, Value::Nil]) => {
+            Some("the value seems to name one of several mutexes; move the name to the field `key`")
+        }
+        _ => None,
+    };
+    if let Some(problem) = problem {
+        return Err(ReadError::event(line, EventError::Malformed(problem.to_owned())));
     }
     Ok(Entry { function: Some(Value::Name("cas".into())), value: Some(Value::List(change)), ..entry })
 }
