@@ -34,6 +34,9 @@ pub struct Promise {
     pub has_acknowledgements: bool,
     /// Whether a balance may be negative.
     pub allows_negative: bool,
+    /// Whether several machines have the accounts of a bank, so that one may lag.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allows_lag: bool,
     /// The time that a lease lasts.
     pub ttl_ns: u64,
     /// Whether `acquire` returns fencing tokens.

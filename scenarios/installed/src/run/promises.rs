@@ -35,8 +35,10 @@ impl World<'_> {
                 return Self::fail("client-works", format!("the workload `{name}` does not begin: {why}; {remedy}"));
             }
         }
+        let allows_lag = kind == Kind::Bank && self.settings.holders().len() > 1;
         let crew = self.crew();
         let mut promise = crew.table.promise.clone();
+        promise.allows_lag = allows_lag;
         promise.has_acknowledgements =
             crew.workers[0].functions.iter().flatten().any(|it| *it == Function::Acknowledge);
         crew.judge = Some(Judge::new(kind, &promise));

@@ -36,7 +36,7 @@ impl Judge {
         promise.level = table.isolation.parse().unwrap_or_default();
         promise.are_reads_fresh = table.is_linearizable;
         (promise.delivers_once, promise.has_acknowledgements) = (table.is_once, table.has_acknowledgements);
-        promise.allows_negative = table.allows_negative;
+        (promise.allows_negative, promise.allows_lag) = (table.allows_negative, table.allows_lag);
         promise.lease_ns = i64::try_from(table.ttl_ns).unwrap_or(i64::MAX);
         let (checker, has_tokens) = (Checker::new(kind, &promise), table.has_tokens);
         Self { kind, promise, has_tokens, checker, open: BTreeMap::new(), writes: Vec::new(), judged: 0 }

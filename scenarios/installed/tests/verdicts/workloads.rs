@@ -40,6 +40,7 @@ const SWITCHES: &[(&str, &str, &str, &str)] = &[
     ("counter", "forgets", CLOCK, "give at least"),
     ("counter", "doubles", CLOCK, "give at most"),
     ("bank", "burns", CLOCK, "the sum of all accounts changes from 30"),
+    ("bank", "forgets", CLOCK, "the final balances fit no set of transfers"),
     ("lease", "shares", CLOCK, "can rely on it for another"),
     ("lease", "hasty", CLOCK, "a lease of 1.000 s has ended"),
     ("lease", "same-token", CLOCK, "the fencing token 1 follows 1"),
@@ -127,6 +128,17 @@ fn a_queue_does_not_pass_by_an_excuse() {
     let local = "[workload.set]\nadd = 'echo $VALUE >> /tmp/set'\nread = './keeper elements $NODE; cat /tmp/set'\n";
     let local = format!("[node.db]\ncommand = '/here/keeper services log --'\n{local}[run]\ntime = '2s'");
     folder.expect(&local, CLOCK, 3, "`add` succeeds, although it talks to no machine");
+}
+
+#[test]
+fn only_a_bank_with_several_machines_may_read_no_accounts() {
+    let folder = Folder::new("");
+    // The fourth read of a client finds nothing.
+    let read = "./keeper balances db > /tmp/read; echo >> /tmp/reads; [ $(wc -l < /tmp/reads) = 4 ] || cat /tmp/read";
+    let one = system("bank", "", None).replace("./keeper balances $NODE", read).replace("$NODE", "db");
+    folder.expect(&one, CLOCK, 1, "only one of two reads has account");
+    let two = format!("{one}[node.replica]\ncommand = '/here/keeper services log --'\n");
+    folder.expect(&two, CLOCK, 0, "not judged: reads without any account");
 }
 
 #[test]

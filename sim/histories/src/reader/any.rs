@@ -74,7 +74,6 @@ pub fn read_any(from: impl BufRead, promise: &Promise, level: Option<Level>) -> 
                 let has_marks = entries.iter().any(|(entry, _)| entry.copy.is_some() && is_read(entry));
                 promise.are_reads_fresh =
                     level.map_or(kind == Kind::Counter && !has_marks, |level| level == Level::StrictSerializable);
-                promise.follows_jepsen = level.is_none();
                 promise.has_acknowledgements = entries.iter().any(|(entry, _)| entry.name() == "acknowledge");
                 let mut checker = Checker::new(kind, &promise);
                 for (entry, line) in entries {

@@ -1,8 +1,8 @@
 //! Transfers move money between accounts, so every read has the accounts and the sum of the first one. A final read has
 //! all confirmed transfers, and some of those without an answer.
 //!
-//! Other reads may be stale. One without any account is that of a copy that lacks the set-up. One with only some
-//! accounts is an anomaly: it looks the same as a bank that has lost the others.
+//! Other reads may be stale. If the promise allows it, one without any account is that of a copy that lacks the set-up.
+//! One with only some accounts is always an anomaly: it looks the same as a bank that has lost the others.
 //!
 //! Balances do not name their transfers, so a kept read does not show which ones it has. After a loss, every earlier
 //! transfer counts as one without an answer, and a final read must follow both from the first and the kept balances.
@@ -18,7 +18,7 @@ use crate::{event::Phase, explain::shortened, value::Value};
 #[derive(Default)]
 pub struct Bank {
     promise: Promise,
-    /// The first read with accounts.
+    /// The first read that was judged.
     first: Option<Balances>,
     /// Whether it has ended before the first transfer began. Only then does it show the balances of the set-up.
     has_baseline: bool,
@@ -29,7 +29,7 @@ pub struct Bank {
     numbers: BTreeMap<Value, usize>,
     /// The transfers that were not refused, each with whether it is confirmed and no loss has excused it.
     transfers: BTreeMap<usize, (Transfer, bool)>,
-    /// What these transfers can do to each account.
+    /// The bounds that these transfers set for each balance.
     reach: Reach,
     /// The final read of each copy that began last.
     finals: BTreeMap<Value, Balances>,
@@ -130,9 +130,8 @@ impl Bank {
                 Draft::new(format!("a read finds {words}"), [(call.id, format!("reads {words}"))])
             });
         }
-        if read.accounts.is_empty() {
-            // Jepsen calls such a history invalid.
-            if self.promise.follows_jepsen && call.copy.is_none() {
+        if read.accounts.is_empty() && self.promise.allows_lag {
+            if call.copy.is_none() {
                 findings.gap("reads without any account, which may be stale");
             }
         } else {
@@ -172,7 +171,7 @@ impl Bank {
         }
     }
 
-    /// What the transfers that a final read must have do to each account, and the transfers that it may have.
+    /// Returns the change of each balance by the transfers that a final read must have, and the optional transfers.
     fn split(&self, read: &Balances, findings: &Findings) -> (Vec<i128>, Optional) {
         let (mut sure, mut optional) = (vec![0; read.accounts.len()], Optional::default());
         for (id, (transfer, is_confirmed)) in &self.transfers {
@@ -194,7 +193,7 @@ impl Bank {
         self.kept.iter().chain([first]).map(|earlier| (fit(earlier), earlier)).max_by_key(|(fit, _)| *fit)
     }
 
-    /// Why a lost transfer might stay hidden.
+    /// The reason for which a lost transfer might stay hidden.
     fn gap(&self, findings: &Findings) -> Option<&'static str> {
         if !self.has_baseline {
             return Some("no read has ended before the first transfer");

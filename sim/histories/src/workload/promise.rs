@@ -105,10 +105,10 @@ pub struct Promise {
     pub has_acknowledgements: bool,
     /// Bank: a balance may be negative.
     pub allows_negative: bool,
+    /// Bank: a read without any account may be that of a replica that lags. The report names it as not judged.
+    pub allows_lag: bool,
     /// Lease: the time that it lasts after a request to acquire or renew it, in nanoseconds.
     pub lease_ns: i64,
-    /// The history is that of a file, whose users compare the verdict with that of Jepsen.
-    pub(crate) follows_jepsen: bool,
 }
 
 /// An isolation level, as Adya and Elle define it.

@@ -16,7 +16,7 @@ fn script(short: &str) -> String {
 #[track_caller]
 fn expect_all(rows: &[(&str, &str)]) {
     for (name, short) in rows {
-        expect(Kind::Bank, |_| {}, &[(name, &script(short))]);
+        expect(Kind::Bank, |promise| promise.allows_lag = true, &[(name, &script(short))]);
     }
 }
 
@@ -52,9 +52,16 @@ fn a_copy_may_lack_all_accounts_until_the_end() {
         ("lost", "read! nil {}"),
         ("wrong-accounts", "read nil {a 10}"),
     ]);
-    expect(Kind::Bank, |_| {}, &[("lost", &format!("read nil {{}}; {}", script("read! nil {}")))]);
+    let empty_first = format!("read nil {{}}; {}", script("read! nil {}"));
+    expect(Kind::Bank, |promise| promise.allows_lag = true, &[("lost", &empty_first)]);
+    let mut promise = Promise::default();
+    promise.allows_lag = true;
+    assert_eq!(
+        judged(Kind::Bank, &promise, &script("read nil {}")).gaps,
+        ["reads without any account, which may be stale"]
+    );
     for lagging in ["read! nil {}", "transfer a>b:3 nil; read! nil {a 10, b 10}"] {
-        let checker = played(Kind::Bank, &Promise::default(), &script(lagging));
+        let checker = played(Kind::Bank, &promise, &script(lagging));
         assert!(checker.lacks_something() && checker.anomalies().is_empty(), "{lagging}");
     }
 }

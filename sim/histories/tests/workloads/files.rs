@@ -27,6 +27,7 @@ fn the_operations_show_the_kind() {
     );
     assert_eq!(kind(&[("add", "[:a 1]", "[:a 1]"), ("read", "[:b nil]", "[:b [1]]")]), Some((Kind::Set, "invented")));
     assert_eq!(kind(&[("read", "nil", "{0 1}"), ("read", "nil", "{0 2}")]), Some((Kind::Bank, "wrong-total")));
+    assert_eq!(kind(&[("read", "nil", "{0 1}"), ("read", "nil", "{}")]), Some((Kind::Bank, "wrong-accounts")));
     assert_eq!(kind(&[("enqueue", "1", "1"), ("drain", "nil", "[]")]), Some((Kind::Queue, "lost")));
     assert!(read(&[("acquire", "nil", "nil")]).expect("the history is well formed").is_mutex);
 }

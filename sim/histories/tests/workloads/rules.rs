@@ -111,6 +111,8 @@ fn a_bank_keeps_its_sum() {
             ("", "read nil {0 5, 1 5}; transfer {} nil; read nil {0 2, 1 8}"),
             ("wrong-total", "read nil {0 5, 1 5}; read nil {0 2, 1 5}"),
             ("wrong-accounts", "read nil {0 5, 1 0}; read nil {0 5, 1 nil}"),
+            ("wrong-accounts", "read nil {0 5, 1 0}; read nil {}"),
+            ("wrong-accounts", "read nil {}; read nil {0 5, 1 0}"),
             ("negative-value", "read nil {0 -1, 1 11}"),
         ],
     );
