@@ -254,13 +254,17 @@ fn the_production_program_keeps_acknowledged_writes() {
 /// Repeats a finding. It must fail, and its output must have the text of each line `# Shows:` of the plan.
 #[track_caller]
 fn finds(file: &str) {
+    // With `--bisect`, no further runs explain the failure.
+    finds_with(file, &["--bisect", "--log", "info"]);
+}
+
+fn finds_with(file: &str, options: &[&str]) {
     let path = crate_directory().join("findings").join(file);
     let plan = fs::read_to_string(&path).expect("the plan exists");
     let texts: Vec<&str> = plan.lines().filter_map(|line| line.strip_prefix("# Shows: ")).collect();
     assert!(!texts.is_empty(), "{file} names no cause; add a line `# Shows: TEXT`");
-    // With `--bisect`, no further runs explain the failure.
     let mut replay = Command::new(program());
-    expect(replay.args(["replay", "--bisect", "--log", "info"]).arg(path).current_dir(repository()), 1, &texts);
+    expect(replay.arg("replay").args(options).arg(path).current_dir(repository()), 1, &texts);
 }
 
 #[test]
@@ -270,8 +274,8 @@ fn nats_still_loses_confirmed_messages() {
 
 #[test]
 fn partitions_still_make_nats_lose_a_write() {
-    // The race needs the times of Debian 12's programs. The plan says how to find another seed.
-    finds("nats-copies-differ.toml");
+    // Each file that Python reads changes the times, so no seed meets the race on every host. One in seven does.
+    finds_with("nats-copies-differ.toml", &["--seeds", "1..60", "--fail-fast"]);
 }
 
 #[test]
