@@ -8,10 +8,14 @@
 //! | `invariants` | the answers to the invariants of the system file have their properties |
 //! | `workload` | transactions, logs, queues and the other workloads keep their promises |
 //! | `order` | all operations have one order that explains their results |
+//!
+//! `ledger` knows the values that each key may have, and `judge` gives the other workloads to the crate `histories`.
 
 mod acknowledged;
 mod agree;
 mod invariants;
+pub mod judge;
+pub mod ledger;
 mod order;
 mod reports;
 mod workload;
@@ -21,98 +25,123 @@ use histories::workload::Kind;
 
 pub use self::invariants::number;
 use self::workload::Workload;
-use crate::system::Installed;
-
-/// The name of the checker of admin commands and procedures.
-pub const PROCEDURES_END: &str = "procedures-end";
+use crate::spec::Installed;
 
 /// All checkers. Of several failures at the same time, the first one counts.
-pub const ALL: &[CheckSpec<Installed>] = &[
-    spec("programs-go-on", Class::Crash, "no program ends by itself", || Box::new(reports::Reports::ENDS)),
-    spec("no-alarms", Class::Crash, "no log has a line that the system file calls a failure", || {
+pub const TABLE: &[Row] = &[
+    row("programs-go-on", "program state", Class::Crash, "no program ends by itself", || {
+        Box::new(reports::Reports::ENDS)
+    }),
+    row("no-alarms", "log line", Class::Crash, "no log has a line that the system file calls a failure", || {
         Box::new(reports::Reports::ALARMS)
     }),
-    spec("comes-back", Class::Liveness, "once all faults have ended, each program can soon be used again", || {
-        Box::new(reports::Reports::SILENCE)
-    }),
-    spec("acknowledged", Class::Safety, "writes and removals that were confirmed are still there", || {
+    row(
+        "comes-back",
+        "answer",
+        Class::Liveness,
+        "once all faults have ended, each program can soon be used again",
+        || Box::new(reports::Reports::SILENCE),
+    ),
+    row("acknowledged", "value", Class::Safety, "writes and removals that were confirmed are still there", || {
         Box::new(acknowledged::Acknowledged::default())
     }),
-    spec("machines-agree", Class::Safety, "once all faults have ended, all machines return the same", || {
-        Box::new(agree::Agree::default())
-    }),
-    spec("linearizable", Class::Safety, "all operations have one order that explains their results", || {
-        Box::new(order::Order::default())
-    }),
-    spec(
+    row(
+        "machines-agree",
+        "comparison",
+        Class::Safety,
+        "once all faults have ended, all machines return the same",
+        || Box::new(agree::Agree::default()),
+    ),
+    row(
+        "linearizable",
+        "operation",
+        Class::Safety,
+        "all operations have one order that explains their results",
+        || Box::new(order::Order::default()),
+    ),
+    row(
         "transactions",
+        "read",
         Class::Safety,
         "transactions keep their isolation level, and those that committed stay",
         || Workload::of(Kind::Transactions),
     ),
-    spec("log", Class::Safety, "every follower gets each confirmed entry once, in one order", || {
+    row("log", "received value", Class::Safety, "every follower gets each confirmed entry once, in one order", || {
         Workload::of(Kind::Log)
     }),
-    spec("queue", Class::Safety, "the queue delivers each confirmed message, and no other", || {
+    row("queue", "message", Class::Safety, "the queue delivers each confirmed message, and no other", || {
         Workload::of(Kind::Queue)
     }),
-    spec("set", Class::Safety, "the set has each confirmed element, and only those that clients have added", || {
-        Workload::of(Kind::Set)
+    row(
+        "set",
+        "read",
+        Class::Safety,
+        "the set has each confirmed element, and only those that clients have added",
+        || Workload::of(Kind::Set),
+    ),
+    row("counter", "read", Class::Safety, "the counter is a sum that the additions can give", || {
+        Workload::of(Kind::Counter)
     }),
-    spec("counter", Class::Safety, "the counter is a sum that the additions can give", || Workload::of(Kind::Counter)),
-    spec("bank", Class::Safety, "transfers keep the sum of all accounts", || Workload::of(Kind::Bank)),
-    spec("lease", Class::Safety, "the lease has one holder at a time, for as long as promised", || {
+    row("bank", "read", Class::Safety, "transfers keep the sum of all accounts", || Workload::of(Kind::Bank)),
+    row("lease", "answer", Class::Safety, "the lease has one holder at a time, for as long as promised", || {
         Workload::of(Kind::Lease)
     }),
-    spec("client-agrees", Class::Safety, "the client has no objection", || Box::new(reports::Reports::VERDICTS)),
-    spec(
+    row("client-agrees", "verdict", Class::Safety, "the client has no objection", || {
+        Box::new(reports::Reports::VERDICTS)
+    }),
+    row(
         "invariants",
+        "answer",
         Class::Safety,
         "the invariants of the system file and the checks of its procedures hold",
         || Box::new(invariants::Invariants::default()),
     ),
-    spec(PROCEDURES_END, Class::Liveness, "once all faults have ended, each admin command soon succeeds", || {
-        Box::new(reports::Reports::PROCEDURES)
-    }),
-    spec("assertions", Class::Safety, "the assertions inside of programs hold, and test commands succeed", || {
-        Box::new(reports::Reports::ASSERTIONS)
-    }),
+    row(
+        "procedures-end",
+        "procedure",
+        Class::Liveness,
+        "once all faults have ended, each admin command soon succeeds",
+        || Box::new(reports::Reports::PROCEDURES),
+    ),
+    row(
+        "assertions",
+        "assertion",
+        Class::Safety,
+        "the assertions inside of programs hold, and test commands succeed",
+        || Box::new(reports::Reports::ASSERTIONS),
+    ),
 ];
 
-/// The things that the checkers judge, in the order of [`ALL`].
-pub const JUDGES: [&str; ALL.len()] = [
-    "program state",
-    "log line",
-    "answer",
-    "value",
-    "comparison",
-    "operation",
-    "read",
-    "received value",
-    "message",
-    "read",
-    "read",
-    "read",
-    "answer",
-    "verdict",
-    "answer",
-    "procedure",
-    "assertion",
-];
+/// The checkers of the table, for the harness.
+pub const ALL: &[CheckSpec<Installed>] = &{
+    let (mut all, mut at) = ([const { TABLE[0].spec() }; TABLE.len()], 1);
+    while at < all.len() {
+        all[at] = TABLE[at].spec();
+        at += 1;
+    }
+    all
+};
 
-const fn spec(
-    name: &'static str,
+type Make = fn() -> Box<dyn harness::check::Check<Installed>>;
+
+/// A checker.
+pub struct Row {
+    pub name: &'static str,
+    /// The thing that it judges, for the summary.
+    pub thing: &'static str,
     class: Class,
     property: &'static str,
-    make: fn() -> Box<dyn harness::check::Check<Installed>>,
-) -> CheckSpec<Installed> {
-    CheckSpec {
-        name,
-        family: "programs",
-        class,
-        property,
-        source: "what users expect of every system",
-        topics: &[()],
-        make,
+    make: Make,
+}
+
+const fn row(name: &'static str, thing: &'static str, class: Class, property: &'static str, make: Make) -> Row {
+    Row { name, thing, class, property, make }
+}
+
+impl Row {
+    const fn spec(&self) -> CheckSpec<Installed> {
+        let Self { name, class, property, make, .. } = *self;
+        let source = "what users expect of every system";
+        CheckSpec { name, family: "programs", class, property, source, topics: &[()], make }
     }
 }

@@ -1,9 +1,11 @@
 //! The client that runs the user's commands: a program on a simulated machine that carries out
-//! [orders](crate::orders).
+//! [orders](crate::client::orders).
 //!
-//! It prints each operation as a line of JSON, in the form that the command `check` reads.
+//! `results` brings the results of the user's functions into one form, and `worker` has the workloads other than keys.
 
-pub mod worker;
+pub mod orders;
+pub mod results;
+mod worker;
 
 use std::{
     fmt::Display,
@@ -17,24 +19,45 @@ use std::{
 };
 
 use machine::HERE;
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::{
-    last_words,
-    orders::{self, Kind, Notice, Order, Request},
-    workloads,
+use self::{
+    orders::{Kind, Notice, Order, Request, Start, What},
+    worker::Worker,
 };
+use crate::{last_words, spec::workloads::Function};
+
+/// The exit status with which a command says that its operation had no effect, and never will.
+const REFUSED: i32 = 98;
 
 /// The commands of a client.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Job {
-    /// The command of each kind of operation.
-    pub commands: Vec<(Kind, String)>,
+    pub commands: Commands,
     /// The time after which an operation has no answer.
     pub timeout: Duration,
     /// The orders, if no file has them.
-    pub orders: Vec<Order>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub orders: Option<Vec<Order>>,
+}
+
+/// The command of each operation.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum Commands {
+    Keys(Vec<(Kind, String)>),
+    Workload(Vec<(Function, String)>),
+}
+
+/// What follows a request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Then {
+    GoesOn,
+    /// The operation has failed.
+    MayStop,
+    /// The program ends, as the request says.
+    Crashes,
 }
 
 /// The time between two looks for a new order.
@@ -54,25 +77,27 @@ pub fn main() -> ExitCode {
 fn serve() -> io::Result<()> {
     let job = io::read_to_string(io::stdin())?;
     std::env::set_current_dir(HERE)?;
-    let Some(path) = std::env::var_os(orders::VARIABLE) else {
-        let job: Job = serde_json::from_str(&job)?;
-        return job.orders.iter().try_for_each(|order| carry_out(&job, order));
-    };
-    let mut orders = BufReader::new(File::open(path)?);
-    if std::env::var_os(workloads::VARIABLE).is_some() {
-        return worker::serve(serde_json::from_str(&job)?, orders);
-    }
+    let file = std::env::var_os(orders::VARIABLE).map(File::open).transpose()?;
     let job: Job = serde_json::from_str(&job)?;
-    say(json!(Notice::Can { kinds: job.commands.iter().map(|(kind, _)| *kind).collect() }))?;
+    let mut worker = Worker::new(&job);
+    let Some(mut orders) = file.map(BufReader::new) else {
+        return job.orders.iter().flatten().try_for_each(|order| carry_out(&job, &mut worker, order).map(drop));
+    };
+    say(json!(match &job.commands {
+        Commands::Keys(all) => Notice::Can { kinds: all.iter().map(|(kind, _)| *kind).collect() },
+        Commands::Workload(all) => Notice::Serves { functions: all.iter().map(|(function, _)| *function).collect() },
+    }))?;
     while let Some(order) = next_order(&mut orders)? {
-        carry_out(&job, &order)?;
+        if carry_out(&job, &mut worker, &order)? == Then::Crashes {
+            return say(json!(Notice::Crashes));
+        }
         say(json!(Notice::Done))?;
     }
     Ok(())
 }
 
 /// Waits for the next order. `None` ends the client.
-fn next_order<T: DeserializeOwned>(orders: &mut impl BufRead) -> io::Result<Option<T>> {
+fn next_order(orders: &mut impl BufRead) -> io::Result<Option<Order>> {
     let mut line = String::new();
     while orders.read_line(&mut line)? == 0 {
         thread::sleep(AGAIN);
@@ -85,27 +110,40 @@ fn now() -> f64 {
     SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64()
 }
 
-fn carry_out(job: &Job, order: &Order) -> io::Result<()> {
+fn carry_out(job: &Job, worker: &mut Worker<'_>, order: &Order) -> io::Result<Then> {
     let left = || order.until.map_or(f64::INFINITY, |until| until - now());
-    thread::sleep(Duration::from_secs_f64(order.pause.min(left()).max(0.0)));
-    for request in &order.requests {
-        if left() <= 0.0 || !operate(job, request)? && order.until.is_none() {
-            break;
+    let wait = match order.start {
+        Start::Pause(pause) => pause.min(left()),
+        Start::At(at) => at - now(),
+    };
+    thread::sleep(Duration::from_secs_f64(wait.max(0.0)));
+    for Request { what, node } in order.requests.iter().take_while(|_| left() > 0.0) {
+        let then = match what {
+            What::Key { kind, key, value, old } => operate(job, (kind, key), (value, old), node)?,
+            what => worker.carry_out(what, node)?,
+        };
+        if then == Then::Crashes || then == Then::MayStop && order.until.is_none() {
+            return Ok(then);
         }
     }
-    Ok(())
+    Ok(Then::GoesOn)
 }
 
-/// Returns whether the operation has succeeded.
-fn operate(job: &Job, request: &Request) -> io::Result<bool> {
-    let Request { kind, key, value, old, node } = request;
-    let command = job.commands.iter().find(|(known, _)| known == kind).map_or("", |(_, command)| command);
+/// Makes an operation on a key.
+fn operate(
+    job: &Job,
+    (kind, key): (&Kind, &str),
+    (value, old): (&Option<String>, &Option<String>),
+    node: &str,
+) -> io::Result<Then> {
+    let Commands::Keys(commands) = &job.commands else { return Err(io::Error::other("a worker has no keys")) };
+    let command = commands.iter().find(|(known, _)| known == kind).map_or("", |(_, command)| command);
     let is_read = *kind == Kind::Read;
     let function = if *kind == Kind::Remove { Kind::Write } else { *kind };
     let event = |phase: &str, value: Value, error: Option<&str>| {
         say(json!({"type": phase, "f": function, "key": key, "value": value, "error": error}))
     };
-    let mut environment = vec![("KEY", &key[..]), ("VALUE", value.as_deref().unwrap_or_default()), ("NODE", node)];
+    let mut environment = vec![("KEY", key), ("VALUE", value.as_deref().unwrap_or_default()), ("NODE", node)];
     environment.extend(old.as_deref().map(|old| ("OLD", old)));
     let value = old.as_ref().map_or_else(|| json!(value), |old| json!([old, value]));
     event("invoke", value.clone(), None)?;
@@ -115,9 +153,11 @@ fn operate(job: &Job, request: &Request) -> io::Result<bool> {
         Ok(answer) if old.is_some() && !is_yes(answer) => event("fail", value, Some("the key has another value")),
         Ok(_) => event("ok", value, None),
         // A read without an answer changes nothing.
-        Err((_, error)) => event(if is_read { "fail" } else { "info" }, value, Some(error)),
+        Err((status, error)) => {
+            event(if is_read || *status == Some(REFUSED) { "fail" } else { "info" }, value, Some(error))
+        }
     }?;
-    Ok(result.is_ok())
+    Ok(if result.is_ok() { Then::GoesOn } else { Then::MayStop })
 }
 
 /// Whether a command has printed anything but a word for no.

@@ -1,13 +1,22 @@
 //! The events that programs and clients cause.
 
+pub mod excuse;
+
 use harness::{event::Text, system::ClientEvent};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
+use self::excuse::Excuse;
 use crate::{
-    description::{operator::Property, workloads::Promise},
     last_words::shown,
-    workloads,
+    spec::{
+        operator::Property,
+        workloads::{self, Promise},
+    },
 };
+
+/// The kind of the assertion that a command of a test template succeeds.
+pub const COMMAND: &str = "command";
 
 /// Keys and values, as JSON.
 pub type Entries = Vec<(Text, Text)>;
@@ -32,7 +41,7 @@ harness::facts! {
     HistoryEnded "history-ended" {} {}
     /// The run has drawn this workload.
     WorkloadBegan "workload-began" { name: Text } { promise: Promise }
-    /// The operations of the workload so far are complete. Later reads need not show their writes.
+    /// The operations of the workload are complete.
     WorkloadEnded "workload-ended" {} {}
     /// A client has judged the system.
     Judged "judged" { objection: Text } {}
@@ -52,8 +61,8 @@ harness::facts! {
     AdminEnded "admin-ended" { name: Text } {}
     /// A command or a step of a procedure still fails, although everything was healed.
     AdminFailed "admin-failed" { name: Text, why: Text } { site: String, is_check: bool }
-    /// A procedure has taken away so many copies that writes may be lost. Those in `kept` must stay.
-    MayLose "may-lose" {} { kept: Option<Entries> }
+    /// A procedure takes away so many copies that writes may be lost.
+    MayLose "may-lose" {} { kept: Option<Entries>, has_excuse: bool }
     /// A machine has answered the question of an invariant.
     Answered "answered" { name: Text, value: Text } { machine: String, holds: Vec<Property>, asked_ns: u64, is_at_rest: bool }
     /// The command of an invariant objects.
@@ -70,6 +79,41 @@ harness::facts! {
     Damaged "damaged" { path: Text, offset: Number } {}
     /// A machine is no part of the system any longer.
     Lost "lost" {} {}
+    /// Something is no failure for a while, on some machines.
+    Excused "excused" { what: Text } { excuse: Excuse }
+}
+
+impl Fact {
+    /// Its line in the log of a run.
+    pub fn in_log(&self) -> String {
+        match self {
+            Self::Log { line } => line.to_string(),
+            Self::Contents { entries, .. } => format!("<returns {} keys>", entries.len()),
+            Self::Silent { why: text, .. } | Self::Ended { how: text, .. } | Self::Alarm { line: text, .. } => {
+                format!("<{}> {text}", self.name())
+            }
+            Self::AssertionHeld { message: text, .. }
+            | Self::AssertionFailed { message: text, .. }
+            | Self::Event { name: text, .. }
+            | Self::Excused { what: text, .. }
+            | Self::CommandBegan { name: text } => format!("<{}> {text}", self.name()),
+            Self::Judged { objection } => format!("<judged> {objection}"),
+            Self::PowerLost { changes, lost } => format!("<loses power, and {lost} of {changes} pending changes>"),
+            Self::AdminStep { name, step, does } => format!("<admin-step> {name} {step}: {does}"),
+            Self::AdminBegan { name } | Self::AdminEnded { name } => format!("<{}> {name}", self.name()),
+            Self::Answered { name, value, .. } => format!("<answered> {name}: {value}"),
+            other => format!("<{}>", other.name()),
+        }
+    }
+}
+
+/// A key or a value as a command gets or prints it: the number 1 and the text `1` are the same.
+pub fn text(value: &Value) -> String {
+    match value {
+        Value::Null => String::new(),
+        Value::String(text) => text.clone(),
+        other => other.to_string(),
+    }
 }
 
 /// A function of the system that clients call.
@@ -148,6 +192,9 @@ pub enum Operation {
         value: String,
         /// The machine of which this is a final read.
         copy: Option<String>,
+        /// The number of the reads to which it belongs, if it shows what a loss must keep.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        kept: Option<u64>,
     },
     /// The function returns, or fails.
     Returns {

@@ -10,66 +10,44 @@
 //!                                          +--> events --checkers--> verdict
 //! ```
 //!
-//! | module | contents |
+//! Each layer imports only from those below it. The step `layers` of `cargo check-all check` enforces that.
+//!
+//! | layer | contents |
 //! |---|---|
-//! | [`description`] | the system file |
-//! | `containers` | machines with an image, and compose files |
-//! | `files` | the files of the user that programs see |
-//! | `steps` | the steps of plans |
-//! | `knobs` | the settings of plans |
-//! | `facts` | the events that programs and clients cause |
+//! | `commands` | `init`, `open`, `bench`, `doctor`, and the `main` functions |
 //! | `system` | the interface to the harness |
-//! | `swarm` | draws random plans |
+//! | `search` | records the events of a system, and draws random plans |
 //! | `run` | runs a plan |
-//! | `orders` | the operations that a run asks of its clients |
-//! | `client` | the client that runs the user's commands, as a program on a simulated machine |
-//! | `workloads` | transactions, logs, queues and the other workloads beside the keys |
-//! | `ledger` | the values that each key may have |
+//! | `check` | the checkers and the evidence for obligations, which see only events |
+//! | `client` | the protocol of clients, and the client that runs the user's commands |
+//! | `facts` | the events that programs and clients cause, and excuses |
+//! | `spec` | the system file or compose file, its obligations, and the steps and knobs of plans |
 //! | `last_words` | finds the cause of an end in a log |
-//! | `explain` | what a power loss had to lose, and the keys that a page shows |
-//! | `summary` | says what runs have judged |
-//! | `check` | the checkers, which know no program |
-//! | `cli` | the commands that only installed programs have |
-//! | `init` | writes the system files that come with the program |
-//! | `bench` | compares the processor time with that of the real kernel |
-//! | `open` | starts a real program on the disk of a failure |
-//! | `doctor` | tries all that a run needs from the computer |
-//! | `system_file` | finds and reads the system file that a command names |
-//! | `program` | the `main` functions |
 
 #![doc(hidden)]
 
-mod bench;
 mod check;
-mod cli;
 mod client;
-mod containers;
-pub mod description;
-mod doctor;
-mod explain;
+mod commands;
 mod facts;
-mod files;
-mod init;
-mod knobs;
 mod last_words;
-mod ledger;
-mod open;
-mod orders;
-mod program;
 mod run;
-mod steps;
-mod summary;
-mod swarm;
+mod search;
+mod spec;
 mod system;
-mod system_file;
-mod used;
-mod workloads;
+
+/// The system file.
+pub mod description {
+    pub use crate::spec::{Client, Description, KEYS, Limits, Node};
+}
 
 pub use self::{
-    bench::measure as bench,
-    doctor::examine as doctor,
-    init::Args as InitArgs,
-    open::Args as OpenArgs,
-    program::{alone, inside, main, system},
-    system::Installed,
+    commands::{
+        bench::measure as bench,
+        doctor::examine as doctor,
+        init::Args as InitArgs,
+        open::Args as OpenArgs,
+        program::{alone, inside, main, system},
+    },
+    spec::Installed,
 };

@@ -1,79 +1,38 @@
 //! Runs a plan in an isolated process.
 //!
+//! Each layer imports only from those below it.
+//!
+//! | layer | contents |
+//! |---|---|
+//! | `script` | the course of a run: the sequences that let time pass |
+//! | `world` | the core with its parts, and the loop that lets time go on |
+//! | `parts` | servers, clients, operator, invariants, logs and others; each owns its state |
+//! | `core` | the cluster, the recorder and the agenda |
+//!
+//! The other modules work around a run.
+//!
 //! | module | contents |
 //! |---|---|
-//! | `world` | the machines, and the loop that lets their time go on |
-//! | `commands` | the commands of the system file as programs |
-//! | `programs` | passes the output and the ends of programs to their owners |
-//! | `forks` | starts scripts of Python without a new interpreter |
+//! | `blame` | decides by a control whether a failing command is a mistake of the system file |
 //! | `once` | makes a disk once for many runs |
 //! | `users` | an ordinary user for programs that refuse root |
-//! | `servers` | the programs of the system: their starts, and every way in which they end |
-//! | `logs` | output and log files, with their alarms and their limit |
-//! | `containers` | the machines that have an image, and the order of the first starts |
-//! | `assertions` | the messages that programs send through the SDKs of Antithesis |
-//! | `lenient` | repairs the numbers in these messages that JSON does not have |
-//! | `templates` | the commands of test templates |
-//! | `clients` | the programs of clients, and their orders |
-//! | `workload` | draws the operations |
-//! | `operations` | the lines that clients print |
-//! | `workers` | the programs of a workload other than keys |
-//! | `promises` | the trial and the final reads of that workload |
-//! | `contents` | asks each machine for all that it has |
-//! | `start` | first part of a run: starts the system |
-//! | `trial` | second part: each kind of operation succeeds once |
-//! | `faults` | third part: carries out steps, and ends faults that last |
-//! | `rest` | ends the faults early if nothing more can happen |
-//! | `throttle` | slows programs down that send messages in a loop |
-//! | `targets` | finds the machines that steps name |
-//! | `moments` | changes of files as events, and the survey of a system |
-//! | `damage` | damages a file of a stopped machine |
-//! | `operator` | begins the admin steps of the plan |
-//! | `procedures` | carries out the steps of a procedure |
-//! | `invariants` | asks the questions of the invariants |
-//! | `recovery` | last part: heals everything, reads every key, and writes again |
-//! | `proof` | decides whether a run has proved anything |
-//! | `costs` | counts the messages, the disk calls and the system calls |
+//! | `summary` | says what runs have judged and excused |
+//! | `used` | the state of a failing run |
 //! | `halted` | names the processes of a run that a debugger can look at |
 
-mod assertions;
-mod clients;
-pub mod commands;
-mod containers;
-mod contents;
-mod costs;
-mod damage;
-mod faults;
-mod forks;
+mod blame;
+mod core;
 mod halted;
-mod invariants;
-mod lenient;
-mod logs;
-mod moments;
 mod once;
-mod operations;
-mod operator;
-mod procedures;
-mod programs;
-mod promises;
-mod proof;
-mod recovery;
-mod rest;
-mod servers;
-mod start;
-mod targets;
-mod templates;
-mod throttle;
-mod trial;
+mod parts;
+mod script;
+pub mod summary;
+pub mod used;
 mod users;
-mod workers;
-mod workload;
 mod world;
 
 use std::{
-    fmt,
     fs::File,
-    io::ErrorKind,
     path::Path,
     process::ExitCode,
     time::{Duration, Instant},
@@ -82,23 +41,27 @@ use std::{
 use harness::{
     Outcome, Plan, RunOptions, System as _,
     isolated::{Answer, Request},
-    plan::{Knobs, Nanos, Step, When},
-    run::{Ended, Failure},
+    plan::Nanos,
+    run::{Ended, RUN_TIMEOUT},
     verdict::Class,
 };
-use machine::MachineError;
+use machine::cluster::HostId;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 pub use self::{
-    moments::{Moment, Survey},
-    once::Disks,
-    rest::finale,
+    blame::without_faults,
+    core::Observer,
+    parts::commands,
+    script::{MODULE, finale},
+};
+use self::{
+    core::{Doubt, Phase, Stop, fail},
+    parts::disks::Disks,
+    script::Props,
+    used::State,
     world::World,
 };
-use crate::{bench, check::PROCEDURES_END, knobs, steps::Action, system::Installed};
-
-/// The module for clients in Python.
-pub const MODULE: &str = include_str!("reenact.py");
+use crate::spec::{Installed, images, knobs, machines::Machines, settings::Settings};
 
 /// The purpose of a run.
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -119,8 +82,8 @@ pub enum Purpose {
 
 /// The request for a run.
 #[derive(Serialize, Deserialize)]
-struct Job {
-    purpose: Purpose,
+pub struct Job {
+    pub purpose: Purpose,
     /// The real time that it may take.
     limit: Option<Duration>,
     /// Whether the programs of the system run as an ordinary user, in place of root.
@@ -129,136 +92,110 @@ struct Job {
 }
 
 impl Job {
-    fn new(plan: &Plan<Installed>, purpose: Purpose, has_user: bool, limit: Option<Duration>) -> Self {
-        Self { purpose, limit, has_user, disks: once::disks(plan, has_user, limit) }
+    pub fn new(
+        plan: &Plan<Installed>,
+        settings: &Settings,
+        purpose: Purpose,
+        has_user: bool,
+        limit: Option<Duration>,
+    ) -> Self {
+        Self { purpose, limit, has_user, disks: once::disks(plan, settings, has_user, limit) }
     }
 
     /// Lets an isolated process do it.
-    fn ask<T: DeserializeOwned>(self, plan: &Plan<Installed>, options: &RunOptions) -> Result<T, String> {
+    pub fn ask<T: DeserializeOwned>(self, plan: &Plan<Installed>, options: &RunOptions) -> Result<T, String> {
         let request = Request::new(plan, options, self);
         machine::ask_with(&request, &once::bytes(&request.purpose.disks), &[]).map(|(answer, _)| answer)
     }
-}
 
-/// Why a run ends early.
-pub enum Stop {
-    /// A checker has reported a violation.
-    Violated,
-    /// The run proves nothing.
-    Failed(Failure),
-}
-
-impl fmt::Display for Stop {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Violated => f.write_str("the run fails, although no fault occurs"),
-            Self::Failed(failure) => f.write_str(&failure.detail),
+    /// Makes the machines of a plan, in the isolated process.
+    fn world<'a>(
+        &self,
+        plan: &'a Plan<Installed>,
+        settings: &'a Settings,
+        options: &RunOptions,
+    ) -> Result<World<'a>, Stop> {
+        let mut world = World::new(Machines::new(plan, settings), options)?;
+        world.core.cluster.limits.deadline = self.limit.and_then(|limit| Instant::now().checked_add(limit));
+        world.core.cluster.losses.wanted.clone_from(&options.losses);
+        if self.has_user {
+            world.core.gap(users::GAP);
         }
+        Ok(world)
+    }
+
+    fn props(&self, options: &RunOptions) -> Props<'_> {
+        Props { disks: &self.disks, halt: options.stop_at_ns.map(Nanos) }
     }
 }
 
-impl From<MachineError> for Stop {
-    fn from(error: MachineError) -> Self {
-        Self::Failed(match error.kind() {
-            ErrorKind::StorageFull => {
-                Failure::harness("disk-space", format!("{error}; let it write less, or raise `disk-space` in [run]"))
-            }
-            ErrorKind::TimedOut => Failure::harness("run-timeout", error.to_string()),
-            _ => Failure::harness("machine", error.to_string()),
-        })
-    }
+/// How the run of an observer has ended.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Observed {
+    /// In a way that only the plan decides. The runs of other plans report what went wrong.
+    #[default]
+    Ended,
+    /// The system has refused to start as root.
+    NeedsUser,
+    /// Its set-up has failed, or the host has ended it.
+    Broken(String),
+}
+
+/// The costs and the work of a run.
+#[derive(Default, Serialize, Deserialize)]
+pub struct Measured {
+    /// The processor time of the harness and of all programs.
+    pub seconds: f64,
+    /// The operations that have succeeded, and the faults that have taken effect.
+    pub operations: u64,
+    pub faults: u64,
 }
 
 /// Runs a plan in an isolated process.
 pub fn outside(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Duration>) -> Outcome {
-    if let Err(problem) = crate::containers::fetch(&plan.setup) {
+    let settings = plan.setup.settings();
+    if let Err(problem) = images::fetch(&plan.setup, &settings) {
         return Outcome::harness("images", problem);
     }
     if let Some(stop_at_ns) = options.stop_at_ns {
         std::thread::spawn(move || halted::name_processes(Nanos(stop_at_ns)));
     }
     let run_as = |plan: &Plan<Installed>, options: &RunOptions, has_user| {
-        let answer = Job::new(plan, Purpose::Test, has_user, limit).ask(plan, options);
-        answer
-            .unwrap_or_else(Answer::<()>::of_broken_machine)
-            .write_files(&RunOptions { record: None, ..options.clone() })
+        let answer = Job::new(plan, &settings, Purpose::Test, has_user, limit).ask(plan, options);
+        let mut answer: Answer<Option<Doubt>> = answer.unwrap_or_else(Answer::of_broken_machine);
+        let doubt = answer.more.take();
+        (answer.write_files(&RunOptions { record: None, ..options.clone() }), doubt)
     };
     let run = |plan: &Plan<Installed>, options: &RunOptions| users::with_fit_user(|user| run_as(plan, options, user));
-    let outcome = run(plan, options);
+    let (outcome, doubt) = run(plan, options);
     if let Some(refusal) = (outcome.verdict.class == Class::Harness).then(machine::needs::refusal).flatten() {
         return Outcome::harness("computer", refusal);
     }
-    // A command that also fails without the faults shows a mistake of the system file.
-    let control = (outcome.verdict.check == PROCEDURES_END).then(|| run(&without_faults(plan), &RunOptions::default()));
-    control.filter(|control| control.verdict.check == operator::ADMIN_WORKS).unwrap_or(outcome)
-}
-
-/// The plan with the first admin step of each table, all at the beginning.
-fn without_faults(plan: &Plan<Installed>) -> Plan<Installed> {
-    let mut steps: Vec<Step<Action>> = Vec::new();
-    for step in &plan.steps {
-        let Action::Admin { name, .. } = &step.action else { continue };
-        let step = Step { when: When::At(Nanos::ZERO), action: Action::Admin { name: name.clone(), node: None } };
-        steps.extend(Some(step).filter(|step| !steps.contains(step)));
+    match doubt {
+        Some(doubt) => blame::decide(plan, (outcome, doubt), |control| run(control, &RunOptions::default())),
+        None => outcome,
     }
-    Plan { steps, knobs: Knobs::default(), trigger: Vec::new(), ..plan.clone() }
 }
 
-/// Runs a plan up to the end of its faults, in an isolated process. A run that fails has fewer moments, or none.
-pub fn survey(plan: &Plan<Installed>) -> Survey {
-    let look = |has_user| -> Survey {
-        Job::new(plan, Purpose::Survey, has_user, None).ask(plan, &RunOptions::default()).unwrap_or_default()
-    };
-    Some(look(false)).filter(|survey| !survey.needs_user).unwrap_or_else(|| look(true))
-}
-
-/// Runs a plan without judging it, in an isolated process.
-pub fn measure(plan: &Plan<Installed>, purpose: Purpose) -> Result<bench::Measured, String> {
-    Job::new(plan, purpose, false, None).ask(plan, &RunOptions::default())?
-}
-
-/// The `main` function of the isolated process.
-pub fn control() -> ExitCode {
+/// The `main` function of the isolated process. `other` answers for the purposes of the layers above.
+pub fn serve(other: fn(&Plan<Installed>, &Job) -> std::convert::Infallible) -> ExitCode {
     machine::serve(|mut request: Request<Job>| {
         once::receive(&mut request.purpose.disks);
         let job = &request.purpose;
         request.answer(|plan| match job.purpose {
-            Purpose::Test => run(plan, &request.options, job).unwrap_or_else(|outcome| (*outcome).into()),
-            Purpose::Survey => answer(&look(plan, job)),
+            Purpose::Test => test(&shortened(plan), &request.options, job).unwrap_or_else(|stop| match stop {
+                Stop::Failed(failure) => Outcome::harness(failure.check, failure.detail).into(),
+                _ => unreachable!("only a run that has begun ends in another way"),
+            }),
             Purpose::Keep { node, user } => once::answer(plan, node, user, job.limit),
-            purpose => answer(&bench::run(&shortened(plan), purpose, job.disks.clone())),
+            _ => match other(&shortened(plan), job) {},
         })
     })
 }
 
-fn answer(result: &impl Serialize) -> ! {
+/// Ends the isolated process with a result.
+pub fn answer(result: &impl Serialize) -> ! {
     machine::answer(&serde_json::to_string(result).expect("an answer is plain data"))
-}
-
-fn run(plan: &Plan<Installed>, options: &RunOptions, job: &Job) -> Result<Answer<()>, Box<Outcome>> {
-    // A trace can be larger than the memory, so this process writes it, and opens it before it gets another root.
-    let unwritten = |error: &dyn fmt::Display| Box::new(Outcome::harness("files", error.to_string()));
-    let create = |path: &Path| File::create(path).map_err(|error| format!("cannot write {}: {error}", path.display()));
-    let trace = options.record.as_deref().map(create).transpose().map_err(|error| unwritten(&error))?;
-    let plan = &shortened(plan);
-    let mut world = World::new(plan, options)?;
-    trace.into_iter().for_each(|file| world.cluster.transcribe(file));
-    world.choose_user(job.has_user);
-    world.disks.clone_from(&job.disks);
-    world.cluster.limits.deadline = job.limit.and_then(|limit| Instant::now().checked_add(limit));
-    world.cluster.losses.wanted.clone_from(&options.losses);
-    let failure = match world.play().and_then(|()| world.demand_proof()) {
-        Ok(()) | Err(Stop::Violated) => None,
-        Err(Stop::Failed(failure)) => Some(world.blame_root(failure)),
-    };
-    let (steps, trace_hash, simulated_ns) = world.finish();
-    let mut recorded = world.recorder.recorded();
-    recorded.coverage.points_reached.extend(world.counts().into_iter().chain(world.assertions.marks()));
-    world.cluster.end_transcript().map_err(|error| unwritten(&error))?;
-    let ended = Ended { steps, trace_hash, simulated_ns, failure };
-    let mut answer = Answer::new(plan, ended, recorded, String::new(), || world.state());
-    answer.outcome.losses = std::mem::take(&mut world.cluster.losses.happened);
-    Ok(answer)
 }
 
 /// The plan with the time of its knob in the place of that of the system file.
@@ -268,41 +205,70 @@ fn shortened(plan: &Plan<Installed>) -> Plan<Installed> {
     plan
 }
 
-fn look(plan: &Plan<Installed>, job: &Job) -> Survey {
-    let plan = &shortened(plan);
-    let Ok(mut world) = World::new(plan, &RunOptions::default()) else { return Survey::default() };
-    world.surveyor = Some(<_>::default());
-    world.cluster.limits.deadline = Instant::now().checked_add(Installed::RUN_TIMEOUT);
-    world.choose_user(job.has_user);
-    world.disks.clone_from(&job.disks);
-    // The runs of the plans report what went wrong.
-    let needs_user = match world.work_once().and_then(|()| world.pause(Nanos::secs(1))) {
-        Err(Stop::Failed(failure)) => world.blame_root(failure).check == users::NEEDS_USER,
-        _ => false,
+fn test(plan: &Plan<Installed>, options: &RunOptions, job: &Job) -> Result<Answer<Option<Doubt>>, Stop> {
+    // A trace can be larger than the memory, so this process writes it, and opens it before it gets another root.
+    let create = |path: &Path| {
+        File::create(path).or_else(|error| fail("files", format!("cannot write {}: {error}", path.display())))
     };
-    Survey { needs_user, ..world.surveyor.take().unwrap_or_default().into() }
+    let trace = options.record.as_deref().map(create).transpose()?;
+    let settings = users::settings(&plan.setup, job.has_user);
+    let mut world = job.world(plan, &settings, options)?;
+    trace.into_iter().for_each(|file| world.core.cluster.transcribe(file));
+    let played = script::play(&mut world, job.props(options));
+    let (failure, doubt) = match played.and_then(|failure| script::proof::demand_proof(&mut world, failure)) {
+        Ok(()) | Err(Stop::Violated | Stop::Observed) => (None, None),
+        Err(Stop::Doubted(doubt)) => (None, Some(doubt).filter(|_| world.core.recorder.has_violation())),
+        Err(Stop::Failed(failure)) => (Some(users::blame_root(&world, failure)), None),
+    };
+    let stamp = world.core.stamp();
+    world.core.recorder.finish(stamp);
+    let mut recorded = world.core.recorder.recorded();
+    recorded.coverage.points_reached.extend(summary::marks(&mut world));
+    let cluster = &mut world.core.cluster;
+    cluster.end_transcript().or_else(|error| fail("files", error.to_string()))?;
+    let ended = Ended { steps: stamp.step, trace_hash: cluster.trace().0.hash, simulated_ns: stamp.time_ns, failure };
+    let mut answer = Answer::new(plan, ended, recorded, String::new(), || {
+        let names = plan.setup.nodes.iter().map(|node| node.name.clone());
+        let disks = names.enumerate().map(|(node, name)| (name, cluster.image(node as HostId))).collect();
+        let of_once = job.disks.values().flatten().flat_map(|kept| kept.used.clone());
+        State {
+            plan: plan.to_string(),
+            disks,
+            used: used::names(cluster.used_files().into_iter().chain(of_once).collect()),
+        }
+    });
+    answer.outcome.losses = std::mem::take(&mut cluster.losses.happened);
+    Ok(answer.with(doubt))
 }
 
-impl World<'_> {
-    /// The whole run.
-    pub fn play(&mut self) -> Result<(), Stop> {
-        self.work_once()?;
-        self.recover()
+/// Runs a plan for an observer, until a second after its faults, in this isolated process.
+pub fn observe(plan: &Plan<Installed>, job: &Job, observer: Observer<'_>) -> Observed {
+    let (settings, options) = (users::settings(&plan.setup, job.has_user), RunOptions::default());
+    let mut world = match job.world(plan, &settings, &options) {
+        Ok(world) => world,
+        Err(stop) => return Observed::Broken(stop.to_string()),
+    };
+    world.core.observer = Some(observer);
+    world.core.cluster.limits.deadline = Instant::now().checked_add(Installed::RUN_TIMEOUT);
+    let played = script::play_faults(&mut world, job.props(&options)).and_then(|()| world.pause(Nanos::secs(1)));
+    let Err(Stop::Failed(failure)) = played else { return Observed::Ended };
+    let failure = users::blame_root(&world, failure);
+    match failure.check {
+        users::NEEDS_USER => Observed::NeedsUser,
+        check if check == RUN_TIMEOUT || world.core.phase() < Phase::Work => Observed::Broken(failure.detail),
+        _ => Observed::Ended,
     }
+}
 
-    /// The run up to the end of its faults and its procedures.
-    fn work_once(&mut self) -> Result<(), Stop> {
-        self.start_all()?;
-        self.begin_template()?;
-        self.try_clients()?;
-        self.try_workload()?;
-        self.try_roles()?;
-        self.ask_at_rest()?;
-        self.begin()?;
-        self.resume_workload()?;
-        let before = self.costs();
-        self.work()?;
-        self.report_costs(before);
-        Ok(())
+/// Runs a plan without judging it, in this isolated process.
+pub fn measure(plan: &Plan<Installed>, job: &Job) -> Result<Measured, String> {
+    let (settings, options) = (plan.setup.settings(), RunOptions::default());
+    let mut world = job.world(plan, &settings, &options).map_err(|stop| stop.to_string())?;
+    let played = script::play(&mut world, job.props(&options));
+    // A campaign also pays for the runs that its faults end early.
+    if !(matches!(job.purpose, Purpose::Count) && world.core.phase() >= Phase::Work) {
+        played.map_err(|stop| stop.to_string())?;
     }
+    let (seconds, recorded) = (world.core.cluster.stop().0.iter().sum(), world.core.recorder.recorded());
+    Ok(Measured { seconds, operations: recorded.operations, faults: recorded.faults.values().sum() })
 }

@@ -1,12 +1,13 @@
 //! Installed programs as a system for the harness.
 
+mod explain;
+
 use std::{
     path::{Path, PathBuf},
     time::Duration,
 };
 
 use failpoints::Catalog;
-pub use harness::isolated::defects;
 use harness::{
     GenerateOptions, Outcome, Plan, RunOptions, Scenario, System,
     check::CheckSpec,
@@ -17,24 +18,17 @@ use harness::{
     run::{Coverage, LeftOut, Target},
     system::Planner,
 };
-use machine::disk::DiskModel;
 
 use crate::{
-    check,
-    description::{Description, KEYS},
+    check::{self, ledger::Ledger},
     facts::{Fact, Operation},
-    knobs,
-    ledger::Ledger,
-    run,
-    steps::{Action, kinds},
-    summary,
-    swarm::{self, FAULTS, drawn},
-    system_file, used,
+    run::{self, summary, used},
+    search::{self, FAULTS},
+    spec::{
+        Description, Installed, KEYS, defects, faults, file, knobs,
+        steps::{Action, Kind},
+    },
 };
-
-/// A system of installed programs.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Installed;
 
 impl System for Installed {
     const COMMAND: &'static str = "cargo reenact";
@@ -66,11 +60,11 @@ impl System for Installed {
     }
 
     fn explain(plan: &Plan<Self>) -> Vec<String> {
-        crate::explain::losses(plan)
+        explain::losses(plan)
     }
 
     fn subjects(event: &Event<Self>, _: &Ledger) -> Vec<harness::report::Subject> {
-        crate::explain::subjects(event)
+        explain::subjects(event)
     }
 
     fn used_files(outcome: &Outcome) -> Vec<String> {
@@ -120,15 +114,15 @@ impl System for Installed {
     }
 
     fn read_setup(name: &Path) -> Option<Result<Description, Refused>> {
-        system_file::is_named(name).then(|| system_file::read(name).map_err(Refused))
+        file::is_named(name).then(|| file::read(name).map_err(Refused))
     }
 
     fn generate_for(system: &Description, _: &Scenario<Self>, seed: u64, options: &GenerateOptions) -> Plan<Self> {
-        swarm::Planner::new(system).plan(FAULTS.name, seed, options)
+        search::Planner::new(system).plan(FAULTS.name, seed, options)
     }
 
     fn planner(system: &Description) -> Option<Planner<Self>> {
-        let planner = swarm::Planner::new(system);
+        let planner = search::Planner::new(system);
         Some(Box::new(move |scenario, seed, options| planner.plan(scenario, seed, options)))
     }
 
@@ -142,9 +136,10 @@ impl System for Installed {
 
     fn left_out_for(system: &Description) -> Vec<LeftOut> {
         let reason = "the system file does not ask for it";
+        let settings = system.settings();
         let knobs =
-            swarm::knobs_left_out(system).into_iter().map(|name| LeftOut { target: Target::Knob, name, reason });
-        left_out(&drawn(system)).into_iter().chain(knobs).collect()
+            search::knobs_left_out(&settings).into_iter().map(|name| LeftOut { target: Target::Knob, name, reason });
+        left_out(&faults::drawn(system, &settings)).into_iter().chain(knobs).collect()
     }
 
     fn timeline_facts() -> &'static [&'static str] {
@@ -157,7 +152,7 @@ impl System for Installed {
             "not-stopped",
             "admin-step",
             "admin-ended",
-            "may-lose",
+            "excused",
             "damaged",
             "lost",
         ]
@@ -180,13 +175,8 @@ fn keys() -> Vec<Entry> {
 }
 
 /// The kinds of steps that are not drawn.
-fn left_out(drawn: &[&str]) -> Vec<LeftOut> {
-    let left = kinds().into_iter().filter(|kind| !drawn.contains(kind));
+fn left_out(drawn: &[Kind]) -> Vec<LeftOut> {
+    let left = Kind::ALL.iter().filter(|kind| !drawn.contains(kind));
     let reason = "the system file does not ask for it, or the system has no use for it";
-    left.map(|kind| LeftOut { target: Target::Step, name: kind, reason }).collect()
-}
-
-/// The rules for what a power loss leaves, if the step does not say it.
-pub fn disk_of(system: &Description, asked: Option<DiskModel>) -> DiskModel {
-    asked.unwrap_or(system.limits.disk)
+    left.map(|kind| LeftOut { target: Target::Step, name: kind.as_str(), reason }).collect()
 }

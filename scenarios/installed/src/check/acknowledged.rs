@@ -7,9 +7,9 @@ use harness::{
 };
 
 use crate::{
+    check::ledger::{Ledger, contents},
     facts::Fact,
-    ledger::{Ledger, contents},
-    system::Installed,
+    spec::Installed,
 };
 
 /// Compares reads, and all that machines return at the end, with the operations of all clients.

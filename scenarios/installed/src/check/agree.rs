@@ -8,7 +8,7 @@ use harness::{
     event::{Body, Text},
 };
 
-use crate::{facts::Fact, system::Installed};
+use crate::{facts::Fact, spec::Installed};
 
 /// Compares each machine with the first one that answered.
 #[derive(Default)]

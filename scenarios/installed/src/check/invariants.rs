@@ -8,15 +8,22 @@ use harness::{
     event::{Body, NodeId, SimulatorEvent, Text},
 };
 
-use crate::{description::operator::Property, facts::Fact, last_words::shown, system::Installed};
+use crate::{
+    facts::{
+        Fact,
+        excuse::{Excuse, Excused},
+    },
+    last_words::shown,
+    spec::{Installed, operator::Property},
+};
 
 /// Compares each answer with the earlier ones.
 #[derive(Default)]
 pub struct Invariants {
     /// The last answer to each invariant, by machine.
     last: BTreeMap<Text, BTreeMap<NodeId, Last>>,
-    /// An answer to a question from before this time may come from data that is lost now.
-    lost_ns: u64,
+    /// An answer to a question from before the time of its machine may come from data that is lost now.
+    lost_ns: BTreeMap<NodeId, u64>,
     reached: u64,
 }
 
@@ -47,9 +54,16 @@ impl PartialOrd for Number {
 
 impl Check<Installed> for Invariants {
     fn on(&mut self, event: &Event<Installed>, (): &()) -> Judged {
+        let emptied = matches!(event.body, Body::Node(Fact::Lost {}) | Body::Simulator(SimulatorEvent::DiskWiped {}));
+        let excused = Excuse::of(&event.body, Excused::Answers).map(|excuse| excuse.machines.clone());
+        // Event files of earlier releases have no excuse for an empty disk.
+        for node in excused.into_iter().flatten().chain(emptied.then_some(event.node)) {
+            self.last.values_mut().for_each(|all| drop(all.remove(&node)));
+            self.lost_ns.insert(node, event.time_ns);
+        }
         match &event.body {
             Body::Node(Fact::Answered { name, value, machine, holds, asked_ns, is_at_rest })
-                if *asked_ns >= self.lost_ns =>
+                if self.lost_ns.get(&event.node).is_none_or(|lost_ns| asked_ns >= lost_ns) =>
             {
                 let all = self.last.entry(name.clone()).or_default();
                 let before = all.remove(&event.node);
@@ -69,14 +83,6 @@ impl Check<Installed> for Invariants {
             }
             Body::Node(Fact::AdminFailed { name, why, site, is_check: true }) => {
                 broken("check-fails", site, format!("`{name}` fails {why}"), None)
-            }
-            Body::Node(Fact::MayLose { .. }) => {
-                (self.last, self.lost_ns) = (BTreeMap::new(), event.time_ns);
-                Ok(())
-            }
-            Body::Node(Fact::Lost {}) | Body::Simulator(SimulatorEvent::DiskWiped {}) => {
-                self.last.values_mut().for_each(|all| drop(all.remove(&event.node)));
-                Ok(())
             }
             _ => Ok(()),
         }

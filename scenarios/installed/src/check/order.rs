@@ -15,9 +15,12 @@ use histories::{
 };
 
 use crate::{
-    facts::{Answer, Fact, Function, Operation},
-    ledger::{self, Ledger},
-    system::Installed,
+    check::ledger::{self, Ledger},
+    facts::{
+        Answer, Fact, Function, Operation,
+        excuse::{Excuse, Excused},
+    },
+    spec::Installed,
 };
 
 /// The states that the search may try.
@@ -57,8 +60,9 @@ impl Check<Installed> for Order {
                 Ok(())
             }
             Body::Node(Fact::HistoryEnded {}) => self.judge(),
-            Body::Node(Fact::MayLose { .. }) => {
-                self.begin_anew();
+            body if Excuse::of(body, Excused::Writes).is_some() => {
+                self.judge()?;
+                self.allow_loss();
                 Ok(())
             }
             _ => Ok(()),
@@ -71,8 +75,8 @@ impl Check<Installed> for Order {
 }
 
 impl Order {
-    /// A procedure may have lost writes. The operations before it are one history, and those after it another one.
-    fn begin_anew(&mut self) {
+    /// A procedure may have lost writes. Later operations may find any older value that the ledger allows.
+    fn allow_loss(&mut self) {
         let mut removals = BTreeMap::new();
         for (_, operation) in std::mem::take(&mut self.events) {
             match operation {
@@ -194,7 +198,7 @@ fn plain(value: &serde_json::Value, function: Function) -> Value {
     if let Some(pair) = value.as_array().filter(|_| function == Function::Cas) {
         return Value::List(pair.iter().map(|value| plain(value, Function::Write)).collect());
     }
-    let text = ledger::plain(&ledger::text(value));
+    let text = ledger::plain(&crate::facts::text(value));
     if text.is_empty() { Value::Nil } else { Value::Text(text.into()) }
 }
 

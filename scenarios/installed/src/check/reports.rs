@@ -7,7 +7,10 @@ use harness::{
     verdict::cause,
 };
 
-use crate::{facts::Fact, system::Installed};
+use crate::{
+    facts::{COMMAND, Fact, excuse::Excuses},
+    spec::Installed,
+};
 
 /// Judges a fact. `None` if the fact is about something else.
 type Judge = fn(&Fact) -> Option<Judged>;
@@ -15,6 +18,7 @@ type Judge = fn(&Fact) -> Option<Judged>;
 /// A property that a single event breaks.
 pub struct Reports {
     judge: Judge,
+    excuses: Excuses,
     reached: u64,
 }
 
@@ -61,7 +65,7 @@ impl Reports {
         Fact::AssertionHeld { .. } => Some(Ok(())),
         Fact::AssertionFailed { message, kind, place, details } => {
             let (rule, what) = match kind.as_str() {
-                "command" => ("command-fails", "fails"),
+                COMMAND => ("command-fails", "fails"),
                 "unreachable" => ("reached", "is reached"),
                 _ => ("false", "is false"),
             };
@@ -74,7 +78,7 @@ impl Reports {
     });
 
     const fn new(judge: Judge) -> Self {
-        Self { judge, reached: 0 }
+        Self { judge, excuses: Excuses::new(), reached: 0 }
     }
 }
 
@@ -86,7 +90,8 @@ fn broken(rule: &'static str, detail: String, site: &str) -> Option<Judged> {
 
 impl Check<Installed> for Reports {
     fn on(&mut self, event: &Event<Installed>, (): &()) -> Judged {
-        let Body::Node(fact) = &event.body else { return Ok(()) };
+        let is_excused = self.excuses.on(event.node, &event.body);
+        let (Body::Node(fact), false) = (&event.body, is_excused) else { return Ok(()) };
         (self.judge)(fact).inspect(|_| self.reached += 1).unwrap_or(Ok(()))
     }
 

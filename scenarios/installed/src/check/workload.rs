@@ -7,17 +7,26 @@ use harness::{
 };
 use histories::workload::{Anomaly, Kind};
 
-use crate::{facts::Fact, system::Installed, workloads::judge::Judge};
+use crate::{
+    check::judge::Judge,
+    facts::{
+        Fact,
+        excuse::{Excuse, Excused},
+    },
+    spec::Installed,
+};
 
 /// The checker of one kind. It has a judge only in the runs that draw this kind.
 pub struct Workload {
     kind: Kind,
     judge: Option<Judge>,
+    /// Whether the next `workload-ended` only belongs to a loss, as in the event files of earlier releases.
+    goes_on: bool,
 }
 
 impl Workload {
     pub fn of(kind: Kind) -> Box<dyn Check<Installed>> {
-        Box::new(Self { kind, judge: None })
+        Box::new(Self { kind, judge: None, goes_on: false })
     }
 }
 
@@ -31,7 +40,11 @@ impl Check<Installed> for Workload {
             (Body::Client(operation), Some(judge)) => {
                 judge.on(event.seq, event.time_ns, operation).map(Option::<&Anomaly>::cloned)
             }
-            (Body::Node(Fact::WorkloadEnded {}), Some(judge)) => {
+            (body, Some(judge)) if let Some(excuse) = Excuse::of(body, Excused::Writes) => {
+                self.goes_on = matches!(body, Body::Node(Fact::MayLose { .. }));
+                judge.allow_loss(excuse.kept.reads).map(Option::<&Anomaly>::cloned)
+            }
+            (Body::Node(Fact::WorkloadEnded {}), Some(judge)) if !std::mem::take(&mut self.goes_on) => {
                 judge.conclude().map(|report| report.anomalies.into_iter().next())
             }
             _ => return Ok(()),

@@ -1,71 +1,51 @@
-//! The worker that runs the user's commands for a [workload](crate::workloads). `reenact.py` does the
-//! same for functions.
+//! The requests of the workloads other than keys, for the user's commands. `reenact.py` does the same for functions.
 
-use std::{collections::BTreeMap, io, time::Duration};
+use std::{collections::BTreeMap, io};
 
-use serde::{Deserialize, Serialize};
+use histories::workload::Kind;
 use serde_json::{Value, json};
 
-use super::{is_yes, next_order, now, run, say};
+use super::{
+    Commands, Job, REFUSED, Then, is_yes,
+    orders::{Notice, What},
+    results, run, say,
+};
 use crate::{
-    facts::Answer,
-    ledger::text,
-    workloads::{Function, Notice, Order, Request, What, results},
+    facts::{Answer, text},
+    spec::workloads::Function,
 };
 
-/// The exit status with which a command says that its operation had no effect, and never will.
-const REFUSED: i32 = 98;
-
-/// The commands of a workload.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Job {
-    pub commands: Vec<(Function, String)>,
-    /// The time after which an operation has no answer.
-    pub timeout: Duration,
-}
-
-struct Worker {
-    job: Job,
+/// What a client remembers from one request to the next.
+pub struct Worker<'a> {
+    job: &'a Job,
     /// The last position that each machine has given.
     positions: BTreeMap<String, Value>,
     /// The name under which it has the lease.
     holder: Option<u64>,
 }
 
-/// Carries out orders until the run ends the program.
-pub fn serve(job: Job, mut orders: impl io::BufRead) -> io::Result<()> {
-    say(json!(Notice::Serves { functions: job.commands.iter().map(|(function, _)| *function).collect() }))?;
-    let mut worker = Worker { job, positions: BTreeMap::new(), holder: None };
-    while let Some(order) = next_order::<Order>(&mut orders)? {
-        std::thread::sleep(Duration::from_secs_f64((order.at - now()).max(0.0)));
-        for request in order.requests.iter().take_while(|_| now() < order.until) {
-            if !worker.carry_out(request)? {
-                return say(json!(Notice::Crashes));
-            }
-        }
-        say(json!(Notice::Done))?;
+impl<'a> Worker<'a> {
+    pub fn new(job: &'a Job) -> Self {
+        Self { job, positions: BTreeMap::new(), holder: None }
     }
-    Ok(())
-}
 
-impl Worker {
-    /// Returns whether the worker goes on.
-    fn carry_out(&mut self, Request { what, node }: &Request) -> io::Result<bool> {
+    pub fn carry_out(&mut self, what: &What, node: &str) -> io::Result<Then> {
         match (what, self.holder) {
+            (What::Key { .. }, _) => unreachable!("the client makes these itself"),
             (What::Call { f, value }, _) => drop(self.call(*f, value, node, "")?),
             (What::Follow { anew }, _) => {
                 let after = self.positions.remove(node).filter(|_| !anew).unwrap_or_default();
                 let lines = self.call(Function::Follow, &after, node, "")?.unwrap_or_default();
-                let entries = results::shape("", Function::Follow, &after, &lines.into()).unwrap_or_default();
+                let entries = results::shape(Kind::Log, Function::Follow, &after, &lines.into()).unwrap_or_default();
                 let last = entries.as_array().and_then(|entries| entries.last());
-                self.positions.insert(node.clone(), last.map_or(after, |entry| entry[0].clone()));
+                self.positions.insert(node.to_owned(), last.map_or(after, |entry| entry[0].clone()));
             }
             (What::Take { crashes }, _) => {
                 let taken = self.call(Function::Take, &Value::Null, node, "")?.unwrap_or_default();
                 let (message, receipt) = split(&taken);
                 if !message.is_empty() && self.command(Function::Acknowledge).is_some() {
                     if *crashes {
-                        return Ok(false);
+                        return Ok(Then::Crashes);
                     }
                     self.call(Function::Acknowledge, &message.into(), node, receipt)?;
                 }
@@ -79,17 +59,18 @@ impl Worker {
                 self.holder = answer.is_none_or(|answer| is_yes(&answer)).then_some(holder);
             }
             (What::Release { .. }, None) => {}
-            (What::Release { crashes: true }, Some(_)) => return Ok(false),
+            (What::Release { crashes: true }, Some(_)) => return Ok(Then::Crashes),
             (What::Release { crashes: false }, Some(holder)) => {
                 self.holder = None;
                 self.call(Function::Release, &json!(holder), node, "")?;
             }
         }
-        Ok(true)
+        Ok(Then::GoesOn)
     }
 
     fn command(&self, function: Function) -> Option<&str> {
-        self.job.commands.iter().find(|(known, _)| *known == function).map(|(_, command)| &command[..])
+        let Commands::Workload(commands) = &self.job.commands else { return None };
+        commands.iter().find(|(known, _)| *known == function).map(|(_, command)| &command[..])
     }
 
     /// Runs a command. Returns its output if it has succeeded.

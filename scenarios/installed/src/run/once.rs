@@ -5,7 +5,6 @@
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
-    path::PathBuf,
     sync::{Arc, Mutex, PoisonError},
     time::{Duration, Instant},
 };
@@ -14,43 +13,39 @@ use harness::{Plan, RunOptions, System as _, isolated::Request};
 use machine::{
     BootOptions, Program,
     cluster::{Cluster, Happened, HostId},
-    disk::{Disk, Image},
+    disk::Image,
 };
-use serde::{Deserialize, Serialize};
 
-use super::{Job, Purpose, Stop, World, commands, programs::Reply, start::SETUP_MAX};
-use crate::{last_words, system::Installed};
-
-/// The disk that a command has left.
-#[derive(Clone, Serialize, Deserialize)]
-pub struct Kept {
-    /// The bytes of an [`Image`], which travel behind the JSON of a request, and their number.
-    #[serde(skip)]
-    bytes: Arc<Vec<u8>>,
-    length: usize,
-    /// The files of this computer that the command has used.
-    pub used: Vec<PathBuf>,
-}
-
-/// The disks of a system, by the kind of machine.
-pub type Disks = BTreeMap<String, Reply<Kept>>;
+use super::{
+    Job, Purpose,
+    core::{Reply, Stop, fail},
+    parts::{
+        assertions, commands,
+        disks::{Disks, Kept},
+    },
+    script::SETUP_MAX,
+};
+use crate::{
+    last_words,
+    spec::{Installed, settings::Settings},
+};
 
 /// Everything that a disk depends on: the folder, the user, the command and its variables.
 type Recipe = (String, u32, Vec<String>, Vec<(String, String)>);
 
 /// The disks of a plan. It makes those that this process does not have yet, each within `limit`.
-pub fn disks(plan: &Plan<Installed>, has_user: bool, limit: Option<Duration>) -> Disks {
+pub fn disks(plan: &Plan<Installed>, settings: &Settings, has_user: bool, limit: Option<Duration>) -> Disks {
     static KNOWN: Mutex<BTreeMap<Recipe, Kept>> = Mutex::new(BTreeMap::new());
-    let settings = plan.setup.settings();
     let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
     let disk = |node: usize| {
-        let Program { arguments, environment, .. } = commands::once(&settings, node)?;
+        let Program { arguments, environment, .. } = commands::once(settings, node)?;
         let user = if has_user { super::users::USER } else { settings.nodes[node].login.user };
         let job = Job { purpose: Purpose::Keep { node, user }, limit, has_user, disks: Disks::new() };
         let make = || -> Reply<Kept> {
-            let (used, bytes): (Reply<_>, _) =
+            let (told, bytes): (Reply<_>, _) =
                 machine::ask_with(&Request::new(plan, &RunOptions::default(), job), &[], &[])?;
-            Ok(Kept { length: bytes.len(), bytes: Arc::new(bytes), used: used? })
+            let (used, notes) = told?;
+            Ok(Kept { length: bytes.len(), bytes: Arc::new(bytes), used, notes })
         };
         let disk = match known.entry((plan.setup.folder.clone(), user, arguments, environment)) {
             Entry::Occupied(entry) => Ok(entry.get().clone()),
@@ -76,34 +71,47 @@ pub fn receive(disks: &mut Disks) {
 
 /// Runs the command of a node in this isolated process, and answers with its disk.
 pub fn answer(plan: &Plan<Installed>, node: usize, user: u32, limit: Option<Duration>) -> ! {
-    let (used, bytes) = match make(plan, node, user, limit.unwrap_or(Installed::RUN_TIMEOUT)) {
-        Ok((used, image)) => (Ok(used), image.to_bytes()),
+    let (told, bytes) = match make(plan, node, user, limit.unwrap_or(Installed::RUN_TIMEOUT)) {
+        Ok((told, image)) => (Ok(told), image.to_bytes()),
         Err(stop) => (Err(stop.to_string()), Vec::new()),
     };
-    machine::answer_with(&serde_json::to_string(&used).expect("paths and texts are plain data"), &bytes)
+    machine::answer_with(&serde_json::to_string(&told).expect("paths and texts are plain data"), &bytes)
 }
 
-fn make(plan: &Plan<Installed>, node: usize, user: u32, limit: Duration) -> Result<(Vec<String>, Image), Stop> {
-    let program = commands::once(&plan.setup.settings(), node).expect("the node has the key");
+/// Returns the used files and the lines of SDKs, then the disk.
+fn make(plan: &Plan<Installed>, node: usize, user: u32, limit: Duration) -> Result<([Vec<String>; 2], Image), Stop> {
+    let settings = plan.setup.settings();
+    let mut program = commands::once(&settings, node).expect("the node has the key");
+    program.environment.splice(..0, assertions::variables());
     let mut cluster = Cluster::new(BootOptions::default(), &plan.setup.here())?;
     cluster.limits.deadline = Instant::now().checked_add(limit);
-    cluster.limits.space = Some(plan.setup.settings().disk_space.0);
-    let host = cluster.host("once")?;
+    cluster.limits.space = Some(settings.disk_space.0);
+    let (host, mut notes) = (cluster.host("once")?, Vec::new());
+    assertions::make_files()
+        .or_else(|error| fail("files", format!("cannot make the files for assertions: {error}")))?;
     for (program, user) in [(Program::shell(&format!("chown {user}:{user} ."), ""), 0), (program, user)] {
-        finish(&mut cluster, host, &program, user)?.or_else(|why| World::fail("node-setup", why))?;
+        finish(&mut cluster, host, &program, user, &mut notes)?.or_else(|why| fail("node-setup", why))?;
     }
     cluster.kill(host);
+    notes.extend(cluster.take_notes().into_iter().map(|note| note.line));
     let used = cluster.used_files().into_iter().filter_map(|path| path.into_os_string().into_string().ok());
-    Ok((used.collect(), cluster.image(host)))
+    Ok(([used.collect(), notes], cluster.image(host)))
 }
 
 /// Runs a program to its end.
-fn finish(cluster: &mut Cluster, host: HostId, program: &Program, user: u32) -> Result<Reply<()>, Stop> {
+fn finish(
+    cluster: &mut Cluster,
+    host: HostId,
+    program: &Program,
+    user: u32,
+    notes: &mut Vec<String>,
+) -> Result<Reply<()>, Stop> {
     let (until_ns, mut output) = (cluster.now_ns() + SETUP_MAX.0, String::new());
     let id = cluster.start_as(host, program, user)?;
     while cluster.now_ns() < until_ns {
         cluster.go_on(until_ns)?;
-        drop((cluster.take_deaths(), cluster.take_notes()));
+        drop(cluster.take_deaths());
+        notes.extend(cluster.take_notes().into_iter().map(|note| note.line));
         for event in cluster.take_events().into_iter().filter(|event| event.program == id) {
             match event.what {
                 Happened::Printed(text) | Happened::Complained(text) => output += &text,
@@ -114,18 +122,4 @@ fn finish(cluster: &mut Cluster, host: HostId, program: &Program, user: u32) -> 
         }
     }
     Ok(Err(format!("it did not end within {SETUP_MAX}; {}", last_words::of_output(&output))))
-}
-
-impl World<'_> {
-    /// Gives a machine the files of `once`, if it has the key.
-    pub fn copy_kept_disk(&mut self, node: usize) -> Result<(), Stop> {
-        let kind = &self.settings.nodes[node].kind;
-        let kept = match self.disks.get(kind) {
-            Some(Ok(kept)) => kept,
-            Some(Err(why)) => return Self::fail("node-setup", format!("`once` of `{kind}` fails: {why}")),
-            None => return Ok(()),
-        };
-        let image = Image::from_bytes(&kept.bytes).expect("the same program has written the bytes");
-        Ok(self.cluster.replace_disk(node as HostId, Disk::from(image))?)
-    }
 }

@@ -5,7 +5,8 @@
 
 use harness::{Outcome, run::Failure};
 
-use super::World;
+use super::world::World;
+use crate::spec::{Description, settings::Settings};
 
 /// The name in reports if a system starts neither as root nor as the ordinary user.
 pub const NEEDS_USER: &str = "system-starts-as-root";
@@ -13,31 +14,31 @@ pub const NEEDS_USER: &str = "system-starts-as-root";
 /// The checks that fail if a system does not start.
 const OF_START: [&str; 2] = ["system-starts", "client-setup"];
 
+/// The gap of a run with the ordinary user.
+pub const GAP: &str =
+    "the programs as root: they fail to start, so they ran as `user`; the key `user` saves that attempt";
+
 /// The number of the account `user`.
 pub const USER: u32 = 1000;
 
 /// Makes a run as root, and again as the ordinary user if it needs one.
-pub fn with_fit_user(run: impl Fn(bool) -> Outcome) -> Outcome {
+pub fn with_fit_user<T>(run: impl Fn(bool) -> (Outcome, T)) -> (Outcome, T) {
     let first = run(false);
-    let second = (first.verdict.check == NEEDS_USER).then(|| run(true));
-    second.filter(|second| !OF_START.contains(&&second.verdict.check[..])).unwrap_or(first)
+    let second = (first.0.verdict.check == NEEDS_USER).then(|| run(true));
+    second.filter(|second| !OF_START.contains(&&second.0.verdict.check[..])).unwrap_or(first)
 }
 
-impl World<'_> {
-    /// Lets the programs of all machines run as the ordinary user, if the run is to have one.
-    pub fn choose_user(&mut self, has_user: bool) {
-        if has_user {
-            self.settings.nodes.iter_mut().for_each(|node| node.login.user = USER);
-            let gap =
-                "the programs as root: they fail to start, so they ran as `user`; the key `user` saves that attempt";
-            self.gaps.push(gap.to_owned());
-        }
-    }
+/// The settings of a run, in which the programs of all nodes may have the ordinary user.
+pub fn settings(system: &Description, has_user: bool) -> Settings {
+    let mut settings = system.settings();
+    settings.nodes.iter_mut().filter(|_| has_user).for_each(|node| node.login.user = USER);
+    settings
+}
 
-    /// Marks the failure of a start whose cause may be root.
-    pub fn blame_root(&self, failure: Failure) -> Failure {
-        let has_no_user = self.settings.nodes.iter().all(|node| node.login.user == 0 && node.login.container.is_none());
-        let is_blamed = self.doubts_root && has_no_user && OF_START.contains(&failure.check);
-        if is_blamed { Failure { check: NEEDS_USER, ..failure } } else { failure }
-    }
+/// Marks the failure of a start whose cause may be root.
+pub fn blame_root(world: &World<'_>, failure: Failure) -> Failure {
+    let has_no_user =
+        world.core.settings.nodes.iter().all(|node| node.login.user == 0 && node.login.container.is_none());
+    let is_blamed = world.logs.doubts_root() && has_no_user && OF_START.contains(&failure.check);
+    if is_blamed { Failure { check: NEEDS_USER, ..failure } } else { failure }
 }

@@ -1,0 +1,31 @@
+//! The commands that only installed programs have.
+
+pub mod bench;
+pub mod doctor;
+pub mod init;
+pub mod open;
+pub mod program;
+
+/// The commands.
+#[derive(clap::Subcommand)]
+pub enum Commands {
+    /// Writes a system file that comes with the program, and its client, into this folder
+    Init(init::Args),
+    /// Measures the runs, operations and faults of a CPU second, and compares the machines with the real kernel
+    Bench(bench::Args),
+    /// Starts a real program on the disk that a failure has left
+    Open(open::Args),
+    /// Tries all that system files need from this computer, and names the remedy for a refusal
+    Doctor,
+}
+
+impl harness::cli::Commands for Commands {
+    fn run(self) -> anyhow::Result<u8> {
+        match self {
+            Self::Init(args) => Ok(args.init()?),
+            Self::Bench(args) => Ok(bench::measure(&args.system, args.repeat)?),
+            Self::Open(args) => Ok(args.open()?),
+            Self::Doctor => Ok(doctor::examine()?),
+        }
+    }
+}

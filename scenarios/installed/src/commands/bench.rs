@@ -1,0 +1,118 @@
+//! `bench`: measures what a second of processor time buys, and how the simulated machines compare with the real kernel.
+
+use std::{
+    path::{Path, PathBuf},
+    thread,
+    time::Duration,
+};
+
+use harness::{
+    GenerateOptions, Plan, RunOptions,
+    cli::{exit, input::Refused, meter::medians, output},
+    system::Setup as _,
+};
+use machine::{MachineError, native::RealKernel};
+
+use crate::{
+    run::{self, Job, Measured, Purpose, commands},
+    search::{FAULTS, Planner},
+    spec::{Installed, file, images, machines::Machines},
+};
+
+/// The time that servers on the real kernel get to start.
+const START: Duration = Duration::from_secs(1);
+
+/// Arguments of `bench`.
+#[derive(clap::Args)]
+pub struct Args {
+    /// The system file
+    #[arg(value_name = "SYSTEM.toml")]
+    pub system: PathBuf,
+    /// Number of times that each measurement is repeated; the result is the median [default: 5]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    pub repeat: Option<u64>,
+}
+
+/// Measures and prints the times of a system file.
+pub fn measure(file: &Path, repeat: Option<u64>) -> Result<u8, Refused> {
+    let (system, repeat) = (file::read(file).map_err(Refused)?, repeat.unwrap_or(5));
+    let refused = |error: String| Refused(format!("cannot measure: {error}"));
+    let (planner, mut all) = (Planner::new(&system), Measured::default());
+    for seed in 1..=repeat {
+        let plan = planner.plan(FAULTS.name, seed, &GenerateOptions::default());
+        let Measured { seconds, operations, faults } = measured(&plan, Purpose::Count).map_err(refused)?;
+        all = Measured {
+            seconds: all.seconds + seconds,
+            operations: all.operations + operations,
+            faults: all.faults + faults,
+        };
+    }
+    let [runs, operations, faults] =
+        [repeat, all.operations, all.faults].map(|count| count as f64 / all.seconds.max(0.001));
+    output::print(&format!(
+        "For each second of processor time, all programs included, in the random plans of seeds 1 to {repeat}:\n\
+         runs                {runs:>7.2}\n\
+         operations          {operations:>7.0}\n\
+         faults              {faults:>7.1}\n\n"
+    ));
+    let mut plan = Plan::<Installed>::new(FAULTS.name, 1, system);
+    let times = medians(repeat, |seed| {
+        plan.seed = seed;
+        let real = measured(&plan, Purpose::MeasureRealKernel)?;
+        Ok([measured(&plan, Purpose::Measure)?.seconds, real.seconds])
+    });
+    output::print(&times.map_or_else(
+        |why: String| format!("The system cannot be compared with the real kernel: {why}\n"),
+        |[simulated, real]| {
+            format!(
+                "The processor time of servers and clients, without faults:\n\
+                 simulated machines  {simulated:>7.2} s\n\
+                 real kernel         {real:>7.2} s, all programs on one address\n\
+                 ratio               {:>7.2}\n",
+                simulated / real.max(0.001)
+            )
+        },
+    ));
+    Ok(exit::PASSED)
+}
+
+/// Runs a plan without judging it, in an isolated process.
+fn measured(plan: &Plan<Installed>, purpose: Purpose) -> Result<Measured, String> {
+    Job::new(plan, &plan.setup.settings(), purpose, false, None).ask(plan, &RunOptions::default())?
+}
+
+/// Does that in this isolated process.
+pub fn inside(plan: &Plan<Installed>, job: &Job) -> Result<Measured, String> {
+    match job.purpose {
+        Purpose::MeasureRealKernel => real(plan).map(|seconds| Measured { seconds, ..Measured::default() }),
+        _ => run::measure(plan, job),
+    }
+}
+
+fn real(plan: &Plan<Installed>) -> Result<f64, String> {
+    let say = |error: MachineError| error.to_string();
+    let (system, settings) = (&plan.setup, plan.setup.settings());
+    if !images::names(&settings).is_empty() {
+        return Err("images run only on simulated machines; name a system file of installed programs".to_owned());
+    }
+    let machines = Machines::new(plan, &settings);
+    let kernel = RealKernel::new(&system.endpoints(), &system.here()).map_err(say)?;
+    let mut servers = Vec::new();
+    for (number, node) in system.nodes.iter().enumerate() {
+        servers.push(kernel.start(&node.name, &commands::of_node(&machines, number, &node.command)).map_err(say)?);
+    }
+    thread::sleep(START);
+    let mut clients = Vec::new();
+    for (number, name) in system.clients().iter().enumerate() {
+        clients.push(kernel.start(name, &commands::operations_without_a_run(&machines, number)).map_err(say)?);
+    }
+    for client in &mut clients {
+        let status = client.wait().map_err(|error| error.to_string())?;
+        if !status.success() {
+            return Err(format!(
+                "a client ends with {status} on the real kernel; do all programs have ports of their own?"
+            ));
+        }
+    }
+    Ok(kernel.stop())
+}

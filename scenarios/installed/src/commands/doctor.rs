@@ -1,0 +1,57 @@
+//! `doctor`: tries all that a run needs from this computer, and names the remedy for a refusal.
+
+use harness::{
+    Plan, RunOptions,
+    cli::{exit, input::Refused, output},
+    plan::Vocabulary,
+    verdict::Class,
+};
+use machine::needs;
+
+use crate::{run, spec::Installed};
+
+/// A machine loses power and starts again. Its program uses a pipe, a second program and its disk.
+const PLAN: &str = r#"
+reenact = 1
+scenario = "faults"
+seed = "1"
+system = '''
+[node.machine]
+command = "echo test | cat > file && exec sleep 1000"
+[run]
+time = "3s"
+'''
+steps = [{ at = "1s", do = "power-loss", node = "machine", down = "100ms" }]
+"#;
+
+/// Prints each need with its result. The status says whether runs work here.
+pub fn examine() -> Result<u8, Refused> {
+    let (met, result) = needs::try_all();
+    met.iter().for_each(|need| output::print(&format!("ok       {need}\n")));
+    let result = result.and_then(|()| run_twice());
+    for difference in needs::differences() {
+        output::print(&format!("warning  plans may run differently than elsewhere: {difference}\n"));
+    }
+    output::print(&match &result {
+        Ok(()) => {
+            "ok       a run with a power loss, twice with the same trace\nThis computer can run system files.\n".into()
+        }
+        Err(problem) => format!("failed   {problem}\n"),
+    });
+    Ok(if result.is_ok() { exit::PASSED } else { exit::VOID })
+}
+
+fn run_twice() -> Result<(), String> {
+    let mut plan = Plan::<Installed>::parse(PLAN, &Vocabulary::of::<Installed>()).expect("the plan is valid");
+    // The current folder may be large, or closed to this user.
+    let folder = tempfile::tempdir().map_err(|error| format!("cannot make a folder: {error}; set TMPDIR"))?;
+    plan.setup.folder = folder.path().display().to_string();
+    let [first, second] = [(); 2].map(|()| run::outside(&plan, &RunOptions::default(), None));
+    if first.verdict.class != Class::Pass {
+        return Err(format!("a small run does not pass: {}", first.verdict.detail));
+    }
+    if first.trace_hash != second.trace_hash {
+        return Err("a small run does not repeat; report this, with the output of `uname -a`".to_owned());
+    }
+    Ok(())
+}

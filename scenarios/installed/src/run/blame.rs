@@ -1,0 +1,68 @@
+//! Decides by experiment whether a command that has never worked shows a bug, or a mistake of the system file.
+//!
+//! The experiment is a *control*: another run without faults. If the command works there, the system is to blame.
+
+use harness::{
+    Outcome, Plan,
+    plan::{Knobs, Nanos, Step, When},
+    verdict::{Class, Verdict},
+};
+
+use super::{core::Doubt, parts::servers::ADMIN_WORKS};
+use crate::spec::{
+    Installed, knobs,
+    steps::{Action, Target},
+};
+
+/// The seeds with which an admin table may show that it works. A race may let it fail without any fault.
+const SEEDS: u64 = 3;
+
+/// The time with operations in the control of an admin table.
+const TIME: Nanos = Nanos::secs(1);
+
+/// The outcome of a plan whose run has ended in a doubt. `run` makes a control, and returns its doubt.
+pub fn decide(
+    plan: &Plan<Installed>,
+    (outcome, doubt): (Outcome, Doubt),
+    run: impl Fn(&Plan<Installed>) -> (Outcome, Option<Doubt>),
+) -> Outcome {
+    let (check, controls) = match &doubt.table {
+        Some(table) => (ADMIN_WORKS, (0..SEEDS).map(|number| alone(plan, table, number)).collect()),
+        None => ("client-works", vec![without_faults(plan)]),
+    };
+    let mut first = None;
+    for control in controls {
+        match if control == *plan { (outcome.clone(), Some(doubt.clone())) } else { run(&control) } {
+            (outcome, Some(again)) if again.table == doubt.table => drop(first.get_or_insert((outcome, again.mistake))),
+            _ => return outcome,
+        }
+    }
+    let (control, mistake) = first.expect("there is a control");
+    let verdict = Verdict::new(
+        Class::Harness,
+        check,
+        mistake,
+        control.stats.steps,
+        control.stats.simulated_ns,
+        control.trace_hash,
+    );
+    Outcome { verdict, state: None, timeline: Vec::new(), ..control }
+}
+
+/// The plan in which only one admin table runs, on the new system.
+fn alone(plan: &Plan<Installed>, (name, node): &(String, Option<String>), number: u64) -> Plan<Installed> {
+    let action = Action::Admin { name: name.clone(), node: node.as_ref().map(Target::new) };
+    let (steps, mut knobs) = (vec![Step { when: When::At(Nanos::ZERO), action }], Knobs::default());
+    knobs.set(knobs::TIME, TIME);
+    Plan { seed: plan.seed.wrapping_add(number), steps, knobs, trigger: Vec::new(), ..plan.clone() }
+}
+
+/// The same plan without its faults. Admin steps and upgrades stay, and a `mark` keeps the place of a step that they
+/// wait for.
+pub fn without_faults(plan: &Plan<Installed>) -> Plan<Installed> {
+    let is_kept = |step: &Step<Action>| matches!(step.action, Action::Admin { .. } | Action::Upgrade { .. });
+    let mut plan = Plan { trigger: Vec::new(), recorded: None, ..plan.clone() };
+    plan.steps.truncate(plan.steps.iter().rposition(is_kept).map_or(0, |last| last + 1));
+    plan.steps.iter_mut().filter(|step| !is_kept(step)).for_each(|step| step.action = Action::Mark {});
+    plan
+}

@@ -1,0 +1,409 @@
+//! The core of a run: the cluster, the recorder and the agenda. It knows none of the parts.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    fmt,
+    io::{self, ErrorKind, Write as _},
+    sync::{Arc, Mutex, PoisonError, Weak},
+};
+
+use harness::{
+    Body, Plan, RunOptions,
+    event::{Header, NodeId, SimulatorEvent},
+    plan::{Nanos, When},
+    recorder::{EventRecorder, Stamp, StepRunner},
+    run::Failure,
+    system::ClientEvent as _,
+};
+use machine::{MachineError, cluster::Cluster};
+
+use crate::{
+    facts::{
+        Fact, Operation,
+        excuse::{Cause, Excused, Excuses},
+    },
+    spec::{Description, Installed, machines::Machines, settings::Settings},
+};
+
+/// The time between two looks at things that cause no event: lines of clients, and processes in the background.
+pub const LOOK: Nanos = Nanos::millis(25);
+
+/// What all parts of a run share.
+pub struct Core<'a> {
+    pub plan: &'a Plan<Installed>,
+    pub system: &'a Description,
+    pub settings: &'a Settings,
+    pub machines: Machines<'a>,
+    pub cluster: Cluster,
+    pub recorder: Arc<EventRecorder<Installed>>,
+    /// It sees each event from [`Phase::Work`] on.
+    pub observer: Option<Observer<'a>>,
+    phase: Phase,
+    /// The beginnings of [`Phase::Work`] and [`Phase::Healed`].
+    began_ns: u64,
+    healed_ns: u64,
+    /// The things to do, by their time and in the order in which they were noted.
+    agenda: BTreeMap<(u64, u64), Task>,
+    noted: u64,
+    seen: Arc<Seen>,
+    /// The machine of each step that has seen its fact or taken effect, by position.
+    subjects: BTreeMap<usize, usize>,
+    /// The number of starts of each node, and whether the last one was of the other release.
+    starts: Vec<(u32, bool)>,
+    excuses: Excuses,
+    /// How often the run has excused each thing, and the things that it could not judge.
+    excused: BTreeMap<String, u64>,
+    gaps: Vec<String>,
+    has_log: bool,
+}
+
+/// A reader of events.
+pub struct Observer<'a> {
+    pub on: Box<OnEvent<'a>>,
+    /// The run ends after so many system calls.
+    pub calls_max: u64,
+}
+
+/// It gets the machine, the time since the steps began, and the event.
+type OnEvent<'a> = dyn FnMut(usize, u64, &Body<Installed>) + 'a;
+
+/// The phases of a run, in their order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Phase {
+    /// The programs start for the first time.
+    Start,
+    /// The clients show that they work without faults.
+    Trial,
+    /// The clients work, and the steps of the plan take effect.
+    Work,
+    /// All faults have ended.
+    Healed,
+}
+
+/// Something to do at a time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Task {
+    /// A step of the plan takes effect.
+    Step(usize),
+    /// The lasting fault of a step ends.
+    End(usize),
+    /// The program of a machine starts.
+    Start(usize),
+    /// The program of a machine, in its start with this number, has had enough time to stop.
+    Kill(usize, u32),
+    /// The machines get the question of an invariant.
+    Ask(usize),
+    /// The clients go on after the beginning of an admin command.
+    Resume,
+    /// The time of faults is over.
+    Heal,
+    /// Commands of the test template start.
+    Drive,
+    /// A debugger wants to look at the machines.
+    Halt,
+}
+
+/// The result of a command or an operation. The error has its last words.
+pub type Reply<T> = Result<T, String>;
+
+/// Why a run ends early.
+pub enum Stop {
+    /// A checker has reported a violation.
+    Violated,
+    /// The same, but the command that has failed has never worked. Only a control can show whose fault that is.
+    Doubted(Doubt),
+    /// The observer has seen enough.
+    Observed,
+    /// The run proves nothing.
+    Failed(Failure),
+}
+
+/// The control that decides whether a violation is a mistake of the system file.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct Doubt {
+    /// The admin table to run alone, with its node. Without one, the control is the plan without faults.
+    pub table: Option<(String, Option<String>)>,
+    /// The message if the control ends in a doubt about the same command.
+    pub mistake: String,
+}
+
+/// The run proves nothing.
+pub fn fail<T>(check: &'static str, detail: impl Into<String>) -> Result<T, Stop> {
+    Err(Stop::Failed(Failure::harness(check, detail)))
+}
+
+impl fmt::Display for Stop {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Violated | Self::Doubted(_) | Self::Observed => {
+                f.write_str("the run fails, although no fault occurs")
+            }
+            Self::Failed(failure) => f.write_str(&failure.detail),
+        }
+    }
+}
+
+impl From<MachineError> for Stop {
+    fn from(error: MachineError) -> Self {
+        Self::Failed(match error.kind() {
+            ErrorKind::StorageFull => {
+                Failure::harness("disk-space", format!("{error}; let it write less, or raise `disk-space` in [run]"))
+            }
+            ErrorKind::TimedOut => Failure::harness("run-timeout", error.to_string()),
+            _ => Failure::harness("machine", error.to_string()),
+        })
+    }
+}
+
+/// Steps that wait for a fact, and have seen it.
+#[derive(Default)]
+struct Seen(Mutex<VecDeque<usize>>);
+
+impl StepRunner for Seen {
+    fn run_step(&self, position: usize) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).push_back(position);
+    }
+}
+
+impl<'a> Core<'a> {
+    pub fn new(machines: Machines<'a>, mut cluster: Cluster, options: &RunOptions) -> Result<Self, Stop> {
+        let Machines { plan, system, settings, .. } = machines;
+        let recorder = EventRecorder::new(plan, &Header::new(machines.names().to_vec(), ""), options)
+            .or_else(|error| fail("runner", error.to_string()))?;
+        let seen = Arc::new(Seen::default());
+        recorder.set_runner(Arc::downgrade(&seen) as Weak<dyn StepRunner>);
+        cluster.wire.log = recorder.wants_messages().then(Vec::new);
+        let (observer, agenda, subjects, excuses, excused, gaps) = Default::default();
+        Ok(Self {
+            plan,
+            system,
+            settings,
+            machines,
+            cluster,
+            recorder,
+            observer,
+            phase: Phase::Start,
+            began_ns: 0,
+            healed_ns: 0,
+            agenda,
+            noted: 0,
+            seen,
+            subjects,
+            starts: vec![(0, false); system.nodes.len()],
+            excuses,
+            excused,
+            gaps,
+            has_log: options.log.is_some(),
+        })
+    }
+
+    pub fn phase(&self) -> Phase {
+        self.phase
+    }
+
+    /// Begins the next phase.
+    pub fn enter(&mut self, phase: Phase) {
+        self.phase = phase;
+        match phase {
+            Phase::Work => {
+                self.began_ns = self.now_ns();
+                self.recorder.begin(self.began_ns);
+            }
+            Phase::Healed => {
+                self.healed_ns = self.now_ns();
+                // Only programs that were asked to stop still have to end.
+                self.agenda.retain(|_, task| matches!(task, Task::Kill(..)));
+            }
+            Phase::Start | Phase::Trial => {}
+        }
+    }
+
+    pub fn began_ns(&self) -> u64 {
+        self.began_ns
+    }
+
+    pub fn healed_ns(&self) -> u64 {
+        self.healed_ns
+    }
+
+    pub fn now_ns(&mut self) -> u64 {
+        self.cluster.now_ns()
+    }
+
+    /// The time after a while.
+    pub fn after(&mut self, time: Nanos) -> u64 {
+        self.now_ns().saturating_add(time.0)
+    }
+
+    /// Does something after a time.
+    pub fn at(&mut self, after: Nanos, task: Task) {
+        self.noted += 1;
+        let at_ns = self.after(after);
+        self.agenda.insert((at_ns, self.noted), task);
+    }
+
+    /// The things to do, each with its time.
+    pub fn tasks(&self) -> impl Iterator<Item = (u64, Task)> {
+        self.agenda.iter().map(|((at_ns, _), task)| (*at_ns, *task))
+    }
+
+    /// Gives each task another time.
+    pub fn reschedule(&mut self, time: impl Fn(u64, Task) -> u64) {
+        let moved = |((at_ns, number), task)| ((time(at_ns, task), number), task);
+        self.agenda = std::mem::take(&mut self.agenda).into_iter().map(moved).collect();
+    }
+
+    /// Takes the next thing that is to be done now.
+    pub fn take_due(&mut self) -> Option<Task> {
+        let seen = self.seen.0.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
+        let now_ns = self.now_ns();
+        seen.map(Task::Step)
+            .or_else(|| Some(self.agenda.first_entry().filter(|first| first.key().0 <= now_ns)?.remove()))
+    }
+
+    /// Whether the program of a node is going to start.
+    pub fn will_start(&self, node: usize) -> bool {
+        self.tasks().any(|(_, task)| task == Task::Start(node))
+    }
+
+    /// The node of the fact that a step has waited for, or else that of the step before it.
+    pub fn subject(&self, position: usize) -> Option<usize> {
+        let earlier = match self.plan.steps[position].when {
+            When::After { step, .. } => step as usize - 1,
+            _ => position,
+        };
+        self.subjects.get(&earlier).copied().filter(|node| *node < self.starts.len())
+    }
+
+    /// Notes the machine of a step, or why it did nothing. The steps after it begin to wait.
+    pub fn end_step(&mut self, position: usize, done: Reply<Option<usize>>) {
+        match done {
+            Ok(node) => self.subjects.extend(node.map(|node| (position, node))),
+            Err(why) => {
+                self.recorder.step_did_nothing(position, why);
+                self.recorder.hide_step(position);
+            }
+        }
+        let now_ns = self.cluster.now_ns();
+        self.recorder.start_waiting_after(position, now_ns);
+        for (next, step) in self.plan.steps.iter().enumerate() {
+            if let When::After { step, wait } = step.when
+                && step == position as u64 + 1
+            {
+                self.at(wait, Task::Step(next));
+            }
+        }
+    }
+
+    pub fn name(&self, host: usize) -> String {
+        self.machines.name(host)
+    }
+
+    /// The number of starts of a node.
+    pub fn starts(&self, node: usize) -> u32 {
+        self.starts[node].0
+    }
+
+    /// Whether the last start of a node was one of the other release.
+    pub fn is_upgraded(&self, node: usize) -> bool {
+        self.starts[node].1
+    }
+
+    /// The kind of a machine, for fingerprints. Two releases are two programs, with bugs of their own.
+    pub fn kind(&self, host: usize) -> String {
+        match self.settings.nodes.get(host) {
+            Some(node) if self.is_upgraded(host) => format!("upgraded {}", node.kind),
+            Some(node) => node.kind.clone(),
+            None => "client".to_owned(),
+        }
+    }
+
+    /// Relaxes the checkers for some nodes.
+    pub fn excuse(&mut self, cause: Cause<'_>, nodes: &[usize]) {
+        let first = nodes.first().copied().unwrap_or(0);
+        let fact = cause.fact(nodes, &self.settings.nodes[first].kind);
+        if let Fact::Excused { what, .. } = &fact {
+            *self.excused.entry(what.to_string()).or_default() += 1;
+        }
+        self.fact(first, fact);
+    }
+
+    pub fn is_excused(&self, host: usize, what: Excused) -> bool {
+        self.excuses.cover(host as NodeId, what)
+    }
+
+    /// Notes something that the run cannot judge.
+    pub fn gap(&mut self, gap: impl Into<String>) {
+        self.gaps.push(gap.into());
+    }
+
+    /// The gaps, and how often each thing was excused.
+    pub fn reservations(&self) -> (&[String], &BTreeMap<String, u64>) {
+        (&self.gaps, &self.excused)
+    }
+
+    /// Records a fact about a machine.
+    pub fn fact(&mut self, host: usize, fact: Fact) {
+        let now_ns = self.now_ns();
+        self.record(host, now_ns, Body::Node(fact));
+    }
+
+    /// Records what happened to a node.
+    pub fn happened(&mut self, node: usize, event: SimulatorEvent) {
+        if let SimulatorEvent::ProcessStarted { release } = &event {
+            self.starts[node] = (self.starts(node) + 1, !release.is_empty());
+        }
+        let now_ns = self.now_ns();
+        self.record(node, now_ns, Body::Simulator(event));
+    }
+
+    /// Records an operation of a client, with the time at which it printed the line.
+    pub fn operation(&mut self, host: usize, time_ns: u64, operation: Operation) {
+        self.log(Some(host), || operation.in_words().unwrap_or_default());
+        self.record(host, time_ns, Body::Client(operation));
+    }
+
+    /// Records an event with its time, which may lie before the present.
+    pub fn record(&mut self, host: usize, time_ns: u64, body: Body<Installed>) {
+        match &body {
+            Body::Node(fact) => self.log_at(Some(host), time_ns, || fact.in_log()),
+            Body::Simulator(event) => self.log(Some(host), || match event.path("path").or(event.path("to")) {
+                Some(path) => format!("<{}> {path}", event.name()),
+                None => format!("<{}>", event.in_words().unwrap_or_else(|| event.name().to_owned())),
+            }),
+            Body::Client(_) => {}
+        }
+        let now = self.stamp();
+        if let Some(observer) = self.observer.as_mut().filter(|_| self.phase >= Phase::Work) {
+            (observer.on)(host, now.time_ns - self.began_ns, &body);
+        }
+        self.excuses.on(host as NodeId, &body);
+        let (starts, is_operation) =
+            (self.starts.get(host).map_or(1, |(starts, _)| *starts), matches!(body, Body::Client(_)));
+        self.recorder.record(host as NodeId, starts, Stamp { time_ns, ..now }, body);
+        for position in self.seen.0.lock().unwrap_or_else(PoisonError::into_inner).iter().filter(|_| !is_operation) {
+            self.subjects.entry(*position).or_insert(host);
+        }
+    }
+
+    pub fn stamp(&mut self) -> Stamp {
+        Stamp { step: self.cluster.trace().0.count, time_ns: self.now_ns() }
+    }
+
+    /// Writes a line of a machine or of the plan to standard error, if the command asks for a log.
+    pub fn log(&mut self, host: Option<usize>, text: impl FnOnce() -> String) {
+        let now_ns = self.now_ns();
+        self.log_at(host, now_ns, text);
+    }
+
+    fn log_at(&self, host: Option<usize>, time_ns: u64, text: impl FnOnce() -> String) {
+        if self.has_log {
+            let seconds = time_ns.saturating_sub(self.began_ns) as f64 / 1e9;
+            let time = if self.phase < Phase::Work { "set-up".to_owned() } else { format!("{seconds:.6}") };
+            let name = host.map_or("plan".to_owned(), |host| self.name(host));
+            let text: String = text().chars().filter(|c| !c.is_control()).collect();
+            // If standard error is closed, there is no reader.
+            let _ = writeln!(io::stderr(), "{time:>10} {name}: {text}");
+        }
+    }
+}

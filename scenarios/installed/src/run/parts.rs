@@ -1,0 +1,40 @@
+//! The parts of a run. Each owns its state, borrows the core, and never lets time pass.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `programs` | all programs that the run has started, with their output and their ends |
+//! | `commands` | the commands of the system file as programs |
+//! | `containers` | the disks and roots of the machines that have an image |
+//! | `disks` | the disks that `once` has made |
+//! | `forks` | starts scripts of Python without a new interpreter |
+//! | `logs` | output and log files, with their alarms and their limit |
+//! | `faults` | the faults that last |
+//! | `throttle` | notices programs that send messages in a loop |
+//! | `servers` | the programs of the system: their starts, and every way in which they end |
+//! | `clients` | the programs of all workloads, their orders and their counts |
+//! | `keys`, `bursts` | the workload of keys, and the draw of its operations |
+//! | `crew`, `rounds` | the other workload of the run, and the draw of its operations |
+//! | `operator` | the admin steps that wait or run |
+//! | `invariants` | the open questions of the invariants |
+//! | `assertions`, `lenient` | the messages that programs send through the SDKs of Antithesis |
+//! | `templates` | the commands of test templates |
+
+pub mod assertions;
+pub mod bursts;
+pub mod clients;
+pub mod commands;
+pub mod containers;
+pub mod crew;
+pub mod disks;
+pub mod faults;
+mod forks;
+pub mod invariants;
+pub mod keys;
+mod lenient;
+pub mod logs;
+pub mod operator;
+pub mod programs;
+pub mod rounds;
+pub mod servers;
+pub mod templates;
+mod throttle;

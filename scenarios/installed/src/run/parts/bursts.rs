@@ -1,0 +1,130 @@
+//! Draws the operations on keys of the clients that take orders.
+//!
+//! The next write of a key hides the loss of the one before. So half of the keys are written at most once, at times
+//! that are spread over the run.
+
+use std::collections::BTreeMap;
+
+use harness::{Plan, Seed, Stream, plan::Nanos};
+use machine::kernel::EPOCH_NS;
+
+use crate::{
+    client::orders::{Kind, Order, Request, Start, What},
+    spec::{Installed, knobs, machines::Machines},
+};
+
+/// The operations of a run.
+pub struct Bursts {
+    stream: Stream,
+    every: Nanos,
+    time: Nanos,
+    /// The keys with lower numbers than this are written again and again.
+    busy_keys: u64,
+    /// The number of keys that are written once, and of those that were.
+    once_keys: u64,
+    used_keys: u64,
+    values: u64,
+    /// The value that was drawn last for each key. A compare-and-set expects it.
+    last_values: BTreeMap<String, String>,
+    /// The mean number of operations between two pauses. They follow each other at once, so that a fault soon after
+    /// an answer is likely.
+    burst: u64,
+    /// The weight of removals, beside 5 for writes and 4 for reads.
+    removals: usize,
+    value_size: u64,
+}
+
+/// The name of a key.
+pub fn key(number: u64) -> String {
+    format!("k{number}")
+}
+
+impl Bursts {
+    pub fn new(plan: &Plan<Installed>) -> Self {
+        let (system, keys) = (&plan.setup, plan.setup.client.keys);
+        let removals = plan.knobs.get(knobs::REMOVALS).as_ppm();
+        Self {
+            stream: Seed::new(plan.seed).split("client").stream(),
+            every: system.client.every,
+            time: system.limits.time,
+            busy_keys: keys.div_ceil(2),
+            once_keys: keys / 2,
+            used_keys: 0,
+            values: 0,
+            last_values: BTreeMap::new(),
+            burst: plan.knobs.get(knobs::BURST),
+            removals: (9 * removals / (1_000_000 - removals)) as usize,
+            value_size: plan.knobs.get(knobs::VALUE_SIZE).0,
+        }
+    }
+
+    /// A value that no other write has.
+    pub fn value(&mut self, client: usize) -> String {
+        self.values += 1;
+        let mut value = format!("v{client}-{}", self.values);
+        if self.value_size > 0 {
+            let size = self.value_size >> self.stream.below(u64::from(self.value_size.ilog2()) + 1);
+            // Random letters cannot be compressed much.
+            let letter = |_| char::from(b'a' + self.stream.below(26) as u8);
+            value.extend((value.len() as u64..size).map(letter).collect::<Vec<_>>());
+        }
+        value
+    }
+
+    /// A key that no other write has, if one is left.
+    pub fn unused_key(&mut self) -> Option<String> {
+        (self.used_keys < self.once_keys).then(|| {
+            self.used_keys += 1;
+            key(self.busy_keys + self.used_keys - 1)
+        })
+    }
+
+    /// The next order of a client with these kinds of operations. The work has begun at `began_ns`.
+    pub fn burst(
+        &mut self,
+        machines: &Machines<'_>,
+        client: usize,
+        kinds: &[Kind],
+        began_ns: u64,
+        now_ns: u64,
+    ) -> Order {
+        let weight = |kind: &Kind| match kind {
+            Kind::Write => 5,
+            Kind::Read => 4,
+            Kind::Cas => 3,
+            Kind::Remove => self.removals,
+        };
+        let kinds: Vec<Kind> = kinds.iter().flat_map(|kind| [*kind].repeat(weight(kind))).collect();
+        let pause_max = self.every.0.saturating_mul(2 * self.burst);
+        // An order is drawn about one pause before its time.
+        let passed = u128::from((now_ns - began_ns).saturating_add(pause_max));
+        let allowed = (u128::from(self.once_keys) * passed / u128::from(self.time.0.max(1))) as u64;
+        let (mut requests, nodes) = (Vec::new(), machines.names_of(machines.holders()));
+        while requests.is_empty() || !self.stream.ratio(1, self.burst) {
+            let kind = *self.stream.pick(&kinds).expect("the client has an operation");
+            let is_once = kind == Kind::Write && self.used_keys <= allowed && self.stream.ratio(1, 2);
+            let keys = self.busy_keys + if kind == Kind::Read { self.used_keys } else { 0 };
+            let once = if is_once { self.unused_key() } else { None };
+            let key = once.unwrap_or_else(|| key(self.stream.below(keys)));
+            let node = self.stream.pick(&nodes).expect("a machine has data").clone();
+            let value = matches!(kind, Kind::Write | Kind::Cas).then(|| self.value(client));
+            let last = value.as_ref().map(|value| self.last_values.insert(key.clone(), value.clone()));
+            let old = last.filter(|_| kind == Kind::Cas).map(|last| last.unwrap_or_else(|| self.value(client)));
+            requests.push(Request { what: What::Key { kind, key, value, old }, node });
+        }
+        let seconds = |ns: u64| ns as f64 / 1e9;
+        let until = Some(seconds(EPOCH_NS) + seconds(began_ns) + seconds(self.time.0));
+        Order { start: Start::Pause(seconds(self.stream.below(pause_max.max(1)))), until, requests }
+    }
+
+    /// As many operations as a client makes in a run, without pauses.
+    pub fn whole(&mut self, machines: &Machines<'_>, client: usize, kinds: &[Kind]) -> Vec<Order> {
+        let bursts = (self.time.0 / self.every.0.max(1_000_000)).div_ceil(self.burst);
+        let burst = |_| Order {
+            start: Start::Pause(0.0),
+            until: Some(f64::MAX),
+            ..self.burst(machines, client, kinds, 0, self.time.0)
+        };
+        (0..bursts).map(burst).collect()
+    }
+}

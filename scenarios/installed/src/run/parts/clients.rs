@@ -1,0 +1,274 @@
+//! The programs of all workloads: their starts, their [orders](crate::client::orders), their ends, and the counts of
+//! their operations. `keys` and `crew` say what the orders and the lines mean.
+
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    io::Write as _,
+    process::ExitStatus,
+};
+
+use harness::plan::Nanos;
+use machine::{
+    Program,
+    cluster::{HostId, ProgramId},
+};
+use serde_json::Value;
+
+use super::programs::{ClientId, Owner, Programs};
+use crate::{
+    client::orders::{self, Notice, Order, Request, Start},
+    facts::{self, Answer},
+    last_words::{LastWords, shown},
+    run::core::{Core, Reply, Stop, fail},
+    spec::workloads,
+};
+
+/// The folder of the files with orders.
+const ORDERS: &str = "/machine/orders";
+
+/// The time that a question may take.
+pub const ANSWER_MAX: Nanos = Nanos::secs(60);
+
+/// The clients of a run.
+#[derive(Default)]
+pub struct Clients {
+    all: BTreeMap<ClientId, Client>,
+    counts: BTreeMap<Function, Counts>,
+    has_talked: bool,
+}
+
+/// The program of a client.
+pub struct Client {
+    id: ClientId,
+    host: usize,
+    program: ProgramId,
+    orders: File,
+    has_imported: bool,
+    takes_orders: bool,
+    /// The number of orders that it has not carried out yet.
+    unfinished: u32,
+    /// The results of its operations since the last question.
+    replies: Vec<Reply<Value>>,
+    words: LastWords,
+    end: Option<End>,
+}
+
+#[derive(Clone, Copy)]
+enum End {
+    Exited(ExitStatus),
+    /// The run has killed it.
+    Dismissed,
+}
+
+/// A function of any workload.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Function {
+    Keys(facts::Function),
+    Other(workloads::Function),
+}
+
+/// The operations of one function.
+#[derive(Clone, Default)]
+pub struct Counts {
+    pub begun: u64,
+    pub succeeded: u64,
+    pub failed: u64,
+    /// Those that began while no fault lasted, and those of them that succeeded.
+    pub calm: u64,
+    pub calm_succeeded: u64,
+    /// The last error that the client has named.
+    pub error: Option<String>,
+}
+
+impl Function {
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Keys(function) => function.as_str(),
+            Self::Other(function) => function.as_str(),
+        }
+    }
+}
+
+impl Client {
+    pub fn host(&self) -> usize {
+        self.host
+    }
+
+    /// Whether it has imported the module for Python.
+    pub fn has_imported(&self) -> bool {
+        self.has_imported
+    }
+
+    pub fn takes_orders(&self) -> bool {
+        self.takes_orders
+    }
+
+    pub fn unfinished(&self) -> u32 {
+        self.unfinished
+    }
+
+    pub fn replies(&self) -> usize {
+        self.replies.len()
+    }
+
+    pub fn is_gone(&self) -> bool {
+        self.end.is_some()
+    }
+
+    /// Whether it has ended, or waits for an order.
+    pub fn is_idle(&self) -> bool {
+        self.is_gone() || self.takes_orders && self.unfinished == 0
+    }
+
+    /// The line of its log that names an error, or else the last one.
+    pub fn reason(&self) -> Option<String> {
+        self.words.reason()
+    }
+
+    /// Why it does not work.
+    pub fn trouble(&self) -> String {
+        // Fingerprints have these words.
+        let it = if matches!(self.id, ClientId::Keys(_)) { "the client" } else { "the program" };
+        let end = match self.end {
+            None => format!("{it} does not answer"),
+            Some(End::Exited(status)) => format!("{it} ended with {status}"),
+            Some(End::Dismissed) => format!("{it} was killed"),
+        };
+        self.reason().map_or_else(|| end.clone(), |reason| format!("{end}: {}", shown(&reason)))
+    }
+}
+
+impl Clients {
+    pub fn get(&self, id: ClientId) -> &Client {
+        &self.all[&id]
+    }
+
+    fn own(&mut self, id: ClientId) -> &mut Client {
+        self.all.get_mut(&id).expect("the client was started")
+    }
+
+    /// Starts a program with a file of orders. `workload` is the name of the one that it serves, unless that is keys.
+    pub fn start(
+        &mut self,
+        core: &mut Core<'_>,
+        programs: &mut Programs,
+        (id, host): (ClientId, usize),
+        mut program: Program,
+        workload: Option<&str>,
+    ) -> Result<(), Stop> {
+        let path = match id {
+            ClientId::Keys(position) => format!("{ORDERS}/{position}"),
+            ClientId::Worker(position) => format!("{ORDERS}/worker-{position}"),
+        };
+        let orders = fs::create_dir_all(ORDERS).and_then(|()| File::create(&path));
+        let orders = orders.or_else(|error| fail("files", format!("cannot create {path}: {error}")))?;
+        program.environment.push((orders::VARIABLE.to_owned(), path));
+        program.environment.extend(workload.map(|name| (orders::WORKLOAD.to_owned(), name.to_owned())));
+        let program = programs.run(core, host, Owner::Client(id), &program)?;
+        let (has_imported, takes_orders, unfinished, replies, words, end) = Default::default();
+        self.all.insert(
+            id,
+            Client { id, host, program, orders, has_imported, takes_orders, unfinished, replies, words, end },
+        );
+        Ok(())
+    }
+
+    /// Gives a client an order. `None` ends it.
+    pub fn order(&mut self, id: ClientId, order: Option<&Order>) -> Result<(), Stop> {
+        let client = self.own(id);
+        client.unfinished += 1;
+        let line = serde_json::to_string(&order).expect("an order is plain data") + "\n";
+        client
+            .orders
+            .write_all(line.as_bytes())
+            .or_else(|error| fail("files", format!("cannot give an order: {error}")))
+    }
+
+    /// Gives a client a question of the run: requests without a pause and without an end.
+    pub fn ask(&mut self, id: ClientId, requests: Vec<Request>) -> Result<(), Stop> {
+        self.own(id).replies.clear();
+        let (start, until) = match id {
+            ClientId::Keys(_) => (Start::Pause(0.0), None),
+            ClientId::Worker(_) => (Start::At(0.0), Some(f64::MAX)),
+        };
+        self.order(id, Some(&Order { start, until, requests }))
+    }
+
+    /// Keeps the result of an operation, for the one who has asked.
+    pub fn reply(&mut self, id: ClientId, reply: Reply<Value>) {
+        self.own(id).replies.push(reply);
+    }
+
+    pub fn take_replies(&mut self, id: ClientId) -> Vec<Reply<Value>> {
+        std::mem::take(&mut self.own(id).replies)
+    }
+
+    /// Takes a line of a client. Returns `None` if the line belongs to its log.
+    pub fn hear(&mut self, id: ClientId, line: &str, at_ns: u64) -> Option<Notice> {
+        let (client, notice) = (self.own(id), serde_json::from_str(line).ok());
+        match notice {
+            None => client.words.note(at_ns, line),
+            Some(Notice::Imported) => client.has_imported = true,
+            Some(Notice::Can { .. } | Notice::Serves { .. }) => client.takes_orders = true,
+            Some(Notice::Done) => client.unfinished = client.unfinished.saturating_sub(1),
+            Some(Notice::Calls { .. } | Notice::Returns { .. } | Notice::Crashes) => {}
+        }
+        notice
+    }
+
+    /// Kills a client.
+    pub fn dismiss(&mut self, core: &mut Core<'_>, id: ClientId) {
+        let client = self.own(id);
+        client.end.get_or_insert(End::Dismissed);
+        core.cluster.kill_program(client.program);
+    }
+
+    /// The program of a client has ended. Returns false if the run had killed it.
+    pub fn ended(&mut self, id: ClientId, status: ExitStatus) -> bool {
+        matches!(self.own(id).end.get_or_insert(End::Exited(status)), End::Exited(_))
+    }
+
+    /// Counts an operation that begins. `is_calm` says whether no fault lasts.
+    pub fn count_begin(&mut self, function: Function, is_calm: bool) {
+        let counts = self.counts.entry(function).or_default();
+        (counts.begun, counts.calm) = (counts.begun + 1, counts.calm + u64::from(is_calm));
+    }
+
+    /// Counts its end.
+    pub fn count_end(&mut self, function: Function, is_calm: bool, answer: Answer, error: Option<String>) {
+        // A `cas` that finds another value has worked, and so has a transfer that finds too little money.
+        let may_fail =
+            matches!(function, Function::Keys(facts::Function::Cas) | Function::Other(workloads::Function::Transfer));
+        let counts = self.counts.entry(function).or_default();
+        counts.succeeded += u64::from(answer == Answer::Ok);
+        counts.failed += u64::from(answer == Answer::Fail);
+        counts.calm_succeeded += u64::from(is_calm && (answer == Answer::Ok || answer == Answer::Fail && may_fail));
+        counts.error = error.or(counts.error.take());
+    }
+
+    /// The counts of each function that has begun.
+    pub fn counts(&self) -> &BTreeMap<Function, Counts> {
+        &self.counts
+    }
+
+    /// The same for the functions of keys.
+    pub fn counts_of_keys(&self) -> impl Iterator<Item = (facts::Function, &Counts)> {
+        self.counts.iter().filter_map(|(function, counts)| match function {
+            Function::Keys(function) => Some((*function, counts)),
+            Function::Other(_) => None,
+        })
+    }
+
+    /// Whether a client has ever exchanged bytes with a node. The run's own questions do not count.
+    pub fn has_talked(&mut self, core: &Core<'_>) -> bool {
+        self.has_talked = self.has_talked || core.machines.nodes().any(|node| has_asked(core, node));
+        self.has_talked
+    }
+}
+
+/// Whether a client has exchanged bytes with a node since the wire forgot its contacts.
+pub fn has_asked(core: &Core<'_>, node: usize) -> bool {
+    (core.machines.client(0)..core.machines.operator())
+        .any(|host| core.cluster.wire.have_talked(host as HostId, node as HostId))
+}

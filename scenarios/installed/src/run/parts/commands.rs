@@ -1,0 +1,179 @@
+//! The commands of a system file as programs, with the variables that they get.
+
+use harness::plan::Nanos;
+use machine::{DISK, HERE, Program};
+
+use super::bursts::Bursts;
+use crate::{
+    client::{
+        Commands, Job,
+        orders::{Kind, Order},
+    },
+    spec::{
+        knobs,
+        machines::Machines,
+        settings::{Login, Settings, Variables},
+        workloads,
+    },
+};
+
+/// The folder of the module for clients in Python.
+pub const PYTHON: &str = "/machine/python";
+
+/// The folders in which machines look for programs.
+pub const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+
+/// A command of a machine with a program.
+pub fn of_node(machines: &Machines<'_>, node: usize, text: &str) -> Program {
+    // Python would keep its log in a buffer, where no alarm is seen.
+    let own = [("NODE", machines.name(node)), ("PYTHONUNBUFFERED", "1".to_owned())];
+    let environment = variables(machines, &machines.settings.nodes[node].login, own);
+    Program { environment, ..Program::shell(text, "") }
+}
+
+/// The command `once` of a machine. It gets only the variables that its table names.
+pub fn once(settings: &Settings, node: usize) -> Option<Program> {
+    let node = &settings.nodes[node];
+    let mut environment = [&settings.choices[..], &[("PATH".to_owned(), PATH.to_owned())]].concat();
+    add(&mut environment, &node.login.env);
+    put_first(&mut environment, settings.paths.first.as_ref());
+    environment.drain(..settings.choices.len());
+    Some(Program { environment, ..Program::shell(node.once.as_ref()?, "") })
+}
+
+/// A command of a node, with the programs of a release and further variables.
+pub fn of_release(machines: &Machines<'_>, node: usize, text: &str, more: &Variables, is_upgraded: bool) -> Program {
+    let mut program = of_node(machines, node, text);
+    add(&mut program.environment, more);
+    put_first(&mut program.environment, machines.settings.paths.upgrade.as_ref().filter(|_| is_upgraded));
+    program
+}
+
+/// A command of a client. It runs in the folder of the system file.
+pub fn of_client(machines: &Machines<'_>, text: &str, number: usize) -> Program {
+    Program { environment: client_variables(machines, number), ..Program::shell(&format!("cd {HERE}; {text}"), "") }
+}
+
+/// The program that makes the operations on keys of a client.
+pub fn operations(machines: &Machines<'_>, number: usize) -> Program {
+    match &machines.system.client.command {
+        Some(command) => of_client(machines, command, number),
+        None => with_commands(machines, number, Vec::new()),
+    }
+}
+
+/// The same for the real kernel, where no run gives orders.
+pub fn operations_without_a_run(machines: &Machines<'_>, number: usize) -> Program {
+    if machines.system.client.command.is_some() {
+        return operations(machines, number);
+    }
+    let kinds: Vec<Kind> = commands(machines).into_iter().map(|(kind, _)| kind).collect();
+    with_commands(machines, number, Bursts::new(machines.plan).whole(machines, number, &kinds))
+}
+
+/// The client that runs the commands `write`, `read`, `remove` and `cas`.
+pub fn with_commands(machines: &Machines<'_>, number: usize, orders: Vec<Order>) -> Program {
+    own_client(machines, number, Commands::Keys(commands(machines)), Some(orders))
+}
+
+/// The program of the worker with this number.
+pub fn worker(machines: &Machines<'_>, table: &workloads::Workload, number: usize) -> Program {
+    match &table.command {
+        Some(command) => of_client(machines, command, number),
+        None => own_client(machines, number, Commands::Workload(table.commands.clone()), None),
+    }
+}
+
+fn own_client(machines: &Machines<'_>, number: usize, commands: Commands, orders: Option<Vec<Order>>) -> Program {
+    let job = Job { commands, timeout: machines.system.client.timeout.duration(), orders };
+    let mut program = Program::own(serde_json::to_string(&job).expect("a job is plain data"));
+    program.environment.extend(client_variables(machines, number));
+    program
+}
+
+fn commands(machines: &Machines<'_>) -> Vec<(Kind, String)> {
+    let (client, settings) = (&machines.system.client, machines.settings);
+    let all = [
+        (Kind::Write, &client.write),
+        (Kind::Read, &client.read),
+        (Kind::Remove, &client.remove),
+        (Kind::Cas, &settings.cas),
+    ];
+    all.into_iter().filter_map(|(kind, command)| Some((kind, command.clone()?))).collect()
+}
+
+fn client_variables(machines: &Machines<'_>, number: usize) -> Variables {
+    let Machines { plan, system, settings, .. } = machines;
+    let seconds = |time: Nanos| time.duration().as_secs_f64().to_string();
+    let own = [
+        ("NODE", machines.name(machines.holders().first().copied().unwrap_or(0))),
+        ("CLIENT", number.to_string()),
+        ("SEED", plan.seed.to_string()),
+        ("SECONDS_TO_RUN", seconds(system.limits.time)),
+        ("KEYS", system.client.keys.to_string()),
+        ("EVERY", seconds(system.client.every)),
+    ];
+    let mut all = variables(machines, &settings.client, own);
+    all.extend(plan.knobs.get(knobs::IMPATIENT).then(|| ("REENACT_IMPATIENT".to_owned(), "yes".to_owned())));
+    let of_user = value(&all, "PYTHONPATH").map(|folders| format!("{folders}:")).unwrap_or_default();
+    all.push(("PYTHONPATH".to_owned(), of_user + PYTHON));
+    all
+}
+
+/// The variables of a command. Of several with one name, the last one counts.
+fn variables<'a>(
+    machines: &Machines<'_>,
+    login: &Login,
+    own: impl IntoIterator<Item = (&'a str, String)>,
+) -> Variables {
+    let (nodes, members) = (machines.names_of(machines.nodes().collect()), machines.names_of(machines.members()));
+    let settings = machines.settings;
+    let shared = [("PATH", PATH.to_owned()), ("NODES", nodes.join(" ")), ("MEMBERS", members.join(" "))];
+    let mut all: Variables = shared.into_iter().chain(own).map(|(name, value)| (name.to_owned(), value)).collect();
+    add(&mut all, &settings.choices);
+    add(&mut all, &login.env);
+    put_first(&mut all, settings.paths.first.as_ref());
+    all
+}
+
+/// Adds variables whose values may name earlier ones.
+fn add(all: &mut Variables, more: &Variables) {
+    for (name, text) in more {
+        let text = expand(text, all);
+        all.push((name.clone(), text));
+    }
+}
+
+/// Puts a folder first in `PATH`.
+fn put_first(all: &mut Variables, folder: Option<&String>) {
+    let path = folder.map(|folder| format!("{folder}:{}", value(all, "PATH").unwrap_or(PATH)));
+    all.extend(path.map(|path| ("PATH".to_owned(), path)));
+}
+
+fn value<'a>(all: &'a Variables, name: &str) -> Option<&'a str> {
+    all.iter().rfind(|(known, _)| known == name).map(|(_, value)| &value[..])
+}
+
+/// Replaces `$NAME` and `${NAME}` by the value of a variable. Any other `$` stays, as in a password.
+fn expand(text: &str, all: &Variables) -> String {
+    let mut parts = text.split('$');
+    let mut expanded = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let end = part.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(part.len());
+        let (name, rest) = part.strip_prefix('{').and_then(|part| part.split_once('}')).unwrap_or(part.split_at(end));
+        expanded
+            .extend(value(all, name).or((name == "HOME").then_some(DISK)).map_or(["$", part], |value| [value, rest]));
+    }
+    expanded
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_known_variables_are_replaced() {
+        let all = vec![("NODE".to_owned(), "db-1".to_owned())];
+        assert_eq!(expand("$NODE:1 ${NODE}x $NODES pa$$word $", &all), "db-1:1 db-1x $NODES pa$$word $");
+    }
+}

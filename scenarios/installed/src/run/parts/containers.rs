@@ -1,0 +1,343 @@
+//! The machines of a run that have an image: their disks, their roots and their programs.
+
+mod layout;
+mod login;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    path::{Path, PathBuf},
+};
+
+use images::{Image, Store};
+use machine::{
+    HERE, Program,
+    cluster::{Cluster, Content, Files, HostId, Mount, OF_MACHINE, Outside, Root},
+};
+
+use self::login::User;
+use super::{assertions, commands::PATH};
+use crate::{
+    run::core::{Core, Stop, fail},
+    spec::{
+        Description,
+        container::{self, Container, Source},
+        images::names,
+        settings::{Settings, Variables},
+    },
+};
+
+/// The folder of a disk that is the root of the image to upgrade to. Both roots have the same volumes.
+const UPGRADED: &str = "/.upgraded";
+
+/// The folder of a disk with the mounts that lie within others.
+const INNER: &str = "/.mounts";
+
+/// The machines with an image, by position.
+#[derive(Default)]
+pub struct Containers {
+    releases: BTreeMap<usize, Vec<Release>>,
+    /// The position of the release that each runs.
+    present: BTreeMap<usize, usize>,
+}
+
+/// An image on a machine.
+struct Release {
+    root: Root,
+    env: Variables,
+    entrypoint: Vec<String>,
+    command: Vec<String>,
+    stop_signal: i32,
+}
+
+/// The images and the mounted paths of a system, opened before the cluster hides them.
+pub struct Opened {
+    images: Vec<(String, Image, Outside)>,
+    /// The folder of the system file is `None`. Reenact writes its results there, and `/here` leaves them out.
+    paths: Vec<(PathBuf, Option<Outside>)>,
+}
+
+/// The containers of the first machines. Those of the clients and of the operator come after the nodes.
+fn all(settings: &Settings, machines: usize) -> Vec<(usize, &Container)> {
+    let logins = settings.nodes.iter().map(|node| &node.login).chain(std::iter::repeat(&settings.client));
+    logins.take(machines).enumerate().filter_map(|(host, login)| Some((host, login.container.as_deref()?))).collect()
+}
+
+impl Opened {
+    pub fn new(system: &Description, settings: &Settings) -> Result<Self, String> {
+        let open =
+            |path: &Path| Outside::open(path).map_err(|error| format!("cannot mount {}: {error}", path.display()));
+        let mut opened = Self { images: Vec::new(), paths: Vec::new() };
+        for name in names(settings) {
+            let image = settings.digests.get(name).and_then(|digest| Store::of_user().cached(digest));
+            let image = image.ok_or_else(|| format!("the cache has lost the image `{name}`; run the command again"))?;
+            let outside = open(&image.folder)?;
+            opened.images.push((name.to_owned(), image, outside));
+        }
+        let sources =
+            all(settings, settings.nodes.len()).into_iter().flat_map(|(_, own)| &own.mounts).map(|mount| &mount.source);
+        let folder = Path::new(&system.folder);
+        for source in sources.collect::<BTreeSet<_>>() {
+            let Source::Path(path) = source else { continue };
+            // A missing path is an empty folder, as in Docker.
+            let Ok(real) = folder.join(path).canonicalize() else { continue };
+            let is_other = folder.canonicalize().is_ok_and(|folder| folder != real);
+            opened.paths.push((path.clone(), is_other.then(|| open(&real)).transpose()?));
+        }
+        Ok(opened)
+    }
+
+    /// Gives each machine with an image its disk, its root and its names. Also returns what the run cannot judge.
+    pub fn install(
+        self,
+        names: &[String],
+        settings: &Settings,
+        cluster: &mut Cluster,
+    ) -> Result<(Containers, BTreeSet<String>), String> {
+        let containers = all(settings, names.len());
+        let mut maker = Maker { cluster, paths: BTreeMap::new(), shared: BTreeMap::new(), gaps: BTreeSet::new() };
+        let mut images = BTreeMap::new();
+        for (name, mut image, outside) in self.images {
+            image.folder = maker.cluster.show(outside).map_err(|error| error.to_string())?;
+            images.insert(name, image);
+        }
+        for (path, outside) in self.paths {
+            let shown = outside.map_or(Ok(HERE.into()), |outside| maker.cluster.show(outside));
+            maker.paths.insert(path, shown.map_err(|error| error.to_string())?);
+        }
+        let mounts: Vec<_> = containers.iter().flat_map(|(_, own)| &own.mounts).collect();
+        for mount in mounts.iter().filter(|mount| matches!(mount.source, Source::Volume(Some(_)) | Source::Path(_))) {
+            if !mount.is_read_only && mounts.iter().filter(|other| other.source == mount.source).count() > 1 {
+                maker.shared.insert(mount.source.clone(), None);
+            }
+        }
+        let mut releases = BTreeMap::new();
+        for (host, container) in &containers {
+            let own: Vec<&Image> = container.images.iter().map(|name| &images[name]).collect();
+            let made = maker.machine(*host as HostId, &names[*host], container, &own);
+            releases.insert(*host, made.map_err(|error| format!("`{}` cannot start: {error}", names[*host]))?);
+        }
+        let gaps = maker.gaps;
+        let further = |(host, own): &(usize, &Container)| {
+            (*host as HostId, own.address, own.hostname.iter().chain(&own.aliases).cloned().collect())
+        };
+        cluster.name_hosts(containers.iter().map(further).collect()).map_err(|error| error.to_string())?;
+        Ok((Containers { releases, present: BTreeMap::new() }, gaps))
+    }
+}
+
+/// Makes the disks and the roots.
+struct Maker<'a> {
+    cluster: &'a mut Cluster,
+    /// The place of each path of this computer that exists.
+    paths: BTreeMap<PathBuf, PathBuf>,
+    /// The things that are mounted more than once, and their places once they are made.
+    shared: BTreeMap<Source, Option<PathBuf>>,
+    gaps: BTreeSet<String>,
+}
+
+impl Maker<'_> {
+    fn machine(
+        &mut self,
+        host: HostId,
+        name: &str,
+        container: &Container,
+        images: &[&Image],
+    ) -> io::Result<Vec<Release>> {
+        let (mut files, mut releases, mut made) = (Files::default(), Vec::new(), BTreeMap::new());
+        for (image, top) in images.iter().zip(["", UPGRADED]) {
+            let resolve = |path: &str| {
+                image.tree.resolve(path).ok_or_else(|| io::Error::other(format!("the links in {path} form a loop")))
+            };
+            let user = User::of(container, image).map_err(io::Error::other)?;
+            let home =
+                resolve(container.folder.as_ref().or(image.config.working_dir.as_ref()).map_or("/", String::as_str))?;
+            let mut root = Root::default();
+            (root.top, root.home) = (top.to_owned(), if home.is_empty() { "/".to_owned() } else { home.clone() });
+            root.name = container.hostname.clone().unwrap_or_else(|| name.to_owned());
+            (root.owner, root.groups) = (user.owner, user.groups.clone());
+            root.is_stdin_open = container.is_stdin_open;
+
+            let volume = |target: &String| container::Mount {
+                source: Source::Volume(None),
+                target: target.clone(),
+                is_read_only: false,
+            };
+            let of_image = image.config.volumes.iter().flat_map(BTreeMap::keys).map(volume);
+            let mounts =
+                of_image.chain(container.mounts.iter().cloned()).map(|mount| Ok((resolve(&mount.target)?, mount)));
+            let mut mounts = mounts.collect::<io::Result<BTreeMap<_, _>>>()?;
+            mounts.retain(|target, _| !target.is_empty() && OF_MACHINE.iter().all(|(own, _)| own != target));
+            let library = format!("{}/{}", resolve(assertions::LIBRARY_FOLDER)?, assertions::LIBRARY.0);
+            let own = OF_MACHINE.iter().map(|(path, _)| (*path).to_owned()).chain([library.clone()]);
+            let missing_home = image.tree.get(&home).is_none().then(|| home.clone());
+            let places = mounts.keys().cloned().chain(own).chain(missing_home).collect();
+
+            layout::image(image, &places, &[&home, &resolve(&user.home)?], &mut files, &mut root)?;
+            for (path, is_folder) in OF_MACHINE {
+                layout::add_place(&mut files, &format!("{top}{path}"), is_folder);
+            }
+            files.add(&format!("{top}{library}"), Content::File(assertions::LIBRARY.1), 0o755, [0; 2], 0);
+            for (target, mount) in &mounts {
+                // A mount within another hides the files of that one, so it needs a folder of its own.
+                let is_inner = Path::new(target)
+                    .ancestors()
+                    .skip(1)
+                    .any(|at| at.to_str().is_some_and(|at| mounts.contains_key(at)));
+                let place = if is_inner { format!("{INNER}/{}", made.len()) } else { format!("{top}{target}") };
+                if !made.contains_key(&mount.target) {
+                    made.insert(
+                        mount.target.clone(),
+                        self.mount(mount, (image, target), user.owner, (&mut files, &place))?,
+                    );
+                }
+                root.mounts.insert(target.clone(), made[&mount.target].0.clone());
+            }
+            for (target, mount) in &mounts {
+                // The place of a mount lies in the one around it, which may be on the disk under another path.
+                let outer =
+                    Path::new(target).ancestors().skip(1).find_map(|at| root.mounts.get_key_value(at.to_str()?));
+                let place = match outer {
+                    Some((at, Mount::Disk(path, _))) => format!("{path}{}", &target[at.len()..]),
+                    _ => format!("{top}{target}"),
+                };
+                layout::add_place(&mut files, &place, made[&mount.target].1);
+            }
+            if image.tree.get(&home).is_none() {
+                layout::add_place(&mut files, &format!("{top}{home}"), true);
+            }
+            releases.push(release(container, image, root, user));
+        }
+        self.cluster.fill(host, files).map_err(io::Error::other)?;
+        Ok(releases)
+    }
+
+    /// Makes the thing behind a mount, on the disk if no other machine has it. Also says whether it is a folder.
+    fn mount(
+        &mut self,
+        container::Mount { source, is_read_only, .. }: &container::Mount,
+        (image, target): (&Image, &str),
+        owner: [u32; 2],
+        (files, place): (&mut Files, &str),
+    ) -> io::Result<(Mount, bool)> {
+        let (real, mut listing) = (if let Source::Path(path) = source { self.paths.get(path) } else { None }, None);
+        let is_folder = !matches!(source, Source::Text(_)) && real.is_none_or(|real| real.is_dir());
+        match (source, real, self.shared.get(source)) {
+            (_, _, Some(Some(shared))) => return Ok((Mount::Real(shared.clone(), *is_read_only), is_folder)),
+            (Source::Memory, ..) => return Ok((Mount::Memory, true)),
+            (_, Some(real), _) if real == Path::new(HERE) => return Ok((Mount::Real(HERE.into(), true), true)),
+            (_, Some(real), _) => match layout::listing(real, *is_read_only && !self.shared.contains_key(source))? {
+                None => return Ok((Mount::Real(real.clone(), true), is_folder)),
+                found => listing = found,
+            },
+            _ => {}
+        }
+        let fill = |files: &mut Files, to: &str| match (source, &listing) {
+            (_, Some(listing)) => layout::copy_listed(listing, owner, files, to),
+            (Source::Volume(_), _) => layout::volume(image, target, files, to),
+            (Source::Text(text), _) => {
+                files.add(to, Content::File(text.as_bytes()), 0o444, owner, 0);
+                Ok(())
+            }
+            _ => {
+                files.add(to, Content::Folder, 0o755, owner, 0);
+                Ok(())
+            }
+        };
+        if !self.shared.contains_key(source) {
+            return fill(files, place).map(|()| (Mount::Disk(place.to_owned(), *is_read_only), is_folder));
+        }
+        let mut own = Files::default();
+        fill(&mut own, "/it")?;
+        let shared = self.cluster.share(own).map_err(io::Error::other)?.join("it");
+        self.shared.insert(source.clone(), Some(shared.clone()));
+        self.gaps.extend(is_folder.then(|| format!("lost writes in {target}: machines share it, so it loses none")));
+        Ok((Mount::Real(shared, *is_read_only), is_folder))
+    }
+}
+
+fn release(container: &Container, image: &Image, root: Root, user: User) -> Release {
+    let config = &image.config;
+    let first = [("PATH", PATH), ("HOME", &user.home), ("HOSTNAME", &root.name)];
+    let of_image = config.env.iter().flatten().filter_map(|variable| variable.split_once('='));
+    let env = first.into_iter().chain(of_image).map(|(name, value)| (name.to_owned(), value.to_owned()));
+    let entrypoint = container.entrypoint.as_ref().or(config.entrypoint.as_ref()).into_iter().flatten();
+    // The arguments of an image belong to its own entry point.
+    let has_own = container.entrypoint.as_ref().is_some_and(|own| !own.is_empty());
+    Release {
+        env: env.chain(container.env.iter().cloned()).collect(),
+        entrypoint: entrypoint.skip_while(|word| word.is_empty()).cloned().collect(),
+        command: config.cmd.clone().filter(|_| !has_own).unwrap_or_default(),
+        stop_signal: container
+            .stop_signal
+            .or_else(|| container::signal(config.stop_signal.as_ref()?))
+            .unwrap_or(libc::SIGTERM),
+        root,
+    }
+}
+
+impl Containers {
+    fn release(&self, host: usize) -> Option<&Release> {
+        let all = self.releases.get(&host)?;
+        all.get(self.present.get(&host).copied().unwrap_or(0)).or(all.first())
+    }
+
+    /// Whether a machine has an image.
+    pub fn has(&self, host: usize) -> bool {
+        self.releases.contains_key(&host)
+    }
+
+    /// The signal that asks the program of a machine to stop.
+    pub fn stop_signal(&self, host: usize) -> i32 {
+        self.release(host).map_or(libc::SIGTERM, |release| release.stop_signal)
+    }
+
+    /// Chooses the release whose image a node has from now on.
+    pub fn switch(&mut self, node: usize, is_upgraded: bool) {
+        self.present.insert(node, is_upgraded.into());
+    }
+
+    /// A program as it runs on a machine: in the root of its image and with its variables, if it has one. `is_server`
+    /// says whether it is the program of a node.
+    pub fn enter(&self, core: &mut Core<'_>, host: usize, is_server: bool, program: &Program) -> Result<Program, Stop> {
+        let mut program = program.clone();
+        program.environment.splice(..0, assertions::variables());
+        let Some(release) = self.release(host) else { return Ok(program) };
+        let mut root = release.root.clone();
+        root.is_stdin_open &= is_server;
+        core.cluster.set_root(host as HostId, root);
+        // The variables of the system come after those of the image. But the image knows where its programs are.
+        let path = release.env.iter().rfind(|(name, _)| name == "PATH").map_or(PATH, |(_, value)| value);
+        for (_, value) in program.environment.iter_mut().filter(|(name, _)| name == "PATH") {
+            *value = value.replace(PATH, path);
+        }
+        let is_own = |name: &str| ["NODE", "NODES"].contains(&name) && release.env.iter().any(|(own, _)| own == name);
+        program.environment.retain(|(name, _)| !is_own(name));
+        program.environment.splice(..0, release.env.iter().cloned());
+        let listed = program.arguments.get(1).filter(|_| program.path == Path::new("/bin/sh"));
+        let Some(mut words) = listed.and_then(|text| serde_json::from_str::<Vec<String>>(text).ok()) else {
+            return Ok(program);
+        };
+        if is_server {
+            words = [&release.entrypoint[..], if words.is_empty() { &release.command } else { &words }].concat();
+        }
+        let Some((path, arguments)) = words.split_first() else {
+            return fail("commands", format!("`{}` has no command, and neither has its image", core.name(host)));
+        };
+        Ok(Program { path: path.into(), arguments: arguments.to_vec(), ..program })
+    }
+
+    /// The error of a program that its machine could not start.
+    pub fn cannot_start(&self, core: &Core<'_>, host: usize, program: &Program, error: machine::MachineError) -> Stop {
+        let remedy = match error.kind() {
+            io::ErrorKind::NotFound if program.path == Path::new("/bin/sh") => {
+                "its image has no shell; write the command as a list"
+            }
+            io::ErrorKind::NotFound => "its image lacks this program, or the interpreter that the program names",
+            io::ErrorKind::PermissionDenied => "the file is not executable",
+            _ => return error.into(),
+        };
+        let detail = format!("`{}` cannot start {}: {remedy}", core.name(host), program.path.display());
+        if self.has(host) { Stop::Failed(harness::run::Failure::harness("commands", detail)) } else { error.into() }
+    }
+}

@@ -1,0 +1,335 @@
+//! The workload of a run other than keys. A run draws one of those in the system file.
+//!
+//! Its operations are made by *workers*: clients that call the user's functions. Each has one operation at a time, so
+//! the functions need no locks.
+
+use std::{ops::Range, process::ExitStatus};
+
+use harness::{Seed, plan::Nanos};
+use histories::workload::{Kind, Report};
+use machine::kernel::EPOCH_NS;
+use serde_json::Value;
+
+use super::{
+    clients::{self, Clients},
+    commands,
+    programs::{ClientId, Programs, is_not_found, not_found},
+    rounds::Rounds,
+};
+use crate::{
+    check::judge::Judge,
+    client::{
+        orders::{Notice, Order, Request, Start},
+        results,
+    },
+    facts::{Answer, Fact, Operation, text},
+    last_words::shown,
+    run::core::{Core, Phase, Stop, fail},
+    spec::{
+        knobs,
+        workloads::{Function, Workload},
+    },
+};
+
+/// The run sees the lines of a worker up to a second late, so a worker has the orders for this time ahead.
+const AHEAD: Nanos = Nanos::millis(1500);
+
+/// A worker that is so late drops the rest of a round.
+const ROUND_MAX: Nanos = Nanos::secs(1);
+
+/// The operations of workers have the numbers from here on. Those of keys have the lower ones.
+const FIRST_NUMBER: u64 = 1_000_000;
+
+/// The workload of a run.
+pub struct Crew<'a> {
+    table: &'a Workload,
+    rounds: Rounds,
+    /// It exists once the first worker has named its functions.
+    judge: Option<Judge>,
+    /// All workers that were started.
+    workers: Vec<Worker>,
+    /// The copy of which the next operations are final reads.
+    copy: Option<String>,
+    /// Whether the workers take part in the rounds.
+    is_working: bool,
+    operations: u64,
+}
+
+/// The task of a worker.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Seat {
+    /// It is the client of the table with this number. A worker that replaces another has the same one.
+    Client(usize),
+    /// It reads what a loss must keep, on the machine of the operator. Its reads have this number.
+    Reader(u64),
+}
+
+struct Worker {
+    seat: Seat,
+    functions: Vec<Function>,
+    /// The first round for which it has no order.
+    round: usize,
+    open: Option<Open>,
+}
+
+struct Open {
+    number: u64,
+    function: Function,
+    argument: Value,
+    is_calm: bool,
+}
+
+/// The parts that workers need.
+pub struct Around<'w, 'a> {
+    pub core: &'w mut Core<'a>,
+    pub programs: &'w mut Programs,
+    pub clients: &'w mut Clients,
+}
+
+impl<'a> Crew<'a> {
+    /// Draws one of the workloads of the system file, if it has any.
+    pub fn new(&Core { plan, settings, .. }: &Core<'a>) -> Option<Self> {
+        let mut stream = Seed::new(plan.seed).split("workload").stream();
+        let is_left_out = plan.knobs.get(knobs::ONLY_KEYS) && plan.setup.client.has_program();
+        let table = stream.pick(&settings.workloads).filter(|_| !is_left_out)?;
+        let rounds = Rounds::new(table.kind, table.every, stream);
+        Some(Self { table, rounds, judge: None, workers: Vec::new(), copy: None, is_working: false, operations: 0 })
+    }
+
+    pub fn table(&self) -> &'a Workload {
+        self.table
+    }
+
+    pub fn rounds(&mut self) -> &mut Rounds {
+        &mut self.rounds
+    }
+
+    pub fn judge(&self) -> Option<&Judge> {
+        self.judge.as_ref()
+    }
+
+    /// The positions of all workers.
+    pub fn all(&self) -> Range<usize> {
+        0..self.workers.len()
+    }
+
+    pub fn seat(&self, worker: usize) -> Seat {
+        self.workers[worker].seat
+    }
+
+    /// The function of an operation that has not ended.
+    pub fn open_function(&self) -> Option<Function> {
+        self.workers.iter().find_map(|worker| Some(worker.open.as_ref()?.function))
+    }
+
+    /// The next operations are final reads of this copy.
+    pub fn read_copy(&mut self, copy: String) {
+        self.copy = Some(copy);
+    }
+
+    /// Begins the history, once the workers have named their functions.
+    pub fn begin(&mut self, core: &mut Core<'_>) {
+        let (kind, mut promise) = (self.table.kind, self.table.promise.clone());
+        promise.allows_lag = kind == Kind::Bank && core.machines.holders().len() > 1;
+        promise.has_acknowledgements = self.workers[0].functions.contains(&Function::Acknowledge);
+        self.judge = Some(Judge::new(kind, &promise));
+        core.fact(core.machines.client(0), Fact::WorkloadBegan { name: kind.as_str().into(), promise });
+    }
+
+    /// Follows the excuse of a loss, which keeps what the reads with this number have shown.
+    pub fn allow_loss(&mut self, kept: Option<u64>) -> Result<(), Stop> {
+        self.judge
+            .as_mut()
+            .map_or(Ok(()), |judge| judge.allow_loss(kept).map(drop).or_else(|why| fail("client-works", why)))
+    }
+
+    /// Ends the history.
+    pub fn conclude(&mut self, core: &mut Core<'_>) -> Result<Report, Stop> {
+        let report =
+            self.judge.as_mut().expect("the history has begun").conclude().or_else(|why| fail("client-works", why))?;
+        core.fact(core.machines.client(0), Fact::WorkloadEnded {});
+        Ok(report)
+    }
+
+    /// Starts a worker. Returns its position.
+    pub fn start(
+        &mut self,
+        Around { core, programs, clients }: &mut Around<'_, '_>,
+        seat: Seat,
+    ) -> Result<usize, Stop> {
+        let (number, host) = match seat {
+            Seat::Client(number) => (number, core.machines.client(number % core.system.client.count as usize)),
+            Seat::Reader(_) => (0, core.machines.operator()),
+        };
+        let (position, program) = (self.workers.len(), commands::worker(&core.machines, self.table, number));
+        clients.start(core, programs, (ClientId::Worker(position), host), program, Some(self.table.kind.as_str()))?;
+        self.workers.push(Worker { seat, functions: Vec::new(), round: 0, open: None });
+        Ok(position)
+    }
+
+    /// Lets the workers take part in the rounds, and starts those that are missing.
+    pub fn resume(&mut self, around: &mut Around<'_, '_>) -> Result<(), Stop> {
+        if self.is_working || around.core.phase() != Phase::Work {
+            return Ok(());
+        }
+        self.is_working = true;
+        self.all().try_for_each(|worker| self.give_rounds(around, worker))?;
+        self.fill_seats(around)
+    }
+
+    /// Ends the workers. If their next operations come after a loss, their connections would still have old data.
+    pub fn stop(&mut self, around: &mut Around<'_, '_>) {
+        self.is_working = false;
+        self.all().for_each(|worker| self.dismiss(around, worker));
+    }
+
+    fn fill_seats(&mut self, around: &mut Around<'_, '_>) -> Result<(), Stop> {
+        for seat in (0..self.table.clients as usize).map(Seat::Client) {
+            let is_taken =
+                self.all().any(|at| self.seat(at) == seat && !around.clients.get(ClientId::Worker(at)).is_gone());
+            if !is_taken && self.is_working && around.core.phase() == Phase::Work {
+                self.start(around, seat)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn give_rounds(&mut self, Around { core, clients, .. }: &mut Around<'_, '_>, position: usize) -> Result<(), Stop> {
+        let (began_ns, time, id) = (core.began_ns(), core.system.limits.time, ClientId::Worker(position));
+        let (passed_ns, nodes) = (core.now_ns() - began_ns, core.machines.names_of(core.machines.holders()));
+        let wall = |ns: u64| EPOCH_NS as f64 / 1e9 + began_ns.saturating_add(ns) as f64 / 1e9;
+        let (worker, rounds) = (&mut self.workers[position], &mut self.rounds);
+        while core.phase() == Phase::Work && self.is_working && matches!(worker.seat, Seat::Client(_)) {
+            let (at_ns, client) = (rounds.time_of(worker.round), clients.get(id));
+            let has_enough = client.unfinished() >= 2 && at_ns > passed_ns + AHEAD.0;
+            if at_ns >= time.0 || has_enough || client.is_gone() || !client.takes_orders() {
+                break;
+            }
+            worker.round += 1;
+            let until_ns = time.0.min(at_ns.saturating_add(ROUND_MAX.0));
+            if until_ns > passed_ns {
+                let all = rounds.round(worker.round - 1).into_iter();
+                let requests = all
+                    .map(|what| Request { what, node: rounds.stream.pick(&nodes).cloned().unwrap_or_default() })
+                    .collect();
+                clients
+                    .order(id, Some(&Order { start: Start::At(wall(at_ns)), until: Some(wall(until_ns)), requests }))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Kills a worker. Its open operation stays without an answer.
+    pub fn dismiss(&mut self, Around { core, clients, .. }: &mut Around<'_, '_>, position: usize) {
+        let id = ClientId::Worker(position);
+        if !clients.get(id).is_gone() {
+            clients.dismiss(core, id);
+        }
+        if let Some(Open { number, .. }) = self.workers[position].open.take() {
+            let (worker, value, now_ns) = (position as u64 + 1, Value::Null.to_string(), core.now_ns());
+            // An operation without an answer has no result that could be malformed.
+            let _ = self.record(
+                core,
+                clients.get(id).host(),
+                now_ns,
+                Operation::Returns { number, worker, answer: Answer::Info, value },
+            );
+        }
+    }
+
+    /// The program of a worker has ended by itself. One that fails to start while faults last is started again later.
+    pub fn ended(&self, clients: &Clients, position: usize, status: ExitStatus) -> Result<(), Stop> {
+        let (name, worker) = (self.table.kind.as_str(), clients.get(ClientId::Worker(position)));
+        if is_not_found(status) && self.judge.is_none() {
+            not_found(&format!("`command` of the workload `{name}`"), &worker.trouble())
+        } else if worker.takes_orders() {
+            fail("client-works", format!("in the workload `{name}`, {}", worker.trouble()))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// A worker has printed a line. Returns false if the line belongs to its log.
+    pub fn printed(
+        &mut self,
+        around: &mut Around<'_, '_>,
+        position: usize,
+        (line, at_ns): (&str, u64),
+        is_calm: bool,
+    ) -> Result<bool, Stop> {
+        let id = ClientId::Worker(position);
+        let Some(notice) = around.clients.hear(id, line, at_ns) else { return Ok(line.is_empty()) };
+        let (host, worker) = (around.clients.get(id).host(), &mut self.workers[position]);
+        match notice {
+            _ if around.clients.get(id).is_gone() => {}
+            Notice::Imported | Notice::Can { .. } => {}
+            Notice::Serves { functions } => {
+                worker.functions = functions;
+                self.give_rounds(around, position)?;
+            }
+            Notice::Calls { f: function, value } => {
+                self.operations += 1;
+                let (number, argument) = (FIRST_NUMBER + self.operations, results::position(&value));
+                let (value, is_calm) = (argument.to_string(), is_calm && around.core.phase() == Phase::Work);
+                let kept = if let Seat::Reader(number) = worker.seat { Some(number) } else { None };
+                worker.open = Some(Open { number, function, argument, is_calm });
+                around.clients.count_begin(clients::Function::Other(function), is_calm);
+                let (worker, copy) = (position as u64 + 1, self.copy.clone());
+                self.record(
+                    around.core,
+                    host,
+                    at_ns,
+                    Operation::Calls { number, worker, function, value, copy, kept },
+                )?;
+            }
+            Notice::Returns { answer, value } => self.returns(around, position, (answer, &value), at_ns)?,
+            Notice::Done => {
+                self.give_rounds(around, position)?;
+                self.fill_seats(around)?;
+            }
+            Notice::Crashes => {
+                around.core.log(Some(host), || format!("<worker {} crashes>", position + 1));
+                self.dismiss(around, position);
+                self.fill_seats(around)?;
+            }
+        }
+        Ok(true)
+    }
+
+    fn returns(
+        &mut self,
+        Around { core, clients, .. }: &mut Around<'_, '_>,
+        position: usize,
+        (answer, value): (Answer, &Value),
+        at_ns: u64,
+    ) -> Result<(), Stop> {
+        let Some(Open { number, function, argument, is_calm }) = self.workers[position].open.take() else {
+            return Ok(());
+        };
+        let reply =
+            match answer {
+                Answer::Ok => Ok(results::shape(self.table.kind, function, &argument, value)
+                    .or_else(|why| fail("client-works", why))?),
+                _ => Err(shown(&text(value))),
+            };
+        let id = ClientId::Worker(position);
+        if core.phase() != Phase::Work || matches!(self.seat(position), Seat::Reader(_)) {
+            clients.reply(id, reply.clone());
+        }
+        clients.count_end(clients::Function::Other(function), is_calm, answer, reply.clone().err());
+        let host = clients.get(id).host();
+        if let Err(error) = &reply {
+            core.log(Some(host), || format!("<{} fails> {error}", function.as_str()));
+        }
+        let (worker, value) = (position as u64 + 1, reply.unwrap_or_default().to_string());
+        self.record(core, host, at_ns, Operation::Returns { number, worker, answer, value })
+    }
+
+    fn record(&mut self, core: &mut Core<'_>, host: usize, time_ns: u64, operation: Operation) -> Result<(), Stop> {
+        if let Some(Err(why)) = self.judge.as_mut().map(|judge| judge.on(0, time_ns, &operation)) {
+            return fail("client-works", format!("in the workload `{}`, {why}", self.table.kind.as_str()));
+        }
+        core.operation(host, time_ns, operation);
+        Ok(())
+    }
+}

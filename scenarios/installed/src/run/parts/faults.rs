@@ -1,0 +1,159 @@
+//! The faults that last, and the state of machines and links that they want.
+
+use std::collections::BTreeMap;
+
+use harness::{
+    event::SimulatorEvent,
+    plan::{Nanos, Ratio, Size},
+};
+use machine::cluster::HostId;
+
+use super::throttle::{self, Throttle};
+use crate::run::core::{Core, Phase, Task};
+
+/// The faults of a run.
+#[derive(Default)]
+pub struct Faults {
+    /// By the position of their step.
+    lasting: BTreeMap<usize, Lasting>,
+    throttle: Throttle,
+    /// The time until which a program has stopped all faults.
+    calm_until_ns: u64,
+    has_stepped: bool,
+    has_faulted: bool,
+}
+
+/// A fault that lasts.
+pub enum Lasting {
+    /// A machine makes no progress.
+    Pause(usize),
+    /// Links that carry nothing.
+    Cuts(Vec<(usize, usize)>),
+    /// A slow link: from, to, and how it is.
+    Slow(usize, usize, Quality),
+    /// A full disk: the machine, and the number of the fault.
+    Disk(usize, usize),
+    /// The disk of a machine stands still.
+    Stall,
+    /// A thread stays in a call.
+    Hold,
+}
+
+/// The quality of a link.
+#[derive(Clone, Copy, Debug)]
+pub struct Quality {
+    pub delay: Nanos,
+    pub loss: Ratio,
+    pub rate: Option<Size>,
+}
+
+impl Faults {
+    /// A step begins. Returns whether it is the first one.
+    pub fn note_step(&mut self) -> bool {
+        !std::mem::replace(&mut self.has_stepped, true)
+    }
+
+    /// A fault has taken effect.
+    pub fn note_fault(&mut self, core: &Core<'_>, kind: &'static str) {
+        self.has_faulted = true;
+        core.recorder.fault(kind);
+    }
+
+    pub fn has_faulted(&self) -> bool {
+        self.has_faulted
+    }
+
+    pub fn lasts(&self) -> bool {
+        !self.lasting.is_empty()
+    }
+
+    pub fn is_disk_full(&self, node: usize) -> bool {
+        self.lasting.values().any(|fault| matches!(fault, Lasting::Disk(full, _) if *full == node))
+    }
+
+    /// A program wants no fault for a while. Those that last end, and programs that are down start.
+    pub fn suspend(&mut self, core: &mut Core<'_>, time: Nanos) {
+        self.calm_until_ns = self.calm_until_ns.max(core.after(time));
+        if core.phase() == Phase::Work {
+            self.end_all(core);
+            for node in core.machines.nodes() {
+                if core.will_start(node) {
+                    core.at(Nanos::ZERO, Task::Start(node));
+                }
+            }
+        }
+    }
+
+    pub fn are_suspended(&self, now_ns: u64) -> bool {
+        now_ns < self.calm_until_ns
+    }
+
+    /// Slows the links down while programs send messages in a loop. `begun` is the number of operations so far.
+    pub fn throttle(&mut self, core: &mut Core<'_>, begun: u64) {
+        if self.throttle.follow(core, begun) {
+            self.apply(core);
+        }
+    }
+
+    /// Whether the messages must be counted soon again.
+    pub fn is_alert(&self) -> bool {
+        self.throttle.is_alert()
+    }
+
+    pub fn end_all(&mut self, core: &mut Core<'_>) {
+        self.lasting.keys().copied().collect::<Vec<_>>().into_iter().for_each(|position| self.end(core, position));
+        core.cluster.remove_disk_faults();
+    }
+
+    /// A fault lasts for a time.
+    pub fn begin(&mut self, core: &mut Core<'_>, position: usize, fault: Lasting, lasting: Nanos) {
+        self.lasting.insert(position, fault);
+        let now_ns = core.cluster.now_ns();
+        core.recorder.fault_began(position, now_ns);
+        self.apply(core);
+        core.at(lasting, Task::End(position));
+    }
+
+    /// The lasting fault of a step ends.
+    pub fn end(&mut self, core: &mut Core<'_>, position: usize) {
+        let Some(fault) = self.lasting.remove(&position) else { return };
+        match fault {
+            Lasting::Pause(node) => {
+                core.cluster.pause(node as HostId, false);
+                core.happened(node, SimulatorEvent::Resumed {});
+            }
+            Lasting::Disk(_, number) => core.cluster.remove_disk_fault(number),
+            Lasting::Cuts(_) | Lasting::Slow(..) | Lasting::Stall | Lasting::Hold => {}
+        }
+        let now_ns = core.cluster.now_ns();
+        core.recorder.fault_ended(position, now_ns);
+        self.apply(core);
+    }
+
+    /// Sets machines and links as all lasting faults want them. Several may concern the same one.
+    fn apply(&self, core: &mut Core<'_>) {
+        core.cluster.wire.heal_all();
+        let hosts = if self.throttle.is_on() { core.machines.operator() as HostId + 1 } else { 0 };
+        for (from, to) in (0..hosts).flat_map(|from| (0..hosts).map(move |to| (from, to))) {
+            core.cluster.wire.link(from, to).delay_ns += throttle::DELAY.0;
+        }
+        for fault in self.lasting.values() {
+            match fault {
+                Lasting::Pause(node) => core.cluster.pause(*node as HostId, true),
+                Lasting::Cuts(cuts) => {
+                    for (from, to) in cuts {
+                        core.cluster.wire.link(*from as HostId, *to as HostId).cut = true;
+                    }
+                }
+                Lasting::Slow(from, to, quality) => {
+                    let link = core.cluster.wire.link(*from as HostId, *to as HostId);
+                    link.delay_ns += quality.delay.0;
+                    link.loss_ppm = link.loss_ppm.max(quality.loss.as_ppm());
+                    let slower = |rate: Size| link.bytes_per_second.map_or(rate.0, |known| known.min(rate.0)).max(1);
+                    link.bytes_per_second = quality.rate.map(slower).or(link.bytes_per_second);
+                }
+                Lasting::Disk(..) | Lasting::Stall | Lasting::Hold => {}
+            }
+        }
+    }
+}

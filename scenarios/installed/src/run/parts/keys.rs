@@ -1,0 +1,421 @@
+//! The workload of keys: the orders of its clients, and the operations that they print.
+//!
+//! A client has one of three forms. Commands and the module for Python take orders. Another program prints the
+//! operations that it chooses itself. The last form prints none, and its exit status is its verdict.
+
+use std::{collections::BTreeMap, ops::Range, process::ExitStatus};
+
+use harness::event::Text;
+use machine::Program;
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::{
+    bursts::Bursts,
+    clients::{self, Clients},
+    commands,
+    programs::{ClientId, Programs, is_not_found, not_found},
+};
+use crate::{
+    client::orders::{Kind, Notice, Start},
+    facts::{Answer, Fact, Function, Operation, text},
+    last_words::{names_a_mistake, shown},
+    run::core::{Core, Doubt, Phase, Reply, Stop, fail},
+};
+
+/// The clients of keys.
+pub struct Keys {
+    /// First those of the system file, then the programs that the run starts for its questions.
+    all: Vec<Client>,
+    bursts: Bursts,
+    /// The number of operations in the history.
+    operations: u64,
+    /// The client that answers the run's questions with the command `read`, and the one that does so with its own
+    /// functions.
+    answering: [Option<usize>; 2],
+}
+
+#[derive(Default)]
+struct Client {
+    /// Its kinds of operations, if it takes orders.
+    can: Option<Vec<Kind>>,
+    /// The open operation of each of its processes.
+    open: BTreeMap<String, Open>,
+    /// The result of its last write, or that of the first one that has succeeded.
+    last_write: Option<Reply<()>>,
+    /// Whether its operations are a part of the history.
+    is_recorded: bool,
+    has_operations: bool,
+    /// Whether it is one of the system file, whose exit status is a verdict.
+    is_judge: bool,
+}
+
+/// An operation that has begun.
+struct Open {
+    /// Its number, if it is a part of the history.
+    number: Option<u64>,
+    function: Function,
+    at_ns: u64,
+    is_calm: bool,
+}
+
+/// The kind of an event.
+#[derive(Clone, Copy, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Type {
+    Invoke,
+    Ok,
+    Fail,
+    Info,
+}
+
+/// An event as the client prints it.
+#[derive(Deserialize)]
+struct Line {
+    #[serde(default)]
+    process: Value,
+    #[serde(rename = "type")]
+    kind: Type,
+    f: Function,
+    #[serde(default)]
+    key: Value,
+    #[serde(default, deserialize_with = "present")]
+    value: Option<Value>,
+    #[serde(default)]
+    error: Value,
+}
+
+/// Tells `null` from a missing field.
+fn present<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<Value>, D::Error> {
+    Value::deserialize(from).map(Some)
+}
+
+/// The client for a question of the run.
+pub enum Answering {
+    Ready(usize),
+    /// It has just been started.
+    New(usize),
+}
+
+impl Keys {
+    pub fn new(core: &Core<'_>) -> Self {
+        Self { all: Vec::new(), bursts: Bursts::new(core.plan), operations: 0, answering: [None; 2] }
+    }
+
+    /// The positions of all clients.
+    pub fn all(&self) -> Range<usize> {
+        0..self.all.len()
+    }
+
+    pub fn bursts(&mut self) -> &mut Bursts {
+        &mut self.bursts
+    }
+
+    /// Whether the history has an operation.
+    pub fn has_history(&self) -> bool {
+        self.operations > 0
+    }
+
+    /// The kinds of operations of a client, if it takes orders.
+    pub fn kinds(&self, client: usize) -> Option<&[Kind]> {
+        self.all[client].can.as_deref()
+    }
+
+    pub fn takes_orders(&self, client: usize) -> bool {
+        self.kinds(client).is_some()
+    }
+
+    pub fn has(&self, client: usize, kind: Kind) -> bool {
+        self.kinds(client).is_some_and(|kinds| kinds.contains(&kind))
+    }
+
+    /// Whether any client takes orders of a kind.
+    pub fn can(&self, kind: Kind) -> bool {
+        self.all().any(|client| self.has(client, kind))
+    }
+
+    pub fn has_operations(&self, client: usize) -> bool {
+        self.all[client].has_operations
+    }
+
+    pub fn has_open_operation(&self, client: usize) -> bool {
+        !self.all[client].open.is_empty()
+    }
+
+    pub fn last_write(&self, client: usize) -> Option<&Reply<()>> {
+        self.all[client].last_write.as_ref()
+    }
+
+    /// Makes the next operations of a client a part of the history, or not.
+    pub fn record(&mut self, client: usize, is_recorded: bool) {
+        self.all[client].is_recorded = is_recorded;
+    }
+
+    pub fn are_idle(&self, clients: &Clients) -> bool {
+        self.all().all(|client| clients.get(ClientId::Keys(client)).is_idle())
+    }
+
+    /// Whether all clients have ended without any operation.
+    pub fn have_ended_silently(&self, clients: &Clients) -> bool {
+        !self.all.is_empty()
+            && !self.has_history()
+            && self.all().all(|client| clients.get(ClientId::Keys(client)).is_gone())
+    }
+
+    /// The first error in the log of a client.
+    pub fn reason(&self, clients: &Clients) -> Option<String> {
+        self.all().find_map(|client| clients.get(ClientId::Keys(client)).reason())
+    }
+
+    /// Starts the clients of the system file.
+    pub fn start_all(
+        &mut self,
+        core: &mut Core<'_>,
+        programs: &mut Programs,
+        clients: &mut Clients,
+    ) -> Result<(), Stop> {
+        core.cluster.wire.forget_contacts();
+        for number in 0..core.system.client.count as usize {
+            self.start(core, programs, clients, number, commands::operations(&core.machines, number))?;
+            (self.all[number].is_judge, self.all[number].is_recorded) = (true, true);
+        }
+        Ok(())
+    }
+
+    /// Starts a program on the machine of the client with this number. Returns its position.
+    pub fn start(
+        &mut self,
+        core: &mut Core<'_>,
+        programs: &mut Programs,
+        clients: &mut Clients,
+        number: usize,
+        program: Program,
+    ) -> Result<usize, Stop> {
+        let position = self.all.len();
+        clients.start(core, programs, (ClientId::Keys(position), core.machines.client(number)), program, None)?;
+        self.all.push(Client::default());
+        Ok(position)
+    }
+
+    /// A client that can answer the run's questions with this kind of operation, if there is one.
+    ///
+    /// With `is_fresh`, a program starts anew: the connections of the old one may be dead, which is no fault of the
+    /// system. That is the second choice, because a program may do more at its start than to connect.
+    pub fn answering(
+        &mut self,
+        core: &mut Core<'_>,
+        programs: &mut Programs,
+        clients: &mut Clients,
+        kind: Kind,
+        is_fresh: bool,
+    ) -> Result<Option<Answering>, Stop> {
+        let file = &core.system.client;
+        let uses_read = kind == Kind::Read && file.read.is_some() && file.command.is_some();
+        let Some(first) = self.all().find(|client| self.all[*client].is_judge && self.has(*client, kind) || uses_read)
+        else {
+            return Ok(None);
+        };
+        let slot = usize::from(!uses_read);
+        let known = self.answering[slot].or(Some(first).filter(|_| !uses_read));
+        let has_connections = !uses_read && file.command.is_some();
+        let is_fit = |known: &usize| {
+            let client = clients.get(ClientId::Keys(*known));
+            !client.is_gone() && self.has(*known, kind) && client.is_idle() && !(is_fresh && has_connections)
+        };
+        if let Some(known) = known.filter(is_fit) {
+            return Ok(Some(Answering::Ready(known)));
+        }
+        self.answering[slot].into_iter().for_each(|old| clients.dismiss(core, ClientId::Keys(old)));
+        let program = match uses_read {
+            true => commands::with_commands(&core.machines, first, Vec::new()),
+            false => commands::operations(&core.machines, first),
+        };
+        self.answering[slot] = Some(self.start(core, programs, clients, first, program)?);
+        Ok(self.answering[slot].map(Answering::New))
+    }
+
+    /// Gives a client operations to make. It always has a second order, so that it never waits for one.
+    pub fn give_work(&mut self, core: &mut Core<'_>, clients: &mut Clients, client: usize) -> Result<(), Stop> {
+        let (id, now_ns, known) = (ClientId::Keys(client), core.now_ns(), &self.all[client]);
+        let is_time = core.phase() == Phase::Work && now_ns - core.began_ns() < core.system.limits.time.0;
+        let Some(kinds) = known.can.as_ref().filter(|kinds| is_time && known.is_judge && !kinds.is_empty()) else {
+            return Ok(());
+        };
+        while clients.get(id).unfinished() < 2 {
+            let mut order = self.bursts.burst(&core.machines, client, kinds, core.began_ns(), now_ns);
+            if clients.get(id).unfinished() == 0 {
+                order.start = Start::Pause(0.0);
+            }
+            clients.order(id, Some(&order))?;
+        }
+        Ok(())
+    }
+
+    /// The program of a client has ended by itself.
+    pub fn ended(
+        &self,
+        core: &mut Core<'_>,
+        clients: &mut Clients,
+        client: usize,
+        status: ExitStatus,
+    ) -> Result<(), Stop> {
+        let has_talked = clients.has_talked(core);
+        let has_worked = clients.counts_of_keys().any(|(_, counts)| counts.succeeded > 0);
+        if !self.all[client].is_judge {
+            return Ok(());
+        }
+        let known = clients.get(ClientId::Keys(client));
+        let (end, has_command) = (known.trouble(), core.system.client.command.is_some());
+        if is_not_found(status) && !has_worked {
+            return not_found("`command` of the client", &end);
+        }
+        // A client that never got to work has no opinion about the system.
+        let never_worked = !has_talked || (known.has_imported() || self.has_operations(client)) && !has_worked;
+        match status.success() {
+            false if never_worked || !has_command => fail("client-works", end),
+            _ if !has_command => Ok(()),
+            has_succeeded => judged(core, known.host(), if has_succeeded { String::new() } else { end }),
+        }
+    }
+
+    /// A client has printed a line. Returns false if the line belongs to its log.
+    pub fn printed(
+        &mut self,
+        core: &mut Core<'_>,
+        clients: &mut Clients,
+        client: usize,
+        (line, at_ns): (&str, u64),
+        is_calm: bool,
+    ) -> Result<bool, Stop> {
+        let event = match serde_json::from_str::<Line>(line) {
+            Ok(event) => event,
+            Err(error) if is_meant_as_event(line) => return wrong_line(line, &error.to_string()),
+            Err(_) => {
+                match clients.hear(ClientId::Keys(client), line, at_ns) {
+                    None => return Ok(line.is_empty()),
+                    Some(Notice::Can { .. }) if self.takes_orders(client) => {
+                        return fail("client-events", "the client calls `reenact.run` twice");
+                    }
+                    Some(Notice::Can { kinds }) => self.all[client].can = Some(kinds),
+                    Some(_) => {}
+                }
+                return self.give_work(core, clients, client).map(|()| true);
+            }
+        };
+        let operation = match event.kind {
+            Type::Invoke => {
+                // The trial repeats its orders until they succeed, but a program's own work may be over before the faults.
+                let is_work = core.phase() == Phase::Work || core.phase() == Phase::Trial && !self.takes_orders(client);
+                self.begins(clients, client, event, (line, at_ns), is_work && is_calm)?
+            }
+            Type::Ok => self.ends(core, clients, client, (Answer::Ok, event), (line, at_ns))?,
+            Type::Fail => self.ends(core, clients, client, (Answer::Fail, event), (line, at_ns))?,
+            Type::Info => self.ends(core, clients, client, (Answer::Info, event), (line, at_ns))?,
+        };
+        operation
+            .into_iter()
+            .for_each(|operation| core.operation(clients.get(ClientId::Keys(client)).host(), at_ns, operation));
+        Ok(true)
+    }
+
+    /// Returns the event for the history.
+    fn begins(
+        &mut self,
+        clients: &mut Clients,
+        client: usize,
+        event: Line,
+        (line, at_ns): (&str, u64),
+        is_calm: bool,
+    ) -> Result<Option<Operation>, Stop> {
+        let (known, function) = (&mut self.all[client], event.f);
+        if event.value.is_none() && function != Function::Read {
+            return wrong_line(line, "it has no `value`; a removal has `null`");
+        }
+        known.has_operations = true;
+        let number = known.is_recorded.then_some(self.operations + 1);
+        if known.open.insert(event.process.to_string(), Open { number, function, at_ns, is_calm }).is_some() {
+            return wrong_line(line, "the last operation of this process has not ended");
+        }
+        let Some(number) = number else { return Ok(None) };
+        self.operations = number;
+        clients.count_begin(clients::Function::Keys(function), is_calm);
+        let (key, value) =
+            (json(event.key, Function::Read, line), json(event.value.unwrap_or_default(), function, line));
+        Ok(Some(Operation::Begins { number, function, key, value }))
+    }
+
+    /// Returns the event for the history.
+    fn ends(
+        &mut self,
+        core: &mut Core<'_>,
+        clients: &mut Clients,
+        client: usize,
+        (answer, event): (Answer, Line),
+        (line, at_ns): (&str, u64),
+    ) -> Result<Option<Operation>, Stop> {
+        let (known, id) = (&mut self.all[client], ClientId::Keys(client));
+        let Some(open) = known.open.remove(&event.process.to_string()).filter(|open| open.function == event.f) else {
+            return wrong_line(line, "this operation has not begun");
+        };
+        if event.value.is_none() && event.f == Function::Read && answer == Answer::Ok {
+            return wrong_line(line, "it has no `value`; a key that does not exist has `null`");
+        }
+        // The order of one client's lines is always right, but that of several clients needs true times.
+        if open.at_ns == at_ns && answer == Answer::Ok && core.system.client.count > 1 {
+            return wrong_line(line, "it came together with its `invoke`; flush the output after each line");
+        }
+        let value = event.value.unwrap_or_default();
+        let error = (answer != Answer::Ok && !event.error.is_null()).then(|| shown(&text(&event.error)));
+        if core.phase() != Phase::Work {
+            let said =
+                || error.clone().or(clients.get(id).reason()).unwrap_or_else(|| "the client names no error".to_owned());
+            let reply = if answer == Answer::Ok { Ok(value.clone()) } else { Err(said()) };
+            if open.function != Function::Read && known.last_write != Some(Ok(())) {
+                known.last_write = Some(reply.clone().map(drop));
+            }
+            clients.reply(id, reply);
+        }
+        if let Some(error) = &error {
+            core.log(Some(clients.get(id).host()), || format!("<{} fails> {error}", event.f.as_str()));
+        }
+        let Some(number) = open.number else { return Ok(None) };
+        clients.count_end(clients::Function::Keys(open.function), open.is_calm, answer, error);
+        Ok(Some(Operation::Ends { number, answer, value: json(value, open.function, line) }))
+    }
+}
+
+/// Records the verdict of a client, or of `verify`. An objection in the words of an interpreter needs a control.
+pub fn judged(core: &mut Core<'_>, host: usize, objection: String) -> Result<(), Stop> {
+    core.fact(host, Fact::Judged { objection: Text::from(&objection[..]) });
+    match names_a_mistake(&objection) && core.recorder.has_violation() {
+        true => Err(Stop::Doubted(Doubt { table: None, mistake: objection })),
+        false => Ok(()),
+    }
+}
+
+/// Whether a line that is no event was meant as one. It may have begun in the middle of another line.
+fn is_meant_as_event(line: &str) -> bool {
+    let line = line.to_lowercase().replace('\'', "\"");
+    let has = |word: &&str| line.contains(&format!("\"{word}\""));
+    has(&"type") && ["invoke", "f"].iter().any(has)
+}
+
+fn wrong_line<T>(line: &str, problem: &str) -> Result<T, Stop> {
+    fail("client-events", format!("the client printed `{}`: {problem}", shown(line)))
+}
+
+/// A key or a value as JSON. Numbers become texts, because most systems return them so.
+fn json(value: Value, function: Function, line: &str) -> String {
+    let text = |value: Value| {
+        // Long numbers lose digits when they are parsed, so they come from the line.
+        let mut numbers = line.split(|c: char| !c.is_ascii_digit() && !"+-.eE".contains(c));
+        let digits = || numbers.find(|digits| digits.parse::<Value>().is_ok_and(|number| number == value));
+        value.is_number().then(digits).flatten().map_or_else(|| value.clone(), Value::from)
+    };
+    match (value, function) {
+        (Value::Array(pair), Function::Cas) => Value::from_iter(pair.into_iter().map(text)),
+        (value, Function::Append) => value,
+        (value, _) => text(value),
+    }
+    .to_string()
+}

@@ -1,0 +1,237 @@
+//! The logs of the machines: the output of programs, and the files that the system file names.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs::{self, File},
+    io::{Read as _, Seek as _},
+    os::unix::fs::{FileExt as _, MetadataExt as _},
+    path::{Path, PathBuf},
+};
+
+use harness::{Body, event::Text};
+use machine::cluster::HostId;
+
+use crate::{
+    facts::{Fact, excuse::Excused},
+    last_words::{self, LastWords, shown},
+    run::core::{Core, LOOK, Phase, Stop, fail},
+};
+
+/// The words for `EROFS`, whose first letter differs among languages.
+pub const READ_ONLY: &str = "ead-only file system";
+
+/// The characters before an alarm that its message shows.
+const BEFORE_ALARM: usize = 200;
+
+/// The state of all logs.
+#[derive(Default)]
+pub struct Logs {
+    /// The size of the log of each machine.
+    bytes: BTreeMap<usize, usize>,
+    /// The log files, by machine and inode. An open file can be read to its end after a rotation.
+    files: BTreeMap<(usize, u64), Followed>,
+    /// The patterns that have matched a file, with their machines.
+    found: BTreeSet<(usize, String)>,
+    looked_ns: u64,
+    /// The end of the log of the present start of each node.
+    words: BTreeMap<usize, LastWords>,
+    refused: BTreeMap<usize, (u64, String)>,
+    doubts_root: bool,
+}
+
+struct Followed {
+    file: File,
+    /// All that was read, and the length of its finished lines.
+    seen: Vec<u8>,
+    taken: usize,
+}
+
+impl Followed {
+    /// Reads new bytes, until it has `most`. A program may have begun its log anew.
+    fn read(&mut self, most: u64) {
+        const COMPARED: usize = 4096;
+        let length = self.seen.len().min(COMPARED);
+        let is_same = |at: usize| {
+            let mut now = vec![0; length];
+            self.file.read_exact_at(&mut now, at as u64).is_ok() && now == self.seen[at..at + length]
+        };
+        if !(is_same(0) && is_same(self.seen.len() - length)) {
+            (self.seen, self.taken) = (Vec::new(), 0);
+            let _ = self.file.rewind();
+        }
+        let _ = (&self.file).take(most.saturating_sub(self.seen.len() as u64)).read_to_end(&mut self.seen);
+    }
+}
+
+impl Logs {
+    /// A line of the log of a machine.
+    pub fn line(&mut self, core: &mut Core<'_>, host: usize, line: &str, at_ns: u64) -> Result<(), Stop> {
+        *self.bytes.entry(host).or_default() += line.len() + 1;
+        self.check_space(core, host, 0)?;
+        if line.trim().is_empty() {
+            return Ok(());
+        }
+        if line.contains(READ_ONLY) {
+            self.refused.insert(host, (at_ns, shown(line)));
+        }
+        if core.machines.nodes().contains(&host) {
+            self.words.entry(host).or_default().note(at_ns, line);
+            self.doubts_root |= core.phase() < Phase::Work && last_words::names_root(line);
+        }
+        let alarm = core.system.alarms.iter().find_map(|alarm| Some((alarm, find(alarm, line)?)));
+        if alarm.is_none() || core.is_excused(host, Excused::Alarms) {
+            core.record(host, at_ns, Body::Node(Fact::Log { line: Text::from(shown(line)) }));
+        }
+        if let Some((alarm, at)) = alarm {
+            let near = &line[line.floor_char_boundary(at.saturating_sub(BEFORE_ALARM))..];
+            let site = format!("{}: {}", core.kind(host), last_words::cause(line));
+            core.fact(host, Fact::Alarm { text: Text::from(&alarm[..]), line: Text::from(shown(near)), site });
+        }
+        Ok(())
+    }
+
+    /// The program of a node starts, so the earlier lines say nothing about its end.
+    pub fn begin_anew(&mut self, node: usize) {
+        self.words.remove(&node);
+        self.refused.remove(&node);
+    }
+
+    /// The line of a node's log that `choose` finds among those just before now.
+    pub fn reason(
+        &mut self,
+        core: &mut Core<'_>,
+        node: usize,
+        choose: fn(&LastWords) -> Option<String>,
+    ) -> Result<Option<String>, Stop> {
+        self.read_files(core, node, true)?;
+        let words = self.words.entry(node).or_default();
+        words.keep_if_recent(core.now_ns());
+        Ok(choose(words))
+    }
+
+    pub fn has_panic(&self, node: usize) -> bool {
+        self.words.get(&node).is_some_and(LastWords::has_panic)
+    }
+
+    /// The reason why a program cannot be used, with the end of its log.
+    pub fn with_last_words(&self, node: usize, why: String) -> String {
+        let last = self.words.get(&node).and_then(LastWords::reason);
+        why + &last.map(|line| format!("; its log ends with `{}`", shown(&line))).unwrap_or_default()
+    }
+
+    /// The last line of a node about a write to a read-only folder, and its time.
+    pub fn refused_write(&self, node: usize) -> Option<&(u64, String)> {
+        self.refused.get(&node)
+    }
+
+    /// Whether a program has complained about being root, or about a permission, before the first fault.
+    pub fn doubts_root(&self) -> bool {
+        self.doubts_root
+    }
+
+    pub fn has_printed(&self, node: usize) -> bool {
+        self.bytes.contains_key(&node)
+    }
+
+    /// Ends the run if the logs are too large, together with the `unfinished` bytes of a machine.
+    pub fn check_space(&self, core: &Core<'_>, host: usize, unfinished: usize) -> Result<(), Stop> {
+        let (all, space) = (&self.bytes, core.settings.log_space);
+        if (all.values().sum::<usize>() + unfinished) as u64 <= space.0 {
+            return Ok(());
+        }
+        let most = all.iter().map(|(host, bytes)| (*bytes, *host)).chain([(unfinished, host)]).max();
+        let name = core.name(most.map_or(host, |(_, host)| host));
+        let remedy = "let it print less, or raise `log-space` in [run]";
+        fail("log-space", format!("the logs need more than {space}: `{name}` has printed the most; {remedy}"))
+    }
+
+    /// Reads the new lines of all log files. With `is_end`, it does so at once, and takes unfinished lines, too.
+    pub fn follow_files(&mut self, core: &mut Core<'_>, is_end: bool) -> Result<(), Stop> {
+        let now_ns = core.cluster.now_ns();
+        if !is_end && now_ns < self.looked_ns + LOOK.0 {
+            return Ok(());
+        }
+        self.looked_ns = now_ns;
+        core.machines.nodes().try_for_each(|node| self.read_files(core, node, is_end))
+    }
+
+    /// The same for one machine, at once.
+    pub fn read_files(&mut self, core: &mut Core<'_>, node: usize, is_end: bool) -> Result<(), Stop> {
+        self.open_files(core, node);
+        let mut lines = Vec::new();
+        let most = core.settings.log_space.0.saturating_add(1);
+        for (_, log) in self.files.range_mut((node, 0)..(node + 1, 0)) {
+            log.read(most);
+            let new = &log.seen[log.taken..];
+            let whole = new.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
+            let end = if is_end || log.seen.len() as u64 == most { new.len() } else { whole };
+            lines.extend(String::from_utf8_lossy(&new[..end]).lines().map(str::to_owned));
+            log.taken += end;
+        }
+        let now_ns = core.cluster.now_ns();
+        lines.iter().try_for_each(|line| self.line(core, node, line, now_ns))
+    }
+
+    /// A machine has lost power. Its files are new ones, whose lines are known.
+    pub fn reopen_files(&mut self, core: &Core<'_>, node: usize) {
+        self.files.retain(|(known, _), _| *known != node);
+        self.open_files(core, node);
+        for (_, followed) in self.files.range_mut((node, 0)..(node + 1, 0)) {
+            followed.read(core.settings.log_space.0);
+            followed.taken = followed.seen.len();
+        }
+    }
+
+    fn open_files(&mut self, core: &Core<'_>, node: usize) {
+        for pattern in &core.settings.nodes[node].logs {
+            let real = core.cluster.real_path(node as HostId, Path::new(pattern.trim_start_matches("~/")));
+            for path in real.map(|pattern| matching(&pattern)).unwrap_or_default() {
+                let Some(inode) = path.metadata().ok().filter(fs::Metadata::is_file).map(|file| file.ino()) else {
+                    continue;
+                };
+                self.found.insert((node, pattern.clone()));
+                if !self.files.contains_key(&(node, inode))
+                    && let Ok(file) = File::open(path)
+                {
+                    self.files.insert((node, inode), Followed { file, seen: Vec::new(), taken: 0 });
+                }
+            }
+        }
+    }
+
+    /// A log file that never existed is probably misspelt, and then its alarms were not seen.
+    pub fn demand_files(&self, core: &Core<'_>) -> Result<(), Stop> {
+        for (node, settings) in
+            core.settings.nodes.iter().enumerate().filter(|(node, _)| !core.machines.is_absent(*node))
+        {
+            if let Some(pattern) = settings.logs.iter().find(|log| !self.found.contains(&(node, (*log).clone()))) {
+                let remedy = "correct `logs`, or create the file in `setup`; it must be below /disk, /tmp or /run";
+                return fail("log-files", format!("`{}` never had the file `{pattern}`; {remedy}", core.name(node)));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The paths that match a pattern, in order.
+pub fn matching(pattern: &Path) -> Vec<PathBuf> {
+    pattern.iter().fold(vec![PathBuf::new()], |folders, part| {
+        let Some(part) = part.to_str().filter(|part| part.contains('*')) else {
+            return folders.into_iter().map(|folder| folder.join(part)).collect();
+        };
+        let entries = folders.iter().flat_map(|folder| fs::read_dir(folder).into_iter().flatten().flatten());
+        let matches = |entry: &fs::DirEntry| harness::event::path_matches(part, &entry.file_name().to_string_lossy());
+        entries.filter(matches).map(|entry| entry.path()).collect::<BTreeSet<_>>().into_iter().collect()
+    })
+}
+
+/// The place at which a line has a pattern, in which `*` stands for any text. The time grows as the line does.
+fn find(pattern: &str, line: &str) -> Option<usize> {
+    let (mut first, mut at) = (None, 0);
+    for part in pattern.split('*').filter(|part| !part.is_empty()) {
+        at += line[at..].find(part)?;
+        first = first.or(Some(at));
+        at += part.len();
+    }
+    first.or(Some(0))
+}

@@ -1,0 +1,198 @@
+//! The programs that a run has started, with their output and their ends.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    process::ExitStatus,
+};
+
+use machine::{
+    Program,
+    cluster::{HostId, ProgramId},
+};
+
+use super::{
+    containers::Containers,
+    forks::{Forks, Way},
+};
+use crate::{
+    last_words,
+    run::core::{Core, Reply, Stop, fail},
+};
+
+/// The one whose program it is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Owner {
+    /// A node.
+    Server(usize),
+    Client(ClientId),
+    /// The test template.
+    Template,
+    /// The harness, which waits for the result.
+    Harness,
+}
+
+/// A client, by its workload and its position in that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ClientId {
+    Keys(usize),
+    Worker(usize),
+}
+
+/// All programs.
+pub struct Programs {
+    started: BTreeMap<ProgramId, Started>,
+    containers: Containers,
+    forks: Forks,
+    /// Calls of programs that the machine does not have.
+    missing: BTreeSet<String>,
+    /// The commands that have succeeded. Their later failures are no mistakes of the system file.
+    worked: BTreeSet<Vec<String>>,
+}
+
+struct Started {
+    owner: Owner,
+    host: usize,
+    command: Vec<String>,
+    /// The unfinished line of standard output, and that of standard error. If the harness waits for the program,
+    /// all of both.
+    texts: [String; 2],
+    ended: Option<ExitStatus>,
+}
+
+/// Whether this is the status of a shell that cannot start a program.
+pub fn is_not_found(status: ExitStatus) -> bool {
+    matches!(status.code(), Some(126 | 127))
+}
+
+/// A command names a program that does not exist.
+pub fn not_found<T>(command: &str, words: &str) -> Result<T, Stop> {
+    let remedy = match words.contains("/disk/") {
+        true => "`~` is /disk on every machine, and the folder of the system file is /here",
+        false => "name the program with its path, or add its folder to `PATH` with the key `env`",
+    };
+    fail("commands", format!("{command} cannot be started: {words}; {remedy}"))
+}
+
+impl Programs {
+    pub fn new(containers: Containers) -> Self {
+        let (started, forks, missing, worked) = Default::default();
+        Self { started, containers, forks, missing, worked }
+    }
+
+    pub fn containers(&mut self) -> &mut Containers {
+        &mut self.containers
+    }
+
+    pub fn has_image(&self, host: usize) -> bool {
+        self.containers.has(host)
+    }
+
+    /// Starts a program, as the user of its machine.
+    pub fn run(
+        &mut self,
+        core: &mut Core<'_>,
+        host: usize,
+        owner: Owner,
+        program: &Program,
+    ) -> Result<ProgramId, Stop> {
+        let user = core.settings.nodes.get(host).map_or(&core.settings.client, |node| &node.login).user;
+        self.run_as(core, (host, user), owner, program)
+    }
+
+    /// The same as another user.
+    pub fn run_as(
+        &mut self,
+        core: &mut Core<'_>,
+        (host, user): (usize, u32),
+        owner: Owner,
+        program: &Program,
+    ) -> Result<ProgramId, Stop> {
+        let command = program.arguments.clone();
+        let program = &mut self.containers.enter(core, host, owner == Owner::Server(host), program)?;
+        let started = |owner| Started { owner, host, command: command.clone(), texts: Default::default(), ended: None };
+        let way = if self.has_image(host) { Way::Own } else { self.forks.fork(core, host, program)? };
+        if let Way::Leaves(server) = way {
+            self.started.insert(server, started(Owner::Harness));
+        }
+        let id = match way {
+            Way::Forked(id) => id,
+            Way::Own | Way::Leaves(_) => {
+                let started = core.cluster.start_as(host as HostId, program, user);
+                started.map_err(|error| self.containers.cannot_start(core, host, program, error))?
+            }
+        };
+        self.started.insert(id, started(owner));
+        Ok(id)
+    }
+
+    pub fn all(&self) -> Vec<ProgramId> {
+        self.started.keys().copied().collect()
+    }
+
+    /// The owner and the machine of a program.
+    pub fn place(&self, id: ProgramId) -> (Owner, usize) {
+        (self.started[&id].owner, self.started[&id].host)
+    }
+
+    pub fn has_ended(&self, id: ProgramId) -> bool {
+        self.started[&id].ended.is_some()
+    }
+
+    /// The exit status of a program, if it has one.
+    pub fn status(&self, id: ProgramId) -> Option<i32> {
+        self.started[&id].ended?.code()
+    }
+
+    /// The result of a program of the harness. `None` if it still runs, and may do so.
+    pub fn reply(&mut self, core: &mut Core<'_>, id: ProgramId, until_ns: u64) -> Result<Option<Reply<String>>, Stop> {
+        let is_over = self.has_ended(id) || core.now_ns() >= until_ns;
+        is_over.then(|| self.result(core, id, "in time")).transpose()
+    }
+
+    /// The output of such a program. It is killed if it still runs.
+    pub fn result(&mut self, core: &mut Core<'_>, id: ProgramId, in_time: &str) -> Result<Reply<String>, Stop> {
+        let started = self.started.get_mut(&id).expect("it was just started");
+        let [output, errors] = std::mem::take(&mut started.texts);
+        let words = || last_words::of_output(&format!("{output}\n{errors}"));
+        match started.ended {
+            None => {
+                core.cluster.kill_program(id);
+                Ok(Err(format!("it did not end {in_time}; {}", words())))
+            }
+            Some(status) if status.success() => {
+                self.worked.insert(started.command.clone());
+                Ok(Ok(output))
+            }
+            Some(status) if is_not_found(status) && !self.worked.contains(&started.command) => {
+                not_found("a command", &words())
+            }
+            Some(_) => Ok(Err(words())),
+        }
+    }
+
+    /// A program has written to standard output (0) or standard error (1). Returns its finished lines, or else the
+    /// number of bytes that wait.
+    pub fn printed(&mut self, id: ProgramId, stream: usize, text: &str) -> Result<String, usize> {
+        let started = self.started.get_mut(&id).expect("the run has started it");
+        let kept = &mut started.texts[stream];
+        let Some((end, rest)) = text.rsplit_once('\n').filter(|_| started.owner != Owner::Harness) else {
+            kept.push_str(text);
+            return Err(kept.len());
+        };
+        Ok(std::mem::replace(kept, rest.to_owned()) + end)
+    }
+
+    /// Whether a stream of a program ends within a line.
+    pub fn is_within_line(&self, id: ProgramId, stream: usize) -> bool {
+        self.started[&id].owner != Owner::Harness && !self.started[&id].texts[stream].is_empty()
+    }
+
+    pub fn ended(&mut self, id: ProgramId, status: ExitStatus) {
+        self.started.get_mut(&id).expect("the run has started it").ended = Some(status);
+    }
+
+    /// A program has made a call that the machine does not have. Returns whether it is the first one.
+    pub fn misses(&mut self, call: &str) -> bool {
+        self.missing.insert(call.to_owned())
+    }
+}

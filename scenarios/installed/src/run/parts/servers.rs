@@ -1,0 +1,293 @@
+//! The programs of the system: their starts, their stops, and whether they listen. `ends` has the ways in which they
+//! end by themselves.
+
+mod ends;
+
+use std::{collections::BTreeSet, process::ExitStatus};
+
+use harness::{
+    event::{Exit, SimulatorEvent, Text},
+    plan::Nanos,
+};
+use machine::{
+    Program,
+    cluster::{HostId, ProgramId},
+    disk::DiskModel,
+};
+
+pub use self::ends::{Around, refuse_read_only};
+use super::{
+    commands,
+    logs::Logs,
+    programs::{Owner, Programs},
+};
+use crate::{
+    facts::{Fact, excuse::Cause},
+    run::core::{Core, Phase, Reply, Stop, Task, fail},
+    spec::settings::Variables,
+};
+
+/// The name in reports if an admin table fails without any fault.
+pub const ADMIN_WORKS: &str = "admin-works";
+
+/// A program without a port is ready when it has run for so long.
+pub const QUIET_START: Nanos = Nanos::secs(1);
+
+/// A program that does not stop within this time is killed.
+const STOP_MAX: Nanos = Nanos::secs(30);
+
+/// The kernel chooses ports from this one on.
+const FIRST_CHOSEN_PORT: u16 = 32768;
+
+/// The programs of all nodes.
+pub struct Servers {
+    all: Vec<Server>,
+    /// The kinds of machines that have been ready. Their later ends are no mistakes of the system file.
+    worked: BTreeSet<String>,
+}
+
+#[derive(Default)]
+struct Server {
+    /// The program, if it runs.
+    program: Option<ProgramId>,
+    /// Whether the machine has no power.
+    is_off: bool,
+    /// Whether the next start is one of the other release.
+    wants_upgrade: bool,
+    /// Whether a procedure keeps the program down.
+    is_held: bool,
+    /// The variables of a procedure that has started it, and waits until it is ready.
+    awaited: Option<Variables>,
+    /// Whether it has started among the faults, and does not listen yet.
+    is_starting: bool,
+    /// Whether it was a job, which has done its work.
+    is_done: bool,
+    /// The ports on which it has listened before its first fault.
+    ports: Vec<u16>,
+    /// A crash during the first start. It counts if the system then works, and otherwise the set-up is wrong.
+    early_crash: Option<Fact>,
+    /// The longest time that it has run before a failure which `restart` allows, and the number of those.
+    longest_life: Nanos,
+    failures: u32,
+    /// The time of the present start.
+    started_ns: u64,
+    /// How long it stays down after it has stopped, if it was asked to stop.
+    stopping: Option<Nanos>,
+    /// Whether its first process may end while the program goes on.
+    is_daemon: bool,
+    /// The status of the first process, if others go on without it.
+    status: Option<ExitStatus>,
+}
+
+impl Server {
+    /// One of its ports that is not among these. Ports that the kernel chooses differ from start to start.
+    fn missing_port(&self, listens: &[u16]) -> Option<u16> {
+        let chosen = |ports: &[u16]| ports.iter().filter(|port| **port >= FIRST_CHOSEN_PORT).count();
+        let has_others = chosen(listens) >= chosen(&self.ports);
+        self.ports.iter().copied().find(|port| !(listens.contains(port) || *port >= FIRST_CHOSEN_PORT && has_others))
+    }
+}
+
+impl Servers {
+    pub fn new(count: usize) -> Self {
+        Self { all: (0..count).map(|_| Server::default()).collect(), worked: BTreeSet::new() }
+    }
+
+    pub fn runs(&self, node: usize) -> bool {
+        self.all[node].program.is_some()
+    }
+
+    /// Whether it runs, and was not asked to stop.
+    pub fn is_up(&self, node: usize) -> bool {
+        self.runs(node) && self.all[node].stopping.is_none()
+    }
+
+    pub fn is_any_stopping(&self) -> bool {
+        self.all.iter().any(|server| server.stopping.is_some())
+    }
+
+    pub fn is_off(&self, node: usize) -> bool {
+        self.all[node].is_off
+    }
+
+    pub fn is_held(&self, node: usize) -> bool {
+        self.all[node].is_held
+    }
+
+    pub fn is_done(&self, node: usize) -> bool {
+        self.all[node].is_done
+    }
+
+    pub fn wants_upgrade(&self, node: usize) -> bool {
+        self.all[node].wants_upgrade
+    }
+
+    /// Chooses the release of the next start.
+    pub fn choose_release(&mut self, node: usize, is_upgraded: bool) {
+        self.all[node].wants_upgrade = is_upgraded;
+    }
+
+    /// Keeps faults from starting the program, or allows it again.
+    pub fn hold(&mut self, node: usize, is_held: bool) {
+        self.all[node].is_held = is_held;
+    }
+
+    /// A procedure waits for the program, whose starts get these variables. `None` ends that.
+    pub fn await_with(&mut self, node: usize, variables: Option<Variables>) {
+        self.all[node].awaited = variables;
+    }
+
+    /// The number of failures that `restart` has allowed, and the longest time that the program ran before one.
+    pub fn failures(&self, node: usize) -> (u32, Nanos) {
+        (self.all[node].failures, self.all[node].longest_life)
+    }
+
+    /// A crash during the first start. It counts if the system then works, and otherwise the set-up is wrong.
+    pub fn take_early_crash(&mut self, node: usize) -> Option<Fact> {
+        self.all[node].early_crash.take()
+    }
+
+    /// Whether something may change without an event: a process in the background, or the ports of an awaited start.
+    pub fn have_silent_work(&self, awaits_ready: bool) -> bool {
+        self.all.iter().any(|server| server.status.is_some() || awaits_ready && server.is_starting)
+    }
+
+    /// A command of a node, with the programs of its present release and the variables of a procedure.
+    pub fn command(&self, core: &Core<'_>, node: usize, text: &str) -> Program {
+        let (server, first) = (&self.all[node], if core.phase() == Phase::Start { "yes" } else { "" });
+        let more = [("FIRST".to_owned(), first.to_owned())].into_iter().chain(server.awaited.iter().flatten().cloned());
+        commands::of_release(&core.machines, node, text, &more.collect(), server.wants_upgrade)
+    }
+
+    /// Starts the program of a node, unless it runs.
+    pub fn start(
+        &mut self,
+        core: &mut Core<'_>,
+        programs: &mut Programs,
+        logs: &mut Logs,
+        node: usize,
+    ) -> Result<(), Stop> {
+        let (server, description) = (&mut self.all[node], &core.system.nodes[node]);
+        if server.program.is_some() || core.machines.is_absent(node) {
+            return Ok(());
+        }
+        if std::mem::take(&mut server.is_off) {
+            core.cluster.power_on(node as HostId);
+        }
+        if server.is_held {
+            return Ok(());
+        }
+        logs.begin_anew(node);
+        (server.started_ns, server.is_starting) = (core.now_ns(), core.phase() == Phase::Work);
+        let (was_upgraded, upgrade) =
+            (core.is_upgraded(node), description.upgrade.as_ref().filter(|_| server.wants_upgrade));
+        let program = self.command(core, node, upgrade.unwrap_or(&description.command));
+        let release = Text::from(if upgrade.is_some() { "the other release" } else { "" });
+        core.happened(node, SimulatorEvent::ProcessStarted { release });
+        if was_upgraded != upgrade.is_some() {
+            core.fact(node, if was_upgraded { Fact::RolledBack {} } else { Fact::Upgraded {} });
+        }
+        programs.containers().switch(node, upgrade.is_some());
+        self.all[node].program = Some(programs.run(core, node, Owner::Server(node), &program)?);
+        Ok(())
+    }
+
+    /// Asks the program of a node to stop, and to start again after `down`. Returns false if it does not run.
+    pub fn ask_to_stop(&mut self, core: &mut Core<'_>, programs: &mut Programs, node: usize, down: Nanos) -> bool {
+        if !self.is_up(node) {
+            return false;
+        }
+        self.note_ports(core, node);
+        self.all[node].stopping = Some(down);
+        core.cluster.signal(node as HostId, programs.containers().stop_signal(node));
+        core.at(STOP_MAX, Task::Kill(node, core.starts(node)));
+        true
+    }
+
+    /// Kills all processes of a node. Returns the time for which it was to stay down, if it was asked to stop.
+    pub fn kill(&mut self, core: &mut Core<'_>, node: usize, cause: Exit) -> Option<Nanos> {
+        self.note_ports(core, node);
+        // The rest of a program would keep its ports and files.
+        core.cluster.kill(node as HostId);
+        core.happened(node, SimulatorEvent::ProcessExited { cause });
+        let server = &mut self.all[node];
+        (server.program, server.status, server.is_starting) = (None, None, false);
+        server.stopping.take()
+    }
+
+    /// Takes the power of a node. Returns the numbers of its pending changes, and of the lost ones.
+    pub fn cut_power(&mut self, core: &mut Core<'_>, node: usize, disk: DiskModel) -> Result<(usize, usize), Stop> {
+        self.all[node].is_off = true;
+        Ok(core.cluster.lose_power(node as HostId, disk)?)
+    }
+
+    /// Takes a node out of the system, with its disk.
+    pub fn lose(&mut self, core: &mut Core<'_>, node: usize) -> Result<(), Stop> {
+        if core.machines.holders() == [node] {
+            let remedy = "use `wipe` for a machine that starts again, or `machines` for a larger system";
+            let problem = format!("`{}` is lost, and was the last machine with data", core.name(node));
+            return fail(ADMIN_WORKS, format!("{problem}; {remedy}"));
+        }
+        if self.runs(node) {
+            self.kill(core, node, Exit::Killed);
+        }
+        self.cut_power(core, node, DiskModel::Kill)?;
+        core.machines.set_absent(node, true);
+        core.excuse(Cause::EmptyDisk, &[node]);
+        core.fact(node, Fact::Lost {});
+        Ok(())
+    }
+
+    /// Notes the ports of a program, unless it had some before. It may have opened them long after its start.
+    pub fn note_ports(&mut self, core: &mut Core<'_>, node: usize) {
+        if !self.has_ports(node) {
+            self.all[node].ports = core.cluster.listens(node as HostId);
+        }
+    }
+
+    pub fn has_ports(&self, node: usize) -> bool {
+        !self.all[node].ports.is_empty()
+    }
+
+    /// Notes further ports of a program. Returns whether it has some.
+    pub fn note_more_ports(&mut self, core: &mut Core<'_>, node: usize) -> bool {
+        let listens = core.cluster.listens(node as HostId);
+        let has_more = listens.len() > self.all[node].ports.len();
+        if has_more {
+            self.all[node].ports = listens;
+        }
+        has_more
+    }
+
+    /// Notes that a program can be used.
+    pub fn note_ready(&mut self, core: &mut Core<'_>, node: usize) {
+        self.worked.insert(core.kind(node));
+        core.fact(node, Fact::Ready {});
+    }
+
+    /// Reports a program that listens again after a start among the faults. Returns whether it has.
+    pub fn notice_start(&mut self, core: &mut Core<'_>, node: usize) -> bool {
+        let is_new = self.all[node].is_starting && core.phase() == Phase::Work && self.is_listening(core, node).is_ok();
+        if is_new {
+            self.all[node].is_starting = false;
+            self.note_ready(core, node);
+        }
+        is_new
+    }
+
+    /// Whether a program listens on its ports. With the key `ready`, one of them is enough.
+    pub fn is_listening(&self, core: &mut Core<'_>, node: usize) -> Reply<()> {
+        let (server, listens) = (&self.all[node], core.cluster.listens(node as HostId));
+        match server.missing_port(&listens).filter(|_| core.system.nodes[node].ready.is_none()) {
+            _ if server.is_done => Ok(()),
+            _ if server.program.is_none() => Err("the program has ended".to_owned()),
+            Some(port) => Err(format!(
+                "it does not listen on port {port}; if only some machines do, the key `ready` can say when it works"
+            )),
+            None if listens.is_empty() && core.cluster.now_ns() < server.started_ns + QUIET_START.0 => {
+                Err("it listens on no port".to_owned())
+            }
+            None => Ok(()),
+        }
+    }
+}

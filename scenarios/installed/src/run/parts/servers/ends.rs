@@ -1,0 +1,242 @@
+//! The ways in which the program of a node ends although no step has killed it.
+
+use std::{os::unix::process::ExitStatusExt as _, process::ExitStatus};
+
+use harness::{
+    event::{Exit, Text},
+    plan::Nanos,
+};
+use machine::cluster::{Death, HostId, ProgramId};
+
+use super::{STOP_MAX, Servers};
+use crate::{
+    facts::{
+        Fact,
+        excuse::{Cause, Excused},
+    },
+    last_words::{self, LastWords},
+    run::{
+        core::{Core, Phase, Stop, Task, fail},
+        parts::{
+            faults::Faults,
+            logs::{Logs, READ_ONLY},
+            programs::{Programs, is_not_found, not_found},
+        },
+    },
+    spec::{container::State, settings::Restart},
+};
+
+/// An end within this time after an error of the disk is its effect. The program starts again after the same time.
+const EFFECT: Nanos = Nanos::secs(1);
+
+/// The signals with which processes crash, and whether an error of the disk can be the cause: a program may abort
+/// on purpose, and a mapped file reports errors with SIGBUS.
+const CRASHES: [(i32, &str, bool); 7] = [
+    (libc::SIGSEGV, "SIGSEGV", false),
+    (libc::SIGILL, "SIGILL", false),
+    (libc::SIGFPE, "SIGFPE", false),
+    (libc::SIGTRAP, "SIGTRAP", false),
+    (libc::SIGSYS, "SIGSYS", false),
+    (libc::SIGABRT, "SIGABRT", true),
+    (libc::SIGBUS, "SIGBUS", true),
+];
+
+/// The parts that know the cause of an end.
+pub struct Around<'w, 'a> {
+    pub core: &'w mut Core<'a>,
+    pub programs: &'w Programs,
+    pub logs: &'w mut Logs,
+    pub faults: &'w Faults,
+}
+
+impl Servers {
+    /// The time to stop is over, for the start with this number.
+    pub fn end_stop(&mut self, around: &mut Around<'_, '_>, node: usize, start: u32) -> Result<(), Stop> {
+        if around.core.starts(node) != start || self.all[node].stopping.is_none() {
+            return Ok(());
+        }
+        around.core.fact(node, Fact::NotStopped {});
+        self.stopped(around, node, Exit::Killed)
+    }
+
+    /// The first process of a program has ended.
+    pub fn ended(
+        &mut self,
+        around: &mut Around<'_, '_>,
+        node: usize,
+        program: ProgramId,
+        status: ExitStatus,
+    ) -> Result<(), Stop> {
+        if self.all[node].program != Some(program) || self.ends_its_work(around, node, status)? {
+            return Ok(());
+        }
+        let (server, core) = (&mut self.all[node], &mut *around.core);
+        let (is_first, is_stopping) =
+            (core.settings.nodes[node].is_spare && core.starts(node) == 1, server.stopping.is_some());
+        // A daemon goes to the background at each start. Another program has ended, whatever helpers it leaves.
+        server.is_daemon |= !is_stopping && (core.phase() == Phase::Start || core.is_upgraded(node) || is_first);
+        let is_serving =
+            !server.ports.is_empty() && server.missing_port(&core.cluster.listens(node as HostId)).is_none();
+        // The first process of a program that stops may be just a shell.
+        if !is_stopping && !(status.success() && (server.is_daemon || is_serving)) {
+            return self.exited(around, node, status);
+        }
+        server.status = Some(status);
+        self.watch_background(around)
+    }
+
+    /// Returns whether a program had done its work, so that its node leaves the system: it has succeeded, and either
+    /// another node waits for that, or it has an image and never had a port.
+    fn ends_its_work(&mut self, around: &mut Around<'_, '_>, node: usize, status: ExitStatus) -> Result<bool, Stop> {
+        let Around { core, programs, logs, .. } = around;
+        let (now_ns, is_start) = (core.now_ns(), core.phase() == Phase::Start);
+        // An earlier line of this kind may be harmless, and the end a bug.
+        let is_cause = |(at_ns, _): &&(u64, String)| is_start || at_ns + EFFECT.0 >= now_ns;
+        if let Some((_, line)) = logs.refused_write(node).filter(is_cause).filter(|_| !status.success()) {
+            refuse_read_only(core, programs, node, line)?;
+        }
+        let is_awaited = core.settings.after.iter().flatten().any(|awaited| *awaited == (node, State::Done));
+        let is_job =
+            programs.has_image(node) && !self.has_ports(node) && core.settings.nodes[node].restart != Restart::Always;
+        if !status.success() || !self.is_up(node) || !(is_job || is_awaited && is_start) {
+            return Ok(false);
+        }
+        self.kill(core, node, Exit::Exited(Text::from(status.to_string())));
+        self.all[node].is_done = true;
+        core.machines.set_absent(node, true);
+        let name = core.name(node);
+        if core.machines.members().is_empty() || core.system.client.count > 0 && core.machines.holders().is_empty() {
+            return fail("system-starts", format!("`{name}` has ended with the status 0, so nothing is left to test"));
+        }
+        if !is_awaited {
+            core.gap(format!("`{name}` after its end with the status 0: it had no port"));
+        }
+        Ok(true)
+    }
+
+    /// Notices programs whose last process has ended after the first one.
+    pub fn watch_background(&mut self, around: &mut Around<'_, '_>) -> Result<(), Stop> {
+        for node in 0..self.all.len() {
+            match self.all[node].status.filter(|_| !around.core.cluster.is_running(node as HostId)) {
+                Some(_) if self.all[node].stopping.is_some() => self.stopped(around, node, Exit::Stopped)?,
+                Some(status) => self.exited(around, node, status)?,
+                None => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// A program that was asked to stop is gone. Its status means nothing, because many report the signal with it.
+    fn stopped(&mut self, around: &mut Around<'_, '_>, node: usize, cause: Exit) -> Result<(), Stop> {
+        let reason = around.logs.reason(around.core, node, LastWords::error)?.filter(|_| around.logs.has_panic(node));
+        let has_failed = self.all[node].status.is_some_and(|status| !status.success());
+        if let Some(reason) = reason.filter(|_| has_failed) {
+            self.excuse_disk(around, node, &reason);
+            let fact = end(around.core, node, ["it panics while it stops", "panic while it stops"], Some(reason));
+            around.core.fact(node, fact);
+        }
+        let down = self.kill(around.core, node, cause).filter(|_| around.core.phase() != Phase::Healed);
+        around.core.at(down.unwrap_or(Nanos::ZERO), Task::Start(node));
+        Ok(())
+    }
+
+    /// A program has ended although no step asked it to.
+    fn exited(&mut self, around: &mut Around<'_, '_>, node: usize, status: ExitStatus) -> Result<(), Stop> {
+        let reason = around.logs.reason(around.core, node, LastWords::reason)?;
+        let (words, core) = (reason.as_deref().map(last_words::shown).unwrap_or_default(), &mut *around.core);
+        let is_mistake = is_not_found(status) || core.is_upgraded(node) && last_words::names_a_mistake(&words);
+        if is_mistake && !self.worked.contains(&core.kind(node)) {
+            let key = if core.is_upgraded(node) { "upgrade" } else { "command" };
+            return not_found(&format!("`{key}` of `{}`", core.name(node)), &words);
+        }
+        self.kill(core, node, Exit::Exited(Text::from(status.to_string())));
+        let (policy, is_damaged) = (core.settings.nodes[node].restart, core.is_excused(node, Excused::Silence));
+        if is_damaged {
+            // Its excuse lasts.
+        } else if policy == Restart::Always || policy == Restart::OnFailure && !status.success() {
+            core.excuse(Cause::RestartPolicy, &[node]);
+        } else if self.all[node].awaited.is_some() && around.faults.has_faulted() && !around.logs.has_panic(node) {
+            core.excuse(Cause::Joining, &[node]);
+        } else {
+            self.excuse_disk(around, node, &words);
+        }
+        let core = &mut *around.core;
+        let is_excused = core.is_excused(node, Excused::Ends);
+        if is_excused || core.phase() != Phase::Start {
+            // Without words, only the status tells ends apart.
+            let kind = if reason.is_some() { "exit".to_owned() } else { format!("silent exit, {}", spelled(status)) };
+            core.fact(node, end(core, node, [&status.to_string(), &kind], reason));
+        }
+        if is_damaged {
+            self.lose(core, node)?;
+        } else if is_excused {
+            if policy != Restart::Never && !status.success() {
+                let server = &mut self.all[node];
+                server.longest_life = server.longest_life.max(Nanos(core.now_ns() - server.started_ns));
+                server.failures += 1;
+            }
+            core.at(EFFECT, Task::Start(node));
+        }
+        Ok(())
+    }
+
+    /// A signal has ended a process of a node's program.
+    pub fn died(&mut self, around: &mut Around<'_, '_>, node: usize, death: &Death) -> Result<(), Stop> {
+        let Some((_, signal, may_be_of_disk)) = CRASHES.into_iter().find(|(signal, ..)| *signal == death.signal) else {
+            return Ok(());
+        };
+        let reason = around.logs.reason(around.core, node, LastWords::error)?;
+        if may_be_of_disk {
+            self.excuse_disk(around, node, reason.as_deref().unwrap_or_default());
+        }
+        let name = last_words::shown(&death.path.file_name().unwrap_or_default().to_string_lossy());
+        let plain = name.replace(char::is_numeric, "");
+        let kind = format!("{signal} in {}", plain.trim_end_matches(['.', '-']));
+        let fact = end(around.core, node, [&format!("`{name}` dies of {signal}"), &kind], reason);
+        match around.core.phase() {
+            Phase::Start => drop(self.all[node].early_crash.get_or_insert(fact)),
+            _ => around.core.fact(node, fact),
+        }
+        Ok(())
+    }
+
+    /// Excuses an end with these words if a fault of the disk can have caused it. A call must have failed since the
+    /// start. Once the fault is healed, the program must end at once, or name the error.
+    fn excuse_disk(&self, Around { core, faults, .. }: &mut Around<'_, '_>, node: usize, words: &str) {
+        let started_ns = self.all[node].started_ns;
+        let Some(error_ns) = core.cluster.disk_error_ns(node as HostId).filter(|at_ns| *at_ns >= started_ns) else {
+            return;
+        };
+        let lower = words.to_lowercase();
+        let is_named = ["no space left", "input/output error", "i/o error"].iter().any(|error| lower.contains(error));
+        let passed_ns = core.now_ns() - error_ns;
+        if faults.is_disk_full(node) || passed_ns <= EFFECT.0 || is_named && passed_ns <= STOP_MAX.0 {
+            core.excuse(Cause::DiskError, &[node]);
+        }
+    }
+}
+
+/// Ends the run if a program in an image has failed with words about a read-only folder. That is no bug of the program.
+pub fn refuse_read_only(core: &Core<'_>, programs: &Programs, node: usize, words: &str) -> Result<(), Stop> {
+    if !programs.has_image(node) || !words.contains(READ_ONLY) {
+        return Ok(());
+    }
+    let remedy = "large folders of an image are read-only; make a volume of the folder that it writes in";
+    fail("read-only", format!("a program of `{}` fails with `{words}`; {remedy}", core.name(node)))
+}
+
+/// The fact of an end. `how` is for people, and `kind` for the fingerprint.
+fn end(core: &Core<'_>, node: usize, [how, kind]: [&str; 2], reason: Option<String>) -> Fact {
+    let site = format!("{}: {kind}", core.kind(node));
+    let Some(reason) = reason else { return Fact::Ended { how: Text::from(how), site } };
+    let how = Text::from(format!("{how}: {}", last_words::shown(&reason)));
+    Fact::Ended { how, site: format!("{site}: {}", last_words::cause(&reason)) }
+}
+
+/// A status in words, because fingerprints have no numbers.
+fn spelled(status: ExitStatus) -> String {
+    const DIGITS: [&str; 10] = ["zero", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine"];
+    let (kind, number) = status.code().map_or(("signal", status.signal().unwrap_or(0)), |code| ("status", code));
+    let digits: Vec<&str> = number.to_string().bytes().map(|digit| DIGITS[usize::from(digit - b'0')]).collect();
+    format!("{kind} {}", digits.join("-"))
+}

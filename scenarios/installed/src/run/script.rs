@@ -1,0 +1,71 @@
+//! The course of a run: the sequences that wait for something, and so let time pass.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `start` | first phase: starts the system |
+//! | `trial` | second phase: each operation on keys succeeds once |
+//! | `promises` | the trial and the final reads of the other workload |
+//! | `work` | third phase: lets faults and admin steps happen |
+//! | `procedures` | carries out the steps of a procedure |
+//! | `loss` | finds what a procedure must keep, and excuses the rest |
+//! | `rest` | ends the faults early if nothing more can happen |
+//! | `recovery` | last phase: reads every key, and writes again |
+//! | `proof` | decides whether a run has proved anything |
+//! | `requests` | the run's own questions to the clients of any workload |
+//! | `contents` | asks each machine for all its keys |
+//! | `invariants` | asks the invariants while no fault lasts |
+//! | `templates` | the beginning and the end of a test template |
+//! | `costs` | counts the messages, the disk calls and the system calls |
+
+mod contents;
+mod costs;
+mod invariants;
+mod loss;
+mod procedures;
+mod promises;
+pub mod proof;
+mod recovery;
+mod requests;
+mod rest;
+mod start;
+mod templates;
+mod trial;
+mod work;
+
+use harness::{plan::Nanos, run::Failure};
+
+pub use self::{
+    rest::finale,
+    start::{MODULE, SETUP_MAX},
+};
+use super::{core::Stop, parts::disks::Disks, world::World};
+
+/// What the script needs beside the plan.
+#[derive(Clone, Copy)]
+pub struct Props<'a> {
+    /// The disks that `once` has made.
+    pub disks: &'a Disks,
+    /// The time at which a debugger wants to look at the machines.
+    pub halt: Option<Nanos>,
+}
+
+/// The whole run. Returns the failure if its workload proves too little.
+pub fn play(world: &mut World<'_>, props: Props<'_>) -> Result<Option<Failure>, Stop> {
+    play_faults(world, props)?;
+    recovery::recover(world, props.disks)
+}
+
+/// The run up to the end of its faults and its procedures.
+pub fn play_faults(world: &mut World<'_>, props: Props<'_>) -> Result<(), Stop> {
+    start::start_all(world, props.disks)?;
+    templates::begin(world)?;
+    trial::try_clients(world)?;
+    promises::try_workload(world)?;
+    trial::try_roles(world)?;
+    invariants::ask_at_rest(world)?;
+    work::begin(world, props.halt)?;
+    let before = costs::costs(&mut world.core);
+    work::work(world, props.disks)?;
+    costs::report_costs(&mut world.core, before);
+    Ok(())
+}

@@ -1,0 +1,206 @@
+//! Asks each machine with data for all that it has, with `dump` or with one read for each key.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::requests::{answering, request};
+use crate::{
+    check::ledger::{Contents, INVENTED, plain},
+    client::orders::{Kind, Request, What},
+    facts::text,
+    run::{
+        core::{Reply, Stop, fail},
+        parts::{
+            clients::{ANSWER_MAX, has_asked},
+            commands::of_client,
+            programs::ClientId,
+        },
+        world::World,
+    },
+    spec::settings::Holds,
+};
+
+/// The reads that may fail in a row before a machine counts as silent for a round.
+const FAILURES_MAX: u32 = 2;
+
+/// A way to learn the contents of a machine.
+pub enum Question {
+    /// The command `dump`.
+    Dump,
+    /// A read of each of these keys.
+    Read(BTreeSet<String>),
+}
+
+impl Question {
+    /// The name of its command.
+    pub const fn name(&self) -> &'static str {
+        match self {
+            Self::Dump => "dump",
+            Self::Read(_) => "read",
+        }
+    }
+}
+
+/// The contents of the machines with data. A machine with a part has those of all such machines.
+pub type Copies = Vec<(usize, Contents)>;
+
+/// The machine that gives no answer, with the error.
+pub type Silence = (usize, String);
+
+/// The contents of a machine so far, and the keys that are still to be read.
+struct Reading {
+    contents: Contents,
+    keys: BTreeSet<String>,
+}
+
+/// Asks all machines until they agree and have all that was confirmed, or the time of recovery is over. Replicas
+/// may need this time to catch up. An answer that no lag explains ends the questions at once.
+pub fn read_all(world: &mut World<'_>, question: &Question) -> Result<Result<Copies, Silence>, Stop> {
+    let is_linearizable = world.core.system.client.is_linearizable && matches!(question, Question::Read(_));
+    let may_lag = !world.core.settings.are_reads_fresh && !is_linearizable;
+    let keys = if let Question::Read(keys) = question { keys.clone() } else { BTreeSet::new() };
+    let reading = |node| (node, Reading { contents: Contents::new(), keys: keys.clone() });
+    let mut all: BTreeMap<usize, Reading> = world.core.machines.holders().into_iter().map(reading).collect();
+    let last = world.persist(|world, is_late| {
+        for (node, reading) in &mut all {
+            if let Err(why) = read_machine(world, *node, question, reading, is_late)? {
+                return Ok(Err(Err((*node, why))));
+            }
+        }
+        let copies = copies(world, &all);
+        let mut again = BTreeSet::new();
+        for (node, copy) in &copies {
+            let differs = |key: &&String| copy.get(*key) != copies[0].1.get(*key);
+            again.extend(copy.keys().chain(copies[0].1.keys()).filter(differs).cloned());
+            let name = world.core.name(*node);
+            for (key, judged) in world.core.recorder.with_state(|ledger| ledger.judge(copy, &name)) {
+                match judged {
+                    Err(violation) if !may_lag || violation.rule == INVENTED => return Ok(Ok(Ok(copies))),
+                    Err(_) => drop(again.insert(key)),
+                    Ok(()) => {}
+                }
+            }
+        }
+        all.values_mut().for_each(|reading| reading.keys.clone_from(&again));
+        Ok(if again.is_empty() { Ok(Ok(copies)) } else { Err(Ok(copies)) })
+    })?;
+    Ok(last.unwrap_or_else(|last| last))
+}
+
+fn copies(world: &World<'_>, all: &BTreeMap<usize, Reading>) -> Copies {
+    let is_part = |node: usize| world.core.settings.nodes[node].holds == Holds::Part;
+    let parts = all.iter().filter(|(node, _)| is_part(**node)).flat_map(|(_, reading)| reading.contents.clone());
+    let parts: Contents = parts.collect();
+    let copy = |(node, reading): (&usize, &Reading)| {
+        let mut copy = if is_part(*node) { parts.clone() } else { Contents::new() };
+        copy.extend(reading.contents.clone());
+        (*node, copy)
+    };
+    all.iter().map(copy).collect()
+}
+
+/// Asks one machine, and notes whether the question has reached it.
+fn read_machine(
+    world: &mut World<'_>,
+    node: usize,
+    question: &Question,
+    reading: &mut Reading,
+    is_late: bool,
+) -> Result<Reply<()>, Stop> {
+    world.core.cluster.wire.forget_contacts();
+    let reply = match question {
+        Question::Dump => match dump(world, node)? {
+            Ok(output) => {
+                reading.contents = parse_dump(world, &output)?;
+                Ok(())
+            }
+            Err(why) => Err(why),
+        },
+        Question::Read(_) if reading.keys.is_empty() => return Ok(Ok(())),
+        Question::Read(_) => read_keys(world, node, reading, is_late)?,
+    };
+    if reply.is_ok() && !has_asked(&world.core, node) {
+        let (command, name) = (question.name(), world.core.name(node));
+        world.core.gap(format!("the copy on `{name}`: `{command}` does not talk to it; use `$NODE`, or set `holds`"));
+    }
+    world.core.cluster.wire.forget_contacts();
+    Ok(reply)
+}
+
+fn read_keys(world: &mut World<'_>, node: usize, reading: &mut Reading, is_late: bool) -> Result<Reply<()>, Stop> {
+    let (name, mut failures) = (world.core.name(node), 0);
+    while !reading.keys.is_empty() {
+        let reader = answering(world, Kind::Read, is_late && failures > 0)?.expect("the trial has found a way to read");
+        world.keys.record(reader, false);
+        let read = |key: &String| Request {
+            what: What::Key { kind: Kind::Read, key: key.clone(), value: None, old: None },
+            node: name.clone(),
+        };
+        for reply in request(world, ClientId::Keys(reader), reading.keys.iter().map(read).collect())? {
+            match reply.map(|value| plain(&text(&value))) {
+                Ok(value) => {
+                    let Some(key) = reading.keys.pop_first() else { break };
+                    failures = 0;
+                    if value.is_empty() {
+                        reading.contents.remove(&key)
+                    } else {
+                        reading.contents.insert(key, value)
+                    };
+                }
+                Err(why) if failures == FAILURES_MAX => return Ok(Err(why)),
+                Err(_) => failures += 1,
+            }
+        }
+        world.keys.record(reader, reader < world.core.system.client.count as usize);
+    }
+    Ok(Ok(()))
+}
+
+/// The output of `dump` for a machine.
+pub fn dump(world: &mut World<'_>, node: usize) -> Result<Reply<String>, Stop> {
+    dump_from(world, world.core.machines.client(0), node)
+}
+
+/// The same, asked from another machine than that of the first client.
+pub fn dump_from(world: &mut World<'_>, host: usize, node: usize) -> Result<Reply<String>, Stop> {
+    let command = world.core.system.client.dump.as_ref().expect("the system file has the command");
+    let mut program = of_client(&world.core.machines, command, 0);
+    program.environment.push(("NODE".to_owned(), world.core.name(node)));
+    world.ask(host, &program, ANSWER_MAX)
+}
+
+/// The keys and values in the output of `dump`.
+pub fn parse_dump(world: &World<'_>, output: &str) -> Result<Contents, Stop> {
+    world.core.recorder.with_state(|ledger| {
+        let known = ledger.keys();
+        let lines = || output.lines().filter(|line| !line.trim().is_empty());
+        if ledger.has_long_value() && lines().any(|line| json_entry(line).is_none()) {
+            let remedy = r#"let `dump` print lines `{"key": …, "value": …}`"#;
+            return fail("client-works", format!("a line `KEY VALUE` cannot hold a value with a line break; {remedy}"));
+        }
+        let mut contents = Contents::new();
+        for (key, value) in lines().map(|line| json_entry(line).unwrap_or_else(|| text_entry(line, &known))) {
+            // A key with two values has none that a client has written.
+            let value = plain(&value);
+            match contents.get_mut(&key) {
+                Some(first) if *first != value => *first = format!("{first}, and also {value}"),
+                _ if value.is_empty() => {}
+                _ => drop(contents.insert(key, value)),
+            }
+        }
+        Ok(contents)
+    })
+}
+
+fn json_entry(line: &str) -> Option<(String, String)> {
+    let entry: Value = line.trim_start().starts_with('{').then(|| line.parse().ok())??;
+    Some((text(entry.get("key")?), text(entry.get("value")?)))
+}
+
+/// Splits a line after the longest known key, because a key may have spaces, or else at its first space.
+fn text_entry(line: &str, known: &BTreeSet<&str>) -> (String, String) {
+    let spaces = || line.match_indices([' ', '\t']).map(|(at, _)| at).chain([line.len()]);
+    let end = spaces().rfind(|at| known.contains(&line[..*at])).or_else(|| spaces().next()).unwrap_or_default();
+    (line[..end].to_owned(), line[end..].to_owned())
+}

@@ -1,0 +1,95 @@
+//! Asks the invariants while no fault lasts: before the first one, and at rest. Each command must succeed then.
+
+use harness::plan::Nanos;
+
+use super::recovery::lose_if_damaged;
+use crate::{
+    check::number,
+    last_words::shown,
+    run::{
+        core::{Core, Phase, Stop, fail},
+        parts::invariants::{ANSWER_MAX, Answer, OBJECTION, answered, nodes_to_ask, objects},
+        world::World,
+    },
+    spec::operator::{Invariant, Property},
+};
+
+/// The answers of all nodes, or the node without one and its error.
+type Round = Result<Vec<Answer>, (usize, String)>;
+
+/// Asks all nodes until all answer, and agree if they have to.
+pub fn ask_at_rest(world: &mut World<'_>) -> Result<(), Stop> {
+    world.go_on(u64::MAX, &|world| !world.questions.are_open())?;
+    world.core.settings.operator.invariants.iter().try_for_each(|invariant| settle(world, invariant))?;
+    world.pause(Nanos::ZERO)
+}
+
+fn settle(world: &mut World<'_>, invariant: &Invariant) -> Result<(), Stop> {
+    let last = world.persist(|world, _| {
+        let round = ask_round(world, invariant)?;
+        let is_equal = |round: &Vec<Answer>| round.iter().all(|(_, _, value)| *value == round[0].2);
+        let may_lag = invariant.holds.contains(&Property::EqualAtRest);
+        Ok(if round.as_ref().is_ok_and(|round| !may_lag || is_equal(round)) { Ok(round) } else { Err(round) })
+    })?;
+    let is_first = world.core.phase() != Phase::Healed;
+    let round = match last.clone().unwrap_or_else(|last| last) {
+        Err((node, why)) if is_first => return never_holds(&world.core, invariant, node, &format!("fails: {why}")),
+        Err((node, _)) if lose_if_damaged(world, node)? => return settle(world, invariant),
+        Err((node, why)) => return objects(&mut world.core, invariant, node, &why),
+        Ok(round) => round,
+    };
+    if is_first && last.is_err() {
+        let values: Vec<String> = round.iter().map(|(_, _, value)| format!("`{}`", shown(value))).collect();
+        return never_holds(&world.core, invariant, round[0].0, &format!("differs: {}", values.join(", ")));
+    }
+    for answer in round {
+        if is_first {
+            demand_form(&world.core, invariant, &answer)?;
+        }
+        answered(&mut world.core, invariant, answer, !is_first);
+    }
+    if invariant.holds.contains(&Property::AtMostOne) && !is_first {
+        let again = ask_round(world, invariant)?.unwrap_or_default();
+        again.into_iter().for_each(|answer| answered(&mut world.core, invariant, answer, false));
+    }
+    Ok(())
+}
+
+fn ask_round(world: &mut World<'_>, invariant: &Invariant) -> Result<Round, Stop> {
+    let mut round = Vec::new();
+    for node in nodes_to_ask(&world.core.machines, invariant) {
+        let (asked_ns, program) = (world.core.now_ns(), world.start_command(&invariant.command, node)?);
+        let reply = match program {
+            Ok(program) => match world.wait_for(program, ANSWER_MAX)? {
+                Err(why)
+                    if world.programs.status(program) == Some(OBJECTION) && world.core.phase() == Phase::Healed =>
+                {
+                    return objects(&mut world.core, invariant, node, &why);
+                }
+                reply => reply,
+            },
+            Err(why) => Err(why),
+        };
+        match reply {
+            Ok(value) => round.push((node, asked_ns, value.trim().to_owned())),
+            Err(why) => return Ok(Err((node, why))),
+        }
+    }
+    Ok(Ok(round))
+}
+
+/// Refuses a first answer with which the invariant could never fail.
+fn demand_form(core: &Core<'_>, invariant: &Invariant, (node, _, value): &Answer) -> Result<(), Stop> {
+    if invariant.holds.contains(&Property::NeverFalls) && number(value).is_none() {
+        return never_holds(core, invariant, *node, &format!("prints `{}`, which is no number", shown(value)));
+    }
+    if invariant.holds.contains(&Property::EqualAtRest) && value.is_empty() {
+        return never_holds(core, invariant, *node, "prints nothing that could be compared");
+    }
+    Ok(())
+}
+
+fn never_holds(core: &Core<'_>, invariant: &Invariant, node: usize, problem: &str) -> Result<(), Stop> {
+    let (name, machine) = (&invariant.name, core.name(node));
+    fail("invariant-works", format!("before any fault, the invariant `{name}` of `{machine}` {problem}"))
+}

@@ -1,0 +1,323 @@
+//! Carries out the steps of a procedure, as a patient operator does: each until it has succeeded.
+//!
+//! Faults go on meanwhile, and end at their time. A step fails only if the time of recovery has passed after that.
+
+use harness::{
+    event::{SimulatorEvent, Text},
+    plan::Nanos,
+};
+use machine::cluster::HostId;
+
+use super::{
+    contents::{dump_from, parse_dump},
+    loss, promises,
+    start::{check_ready, prepare},
+};
+use crate::{
+    check::ledger,
+    facts::{
+        Fact,
+        excuse::{Cause, Kept},
+    },
+    last_words::{cause, names_a_mistake},
+    run::{
+        core::{Doubt, Phase, Reply, Stop},
+        parts::{disks::Disks, operator::Errand},
+        world::{World, targets::role},
+    },
+    spec::{
+        operator::{Admin, Command, Do, Move, SAME},
+        settings::Variables,
+    },
+};
+
+/// The pauses between the attempts of a step: the first one, and the longest.
+const PAUSES: [Nanos; 2] = [Nanos::millis(250), Nanos::secs(2)];
+
+/// A procedure that runs.
+struct Procedure<'a> {
+    disks: &'a Disks,
+    /// The step of the plan to which it belongs.
+    errand: Errand,
+    /// Its table, and the position of that.
+    admin: &'a Admin,
+    number: usize,
+    /// The machine that it works on, and the other members of its kind at the beginning.
+    node: usize,
+    others: Vec<usize>,
+    /// The number of the present step, from 1 on.
+    step: u64,
+    /// The data at the last `remember`.
+    remembered: Option<Kept>,
+}
+
+impl<'a> Procedure<'a> {
+    fn present(&self) -> &'a Move {
+        &self.admin.moves[self.step as usize - 1]
+    }
+
+    /// The role whose machine the present step works on. Such a machine may change between two attempts.
+    fn role(&self, world: &World<'_>) -> Option<&'a str> {
+        let is_of_table = self.admin.is_command && self.number == self.errand.admin && self.errand.is_chosen;
+        let name = if is_of_table { self.admin.node.as_deref()? } else { &self.present().node };
+        world.core.settings.operator.roles.iter().any(|(role, _)| role == name).then_some(name)
+    }
+}
+
+/// Carries out a whole table.
+pub fn carry_out(world: &mut World<'_>, disks: &Disks, errand: Errand) -> Result<(), Stop> {
+    world.operator.set_busy(true);
+    procedure(world, disks, errand, (errand.admin, errand.node))?;
+    for node in world.core.machines.nodes() {
+        if world.servers.is_held(node) {
+            world.servers.hold(node, false);
+            world.start(node)?;
+        }
+    }
+    world.operator.set_busy(false);
+    let name = Text::from(&world.core.settings.operator.admins[errand.admin].name[..]);
+    world.core.fact(errand.node, Fact::AdminEnded { name });
+    promises::resume(world)
+}
+
+fn procedure(world: &mut World<'_>, disks: &Disks, errand: Errand, (number, node): (usize, usize)) -> Result<(), Stop> {
+    let (admin, others) = (&world.core.settings.operator.admins[number], world.core.machines.others(node));
+    let mut procedure = Procedure { disks, errand, admin, number, node, others, step: 0, remembered: None };
+    for step in &admin.moves {
+        procedure.step += 1;
+        if !admin.is_command {
+            let (name, does) = (Text::from(&admin.name[..]), Text::from(step.action.word()));
+            world.core.fact(node, Fact::AdminStep { name, step: procedure.step, does });
+        }
+        make(world, &mut procedure, step)?;
+        world.operator.note_success(number, procedure.step, node);
+    }
+    Ok(())
+}
+
+fn make(world: &mut World<'_>, procedure: &mut Procedure<'_>, step: &Move) -> Result<(), Stop> {
+    if let (Do::Run(command) | Do::Check(command), Some(name)) = (&step.action, procedure.role(world)) {
+        let mut node = procedure.node;
+        return insist_on(world, procedure, &mut node, |world, node| match role(world, name)? {
+            Ok(found) => {
+                *node = found;
+                attempt(world, procedure, command, found)
+            }
+            Err(why) => Ok(Err(why)),
+        });
+    }
+    let nodes = machines_of(world, procedure, &step.node)?;
+    match &step.action {
+        Do::Run(command) | Do::Check(command) => nodes
+            .into_iter()
+            .try_for_each(|node| insist(world, procedure, node, |world| attempt(world, procedure, command, node))),
+        Do::Stop => stop_all(world, &nodes),
+        Do::Kill => {
+            nodes.into_iter().for_each(|node| hold_down(world, node));
+            Ok(())
+        }
+        Do::Start(variables) => start_again(world, procedure, &nodes, variables),
+        Do::Restart(variables) => nodes.into_iter().try_for_each(|node| {
+            stop_all(world, &[node])?;
+            start_again(world, procedure, &[node], variables)
+        }),
+        Do::Lose { may_lose } => {
+            allow_loss(world, procedure, &nodes, *may_lose)?;
+            nodes.into_iter().try_for_each(|node| world.servers.lose(&mut world.core, node))
+        }
+        Do::Wipe { may_lose } => {
+            allow_loss(world, procedure, &nodes, *may_lose)?;
+            nodes.iter().for_each(|node| hold_down(world, *node));
+            nodes.into_iter().try_for_each(|node| renew(world, procedure, node))
+        }
+        Do::Remember => {
+            procedure.remembered = Some(data_of(world, procedure, &nodes)?);
+            Ok(())
+        }
+        Do::Wait(time) => world.pause(*time),
+        Do::Admin(earlier) => nodes
+            .into_iter()
+            .try_for_each(|node| self::procedure(world, procedure.disks, procedure.errand, (*earlier, node))),
+    }
+}
+
+/// The machines that a step names. Those of a kind are its members, if it has any.
+fn machines_of(world: &mut World<'_>, procedure: &Procedure<'_>, name: &str) -> Result<Vec<usize>, Stop> {
+    let called = world.core.machines.called(name);
+    let members: Vec<usize> = world.core.machines.members().into_iter().filter(|node| called.contains(node)).collect();
+    Ok(match name {
+        _ if !members.is_empty() => members,
+        _ if !called.is_empty() => called,
+        SAME => vec![procedure.node],
+        "others" => procedure.others.clone(),
+        "all" => world.core.machines.members(),
+        _ => vec![insist(world, procedure, procedure.node, |world| role(world, name))?],
+    })
+}
+
+/// Makes attempts until one succeeds.
+fn insist<T>(
+    world: &mut World<'_>,
+    procedure: &Procedure<'_>,
+    mut node: usize,
+    mut attempt: impl FnMut(&mut World<'_>) -> Result<Reply<T>, Stop>,
+) -> Result<T, Stop> {
+    insist_on(world, procedure, &mut node, |world, _| attempt(world))
+}
+
+/// The same with attempts that say which node they are about.
+fn insist_on<T>(
+    world: &mut World<'_>,
+    procedure: &Procedure<'_>,
+    node: &mut usize,
+    mut attempt: impl FnMut(&mut World<'_>, &mut usize) -> Result<Reply<T>, Stop>,
+) -> Result<T, Stop> {
+    let (began_ns, mut pause) = (world.core.now_ns(), PAUSES[0]);
+    loop {
+        let why = match attempt(world, node)? {
+            Ok(result) => return Ok(result),
+            Err(why) => why,
+        };
+        world.core.log(Some(*node), || format!("<`{}` tries again> {why}", procedure.admin.name));
+        let until_ns = began_ns.max(world.core.healed_ns()).saturating_add(world.core.system.limits.recovery.0);
+        if world.core.phase() == Phase::Healed && world.core.now_ns() >= until_ns {
+            return Err(give_up(world, procedure, *node, &why));
+        }
+        world.pause(pause)?;
+        pause = Nanos(PAUSES[1].0.min(pause.0 * 3 / 2));
+    }
+}
+
+/// A step has failed for the whole time of recovery. If it has never worked, a control decides who is to blame.
+fn give_up(world: &mut World<'_>, procedure: &Procedure<'_>, node: usize, why: &str) -> Stop {
+    let Procedure { admin, errand, step, .. } = *procedure;
+    let (name, machine, does) = (&admin.name, world.core.name(node), &procedure.present().action);
+    let words = if admin.is_command { String::new() } else { format!("step {step}, `{}`: ", does.word()) };
+    let (site, is_check) = (format!("{name}: {}", cause(why)), matches!(does, Do::Check(_)));
+    let fact = Fact::AdminFailed {
+        name: Text::from(&name[..]),
+        why: format!("for {machine}: {words}{why}").into(),
+        site,
+        is_check,
+    };
+    world.core.fact(node, fact);
+    let same_node = Some(procedure.node).filter(|_| !errand.is_chosen);
+    if world.operator.has_worked(procedure.number, step, same_node) || is_check && !names_a_mistake(why) {
+        return Stop::Violated;
+    }
+    let table = (
+        world.core.settings.operator.admins[errand.admin].name.clone(),
+        (!errand.is_chosen).then(|| world.core.name(errand.node)),
+    );
+    let mistake = format!("`{name}` fails for `{machine}`, although no fault is the cause: {words}{why}");
+    Stop::Doubted(Doubt { table: Some(table), mistake })
+}
+
+/// Runs the command of a step once.
+fn attempt(
+    world: &mut World<'_>,
+    procedure: &Procedure<'_>,
+    command: &Command,
+    node: usize,
+) -> Result<Reply<()>, Stop> {
+    let reply = match world.start_command(command, node)? {
+        Ok(program) => world.wait_for(program, procedure.admin.timeout)?,
+        Err(why) => Err(why),
+    };
+    // An operator who changes the files of a stopped program lets them reach the disk.
+    if reply.is_ok() && command.is_local && world.servers.is_held(node) {
+        world.core.cluster.sync_disk(node as HostId);
+    }
+    Ok(reply.map(drop))
+}
+
+fn stop_all(world: &mut World<'_>, nodes: &[usize]) -> Result<(), Stop> {
+    for node in nodes {
+        world.servers.hold(*node, true);
+        world.ask_to_stop(*node, Nanos::ZERO);
+    }
+    world.go_on(u64::MAX, &|world| nodes.iter().all(|node| !world.servers.runs(*node)))
+}
+
+/// Kills the program of a machine, and keeps faults from starting it.
+fn hold_down(world: &mut World<'_>, node: usize) {
+    world.servers.hold(node, true);
+    if world.servers.runs(node) {
+        world.kill(node);
+    }
+}
+
+/// Starts programs, and waits until they can be used. Until then, each start has the variables.
+fn start_again(
+    world: &mut World<'_>,
+    procedure: &Procedure<'_>,
+    nodes: &[usize],
+    variables: &Variables,
+) -> Result<(), Stop> {
+    for node in nodes {
+        if world.core.machines.is_absent(*node) {
+            renew(world, procedure, *node)?;
+        }
+    }
+    for node in nodes {
+        world.servers.hold(*node, false);
+        world.servers.await_with(*node, Some(variables.clone()));
+        world.start(*node)?;
+    }
+    for node in nodes {
+        insist(world, procedure, *node, |world| {
+            Ok(check_ready(world, *node)?.map_err(|why| world.logs.with_last_words(*node, why)))
+        })?;
+        world.servers.await_with(*node, None);
+    }
+    Ok(())
+}
+
+/// Gives a machine an empty disk with its files and its set-up. Its program stays down.
+fn renew(world: &mut World<'_>, procedure: &Procedure<'_>, node: usize) -> Result<(), Stop> {
+    hold_down(world, node);
+    world.core.machines.set_absent(node, false);
+    insist(world, procedure, node, |world| {
+        wipe(world, node)?;
+        // The program is held, so this only brings back the power.
+        world.start(node)?;
+        prepare(world, procedure.disks, node)
+    })
+}
+
+fn wipe(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
+    world.logs.read_files(&mut world.core, node, true)?;
+    world.core.cluster.wipe(node as HostId)?;
+    world.logs.reopen_files(&world.core, node);
+    world.core.excuse(Cause::EmptyDisk, &[node]);
+    world.core.happened(node, SimulatorEvent::DiskWiped {});
+    Ok(())
+}
+
+/// Excuses the writes that the loss of these nodes may lose.
+fn allow_loss(
+    world: &mut World<'_>,
+    procedure: &Procedure<'_>,
+    lost: &[usize],
+    may_lose: Option<bool>,
+) -> Result<(), Stop> {
+    let Some(left) = loss::survivors(&world.core.machines, lost, may_lose) else { return Ok(()) };
+    let survivor = left.iter().find(|node| **node == procedure.node).or(left.first()).copied();
+    let (kept, survivor) = match (&procedure.remembered, survivor) {
+        (Some(kept), _) => (kept.clone(), None),
+        (None, Some(survivor)) => (data_of(world, procedure, &[survivor])?, Some(survivor)),
+        (None, None) => (Kept::default(), None),
+    };
+    loss::excuse(world, (&procedure.admin.name, procedure.node), kept, survivor)
+}
+
+/// All that these nodes have, as far as the system file gives a way to ask.
+fn data_of(world: &mut World<'_>, procedure: &Procedure<'_>, nodes: &[usize]) -> Result<Kept, Stop> {
+    let mut keys = world.core.system.client.dump.is_some().then(ledger::Contents::new);
+    for node in nodes {
+        let Some(keys) = &mut keys else { break };
+        let output = insist(world, procedure, *node, |world| dump_from(world, world.core.machines.operator(), *node))?;
+        keys.extend(parse_dump(world, &output)?);
+    }
+    Ok(Kept { keys: keys.as_ref().map(ledger::entries), reads: loss::read_workload(world, nodes)? })
+}

@@ -1,0 +1,124 @@
+//! Decides whether a run without a violation has proved anything, and notes what it could not judge.
+
+use harness::{run::Failure, verdict::Class};
+use histories::workload;
+
+use super::trial::{demand_final_read, never_worked};
+use crate::{
+    client::orders::Kind,
+    facts::Function,
+    run::{
+        core::{Stop, fail},
+        world::World,
+    },
+    spec::workloads::Workload,
+};
+
+/// Of the operations of a kind that begin while no fault lasts, one in so many must succeed.
+const CALM_SHARE: u64 = 10;
+
+/// Fewer such operations say nothing: a system needs some time after each fault.
+const CALM_MIN: u64 = 5;
+
+/// Ends a run that has tested too little.
+pub fn demand_proof(world: &mut World<'_>, of_workload: Option<Failure>) -> Result<(), Stop> {
+    world.logs.demand_files(&world.core)?;
+    if world.core.system.client.count > 0 && !world.clients.has_talked(&world.core) {
+        let words = world.keys.reason(&world.clients);
+        let words = words.map(|words| format!("; it printed `{}`", crate::last_words::shown(&words)));
+        let problem = "the client never talked to a machine, so the run proves nothing";
+        return fail("client-works", format!("{problem}{}", words.unwrap_or_default()));
+    }
+    demand_final_read(world, has_writes(world))?;
+    if world.core.system.client.is_linearizable && !world.keys.has_history() {
+        return fail("data-judged", "the file asks for `linearizable`, but the client prints no operations");
+    }
+    let unarmed = |detail| Err(Stop::Failed(Failure { class: Class::Unarmed, check: "operations-succeed", detail }));
+    // The trial has shown that the operations of clients with orders work.
+    if let Some(problem) = never_worked(world).filter(|_| {
+        (0..world.core.system.client.count as usize)
+            .any(|client| world.keys.all().contains(&client) && !world.keys.takes_orders(client))
+    }) {
+        return unarmed(problem);
+    }
+    of_workload.map_or(Ok(()), |failure| Err(Stop::Failed(failure)))?;
+    for (function, counts) in world.clients.counts() {
+        if counts.calm >= CALM_MIN && counts.calm_succeeded * CALM_SHARE < counts.calm {
+            let (succeeded, all, function) = (counts.calm_succeeded, counts.calm, function.as_str());
+            let error = counts.error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
+            return unarmed(format!("while no fault lasted, only {succeeded} of {all} {function}s succeeded{error}"));
+        }
+    }
+    note_gaps(world);
+    Ok(())
+}
+
+/// Whether a write of a key has succeeded.
+pub fn has_writes(world: &World<'_>) -> bool {
+    world.clients.counts_of_keys().any(|(function, counts)| function != Function::Read && counts.succeeded > 0)
+}
+
+/// Notes the promises that this system file gives no way to judge.
+fn note_gaps(world: &mut World<'_>) {
+    let (file, has_operations) = (&world.core.system.client, world.keys.has_history());
+    let has = |function| world.clients.counts_of_keys().any(|(known, _)| known == function);
+    let has_reads = has(Function::Read) || world.keys.can(Kind::Read);
+    let alarms = &world.core.system.alarms;
+    let gaps = [
+        (file.count == 0 && world.template.is_none(), "the data: the system file has no client"),
+        (
+            file.has_program() && !has_operations,
+            "the data: the client prints no operations, so only its own verdict counts",
+        ),
+        (has_operations && !has_writes(world), "writes: the client makes none"),
+        (has_operations && file.dump.is_none(), "keys that no client knows: only `dump` shows them"),
+        (
+            has_reads && !file.is_linearizable && !world.core.settings.are_reads_fresh,
+            "whether reads during the run are stale: `linearizable = true` judges that",
+        ),
+        (
+            file.command.is_some() && (file.write.is_some() || file.remove.is_some()),
+            "`write` and `remove` of the file: `command` replaces them",
+        ),
+        (
+            has(Function::Append) && !file.is_linearizable,
+            "the order of appends, and their keys during the run: `linearizable = true` judges that",
+        ),
+        (
+            has_operations && world.core.recorder.with_state(|ledger| ledger.first().is_none()),
+            "whether the first value that a read finds is one of `setup`: `dump` shows these",
+        ),
+        (
+            has_writes(world) && !world.keys.can(Kind::Write),
+            "whether the write at the end stays: the program makes it, and it is not read",
+        ),
+        (world.crew.is_none() && !world.core.settings.workloads.is_empty(), "the workloads, in runs with only keys"),
+        (world.core.plan.steps.is_empty(), "faults: the plan has none"),
+    ];
+    let of_workload = world.crew.as_ref().map(|crew| gaps_of_workload(crew.table()));
+    gaps.into_iter()
+        .chain(of_workload.into_iter().flatten())
+        .filter(|(applies, _)| *applies)
+        .for_each(|(_, gap)| world.core.gap(gap));
+    for node in
+        world.core.machines.members().into_iter().filter(|node| !world.logs.has_printed(*node) && !alarms.is_empty())
+    {
+        world.core.gap(format!(
+            "alarms of `{}`: it printed nothing; let it flush its output, or set `logs`",
+            world.core.name(node)
+        ));
+    }
+}
+
+/// The promises that the table of a workload may leave out, each with whether it does.
+fn gaps_of_workload(Workload { kind, clients, promise, .. }: &Workload) -> [(bool, &'static str); 4] {
+    [
+        (*clients == 1, "operations at the same time: the workload has one client"),
+        (
+            matches!(kind, workload::Kind::Set | workload::Kind::Counter) && !promise.is_linearizable,
+            "whether reads of the workload are stale: its `linearizable = true` judges that",
+        ),
+        (*kind == workload::Kind::Queue && !promise.is_once, "messages that come again: `once = true` judges that"),
+        (*kind == workload::Kind::Lease && !promise.has_tokens, "fencing tokens: `tokens = true` judges them"),
+    ]
+}

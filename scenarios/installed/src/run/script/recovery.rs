@@ -1,0 +1,265 @@
+//! The end of a run: every key is read, and a write must succeed again.
+
+use harness::{
+    event::{SimulatorEvent, Text},
+    plan::Nanos,
+    run::Failure,
+};
+
+use super::{
+    contents::{Question, dump, read_all},
+    invariants::ask_at_rest,
+    promises,
+    proof::has_writes,
+    requests::{answering, dismiss, request_key, request_of_any},
+    start::{check_ready, wait_until_ready},
+    templates,
+    work::repeat_commands,
+};
+use crate::{
+    check::ledger::{self, Contents, plain, quoted},
+    client::orders::Kind,
+    facts::{Fact, excuse::Excused},
+    last_words::cause,
+    run::{
+        core::{Reply, Stop, fail},
+        parts::{
+            bursts::key,
+            clients::ANSWER_MAX,
+            commands::{of_client, operations},
+            disks::Disks,
+            keys::judged,
+            programs::ClientId,
+        },
+        world::World,
+    },
+};
+
+/// The most keys that are read at the end although no operation had them.
+const UNUSED_KEYS_MAX: u64 = 8;
+
+/// Lets the checkers see whether the system has recovered. Returns the failure if the workload proves too little.
+pub fn recover(world: &mut World<'_>, disks: &Disks) -> Result<Option<Failure>, Stop> {
+    // A task kills each program that takes too long.
+    world.go_on(u64::MAX, &|world| !world.servers.is_any_stopping())?;
+    lose_damaged(world)?;
+    promises::end_rounds(world)?;
+    let recovery = world.core.system.limits.recovery;
+    let until_ns = world.core.after(recovery);
+    for node in world.core.machines.members() {
+        if let Err(why) = wait_until_ready(world, node, until_ns)? {
+            let what = why.split([';', ':']).next().unwrap_or_default();
+            return silent(world, node, format!("{recovery} after all faults had ended: {why}"), what);
+        }
+        world.core.fact(node, Fact::Ready {});
+    }
+    world.core.machines.nodes().try_for_each(|node| demand_rest(world, node))?;
+    wait_for_clients(world)?;
+    world.clients.has_talked(&world.core);
+    judge_contents(world)?;
+    repeat_commands(world, disks)?;
+    write_again(world)?;
+    let failure = promises::judge_workload(world)?;
+    for client in world.keys.all().filter(|client| world.keys.takes_orders(*client)) {
+        world.clients.order(ClientId::Keys(client), None)?;
+    }
+    // The bytes of the run's own questions do not count as talk.
+    world.core.cluster.wire.forget_contacts();
+    wait_for_clients(world)?;
+    if world.core.system.client.is_linearizable {
+        world.core.fact(0, Fact::HistoryEnded {});
+    }
+    ask_at_rest(world)?;
+    verify(world)?;
+    templates::end(world)?;
+    world.end_all_lines()?;
+    world.core.happened(0, SimulatorEvent::AtRest {});
+    Ok(failure)
+}
+
+/// A program that has ended with a failure, as `restart` allows, must now run for longer than it did then.
+fn demand_rest(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
+    if world.servers.failures(node).0 == 0 || world.core.machines.is_absent(node) {
+        return Ok(());
+    }
+    let life = Nanos((world.servers.failures(node).1.0 + Nanos::secs(2).0).min(world.core.system.limits.recovery.0));
+    let stays = world.persist(|world, _| {
+        let failures = world.servers.failures(node).0;
+        world.pause(life)?;
+        Ok(if world.servers.failures(node).0 == failures { Ok(()) } else { Err(()) })
+    })?;
+    if stays.is_err() {
+        let why =
+            world.logs.with_last_words(node, "it ends again and again, although all faults have ended".to_owned());
+        return silent(world, node, why, "it ends again and again");
+    }
+    Ok(())
+}
+
+/// Takes the damaged machines out of the system that do not work again in time.
+fn lose_damaged(world: &mut World<'_>) -> Result<(), Stop> {
+    for node in world.core.machines.members() {
+        let works = |world: &mut World<'_>, _| match check_ready(world, node)? {
+            _ if world.core.machines.is_absent(node) => Ok(Ok(())),
+            Ok(()) if world.core.system.client.dump.is_some() => Ok(dump(world, node)?.map(drop)),
+            reply => Ok(reply),
+        };
+        if world.core.is_excused(node, Excused::Silence) && world.persist(works)?.is_err() {
+            lose_if_damaged(world, node)?;
+        }
+    }
+    Ok(())
+}
+
+/// A node refuses to answer. Returns whether that is excused, so that the node is now lost.
+pub fn lose_if_damaged(world: &mut World<'_>, node: usize) -> Result<bool, Stop> {
+    let is_excused = world.core.is_excused(node, Excused::Silence) && !world.core.machines.is_absent(node);
+    if is_excused {
+        world.servers.lose(&mut world.core, node)?;
+    }
+    Ok(is_excused)
+}
+
+/// A machine has not recovered. `words` tell this failure from others.
+pub fn silent<T>(world: &mut World<'_>, node: usize, why: String, words: &str) -> Result<T, Stop> {
+    let site = format!("{}: {}", world.core.kind(node), cause(words));
+    world.core.fact(node, Fact::Silent { why: Text::from(why), site });
+    Err(Stop::Violated)
+}
+
+/// Waits until the clients have done their work. One that goes on for too long makes the run worthless.
+fn wait_for_clients(world: &mut World<'_>) -> Result<(), Stop> {
+    // After an early end, their last orders may last until the planned one.
+    let ends_ns = world.core.now_ns().max(world.core.began_ns().saturating_add(world.core.system.limits.time.0));
+    let until_ns =
+        ends_ns.saturating_add(world.core.system.client.timeout.0).saturating_add(world.core.system.limits.recovery.0);
+    world.go_on(until_ns, &|world| world.keys.are_idle(&world.clients))?;
+    let Some(client) = world.keys.all().find(|client| !world.clients.get(ClientId::Keys(*client)).is_idle()) else {
+        return Ok(());
+    };
+    let remedy = match (!world.keys.has_open_operation(client), world.keys.takes_orders(client)) {
+        (false, _) => "an operation never ends; give its connection a timeout",
+        (true, true) => "it must end when `reenact.run` returns",
+        (true, false) => "it must end by itself after `$SECONDS_TO_RUN`",
+    };
+    let (name, time) =
+        (world.core.name(world.clients.get(ClientId::Keys(client)).host()), world.core.system.limits.time);
+    fail("client-ends", format!("`{name}` still runs long after the {time} of the run; {remedy}"))
+}
+
+/// Lets the checkers see all that each machine has.
+fn judge_contents(world: &mut World<'_>) -> Result<(), Stop> {
+    let question = match world.core.system.client.dump.is_some() {
+        true if !world.core.system.client.has_program() => return Ok(()),
+        true => Question::Dump,
+        false if !world.keys.has_history() || answering(world, Kind::Read, false)?.is_none() => return Ok(()),
+        false => {
+            let used = world
+                .core
+                .recorder
+                .with_state(|ledger| ledger.keys().into_iter().map(str::to_owned).collect::<Vec<_>>());
+            let has_own_keys = !world.keys.takes_orders(0);
+            let numbers = (0..world.core.system.client.keys).rev().take_while(|_| !has_own_keys);
+            Question::Read(numbers.take(UNUSED_KEYS_MAX as usize).map(key).chain(used).collect())
+        }
+    };
+    let name = question.name();
+    match read_all(world, &question)? {
+        Ok(copies) => {
+            for (node, contents) in copies {
+                world
+                    .core
+                    .fact(node, Fact::Contents { machine: world.core.name(node), entries: ledger::entries(&contents) });
+            }
+            world.pause(Nanos::ZERO)
+        }
+        Err((node, _)) if lose_if_damaged(world, node)? => judge_contents(world),
+        Err((node, why)) => silent(world, node, format!("`{name}` fails although all faults have ended: {why}"), &why),
+    }
+}
+
+/// A system that only returns its old data has not recovered.
+fn write_again(world: &mut World<'_>) -> Result<(), Stop> {
+    let reply = if world.keys.can(Kind::Write) {
+        write_and_read(world)?
+    } else if has_writes(world) {
+        run_program_again(world)?
+    } else {
+        return Ok(());
+    };
+    let first = world.core.machines.holders()[0];
+    match reply {
+        Ok(()) => world.core.fact(first, Fact::Ready {}),
+        Err(why) => silent(world, first, format!("no write works although all faults have ended: {why}"), &why)?,
+    }
+    Ok(())
+}
+
+/// Writes a value, and reads it if the client can.
+fn write_and_read(world: &mut World<'_>) -> Result<Reply<()>, Stop> {
+    let key = key(0);
+    let written = world.persist(|world, is_late| {
+        let writer = answering(world, Kind::Write, is_late)?.expect("a client can write");
+        world.keys.record(writer, true);
+        request_of_any(world, writer, Kind::Write, &key)
+    })?;
+    let value = match written {
+        Ok(value) if answering(world, Kind::Read, false)?.is_some() => value,
+        other => return Ok(other.map(drop)),
+    };
+    world.persist(|world, is_late| {
+        let reader = answering(world, Kind::Read, is_late)?.expect("a client can read");
+        world.keys.record(reader, false);
+        let mut reply = Err(String::new());
+        for node in world.core.machines.holders() {
+            reply = request_key(world, reader, Kind::Read, &key, node)?.and_then(|found| {
+                // An earlier write without an answer may have come last.
+                let found = Contents::from([(key.clone(), plain(&found))]);
+                let judged = world.core.recorder.with_state(|ledger| ledger.judge(&found, ""));
+                let is_wrong = judged.iter().any(|(known, judged)| *known == key && judged.is_err());
+                if is_wrong { Err(format!("{} was confirmed, but no read returns it", quoted(&value))) } else { Ok(()) }
+            });
+            if reply.is_ok() {
+                break;
+            }
+        }
+        Ok(reply)
+    })
+}
+
+/// Starts a program that chooses its own operations again, until it has written something. These operations are
+/// no part of the history, because the program may assume that it is the first one.
+fn run_program_again(world: &mut World<'_>) -> Result<Reply<()>, Stop> {
+    let (mut attempts, mut has_tried) = (0, false);
+    let reply = world.persist(|world, _| {
+        attempts += 1;
+        let mut program = operations(&world.core.machines, 0);
+        let seed = world.core.plan.seed.wrapping_add(attempts).to_string();
+        program.environment.extend([("SECONDS_TO_RUN".to_owned(), "2".to_owned()), ("SEED".to_owned(), seed)]);
+        let client = world.keys.start(&mut world.core, &mut world.programs, &mut world.clients, 0, program)?;
+        let (id, until_ns) = (ClientId::Keys(client), world.core.after(ANSWER_MAX));
+        world.go_on(until_ns, &|world| {
+            world.clients.get(id).is_gone() || world.keys.last_write(client).is_some_and(Result::is_ok)
+        })?;
+        has_tried |= world.keys.last_write(client).is_some();
+        let reply = world.keys.last_write(client).cloned().unwrap_or_else(|| Err(world.clients.get(id).trouble()));
+        dismiss(world, id);
+        Ok(reply)
+    })?;
+    match reply {
+        Err(why) if !has_tried => {
+            fail("client-works", format!("the client makes no write when it starts again at the end: {why}"))
+        }
+        reply => Ok(reply),
+    }
+}
+
+/// Runs the user's own verdict.
+fn verify(world: &mut World<'_>) -> Result<(), Stop> {
+    let Some(verify) = &world.core.system.client.verify else { return Ok(()) };
+    let program = of_client(&world.core.machines, verify, 0);
+    let verdict = world.ask(world.core.machines.client(0), &program, ANSWER_MAX)?;
+    let objection = verdict.err().map(|why| format!("`verify` fails: {why}")).unwrap_or_default();
+    let host = world.core.machines.client(0);
+    judged(&mut world.core, host, objection)
+}

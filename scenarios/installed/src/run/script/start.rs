@@ -1,0 +1,247 @@
+//! Starts the system for the first time.
+
+use std::{fs, path::Path};
+
+use harness::plan::Nanos;
+use machine::{Program, cluster::HostId, disk::DiskModel};
+
+use crate::{
+    facts::Fact,
+    last_words::shown,
+    run::{
+        core::{Phase, Reply, Stop, fail},
+        parts::{
+            assertions,
+            commands::{PYTHON, of_client},
+            disks::{self, Disks},
+            programs::Owner,
+            servers::QUIET_START,
+        },
+        world::World,
+    },
+    spec::container::State,
+};
+
+/// The module for clients in Python.
+pub const MODULE: &str = include_str!("../../reenact.py");
+
+/// The time that a command may take before the run begins.
+pub const SETUP_MAX: Nanos = Nanos::secs(600);
+
+/// The time between two questions whether a program is ready.
+const AGAIN: Nanos = Nanos::millis(250);
+
+/// The time that the question itself may take.
+const ANSWER_MAX: Nanos = Nanos::secs(10);
+
+/// The longest wait for further ports after `setup` of the client has failed.
+const MORE_PORTS_MAX: Nanos = Nanos::secs(20);
+
+/// Starts all programs, and waits until they can be used.
+pub fn start_all(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
+    let module = Path::new(PYTHON).join("reenact.py");
+    let written = fs::create_dir(PYTHON).and_then(|()| fs::write(module, MODULE));
+    if let Err(error) = written {
+        return fail("files", format!("cannot write the module for Python: {error}"));
+    }
+    if let Err(error) = assertions::make_files() {
+        return fail("files", format!("cannot make the files for assertions: {error}"));
+    }
+    let members: Vec<usize> = world.core.machines.members();
+    for spare in world.core.machines.nodes().filter(|node| !members.contains(node)) {
+        world.servers.cut_power(&mut world.core, spare, DiskModel::Kill)?;
+    }
+    find_paths(world, members[0])?;
+    start_in_order(world, disks)?;
+    let until_ns = world.core.after(world.core.system.limits.recovery);
+    for node in members.clone() {
+        check_start(world, node, until_ns)?;
+    }
+    // A part of a program may fail a moment later, for example because its port is taken.
+    world.pause(QUIET_START)?;
+    for node in members {
+        check_start(world, node, until_ns)?;
+        world.servers.note_ports(&mut world.core, node);
+        world.servers.note_ready(&mut world.core, node);
+    }
+    world.core.enter(Phase::Trial);
+    for node in world.core.machines.nodes() {
+        world.servers.take_early_crash(node).into_iter().for_each(|crash| world.core.fact(node, crash));
+    }
+    for number in 0..world.core.system.client.count as usize + usize::from(world.core.settings.operator.is_needed()) {
+        give_disk(world, world.core.machines.client(number), world.core.settings.client.user)?
+            .or_else(|why| fail("files", why))?;
+    }
+    set_up_client(world)
+}
+
+fn set_up_client(world: &mut World<'_>) -> Result<(), Stop> {
+    let Some(setup) = &world.core.system.client.setup else { return Ok(()) };
+    let program = of_client(&world.core.machines, setup, 0);
+    let mut reply = world.ask(world.core.machines.client(0), &program, SETUP_MAX)?;
+    while reply.is_err() && wait_for_more_ports(world)? {
+        reply = world.ask(world.core.machines.client(0), &program, SETUP_MAX)?;
+    }
+    match reply {
+        Ok(_) => Ok(()),
+        Err(why) => {
+            let is_unsure =
+                |node: &usize| world.core.system.nodes[*node].ready.is_none() && !world.servers.has_ports(*node);
+            let hint = world.core.machines.nodes().find(is_unsure).map(|node| {
+                format!(
+                    "; `{}` listened on no port when it counted as ready; give it the key `ready`",
+                    world.core.name(node)
+                )
+            });
+            fail("client-setup", format!("`setup` of the client fails: {why}{}", hint.unwrap_or_default()))
+        }
+    }
+}
+
+/// Starts each machine for the first time, as soon as those that it waits for are so far.
+fn start_in_order(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
+    let mut waiting: Vec<usize> = world.core.machines.members();
+    let mut until_ns = world.core.after(world.core.system.limits.recovery);
+    while !waiting.is_empty() {
+        let (before, mut obstacle) = (std::mem::take(&mut waiting), None);
+        for node in before.iter().copied() {
+            match self::obstacle(world, node)? {
+                None => {
+                    prepare(world, disks, node)?.or_else(|why| fail("node-setup", why))?;
+                    world.start(node)?;
+                }
+                Some(found) => {
+                    waiting.push(node);
+                    obstacle = obstacle
+                        .filter(|(_, (_, why)): &(usize, (usize, String))| !why.is_empty())
+                        .or(Some((node, found)));
+                }
+            }
+        }
+        let Some((node, (other, why))) = obstacle.filter(|_| waiting.len() == before.len()) else {
+            until_ns = world.core.after(world.core.system.limits.recovery);
+            continue;
+        };
+        if world.core.now_ns() >= until_ns || !world.servers.runs(other) && !world.core.will_start(other) {
+            let (why, node, other) =
+                (world.logs.with_last_words(other, why), world.core.name(node), world.core.name(other));
+            return fail("system-starts", format!("`{node}` waits in vain for `{other}`: {why}"));
+        }
+        world.pause(AGAIN)?;
+    }
+    Ok(())
+}
+
+/// A machine that this one still waits for, and the reason. That is empty if the other one waits, too.
+fn obstacle(world: &mut World<'_>, node: usize) -> Result<Option<(usize, String)>, Stop> {
+    for (other, state) in world.core.settings.after[node].clone() {
+        let why = match state {
+            _ if world.core.machines.is_absent(other) => continue,
+            _ if world.core.starts(other) == 0 => Some(String::new()),
+            State::Started => None,
+            State::Ready => check_ready(world, other)?.err(),
+            State::Done => Some("it has not ended with the status 0".to_owned()),
+        };
+        if let Some(why) = why.filter(|_| !world.core.machines.is_absent(other)) {
+            return Ok(Some((other, why)));
+        }
+    }
+    Ok(None)
+}
+
+/// Waits a while for programs without `ready` to open further ports. Returns whether one has: it was not ready
+/// before, as RabbitMQ, which listens for its peers long before it does for clients.
+fn wait_for_more_ports(world: &mut World<'_>) -> Result<bool, Stop> {
+    let until_ns = world.core.after(world.core.system.limits.recovery.min(MORE_PORTS_MAX));
+    let (system, mut has_more) = (world.core.system, false);
+    while world.core.now_ns() < until_ns {
+        world.pause(QUIET_START)?;
+        let is_guessed = |node: &usize| system.nodes[*node].ready.is_none();
+        let nodes = world.core.machines.nodes().filter(is_guessed);
+        match nodes.filter(|node| world.servers.note_more_ports(&mut world.core, *node)).count() > 0 {
+            true => has_more = true,
+            false if has_more => break,
+            false => {}
+        }
+    }
+    Ok(has_more)
+}
+
+/// Machines must see the folders of the releases. Otherwise, they would run the programs of other folders.
+fn find_paths(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
+    for folder in world.core.settings.paths.all() {
+        let environment = vec![("FOLDER".to_owned(), folder.clone())];
+        if world.ask(node, &Program { environment, ..Program::shell(r#"test -x "$FOLDER""#, "") }, SETUP_MAX)?.is_err()
+        {
+            let remedy = "install the release there, in a place that all users can read, such as /opt";
+            return fail("commands", format!("the machines do not see the folder {folder}; {remedy}"));
+        }
+    }
+    Ok(())
+}
+
+fn check_start(world: &mut World<'_>, node: usize, until_ns: u64) -> Result<(), Stop> {
+    let name = &world.core.system.nodes[node].name;
+    wait_until_ready(world, node, until_ns)?.or_else(|why| {
+        let crash = match world.servers.take_early_crash(node) {
+            Some(Fact::Ended { how, .. }) => format!("; {how}"),
+            _ => String::new(),
+        };
+        fail("system-starts", format!("`{name}` cannot be used, although no fault occurred: {why}{crash}"))
+    })
+}
+
+/// Writes the files of a machine, and runs its set-up.
+pub fn prepare(world: &mut World<'_>, disks: &Disks, node: usize) -> Result<Reply<()>, Stop> {
+    disks::copy(&mut world.core, disks, node)?.iter().try_for_each(|line| world.noted(node, line))?;
+    if let Err(why) = give_disk(world, node, world.core.settings.nodes[node].login.user)? {
+        return Ok(Err(why));
+    }
+    let description = &world.core.system.nodes[node];
+    for (path, text) in &description.files {
+        let write = r#"mkdir -p "$(dirname "$FILE")" && cat > "$FILE""#;
+        let environment = vec![("FILE".to_owned(), path.clone())];
+        if let Err(why) = world.ask(node, &Program { environment, ..Program::shell(write, text) }, SETUP_MAX)? {
+            return Ok(Err(format!("cannot write `{path}`: {why}")));
+        }
+    }
+    if let Some(setup) = &description.setup
+        && let Err(why) = world.ask(node, &world.servers.command(&world.core, node, setup), SETUP_MAX)?
+    {
+        return Ok(Err(format!("`setup` of `{}` fails: {why}", description.name)));
+    }
+    world.core.cluster.sync_disk(node as HostId);
+    Ok(Ok(()))
+}
+
+/// Gives the disk of a machine to its user.
+fn give_disk(world: &mut World<'_>, host: usize, user: u32) -> Result<Reply<()>, Stop> {
+    if user == 0 {
+        return Ok(Ok(()));
+    }
+    let program = Program::shell(&format!("chown {user}:{user} ."), "");
+    let program = world.programs.run_as(&mut world.core, (host, 0), Owner::Harness, &program)?;
+    let reply = world.wait_for(program, SETUP_MAX)?;
+    Ok(reply.map(drop).map_err(|why| format!("cannot give the disk to its user: {why}")))
+}
+
+/// Waits until a program can be used.
+pub fn wait_until_ready(world: &mut World<'_>, node: usize, until_ns: u64) -> Result<Reply<()>, Stop> {
+    loop {
+        let Err(why) = check_ready(world, node)? else { return Ok(Ok(())) };
+        let left_ns = until_ns.saturating_sub(world.core.now_ns());
+        if left_ns == 0 || !world.servers.runs(node) && !world.core.will_start(node) {
+            return Ok(Err(world.logs.with_last_words(node, why)));
+        }
+        world.pause(Nanos(left_ns.min(AGAIN.0)))?;
+    }
+}
+
+/// Whether a program can be used now.
+pub fn check_ready(world: &mut World<'_>, node: usize) -> Result<Reply<()>, Stop> {
+    let Some(ready) = world.core.system.nodes[node].ready.as_ref().filter(|_| world.servers.runs(node)) else {
+        return Ok(world.servers.is_listening(&mut world.core, node));
+    };
+    let reply = world.ask(node, &world.servers.command(&world.core, node, ready), ANSWER_MAX)?;
+    Ok(reply.map(drop).map_err(|why| format!("`{}` fails: {why}", shown(ready))))
+}

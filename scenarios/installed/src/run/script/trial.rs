@@ -1,0 +1,257 @@
+//! The trial: before the first fault, each kind of operation succeeds once.
+//!
+//! An operation that never works shows a mistake of the set-up. Without the trial, it would pass for an effect of the
+//! faults, and the run would either test nothing or blame the system.
+
+use harness::plan::Nanos;
+
+use super::{
+    contents::{Question, dump, parse_dump, read_all},
+    requests::{answering, request_of_any, request_one},
+};
+use crate::{
+    check::ledger::{self, Contents, plain, quoted},
+    client::orders::{Kind, What},
+    facts::{Fact, Function},
+    last_words::shown,
+    run::{
+        core::{LOOK, Stop, fail},
+        parts::{bursts::key, clients::Counts, programs::ClientId},
+        world::{World, targets::role},
+    },
+};
+
+/// The longest time that the faults wait for the first operation of a program that chooses its own.
+const FIRST_OPERATION: Nanos = Nanos::secs(1);
+
+/// The same after it has talked to a machine. A client that judges by itself may have little to do.
+const AFTER_TALK: Nanos = Nanos::millis(100);
+
+/// With more keys, the run does not read all of them before it begins.
+const FIRST_KEYS_MAX: u64 = 1000;
+
+/// Starts the clients, and returns when they have shown that they work.
+pub fn try_clients(world: &mut World<'_>) -> Result<(), Stop> {
+    let system = world.core.system;
+    if !system.client.has_program() {
+        return Ok(());
+    }
+    let has_setup = system.client.setup.is_some() || system.nodes.iter().any(|node| node.setup.is_some());
+    match system.client.dump.is_some() {
+        true => read_first_contents(world, Question::Dump)?,
+        false => note_first_contents(world, (!has_setup).then(Contents::new).as_ref()),
+    }
+    world.keys.start_all(&mut world.core, &mut world.programs, &mut world.clients)?;
+    wait_for_first_lines(world)?;
+    let (ordered, free): (Vec<usize>, Vec<usize>) =
+        world.keys.all().partition(|client| world.keys.takes_orders(*client));
+    if system.client.dump.is_none() && !ordered.is_empty() && answering(world, Kind::Read, false)?.is_some() {
+        let is_read = has_setup && system.client.keys <= FIRST_KEYS_MAX;
+        read_first_contents(
+            world,
+            Question::Read((0..if is_read { system.client.keys } else { 1 }).map(key).collect()),
+        )?;
+        if has_setup && !is_read {
+            note_first_contents(world, None);
+        }
+    }
+    ordered.iter().try_for_each(|client| try_orders(world, *client))?;
+    if free.iter().any(|client| world.keys.has_operations(*client)) {
+        try_program(world)?;
+    }
+    Ok(())
+}
+
+fn note_first_contents(world: &mut World<'_>, contents: Option<&Contents>) {
+    let (entries, are_reads_fresh) = (contents.map(ledger::entries), world.core.settings.are_reads_fresh);
+    world.core.fact(0, Fact::FirstContents { entries, are_reads_fresh });
+}
+
+/// Asks every machine with data what it has before the first write.
+fn read_first_contents(world: &mut World<'_>, question: Question) -> Result<(), Stop> {
+    let is_known_empty = world.core.recorder.with_state(|ledger| ledger.first().is_some());
+    let (name, what) = (question.name(), "although no fault occurred");
+    let remedy = "if a machine has only a part of the data or none, say so with `holds`";
+    let copies = match read_all(world, &question)? {
+        Ok(copies) => copies,
+        Err((node, why)) => {
+            let remedy = if world.core.system.nodes.len() > 1 { format!("; {remedy}") } else { String::new() };
+            return fail(
+                "client-works",
+                format!("`{name}` fails for `{}`, {what}: {why}{remedy}", world.core.name(node)),
+            );
+        }
+    };
+    let first = &copies[0].1;
+    if let Some((other, _)) = copies.iter().find(|(_, contents)| contents != first) {
+        let (one, other) = (world.core.name(copies[0].0), world.core.name(*other));
+        return fail("client-works", format!("`{name}` differs for `{one}` and `{other}`, {what}; {remedy}"));
+    }
+    if let Some((key, value)) = first.first_key_value().filter(|_| is_known_empty) {
+        let (key, value) = (quoted(key), shown(&quoted(value)));
+        let remedy = "for a key that does not exist, it must print nothing, or return `None`";
+        return fail("client-works", format!("`read` gives {value} for {key} before any write; {remedy}"));
+    }
+    note_first_contents(world, Some(first));
+    Ok(())
+}
+
+/// Waits until each client has shown its form: it takes orders, prints an operation, or does neither for a while.
+fn wait_for_first_lines(world: &mut World<'_>) -> Result<(), Stop> {
+    let limits = &world.core.system.limits;
+    let mut quiet_ns = world.core.after(Nanos(FIRST_OPERATION.0.min(limits.time.0 / 4)));
+    let until_ns = world.core.after(limits.recovery);
+    loop {
+        if world.clients.has_talked(&world.core) {
+            quiet_ns = quiet_ns.min(world.core.after(AFTER_TALK));
+        }
+        let now_ns = world.core.now_ns();
+        // A program that has imported the module may wait for the system before it calls `run`.
+        let is_silent = |takes_orders| now_ns >= if takes_orders { until_ns } else { quiet_ns };
+        let has_commands = world.core.system.client.command.is_none();
+        let has_form = |client: usize| {
+            let known = world.clients.get(ClientId::Keys(client));
+            known.is_idle() || world.keys.has_operations(client) || is_silent(known.has_imported() || has_commands)
+        };
+        if world.keys.all().all(has_form) {
+            return Ok(());
+        }
+        world.pause(LOOK)?;
+    }
+}
+
+/// Lets a client that takes orders make each of its operations.
+fn try_orders(world: &mut World<'_>, client: usize) -> Result<(), Stop> {
+    let has = |world: &World<'_>, kind| world.keys.has(client, kind);
+    if world.keys.kinds(client).is_some_and(<[Kind]>::is_empty) {
+        return fail("client-works", "`reenact.run` has no function; give it `write` and `read`");
+    }
+    demand_final_read(world, has(world, Kind::Write))?;
+    if has(world, Kind::Cas) {
+        try_cas(world, client)?;
+    }
+    if has(world, Kind::Remove) {
+        if has(world, Kind::Write) {
+            try_once(world, client, Kind::Write, &key(0))?;
+        }
+        try_once(world, client, Kind::Remove, &key(0))?;
+    }
+    // This write stays, so that even a fault at the very beginning has something to lose.
+    let key = if client == 0 { world.keys.bursts().unused_key() } else { None }.unwrap_or_else(|| key(0));
+    let written = if has(world, Kind::Write) { Some(try_once(world, client, Kind::Write, &key)?) } else { None };
+    if has(world, Kind::Read) {
+        world.keys.record(client, false);
+        let found = plain(&try_once(world, client, Kind::Read, &key)?);
+        world.keys.record(client, true);
+        if let Some(written) = written.as_ref().filter(|written| found.contains(*written) && found != **written) {
+            let (found, written) = (shown(&quoted(&found)), quoted(written));
+            return fail(
+                "client-works",
+                format!("`read` gives {found} for the value {written}; it must give the value alone"),
+            );
+        }
+    }
+    written.filter(|_| client == 0).map_or(Ok(()), |value| try_dump(world, &key, &value))
+}
+
+/// Repeats an operation until it succeeds on one of the machines. Returns its result.
+fn try_once(world: &mut World<'_>, client: usize, kind: Kind, key: &str) -> Result<String, Stop> {
+    let reply = world.persist(|world, _| request_of_any(world, client, kind, key))?;
+    reply.or_else(|why| {
+        fail("client-works", format!("no {} succeeded, although no fault occurred: {why}", kind.as_str()))
+    })
+}
+
+/// A `cas` that never stores its value would pass for one that always finds another.
+fn try_cas(world: &mut World<'_>, client: usize) -> Result<(), Stop> {
+    if !world.keys.has(client, Kind::Write) {
+        return fail("client-works", "the client has `cas`, but no `write` that gives a key its first value");
+    }
+    let mut reply = Err(String::new());
+    for node in world.core.machines.holders() {
+        let old = Some(try_once(world, client, Kind::Write, &key(0))?);
+        let value = Some(world.keys.bursts().value(client));
+        reply =
+            request_one(world, ClientId::Keys(client), What::Key { kind: Kind::Cas, key: key(0), value, old }, node)?;
+        if reply.is_ok() {
+            break;
+        }
+    }
+    reply
+        .map(drop)
+        .or_else(|why| fail("client-works", format!("no cas succeeded, although it expected the last value: {why}")))
+}
+
+/// Checks that `dump` prints a new key in a form that the run understands, and nothing that changes with it.
+fn try_dump(world: &mut World<'_>, key: &str, value: &str) -> Result<(), Stop> {
+    if world.core.system.client.dump.is_none() {
+        return Ok(());
+    }
+    let Ok(output) = dump(world, world.core.machines.holders()[0])? else { return Ok(()) };
+    let found = parse_dump(world, &output)?;
+    let is_wrong = world.core.recorder.with_state(|ledger| {
+        let known = ledger.keys();
+        found.keys().any(|key| !known.contains(&key[..]))
+    });
+    let has_key_alone = output.lines().any(|line| line.trim() == key);
+    if has_key_alone || output.contains(value) && (is_wrong || found.get(key).is_none_or(|found| found != value)) {
+        let remedy =
+            r#"it must print only lines `KEY VALUE`, or `{"key": …, "value": …}`, with the keys as `write` got them"#;
+        let (key, value, output) = (quoted(key), quoted(value), shown(&quoted(output.trim())));
+        return fail("client-works", format!("after a write of {value} to {key}, `dump` prints {output}; {remedy}"));
+    }
+    Ok(())
+}
+
+/// Waits until a program that chooses its own operations has had a success with each kind.
+fn try_program(world: &mut World<'_>) -> Result<(), Stop> {
+    let limits = &world.core.system.limits;
+    let has_ended = |world: &World<'_>| world.keys.are_idle(&world.clients);
+    let until_ns = world.core.after(Nanos(FIRST_OPERATION.0.min(limits.time.0 / 4)));
+    let has = |world: &World<'_>, function| {
+        world.clients.counts_of_keys().any(|(known, counts)| known == function && counts.succeeded > 0)
+    };
+    world.go_on(until_ns, &|world| has_ended(world) || has(world, Function::Write) && has(world, Function::Read))?;
+    let until_ns = world.core.after(limits.recovery);
+    world.go_on(until_ns, &|world| has_ended(world) || never_worked(world).is_none())?;
+    if let Some(problem) = never_worked(world) {
+        return fail("client-works", format!("although no fault occurred, {problem}"));
+    }
+    let first = world.core.recorder.with_state(|ledger| ledger.keys().first().map(|key| (*key).to_owned()));
+    if let Some(key) = first.filter(|_| world.core.system.client.dump.is_none())
+        && let Some(reader) = answering(world, Kind::Read, false)?
+    {
+        try_once(world, reader, Kind::Read, &key)?;
+    }
+    Ok(())
+}
+
+/// Describes a kind of operation that has begun, but never worked.
+pub fn never_worked(world: &World<'_>) -> Option<String> {
+    let has_worked = |function, counts: &Counts| counts.succeeded > 0 || function == Function::Cas && counts.failed > 0;
+    let (function, counts) =
+        world.clients.counts_of_keys().find(|(function, counts)| !has_worked(*function, counts))?;
+    let words = counts.error.clone().or_else(|| world.keys.reason(&world.clients));
+    let words = words.map_or_else(|| "the client names no error".to_owned(), |words| shown(&words));
+    Some(format!("no {} succeeded: {words}", function.as_str()))
+}
+
+/// Writes that no command can read at the end would never be judged.
+pub fn demand_final_read(world: &World<'_>, has_writes: bool) -> Result<(), Stop> {
+    let file = &world.core.system.client;
+    if has_writes && file.dump.is_none() && file.read.is_none() && !world.keys.can(Kind::Read) {
+        let remedy = "add `read` or `dump` to [client], or give `reenact.run` a function `read`";
+        return fail("data-judged", format!("the client writes, but no key can be read at the end; {remedy}"));
+    }
+    Ok(())
+}
+
+/// Each role must have a machine before the first fault. Otherwise, steps that name it would test nothing.
+pub fn try_roles(world: &mut World<'_>) -> Result<(), Stop> {
+    for (name, _) in &world.core.settings.operator.roles {
+        if let Err(why) = world.persist(|world, _| role(world, name))? {
+            return fail("role-works", format!("although no fault occurred, {why}"));
+        }
+    }
+    Ok(())
+}

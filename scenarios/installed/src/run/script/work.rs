@@ -1,0 +1,125 @@
+//! The time of operations and faults, in which the operator carries out the admin steps of the plan.
+
+use harness::{
+    event::Text,
+    plan::{Nanos, When},
+};
+use machine::cluster::HostId;
+
+use super::{procedures::carry_out, promises, rest::skip_idle_time};
+use crate::{
+    facts::Fact,
+    run::{
+        core::{Core, Phase, Reply, Stop, Task},
+        parts::{disks::Disks, operator::Errand},
+        world::{World, steps::begin_step, targets::target},
+    },
+    spec::{
+        knobs,
+        operator::{Admin, Do},
+        steps::Action,
+    },
+};
+
+/// The steps of the plan begin, and the clients get their work.
+pub fn begin(world: &mut World<'_>, halt: Option<Nanos>) -> Result<(), Stop> {
+    let core = &mut world.core;
+    core.enter(Phase::Work);
+    core.cluster.set_sync_time(core.plan.knobs.get(knobs::SYNC_TIME).0);
+    if core.plan.knobs.get(knobs::SETTLED) {
+        core.machines.nodes().for_each(|node| core.cluster.sync_disk(node as HostId));
+    }
+    for (position, step) in core.plan.steps.iter().enumerate() {
+        if matches!(step.action, Action::Admin { .. } | Action::Mark {}) {
+            core.recorder.step_is_command(position);
+        }
+        if let When::At(at) = step.when {
+            core.at(at, Task::Step(position));
+        }
+    }
+    core.at(core.system.limits.time, Task::Heal);
+    for (number, invariant) in core.settings.operator.invariants.iter().enumerate() {
+        core.at(invariant.every, Task::Ask(number));
+    }
+    if world.template.is_some() {
+        core.at(Nanos::ZERO, Task::Drive);
+    }
+    halt.into_iter().for_each(|at| core.at(at, Task::Halt));
+    world.keys.all().try_for_each(|client| world.keys.give_work(core, &mut world.clients, client))?;
+    promises::resume(world)
+}
+
+/// Lets the time of operations and faults pass, and carries out the admin steps meanwhile.
+pub fn work(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
+    while world.core.phase() == Phase::Work {
+        match world.operator.next() {
+            Some(position) => operate(world, disks, position)?,
+            None => {
+                let until_ns = skip_idle_time(world);
+                world.go_on(until_ns, &|world| world.core.phase() != Phase::Work || world.operator.has_queue())?;
+            }
+        }
+    }
+    wait_for_commands(world)
+}
+
+fn wait_for_commands(world: &mut World<'_>) -> Result<(), Stop> {
+    world.go_on(u64::MAX, &|world| !world.operator.has_commands())
+}
+
+fn operate(world: &mut World<'_>, disks: &Disks, position: usize) -> Result<(), Stop> {
+    let Action::Admin { name, node } = &world.core.plan.steps[position].action else { unreachable!("only these wait") };
+    let tables = &world.core.settings.operator;
+    let number = tables.admins.iter().position(|admin| admin.name == *name).expect("the parser knows the name");
+    let admin = &tables.admins[number];
+    if !admin.is_command {
+        wait_for_commands(world)?;
+        world.hold_clients(false);
+    }
+    let is_chosen = node.is_none();
+    let node = match node.as_ref().map(|node| node.as_str()).or(admin.node.as_deref()) {
+        Some(name) => target(world, position, name)?,
+        None => Ok(world.core.machines.holders().into_iter().chain(world.core.machines.members()).next().unwrap_or(0)),
+    };
+    let node = node.and_then(|node| may_work_on(&world.core, admin, node));
+    if world.core.phase() != Phase::Work {
+        return Ok(());
+    }
+    begin_step(world, position);
+    world.core.end_step(position, node.clone().map(Some));
+    let Ok(node) = node else { return Ok(()) };
+    world.core.fact(node, Fact::AdminBegan { name: Text::from(&name[..]) });
+    let errand = Errand { admin: number, node, is_chosen };
+    match &admin.moves[0].action {
+        Do::Run(command) if admin.is_command => {
+            let (until_ns, quiet) = (world.core.after(admin.timeout), world.core.plan.knobs.get(knobs::QUIET));
+            // The next write would cover the state that the command leaves.
+            if quiet > Nanos::ZERO {
+                world.hold_clients(true);
+                world.core.at(quiet, Task::Resume);
+            }
+            let program = world.start_command(command, node)?;
+            world.operator.watch(errand, program, until_ns);
+            Ok(())
+        }
+        _ => carry_out(world, disks, errand),
+    }
+}
+
+fn may_work_on(core: &Core<'_>, admin: &Admin, node: usize) -> Reply<usize> {
+    if core.machines.is_absent(node) && !core.settings.nodes[node].is_spare {
+        return Err(format!("{} was lost", core.name(node)));
+    }
+    let has_enough = core.machines.members().len() as u64 >= admin.machines;
+    if has_enough { Ok(node) } else { Err(format!("`{}` needs {} machines", admin.name, admin.machines)) }
+}
+
+/// Repeats the commands that have failed. Each must succeed now.
+pub fn repeat_commands(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
+    for errand in world.operator.take_failed() {
+        if may_work_on(&world.core, &world.core.settings.operator.admins[errand.admin], errand.node).is_ok() {
+            carry_out(world, disks, errand)?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,76 @@
+//! Damages a file of a stopped machine.
+//!
+//! The program may notice it, and refuse to work: the machine is then lost, and the others must have all data. If it
+//! works, it must return the right data, as every machine must.
+
+use std::{fs, path::Path};
+
+use harness::{
+    Seed,
+    event::Text,
+    plan::{Nanos, Ratio},
+};
+use machine::cluster::HostId;
+
+use super::World;
+use crate::{
+    facts::{
+        Fact,
+        excuse::{Cause, Excused},
+    },
+    run::{
+        core::{Reply, Stop, Task},
+        parts::logs::matching,
+    },
+    spec::steps::Damage,
+};
+
+const BLOCK: usize = 4096;
+
+/// Kills a machine, damages one of the files that match, and starts it again.
+pub fn damage(
+    world: &mut World<'_>,
+    node: usize,
+    pattern: &str,
+    place: Ratio,
+    kind: Damage,
+) -> Result<Reply<()>, Stop> {
+    let copies = world
+        .core
+        .machines
+        .holders()
+        .into_iter()
+        .filter(|other| !world.core.is_excused(*other, Excused::Silence))
+        .count();
+    if copies < 2 || world.operator.is_busy() {
+        return Ok(Err("no other machine had a safe copy".to_owned()));
+    }
+    let real = |path: &str| world.core.cluster.real_path(node as HostId, Path::new(path.trim_start_matches("~/")));
+    let (disk, pattern) = (real("").expect("a machine has a disk"), real(pattern));
+    // Many programs fill their files with zeros before they use them.
+    let used = |bytes: Vec<u8>| bytes.iter().rposition(|byte| *byte != 0).map(|last| bytes[..=last].to_vec());
+    let is_on_disk = |path: &std::path::PathBuf| fs::canonicalize(path).is_ok_and(|path| path.starts_with(&disk));
+    let files = pattern.map(|pattern| matching(&pattern)).unwrap_or_default().into_iter().filter(is_on_disk);
+    let files = files.filter(|path| path.is_file());
+    let files: Vec<_> = files.filter_map(|path| Some((used(fs::read(&path).ok()?)?, path))).collect();
+    let all: usize = files.iter().map(|(bytes, _)| bytes.len()).sum();
+    let mut at = (all.saturating_sub(1) as u64 * u64::from(place.as_ppm()) / 1_000_000) as usize;
+    let contains = |(bytes, _): &&(Vec<u8>, _)| at.checked_sub(bytes.len()).inspect(|rest| at = *rest).is_none();
+    let Some((bytes, path)) = files.iter().find(contains) else { return Ok(Err("no file matched".to_owned())) };
+    let block = at / BLOCK * BLOCK..bytes.len().min((at / BLOCK + 1) * BLOCK);
+    let stream = &mut Seed::new(world.core.plan.seed).split("damage").stream();
+    let (offset, new): (usize, Vec<u8>) = match kind {
+        Damage::Bit => (at, vec![bytes[at] ^ 1 << stream.below(8)]),
+        Damage::Zeros => (block.start, vec![0; block.len()]),
+        Damage::Garbage => (block.start, block.map(|_| stream.below(256) as u8).collect()),
+    };
+    if world.servers.runs(node) {
+        world.kill(node);
+        world.core.at(Nanos::millis(500), Task::Start(node));
+    }
+    world.core.cluster.overwrite(node as HostId, path, offset as u64, &new)?;
+    world.core.excuse(Cause::Damage, &[node]);
+    let path = Text::from(&*path.strip_prefix(&disk).unwrap_or(path).to_string_lossy());
+    world.core.fact(node, Fact::Damaged { path, offset: offset as u64 });
+    Ok(Ok(()))
+}

@@ -1,0 +1,239 @@
+//! Carries out the steps of a plan, and heals everything at their end.
+
+use harness::{
+    event::SimulatorEvent,
+    plan::{Action as _, Endpoint, Nanos, When},
+    system::Setup as _,
+};
+use machine::{
+    cluster::HostId,
+    kernel::fault::{Effect, Fault},
+};
+
+use super::{World, damage::damage, targets::target};
+use crate::{
+    facts::Fact,
+    run::{
+        core::{Core, Phase, Reply, Stop, Task},
+        parts::faults::{Lasting, Quality},
+    },
+    spec::{
+        faults::disk_of,
+        steps::{Action, DiskFault},
+    },
+};
+
+/// A step of the plan takes effect.
+pub fn step(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
+    let action = &world.core.plan.steps[position].action;
+    if world.core.phase() != Phase::Work {
+        return Ok(());
+    }
+    if let Action::Admin { .. } = action {
+        world.operator.queue(position);
+        return Ok(());
+    }
+    let node = match action.target() {
+        Some(name) => target(world, position, name.as_str())?.map(Some),
+        None => Ok(world.core.subject(position)),
+    };
+    // The question for a role takes time.
+    if world.core.phase() != Phase::Work {
+        return Ok(());
+    }
+    begin_step(world, position);
+    let done = match node {
+        _ if world.faults.are_suspended(world.core.now_ns()) => Err("a program has stopped faults".to_owned()),
+        Ok(Some(node)) if action.target().is_some() && world.core.machines.is_absent(node) => {
+            Err(format!("{} was no part of the system", world.core.name(node)))
+        }
+        Ok(node) => cause(world, position, action, node.unwrap_or(0))?.map(|()| node),
+        Err(why) => Err(why),
+    };
+    if done.is_ok() && *action != (Action::Mark {}) {
+        world.faults.note_fault(&world.core, action.kind());
+    }
+    world.core.end_step(position, done);
+    Ok(())
+}
+
+/// Notes that a step begins.
+pub fn begin_step(World { core, faults, keys, clients, .. }: &mut World<'_>, position: usize) {
+    // A client that judges by itself may have given its verdict before the first step.
+    if faults.note_step() && keys.have_ended_silently(clients) && core.system.client.verify.is_none() {
+        core.gap("the effects of faults: the client ended before the first one; add `verify`");
+    }
+    let (action, now_ns) = (&core.plan.steps[position].action, core.now_ns());
+    core.recorder.step_done(position, action, now_ns);
+    core.log(None, || format!("step {}: {}", position + 1, action.kind()));
+}
+
+/// Ends all faults, and starts the programs that are down.
+pub fn heal(world: &mut World<'_>) -> Result<(), Stop> {
+    world.core.enter(Phase::Healed);
+    world.core.cluster.set_sync_time(0);
+    world.hold_clients(false);
+    world.faults.end_all(&mut world.core);
+    let (system, nodes) = (world.core.system, world.core.machines.nodes());
+    // Releases without a way back need not work together for ever.
+    if !world.core.settings.has_rollback && nodes.clone().any(|node| world.servers.wants_upgrade(node)) {
+        for node in nodes.clone() {
+            if system.nodes[node].upgrade.is_some() && !world.servers.wants_upgrade(node) {
+                world.servers.choose_release(node, true);
+                world.ask_to_stop(node, Nanos::ZERO);
+            }
+        }
+    }
+    nodes.into_iter().try_for_each(|node| world.start(node))?;
+    world.core.happened(0, SimulatorEvent::Healed {});
+    Ok(())
+}
+
+/// Carries out an action. `node` is the machine that it names, if any. Returns the reason if it does nothing.
+fn cause(world: &mut World<'_>, position: usize, action: &Action, node: usize) -> Result<Reply<()>, Stop> {
+    let endpoints = world.core.system.endpoints();
+    let machine = |name: &str| endpoints.iter().position(|known| known == name).expect("the parser knows the name");
+    let name = &endpoints[node];
+    let is_down = || Ok(Err(format!("{name} was down")));
+    match action {
+        Action::Kill { down, .. } => {
+            if !world.servers.runs(node) {
+                return is_down();
+            }
+            world.kill(node);
+            world.core.at(*down, Task::Start(node));
+        }
+        Action::PowerLoss { down, disk, .. } => {
+            if world.servers.is_off(node) {
+                return is_down();
+            }
+            // After a kill, the disk has not written everything yet.
+            if world.servers.runs(node) {
+                world.kill(node);
+            }
+            world.logs.read_files(&mut world.core, node, true)?;
+            let disk = disk_of(world.core.system, *disk);
+            let (changes, lost) = world.servers.cut_power(&mut world.core, node, disk)?;
+            world.logs.reopen_files(&world.core, node);
+            world.core.fact(node, Fact::PowerLost { changes: changes as u64, lost: lost as u64 });
+            world.core.at(*down, Task::Start(node));
+        }
+        Action::Restart { down, .. } => {
+            if !world.ask_to_stop(node, *down) {
+                return is_down();
+            }
+        }
+        Action::Upgrade { back, .. } => {
+            if world.core.system.nodes[node].upgrade.is_none() {
+                return Ok(Err(format!("{name} has no `upgrade` in the system file")));
+            }
+            if world.servers.wants_upgrade(node) != *back {
+                return Ok(Err(format!("{name} already runs this release")));
+            }
+            // A program that is down changes its release with its next start.
+            world.ask_to_stop(node, Nanos::ZERO);
+            world.servers.choose_release(node, !back);
+        }
+        Action::Pause { lasting, .. } => {
+            if !world.servers.runs(node) {
+                return is_down();
+            }
+            world.core.happened(node, SimulatorEvent::Paused {});
+            world.faults.begin(&mut world.core, position, Lasting::Pause(node), *lasting);
+        }
+        Action::Partition { sides, lasting } => {
+            let side = |ends: &Vec<Endpoint>| -> Vec<usize> { ends.iter().map(|end| machine(end.as_str())).collect() };
+            let sides: Vec<Vec<usize>> = sides.0.iter().map(side).collect();
+            let mut cuts = Vec::new();
+            for (one, other) in sides.iter().enumerate().flat_map(|(at, one)| {
+                sides.iter().enumerate().filter(move |(place, _)| *place != at).map(move |(_, other)| (one, other))
+            }) {
+                cuts.extend(one.iter().flat_map(|from| other.iter().map(move |to| (*from, *to))));
+            }
+            world.faults.begin(&mut world.core, position, Lasting::Cuts(cuts), *lasting);
+        }
+        Action::Cut { from, to, lasting } => {
+            let link = (machine(from.as_str()), machine(to.as_str()));
+            if link.0 == link.1 {
+                return Ok(Err("a machine always reaches itself".to_owned()));
+            }
+            world.faults.begin(&mut world.core, position, Lasting::Cuts(vec![link]), *lasting);
+        }
+        Action::SlowLink { from, to, delay, loss, rate, lasting } => {
+            let quality = Quality { delay: *delay, loss: *loss, rate: *rate };
+            world.faults.begin(
+                &mut world.core,
+                position,
+                Lasting::Slow(machine(from.as_str()), machine(to.as_str()), quality),
+                *lasting,
+            );
+        }
+        Action::Reset { from, to } => {
+            let (from, to) = (machine(from.as_str()) as HostId, machine(to.as_str()) as HostId);
+            if world.core.cluster.reset(from, to) == 0 {
+                return Ok(Err("there was no connection".to_owned()));
+            }
+        }
+        Action::Forget { from, to } => {
+            let (from, to) = (machine(from.as_str()) as HostId, machine(to.as_str()) as HostId);
+            if world.core.cluster.forget(from, to) == 0 {
+                return Ok(Err("there was no connection".to_owned()));
+            }
+        }
+        Action::Clock { by, drift, .. } => {
+            let host = node as HostId;
+            world.core.cluster.step_clock(host, by.0);
+            world.core.cluster.set_clock_drift(host, *drift);
+        }
+        Action::DiskFault { kind, skip, count, .. } => {
+            let effect = match kind {
+                DiskFault::WriteEio => Effect::WriteFails,
+                DiskFault::NoSpace => Effect::DiskIsFull,
+                DiskFault::SyncEio => Effect::SyncFails,
+                DiskFault::Stall => Effect::SyncStalls,
+            };
+            return Ok(disk_fault(&mut world.core, node, effect, (*skip, *count)).map(|_| ()));
+        }
+        Action::DiskFull { lasting, .. } => {
+            match disk_fault(&mut world.core, node, Effect::DiskIsFull, (0, u64::MAX)) {
+                Ok(number) => world.faults.begin(&mut world.core, position, Lasting::Disk(node, number), *lasting),
+                Err(why) => return Ok(Err(why)),
+            }
+        }
+        Action::Isolate { lasting, .. } => {
+            let others = world.core.machines.nodes().filter(|other| *other != node);
+            let cuts: Vec<_> = others.flat_map(|other| [(node, other), (other, node)]).collect();
+            if cuts.is_empty() {
+                return Ok(Err("there is no other machine".to_owned()));
+            }
+            world.faults.begin(&mut world.core, position, Lasting::Cuts(cuts), *lasting);
+        }
+        Action::Stall { lasting, .. } => {
+            let until_ns = end_of(&mut world.core, *lasting);
+            world.core.cluster.stall(node as HostId, until_ns);
+            world.faults.begin(&mut world.core, position, Lasting::Stall, *lasting);
+        }
+        Action::Hold { lasting } => {
+            let lasting_ns = end_of(&mut world.core, *lasting) - world.core.cluster.now_ns();
+            if !matches!(world.core.plan.steps[position].when, When::On(_)) || !world.core.cluster.hold(lasting_ns) {
+                return Ok(Err("no thread of a machine had just changed a file or printed".to_owned()));
+            }
+            world.faults.begin(&mut world.core, position, Lasting::Hold, *lasting);
+        }
+        Action::Damage { path, place, kind, .. } => return damage(world, node, path, *place, *kind),
+        Action::Mark {} => {}
+        Action::Admin { .. } => unreachable!("the operator takes this step"),
+    }
+    Ok(Ok(()))
+}
+
+/// The time at which a fault ends that begins now. Nothing can end it early once a thread waits for it.
+fn end_of(core: &mut Core<'_>, lasting: Nanos) -> u64 {
+    let healed_ns = core.began_ns().saturating_add(core.system.limits.time.0);
+    core.after(lasting).min(healed_ns).max(core.cluster.now_ns())
+}
+
+fn disk_fault(core: &mut Core<'_>, node: usize, effect: Effect, (skip, count): (u64, u64)) -> Result<usize, String> {
+    let fault = Fault { effect, from_ns: core.cluster.now_ns(), skip, count };
+    Ok(core.cluster.add_disk_fault(node as HostId, fault).ok_or("8 disk faults are active already")?)
+}

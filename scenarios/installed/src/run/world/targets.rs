@@ -1,0 +1,42 @@
+//! Finds the machines that steps name: by name, by kind, by role, or by what happened before.
+
+use harness::plan::Nanos;
+
+use super::World;
+use crate::{
+    last_words::shown,
+    run::{
+        core::{Reply, Stop},
+        parts::commands::of_client,
+    },
+    spec::operator::SAME,
+};
+
+/// The time that the command of a role may take.
+const ROLE_MAX: Nanos = Nanos::secs(5);
+
+/// The machine that a step of the plan names.
+pub fn target(world: &mut World<'_>, position: usize, name: &str) -> Result<Reply<usize>, Stop> {
+    if let Some(node) = world.core.machines.called(name).first() {
+        return Ok(Ok(*node));
+    }
+    if name != SAME {
+        return role(world, name);
+    }
+    let subject = world.core.subject(position).filter(|node| !world.core.settings.nodes[*node].is_kept_up);
+    Ok(subject.ok_or_else(|| "no fact or step before it names a machine that faults may strike".to_owned()))
+}
+
+/// Asks which machine has a role.
+pub fn role(world: &mut World<'_>, name: &str) -> Result<Reply<usize>, Stop> {
+    let (_, command) = world.core.settings.operator.roles.iter().find(|(known, _)| known == name).expect("a role");
+    let program = of_client(&world.core.machines, command, 0);
+    let printed = world.ask(world.core.machines.operator(), &program, ROLE_MAX)?;
+    Ok(printed.map_err(|why| format!("the command of `{name}` fails: {why}")).and_then(|printed| {
+        let found = world.core.system.nodes.iter().position(|node| node.name == printed.trim());
+        found.ok_or_else(|| match printed.trim() {
+            "" => format!("no machine was `{name}`"),
+            other => format!("the command of `{name}` prints `{}`, which is no machine", shown(other)),
+        })
+    }))
+}

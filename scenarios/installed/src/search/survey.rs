@@ -1,0 +1,114 @@
+//! The survey: a run that records the file operations, log lines and messages at which faults can aim.
+
+use std::collections::BTreeMap;
+
+use harness::{Body, Plan};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    facts::{COMMAND, Fact},
+    run::{self, Job, Observed, Observer, Purpose},
+    spec::{Installed, settings::Settings},
+};
+
+/// A program in a loop must not hold up all plans.
+const CALLS_MAX: u64 = 5_000_000;
+
+/// A kind of event that a step can wait for. Its pattern has no numbers, so it matches in other runs, too.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Moment {
+    /// The fact, and the field that has the pattern.
+    pub fact: String,
+    pub field: String,
+    /// The pattern.
+    pub pattern: String,
+}
+
+/// The moments of a run.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Survey {
+    /// Each with the times at which it came, since the steps began.
+    pub moments: Vec<(Moment, Vec<u64>)>,
+    /// The time at which the last command or procedure has ended.
+    pub ended_ns: Option<u64>,
+    /// How the run has ended.
+    pub observed: Observed,
+}
+
+/// Runs a plan up to the end of its faults, in an isolated process. A run that fails has fewer moments, or none.
+pub fn of(plan: &Plan<Installed>, settings: &Settings) -> Survey {
+    let look = |has_user| {
+        let answer = Job::new(plan, settings, Purpose::Survey, has_user, None).ask(plan, &<_>::default());
+        answer.unwrap_or_else(|why| Survey { observed: Observed::Broken(why), ..Survey::default() })
+    };
+    let as_root: Survey = look(false);
+    if as_root.observed == Observed::NeedsUser { look(true) } else { as_root }
+}
+
+/// Does that in this isolated process.
+pub fn inside(plan: &Plan<Installed>, job: &Job) -> Survey {
+    let (mut moments, mut ended_ns) = (BTreeMap::<Moment, Vec<u64>>::new(), None);
+    let on = |host: usize, at_ns: u64, body: &Body<Installed>| {
+        if matches!(body, Body::Node(Fact::AdminEnded { .. })) {
+            ended_ns = Some(at_ns);
+        }
+        if let Some((fact, field, pattern)) = moment(body, host < plan.setup.nodes.len()) {
+            let moment = Moment { fact: fact.to_owned(), field: field.to_owned(), pattern };
+            moments.entry(moment).or_default().push(at_ns);
+        }
+    };
+    let observed = run::observe(plan, job, Observer { on: Box::new(on), calls_max: CALLS_MAX });
+    Survey { moments: moments.into_iter().collect(), ended_ns, observed }
+}
+
+/// The fact, the field and the pattern with which a step waits for an event.
+fn moment(body: &Body<Installed>, is_of_node: bool) -> Option<(&'static str, &'static str, String)> {
+    match body {
+        Body::Node(Fact::Log { line } | Fact::Alarm { line, .. }) if is_of_node => {
+            Some(("log", "line", line_pattern(line)?))
+        }
+        Body::Node(fact @ Fact::Event { name, .. }) => Some((fact.name(), "name", name.to_string())),
+        Body::Node(fact @ Fact::AssertionHeld { message, kind }) if kind.as_str() != COMMAND => {
+            Some((fact.name(), "message", message.to_string()))
+        }
+        Body::Simulator(event) => {
+            ["path", "to"].into_iter().find_map(|field| Some((event.name(), field, path_pattern(event.path(field)?))))
+        }
+        _ => None,
+    }
+}
+
+/// A path with `*` in the place of each word that has a digit.
+fn path_pattern(path: &str) -> String {
+    let mut pattern = String::new();
+    for part in path.split_inclusive(|c: char| !c.is_alphanumeric()) {
+        let word = part.trim_end_matches(|c: char| !c.is_alphanumeric());
+        pattern.extend([if word.contains(char::is_numeric) { "*" } else { word }, &part[word.len()..]]);
+    }
+    pattern
+}
+
+/// The longest run of plain words in a line, which is mostly its message.
+fn line_pattern(line: &str) -> Option<String> {
+    const WORDS_MAX: usize = 8;
+    let is_plain = |word: &&str| !word.is_empty() && word.chars().all(|c| c.is_alphabetic() || c == '-');
+    let clauses = line.split(|c: char| !c.is_alphanumeric() && c != ' ' && c != '-');
+    let clauses: Vec<Vec<&str>> = clauses.map(|clause| clause.split(' ').collect()).collect();
+    let runs = clauses.iter().flat_map(|words| words.split(|word| !is_plain(word)));
+    let longest = runs.rev().filter(|run| run.len() > 1).max_by_key(|run| run.len())?;
+    Some(format!("*{}*", longest[..longest.len().min(WORDS_MAX)].join(" ")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn patterns_have_no_numbers() {
+        assert_eq!(path_pattern("data/snap/0002-00a1.snap.tmp"), "data/snap/*-*.snap.tmp");
+        let line = r#"{"ts":"12:01","caller":"a/b.go:55","msg":"finished the compaction","took":"1.2ms"}"#;
+        assert_eq!(line_pattern(line).as_deref(), Some("*finished the compaction*"));
+        assert_eq!(line_pattern("7:M 01 Jan * Saving to disk by pid 17").as_deref(), Some("*Saving to disk by pid*"));
+        assert_eq!(line_pattern("17 = 3"), None);
+    }
+}

@@ -1,0 +1,87 @@
+//! The values that each run draws: the lists of `[choices]`, and lists in `count` of a node.
+//!
+//! A plan has the system file with one value in the place of each list. So the plan shows its values, and keeps them
+//! when shrinking changes its seed. A list that is still there stands for its first value.
+
+use std::ops::Range;
+
+use harness::plan::{Fields, PlanError, Spot, Vocabulary, read_file};
+
+use super::{
+    Description,
+    settings::{Settings, variable},
+};
+
+/// A key that may have a list.
+pub struct Choice {
+    /// The name of the variable, or that of the node.
+    pub key: String,
+    /// Whether it is the `count` of a node.
+    pub is_count: bool,
+    /// The values, as they stand in the file.
+    pub values: Vec<String>,
+    place: Range<usize>,
+}
+
+impl Choice {
+    /// The position of the most or the fewest machines. For a variable, that of its first value.
+    pub fn extreme(&self, is_most: bool) -> usize {
+        let size = |value: &String| value.replace('_', "").parse::<u64>().unwrap_or(u64::MAX);
+        let sizes = self.values.iter().map(size).zip(0..).filter(|_| self.is_count);
+        if is_most { sizes.max() } else { sizes.min() }.map_or(0, |(_, position)| position)
+    }
+}
+
+/// The values of a key: those of its list, or the only one.
+pub fn values<'a, 'i>(spot: Spot<'a, 'i>) -> Result<Vec<Spot<'a, 'i>>, PlanError> {
+    let Ok(items) = spot.items("") else { return Ok(vec![spot]) };
+    let items: Vec<_> = items.collect();
+    if items.is_empty() { Err(spot.wrong_value("a run needs a value to choose")) } else { Ok(items) }
+}
+
+/// The variables of the table `choices`, each with its first value.
+pub fn variables(file: &Fields<'_, '_>) -> Result<Vec<(String, String)>, PlanError> {
+    let Some(table) = file.spot("choices") else { return Ok(Vec::new()) };
+    let mut all = Vec::new();
+    for (_, spot) in table.fields("the table `choices`")?.spots() {
+        all.push(values(spot)?.iter().map(variable).collect::<Result<Vec<_>, _>>()?.swap_remove(0));
+    }
+    Ok(all)
+}
+
+/// The choices of a valid system file, in the order of the text.
+pub fn all(text: &str) -> Vec<Choice> {
+    let read = |file: &Fields<'_, '_>| {
+        let table = |key| file.spot(key).and_then(|spot| spot.fields("").ok()).into_iter().flat_map(|all| all.spots());
+        let counts = table("node").filter_map(|(_, node)| Some((node.key, true, node.fields("").ok()?.spot("count")?)));
+        let mut all = Vec::new();
+        for (key, is_count, spot) in counts.chain(table("choices").map(|(_, spot)| (spot.key, false, spot))) {
+            let values = values(spot)?.iter().map(|value| text[value.value.span()].to_owned()).collect();
+            all.push(Choice { key: key.to_owned(), is_count, values, place: spot.value.span() });
+        }
+        all.sort_by_key(|choice| choice.place.start);
+        Ok(all)
+    };
+    read_file(text, "the system file", &Vocabulary::default(), read).expect("the text is that of a system file")
+}
+
+/// The text with one value for each choice. `choose` returns its position.
+pub fn made(text: &str, mut choose: impl FnMut(&Choice) -> usize) -> String {
+    let (mut made, mut end) = (String::new(), 0);
+    for choice in all(text) {
+        made.extend([&text[end..choice.place.start], &choice.values[choose(&choice)]]);
+        end = choice.place.end;
+    }
+    made + &text[end..]
+}
+
+impl Description {
+    /// The system with one value for each choice. `choose` returns its position.
+    pub(crate) fn chosen(&self, choose: impl FnMut(&Choice) -> usize) -> (Self, Settings) {
+        let text = made(&self.text, choose);
+        if text == self.text {
+            return (self.clone(), self.settings());
+        }
+        Self::read_text(&text, &self.folder, false).expect("the parser has tried the fewest and most machines")
+    }
+}

@@ -1,0 +1,44 @@
+//! The kinds of faults that a system file asks for.
+
+use harness::system::Setup as _;
+use machine::disk::DiskModel;
+
+use super::{Description, settings::Settings, steps::Kind};
+
+/// Few programs promise to survive these.
+const ON_DEMAND: [Kind; 2] = [Kind::DiskFault, Kind::DiskFull];
+
+const OF_LINKS: [Kind; 5] = [Kind::Partition, Kind::Cut, Kind::SlowLink, Kind::Reset, Kind::Forget];
+
+/// The kinds of faults that a system can take, of those that its file names.
+pub fn suitable(system: &Description, settings: &Settings) -> Vec<Kind> {
+    let is_alone = system.endpoints().len() < 2;
+    let suits = |kind: &Kind| match *kind {
+        Kind::Admin | Kind::Mark => false,
+        kind if is_alone && OF_LINKS.contains(&kind) => false,
+        Kind::Upgrade if system.nodes.iter().all(|node| node.upgrade.is_none()) => false,
+        Kind::Upgrade if settings.paths.upgrade.is_some() => true,
+        Kind::Isolate if system.nodes.len() < 2 => false,
+        Kind::Isolate if is_asked(system, Kind::Partition) => true,
+        Kind::Damage => settings.holders().len() > 2 && settings.nodes.iter().any(|node| !node.damage.is_empty()),
+        kind if system.limits.faults.is_empty() => !ON_DEMAND.contains(&kind),
+        kind => is_asked(system, kind),
+    };
+    Kind::ALL.iter().copied().filter(suits).collect()
+}
+
+/// The kinds of steps that a large campaign must reach. A system may have no moment for `hold` and `mark`.
+pub fn drawn(system: &Description, settings: &Settings) -> Vec<Kind> {
+    let faults = suitable(system, settings).into_iter().filter(|kind| settings.has_faults && *kind != Kind::Hold);
+    faults.chain(settings.operator.admins.iter().any(|admin| admin.is_drawn).then_some(Kind::Admin)).collect()
+}
+
+/// Whether the key `faults` names a kind.
+pub fn is_asked(system: &Description, kind: Kind) -> bool {
+    system.limits.faults.iter().any(|asked| asked == kind.as_str())
+}
+
+/// The rules for what a power loss leaves, if the step does not say it.
+pub fn disk_of(system: &Description, asked: Option<DiskModel>) -> DiskModel {
+    asked.unwrap_or(system.limits.disk)
+}

@@ -1,0 +1,75 @@
+//! Finds and reads the system file that a command names.
+
+use std::{
+    fs::{self, File},
+    io::{self, Read as _},
+    os::unix::fs::PermissionsExt as _,
+    path::{Path, PathBuf},
+};
+
+use harness::{System as _, cli::called::word, plan::is_plan};
+
+use crate::spec::{Description, Installed, compose, images};
+
+/// The longest system file, in bytes. Each plan contains it.
+const BYTES_MAX: u64 = 1 << 20;
+
+/// Whether an argument stands for a system file, and not for a scenario or a program. The file need not exist.
+pub fn is_named(name: &Path) -> bool {
+    let is_toml = name.extension().is_some_and(|ending| ending.eq_ignore_ascii_case("toml"));
+    is_toml
+        || compose::is_named(name)
+        || fs::metadata(name).is_ok_and(|file| !file.is_file() || file.permissions().mode() & 0o111 == 0)
+}
+
+/// Reads a system file.
+pub fn read(path: &Path) -> Result<Description, String> {
+    let name = path.display().to_string();
+    if path.is_dir() {
+        return Err(format!("{name} is a folder; name a system file in it"));
+    }
+    let mut bytes = Vec::new();
+    File::open(path).and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes)).map_err(|error| {
+        let why = if error.kind() == io::ErrorKind::NotFound { "no such file".to_owned() } else { error.to_string() };
+        format!("cannot read the system file {name}: {why}")
+    })?;
+    if bytes.len() as u64 > BYTES_MAX {
+        return Err(format!(
+            "{name} has more than {BYTES_MAX} bytes; put long files beside it, and read them from /here"
+        ));
+    }
+    let text = String::from_utf8(bytes).map_err(|error| {
+        let line =
+            1 + error.as_bytes()[..error.utf8_error().valid_up_to()].iter().filter(|byte| **byte == b'\n').count();
+        format!("{name}:{line}: the file is not text in UTF-8; save it in this encoding")
+    })?;
+    // Editors add both. A plan must be the same as that of a clean file.
+    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+    if is_plan(&text) {
+        let replay = format!("{} replay {}", Installed::command(), word(path));
+        return Err(format!("{name} is a plan; name the system file that it was made from, or run `{replay}`"));
+    }
+    let folder = folder_of(path);
+    let plain = || Description::parse(&text, &folder.to_string_lossy()).map_err(|error| error.render(&name, &text));
+    images::pinned(match compose::is_named(path) {
+        // Compose reads the files beside a link, not those beside its target.
+        true => {
+            compose::of_compose_file(path, path.parent().filter(|own| *own != Path::new("")).unwrap_or(Path::new(".")))?
+        }
+        false => compose::of_system_file(path, &text, &folder).unwrap_or_else(plain)?,
+    })
+}
+
+/// The folder with the scripts of a system file. For a link, it is that of the target. It stays relative if it can,
+/// so that plans also work in another checkout.
+fn folder_of(path: &Path) -> PathBuf {
+    if !path.is_file() {
+        return ".".into();
+    }
+    let mut file = path.to_owned();
+    // The kernel has just followed these links, so they form no loop.
+    while let Ok(target) = fs::read_link(&file) {
+        file = file.with_file_name("").join(target);
+    }
+    file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new(".")).to_owned()
+}

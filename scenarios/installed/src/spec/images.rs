@@ -1,0 +1,53 @@
+//! Pins the images of a system by their digests, and makes sure that a run has them.
+
+use std::{collections::BTreeSet, fmt::Write as _, path::Path};
+
+use harness::{cli::called::word, plan::field::quote};
+use images::Store;
+
+use crate::spec::{Description, settings::Settings};
+
+/// The folder of test templates.
+pub const TEMPLATES: &str = "/opt/antithesis/test/v1";
+
+/// The names of all images of a system.
+pub fn names(settings: &Settings) -> BTreeSet<&str> {
+    let logins = settings.nodes.iter().map(|node| &node.login).chain([&settings.client]);
+    logins.flat_map(|login| &login.container).flat_map(|container| &container.images).map(String::as_str).collect()
+}
+
+/// The system with the present digest of each image in its text, which plans contain.
+pub fn pinned(system: Description) -> Result<Description, String> {
+    let (settings, mut lines) = (system.settings(), String::new());
+    for name in names(&settings).into_iter().filter(|name| !settings.digests.contains_key(*name)) {
+        let image = Store::of_user().find(name, Path::new(&system.folder)).map_err(|error| explained(&error, None))?;
+        quote(name, &mut lines);
+        writeln!(lines, " = \"{}\"", image.digest).expect("a String takes every write");
+    }
+    if lines.is_empty() {
+        return fetch(&system, &settings).map(|()| system);
+    }
+    if !settings.digests.is_empty() {
+        return Err(format!("the table `images` lacks some images; add these lines, or remove it:\n{lines}"));
+    }
+    let text = format!("{}\n\n[images]\n{lines}", system.text.trim_end());
+    Description::parse(&text, &system.folder).map_err(|error| error.to_string())
+}
+
+/// Makes sure that the cache has each image of a system, undamaged.
+pub fn fetch(system: &Description, settings: &Settings) -> Result<(), String> {
+    for name in names(settings) {
+        let digest = settings.digests.get(name);
+        let digest =
+            digest.ok_or_else(|| format!("the table `images` lacks `{name}`; make the plan from its system file"))?;
+        Store::of_user().pinned(name, Path::new(&system.folder), digest).map_err(|error| explained(&error, None))?;
+    }
+    Ok(())
+}
+
+/// An error, with the command that gets a missing image. `build` is that command if no registry has the image.
+pub(super) fn explained(error: &images::Error, build: Option<String>) -> String {
+    let images::Error::Missing { name, .. } = error else { return error.to_string() };
+    let command = build.unwrap_or_else(|| format!("docker pull --platform linux/amd64 {}", word(Path::new(name))));
+    format!("{error}; run `{command}`, or name a file of `docker save` in REENACT_IMAGES")
+}

@@ -1,0 +1,90 @@
+//! The machines of a plan, and the members of the system among them.
+//!
+//! A *node* is a machine with a program of the system. Nodes come first, then the machines of the clients, then that
+//! of the operator.
+
+use harness::{Plan, system::Setup as _};
+
+use super::{
+    Description, Installed,
+    operator::MACHINE,
+    settings::{Holds, Settings},
+};
+
+/// The machines of a plan. Procedures add members, and take them away.
+pub struct Machines<'a> {
+    pub plan: &'a Plan<Installed>,
+    pub system: &'a Description,
+    pub settings: &'a Settings,
+    names: Vec<String>,
+    /// For each node, whether it is no part of the system at present.
+    absent: Vec<bool>,
+}
+
+impl<'a> Machines<'a> {
+    pub fn new(plan: &'a Plan<Installed>, settings: &'a Settings) -> Self {
+        let operator = settings.operator.is_needed().then(|| MACHINE.to_owned());
+        let names = plan.setup.endpoints().into_iter().chain(operator).collect();
+        let absent = settings.nodes.iter().map(|node| node.is_spare).collect();
+        Self { plan, system: &plan.setup, settings, names, absent }
+    }
+
+    pub fn names(&self) -> &[String] {
+        &self.names
+    }
+
+    pub fn name(&self, host: usize) -> String {
+        self.names[host].clone()
+    }
+
+    /// The positions of all nodes.
+    pub fn nodes(&self) -> std::ops::Range<usize> {
+        0..self.absent.len()
+    }
+
+    /// The machine of the client with this number.
+    pub fn client(&self, number: usize) -> usize {
+        self.absent.len() + number
+    }
+
+    /// The machine of the operator. It exists if the system file needs it.
+    pub fn operator(&self) -> usize {
+        self.client(self.system.client.count as usize)
+    }
+
+    pub fn is_absent(&self, node: usize) -> bool {
+        self.absent[node]
+    }
+
+    pub fn set_absent(&mut self, node: usize, is_absent: bool) {
+        self.absent[node] = is_absent;
+    }
+
+    /// The nodes that are a part of the system at present.
+    pub fn members(&self) -> Vec<usize> {
+        self.nodes().filter(|node| !self.absent[*node]).collect()
+    }
+
+    /// The members that have data.
+    pub fn holders(&self) -> Vec<usize> {
+        self.members().into_iter().filter(|node| self.settings.nodes[*node].holds != Holds::Nothing).collect()
+    }
+
+    pub fn names_of(&self, hosts: Vec<usize>) -> Vec<String> {
+        hosts.into_iter().map(|host| self.name(host)).collect()
+    }
+
+    /// The other members of the same kind.
+    pub fn others(&self, node: usize) -> Vec<usize> {
+        let nodes = &self.settings.nodes;
+        self.members().into_iter().filter(|other| *other != node && nodes[*other].kind == nodes[node].kind).collect()
+    }
+
+    /// The node with this name, or the nodes of this kind.
+    pub fn called(&self, name: &str) -> Vec<usize> {
+        match self.nodes().find(|node| self.names[*node] == name) {
+            Some(node) => vec![node],
+            None => self.nodes().filter(|node| self.settings.nodes[*node].kind == name).collect(),
+        }
+    }
+}

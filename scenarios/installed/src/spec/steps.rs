@@ -1,0 +1,236 @@
+//! The steps of plans. They suit every system.
+
+pub use harness::isolated::DiskFault;
+use harness::plan::{Action as _, Endpoint, Nanos, Ratio, Sides, SignedNanos, Size};
+use machine::disk::DiskModel;
+
+harness::closed_list! {
+    /// A kind of damage to a file.
+    Damage, "kind of damage", "bit|zeros|garbage" {
+        /// One bit flips.
+        Bit = "bit",
+        /// A block of 4 KiB becomes zeros.
+        Zeros = "zeros",
+        /// A block gets other bytes.
+        Garbage = "garbage",
+    }
+    /// A kind of [`Action`].
+    Kind, "kind of step", "the value of `do`" {
+        Kill = "kill",
+        Restart = "restart",
+        Upgrade = "upgrade",
+        Pause = "pause",
+        PowerLoss = "power-loss",
+        Partition = "partition",
+        Cut = "cut",
+        SlowLink = "slow-link",
+        Reset = "reset",
+        Forget = "forget",
+        Clock = "clock",
+        DiskFault = "disk-fault",
+        DiskFull = "disk-full",
+        Isolate = "isolate",
+        Stall = "stall",
+        Hold = "hold",
+        Damage = "damage",
+        Admin = "admin",
+        Mark = "mark",
+    }
+}
+
+// The system file knows these names, so `check_steps` of the description refuses wrong ones.
+harness::checked_names! {
+    /// A machine, a role, or `same`: the machine of the awaited fact, or that of the earlier step.
+    Target, "node, role or same", |spot| spot.text("the name of a node")?,
+        |draw| draw.stream.pick(draw.nodes).cloned().unwrap_or_default();
+}
+
+harness::actions! {
+    /// All processes of a machine are killed, and start again later.
+    Kill "kill", r#"{ at = "1s", do = "kill", node = "server", down = "2s" }"# {
+        /// The machine.
+        node "node": Target,
+        /// How long it stays down.
+        down "down": Nanos = Nanos::millis(500),
+    }
+    /// A program is asked to stop, and starts again when it has stopped.
+    Restart "restart", r#"{ at = "1s", do = "restart", node = "server" }"# {
+        /// The machine.
+        node "node": Target,
+        /// How long it stays down.
+        down "down": Nanos = Nanos::millis(500),
+    }
+    /// A program is asked to stop, and the other release starts on the same data.
+    Upgrade "upgrade", r#"{ at = "1s", do = "upgrade", node = "server" }"# {
+        /// The machine.
+        node "node": Target,
+        /// Whether the first release returns.
+        back "back": bool = false,
+    }
+    /// A machine makes no progress for a while. Its clocks go on.
+    Pause "pause", r#"{ at = "1s", do = "pause", node = "server", for = "3s" }"# {
+        /// The machine.
+        node "node": Target,
+        /// How long.
+        lasting "for": Nanos = Nanos::secs(1),
+    }
+    /// A machine loses power, and starts again later.
+    PowerLoss "power-loss", r#"{ at = "1s", do = "power-loss", node = "server" }"# {
+        /// The machine.
+        node "node": Target,
+        /// How long it stays down.
+        down "down": Nanos = Nanos::secs(1),
+        /// The rules for what survives. By default those of the system file.
+        disk "disk": Option<DiskModel> = None,
+    }
+    /// Machines of different sides cannot reach each other.
+    Partition "partition", r#"{ at = "1s", do = "partition", sides = [["server"], ["client"]], for = "5s" }"# {
+        /// The sides.
+        sides "sides": Sides,
+        /// How long.
+        lasting "for": Nanos = Nanos::secs(5),
+    }
+    /// A machine cannot reach another one. The other direction works.
+    Cut "cut", r#"{ at = "1s", do = "cut", from = "server", to = "client", for = "5s" }"# {
+        /// The sender.
+        from "from": Endpoint,
+        /// The receiver.
+        to "to": Endpoint,
+        /// How long.
+        lasting "for": Nanos = Nanos::secs(5),
+    }
+    /// A link gets slow or loses messages.
+    SlowLink "slow-link", r#"{ at = "1s", do = "slow-link", from = "server", to = "client", delay = "80ms" }"# {
+        /// The sender.
+        from "from": Endpoint,
+        /// The receiver.
+        to "to": Endpoint,
+        /// The additional delay.
+        delay "delay": Nanos = Nanos::ZERO,
+        /// The share of messages that are lost.
+        loss "loss": Ratio = Ratio::ZERO,
+        /// The bytes per second. By default there is no limit.
+        rate "rate": Option<Size> = None,
+        /// How long.
+        lasting "for": Nanos = Nanos::secs(5),
+    }
+    /// All connections between two machines break.
+    Reset "reset", r#"{ at = "1s", do = "reset", from = "server", to = "client" }"# {
+        /// One machine.
+        from "from": Endpoint,
+        /// The other machine.
+        to "to": Endpoint,
+    }
+    /// A firewall forgets all connections between two machines. Nothing passes on them, and new ones work.
+    Forget "forget", r#"{ at = "1s", do = "forget", from = "server", to = "client" }"# {
+        /// One machine.
+        from "from": Endpoint,
+        /// The other machine.
+        to "to": Endpoint,
+    }
+    /// The wall clock of a machine jumps.
+    Clock "clock", r#"{ at = "1s", do = "clock", node = "server", by = "-2s" }"# {
+        /// The machine.
+        node "node": Target,
+        /// The jump.
+        by "by": SignedNanos = SignedNanos(0),
+        /// How much faster its clocks run from now on, in parts per million.
+        drift "drift-ppm": i64 = 0,
+    }
+    /// Some calls for the disk of a machine fail or take long.
+    DiskFault "disk-fault", r#"{ at = "1s", do = "disk-fault", node = "server", kind = "sync-eio" }"# {
+        /// The machine.
+        node "node": Target,
+        /// The kind of fault.
+        kind "kind": DiskFault,
+        /// The calls that it does not affect at first.
+        skip "skip": u64 = 0,
+        /// The calls that it then affects.
+        count "count": u64 = 1,
+    }
+    /// The disk of a machine is full.
+    DiskFull "disk-full", r#"{ at = "1s", do = "disk-full", node = "server", for = "5s" }"# {
+        /// The machine.
+        node "node": Target,
+        /// How long.
+        lasting "for": Nanos = Nanos::secs(5),
+    }
+    /// A machine is cut off from the other machines. Clients still reach it.
+    Isolate "isolate", r#"{ at = "1s", do = "isolate", node = "leader", for = "5s" }"# {
+        /// The machine.
+        node "node": Target,
+        /// How long.
+        lasting "for": Nanos = Nanos::secs(5),
+    }
+    /// The disk of a machine stands still: syncs end only after this time. Other calls go on.
+    Stall "stall", r#"{ at = "1s", do = "stall", node = "server", for = "8s" }"# {
+        /// The machine.
+        node "node": Target,
+        /// How long.
+        lasting "for": Nanos = Nanos::secs(5),
+    }
+    /// The thread that has caused the awaited change of a file or line of a log stays in its call. Others go on.
+    Hold "hold", r#"{ on = { fact = "file-renamed", to = "*.snap" }, within = "9s", do = "hold", for = "1s" }"# {
+        /// How long.
+        lasting "for": Nanos = Nanos::secs(1),
+    }
+    /// A machine is killed, one of its files is damaged, and it starts again. It may then refuse to work.
+    Damage "damage", r#"{ at = "1s", do = "damage", node = "server", path = "data/*.log", place = "50%" }"# {
+        /// The machine.
+        node "node": Target,
+        /// The files. `*` stands for any text in a name.
+        path "path": String,
+        /// The place, in all these files together, without the zeros at their ends.
+        place "place": Ratio = Ratio::percent(50),
+        /// The kind of damage.
+        kind "kind": Damage = Damage::Bit,
+    }
+    /// The operator begins a command or a procedure of the system file, once no procedure runs.
+    Admin "admin", r#"{ at = "1s", do = "admin", name = "compact" }"# {
+        /// The name of its table.
+        name "name": String,
+        /// The machine that it works on. By default the first one that the table allows.
+        node "node": Option<Target> = None,
+    }
+    /// Nothing happens. Later steps can count their time from this one.
+    Mark "mark", r#"{ on = { fact = "log", line = "*snapshot*" }, within = "9s", do = "mark" }"# {}
+}
+
+impl Action {
+    /// The machine that the step names, if it is about one.
+    pub fn target(&self) -> Option<&Target> {
+        use Action::*;
+        match self {
+            Kill { node, .. }
+            | Restart { node, .. }
+            | Upgrade { node, .. }
+            | Pause { node, .. }
+            | PowerLoss { node, .. }
+            | Clock { node, .. }
+            | DiskFault { node, .. }
+            | DiskFull { node, .. }
+            | Isolate { node, .. }
+            | Stall { node, .. }
+            | Damage { node, .. } => Some(node),
+            Admin { node, .. } => node.as_ref(),
+            Partition { .. } | Cut { .. } | SlowLink { .. } | Reset { .. } | Forget { .. } | Hold { .. } | Mark {} => {
+                None
+            }
+        }
+    }
+}
+
+/// The names of all kinds of steps.
+pub fn kinds() -> Vec<&'static str> {
+    Action::KINDS.iter().map(|kind| kind.name).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_action_has_its_kind() {
+        assert_eq!(Kind::ALL.iter().map(|kind| kind.as_str()).collect::<Vec<_>>(), kinds());
+    }
+}

@@ -1,0 +1,180 @@
+//! The tables `[workload.KIND]` of the system file.
+
+use harness::plan::{Fields, Nanos, PlanError, Problem, Spot};
+use histories::workload::{Kind, Level};
+use serde::{Deserialize, Serialize};
+
+/// The most workers of a workload.
+const CLIENTS_MAX: u64 = 32;
+
+/// The table of a workload.
+#[derive(Clone, Debug)]
+pub struct Workload {
+    pub kind: Kind,
+    /// The program that has all functions, if they are no commands.
+    pub command: Option<String>,
+    pub commands: Vec<(Function, String)>,
+    pub clients: u64,
+    pub every: Nanos,
+    pub promise: Promise,
+}
+
+/// A function that the user writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Function {
+    Transact,
+    Append,
+    Follow,
+    Put,
+    Take,
+    Acknowledge,
+    Add,
+    Read,
+    Transfer,
+    Acquire,
+    Renew,
+    Release,
+}
+
+impl Function {
+    /// The functions of a workload. The first one writes.
+    pub fn of(kind: Kind) -> &'static [Self] {
+        match kind {
+            Kind::Transactions => &[Self::Transact],
+            Kind::Log => &[Self::Append, Self::Follow],
+            Kind::Queue => &[Self::Put, Self::Take, Self::Acknowledge],
+            Kind::Bank => &[Self::Transfer, Self::Read],
+            Kind::Lease => &[Self::Acquire, Self::Renew, Self::Release],
+            _ => &[Self::Add, Self::Read],
+        }
+    }
+
+    /// Its name in the system file, in Python and in histories.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Transact => "transact",
+            Self::Append => "append",
+            Self::Follow => "follow",
+            Self::Put => "put",
+            Self::Take => "take",
+            Self::Acknowledge => "acknowledge",
+            Self::Add => "add",
+            Self::Read => "read",
+            Self::Transfer => "transfer",
+            Self::Acquire => "acquire",
+            Self::Renew => "renew",
+            Self::Release => "release",
+        }
+    }
+}
+
+/// The promises of the table. A fact takes them to the checker.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Promise {
+    /// The isolation level of transactions.
+    #[serde(with = "level")]
+    pub isolation: Level,
+    /// Whether reads of a set or counter are fresh.
+    pub is_linearizable: bool,
+    /// Whether a queue delivers no message again.
+    pub is_once: bool,
+    /// Whether its workers have the function `acknowledge`.
+    pub has_acknowledgements: bool,
+    /// Whether a balance may be negative.
+    pub allows_negative: bool,
+    /// Whether several machines have the accounts of a bank, so that one may lag.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allows_lag: bool,
+    /// The time that a lease lasts.
+    pub ttl_ns: u64,
+    /// Whether `acquire` returns fencing tokens.
+    pub has_tokens: bool,
+}
+
+/// The level in events. Earlier event files have an empty text for the workloads without one.
+mod level {
+    use serde::{Deserialize as _, Deserializer, Serializer, de::Error as _};
+
+    use super::Level;
+
+    pub fn serialize<S: Serializer>(level: &Level, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_str(level.as_str())
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Level, D::Error> {
+        let name = String::deserialize(from)?;
+        if name.is_empty() { Ok(Level::default()) } else { name.parse().map_err(D::Error::custom) }
+    }
+}
+
+/// Reads all tables.
+pub fn read(file: &Fields<'_, '_>) -> Result<Vec<Workload>, PlanError> {
+    let Some(table) = file.spot("workload") else { return Ok(Vec::new()) };
+    let tables = table.fields("the table of workloads")?;
+    tables.only(&Kind::ALL.iter().map(|kind| kind.as_str()).collect::<Vec<_>>())?;
+    let all = Kind::ALL.iter().filter_map(|kind| Some(read_one(*kind, &tables.spot(kind.as_str())?)));
+    let all: Vec<Workload> = all.collect::<Result<_, _>>()?;
+    if all.is_empty() { Err(table.wrong_value("name a kind, as in [workload.queue]")) } else { Ok(all) }
+}
+
+fn read_one(kind: Kind, spot: &Spot<'_, '_>) -> Result<Workload, PlanError> {
+    let fields = spot.fields(format!("the workload `{}`", kind.as_str()))?;
+    let promises: &[&str] = match kind {
+        Kind::Transactions => &["isolation"],
+        Kind::Queue => &["once"],
+        Kind::Set | Kind::Counter => &["linearizable"],
+        Kind::Bank => &["negative-balances"],
+        Kind::Lease => &["ttl", "tokens"],
+        _ => &[],
+    };
+    let functions = Function::of(kind).iter().map(|function| function.as_str());
+    fields.only(&[&["command", "clients", "every"], promises, &functions.collect::<Vec<_>>()].concat())?;
+    let command: Option<String> = fields.optional("command")?;
+    let mut commands = Vec::new();
+    for function in Function::of(kind) {
+        let name = function.as_str();
+        let conflict = |problem| Err(fields.error(Problem::Conflict(problem)));
+        match (fields.optional::<String>(name)?, &command) {
+            (Some(_), Some(_)) => return conflict(format!("`command` has all functions, so remove `{name}`")),
+            (Some(text), None) => commands.push((*function, text)),
+            (None, None) if *function != Function::Acknowledge => {
+                return conflict(format!("the workload needs the command `{name}`, or a program as `command`"));
+            }
+            (None, _) => {}
+        }
+    }
+    let promise = read_promise(kind, &fields)?;
+    let every = fields.optional("every")?.unwrap_or(match kind {
+        Kind::Lease => Nanos(promise.ttl_ns / 5),
+        _ => Nanos::millis(200),
+    });
+    if let Some(spot) = fields.spot("every").or(fields.spot("ttl")).filter(|_| every < Nanos::millis(1)) {
+        return Err(spot.wrong_value("it leaves less than 1ms between two operations"));
+    }
+    let clients = fields.optional("clients")?.unwrap_or(if kind == Kind::Transactions { 4 } else { 2 });
+    if let Some(spot) = fields.spot("clients").filter(|_| !(1..=CLIENTS_MAX).contains(&clients)) {
+        return Err(spot.wrong_value(format!("a workload has 1 to {CLIENTS_MAX} clients")));
+    }
+    Ok(Workload { kind, command, commands, clients, every, promise })
+}
+
+fn read_promise(kind: Kind, fields: &Fields<'_, '_>) -> Result<Promise, PlanError> {
+    let flag = |key| fields.optional::<bool>(key).map(Option::unwrap_or_default);
+    let mut promise = Promise {
+        is_linearizable: flag("linearizable")?,
+        is_once: flag("once")?,
+        allows_negative: flag("negative-balances")?,
+        has_tokens: flag("tokens")?,
+        ..Promise::default()
+    };
+    if kind == Kind::Transactions {
+        let level: String = fields.required("isolation", Some("isolation = \"serializable\""))?;
+        let spot = fields.spot("isolation").expect("it was just read");
+        promise.isolation = level.parse::<Level>().map_err(|why| spot.wrong_value(why))?;
+    }
+    if kind == Kind::Lease {
+        promise.ttl_ns = fields.required::<Nanos>("ttl", Some("ttl = \"5s\""))?.0;
+    }
+    Ok(promise)
+}

@@ -1,0 +1,29 @@
+//! Explains a failure: the least that its power losses had to lose, and the things that its page is about.
+
+use harness::{Body, Event, Plan, losses, report::Subject};
+
+use crate::{
+    facts::Operation,
+    spec::{Installed, faults::disk_of, steps::Action},
+};
+
+/// The system calls that all runs of one search may make together. Calls stand for the time, because the
+/// explanation must not depend on the clock.
+const CALLS_MAX: u64 = 1_000_000;
+
+/// The lines that name the changes which must be lost. A plan without a power loss has none, and costs no run.
+pub fn losses(plan: &Plan<Installed>) -> Vec<String> {
+    let models = plan.steps.iter().filter_map(|step| match step.action {
+        Action::PowerLoss { disk, .. } => Some(disk_of(&plan.setup, disk)),
+        _ => None,
+    });
+    models.max().map_or_else(Vec::new, |model| losses::explain_within(plan, model, CALLS_MAX))
+}
+
+/// The key of an operation, in quotes as in the messages of checkers. Its answer has the same subject.
+pub fn subjects(event: &Event<Installed>) -> Vec<Subject> {
+    match &event.body {
+        Body::Client(Operation::Begins { key, .. }) => vec![Subject::new(key)],
+        _ => Vec::new(),
+    }
+}
