@@ -19,6 +19,7 @@
 //! | [`recorder`] | passes each event of a run to checkers, triggers and waiting steps |
 //! | [`trigger`] | counts the events that a run must reach to prove anything |
 //! | [`properties`] | the assertions of programs, and their results over many runs |
+//! | [`obligations`] | what a system file declares, and whether runs have shown it |
 //! | [`report`] | the page that explains a run |
 //! | [`run`] | options and outcome of a run |
 //! | [`verdict`] | classes and fingerprints of outcomes |
@@ -50,6 +51,7 @@ pub mod generate;
 pub mod isolated;
 #[doc(hidden)]
 pub mod losses;
+pub mod obligations;
 pub mod plan;
 #[doc(hidden)]
 pub mod properties;

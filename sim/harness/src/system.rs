@@ -33,6 +33,7 @@ use crate::{
     run::{Coverage, LeftOut, Outcome, RunOptions},
     scenario::{GenerateOptions, Scenario},
     trigger::PatternSpec,
+    verdict::Verdict,
 };
 
 /// A system under test.
@@ -242,6 +243,24 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
         None
     }
 
+    /// The same for a system that may fail to make a plan. Commands use only this planner.
+    fn fallible_planner(setup: &Self::Setup) -> Option<FalliblePlanner<Self>> {
+        let plan = Self::planner(setup)?;
+        Some(Box::new(move |scenario, seed, options| Ok(plan(scenario, seed, options))))
+    }
+
+    /// The same plan without its faults. Commands run it after a violation, to see whether the failure needs a fault.
+    fn without_faults(plan: &Plan<Self>) -> Option<Plan<Self>> {
+        let _ = plan;
+        None
+    }
+
+    /// A further line for the report, if the run without faults fails, too. `verdict` is the one of that run.
+    fn advice_without_faults(setup: &Self::Setup, verdict: &Verdict) -> Option<String> {
+        let _ = (setup, verdict);
+        None
+    }
+
     /// Explains the failure of a plan, with further runs if that helps. Reports show these lines.
     fn explain(plan: &Plan<Self>) -> Vec<String> {
         losses::explain(plan)
@@ -278,6 +297,27 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
 
 /// Makes the plan of a scenario and a seed. The scenario is that of random plans, or one of [`Setup::scenarios`].
 pub type Planner<S> = Box<dyn Fn(&str, u64, &GenerateOptions) -> Plan<S> + Send + Sync>;
+
+/// A [`Planner`] that may fail.
+pub type FalliblePlanner<S> =
+    Box<dyn Fn(&str, u64, &GenerateOptions) -> Result<Plan<S>, Box<Unplanned<S>>> + Send + Sync>;
+
+/// The reason why a seed has no plan: a survey, which is a run that the planner needs, has failed.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Unplanned<S: System> {
+    /// The plan of the survey.
+    pub plan: Plan<S>,
+    /// The cause of its failure.
+    pub why: String,
+}
+
+impl<S: System> Unplanned<S> {
+    /// The survey `plan` has failed because of `why`.
+    pub fn new(plan: Plan<S>, why: impl Into<String>) -> Self {
+        Self { plan, why: why.into() }
+    }
+}
 
 /// The sections of a plan that only one system has.
 pub trait Setup: Clone + fmt::Debug + PartialEq + Eq + Send + Sync + 'static {
