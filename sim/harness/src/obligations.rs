@@ -3,7 +3,12 @@
 //! One run need not meet every obligation. So each run reports its evidence as coverage marks, and campaigns add them
 //! up. A command then names the obligations that no run has met.
 
+use std::collections::BTreeMap;
+
+use serde::Serialize;
 use serde_json::json;
+
+use crate::cli::output::{counted, text::inline};
 
 /// The beginning of the marks. A JSON array follows, with the kind of evidence, the subject and the reason.
 const MARK: &str = "obligation ";
@@ -28,4 +33,130 @@ pub fn marks(subject: &str, evidence: &Evidence) -> impl Iterator<Item = (String
         Evidence::Against(why) => ("against", why.as_str()),
     };
     std::iter::once((format!("{MARK}{}", json!([kind, subject, why])), 1))
+}
+
+/// An obligation, and its state after some runs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(crate) struct Obligation {
+    pub subject: String,
+    pub state: State,
+    /// The number of runs that have met it.
+    pub runs_met: u64,
+    /// The reason that most runs give for the state. `None` if it is met.
+    pub why: Option<String>,
+}
+
+/// The state of an obligation. Lists have this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum State {
+    /// No run has met it, and a run has evidence against it.
+    CannotBeMet,
+    Unmet,
+    Met,
+}
+
+impl State {
+    pub fn in_words(self) -> &'static str {
+        match self {
+            Self::CannotBeMet => "cannot be judged",
+            Self::Unmet => "not judged",
+            Self::Met => "met",
+        }
+    }
+}
+
+impl Obligation {
+    /// The state and the subject, as a part of one line.
+    pub fn title(&self) -> String {
+        format!("{}: {}", self.state.in_words(), inline(&self.subject))
+    }
+
+    /// The same with the reason.
+    pub fn line(&self) -> String {
+        format!("{}: {}", self.title(), inline(self.why.as_deref().unwrap_or_default()))
+    }
+}
+
+/// Whether a coverage mark is the evidence of an obligation.
+pub(crate) fn is_mark(mark: &str) -> bool {
+    mark.starts_with(MARK)
+}
+
+/// The obligations in a sum of marks. Those that no run has met come first.
+pub(crate) fn of(marks: &BTreeMap<String, u64>) -> Vec<Obligation> {
+    let read = |mark: &str| serde_json::from_str::<[String; 3]>(mark.strip_prefix(MARK)?).ok();
+    // The strongest evidence for each subject: that of a stronger kind, or else that of more runs.
+    let mut strongest: BTreeMap<String, (u8, u64, State, String)> = BTreeMap::new();
+    for ([kind, subject, why], runs) in marks.iter().filter_map(|(mark, runs)| Some((read(mark)?, *runs))) {
+        let (strength, state) = match kind.as_str() {
+            "met" => (2, State::Met),
+            "against" => (1, State::CannotBeMet),
+            _ => (0, State::Unmet),
+        };
+        let evidence = (strength, runs, state, why);
+        if strongest.get(&subject).is_none_or(|known| *known < evidence) {
+            strongest.insert(subject, evidence);
+        }
+    }
+    let obligation = |(subject, (_, runs, state, why))| match state {
+        State::Met => Obligation { subject, state, runs_met: runs, why: None },
+        _ => Obligation { subject, state, runs_met: 0, why: Some(why) },
+    };
+    let mut all: Vec<Obligation> = strongest.into_iter().map(obligation).collect();
+    all.sort_by_key(|obligation| obligation.state);
+    all
+}
+
+/// The obligations that cannot be met. They give a command the status 3.
+pub(crate) fn impossible(all: &[Obligation]) -> impl Iterator<Item = &Obligation> {
+    all.iter().filter(|obligation| obligation.state == State::CannotBeMet)
+}
+
+/// Lines for the summary of some runs: one for each obligation that no run has met, and one that counts the others.
+pub(crate) fn lines(all: &[Obligation]) -> Vec<String> {
+    let mut lines: Vec<String> = all.iter().filter(|own| own.state != State::Met).map(Obligation::line).collect();
+    let met = all.len() - lines.len();
+    lines.extend((!all.is_empty()).then(|| format!("{met} of {} met", counted(all.len() as u64, "obligation"))));
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Evidence::*, *};
+
+    fn sum(runs: &[(&str, Evidence)]) -> Vec<Obligation> {
+        let mut sum = BTreeMap::from([("obligation of a failpoint".to_owned(), 1)]);
+        for (mark, count) in runs.iter().flat_map(|(subject, evidence)| marks(subject, evidence)) {
+            *sum.entry(mark).or_default() += count;
+        }
+        of(&sum)
+    }
+
+    #[test]
+    fn one_run_meets_an_obligation_and_evidence_against_it_beats_a_lack() {
+        let (lacking, against) = (|why: &str| Lacking(why.to_owned()), |why: &str| Against(why.to_owned()));
+        let all = sum(&[
+            ("a", against("no")),
+            ("a", against("no")),
+            ("a", Met),
+            ("b", lacking("rare")),
+            ("b", lacking("frequent")),
+            ("b", lacking("frequent")),
+            ("c", lacking("later")),
+            ("c", lacking("later")),
+            ("c", against("never")),
+        ]);
+        assert_eq!(lines(&all), ["cannot be judged: c: never", "not judged: b: frequent", "1 of 3 obligations met"]);
+        assert_eq!((impossible(&all).count(), all[2].runs_met), (1, 1));
+        assert!(lines(&sum(&[])).is_empty());
+    }
+
+    #[test]
+    fn a_subject_may_be_any_text_and_takes_one_line() {
+        let text = "a: \"b\", c]\n::d";
+        let all = sum(&[(text, Lacking(text.to_owned()))]);
+        assert_eq!((all[0].subject.as_str(), all[0].why.as_deref()), (text, Some(text)));
+        assert_eq!(lines(&all)[0].lines().count(), 1);
+    }
 }

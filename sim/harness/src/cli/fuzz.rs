@@ -56,12 +56,16 @@ use crate::{
         },
         exit,
         input::{self, Refused},
-        output::server::{self, Server},
+        output::{
+            case::Case,
+            server::{self, Server},
+        },
         run::PoolArgs,
         seeds::Seeds,
         tested::Paths,
         worker::Job,
     },
+    obligations::{self, Obligation},
     run::RunOptions,
     verdict::Class,
 };
@@ -90,7 +94,8 @@ Exit status, for all runs of the campaign so far:
   1    a run failed: a checker reported a violation
   2    wrong usage, or a corpus that cannot be used
   3    no run failed, but the campaign proves nothing: a run has no verdict, the canary passed, too many runs were
-       unarmed, all ended in known failures, or 200 runs of random plans never reached some knob, fault or kind of step
+       unarmed, all ended in known failures, something that the system file declares cannot be judged, or 200 runs of
+       random plans never reached some knob, fault or kind of step
   4    no seed was left to run
   130  interrupted";
 
@@ -331,17 +336,21 @@ impl Campaign {
             Some(summary) if self.shard.count == 1 => &summary.totals,
             _ => &self.writer.state.totals,
         };
+        // Any run may meet an obligation, so a shard also asks the other shards in its folder.
+        let obligations = &overview.summary.as_ref().map_or(totals, |summary| &summary.totals).obligations();
         let tested = &self.source.tested;
         let gaps = if self.source.is_random() { gaps::gaps(tested.system, tested.setup(), totals) } else { Vec::new() };
         let status = match interrupt::happened() {
             true => exit::INTERRUPTED,
-            false => status(totals, &gaps),
+            false => status(totals, &gaps, obligations),
         };
-        let summary = &tested.system.typed.summary(&self.source.plan(0), &totals.coverage());
+        let summary = tested.system.typed.summary(&self.source.plan(0), &totals.coverage());
+        let summary = &[summary, obligations::lines(obligations)].concat();
         let known = &self.header.identity.known;
-        let conclusion = Conclusion { overview: &overview, totals, gaps: &gaps, summary, known, status };
+        let conclusion = Conclusion { overview: &overview, totals, gaps: &gaps, obligations, summary, known, status };
         self.reporter.report(&conclusion, self.shard);
-        let cases = cases::cases(&overview, totals, &holes(totals, &gaps), tested.system.canary.is_some());
+        let mut cases = cases::cases(&overview, totals, &holes(totals, &gaps), tested.system.canary.is_some());
+        cases.extend(Case::of_obligations(obligations));
         server.report(TITLE, &reporter::text(&conclusion), &cases)?;
         Ok(status)
     }
@@ -386,10 +395,11 @@ fn holes<'a>(totals: &Totals, gaps: &'a [Gap]) -> Vec<&'a Gap> {
 }
 
 /// The exit status of the campaign.
-fn status(totals: &Totals, gaps: &[Gap]) -> u8 {
+fn status(totals: &Totals, gaps: &[Gap], obligations: &[Obligation]) -> u8 {
     let is_void = totals.count(Class::Harness) + totals.count(Class::Inconclusive) > 0
         || totals.unarmed().next().is_some()
         || !holes(totals, gaps).is_empty()
+        || obligations::impossible(obligations).next().is_some()
         || !totals.missed_properties().is_empty()
         || known::hide_everything(&totals.known, totals.count(Class::Pass), 0);
     if totals.runs == 0 {

@@ -14,6 +14,7 @@ use crate::{
         seeds::Seeds,
         worker::Job,
     },
+    obligations::{self, Obligation},
     plan::Nanos,
     run::RunOptions,
     verdict::Class,
@@ -154,7 +155,11 @@ pub fn replay(systems: Systems, args: Args) -> anyhow::Result<u8> {
         for idle in &done.outcome.stats.idle_steps {
             text.push_str(&format!("  step {} (`{}`) did nothing: {}\n", idle.step, idle.kind, inline(&idle.why)));
         }
-        text.push_str(&any_failure::summed_up(&plan.system.typed.summary(plan, &done.outcome.stats.coverage), "  "));
+        let coverage = &done.outcome.stats.coverage;
+        let mut summary = plan.system.typed.summary(plan, coverage);
+        // One plan leaves most obligations unmet, so they are no news.
+        summary.extend(obligations::impossible(&obligations::of(&coverage.points_reached)).map(Obligation::line));
+        text.push_str(&any_failure::summed_up(&summary, "  "));
         if known::is_known(&plan.body.known_failures, verdict.class, &verdict.fingerprint) {
             text.push_str("  this is a known failure, so `run` and `fuzz` do not fail because of it\n");
         }

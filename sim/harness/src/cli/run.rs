@@ -26,6 +26,7 @@ use crate::{
         tested::{Paths, Tested},
         worker::Job,
     },
+    obligations,
     plan::Nanos,
     run::RunOptions,
     scenario::GenerateOptions,
@@ -46,8 +47,8 @@ Exit status:
   0    every run passed, or ended in a known failure
   1    a run failed: a checker reported a violation
   2    wrong usage, or a failure that cannot be kept
-  3    no run failed, but some prove nothing: they were unarmed or silent, or have no verdict; or all ended in known
-       failures
+  3    no run failed, but some prove nothing: they were unarmed or silent, or have no verdict; all ended in known
+       failures; or something that the system file declares cannot be judged
   4    nothing ran
   130  interrupted; the failures so far are kept";
 
@@ -205,7 +206,8 @@ pub fn run(systems: Systems, args: Args) -> anyhow::Result<u8> {
         false => tally.status(),
     };
     let (setup, totals) = (plan_of(0), &tally.totals);
-    let summary = system.typed.summary(&setup, &totals.coverage());
+    let obligations = totals.obligations();
+    let summary = [system.typed.summary(&setup, &totals.coverage()), obligations::lines(&obligations)].concat();
     let entries = &setup.body.known_failures;
     let table = table::tally(&tally, args.verbose)
         + &any_failure::summed_up(&summary, "")
@@ -219,6 +221,7 @@ pub fn run(systems: Systems, args: Args) -> anyhow::Result<u8> {
             "failures": all(&new),
             "known": all(&known),
             "known_not_met": known::unmet(entries, &totals.known),
+            "obligations": obligations,
             "summary": summary,
             "status": status,
         });
@@ -234,7 +237,12 @@ pub fn run(systems: Systems, args: Args) -> anyhow::Result<u8> {
         let case = Case::any_failed(plan, &done.outcome, &done.stderr, failure.commands().unwrap_or_default());
         cases.insert(*number, if failure.is_known() { case.known() } else { case });
     }
-    let reported = server.report("Reenact", &table, &cases.into_values().collect::<Vec<_>>());
+    let mut cases: Vec<Case> = cases.into_values().chain(Case::of_obligations(&obligations)).collect();
+    // Servers show unarmed runs and known failures as skipped, which looks like success.
+    if status == exit::VOID && !cases.iter().any(Case::is_failure) {
+        cases.push(Case::void("run", "the runs prove nothing", &table));
+    }
+    let reported = server.report("Reenact", &table, &cases);
     match failures.into_values().find_map(|failure| failure.kept.err()) {
         Some(error) => Err(input::not_kept(error)),
         None => reported.map(|()| status),

@@ -3,6 +3,7 @@
 mod campaigns;
 mod corpora;
 mod histories;
+mod obligations;
 mod program;
 mod runs;
 mod usage;

@@ -39,7 +39,11 @@ pub fn read(folder: &Path, name: &str) -> String {
 
 /// The program with these arguments, outside of any CI server.
 pub fn command(folder: &Path, args: &[&str]) -> Command {
-    let mut command = Command::new(PROGRAM);
+    command_of(PROGRAM, folder, args)
+}
+
+fn command_of(program: &str, folder: &Path, args: &[&str]) -> Command {
+    let mut command = Command::new(program);
     command.args(args).current_dir(folder).stdout(Stdio::piped()).stderr(Stdio::piped());
     for name in ["CI_NODE_INDEX", "JOB_COMPLETION_INDEX", "SLURM_ARRAY_TASK_ID", "BUILDKITE_PARALLEL_JOB"] {
         command.env_remove(name);
@@ -135,4 +139,30 @@ pub fn disturbed(
     disturb(&mut child);
     while reader.read_line(&mut output).expect("the output is text") > 0 {}
     (output, child.wait().expect("the program was started").code())
+}
+
+/// A temporary folder with the system file `s` of the program `scripted`.
+pub struct Script(tempfile::TempDir);
+
+impl Script {
+    pub fn new(words: &str) -> Self {
+        let script = Self(tempfile::tempdir().expect("a temporary folder"));
+        script.write("s", words);
+        script
+    }
+
+    /// Runs the program with the words of a line, checks its exit status, and returns all its output.
+    pub fn output(&self, line: &str, status: i32) -> String {
+        let args: Vec<&str> = line.split(' ').collect();
+        let output = command_of(env!("CARGO_BIN_EXE_scripted"), self.0.path(), &args).output();
+        text(&output.expect("the program starts"), status)
+    }
+
+    pub fn write(&self, name: &str, text: &str) {
+        write(self.0.path(), name, text);
+    }
+
+    pub fn read(&self, name: &str) -> String {
+        read(self.0.path(), name)
+    }
 }

@@ -16,6 +16,7 @@ use self::states::States;
 use crate::{
     any::AnyPlan,
     cli::campaign::known::{self, KNOWN},
+    obligations::{self, Obligation},
     run::{Asked, Coverage, Outcome, RunStats},
     verdict::Class,
 };
@@ -182,6 +183,11 @@ impl Totals {
     pub fn missed_properties(&self) -> Vec<crate::properties::Property> {
         let all = crate::properties::of(&self.points_reached).into_iter();
         all.filter(|property| self.runs >= gaps::RUNS_MIN && property.is_missed()).collect()
+    }
+
+    /// The obligations that the runs have reported.
+    pub(crate) fn obligations(&self) -> Vec<Obligation> {
+        obligations::of(&self.points_reached)
     }
 
     /// The sum of what the runs reached, without their states.

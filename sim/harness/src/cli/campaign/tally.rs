@@ -16,6 +16,7 @@ use crate::{
         },
         exit,
     },
+    obligations,
     run::{FAULTS_TOOK_EFFECT, Outcome},
     verdict::{self, Class},
 };
@@ -178,6 +179,7 @@ impl Tally {
         let is_void = total.count(Class::Inconclusive) + total.count(Class::Harness) > 0
             || self.unarmed().next().is_some()
             || !self.has_tested
+            || obligations::impossible(&self.totals.obligations()).next().is_some()
             || known::hide_everything(&self.totals.known, total.count(Class::Pass), 0);
         if total.drawn == 0 {
             exit::NOTHING

@@ -28,8 +28,9 @@ use crate::{
         campaign::keep,
         exit,
         input::{self, Refused},
-        output,
+        output::{self, any_failure},
     },
+    obligations,
 };
 
 /// Arguments of `corpus merge`.
@@ -57,6 +58,11 @@ pub fn merge(systems: Systems, args: &Args) -> anyhow::Result<u8> {
         lost.extend(merge_one(&into, source).map_err(unusable)?);
     }
     drop(lock);
+    // Only the sum of all shards shows which obligations no run has met.
+    if let Some(header) = into.header(&mut Reader::read_only())? {
+        let all = into.summary(&header, &mut Reader::read_only())?.totals.obligations();
+        output::print(&any_failure::summed_up(&obligations::lines(&all), ""));
+    }
     if lost.is_empty() {
         return Ok(exit::PASSED);
     }

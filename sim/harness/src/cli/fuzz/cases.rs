@@ -57,8 +57,7 @@ pub(super) fn canary(has_failed: bool) -> Case {
 }
 
 fn of_campaign(name: &str, text: &str) -> Case {
-    let (fingerprint, headline, text) = (name.to_owned(), name.to_owned(), text.to_owned());
-    Case { fingerprint, headline, text, ..Case::new(CAMPAIGN, name.to_owned(), Class::Harness) }
+    Case::void(CAMPAIGN, name, text)
 }
 
 fn of_failure(sorted: &Sorted) -> Case {

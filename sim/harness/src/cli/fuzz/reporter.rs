@@ -31,6 +31,7 @@ use crate::{
             text::{continued, guarded, inline},
         },
     },
+    obligations::Obligation,
     verdict::Class,
 };
 
@@ -212,7 +213,7 @@ impl Reporter {
 
     /// Reports the results of the campaign.
     pub fn report(&self, conclusion: &Conclusion<'_>, shard: Shard) {
-        let Conclusion { overview, totals, gaps, summary, known, status } = *conclusion;
+        let Conclusion { overview, totals, gaps, obligations, summary, known, status } = *conclusion;
         if self.is_json {
             return self.print_json(&json!({
                 "event": "report",
@@ -220,6 +221,7 @@ impl Reporter {
                 "coverage": coverage::as_json(totals, gaps),
                 "failures": overview.failures.iter().map(Sorted::as_json).collect::<Vec<_>>(),
                 "known_not_met": known::unmet(known, &totals.known),
+                "obligations": obligations,
                 "summary": summary,
                 "status": status,
             }));
@@ -242,6 +244,7 @@ pub struct Conclusion<'a> {
     pub overview: &'a Overview,
     pub totals: &'a Totals,
     pub gaps: &'a [Gap],
+    pub obligations: &'a [Obligation],
     /// The lines in which the system sums up the runs.
     pub summary: &'a [String],
     /// The failures that the team knows.
@@ -259,7 +262,7 @@ fn headline(class: Class, [check, fingerprint, detail]: [&str; 3]) -> String {
 
 /// The results of a campaign as text.
 pub fn text(conclusion: &Conclusion<'_>) -> String {
-    let Conclusion { overview, totals, gaps, summary, known, status } = *conclusion;
+    let Conclusion { overview, totals, gaps, summary, known, status, .. } = *conclusion;
     let mut text =
         format!("\n{}{}", coverage::table(overview.system, totals, gaps), any_failure::summed_up(summary, ""));
     text.push_str(&known::lines(known, &totals.known, totals.count(Class::Pass), totals.failed()));

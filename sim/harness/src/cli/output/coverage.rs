@@ -13,6 +13,7 @@ use crate::{
         },
         known::KNOWN,
     },
+    obligations,
     run::{Asked, Target},
     verdict::Class,
 };
@@ -107,6 +108,8 @@ fn unreached(totals: &Totals, gaps: &[Gap]) -> String {
 
 /// The totals as JSON.
 pub fn as_json(totals: &Totals, gaps: &[Gap]) -> serde_json::Value {
+    let points_reached: BTreeMap<_, _> =
+        totals.points_reached.iter().filter(|(mark, _)| !obligations::is_mark(mark)).collect();
     json!({
         "seeds": totals.runs,
         "twice": totals.twice,
@@ -118,7 +121,7 @@ pub fn as_json(totals: &Totals, gaps: &[Gap]) -> serde_json::Value {
         "faults_fired": totals.faults,
         "steps_planned": totals.steps_planned,
         "steps_done": totals.steps_done,
-        "points_reached": totals.points_reached,
+        "points_reached": points_reached,
         "points_fired": totals.points_fired,
         "facts": totals.facts,
         "operations_by_kind": totals.operations_by_kind,

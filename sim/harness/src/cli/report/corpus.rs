@@ -16,6 +16,7 @@ use crate::{
         },
         output::{counted, coverage},
     },
+    obligations::{self, Obligation},
     report::page::document,
 };
 
@@ -32,10 +33,13 @@ pub fn page(systems: Systems, dir: &Path) -> anyhow::Result<(String, String)> {
     let overview = Overview::of(&folder, &mut reader)?;
     let earlier = folder.summaries(&mut reader)?;
     let seeds = overview.summary.as_ref().map_or(0, |summary| summary.seeds);
-    let headline = match overview.failures.is_empty() {
+    let mut headline = match overview.failures.is_empty() {
         true => format!("No failure in {}", counted(seeds, "seed")),
         false => format!("{} after {}", overview.counts(), counted(seeds, "seed")),
     };
+    let all = overview.summary.as_ref().map_or_else(Vec::new, |summary| summary.totals.obligations());
+    let impossible = obligations::impossible(&all).count() as u64;
+    headline.extend((impossible > 0).then(|| format!("; {} cannot be met", counted(impossible, "obligation"))));
     let system = overview.system;
     let of_status = |status| overview.failures.iter().filter(move |sorted| sorted.status == status);
     let page = html! {
@@ -53,7 +57,7 @@ pub fn page(systems: Systems, dir: &Path) -> anyhow::Result<(String, String)> {
                 }
             }
             @for note in &reader.notes { p.note { (note) } }
-            @if let Some(summary) = &overview.summary { (properties(summary)) (covered(system, summary)) }
+            @if let Some(summary) = &overview.summary { (declared(&all)) (properties(summary)) (covered(system, summary)) }
             (trend(&earlier, overview.summary.as_ref()))
         }
     };
@@ -93,6 +97,26 @@ fn failure(system: &AnySystem, Sorted { failure, count, .. }: &Sorted) -> Markup
             p.note { "fingerprint: " code { (record.fingerprint) } }
             @if !steps.is_empty() { pre { (steps.join("\n")) } }
             pre.commands { code { (failure.reproduce().trim_start_matches("Reproduce: ")) } }
+        }
+    }
+}
+
+/// The obligations of the system file, if there are any.
+fn declared(all: &[Obligation]) -> Markup {
+    html! {
+        @if !all.is_empty() {
+            section aria-labelledby="obligations" {
+                h2 #obligations { "What the system file declares" }
+                table {
+                    thead { tr { @for name in ["subject", "state", "evidence"] { th scope="col" { (name) } } } }
+                    tbody {
+                        @for own in all {
+                            @let evidence = own.why.clone().unwrap_or_else(|| counted(own.runs_met, "run"));
+                            tr { td { (own.subject) } td { (own.state.in_words()) } td { (evidence) } }
+                        }
+                    }
+                }
+            }
         }
     }
 }

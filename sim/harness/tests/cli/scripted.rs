@@ -1,0 +1,155 @@
+//! A program of the tests: the command line with a system that needs a system file, and simulates nothing.
+//!
+//! The file is a list of words that say how runs end. Each run appends its seed and the number of its steps to the file
+//! `runs`, so that a test can count them.
+
+use std::{fs::OpenOptions, io::Write, path::Path, process::ExitCode};
+
+use harness::{
+    GenerateOptions, Outcome, Plan, RunOptions, Scenario, System,
+    check::CheckSpec,
+    cli::input::Refused,
+    obligations::{self, Evidence},
+    plan::{Fields, Nanos, PlanError, Step, When, field},
+    system::{FalliblePlanner, Setup, Unplanned},
+    verdict::{Class, Verdict},
+};
+
+/// The seed of the survey.
+const SURVEY: u64 = 1000;
+
+fn main() -> ExitCode {
+    harness::cli::main::<Scripted>()
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Scripted;
+
+/// The text of the system file.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Script(String);
+
+impl Script {
+    /// Whether the script has the word, for all seeds or as `WORD@SEED`.
+    fn has(&self, word: &str, seed: u64) -> bool {
+        self.0.split_whitespace().any(|own| own == word || own == format!("{word}@{seed}"))
+    }
+}
+
+impl Setup for Script {
+    const KEYS: &'static [&'static str] = &["script"];
+
+    fn read(plan: &Fields<'_, '_>) -> Result<Self, PlanError> {
+        plan.required("script", None).map(Self)
+    }
+
+    fn write(&self, _: &str, out: &mut String) {
+        field::quote(&self.0, out);
+    }
+
+    fn nodes(&self) -> Vec<String> {
+        vec!["node".to_owned()]
+    }
+}
+
+harness::actions! {
+    /// The only fault.
+    Crash "crash", r#"{ at = "1s", do = "crash" }"# {
+        /// How long the process stays down.
+        down "down": Nanos = Nanos::ZERO,
+    }
+}
+
+harness::facts! {
+    /// No run reports it.
+    Restarted "restarted" { value },
+}
+
+static FAULTS: Scenario<Scripted> = Scenario {
+    name: "faults",
+    doc: "One crash.",
+    histories: &[],
+    generate: |seed, _| Plan::new("faults", seed, Script::default()),
+};
+
+fn verdict(plan: &Plan<Scripted>) -> Verdict {
+    let (has, has_faults) = (|word| plan.setup.has(word, plan.seed), !plan.steps.is_empty());
+    let failure = |class, check, detail| Verdict::new(class, check, detail, plan.seed, 1, 1);
+    if has("bad-setup") {
+        Verdict::harness("starts", "the server does not start")
+    } else if has("bad-client") || has("void-without-faults") && !has_faults {
+        failure(Class::Harness, "client", "the client is wrong")
+    } else if has("loses") || has("loses-after-fault") && has_faults {
+        failure(Class::Safety, "durable", "a write is lost")
+    } else if has("hangs") {
+        failure(Class::Liveness, "live", "no <i>answer</i>")
+    } else if has("unarmed") {
+        failure(Class::Unarmed, "triggers-reached", "no trigger")
+    } else {
+        Verdict::pass(1, 1, 1)
+    }
+}
+
+impl System for Scripted {
+    const COMMAND: &'static str = "scripted";
+    const NEEDS_SYSTEM_FILE: bool = true;
+
+    type Setup = Script;
+    harness::small_system!(@shared);
+
+    fn run(plan: &Plan<Self>, options: &RunOptions) -> Outcome {
+        let has = |word| plan.setup.has(word, plan.seed);
+        let mut runs = OpenOptions::new().create(true).append(true).open("runs").expect("the folder is writable");
+        runs.write_all(format!("{} {}\n", plan.seed, plan.steps.len()).as_bytes()).expect("the disk has room");
+        let mut outcome = Outcome { verdict: verdict(plan), ..Outcome::harness("", "") };
+        outcome.history = options.report.then(Box::default);
+        outcome.stats.began_ns = u64::from(!has("bad-setup"));
+        let evidence = [
+            ("met", Evidence::Met),
+            ("against", Evidence::Against("it matches nothing".to_owned())),
+            ("lacking", Evidence::Lacking("no run drew it".to_owned())),
+        ];
+        if let Some((_, evidence)) = evidence.iter().find(|(word, _)| has(word)) {
+            let marks = obligations::marks("the pattern `<b>`", evidence);
+            outcome.stats.coverage.points_reached.extend(marks.chain(obligations::marks("a role", &Evidence::Met)));
+        }
+        outcome
+    }
+
+    fn swarm() -> &'static Scenario<Self> {
+        &FAULTS
+    }
+
+    fn checks() -> &'static [CheckSpec<Self>] {
+        &[]
+    }
+
+    fn read_setup(name: &Path) -> Option<Result<Script, Refused>> {
+        Some(Ok(Script(std::fs::read_to_string(name).ok()?)))
+    }
+
+    fn fallible_planner(script: &Script) -> Option<FalliblePlanner<Self>> {
+        let script = script.clone();
+        Some(Box::new(move |scenario, seed, _: &GenerateOptions| {
+            if script.has("bad-survey", seed) {
+                let survey = Plan::new(scenario, SURVEY, script.clone());
+                return Err(Box::new(Unplanned::new(survey, "the survey ran out of time")));
+            }
+            let crash = Step { when: When::At(Nanos::ZERO), action: Action::Crash { down: Nanos::ZERO } };
+            let steps = if script.has("no-faults", seed) { Vec::new() } else { vec![crash] };
+            Ok(Plan { steps, ..Plan::new(scenario, seed, script.clone()) })
+        }))
+    }
+
+    fn without_faults(plan: &Plan<Self>) -> Option<Plan<Self>> {
+        Some(Plan { steps: Vec::new(), ..plan.clone() })
+    }
+
+    fn advice_without_faults(_: &Script, verdict: &Verdict) -> Option<String> {
+        Some(format!("look at `{}`", verdict.check))
+    }
+
+    fn explain(_: &Plan<Self>) -> Vec<String> {
+        vec!["the smallest loss".to_owned()]
+    }
+}
