@@ -16,7 +16,11 @@ mod typed;
 use std::{marker::PhantomData, time::Duration};
 
 use self::typed::Typed;
-pub(crate) use self::{plan::AnyPlan, systems::Systems, typed::AnyPlanner};
+pub(crate) use self::{
+    plan::{AnyPlan, AnyUnplanned, Planned},
+    systems::Systems,
+    typed::AnyPlanner,
+};
 use crate::{
     plan::{Action as _, Kind, KnobSpec, Vocabulary, vocabulary},
     scenario::{self, History},

@@ -13,7 +13,7 @@ use crate::cli::output::{counted, text::inline};
 /// The beginning of the marks. A JSON array follows, with the kind of evidence, the subject and the reason.
 const MARK: &str = "obligation ";
 
-/// What one run shows about an obligation. A text says why, with a remedy.
+/// The evidence of one run for an obligation. A text says why, with a remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Evidence {

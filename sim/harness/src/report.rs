@@ -12,6 +12,7 @@
 //! A system says in [`System::subjects`](crate::System::subjects) which things it has, such as the
 //! replicas of a region, and how events change them.
 
+pub(crate) mod blame;
 pub(crate) mod cycle;
 mod end;
 pub mod history;

@@ -36,6 +36,15 @@ pub(crate) struct Body {
     typed: Box<dyn Any + Send + Sync>,
 }
 
+/// The plan of a seed, or the reason why it has none.
+pub(crate) type Planned = Result<AnyPlan, Box<AnyUnplanned>>;
+
+/// An [`Unplanned`](crate::system::Unplanned) of any system.
+pub(crate) struct AnyUnplanned {
+    pub survey: AnyPlan,
+    pub why: String,
+}
+
 impl AnyPlan {
     /// The plan without its type. `system` must be `S`.
     pub fn new<S: System>(system: &'static AnySystem, plan: Plan<S>) -> Self {

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use super::{AnyPlan, AnySystem};
+use super::{AnyPlan, AnySystem, AnyUnplanned, Planned};
 use crate::{
     cli::{
         self,
@@ -24,6 +24,7 @@ use crate::{
     scenario::{self, GenerateOptions},
     shrink::{self, Attempt, Search},
     system::{Setup as _, State, System},
+    verdict::Verdict,
 };
 
 /// The functions of a [`System`] and of its plans. `system` is always the owner of this value. A plan stands for
@@ -37,6 +38,8 @@ pub(crate) trait Typed: Sync {
     /// See [`Setup::identity`](crate::system::Setup::identity).
     fn identity(&self, setup: &AnyPlan) -> String;
     fn without_step(&self, plan: &AnyPlan, position: usize) -> AnyPlan;
+    fn without_faults(&self, plan: &AnyPlan) -> Option<AnyPlan>;
+    fn advice_without_faults(&self, setup: &AnyPlan, verdict: &Verdict) -> Option<String>;
     fn with_setup(&self, plan: &AnyPlan, setup: &AnyPlan) -> AnyPlan;
     /// A plan without steps that has the setup of a system file.
     fn read_setup(&self, system: &'static AnySystem, file: &Path) -> Option<Result<AnyPlan, Refused>>;
@@ -62,8 +65,8 @@ pub(crate) trait Typed: Sync {
 /// The scenario, the setup if a system file gives it, and the seed of a plan.
 pub(crate) type Wanted<'a> = (&'a str, Option<&'a AnyPlan>, u64);
 
-/// A [`Planner`](crate::system::Planner) of any system.
-pub(crate) type AnyPlanner = Arc<dyn Fn(&str, u64, &GenerateOptions) -> AnyPlan + Send + Sync>;
+/// A [`FalliblePlanner`](crate::system::FalliblePlanner) of any system.
+pub(crate) type AnyPlanner = Arc<dyn Fn(&str, u64, &GenerateOptions) -> Planned + Send + Sync>;
 
 /// Reads the lines of a file of events. With `true`, it follows an event. With `false`, it returns the time and the
 /// words of an event that might come next.
@@ -104,6 +107,14 @@ impl<S: System> Typed for PhantomData<S> {
         AnyPlan::new(plan.system, shrink::without_step(&plan.typed::<S>(), position))
     }
 
+    fn without_faults(&self, plan: &AnyPlan) -> Option<AnyPlan> {
+        Some(AnyPlan::new(plan.system, S::without_faults(&plan.typed())?))
+    }
+
+    fn advice_without_faults(&self, setup: &AnyPlan, verdict: &Verdict) -> Option<String> {
+        S::advice_without_faults(setup.setup::<S>(), verdict)
+    }
+
     fn with_setup(&self, plan: &AnyPlan, setup: &AnyPlan) -> AnyPlan {
         let typed = plan.typed::<S>();
         AnyPlan::new(plan.system, Plan { setup: setup.typed::<S>().setup.with_choices_of(&typed.setup), ..typed })
@@ -116,8 +127,13 @@ impl<S: System> Typed for PhantomData<S> {
 
     fn planner(&self, setup: &AnyPlan) -> (Vec<String>, Option<AnyPlanner>) {
         let (system, setup) = (setup.system, setup.typed::<S>().setup);
-        let planner = S::planner(&setup).map(|plan| -> AnyPlanner {
-            Arc::new(move |scenario, seed, options| AnyPlan::new(system, plan(scenario, seed, options)))
+        let planner = S::fallible_planner(&setup).map(|plan| -> AnyPlanner {
+            Arc::new(move |scenario, seed, options| match plan(scenario, seed, options) {
+                Ok(plan) => Ok(AnyPlan::new(system, plan)),
+                Err(failed) => {
+                    Err(Box::new(AnyUnplanned { survey: AnyPlan::new(system, failed.plan), why: failed.why }))
+                }
+            })
         });
         (setup.scenarios(), planner)
     }

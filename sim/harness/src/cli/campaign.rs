@@ -3,18 +3,22 @@
 //! | module | contents |
 //! |---|---|
 //! | `pool` | worker processes, and the confirmation of failures |
+//! | `planned` | makes plans while the pool runs them, and stops after a failed set-up |
 //! | `tally` | totals by scenario, for `run` |
 //! | `coverage` | totals of a campaign, for `fuzz` |
+//! | `blame` | runs the plan of a violation without its faults |
 //! | `keep` | writes the plan and the report of a failure |
 //! | `known` | failures that a team knows |
 //! | `intervals` | sets of seeds |
 //! | `interrupt` | signals that stop the program |
 
+pub mod blame;
 pub mod coverage;
 pub mod interrupt;
 pub mod intervals;
 pub mod keep;
 pub mod known;
+pub mod planned;
 pub mod pool;
 pub mod tally;
 

@@ -72,7 +72,7 @@ impl Args {
 pub fn determinism(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let (tested, scenarios) = Tested::of_names(systems, &args.scenarios, &args.paths)?;
     let generate = GenerateOptions { defects: input::defects_of(tested.system, &args.defect)? };
-    let plans = tested.plans(scenarios, args.seeds, &generate);
+    let plans = tested.plans(scenarios, args.seeds, &generate)?;
     let bar = progress::bar(2 * plans.len() as u64);
     let run = |order: Vec<usize>| -> std::io::Result<BTreeMap<u64, Outcome>> {
         let mut outcomes = BTreeMap::new();

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, ops::ControlFlow, path::PathBuf};
 use crate::{
     any::{AnyPlan, Systems},
     cli::{
-        campaign::{interrupt, pool::Pool},
+        campaign::{blame, interrupt, pool::Pool},
         exit, input,
         output::{
             self, progress,
@@ -72,7 +72,8 @@ pub fn explain(systems: Systems, args: Args) -> anyhow::Result<u8> {
     }
     output::print(&format!("{}\n\n{}", continued(&plan.system.sentence(&outcome), ""), text(&curve, &history)));
     others.curve = curve;
-    report::write(&out, &args.file, &plan, &outcome, &history, &others)?;
+    let blame = blame::find(&pool, &plan, &outcome.verdict, &[])?;
+    report::write(&out, &args.file, &plan, &outcome, &history, &others, blame.as_ref())?;
     output::print(&format!("Page: {}\n", out.display()));
     Ok(exit::PASSED)
 }

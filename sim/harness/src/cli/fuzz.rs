@@ -38,11 +38,13 @@ use crate::{
     any::{AnyPlan, Systems},
     cli::{
         campaign::{
+            blame,
             coverage::{
                 self, Ran, Totals,
                 gaps::{self, Gap},
             },
             interrupt, known,
+            planned::Runs,
             pool::{Done, Pool},
         },
         corpus::{
@@ -50,7 +52,7 @@ use crate::{
             failure::Record,
             folder::{Folder, Header, Novelty, SavedFailure},
             reader::Reader,
-            shard::Writer,
+            shard::{State, Writer},
             sorted::Overview,
             unusable,
         },
@@ -196,11 +198,11 @@ pub fn fuzz(systems: Systems, args: Args) -> anyhow::Result<u8> {
     }
     campaign.replay().map_err(unusable)?;
     let budget = (!args.no_shrink).then_some(Duration::from_secs(args.shrink_seconds));
-    campaign.run(args.seeds, args.minutes, budget)?;
+    let has_failed_setup = campaign.run(args.seeds, args.minutes, budget)?;
     if let Some(budget) = budget {
         shrinking::shrink(&campaign, budget, usize::MAX).map_err(unusable)?;
     }
-    campaign.conclude(&server)
+    campaign.conclude(&server, has_failed_setup)
 }
 
 fn shard(text: Option<&str>) -> Result<Shard, Refused> {
@@ -265,14 +267,18 @@ impl Campaign {
         self.writer.checkpoint()
     }
 
-    /// Runs the seeds that are left. New failures are shrunk meanwhile, each for at most `budget`.
-    fn run(&mut self, seeds: Option<Seeds>, time: Option<Duration>, budget: Option<Duration>) -> anyhow::Result<()> {
+    /// Runs the seeds that are left. New failures are shrunk meanwhile, each for at most `budget`. Returns whether
+    /// a failed set-up has ended the runs.
+    fn run(&mut self, seeds: Option<Seeds>, time: Option<Duration>, budget: Option<Duration>) -> anyhow::Result<bool> {
         let (began, mut shrinking) = (Instant::now(), Duration::ZERO);
         let Seeds { first, last } = seeds.unwrap_or(Seeds { first: self.header.first_seed, last: u64::MAX });
         let is_counted = seeds.is_some() && last - first < COUNTED_MAX;
         // Earlier processes may have used another shard count in this folder.
         let mut others = self.folder.shards(&self.header, &mut Reader::read_only())?;
         others.retain(|state| state.shard != self.shard);
+        let has_verdict = |state: &State| state.totals.runs > state.totals.count(Class::Harness);
+        let is_untried = self.pool.system.needs_file && !others.iter().chain([&self.writer.state]).any(has_verdict);
+        let runs_before = self.writer.state.totals.runs;
         // An earlier process may have left failures to shrink.
         let has_new_failure = AtomicBool::new(budget.is_some());
         loop {
@@ -284,20 +290,19 @@ impl Campaign {
             let left = || self.shard.seeds(first, last).filter(|seed| !is_done(*seed));
             self.reporter.begins(is_counted.then(|| left().count() as u64));
 
-            let source = &self.source;
             let options = RunOptions { without_hash: !self.reporter.prints_hashes(), ..RunOptions::default() };
-            let job = |seed| Job { options: options.clone(), ..Job::new(seed, &source.plan(seed)) };
-            let jobs = left().take_while(|_| !is_over() && !may_shrink()).map(job);
+            let tries_setup = is_untried && done.totals.runs == runs_before;
+            let runs = Runs { pool: self.pool, options, plan_of: &|seed| self.source.plan(seed), tries_setup };
+            let mut seeds = left().take_while(|_| !is_over() && !may_shrink());
             let mut trouble = None;
             let mut results = Results {
                 folder: &self.folder,
                 header: &self.header,
-                source,
                 pool: self.pool,
                 writer: &mut self.writer,
                 reporter: &self.reporter,
             };
-            self.pool.run(jobs, |done| match results.add(&done) {
+            let has_failed_setup = runs.run(&mut seeds, &mut |plan, done| match results.add(&plan, done) {
                 Ok(kept) => {
                     if budget.is_some() && kept.is_some_and(|kept| kept.novelty == Novelty::New) {
                         has_new_failure.store(true, Ordering::Relaxed);
@@ -314,8 +319,8 @@ impl Campaign {
                 return Err(unusable(error));
             }
             self.writer.checkpoint().map_err(unusable)?;
-            match budget.filter(|_| !is_over() && !interrupt::happened() && may_shrink()) {
-                None => return Ok(()),
+            match budget.filter(|_| !has_failed_setup && !is_over() && !interrupt::happened() && may_shrink()) {
+                None => return Ok(has_failed_setup),
                 Some(budget) => {
                     let since = Instant::now();
                     let has_more = shrinking::shrink(self, budget, 1).map_err(unusable)?;
@@ -327,7 +332,7 @@ impl Campaign {
     }
 
     /// Prints the results, and returns the exit status.
-    fn conclude(&self, server: &Server) -> anyhow::Result<u8> {
+    fn conclude(&self, server: &Server, has_failed_setup: bool) -> anyhow::Result<u8> {
         let mut reader = Reader::read_only();
         let overview = Overview::of(&self.folder, &mut reader).map_err(unusable)?;
         reader.notes.iter().for_each(|note| self.reporter.note(note));
@@ -344,10 +349,20 @@ impl Campaign {
             true => exit::INTERRUPTED,
             false => status(totals, &gaps, obligations),
         };
-        let summary = tested.system.typed.summary(&self.source.plan(0), &totals.coverage());
+        let setup = self.source.plan(0).unwrap_or_else(|unplanned| unplanned.survey);
+        let summary = tested.system.typed.summary(&setup, &totals.coverage());
         let summary = &[summary, obligations::lines(obligations)].concat();
         let known = &self.header.identity.known;
-        let conclusion = Conclusion { overview: &overview, totals, gaps: &gaps, obligations, summary, known, status };
+        let conclusion = Conclusion {
+            overview: &overview,
+            totals,
+            gaps: &gaps,
+            obligations,
+            summary,
+            known,
+            has_failed_setup,
+            status,
+        };
         self.reporter.report(&conclusion, self.shard);
         let mut cases = cases::cases(&overview, totals, &holes(totals, &gaps), tested.system.canary.is_some());
         cases.extend(Case::of_obligations(obligations));
@@ -360,7 +375,6 @@ impl Campaign {
 struct Results<'a> {
     folder: &'a Folder,
     header: &'a Header,
-    source: &'a Source,
     pool: Pool,
     writer: &'a mut Writer,
     reporter: &'a Reporter,
@@ -368,17 +382,24 @@ struct Results<'a> {
 
 impl Results<'_> {
     /// Writes a finished run to the disk, and reports it.
-    fn add(&mut self, done: &Done) -> anyhow::Result<Option<SavedFailure>> {
-        let plan = self.source.plan(done.number);
+    fn add(&mut self, plan: &AnyPlan, mut done: Done) -> anyhow::Result<Option<SavedFailure>> {
         let is_failure = coverage::is_kept(done.outcome.verdict.class);
         let is_twice = !is_failure && !done.is_unconfirmed && self.pool.is_repeated(done.number);
-        let ran = Ran::new(&plan, &done.outcome, is_twice, &self.header.identity.known);
+        // A survey has a seed of its own.
+        let ran = Ran { seed: done.number, ..Ran::new(plan, &done.outcome, is_twice, &self.header.identity.known) };
+        // The result belongs to one plan, so a run that replaces the kept one needs its own. `keep` reports a corpus
+        // that cannot be read.
+        let is_wanted = || self.folder.wants(plan, &done, self.header).unwrap_or(false);
+        if ran.class.is_violation() && !ran.is_known && is_wanted() {
+            done.blame = blame::find(&self.pool, plan, &done.outcome.verdict, &[])?;
+        }
+        let done = &done;
         let kept = match is_failure {
             false => None,
-            true => match self.folder.keep(&plan, done, self.header) {
+            true => match self.folder.keep(plan, done, self.header) {
                 Ok(kept) => Some(kept),
                 Err(error) => {
-                    self.reporter.print_unsaved(&plan, done);
+                    self.reporter.print_unsaved(plan, done);
                     return Err(error);
                 }
             },

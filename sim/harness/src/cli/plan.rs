@@ -37,6 +37,6 @@ pub fn plan(systems: Systems, args: Args) -> anyhow::Result<u8> {
     }
     let options = GenerateOptions { defects: input::defects_of(tested.system, &args.defect)? };
     let scenario = scenarios.first().copied().unwrap_or(tested.system.swarm());
-    output::print(&tested.plan(scenario, args.seed, &options).to_string());
+    output::print(&tested.plan(scenario, args.seed, &options)?.to_string());
     Ok(exit::PASSED)
 }

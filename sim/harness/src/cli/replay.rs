@@ -16,6 +16,7 @@ use crate::{
     },
     obligations::{self, Obligation},
     plan::Nanos,
+    report::blame,
     run::RunOptions,
     verdict::Class,
 };
@@ -122,7 +123,10 @@ pub fn replay(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let build = campaign::build();
     let mut worst = exit::PASSED;
     for ((file, plan), done) in args.files.iter().zip(&plans).zip(results) {
-        let done = done.expect("the pool has run every job");
+        let mut done = done.expect("the pool has run every job");
+        if !args.bisect {
+            done.blame = campaign::blame::find(&args.pool.pool(system, false), plan, &done.outcome.verdict, &[])?;
+        }
         let verdict = &done.outcome.verdict;
         let differences = plan.recorded.as_ref().map(|recorded| recorded.differences(verdict, &build));
         let comparison = match differences.as_deref() {
@@ -131,6 +135,8 @@ pub fn replay(systems: Systems, args: Args) -> anyhow::Result<u8> {
             Some(_) => ", not as recorded",
         };
         let mut text = format!("{}{comparison}: {}\n", verdict.class, inline(&file.to_string_lossy()));
+        // The first line names the file, so it stays the first.
+        text.push_str(&blame::lines(done.blame.as_ref()));
         for difference in differences.iter().flatten() {
             text.push_str(&format!("  {}\n", inline(difference)));
         }
@@ -150,7 +156,7 @@ pub fn replay(systems: Systems, args: Args) -> anyhow::Result<u8> {
         // The explanation can take many runs, so the failure comes first. These flags ask for one run only.
         if !args.bisect && args.log.is_none() && args.record.is_none() {
             output::print(&std::mem::take(&mut text));
-            text = any_failure::explanation(plan, &done.outcome);
+            text = any_failure::blamed_explanation(plan, &done);
         }
         for idle in &done.outcome.stats.idle_steps {
             text.push_str(&format!("  step {} (`{}`) did nothing: {}\n", idle.step, idle.kind, inline(&idle.why)));

@@ -13,13 +13,14 @@ use std::path::{Path, PathBuf};
 use crate::{
     any::{AnyPlan, Systems},
     cli::{
-        campaign::{self, interrupt, keep},
+        campaign::{self, blame, interrupt, keep},
         exit, input,
         output::{self, any_failure, text},
         run::PoolArgs,
     },
     report::{
         RunHistory,
+        blame::Blame,
         page::{AnyPage, Others},
     },
     run::Outcome,
@@ -63,10 +64,11 @@ pub fn report(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let pool = args.pool.pool(plan.system, false);
     let Some((outcome, history)) = others::run(&pool, &plan)? else { return Ok(exit::INTERRUPTED) };
     let others = others::others(&pool, &plan, &outcome, &history, None)?;
+    let blame = blame::find(&pool, &plan, &outcome.verdict, &[])?;
     if interrupt::happened() {
         return Ok(exit::INTERRUPTED);
     }
-    write(&out, &args.file, &plan, &outcome, &history, &others)?;
+    write(&out, &args.file, &plan, &outcome, &history, &others, blame.as_ref())?;
     output::print(&format!("{}\nPage: {}\n", text::continued(&plan.system.sentence(&outcome), ""), out.display()));
     Ok(exit::PASSED)
 }
@@ -79,8 +81,9 @@ pub fn write(
     outcome: &Outcome,
     history: &RunHistory,
     others: &Others,
+    blame: Option<&Blame>,
 ) -> anyhow::Result<()> {
     let commands = any_failure::to_repeat(plan.system, file);
-    let page = AnyPage { plan, outcome, history, build: &campaign::build(), commands: &commands, others };
+    let page = AnyPage { plan, outcome, history, build: &campaign::build(), commands: &commands, others, blame };
     keep::write(out, &page.html())
 }

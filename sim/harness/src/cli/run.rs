@@ -13,10 +13,11 @@ use std::{
 use serde_json::json;
 
 use crate::{
-    any::{AnyPlan, AnySystem, Systems},
+    any::{AnyPlan, AnySystem, Planned, Systems},
     cli::{
         campaign::{
             self, interrupt, keep, known,
+            planned::{Runs, SETUP_FAILED},
             pool::{Done, Pool},
             tally::Tally,
         },
@@ -24,10 +25,10 @@ use crate::{
         output::{self, any_failure, case::Case, counted, progress, server, table, text},
         seeds::Seeds,
         tested::{Paths, Tested},
-        worker::Job,
     },
     obligations,
     plan::Nanos,
+    report::blame,
     run::RunOptions,
     scenario::GenerateOptions,
     verdict::Class,
@@ -161,6 +162,7 @@ impl Failure {
             "defects": plan.defects,
             "armed": done.outcome.is_armed(),
             "outcome": done.outcome,
+            "without_faults": done.blame,
             "plan": kept.map(|kept| &kept.plan),
             "report": kept.map(|kept| &kept.report),
             "page": kept.and_then(|kept| kept.page.as_ref()),
@@ -175,6 +177,8 @@ struct Results {
     tally: Tally,
     failures: BTreeMap<u64, Failure>,
     cases: BTreeMap<u64, Case>,
+    /// Whether a failed set-up has ended the runs.
+    has_failed_setup: bool,
 }
 
 /// Runs the plans and prints the results.
@@ -193,25 +197,27 @@ pub fn run(systems: Systems, args: Args) -> anyhow::Result<u8> {
         output::print(&format!("{scenarios} × {seeds}\n"));
     }
     let generate = GenerateOptions { defects };
-    // The number of a job determines its plan, so plans are made when they are needed and not stored.
+    // The number of a job determines its plan, so plans are made when they are needed.
     let plan_of = |number: u64| {
-        tested.plan(scenarios[(number / seeds.count()) as usize], seeds.first + number % seeds.count(), &generate)
+        tested.planned(scenarios[(number / seeds.count()) as usize], seeds.first + number % seeds.count(), &generate)
     };
     let total = seeds.count().saturating_mul(scenarios.len() as u64);
-    let Results { tally, failures, mut cases } = run_all(&args, total, &plan_of, server.wants_all())?;
+    let Results { tally, failures, mut cases, has_failed_setup } =
+        run_all(&args, system, total, &plan_of, server.wants_all())?;
 
     let status = match interrupt::happened() {
         _ if failures.values().any(|failure| failure.kept.is_err()) => exit::USAGE,
         true => exit::INTERRUPTED,
         false => tally.status(),
     };
-    let (setup, totals) = (plan_of(0), &tally.totals);
+    let (setup, totals) = (plan_of(0).unwrap_or_else(|unplanned| unplanned.survey), &tally.totals);
     let obligations = totals.obligations();
     let summary = [system.typed.summary(&setup, &totals.coverage()), obligations::lines(&obligations)].concat();
     let entries = &setup.body.known_failures;
-    let table = table::tally(&tally, args.verbose)
+    let mut table = table::tally(&tally, args.verbose)
         + &any_failure::summed_up(&summary, "")
         + &known::lines(entries, &totals.known, totals.count(Class::Pass), totals.failed());
+    table.extend((has_failed_setup && total > 1).then(|| format!("{SETUP_FAILED}\n")));
     let (known, new): (Vec<&Failure>, Vec<&Failure>) = failures.values().partition(|failure| failure.is_known());
     if args.json {
         let all = |failures: &[&Failure]| failures.iter().map(|failure| failure.as_json()).collect::<Vec<_>>();
@@ -221,6 +227,7 @@ pub fn run(systems: Systems, args: Args) -> anyhow::Result<u8> {
             "failures": all(&new),
             "known": all(&known),
             "known_not_met": known::unmet(entries, &totals.known),
+            "setup_failed": has_failed_setup,
             "obligations": obligations,
             "summary": summary,
             "status": status,
@@ -235,6 +242,7 @@ pub fn run(systems: Systems, args: Args) -> anyhow::Result<u8> {
     }
     for (number, failure @ Failure { plan, done, .. }) in &failures {
         let case = Case::any_failed(plan, &done.outcome, &done.stderr, failure.commands().unwrap_or_default());
+        let case = Case { text: any_failure::blamed_report(plan, done), ..case };
         cases.insert(*number, if failure.is_known() { case.known() } else { case });
     }
     let mut cases: Vec<Case> = cases.into_values().chain(Case::of_obligations(&obligations)).collect();
@@ -252,15 +260,19 @@ pub fn run(systems: Systems, args: Args) -> anyhow::Result<u8> {
 /// Runs `total` plans, and keeps each failure at once.
 fn run_all(
     args: &Args,
+    system: &'static AnySystem,
     total: u64,
-    plan_of: &(dyn Fn(u64) -> AnyPlan + Sync),
+    plan_of: &(dyn Fn(u64) -> Planned + Sync),
     wants_cases: bool,
 ) -> anyhow::Result<Results> {
     let options = RunOptions { without_checks: args.without_check.clone(), ..RunOptions::default() };
-    let jobs = (0..total).map(|number| Job { options: options.clone(), ..Job::new(number, &plan_of(number)) });
     let (bar, build, mut results) = (progress::bar(total), campaign::build(), Results::default());
-    Pool { report: true, ..args.pool.pool(plan_of(0).system, true) }.run(jobs, |mut done| {
-        let (number, plan) = (done.number, plan_of(done.number));
+    let pool = Pool { report: true, ..args.pool.pool(system, true) };
+    let runs = Runs { pool, options, plan_of, tries_setup: system.needs_file };
+    // For each fingerprint, the first job so far, and the data of its page.
+    let mut firsts = BTreeMap::new();
+    results.has_failed_setup = runs.run(&mut (0..total), &mut |plan, mut done| {
+        let number = done.number;
         results.tally.add(&plan, &done.outcome);
         bar.inc(1);
         if wants_cases {
@@ -270,13 +282,26 @@ fn run_all(
             return ControlFlow::Continue(());
         }
         let kept = keep::keep(&args.out, &plan, &done, &build);
-        done.history = None;
+        let history = done.history.take();
         let failure = Failure { plan, done, kept };
+        let fingerprint = &failure.done.outcome.verdict.fingerprint;
+        if !failure.is_known() && firsts.get(fingerprint).is_none_or(|(first, _)| number < *first) {
+            firsts.insert(fingerprint.clone(), (number, history));
+        }
         let stops = args.fail_fast && !failure.is_known();
         results.failures.insert(number, failure);
         bar.set_message(format!("{} failed", results.failures.len()));
         if stops { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })?;
+    // Only now is it known which failure is the first of its kind.
+    for (number, history) in firsts.into_values() {
+        let Failure { plan, done, kept } = results.failures.get_mut(&number).expect("it is one of the failures");
+        done.blame = campaign::blame::find(&pool, plan, &done.outcome.verdict, &args.without_check)?;
+        if done.blame.is_some() {
+            done.history = history;
+            *kept = keep::keep(&args.out, plan, done, &build);
+        }
+    }
     bar.finish_and_clear();
     Ok(results)
 }
@@ -305,8 +330,8 @@ fn show(mut failures: Vec<&Failure>) {
             ),
         };
         // The explanation can take many runs, so the failure comes first.
-        output::print(&format!("\n{text}"));
-        text = if position < SHOWN { any_failure::explanation(plan, outcome) } else { String::new() };
+        output::print(&format!("\n{}", blame::around(done.blame.as_ref(), &text)));
+        text = if position < SHOWN { any_failure::blamed_explanation(plan, done) } else { String::new() };
         text.extend((count > 1).then(|| format!("{count} runs failed in this way.\n")));
         let not_kept = || text::guarded(&format!("This failure could not be kept. Its plan:\n\n{plan}\n"));
         text.push_str(&failure.commands().unwrap_or_else(not_kept));

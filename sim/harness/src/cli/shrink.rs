@@ -142,7 +142,8 @@ impl Shrunk {
         let others = report::others::others(pool, &self.plan, &self.outcome, history, Some(ends))?;
         let lack = if Instant::now() < ends { "" } else { " (`report` compares it with more runs)" };
         let page = plan.with_extension("html");
-        report::write(&page, plan, &self.plan, &self.outcome, history, &others)?;
+        let blame = campaign::blame::find(pool, &self.plan, &self.outcome.verdict, &[])?;
+        report::write(&page, plan, &self.plan, &self.outcome, history, &others, blame.as_ref())?;
         Ok(format!("Report:    {}{lack}\n", page.display()))
     }
 

@@ -3,9 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use crate::{
-    any::{AnyPlan, AnyPlanner, AnySystem, Systems},
+    any::{AnyPlan, AnyPlanner, AnySystem, Planned, Systems},
     cli::{
         input::{self, Refused},
+        output::text::continued,
         seeds::Seeds,
     },
     scenario::GenerateOptions,
@@ -121,16 +122,24 @@ impl Tested {
         self.setup.as_ref()
     }
 
-    /// The plan of a seed.
-    pub fn plan(&self, scenario: &str, seed: u64, options: &GenerateOptions) -> AnyPlan {
+    /// The plan of a seed, or the survey that has failed.
+    pub fn planned(&self, scenario: &str, seed: u64, options: &GenerateOptions) -> Planned {
         match &self.planner {
             Some(plan) => plan(scenario, seed, options),
-            None => self.system.typed.generate(self.system, (scenario, self.setup(), seed), options),
+            None => Ok(self.system.typed.generate(self.system, (scenario, self.setup(), seed), options)),
         }
     }
 
+    /// The plan of a seed. The error gives a command the status 3.
+    pub fn plan(&self, scenario: &str, seed: u64, options: &GenerateOptions) -> anyhow::Result<AnyPlan> {
+        self.planned(scenario, seed, options).map_err(|unplanned| {
+            let why = continued(&unplanned.why, "  ");
+            anyhow::anyhow!("cannot make the plan of {scenario} seed {seed}, because a survey has failed: {why}")
+        })
+    }
+
     /// The plans of these scenarios and seeds. Without scenarios, those of the catalog.
-    pub fn plans(&self, scenarios: Vec<&str>, seeds: Seeds, options: &GenerateOptions) -> Vec<AnyPlan> {
+    pub fn plans(&self, scenarios: Vec<&str>, seeds: Seeds, options: &GenerateOptions) -> anyhow::Result<Vec<AnyPlan>> {
         let scenarios = if scenarios.is_empty() { self.catalog() } else { scenarios };
         scenarios.iter().flat_map(|name| seeds.iter().map(|seed| self.plan(name, seed, options))).collect()
     }

@@ -6,9 +6,12 @@
 use std::borrow::Cow;
 
 use maud::{DOCTYPE, Markup, PreEscaped, html};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-use super::history::{Kind, Moment, RunHistory};
+use super::{
+    blame::Blame,
+    history::{Kind, Moment, RunHistory},
+};
 use crate::{
     any::AnyPlan,
     plan::{Nanos, Plan},
@@ -47,7 +50,7 @@ impl<S: System> Page<'_, S> {
     pub fn html(&self) -> String {
         let Self { plan, outcome, history, build, commands, others } = *self;
         let plan = &AnyPlan::of(plan);
-        AnyPage { plan, outcome, history, build, commands, others }.html()
+        AnyPage { plan, outcome, history, build, commands, others, blame: None }.html()
     }
 }
 
@@ -59,6 +62,7 @@ pub(crate) struct AnyPage<'a> {
     pub build: &'a str,
     pub commands: &'a str,
     pub others: &'a Others,
+    pub blame: Option<&'a Blame>,
 }
 
 /// The results of runs that are nearly the failing one.
@@ -73,7 +77,7 @@ pub struct Others {
 }
 
 /// The outcome of a plan without one of its steps.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Without {
     /// The run passes.
@@ -133,6 +137,15 @@ fn headline(sentence: &str) -> Markup {
     }
 }
 
+/// The result of the run without faults.
+pub(crate) fn without_faults(blame: &Blame) -> Markup {
+    html! {
+        @for sentence in blame.sentences() {
+            @if blame.fails_too() { p { b { (sentence) } } } @else { p.note { (sentence) } }
+        }
+    }
+}
+
 /// A whole page with this title and this body.
 pub fn document(title: &str, body: &Markup) -> Markup {
     html! {
@@ -158,11 +171,13 @@ impl AnyPage<'_> {
         let title = format!("{}: {} seed {}", verdict.class, self.plan.scenario, self.plan.seed);
         let page = html! {
             header {
+                @if let Some(blame) = self.blame.filter(|blame| blame.fails_too()) { (without_faults(blame)) }
                 p.kicker {
                     span.class.(verdict.class.as_str()) { (verdict.class) }
                     " " (verdict.check) " · " (self.plan.scenario) ", seed " (self.plan.seed)
                 }
                 (headline(&self.plan.system.sentence(self.outcome)))
+                @if let Some(blame) = self.blame.filter(|blame| !blame.fails_too()) { (without_faults(blame)) }
                 (self.defects())
             }
             main {

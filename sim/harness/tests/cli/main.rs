@@ -1,9 +1,11 @@
 //! The command line as a real program, with a tiny system and real worker processes.
 
+mod blame;
 mod campaigns;
 mod corpora;
 mod histories;
 mod obligations;
 mod program;
 mod runs;
+mod setups;
 mod usage;

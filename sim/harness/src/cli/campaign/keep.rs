@@ -37,7 +37,7 @@ pub struct FailureFiles {
 /// Writes the files of a failure to a folder, and creates the folder if necessary. Files of the
 /// same plan are replaced.
 pub fn keep(out: &Path, plan: &AnyPlan, done: &Done, build: &str) -> anyhow::Result<FailureFiles> {
-    let Done { outcome, history, stderr, .. } = done;
+    let Done { outcome, history, blame, .. } = done;
     std::fs::create_dir_all(out).with_context(|| format!("cannot create the folder {}", out.display()))?;
     let defects: String = plan.defects.iter().chain(&plan.test_defects).map(|defect| format!("-{defect}")).collect();
     let stem = format!("{}-{}{defects}", plan.scenario, plan.seed);
@@ -46,9 +46,9 @@ pub fn keep(out: &Path, plan: &AnyPlan, done: &Done, build: &str) -> anyhow::Res
     let state = outcome.state.as_ref().map(|_| file("state"));
     let kept = FailureFiles { plan: file("toml"), report: file("txt"), page, state };
     write(&kept.plan, &plan.kept(outcome, build))?;
-    write(&kept.report, &any_failure::report(plan, outcome, stderr))?;
+    write(&kept.report, &any_failure::blamed_report(plan, done))?;
     if let (Some(page), Some(history)) = (&kept.page, history) {
-        report::write(page, &kept.plan, plan, outcome, history, &Others::default())?;
+        report::write(page, &kept.plan, plan, outcome, history, &Others::default(), blame.as_ref())?;
     }
     if let (Some(path), Some(state)) = (&kept.state, &outcome.state) {
         write(path, state)?;

@@ -39,7 +39,7 @@ use crate::{
         worker::{Job, Reply},
     },
     plan::TESTS,
-    report::RunHistory,
+    report::{RunHistory, blame::Blame},
     run::{Outcome, RUN_TIMEOUT},
     verdict::Class,
 };
@@ -59,6 +59,9 @@ const GRACE: (Duration, Duration) = (Duration::from_secs(3), Duration::from_secs
 
 /// The name that reports show instead of a checker if a run does not repeat.
 pub const NOT_REPEATABLE: &str = "not-repeatable";
+
+/// The same if a worker dies.
+pub const WORKER_LOST: &str = "worker-lost";
 
 /// Settings of the pool.
 #[derive(Clone, Copy)]
@@ -96,6 +99,8 @@ pub struct Done {
     pub stderr: String,
     /// Whether the workers that repeated the run were killed.
     pub is_unconfirmed: bool,
+    /// The result of the plan without its faults, once a command has tried that.
+    pub(crate) blame: Option<Blame>,
     /// Whether another program killed the worker.
     is_killed: bool,
 }
@@ -103,7 +108,7 @@ pub struct Done {
 impl Done {
     fn new(number: u64, mut outcome: Outcome, stderr: String) -> Self {
         let history = outcome.history.take();
-        Self { number, outcome, history, stderr, is_unconfirmed: false, is_killed: false }
+        Self { number, outcome, history, stderr, is_unconfirmed: false, blame: None, is_killed: false }
     }
 }
 
@@ -247,7 +252,7 @@ impl Pool {
                 Err(mpsc::RecvTimeoutError::Timeout) => {}
                 Err(mpsc::RecvTimeoutError::Disconnected) => {
                     let (status, stderr) = worker.wait();
-                    let outcome = Outcome::harness("worker-lost", cause_of_death(status.as_ref().ok(), &stderr));
+                    let outcome = Outcome::harness(WORKER_LOST, cause_of_death(status.as_ref().ok(), &stderr));
                     let is_killed = status.is_ok_and(|status| status.signal() == Some(SIGKILL));
                     return Ok(Some(Done { is_killed, ..Done::new(job.number, outcome, stderr) }));
                 }

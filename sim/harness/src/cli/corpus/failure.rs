@@ -16,11 +16,11 @@ use crate::{
             keep::{self, PARTIAL},
             pool::Done,
         },
-        output::any_failure::report,
+        output::any_failure::blamed_report,
         report as page,
     },
     plan::{error::Problem, text_of},
-    report::page::Others,
+    report::{blame::Blame, page::Others},
     verdict::Class,
 };
 
@@ -74,6 +74,9 @@ pub struct Record {
     /// Whether the workers that repeated the run were killed.
     #[serde(default)]
     pub is_unconfirmed: bool,
+    /// The result of the kept plan without its faults.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) without_faults: Option<Blame>,
 }
 
 /// The result of shrinking a failure.
@@ -187,18 +190,19 @@ impl Record {
             plan_steps: plan.body.steps.len(),
             shrunk: None,
             is_unconfirmed: done.is_unconfirmed,
+            without_faults: done.blame.clone(),
         }
     }
 
     /// Writes the files of a run to an existing folder.
     pub fn write(&self, folder: &Path, plan: &AnyPlan, done: &Done) -> anyhow::Result<()> {
-        let Done { outcome, stderr, history, .. } = done;
+        let Done { outcome, history, blame, .. } = done;
         keep::write(&folder.join(ORIGINAL), &plan.kept(outcome, &self.build))?;
-        keep::write(&folder.join(REPORT), &report(plan, outcome, stderr))?;
+        keep::write(&folder.join(REPORT), &blamed_report(plan, done))?;
         if let Some(history) = history {
             // The folder may still have another name.
             let file = folder.with_file_name(folder_name(&self.fingerprint)).join(ORIGINAL);
-            page::write(&folder.join(PAGE), &file, plan, outcome, history, &Others::default())?;
+            page::write(&folder.join(PAGE), &file, plan, outcome, history, &Others::default(), blame.as_ref())?;
         }
         // The record is the last file, so that a reader who finds it finds the others, too.
         reader::write(&folder.join(VERDICT), self)
@@ -252,6 +256,7 @@ fn record_of_plan(plan: &AnyPlan) -> Option<Record> {
         plan_steps: plan.body.steps.len(),
         shrunk: None,
         is_unconfirmed: false,
+        without_faults: None,
     })
 }
 

@@ -328,6 +328,15 @@ impl Folder {
         Ok(all)
     }
 
+    /// Whether [`Folder::keep`] would keep this run now.
+    pub fn wants(&self, plan: &AnyPlan, done: &Done, header: &Header) -> anyhow::Result<bool> {
+        let record = Record::new(plan, done, &header.identity.build, header.number);
+        let folder = self.failures_dir().join(failure::folder_name(&record.fingerprint));
+        let known =
+            if folder.is_dir() { Failure::read(self.systems, &folder, &mut Reader::read_only())? } else { None };
+        Ok(known.is_none_or(|known| known.yields_to(&record)))
+    }
+
     /// Keeps a failure if its fingerprint is new, or if its plan is better than the kept one.
     pub fn keep(&self, plan: &AnyPlan, done: &Done, header: &Header) -> anyhow::Result<SavedFailure> {
         let lock = self.lock()?;

@@ -190,6 +190,7 @@ mod tests {
             plan_steps: 1,
             shrunk: None,
             is_unconfirmed: false,
+            without_faults: None,
         };
         Failure { folder: PathBuf::new(), record, original: Some(AnyPlan::of(&counter::plan(1))), shrunk: None }
     }

@@ -76,7 +76,7 @@ pub(super) fn search(
         if open.is_empty() {
             break;
         }
-        let sound = tested.plan(tested.system.swarm(), seed, &GenerateOptions::default());
+        let sound = tested.plan(tested.system.swarm(), seed, &GenerateOptions::default())?;
         let mut control = None;
         for (search, Tried { verdict, cpu_seconds }) in open.into_iter().zip(try_each(&sound, &defects)?) {
             search.runs += 1;

@@ -18,6 +18,7 @@ use crate::{
         campaign::{
             coverage::{Ran, Totals, gaps::Gap},
             known,
+            planned::SETUP_FAILED,
             pool::Done,
         },
         corpus::{
@@ -32,6 +33,7 @@ use crate::{
         },
     },
     obligations::Obligation,
+    report::blame,
     verdict::Class,
 };
 
@@ -137,6 +139,7 @@ impl Reporter {
                 "twice": ran.is_twice,
                 "known": ran.is_known,
                 "unconfirmed": done.is_unconfirmed,
+                "without_faults": done.blame,
                 "kept": kept.map(|kept| &kept.folder),
                 "novelty": kept.map(|kept| match kept.novelty {
                     Novelty::New => "new",
@@ -155,7 +158,8 @@ impl Reporter {
             };
             let known = if ran.is_known { "known " } else { "" };
             let what = headline(verdict.class, [&verdict.check, &verdict.fingerprint, &verdict.detail]);
-            self.print(&format!("{known}{what} (seed {seed}){doubt}\n  kept in {folder}\n"));
+            let blame = blame::lines(done.blame.as_ref());
+            self.print(&format!("{known}{what} (seed {seed}){doubt}\n{blame}  kept in {folder}\n"));
         }
         self.bar.borrow().set_message(format!("{} failed", self.failed.get()));
         if !std::io::stderr().is_terminal() && self.last_line.get().elapsed() >= LINE_EVERY {
@@ -168,7 +172,7 @@ impl Reporter {
 
     /// Prints a failure in full, because it could not be kept.
     pub fn print_unsaved(&self, plan: &AnyPlan, done: &Done) {
-        let text = any_failure::report(plan, &done.outcome, &done.stderr);
+        let text = any_failure::blamed_report(plan, done);
         match self.is_json {
             true => self.print_json(&json!({
                 "event": "not-kept",
@@ -213,7 +217,7 @@ impl Reporter {
 
     /// Reports the results of the campaign.
     pub fn report(&self, conclusion: &Conclusion<'_>, shard: Shard) {
-        let Conclusion { overview, totals, gaps, obligations, summary, known, status } = *conclusion;
+        let Conclusion { overview, totals, gaps, obligations, summary, known, has_failed_setup, status } = *conclusion;
         if self.is_json {
             return self.print_json(&json!({
                 "event": "report",
@@ -221,6 +225,7 @@ impl Reporter {
                 "coverage": coverage::as_json(totals, gaps),
                 "failures": overview.failures.iter().map(Sorted::as_json).collect::<Vec<_>>(),
                 "known_not_met": known::unmet(known, &totals.known),
+                "setup_failed": has_failed_setup,
                 "obligations": obligations,
                 "summary": summary,
                 "status": status,
@@ -249,6 +254,8 @@ pub struct Conclusion<'a> {
     pub summary: &'a [String],
     /// The failures that the team knows.
     pub known: &'a [String],
+    /// Whether a failed set-up has ended the runs.
+    pub has_failed_setup: bool,
     pub status: u8,
 }
 
@@ -272,10 +279,11 @@ pub fn text(conclusion: &Conclusion<'_>) -> String {
     for sorted in overview.failures.iter().filter(|sorted| matches!(sorted.status, Status::New | Status::Ongoing)) {
         let record = &sorted.failure.record;
         text.push_str(&format!(
-            "{} {} ({})\n  {}\n",
+            "{} {} ({})\n{}  {}\n",
             sorted.status.as_str(),
             headline(record.class, [&record.check, &record.fingerprint, &record.detail]),
             counted(sorted.count, "seed"),
+            blame::lines(record.without_faults.as_ref()),
             sorted.failure.reproduce()
         ));
         if record.class.is_violation() && overview.system.needs_file {
@@ -284,6 +292,8 @@ pub fn text(conclusion: &Conclusion<'_>) -> String {
     }
     if status == exit::INTERRUPTED {
         text.push_str("interrupted: the results so far are kept, and the same command resumes the campaign\n");
+    } else if conclusion.has_failed_setup {
+        text.push_str(&format!("{SETUP_FAILED}\n"));
     } else if totals.runs == 0 {
         text.push_str("nothing ran: this shard has none of the seeds\n");
     }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use crate::{
-    any::{AnyPlan, Systems},
+    any::{AnyPlan, Planned, Systems},
     cli::{
         campaign,
         corpus::{self, folder::Identity},
@@ -60,9 +60,9 @@ impl Source {
     }
 
     /// The plan of a seed. Plans from files take turns.
-    pub fn plan(&self, seed: u64) -> AnyPlan {
+    pub fn plan(&self, seed: u64) -> Planned {
         let mut plan = match self.plans.len() as u64 {
-            0 => self.tested.plan(self.tested.system.swarm(), seed, &GenerateOptions::default()),
+            0 => self.tested.planned(self.tested.system.swarm(), seed, &GenerateOptions::default())?,
             count => AnyPlan { seed, recorded: None, ..self.plans[(seed % count) as usize].clone() },
         };
         for defect in &self.defects {
@@ -70,7 +70,7 @@ impl Source {
                 plan.defects.push(defect.clone());
             }
         }
-        plan
+        Ok(plan)
     }
 
     /// Everything that determines the plans.

@@ -6,10 +6,11 @@ use crate::{
     any::{AnyPlan, AnySystem},
     cli::{
         called,
-        campaign::keep::FailureFiles,
+        campaign::{keep::FailureFiles, pool::Done},
         output::text::{BAR, continued, inline},
     },
     plan::Nanos,
+    report::blame::{self, Blame},
     run::Outcome,
     verdict::Class,
 };
@@ -26,6 +27,11 @@ const EVENTS: usize = 10;
 /// The report of a failed run. The first line says which run it was; see [`details`] for the rest.
 pub fn report(plan: &AnyPlan, outcome: &Outcome, stderr: &str) -> String {
     format!("{}: {} seed {}\n{}", outcome.verdict.class, plan.scenario, plan.seed, details(plan, outcome, stderr))
+}
+
+/// The same with the result of the run without faults.
+pub fn blamed_report(plan: &AnyPlan, done: &Done) -> String {
+    blame::around(done.blame.as_ref(), &report(plan, &done.outcome, &done.stderr))
 }
 
 /// The short report of a failed run. The first line says which run it was.
@@ -144,6 +150,11 @@ pub fn explanation(plan: &AnyPlan, outcome: &Outcome) -> String {
         return String::new();
     }
     plan.system.typed.explain(plan).iter().map(|line| format!("  {}\n", inline(line))).collect()
+}
+
+/// The same, unless the failure also occurs without faults.
+pub fn blamed_explanation(plan: &AnyPlan, done: &Done) -> String {
+    if done.blame.as_ref().is_some_and(Blame::fails_alike) { String::new() } else { explanation(plan, &done.outcome) }
 }
 
 /// The commands that repeat the run of a plan and make the plan smaller.

@@ -8,12 +8,13 @@ use std::{collections::BTreeSet, ops::ControlFlow};
 use crate::{
     any::AnyPlan,
     cli::{
-        campaign::pool::Pool,
+        campaign::{self, pool::Pool},
         exit,
         output::{self, any_failure, progress},
         seeds::Seeds,
         worker::Job,
     },
+    report::blame,
 };
 
 /// Runs the plan with each seed. Shows the failure with the lowest seed, and says how many seeds fail.
@@ -47,7 +48,9 @@ pub fn try_all(plan: &AnyPlan, seeds: Seeds, fail_fast: bool, pool: &Pool) -> an
     })?;
     bar.finish_and_clear();
     if let Some(done) = shown.or(shown_void) {
-        output::print(&any_failure::summary(&with(done.number), &done.outcome, &done.stderr));
+        let plan = with(done.number);
+        let found = campaign::blame::find(pool, &plan, &done.outcome.verdict, &[])?;
+        output::print(&blame::around(found.as_ref(), &any_failure::summary(&plan, &done.outcome, &done.stderr)));
     }
     output::print(&format!("{} of {ran} seeds fail{}\n", failed.len(), list(&failed)));
     if !void.is_empty() {

@@ -17,7 +17,7 @@ use crate::{
         output::{counted, coverage},
     },
     obligations::{self, Obligation},
-    report::page::document,
+    report::page::{document, without_faults},
 };
 
 /// The name of the page in the folder of the corpus.
@@ -86,6 +86,7 @@ fn failure(system: &AnySystem, Sorted { failure, count, .. }: &Sorted) -> Markup
                 span.class.(record.class.as_str()) { (record.class) } " "
                 (system.sentence_of([&record.check, &record.fingerprint, &record.detail], None))
             }
+            @if let Some(blame) = &record.without_faults { (without_faults(blame)) }
             p.note {
                 (record.check) ", " (counted(*count, "seed")) " of this campaign, first found in campaign "
                 (record.first_campaign)
