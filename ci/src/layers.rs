@@ -1,7 +1,9 @@
 //! The rules for dependencies between crates and between modules.
 //!
 //! `CRATES` says which crates a crate may depend on. `NAME_RULES` forbids names in some files of a
-//! crate, although the crate as a whole may use them.
+//! crate, although the crate as a whole may use them. The module `installed` has the layers within that crate.
+
+mod installed;
 
 use crate::finding::Finding;
 use crate::lexer::{Kind, Token, begins_path, tokens};
@@ -170,6 +172,7 @@ pub fn check(workspace: &Workspace) -> Vec<Finding> {
         let tokens = tokens(&file.text);
         findings.extend(NAME_RULES.iter().flat_map(|rule| forbidden_names(file, &tokens, rule)));
     }
+    findings.extend(installed::check(workspace));
     findings
 }
 
