@@ -3,14 +3,17 @@
 //! Of the slow tests, those in `python` belong to the step `systems`, and the others to `searches`.
 
 mod assertions;
+mod blame;
 mod command_line;
 mod commands;
 mod containers;
 mod differences;
 mod ends;
+mod excuses;
 mod explanations;
 mod folder;
 mod image;
+mod obligations;
 mod operator;
 mod promises;
 mod python;
