@@ -160,7 +160,7 @@ fn known_failures_are_reported_and_fail_nothing() {
 fn a_mistake_of_the_set_up_is_shown_once_and_is_never_known() {
     let folder = Folder::new(&format!("{}known = ['*']\n", IDLE.replace("sleep infinity", "no-such-program")));
     let text = folder.run("run system.toml --seeds 1..3", 3);
-    assert_contains(&text, &["no-such-program", "3 runs: 3 without a verdict", "3 runs failed in this way"]);
+    assert_contains(&text, &["no-such-program", "1 run: 1 without a verdict", "the other seeds were not tried"]);
     assert!(text.matches("\nno verdict: ").count() == 1 && !text.contains("Shrink:"), "{text}");
     assert!(!text.contains("Reenact") && !text.contains("harness"), "{text}");
     assert_contains(&folder.run("fuzz system.toml --seeds 1..2", 3), &["no-such-program"]);
