@@ -38,11 +38,13 @@ use crate::{
     any::{AnyPlan, Systems},
     cli::{
         campaign::{
+            blame,
             coverage::{
                 self, Ran, Totals,
                 gaps::{self, Gap},
             },
             interrupt, known,
+            planned::Runs,
             pool::{Done, Pool},
         },
         corpus::{
@@ -50,18 +52,22 @@ use crate::{
             failure::Record,
             folder::{Folder, Header, Novelty, SavedFailure},
             reader::Reader,
-            shard::Writer,
+            shard::{State, Writer},
             sorted::Overview,
             unusable,
         },
         exit,
         input::{self, Refused},
-        output::server::{self, Server},
+        output::{
+            case::Case,
+            server::{self, Server},
+        },
         run::PoolArgs,
         seeds::Seeds,
         tested::Paths,
         worker::Job,
     },
+    obligations::{self, Obligation},
     run::RunOptions,
     verdict::Class,
 };
@@ -90,7 +96,8 @@ Exit status, for all runs of the campaign so far:
   1    a run failed: a checker reported a violation
   2    wrong usage, or a corpus that cannot be used
   3    no run failed, but the campaign proves nothing: a run has no verdict, the canary passed, too many runs were
-       unarmed, all ended in known failures, or 200 runs of random plans never reached some knob, fault or kind of step
+       unarmed, all ended in known failures, something that the system file declares cannot be judged, or 200 runs of
+       random plans never reached some knob, fault or kind of step
   4    no seed was left to run
   130  interrupted";
 
@@ -191,11 +198,11 @@ pub fn fuzz(systems: Systems, args: Args) -> anyhow::Result<u8> {
     }
     campaign.replay().map_err(unusable)?;
     let budget = (!args.no_shrink).then_some(Duration::from_secs(args.shrink_seconds));
-    campaign.run(args.seeds, args.minutes, budget)?;
+    let has_failed_setup = campaign.run(args.seeds, args.minutes, budget)?;
     if let Some(budget) = budget {
         shrinking::shrink(&campaign, budget, usize::MAX).map_err(unusable)?;
     }
-    campaign.conclude(&server)
+    campaign.conclude(&server, has_failed_setup)
 }
 
 fn shard(text: Option<&str>) -> Result<Shard, Refused> {
@@ -260,14 +267,18 @@ impl Campaign {
         self.writer.checkpoint()
     }
 
-    /// Runs the seeds that are left. New failures are shrunk meanwhile, each for at most `budget`.
-    fn run(&mut self, seeds: Option<Seeds>, time: Option<Duration>, budget: Option<Duration>) -> anyhow::Result<()> {
+    /// Runs the seeds that are left. New failures are shrunk meanwhile, each for at most `budget`. Returns whether
+    /// a failed set-up has ended the runs.
+    fn run(&mut self, seeds: Option<Seeds>, time: Option<Duration>, budget: Option<Duration>) -> anyhow::Result<bool> {
         let (began, mut shrinking) = (Instant::now(), Duration::ZERO);
         let Seeds { first, last } = seeds.unwrap_or(Seeds { first: self.header.first_seed, last: u64::MAX });
         let is_counted = seeds.is_some() && last - first < COUNTED_MAX;
         // Earlier processes may have used another shard count in this folder.
         let mut others = self.folder.shards(&self.header, &mut Reader::read_only())?;
         others.retain(|state| state.shard != self.shard);
+        let has_verdict = |state: &State| state.totals.runs > state.totals.count(Class::Harness);
+        let is_untried = self.pool.system.needs_file && !others.iter().chain([&self.writer.state]).any(has_verdict);
+        let runs_before = self.writer.state.totals.runs;
         // An earlier process may have left failures to shrink.
         let has_new_failure = AtomicBool::new(budget.is_some());
         loop {
@@ -279,20 +290,19 @@ impl Campaign {
             let left = || self.shard.seeds(first, last).filter(|seed| !is_done(*seed));
             self.reporter.begins(is_counted.then(|| left().count() as u64));
 
-            let source = &self.source;
             let options = RunOptions { without_hash: !self.reporter.prints_hashes(), ..RunOptions::default() };
-            let job = |seed| Job { options: options.clone(), ..Job::new(seed, &source.plan(seed)) };
-            let jobs = left().take_while(|_| !is_over() && !may_shrink()).map(job);
+            let tries_setup = is_untried && done.totals.runs == runs_before;
+            let runs = Runs { pool: self.pool, options, plan_of: &|seed| self.source.plan(seed), tries_setup };
+            let mut seeds = left().take_while(|_| !is_over() && !may_shrink());
             let mut trouble = None;
             let mut results = Results {
                 folder: &self.folder,
                 header: &self.header,
-                source,
                 pool: self.pool,
                 writer: &mut self.writer,
                 reporter: &self.reporter,
             };
-            self.pool.run(jobs, |done| match results.add(&done) {
+            let has_failed_setup = runs.run(&mut seeds, &mut |plan, done| match results.add(&plan, done) {
                 Ok(kept) => {
                     if budget.is_some() && kept.is_some_and(|kept| kept.novelty == Novelty::New) {
                         has_new_failure.store(true, Ordering::Relaxed);
@@ -309,8 +319,8 @@ impl Campaign {
                 return Err(unusable(error));
             }
             self.writer.checkpoint().map_err(unusable)?;
-            match budget.filter(|_| !is_over() && !interrupt::happened() && may_shrink()) {
-                None => return Ok(()),
+            match budget.filter(|_| !has_failed_setup && !is_over() && !interrupt::happened() && may_shrink()) {
+                None => return Ok(has_failed_setup),
                 Some(budget) => {
                     let since = Instant::now();
                     let has_more = shrinking::shrink(self, budget, 1).map_err(unusable)?;
@@ -322,7 +332,7 @@ impl Campaign {
     }
 
     /// Prints the results, and returns the exit status.
-    fn conclude(&self, server: &Server) -> anyhow::Result<u8> {
+    fn conclude(&self, server: &Server, has_failed_setup: bool) -> anyhow::Result<u8> {
         let mut reader = Reader::read_only();
         let overview = Overview::of(&self.folder, &mut reader).map_err(unusable)?;
         reader.notes.iter().for_each(|note| self.reporter.note(note));
@@ -331,17 +341,31 @@ impl Campaign {
             Some(summary) if self.shard.count == 1 => &summary.totals,
             _ => &self.writer.state.totals,
         };
+        // Any run may meet an obligation, so a shard also asks the other shards in its folder.
+        let obligations = &overview.summary.as_ref().map_or(totals, |summary| &summary.totals).obligations();
         let tested = &self.source.tested;
         let gaps = if self.source.is_random() { gaps::gaps(tested.system, tested.setup(), totals) } else { Vec::new() };
         let status = match interrupt::happened() {
             true => exit::INTERRUPTED,
-            false => status(totals, &gaps),
+            false => status(totals, &gaps, obligations),
         };
-        let summary = &tested.system.typed.summary(&self.source.plan(0), &totals.coverage());
+        let setup = self.source.plan(0).unwrap_or_else(|unplanned| unplanned.survey);
+        let summary = tested.system.typed.summary(&setup, &totals.coverage());
+        let summary = &[summary, obligations::lines(obligations)].concat();
         let known = &self.header.identity.known;
-        let conclusion = Conclusion { overview: &overview, totals, gaps: &gaps, summary, known, status };
+        let conclusion = Conclusion {
+            overview: &overview,
+            totals,
+            gaps: &gaps,
+            obligations,
+            summary,
+            known,
+            has_failed_setup,
+            status,
+        };
         self.reporter.report(&conclusion, self.shard);
-        let cases = cases::cases(&overview, totals, &holes(totals, &gaps), tested.system.canary.is_some());
+        let mut cases = cases::cases(&overview, totals, &holes(totals, &gaps), tested.system.canary.is_some());
+        cases.extend(Case::of_obligations(obligations));
         server.report(TITLE, &reporter::text(&conclusion), &cases)?;
         Ok(status)
     }
@@ -351,7 +375,6 @@ impl Campaign {
 struct Results<'a> {
     folder: &'a Folder,
     header: &'a Header,
-    source: &'a Source,
     pool: Pool,
     writer: &'a mut Writer,
     reporter: &'a Reporter,
@@ -359,17 +382,24 @@ struct Results<'a> {
 
 impl Results<'_> {
     /// Writes a finished run to the disk, and reports it.
-    fn add(&mut self, done: &Done) -> anyhow::Result<Option<SavedFailure>> {
-        let plan = self.source.plan(done.number);
+    fn add(&mut self, plan: &AnyPlan, mut done: Done) -> anyhow::Result<Option<SavedFailure>> {
         let is_failure = coverage::is_kept(done.outcome.verdict.class);
         let is_twice = !is_failure && !done.is_unconfirmed && self.pool.is_repeated(done.number);
-        let ran = Ran::new(&plan, &done.outcome, is_twice, &self.header.identity.known);
+        // A survey has a seed of its own.
+        let ran = Ran { seed: done.number, ..Ran::new(plan, &done.outcome, is_twice, &self.header.identity.known) };
+        // The result belongs to one plan, so a run that replaces the kept one needs its own. `keep` reports a corpus
+        // that cannot be read.
+        let is_wanted = || self.folder.wants(plan, &done, self.header).unwrap_or(false);
+        if ran.class.is_violation() && !ran.is_known && is_wanted() {
+            done.blame = blame::find(&self.pool, plan, &done.outcome.verdict, &[])?;
+        }
+        let done = &done;
         let kept = match is_failure {
             false => None,
-            true => match self.folder.keep(&plan, done, self.header) {
+            true => match self.folder.keep(plan, done, self.header) {
                 Ok(kept) => Some(kept),
                 Err(error) => {
-                    self.reporter.print_unsaved(&plan, done);
+                    self.reporter.print_unsaved(plan, done);
                     return Err(error);
                 }
             },
@@ -386,10 +416,11 @@ fn holes<'a>(totals: &Totals, gaps: &'a [Gap]) -> Vec<&'a Gap> {
 }
 
 /// The exit status of the campaign.
-fn status(totals: &Totals, gaps: &[Gap]) -> u8 {
+fn status(totals: &Totals, gaps: &[Gap], obligations: &[Obligation]) -> u8 {
     let is_void = totals.count(Class::Harness) + totals.count(Class::Inconclusive) > 0
         || totals.unarmed().next().is_some()
         || !holes(totals, gaps).is_empty()
+        || obligations::impossible(obligations).next().is_some()
         || !totals.missed_properties().is_empty()
         || known::hide_everything(&totals.known, totals.count(Class::Pass), 0);
     if totals.runs == 0 {
