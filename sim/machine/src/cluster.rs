@@ -153,6 +153,8 @@ pub struct Cluster {
     notes: notes::Notes,
     roots: roots::Roots,
     watches_files: bool,
+    /// See [`Cluster::label_next_program`].
+    next_labels: u8,
     file_changes: Vec<(HostId, FileChange)>,
     seed: Seed,
     hosts: Vec<Host>,
@@ -199,6 +201,7 @@ impl Cluster {
             notes: notes::Notes::default(),
             roots: roots::Roots::default(),
             watches_files: false,
+            next_labels: 0,
             file_changes: Vec::new(),
             seed: Seed::new(options.seed),
             hosts: Vec::new(),
@@ -319,6 +322,7 @@ impl Cluster {
         };
         let (process, pid) = (schedule.threads[slot as usize].process, schedule.threads[slot as usize].tid);
         schedule.holder = slot;
+        self.memory.used().label(process, std::mem::take(&mut self.next_labels));
         let users = self.memory.users();
         users.identities[process as usize] = identity;
         users.has_others |= identity != user::Identity::default();

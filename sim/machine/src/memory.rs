@@ -149,9 +149,9 @@ impl Memory {
     }
 
     /// The files that programs have used. No program of the machine may run.
-    pub fn used(&mut self) -> &Used {
+    pub fn used(&mut self) -> &mut Used {
         // SAFETY: as for `kernel`.
-        unsafe { &(*self.0).used }
+        unsafe { &mut (*self.0).used }
     }
 
     /// Waits until the harness has the turn. Returns false if the time is over first, or a thread had a

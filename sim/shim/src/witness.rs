@@ -19,7 +19,8 @@ pub fn opened(task: &mut Task, fd: Fd, path: &[u8]) {
     let own = [task.kernel.settings.disk, task.kernel.settings.system, task.outside.proc, task.outside.made];
     let stat = task.kernel.settings.cluster.then(|| real::fstat(fd).ok()).flatten();
     let Some(stat) = stat.filter(|stat| stat.is(S_IFREG) && !own.contains(&stat.st_dev)) else { return };
-    task.used.add([stat.st_dev, stat.st_ino], |room| match room.get_mut(..path.len()) {
+    let program = task.process().program;
+    task.used.add_for(program, [stat.st_dev, stat.st_ino], |room| match room.get_mut(..path.len()) {
         Some(room) if path.starts_with(b"/") && !path.starts_with(b"/proc/") => {
             room.copy_from_slice(path);
             path.len()

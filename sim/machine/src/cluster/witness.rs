@@ -24,6 +24,17 @@ impl Cluster {
         self.memory.end_transcript().tried("write the trace")
     }
 
+    /// Gives labels, which are bits, to the next program that starts and to all its processes.
+    pub fn label_next_program(&mut self, labels: u8) {
+        self.next_labels = labels;
+    }
+
+    /// The files of this computer that programs with one of these labels have run or opened. Each has its device and
+    /// inode, and the path by which a program has first found it.
+    pub fn files_with_labels(&mut self, labels: u8) -> Vec<([u64; 2], PathBuf)> {
+        self.memory.used().labelled(labels).map(|(identity, path)| (identity, OsStr::from_bytes(path).into())).collect()
+    }
+
     /// The programs, libraries and other files of this computer that programs have used. Those that only some hosts
     /// have at their path are left out.
     pub fn used_files(&mut self) -> Vec<PathBuf> {

@@ -1,6 +1,6 @@
 //! The files of the real computer that programs have opened or run. A run repeats only while they stay the same.
 
-use super::trace::mix;
+use super::{process::PROCESSES, trace::mix};
 
 /// The most files in the list, and the room for their paths. Further files are left out.
 const FILES: usize = 1 << 16;
@@ -15,6 +15,8 @@ struct File {
     identity: Identity,
     /// The end of its path in the text. It begins at the end of the one before.
     end: usize,
+    /// The labels of the programs that have used it, as bits.
+    labels: u8,
 }
 
 /// The list. Zeroes are an empty one.
@@ -25,21 +27,43 @@ pub struct Used {
     places: [u32; 2 * FILES],
     files: [File; FILES],
     text: [u8; TEXT_BYTES],
+    /// The labels of each program, by its first process.
+    labels: [u8; PROCESSES],
 }
 
 impl Used {
     /// Adds a file unless the list has it. `path` writes its path, and returns the length.
     pub fn add(&mut self, identity: Identity, path: impl FnOnce(&mut [u8]) -> usize) {
+        self.add_labelled(0, identity, path);
+    }
+
+    /// The same for the program with this first process.
+    pub(crate) fn add_for(&mut self, program: u32, identity: Identity, path: impl FnOnce(&mut [u8]) -> usize) {
+        self.add_labelled(self.labels.get(program as usize).copied().unwrap_or(0), identity, path);
+    }
+
+    /// Gives labels to the program with this first process.
+    pub fn label(&mut self, program: u32, labels: u8) {
+        self.labels[program as usize] = labels;
+    }
+
+    /// The files that a program with one of these labels has used.
+    pub fn labelled(&self, labels: u8) -> impl Iterator<Item = (Identity, &[u8])> {
+        self.all().zip(&self.files).filter(move |(_, file)| file.labels & labels != 0).map(|(known, _)| known)
+    }
+
+    fn add_labelled(&mut self, labels: u8, identity: Identity, path: impl FnOnce(&mut [u8]) -> usize) {
         let mut place = mix(identity[0], identity[1]) as usize % self.places.len();
         while let Some(known) = self.places[place].checked_sub(1) {
             if self.files[known as usize].identity == identity {
+                self.files[known as usize].labels |= labels;
                 return;
             }
             place = (place + 1) % self.places.len();
         }
         if self.count < FILES {
             let begin = self.begin(self.count);
-            self.files[self.count] = File { identity, end: begin + path(&mut self.text[begin..]) };
+            self.files[self.count] = File { identity, end: begin + path(&mut self.text[begin..]), labels };
             self.count += 1;
             self.places[place] = self.count as u32;
         }
