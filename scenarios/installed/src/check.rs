@@ -10,9 +10,11 @@
 //! | `order` | all operations have one order that explains their results |
 //!
 //! `ledger` knows the values that each key may have, and `judge` gives the other workloads to the crate `histories`.
+//! `evidence` follows the obligations of the system file.
 
 mod acknowledged;
 mod agree;
+pub mod evidence;
 mod invariants;
 pub mod judge;
 pub mod ledger;
@@ -26,6 +28,9 @@ use histories::workload::Kind;
 pub use self::invariants::number;
 use self::workload::Workload;
 use crate::spec::Installed;
+
+/// The name of the checker of keys.
+pub const ACKNOWLEDGED: &str = "acknowledged";
 
 /// All checkers. Of several failures at the same time, the first one counts.
 pub const TABLE: &[Row] = &[
@@ -42,7 +47,7 @@ pub const TABLE: &[Row] = &[
         "once all faults have ended, each program can soon be used again",
         || Box::new(reports::Reports::SILENCE),
     ),
-    row("acknowledged", "value", Class::Safety, "writes and removals that were confirmed are still there", || {
+    row(ACKNOWLEDGED, "value", Class::Safety, "writes and removals that were confirmed are still there", || {
         Box::new(acknowledged::Acknowledged::default())
     }),
     row(

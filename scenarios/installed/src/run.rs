@@ -215,6 +215,7 @@ fn test(plan: &Plan<Installed>, options: &RunOptions, job: &Job) -> Result<Answe
     let mut world = job.world(plan, &settings, options)?;
     trace.into_iter().for_each(|file| world.core.cluster.transcribe(file));
     let played = script::play(&mut world, job.props(options));
+    let is_whole = played.is_ok();
     let (failure, doubt) = match played.and_then(|failure| script::proof::demand_proof(&mut world, failure)) {
         Ok(()) | Err(Stop::Violated | Stop::Observed) => (None, None),
         Err(Stop::Doubted(doubt)) => (None, Some(doubt).filter(|_| world.core.recorder.has_violation())),
@@ -223,6 +224,10 @@ fn test(plan: &Plan<Installed>, options: &RunOptions, job: &Job) -> Result<Answe
     let stamp = world.core.stamp();
     world.core.recorder.finish(stamp);
     let mut recorded = world.core.recorder.recorded();
+    if world.core.phase() >= Phase::Work {
+        script::evidence::gather(&mut world, is_whole);
+        recorded.coverage.points_reached.extend(world.core.witness.marks());
+    }
     recorded.coverage.points_reached.extend(summary::marks(&mut world));
     let cluster = &mut world.core.cluster;
     cluster.end_transcript().or_else(|error| fail("files", error.to_string()))?;

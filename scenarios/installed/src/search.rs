@@ -22,6 +22,7 @@ pub mod survey;
 use harness::{
     GenerateOptions, Plan, Scenario, Seed, Stream,
     plan::{Nanos, Ratio, Size},
+    system::Unplanned,
 };
 
 use self::{aims::Surveys, shapes::Shape, situations::Draw};
@@ -50,6 +51,7 @@ pub fn knobs_left_out(settings: &Settings) -> Vec<&'static str> {
     let has_admin = settings.operator.admins.iter().any(|admin| admin.is_drawn);
     let is_drawn = |name: &str| match name {
         _ if name == knobs::FORKS.name() => true,
+        _ if name == knobs::WORKLOAD.name() => settings.workloads.len() > 1,
         _ if !settings.has_faults => false,
         _ if name == knobs::SYNC_TIME.name() => settings.searches_with(SearchPart::SlowSyncs),
         _ if name == knobs::REST.name() => settings.searches_with(SearchPart::EarlyEnds),
@@ -74,8 +76,30 @@ impl Planner {
         Self { system: system.clone(), surveys: Surveys::of(system, &settings), settings }
     }
 
-    /// The plan of a scenario and a seed.
+    /// The plan of a scenario and a seed, unless a survey that it needs has failed.
+    pub fn try_plan(
+        &self,
+        scenario: &str,
+        seed: u64,
+        options: &GenerateOptions,
+    ) -> Result<Plan<Installed>, Box<Unplanned<Installed>>> {
+        match self.draw(scenario, seed, options) {
+            (plan, None) => Ok(plan),
+            (_, Some(unplanned)) => Err(Box::new(unplanned)),
+        }
+    }
+
+    /// The same for callers that cannot fail. After a failed survey, the plan lacks the aimed steps.
     pub fn plan(&self, scenario: &str, seed: u64, options: &GenerateOptions) -> Plan<Installed> {
+        self.draw(scenario, seed, options).0
+    }
+
+    fn draw(
+        &self,
+        scenario: &str,
+        seed: u64,
+        options: &GenerateOptions,
+    ) -> (Plan<Installed>, Option<Unplanned<Installed>>) {
         let root = Seed::new(seed).split(scenario);
         let admins = &self.settings.operator.admins;
         let admin = admins.iter().position(|admin| admin.name == scenario);
@@ -86,7 +110,7 @@ impl Planner {
             draw_knobs(&mut plan, &settings, &mut root.split("knobs").stream());
         }
         let time = system.limits.time.min(plan.knobs.get(knobs::TIME));
-        let mut draw = Draw::new((&system, &settings), time, &self.surveys, root.stream());
+        let mut draw = Draw::new((&system, &settings), time, self.surveys.reader(), root.stream());
         let shape = match admin {
             Some(admin) => Shape::Admin(admin),
             None if scenario == UPGRADE => Shape::Upgrade,
@@ -98,11 +122,17 @@ impl Planner {
             draw_knobs_of_admin(&mut plan, &settings, &mut root.split("admin").stream(), shape);
         }
         plan.knobs.set(knobs::FORKS, true);
+        // The workloads take turns, so that few seeds or few scenarios reach them all.
+        if let count @ 2.. = settings.workloads.len() as u64 {
+            let position = admin.map_or(0, |admin| admin as u64 + 1);
+            plan.knobs.set(knobs::WORKLOAD, 1 + (seed % count + position) % count);
+        }
         if draw.time != time {
             plan.knobs.set(knobs::TIME, draw.time);
         }
+        let unplanned = draw.surveys.failure();
         plan.steps = draw.finish();
-        plan
+        (plan, unplanned)
     }
 
     /// Draws the choices of the system file, with at least so many machines if it allows that.

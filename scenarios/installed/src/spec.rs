@@ -10,6 +10,7 @@ pub mod images;
 mod keys;
 pub mod knobs;
 pub mod machines;
+pub mod obligations;
 pub mod operator;
 pub mod paths;
 pub mod settings;

@@ -16,7 +16,8 @@ use harness::{
     plan::{FactSpec, KnobSpec},
     registry::{Entry, List},
     run::{Coverage, LeftOut, Target},
-    system::Planner,
+    system::{FalliblePlanner, Planner},
+    verdict::Verdict,
 };
 
 use crate::{
@@ -124,6 +125,19 @@ impl System for Installed {
     fn planner(system: &Description) -> Option<Planner<Self>> {
         let planner = search::Planner::new(system);
         Some(Box::new(move |scenario, seed, options| planner.plan(scenario, seed, options)))
+    }
+
+    fn fallible_planner(system: &Description) -> Option<FalliblePlanner<Self>> {
+        let planner = search::Planner::new(system);
+        Some(Box::new(move |scenario, seed, options| planner.try_plan(scenario, seed, options)))
+    }
+
+    fn without_faults(plan: &Plan<Self>) -> Option<Plan<Self>> {
+        Some(run::without_faults(plan))
+    }
+
+    fn advice_without_faults(system: &Description, verdict: &Verdict) -> Option<String> {
+        explain::advice(system, verdict)
     }
 
     fn knobs() -> &'static [KnobSpec] {

@@ -113,10 +113,19 @@ pub(crate) fn impossible(all: &[Obligation]) -> impl Iterator<Item = &Obligation
     all.iter().filter(|obligation| obligation.state == State::CannotBeMet)
 }
 
-/// Lines for the summary of some runs: one for each obligation that no run has met, and one that counts the others.
+/// Lines for the summary of some runs: the obligations that no run has met, and the count of the others. Many with the
+/// same reason share a line.
 pub(crate) fn lines(all: &[Obligation]) -> Vec<String> {
-    let mut lines: Vec<String> = all.iter().filter(|own| own.state != State::Met).map(Obligation::line).collect();
-    let met = all.len() - lines.len();
+    const APART_MAX: usize = 3;
+    let (mut lines, met) = (Vec::new(), all.iter().filter(|own| own.state == State::Met).count());
+    for alike in all[..all.len() - met].chunk_by(|one, other| (one.state, &one.why) == (other.state, &other.why)) {
+        if alike.len() <= APART_MAX {
+            lines.extend(alike.iter().map(Obligation::line));
+        } else {
+            let subject = alike.iter().map(|own| &own.subject[..]).collect::<Vec<_>>().join(", ");
+            lines.push(Obligation { subject, ..alike[0].clone() }.line());
+        }
+    }
     lines.extend((!all.is_empty()).then(|| format!("{met} of {} met", counted(all.len() as u64, "obligation"))));
     lines
 }

@@ -17,6 +17,9 @@ use crate::{
     spec::{Installed, operator::Property},
 };
 
+/// Two equal answers show that a machine had the value in between only if the second question follows within this time.
+const GAP_NS: u64 = 100_000_000;
+
 /// Compares each answer with the earlier ones.
 #[derive(Default)]
 pub struct Invariants {
@@ -24,6 +27,8 @@ pub struct Invariants {
     last: BTreeMap<Text, BTreeMap<NodeId, Last>>,
     /// An answer to a question from before the time of its machine may come from data that is lost now.
     lost_ns: BTreeMap<NodeId, u64>,
+    /// The last start or end of the program of each machine. No claim lasts through that.
+    began_ns: BTreeMap<NodeId, u64>,
     reached: u64,
 }
 
@@ -35,6 +40,8 @@ struct Last {
     /// The machine had this value when its first such answer came, and when the last question was sent.
     since_ns: u64,
     until_ns: u64,
+    /// The time of this answer.
+    came_ns: u64,
 }
 
 /// A number that a command has printed. Whole numbers keep all their digits.
@@ -67,16 +74,33 @@ impl Check<Installed> for Invariants {
             {
                 let all = self.last.entry(name.clone()).or_default();
                 let before = all.remove(&event.node);
-                let since_ns =
-                    before.as_ref().filter(|last| last.value == *value).map_or(event.time_ns, |last| last.since_ns);
+                // The run asks one machine after the other at rest, and waits for the slowest one otherwise.
+                let gap_ns = GAP_NS + all.values().map(|other| other.came_ns - other.until_ns).sum::<u64>();
+                let began_ns = self.began_ns.get(&event.node).copied().unwrap_or(0);
+                let goes_on = |last: &&Last| {
+                    last.value == *value && last.until_ns >= began_ns && *asked_ns <= last.came_ns + gap_ns
+                };
+                let since_ns = before.as_ref().filter(goes_on).map_or(event.time_ns, |last| last.since_ns);
                 let (machine, value, is_at_rest) = (machine.clone(), value.clone(), *is_at_rest);
-                let now = Last { machine, value, seq: event.seq, is_at_rest, since_ns, until_ns: *asked_ns };
+                let now = Last {
+                    machine,
+                    value,
+                    seq: event.seq,
+                    is_at_rest,
+                    since_ns,
+                    until_ns: *asked_ns,
+                    came_ns: event.time_ns,
+                };
                 self.reached += 1;
                 let judged = holds.iter().try_for_each(|property| judge(*property, name, &now, before.as_ref(), all));
                 // An answer without a number must not hide the last one that had one.
                 let is_unknown = holds.contains(&Property::NeverFalls) && number(&now.value).is_none();
                 all.insert(event.node, before.filter(|_| is_unknown && !is_at_rest).unwrap_or(now));
                 judged
+            }
+            Body::Simulator(SimulatorEvent::ProcessStarted { .. } | SimulatorEvent::ProcessExited { .. }) => {
+                self.began_ns.insert(event.node, event.time_ns);
+                Ok(())
             }
             Body::Node(Fact::Objected { name, why, site }) => {
                 broken("objection", site, format!("`{name}` fails {why}"), None)

@@ -39,7 +39,8 @@ pub fn measure(file: &Path, repeat: Option<u64>) -> Result<u8, Refused> {
     let refused = |error: String| Refused(format!("cannot measure: {error}"));
     let (planner, mut all) = (Planner::new(&system), Measured::default());
     for seed in 1..=repeat {
-        let plan = planner.plan(FAULTS.name, seed, &GenerateOptions::default());
+        let plan =
+            planner.try_plan(FAULTS.name, seed, &GenerateOptions::default()).map_err(|failed| refused(failed.why))?;
         let Measured { seconds, operations, faults } = measured(&plan, Purpose::Count).map_err(refused)?;
         all = Measured {
             seconds: all.seconds + seconds,

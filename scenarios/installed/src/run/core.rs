@@ -18,6 +18,7 @@ use harness::{
 use machine::{MachineError, cluster::Cluster};
 
 use crate::{
+    check::evidence::Witness,
     facts::{
         Fact, Operation,
         excuse::{Cause, Excused, Excuses},
@@ -36,6 +37,7 @@ pub struct Core<'a> {
     pub machines: Machines<'a>,
     pub cluster: Cluster,
     pub recorder: Arc<EventRecorder<Installed>>,
+    pub witness: Witness,
     /// It sees each event from [`Phase::Work`] on.
     pub observer: Option<Observer<'a>>,
     phase: Phase,
@@ -181,6 +183,7 @@ impl<'a> Core<'a> {
             machines,
             cluster,
             recorder,
+            witness: Witness::new(system, settings),
             observer,
             phase: Phase::Start,
             began_ns: 0,
@@ -377,6 +380,7 @@ impl<'a> Core<'a> {
         if let Some(observer) = self.observer.as_mut().filter(|_| self.phase >= Phase::Work) {
             (observer.on)(host, now.time_ns - self.began_ns, &body);
         }
+        self.witness.on(host, &body, self.phase >= Phase::Work);
         self.excuses.on(host as NodeId, &body);
         let (starts, is_operation) =
             (self.starts.get(host).map_or(1, |(starts, _)| *starts), matches!(body, Body::Client(_)));

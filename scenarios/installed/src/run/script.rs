@@ -11,6 +11,7 @@
 //! | `rest` | ends the faults early if nothing more can happen |
 //! | `recovery` | last phase: reads every key, and writes again |
 //! | `proof` | decides whether a run has proved anything |
+//! | `evidence` | gathers the evidence for obligations that no event has |
 //! | `requests` | the run's own questions to the clients of any workload |
 //! | `contents` | asks each machine for all its keys |
 //! | `invariants` | asks the invariants while no fault lasts |
@@ -19,6 +20,7 @@
 
 mod contents;
 mod costs;
+pub mod evidence;
 mod invariants;
 mod loss;
 mod procedures;

@@ -7,7 +7,7 @@
 //! | `targets` | finds the machines that steps name |
 //! | `damage` | damages a file of a stopped machine |
 
-mod damage;
+pub mod damage;
 mod news;
 pub mod steps;
 pub mod targets;

@@ -4,11 +4,12 @@
 //! a fixed seed, so the plan of a seed stays the same. Each moment gets the same share of the faults, however often
 //! it comes, and changes of files get at least half of them, because logs have far more moments.
 
-use std::sync::OnceLock;
+use std::{cell::Cell, sync::OnceLock};
 
 use harness::{
     Plan,
     plan::{Nanos, On, Step, When, vocabulary::HAND_WRITTEN},
+    system::Unplanned,
 };
 
 use super::{
@@ -16,8 +17,9 @@ use super::{
     spread,
     survey::{self, Moment, Survey},
 };
+use crate::run::Observed;
 use crate::spec::{
-    Description,
+    Description, Installed,
     faults::suitable,
     knobs,
     operator::SAME,
@@ -44,6 +46,13 @@ pub struct Surveys {
     all: Vec<OnceLock<Survey>>,
 }
 
+/// The surveys as one plan sees them. It must not depend on those that only other plans have needed.
+pub struct Reader<'a> {
+    surveys: &'a Surveys,
+    /// The admin table of the first one that has failed, and the cause.
+    failed: Cell<Option<(Option<usize>, &'a str)>>,
+}
+
 /// A moment, and how often it came.
 type Aim = (Moment, u64);
 
@@ -60,19 +69,11 @@ impl Surveys {
         Self { system: None, all: vec![OnceLock::new()] }
     }
 
-    fn get(&self, admin: Option<usize>) -> &Survey {
-        let survey =
-            |(system, settings): &(Description, Settings)| survey::of(&Self::plan(system, settings, admin), settings);
-        self.all[admin.map_or(0, |admin| admin + 1)]
-            .get_or_init(|| self.system.as_ref().map(survey).unwrap_or_default())
+    pub fn reader(&self) -> Reader<'_> {
+        Reader { surveys: self, failed: Cell::new(None) }
     }
 
-    /// The time of the first step.
-    fn calm(&self) -> Nanos {
-        self.system.as_ref().map_or(CALM, |(system, _)| CALM.min(Nanos(system.limits.time.0 / 3)))
-    }
-
-    fn plan(system: &Description, settings: &Settings, admin: Option<usize>) -> Plan<crate::spec::Installed> {
+    fn plan(system: &Description, settings: &Settings, admin: Option<usize>) -> Plan<Installed> {
         let mut plan = Plan::new(HAND_WRITTEN, 0, system.clone());
         let calm = CALM.min(Nanos(system.limits.time.0 / 3));
         let at = |halves: u64, action| Step { when: When::At(Nanos(calm.0 / 2 * halves)), action };
@@ -91,6 +92,32 @@ impl Surveys {
                 vec![at(2, Action::Kill { node: first, down: long }), at(5, Action::Kill { node: last, down: short })];
         }
         plan
+    }
+}
+
+impl<'a> Reader<'a> {
+    /// The first survey that the plan has needed, and that has failed.
+    pub fn failure(&self) -> Option<Unplanned<Installed>> {
+        let ((admin, why), (system, settings)) = (self.failed.get()?, self.surveys.system.as_ref()?);
+        Some(Unplanned::new(Surveys::plan(system, settings, admin), why))
+    }
+
+    fn get(&self, admin: Option<usize>) -> &'a Survey {
+        let Surveys { system, all } = self.surveys;
+        let make = |(system, settings): &(Description, Settings)| {
+            survey::of(&Surveys::plan(system, settings, admin), settings)
+        };
+        let survey =
+            all[admin.map_or(0, |admin| admin + 1)].get_or_init(|| system.as_ref().map(make).unwrap_or_default());
+        if let Observed::Broken(why) = &survey.observed {
+            self.failed.set(self.failed.get().or(Some((admin, why))));
+        }
+        survey
+    }
+
+    /// The time of the first step.
+    fn calm(&self) -> Nanos {
+        self.surveys.system.as_ref().map_or(CALM, |(system, _)| CALM.min(Nanos(system.limits.time.0 / 3)))
     }
 
     /// The moments that have come in a span of time.

@@ -41,7 +41,8 @@ impl Draw<'_> {
             ((admins.len() > 1).then_some(Shape::Tour), 4),
             (Some(Shape::Calm), if admins.is_empty() { 2 } else { 6 }),
             (Some(Shape::Storm), if admins.is_empty() { 7 } else { 3 }),
-            (self.allows(Kind::Damage).then_some(Shape::Damage), 1),
+            // Without other faults, most plans would have none.
+            (self.allows(Kind::Damage).then_some(Shape::Damage), if self.kinds.is_empty() { 200 } else { 1 }),
         ];
         let all: Vec<Shape> = weighted.into_iter().flat_map(|(shape, weight)| vec![shape; weight]).flatten().collect();
         self.pick(&all)

@@ -6,7 +6,7 @@ use harness::{
     system::Setup as _,
 };
 
-use super::{aims::Surveys, spread};
+use super::{aims::Reader, spread};
 use crate::spec::{
     Description,
     faults::suitable,
@@ -25,7 +25,7 @@ pub const SITUATIONS_COMPOSED: u64 = 8;
 pub struct Draw<'a> {
     pub system: &'a Description,
     pub settings: &'a Settings,
-    pub surveys: &'a Surveys,
+    pub surveys: Reader<'a>,
     pub stream: Stream,
     pub endpoints: Vec<String>,
     /// The time with faults.
@@ -41,7 +41,7 @@ impl<'a> Draw<'a> {
     pub fn new(
         (system, settings): (&'a Description, &'a Settings),
         time: Nanos,
-        surveys: &'a Surveys,
+        surveys: Reader<'a>,
         mut stream: Stream,
     ) -> Self {
         let allowed = if settings.has_faults { suitable(system, settings) } else { Vec::new() };

@@ -28,4 +28,6 @@ harness::knobs! {
     QUIET "quiet": Nanos = Nanos::ZERO, Nanos::ZERO => Nanos::secs(10);
     /// Whether the run has only the operations on keys, although the system file has workloads, too.
     ONLY_KEYS "only-keys": bool = false, false => true;
+    /// The workload of the run, by its position among those of the system file, from 1 on. With 0, the seed draws one.
+    WORKLOAD "workload": u64 = 0, 0 => 7;
 }

@@ -102,7 +102,7 @@ pub struct Invariant {
 }
 
 /// A property of the answers to an invariant.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Property {
     Succeeds,
@@ -117,6 +117,12 @@ const PROPERTIES: [(&str, Property); 4] = [
     ("equal-at-rest", Property::EqualAtRest),
     ("at-most-one", Property::AtMostOne),
 ];
+
+impl Property {
+    pub const fn as_str(self) -> &'static str {
+        PROPERTIES[self as usize].0
+    }
+}
 
 impl Operator {
     /// Reads the tables of a file with these machines.

@@ -1,10 +1,10 @@
 //! Explains a failure: the least that its power losses had to lose, and the things that its page is about.
 
-use harness::{Body, Event, Plan, losses, report::Subject};
+use harness::{Body, Event, Plan, losses, report::Subject, verdict::Verdict};
 
 use crate::{
     facts::Operation,
-    spec::{Installed, faults::disk_of, steps::Action},
+    spec::{Description, Installed, faults::disk_of, steps::Action},
 };
 
 /// The system calls that all runs of one search may make together. Calls stand for the time, because the
@@ -18,6 +18,12 @@ pub fn losses(plan: &Plan<Installed>) -> Vec<String> {
         _ => None,
     });
     models.max().map_or_else(Vec::new, |model| losses::explain_within(plan, model, CALLS_MAX))
+}
+
+/// The command that may be to blame for a failure that needs no fault.
+pub fn advice(system: &Description, verdict: &Verdict) -> Option<String> {
+    let is_of_keys = verdict.check == crate::check::ACKNOWLEDGED && system.client.dump.is_some();
+    is_of_keys.then(|| "If `dump` never shows this key, it is to blame: it must print every key.".to_owned())
 }
 
 /// The key of an operation, in quotes as in the messages of checkers. Its answer has the same subject.

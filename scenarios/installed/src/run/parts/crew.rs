@@ -91,7 +91,8 @@ impl<'a> Crew<'a> {
     pub fn new(&Core { plan, settings, .. }: &Core<'a>) -> Option<Self> {
         let mut stream = Seed::new(plan.seed).split("workload").stream();
         let is_left_out = plan.knobs.get(knobs::ONLY_KEYS) && plan.setup.client.has_program();
-        let table = stream.pick(&settings.workloads).filter(|_| !is_left_out)?;
+        let (drawn, position) = (stream.pick(&settings.workloads), plan.knobs.get(knobs::WORKLOAD).checked_sub(1));
+        let table = position.and_then(|at| settings.workloads.get(at as usize)).or(drawn).filter(|_| !is_left_out)?;
         let rounds = Rounds::new(table.kind, table.every, stream);
         Some(Self { table, rounds, judge: None, workers: Vec::new(), copy: None, is_working: false, operations: 0 })
     }

@@ -1,6 +1,6 @@
 //! The faults that last, and the state of machines and links that they want.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use harness::{
     event::SimulatorEvent,
@@ -20,7 +20,8 @@ pub struct Faults {
     /// The time until which a program has stopped all faults.
     calm_until_ns: u64,
     has_stepped: bool,
-    has_faulted: bool,
+    /// The kinds of faults that have taken effect.
+    kinds: BTreeSet<&'static str>,
 }
 
 /// A fault that lasts.
@@ -55,12 +56,16 @@ impl Faults {
 
     /// A fault has taken effect.
     pub fn note_fault(&mut self, core: &Core<'_>, kind: &'static str) {
-        self.has_faulted = true;
+        self.kinds.insert(kind);
         core.recorder.fault(kind);
     }
 
     pub fn has_faulted(&self) -> bool {
-        self.has_faulted
+        !self.kinds.is_empty()
+    }
+
+    pub fn kinds(&self) -> impl Iterator<Item = &'static str> {
+        self.kinds.iter().copied()
     }
 
     pub fn lasts(&self) -> bool {

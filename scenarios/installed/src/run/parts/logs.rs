@@ -129,6 +129,11 @@ impl Logs {
         self.doubts_root
     }
 
+    /// The patterns that have matched a file, with their nodes.
+    pub fn found(&self) -> &BTreeSet<(usize, String)> {
+        &self.found
+    }
+
     pub fn has_printed(&self, node: usize) -> bool {
         self.bytes.contains_key(&node)
     }

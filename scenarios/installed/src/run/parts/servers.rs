@@ -30,6 +30,9 @@ use crate::{
 /// The name in reports if an admin table fails without any fault.
 pub const ADMIN_WORKS: &str = "admin-works";
 
+/// The labels of the programs of the first release and of the other one, for the files that they use.
+pub const LABELS: [u8; 2] = [1, 2];
+
 /// A program without a port is ready when it has run for so long.
 pub const QUIET_START: Nanos = Nanos::secs(1);
 
@@ -187,6 +190,7 @@ impl Servers {
         if was_upgraded != upgrade.is_some() {
             core.fact(node, if was_upgraded { Fact::RolledBack {} } else { Fact::Upgraded {} });
         }
+        core.cluster.label_next_program(LABELS[usize::from(upgrade.is_some())]);
         programs.containers().switch(node, upgrade.is_some());
         self.all[node].program = Some(programs.run(core, node, Owner::Server(node), &program)?);
         Ok(())

@@ -21,7 +21,7 @@ use crate::{
     facts::{COMMAND, Fact},
     last_words::{LastWords, shown},
     run::core::{Core, Phase, Stop, Task, fail},
-    spec::images::TEMPLATES,
+    spec::{images::TEMPLATES, obligations::Sort},
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,7 +62,6 @@ struct Running {
 
 /// The template of a run.
 pub struct Template {
-    name: String,
     commands: Vec<Command>,
     running: BTreeMap<ProgramId, Running>,
     stream: Stream,
@@ -104,9 +103,11 @@ impl Template {
         }
         for command in all.values().flatten() {
             around.assertions.property(COMMAND, &command.name, true);
+            around.core.witness.declare(Sort::Command.named(&command.name));
+            around.core.witness.declare(Sort::Template.named(""));
         }
         let mut stream = Seed::new(around.core.plan.seed).split("template").stream();
-        let Some((name, mut commands)) = stream.pick(&Vec::from_iter(all)).cloned() else { return Ok(None) };
+        let Some(mut commands) = stream.pick(&Vec::from_iter(all.into_values())).cloned() else { return Ok(None) };
         // A run has one singleton driver, or else a mixture of the others.
         let is_driver = |command: &Command| matches!(command.kind, Kind::Parallel | Kind::Serial | Kind::Singleton);
         let drivers: Vec<Command> = commands.iter().filter(|command| is_driver(command)).cloned().collect();
@@ -117,7 +118,6 @@ impl Template {
         }
         let (parallel_max, pause) = (1 << stream.below(5), Nanos::millis(200 << stream.below(3)));
         Ok(Some(Self {
-            name,
             commands,
             running: BTreeMap::new(),
             stream,
@@ -134,10 +134,6 @@ impl Template {
 
     fn count(&self, kind: Kind) -> u64 {
         self.running.values().filter(|running| running.command.kind == kind).count() as u64
-    }
-
-    pub fn name(&self) -> &str {
-        &self.name
     }
 
     /// Draws a command of these kinds. A `finally_` command may follow only drivers that have ended by themselves.

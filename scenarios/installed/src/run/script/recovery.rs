@@ -33,6 +33,7 @@ use crate::{
         },
         world::World,
     },
+    spec::obligations::Sort,
 };
 
 /// The most keys that are read at the end although no operation had them.
@@ -166,6 +167,9 @@ fn judge_contents(world: &mut World<'_>) -> Result<(), Stop> {
     let name = question.name();
     match read_all(world, &question)? {
         Ok(copies) => {
+            if matches!(question, Question::Dump) && world.keys.has_history() {
+                world.core.witness.meet(Sort::Dump.named(""));
+            }
             for (node, contents) in copies {
                 world
                     .core
@@ -260,6 +264,7 @@ fn verify(world: &mut World<'_>) -> Result<(), Stop> {
     let program = of_client(&world.core.machines, verify, 0);
     let verdict = world.ask(world.core.machines.client(0), &program, ANSWER_MAX)?;
     let objection = verdict.err().map(|why| format!("`verify` fails: {why}")).unwrap_or_default();
+    world.core.witness.meet(Sort::Verify.named(""));
     let host = world.core.machines.client(0);
     judged(&mut world.core, host, objection)
 }

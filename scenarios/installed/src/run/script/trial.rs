@@ -19,6 +19,7 @@ use crate::{
         parts::{bursts::key, clients::Counts, programs::ClientId},
         world::{World, targets::role},
     },
+    spec::settings::Holds,
 };
 
 /// The longest time that the faults wait for the first operation of a program that chooses its own.
@@ -200,7 +201,34 @@ fn try_dump(world: &mut World<'_>, key: &str, value: &str) -> Result<(), Stop> {
         let (key, value, output) = (quoted(key), quoted(value), shown(&quoted(output.trim())));
         return fail("client-works", format!("after a write of {value} to {key}, `dump` prints {output}; {remedy}"));
     }
-    Ok(())
+    let is_whole = world.core.settings.nodes[world.core.machines.holders()[0]].holds == Holds::All;
+    if is_whole && !found.contains_key(key) { demand_key_in_dump(world, key) } else { Ok(()) }
+}
+
+/// `dump` lacks a key that was just written. A copy may lag, and a system may lose all writes. But a `dump` that goes
+/// on to lack it, and shows a later write of another key, omits keys.
+fn demand_key_in_dump(world: &mut World<'_>, lacking: &str) -> Result<(), Stop> {
+    let node = world.core.machines.holders()[0];
+    let ask =
+        |world: &mut World<'_>| dump(world, node)?.map_or(Ok(Contents::new()), |output| parse_dump(world, &output));
+    if world.persist(|world, _| Ok(ask(world)?.get(lacking).map(drop).ok_or(())))?.is_ok() || lacking == key(0) {
+        return Ok(());
+    }
+    let value = try_once(world, 0, Kind::Write, &key(0))?;
+    match world
+        .persist(|world, _| Ok(Some(ask(world)?).filter(|found| found.get(&key(0)) == Some(&value)).ok_or(())))?
+    {
+        Ok(found) if !found.contains_key(lacking) => {
+            let (shown, lacking) = (quoted(&key(0)), quoted(lacking));
+            fail(
+                "client-works",
+                format!(
+                    "`dump` shows a write of {shown}, but never the earlier one of {lacking}, although no fault occurred; it must print every key"
+                ),
+            )
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Waits until a program that chooses its own operations has had a success with each kind.

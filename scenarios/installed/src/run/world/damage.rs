@@ -3,7 +3,10 @@
 //! The program may notice it, and refuse to work: the machine is then lost, and the others must have all data. If it
 //! works, it must return the right data, as every machine must.
 
-use std::{fs, path::Path};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
 
 use harness::{
     Seed,
@@ -19,10 +22,10 @@ use crate::{
         excuse::{Cause, Excused},
     },
     run::{
-        core::{Reply, Stop, Task},
+        core::{Core, Reply, Stop, Task},
         parts::logs::matching,
     },
-    spec::steps::Damage,
+    spec::{obligations::Sort, steps::Damage},
 };
 
 const BLOCK: usize = 4096;
@@ -45,14 +48,7 @@ pub fn damage(
     if copies < 2 || world.operator.is_busy() {
         return Ok(Err("no other machine had a safe copy".to_owned()));
     }
-    let real = |path: &str| world.core.cluster.real_path(node as HostId, Path::new(path.trim_start_matches("~/")));
-    let (disk, pattern) = (real("").expect("a machine has a disk"), real(pattern));
-    // Many programs fill their files with zeros before they use them.
-    let used = |bytes: Vec<u8>| bytes.iter().rposition(|byte| *byte != 0).map(|last| bytes[..=last].to_vec());
-    let is_on_disk = |path: &std::path::PathBuf| fs::canonicalize(path).is_ok_and(|path| path.starts_with(&disk));
-    let files = pattern.map(|pattern| matching(&pattern)).unwrap_or_default().into_iter().filter(is_on_disk);
-    let files = files.filter(|path| path.is_file());
-    let files: Vec<_> = files.filter_map(|path| Some((used(fs::read(&path).ok()?)?, path))).collect();
+    let files = files(&world.core, node, pattern);
     let all: usize = files.iter().map(|(bytes, _)| bytes.len()).sum();
     let mut at = (all.saturating_sub(1) as u64 * u64::from(place.as_ppm()) / 1_000_000) as usize;
     let contains = |(bytes, _): &&(Vec<u8>, _)| at.checked_sub(bytes.len()).inspect(|rest| at = *rest).is_none();
@@ -70,7 +66,22 @@ pub fn damage(
     }
     world.core.cluster.overwrite(node as HostId, path, offset as u64, &new)?;
     world.core.excuse(Cause::Damage, &[node]);
+    world.core.witness.meet(Sort::Damage.of(pattern, &world.core.settings.nodes[node].kind));
+    world.core.witness.meet(Sort::Pattern.of(pattern, &world.core.settings.nodes[node].kind));
+    let disk = world.core.cluster.real_path(node as HostId, Path::new("")).expect("a machine has a disk");
     let path = Text::from(&*path.strip_prefix(&disk).unwrap_or(path).to_string_lossy());
     world.core.fact(node, Fact::Damaged { path, offset: offset as u64 });
     Ok(Ok(()))
+}
+
+/// The files with data that match a pattern, each with its bytes.
+pub fn files(core: &Core<'_>, node: usize, pattern: &str) -> Vec<(Vec<u8>, PathBuf)> {
+    let real = |path: &str| core.cluster.real_path(node as HostId, Path::new(path.trim_start_matches("~/")));
+    let (disk, pattern) = (real("").expect("a machine has a disk"), real(pattern));
+    // Many programs fill their files with zeros before they use them.
+    let used = |bytes: Vec<u8>| bytes.iter().rposition(|byte| *byte != 0).map(|last| bytes[..=last].to_vec());
+    let is_on_disk = |path: &PathBuf| fs::canonicalize(path).is_ok_and(|path| path.starts_with(&disk));
+    let files = pattern.map(|pattern| matching(&pattern)).unwrap_or_default().into_iter().filter(is_on_disk);
+    let files = files.filter(|path| path.is_file());
+    files.filter_map(|path| Some((used(fs::read(&path).ok()?)?, path))).collect()
 }

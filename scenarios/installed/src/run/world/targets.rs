@@ -6,10 +6,10 @@ use super::World;
 use crate::{
     last_words::shown,
     run::{
-        core::{Reply, Stop},
+        core::{Phase, Reply, Stop},
         parts::commands::of_client,
     },
-    spec::operator::SAME,
+    spec::{obligations::Sort, operator::SAME},
 };
 
 /// The time that the command of a role may take.
@@ -32,11 +32,15 @@ pub fn role(world: &mut World<'_>, name: &str) -> Result<Reply<usize>, Stop> {
     let (_, command) = world.core.settings.operator.roles.iter().find(|(known, _)| known == name).expect("a role");
     let program = of_client(&world.core.machines, command, 0);
     let printed = world.ask(world.core.machines.operator(), &program, ROLE_MAX)?;
-    Ok(printed.map_err(|why| format!("the command of `{name}` fails: {why}")).and_then(|printed| {
+    let node = printed.map_err(|why| format!("the command of `{name}` fails: {why}")).and_then(|printed| {
         let found = world.core.system.nodes.iter().position(|node| node.name == printed.trim());
         found.ok_or_else(|| match printed.trim() {
             "" => format!("no machine was `{name}`"),
             other => format!("the command of `{name}` prints `{}`, which is no machine", shown(other)),
         })
-    }))
+    });
+    if node.is_ok() && world.core.phase() >= Phase::Work {
+        world.core.witness.meet(Sort::Role.named(name));
+    }
+    Ok(node)
 }

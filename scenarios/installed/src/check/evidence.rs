@@ -1,0 +1,170 @@
+//! The evidence of a run for the [obligations](crate::spec::obligations) of its system file.
+//!
+//! Most of it follows from events. The run adds what only the machine knows, such as the files that a program has used.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use harness::{
+    Body,
+    event::{SimulatorEvent, Text},
+    obligations::{self, Evidence},
+};
+
+use super::number;
+use crate::{
+    facts::{Answer, COMMAND, Fact, Function, Operation},
+    spec::{
+        Description, Installed,
+        obligations::{Obligation, Sort, declared},
+        operator::Property,
+        settings::Settings,
+        workloads,
+    },
+};
+
+/// The name under which the operations on keys stand.
+const KEYS: &str = "client";
+
+/// The obligations of a run, each with its evidence so far.
+pub struct Witness {
+    all: BTreeMap<Obligation, Option<Evidence>>,
+    /// The kind of each node.
+    kinds: Vec<String>,
+    is_linearizable: bool,
+    workload: String,
+    /// The function of each open operation.
+    open: BTreeMap<u64, (Obligation, bool)>,
+    /// The release that each node is starting in, if that is a change.
+    changes: BTreeMap<usize, Sort>,
+    answers: BTreeMap<Text, Answers>,
+}
+
+/// The nodes that have answered an invariant.
+#[derive(Default)]
+struct Answers {
+    any: BTreeSet<usize>,
+    with_number: BTreeSet<usize>,
+    at_rest: BTreeSet<usize>,
+    has_claim: bool,
+}
+
+impl Witness {
+    pub fn new(system: &Description, settings: &Settings) -> Self {
+        let all = declared(system, settings).into_iter().map(|obligation| (obligation, None)).collect();
+        let kinds = settings.nodes.iter().map(|node| node.kind.clone()).collect();
+        let (workload, open, changes, answers) = Default::default();
+        Self { all, kinds, is_linearizable: system.client.is_linearizable, workload, open, changes, answers }
+    }
+
+    /// Adds an obligation that only the run knows.
+    pub fn declare(&mut self, obligation: Obligation) {
+        self.all.entry(obligation).or_default();
+    }
+
+    /// Adds an operation that the clients of keys have.
+    pub fn declare_operation(&mut self, name: &str) {
+        self.declare(Sort::Function.of(name, KEYS));
+    }
+
+    pub fn meet(&mut self, obligation: Obligation) {
+        self.show(obligation, Evidence::Met);
+    }
+
+    /// Gives evidence for an obligation, if the run has it. One that is met stays so.
+    pub fn show(&mut self, obligation: Obligation, evidence: Evidence) {
+        if let Some(known) = self.all.get_mut(&obligation).filter(|known| **known != Some(Evidence::Met)) {
+            *known = Some(evidence);
+        }
+    }
+
+    /// Takes an event of a machine. `has_begun` says whether the steps have.
+    pub fn on(&mut self, host: usize, body: &Body<Installed>, has_begun: bool) {
+        let kind = self.kinds.get(host).cloned().unwrap_or_default();
+        match body {
+            Body::Client(operation) => self.operate(operation),
+            Body::Simulator(SimulatorEvent::ProcessStarted { .. }) => self.meet(Sort::Spare.named(&kind)),
+            Body::Node(Fact::Upgraded {}) => drop(self.changes.insert(host, Sort::Upgrade)),
+            Body::Node(Fact::RolledBack {}) => drop(self.changes.insert(host, Sort::Rollback)),
+            Body::Node(Fact::Ready {}) => {
+                self.changes.remove(&host).into_iter().for_each(|sort| self.meet(sort.named(&kind)))
+            }
+            Body::Node(Fact::WorkloadBegan { name, promise }) => {
+                self.workload = name.to_string();
+                let kind = histories::workload::Kind::ALL.iter().find(|kind| kind.as_str() == name.as_str());
+                let functions = kind.into_iter().flat_map(|kind| workloads::Function::of(*kind));
+                for function in
+                    functions.filter(|it| **it != workloads::Function::Acknowledge || promise.has_acknowledgements)
+                {
+                    self.declare(Sort::Function.of(function.as_str(), name));
+                }
+            }
+            Body::Node(Fact::Answered { name, value, is_at_rest, .. }) => {
+                self.answered(host, (name, value), *is_at_rest, has_begun)
+            }
+            Body::Node(Fact::AssertionHeld { message, kind } | Fact::AssertionFailed { message, kind, .. })
+                if kind.as_str() == COMMAND =>
+            {
+                self.meet(Sort::Command.named(message));
+                if has_begun {
+                    self.meet(Sort::Template.named(""));
+                }
+            }
+            Body::Node(_) | Body::Simulator(_) => {}
+        }
+    }
+
+    fn operate(&mut self, operation: &Operation) {
+        match operation {
+            Operation::Begins { number, function, value, .. } => {
+                let (is_cas, is_removal) =
+                    (*function == Function::Cas, *function == Function::Write && value == "null");
+                let obligation = Sort::Function.of(if is_removal { "remove" } else { function.as_str() }, KEYS);
+                self.declare(obligation.clone());
+                self.open.insert(*number, (obligation, is_cas));
+                if is_cas {
+                    self.declare(Sort::Comparison.named(""));
+                }
+                if is_cas && !self.is_linearizable {
+                    self.show(
+                        Sort::Comparison.named(""),
+                        Evidence::Lacking("`linearizable = true` judges that".to_owned()),
+                    );
+                }
+            }
+            Operation::Calls { number, function, .. } => {
+                self.open.insert(*number, (Sort::Function.of(function.as_str(), &self.workload), false));
+            }
+            Operation::Ends { number, answer, .. } | Operation::Returns { number, answer, .. } => {
+                match (self.open.remove(number), answer) {
+                    (Some((obligation, _)), Answer::Ok) => self.meet(obligation),
+                    (Some((_, true)), Answer::Fail) if self.is_linearizable => self.meet(Sort::Comparison.named("")),
+                    _ => {}
+                }
+            }
+        }
+    }
+
+    fn answered(&mut self, node: usize, (name, value): (&Text, &Text), is_at_rest: bool, has_begun: bool) {
+        let answers = self.answers.entry(name.clone()).or_default();
+        answers.any.insert(node);
+        answers.at_rest.extend(is_at_rest.then_some(node));
+        answers.has_claim |= !value.is_empty();
+        let met = [
+            (Property::Succeeds, true),
+            (Property::NeverFalls, number(value).is_some() && !answers.with_number.insert(node)),
+            (Property::EqualAtRest, answers.at_rest.len() > 1),
+            (Property::AtMostOne, answers.has_claim && answers.any.len() > 1),
+        ];
+        for (property, _) in met.into_iter().filter(|(_, is_met)| *is_met && has_begun) {
+            self.meet(Sort::Invariant(property).named(name));
+        }
+    }
+
+    /// The coverage marks of all obligations.
+    pub fn marks(&self) -> impl Iterator<Item = (String, u64)> {
+        self.all.iter().flat_map(|(obligation, evidence)| {
+            let (subject, lack) = obligation.words();
+            obligations::marks(&subject, &evidence.clone().unwrap_or_else(|| Evidence::Lacking(lack.to_owned())))
+        })
+    }
+}

@@ -1,0 +1,115 @@
+//! Gathers the evidence for obligations that no event has: it comes from the disks, and from the programs that ran.
+
+use std::{collections::BTreeSet, fs, os::unix::fs::MetadataExt as _, path::Path};
+
+use harness::obligations::Evidence::{Against, Lacking, Met};
+use machine::cluster::HostId;
+
+use crate::{
+    client::orders::Kind,
+    run::{
+        core::Core,
+        parts::{faults::Faults, servers::LABELS},
+        world::{World, damage},
+    },
+    spec::{faults, obligations::Sort, steps},
+};
+
+/// Gathers it at the end of a run. Only a run that is `is_whole` shows that an obligation cannot be met.
+pub fn gather(world: &mut World<'_>, is_whole: bool) {
+    let World { core, keys, crew, operator, logs, template, faults: of_run, .. } = world;
+    for kind in [Kind::Write, Kind::Read, Kind::Remove, Kind::Cas].into_iter().filter(|kind| keys.can(*kind)) {
+        core.witness.declare_operation(kind.as_str());
+    }
+    if let Some(crew) = crew {
+        let is_judged = crew.judge().is_some_and(|judge| judge.judged() > 0);
+        let evidence = if is_judged { Met } else { Lacking("no run judged a result of it".to_owned()) };
+        core.witness.show(Sort::Workload.named(crew.table().kind.as_str()), evidence);
+    }
+    for (number, admin) in core.settings.operator.admins.iter().enumerate() {
+        if operator.has_worked(number, admin.moves.len() as u64, None) {
+            core.witness.meet(Sort::Admin.named(&admin.name));
+        }
+    }
+    for (node, pattern) in logs.found() {
+        core.witness.meet(Sort::Logs.of(pattern, &core.settings.nodes[*node].kind));
+    }
+    if is_whole && template.is_some() {
+        let why = "no command ended within `time` and `recovery`; raise `time`, or let the commands end sooner";
+        core.witness.show(Sort::Template.named(""), Against(why.to_owned()));
+    }
+    releases(core, is_whole);
+    kinds_of_faults(core, of_run);
+    if is_whole {
+        patterns(core);
+    }
+}
+
+fn kinds_of_faults(core: &mut Core<'_>, of_run: &Faults) {
+    let (system, settings) = (core.system, core.settings);
+    let suitable = faults::suitable(system, settings);
+    let has_patterns = settings.nodes.iter().any(|node| !node.damage.is_empty());
+    for kind in steps::Kind::ALL.iter().filter(|kind| !suitable.contains(kind)) {
+        let evidence = match kind {
+            steps::Kind::Upgrade => Against("no node has `upgrade`; add it, or remove this fault".to_owned()),
+            steps::Kind::Damage if !has_patterns => {
+                Against("no node has `damage`; add it, or remove this fault".to_owned())
+            }
+            // Another run may draw more machines.
+            _ => Lacking("it needs more machines".to_owned()),
+        };
+        core.witness.show(Sort::Fault.named(kind.as_str()), evidence);
+    }
+    let has_failed = core.machines.nodes().any(|node| core.cluster.disk_error_ns(node as HostId).is_some());
+    for kind in of_run.kinds() {
+        let is_of_disk = [steps::Kind::DiskFault, steps::Kind::DiskFull].iter().any(|of_disk| of_disk.as_str() == kind);
+        let evidence = if is_of_disk && !has_failed { Lacking("it never let a call fail".to_owned()) } else { Met };
+        core.witness.show(Sort::Fault.named(kind), evidence);
+    }
+}
+
+/// A pattern of `damage` that matches nothing is probably misspelt.
+fn patterns(core: &mut Core<'_>) {
+    for node in core.machines.members() {
+        let own = &core.settings.nodes[node];
+        for pattern in &own.damage {
+            let why = "it matches no file with data; correct it, or let the program write more";
+            let evidence = if damage::files(core, node, pattern).is_empty() { Against(why.to_owned()) } else { Met };
+            core.witness.show(Sort::Pattern.of(pattern, &own.kind), evidence);
+            if core.settings.holders().len() <= 2 {
+                let why = "plans damage only systems with three copies or more";
+                core.witness.show(Sort::Damage.of(pattern, &own.kind), Lacking(why.to_owned()));
+            }
+        }
+    }
+}
+
+/// Runs would pass for a release whose programs never ran.
+fn releases(core: &mut Core<'_>, is_whole: bool) {
+    let paths = &core.settings.paths;
+    for (folder, label) in [&paths.first, &paths.upgrade].into_iter().zip(LABELS) {
+        let (Some(folder), used) = (folder, core.cluster.files_with_labels(label)) else { continue };
+        let files: Vec<_> = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
+        let identities: BTreeSet<[u64; 2]> = files.iter().filter_map(|path| identity(path)).collect();
+        // The folder of the first release may also have only the programs of clients, or of the set-up.
+        let has_rival = used.iter().any(|(_, path)| files.iter().any(|own| own.file_name() == path.file_name()));
+        let is_for_others = label == LABELS[0]
+            && !has_rival
+            && core
+                .cluster
+                .used_files()
+                .iter()
+                .filter_map(|path| identity(path))
+                .any(|file| identities.contains(&file));
+        if is_for_others || used.iter().any(|(file, _)| identities.contains(file)) {
+            core.witness.meet(Sort::Folder.named(folder));
+        } else if is_whole && !used.is_empty() {
+            let why = "no machine has run a program of this folder; let `command` name its program without a path";
+            core.witness.show(Sort::Folder.named(folder), Against(why.to_owned()));
+        }
+    }
+}
+
+fn identity(path: &Path) -> Option<[u64; 2]> {
+    path.metadata().ok().map(|file| [file.dev(), file.ino()])
+}

@@ -1,0 +1,97 @@
+//! The obligation of each key of the reference, or the reason why it has none. A new key needs a row here.
+
+use super::{Property, Sort, declared};
+use crate::spec::{Description, KEYS};
+
+enum Proof {
+    /// With these lines, a system file has an obligation of this sort that it lacks without them.
+    Declared(Sort, &'static str),
+    /// A run declares it, once its programs have shown what they have.
+    OfRun(Sort),
+    /// The reason why the key has none.
+    None(&'static str),
+}
+
+const SET_UP: Proof = Proof::None("each run does it before its first step, and proves nothing if that fails");
+const SETTING: Proof = Proof::None("it sets up machines, commands or limits, and promises nothing");
+const SEARCH: Proof = Proof::None("it shapes the plans, and promises nothing");
+const PROMISE: Proof = Proof::None("the checker of its workload judges it, and the summary says if it is left out");
+const OF_ADMIN: Proof = Proof::None("it is a part of an admin table, which is met only after its last step");
+
+/// The table, its keys, and their proof.
+const ROWS: &[(&str, &[&str], Proof)] = &[
+    ("node", &["command", "setup", "once", "ready", "files", "after", "image"], SET_UP),
+    ("node", &["holds", "env", "user", "entrypoint", "folder", "groups", "literal-env", "mounts"], SETTING),
+    ("node", &["hostname", "aliases", "address", "stop-signal", "stdin-open"], SETTING),
+    ("node", &["count", "keep-up"], SEARCH),
+    ("node", &["restart"], Proof::None("it is an excuse, which the summary counts")),
+    ("node", &["upgrade"], Proof::Declared(Sort::Upgrade, "upgrade = 'new'")),
+    ("node", &["logs"], Proof::Declared(Sort::Logs, "logs = '*.log'")),
+    ("node", &["damage"], Proof::Declared(Sort::Pattern, "damage = 'data/*'")),
+    ("node", &["spare"], Proof::Declared(Sort::Spare, "[node.more]\ncommand = 'x'\nspare = true")),
+    ("client", &["write", "read", "remove", "command"], Proof::OfRun(Sort::Function)),
+    ("client", &["cas"], Proof::Declared(Sort::Comparison, "[client]\nread = 'r'\ncas = 'c'")),
+    ("client", &["dump"], Proof::Declared(Sort::Dump, "[client]\nread = 'r'\ndump = 'd'")),
+    ("client", &["verify"], Proof::Declared(Sort::Verify, "[client]\nread = 'r'\nverify = 'v'")),
+    ("client", &["linearizable"], Proof::None("a run without a history proves nothing, and fails as such")),
+    ("client", &["setup", "image"], SET_UP),
+    ("client", &["count", "keys", "every", "value-size"], SEARCH),
+    ("client", &["timeout", "env", "user"], SETTING),
+    ("workload", &["command"], Proof::Declared(Sort::Workload, "[workload.set]\ncommand = 'x'")),
+    ("workload", &["clients", "every"], SEARCH),
+    ("workload", &["isolation", "linearizable", "once", "negative-balances", "ttl", "tokens"], PROMISE),
+    ("run", &["faults"], Proof::Declared(Sort::Fault, "[run]\nfaults = ['disk-full']")),
+    ("run", &["rollback"], Proof::Declared(Sort::Rollback, "upgrade = 'new'\n[run]\nrollback = true")),
+    ("run", &["template"], Proof::OfRun(Sort::Command)),
+    ("run", &["alarms"], Proof::None("each line of a log is compared, and the summary names a machine without lines")),
+    ("run", &["known"], Proof::None("the summary names each entry that no failure has matched")),
+    ("run", &["time", "without", "disk"], SEARCH),
+    ("run", &["recovery", "disk-space", "log-space"], SETTING),
+    ("images", &["NAME"], SET_UP),
+    ("choices", &["NAME"], Proof::None("a plan has only the drawn value, so a run does not know the others")),
+    ("role", &["NAME"], Proof::Declared(Sort::Role, "[role]\nleader = 'x'")),
+    ("admin", &["command"], Proof::Declared(Sort::Admin, "[admin.a]\ncommand = 'x'")),
+    ("admin", &["steps"], Proof::Declared(Sort::Admin, "[admin.a]\nsteps = [{ do = 'kill' }]")),
+    ("admin", &["node", "local", "machines", "drawn", "timeout"], OF_ADMIN),
+    (
+        "do",
+        &["run", "check", "stop", "kill", "start", "restart", "lose", "wipe", "remember", "wait", "admin"],
+        OF_ADMIN,
+    ),
+    ("invariant", &["command"], Proof::Declared(Sort::Invariant(Property::Succeeds), "[invariant.a]\ncommand = 'x'")),
+    (
+        "invariant",
+        &["holds"],
+        Proof::Declared(Sort::Invariant(Property::AtMostOne), "[invariant.a]\ncommand = 'x'\nholds = 'at-most-one'"),
+    ),
+    ("invariant", &["node", "local", "every"], SETTING),
+    ("path", &["first"], Proof::Declared(Sort::Folder, "[path]\nfirst = '/opt/a'")),
+    ("path", &["upgrade"], Proof::Declared(Sort::Folder, "[path]\nupgrade = '/opt/b'")),
+];
+
+#[test]
+fn each_key_has_an_obligation_or_a_reason() {
+    let mut of_rows: Vec<_> =
+        ROWS.iter().flat_map(|(table, keys, _)| keys.iter().map(move |key| (*table, *key))).collect();
+    let mut of_reference: Vec<_> = KEYS.iter().map(|(table, key, ..)| (*table, *key)).collect();
+    of_rows.sort_unstable();
+    of_reference.sort_unstable();
+    assert_eq!(of_rows, of_reference, "give each key one row in `ROWS`");
+}
+
+#[test]
+fn the_keys_declare_their_obligations() {
+    let of = |lines: &str| {
+        let system = Description::parse(&format!("[node.db]\ncommand = 'x'\n{lines}"), ".").expect("the file is valid");
+        declared(&system, &system.settings())
+    };
+    for (table, keys, proof) in ROWS {
+        match proof {
+            Proof::Declared(sort, lines) => {
+                assert!(of(lines).iter().any(|new| new.sort == *sort && !of("").contains(new)), "{table}: {keys:?}");
+            }
+            Proof::OfRun(sort) => assert!(of("").iter().all(|known| known.sort != *sort), "{table}: {keys:?}"),
+            Proof::None(reason) => assert!(!reason.is_empty(), "{table}: {keys:?}"),
+        }
+    }
+}
