@@ -80,7 +80,7 @@ harness::facts! {
     /// A machine is no part of the system any longer.
     Lost "lost" {} {}
     /// Something is no failure for a while, on some machines.
-    Excused "excused" { what: Text } { excuse: Excuse }
+    Excused "excused" { from: Text } { excuse: Excuse }
 }
 
 impl Fact {
@@ -95,7 +95,7 @@ impl Fact {
             Self::AssertionHeld { message: text, .. }
             | Self::AssertionFailed { message: text, .. }
             | Self::Event { name: text, .. }
-            | Self::Excused { what: text, .. }
+            | Self::Excused { from: text, .. }
             | Self::CommandBegan { name: text } => format!("<{}> {text}", self.name()),
             Self::Judged { objection } => format!("<judged> {objection}"),
             Self::PowerLost { changes, lost } => format!("<loses power, and {lost} of {changes} pending changes>"),

@@ -224,10 +224,7 @@ fn test(plan: &Plan<Installed>, options: &RunOptions, job: &Job) -> Result<Answe
     let stamp = world.core.stamp();
     world.core.recorder.finish(stamp);
     let mut recorded = world.core.recorder.recorded();
-    if world.core.phase() >= Phase::Work {
-        script::evidence::gather(&mut world, is_whole);
-        recorded.coverage.points_reached.extend(world.core.witness.marks());
-    }
+    recorded.coverage.points_reached.extend(script::evidence::marks(&mut world, is_whole));
     recorded.coverage.points_reached.extend(summary::marks(&mut world));
     let cluster = &mut world.core.cluster;
     cluster.end_transcript().or_else(|error| fail("files", error.to_string()))?;

@@ -125,7 +125,7 @@ impl Planner {
         // The workloads take turns, so that few seeds or few scenarios reach them all.
         if let count @ 2.. = settings.workloads.len() as u64 {
             let position = admin.map_or(0, |admin| admin as u64 + 1);
-            plan.knobs.set(knobs::WORKLOAD, 1 + (seed % count + position) % count);
+            plan.knobs.set(knobs::WORKLOAD, 1 + (seed.wrapping_sub(1) % count + position) % count);
         }
         if draw.time != time {
             plan.knobs.set(knobs::TIME, draw.time);

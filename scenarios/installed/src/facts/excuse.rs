@@ -109,7 +109,7 @@ impl Cause<'_> {
         };
         let kept = if let Self::Loss(_, kept) = self { kept } else { Kept::default() };
         let machines = machines.iter().map(|node| *node as NodeId).collect();
-        Fact::Excused { what: words.into(), excuse: Excuse { what: what.to_vec(), machines, span, kept } }
+        Fact::Excused { from: words.into(), excuse: Excuse { what: what.to_vec(), machines, span, kept } }
     }
 }
 

@@ -323,10 +323,13 @@ impl<'a> Core<'a> {
 
     /// Relaxes the checkers for some nodes.
     pub fn excuse(&mut self, cause: Cause<'_>, nodes: &[usize]) {
+        if matches!(cause, Cause::EmptyDisk) && self.settings.operator.invariants.is_empty() {
+            return;
+        }
         let first = nodes.first().copied().unwrap_or(0);
         let fact = cause.fact(nodes, &self.settings.nodes[first].kind);
-        if let Fact::Excused { what, .. } = &fact {
-            *self.excused.entry(what.to_string()).or_default() += 1;
+        if let Fact::Excused { from, .. } = &fact {
+            *self.excused.entry(from.to_string()).or_default() += 1;
         }
         self.fact(first, fact);
     }

@@ -2,21 +2,36 @@
 
 use std::{collections::BTreeSet, fs, os::unix::fs::MetadataExt as _, path::Path};
 
-use harness::obligations::Evidence::{Against, Lacking, Met};
+use harness::obligations::{
+    self,
+    Evidence::{Against, Lacking, Met},
+};
 use machine::cluster::HostId;
 
 use crate::{
     client::orders::Kind,
     run::{
-        core::Core,
+        core::{Core, Phase},
         parts::{faults::Faults, servers::LABELS},
         world::{World, damage},
     },
     spec::{faults, obligations::Sort, steps},
 };
 
-/// Gathers it at the end of a run. Only a run that is `is_whole` shows that an obligation cannot be met.
-pub fn gather(world: &mut World<'_>, is_whole: bool) {
+/// The coverage marks of all obligations, at the end of a run. `is_whole` says whether it has got through all phases.
+pub fn marks(world: &mut World<'_>, is_whole: bool) -> Vec<(String, u64)> {
+    if world.core.phase() >= Phase::Work {
+        gather(world, is_whole);
+        return world.core.witness.marks().collect();
+    }
+    // The failure of the set-up says enough. But other runs must not claim that none drew this workload.
+    let Some(crew) = world.crew.as_ref().filter(|crew| !crew.all().is_empty()) else { return Vec::new() };
+    let (subject, _) = Sort::Workload.named(crew.table().kind.as_str()).words();
+    obligations::marks(&subject, &Against("it fails before the first step".to_owned())).collect()
+}
+
+/// Only a whole run shows that an obligation cannot be met.
+fn gather(world: &mut World<'_>, is_whole: bool) {
     let World { core, keys, crew, operator, logs, template, faults: of_run, .. } = world;
     for kind in [Kind::Write, Kind::Read, Kind::Remove, Kind::Cas].into_iter().filter(|kind| keys.can(*kind)) {
         core.witness.declare_operation(kind.as_str());
