@@ -21,7 +21,8 @@ impl Check<Installed> for Agree {
     fn on(&mut self, event: &Event<Installed>, (): &()) -> Judged {
         let Body::Node(Fact::Contents { machine, entries }) = &event.body else { return Ok(()) };
         let found: BTreeMap<Text, Text> = entries.iter().cloned().collect();
-        let Some((seq, other, first)) = &self.first else {
+        // The run may read all machines a second time, in the same order.
+        let Some((seq, other, first)) = self.first.as_ref().filter(|(_, other, _)| other != machine) else {
             self.first = Some((event.seq, machine.clone(), found));
             return Ok(());
         };

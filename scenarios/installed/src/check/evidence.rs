@@ -33,7 +33,7 @@ pub struct Witness {
     is_linearizable: bool,
     workload: String,
     /// The function of each open operation.
-    open: BTreeMap<u64, (Obligation, bool)>,
+    open: BTreeMap<u64, Obligation>,
     /// The release that each node is starting in, if that is a change.
     changes: BTreeMap<usize, Sort>,
     answers: BTreeMap<Text, Answers>,
@@ -90,6 +90,9 @@ impl Witness {
             }
             Body::Node(Fact::WorkloadBegan { name, promise }) => {
                 self.workload = name.to_string();
+                if promise.ttl_ns > 0 {
+                    self.declare(Sort::Exclusion.named(name));
+                }
                 let kind = histories::workload::Kind::ALL.iter().find(|kind| kind.as_str() == name.as_str());
                 let functions = kind.into_iter().flat_map(|kind| workloads::Function::of(*kind));
                 for function in
@@ -120,11 +123,9 @@ impl Witness {
                     (*function == Function::Cas, *function == Function::Write && value == "null");
                 let obligation = Sort::Function.of(if is_removal { "remove" } else { function.as_str() }, KEYS);
                 self.declare(obligation.clone());
-                self.open.insert(*number, (obligation, is_cas));
-                if is_cas {
-                    self.declare(Sort::Comparison.named(""));
-                }
+                self.open.insert(*number, obligation);
                 if is_cas && !self.is_linearizable {
+                    self.declare(Sort::Comparison.named(""));
                     self.show(
                         Sort::Comparison.named(""),
                         Evidence::Lacking("`linearizable = true` judges that".to_owned()),
@@ -132,14 +133,14 @@ impl Witness {
                 }
             }
             Operation::Calls { number, function, .. } => {
-                self.open.insert(*number, (Sort::Function.of(function.as_str(), &self.workload), false));
+                self.open.insert(*number, Sort::Function.of(function.as_str(), &self.workload));
             }
-            Operation::Ends { number, answer, .. } | Operation::Returns { number, answer, .. } => {
-                match (self.open.remove(number), answer) {
-                    (Some((obligation, _)), Answer::Ok) => self.meet(obligation),
-                    (Some((_, true)), Answer::Fail) if self.is_linearizable => self.meet(Sort::Comparison.named("")),
-                    _ => {}
+            Operation::Ends { number, answer, value } | Operation::Returns { number, answer, value, .. } => {
+                let Some(obligation) = self.open.remove(number).filter(|_| *answer == Answer::Ok) else { return };
+                if obligation.name == workloads::Function::Acquire.as_str() && value == "false" {
+                    self.meet(Sort::Exclusion.named(&obligation.of));
                 }
+                self.meet(obligation);
             }
         }
     }

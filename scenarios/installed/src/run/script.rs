@@ -9,7 +9,8 @@
 //! | `procedures` | carries out the steps of a procedure |
 //! | `loss` | finds what a procedure must keep, and excuses the rest |
 //! | `rest` | ends the faults early if nothing more can happen |
-//! | `recovery` | last phase: reads every key, and writes again |
+//! | `recovery` | last phase: reads every key |
+//! | `last_write` | writes a key again, and reads it |
 //! | `proof` | decides whether a run has proved anything |
 //! | `evidence` | gathers the evidence for obligations that no event has |
 //! | `requests` | the run's own questions to the clients of any workload |
@@ -22,6 +23,7 @@ mod contents;
 mod costs;
 pub mod evidence;
 mod invariants;
+mod last_write;
 mod loss;
 mod procedures;
 mod promises;

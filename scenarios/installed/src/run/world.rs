@@ -236,9 +236,9 @@ impl<'a> World<'a> {
         self.logs.follow_files(&mut self.core, true)
     }
 
-    /// Whether no fault lasts, no procedure runs, and all programs do.
+    /// Whether no fault lasts, no procedure runs, and all programs serve.
     fn is_calm(&self) -> bool {
-        let are_up = self.core.machines.members().into_iter().all(|node| self.servers.is_up(node));
+        let are_up = self.core.machines.members().into_iter().all(|node| self.servers.is_serving(node));
         !self.faults.lasts() && !self.operator.is_busy() && are_up
     }
 

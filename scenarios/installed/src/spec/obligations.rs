@@ -23,7 +23,11 @@ pub enum Sort {
     Workload,
     /// A function of a workload, or an operation on keys, has succeeded.
     Function,
-    /// A `cas` has found another value, in a history whose order was checked.
+    /// An `acquire` has found the lease held.
+    Exclusion,
+    /// The workload was judged in a run with this admin table, or with an upgrade.
+    Pair,
+    /// A `cas` with a wrong value was refused, in a history whose order was checked.
     Comparison,
     /// The output of `dump` was compared with the operations.
     Dump,
@@ -74,7 +78,9 @@ impl Obligation {
         match sort {
             Sort::Workload => (format!("the workload `{name}`"), "no run drew it"),
             Sort::Function => (format!("the function `{name}` of `{of}`"), "it never succeeded"),
-            Sort::Comparison => ("the comparison of `cas`".to_owned(), "no `cas` found another value"),
+            Sort::Exclusion => (format!("the exclusion in the workload `{name}`"), "no `acquire` found it held"),
+            Sort::Pair => (format!("`{of}` with the workload `{name}`"), "no run had both"),
+            Sort::Comparison => ("the comparison of `cas`".to_owned(), "no `cas` with a wrong value was refused"),
             Sort::Dump => ("`dump`".to_owned(), "no run compared its output with operations on keys"),
             Sort::Verify => ("`verify`".to_owned(), "no run got to it"),
             Sort::Admin => (format!("the admin table `{name}`"), "no run carried it out to its end"),
@@ -103,7 +109,7 @@ impl Obligation {
 }
 
 /// The obligations that the text of a system file shows. A run adds those that only its programs show: the functions of
-/// clients, and the commands of templates.
+/// clients, the commands of templates, and the pairs of what has happened with each workload.
 pub fn declared(system: &Description, settings: &Settings) -> Vec<Obligation> {
     let (operator, client) = (&settings.operator, &system.client);
     let mut all: Vec<Obligation> =

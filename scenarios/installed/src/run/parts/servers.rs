@@ -105,6 +105,11 @@ impl Servers {
         self.runs(node) && self.all[node].stopping.is_none()
     }
 
+    /// Whether it is up, and has listened since its start.
+    pub fn is_serving(&self, node: usize) -> bool {
+        self.is_up(node) && !self.all[node].is_starting
+    }
+
     pub fn is_any_stopping(&self) -> bool {
         self.all.iter().any(|server| server.stopping.is_some())
     }

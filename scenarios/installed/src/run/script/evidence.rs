@@ -41,10 +41,15 @@ fn gather(world: &mut World<'_>, is_whole: bool) {
         let evidence = if is_judged { Met } else { Lacking("no run judged a result of it".to_owned()) };
         core.witness.show(Sort::Workload.named(crew.table().kind.as_str()), evidence);
     }
+    let judged = crew.as_ref().map(|crew| crew.table().kind.as_str());
     for (number, admin) in core.settings.operator.admins.iter().enumerate() {
         if operator.has_worked(number, admin.moves.len() as u64, None) {
             core.witness.meet(Sort::Admin.named(&admin.name));
+            pair(core, &admin.name, judged);
         }
+    }
+    if of_run.kinds().any(|kind| kind == steps::Kind::Upgrade.as_str()) {
+        pair(core, steps::Kind::Upgrade.as_str(), judged);
     }
     for (node, pattern) in logs.found() {
         core.witness.meet(Sort::Logs.of(pattern, &core.settings.nodes[*node].kind));
@@ -58,6 +63,14 @@ fn gather(world: &mut World<'_>, is_whole: bool) {
     if is_whole {
         patterns(core);
     }
+}
+
+/// A run has only one workload, so an operation that has passed with it may still destroy the data of another.
+fn pair(core: &mut Core<'_>, operation: &str, judged: Option<&str>) {
+    for table in &core.settings.workloads {
+        core.witness.declare(Sort::Pair.of(table.kind.as_str(), operation));
+    }
+    judged.into_iter().for_each(|workload| core.witness.meet(Sort::Pair.of(workload, operation)));
 }
 
 fn kinds_of_faults(core: &mut Core<'_>, of_run: &Faults) {

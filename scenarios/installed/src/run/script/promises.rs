@@ -166,6 +166,9 @@ pub fn judge_workload(world: &mut World<'_>) -> Result<Option<Failure>, Stop> {
         world.pause(world.core.system.limits.recovery)?;
         write_and_read_at_last(world)?;
     }
+    if table.kind == Kind::Lease {
+        contend(world)?;
+    }
     stop(world);
     let (crew, around) = world.for_crew();
     let report = crew.conclude(around.core)?;
@@ -182,6 +185,17 @@ pub fn judge_workload(world: &mut World<'_>) -> Result<Option<Failure>, Stop> {
     let (gap, count) = (histories::workload::EXCUSED, report.excused_messages);
     let detail = format!("there are {gap} ({count}); add `acknowledge`, or refuse a `take` that has sent nothing");
     Ok((count > 0).then_some(Failure { class: Class::Unarmed, check: "data-judged", detail }))
+}
+
+/// Lets a second worker ask for the lease that the last one holds. The rounds may have had no such moment.
+fn contend(world: &mut World<'_>) -> Result<(), Stop> {
+    let holder = crew(world).all().end - 1;
+    let rival = start_worker(world, Seat::Client(0))?;
+    if wait_for_worker(world, rival)?.is_ok() && use_function(world, holder, Function::Renew)?.is_ok() {
+        // The checker judges the answer.
+        drop(use_function(world, rival, Function::Acquire)?);
+    }
+    Ok(())
 }
 
 fn write_and_read_at_last(world: &mut World<'_>) -> Result<(), Stop> {

@@ -9,27 +9,22 @@ use harness::{
 use super::{
     contents::{Question, dump, read_all},
     invariants::ask_at_rest,
+    last_write::write_again,
     promises,
-    proof::has_writes,
-    requests::{answering, dismiss, request_key, request_of_any},
+    requests::answering,
     start::{check_ready, wait_until_ready},
     templates,
     work::repeat_commands,
 };
 use crate::{
-    check::ledger::{self, Contents, plain, quoted},
+    check::ledger,
     client::orders::Kind,
     facts::{Fact, excuse::Excused},
     last_words::cause,
     run::{
-        core::{Reply, Stop, fail},
+        core::{Stop, fail},
         parts::{
-            bursts::key,
-            clients::ANSWER_MAX,
-            commands::{of_client, operations},
-            disks::Disks,
-            keys::judged,
-            programs::ClientId,
+            bursts::key, clients::ANSWER_MAX, commands::of_client, disks::Disks, keys::judged, programs::ClientId,
         },
         world::World,
     },
@@ -58,7 +53,10 @@ pub fn recover(world: &mut World<'_>, disks: &Disks) -> Result<Option<Failure>, 
     wait_for_clients(world)?;
     world.clients.has_talked(&world.core);
     judge_contents(world)?;
-    repeat_commands(world, disks)?;
+    // A command that succeeds only now may also destroy data only now.
+    if repeat_commands(world, disks)? {
+        judge_contents(world)?;
+    }
     write_again(world)?;
     let failure = promises::judge_workload(world)?;
     for client in world.keys.all().filter(|client| world.keys.takes_orders(*client)) {
@@ -179,82 +177,6 @@ fn judge_contents(world: &mut World<'_>) -> Result<(), Stop> {
         }
         Err((node, _)) if lose_if_damaged(world, node)? => judge_contents(world),
         Err((node, why)) => silent(world, node, format!("`{name}` fails although all faults have ended: {why}"), &why),
-    }
-}
-
-/// A system that only returns its old data has not recovered.
-fn write_again(world: &mut World<'_>) -> Result<(), Stop> {
-    let reply = if world.keys.can(Kind::Write) {
-        write_and_read(world)?
-    } else if has_writes(world) {
-        run_program_again(world)?
-    } else {
-        return Ok(());
-    };
-    let first = world.core.machines.holders()[0];
-    match reply {
-        Ok(()) => world.core.fact(first, Fact::Ready {}),
-        Err(why) => silent(world, first, format!("no write works although all faults have ended: {why}"), &why)?,
-    }
-    Ok(())
-}
-
-/// Writes a value, and reads it if the client can.
-fn write_and_read(world: &mut World<'_>) -> Result<Reply<()>, Stop> {
-    let key = key(0);
-    let written = world.persist(|world, is_late| {
-        let writer = answering(world, Kind::Write, is_late)?.expect("a client can write");
-        world.keys.record(writer, true);
-        request_of_any(world, writer, Kind::Write, &key)
-    })?;
-    let value = match written {
-        Ok(value) if answering(world, Kind::Read, false)?.is_some() => value,
-        other => return Ok(other.map(drop)),
-    };
-    world.persist(|world, is_late| {
-        let reader = answering(world, Kind::Read, is_late)?.expect("a client can read");
-        world.keys.record(reader, false);
-        let mut reply = Err(String::new());
-        for node in world.core.machines.holders() {
-            reply = request_key(world, reader, Kind::Read, &key, node)?.and_then(|found| {
-                // An earlier write without an answer may have come last.
-                let found = Contents::from([(key.clone(), plain(&found))]);
-                let judged = world.core.recorder.with_state(|ledger| ledger.judge(&found, ""));
-                let is_wrong = judged.iter().any(|(known, judged)| *known == key && judged.is_err());
-                if is_wrong { Err(format!("{} was confirmed, but no read returns it", quoted(&value))) } else { Ok(()) }
-            });
-            if reply.is_ok() {
-                break;
-            }
-        }
-        Ok(reply)
-    })
-}
-
-/// Starts a program that chooses its own operations again, until it has written something. These operations are
-/// no part of the history, because the program may assume that it is the first one.
-fn run_program_again(world: &mut World<'_>) -> Result<Reply<()>, Stop> {
-    let (mut attempts, mut has_tried) = (0, false);
-    let reply = world.persist(|world, _| {
-        attempts += 1;
-        let mut program = operations(&world.core.machines, 0);
-        let seed = world.core.plan.seed.wrapping_add(attempts).to_string();
-        program.environment.extend([("SECONDS_TO_RUN".to_owned(), "2".to_owned()), ("SEED".to_owned(), seed)]);
-        let client = world.keys.start(&mut world.core, &mut world.programs, &mut world.clients, 0, program)?;
-        let (id, until_ns) = (ClientId::Keys(client), world.core.after(ANSWER_MAX));
-        world.go_on(until_ns, &|world| {
-            world.clients.get(id).is_gone() || world.keys.last_write(client).is_some_and(Result::is_ok)
-        })?;
-        has_tried |= world.keys.last_write(client).is_some();
-        let reply = world.keys.last_write(client).cloned().unwrap_or_else(|| Err(world.clients.get(id).trouble()));
-        dismiss(world, id);
-        Ok(reply)
-    })?;
-    match reply {
-        Err(why) if !has_tried => {
-            fail("client-works", format!("the client makes no write when it starts again at the end: {why}"))
-        }
-        reply => Ok(reply),
     }
 }
 

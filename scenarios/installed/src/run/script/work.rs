@@ -114,12 +114,13 @@ fn may_work_on(core: &Core<'_>, admin: &Admin, node: usize) -> Reply<usize> {
     if has_enough { Ok(node) } else { Err(format!("`{}` needs {} machines", admin.name, admin.machines)) }
 }
 
-/// Repeats the commands that have failed. Each must succeed now.
-pub fn repeat_commands(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
-    for errand in world.operator.take_failed() {
+/// Repeats the commands that have failed. Each must succeed now. Returns whether there were any.
+pub fn repeat_commands(world: &mut World<'_>, disks: &Disks) -> Result<bool, Stop> {
+    let failed = world.operator.take_failed();
+    for errand in failed.iter().copied() {
         if may_work_on(&world.core, &world.core.settings.operator.admins[errand.admin], errand.node).is_ok() {
             carry_out(world, disks, errand)?;
         }
     }
-    Ok(())
+    Ok(!failed.is_empty())
 }

@@ -1,0 +1,128 @@
+//! The last operations on keys. A system that only returns its old data has not recovered.
+
+use super::{
+    contents::{dump, parse_dump},
+    proof::has_writes,
+    recovery::silent,
+    requests::{answering, dismiss, request_key, request_of_any, request_one},
+};
+use crate::{
+    check::ledger::{Contents, plain, quoted},
+    client::orders::{Kind, What},
+    facts::{Fact, Function},
+    run::{
+        core::{Reply, Stop, fail},
+        parts::{bursts::key, clients::ANSWER_MAX, commands::operations, programs::ClientId},
+        world::World,
+    },
+    spec::obligations::Sort,
+};
+
+/// Demands that a write succeeds, if the clients make any.
+pub fn write_again(world: &mut World<'_>) -> Result<(), Stop> {
+    let reply = if world.keys.can(Kind::Write) {
+        write_and_read(world)?
+    } else if has_writes(world) {
+        run_program_again(world)?
+    } else {
+        return Ok(());
+    };
+    let first = world.core.machines.holders()[0];
+    match reply {
+        Ok(()) => world.core.fact(first, Fact::Ready {}),
+        Err(why) => silent(world, first, format!("no write works although all faults have ended: {why}"), &why)?,
+    }
+    if world.core.system.client.is_linearizable { try_wrong_cas(world) } else { Ok(()) }
+}
+
+/// Writes a value, and reads it if the client can.
+fn write_and_read(world: &mut World<'_>) -> Result<Reply<()>, Stop> {
+    let key = key(0);
+    let written = world.persist(|world, is_late| {
+        let writer = answering(world, Kind::Write, is_late)?.expect("a client can write");
+        world.keys.record(writer, true);
+        request_of_any(world, writer, Kind::Write, &key)
+    })?;
+    let value = match written {
+        Ok(value) => value,
+        Err(why) => return Ok(Err(why)),
+    };
+    let can_read = answering(world, Kind::Read, false)?.is_some();
+    world.persist(|world, is_late| {
+        let reader = if can_read { answering(world, Kind::Read, is_late)? } else { None };
+        reader.into_iter().for_each(|reader| world.keys.record(reader, false));
+        let mut reply = Err(String::new());
+        for node in world.core.machines.holders() {
+            reply = value_on(world, reader, &key, node)?.and_then(|found| {
+                // An earlier write without an answer may have come last.
+                let found = Contents::from([(key.clone(), plain(&found))]);
+                let judged = world.core.recorder.with_state(|ledger| ledger.judge(&found, ""));
+                let is_wrong = judged.iter().any(|(known, judged)| *known == key && judged.is_err());
+                if is_wrong { Err(format!("{} was confirmed, but no read returns it", quoted(&value))) } else { Ok(()) }
+            });
+            if reply.is_ok() {
+                break;
+            }
+        }
+        Ok(reply)
+    })
+}
+
+/// The value of a key on a node. Without a client that reads, `dump` shows it.
+fn value_on(world: &mut World<'_>, reader: Option<usize>, key: &str, node: usize) -> Result<Reply<String>, Stop> {
+    match reader {
+        Some(reader) => request_key(world, reader, Kind::Read, key, node),
+        None => match dump(world, node)? {
+            Ok(output) => Ok(Ok(parse_dump(world, &output)?.remove(key).unwrap_or_default())),
+            Err(why) => Ok(Err(why)),
+        },
+    }
+}
+
+/// Makes a `cas` that expects a value which nobody has written. Most others expect the last one, and so would succeed
+/// without any comparison. The system works again, so a refusal shows that it has compared.
+fn try_wrong_cas(world: &mut World<'_>) -> Result<(), Stop> {
+    let Some(client) = answering(world, Kind::Cas, false)? else { return Ok(()) };
+    world.keys.record(client, true);
+    world.core.witness.declare(Sort::Comparison.named(""));
+    let refusals = |world: &World<'_>| {
+        world.clients.counts_of_keys().find(|(it, _)| *it == Function::Cas).map(|(_, counts)| counts.failed)
+    };
+    let before = refusals(world);
+    for node in world.core.machines.holders() {
+        let [value, old] = [(); 2].map(|()| Some(world.keys.bursts().value(client)));
+        // The checker judges the answer.
+        drop(request_one(world, ClientId::Keys(client), What::Key { kind: Kind::Cas, key: key(0), value, old }, node)?);
+    }
+    if refusals(world) > before {
+        world.core.witness.meet(Sort::Comparison.named(""));
+    }
+    Ok(())
+}
+
+/// Starts a program that chooses its own operations again, until it has written something. These operations are
+/// no part of the history, because the program may assume that it is the first one.
+fn run_program_again(world: &mut World<'_>) -> Result<Reply<()>, Stop> {
+    let (mut attempts, mut has_tried) = (0, false);
+    let reply = world.persist(|world, _| {
+        attempts += 1;
+        let mut program = operations(&world.core.machines, 0);
+        let seed = world.core.plan.seed.wrapping_add(attempts).to_string();
+        program.environment.extend([("SECONDS_TO_RUN".to_owned(), "2".to_owned()), ("SEED".to_owned(), seed)]);
+        let client = world.keys.start(&mut world.core, &mut world.programs, &mut world.clients, 0, program)?;
+        let (id, until_ns) = (ClientId::Keys(client), world.core.after(ANSWER_MAX));
+        world.go_on(until_ns, &|world| {
+            world.clients.get(id).is_gone() || world.keys.last_write(client).is_some_and(Result::is_ok)
+        })?;
+        has_tried |= world.keys.last_write(client).is_some();
+        let reply = world.keys.last_write(client).cloned().unwrap_or_else(|| Err(world.clients.get(id).trouble()));
+        dismiss(world, id);
+        Ok(reply)
+    })?;
+    match reply {
+        Err(why) if !has_tried => {
+            fail("client-works", format!("the client makes no write when it starts again at the end: {why}"))
+        }
+        reply => Ok(reply),
+    }
+}
