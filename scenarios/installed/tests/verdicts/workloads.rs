@@ -9,12 +9,12 @@ type Switches = &'static [(&'static str, &'static str)];
 
 /// The kind, its promise, and the arguments of `keeper` for each function.
 #[rustfmt::skip]
-const TABLES: &[(&str, &str, Switches)] = &[
+pub const TABLES: &[(&str, &str, Switches)] = &[
     ("transactions", "isolation = 'strict-serializable'\nclients = 2", &[("transact", "transact $NODE $STEPS")]),
     ("log", "", &[("append", "append $NODE $VALUE"), ("follow", "follow $NODE $POSITION")]),
     ("queue", "once = true", &[("put", "put $NODE $VALUE"), ("take", "take $NODE"), ("acknowledge", "acknowledge $NODE $RECEIPT")]),
     ("set", "linearizable = true", &[("add", "add $NODE $VALUE"), ("read", "elements $NODE")]),
-    ("counter", "linearizable = true", &[("add", "add $NODE $VALUE"), ("read", "sum $NODE")]),
+    ("counter", "linearizable = true", &[("add", "increase $NODE $VALUE"), ("read", "sum $NODE")]),
     ("bank", "", &[("transfer", "transfer $NODE $FROM $TO $AMOUNT"), ("read", "balances $NODE")]),
     ("lease", "ttl = '1s'\ntokens = true", &[("acquire", "acquire $NODE $HOLDER"), ("renew", "renew $NODE $HOLDER"), ("release", "release $NODE $HOLDER")]),
 ];

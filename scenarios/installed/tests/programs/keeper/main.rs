@@ -3,6 +3,7 @@
 //! ```text
 //! keeper serve FILE [--SWITCH]   # a switch breaks one promise; see `server`
 //! keeper services FILE --SWITCH  # transactions, a log, a queue and others; see `services`
+//! keeper member                  # one of several machines, with keys and services; see `member`
 //! keeper relay HOST              # a second machine, which passes all requests on
 //! keeper set HOST KEY VALUE      # also: get HOST KEY, del HOST KEY, dump HOST
 //! keeper work                    # a client that chooses its operations, and prints them
@@ -10,13 +11,14 @@
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a program")]
 
+mod member;
 mod server;
 mod services;
 
 use std::{
     env,
     io::{self, Write as _},
-    net::TcpStream,
+    net::{TcpStream, ToSocketAddrs as _},
     process::ExitCode,
     time::{Duration, Instant},
 };
@@ -25,6 +27,9 @@ use serde_json::json;
 
 const PORT: u16 = 7000;
 
+/// The time that a connection may take, and then its answer.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
 fn main() -> ExitCode {
     let arguments: Vec<String> = env::args().skip(1).collect();
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
@@ -32,6 +37,7 @@ fn main() -> ExitCode {
         ["serve", file] => server::serve(file, ""),
         ["serve", file, switch] => server::serve(file, switch.trim_start_matches('-')),
         ["services", file, switch] => services::serve(file, switch.trim_start_matches('-')),
+        ["member"] => member::serve(),
         ["relay", host] => server::relay(host),
         ["work"] => work(),
         [command, host, ref words @ ..] => {
@@ -51,8 +57,9 @@ fn main() -> ExitCode {
 
 /// Sends a request, whose words have tabs between them.
 fn ask(host: &str, request: &str) -> io::Result<String> {
-    let connection = TcpStream::connect((host, PORT))?;
-    connection.set_read_timeout(Some(Duration::from_secs(2)))?;
+    let address = (host, PORT).to_socket_addrs()?.next().ok_or(io::ErrorKind::AddrNotAvailable)?;
+    let connection = TcpStream::connect_timeout(&address, TIMEOUT)?;
+    connection.set_read_timeout(Some(TIMEOUT))?;
     (&connection).write_all(format!("{request}\n").as_bytes())?;
     let answer = io::read_to_string(&connection)?;
     let error = || io::Error::other(if answer.is_empty() { "the answer is incomplete" } else { &answer });

@@ -21,14 +21,14 @@ use std::{
     collections::BTreeMap,
     fs::{self, File},
     io::{self, BufRead as _, BufReader, Write as _},
-    net::TcpListener,
+    net::{TcpListener, TcpStream},
     process::Command,
     time::{Duration, Instant},
 };
 
 use crate::{PORT, ask};
 
-type Contents = BTreeMap<String, String>;
+pub type Contents = BTreeMap<String, String>;
 
 struct Server<'a> {
     switch: &'a str,
@@ -79,14 +79,19 @@ pub fn relay(host: &str) -> io::Result<()> {
 
 /// Gives each request its answer or its refusal.
 pub fn listen(mut answer: impl FnMut(&str) -> io::Result<Result<String, String>>) -> io::Result<()> {
-    for connection in TcpListener::bind(("0.0.0.0", PORT))?.incoming() {
-        let connection = connection?;
-        let mut request = String::new();
-        if BufReader::new(&connection).read_line(&mut request).is_ok() && request.ends_with('\n') {
-            let text = answer(&request)?.map_or_else(|refusal| refusal, |answer| answer + "\nok\n");
-            // The client may have gone.
-            let _ = (&connection).write_all(text.as_bytes());
-        }
+    TcpListener::bind(("0.0.0.0", PORT))?.incoming().try_for_each(|connection| reply(&connection?, &mut answer))
+}
+
+/// Answers the request of one connection.
+pub fn reply(
+    mut connection: &TcpStream,
+    answer: impl FnOnce(&str) -> io::Result<Result<String, String>>,
+) -> io::Result<()> {
+    let mut request = String::new();
+    if BufReader::new(connection).read_line(&mut request).is_ok() && request.ends_with('\n') {
+        let text = answer(&request)?.map_or_else(|refusal| refusal, |answer| answer + "\nok\n");
+        // The client may have gone.
+        let _ = connection.write_all(text.as_bytes());
     }
     Ok(())
 }
@@ -140,7 +145,7 @@ impl Server<'_> {
     }
 }
 
-fn change(contents: &mut Contents, line: &str) {
+pub fn change(contents: &mut Contents, line: &str) {
     match line.trim_end().split('\t').collect::<Vec<_>>()[..] {
         ["set", key, value] => drop(contents.insert(key.to_owned(), value.to_owned())),
         ["del", key] => drop(contents.remove(key)),

@@ -28,14 +28,16 @@ use crate::server::listen;
 /// The time that the lease lasts, and for which a message that was taken stays hidden.
 const TIME: Duration = Duration::from_secs(1);
 
+/// The data of all services.
 #[derive(Clone, Default)]
-struct State {
+pub struct State {
     lists: BTreeMap<String, Vec<String>>,
     /// The entries of the log, the elements of the set, or the amounts of the counter.
     values: Vec<String>,
     /// Each message, with the time until which it is hidden.
     messages: BTreeMap<String, Option<Instant>>,
-    balances: [i64; 3],
+    pub balances: [i64; 3],
+    ttl: Duration,
     lease: Option<(String, Instant)>,
     token: u64,
 }
@@ -46,7 +48,7 @@ pub fn serve(file: &str, switch: &str) -> io::Result<()> {
     let known = known.unwrap_or_default();
     let mut lines: Vec<&str> = known.lines().collect();
     lines.truncate(lines.len().saturating_sub(if switch == "loses" { 20 } else { 0 }));
-    let mut state = State { balances: [10; 3], ..State::default() };
+    let mut state = State::new(TIME);
     // Each request in the file has succeeded, so an `acquire` must get the lease again.
     lines.iter().for_each(|line| drop(state.apply(line, "shares")));
     let mut log = File::options().append(true).create(true).open(file)?;
@@ -82,17 +84,23 @@ pub fn serve(file: &str, switch: &str) -> io::Result<()> {
 }
 
 impl State {
-    fn apply(&mut self, request: &str, switch: &str) -> Result<String, String> {
+    /// The state before the first request. The lease lasts for `ttl`.
+    pub fn new(ttl: Duration) -> Self {
+        Self { balances: [10; 3], ttl, ..Self::default() }
+    }
+
+    /// Carries out a request. Returns its answer or its refusal.
+    pub fn apply(&mut self, request: &str, switch: &str) -> Result<String, String> {
         let number = |word: &str| word.parse::<i64>().map_err(|error| error.to_string());
         let now = Instant::now();
         let holder = self.lease.clone().filter(|(_, end)| now < *end).map(|(holder, _)| holder);
-        let end = now + if switch == "hasty" { TIME / 10 } else { TIME };
+        let end = now + if switch == "hasty" { self.ttl / 10 } else { self.ttl };
         let words: Vec<&str> = request.split_whitespace().collect();
         Ok(match words[..] {
             ["transact", ref steps @ ..] => {
                 steps.iter().filter_map(|step| self.step(step)).collect::<Vec<_>>().join("\n")
             }
-            ["append" | "add", value] => {
+            ["append" | "add" | "increase", value] => {
                 self.values.push(value.to_owned());
                 self.values.len().to_string()
             }
