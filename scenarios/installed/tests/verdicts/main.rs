@@ -12,6 +12,7 @@ mod ends;
 mod excuses;
 mod explanations;
 mod folder;
+mod generated;
 mod image;
 mod obligations;
 mod operator;

@@ -70,7 +70,7 @@ fn ask(host: &str, request: &str) -> io::Result<String> {
 fn work() -> io::Result<()> {
     let variable = |name| env::var(name).map_err(io::Error::other);
     let seconds: f64 = variable("SECONDS_TO_RUN")?.parse().map_err(io::Error::other)?;
-    let (nodes, start) = (variable("NODES")?, Instant::now());
+    let (nodes, start) = (variable("MEMBERS")?, Instant::now());
     for (number, node) in (0u64..).zip(nodes.split(' ').cycle()) {
         if start.elapsed().as_secs_f64() >= seconds {
             break;

@@ -31,8 +31,11 @@ use std::{
     env, fs, io,
     net::TcpListener,
     process,
-    sync::{Mutex, MutexGuard},
-    thread,
+    sync::{
+        Mutex, MutexGuard,
+        atomic::{AtomicU32, Ordering::SeqCst},
+    },
+    thread::{self, Scope},
     time::Duration,
 };
 
@@ -43,7 +46,7 @@ use crate::{
 };
 
 /// The time between two copies of a replica.
-const LAG: Duration = Duration::from_millis(300);
+const LAG: Duration = Duration::from_millis(400);
 
 /// The requests that a replica answers itself.
 const READS: [&str; 6] = ["get", "dump", "follow", "elements", "sum", "balances"];
@@ -54,6 +57,8 @@ type Answer = Result<String, String>;
 struct Member {
     name: String,
     store: Mutex<Store>,
+    /// The number of threads that wait for a connection.
+    idle: AtomicU32,
 }
 
 pub fn serve() -> io::Result<()> {
@@ -71,26 +76,38 @@ pub fn serve() -> io::Result<()> {
         store.lead(store.records().to_vec());
     }
     println!("starts with {} records", store.records().len());
-    let member = &Member { name, store: Mutex::new(store) };
+    let member = &Member { name, store: Mutex::new(store), idle: AtomicU32::new(0) };
     while is_first && member.catch_up().is_err() {
         thread::sleep(LAG / 10);
     }
-    let listener = TcpListener::bind(("0.0.0.0", PORT))?;
+    let listener = &TcpListener::bind(("0.0.0.0", PORT))?;
     thread::scope(|scope| {
         scope.spawn(|| member.replicate());
         if let Some(status) = variable("QUITS").parse().ok().filter(|_| !is_first) {
             scope.spawn(move || quit_once(status));
         }
-        // A client behind a partition must not hold up the others.
-        for connection in listener.incoming().flatten() {
-            connection.set_read_timeout(Some(TIMEOUT))?;
-            scope.spawn(move || reply(&connection, |request| Ok(member.answer(request.trim_end()))));
-        }
+        member.accept(listener, scope);
         Ok(())
     })
 }
 
 impl Member {
+    /// Answers one connection after the other. Another thread waits meanwhile, because this one may be cut off.
+    fn accept<'a>(&'a self, listener: &'a TcpListener, scope: &'a Scope<'a, '_>) {
+        loop {
+            self.idle.fetch_add(1, SeqCst);
+            let connection = listener.accept();
+            if self.idle.fetch_sub(1, SeqCst) == 1 {
+                scope.spawn(move || self.accept(listener, scope));
+            }
+            // The client may have gone.
+            let _ = connection.and_then(|(connection, _)| {
+                connection.set_read_timeout(Some(TIMEOUT))?;
+                reply(&connection, |request| Ok(self.answer(request.trim_end())))
+            });
+        }
+    }
+
     fn answer(&self, request: &str) -> Answer {
         let words: Vec<&str> = request.split_whitespace().collect();
         match words[..] {
