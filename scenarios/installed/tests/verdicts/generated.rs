@@ -79,8 +79,8 @@ fn judge(seed: u64, has_switch: bool, has_python: bool) -> (Verdict, String) {
     let (status, output) = folder.run(&arguments.split(' ').collect::<Vec<_>>());
     let verdict = match (status, &switch) {
         (0, None) => Verdict::PassedAsItShould,
-        (1, None) => Verdict::WrongFailure,
-        (1, Some(_)) => Verdict::FailedAsItShould,
+        (1, Some(switch)) if switch.is_found_in(&output) => Verdict::FailedAsItShould,
+        (1, _) => Verdict::WrongFailure,
         (0 | 3, Some(switch)) if switch.is_named_in(&output, &features) => Verdict::SaidNotTested,
         (0, Some(_)) => Verdict::WrongPass,
         _ => Verdict::WrongStatus(status),

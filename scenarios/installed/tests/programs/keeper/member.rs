@@ -20,7 +20,7 @@
 //! | `backup`, `restore LOG`, `promote` | the log; the machine becomes the primary, with that log or with its own |
 //! | `catch-up` | copies the log of the primary |
 //! | `compact`, `checkpoint` | writes the log anew; only the primary accepts `checkpoint` |
-//! | `leader`, `follower MEMBER…` | the primary; the last of these machines that is not the primary |
+//! | `leader` | the name of the primary |
 //! | `position`, `claim`, `health`, `ready` | the length of the log; `leads` on the primary; nothing; nothing |
 
 mod log;
@@ -139,7 +139,6 @@ impl Member {
                 Ok(String::new())
             }
             ["leader"] => Ok(leader.to_owned()),
-            ["follower", ref members @ ..] => Ok((*members.iter().rfind(|it| **it != leader).unwrap_or(&"")).into()),
             ["position" | "claim" | "health"] => {
                 // A replica that is cut off answers with what it has.
                 let _ = self.catch_up();

@@ -159,6 +159,19 @@ impl Switch {
         format!("{} {request} {trigger}", self.defect)
     }
 
+    /// Whether a checker of this promise has reported the failure. That of another one would hide a wrong pass.
+    pub fn is_found_in(&self, output: &str) -> bool {
+        let checkers = match self.subject {
+            // The write at the end belongs to `comes-back`.
+            Subject::Keys if self.defect == "forgets" => vec!["acknowledged", "linearizable", "comes-back"],
+            Subject::Keys | Subject::Cas => vec!["acknowledged", "linearizable", "machines-agree"],
+            Subject::Workload(kind, _) => vec![kind],
+            Subject::Invariant(_) => vec!["invariants"],
+            Subject::Program => vec!["programs-go-on", "comes-back", "procedures-end"],
+        };
+        checkers.iter().any(|checker| output.contains(&format!("fingerprint: {checker}/")))
+    }
+
     /// Whether a line of the summary says that this promise was not tested.
     pub fn is_named_in(&self, output: &str, features: &Features) -> bool {
         let names = self.names(features);

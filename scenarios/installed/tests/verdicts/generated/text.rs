@@ -28,8 +28,11 @@ const FAULTS: [&str; 13] = [
     "disk-full",
 ];
 
-const LEADER: &str = "[role]\nleader = 'for n in $MEMBERS; do ./keeper leader $n && break; done'\n";
-const FOLLOWER: &str = "follower = 'for n in $MEMBERS; do ./keeper follower $n $MEMBERS && break; done'\n";
+/// The operator notes each new `leader`, so a table that works on it always begins. `primary` asks, and can fail.
+const LEADER: &str = "[role]\nleader = 'cat /tmp/leader || echo $NODE'\n\
+                      primary = 'timeout 0.1 ./keeper leader ${MEMBERS##* }'\n";
+const FOLLOWER: &str =
+    "follower = '''printf '%s\\n' $MEMBERS | grep -vx $(cat /tmp/leader || echo $NODE) | tail -n 1'''\n";
 
 struct Writer<'a> {
     features: &'a Features,
@@ -149,7 +152,9 @@ impl Writer<'_> {
             Admin::Restore => (if self.leader_moves { "" } else { self.leader() }, self.restore()),
             Admin::Promote => (pick(self.stream, &["", "follower"]), self.promote()),
         };
-        let last = only(is_trigger, &run("break $NODE", ""));
+        let asks = self.has_roles && self.stream.ratio(1, 2);
+        let last =
+            only(asks, &run("checkpoint $NODE", ", node = 'primary'")) + &only(is_trigger, &run("break $NODE", ""));
         let node = only(!node.is_empty(), &format!("node = '{node}'\n"));
         format!("[admin.{}]\n{node}steps = [\n{}{last}]\n", admin.name(), steps.concat())
     }
@@ -176,7 +181,7 @@ impl Writer<'_> {
             only(self.stream.ratio(2, 3), &step("wait", "for = '400ms'")),
             step("wipe", "node = 'all'"),
             step("start", "node = 'all'"),
-            run("restore $NODE \"$(cat /tmp/backup)\"", ""),
+            run("restore $NODE \"$(cat /tmp/backup)\" && echo $NODE > /tmp/leader", ""),
             run("catch-up $NODE", ", node = 'all'"),
         ]
     }
@@ -187,6 +192,7 @@ impl Writer<'_> {
             self.catch_up(),
             step(pick(self.stream, &["lose", "wipe"]), "node = 'others'"),
             promotions[self.stream.below(2) as usize].clone(),
+            step("run", "command = 'echo $NODE > /tmp/leader'"),
             step("start", "node = 'others'"),
             run("catch-up $NODE", ", node = 'others'"),
         ]
