@@ -1,7 +1,7 @@
 //! The file `log`: one record a line, each after its checksum.
 //!
 //! Only the primary appends, one record at a time, so only its last line can be torn. A replica replaces the whole
-//! file, so there each wrong line shows damage. An error of the disk ends the program, because the file is then unknown.
+//! file, so there each wrong line shows damage. An error of the disk ends the program: the file is then unknown.
 
 use std::{
     fs::{self, File},

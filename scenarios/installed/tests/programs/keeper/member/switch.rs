@@ -1,4 +1,4 @@
-//! The switches of a member. The variable `SWITCH` has three words: a defect, the request that it hits, and its trigger.
+//! The switches of a member. The variable `SWITCH` has three words: a defect, the request that it hits, its trigger.
 //!
 //! A trigger puts the record `break` into the log, and from there on the defect shows on each machine, each time. So
 //! a run that has reached the trigger cannot miss it by chance.
