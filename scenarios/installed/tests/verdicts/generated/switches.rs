@@ -86,7 +86,7 @@ impl Switch {
         };
         let switch = Self { defect, subject, trigger };
         switch.add_trigger(features, stream);
-        switch.add_subject(features);
+        switch.add_subject(features, stream);
         switch
     }
 
@@ -115,7 +115,7 @@ impl Switch {
         }
     }
 
-    fn add_subject(&self, features: &mut Features) {
+    fn add_subject(&self, features: &mut Features, stream: &mut Stream) {
         match self.subject {
             Subject::Keys => drop(features.client.get_or_insert(Client::Commands)),
             Subject::Cas => {
@@ -123,12 +123,14 @@ impl Switch {
                 features.has_cas = true;
             }
             Subject::Workload(kind, _) => {
-                // The summary names a workload or a table that no run had, but not each pair of them.
-                let scenario = self.scenario();
-                features.workloads.retain(|other| *other != kind && scenario.is_none());
+                // A run has one workload, or only keys. In most files, it is sure to meet the trigger.
+                let is_sure = stream.ratio(3, 4);
+                features.workloads.retain(|other| *other != kind && !is_sure);
                 features.workloads.truncate(2);
                 features.workloads.push(kind);
-                features.wanted_plan = scenario.map(|name| (name, "only-keys", false)).or(features.wanted_plan);
+                stream.shuffle(&mut features.workloads);
+                let plan = self.scenario().filter(|_| is_sure).map(|name| (name, "only-keys", false));
+                features.wanted_plan = plan.or(features.wanted_plan);
             }
             Subject::Invariant(invariant) => {
                 // Two invariants ask for the position, and only this one is the subject.
@@ -175,44 +177,59 @@ impl Switch {
     /// Whether a line of the summary says that this promise was not tested.
     pub fn is_named_in(&self, output: &str, features: &Features) -> bool {
         let names = self.names(features);
-        output.replace("\n  ", " ").lines().any(|line| {
-            let is_gap = ["not judged: ", "cannot be judged: ", "excused "].iter().any(|head| line.starts_with(head));
-            is_gap && names.iter().any(|name| line.contains(name))
+        output.lines().filter_map(|line| line.split_once(": ")).any(|(head, rest)| {
+            let is_gap = ["not judged", "cannot be judged"].contains(&head) || head.starts_with("excused ");
+            is_gap && names.iter().any(|name| rest.starts_with(name))
         })
     }
 
-    /// The texts that name the subject or the trigger, or the part of the promise that the defect breaks.
+    /// The beginnings of the lines that name the subject, the trigger, or the very part that the defect breaks.
     fn names(&self, features: &Features) -> Vec<String> {
-        let mut names = Vec::new();
+        let (trigger, operation) = match self.trigger {
+            Trigger::Admin(admin) => (Some(format!("the admin table `{}`", admin.name())), Some(admin.name())),
+            Trigger::Upgrade => (Some("the other release of".to_owned()), Some("upgrade")),
+            Trigger::Damage => (Some("damage to `log`".to_owned()), None),
+            Trigger::Trial | Trigger::Restart => (None, None),
+        };
+        let mut names = Vec::from_iter(trigger);
         match self.subject {
-            Subject::Workload(kind, _) => names.push(format!("the workload `{kind}`: ")),
+            Subject::Workload(kind, _) => {
+                names.push(format!("the workload `{kind}`: "));
+                names.extend(operation.map(|name| format!("`{name}` with the workload `{kind}`")));
+            }
             Subject::Cas => names.push("the comparison of `cas`".to_owned()),
             Subject::Invariant(invariant) => names.push(format!("the invariant `{}`", invariant.row().0)),
             Subject::Keys | Subject::Program => {}
-        }
-        match self.trigger {
-            Trigger::Admin(admin) => names.push(format!("the admin table `{}`", admin.name())),
-            Trigger::Upgrade => names.push("the other release".to_owned()),
-            Trigger::Damage => names.push("damage".to_owned()),
-            Trigger::Trial | Trigger::Restart => {}
         }
         let part = match (self.defect, self.subject) {
             ("invents", Subject::Keys) => Some("keys that no client knows"),
             ("forgets", Subject::Keys) => Some("whether the write at the end stays"),
             ("forgets", BANK) => Some("lost transfers"),
+            ("shares", _) => Some("the exclusion in the workload `lease`"),
             ("same-token", _) => Some("fencing tokens"),
             _ => None,
         };
         names.extend(part.map(str::to_owned));
-        // Only a loss that comes with the trigger can hide what was there before it.
-        let hides = |admin: &&Admin| [Trigger::Admin(**admin), Trigger::Restart].contains(&self.trigger);
-        for name in features.admins.iter().filter(|admin| admin.may_lose()).filter(hides).map(|admin| admin.name()) {
-            names.extend(match (self.defect, self.subject) {
-                ("drops", Subject::Keys) => Some(format!("the writes that `{name}` must keep")),
-                ("drops", _) => Some(format!("the writes of the workload before `{name}`")),
-                _ => None,
-            });
-        }
+        names.extend(features.admins.iter().filter(|admin| admin.may_lose()).flat_map(|admin| self.hidden_by(*admin)));
         names
+    }
+
+    /// The lines which say that a loss has hidden the state before the trigger.
+    fn hidden_by(&self, admin: Admin) -> Vec<String> {
+        let name = admin.name();
+        let unknown = match self.subject {
+            Subject::Workload(kind, _) => format!("the writes of the workload before `{name}`, for the {kind}"),
+            _ => format!("the writes that `{name}` must keep"),
+        };
+        match (self.defect, self.trigger) {
+            // A machine that has lost writes before the procedure looks like one that lags.
+            ("drops", Trigger::Restart) => vec![unknown, format!("lost writes: `{name}` may lose them")],
+            ("drops", Trigger::Admin(trigger)) if trigger == admin => vec![unknown],
+            // No machine survives a restore, so no number from before it counts.
+            ("falls", Trigger::Restart | Trigger::Admin(Admin::Restore)) if admin == Admin::Restore => {
+                vec!["earlier answers of".to_owned()]
+            }
+            _ => Vec::new(),
+        }
     }
 }
