@@ -32,6 +32,9 @@ use crate::spec::Installed;
 /// The name of the checker of keys.
 pub const ACKNOWLEDGED: &str = "acknowledged";
 
+/// The name of the checker of admin commands and procedures.
+pub const PROCEDURES_END: &str = "procedures-end";
+
 /// All checkers. Of several failures at the same time, the first one counts.
 pub const TABLE: &[Row] = &[
     row("programs-go-on", "program state", Class::Crash, "no program ends by itself", || {
@@ -102,7 +105,7 @@ pub const TABLE: &[Row] = &[
         || Box::new(invariants::Invariants::default()),
     ),
     row(
-        "procedures-end",
+        PROCEDURES_END,
         "procedure",
         Class::Liveness,
         "once all faults have ended, each admin command soon succeeds",

@@ -50,7 +50,7 @@ pub enum Commands {
     Workload(Vec<(Function, String)>),
 }
 
-/// What follows a request.
+/// The next thing that a client does after a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Then {
     GoesOn,

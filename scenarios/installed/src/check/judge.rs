@@ -20,12 +20,13 @@ pub struct Judge {
     has_tokens: bool,
     /// `None` after the end of the history.
     checker: Option<Checker>,
-    /// The function of each open operation, by its worker.
-    open: BTreeMap<u64, Function>,
-    /// The number of the last reads that have shown what a loss must keep.
-    kept: Option<u64>,
-    /// Whether the last event was a loss.
-    has_lost: bool,
+    /// The function of each open operation, and the number of its reads if it shows what a loss must keep. By worker.
+    open: BTreeMap<u64, (Function, Option<u64>)>,
+    /// The events of these reads, each with its own number. Several losses may have to keep the same ones.
+    kept: BTreeMap<u64, Vec<(Entry, u64)>>,
+    /// The number of the reads that the checker would keep now.
+    current: Option<u64>,
+    time_ns: i64,
     judged: u64,
 }
 
@@ -38,28 +39,25 @@ impl Judge {
         (promise.allows_negative, promise.allows_lag) = (table.allows_negative, table.allows_lag);
         promise.lease_ns = i64::try_from(table.ttl_ns).unwrap_or(i64::MAX);
         let (checker, has_tokens) = (Some(Checker::new(kind, &promise)), table.has_tokens);
-        Self { has_tokens, checker, open: BTreeMap::new(), kept: None, has_lost: false, judged: 0 }
+        Self { has_tokens, checker, open: BTreeMap::new(), kept: BTreeMap::new(), current: None, time_ns: 0, judged: 0 }
     }
 
     /// Takes the event with this number. Returns the first anomaly so far.
     pub fn on(&mut self, seq: u64, time_ns: u64, operation: &Operation) -> Result<Option<&Anomaly>, String> {
         let parse = |json: &str| serde_json::from_str::<Value>(json).map_err(|error| error.to_string());
         let Some(checker) = &mut self.checker else { return Ok(None) };
-        let entry = match operation {
+        self.time_ns = time_ns.cast_signed();
+        let (entry, kept, copy) = match operation {
             Operation::Calls { worker, function, value, copy, kept, .. } => {
-                self.has_lost = false;
-                self.open.insert(*worker, *function);
-                let mut entry = Entry::new(process(*worker), Phase::Invoke, function.as_str(), parse(value)?);
-                if kept.is_some() {
-                    if std::mem::replace(&mut self.kept, *kept) != *kept {
-                        checker.forget_kept();
-                    }
-                    entry = entry.kept();
+                self.open.insert(*worker, (*function, *kept));
+                if kept.is_some() && std::mem::replace(&mut self.current, *kept) != *kept {
+                    checker.forget_kept();
                 }
-                copy.iter().fold(entry, |entry, copy| entry.final_read_of(Value::Text(copy[..].into())))
+                let entry = Entry::new(process(*worker), Phase::Invoke, function.as_str(), parse(value)?);
+                (if kept.is_some() { entry.kept() } else { entry }, *kept, copy.as_deref())
             }
             Operation::Returns { worker, answer, value, .. } => {
-                let Some(function) = self.open.remove(worker) else { return Ok(None) };
+                let Some((function, kept)) = self.open.remove(worker) else { return Ok(None) };
                 let value = match parse(value)? {
                     Value::Integer(_) if function == Function::Acquire && !self.has_tokens => Value::Bool(true),
                     value => value,
@@ -69,25 +67,30 @@ impl Judge {
                     Answer::Fail => Phase::Fail,
                     Answer::Info => Phase::Info,
                 };
-                Entry::new(process(*worker), phase, function.as_str(), value)
+                (Entry::new(process(*worker), phase, function.as_str(), value), kept, None)
             }
             _ => return Ok(None),
         };
-        checker.push(entry.at(time_ns.cast_signed()), seq).map_err(without_line)?;
+        kept.into_iter().for_each(|number| self.kept.entry(number).or_default().push((entry.clone(), seq)));
+        let entry = copy.into_iter().fold(entry, |entry, copy| entry.final_read_of(Value::Text(copy.into())));
+        checker.push(entry.at(self.time_ns), seq).map_err(without_line)?;
         Ok(checker.anomalies().first())
     }
 
-    /// Excuses the loss of all writes but those that the reads with this number have shown. Returns the first anomaly.
-    pub fn allow_loss(&mut self, kept: Option<u64>) -> Result<Option<&Anomaly>, String> {
+    /// Excuses the loss of all writes but those that the reads with these numbers show. Returns the first anomaly.
+    pub fn allow_loss(&mut self, kept: &[u64]) -> Result<Option<&Anomaly>, String> {
         let Some(checker) = &mut self.checker else { return Ok(None) };
-        // A procedure may lose one machine after the other, and must keep the same data each time.
-        let is_repeated = std::mem::replace(&mut self.has_lost, true) && kept.is_some() && kept == self.kept;
-        if !is_repeated {
-            if kept.is_none() || kept != self.kept {
-                checker.forget_kept();
-            }
-            checker.allow_loss().map_err(without_line)?;
+        let current = self.current.take().filter(|number| kept.contains(number));
+        if current.is_none() {
+            checker.forget_kept();
         }
+        // Such a read may be stale, so it may stand later in the history.
+        for (entry, seq) in
+            kept.iter().filter(|number| Some(**number) != current).filter_map(|it| self.kept.get(it)).flatten()
+        {
+            checker.push(entry.clone().at(self.time_ns), *seq).map_err(without_line)?;
+        }
+        checker.allow_loss().map_err(without_line)?;
         Ok(checker.anomalies().first())
     }
 

@@ -49,6 +49,8 @@ struct Key {
     values: BTreeMap<String, Written>,
     /// Of the confirmed writes, the one that began last.
     latest: Option<Confirmed>,
+    /// The write that the last loss had to keep.
+    kept: Option<Confirmed>,
     /// The confirmed appends, if any append has begun.
     appends: Option<Vec<Confirmed>>,
     /// The appends that may have taken effect.
@@ -101,7 +103,7 @@ impl Ledger {
     pub fn follow(&mut self, event: &Event<Installed>) -> Judged {
         if let Some(excuse) = Excuse::of(&event.body, Excused::Writes) {
             self.may_lack_first |= excuse.kept.keys.is_none();
-            self.fall_back(&excuse.kept.keys.as_ref().map(contents).unwrap_or_default());
+            self.fall_back(&excuse.kept.keys.as_ref().map(contents).unwrap_or_default(), excuse.kept.adds_keys);
         }
         match &event.body {
             Body::Node(Fact::FirstContents { entries, are_reads_fresh }) => {
@@ -113,15 +115,19 @@ impl Ledger {
         }
     }
 
-    /// From now on, each key needs only its value in `kept`, or a later one.
-    fn fall_back(&mut self, kept: &Contents) {
+    /// From now on, each key needs only its value in `kept`, or a later one. With `adds`, it also needs the value that
+    /// the last loss had to keep.
+    fn fall_back(&mut self, kept: &Contents, adds: bool) {
         self.open.values_mut().for_each(|open| (open.latest, open.may_be_lost) = (None, true));
         for (name, key) in &mut self.keys {
             let value = kept.get(name).cloned().unwrap_or_default();
             key.appends.iter_mut().for_each(|appends| appends.retain(|append| value.contains(&append.value)));
             let written = key.values.get(&value).filter(|_| !value.is_empty());
             let events = written.map(|written| (written.began, written.confirmed.unwrap_or(written.began)));
-            key.latest = events.map(|(began, ended)| Confirmed { value, began, ended });
+            let values =
+                [key.kept.take().filter(|_| adds), events.map(|(began, ended)| Confirmed { value, began, ended })];
+            key.kept = values.into_iter().flatten().max_by_key(|write| write.began);
+            key.latest.clone_from(&key.kept);
         }
     }
 

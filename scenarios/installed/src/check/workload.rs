@@ -42,7 +42,7 @@ impl Check<Installed> for Workload {
             }
             (body, Some(judge)) if let Some(excuse) = Excuse::of(body, Excused::Writes) => {
                 self.goes_on = matches!(body, Body::Node(Fact::MayLose { .. }));
-                judge.allow_loss(excuse.kept.reads).map(Option::<&Anomaly>::cloned)
+                judge.allow_loss(&excuse.kept.reads).map(Option::<&Anomaly>::cloned)
             }
             (Body::Node(Fact::WorkloadEnded {}), Some(judge)) if !std::mem::take(&mut self.goes_on) => {
                 judge.conclude().map(|report| report.anomalies.into_iter().next())

@@ -15,7 +15,7 @@ use crate::{
     spec::workloads::Function,
 };
 
-/// What a client remembers from one request to the next.
+/// The state that a client keeps from one request to the next.
 pub struct Worker<'a> {
     job: &'a Job,
     /// The last position that each machine has given.

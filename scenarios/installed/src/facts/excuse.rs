@@ -20,7 +20,7 @@ pub struct Excuse {
     pub what: Vec<Excused>,
     pub machines: Vec<NodeId>,
     pub span: Span,
-    /// What a loss of writes must keep.
+    /// The data that a loss of writes must keep.
     pub kept: Kept,
 }
 
@@ -46,7 +46,7 @@ pub enum Excused {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Span {
-    /// What began before the excuse.
+    /// Everything that began before the excuse.
     #[default]
     Before,
     /// The next such event of the machine.
@@ -62,8 +62,10 @@ pub enum Span {
 pub struct Kept {
     /// The keys, if `dump` has shown them.
     pub keys: Option<Entries>,
-    /// The number of the reads that have shown the data of the other workload.
-    pub reads: Option<u64>,
+    /// Whether the keys that the last loss had to keep must stay, too.
+    pub adds_keys: bool,
+    /// The numbers of the reads that have shown the data of the other workload.
+    pub reads: Vec<u64>,
 }
 
 /// The reason for an excuse.
@@ -123,7 +125,7 @@ impl Excuse {
                 what: vec![Excused::Writes, Excused::Answers],
                 machines: (0..64).collect(),
                 span: Span::Before,
-                kept: Kept { keys: kept.clone(), reads: None },
+                kept: Kept { keys: kept.clone(), ..Kept::default() },
             }),
             _ => return None,
         };

@@ -29,7 +29,7 @@ use crate::{
 /// The time between two looks at things that cause no event: lines of clients, and processes in the background.
 pub const LOOK: Nanos = Nanos::millis(25);
 
-/// What all parts of a run share.
+/// The state that all parts of a run share.
 pub struct Core<'a> {
     pub plan: &'a Plan<Installed>,
     pub system: &'a Description,
@@ -97,6 +97,8 @@ pub enum Task {
     Ask(usize),
     /// The clients go on after the beginning of an admin command.
     Resume,
+    /// The workers that are missing start.
+    StartWorkers,
     /// The time of faults is over.
     Heal,
     /// Commands of the test template start.

@@ -44,7 +44,7 @@ pub use self::{
 };
 use super::{core::Stop, parts::disks::Disks, world::World};
 
-/// What the script needs beside the plan.
+/// The inputs of the script beside the plan.
 #[derive(Clone, Copy)]
 pub struct Props<'a> {
     /// The disks that `once` has made.

@@ -143,6 +143,10 @@ impl<'a> World<'a> {
                 questions.ask(&mut around, number, None)?;
             }
             Task::Resume => self.hold_clients(false),
+            Task::StartWorkers => {
+                let (crew, mut around) = self.for_crew();
+                crew.fill_seats(&mut around)?;
+            }
             Task::Heal => steps::heal(self)?,
             Task::Drive => {
                 let (template, mut around) = self.for_template();

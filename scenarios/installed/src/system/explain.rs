@@ -3,6 +3,7 @@
 use harness::{Body, Event, Plan, losses, report::Subject, verdict::Verdict};
 
 use crate::{
+    check::{ACKNOWLEDGED, PROCEDURES_END},
     facts::Operation,
     spec::{Description, Installed, faults::disk_of, steps::Action},
 };
@@ -22,8 +23,14 @@ pub fn losses(plan: &Plan<Installed>) -> Vec<String> {
 
 /// The command that may be to blame for a failure that needs no fault.
 pub fn advice(system: &Description, verdict: &Verdict) -> Option<String> {
-    let is_of_keys = verdict.check == crate::check::ACKNOWLEDGED && system.client.dump.is_some();
-    is_of_keys.then(|| "If `dump` never shows this key, it is to blame: it must print every key.".to_owned())
+    let advice = match &verdict.check[..] {
+        ACKNOWLEDGED if system.client.dump.is_some() => {
+            "if `dump` never shows this key, it is to blame: it must print every key"
+        }
+        PROCEDURES_END => "the system refuses this step, or its command is wrong",
+        _ => return None,
+    };
+    Some(advice.to_owned())
 }
 
 /// The key of an operation, in quotes as in the messages of checkers. Its answer has the same subject.

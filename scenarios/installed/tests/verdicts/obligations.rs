@@ -89,10 +89,11 @@ fn a_release_whose_server_no_machine_runs_does_not_pass() {
         format!("[node.db]\ncommand = '{start} serve log'\n{client}{RUN}['kill']")
     };
     let upgrade = ["upgrade-rollback", "--upgrade-path", release];
-    for arguments in [&upgrade[..], &["--path", release]] {
-        let (status, text) = run(&system("/here/keeper"), arguments);
-        assert!(status == 2 || status == 3 && text.contains("cannot be judged: "), "{arguments:?}: {status}: {text}");
-    }
+    expect(run(&system("/here/keeper"), &upgrade), 3, &["cannot be judged: the release in"]);
+    // The first folder may be meant for the clients, until it has a program with the name of the server.
+    expect(run(&system("/here/keeper"), &["--path", release]), 0, &["not judged: the release in", "only clients"]);
+    fs::copy(format!("{release}/server"), format!("{release}/keeper")).expect("the folder is writable");
+    expect(run(&system("/here/keeper"), &["--path", release]), 3, &["cannot be judged: the release in"]);
     expect(run(&system("exec $(command -v server || echo /here/keeper)"), &upgrade), 1, &["this release is broken"]);
 }
 

@@ -92,7 +92,9 @@ fn a_held_thread_stands_while_others_go_on() {
 fn a_plan_has_the_values_that_its_run_has_drawn() {
     let node =
         "[node.db]\ncount = [2, 1]\ncommand = '[ $SIZE$NODES != 7db-1 ] || exit 1; exec /here/keeper serve log'\n";
-    let folder = Folder::new(&format!("{node}{RUN}faults = ['pause']\n[choices]\nSIZE = [100, 7]\n"));
+    let folder = Folder::new(&format!(
+        "{node}{RUN}faults = ['pause']\nwithout = ['aimed-faults']\n[choices]\nSIZE = [100, 7]\n"
+    ));
     let plan = |seed: u64| folder.run(&["plan", "system.toml", "--seed", &seed.to_string()]).1;
     let has = |seed: &u64, size: &str| {
         plan(*seed).contains("count = 1\n") && plan(*seed).contains(&format!("SIZE = {size}\n"))
@@ -192,7 +194,7 @@ fn a_run_ends_early_but_has_its_last_steps() {
     let (early, whole) = (Folder::with_knobs("rest = '1s'"), Folder::new(""));
     let slow = system("(sleep 9; echo late) & exec /here/keeper serve log");
     early.expect(&slow, CLOCK, 0, "`acknowledged` judged");
-    early.expect(&slow, CLOCK, 0, "not judged: late failures, in runs that ended early");
+    early.expect(&slow, CLOCK, 0, "excused 1 time: late failures, in runs that ended early");
     whole.expect(&slow, CLOCK, 1, "late");
     for step in [
         "{ at = '9s', do = 'clock', node = 'db', by = '1s' }",

@@ -24,7 +24,7 @@ use crate::{
     },
     facts::{Answer, Fact, Operation, text},
     last_words::shown,
-    run::core::{Core, Phase, Stop, fail},
+    run::core::{Core, Phase, Stop, Task, fail},
     spec::{
         knobs,
         workloads::{Function, Workload},
@@ -37,6 +37,9 @@ const AHEAD: Nanos = Nanos::millis(1500);
 /// A worker that is so late drops the rest of a round.
 const ROUND_MAX: Nanos = Nanos::secs(1);
 
+/// The time after which workers start again, if all have failed to.
+const RESTART: Nanos = Nanos::millis(500);
+
 /// The operations of workers have the numbers from here on. Those of keys have the lower ones.
 const FIRST_NUMBER: u64 = 1_000_000;
 
@@ -48,8 +51,6 @@ pub struct Crew<'a> {
     judge: Option<Judge>,
     /// All workers that were started.
     workers: Vec<Worker>,
-    /// The copy of which the next operations are final reads.
-    copy: Option<String>,
     /// Whether the workers take part in the rounds.
     is_working: bool,
     operations: u64,
@@ -62,6 +63,8 @@ pub enum Seat {
     Client(usize),
     /// It reads what a loss must keep, on the machine of the operator. Its reads have this number.
     Reader(u64),
+    /// It compares the copies after a loss, on that machine. Its reads are no part of the history.
+    Probe,
 }
 
 struct Worker {
@@ -69,6 +72,8 @@ struct Worker {
     functions: Vec<Function>,
     /// The first round for which it has no order.
     round: usize,
+    /// The copy of which its next operations are final reads.
+    copy: Option<String>,
     open: Option<Open>,
 }
 
@@ -94,7 +99,7 @@ impl<'a> Crew<'a> {
         let (drawn, position) = (stream.pick(&settings.workloads), plan.knobs.get(knobs::WORKLOAD).checked_sub(1));
         let table = position.and_then(|at| settings.workloads.get(at as usize)).or(drawn).filter(|_| !is_left_out)?;
         let rounds = Rounds::new(table.kind, table.every, stream);
-        Some(Self { table, rounds, judge: None, workers: Vec::new(), copy: None, is_working: false, operations: 0 })
+        Some(Self { table, rounds, judge: None, workers: Vec::new(), is_working: false, operations: 0 })
     }
 
     pub fn table(&self) -> &'a Workload {
@@ -123,9 +128,13 @@ impl<'a> Crew<'a> {
         self.workers.iter().find_map(|worker| Some(worker.open.as_ref()?.function))
     }
 
-    /// The next operations are final reads of this copy.
-    pub fn read_copy(&mut self, copy: String) {
-        self.copy = Some(copy);
+    pub fn is_working(&self) -> bool {
+        self.is_working
+    }
+
+    /// The next operations of a worker are final reads of this copy.
+    pub fn read_copy(&mut self, worker: usize, copy: String) {
+        self.workers[worker].copy = Some(copy);
     }
 
     /// Begins the history, once the workers have named their functions.
@@ -137,8 +146,8 @@ impl<'a> Crew<'a> {
         core.fact(core.machines.client(0), Fact::WorkloadBegan { name: kind.as_str().into(), promise });
     }
 
-    /// Follows the excuse of a loss, which keeps what the reads with this number have shown.
-    pub fn allow_loss(&mut self, kept: Option<u64>) -> Result<(), Stop> {
+    /// Follows the excuse of a loss, which keeps what the reads with these numbers have shown.
+    pub fn allow_loss(&mut self, kept: &[u64]) -> Result<(), Stop> {
         self.judge
             .as_mut()
             .map_or(Ok(()), |judge| judge.allow_loss(kept).map(drop).or_else(|why| fail("client-works", why)))
@@ -160,11 +169,11 @@ impl<'a> Crew<'a> {
     ) -> Result<usize, Stop> {
         let (number, host) = match seat {
             Seat::Client(number) => (number, core.machines.client(number % core.system.client.count as usize)),
-            Seat::Reader(_) => (0, core.machines.operator()),
+            Seat::Reader(_) | Seat::Probe => (0, core.machines.operator()),
         };
         let (position, program) = (self.workers.len(), commands::worker(&core.machines, self.table, number));
         clients.start(core, programs, (ClientId::Worker(position), host), program, Some(self.table.kind.as_str()))?;
-        self.workers.push(Worker { seat, functions: Vec::new(), round: 0, open: None });
+        self.workers.push(Worker { seat, functions: Vec::new(), round: 0, copy: None, open: None });
         Ok(position)
     }
 
@@ -184,7 +193,8 @@ impl<'a> Crew<'a> {
         self.all().for_each(|worker| self.dismiss(around, worker));
     }
 
-    fn fill_seats(&mut self, around: &mut Around<'_, '_>) -> Result<(), Stop> {
+    /// Starts the workers that are missing.
+    pub fn fill_seats(&mut self, around: &mut Around<'_, '_>) -> Result<(), Stop> {
         for seat in (0..self.table.clients as usize).map(Seat::Client) {
             let is_taken =
                 self.all().any(|at| self.seat(at) == seat && !around.clients.get(ClientId::Worker(at)).is_gone());
@@ -231,7 +241,7 @@ impl<'a> Crew<'a> {
             // An operation without an answer has no result that could be malformed.
             let _ = self.record(
                 core,
-                clients.get(id).host(),
+                (position, clients.get(id).host()),
                 now_ns,
                 Operation::Returns { number, worker, answer: Answer::Info, value },
             );
@@ -239,13 +249,22 @@ impl<'a> Crew<'a> {
     }
 
     /// The program of a worker has ended by itself. One that fails to start while faults last is started again later.
-    pub fn ended(&self, clients: &Clients, position: usize, status: ExitStatus) -> Result<(), Stop> {
+    pub fn ended(
+        &self,
+        Around { core, clients, .. }: &mut Around<'_, '_>,
+        position: usize,
+        status: ExitStatus,
+    ) -> Result<(), Stop> {
         let (name, worker) = (self.table.kind.as_str(), clients.get(ClientId::Worker(position)));
         if is_not_found(status) && self.judge.is_none() {
             not_found(&format!("`command` of the workload `{name}`"), &worker.trouble())
         } else if worker.takes_orders() {
             fail("client-works", format!("in the workload `{name}`, {}", worker.trouble()))
         } else {
+            // Otherwise, the next round of another worker does that.
+            if self.is_working && self.all().all(|other| clients.get(ClientId::Worker(other)).is_gone()) {
+                core.at(RESTART, Task::StartWorkers);
+            }
             Ok(())
         }
     }
@@ -275,10 +294,10 @@ impl<'a> Crew<'a> {
                 let kept = if let Seat::Reader(number) = worker.seat { Some(number) } else { None };
                 worker.open = Some(Open { number, function, argument, is_calm });
                 around.clients.count_begin(clients::Function::Other(function), is_calm);
-                let (worker, copy) = (position as u64 + 1, self.copy.clone());
+                let (worker, copy) = (position as u64 + 1, worker.copy.clone());
                 self.record(
                     around.core,
-                    host,
+                    (position, host),
                     at_ns,
                     Operation::Calls { number, worker, function, value, copy, kept },
                 )?;
@@ -314,7 +333,7 @@ impl<'a> Crew<'a> {
                 _ => Err(shown(&text(value))),
             };
         let id = ClientId::Worker(position);
-        if core.phase() != Phase::Work || matches!(self.seat(position), Seat::Reader(_)) {
+        if core.phase() != Phase::Work || !matches!(self.seat(position), Seat::Client(_)) {
             clients.reply(id, reply.clone());
         }
         clients.count_end(clients::Function::Other(function), is_calm, answer, reply.clone().err());
@@ -323,10 +342,19 @@ impl<'a> Crew<'a> {
             core.log(Some(host), || format!("<{} fails> {error}", function.as_str()));
         }
         let (worker, value) = (position as u64 + 1, reply.unwrap_or_default().to_string());
-        self.record(core, host, at_ns, Operation::Returns { number, worker, answer, value })
+        self.record(core, (position, host), at_ns, Operation::Returns { number, worker, answer, value })
     }
 
-    fn record(&mut self, core: &mut Core<'_>, host: usize, time_ns: u64, operation: Operation) -> Result<(), Stop> {
+    fn record(
+        &mut self,
+        core: &mut Core<'_>,
+        (position, host): (usize, usize),
+        time_ns: u64,
+        operation: Operation,
+    ) -> Result<(), Stop> {
+        if self.seat(position) == Seat::Probe {
+            return Ok(());
+        }
         if let Some(Err(why)) = self.judge.as_mut().map(|judge| judge.on(0, time_ns, &operation)) {
             return fail("client-works", format!("in the workload `{}`, {why}", self.table.kind.as_str()));
         }

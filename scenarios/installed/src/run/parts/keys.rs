@@ -304,7 +304,7 @@ impl Keys {
         };
         let operation = match event.kind {
             Type::Invoke => {
-                // The trial repeats its orders until they succeed, but a program's own work may be over before the faults.
+                // The trial repeats its orders until they succeed. A program's own work may end before the faults.
                 let is_work = core.phase() == Phase::Work || core.phase() == Phase::Trial && !self.takes_orders(client);
                 self.begins(clients, client, event, (line, at_ns), is_work && is_calm)?
             }

@@ -129,8 +129,11 @@ fn releases(core: &mut Core<'_>, is_whole: bool) {
                 .iter()
                 .filter_map(|path| identity(path))
                 .any(|file| identities.contains(&file));
-        if is_for_others || used.iter().any(|(file, _)| identities.contains(file)) {
+        if used.iter().any(|(file, _)| identities.contains(file)) {
             core.witness.meet(Sort::Folder.named(folder));
+        } else if is_for_others {
+            let why = "only clients or the set-up have run its programs; let `command` name its program without a path";
+            core.witness.show(Sort::Folder.named(folder), Lacking(why.to_owned()));
         } else if is_whole && !used.is_empty() {
             let why = "no machine has run a program of this folder; let `command` name its program without a path";
             core.witness.show(Sort::Folder.named(folder), Against(why.to_owned()));

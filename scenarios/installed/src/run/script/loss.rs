@@ -1,19 +1,24 @@
 //! The loss of writes that a procedure may cause. It must keep what a survivor had, or a machine at `remember`.
 
+use std::collections::BTreeSet;
+
+use harness::plan::Nanos;
 use histories::workload::Kind;
 use machine::cluster::HostId;
+use serde_json::Value;
 
 use super::{
     promises::{self, read_copy, start_worker, wait_for_worker},
     requests::dismiss,
 };
 use crate::{
+    check::judge::Judge,
     facts::{
         Fact,
-        excuse::{Cause, Kept},
+        excuse::{Cause, Excused, Kept},
     },
     run::{
-        core::Stop,
+        core::{Phase, Stop},
         parts::{
             crew::{Crew, Seat},
             programs::ClientId,
@@ -23,75 +28,184 @@ use crate::{
     spec::{machines::Machines, settings::Holds},
 };
 
-/// The attempts to read the data of the workload. Faults go on meanwhile.
-const ATTEMPTS: usize = 3;
+/// The attempts to read the data of the workload, and the pause between two reads. Faults go on meanwhile.
+const ATTEMPTS: usize = 2;
+const AGAIN: Nanos = Nanos::millis(250);
 
-/// The nodes with data that are left without the `lost` ones, if writes may be lost. By default that is so if no
-/// majority of the copies is left.
-pub fn survivors(machines: &Machines<'_>, lost: &[usize], may_lose: Option<bool>) -> Option<Vec<usize>> {
-    let (lost, left): (Vec<usize>, Vec<usize>) = machines.holders().iter().partition(|node| lost.contains(node));
-    let has_part = lost.iter().any(|node| machines.settings.nodes[*node].holds == Holds::Part);
-    may_lose.unwrap_or(!lost.is_empty() && left.len() <= lost.len() && !has_part).then_some(left)
+/// A follower that gets nothing for so long has all of a log.
+const QUIET: Nanos = Nanos::millis(1500);
+
+/// The data and the losses of a procedure so far. Its nested tables share them.
+#[derive(Default)]
+pub struct Losses {
+    /// The data at the last `remember`.
+    pub remembered: Option<Kept>,
+    /// The nodes that it has wiped, and not started again. They have no copy.
+    pub emptied: BTreeSet<usize>,
+    /// The nodes that may still have writes whose loss is excused.
+    pub stale: BTreeSet<usize>,
+    /// The data that its last loss had to keep.
+    last: Option<Kept>,
 }
 
-/// Reads the data of the workload other than keys on these nodes. Returns the number of these reads, if they have shown
-/// what the nodes themselves have.
+impl Losses {
+    /// The nodes with data that are left without the `lost` ones, if writes may be lost. By default that is so if no
+    /// majority of the copies is left.
+    pub fn survivors(&self, machines: &Machines<'_>, lost: &[usize], may_lose: Option<bool>) -> Option<Vec<usize>> {
+        let copies = machines.holders().into_iter().filter(|node| !self.emptied.contains(node));
+        let (lost, left): (Vec<usize>, Vec<usize>) = copies.partition(|node| lost.contains(node));
+        let has_part = lost.iter().any(|node| machines.settings.nodes[*node].holds == Holds::Part);
+        may_lose.unwrap_or(!lost.is_empty() && left.len() <= lost.len() && !has_part).then_some(left)
+    }
+
+    /// Waits until the copies agree. One that has not yet gone back would give the workers writes that are lost.
+    pub fn settle(&self, world: &mut World<'_>) -> Result<(), Stop> {
+        let began_ns = world.core.now_ns();
+        let is_asked = |world: &World<'_>, node: usize| !world.core.is_excused(node, Excused::Silence);
+        while readable(world).is_some() && world.core.machines.holders().iter().any(|node| self.stale.contains(node)) {
+            let probe = start_worker(world, Seat::Probe)?;
+            let mut copies = BTreeSet::from_iter(wait_for_worker(world, probe)?.is_err().then_some(None));
+            for node in world.core.machines.holders() {
+                if is_asked(world, node) && !copies.contains(&None) {
+                    copies.insert(read_copy(world, probe, node)?.ok().map(|results| parts(&results)));
+                }
+            }
+            dismiss(world, ClientId::Worker(probe));
+            if copies.len() <= 1 && !copies.contains(&None) || !has_time(world, began_ns) {
+                break;
+            }
+            world.pause(Nanos(2 * AGAIN.0))?;
+        }
+        Ok(())
+    }
+
+    /// Notes a step of this table that takes copies away, and may lose nothing.
+    pub fn forbid(&self, world: &mut World<'_>, name: &str) {
+        if self.last.is_some() && world.crew.is_some() {
+            let why = "its workers stop at a step that may lose writes; give these steps a table of their own";
+            world.core.gap(format!("the workload in the later steps of `{name}`: {why}"));
+        }
+    }
+
+    /// Excuses the loss of all writes but the `kept` ones, for the table with this name and its node. The invariants of
+    /// the `survivor` go on.
+    pub fn excuse(
+        &mut self,
+        world: &mut World<'_>,
+        (name, node): (&str, usize),
+        mut kept: Kept,
+        survivor: Option<usize>,
+    ) -> Result<(), Stop> {
+        // The new survivor may be a machine that has lost what the last one had.
+        let last = self.last.take().unwrap_or_default();
+        kept.adds_keys = kept.keys.is_some() && last.keys.is_some();
+        if !kept.reads.is_empty() {
+            kept.reads = last.reads.into_iter().chain(kept.reads).collect::<BTreeSet<_>>().into_iter().collect();
+        }
+        if kept.keys.is_none() && world.core.system.client.has_program() {
+            let remedy = "that needs `dump`, and a survivor or the step `remember`";
+            world.core.gap(format!("the writes that `{name}` must keep: {remedy}"));
+        }
+        if let Some(kind) = world.crew.as_ref().map(|crew| crew.table().kind) {
+            let why = match kind {
+                Kind::Queue | Kind::Lease => "no read shows what a copy has",
+                _ => "that needs reads that ask only `$NODE`: at `remember`, or of one survivor that answers alone",
+            };
+            if kept.reads.is_empty() {
+                world.core.gap(format!("the writes of the workload before `{name}`, for the {}: {why}", kind.as_str()));
+            }
+            promises::stop(world);
+            world.for_crew().0.allow_loss(&kept.reads)?;
+        }
+        self.last = Some(kept.clone());
+        let others: Vec<usize> = world.core.machines.nodes().filter(|node| Some(*node) != survivor).collect();
+        world.core.fact(node, Fact::MayLose { kept: None, has_excuse: true });
+        world.core.excuse(Cause::Loss(name, kept), &others);
+        if world.core.recorder.has_violation() { Err(Stop::Violated) } else { Ok(()) }
+    }
+}
+
+/// The kind of the run's workload other than keys, if reads show its data. A read would empty a queue, and a lease has
+/// none.
+pub fn readable(world: &World<'_>) -> Option<Kind> {
+    world.crew.as_ref().map(|crew| crew.table().kind).filter(|kind| !matches!(kind, Kind::Queue | Kind::Lease))
+}
+
+/// Reads the data of that workload on these nodes. Returns the number of these reads, if they have shown what the nodes
+/// themselves have.
 pub fn read_workload(world: &mut World<'_>, nodes: &[usize]) -> Result<Option<u64>, Stop> {
-    // A read would empty a queue, and a lease has none.
-    let has_reads = |crew: &&Crew<'_>| !matches!(crew.table().kind, Kind::Queue | Kind::Lease);
-    for _ in 0..ATTEMPTS {
-        let Some(number) = world.crew.as_ref().filter(has_reads).map(|crew| crew.all().end as u64) else { break };
+    let Some(kind) = readable(world) else { return Ok(None) };
+    // A log that grows has no end.
+    let stands = kind == Kind::Log && world.for_crew().0.is_working();
+    if stands {
+        promises::stop(world);
+    }
+    let (mut attempts, began_ns) = (0, world.core.now_ns());
+    let read = loop {
+        let number = world.for_crew().0.all().end as u64;
         let reader = start_worker(world, Seat::Reader(number))?;
         let mut is_read = wait_for_worker(world, reader)?.is_ok();
         for node in nodes {
-            is_read = is_read && read_node(world, reader, *node)?;
+            is_read = is_read && read_node(world, (reader, *node), began_ns)?;
         }
         dismiss(world, ClientId::Worker(reader));
-        if is_read {
-            return Ok(Some(number));
+        attempts += 1;
+        if is_read || attempts >= ATTEMPTS && !must_go_on(world, began_ns) {
+            break is_read.then_some(number);
         }
+        world.pause(AGAIN)?;
+    };
+    if stands {
+        promises::resume(world)?;
     }
-    Ok(None)
+    Ok(read)
 }
 
 /// Returns whether the reads have succeeded, and have asked no other copy.
-fn read_node(world: &mut World<'_>, reader: usize, node: usize) -> Result<bool, Stop> {
+fn read_node(world: &mut World<'_>, (reader, node): (usize, usize), began_ns: u64) -> Result<bool, Stop> {
     // The questions of invariants come from the same machine.
     world.go_on(u64::MAX, &|world| !world.questions.are_open())?;
     world.clients.has_talked(&world.core);
     world.core.cluster.wire.forget_contacts();
-    let is_read = read_copy(world, reader, node)?.is_ok();
-    let (machines, wire) = (&world.core.machines, &world.core.cluster.wire);
-    let was_asked = |node: &usize| wire.have_talked(machines.operator() as HostId, *node as HostId);
-    let asked: Vec<usize> = machines.holders().into_iter().filter(was_asked).collect();
-    Ok(is_read && (asked == [node] || machines.holders() == [node]))
+    // The only copy must have every write, as at the end.
+    let is_only = world.core.machines.holders() == [node];
+    if is_only {
+        let (crew, around) = world.for_crew();
+        crew.read_copy(reader, around.core.name(node));
+    }
+    let quiet = if readable(world) == Some(Kind::Log) && !is_only { QUIET } else { Nanos::ZERO };
+    let (mut until_ns, mut asks_others) = (None, None);
+    loop {
+        let Ok(results) = read_copy(world, reader, node)? else { return Ok(false) };
+        let (machines, wire) = (&world.core.machines, &world.core.cluster.wire);
+        let was_asked = |node: &usize| wire.have_talked(machines.operator() as HostId, *node as HostId);
+        if *asks_others.get_or_insert_with(|| !is_only && !machines.holders().into_iter().filter(was_asked).eq([node]))
+        {
+            return Ok(false);
+        }
+        until_ns = until_ns.filter(|_| quiet == Nanos::ZERO || results.is_empty()).or(Some(world.core.after(quiet)));
+        if Some(world.core.now_ns()) >= until_ns && !must_go_on(world, began_ns) {
+            return Ok(true);
+        }
+        world.pause(AGAIN)?;
+    }
 }
 
-/// Excuses the loss of all writes but the `kept` ones, for the table with this name and its node. The invariants of the
-/// `survivor` go on.
-pub fn excuse(
-    world: &mut World<'_>,
-    (name, node): (&str, usize),
-    kept: Kept,
-    survivor: Option<usize>,
-) -> Result<(), Stop> {
-    if kept.keys.is_none() && world.core.system.client.has_program() {
-        let remedy = "that needs `dump`, and a survivor or the step `remember`";
-        world.core.gap(format!("the writes that `{name}` must keep: {remedy}"));
-    }
-    if let Some(kind) = world.crew.as_ref().map(|crew| crew.table().kind) {
-        let why = match kind {
-            Kind::Queue | Kind::Lease => "no read shows what a copy has",
-            _ => "that needs a survivor or the step `remember`, and reads that ask only `$NODE`",
-        };
-        if kept.reads.is_none() {
-            world.core.gap(format!("the writes of the workload before `{name}`, for the {}: {why}", kind.as_str()));
-        }
-        promises::stop(world);
-        world.for_crew().0.allow_loss(kept.reads)?;
-    }
-    let others: Vec<usize> = world.core.machines.nodes().filter(|node| Some(*node) != survivor).collect();
-    world.core.fact(node, Fact::MayLose { kept: None, has_excuse: true });
-    world.core.excuse(Cause::Loss(name, kept), &others);
-    if world.core.recorder.has_violation() { Err(Stop::Violated) } else { Ok(()) }
+/// Whether the reads of the only copy lack a write, and it still has time to show it.
+fn must_go_on(world: &mut World<'_>, began_ns: u64) -> bool {
+    has_time(world, began_ns) && world.crew.as_ref().and_then(Crew::judge).is_some_and(Judge::lacks_something)
+}
+
+/// Whether a wait may go on: until the time of recovery has passed after the faults.
+fn has_time(world: &mut World<'_>, began_ns: u64) -> bool {
+    let until_ns = began_ns.max(world.core.healed_ns()).saturating_add(world.core.system.limits.recovery.0);
+    world.core.phase() != Phase::Healed || world.core.now_ns() < until_ns
+}
+
+/// The elements, entries or steps of some results, whatever their order and their pages.
+fn parts(results: &[Value]) -> BTreeSet<String> {
+    let of = |result: &Value| {
+        result.as_array().map_or_else(|| vec![result.to_string()], |all| all.iter().map(Value::to_string).collect())
+    };
+    results.iter().flat_map(of).collect()
 }

@@ -10,13 +10,14 @@ use machine::cluster::HostId;
 
 use super::{
     contents::{dump_from, parse_dump},
-    loss, promises,
+    loss::{self, Losses},
+    promises,
     start::{check_ready, prepare},
 };
 use crate::{
     check::ledger,
     facts::{
-        Fact,
+        Entries, Fact,
         excuse::{Cause, Kept},
     },
     last_words::{cause, names_a_mistake},
@@ -47,8 +48,9 @@ struct Procedure<'a> {
     others: Vec<usize>,
     /// The number of the present step, from 1 on.
     step: u64,
-    /// The data at the last `remember`.
-    remembered: Option<Kept>,
+    /// Whether an earlier step has succeeded, here or in a table around this one.
+    is_later: bool,
+    losses: Losses,
 }
 
 impl<'a> Procedure<'a> {
@@ -67,22 +69,29 @@ impl<'a> Procedure<'a> {
 /// Carries out a whole table.
 pub fn carry_out(world: &mut World<'_>, disks: &Disks, errand: Errand) -> Result<(), Stop> {
     world.operator.set_busy(true);
-    procedure(world, disks, errand, (errand.admin, errand.node))?;
+    let losses = procedure(world, (disks, errand), (errand.admin, errand.node), <_>::default())?;
     for node in world.core.machines.nodes() {
         if world.servers.is_held(node) {
             world.servers.hold(node, false);
             world.start(node)?;
         }
     }
+    losses.settle(world)?;
     world.operator.set_busy(false);
     let name = Text::from(&world.core.settings.operator.admins[errand.admin].name[..]);
     world.core.fact(errand.node, Fact::AdminEnded { name });
     promises::resume(world)
 }
 
-fn procedure(world: &mut World<'_>, disks: &Disks, errand: Errand, (number, node): (usize, usize)) -> Result<(), Stop> {
+/// Carries out the table at a position for a node. Returns the losses so far.
+fn procedure(
+    world: &mut World<'_>,
+    (disks, errand): (&Disks, Errand),
+    (number, node): (usize, usize),
+    (losses, is_later): (Losses, bool),
+) -> Result<Losses, Stop> {
     let (admin, others) = (&world.core.settings.operator.admins[number], world.core.machines.others(node));
-    let mut procedure = Procedure { disks, errand, admin, number, node, others, step: 0, remembered: None };
+    let mut procedure = Procedure { disks, errand, admin, number, node, others, step: 0, is_later, losses };
     for step in &admin.moves {
         procedure.step += 1;
         if !admin.is_command {
@@ -91,8 +100,9 @@ fn procedure(world: &mut World<'_>, disks: &Disks, errand: Errand, (number, node
         }
         make(world, &mut procedure, step)?;
         world.operator.note_success(number, procedure.step, node);
+        procedure.is_later = true;
     }
-    Ok(())
+    Ok(procedure.losses)
 }
 
 fn make(world: &mut World<'_>, procedure: &mut Procedure<'_>, step: &Move) -> Result<(), Stop> {
@@ -107,6 +117,9 @@ fn make(world: &mut World<'_>, procedure: &mut Procedure<'_>, step: &Move) -> Re
         });
     }
     let nodes = machines_of(world, procedure, &step.node)?;
+    if matches!(step.action, Do::Start(_) | Do::Restart(_)) {
+        procedure.losses.emptied.retain(|node| !nodes.contains(node));
+    }
     match &step.action {
         Do::Run(command) | Do::Check(command) => nodes
             .into_iter()
@@ -123,21 +136,28 @@ fn make(world: &mut World<'_>, procedure: &mut Procedure<'_>, step: &Move) -> Re
         }),
         Do::Lose { may_lose } => {
             allow_loss(world, procedure, &nodes, *may_lose)?;
+            procedure.losses.stale.retain(|node| !nodes.contains(node));
             nodes.into_iter().try_for_each(|node| world.servers.lose(&mut world.core, node))
         }
         Do::Wipe { may_lose } => {
             allow_loss(world, procedure, &nodes, *may_lose)?;
+            procedure.losses.emptied.extend(&nodes);
+            procedure.losses.stale.retain(|node| !nodes.contains(node));
             nodes.iter().for_each(|node| hold_down(world, *node));
             nodes.into_iter().try_for_each(|node| renew(world, procedure, node))
         }
         Do::Remember => {
-            procedure.remembered = Some(data_of(world, procedure, &nodes)?);
+            let keys = keys_of(world, procedure, &nodes)?;
+            let reads = loss::read_workload(world, &nodes)?.into_iter().collect();
+            procedure.losses.remembered = Some(Kept { keys, reads, adds_keys: false });
             Ok(())
         }
         Do::Wait(time) => world.pause(*time),
-        Do::Admin(earlier) => nodes
-            .into_iter()
-            .try_for_each(|node| self::procedure(world, procedure.disks, procedure.errand, (*earlier, node))),
+        Do::Admin(earlier) => nodes.into_iter().try_for_each(|node| {
+            let before = (std::mem::take(&mut procedure.losses), procedure.is_later);
+            procedure.losses = self::procedure(world, (procedure.disks, procedure.errand), (*earlier, node), before)?;
+            Ok(())
+        }),
     }
 }
 
@@ -202,7 +222,12 @@ fn give_up(world: &mut World<'_>, procedure: &Procedure<'_>, node: usize, why: &
     };
     world.core.fact(node, fact);
     let same_node = Some(procedure.node).filter(|_| !errand.is_chosen);
-    if world.operator.has_worked(procedure.number, step, same_node) || is_check && !names_a_mistake(why) {
+    // The system has answered the command, in a state that earlier steps have made. No control can have another one.
+    let (machines, wire) = (&world.core.machines, &world.core.cluster.wire);
+    let has_talked = machines.nodes().any(|node| wire.have_talked(machines.operator() as HostId, node as HostId));
+    let is_refused = procedure.is_later && has_talked && matches!(does, Do::Run(command) if !command.is_local);
+    if world.operator.has_worked(procedure.number, step, same_node) || (is_check || is_refused) && !names_a_mistake(why)
+    {
         return Stop::Violated;
     }
     let table = (
@@ -220,6 +245,10 @@ fn attempt(
     command: &Command,
     node: usize,
 ) -> Result<Reply<()>, Stop> {
+    if procedure.is_later && world.core.phase() == Phase::Healed {
+        world.clients.has_talked(&world.core);
+        world.core.cluster.wire.forget_contacts();
+    }
     let reply = match world.start_command(command, node)? {
         Ok(program) => world.wait_for(program, procedure.admin.timeout)?,
         Err(why) => Err(why),
@@ -297,27 +326,43 @@ fn wipe(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
 /// Excuses the writes that the loss of these nodes may lose.
 fn allow_loss(
     world: &mut World<'_>,
-    procedure: &Procedure<'_>,
+    procedure: &mut Procedure<'_>,
     lost: &[usize],
     may_lose: Option<bool>,
 ) -> Result<(), Stop> {
-    let Some(left) = loss::survivors(&world.core.machines, lost, may_lose) else { return Ok(()) };
-    let survivor = left.iter().find(|node| **node == procedure.node).or(left.first()).copied();
-    let (kept, survivor) = match (&procedure.remembered, survivor) {
-        (Some(kept), _) => (kept.clone(), None),
-        (None, Some(survivor)) => (data_of(world, procedure, &[survivor])?, Some(survivor)),
-        (None, None) => (Kept::default(), None),
+    let Some(left) = procedure.losses.survivors(&world.core.machines, lost, may_lose) else {
+        procedure.losses.forbid(world, &procedure.admin.name);
+        return Ok(());
     };
-    loss::excuse(world, (&procedure.admin.name, procedure.node), kept, survivor)
+    let named = left.iter().find(|node| **node == procedure.node);
+    let (kept, survivor) = match (&procedure.losses.remembered, named.or(left.first())) {
+        (Some(kept), _) => (kept.clone(), None),
+        (None, None) => (Kept::default(), None),
+        (None, Some(survivor)) => {
+            let mut kept = Kept { keys: keys_of(world, procedure, &[*survivor])?, ..Kept::default() };
+            // Of several survivors, the procedure may go on with any.
+            if loss::readable(world).is_some() && (named.is_some() || left.len() == 1) {
+                // Unlike `dump`, a read of the survivor may get its answer from the others.
+                promises::stop(world);
+                lost.iter().for_each(|node| hold_down(world, *node));
+                kept.reads.extend(loss::read_workload(world, &[*survivor])?);
+            }
+            (kept, Some(*survivor))
+        }
+    };
+    procedure.losses.stale.extend(left.iter().filter(|node| Some(**node) != survivor));
+    procedure.losses.excuse(world, (&procedure.admin.name, procedure.node), kept, survivor)
 }
 
-/// All that these nodes have, as far as the system file gives a way to ask.
-fn data_of(world: &mut World<'_>, procedure: &Procedure<'_>, nodes: &[usize]) -> Result<Kept, Stop> {
-    let mut keys = world.core.system.client.dump.is_some().then(ledger::Contents::new);
+/// All keys that these nodes have, if the system file has `dump`.
+fn keys_of(world: &mut World<'_>, procedure: &Procedure<'_>, nodes: &[usize]) -> Result<Option<Entries>, Stop> {
+    if world.core.system.client.dump.is_none() {
+        return Ok(None);
+    }
+    let mut keys = ledger::Contents::new();
     for node in nodes {
-        let Some(keys) = &mut keys else { break };
         let output = insist(world, procedure, *node, |world| dump_from(world, world.core.machines.operator(), *node))?;
         keys.extend(parse_dump(world, &output)?);
     }
-    Ok(Kept { keys: keys.as_ref().map(ledger::entries), reads: loss::read_workload(world, nodes)? })
+    Ok(Some(ledger::entries(&keys)))
 }

@@ -258,10 +258,10 @@ fn read_at_last(world: &mut World<'_>, worker: usize) -> Result<Result<(), (usiz
     for node in world.core.machines.holders() {
         // A queue has no copies that a client could read: one machine that empties it is enough.
         let copy = if kind == Kind::Queue { String::new() } else { world.core.name(node) };
-        crew(world).read_copy(copy);
+        crew(world).read_copy(worker, copy);
         world.core.cluster.wire.forget_contacts();
         let hint = if kind == Kind::Queue { " (for an empty queue, `take` must return nothing)" } else { "" };
-        let reply = read_copy(world, worker, node)?;
+        let reply = read_copy(world, worker, node)?.map(drop);
         let reply = reply.map_err(|why| (node, format!("`{}` gives no data{hint}: {why}", world.core.name(node))));
         if reply.is_err() && kind != Kind::Queue {
             return Ok(reply);
@@ -275,20 +275,25 @@ fn read_at_last(world: &mut World<'_>, worker: usize) -> Result<Result<(), (usiz
     Ok(replies.into_iter().reduce(|first, next| next.or(first)).unwrap_or(Ok(())))
 }
 
-/// Reads all that a node has.
-pub fn read_copy(world: &mut World<'_>, worker: usize, node: usize) -> Result<Reply<()>, Stop> {
+/// Reads all that a node has. Returns the results, without the empty one at the end of a log or a queue.
+pub fn read_copy(world: &mut World<'_>, worker: usize, node: usize) -> Result<Reply<Vec<Value>>, Stop> {
     let write = clients::Function::Other(Function::of(crew(world).table().kind)[0]);
-    let mut left = world.clients.counts()[&write].begun + SURPLUS_MAX;
+    let (most, mut results) = (world.clients.counts()[&write].begun + SURPLUS_MAX, Vec::new());
     for what in crew(world).rounds().final_reads() {
         let is_repeated = !matches!(what, What::Call { .. });
         loop {
             match request_one(world, Worker(worker), what.clone(), node)? {
                 Err(why) => return Ok(Err(why)),
-                Ok(result) if !is_repeated || !has_content(&result) => break,
-                Ok(_) if left == 0 => return Ok(Err("its results never end".to_owned())),
-                Ok(_) => left -= 1,
+                Ok(result) if is_repeated && !has_content(&result) => break,
+                Ok(_) if is_repeated && results.len() as u64 == most => {
+                    return Ok(Err("its results never end".to_owned()));
+                }
+                Ok(result) => results.push(result),
+            }
+            if !is_repeated {
+                break;
             }
         }
     }
-    Ok(Ok(()))
+    Ok(Ok(results))
 }

@@ -92,6 +92,7 @@ fn note_gaps(world: &mut World<'_>) {
             has_writes(world) && !world.keys.can(Kind::Write),
             "whether the write at the end stays: the program makes it, and it is not read",
         ),
+        (world.crew.is_none() && !world.core.settings.workloads.is_empty(), "the workloads, in runs with only keys"),
         (world.core.plan.steps.is_empty(), "faults: the plan has none"),
     ];
     let of_workload = world.crew.as_ref().map(|crew| gaps_of_workload(crew.table()));

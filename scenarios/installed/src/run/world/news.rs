@@ -148,8 +148,8 @@ fn ended(world: &mut World<'_>, program: ProgramId, status: ExitStatus) -> Resul
         Owner::Client(id) if !world.clients.ended(id, status) => Ok(()),
         Owner::Client(ClientId::Keys(client)) => world.keys.ended(&mut world.core, &mut world.clients, client, status),
         Owner::Client(ClientId::Worker(worker)) => {
-            let (crew, around) = world.for_crew();
-            crew.ended(around.clients, worker, status)
+            let (crew, mut around) = world.for_crew();
+            crew.ended(&mut around, worker, status)
         }
     }
 }
