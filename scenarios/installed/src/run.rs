@@ -212,6 +212,7 @@ fn test(plan: &Plan<Installed>, options: &RunOptions, job: &Job) -> Result<Answe
     };
     let trace = options.record.as_deref().map(create).transpose()?;
     let settings = users::settings(&plan.setup, job.has_user);
+    let releases = script::evidence::Releases::list(&settings.paths);
     let mut world = job.world(plan, &settings, options)?;
     trace.into_iter().for_each(|file| world.core.cluster.transcribe(file));
     let played = script::play(&mut world, job.props(options));
@@ -224,7 +225,7 @@ fn test(plan: &Plan<Installed>, options: &RunOptions, job: &Job) -> Result<Answe
     let stamp = world.core.stamp();
     world.core.recorder.finish(stamp);
     let mut recorded = world.core.recorder.recorded();
-    recorded.coverage.points_reached.extend(script::evidence::marks(&mut world, is_whole));
+    recorded.coverage.points_reached.extend(script::evidence::marks(&mut world, &releases, is_whole));
     recorded.coverage.points_reached.extend(summary::marks(&mut world));
     let cluster = &mut world.core.cluster;
     cluster.end_transcript().or_else(|error| fail("files", error.to_string()))?;

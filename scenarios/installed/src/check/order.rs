@@ -61,7 +61,6 @@ impl Check<Installed> for Order {
             }
             Body::Node(Fact::HistoryEnded {}) => self.judge(),
             body if Excuse::of(body, Excused::Writes).is_some() => {
-                self.judge()?;
                 self.allow_loss();
                 Ok(())
             }

@@ -14,6 +14,8 @@ mod explanations;
 mod folder;
 mod generated;
 mod image;
+mod last_checks;
+mod losses;
 mod obligations;
 mod operator;
 mod promises;

@@ -29,8 +29,8 @@ impl Cluster {
         self.next_labels = labels;
     }
 
-    /// The files of this computer that programs with one of these labels have run or opened. Each has its device and
-    /// inode, and the path by which a program has first found it.
+    /// The files of this computer that programs with these labels, or else any, have run or opened. Each has its device
+    /// and inode, and the path by which a program has first found it.
     pub fn files_with_labels(&mut self, labels: u8) -> Vec<([u64; 2], PathBuf)> {
         self.memory.used().labelled(labels).map(|(identity, path)| (identity, OsStr::from_bytes(path).into())).collect()
     }

@@ -47,9 +47,9 @@ impl Used {
         self.labels[program as usize] = labels;
     }
 
-    /// The files that a program with one of these labels has used.
+    /// The files that programs with all these labels have used. Without a label, those of all programs.
     pub fn labelled(&self, labels: u8) -> impl Iterator<Item = (Identity, &[u8])> {
-        self.all().zip(&self.files).filter(move |(_, file)| file.labels & labels != 0).map(|(known, _)| known)
+        self.all().zip(&self.files).filter(move |(_, file)| file.labels & labels == labels).map(|(known, _)| known)
     }
 
     fn add_labelled(&mut self, labels: u8, identity: Identity, path: impl FnOnce(&mut [u8]) -> usize) {

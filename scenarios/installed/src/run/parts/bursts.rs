@@ -99,7 +99,10 @@ impl Bursts {
         // An order is drawn about one pause before its time.
         let passed = u128::from((now_ns - began_ns).saturating_add(pause_max));
         let allowed = (u128::from(self.once_keys) * passed / u128::from(self.time.0.max(1))) as u64;
-        let (mut requests, nodes) = (Vec::new(), machines.names_of(machines.holders()));
+        // A procedure may lose all machines before it starts new ones.
+        let holders = Some(machines.holders()).filter(|holders| !holders.is_empty());
+        let (mut requests, nodes) =
+            (Vec::new(), machines.names_of(holders.unwrap_or_else(|| machines.settings.holders())));
         while requests.is_empty() || !self.stream.ratio(1, self.burst) {
             let kind = *self.stream.pick(&kinds).expect("the client has an operation");
             let is_once = kind == Kind::Write && self.used_keys <= allowed && self.stream.ratio(1, 2);

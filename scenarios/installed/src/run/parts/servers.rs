@@ -232,11 +232,6 @@ impl Servers {
 
     /// Takes a node out of the system, with its disk.
     pub fn lose(&mut self, core: &mut Core<'_>, node: usize) -> Result<(), Stop> {
-        if core.machines.holders() == [node] {
-            let remedy = "use `wipe` for a machine that starts again, or `machines` for a larger system";
-            let problem = format!("`{}` is lost, and was the last machine with data", core.name(node));
-            return fail(ADMIN_WORKS, format!("{problem}; {remedy}"));
-        }
         if self.runs(node) {
             self.kill(core, node, Exit::Killed);
         }
@@ -245,6 +240,13 @@ impl Servers {
         core.excuse(Cause::EmptyDisk, &[node]);
         core.fact(node, Fact::Lost {});
         Ok(())
+    }
+
+    /// The same for a damaged node, which no procedure replaces.
+    pub fn abandon(&mut self, core: &mut Core<'_>, node: usize) -> Result<(), Stop> {
+        let had_data = core.machines.holders().contains(&node);
+        self.lose(core, node)?;
+        if had_data { demand_data(core, node) } else { Ok(()) }
     }
 
     /// Notes the ports of a program, unless it had some before. It may have opened them long after its start.
@@ -299,4 +301,13 @@ impl Servers {
             None => Ok(()),
         }
     }
+}
+
+/// Ends a run that has no machine with data since it has lost this one.
+pub fn demand_data(core: &Core<'_>, lost: usize) -> Result<(), Stop> {
+    if !core.machines.holders().is_empty() {
+        return Ok(());
+    }
+    let remedy = "let the procedure `start` a machine, or use `machines` for a larger system";
+    fail(ADMIN_WORKS, format!("`{}` is lost, and was the last machine with data; {remedy}", core.name(lost)))
 }

@@ -1,6 +1,6 @@
 //! Gathers the evidence for obligations that no event has: it comes from the disks, and from the programs that ran.
 
-use std::{collections::BTreeSet, fs, os::unix::fs::MetadataExt as _, path::Path};
+use std::{ffi::OsString, fs, os::unix::fs::MetadataExt as _, path::PathBuf};
 
 use harness::obligations::{
     self,
@@ -15,13 +15,13 @@ use crate::{
         parts::{faults::Faults, servers::LABELS},
         world::{World, damage},
     },
-    spec::{faults, obligations::Sort, steps},
+    spec::{faults, obligations::Sort, paths::Paths, steps},
 };
 
 /// The coverage marks of all obligations, at the end of a run. `is_whole` says whether it has got through all phases.
-pub fn marks(world: &mut World<'_>, is_whole: bool) -> Vec<(String, u64)> {
+pub fn marks(world: &mut World<'_>, releases: &Releases, is_whole: bool) -> Vec<(String, u64)> {
     if world.core.phase() >= Phase::Work {
-        gather(world, is_whole);
+        gather(world, releases, is_whole);
         return world.core.witness.marks().collect();
     }
     // The failure of the set-up says enough. But other runs must not claim that none drew this workload.
@@ -31,7 +31,7 @@ pub fn marks(world: &mut World<'_>, is_whole: bool) -> Vec<(String, u64)> {
 }
 
 /// Only a whole run shows that an obligation cannot be met.
-fn gather(world: &mut World<'_>, is_whole: bool) {
+fn gather(world: &mut World<'_>, releases: &Releases, is_whole: bool) {
     let World { core, keys, crew, operator, logs, template, faults: of_run, .. } = world;
     for kind in [Kind::Write, Kind::Read, Kind::Remove, Kind::Cas].into_iter().filter(|kind| keys.can(*kind)) {
         core.witness.declare_operation(kind.as_str());
@@ -58,7 +58,7 @@ fn gather(world: &mut World<'_>, is_whole: bool) {
         let why = "no command ended within `time` and `recovery`; raise `time`, or let the commands end sooner";
         core.witness.show(Sort::Template.named(""), Against(why.to_owned()));
     }
-    releases(core, is_whole);
+    releases.show(core, is_whole);
     kinds_of_faults(core, of_run);
     if is_whole {
         patterns(core);
@@ -112,35 +112,41 @@ fn patterns(core: &mut Core<'_>) {
     }
 }
 
-/// Runs would pass for a release whose programs never ran.
-fn releases(core: &mut Core<'_>, is_whole: bool) {
-    let paths = &core.settings.paths;
-    for (folder, label) in [&paths.first, &paths.upgrade].into_iter().zip(LABELS) {
-        let (Some(folder), used) = (folder, core.cluster.files_with_labels(label)) else { continue };
-        let files: Vec<_> = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
-        let identities: BTreeSet<[u64; 2]> = files.iter().filter_map(|path| identity(path)).collect();
-        // The folder of the first release may also have only the programs of clients, or of the set-up.
-        let has_rival = used.iter().any(|(_, path)| files.iter().any(|own| own.file_name() == path.file_name()));
-        let is_for_others = label == LABELS[0]
-            && !has_rival
-            && core
-                .cluster
-                .used_files()
-                .iter()
-                .filter_map(|path| identity(path))
-                .any(|file| identities.contains(&file));
-        if used.iter().any(|(file, _)| identities.contains(file)) {
-            core.witness.meet(Sort::Folder.named(folder));
-        } else if is_for_others {
-            let why = "only clients or the set-up have run its programs; let `command` name its program without a path";
-            core.witness.show(Sort::Folder.named(folder), Lacking(why.to_owned()));
-        } else if is_whole && !used.is_empty() {
-            let why = "no machine has run a program of this folder; let `command` name its program without a path";
-            core.witness.show(Sort::Folder.named(folder), Against(why.to_owned()));
+/// The files in the folders of the first release and of the other one: their names, devices and inodes.
+pub struct Releases([Vec<(OsString, [u64; 2])>; 2]);
+
+impl Releases {
+    /// Lists them. A cluster hides some folders, so it must not exist yet.
+    pub fn list(paths: &Paths) -> Self {
+        let describe = |entry: fs::DirEntry| {
+            entry.path().metadata().ok().map(|file| (entry.file_name(), [file.dev(), file.ino()]))
+        };
+        Self(
+            [&paths.first, &paths.upgrade]
+                .map(|folder| folder.iter().flat_map(fs::read_dir).flatten().flatten().filter_map(describe).collect()),
+        )
+    }
+
+    /// Runs would pass for a release whose programs never ran.
+    fn show(&self, core: &mut Core<'_>, is_whole: bool) {
+        let paths = &core.settings.paths;
+        for ((folder, files), label) in [&paths.first, &paths.upgrade].into_iter().zip(&self.0).zip(LABELS) {
+            let Some(folder) = folder else { continue };
+            let used = core.cluster.files_with_labels(label);
+            let has_one =
+                |used: &[([u64; 2], PathBuf)]| used.iter().any(|(file, _)| files.iter().any(|(_, own)| own == file));
+            let has_rival = used.iter().any(|(_, path)| files.iter().any(|(name, _)| path.file_name() == Some(name)));
+            let remedy = "let `command` name its program without a path";
+            let evidence = if has_one(&used) {
+                Met
+            } else if label == LABELS[0] && !has_rival && has_one(&core.cluster.files_with_labels(0)) {
+                Lacking(format!("only clients or the set-up have run its programs; {remedy}"))
+            } else if is_whole && !used.is_empty() {
+                Against(format!("no machine has run a program of this folder; {remedy}"))
+            } else {
+                continue;
+            };
+            core.witness.show(Sort::Folder.named(folder), evidence);
         }
     }
-}
-
-fn identity(path: &Path) -> Option<[u64; 2]> {
-    path.metadata().ok().map(|file| [file.dev(), file.ino()])
 }

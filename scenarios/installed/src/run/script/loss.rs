@@ -119,6 +119,9 @@ impl Losses {
         }
         self.last = Some(kept.clone());
         let others: Vec<usize> = world.core.machines.nodes().filter(|node| Some(*node) != survivor).collect();
+        if world.core.system.client.is_linearizable {
+            world.core.fact(0, Fact::HistoryEnded {});
+        }
         world.core.fact(node, Fact::MayLose { kept: None, has_excuse: true });
         world.core.excuse(Cause::Loss(name, kept), &others);
         if world.core.recorder.has_violation() { Err(Stop::Violated) } else { Ok(()) }

@@ -23,7 +23,7 @@ use crate::{
     last_words::{cause, names_a_mistake},
     run::{
         core::{Doubt, Phase, Reply, Stop},
-        parts::{disks::Disks, operator::Errand},
+        parts::{disks::Disks, operator::Errand, servers::demand_data},
         world::{World, targets::role},
     },
     spec::{
@@ -58,6 +58,13 @@ impl<'a> Procedure<'a> {
         &self.admin.moves[self.step as usize - 1]
     }
 
+    /// Whether a later step would excuse a loss of writes if it took these nodes away.
+    fn will_lose(&self, world: &World<'_>, nodes: &[usize]) -> bool {
+        let mut later = self.admin.moves[self.step as usize..].iter().map(|step| &step.action);
+        let next = later.find(|action| matches!(action, Do::Lose { .. } | Do::Wipe { .. } | Do::Start(_)));
+        matches!(next, Some(Do::Lose { may_lose } | Do::Wipe { may_lose }) if self.losses.survivors(&world.core.machines, nodes, *may_lose).is_some())
+    }
+
     /// The role whose machine the present step works on. Such a machine may change between two attempts.
     fn role(&self, world: &World<'_>) -> Option<&'a str> {
         let is_of_table = self.admin.is_command && self.number == self.errand.admin && self.errand.is_chosen;
@@ -69,6 +76,7 @@ impl<'a> Procedure<'a> {
 /// Carries out a whole table.
 pub fn carry_out(world: &mut World<'_>, disks: &Disks, errand: Errand) -> Result<(), Stop> {
     world.operator.set_busy(true);
+    let last_holder = world.core.machines.holders().pop();
     let losses = procedure(world, (disks, errand), (errand.admin, errand.node), <_>::default())?;
     for node in world.core.machines.nodes() {
         if world.servers.is_held(node) {
@@ -76,6 +84,7 @@ pub fn carry_out(world: &mut World<'_>, disks: &Disks, errand: Errand) -> Result
             world.start(node)?;
         }
     }
+    last_holder.map_or(Ok(()), |node| demand_data(&world.core, node))?;
     losses.settle(world)?;
     world.operator.set_busy(false);
     let name = Text::from(&world.core.settings.operator.admins[errand.admin].name[..]);
@@ -119,6 +128,10 @@ fn make(world: &mut World<'_>, procedure: &mut Procedure<'_>, step: &Move) -> Re
     let nodes = machines_of(world, procedure, &step.node)?;
     if matches!(step.action, Do::Start(_) | Do::Restart(_)) {
         procedure.losses.emptied.retain(|node| !nodes.contains(node));
+    }
+    if matches!(step.action, Do::Stop | Do::Kill) && world.crew.is_some() && procedure.will_lose(world, &nodes) {
+        // After a failover, the workers would see the loss before its excuse.
+        promises::stop(world);
     }
     match &step.action {
         Do::Run(command) | Do::Check(command) => nodes

@@ -266,6 +266,9 @@ fn read_at_last(world: &mut World<'_>, worker: usize) -> Result<Result<(), (usiz
         if reply.is_err() && kind != Kind::Queue {
             return Ok(reply);
         }
+        if reply.is_err() {
+            world.core.gap(format!("the copy on `{}`: `take` fails there", world.core.name(node)));
+        }
         if reply.is_ok() && kind != Kind::Lease && !has_asked(&world.core, node) {
             let (name, machine) = (kind.as_str(), world.core.name(node));
             world.core.gap(format!("the copy on `{machine}`: the workload `{name}` does not talk to it"));

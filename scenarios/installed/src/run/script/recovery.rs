@@ -114,7 +114,7 @@ fn lose_damaged(world: &mut World<'_>) -> Result<(), Stop> {
 pub fn lose_if_damaged(world: &mut World<'_>, node: usize) -> Result<bool, Stop> {
     let is_excused = world.core.is_excused(node, Excused::Silence) && !world.core.machines.is_absent(node);
     if is_excused {
-        world.servers.lose(&mut world.core, node)?;
+        world.servers.abandon(&mut world.core, node)?;
     }
     Ok(is_excused)
 }

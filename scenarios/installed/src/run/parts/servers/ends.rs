@@ -168,7 +168,7 @@ impl Servers {
             core.fact(node, end(core, node, [&status.to_string(), &kind], reason));
         }
         if is_damaged {
-            self.lose(core, node)?;
+            self.abandon(core, node)?;
         } else if is_excused {
             if policy != Restart::Never && !status.success() {
                 let server = &mut self.all[node];

@@ -1,0 +1,89 @@
+//! The checks at the end of a run, and the obligations for what the operations of a run may have missed.
+
+use crate::{folder::Folder, image::expect, promises::CLOCK};
+
+const RUN: &str = "[run]\ntime = '2s'\nrecovery = '3s'\nwithout = ['aimed-faults']\n";
+const DUMP: &str = "[client]\nwrite = './keeper set db $KEY $VALUE'\ndump = './keeper dump db'\n";
+const SET: &str = "[workload.set]\nadd = './keeper add $NODE $VALUE'\nread = './keeper elements $NODE'\n";
+
+fn replay(system: &str, steps: &str) -> (i32, String) {
+    Folder::new("").replay(&format!("{system}{RUN}"), steps)
+}
+
+fn member(switch: &str) -> String {
+    format!("[node.db]\ncommand = '/here/keeper member'\nenv = {{ SWITCH = '{switch}' }}\n")
+}
+
+#[test]
+fn dump_shows_whether_the_last_write_stays() {
+    let system = |switch| format!("[node.db]\ncommand = '/here/keeper serve log --{switch}'\n{DUMP}");
+    let kill = "{ at = '1.999s', do = 'kill', node = 'db', down = '100ms' }";
+    expect(replay(&system(""), kill), 0, &[]);
+    expect(replay(&system("forgets"), kill), 1, &["no read returns it"]);
+}
+
+#[test]
+fn the_data_is_judged_after_a_repeated_command() {
+    let system =
+        |command| format!("{}{DUMP}[admin.clean]\ncommand = './keeper {command} db'\n", member("drops set clean"));
+    let steps =
+        "{ at = '1s', do = 'kill', node = 'db', down = '500ms' }, { at = '1.1s', do = 'admin', name = 'clean' }";
+    expect(replay(&system("compact"), steps), 0, &["`procedures-end` judged 1"]);
+    expect(replay(&system("break"), steps), 1, &["acknowledged/lost-write"]);
+}
+
+#[test]
+fn a_lease_gets_a_rival_also_if_the_rounds_had_none() {
+    let lease = "[workload.lease]\nacquire = './keeper acquire db $HOLDER'\nrenew = './keeper renew db $HOLDER'\n\
+                 release = './keeper release db $HOLDER'\nttl = '1s'\n";
+    let outage = "{ at = '0s', do = 'kill', node = 'db', down = '3s' }";
+    expect(replay(&(member("") + lease), outage), 0, &["`lease` judged"]);
+    expect(replay(&(member("shares acquire trial") + lease), outage), 1, &["lease/two-holders"]);
+}
+
+#[test]
+fn a_cas_gets_a_wrong_value_also_if_no_other_had_one() {
+    let system = |switch| {
+        format!(
+            "[node.db]\ncommand = '/here/keeper serve log --{switch}'\n[client]\nwrite = './keeper set db $KEY $VALUE'\n\
+             read = './keeper get db $KEY'\ncas = './keeper cas db $KEY $OLD $VALUE'\nlinearizable = true\n"
+        )
+    };
+    let outage = "{ at = '0s', do = 'kill', node = 'db', down = '3s' }";
+    expect(replay(&system(""), outage), 0, &["`linearizable` judged"]);
+    expect(replay(&system("careless"), outage), 1, &["linearizable/no-order"]);
+}
+
+#[test]
+fn operations_may_fail_while_a_program_starts() {
+    let system =
+        format!("[node.db]\ncommand = '[ ! -e log ] || sleep 2; exec /here/keeper serve log'\n{DUMP}every = '40ms'\n");
+    expect(replay(&system, "{ at = '0s', do = 'kill', node = 'db', down = '1ms' }"), 0, &["`acknowledged` judged"]);
+}
+
+#[test]
+fn a_damaged_machine_may_refuse_the_reads_of_a_workload() {
+    let system = format!("[node.db]\ncount = 3\ncommand = '/here/keeper member'\nenv = {{ STAYS = 'yes' }}\n{SET}");
+    expect(replay(&system, "{ at = '1s', do = 'damage', node = 'db-3', path = 'log' }"), 0, &["a file was damaged"]);
+}
+
+#[test]
+fn the_summary_names_a_machine_on_which_no_take_works() {
+    let queue = "[workload.queue]\nput = './keeper put db $VALUE'\ntake = '[ $NODE = db ] || exit 98; ./keeper take db'\n\
+                 acknowledge = './keeper acknowledge db $RECEIPT'\n";
+    let system = format!("{}[node.other]\ncommand = 'sleep 1000'\n{queue}", member(""));
+    expect(replay(&system, CLOCK), 0, &["not judged: the copy on `other`: `take` fails there"]);
+}
+
+#[test]
+fn the_summary_names_a_workload_that_never_met_an_admin_table() {
+    let counter = "[workload.counter]\nadd = './keeper increase db $VALUE'\nread = './keeper sum db'\n";
+    let folder = Folder::new(&format!(
+        "{}{SET}{counter}[admin.a]\ncommand = './keeper compact db'\n{RUN}faults = []\n",
+        member("")
+    ));
+    let (status, one) = folder.run(&["run", "system.toml", "a", "--seed", "1"]);
+    assert!(status == 0 && one.matches("not judged: `a` with the workload").count() == 1, "{one}");
+    let (status, both) = folder.run(&["run", "system.toml", "a", "--seeds", "1..2"]);
+    assert!(status == 0 && !both.contains("the workload `"), "{both}");
+}

@@ -1,0 +1,143 @@
+//! Procedures that may lose writes, together with workloads. Each broken procedure has a sound twin.
+
+use crate::{folder::Folder, image::expect};
+
+const KINDS: [(&str, &str); 2] = [
+    ("transactions", "isolation = 'serializable'\nclients = 2\ntransact = './keeper transact $NODE $STEPS'"),
+    ("log", "append = './keeper append $NODE $VALUE'\nfollow = './keeper follow $NODE $POSITION'"),
+];
+
+const NOT_JUDGED: &str = "not judged: the writes of the workload before";
+
+const BACKUP: &str = "{ do = 'remember' }, { do = 'run', command = './keeper backup $NODE > /tmp/backup' }, \
+                      { do = 'wait', for = '600ms' }";
+
+/// The files of the new primary.
+const RESTORE: &str = "{ do = 'start', env = { PROMOTE = 'yes' } }, \
+                       { do = 'run', command = './keeper restore $NODE \"$(cat /tmp/backup)\"' }";
+const EMPTY: &str = "{ do = 'start', env = { PROMOTE = 'yes' } }";
+
+/// Runs the procedure `p` for `node`, with each kind of workload. `more` has further tables.
+#[track_caller]
+fn run((count, node): (u8, &str), more: &str, steps: &str, status: i32, texts: &[&str]) {
+    for (kind, table) in KINDS {
+        let system = format!(
+            "[node.db]\ncount = {count}\ncommand = '/here/keeper member'\n{more}\n[admin.p]\nsteps = [{steps}]\n\
+             [workload.{kind}]\n{table}\nevery = '60ms'\n[run]\ntime = '2s'\nrecovery = '3s'\n"
+        );
+        let found =
+            Folder::new("").replay(&system, &format!("{{ at = '1s', do = 'admin', name = 'p', node = '{node}' }}"));
+        assert!(texts.contains(&NOT_JUDGED) || !found.1.contains(NOT_JUDGED), "{system}\n{found:?}");
+        let fingerprint = format!("fingerprint: {kind}/");
+        expect(found, status, &[texts, if status == 1 { &[&fingerprint[..]][..] } else { &[] }].concat());
+    }
+}
+
+#[test]
+fn nested_tables_share_what_a_procedure_remembers() {
+    let tables =
+        format!("[admin.backup]\nsteps = [{BACKUP}]\n[admin.reseed]\nsteps = [{{ do = 'wipe' }}, {{ do = 'start' }}]");
+    let steps = |end: &str| {
+        format!(
+            "{{ do = 'admin', name = 'backup' }}, {{ do = 'admin', name = 'reseed', node = 'db-2' }}, \
+             {{ do = 'wipe', node = 'all' }}, {end}, {{ do = 'start', node = 'db-2' }}"
+        )
+    };
+    run((2, "db-1"), &tables, &steps(RESTORE), 0, &["excused 2 times: lost writes"]);
+    run((2, "db-1"), &tables, &steps(EMPTY), 1, &[]);
+}
+
+#[test]
+fn a_second_loss_keeps_what_the_first_had_to() {
+    // The broken procedure lets the empty machine lead, and then wipes the only copy.
+    let steps = |middle: &str| {
+        format!("{{ do = 'wipe' }}, {middle}, {{ do = 'wipe', node = 'db-2' }}, {{ do = 'start', node = 'db-2' }}")
+    };
+    let failback = "{ do = 'run', node = 'db-2', command = './keeper promote $NODE' }, { do = 'start' }, \
+                    { do = 'run', command = './keeper catch-up $NODE && ./keeper promote $NODE' }";
+    run((2, "db-1"), "", &steps(failback), 0, &[]);
+    run((2, "db-1"), "", &steps(EMPTY), 1, &[]);
+}
+
+#[test]
+fn machines_that_are_wiped_one_after_the_other_are_a_majority() {
+    let steps = |end: &str| {
+        format!(
+            "{BACKUP}, {{ do = 'wipe', node = 'db-3' }}, {{ do = 'wipe', node = 'db-2' }}, {{ do = 'wipe' }}, {end}, \
+             {{ do = 'start', node = 'others' }}"
+        )
+    };
+    run((3, "db-1"), "", &steps(RESTORE), 0, &[]);
+    run((3, "db-1"), "", &steps(EMPTY), 1, &[]);
+}
+
+#[test]
+fn remember_does_not_excuse_what_the_only_copy_has_lost_before() {
+    let steps = |command: &str| {
+        format!(
+            "{{ do = 'stop' }}, {{ do = 'run', local = true, command = '{command}' }}, {EMPTY}, \
+             {{ do = 'remember' }}, {{ do = 'run', command = './keeper backup $NODE > /tmp/backup' }}, \
+             {{ do = 'wipe' }}, {RESTORE}"
+        )
+    };
+    run((1, "db-1"), "", &steps("true"), 0, &[]);
+    run((1, "db-1"), "", &steps("rm log"), 1, &[]);
+}
+
+#[test]
+fn a_backup_may_be_restored_on_a_new_machine() {
+    run((1, "db-1"), "", &format!("{BACKUP}, {{ do = 'lose' }}, {RESTORE}"), 0, &[]);
+    run((1, "db-1"), "", &format!("{BACKUP}, {{ do = 'lose' }}, {EMPTY}"), 1, &[]);
+    run((1, "db-1"), "", &format!("{BACKUP}, {{ do = 'lose' }}"), 3, &["was the last machine with data"]);
+}
+
+#[test]
+fn the_old_primary_may_be_wiped_after_the_promotion() {
+    let steps = |command: &str| {
+        format!(
+            "{{ do = 'kill', node = 'db-1' }}, {{ do = 'run', command = './keeper promote $NODE' }}, \
+             {{ do = 'wait', for = '600ms' }}, {{ do = 'wipe', node = 'db-1' }}, {{ do = 'stop' }}, \
+             {{ do = 'run', local = true, command = '{command}' }}, {EMPTY}, {{ do = 'start', node = 'db-1' }}"
+        )
+    };
+    run((2, "db-2"), "", &steps("true"), 0, &[]);
+    run((2, "db-2"), "", &steps("rm log"), 1, &[]);
+}
+
+#[test]
+fn the_summary_says_if_no_survivor_is_known_or_the_workers_stand_still() {
+    let failover = "{ do = 'lose', may-lose = true }, { do = 'wipe', node = 'db-2', may-lose = false }, \
+                    { do = 'run', node = 'db-3', command = './keeper promote $NODE' }, { do = 'start', node = 'db-2' }";
+    run((3, "db-1"), "", failover, 0, &[NOT_JUDGED, "not judged: the workload in the later steps of `p`"]);
+}
+
+#[test]
+fn a_loss_demands_no_order_of_keys_that_the_file_does_not_promise() {
+    let system = |promise: &str| {
+        format!(
+            "[node.db]\ncount = 2\ncommand = '/here/keeper member'\n[client]\nwrite = './keeper set db-1 $KEY $VALUE'\n\
+             read = './keeper get $NODE $KEY'\nkeys = 2\nevery = '30ms'\n{promise}\n\
+             [admin.p]\nnode = 'db-2'\nsteps = [{{ do = 'wipe' }}, {{ do = 'start' }}]\n[run]\ntime = '2s'\n"
+        )
+    };
+    let step = "{ at = '1s', do = 'admin', name = 'p' }";
+    Folder::new("").expect(&system(""), step, 0, "excused 1 time: lost writes");
+    Folder::new("").expect(&system("linearizable = true"), step, 1, "linearizable/no-order");
+}
+
+#[test]
+fn workers_start_again_after_all_have_failed_to() {
+    // The program fails in its first two starts after the loss.
+    let folder = Folder::new("");
+    let start =
+        "echo >> /tmp/starts; case $(wc -l < /tmp/starts) in 3 | 4) exit 1;; esac; exec python3 -S workloads.py";
+    folder.write("workloads.py", include_str!("../programs/keeper/workloads.py"));
+    let system = format!(
+        "[node.db]\ncommand = '/here/keeper services log --'\n[workload.set]\ncommand = '{start}'\nevery = '50ms'\n\
+         [admin.p]\nsteps = [{{ do = 'wipe' }}, {{ do = 'start' }}]\n[run]\ntime = '3s'\n"
+    );
+    folder.write_plan(&system, "{ at = '200ms', do = 'admin', name = 'p' }");
+    let (status, log) = folder.run(&["replay", "plan.toml", "--log", "info"]);
+    let rounds = log.split("<admin-ended>").nth(1).and_then(|rest| rest.split("all faults end").next());
+    assert!(status == 0 && rounds.is_some_and(|rounds| rounds.contains("calls add")), "{log}");
+}
