@@ -179,7 +179,8 @@ impl Switch {
         let names = self.names(features);
         output.lines().filter_map(|line| line.split_once(": ")).any(|(head, rest)| {
             let is_gap = ["not judged", "cannot be judged"].contains(&head) || head.starts_with("excused ");
-            is_gap && names.iter().any(|name| rest.starts_with(name))
+            // A line can list several things with the same reason.
+            is_gap && names.iter().any(|name| format!(", {rest}").contains(&format!(", {name}")))
         })
     }
 
@@ -194,7 +195,7 @@ impl Switch {
         let mut names = Vec::from_iter(trigger);
         match self.subject {
             Subject::Workload(kind, _) => {
-                names.push(format!("the workload `{kind}`: "));
+                names.push(format!("the workload `{kind}`"));
                 names.extend(operation.map(|name| format!("`{name}` with the workload `{kind}`")));
             }
             Subject::Cas => names.push("the comparison of `cas`".to_owned()),
