@@ -174,11 +174,11 @@ impl Switch {
         checkers.iter().any(|checker| output.contains(&format!("fingerprint: {checker}/")))
     }
 
-    /// Whether a line of the summary says that this promise was not tested.
-    pub fn is_named_in(&self, output: &str, features: &Features) -> bool {
+    /// Whether a line of the summary that begins with one of the `heads` names this promise.
+    pub fn is_named_in(&self, output: &str, heads: &[&str], features: &Features) -> bool {
         let names = self.names(features);
         output.lines().filter_map(|line| line.split_once(": ")).any(|(head, rest)| {
-            let is_gap = ["not judged", "cannot be judged"].contains(&head) || head.starts_with("excused ");
+            let is_gap = heads.iter().any(|wanted| head.starts_with(wanted));
             // A line can list several things with the same reason.
             is_gap && names.iter().any(|name| format!(", {rest}").contains(&format!(", {name}")))
         })
