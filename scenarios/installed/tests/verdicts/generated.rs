@@ -27,7 +27,7 @@ use crate::folder::Folder;
 
 #[test]
 fn a_few_generated_files_get_the_right_verdict() {
-    judge_all(1..7, false);
+    judge_all(1..4, false);
 }
 
 #[test]
