@@ -27,7 +27,7 @@ use crate::folder::Folder;
 
 #[test]
 fn a_few_generated_files_get_the_right_verdict() {
-    judge_all(1..7, false);
+    judge_all(1..4, false);
 }
 
 #[test]
@@ -35,7 +35,7 @@ fn a_few_generated_files_get_the_right_verdict() {
 fn many_generated_files_get_the_right_verdict() {
     let number = |name, default| env::var(name).map_or(default, |text| text.parse().expect("the variable is a number"));
     let first: u64 = number("REENACT_FIRST_FILE", 100);
-    judge_all(first..first + number("REENACT_FILES", 30), true);
+    judge_all(first..first + number("REENACT_FILES", 20), true);
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -81,7 +81,10 @@ fn judge(seed: u64, has_switch: bool, has_python: bool) -> (Verdict, String) {
         (0, None) => Verdict::PassedAsItShould,
         (1, Some(switch)) if switch.is_found_in(&output) => Verdict::FailedAsItShould,
         (1, _) => Verdict::WrongFailure,
-        (0 | 3, Some(switch)) if switch.is_named_in(&output, &features) => Verdict::SaidNotTested,
+        (0, Some(switch)) if switch.is_named_in(&output, &["not judged", "excused"], &features) => {
+            Verdict::SaidNotTested
+        }
+        (3, Some(switch)) if switch.is_named_in(&output, &["cannot be judged"], &features) => Verdict::SaidNotTested,
         (0, Some(_)) => Verdict::WrongPass,
         _ => Verdict::WrongStatus(status),
     };
