@@ -67,6 +67,29 @@ fn a_procedure_that_works_alone_is_no_mistake_of_the_file() {
 }
 
 #[test]
+fn a_later_step_that_the_system_refuses_is_a_violation_also_without_a_fault() {
+    let system = |command: &str| {
+        format!("{SERVER}[admin.join]\nsteps = [{{ do = 'restart' }}, {{ do = 'run', command = '{command}' }}]\n{RUN}")
+    };
+    let texts =
+        ["fingerprint: procedures-end/", "the same failure occurs without any fault", "or its command is wrong"];
+    expect(replay(&system("./keeper get db token | grep -x secret"), &admin("1s", "join")), 1, &texts);
+    expect(replay(&system("./keeper get"), &admin("1s", "join")), 3, &["admin-works"]);
+}
+
+#[test]
+fn a_program_that_never_starts_again_in_a_procedure_is_no_mistake_of_the_file() {
+    let system = |check: &str, step: &str| {
+        format!(
+            "[node.db]\ncommand = '{check} || exit 1; exec /here/keeper serve log'\nrestart = 'on-failure'\n\
+             [admin.roll]\nsteps = [{{ do = 'restart'{step} }}]\n{RUN}"
+        )
+    };
+    expect(replay(&system("[ ! -e log ]", ""), &admin("1s", "roll")), 1, &["fingerprint: procedures-end/"]);
+    expect(replay(&system("[ -z $FLAG ]", ", env = { FLAG = 'mistyped' }"), &admin("1s", "roll")), 3, &["admin-works"]);
+}
+
+#[test]
 fn the_operator_asks_for_a_role_again_when_it_repeats_a_command() {
     let folder = Folder::new("");
     // `db-1` leads until it starts a second time.

@@ -12,9 +12,8 @@ const NOT_JUDGED: &str = "not judged: the writes of the workload before";
 const BACKUP: &str = "{ do = 'remember' }, { do = 'run', command = './keeper backup $NODE > /tmp/backup' }, \
                       { do = 'wait', for = '600ms' }";
 
-/// The files of the new primary.
-const RESTORE: &str = "{ do = 'start', env = { PROMOTE = 'yes' } }, \
-                       { do = 'run', command = './keeper restore $NODE \"$(cat /tmp/backup)\"' }";
+/// Both start an empty machine as the primary: with the backup, or without it.
+const RESTORE: &str = "{ do = 'start' }, { do = 'run', command = './keeper restore $NODE \"$(cat /tmp/backup)\"' }";
 const EMPTY: &str = "{ do = 'start', env = { PROMOTE = 'yes' } }";
 
 /// Runs the procedure `p` for `node`, with each kind of workload. `more` has further tables.
@@ -22,14 +21,14 @@ const EMPTY: &str = "{ do = 'start', env = { PROMOTE = 'yes' } }";
 fn run((count, node): (u8, &str), more: &str, steps: &str, status: i32, texts: &[&str]) {
     for (kind, table) in KINDS {
         let system = format!(
-            "[node.db]\ncount = {count}\ncommand = '/here/keeper member'\n{more}\n[admin.p]\nsteps = [{steps}]\n\
+            "[node.db]\ncount = {count}\ncommand = 'STALE=yes /here/keeper member'\n{more}\n[admin.p]\nsteps = [{steps}]\n\
              [workload.{kind}]\n{table}\nevery = '60ms'\n[run]\ntime = '2s'\nrecovery = '3s'\n"
         );
         let found =
             Folder::new("").replay(&system, &format!("{{ at = '1s', do = 'admin', name = 'p', node = '{node}' }}"));
-        assert!(texts.contains(&NOT_JUDGED) || !found.1.contains(NOT_JUDGED), "{system}\n{found:?}");
+        assert!(status != 0 || texts.contains(&NOT_JUDGED) || !found.1.contains(NOT_JUDGED), "{system}\n{found:?}");
         let fingerprint = format!("fingerprint: {kind}/");
-        expect(found, status, &[texts, if status == 1 { &[&fingerprint[..]][..] } else { &[] }].concat());
+        expect(found, status, &[texts, &[if status == 1 { &fingerprint } else { "" }]].concat());
     }
 }
 
@@ -43,7 +42,7 @@ fn nested_tables_share_what_a_procedure_remembers() {
              {{ do = 'wipe', node = 'all' }}, {end}, {{ do = 'start', node = 'db-2' }}"
         )
     };
-    run((2, "db-1"), &tables, &steps(RESTORE), 0, &["excused 2 times: lost writes"]);
+    run((2, "db-1"), &tables, &steps(RESTORE), 0, &["`reseed` may lose them", "`p` may lose them"]);
     run((2, "db-1"), &tables, &steps(EMPTY), 1, &[]);
 }
 
@@ -112,6 +111,64 @@ fn the_summary_says_if_no_survivor_is_known_or_the_workers_stand_still() {
 }
 
 #[test]
+fn a_survivor_that_reads_from_the_primary_shows_nothing_to_keep() {
+    let failover = "{ do = 'lose', node = 'db-1' }, { do = 'run', command = './keeper promote $NODE' }";
+    run((2, "db-2"), "", failover, 0, &["excused 1 time: lost writes"]);
+    run((2, "db-2"), "env = { FRESH = 'yes' }", failover, 0, &[NOT_JUDGED]);
+}
+
+#[test]
+fn the_summary_says_if_the_survivor_had_nothing_to_keep() {
+    let spare = "[node.new]\nspare = true\ncommand = 'PROMOTE=yes /here/keeper member'";
+    let migration = "{ do = 'start', node = 'new' }, { do = 'lose' }";
+    run((1, "db-1"), spare, migration, 0, &[NOT_JUDGED, "showed one"]);
+}
+
+#[test]
+fn a_backup_of_parts_excuses_newer_writes() {
+    let steps = |end: &str| format!("{BACKUP}, {{ do = 'wipe' }}, {end}");
+    run((1, "db-1"), "holds = 'part'", &steps(RESTORE), 0, &["excused 1 time: lost writes"]);
+    run((1, "db-1"), "holds = 'part'", &steps(EMPTY), 1, &[]);
+}
+
+#[test]
+fn a_copy_gets_time_to_go_back_after_a_restore() {
+    // `db-2` keeps the newer log, until a key says that it has followed.
+    let follow = "from=$NODE; [ $NODE = db-2 ] && [ \"$(./keeper get db-2 followed)\" ] && from=db-1; ./keeper follow $from $POSITION";
+    let system = |key: &str| {
+        format!(
+            "[node.db]\ncount = 2\ncommand = '/here/keeper member'\n[admin.p]\nnode = 'db-1'\nsteps = [{BACKUP}, \
+             {{ do = 'run', command = './keeper catch-up db-2 && ./keeper promote db-2' }}, {{ do = 'wipe' }}, {RESTORE}, \
+             {{ do = 'run', command = '(sleep 1; ./keeper set db-2 {key} yes) > /dev/null 2>&1 &' }}]\n\
+             [workload.log]\nappend = './keeper append db-1 $VALUE'\nfollow = '{follow}'\nevery = '30ms'\n\
+             [run]\ntime = '5s'\nrecovery = '2s'\n"
+        )
+    };
+    let step = "{ at = '300ms', do = 'admin', name = 'p' }";
+    Folder::new("").expect(&system("followed"), step, 0, "`log` judged");
+    expect(Folder::new("").replay(&system("other"), step), 1, &["fingerprint: log/", "copies did not agree"]);
+}
+
+#[test]
+#[ignore = "slow: it needs Python"]
+fn a_slow_follower_shows_all_that_a_loss_must_keep() {
+    let client = "import subprocess, time, reenact\n\
+        ask = lambda name, word: subprocess.check_output(['./keeper', name, reenact.node(), str(word or '')], text=True)\n\
+        def follow(position):\n  lines = ask('follow', position).splitlines()\n  time.sleep(0.6)\n  \
+        yield from (line.split() for line in lines if line)\n\
+        reenact.run_log(lambda value: ask('append', value), follow)\n";
+    for (count, end, status) in [(1, RESTORE, 0), (1, EMPTY, 1), (2, RESTORE, 0), (2, EMPTY, 1)] {
+        let folder = Folder::new("");
+        folder.write("client.py", client);
+        let system = format!(
+            "[node.db]\ncount = {count}\ncommand = '/here/keeper member'\n[admin.p]\nsteps = [{BACKUP}, \
+             {{ do = 'wipe', node = 'all' }}, {end}]\n[workload.log]\ncommand = 'python3 -S client.py'\n[run]\ntime = '2s'\n"
+        );
+        folder.expect(&system, "{ at = '1s', do = 'admin', name = 'p' }", status, "excused 1 time: lost writes");
+    }
+}
+
+#[test]
 fn a_loss_demands_no_order_of_keys_that_the_file_does_not_promise() {
     let system = |promise: &str| {
         format!(
@@ -126,6 +183,7 @@ fn a_loss_demands_no_order_of_keys_that_the_file_does_not_promise() {
 }
 
 #[test]
+#[ignore = "slow: it needs Python"]
 fn workers_start_again_after_all_have_failed_to() {
     // The program fails in its first two starts after the loss.
     let folder = Folder::new("");

@@ -270,6 +270,11 @@ impl Servers {
         has_more
     }
 
+    /// Whether a program of this kind and release has been ready.
+    pub fn has_worked(&self, core: &Core<'_>, node: usize) -> bool {
+        self.worked.contains(&core.kind(node))
+    }
+
     /// Notes that a program can be used.
     pub fn note_ready(&mut self, core: &mut Core<'_>, node: usize) {
         self.worked.insert(core.kind(node));

@@ -9,10 +9,12 @@ use serde_json::Value;
 
 use super::{
     promises::{self, read_copy, start_worker, wait_for_worker},
+    proof::has_writes,
     requests::dismiss,
 };
 use crate::{
     check::judge::Judge,
+    client::results::has_content,
     facts::{
         Fact,
         excuse::{Cause, Excused, Kept},
@@ -54,13 +56,15 @@ impl Losses {
     pub fn survivors(&self, machines: &Machines<'_>, lost: &[usize], may_lose: Option<bool>) -> Option<Vec<usize>> {
         let copies = machines.holders().into_iter().filter(|node| !self.emptied.contains(node));
         let (lost, left): (Vec<usize>, Vec<usize>) = copies.partition(|node| lost.contains(node));
-        let has_part = lost.iter().any(|node| machines.settings.nodes[*node].holds == Holds::Part);
+        // The other parts are no copies of a lost one, but a backup is.
+        let has_part =
+            self.remembered.is_none() && lost.iter().any(|node| machines.settings.nodes[*node].holds == Holds::Part);
         may_lose.unwrap_or(!lost.is_empty() && left.len() <= lost.len() && !has_part).then_some(left)
     }
 
     /// Waits until the copies agree. One that has not yet gone back would give the workers writes that are lost.
-    pub fn settle(&self, world: &mut World<'_>) -> Result<(), Stop> {
-        let began_ns = world.core.now_ns();
+    pub fn settle(&self, world: &mut World<'_>, name: &str) -> Result<(), Stop> {
+        let (began_ns, mut has_waited) = (world.core.now_ns(), false);
         let is_asked = |world: &World<'_>, node: usize| !world.core.is_excused(node, Excused::Silence);
         while readable(world).is_some() && world.core.machines.holders().iter().any(|node| self.stale.contains(node)) {
             let probe = start_worker(world, Seat::Probe)?;
@@ -75,6 +79,12 @@ impl Losses {
                 break;
             }
             world.pause(Nanos(2 * AGAIN.0))?;
+            has_waited = true;
+        }
+        if has_waited && world.core.phase() == Phase::Healed {
+            world.core.gap(format!(
+                "the workload after `{name}`, in runs whose copies did not agree before the faults ended"
+            ));
         }
         Ok(())
     }
@@ -106,6 +116,11 @@ impl Losses {
             let remedy = "that needs `dump`, and a survivor or the step `remember`";
             world.core.gap(format!("the writes that `{name}` must keep: {remedy}"));
         }
+        if kept.keys.as_ref().is_some_and(Vec::is_empty) && has_writes(world) {
+            world
+                .core
+                .gap(format!("the writes that `{name}` must keep, in runs where `dump` showed none before the loss"));
+        }
         if let Some(kind) = world.crew.as_ref().map(|crew| crew.table().kind) {
             let why = match kind {
                 Kind::Queue | Kind::Lease => "no read shows what a copy has",
@@ -136,7 +151,7 @@ pub fn readable(world: &World<'_>) -> Option<Kind> {
 
 /// Reads the data of that workload on these nodes. Returns the number of these reads, if they have shown what the nodes
 /// themselves have.
-pub fn read_workload(world: &mut World<'_>, nodes: &[usize]) -> Result<Option<u64>, Stop> {
+pub fn read_workload(world: &mut World<'_>, name: &str, nodes: &[usize]) -> Result<Option<u64>, Stop> {
     let Some(kind) = readable(world) else { return Ok(None) };
     // A log that grows has no end.
     let stands = kind == Kind::Log && world.for_crew().0.is_working();
@@ -148,8 +163,15 @@ pub fn read_workload(world: &mut World<'_>, nodes: &[usize]) -> Result<Option<u6
         let number = world.for_crew().0.all().end as u64;
         let reader = start_worker(world, Seat::Reader(number))?;
         let mut is_read = wait_for_worker(world, reader)?.is_ok();
+        let mut shown = Vec::new();
         for node in nodes {
-            is_read = is_read && read_node(world, (reader, *node), began_ns)?;
+            is_read = is_read && read_node(world, (reader, *node), began_ns, &mut shown)?;
+        }
+        if is_read && !shown.iter().any(|result| shows_write(kind, result)) {
+            let kind = kind.as_str();
+            world.core.gap(format!(
+                "the writes of the workload before `{name}`, in runs where no read of the {kind} showed one"
+            ));
         }
         dismiss(world, ClientId::Worker(reader));
         attempts += 1;
@@ -164,8 +186,13 @@ pub fn read_workload(world: &mut World<'_>, nodes: &[usize]) -> Result<Option<u6
     Ok(read)
 }
 
-/// Returns whether the reads have succeeded, and have asked no other copy.
-fn read_node(world: &mut World<'_>, (reader, node): (usize, usize), began_ns: u64) -> Result<bool, Stop> {
+/// Returns whether the reads have succeeded, and have asked no other copy. Their results go to `shown`.
+fn read_node(
+    world: &mut World<'_>,
+    (reader, node): (usize, usize),
+    began_ns: u64,
+    shown: &mut Vec<Value>,
+) -> Result<bool, Stop> {
     // The questions of invariants come from the same machine.
     world.go_on(u64::MAX, &|world| !world.questions.are_open())?;
     world.clients.has_talked(&world.core);
@@ -187,6 +214,7 @@ fn read_node(world: &mut World<'_>, (reader, node): (usize, usize), began_ns: u6
             return Ok(false);
         }
         until_ns = until_ns.filter(|_| quiet == Nanos::ZERO || results.is_empty()).or(Some(world.core.after(quiet)));
+        shown.extend(results);
         if Some(world.core.now_ns()) >= until_ns && !must_go_on(world, began_ns) {
             return Ok(true);
         }
@@ -203,6 +231,14 @@ fn must_go_on(world: &mut World<'_>, began_ns: u64) -> bool {
 fn has_time(world: &mut World<'_>, began_ns: u64) -> bool {
     let until_ns = began_ns.max(world.core.healed_ns()).saturating_add(world.core.system.limits.recovery.0);
     world.core.phase() != Phase::Healed || world.core.now_ns() < until_ns
+}
+
+/// Whether a result has anything that a client has written.
+fn shows_write(kind: Kind, result: &Value) -> bool {
+    match kind {
+        Kind::Transactions => result.as_array().is_some_and(|steps| steps.iter().any(|step| has_content(&step[2]))),
+        _ => has_content(result) && *result != 0 && result.as_object().is_none_or(|accounts| !accounts.is_empty()),
+    }
 }
 
 /// The elements, entries or steps of some results, whatever their order and their pages.

@@ -85,7 +85,7 @@ pub fn carry_out(world: &mut World<'_>, disks: &Disks, errand: Errand) -> Result
         }
     }
     last_holder.map_or(Ok(()), |node| demand_data(&world.core, node))?;
-    losses.settle(world)?;
+    losses.settle(world, &world.core.settings.operator.admins[errand.admin].name)?;
     world.operator.set_busy(false);
     let name = Text::from(&world.core.settings.operator.admins[errand.admin].name[..]);
     world.core.fact(errand.node, Fact::AdminEnded { name });
@@ -161,7 +161,7 @@ fn make(world: &mut World<'_>, procedure: &mut Procedure<'_>, step: &Move) -> Re
         }
         Do::Remember => {
             let keys = keys_of(world, procedure, &nodes)?;
-            let reads = loss::read_workload(world, &nodes)?.into_iter().collect();
+            let reads = loss::read_workload(world, &procedure.admin.name, &nodes)?.into_iter().collect();
             procedure.losses.remembered = Some(Kept { keys, reads, adds_keys: false });
             Ok(())
         }
@@ -239,8 +239,11 @@ fn give_up(world: &mut World<'_>, procedure: &Procedure<'_>, node: usize, why: &
     let (machines, wire) = (&world.core.machines, &world.core.cluster.wire);
     let has_talked = machines.nodes().any(|node| wire.have_talked(machines.operator() as HostId, node as HostId));
     let is_refused = procedure.is_later && has_talked && matches!(does, Do::Run(command) if !command.is_local);
-    if world.operator.has_worked(procedure.number, step, same_node) || (is_check || is_refused) && !names_a_mistake(why)
-    {
+    // Without variables, such a step has only the command of the node.
+    let is_start = matches!(does, Do::Start(variables) | Do::Restart(variables) if variables.is_empty());
+    let has_worked = world.operator.has_worked(procedure.number, step, same_node)
+        || is_start && world.servers.has_worked(&world.core, node);
+    if has_worked || (is_check || is_refused) && !names_a_mistake(why) {
         return Stop::Violated;
     }
     let table = (
@@ -354,11 +357,15 @@ fn allow_loss(
         (None, Some(survivor)) => {
             let mut kept = Kept { keys: keys_of(world, procedure, &[*survivor])?, ..Kept::default() };
             // Of several survivors, the procedure may go on with any.
-            if loss::readable(world).is_some() && (named.is_some() || left.len() == 1) {
+            if loss::readable(world).is_some() && (named.is_some() && procedure.admin.node.is_some() || left.len() == 1)
+            {
                 // Unlike `dump`, a read of the survivor may get its answer from the others.
                 promises::stop(world);
+                // The clients of keys must not see a failover before its excuse.
+                world.hold_clients(true);
                 lost.iter().for_each(|node| hold_down(world, *node));
-                kept.reads.extend(loss::read_workload(world, &[*survivor])?);
+                kept.reads.extend(loss::read_workload(world, &procedure.admin.name, &[*survivor])?);
+                world.hold_clients(false);
             }
             (kept, Some(*survivor))
         }

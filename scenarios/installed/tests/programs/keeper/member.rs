@@ -9,6 +9,7 @@
 //! | variable | effect |
 //! |---|---|
 //! | `FRESH` | a replica catches up before each read, so reads are linearizable |
+//! | `STALE` | a replica also answers transactions that only read |
 //! | `TTL` | the seconds that the lease lasts |
 //! | `PROMOTE` | the machine becomes the primary at its start |
 //! | `QUITS` | the program exits once with this status, soon after a restart |
@@ -144,7 +145,9 @@ impl Member {
                 let _ = self.catch_up();
                 self.store().status(request)
             }
-            [name, ..] if READS.contains(&name) => {
+            [name, ..]
+                if READS.contains(&name) || name == "transact" && is_set("STALE") && !request.contains("append:") =>
+            {
                 if is_set("FRESH") {
                     self.catch_up()?;
                 }

@@ -145,7 +145,7 @@ impl Servers {
         let reason = around.logs.reason(around.core, node, LastWords::reason)?;
         let (words, core) = (reason.as_deref().map(last_words::shown).unwrap_or_default(), &mut *around.core);
         let is_mistake = is_not_found(status) || core.is_upgraded(node) && last_words::names_a_mistake(&words);
-        if is_mistake && !self.worked.contains(&core.kind(node)) {
+        if is_mistake && !self.has_worked(core, node) {
             let key = if core.is_upgraded(node) { "upgrade" } else { "command" };
             return not_found(&format!("`{key}` of `{}`", core.name(node)), &words);
         }
