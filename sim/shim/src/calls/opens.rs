@@ -58,7 +58,7 @@ fn open_file(task: &mut Task, path: Path, mut flags: u32, mode: u32) -> Result<F
     if (changes || task.kernel.has_write_errors)
         && let Some(now) = record::on_disk(task, real::fstat(fd))
     {
-        if task.kernel.has_write_errors && now.is(S_IFREG) {
+        if task.kernel.has_write_errors && (now.is(S_IFREG) || now.is(S_IFDIR)) {
             syncs::know_errors(task, fd, now.st_ino);
         }
         if changes {
