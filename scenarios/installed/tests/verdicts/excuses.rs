@@ -133,3 +133,11 @@ fn the_summary_counts_early_ends_and_nothing_in_a_run_without_an_excuse() {
     let (status, text) = replay(&system, &kill("1s", "db", "100ms"));
     assert!(status == 0 && !text.contains("excused"), "{text}");
 }
+
+#[test]
+fn a_failed_sync_of_a_directory_does_not_fail_again_in_the_next_start() {
+    // Each start syncs the new log, and then its directory.
+    let fault = "{ at = '550ms', do = 'disk-fault', node = 'db', kind = 'sync-eio', skip = 1 }";
+    let system = format!("[node.db]\ncommand = '/here/keeper member'\n{RUN}");
+    expect(replay(&system, &format!("{}, {fault}", kill("500ms", "db", "100ms"))), 0, &[EXCUSED, "its disk"]);
+}

@@ -104,6 +104,18 @@ fn the_old_primary_may_be_wiped_after_the_promotion() {
 }
 
 #[test]
+fn a_promotion_before_the_wipe_must_keep_what_the_survivor_had() {
+    let steps = |command: &str| {
+        format!(
+            "{{ do = 'kill', node = 'db-1' }}, {{ do = 'run', command = '{command}' }}, \
+             {{ do = 'wipe', node = 'db-1' }}, {{ do = 'start', node = 'db-1' }}"
+        )
+    };
+    run((2, "db-2"), "", &steps("./keeper promote $NODE"), 0, &[]);
+    run((2, "db-2"), "", &steps("./keeper restore $NODE"), 1, &[]);
+}
+
+#[test]
 fn the_summary_says_if_no_survivor_is_known_or_the_workers_stand_still() {
     let failover = "{ do = 'lose', may-lose = true }, { do = 'wipe', node = 'db-2', may-lose = false }, \
                     { do = 'run', node = 'db-3', command = './keeper promote $NODE' }, { do = 'start', node = 'db-2' }";

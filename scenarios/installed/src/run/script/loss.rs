@@ -46,6 +46,8 @@ pub struct Losses {
     pub emptied: BTreeSet<usize>,
     /// The nodes that may still have writes whose loss is excused.
     pub stale: BTreeSet<usize>,
+    /// The reads of a survivor before a failover, each with its node. A loss that leaves it must keep them.
+    pub early: Vec<(usize, u64)>,
     /// The data that its last loss had to keep.
     last: Option<Kept>,
 }
@@ -57,9 +59,10 @@ impl Losses {
         let copies = machines.holders().into_iter().filter(|node| !self.emptied.contains(node));
         let (lost, left): (Vec<usize>, Vec<usize>) = copies.partition(|node| lost.contains(node));
         // The other parts are no copies of a lost one, but a backup is.
-        let has_part =
-            self.remembered.is_none() && lost.iter().any(|node| machines.settings.nodes[*node].holds == Holds::Part);
-        may_lose.unwrap_or(!lost.is_empty() && left.len() <= lost.len() && !has_part).then_some(left)
+        let has_part = lost.iter().any(|node| machines.settings.nodes[*node].holds == Holds::Part);
+        let by_default =
+            if has_part { self.remembered.is_some() } else { !lost.is_empty() && left.len() <= lost.len() };
+        may_lose.unwrap_or(by_default).then_some(left)
     }
 
     /// Waits until the copies agree. One that has not yet gone back would give the workers writes that are lost.
@@ -109,6 +112,7 @@ impl Losses {
         // The new survivor may be a machine that has lost what the last one had.
         let last = self.last.take().unwrap_or_default();
         kept.adds_keys = kept.keys.is_some() && last.keys.is_some();
+        kept.reads.extend(self.early.drain(..).filter(|(node, _)| Some(*node) == survivor).map(|(_, read)| read));
         if !kept.reads.is_empty() {
             kept.reads = last.reads.into_iter().chain(kept.reads).collect::<BTreeSet<_>>().into_iter().collect();
         }

@@ -58,11 +58,20 @@ impl<'a> Procedure<'a> {
         &self.admin.moves[self.step as usize - 1]
     }
 
-    /// Whether a later step would excuse a loss of writes if it took these nodes away.
-    fn will_lose(&self, world: &World<'_>, nodes: &[usize]) -> bool {
+    /// The copies that are left without these nodes, if a later step would excuse a loss of writes for them.
+    fn later_survivors(&self, world: &World<'_>, nodes: &[usize]) -> Option<Vec<usize>> {
         let mut later = self.admin.moves[self.step as usize..].iter().map(|step| &step.action);
-        let next = later.find(|action| matches!(action, Do::Lose { .. } | Do::Wipe { .. } | Do::Start(_)));
-        matches!(next, Some(Do::Lose { may_lose } | Do::Wipe { may_lose }) if self.losses.survivors(&world.core.machines, nodes, *may_lose).is_some())
+        match later.find(|action| matches!(action, Do::Lose { .. } | Do::Wipe { .. } | Do::Start(_)))? {
+            Do::Lose { may_lose } | Do::Wipe { may_lose } => {
+                self.losses.survivors(&world.core.machines, nodes, *may_lose)
+            }
+            _ => None,
+        }
+    }
+
+    /// The one of the `left` copies with which it surely goes on.
+    fn survivor(&self, left: &[usize]) -> Option<usize> {
+        left.iter().copied().find(|node| left.len() == 1 || *node == self.node && self.admin.node.is_some())
     }
 
     /// The role whose machine the present step works on. Such a machine may change between two attempts.
@@ -129,10 +138,25 @@ fn make(world: &mut World<'_>, procedure: &mut Procedure<'_>, step: &Move) -> Re
     if matches!(step.action, Do::Start(_) | Do::Restart(_)) {
         procedure.losses.emptied.retain(|node| !nodes.contains(node));
     }
-    if matches!(step.action, Do::Stop | Do::Kill) && world.crew.is_some() && procedure.will_lose(world, &nodes) {
+    let is_stop = matches!(step.action, Do::Stop | Do::Kill) && world.crew.is_some();
+    let left = is_stop.then(|| procedure.later_survivors(world, &nodes)).flatten();
+    if left.is_some() {
         // After a failover, the workers would see the loss before its excuse.
         promises::stop(world);
     }
+    act(world, procedure, step, nodes)?;
+    // The failover itself must not destroy what the survivor has now.
+    if let Some(survivor) =
+        left.and_then(|left| procedure.survivor(&left)).filter(|_| procedure.losses.remembered.is_none())
+    {
+        let read = loss::read_workload(world, &procedure.admin.name, &[survivor])?;
+        procedure.losses.early.extend(read.map(|read| (survivor, read)));
+    }
+    Ok(())
+}
+
+/// Does what a step says, for its machines.
+fn act(world: &mut World<'_>, procedure: &mut Procedure<'_>, step: &Move, nodes: Vec<usize>) -> Result<(), Stop> {
     match &step.action {
         Do::Run(command) | Do::Check(command) => nodes
             .into_iter()
@@ -356,9 +380,7 @@ fn allow_loss(
         (None, None) => (Kept::default(), None),
         (None, Some(survivor)) => {
             let mut kept = Kept { keys: keys_of(world, procedure, &[*survivor])?, ..Kept::default() };
-            // Of several survivors, the procedure may go on with any.
-            if loss::readable(world).is_some() && (named.is_some() && procedure.admin.node.is_some() || left.len() == 1)
-            {
+            if loss::readable(world).is_some() && procedure.survivor(&left).is_some() {
                 // Unlike `dump`, a read of the survivor may get its answer from the others.
                 promises::stop(world);
                 // The clients of keys must not see a failover before its excuse.

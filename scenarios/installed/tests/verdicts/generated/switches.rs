@@ -92,7 +92,9 @@ impl Switch {
 
     fn add_trigger(&self, features: &mut Features, stream: &mut Stream) {
         match self.trigger {
-            Trigger::Trial | Trigger::Restart => {}
+            Trigger::Trial => {}
+            // In a plan with damage, only the damaged machine may start again, and it then refuses to work.
+            Trigger::Restart => features.has_damage = false,
             Trigger::Upgrade => features.upgrade = Some(pick(stream, &[Upgrade::Key, Upgrade::Path])),
             Trigger::Admin(admin) => {
                 features.admins.retain(|other| *other != admin && (admin, *other) != (Admin::Grow, Admin::Promote));
