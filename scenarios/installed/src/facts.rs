@@ -61,6 +61,7 @@ harness::facts! {
     AdminEnded "admin-ended" { name: Text } {}
     /// A command or a step of a procedure still fails, although everything was healed.
     AdminFailed "admin-failed" { name: Text, why: Text } { site: String, is_check: bool }
+    // Only the event files of earlier releases have `kept`, and no excuse.
     /// A procedure takes away so many copies that writes may be lost.
     MayLose "may-lose" {} { kept: Option<Entries>, has_excuse: bool }
     /// A machine has answered the question of an invariant.

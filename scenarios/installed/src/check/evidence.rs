@@ -77,6 +77,13 @@ impl Witness {
         }
     }
 
+    /// The program of a node listens, or has succeeded in its command `ready`.
+    pub fn serves(&mut self, node: usize) {
+        if let Some(sort) = self.changes.remove(&node) {
+            self.meet(sort.named(&self.kinds[node]));
+        }
+    }
+
     /// Takes an event of a machine. `has_begun` says whether the steps have.
     pub fn on(&mut self, host: usize, body: &Body<Installed>, has_begun: bool) {
         let kind = self.kinds.get(host).cloned().unwrap_or_default();
@@ -85,9 +92,6 @@ impl Witness {
             Body::Simulator(SimulatorEvent::ProcessStarted { .. }) => self.meet(Sort::Spare.named(&kind)),
             Body::Node(Fact::Upgraded {}) => drop(self.changes.insert(host, Sort::Upgrade)),
             Body::Node(Fact::RolledBack {}) => drop(self.changes.insert(host, Sort::Rollback)),
-            Body::Node(Fact::Ready {}) => {
-                self.changes.remove(&host).into_iter().for_each(|sort| self.meet(sort.named(&kind)))
-            }
             Body::Node(Fact::WorkloadBegan { name, promise }) => {
                 self.workload = name.to_string();
                 if promise.ttl_ns > 0 {

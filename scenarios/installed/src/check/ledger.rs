@@ -53,6 +53,8 @@ struct Key {
     kept: Option<Confirmed>,
     /// The confirmed appends, if any append has begun.
     appends: Option<Vec<Confirmed>>,
+    /// The number of those that the last loss had to keep. They come first.
+    kept_appends: usize,
     /// The appends that may have taken effect.
     possible_appends: Vec<String>,
 }
@@ -121,7 +123,11 @@ impl Ledger {
         self.open.values_mut().for_each(|open| (open.latest, open.may_be_lost) = (None, true));
         for (name, key) in &mut self.keys {
             let value = kept.get(name).cloned().unwrap_or_default();
-            key.appends.iter_mut().for_each(|appends| appends.retain(|append| value.contains(&append.value)));
+            if let Some(appends) = &mut key.appends {
+                let later = appends.split_off(if adds { key.kept_appends } else { 0 });
+                appends.extend(later.into_iter().filter(|append| value.contains(&append.value)));
+                key.kept_appends = appends.len();
+            }
             let written = key.values.get(&value).filter(|_| !value.is_empty());
             let events = written.map(|written| (written.began, written.confirmed.unwrap_or(written.began)));
             let values =

@@ -1,4 +1,4 @@
-//! Excuses: the only way in which a run relaxes a checker.
+//! Excuses: the way in which a fault or a procedure relaxes a checker.
 //!
 //! An excuse is an event. It says what is excused, on which machines, and for how long. A checker goes on with all
 //! else that it knows, and the summary counts each excuse.

@@ -17,8 +17,8 @@ use crate::spec::{
 /// The seeds with which an admin table may show that it works. A race may let it fail without any fault.
 const SEEDS: u64 = 3;
 
-/// The time with operations in the control of an admin table.
-const TIME: Nanos = Nanos::secs(1);
+/// The time with operations in the control of an admin table. The question for its role may take five seconds.
+const TIME: Nanos = Nanos::secs(6);
 
 /// The outcome of a plan whose run has ended in a doubt. `run` makes a control, and returns its doubt.
 pub fn decide(
@@ -34,10 +34,11 @@ pub fn decide(
     for control in controls {
         match if control == *plan { (outcome.clone(), Some(doubt.clone())) } else { run(&control) } {
             (outcome, Some(again)) if again.table == doubt.table => drop(first.get_or_insert((outcome, again.mistake))),
+            (control, _) if control.verdict.class.is_void() => {}
             _ => return outcome,
         }
     }
-    let (control, mistake) = first.expect("there is a control");
+    let Some((control, mistake)) = first else { return outcome };
     let verdict = Verdict::new(
         Class::Harness,
         check,
@@ -54,7 +55,7 @@ fn alone(plan: &Plan<Installed>, (name, node): &(String, Option<String>), number
     let action = Action::Admin { name: name.clone(), node: node.as_ref().map(Target::new) };
     let (steps, mut knobs) = (vec![Step { when: When::At(Nanos::ZERO), action }], Knobs::default());
     knobs.set(knobs::TIME, TIME);
-    Plan { seed: plan.seed.wrapping_add(number), steps, knobs, trigger: Vec::new(), ..plan.clone() }
+    Plan { seed: plan.seed.wrapping_add(number), steps, knobs, trigger: vec!["admin-ended".to_owned()], ..plan.clone() }
 }
 
 /// The same plan without its faults. Admin steps and upgrades stay, and a `mark` keeps the place of a step that they

@@ -87,3 +87,35 @@ fn the_summary_names_a_workload_that_never_met_an_admin_table() {
     let (status, both) = folder.run(&["run", "system.toml", "a", "--seeds", "1..2"]);
     assert!(status == 0 && !both.contains("the workload `"), "{both}");
 }
+
+#[test]
+fn a_release_that_never_listens_was_not_ready() {
+    let system = |upgrade: &str| {
+        format!(
+            "[node.db]\ncommand = '/here/keeper serve log'\nready = '/here/keeper get db k'\nupgrade = '{upgrade}'\n{RUN}"
+        )
+    };
+    let run = |upgrade| {
+        let folder =
+            Folder::new(&system(upgrade).replace("'2s'", "'20s'").replace("[run]", "[run]\nfaults = ['upgrade']"));
+        let goes_back = |seed: &String| {
+            folder.run(&["plan", "system.toml", "upgrade-rollback", "--seed", seed]).1.contains("back = true")
+        };
+        let seed = (1..20).map(|seed: u64| seed.to_string()).find(goes_back).expect("some plan goes back");
+        folder.run(&["run", "system.toml", "upgrade-rollback", "--seed", &seed]).1
+    };
+    assert!(!run("/here/keeper serve log").contains("the other release of"));
+    assert!(run("sleep 1000").contains("not judged: the other release of `db`: it was never ready"));
+}
+
+#[test]
+fn a_damaged_machine_may_break_off_a_log() {
+    // After its restart, `db-3` gives the first entry, and then refuses.
+    let follow = "[ $NODE = db-3 ] && ! ./keeper get db-3 k > /dev/null || \
+                  exec ./keeper follow $NODE $POSITION; [ -z $POSITION ] && ./keeper follow db-1 | head -n 1";
+    let system = format!(
+        "[node.db]\ncount = 3\ncommand = '/here/keeper member'\nenv = {{ STAYS = 'yes' }}\n\
+         [workload.log]\nappend = './keeper append db-1 $VALUE'\nfollow = '{follow}'\n"
+    );
+    expect(replay(&system, "{ at = '1s', do = 'damage', node = 'db-3', path = 'log' }"), 0, &["a file was damaged"]);
+}

@@ -144,6 +144,18 @@ fn a_backup_of_parts_excuses_newer_writes() {
 }
 
 #[test]
+fn a_backup_of_one_part_excuses_nothing() {
+    let system = format!(
+        "[node.db]\ncount = 3\ncommand = '/here/keeper member'\nholds = 'part'\n[workload.log]\n{}\n\
+         [admin.p]\nnode = 'db-3'\nsteps = [{{ do = 'remember' }}, {{ do = 'stop', node = 'others' }}, {{ do = 'wipe' }}, \
+         {{ do = 'start', node = 'all' }}]\n[run]\ntime = '2s'\n",
+        KINDS[1].1
+    );
+    let (status, text) = Folder::new("").replay(&system, "{ at = '500ms', do = 'admin', name = 'p' }");
+    assert!(status == 0 && !text.contains("excused"), "{text}");
+}
+
+#[test]
 fn a_copy_gets_time_to_go_back_after_a_restore() {
     // `db-2` keeps the newer log, until a key says that it has followed.
     let follow = "from=$NODE; [ $NODE = db-2 ] && [ \"$(./keeper get db-2 followed)\" ] && from=db-1; ./keeper follow $from $POSITION";

@@ -53,6 +53,8 @@ pub struct Crew<'a> {
     workers: Vec<Worker>,
     /// Whether the workers take part in the rounds.
     is_working: bool,
+    /// Whether each function has succeeded before the first fault.
+    was_tried: bool,
     operations: u64,
 }
 
@@ -63,7 +65,7 @@ pub enum Seat {
     Client(usize),
     /// It reads what a loss must keep, on the machine of the operator. Its reads have this number.
     Reader(u64),
-    /// It compares the copies after a loss, on that machine. Its reads are no part of the history.
+    /// It reads copies that may be stale or damaged. Its reads are no part of the history.
     Probe,
 }
 
@@ -99,7 +101,15 @@ impl<'a> Crew<'a> {
         let (drawn, position) = (stream.pick(&settings.workloads), plan.knobs.get(knobs::WORKLOAD).checked_sub(1));
         let table = position.and_then(|at| settings.workloads.get(at as usize)).or(drawn).filter(|_| !is_left_out)?;
         let rounds = Rounds::new(table.kind, table.every, stream);
-        Some(Self { table, rounds, judge: None, workers: Vec::new(), is_working: false, operations: 0 })
+        Some(Self {
+            table,
+            rounds,
+            judge: None,
+            workers: Vec::new(),
+            is_working: false,
+            was_tried: false,
+            operations: 0,
+        })
     }
 
     pub fn table(&self) -> &'a Workload {
@@ -126,6 +136,15 @@ impl<'a> Crew<'a> {
     /// The function of an operation that has not ended.
     pub fn open_function(&self) -> Option<Function> {
         self.workers.iter().find_map(|worker| Some(worker.open.as_ref()?.function))
+    }
+
+    pub fn note_tried(&mut self) {
+        self.was_tried = true;
+    }
+
+    /// Whether its trial has begun, and not ended.
+    pub fn is_in_trial(&self) -> bool {
+        !self.workers.is_empty() && !self.was_tried
     }
 
     pub fn is_working(&self) -> bool {
@@ -169,7 +188,8 @@ impl<'a> Crew<'a> {
     ) -> Result<usize, Stop> {
         let (number, host) = match seat {
             Seat::Client(number) => (number, core.machines.client(number % core.system.client.count as usize)),
-            Seat::Reader(_) | Seat::Probe => (0, core.machines.operator()),
+            Seat::Reader(_) | Seat::Probe if core.settings.operator.is_needed() => (0, core.machines.operator()),
+            Seat::Reader(_) | Seat::Probe => (0, core.machines.client(0)),
         };
         let (position, program) = (self.workers.len(), commands::worker(&core.machines, self.table, number));
         clients.start(core, programs, (ClientId::Worker(position), host), program, Some(self.table.kind.as_str()))?;

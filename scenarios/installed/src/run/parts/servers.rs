@@ -122,6 +122,10 @@ impl Servers {
         self.all[node].is_held
     }
 
+    pub fn is_awaited(&self, node: usize) -> bool {
+        self.all[node].awaited.is_some()
+    }
+
     pub fn is_done(&self, node: usize) -> bool {
         self.all[node].is_done
     }
@@ -251,8 +255,12 @@ impl Servers {
 
     /// Notes the ports of a program, unless it had some before. It may have opened them long after its start.
     pub fn note_ports(&mut self, core: &mut Core<'_>, node: usize) {
+        let listens = core.cluster.listens(node as HostId);
+        if !listens.is_empty() {
+            core.witness.serves(node);
+        }
         if !self.has_ports(node) {
-            self.all[node].ports = core.cluster.listens(node as HostId);
+            self.all[node].ports = listens;
         }
     }
 
@@ -278,6 +286,9 @@ impl Servers {
     /// Notes that a program can be used.
     pub fn note_ready(&mut self, core: &mut Core<'_>, node: usize) {
         self.worked.insert(core.kind(node));
+        if !self.has_ports(node) {
+            core.witness.serves(node);
+        }
         core.fact(node, Fact::Ready {});
     }
 
@@ -291,7 +302,7 @@ impl Servers {
         is_new
     }
 
-    /// Whether a program listens on its ports. With the key `ready`, one of them is enough.
+    /// Whether a program listens on its ports. With the key `ready`, one of them is enough, or else some time.
     pub fn is_listening(&self, core: &mut Core<'_>, node: usize) -> Reply<()> {
         let (server, listens) = (&self.all[node], core.cluster.listens(node as HostId));
         match server.missing_port(&listens).filter(|_| core.system.nodes[node].ready.is_none()) {

@@ -25,7 +25,7 @@ pub fn marks(world: &mut World<'_>, releases: &Releases, is_whole: bool) -> Vec<
         return world.core.witness.marks().collect();
     }
     // The failure of the set-up says enough. But other runs must not claim that none drew this workload.
-    let Some(crew) = world.crew.as_ref().filter(|crew| !crew.all().is_empty()) else { return Vec::new() };
+    let Some(crew) = world.crew.as_ref().filter(|crew| crew.is_in_trial()) else { return Vec::new() };
     let (subject, _) = Sort::Workload.named(crew.table().kind.as_str()).words();
     obligations::marks(&subject, &Against("it fails before the first step".to_owned())).collect()
 }

@@ -42,6 +42,8 @@ const QUIET: Nanos = Nanos::millis(1500);
 pub struct Losses {
     /// The data at the last `remember`.
     pub remembered: Option<Kept>,
+    /// Whether that step has asked all nodes with data.
+    pub has_whole_backup: bool,
     /// The nodes that it has wiped, and not started again. They have no copy.
     pub emptied: BTreeSet<usize>,
     /// The nodes that may still have writes whose loss is excused.
@@ -58,10 +60,9 @@ impl Losses {
     pub fn survivors(&self, machines: &Machines<'_>, lost: &[usize], may_lose: Option<bool>) -> Option<Vec<usize>> {
         let copies = machines.holders().into_iter().filter(|node| !self.emptied.contains(node));
         let (lost, left): (Vec<usize>, Vec<usize>) = copies.partition(|node| lost.contains(node));
-        // The other parts are no copies of a lost one, but a backup is.
+        // The other parts are no copies of a lost one, but a backup of all is.
         let has_part = lost.iter().any(|node| machines.settings.nodes[*node].holds == Holds::Part);
-        let by_default =
-            if has_part { self.remembered.is_some() } else { !lost.is_empty() && left.len() <= lost.len() };
+        let by_default = if has_part { self.has_whole_backup } else { !lost.is_empty() && left.len() <= lost.len() };
         may_lose.unwrap_or(by_default).then_some(left)
     }
 

@@ -58,13 +58,25 @@ impl<'a> Procedure<'a> {
         &self.admin.moves[self.step as usize - 1]
     }
 
-    /// The copies that are left without these nodes, if a later step would excuse a loss of writes for them.
+    /// The copies that the next loss leaves, if it takes one of these nodes away and excuses a loss of writes.
     fn later_survivors(&self, world: &World<'_>, nodes: &[usize]) -> Option<Vec<usize>> {
-        let mut later = self.admin.moves[self.step as usize..].iter().map(|step| &step.action);
-        match later.find(|action| matches!(action, Do::Lose { .. } | Do::Wipe { .. } | Do::Start(_)))? {
-            Do::Lose { may_lose } | Do::Wipe { may_lose } => {
-                self.losses.survivors(&world.core.machines, nodes, *may_lose)
-            }
+        let mut later = self.admin.moves[self.step as usize..].iter();
+        let step = later.find(|step| matches!(step.action, Do::Lose { .. } | Do::Wipe { .. } | Do::Start(_)))?;
+        let (Do::Lose { may_lose } | Do::Wipe { may_lose }) = step.action else { return None };
+        let lost = self.named(world, &step.node).filter(|lost| lost.iter().any(|node| nodes.contains(node)))?;
+        self.losses.survivors(&world.core.machines, &lost, may_lose)
+    }
+
+    /// The machines that a step names, unless it names a role. Those of a kind are its members, if it has any.
+    fn named(&self, world: &World<'_>, name: &str) -> Option<Vec<usize>> {
+        let (called, all) = (world.core.machines.called(name), world.core.machines.members());
+        let members: Vec<usize> = all.iter().copied().filter(|node| called.contains(node)).collect();
+        match name {
+            _ if !members.is_empty() => Some(members),
+            _ if !called.is_empty() => Some(called),
+            SAME => Some(vec![self.node]),
+            "others" => Some(self.others.clone()),
+            "all" => Some(all),
             _ => None,
         }
     }
@@ -134,7 +146,10 @@ fn make(world: &mut World<'_>, procedure: &mut Procedure<'_>, step: &Move) -> Re
             Err(why) => Ok(Err(why)),
         });
     }
-    let nodes = machines_of(world, procedure, &step.node)?;
+    let nodes = match procedure.named(world, &step.node) {
+        Some(nodes) => nodes,
+        None => vec![insist(world, procedure, procedure.node, |world| role(world, &step.node))?],
+    };
     if matches!(step.action, Do::Start(_) | Do::Restart(_)) {
         procedure.losses.emptied.retain(|node| !nodes.contains(node));
     }
@@ -186,6 +201,7 @@ fn act(world: &mut World<'_>, procedure: &mut Procedure<'_>, step: &Move, nodes:
         Do::Remember => {
             let keys = keys_of(world, procedure, &nodes)?;
             let reads = loss::read_workload(world, &procedure.admin.name, &nodes)?.into_iter().collect();
+            procedure.losses.has_whole_backup = world.core.machines.holders().iter().all(|node| nodes.contains(node));
             procedure.losses.remembered = Some(Kept { keys, reads, adds_keys: false });
             Ok(())
         }
@@ -196,20 +212,6 @@ fn act(world: &mut World<'_>, procedure: &mut Procedure<'_>, step: &Move, nodes:
             Ok(())
         }),
     }
-}
-
-/// The machines that a step names. Those of a kind are its members, if it has any.
-fn machines_of(world: &mut World<'_>, procedure: &Procedure<'_>, name: &str) -> Result<Vec<usize>, Stop> {
-    let called = world.core.machines.called(name);
-    let members: Vec<usize> = world.core.machines.members().into_iter().filter(|node| called.contains(node)).collect();
-    Ok(match name {
-        _ if !members.is_empty() => members,
-        _ if !called.is_empty() => called,
-        SAME => vec![procedure.node],
-        "others" => procedure.others.clone(),
-        "all" => world.core.machines.members(),
-        _ => vec![insist(world, procedure, procedure.node, |world| role(world, name))?],
-    })
 }
 
 /// Makes attempts until one succeeds.
@@ -263,8 +265,9 @@ fn give_up(world: &mut World<'_>, procedure: &Procedure<'_>, node: usize, why: &
     let (machines, wire) = (&world.core.machines, &world.core.cluster.wire);
     let has_talked = machines.nodes().any(|node| wire.have_talked(machines.operator() as HostId, node as HostId));
     let is_refused = procedure.is_later && has_talked && matches!(does, Do::Run(command) if !command.is_local);
-    // Without variables, such a step has only the command of the node.
-    let is_start = matches!(does, Do::Start(variables) | Do::Restart(variables) if variables.is_empty());
+    // After `setup`, and without variables, such a step has only the command of the node.
+    let is_start = matches!(does, Do::Start(variables) | Do::Restart(variables) if variables.is_empty())
+        && world.servers.is_awaited(node);
     let has_worked = world.operator.has_worked(procedure.number, step, same_node)
         || is_start && world.servers.has_worked(&world.core, node);
     if has_worked || (is_check || is_refused) && !names_a_mistake(why) {

@@ -65,6 +65,7 @@ pub fn try_workload(world: &mut World<'_>) -> Result<(), Stop> {
             return fail("client-works", "the file has `tokens = true`, but `acquire` gives no number");
         }
     }
+    self::crew(world).note_tried();
     Ok(())
 }
 
@@ -185,6 +186,19 @@ pub fn judge_workload(world: &mut World<'_>) -> Result<Option<Failure>, Stop> {
     let (gap, count) = (histories::workload::EXCUSED, report.excused_messages);
     let detail = format!("there are {gap} ({count}); add `acknowledge`, or refuse a `take` that has sent nothing");
     Ok((count > 0).then_some(Failure { class: Class::Unarmed, check: "data-judged", detail }))
+}
+
+/// Reads the whole log of a damaged node, outside of the history. Final reads that break off would lack entries.
+pub fn probe_log(world: &mut World<'_>, node: usize) -> Result<Reply<()>, Stop> {
+    if world.crew.as_ref().is_none_or(|crew| crew.table().kind != Kind::Log)
+        || !world.core.machines.holders().contains(&node)
+    {
+        return Ok(Ok(()));
+    }
+    let probe = start_worker(world, Seat::Probe)?;
+    let reply = if wait_for_worker(world, probe)?.is_ok() { read_copy(world, probe, node)?.map(drop) } else { Ok(()) };
+    dismiss(world, Worker(probe));
+    Ok(reply)
 }
 
 /// Lets a second worker ask for the lease that the last one holds. The rounds may have had no such moment.

@@ -22,7 +22,7 @@ use crate::{
     facts::{Fact, excuse::Excused},
     last_words::cause,
     run::{
-        core::{Stop, fail},
+        core::{Reply, Stop, fail},
         parts::{
             bursts::key, clients::ANSWER_MAX, commands::of_client, disks::Disks, keys::judged, programs::ClientId,
         },
@@ -47,6 +47,7 @@ pub fn recover(world: &mut World<'_>, disks: &Disks) -> Result<Option<Failure>, 
             let what = why.split([';', ':']).next().unwrap_or_default();
             return silent(world, node, format!("{recovery} after all faults had ended: {why}"), what);
         }
+        world.core.witness.serves(node);
         world.core.fact(node, Fact::Ready {});
     }
     world.core.machines.nodes().try_for_each(|node| demand_rest(world, node))?;
@@ -98,16 +99,26 @@ fn demand_rest(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
 /// Takes the damaged machines out of the system that do not work again in time.
 fn lose_damaged(world: &mut World<'_>) -> Result<(), Stop> {
     for node in world.core.machines.members() {
-        let works = |world: &mut World<'_>, _| match check_ready(world, node)? {
-            _ if world.core.machines.is_absent(node) => Ok(Ok(())),
-            Ok(()) if world.core.system.client.dump.is_some() => Ok(dump(world, node)?.map(drop)),
-            reply => Ok(reply),
-        };
-        if world.core.is_excused(node, Excused::Silence) && world.persist(works)?.is_err() {
+        if world.core.is_excused(node, Excused::Silence) && world.persist(|world, _| works(world, node))?.is_err() {
             lose_if_damaged(world, node)?;
         }
     }
     Ok(())
+}
+
+/// Whether a damaged node is ready and gives its data, unless it is lost already.
+fn works(world: &mut World<'_>, node: usize) -> Result<Reply<()>, Stop> {
+    let reply = match check_ready(world, node)? {
+        Ok(()) if world.core.system.client.dump.is_some() && !world.core.machines.is_absent(node) => {
+            dump(world, node)?.map(drop)
+        }
+        reply => reply,
+    };
+    match reply {
+        _ if world.core.machines.is_absent(node) => Ok(Ok(())),
+        Ok(()) => promises::probe_log(world, node),
+        reply => Ok(reply),
+    }
 }
 
 /// A node refuses to answer. Returns whether that is excused, so that the node is now lost.

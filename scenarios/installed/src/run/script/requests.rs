@@ -15,6 +15,8 @@ use crate::{
 
 /// Lets a client make operations until one fails. Returns their results. A client that breaks off is killed.
 pub fn request(world: &mut World<'_>, id: ClientId, requests: Vec<Request>) -> Result<Vec<Reply<Value>>, Stop> {
+    // A worker makes no operation for a lease that it does not have.
+    let wanted = if matches!(id, ClientId::Keys(_)) { requests.len() } else { 0 };
     world.clients.ask(id, requests)?;
     loop {
         let until_ns = world.core.after(Nanos(ANSWER_MAX.0.saturating_add(world.core.system.client.timeout.0)));
@@ -25,7 +27,8 @@ pub fn request(world: &mut World<'_>, id: ClientId, requests: Vec<Request>) -> R
         }
     }
     let (mut replies, client) = (world.clients.take_replies(id), world.clients.get(id));
-    if client.is_gone() || !client.is_idle() {
+    let is_short = replies.len() < wanted && replies.last().is_none_or(Result::is_ok);
+    if is_short || client.is_gone() || !client.is_idle() {
         replies.extend(replies.last().is_none_or(Result::is_ok).then(|| Err(client.trouble())));
         dismiss(world, id);
     }
