@@ -35,36 +35,40 @@ pub fn write_again(world: &mut World<'_>) -> Result<(), Stop> {
     if world.core.system.client.is_linearizable { try_wrong_cas(world) } else { Ok(()) }
 }
 
-/// Writes a value, and reads it if the client can.
+/// Writes a value, and reads it.
 fn write_and_read(world: &mut World<'_>) -> Result<Reply<()>, Stop> {
     let key = key(0);
-    let written = world.persist(|world, is_late| {
+    let write = |world: &mut World<'_>, is_late| {
         let writer = answering(world, Kind::Write, is_late)?.expect("a client can write");
         world.keys.record(writer, true);
         request_of_any(world, writer, Kind::Write, &key)
-    })?;
-    let value = match written {
-        Ok(value) => value,
+    };
+    let mut values = match world.persist(write)? {
+        Ok(value) => vec![value],
         Err(why) => return Ok(Err(why)),
     };
     let can_read = answering(world, Kind::Read, false)?.is_some();
     world.persist(|world, is_late| {
         let reader = if can_read { answering(world, Kind::Read, is_late)? } else { None };
         reader.into_iter().for_each(|reader| world.keys.record(reader, false));
-        let mut reply = Err(String::new());
+        let (mut why, mut may_be_replaced) = (String::new(), false);
         for node in world.core.machines.holders() {
-            reply = value_on(world, reader, &key, node)?.and_then(|found| {
-                // An earlier write without an answer may have come last.
-                let found = Contents::from([(key.clone(), plain(&found))]);
-                let judged = world.core.recorder.with_state(|ledger| ledger.judge(&found, ""));
-                let is_wrong = judged.iter().any(|(known, judged)| *known == key && judged.is_err());
-                if is_wrong { Err(format!("{} was confirmed, but no read returns it", quoted(&value))) } else { Ok(()) }
-            });
-            if reply.is_ok() {
-                break;
-            }
+            why = match value_on(world, reader, &key, node)?.map(|found| plain(&found)) {
+                Ok(found) if values.contains(&found) => return Ok(Ok(())),
+                Ok(found) => {
+                    let found = Contents::from([(key.clone(), found)]);
+                    let judged = world.core.recorder.with_state(|ledger| ledger.judge(&found, ""));
+                    may_be_replaced |= judged.iter().any(|(known, judged)| *known == key && judged.is_ok());
+                    format!("{} was confirmed, but no read returns it", quoted(&values[0]))
+                }
+                Err(why) => why,
+            };
         }
-        Ok(reply)
+        // An earlier write without an answer may have come last. It cannot do so twice.
+        if may_be_replaced {
+            values.extend(write(world, is_late)?);
+        }
+        Ok(Err(why))
     })
 }
 

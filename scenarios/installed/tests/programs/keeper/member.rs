@@ -127,7 +127,10 @@ impl Member {
         let leads = leader == self.name;
         match *words {
             ["log", _] | ["checkpoint"] if !leads => Err("this is not the primary".to_owned()),
-            ["log", from] => Ok(log::join(&self.store().records()[from.parse().map_err(|_| "no number")?..])),
+            ["log", from] => {
+                let from = from.parse().map_err(|_| "no number")?;
+                Ok(log::join(self.store().records().get(from..).ok_or("the log is shorter")?))
+            }
             ["backup"] => Ok(log::join(self.store().records())),
             ["promote" | "compact" | "checkpoint"] => {
                 let mut store = self.store();

@@ -215,6 +215,8 @@ impl Writer<'_> {
         // With power losses, each plan has a restart. A failure then costs further runs, which look at the disks.
         let needs_restart = self.switch.is_none_or(|switch| switch.trigger == Trigger::Restart);
         faults.extend((needs_restart || self.stream.ratio(1, 8)).then_some("power-loss"));
+        // These may find no connection or no thread, and a run without any fault proves nothing.
+        faults.extend(faults.iter().all(|kind| ["reset", "forget", "hold"].contains(kind)).then_some("clock"));
         faults.extend(features.has_damage.then_some("damage"));
         faults.extend(features.upgrade.map(|_| "upgrade"));
         let faults = only(self.stream.ratio(5, 6), &format!("faults = {faults:?}\n"));
