@@ -130,3 +130,20 @@ fn a_damaged_machine_may_break_off_a_log() {
     );
     expect(replay(&system, "{ at = '1s', do = 'damage', node = 'db-3', path = 'log' }"), 0, &["a file was damaged"]);
 }
+
+#[test]
+fn excused_additions_do_not_stand_in_for_later_ones() {
+    // The only copy is restored whole, but nothing says that it must be. The procedure ends after the last round.
+    let system = |command: &str| {
+        format!(
+            "{}[workload.counter]\nadd = './keeper increase db $VALUE'\nread = './keeper sum db'\nevery = '50ms'\n\
+             [admin.p]\nsteps = [{{ do = 'run', command = './keeper backup db > /tmp/all' }}, {{ do = 'wipe' }}, \
+             {{ do = 'start' }}, {{ do = 'wait', for = '1s' }}, \
+             {{ do = 'run', command = './keeper restore db \"$(cat /tmp/all)\" && ./keeper {command} db' }}]\n",
+            member("forgets increase p")
+        )
+    };
+    let step = "{ at = '1.5s', do = 'admin', name = 'p' }";
+    expect(replay(&system("compact"), step), 0, &["`counter` judged"]);
+    expect(replay(&system("break"), step), 1, &["the sum does not rise"]);
+}

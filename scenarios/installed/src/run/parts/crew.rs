@@ -55,6 +55,8 @@ pub struct Crew<'a> {
     is_working: bool,
     /// Whether each function has succeeded before the first fault.
     was_tried: bool,
+    /// Whether a loss of writes was excused.
+    has_lost: bool,
     operations: u64,
 }
 
@@ -108,6 +110,7 @@ impl<'a> Crew<'a> {
             workers: Vec::new(),
             is_working: false,
             was_tried: false,
+            has_lost: false,
             operations: 0,
         })
     }
@@ -147,6 +150,10 @@ impl<'a> Crew<'a> {
         !self.workers.is_empty() && !self.was_tried
     }
 
+    pub fn has_lost(&self) -> bool {
+        self.has_lost
+    }
+
     pub fn is_working(&self) -> bool {
         self.is_working
     }
@@ -167,6 +174,7 @@ impl<'a> Crew<'a> {
 
     /// Follows the excuse of a loss, which keeps what the reads with these numbers have shown.
     pub fn allow_loss(&mut self, kept: &[u64]) -> Result<(), Stop> {
+        self.has_lost = true;
         self.judge
             .as_mut()
             .map_or(Ok(()), |judge| judge.allow_loss(kept).map(drop).or_else(|why| fail("client-works", why)))

@@ -160,6 +160,9 @@ pub fn end_rounds(world: &mut World<'_>) -> Result<(), Stop> {
 /// failure of a run whose history proves too little.
 pub fn judge_workload(world: &mut World<'_>) -> Result<Option<Failure>, Stop> {
     let Some(table) = world.crew.as_ref().map(Crew::table) else { return Ok(None) };
+    if table.kind == Kind::Counter && crew(world).has_lost() {
+        demand_rise(world)?;
+    }
     write_and_read_at_last(world)?;
     // A message whose acknowledgement had no effect may come again long after the queue was empty.
     if table.kind == Kind::Queue && table.promise.is_once {
@@ -186,6 +189,37 @@ pub fn judge_workload(world: &mut World<'_>) -> Result<Option<Failure>, Stop> {
     let (gap, count) = (histories::workload::EXCUSED, report.excused_messages);
     let detail = format!("there are {gap} ({count}); add `acknowledge`, or refuse a `take` that has sent nothing");
     Ok((count > 0).then_some(Failure { class: Class::Unarmed, check: "data-judged", detail }))
+}
+
+/// After a loss, excused additions that have survived can stand in for later ones that are lost. So the sum itself must
+/// rise. The final reads report a system that does not answer.
+fn demand_rise(world: &mut World<'_>) -> Result<(), Stop> {
+    let worker = start_worker(world, Seat::Client(0))?;
+    let highest = |world: &mut World<'_>| -> Result<Option<i64>, Stop> {
+        let mut sums = Vec::new();
+        for node in world.core.machines.holders() {
+            let read = crew(world).rounds().read();
+            sums.push(request_one(world, Worker(worker), read, node)?.ok().map(|sum| sum.as_i64().unwrap_or(0)));
+        }
+        Ok(sums.into_iter().collect::<Option<Vec<_>>>().and_then(|sums| sums.into_iter().max()))
+    };
+    let before = if wait_for_worker(world, worker)?.is_ok() { highest(world)? } else { None };
+    if let Some(before) = before
+        && use_function(world, worker, Function::Add)?.is_ok()
+    {
+        let rises =
+            world.persist(|world, _| highest(world).map(|sum| if sum > Some(before) { Ok(()) } else { Err(sum) }))?;
+        if matches!(rises, Err(Some(_))) {
+            let why = "an `add` was confirmed, but the sum does not rise";
+            return silent(
+                world,
+                world.core.machines.holders()[0],
+                format!("although all faults have ended, {why}"),
+                why,
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Reads the whole log of a damaged node, outside of the history. Final reads that break off would lack entries.

@@ -169,6 +169,7 @@ impl Switch {
             // The write at the end belongs to `comes-back`.
             Subject::Keys if self.defect == "forgets" => vec!["acknowledged", "linearizable", "comes-back"],
             Subject::Keys | Subject::Cas => vec!["acknowledged", "linearizable", "machines-agree"],
+            Subject::Workload("counter", _) if self.defect == "forgets" => vec!["counter", "comes-back"],
             Subject::Workload(kind, _) => vec![kind],
             Subject::Invariant(_) => vec!["invariants"],
             Subject::Program => vec!["programs-go-on", "comes-back", "procedures-end"],
