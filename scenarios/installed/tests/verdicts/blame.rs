@@ -79,14 +79,14 @@ fn a_later_step_that_the_system_refuses_is_a_violation_also_without_a_fault() {
 
 #[test]
 fn a_program_that_never_starts_again_in_a_procedure_is_no_mistake_of_the_file() {
-    let system = |check: &str, step: &str| {
+    let system = |check: &str| {
         format!(
             "[node.db]\ncommand = '{check} || exit 1; exec /here/keeper serve log'\nrestart = 'on-failure'\n\
-             [admin.roll]\nsteps = [{{ do = 'restart'{step} }}]\n{RUN}"
+             [admin.roll]\nsteps = [{{ do = 'restart', env = {{ FLAG = 'yes' }} }}]\n{RUN}"
         )
     };
-    expect(replay(&system("[ ! -e log ]", ""), &admin("1s", "roll")), 1, &["fingerprint: procedures-end/"]);
-    expect(replay(&system("[ -z $FLAG ]", ", env = { FLAG = 'mistyped' }"), &admin("1s", "roll")), 3, &["admin-works"]);
+    expect(replay(&system("[ ! -e log ]"), &admin("1s", "roll")), 1, &["fingerprint: procedures-end/"]);
+    expect(replay(&system("true"), &admin("1s", "roll")), 0, &["`procedures-end` judged"]);
 }
 
 #[test]

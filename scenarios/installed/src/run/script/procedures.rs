@@ -265,9 +265,8 @@ fn give_up(world: &mut World<'_>, procedure: &Procedure<'_>, node: usize, why: &
     let (machines, wire) = (&world.core.machines, &world.core.cluster.wire);
     let has_talked = machines.nodes().any(|node| wire.have_talked(machines.operator() as HostId, node as HostId));
     let is_refused = procedure.is_later && has_talked && matches!(does, Do::Run(command) if !command.is_local);
-    // After `setup`, and without variables, such a step has only the command of the node.
-    let is_start = matches!(does, Do::Start(variables) | Do::Restart(variables) if variables.is_empty())
-        && world.servers.is_awaited(node);
+    // After `setup`, such a step has only the command of the node. Its exit would be a violation, too.
+    let is_start = matches!(does, Do::Start(_) | Do::Restart(_)) && world.servers.is_awaited(node);
     let has_worked = world.operator.has_worked(procedure.number, step, same_node)
         || is_start && world.servers.has_worked(&world.core, node);
     if has_worked || (is_check || is_refused) && !names_a_mistake(why) {

@@ -172,6 +172,8 @@ impl Switch {
             Subject::Workload("counter", _) if self.defect == "forgets" => vec!["counter", "comes-back"],
             Subject::Workload(kind, _) => vec![kind],
             Subject::Invariant(_) => vec!["invariants"],
+            // The `check` of a procedure may be the first to miss the program.
+            Subject::Program if output.contains("fingerprint: invariants/check-fails/") => vec!["invariants"],
             Subject::Program => vec!["programs-go-on", "comes-back", "procedures-end"],
         };
         checkers.iter().any(|checker| output.contains(&format!("fingerprint: {checker}/")))
