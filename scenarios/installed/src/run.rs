@@ -4,7 +4,7 @@
 //!
 //! | layer | contents |
 //! |---|---|
-//! | `script` | the course of a run: the sequences that let time pass |
+//! | `script` | the course of a run: its phases, with their requests and waits |
 //! | `world` | the core with its parts, and the loop that lets time go on |
 //! | `parts` | servers, clients, operator, invariants, logs and others; each owns its state |
 //! | `core` | the cluster, the recorder and the agenda |

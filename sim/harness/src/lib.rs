@@ -19,7 +19,7 @@
 //! | [`recorder`] | passes each event of a run to checkers, triggers and waiting steps |
 //! | [`trigger`] | counts the events that a run must reach to prove anything |
 //! | [`properties`] | the assertions of programs, and their results over many runs |
-//! | [`obligations`] | what a system file declares, and whether runs have shown it |
+//! | [`obligations`] | the declarations of a system file, and the evidence of runs for them |
 //! | [`report`] | the page that explains a run |
 //! | [`run`] | options and outcome of a run |
 //! | [`verdict`] | classes and fingerprints of outcomes |

@@ -86,10 +86,11 @@ impl Witness {
 
     /// Takes an event of a machine. `has_begun` says whether the steps have.
     pub fn on(&mut self, host: usize, body: &Body<Installed>, has_begun: bool) {
-        let kind = self.kinds.get(host).cloned().unwrap_or_default();
         match body {
             Body::Client(operation) => self.operate(operation),
-            Body::Simulator(SimulatorEvent::ProcessStarted { .. }) => self.meet(Sort::Spare.named(&kind)),
+            Body::Simulator(SimulatorEvent::ProcessStarted { .. }) if host < self.kinds.len() => {
+                self.meet(Sort::Spare.named(&self.kinds[host]))
+            }
             Body::Node(Fact::Upgraded {}) => drop(self.changes.insert(host, Sort::Upgrade)),
             Body::Node(Fact::RolledBack {}) => drop(self.changes.insert(host, Sort::Rollback)),
             Body::Node(Fact::WorkloadBegan { name, promise }) => {

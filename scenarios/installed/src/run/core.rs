@@ -114,7 +114,7 @@ pub type Reply<T> = Result<T, String>;
 pub enum Stop {
     /// A checker has reported a violation.
     Violated,
-    /// The same, but the command that has failed has never worked. Only a control can show whose fault that is.
+    /// The same, but the command that has failed has never worked. Only a control can show the cause.
     Doubted(Doubt),
     /// The observer has seen enough.
     Observed,

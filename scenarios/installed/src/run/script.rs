@@ -1,4 +1,4 @@
-//! The course of a run: the sequences that wait for something, and so let time pass.
+//! The course of a run: its phases, and the sequences of requests and waits in them.
 //!
 //! | module | contents |
 //! |---|---|

@@ -86,6 +86,8 @@ fn a_program_that_never_starts_again_in_a_procedure_is_no_mistake_of_the_file() 
         )
     };
     expect(replay(&system("[ ! -e log ]"), &admin("1s", "roll")), 1, &["fingerprint: procedures-end/"]);
+    // The same exit without a restart policy is a violation, whatever the variables of the step are.
+    expect(replay(&system("[ -z $FLAG ]"), &admin("1s", "roll")), 1, &["fingerprint: procedures-end/"]);
     expect(replay(&system("true"), &admin("1s", "roll")), 0, &["`procedures-end` judged"]);
 }
 

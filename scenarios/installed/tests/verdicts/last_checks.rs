@@ -132,18 +132,53 @@ fn a_damaged_machine_may_break_off_a_log() {
 }
 
 #[test]
-fn excused_additions_do_not_stand_in_for_later_ones() {
-    // The only copy is restored whole, but nothing says that it must be. The procedure ends after the last round.
-    let system = |command: &str| {
+fn the_keys_of_a_damaged_machine_are_judged_although_it_refuses_a_log() {
+    let system = |switch| {
         format!(
-            "{}[workload.counter]\nadd = './keeper increase db $VALUE'\nread = './keeper sum db'\nevery = '50ms'\n\
-             [admin.p]\nsteps = [{{ do = 'run', command = './keeper backup db > /tmp/all' }}, {{ do = 'wipe' }}, \
-             {{ do = 'start' }}, {{ do = 'wait', for = '1s' }}, \
-             {{ do = 'run', command = './keeper restore db \"$(cat /tmp/all)\" && ./keeper {command} db' }}]\n",
-            member("forgets increase p")
+            "[node.db]\ncount = 3\ncommand = '/here/keeper member'\nenv = {{ STAYS = 'yes', SWITCH = '{switch}' }}\n\
+             [client]\nwrite = './keeper set $NODE $KEY $VALUE'\nread = './keeper get $NODE $KEY'\n\
+             [workload.log]\nappend = './keeper append $NODE $VALUE'\nfollow = './keeper follow $NODE $POSITION'\n"
         )
     };
-    let step = "{ at = '1.5s', do = 'admin', name = 'p' }";
-    expect(replay(&system("compact"), step), 0, &["`counter` judged"]);
-    expect(replay(&system("break"), step), 1, &["the sum does not rise"]);
+    let damage = "{ at = '1.999s', do = 'damage', node = 'db-3', path = 'log' }";
+    expect(
+        replay(&system(""), damage),
+        0,
+        &["`log` judged", "not judged: the copy on `db-3`, in runs where it was damaged"],
+    );
+    expect(replay(&system("trusts set damage"), damage), 1, &["fingerprint: acknowledged/"]);
+}
+
+/// A counter whose only copy is restored whole, although nothing says that it must be. The procedure ends with
+/// `command` after the last round. From then on, a read runs `late` first.
+fn restore_counter(command: &str, late: &str) -> (i32, String) {
+    let system = format!(
+        "{}[workload.counter]\nadd = './keeper increase db $VALUE'\nevery = '50ms'\n\
+         read = '[ \"$(./keeper get db late)\" != 1 ] || {late}; ./keeper sum db'\n\
+         [admin.p]\nsteps = [{{ do = 'run', command = './keeper backup db > /tmp/all' }}, {{ do = 'wipe' }}, \
+         {{ do = 'start' }}, {{ do = 'wait', for = '1s' }}, {{ do = 'run', command = \
+         './keeper restore db \"$(cat /tmp/all)\" && ./keeper set db late 1 && ./keeper {command} db' }}]\n",
+        member("forgets increase p")
+    );
+    replay(&system, "{ at = '1.5s', do = 'admin', name = 'p' }")
+}
+
+#[test]
+fn excused_additions_do_not_stand_in_for_later_ones() {
+    expect(restore_counter("compact", "true"), 0, &["`counter` judged"]);
+    expect(restore_counter("break", "true"), 1, &["the sum does not rise"]);
+}
+
+#[test]
+fn a_failed_read_does_not_skip_the_rise_of_a_counter() {
+    let fails_once = "! mkdir /tmp/failed || exit 1";
+    expect(restore_counter("compact", fails_once), 0, &["`counter` judged", "1 stayed unknown"]);
+    expect(restore_counter("break", fails_once), 1, &["the sum does not rise"]);
+}
+
+#[test]
+fn the_summary_says_if_no_read_could_show_the_rise_of_a_counter() {
+    let is_late = "{ [ -e /tmp/since ] || date +%s > /tmp/since; [ $(date +%s) -gt $(($(cat /tmp/since) + 4)) ]; }";
+    let result = restore_counter("compact", &format!("{is_late} || exit 1"));
+    expect(result, 0, &["not judged: whether the counter rises after a loss"]);
 }

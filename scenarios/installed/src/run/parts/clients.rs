@@ -195,7 +195,7 @@ impl Clients {
         self.order(id, Some(&Order { start, until, requests }))
     }
 
-    /// Keeps the result of an operation, for the one who has asked.
+    /// Keeps the result of an operation, for the question of the run.
     pub fn reply(&mut self, id: ClientId, reply: Reply<Value>) {
         self.own(id).replies.push(reply);
     }

@@ -83,7 +83,7 @@ fn value_on(world: &mut World<'_>, reader: Option<usize>, key: &str, node: usize
     }
 }
 
-/// Makes a `cas` that expects a value which nobody has written. Most others expect the last one, and so would succeed
+/// Makes a `cas` with an old value that no client has written. Most others have the last one, and so would succeed
 /// without any comparison. The system works again, so a refusal shows that it has compared.
 fn try_wrong_cas(world: &mut World<'_>) -> Result<(), Stop> {
     let Some(client) = answering(world, Kind::Cas, false)? else { return Ok(()) };

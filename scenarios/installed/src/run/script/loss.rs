@@ -233,7 +233,7 @@ fn must_go_on(world: &mut World<'_>, began_ns: u64) -> bool {
 }
 
 /// Whether a wait may go on: until the time of recovery has passed after the faults.
-fn has_time(world: &mut World<'_>, began_ns: u64) -> bool {
+pub fn has_time(world: &mut World<'_>, began_ns: u64) -> bool {
     let until_ns = began_ns.max(world.core.healed_ns()).saturating_add(world.core.system.limits.recovery.0);
     world.core.phase() != Phase::Healed || world.core.now_ns() < until_ns
 }

@@ -238,8 +238,7 @@ fn insist_on<T>(
             Err(why) => why,
         };
         world.core.log(Some(*node), || format!("<`{}` tries again> {why}", procedure.admin.name));
-        let until_ns = began_ns.max(world.core.healed_ns()).saturating_add(world.core.system.limits.recovery.0);
-        if world.core.phase() == Phase::Healed && world.core.now_ns() >= until_ns {
+        if !loss::has_time(world, began_ns) {
             return Err(give_up(world, procedure, *node, &why));
         }
         world.pause(pause)?;
@@ -247,7 +246,7 @@ fn insist_on<T>(
     }
 }
 
-/// A step has failed for the whole time of recovery. If it has never worked, a control decides who is to blame.
+/// A step has failed for the whole time of recovery. If it has never worked, a control tests the system file.
 fn give_up(world: &mut World<'_>, procedure: &Procedure<'_>, node: usize, why: &str) -> Stop {
     let Procedure { admin, errand, step, .. } = *procedure;
     let (name, machine, does) = (&admin.name, world.core.name(node), &procedure.present().action);

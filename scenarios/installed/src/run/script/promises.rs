@@ -194,32 +194,44 @@ pub fn judge_workload(world: &mut World<'_>) -> Result<Option<Failure>, Stop> {
 /// After a loss, excused additions that have survived can stand in for later ones that are lost. So the sum itself must
 /// rise. The final reads report a system that does not answer.
 fn demand_rise(world: &mut World<'_>) -> Result<(), Stop> {
-    let worker = start_worker(world, Seat::Client(0))?;
-    let highest = |world: &mut World<'_>| -> Result<Option<i64>, Stop> {
-        let mut sums = Vec::new();
-        for node in world.core.machines.holders() {
-            let read = crew(world).rounds().read();
-            sums.push(request_one(world, Worker(worker), read, node)?.ok().map(|sum| sum.as_i64().unwrap_or(0)));
+    let added = world.persist(|world, _| {
+        let worker = start_worker(world, Seat::Client(0))?;
+        if wait_for_worker(world, worker)?.is_ok()
+            && let Some(before) = highest_sum(world, worker)?
+            && use_function(world, worker, Function::Add)?.is_ok()
+        {
+            return Ok(Ok((worker, before)));
         }
-        Ok(sums.into_iter().collect::<Option<Vec<_>>>().and_then(|sums| sums.into_iter().max()))
-    };
-    let before = if wait_for_worker(world, worker)?.is_ok() { highest(world)? } else { None };
-    if let Some(before) = before
-        && use_function(world, worker, Function::Add)?.is_ok()
-    {
-        let rises =
-            world.persist(|world, _| highest(world).map(|sum| if sum > Some(before) { Ok(()) } else { Err(sum) }))?;
-        if matches!(rises, Err(Some(_))) {
-            let why = "an `add` was confirmed, but the sum does not rise";
-            return silent(
-                world,
-                world.core.machines.holders()[0],
-                format!("although all faults have ended, {why}"),
-                why,
-            );
-        }
+        dismiss(world, Worker(worker));
+        Ok(Err(()))
+    })?;
+    let (mut has_risen, mut was_read) = (false, false);
+    if let Ok((worker, before)) = added {
+        let rise = world.persist(|world, _| {
+            let sum = highest_sum(world, worker)?;
+            was_read = sum.is_some();
+            Ok(if sum > Some(before) { Ok(()) } else { Err(()) })
+        })?;
+        has_risen = rise.is_ok();
+    }
+    if !was_read {
+        world.core.gap("whether the counter rises after a loss, in runs where `add` or `read` kept failing");
+    } else if !has_risen {
+        let (first, why) = (world.core.machines.holders()[0], "an `add` was confirmed, but the sum does not rise");
+        return silent(world, first, format!("although all faults have ended, {why}"), why);
     }
     Ok(())
+}
+
+/// The highest sum of the counter on any machine with data, if all of them answer.
+fn highest_sum(world: &mut World<'_>, worker: usize) -> Result<Option<i64>, Stop> {
+    let mut highest = None;
+    for node in world.core.machines.holders() {
+        let read = crew(world).rounds().read();
+        let Ok(sum) = request_one(world, Worker(worker), read, node)? else { return Ok(None) };
+        highest = highest.max(Some(sum.as_i64().unwrap_or(0)));
+    }
+    Ok(highest)
 }
 
 /// Reads the whole log of a damaged node, outside of the history. Final reads that break off would lack entries.

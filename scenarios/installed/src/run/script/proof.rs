@@ -35,10 +35,10 @@ pub fn demand_proof(world: &mut World<'_>, of_workload: Option<Failure>) -> Resu
     }
     let unarmed = |detail| Err(Stop::Failed(Failure { class: Class::Unarmed, check: "operations-succeed", detail }));
     // The trial has shown that the operations of clients with orders work.
-    if let Some(problem) = never_worked(world).filter(|_| {
-        (0..world.core.system.client.count as usize)
-            .any(|client| world.keys.all().contains(&client) && !world.keys.takes_orders(client))
-    }) {
+    let mut clients = world.keys.all().take(world.core.system.client.count as usize);
+    if clients.any(|client| !world.keys.takes_orders(client))
+        && let Some(problem) = never_worked(world)
+    {
         return unarmed(problem);
     }
     of_workload.map_or(Ok(()), |failure| Err(Stop::Failed(failure)))?;

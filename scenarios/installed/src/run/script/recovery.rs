@@ -38,7 +38,7 @@ const UNUSED_KEYS_MAX: u64 = 8;
 pub fn recover(world: &mut World<'_>, disks: &Disks) -> Result<Option<Failure>, Stop> {
     // A task kills each program that takes too long.
     world.go_on(u64::MAX, &|world| !world.servers.is_any_stopping())?;
-    lose_damaged(world)?;
+    lose_damaged(world, works)?;
     promises::end_rounds(world)?;
     let recovery = world.core.system.limits.recovery;
     let until_ns = world.core.after(recovery);
@@ -59,6 +59,8 @@ pub fn recover(world: &mut World<'_>, disks: &Disks) -> Result<Option<Failure>, 
         judge_contents(world)?;
     }
     write_again(world)?;
+    // The keys come first, because a machine that refuses a log may still give wrong keys.
+    lose_damaged(world, promises::probe_log)?;
     let failure = promises::judge_workload(world)?;
     for client in world.keys.all().filter(|client| world.keys.takes_orders(*client)) {
         world.clients.order(ClientId::Keys(client), None)?;
@@ -96,10 +98,13 @@ fn demand_rest(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Takes the damaged machines out of the system that do not work again in time.
-fn lose_damaged(world: &mut World<'_>) -> Result<(), Stop> {
+/// Takes the damaged machines out of the system that do not pass `probe` in time.
+fn lose_damaged(
+    world: &mut World<'_>,
+    probe: fn(&mut World<'_>, usize) -> Result<Reply<()>, Stop>,
+) -> Result<(), Stop> {
     for node in world.core.machines.members() {
-        if world.core.is_excused(node, Excused::Silence) && world.persist(|world, _| works(world, node))?.is_err() {
+        if world.core.is_excused(node, Excused::Silence) && world.persist(|world, _| probe(world, node))?.is_err() {
             lose_if_damaged(world, node)?;
         }
     }
@@ -114,17 +119,15 @@ fn works(world: &mut World<'_>, node: usize) -> Result<Reply<()>, Stop> {
         }
         reply => reply,
     };
-    match reply {
-        _ if world.core.machines.is_absent(node) => Ok(Ok(())),
-        Ok(()) => promises::probe_log(world, node),
-        reply => Ok(reply),
-    }
+    Ok(if world.core.machines.is_absent(node) { Ok(()) } else { reply })
 }
 
 /// A node refuses to answer. Returns whether that is excused, so that the node is now lost.
 pub fn lose_if_damaged(world: &mut World<'_>, node: usize) -> Result<bool, Stop> {
     let is_excused = world.core.is_excused(node, Excused::Silence) && !world.core.machines.is_absent(node);
     if is_excused {
+        let name = world.core.name(node);
+        world.core.gap(format!("the copy on `{name}`, in runs where it was damaged and refused a request"));
         world.servers.abandon(&mut world.core, node)?;
     }
     Ok(is_excused)

@@ -107,7 +107,7 @@ fn declared(all: &[Obligation]) -> Markup {
     html! {
         @if !all.is_empty() {
             section aria-labelledby="obligations" {
-                h2 #obligations { "What the system file declares" }
+                h2 #obligations { "Obligations" }
                 table {
                     thead { tr { @for name in ["subject", "state", "evidence"] { th scope="col" { (name) } } } }
                     tbody {
