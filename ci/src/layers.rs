@@ -26,7 +26,7 @@ const STORE: &[&str] = &["madsim", "node", "raft", "scenarios", "sim"];
 /// The crates that simulate a machine know neither plans nor a command line.
 const NO_HARNESS: &[&str] = &["harness", "madsim", "node", "raft", "scenarios", "sim"];
 
-pub const CRATES: [Crate; 25] = [
+pub const CRATES: [Crate; 26] = [
     Crate { folder: "failpoints", name: "failpoints", may_use: &[], never: &["madsim", "tokio"] },
     Crate { folder: "sim/seeds", name: "seeds", may_use: &[], never: NO_HARNESS },
     Crate { folder: "sim/disks", name: "disks", may_use: &["seeds"], never: NO_HARNESS },
@@ -48,13 +48,19 @@ pub const CRATES: [Crate; 25] = [
     Crate {
         folder: "scenarios/installed",
         name: "installed",
-        may_use: &["compose", "failpoints", "harness", "histories", "images", "machine"],
+        may_use: &["compose", "failpoints", "functions", "harness", "histories", "images", "machine"],
         never: STORE,
     },
     Crate { folder: "scenarios/installed/compose", name: "compose", may_use: &[], never: NO_HARNESS },
     Crate { folder: "scenarios/installed/images", name: "images", may_use: &[], never: NO_HARNESS },
+    Crate { folder: "sim/functions", name: "functions", may_use: &[], never: NO_HARNESS },
     Crate { folder: "sim/shim", name: "shim", may_use: &[], never: NO_HARNESS },
-    Crate { folder: "sim/machine", name: "machine", may_use: &["disks", "events", "seeds", "shim"], never: NO_HARNESS },
+    Crate {
+        folder: "sim/machine",
+        name: "machine",
+        may_use: &["disks", "events", "functions", "seeds", "shim"],
+        never: NO_HARNESS,
+    },
     Crate {
         folder: "scenarios/storage",
         name: "storage",

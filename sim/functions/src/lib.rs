@@ -1,0 +1,151 @@
+//! Finds the functions of an ELF file for x86-64, also of a stripped one.
+//!
+//! Unwind tables and Go's own table have the entries. Symbols have the names. A damaged table gives fewer functions,
+//! never an error: the kernel runs such a file, too.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `elf` | the code of a file, and its entries by unwind tables and symbols |
+//! | `names` | readable names, their packages, and the owners of functions |
+//! | `go` | Go's table of functions |
+//! | `dwarf` | source lines and inlined functions of C, C++ and Rust |
+//! | `pattern` | patterns of names, and advice for one that matches nothing |
+
+#![doc(hidden)]
+
+mod dwarf;
+mod elf;
+mod go;
+mod names;
+mod pattern;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use self::elf::Elf;
+pub use self::pattern::{matches, near};
+
+/// A function with an entry of its own.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Function {
+    /// Its readable names, the best one first. Linkers merge equal functions, and a stripped program may have no name.
+    pub names: Vec<String>,
+    /// The address of its entry, as debuggers show it.
+    pub address: u64,
+    /// The place of the entry in the file.
+    pub offset: usize,
+    /// Its language, by its name.
+    pub language: Language,
+    /// Its owner.
+    pub owner: Owner,
+    /// Its source file and first line. Only [`describe`] reads those of other languages than Go.
+    pub source: Option<(String, u32)>,
+    /// The check at which a goroutine can yield.
+    pub stack_check: Option<StackCheck>,
+}
+
+/// The language of a function.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Language {
+    /// C, assembly, or an unknown one.
+    C,
+    /// C++.
+    Cpp,
+    /// Rust.
+    Rust,
+    /// Go.
+    Go,
+}
+
+/// The part of a program to which a function belongs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Owner {
+    /// The program itself: the module or crate that has `main`, and all C and C++.
+    Program,
+    /// Another module or crate.
+    Dependency,
+    /// The runtime and the standard library of the language.
+    Runtime,
+}
+
+/// The comparison with `stackguard0` with which most functions of Go begin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StackCheck {
+    /// Whether r14 has the goroutine, as since Go 1.17. Otherwise `fs:-8` has it.
+    pub is_in_register: bool,
+    /// The check fails unless the stack pointer is more than so many bytes above the guard.
+    pub frame: u32,
+}
+
+/// All that a file says about its functions.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Description {
+    /// Those of [`entries`], with their sources.
+    pub functions: Vec<Function>,
+    /// The names of the functions that the compiler has inlined somewhere. Their code can run without an entry.
+    pub inlined: BTreeSet<String>,
+}
+
+/// The functions of a file, by address. The wrappers of compilers are left out.
+pub fn entries(file: &[u8]) -> Vec<Function> {
+    Elf::parse(file).map(|elf| read(&elf)).unwrap_or_default()
+}
+
+/// The same with all that debug information adds. That takes far longer.
+pub fn describe(file: &[u8]) -> Description {
+    let Some(elf) = Elf::parse(file) else { return Description::default() };
+    let mut description = Description { functions: read(&elf), inlined: BTreeSet::new() };
+    match go::Table::find(&elf) {
+        Some(table) => description.inlined = table.inlined(),
+        None => dwarf::add(&elf, &mut description),
+    }
+    description
+}
+
+fn read(elf: &Elf<'_>) -> Vec<Function> {
+    let mut all = BTreeMap::new();
+    for (address, symbols) in elf.entries() {
+        let named: Vec<_> = symbols.iter().filter_map(|symbol| names::readable(symbol)).collect();
+        if let Some((offset, _)) = elf.code_at(address).filter(|_| symbols.is_empty() || !named.is_empty()) {
+            all.insert(address, names::function(address, offset, named));
+        }
+    }
+    let table = go::Table::find(elf);
+    names::find_owners(all.values_mut().collect(), table.is_some());
+    table.inspect(|table| table.add_functions(&mut all));
+    all.into_values().collect()
+}
+
+impl Function {
+    /// Its package, crate and module, or namespace. In C, its source file, or else the first word of its name.
+    pub fn package(&self) -> String {
+        let name = self.names.first().map_or("", String::as_str);
+        match (self.language, &self.source) {
+            (Language::Go, _) => go::package(name).to_owned(),
+            (Language::Rust | Language::Cpp, _) if name.contains("::") => names::module(name),
+            (_, Some((file, _))) => file.clone(),
+            (_, None) => format!("{}*", names::first_word(name)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_damaged_file_causes_no_panic() {
+        let whole = std::fs::read("/lib64/ld-linux-x86-64.so.2").expect("the C library has a loader");
+        assert!(entries(&whole).iter().any(|function| function.names.iter().any(|name| name == "__tls_get_addr")));
+        for at in (16..1024).chain(whole.len() - 2048..whole.len()).step_by(7) {
+            let mut file = whole.clone();
+            file[at] = 0xff;
+            describe(&file);
+            describe(&file[..at]);
+        }
+    }
+}
