@@ -4,6 +4,7 @@
 //! the network has something to do, or when the story goes on. While it has the turn, nothing else
 //! runs, so it can look at everything and change everything.
 
+mod entries;
 mod faults;
 mod forks;
 mod libraries;
@@ -28,6 +29,7 @@ use seeds::Seed;
 
 pub(crate) use self::limits::reached;
 pub use self::{
+    entries::Entry,
     libraries::add_library,
     limits::Limits,
     notes::{NOTES, Note},
@@ -45,6 +47,7 @@ use super::{
     },
     wire::Wire,
 };
+pub use crate::breakpoints::CodeFile;
 use crate::{
     disk::{Disk, Timed},
     kernel::{
@@ -373,9 +376,10 @@ impl Cluster {
             self.notice_ends();
             self.check_limits()?;
             let wire_ns = self.wire.work(&mut self.memory).tried("carry bytes")?;
+            let has_entry = self.memory.breakpoints().0.has_news();
             let schedule = &mut self.memory.kernel().schedule;
             let has_news = !(self.events.is_empty() && self.deaths.is_empty() && self.file_changes.is_empty());
-            if schedule.now_ns >= until_ns || has_news || !self.notes.lines.is_empty() {
+            if schedule.now_ns >= until_ns || has_news || has_entry || !self.notes.lines.is_empty() {
                 return Ok(());
             }
             schedule.harness_ns = wire_ns.min(until_ns);

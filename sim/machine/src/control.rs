@@ -113,7 +113,10 @@ pub fn attached(length: usize) -> io::Result<Vec<u8>> {
 pub fn serve<Q: DeserializeOwned, A: Serialize>(work: impl FnOnce(Q) -> A) -> ExitCode {
     let line = io::stdin().lock().lines().next().and_then(Result::ok).unwrap_or_default();
     let Ok(request) = serde_json::from_str(&line) else { return ExitCode::FAILURE };
-    answer(&serde_json::to_string(&work(request)).expect("an answer is plain data"))
+    // An answer may contain disks. For a plain `Vec`, the compiler would reuse the unoptimised code of `harness`.
+    let mut json = io::Cursor::new(Vec::new());
+    serde_json::to_writer(&mut json, &work(request)).expect("an answer is plain data");
+    end_with(&[json.get_ref()])
 }
 
 /// Answers the job of an isolated process, and ends the process.

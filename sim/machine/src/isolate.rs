@@ -314,6 +314,11 @@ impl View {
         Self { folders, name: name.to_owned(), root: Some(text(root)), home: text(Path::new(home)) }
     }
 
+    /// Whether programs get another root.
+    pub fn has_root(&self) -> bool {
+        self.root.is_some()
+    }
+
     /// Gives this view to a command.
     pub fn apply(self, command: &mut Command) {
         let enter = move || {
@@ -358,7 +363,11 @@ impl Watched {
 
 /// Calls a function with the contents of a file that no process changes.
 pub fn with_contents<T>(path: &Path, read: impl FnOnce(&[u8]) -> T) -> io::Result<T> {
-    let file = std::fs::File::open(path)?;
+    with_open_contents(&std::fs::File::open(path)?, read)
+}
+
+/// The same for an open file.
+pub fn with_open_contents<T>(file: &std::fs::File, read: impl FnOnce(&[u8]) -> T) -> io::Result<T> {
     let length = file.metadata()?.len() as usize;
     // SAFETY: the kernel chooses the place, and the slice is not used after the mapping has ended.
     unsafe {

@@ -34,12 +34,14 @@
 //! | `root` | the file system that programs see |
 //! | `processor` | the features of the real processor |
 //! | `scan` | finds the instructions `cpuid` in a file |
+//! | `breakpoints` | chooses the functions of a file that get a breakpoint |
 //! | `isolate` | namespaces, limits and processes |
 
 #![doc(hidden)]
 
 mod attributes;
 mod boot;
+mod breakpoints;
 mod clocks;
 pub mod cluster;
 mod control;

@@ -5,6 +5,7 @@
 use std::{
     fs::File,
     io::{self, Write as _},
+    path::PathBuf,
     ptr::null_mut,
     sync::atomic::Ordering,
     time::Duration,
@@ -16,15 +17,18 @@ use rustix::{
 };
 
 use crate::{
+    breakpoints::Lister,
     inject,
     isolate::{self, Watched},
     kernel::{
-        End, Files, Kernel, Settings, Shared, call,
+        End, Files, Kernel, Settings, Shared,
+        breakpoints::Breakpoints,
+        call,
         net::Net,
         outside::Outside,
         process::PROCESSES,
         processor::Processor,
-        schedule::{EXECUTES, HARNESS, SCANS, SharedThread, State, THREADS, TRANSCRIBES, TURN},
+        schedule::{EXECUTES, HARNESS, LISTS_FUNCTIONS, SCANS, SharedThread, State, THREADS, TRANSCRIBES, TURN},
         trace::{ENTRIES, Entry},
         transcript::Transcript,
         used::Used,
@@ -34,8 +38,9 @@ use crate::{
     silence::{Action, Silence},
 };
 
-/// Memory that this process shares with the programs of the machine, and the file for their transcript.
-pub struct Memory(*mut Shared, Option<io::Result<File>>);
+/// Memory that this process shares with the programs of the machine, the file for their transcript, and the
+/// functions of their files.
+pub struct Memory(*mut Shared, Option<io::Result<File>>, Lister);
 
 // SAFETY: the pointer stays valid, and `&mut self` guards every access.
 unsafe impl Send for Memory {}
@@ -45,7 +50,11 @@ impl Memory {
     pub fn map(file: &File) -> io::Result<Self> {
         let (protection, flags) = (ProtFlags::READ | ProtFlags::WRITE, MapFlags::SHARED | MapFlags::NORESERVE);
         // SAFETY: the kernel chooses the place, so the mapping replaces nothing.
-        Ok(Self(unsafe { mmap(null_mut(), size_of::<Shared>(), protection, flags, file, 0) }?.cast(), None))
+        Ok(Self(
+            unsafe { mmap(null_mut(), size_of::<Shared>(), protection, flags, file, 0) }?.cast(),
+            None,
+            Lister::default(),
+        ))
     }
 
     /// The kernel model. No program of the machine may run.
@@ -176,6 +185,10 @@ impl Memory {
                 self.scan_file();
                 false
             }
+            LISTS_FUNCTIONS => {
+                self.list_functions();
+                false
+            }
             _ => {
                 self.wait_for_leaving();
                 true
@@ -185,14 +198,34 @@ impl Memory {
 
     /// The running thread maps a file with code for the first time.
     fn scan_file(&mut self) {
-        let schedule = &self.kernel().schedule;
-        let (slot, pid) = (schedule.holder, schedule.processes[schedule.process() as usize].pid);
-        let (_, descriptor) = self.processor().question;
-        let path = root::real_folder(pid).unwrap_or_default().join(format!("fd/{descriptor}"));
+        let (slot, _, path) = self.question();
         // The file may be empty, or the process may have lost its first thread. Its code then stays as it is.
         let changes = isolate::with_contents(&path, scan::changes);
         self.processor().answer(&changes.unwrap_or_default());
         self.wake(slot);
+    }
+
+    /// The same on a host whose programs get breakpoints.
+    fn list_functions(&mut self) {
+        let ((slot, process, path), (key, _)) = (self.question(), self.processor().question);
+        let (table, lister) = self.breakpoints();
+        table.add_file(key, &lister.add(&process.join("exe"), &path));
+        self.wake(slot);
+    }
+
+    /// The thread that asks about a file, the directory of its process in `/proc`, and the file in there.
+    fn question(&mut self) -> (u32, PathBuf, PathBuf) {
+        let schedule = &self.kernel().schedule;
+        let (slot, pid) = (schedule.holder, schedule.processes[schedule.process() as usize].pid);
+        let process = root::real_folder(pid).unwrap_or_default();
+        let file = process.join(format!("fd/{}", self.processor().question.1));
+        (slot, process, file)
+    }
+
+    /// The breakpoints and their functions. No program of the machine may run.
+    pub fn breakpoints(&mut self) -> (&mut Breakpoints, &mut Lister) {
+        // SAFETY: as for `kernel`.
+        (unsafe { &mut (*self.0).breakpoints }, &mut self.2)
     }
 
     /// The simulated processor. No program of the machine may run.
@@ -268,8 +301,8 @@ impl Memory {
         unsafe { &mut (*self.0).users }
     }
 
-    /// The number of calls so far, the process that has the turn, and its thread if the shim has begun in it. A
-    /// running program changes them.
+    /// The number of calls and awaited entries so far, the process that has the turn, and its thread if the shim has
+    /// begun in it. A running program changes them.
     fn progress(&self) -> (u64, u32, Option<u32>) {
         // SAFETY: the places are valid and aligned, and any bits are valid numbers.
         unsafe {
@@ -279,7 +312,8 @@ impl Memory {
             let has_begun = (*self.0).turns[holder].selector.load(Ordering::Relaxed) == 1;
             let process = (&raw const (*schedule).threads[holder].process).read_volatile() as usize % PROCESSES;
             let pid = (&raw const (*schedule).processes[process].pid).read_volatile();
-            ((&raw const (*schedule).calls).read_volatile(), pid, has_begun.then_some(tid))
+            let entries = (&raw const (*self.0).breakpoints.progress).read_volatile();
+            ((&raw const (*schedule).calls).read_volatile() + entries, pid, has_begun.then_some(tid))
         }
     }
 }

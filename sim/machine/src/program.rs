@@ -91,6 +91,10 @@ impl Program {
             |name| OpenOptions::new().read(true).write(true).open(system.join(name)).tried("open a standard stream");
         let mut command = self.command(Path::new(DISK));
         command.stdin(open(input)?).stdout(open("output")?).stderr(open("output")?);
+        // Docker sets no locale, and an image may lack this one.
+        if view.as_ref().is_some_and(View::has_root) && self.environment.iter().all(|(name, _)| name != "LANG") {
+            command.env_remove("LANG");
+        }
         isolate::with_number(&mut command, pid);
         isolate::handle_signals(&mut command);
         view.into_iter().for_each(|view| view.apply(&mut command));

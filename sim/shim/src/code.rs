@@ -4,7 +4,7 @@
 //! each file of a run; see `scan` of the crate `machine`. Code that a program generates stays as it is, except for that
 //! of Java's HotSpot.
 
-use crate::{kernel::schedule::SCANS, prelude::*};
+use crate::{breakpoints, kernel::schedule::SCANS, prelude::*};
 
 /// Changes a new private mapping of a file.
 #[inline(never)]
@@ -25,6 +25,7 @@ pub fn patch(task: &mut Task, fd: Fd, mapping: Bytes, offset: usize, protection:
         changes.for_each(|(at, byte)| _ = mapping.at.element(at).store(byte));
         let _ = protect(protection);
     }
+    breakpoints::add(task, (key, fd), mapping, offset, protection);
 }
 
 /// Changes the files that the kernel has mapped: the program, which begins at `entry`, and its loader at `base`.

@@ -22,6 +22,7 @@
 //! | `transcript` | each call with its bytes, as text |
 //! | `used` | the files of the real computer that programs have used |
 //! | `processor` | the simulated processor |
+//! | `breakpoints` | the functions that steps wait for, or whose entries are counted |
 //! | `outside` | inodes and limits in place of those of the real computer |
 //! | `call` | the numbers and names of system calls |
 //! | `user` | users, groups and the owners of files |
@@ -32,6 +33,7 @@
 //! one thread runs at a time, and a call that would block waits here instead, they depend on the
 //! order of calls alone.
 
+pub mod breakpoints;
 pub mod call;
 pub mod clock;
 pub mod costs;
@@ -107,6 +109,8 @@ pub struct Shared {
     pub used: used::Used,
     /// The lines that the harness has not taken yet.
     pub transcript: transcript::Transcript,
+    /// The breakpoints at functions.
+    pub breakpoints: breakpoints::Breakpoints,
     /// The calls of the trace.
     pub calls: [trace::Entry; trace::ENTRIES],
     /// The record of disk operations and output.

@@ -28,6 +28,7 @@
 //! | `vdso` | clocks that programs read without a call |
 //! | `processor` | instructions that tell about the real processor |
 //! | `code` | makes `cpuid` a fault |
+//! | `breakpoints` | stops threads at the entries of functions |
 //! | `fence` | ends programs whose calls pass by the shim |
 //! | `delivery` | lets signals arrive |
 //! | `frames` | runs the signal handlers of the program |
@@ -40,6 +41,7 @@
 
 mod abi;
 mod arguments;
+mod breakpoints;
 mod calls;
 mod code;
 mod delivery;

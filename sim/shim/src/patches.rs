@@ -1,8 +1,8 @@
 //! Makes frequent calls fast.
 //!
-//! A call that comes back as a signal costs more than two microseconds. After the first one, the shim replaces the
-//! instruction by a jump into its own code. It needs five bytes, so it does this only where a comparison of the result
-//! follows, as in most C libraries and in the runtime of Go.
+//! A call that comes back as a signal costs more than two microseconds. Once a process has made some, the shim replaces
+//! each further instruction by a jump into its own code. It needs five bytes, so it does this only where a comparison
+//! of the result follows, as in most C libraries and in the runtime of Go.
 
 use core::arch::naked_asm;
 
@@ -88,33 +88,45 @@ const STUBS: usize = 1024;
 /// The position of the replaced comparison in a stub.
 const COMPARISON: usize = 20;
 
+/// A process gets patches after so many signals. A patch costs as much as several, so it would slow a short command.
+const SIGNALS_MAX: u8 = 200;
+
+/// The patches of a process.
+pub struct Patches {
+    areas: [Area; 8],
+    /// The signals that a patch could have saved.
+    signals: u8,
+}
+
+impl Patches {
+    pub const NONE: Self = Self { areas: [Area { begin: 0, used: 0 }; 8], signals: 0 };
+}
+
 /// A place for stubs that a short jump reaches. Programs and libraries are far from each other.
 #[derive(Clone, Copy)]
-pub struct Area {
+struct Area {
     begin: usize,
     used: usize,
 }
 
-impl Area {
-    pub const NONE: Self = Self { begin: 0, used: 0 };
+/// Finds or maps an area with room for a stub.
+fn area_near(areas: &mut [Area], near: usize) -> Option<&mut Area> {
+    const FAR: usize = 0x7000_0000;
+    let is_usable = |area: &Area| area.begin != 0 && area.begin.abs_diff(near) < FAR && area.used < STUBS;
+    if let Some(position) = areas.iter().position(is_usable) {
+        return Some(&mut areas[position]);
+    }
+    let area = areas.iter_mut().find(|area| area.begin == 0)?;
+    // Heaps grow upwards behind a program, and other mappings downwards.
+    let wanted = if near < 1 << 32 { near + (1 << 30) } else { near - (1 << 28) } / PAGE_SIZE * PAGE_SIZE;
+    let place = real::map_anonymous(wanted, STUB_BYTES * STUBS, PROT_READ | PROT_WRITE | PROT_EXEC, MAP_PRIVATE);
+    area.begin = place.ok().filter(|place| near.abs_diff(*place) < FAR)?;
+    Some(area)
 }
 
 /// Makes room for a stub.
 fn new_stub(areas: &mut [Area], near: usize) -> Option<Ptr<u8>> {
-    const FAR: usize = 0x7000_0000;
-    let is_usable = |area: &&mut Area| area.begin != 0 && area.begin.abs_diff(near) < FAR && area.used < STUBS;
-    let area = match areas.iter_mut().find(is_usable) {
-        Some(area) => area,
-        None => {
-            let area = areas.iter_mut().find(|area| area.begin == 0)?;
-            // Heaps grow upwards behind a program, and other mappings downwards.
-            let wanted = if near < 1 << 32 { near + (1 << 30) } else { near - (1 << 28) } / PAGE_SIZE * PAGE_SIZE;
-            let place =
-                real::map_anonymous(wanted, STUB_BYTES * STUBS, PROT_READ | PROT_WRITE | PROT_EXEC, MAP_PRIVATE);
-            area.begin = place.ok().filter(|place| near.abs_diff(*place) < FAR)?;
-            area
-        }
-    };
+    let area = area_near(areas, near)?;
     area.used += 1;
     // SAFETY: the shim makes no reference to an area, and a stub has room for its instructions.
     Some(unsafe { Ptr::at(area.begin + (area.used - 1) * STUB_BYTES) })
@@ -132,13 +144,20 @@ fn jump_from(from: Ptr<u8>, to: Ptr<u8>) -> [u8; JUMP_BYTES] {
     [JUMP, a, b, c, d]
 }
 
-/// Replaces the instruction of this call, if it can.
+/// Replaces the instruction of this call, if it can and if that pays.
 pub fn patch(task: &mut Task) -> Option<()> {
     let site = calls::FAST.has(task.number()).then(|| site(task))?;
     let code: [u8; 8] = site.cast().load().ok()?;
     let (instruction, comparison) = code.split_at(SYSCALL.len());
     // cmp rax, -4096 or -4095
     if instruction != SYSCALL || !matches!(comparison, [0x48, 0x3d, 0 | 1, 0xf0, 0xff, 0xff]) {
+        return None;
+    }
+    // The area comes with the first call, before the program's own mappings can take its place.
+    area_near(&mut task.local.patches.areas, site.address())?;
+    let signals = &mut task.local.patches.signals;
+    if *signals < SIGNALS_MAX {
+        *signals += 1;
         return None;
     }
     // mov r11, jump; lea rcx, [rip + 3]; jmp r11
@@ -149,7 +168,7 @@ pub fn patch(task: &mut Task) -> Option<()> {
 
 /// Lets a stub with these parts run in place of so many bytes of the program.
 pub fn divert(task: &mut Task, site: Ptr<u8>, length: usize, parts: &[&[u8]]) -> Option<()> {
-    let stub = new_stub(&mut task.local.areas, site.address())?;
+    let stub = new_stub(&mut task.local.patches.areas, site.address())?;
     let mut end = stub;
     for part in parts {
         end.write(part).ok()?;
@@ -184,7 +203,7 @@ pub fn go_behind(task: &mut Task) {
     let site = site(task);
     let Ok([JUMP, distance @ ..]) = site.cast::<[u8; JUMP_BYTES]>().load() else { return };
     let stub = (site.address() + JUMP_BYTES).wrapping_add_signed(i32::from_le_bytes(distance) as isize);
-    if task.local.areas.iter().any(|area| stub.wrapping_sub(area.begin) < area.used * STUB_BYTES) {
+    if task.local.patches.areas.iter().any(|area| stub.wrapping_sub(area.begin) < area.used * STUB_BYTES) {
         task.program().registers.rip = stub + COMPARISON;
     }
 }

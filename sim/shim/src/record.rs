@@ -93,17 +93,23 @@ pub fn resize(task: &mut Task, inode: u64, length: u64) {
 /// Waits as long as a sync takes. One that has nothing to write waits only for a disk that stands still.
 pub fn wait_for_sync(task: &mut Task, has_work: bool) {
     let until_ns = task.kernel.sync_end_ns(has_work);
-    waits::for_disk(task, until_ns);
+    waits::until(task, until_ns);
 }
 
 /// Gives the harness the turn if it watches the call that has just ended. It may keep the thread in this call.
 pub fn report(task: &mut Task) {
     if core::mem::take(&mut task.kernel.pace.has_news) {
-        let (thread, now_ns) = (task.thread().tid, task.now_ns());
-        (task.kernel.pace.reporter, task.kernel.schedule.harness_ns) = (thread, now_ns);
-        turn::pass(task);
-        waits::for_disk(task, task.kernel.pace.held_until_ns(thread));
+        let until_ns = ask_for_hold(task);
+        waits::until(task, until_ns);
     }
+}
+
+/// Gives the harness the turn at once. Returns the time until which a step holds this thread, or zero.
+pub fn ask_for_hold(task: &mut Task) -> u64 {
+    let (thread, now_ns) = (task.thread().tid, task.now_ns());
+    (task.kernel.pace.reporter, task.kernel.schedule.harness_ns) = (thread, now_ns);
+    turn::pass(task);
+    task.kernel.pace.take_hold(thread)
 }
 
 /// A fault may affect a call on a file of the simulated disk.
@@ -114,7 +120,7 @@ pub fn meet_faults(task: &mut Task, inode: u64, call: Affected) -> Result<()> {
     match effect {
         Effect::WriteFails | Effect::SyncFails => return Err(EIO),
         Effect::DiskIsFull => return Err(ENOSPC),
-        Effect::SyncStalls => waits::for_disk(task, task.now_ns() + STALL_NS),
+        Effect::SyncStalls => waits::until(task, task.now_ns() + STALL_NS),
     }
     Ok(())
 }

@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// The flag of the processor that stops a program after each instruction.
-const TRAP: usize = 1 << X86_EFLAGS_TF_BIT;
+pub const TRAP: usize = 1 << X86_EFLAGS_TF_BIT;
 
 /// The longest loop, in instructions. A thread that takes messages out of a ring buffer and puts
 /// them back has the same registers again only after some rounds.

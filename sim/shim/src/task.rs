@@ -19,10 +19,12 @@ use core::{
 };
 
 use crate::{
+    breakpoints::Armed,
     calls::{aio::Contexts, maps::Mappings, shared::Regions},
     frames::Own,
     kernel::{
         Files, Kernel, RECORD_BYTES, Shared,
+        breakpoints::Breakpoints,
         clock::Clock,
         nameless::Nameless,
         net::Net,
@@ -35,7 +37,7 @@ use crate::{
         used::Used,
         user::{Identity, Users},
     },
-    patches::Area,
+    patches::Patches,
     prelude::*,
     spins::{STEPS_MAX, Stepping},
     start::{STACK_BYTES, STACKS},
@@ -55,6 +57,7 @@ pub struct Task<'a> {
     pub outside: Part<Outside, { offset_of!(Shared, outside) }>,
     pub used: Part<Used, { offset_of!(Shared, used) }>,
     pub transcript: Part<Transcript, { offset_of!(Shared, transcript) }>,
+    pub breakpoints: Part<Breakpoints, { offset_of!(Shared, breakpoints) }>,
     pub local: Private,
     /// The call, as the program made it.
     number: usize,
@@ -79,9 +82,10 @@ pub struct Local {
     pub mappings: Mappings,
     pub regions: Regions,
     pub contexts: Contexts,
-    pub areas: [Area; 8],
+    pub patches: Patches,
     pub stepping: Stepping,
     pub unlocks: Unlocks,
+    pub armed: Armed,
     /// The addresses of the known instructions of a loop, from the repeated registers on.
     pub round: [usize; STEPS_MAX],
     /// The number of calls at the last read of a clock, and the reads since then.
@@ -114,6 +118,7 @@ impl<'a> Task<'a> {
             nameless,
             used: Part::NEW,
             transcript: Part::NEW,
+            breakpoints: Part::NEW,
             local,
             number,
             arguments,
@@ -232,9 +237,10 @@ static LOCAL: Guarded = Guarded(UnsafeCell::new(Local {
     mappings: Mappings::NONE,
     regions: Regions::NONE,
     contexts: Contexts::NONE,
-    areas: [Area::NONE; 8],
+    patches: Patches::NONE,
     stepping: Stepping::IDLE,
     unlocks: Unlocks::NONE,
+    armed: Armed::NONE,
     round: Plain::ZERO,
     clock_reads: (0, 0),
 }));

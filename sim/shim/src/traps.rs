@@ -1,4 +1,4 @@
-//! The signal handlers of the shim: for calls, for faults, and for loops without calls.
+//! The signal handlers of the shim: for calls, for faults, for breakpoints, and for loops without calls.
 //!
 //! The real kernel always blocks the other signals, so they arrive only between two calls of the thread that has the
 //! turn; see `delivery`.
@@ -8,7 +8,7 @@
 
 use core::arch::{asm, naked_asm};
 
-use crate::{calls, guest, patches, prelude::*, processor, spins, start, unlocks};
+use crate::{breakpoints, calls, guest, patches, prelude::*, processor, spins, start, unlocks};
 
 type Handler = unsafe extern "C" fn(u32, &Siginfo, &mut Context);
 
@@ -64,21 +64,27 @@ unsafe extern "C" fn on_fault(signal: u32, info: &Siginfo, context: &mut Context
     if is_own {
         delivery::die(task, signal);
     }
+    breakpoints::end_step(task);
     // The kernel gives this reason for forbidden instructions.
     if info.si_code != SI_KERNEL || !(processor::answer(task) || unlocks::answer(task)) {
         delivery::on_fault(task, signal, info);
     }
 }
 
-/// The harness has seen no call for a while, or the thread has made a single step.
-unsafe extern "C" fn on_loop(signal: u32, _: &Siginfo, context: &mut Context) {
+/// The harness has seen no call for a while, or the thread has met a breakpoint or made a single step.
+unsafe extern "C" fn on_loop(signal: u32, info: &Siginfo, context: &mut Context) {
     // The thread sleeps without the turn, answers a call, or reads a clock.
     if start::is_own(context.registers.rip) {
         return;
     }
     // SAFETY: the program was running.
     let task = &mut unsafe { Task::enter(Some(context)) };
-    if signal == INTERRUPT { spins::on_interrupt(task) } else { spins::on_step(task) }
+    match signal {
+        INTERRUPT if task.local.armed.is_stepping() => {}
+        INTERRUPT => spins::on_interrupt(task),
+        _ if info.si_code == SI_KERNEL && breakpoints::on_trap(task) || breakpoints::end_step(task) => {}
+        _ => spins::on_step(task),
+    }
 }
 
 /// Returns from a handler of the shim. The unwinder of the C compiler knows a signal frame by the long form of

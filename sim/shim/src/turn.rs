@@ -6,6 +6,7 @@ use core::sync::atomic::{
 };
 
 use crate::{
+    breakpoints,
     kernel::{
         Shared,
         schedule::{EXECUTES, HARNESS, SharedThread, State, TURN},
@@ -102,6 +103,7 @@ pub fn wait(task: &mut Task, slot: u32) {
 pub fn arrive(task: &mut Task) {
     frames::use_jump_stack(task);
     wait_for_leaving(task);
+    breakpoints::keep_up(task);
 }
 
 /// The thread or process that gave away the turn by ending must be gone: its memory and its locks belong to others now.

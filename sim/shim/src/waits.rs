@@ -43,8 +43,8 @@ pub fn wait(task: &mut Task, wait: Wait, until_ns: u64, signals: Signals) -> Res
     }
 }
 
-/// Waits as long as the disk does, which no signal interrupts.
-pub fn for_disk(task: &mut Task, until_ns: u64) {
+/// Waits until a time, as for a disk or in a hold. No signal interrupts that.
+pub fn until(task: &mut Task, until_ns: u64) {
     while task.now_ns() < until_ns {
         task.schedule().wait(TIME, until_ns);
         turn::pass(task);

@@ -7,7 +7,10 @@
 use std::{
     collections::BTreeMap,
     fs, io,
-    os::{fd::OwnedFd, unix::fs::MetadataExt as _},
+    os::{
+        fd::OwnedFd,
+        unix::fs::{MetadataExt as _, PermissionsExt as _},
+    },
     path::{Path, PathBuf},
 };
 
@@ -261,6 +264,10 @@ impl Cluster {
         // As in Docker, programs can change these files.
         for name in ["hosts", "resolv.conf"].into_iter().filter(|name| !self.folder(host, name).exists()) {
             fs::write(self.folder(host, name), fs::read(Path::new("/etc").join(name))?)?;
+        }
+        // Each user may write to this device. Only roots change the mode, so that other plans keep their traces.
+        if Path::new("/dev/urandom").is_file() {
+            fs::set_permissions("/dev/urandom", fs::Permissions::from_mode(0o666))?;
         }
         // The folders of the image itself are no mounts for programs.
         let listed = root.mounts.iter().filter(|(_, mount)| !matches!(mount, Mount::Real(_, true)));

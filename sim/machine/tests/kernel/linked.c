@@ -137,6 +137,8 @@ int main(int arguments, char **argument) {
     printf("%d arguments, name %d, random bytes %d\n", arguments, has_name, getauxval(AT_RANDOM) != 0);
     fflush(stdout);
     if (arguments > 1) return 7;
+    // The shim patches the calls of a process only after some hundred.
+    for (int count = 0; count < 256; count++) close(-1);
     threads();
     signals();
     bad_addresses();

@@ -35,12 +35,20 @@ fn main() -> ExitCode {
         Role::Control => control(),
         Role::Program | Role::Native => {
             let name = std::io::read_to_string(std::io::stdin()).expect("the input is text");
+            earn_patches();
             if !net::run(name.trim()) && !wire::run(name.trim()) {
                 programs::run(name.trim());
             }
         }
     }
     ExitCode::SUCCESS
+}
+
+/// Makes so many calls that the shim patches further ones. Each then comes once as a signal, and later by a jump.
+fn earn_patches() {
+    for _ in 0..128 {
+        std::fs::File::open("/dev/null").expect("the machine has this device");
+    }
 }
 
 fn compare_all() -> ExitCode {

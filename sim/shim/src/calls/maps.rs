@@ -139,6 +139,7 @@ pub fn munmap(task: &mut Task, range: Bytes) -> Result {
 fn forget(task: &mut Task, range: Bytes) {
     let begin = range.at.address();
     let end = begin.wrapping_add(range.length.next_multiple_of(PAGE_SIZE));
+    task.local.armed.forget(begin, end);
     task.local.regions.forget(begin, end).unwrap_or_else(|| turn::full(task, Table::Regions));
     record_changes(task);
     for mapping in task.local.mappings.iter_mut().filter(|mapping| mapping.length != 0) {

@@ -118,7 +118,7 @@ calls! {
         __NR_capset => forward, Partly("capabilities have no effect");
 
         // Signals.
-        __NR_rt_sigaction => signals::rt_sigaction, Partly("the shim keeps SIGSYS, SIGTRAP and signal 63");
+        __NR_rt_sigaction => signals::rt_sigaction, Partly("the shim keeps SIGSYS, SIGTRAP and signal 63"), Fast;
         __NR_rt_sigprocmask => signals::rt_sigprocmask, Full;
         __NR_sigaltstack => signals::sigaltstack, Full;
         __NR_kill => signals::kill, Full;

@@ -4,6 +4,7 @@ use core::{arch::naked_asm, sync::atomic::Ordering::Relaxed};
 
 use super::{futex, maps, rights};
 use crate::{
+    breakpoints,
     kernel::schedule::{Key, State, Wait, WaitKind},
     prelude::*,
     start::{STACK_BYTES, STACKS},
@@ -121,6 +122,7 @@ unsafe extern "C" fn begin(slot: u32) -> ! {
 
 /// Starts a child with a copy of the memory. It keeps the stack on which this function runs.
 fn copy_memory(task: &mut Task, slot: u32, wanted: CloneArgs) -> Result {
+    breakpoints::prune(task);
     task.schedule().threads[slot as usize].stack = task.thread().stack;
     let flags = wanted.flags & !(CLONE_VM | CLONE_CHILD_CLEARTID | CLONE_VFORK | CLONE_PARENT_SETTID);
     let real = CloneArgs { flags, stack: 0, ..wanted };

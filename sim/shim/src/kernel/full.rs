@@ -1,6 +1,12 @@
 //! The tables that can be full. They have fixed sizes, because the shim has no allocator.
 
-use super::{INODES, RECORD_BYTES, net::SOCKETS, schedule::HARNESS, timer::ALARMS};
+use super::{
+    INODES, RECORD_BYTES,
+    breakpoints::{MAPPED, POINTS},
+    net::SOCKETS,
+    schedule::HARNESS,
+    timer::ALARMS,
+};
 
 /// The most open files of one process, whatever limit it sees. The harness has as many.
 pub const DESCRIPTORS: usize = 16_384;
@@ -36,6 +42,8 @@ tables! {
     Regions => REGIONS, "regions of shared memory in one process";
     Threads => HARNESS as usize, "threads and processes at a time";
     Descriptors => DESCRIPTORS, "open files in one process";
+    Breakpoints => POINTS, "functions with a breakpoint, in up to 4096 files";
+    Libraries => MAPPED, "files with breakpoints in one process";
 }
 
 #[cfg(test)]

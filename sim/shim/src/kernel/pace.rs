@@ -47,6 +47,13 @@ impl Pace {
         }
     }
 
+    /// Takes away the hold of a thread, which may go on with another goroutine. Returns its end, or zero.
+    pub(crate) fn take_hold(&mut self, thread: u32) -> u64 {
+        let until_ns = self.held_until_ns(thread);
+        self.holds.iter_mut().filter(|hold| hold.0 == thread).for_each(|hold| *hold = (0, 0));
+        until_ns
+    }
+
     /// The time until which a thread stays in its call.
     pub fn held_until_ns(&self, thread: u32) -> u64 {
         self.holds.iter().filter(|hold| hold.0 == thread).map(|hold| hold.1).max().unwrap_or(0)

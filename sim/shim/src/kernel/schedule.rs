@@ -51,6 +51,9 @@ pub const EXECUTES: u32 = 2;
 /// The thread with the turn waits for the places of `cpuid` in a file. Only the harness gets this value.
 pub const SCANS: u32 = 3;
 
+/// The thread with the turn waits for the breakpoints of a file. Only the harness gets this value.
+pub const LISTS_FUNCTIONS: u32 = 4;
+
 /// The thread with the turn has filled the buffer of the transcript. Only the harness gets this value.
 pub const TRANSCRIBES: u32 = 8;
 

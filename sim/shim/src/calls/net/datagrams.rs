@@ -42,7 +42,7 @@ pub fn receive(task: &mut Task, socket: Inet, buffers: Buffers, flags: u32) -> R
         match real::receive(socket.fd, &parts[..count], Bytes::ZERO, flags & (MSG_PEEK | MSG_TRUNC) | MSG_DONTWAIT) {
             Err(EAGAIN) if core::mem::take(&mut may_be_early) => {
                 let until_ns = task.now_ns() + ANSWER_NS;
-                waits::for_disk(task, until_ns);
+                waits::until(task, until_ns);
             }
             Err(EAGAIN) => socket.wait_again(task, POLLIN, flags)?,
             other => {
