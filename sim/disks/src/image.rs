@@ -1,5 +1,7 @@
 //! Disks as trees of real files.
 
+mod block;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs, io,
@@ -13,10 +15,8 @@ use bytes::Bytes;
 use rustix::fs::{AtFlags, CWD, FileType, Mode, Timestamps, mknodat, utimensat};
 use serde::{Deserialize, Serialize};
 
+use self::block::{BLOCK_BYTES, Block};
 use super::{Disk, Inode, Name, Names, Node, PAGE};
-
-/// Files are saved in blocks of this size. Blocks of zeroes are left out.
-const BLOCK_BYTES: usize = 4096;
 
 /// The files of a disk without pending changes, in a form that can be saved.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -31,8 +31,8 @@ struct SavedNode {
     mode: u32,
     target: Option<String>,
     length: u64,
-    /// The blocks, by number.
-    blocks: Vec<(usize, Bytes)>,
+    /// The blocks, by number. Blocks of zeroes are left out.
+    blocks: Vec<(usize, Block)>,
     #[serde(default)]
     modified_ns: u64,
 }
@@ -131,8 +131,8 @@ impl From<&Disk> for Image {
     fn from(disk: &Disk) -> Self {
         let save = |(inode, node): (&Inode, &Node)| {
             let blocks = node.durable.bytes.chunks(BLOCK_BYTES).enumerate();
-            let blocks = blocks.filter(|(_, block)| block.iter().any(|byte| *byte != 0));
-            let blocks = blocks.map(|(number, block)| (number, Bytes::copy_from_slice(block))).collect();
+            let blocks = blocks.filter(|(_, block)| **block != [0; BLOCK_BYTES][..block.len()]);
+            let blocks = blocks.map(|(number, block)| (number, Block(Bytes::copy_from_slice(block)))).collect();
             let (mode, target, length) = (node.mode, node.target.clone(), node.durable.length);
             (*inode, SavedNode { mode, target, length, blocks, modified_ns: node.modified_ns })
         };
@@ -145,7 +145,7 @@ impl From<Image> for Disk {
     fn from(image: Image) -> Self {
         let load = |(inode, saved): (Inode, SavedNode)| {
             let mut durable = Contents::default();
-            saved.blocks.iter().for_each(|(number, block)| durable.write((number * BLOCK_BYTES) as u64, block));
+            saved.blocks.iter().for_each(|(number, block)| durable.write((number * BLOCK_BYTES) as u64, &block.0));
             durable.set_length(saved.length);
             let SavedNode { mode, target, length, modified_ns, .. } = saved;
             (inode, Node { mode, target, durable, length, modified_ns, ..Node::default() })
