@@ -28,6 +28,8 @@ enum Command {
         #[command(flatten)]
         args: bench::Args,
     },
+    /// Runs the plans of a system file, and says which functions of its programs they never reach
+    Coverage(installed::CoverageArgs),
     /// Replays a plan up to a time, and runs commands on its machines
     Enter(installed::EnterArgs),
     /// Starts a real program on the disk that a failure has left
@@ -42,6 +44,7 @@ impl Commands for Command {
             Self::Bench { system: Some(file), args } => Ok(installed::bench(&file, args.repeat)?),
             Self::Bench { system: None, args } => bench::bench(args),
             Self::Init(args) => Ok(args.init()?),
+            Self::Coverage(args) => args.report(),
             Self::Enter(args) => args.enter(),
             Self::Open(args) => Ok(args.open()?),
             Self::Doctor => Ok(installed::doctor()?),

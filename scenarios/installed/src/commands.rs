@@ -1,6 +1,7 @@
 //! The commands that only installed programs have.
 
 pub mod bench;
+pub mod coverage;
 pub mod doctor;
 pub mod enter;
 pub mod init;
@@ -14,6 +15,8 @@ pub enum Commands {
     Init(init::Args),
     /// Measures the runs, operations and faults of a CPU second, and compares the machines with the real kernel
     Bench(bench::Args),
+    /// Runs the plans of a system file, and says which functions of its programs they never reach
+    Coverage(coverage::Args),
     /// Replays a plan up to a time, and runs commands on its machines
     Enter(enter::Args),
     /// Starts a real program on the disk that a failure has left
@@ -27,6 +30,7 @@ impl harness::cli::Commands for Commands {
         match self {
             Self::Init(args) => Ok(args.init()?),
             Self::Bench(args) => Ok(bench::measure(&args.system, args.repeat)?),
+            Self::Coverage(args) => args.report(),
             Self::Enter(args) => args.enter(),
             Self::Open(args) => Ok(args.open()?),
             Self::Doctor => Ok(doctor::examine()?),

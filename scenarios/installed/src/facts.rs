@@ -2,7 +2,7 @@
 
 pub mod excuse;
 
-use harness::{event::Text, system::ClientEvent};
+use harness::{event::Text, plan::Nanos, system::ClientEvent};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -86,12 +86,29 @@ harness::facts! {
     Lost "lost" {} {}
     /// Something is no failure for a while, on some machines.
     Excused "excused" { from: Text } { excuse: Excuse }
+    /// A thread enters a function of a compiled program. `list functions` shows the names.
+    Enters "enters" { function: Text } {}
+    /// A step holds a thread or a goroutine at the entry of a function.
+    Held "held" { function: Text } { lasting_ns: u64, is_goroutine: bool }
 }
 
 impl Fact {
+    /// Its sentence in reports, unless its name and its fields say enough.
+    pub fn in_words(&self) -> Option<String> {
+        match self {
+            Self::Enters { function } => Some(format!("enters `{function}`")),
+            Self::Held { function, lasting_ns, is_goroutine } => {
+                let held = if *is_goroutine { "goroutine" } else { "thread" };
+                Some(format!("this {held} waits {} in `{function}`", Nanos(*lasting_ns)))
+            }
+            _ => None,
+        }
+    }
+
     /// Its line in the log of a run.
     pub fn in_log(&self) -> String {
         match self {
+            _ if let Some(words) = self.in_words() => format!("<{words}>"),
             Self::Log { line } => line.to_string(),
             Self::Contents { entries, .. } => format!("<returns {} keys>", entries.len()),
             Self::Silent { why: text, .. } | Self::Ended { how: text, .. } | Self::Alarm { line: text, .. } => {
@@ -214,6 +231,17 @@ pub enum Operation {
     },
 }
 
+impl Operation {
+    /// Its line in the log of a run. Other lines stand between a call and its result.
+    pub(crate) fn in_log(&self) -> String {
+        let words = self.in_words().unwrap_or_default();
+        match self {
+            Self::Returns { worker, .. } => format!("{words} in client process {worker}"),
+            _ => words,
+        }
+    }
+}
+
 impl ClientEvent for Operation {
     fn begins(&self) -> Option<(u64, &'static str)> {
         match self {
@@ -245,9 +273,9 @@ impl ClientEvent for Operation {
                 let argument = if value == "null" { String::new() } else { shown(value) };
                 format!("calls {}({argument}) in client process {worker}", function.as_str())
             }
-            Self::Returns { number, worker, answer, value } => {
-                let words = Self::Ends { number: *number, answer: *answer, value: shown(value) }.in_words()?;
-                format!("{words} in client process {worker}")
+            // Reports put these words behind those of the call, which name the process.
+            Self::Returns { number, answer, value, .. } => {
+                Self::Ends { number: *number, answer: *answer, value: shown(value) }.in_words()?
             }
         })
     }

@@ -14,7 +14,7 @@
 //!
 //! | layer | contents |
 //! |---|---|
-//! | `commands` | `init`, `enter`, `open`, `bench`, `doctor`, and the `main` functions |
+//! | `commands` | `init`, `enter`, `open`, `coverage`, `bench`, `doctor`, and the `main` functions |
 //! | `system` | the interface to the harness |
 //! | `search` | records the events of a system, and draws random plans |
 //! | `run` | runs a plan |
@@ -44,6 +44,7 @@ pub mod description {
 pub use self::{
     commands::{
         bench::measure as bench,
+        coverage::Args as CoverageArgs,
         doctor::examine as doctor,
         enter::Args as EnterArgs,
         init::Args as InitArgs,

@@ -18,10 +18,12 @@
 //! | `users` | an ordinary user for programs that refuse root |
 //! | `summary` | says what runs have judged and excused |
 //! | `used` | the state of a failing run, and the files that runs use |
+//! | `counts` | runs that count the entries of functions |
 //! | `halted` | names the processes of a run that a debugger can look at |
 
 mod blame;
 mod core;
+pub mod counts;
 mod halted;
 mod once;
 mod parts;
@@ -42,7 +44,7 @@ use harness::{
     Outcome, Plan, RunOptions, System as _,
     isolated::{Answer, Request},
     plan::Nanos,
-    run::{Ended, RUN_TIMEOUT},
+    run::{Ended, Failure, RUN_TIMEOUT},
     verdict::Class,
 };
 use machine::cluster::HostId;
@@ -77,6 +79,10 @@ pub enum Purpose {
     Count,
     /// To learn the moments at which faults can strike.
     Survey,
+    /// The same for the functions at which threads can be held.
+    SurveyFunctions,
+    /// To learn the functions of the programs, and those that a plan reaches.
+    Cover,
     /// To learn the files that the system uses.
     ListFiles,
     /// To make the disk of a node with the key `once`, as a user.
@@ -94,6 +100,8 @@ pub struct Job {
     disks: Disks,
     /// The user who wants to run commands on the machines.
     visit: Option<visit::Wish>,
+    /// The question about functions.
+    counts: counts::Wish,
 }
 
 impl Job {
@@ -104,7 +112,8 @@ impl Job {
         has_user: bool,
         limit: Option<Duration>,
     ) -> Self {
-        Self { purpose, limit, has_user, disks: once::disks(plan, settings, has_user, limit), visit: None }
+        let disks = once::disks(plan, settings, has_user, limit);
+        Self { purpose, limit, has_user, disks, visit: None, counts: counts::Wish::default() }
     }
 
     /// Lets an isolated process do it.
@@ -284,11 +293,15 @@ fn test(kept: &Plan<Installed>, options: &RunOptions, job: &Job) -> Result<Answe
     let cluster = &mut world.core.cluster;
     cluster.end_transcript().or_else(|error| fail("files", error.to_string()))?;
     let ended = Ended { steps: stamp.step, trace_hash: cluster.trace().0.hash, simulated_ns: stamp.time_ns, failure };
+    let failed =
+        recorded.violation.as_ref().and_then(|record| plan.setup.nodes.get(usize::from(record.violation.node?)));
+    let failed = failed.map(|node| node.name.clone());
     let mut answer = Answer::new(kept, ended, recorded, String::new(), || {
         let names = plan.setup.nodes.iter().map(|node| node.name.clone());
         let disks = names.enumerate().map(|(node, name)| (name, world.core.cluster.image(node as HostId))).collect();
         let effective = (0..plan.steps.len()).filter(|position| world.core.has_had_effect(*position)).collect();
-        State { plan: kept.to_string(), disks, used: [used::of_run(&mut world, job), mounted].concat(), effective }
+        let used = [used::of_run(&mut world, job), mounted].concat();
+        State { plan: kept.to_string(), disks, used, effective, failed }
     });
     answer.outcome.losses = std::mem::take(&mut world.core.cluster.losses.happened);
     Ok(answer.with(doubt))
@@ -301,16 +314,22 @@ pub fn observe(plan: &Plan<Installed>, job: &Job, observer: Observer<'_>) -> Obs
         Ok(world) => world,
         Err(stop) => return Observed::Broken(stop.to_string()),
     };
-    world.core.observer = Some(observer);
-    world.core.cluster.limits.deadline = Instant::now().checked_add(Installed::RUN_TIMEOUT);
-    let played = script::play_faults(&mut world, job.props(&options)).and_then(|()| world.pause(Nanos::secs(1)));
-    let Err(Stop::Failed(failure)) = played else { return Observed::Ended };
-    let failure = users::blame_root(&world, failure);
-    match failure.check {
-        users::NEEDS_USER => Observed::NeedsUser,
-        check if check == RUN_TIMEOUT || world.core.phase() < Phase::Work => Observed::Broken(failure.detail),
+    match play_for(&mut world, job, observer) {
+        Some(failure) if failure.check == users::NEEDS_USER => Observed::NeedsUser,
+        Some(failure) if failure.check == RUN_TIMEOUT || world.core.phase() < Phase::Work => {
+            Observed::Broken(failure.detail)
+        }
         _ => Observed::Ended,
     }
+}
+
+/// Does that with these machines. Returns the failure that ends the run without a verdict.
+fn play_for<'a>(world: &mut World<'a>, job: &Job, observer: Observer<'a>) -> Option<Failure> {
+    world.core.observer = Some(observer);
+    world.core.cluster.limits.deadline = Instant::now().checked_add(Installed::RUN_TIMEOUT);
+    let played = script::play_faults(world, job.props(&RunOptions::default()));
+    let Err(Stop::Failed(failure)) = played.and_then(|()| world.pause(Nanos::secs(1))) else { return None };
+    Some(users::blame_root(world, failure))
 }
 
 /// Runs a plan without judging it, in this isolated process.

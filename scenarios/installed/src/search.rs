@@ -10,8 +10,9 @@
 //! | `situation` | the situations of a system, and the steps that bring them about |
 //! | `survey`, `surveys` | a run that records file operations and log lines, and all such runs of a system |
 //! | `points` | the crash points in a survey |
+//! | `places` | the functions in a survey at which threads can be held |
 //! | `chain` | steps that follow each other |
-//! | `crashes`, `pairs`, `rotation` | the families whose steps do so |
+//! | `crashes`, `pairs`, `rotation`, `holds` | the families whose steps do so |
 //! | `shapes` | the kinds of random plans |
 //! | `groups` | groups of steps after which systems often fail |
 //! | `aims` | faults that strike at the moments that a survey has found |
@@ -21,8 +22,10 @@ mod aims;
 mod chain;
 mod crashes;
 mod groups;
+mod holds;
 mod loads;
 mod pairs;
+mod places;
 mod points;
 mod rotation;
 mod settings;
@@ -144,7 +147,7 @@ impl Planner {
         let (mut family, number) =
             Draw::new((&largest, &of_largest), largest.limits.time, self.surveys.reader(), root.stream())
                 .turn(subject, seed);
-        if self.is_of_costs {
+        if self.is_of_costs || family == Family::Holds && surveys.places(subject.unwrap_or(Situation::Work)).is_none() {
             family = Family::Random;
         }
         let batch = (family == Family::Crashes).then(|| crashes::batch(&surveys, subject, number)).flatten();
@@ -152,6 +155,8 @@ impl Planner {
         let (system, mut settings) = match (family, &batch) {
             (_, Some(batch)) => batch.variant.drawn(&self.system, batch.is_repeated, choices),
             (Family::Pairs, _) => surveys.variants()[0].drawn(&self.system, number >= PAIRS_AS_RECORDED, choices),
+            // Other choices might start other programs, which lack the functions.
+            (Family::Holds, _) => surveys.variants()[0].drawn(&self.system, false, choices),
             (Family::Rotation, _) => self.with_machines(true, choices),
             (Family::Fill, _) => self.with_machines(false, choices),
             (Family::Random | Family::Crashes, _) => {
@@ -173,6 +178,7 @@ impl Planner {
             (_, Some(batch)) => draw.crashes(batch, plan.knobs.get(knobs::SYNC_TIME)),
             (Family::Pairs, _) => draw.pairs(subject, number),
             (Family::Rotation, _) => draw.rotation(&mut plan, number),
+            (Family::Holds, _) => draw.holds(subject, number),
             (Family::Fill, _) => draw.fill(&mut plan),
             (Family::Random | Family::Crashes, _) => {
                 let shape = admin.map(Shape::Admin).or(subject.map(|_| Shape::Upgrade)).unwrap_or_else(|| draw.shape());

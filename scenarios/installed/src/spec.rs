@@ -3,6 +3,7 @@
 pub mod choices;
 mod compose;
 pub mod container;
+pub mod entries;
 pub mod faults;
 pub mod file;
 pub mod files;
@@ -394,7 +395,7 @@ impl Setup for Description {
             let is_admin = step.spot("do").is_some_and(|spot| spot.text("") == Ok("admin"));
             step.spot("name").filter(|_| is_admin).map(|spot| spot.word("admin table", &admins)).transpose()?;
         }
-        Ok(())
+        entries::check(steps)
     }
 
     fn with_paths(&self, path: Option<&Path>, upgrade: Option<&Path>) -> Result<Self, String> {

@@ -1,7 +1,9 @@
 //! Installed programs as a system for the harness.
 
 mod explain;
+mod functions;
 mod ingredients;
+mod shortcuts;
 
 use std::{
     path::{Path, PathBuf},
@@ -114,6 +116,18 @@ impl System for Installed {
         fact.field(name)
     }
 
+    fn fact_in_words(fact: &Fact) -> Option<String> {
+        fact.in_words()
+    }
+
+    fn list_of(system: &Description, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>> {
+        (list == functions::LIST.name).then(|| functions::of(system, pattern))
+    }
+
+    fn shortcuts(plan: &Plan<Self>, outcome: &Outcome) -> Vec<(String, Plan<Self>)> {
+        shortcuts::fewer_holds(plan, outcome)
+    }
+
     fn topic(_: &Event<Self>) {}
 
     fn lists() -> Vec<List> {
@@ -121,7 +135,7 @@ impl System for Installed {
             let rows = machine::CALLS.iter().map(|call| (call.name(), call.support.to_string()));
             rows.map(|(name, support)| Entry::new(name, support, format!("man 2 {name}"))).collect()
         };
-        vec![List { name: "keys", entries: keys }, List { name: "calls", entries }]
+        vec![List { name: "keys", entries: keys }, List { name: "calls", entries }, functions::LIST]
     }
 
     fn failpoints() -> Catalog {
@@ -188,6 +202,8 @@ impl System for Installed {
             "excused",
             "damaged",
             "lost",
+            "enters",
+            "held",
         ]
     }
 }

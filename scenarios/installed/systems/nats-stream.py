@@ -6,7 +6,7 @@ import binascii
 import json
 from collections.abc import Iterator
 
-from nats import API, NO_MESSAGE, ask
+from nats import API, NO_MESSAGE, ask, store
 
 import reenact
 
@@ -24,4 +24,4 @@ def follow(after: int | None) -> Iterator[tuple[int, bytes]]:
         yield after, binascii.a2b_base64(message["data"])
 
 
-reenact.run_log(lambda value: ask(f"log.{value}", str(value), reenact.node())["seq"], follow)
+reenact.run_log(lambda value: store(f"log.{value}", str(value), reenact.node()), follow)

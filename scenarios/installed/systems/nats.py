@@ -29,11 +29,13 @@ def connect(node: str) -> BufferedRWPair:
     return link
 
 
-def ask(subject: str, data: str = "", node: str = NODE) -> Any:
+def ask(subject: str, data: str = "", node: str = NODE, header: str = "") -> Any:
     """Publishes a message, and returns the answer. Each answer has a subject of its own, so a late one gets lost."""
     link, number = links.pop(node, None) or connect(node), next(numbers)
     inbox = f"answer.{socket.gethostname()}.{os.getpid()}.{number}"
-    link.write(f"SUB {inbox} {number}\r\nUNSUB {number} 1\r\nPUB {subject} {inbox} {len(data)}\r\n{data}\r\n".encode())
+    head = f"NATS/1.0\r\n{header}\r\n\r\n" if header else ""
+    command = f"HPUB {subject} {inbox} {len(head)}" if head else f"PUB {subject} {inbox}"
+    link.write(f"SUB {inbox} {number}\r\nUNSUB {number} 1\r\n{command} {len(head + data)}\r\n{head}{data}\r\n".encode())
     link.flush()
     while line := link.readline().split():
         if line[0] == b"PING":
@@ -47,6 +49,11 @@ def ask(subject: str, data: str = "", node: str = NODE) -> Any:
                 raise OSError(answer["error"])
             return answer
     raise OSError("the connection has ended")
+
+
+def store(subject: str, data: str, node: str) -> int:
+    """Returns the sequence number of a new message. Without an id, the cluster may store it twice."""
+    return int(ask(subject, data, node, f"Nats-Msg-Id: {os.urandom(12).hex()}")["seq"])
 
 
 def until(function: Callable[[], Any], seconds: float = 40) -> Any:
@@ -119,9 +126,9 @@ def work(*options: str) -> None:
             raise
 
     reenact.run(
-        write=lambda key, value: ask(f"kv.{key}", value, reenact.node()),
+        write=lambda key, value: store(f"kv.{key}", value, reenact.node()),
         read=read if "reads" in options else None,
-        remove=lambda key: ask(f"kv.{key}", "", reenact.node()),
+        remove=lambda key: store(f"kv.{key}", "", reenact.node()),
     )
 
 

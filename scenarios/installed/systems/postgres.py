@@ -225,4 +225,5 @@ def work() -> None:
     )
 
 
-globals()[sys.argv[1] if sys.argv[1:] else "work"](*sys.argv[2:])
+if __name__ == "__main__":
+    globals()[sys.argv[1] if sys.argv[1:] else "work"](*sys.argv[2:])

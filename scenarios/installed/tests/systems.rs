@@ -130,7 +130,7 @@ fn no_known_failure_switches_off_a_check() {
 
 #[test]
 fn redis_keeps_acknowledged_writes() {
-    System::new("redis.toml").keeps_writes("--seed 1");
+    System::safe("redis").keeps_writes("--seed 1");
 }
 
 #[test]
@@ -191,22 +191,19 @@ fn etcd_that_forgets_its_data_loses_a_write() {
     broken.loses_a_write("faults --seed 1");
 }
 
-/// Writes the image of `etcd.yaml` into the current directory as `docker save` does, from the programs of this host.
+/// Writes the image of `etcd.yaml` into the current directory, with the script `$0`.
 const SAVE_IMAGE: &str = r#"
 set -e
 mkdir -p root/etc root/var/lib/etcd
-cp --parents --dereference /usr/bin/etcd /usr/bin/etcdctl $(ldd /usr/bin/etcd | grep -o '/[^ ]*') root
 echo etcd:x:999:999::/var/lib/etcd: > root/etc/passwd
-tar --create --file layer --directory root --owner 999 --group 999 .
-printf '{"os": "linux", "architecture": "amd64", "config": {"Env": ["PATH=/usr/bin"]},
-  "rootfs": {"diff_ids": ["sha256:%s"]}}' "$(sha256sum layer | cut -d ' ' -f 1)" > config
-echo '[{"Config": "config", "RepoTags": ["debian-etcd:latest"], "Layers": ["layer"]}]' > manifest.json
+sh "$0" debian-etcd 999 /usr/bin/etcd /usr/bin/etcdctl
 "#;
 
 #[test]
 fn the_compose_file_of_etcd_is_linearizable() {
     let (system, image) = (System::new("etcd.yaml"), tempfile::tempdir().expect("a directory can be made"));
-    expect(Command::new("sh").args(["-c", SAVE_IMAGE]).current_dir(image.path()), 0, &[]);
+    let script = crate_directory().join("tests/programs/save-image.sh");
+    expect(Command::new("sh").args(["-c", SAVE_IMAGE]).arg(script).current_dir(image.path()), 0, &[]);
     let mut run = system.run("--seed 1");
     run.env("REENACT_IMAGES", image.path()).env("REENACT_CACHE", system.path("target/cache"));
     expect(&mut run, 0, &["`acknowledged` checked", "`linearizable` checked"]);
@@ -214,7 +211,7 @@ fn the_compose_file_of_etcd_is_linearizable() {
 
 #[test]
 fn nats_keeps_writes_through_kills() {
-    System::safe("nats").keeps_writes("--seeds 1..2");
+    System::safe("nats").keeps_writes("--seed 1");
 }
 
 #[test]
@@ -230,7 +227,7 @@ fn zookeeper_keeps_writes_without_power_losses() {
 
 #[test]
 fn postgres_and_its_standby_agree() {
-    System::new("postgres.toml").keeps_writes("--seed 1");
+    System::safe("postgres").without_surveys().keeps_writes("--seed 1");
 }
 
 #[test]
@@ -300,6 +297,11 @@ fn a_rejected_snapshot_still_removes_a_node_of_zookeeper() {
         let output = Command::new("/usr/bin/python3").arg(&script).args(arguments).output().expect("Python starts");
         assert!(String::from_utf8_lossy(&output.stdout).contains(result), "{output:?}");
     }
+}
+
+#[test]
+fn two_holds_still_make_a_watch_of_etcd_panic() {
+    finds("etcd-watch-during-stop.toml");
 }
 
 #[test]

@@ -48,7 +48,8 @@ pub static LEADER_CHANGE: Scenario = Scenario {
 fn recipe(history: &str) -> Recipe {
     match history {
         "etcd-20418" => Recipe::repeated(OLD_ANSWERS, 3, 3_000, elections::old_answers),
-        "raft-rs-489" => Recipe::repeated(TWO_VOTERS, 5, 2_500, |focus, stream| {
+        // A round outlasts its slow disk, so that the region has two voters again when the next one begins.
+        "raft-rs-489" => Recipe::repeated(TWO_VOTERS, 5, 6_000, |focus, stream| {
             elections::unfinished_change(focus, Some(true), stream)
         })
         .with(|plan| plan.knobs.set(knobs::RAFT_TICK, Nanos::millis(20))),

@@ -155,7 +155,8 @@ fn lost_during_joint_change(focus: &Focus<'_>, stream: &mut Stream) -> Option<St
         (Nanos::millis(600), lead),
         (Nanos::millis(stream.range(1_800..=2_300)), Action::ReplacePeer { key, from, to }),
     ];
-    let (lost_at, requested) = (Nanos::millis(stream.range(6..=12)), Nanos::millis(stream.range(100..=1_000)));
+    // The leader's next tick may come at once, and the change then ends within five milliseconds.
+    let (lost_at, requested) = (Nanos::micros(stream.range(500..=1_500)), Nanos::millis(stream.range(100..=1_000)));
     let changed = On::new("conf-changed", Nanos::secs(8));
     Some(StepGroup { steps, then: vec![(changed, lose_and_recover(&lost, lost_at, requested))] })
 }

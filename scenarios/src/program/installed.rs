@@ -23,6 +23,20 @@ impl OpenArgs {
     }
 }
 
+/// Arguments of `coverage`.
+#[derive(clap::Args)]
+pub struct CoverageArgs {
+    /// The system file
+    #[arg(value_name = "SYSTEM.toml")]
+    system: PathBuf,
+}
+
+impl CoverageArgs {
+    pub fn report(self) -> anyhow::Result<u8> {
+        Err(needs_machine(&self.system).into())
+    }
+}
+
 /// Arguments of `enter`.
 #[derive(clap::Args)]
 pub struct EnterArgs {

@@ -3,7 +3,7 @@
 use harness::{GenerateOptions, RunOptions, event::file, plan::Vocabulary, scenario, verdict::Class};
 use scenarios::{
     Store,
-    event::{Body, ClientEvent, Request},
+    event::{Body, ClientEvent, Request, SimulatorEvent},
     plan::Plan,
     run,
 };
@@ -153,16 +153,33 @@ fn aged_plans_have_several_levels_and_dropped_versions_before_their_first_step()
 #[test]
 #[expect(clippy::disallowed_methods, reason = "the test reads events from its own temporary folder")]
 fn a_store_that_waits_for_the_placement_driver_stops_as_asked() {
-    let plan = parse(
-        "reenact = 1\nscenario = 'hand-written'\nseed = '1'\ncluster = { stores = 3, release = '8.5.0' }\n\
-         workload = { for = '16s' }\nsteps = [{ at = '1s', do = 'stop', node = 'pd' }, \
-         { at = '2s', do = 'restart', node = 'store-1' }, { at = '3s', do = 'stop', node = 'store-1' }, \
-         { at = '15s', do = 'restart', node = 'pd' }, { at = '15s', do = 'restart', node = 'store-1' }]",
-    );
-    let folder = tempfile::tempdir().expect("the system has a temporary folder");
-    let events = folder.path().join("events.jsonl");
-    let outcome = run::run(&plan, &RunOptions { events: Some(events.clone()), ..RunOptions::default() });
-    assert_eq!(outcome.verdict.class, Class::Pass, "{:?}", outcome.verdict);
-    let events = std::fs::read_to_string(events).expect("the run has written its events");
-    assert!(!events.contains("asked to stop and did not in time"));
+    use node::{fact::Fact, store::fact::lifecycle::Fact::Started};
+    // The course of the store's second process, which gets a request to stop a second after its start.
+    let second_process = |first_step: &str| -> Vec<String> {
+        let plan = parse(&format!(
+            "reenact = 1\nscenario = 'hand-written'\nseed = '1'\ncluster = {{ stores = 3, release = '8.5.0' }}\n\
+             workload = {{ for = '16s' }}\nsteps = [{first_step} {{ at = '2s', do = 'restart', node = 'store-1' }}, \
+             {{ at = '3s', do = 'stop', node = 'store-1' }}, {{ at = '15s', do = 'restart', node = 'pd' }}, \
+             {{ at = '15s', do = 'restart', node = 'store-1' }}]"
+        ));
+        let folder = tempfile::tempdir().expect("the system has a temporary folder");
+        let path = folder.path().join("events.jsonl");
+        let outcome = run::run(&plan, &RunOptions { events: Some(path.clone()), ..RunOptions::default() });
+        assert_eq!(outcome.verdict.class, Class::Pass, "{:?}", outcome.verdict);
+        let text = std::fs::read_to_string(path).expect("the run has written its events");
+        let events = file::Reader::<Store, _>::new(text.as_bytes()).expect("the file has a header");
+        let store = events.header().nodes.iter().position(|name| name == "store-1").expect("the plan has this store");
+        let events = events.map(|event| event.expect("each line is an event"));
+        let own = events.filter(|event| usize::from(event.node) == store && event.incarnation == 2);
+        own.filter_map(|event| match event.body {
+            Body::Simulator(SimulatorEvent::ProcessStarted { .. }) => Some("starts".to_owned()),
+            Body::Node(Fact::Store(Started { .. })) => Some("serves".to_owned()),
+            Body::Simulator(exit @ SimulatorEvent::ProcessExited { .. }) => exit.in_words(),
+            _ => None,
+        })
+        .collect()
+    };
+    assert_eq!(second_process("{ at = '1s', do = 'stop', node = 'pd' },"), ["starts", "stops as asked"]);
+    // With the placement driver, the start ends before the request.
+    assert_eq!(second_process(""), ["starts", "serves", "stops as asked"]);
 }

@@ -52,6 +52,8 @@ use std::{panic::AssertUnwindSafe, path::Path, process::ExitCode, sync::Arc};
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 
+#[doc(hidden)]
+pub use self::{campaign::interrupt, run::jobs, seeds::Seeds, tested::Paths};
 use crate::{
     any::{AnySystem, Systems},
     system::System,

@@ -67,6 +67,12 @@ pub struct Answer<M> {
     pub more: M,
 }
 
+/// JSON for a value with megabytes of text. `Value` prints with the optimised code of its own crate. `to_string` of
+/// `serde_json` is generic, and would have the optimisation of this crate: none.
+pub(crate) fn json_with_disks(value: &impl Serialize) -> String {
+    serde_json::to_value(value).expect("the value is plain data").to_string()
+}
+
 impl<M: Default> From<Outcome> for Answer<M> {
     fn from(outcome: Outcome) -> Self {
         Self { outcome, events: None, trace: String::new(), more: M::default() }
@@ -86,7 +92,7 @@ impl<M: Default> Answer<M> {
         let events = recorded.file.take();
         let mut outcome = Outcome::new(plan, ended, recorded);
         if outcome.verdict.class.is_violation() {
-            outcome.state = Some(serde_json::to_string(&state()).expect("a state is plain data"));
+            outcome.state = Some(json_with_disks(&state()));
         }
         Self { outcome, events, trace, more: M::default() }
     }

@@ -305,6 +305,29 @@ impl<S: System> EventRecorder<S> {
         self.inner.lock().waiting.iter().any(|step| step.is_waiting(now_ns) && step.fact() == fact)
     }
 
+    /// The run itself counts the facts for a step, and calls [`EventRecorder::step_is_due`] at the awaited one.
+    #[doc(hidden)]
+    pub fn leave_step_to_run(&self, position: usize) {
+        self.with_waiting(position, WaitingStep::leave_to_run);
+    }
+
+    /// The time until which a step waits for its fact, once it has begun to wait.
+    #[doc(hidden)]
+    pub fn step_waits_until(&self, position: usize) -> Option<u64> {
+        self.with_waiting(position, |step| step.until_ns())?
+    }
+
+    /// The fact of such a step has come.
+    #[doc(hidden)]
+    pub fn step_is_due(&self, position: usize) {
+        self.with_waiting(position, WaitingStep::end);
+        self.runner.get().and_then(Weak::upgrade).inspect(|runner| runner.run_step(position));
+    }
+
+    fn with_waiting<T>(&self, position: usize, change: fn(&mut WaitingStep) -> T) -> Option<T> {
+        self.inner.lock().waiting.iter_mut().find(|step| step.position() == position).map(change)
+    }
+
     /// Whether a checker has reported a violation.
     pub fn has_violation(&self) -> bool {
         self.inner.lock().violation.is_some()

@@ -27,7 +27,7 @@ use crate::{
     event::{Event, Header, Value},
     losses,
     plan::{Action, FactSpec, Fields, KnobSpec, Plan, PlanError, Words},
-    registry::List,
+    registry::{Entry, List},
     renamed::Renamed,
     report::Subject,
     run::{Coverage, LeftOut, Outcome, RunOptions},
@@ -138,6 +138,13 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
     /// The value of a fact's field, for steps that wait for it.
     fn fact_field<'a>(fact: &'a Self::Fact, name: &str) -> Option<Value<'a>>;
 
+    /// A fact as a sentence, in place of its name and fields.
+    #[doc(hidden)]
+    fn fact_in_words(fact: &Self::Fact) -> Option<String> {
+        let _ = fact;
+        None
+    }
+
     /// A hash of a fact, for the trace. It must not depend on addresses or on the build.
     fn fact_digest(fact: &Self::Fact) -> u64 {
         xxhash_rust::xxh3::xxh3_64(format!("{fact:?}").as_bytes())
@@ -201,6 +208,20 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
 
     /// Lists that only this system has, for the command `list`.
     fn lists() -> Vec<List> {
+        Vec::new()
+    }
+
+    /// The rows of such a list, if they depend on the setup. Only those whose names match a pattern are wanted.
+    #[doc(hidden)]
+    fn list_of(setup: &Self::Setup, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>> {
+        let _ = (setup, list, pattern);
+        None
+    }
+
+    /// Plans with fewer steps that shrinking tries first, each with its simplification in words.
+    #[doc(hidden)]
+    fn shortcuts(plan: &Plan<Self>, outcome: &Outcome) -> Vec<(String, Plan<Self>)> {
+        let _ = (plan, outcome);
         Vec::new()
     }
 

@@ -17,11 +17,16 @@ macro_rules! files {
 /// A system that comes with the program: its name, what it is, and its files. The first one is the system file.
 type Shipped = (&'static str, &'static str, &'static [(&'static str, &'static str)]);
 
-const REDIS: &[(&str, &str)] = files!["redis.toml", "redis.py", "redis-stream.py", "resp.py"];
+const REDIS: &[(&str, &str)] =
+    files!["redis.toml", "redis.py", "redis-admin.py", "redis-stream.py", "resp.py", "effects.py"];
 const CLUSTER: &[(&str, &str)] = files!["redis-cluster.toml", "cluster.py", "resp.py"];
 
 const SYSTEMS: &[Shipped] = &[
-    ("etcd", "etcd with three members, or one", files!["etcd.toml", "etcd.py", "etcd-workloads.py"]),
+    (
+        "etcd",
+        "etcd with three members, or one",
+        files!["etcd.toml", "etcd.py", "etcd-admin.py", "etcd-workloads.py", "effects.py"],
+    ),
     ("galera", "MariaDB with Galera on three machines", files!["galera.toml", "galera.py", "galera-start.py"]),
     ("memcached", "one memcached", files!["memcached.toml", "memcached.py"]),
     ("mongodb", "a replica set of MongoDB", files!["mongodb.toml", "mongodb.py", "mongodb-transactions.py"]),
@@ -30,10 +35,18 @@ const SYSTEMS: &[Shipped] = &[
         "MongoDB with two shards",
         files!["mongodb-sharded.toml", "mongodb-sharded.py", "mongodb-transactions.py"],
     ),
-    ("nats", "NATS with a stream on three members, or one", files!["nats.toml", "nats.py", "nats-stream.py"]),
+    (
+        "nats",
+        "NATS with a stream on three members, or one",
+        files!["nats.toml", "nats.py", "nats-admin.py", "nats-stream.py", "effects.py"],
+    ),
     ("nginx", "nginx as a proxy", files!["nginx.toml", "nginx.conf", "nginx.sh"]),
     ("patroni", "PostgreSQL with a standby under Patroni", files!["patroni.toml", "patroni_client.py"]),
-    ("postgres", "PostgreSQL with a standby, or alone", files!["postgres.toml", "postgres.py"]),
+    (
+        "postgres",
+        "PostgreSQL with a standby, or alone",
+        files!["postgres.toml", "postgres.py", "postgres-admin.py", "effects.py"],
+    ),
     (
         "postgres-transactions",
         "one PostgreSQL with serializable transactions",

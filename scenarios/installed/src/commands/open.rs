@@ -38,7 +38,7 @@ pub struct Args {
     /// The file `.state` beside the plan of a failure
     #[arg(value_name = "FILE.state")]
     state: PathBuf,
-    /// The machine [default: the first one of the system file]
+    /// The machine [default: the one that has shown the failure, or else the first one]
     node: Option<String>,
     /// Directory for its files [default: the name of the state, with that of the machine]
     #[arg(long, short, value_name = "DIR")]
@@ -62,7 +62,7 @@ impl Args {
         let plan = Plan::<Installed>::parse(&state.plan, &Vocabulary::of::<Installed>())
             .map_err(|error| refused(error.to_string()))?;
         let nodes = &plan.setup.nodes;
-        let name = self.node.unwrap_or_else(|| nodes[0].name.clone());
+        let name = self.node.or(state.failed).unwrap_or_else(|| nodes[0].name.clone());
         let (Some(node), Some(disk)) = (nodes.iter().position(|node| node.name == name), state.disks.get(&name)) else {
             let names: Vec<&str> = nodes.iter().map(|node| &node.name[..]).collect();
             return Err(refused(format!("there is no machine `{name}`; there are: {}", names.join(", "))));

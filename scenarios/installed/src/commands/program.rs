@@ -41,7 +41,8 @@ pub fn inside() -> Option<ExitCode> {
 /// The `main` function of the isolated process of a run.
 fn control() -> ExitCode {
     run::serve(|plan, job| match job.purpose {
-        Purpose::Survey => run::answer(&survey::inside(plan, job)),
+        Purpose::Cover => run::answer(&run::counts::inside(plan, job)),
+        Purpose::Survey | Purpose::SurveyFunctions => run::answer(&survey::inside(plan, job)),
         Purpose::ListFiles => run::answer(&run::used::inside(plan, job)),
         _ => run::answer(&bench::inside(plan, job)),
     })

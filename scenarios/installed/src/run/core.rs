@@ -13,7 +13,6 @@ use harness::{
     plan::{Nanos, On, When},
     recorder::{EventRecorder, Stamp, StepRunner},
     run::Failure,
-    system::ClientEvent as _,
 };
 use machine::{MachineError, cluster::Cluster};
 
@@ -406,7 +405,7 @@ impl<'a> Core<'a> {
 
     /// Records an operation of a client, with the time at which it printed the line.
     pub fn operation(&mut self, host: usize, time_ns: u64, operation: Operation) {
-        self.log(Some(host), || operation.in_words().unwrap_or_default());
+        self.log(Some(host), || operation.in_log());
         self.record(host, time_ns, Body::Client(operation));
     }
 

@@ -41,7 +41,14 @@ pub fn disks(plan: &Plan<Installed>, settings: &Settings, has_user: bool, limit:
     let disk = |node: usize| {
         let Program { arguments, environment, .. } = commands::once(settings, node)?;
         let user = if has_user { super::users::USER } else { settings.nodes[node].login.user };
-        let job = Job { purpose: Purpose::Keep { node, user }, limit, has_user, disks: Disks::new(), visit: None };
+        let job = Job {
+            purpose: Purpose::Keep { node, user },
+            limit,
+            has_user,
+            disks: Disks::new(),
+            visit: None,
+            counts: <_>::default(),
+        };
         let make = || -> Reply<Kept> {
             let (told, bytes): (Reply<_>, _) =
                 machine::ask_with(&Request::new(plan, &RunOptions::default(), job), &[], &[])?;

@@ -9,6 +9,7 @@
 //! | `forks` | starts scripts of Python without a new interpreter |
 //! | `logs` | output and log files, with their alarms and their limit |
 //! | `faults` | the faults that last |
+//! | `entries` | the steps that wait for a function, and the counts of entries |
 //! | `throttle` | notices programs that send messages in a loop |
 //! | `traffic` | finds the node that sends the most |
 //! | `servers` | the programs of the system: their starts, and every way in which they end |
@@ -27,6 +28,7 @@ pub mod commands;
 pub mod containers;
 pub mod crew;
 pub mod disks;
+pub mod entries;
 pub mod faults;
 mod forks;
 pub mod invariants;

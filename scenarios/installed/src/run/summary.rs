@@ -32,6 +32,11 @@ pub(super) fn marks(world: &mut World<'_>) -> BTreeMap<String, u64> {
     all.filter(|(_, count)| *count > 0).collect()
 }
 
+/// A mark in the terms of the manual. Marks are keys in JSON and in corpora, so they keep their words.
+fn reworded(mark: &str) -> String {
+    mark.replace("`once = true`", "`no-redelivery = true`").replace("` judges th", "` checks th")
+}
+
 /// The lines for the sum of some runs.
 pub fn lines(system: &Description, coverage: &Coverage) -> Vec<String> {
     let count = |mark: &str| coverage.points_reached.get(mark).copied().unwrap_or(0);
@@ -47,11 +52,12 @@ pub fn lines(system: &Description, coverage: &Coverage) -> Vec<String> {
     );
     lines.extend(harness::properties::lines(&coverage.points_reached));
     for (mark, count) in &coverage.points_reached {
-        lines.extend(mark.strip_prefix(EXCUSED).map(|what| format!("excused {}: {what}", counted(*count, "time"))));
+        lines.extend(
+            mark.strip_prefix(EXCUSED).map(|what| format!("excused {}: {}", counted(*count, "time"), reworded(what))),
+        );
     }
-    // The marks are keys in JSON and in corpora, so they keep their prefix.
     let gaps = coverage.points_reached.keys().filter_map(|mark| mark.strip_prefix(NOT_JUDGED));
-    lines.extend(gaps.map(|gap| format!("not checked: {gap}")));
+    lines.extend(gaps.map(|gap| format!("not checked: {}", reworded(gap))));
     if let Some(kills) = coverage.facts.get("not-stopped") {
         lines.push(format!("{} ended with a kill, because a process ignored SIGTERM", counted(*kills, "stop")));
     }

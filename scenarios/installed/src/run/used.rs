@@ -25,6 +25,9 @@ pub struct State {
     /// The positions of the steps that have had an effect.
     #[serde(default)]
     pub effective: Vec<usize>,
+    /// The node whose event has shown the violation. The event of a client names none.
+    #[serde(default)]
+    pub failed: Option<String>,
 }
 
 /// The names of the files that the runs of a system use: those of a start without steps, and those that the system file

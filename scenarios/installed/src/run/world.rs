@@ -30,6 +30,7 @@ use super::{
         clients::Clients,
         containers::Opened,
         crew::{self, Crew},
+        entries::Entries,
         faults::Faults,
         invariants::{self, Questions},
         keys::Keys,
@@ -49,6 +50,7 @@ pub struct World<'a> {
     pub programs: Programs,
     pub logs: Logs,
     pub faults: Faults,
+    pub entries: Entries,
     pub servers: Servers,
     pub clients: Clients,
     pub keys: Keys,
@@ -73,13 +75,14 @@ impl<'a> World<'a> {
         let mut core = Core::new(machines, cluster, options)?;
         gaps.into_iter().for_each(|gap| core.gap(gap));
         let (programs, servers) = (Programs::new(containers), Servers::new(core.system.nodes.len()));
-        let (keys, crew) = (Keys::new(&core), Crew::new(&core));
+        let (entries, keys, crew) = (Entries::new(&mut core), Keys::new(&core), Crew::new(&core));
         let (logs, faults, clients, operator, questions, assertions, template, traffic, news) = Default::default();
         Ok(Self {
             core,
             programs,
             logs,
             faults,
+            entries,
             servers,
             clients,
             keys,
@@ -119,6 +122,7 @@ impl<'a> World<'a> {
             let due_ns = self.core.tasks().next().map_or(until_ns, |(at_ns, _)| at_ns).min(visit_ns);
             let look = if self.has_silent_work() { LOOK } else { Nanos::secs(1) };
             news::watch(&mut self.core);
+            self.entries.watch(&mut self.core);
             let look_ns = self.core.after(look);
             self.core.cluster.go_on(due_ns.min(until_ns).min(look_ns))?;
             news::take(self)?;

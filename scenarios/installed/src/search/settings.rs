@@ -47,7 +47,7 @@ pub fn draw_knobs(plan: &mut Plan<Installed>, settings: &Settings, stream: &mut 
     match family {
         _ if !settings.searches_with(SearchPart::HotLoads) => {}
         Family::Rotation => loads::draw_pending(plan, stream),
-        _ if stream.ratio(1, if is_random { 2 } else { 4 }) => loads::draw_hot(plan, stream),
+        _ if stream.ratio(1, if is_random || family == Family::Holds { 2 } else { 4 }) => loads::draw_hot(plan, stream),
         _ => {}
     }
     plan.knobs.set(knobs::THROTTLE, true);

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     facts::{COMMAND, Fact},
-    run::{self, Job, Observed, Observer, Purpose},
+    run::{self, Job, Observed, Observer, Purpose, counts::Counted},
     spec::{Installed, settings::Settings},
 };
 
@@ -43,6 +43,8 @@ pub struct Survey {
     pub events: Vec<Seen>,
     /// For each step that has had an effect, by position: its time, and the number of events before it.
     pub steps: BTreeMap<usize, (u64, usize)>,
+    /// The entries of functions, if it has counted them.
+    pub functions: BTreeMap<String, Counted>,
     /// How the run has ended.
     pub observed: Observed,
 }
@@ -58,9 +60,9 @@ impl Moment {
 }
 
 /// Runs a plan up to the end of its steps, in an isolated process. A run that fails has fewer moments, or none.
-pub fn of(plan: &Plan<Installed>, settings: &Settings) -> Survey {
+pub fn of(plan: &Plan<Installed>, settings: &Settings, purpose: Purpose) -> Survey {
     let look = |has_user| {
-        let answer = Job::new(plan, settings, Purpose::Survey, has_user, None).ask(plan, &<_>::default());
+        let answer = Job::new(plan, settings, purpose, has_user, None).ask(plan, &<_>::default());
         answer.unwrap_or_else(|why| Survey { observed: Observed::Broken(why), ..Survey::default() })
     };
     let as_root: Survey = look(false);
@@ -91,9 +93,12 @@ pub fn inside(plan: &Plan<Installed>, job: &Job) -> Survey {
         let Survey { steps, events, .. } = &mut *survey.borrow_mut();
         steps.insert(position, (at_ns, events.len()));
     };
-    let observed =
-        run::observe(plan, job, Observer { on: Box::new(on), on_step: Box::new(on_step), calls_max: CALLS_MAX });
-    Survey { observed, ..survey.into_inner() }
+    let observer = Observer { on: Box::new(on), on_step: Box::new(on_step), calls_max: CALLS_MAX };
+    let (observed, functions) = match job.purpose {
+        Purpose::SurveyFunctions => run::counts::observe(plan, job, observer),
+        _ => (run::observe(plan, job, observer), BTreeMap::new()),
+    };
+    Survey { observed, functions, ..survey.into_inner() }
 }
 
 /// The fact, the field and the pattern with which a step waits for an event.

@@ -13,12 +13,13 @@ use harness::{
 use super::{
     chain::Chain,
     groups::Draw,
+    places::{self, Places},
     points::{self, Recorded, SYNC_TIME, Span},
     situation::Situation,
     survey,
 };
 use crate::{
-    run::Observed,
+    run::{Observed, Purpose},
     spec::{
         Description, Installed,
         choices::{self, Choice, Of},
@@ -52,12 +53,15 @@ pub struct Variant {
     situations: Vec<Situation>,
     /// The survey of each situation that has its own, and that of all others.
     made: BTreeMap<Option<Situation>, OnceLock<Made>>,
+    /// The same with counts of functions. Those cost more, and only plans with holds need them.
+    counted: BTreeMap<Option<Situation>, OnceLock<Made>>,
 }
 
 /// The results of one survey.
 struct Made {
     plan: Plan<Installed>,
     situations: BTreeMap<Situation, Recorded>,
+    places: BTreeMap<Situation, Places>,
     can_check: bool,
     observed: Observed,
 }
@@ -84,8 +88,9 @@ impl Surveys {
                 let situations =
                     Draw::new((&system, &settings), system.limits.time, none.reader(), fixed()).situations();
                 let own = situations.iter().filter(|situation| situation.is_final(&settings)).copied().map(Some);
-                let made = own.chain([None]).map(|key| (key, OnceLock::new())).collect();
-                all.push(Variant { system, settings, position, has_most, situations, made });
+                let [made, counted] =
+                    [own.clone(), own].map(|own| own.chain([None]).map(|key| (key, OnceLock::new())).collect());
+                all.push(Variant { system, settings, position, has_most, situations, made, counted });
             }
         }
         Self(all)
@@ -131,7 +136,7 @@ impl Variant {
     }
 
     /// Makes the survey of a situation that has its own, or that of all others.
-    fn survey(&self, own: Option<Situation>) -> Made {
+    fn survey(&self, own: Option<Situation>, purpose: Purpose) -> Made {
         let (Self { system, settings, .. }, none) = (self, Surveys::default());
         let mut draw = Draw::new((system, settings), system.limits.time, none.reader(), fixed());
         let mut chain = Chain::new(&mut draw);
@@ -164,9 +169,10 @@ impl Variant {
         plan.knobs.set(knobs::OVERTIME, OVERTIME);
         plan.knobs.set(knobs::REST, Nanos::ZERO);
         plan.knobs.set(knobs::BURST, 2);
-        let survey = survey::of(&plan, settings);
+        let survey = survey::of(&plan, settings, purpose);
         let can_check = check.is_some_and(|step| survey.steps.contains_key(&(step as usize - 1)));
-        Made { plan, situations: points::of(&survey, &spans, (system, settings)), can_check, observed: survey.observed }
+        let (situations, places) = (points::of(&survey, &spans, (system, settings)), places::of(&survey, &spans));
+        Made { plan, situations, places, can_check, observed: survey.observed }
     }
 }
 
@@ -199,11 +205,22 @@ impl<'a> Reader<'a> {
     }
 
     fn made(&self, variant: &'a Variant, own: Option<Situation>) -> Option<&'a Made> {
-        let made = variant.made.get(&own)?.get_or_init(|| variant.survey(own));
+        Some(self.noted(variant.made.get(&own)?.get_or_init(|| variant.survey(own, Purpose::Survey))))
+    }
+
+    fn noted(&self, made: &'a Made) -> &'a Made {
         if matches!(made.observed, Observed::Broken(_)) {
             self.failed.set(self.failed.get().or(Some(made)));
         }
-        Some(made)
+        made
+    }
+
+    /// The functions at which threads can be held in a situation of the first variant, if it has any.
+    pub fn places(&self, situation: Situation) -> Option<&'a Places> {
+        let variant = self.variants().first()?;
+        let own = Some(situation).filter(|situation| situation.is_final(&variant.settings));
+        let made = variant.counted.get(&own)?.get_or_init(|| variant.survey(own, Purpose::SurveyFunctions));
+        self.noted(made).places.get(&situation)
     }
 
     /// The record of a situation in a variant, if its survey has got so far.

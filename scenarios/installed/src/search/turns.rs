@@ -12,6 +12,9 @@ use crate::spec::{settings::SearchPart, steps::Kind};
 /// One in so many random plans fills the logs. It costs as much as several others.
 const FILLS: u64 = 24;
 
+/// One in so many of the others holds threads at functions.
+const HOLDS: u64 = 4;
+
 /// A family of plans.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Family {
@@ -20,6 +23,7 @@ pub enum Family {
     Pairs,
     Rotation,
     Fill,
+    Holds,
 }
 
 /// The item whose turn has this number, and the number of its earlier turns. Each has as many turns in a round as its
@@ -49,8 +53,11 @@ impl Draw<'_> {
             (seed.wrapping_sub(1) / cycle.len() as u64, (seed.wrapping_sub(1) % cycle.len() as u64) as usize);
         let alike = |part: &[Family]| part.iter().filter(|other| **other == cycle[at]).count() as u64;
         let number = round * alike(&cycle) + alike(&cycle[..at]);
-        let fills = cycle[at] == Random && number % FILLS == FILLS - 1 && self.has(Fill, subject);
-        (if fills { Fill } else { cycle[at] }, number)
+        match cycle[at] {
+            Random if number % FILLS == FILLS - 1 && self.has(Fill, subject) => (Fill, number),
+            Random if number % HOLDS == HOLDS - 1 && self.has(Holds, subject) => (Holds, number / HOLDS),
+            family => (family, number),
+        }
     }
 
     /// Whether the system file allows a family.
@@ -68,6 +75,7 @@ impl Draw<'_> {
                 let can_leave = !self.allowed_of(&[Kind::Isolate, Kind::Kill, Kind::PowerLoss, Kind::Pause]).is_empty();
                 can_leave && self.members().len() > 1 && settings.searches_with(SearchPart::Rotations)
             }
+            Family::Holds => can_aim && self.allows(Kind::Hold) && settings.searches_with(SearchPart::Holds),
             Family::Fill => {
                 let has_keys = self.system.client.has_program();
                 subject.is_none() && can_end && has_keys && settings.searches_with(SearchPart::HotLoads)

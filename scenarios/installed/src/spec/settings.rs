@@ -36,7 +36,7 @@ harness::closed_list! {
         Always = "always",
     }
     /// The parts of the search that random plans can do without.
-    SearchPart, "part of the search", "slow-syncs|composed-faults|aimed-faults|flapping|early-ends|crash-points|pairs|rotations|checks|hot-loads|idling|forks" {
+    SearchPart, "part of the search", "slow-syncs|composed-faults|aimed-faults|flapping|early-ends|crash-points|pairs|rotations|checks|hot-loads|idling|forks|holds" {
         /// Syncs take time.
         SlowSyncs = "slow-syncs",
         /// Long outages, faults inside a partition, and faults during a recovery.
@@ -61,6 +61,8 @@ harness::closed_list! {
         Idling = "idling",
         /// Scripts in Python start by `fork`.
         Forks = "forks",
+        /// Plans that hold threads at functions.
+        Holds = "holds",
     }
 }
 

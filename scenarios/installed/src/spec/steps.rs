@@ -193,7 +193,7 @@ harness::actions! {
         /// How long.
         lasting "for": Nanos = Nanos::secs(5),
     }
-    /// The thread that caused the awaited file operation or log line stays in its system call. Others go on.
+    /// The thread that caused the awaited file operation, log line or entry of a function waits. Others go on.
     Hold "hold", r#"{ on = { fact = "file-renamed", to = "*.snap" }, within = "9s", do = "hold", for = "1s" }"# {
         /// How long.
         lasting "for": Nanos = Nanos::secs(1),

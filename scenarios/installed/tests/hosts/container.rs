@@ -42,16 +42,13 @@ x-reenact: {run: {time: 1s, recovery: 2s, faults: []}}
 "#;
 
 /// A line without the differences that docs/compose.md names.
-fn without_documented(line: &str) -> Option<String> {
-    let is_primary = ["group 0", "group 55", "group 998"].contains(&line);
-    let is_left_out = is_primary || line.starts_with("variable LANG") || line.starts_with("writing /dev/urandom");
-    let line = match line.split_once(", ") {
-        Some((kind, terminal)) if kind.starts_with("descriptor") => &format!("{} {terminal}", &kind[..12]),
-        _ if line.starts_with("/config: ") => line.split(", owner").next()?,
-        _ if line.starts_with("chown: ") && line != "chown: ok" => "chown fails",
-        _ => line,
-    };
-    (!is_left_out).then(|| line.to_owned())
+fn without_documented(line: &str) -> String {
+    match line.split_once(", ") {
+        Some((kind, terminal)) if kind.starts_with("descriptor") => format!("{} {terminal}", &kind[..12]),
+        _ if line.starts_with("/config: ") => line.split(", owner").next().unwrap_or(line).to_owned(),
+        _ if line.starts_with("chown: ") && line != "chown: ok" => "chown fails".to_owned(),
+        _ => line.to_owned(),
+    }
 }
 
 /// The project of Compose, and its image. Both are removed at the end.
@@ -79,7 +76,7 @@ impl Drop for Project {
 fn seen(log: &str) -> Vec<String> {
     let lines: Vec<&str> = log.lines().filter_map(|line| Some(line.split_once("sees ")?.1.trim_end())).collect();
     assert_eq!(lines.last(), Some(&"the end"), "{log}");
-    lines.into_iter().filter_map(without_documented).collect()
+    lines.into_iter().map(without_documented).collect()
 }
 
 #[test]

@@ -12,7 +12,7 @@ const RUN: &str = "[run]\ntime = '3s'\nrecovery = '2s'\n";
 const KILL: &str = "{ at = '2.9s', do = 'kill', node = 'db', down = '50ms' }";
 
 fn replay(system: &str, steps: &str) -> (i32, String) {
-    Folder::new("").replay(system, steps)
+    Folder::new("").explain(system, steps)
 }
 
 fn server(switch: &str) -> String {

@@ -167,6 +167,13 @@ fn a_mistake_of_the_set_up_is_shown_once_and_is_never_known() {
 }
 
 #[test]
+fn a_failed_recording_run_has_no_scenario_and_no_seed() {
+    let text = Folder::new("[node.db]\ncommand = 'no-such-program'\n").run("run system.toml --seeds 1..3", 3);
+    assert_contains(&text, &["\n recording run ", "\nno verdict: recording run\n"]);
+    assert!(!text.contains("hand-written ") && !text.contains("seed 0"), "{text}");
+}
+
+#[test]
 fn a_merge_that_cannot_copy_a_failure_counts_no_seed() {
     let folder = Folder::new(FRAGILE);
     let report = folder.json("fuzz system.toml --seeds 1..4 --no-shrink --corpus part", 1);

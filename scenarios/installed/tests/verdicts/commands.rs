@@ -58,18 +58,19 @@ fn a_store_without_syncs_loses_writes_and_the_failure_repeats() {
                 "reenact = 1\nscenario = \"faults\"\nseed = \"{seed}\"\nsystem = '''\n{system}'''\nsteps = [{steps}]\n"
             );
             fs::write(folder.path("plan.toml"), plan).expect("the folder is writable");
-            let (status, text) = folder.run(&["replay", "plan.toml"]);
+            let (status, text) = folder.run(&["replay", "plan.toml", "--bisect"]);
             assert!(status == 0 || one_line(&text).contains("was acknowledged"), "{text}");
             lost += status;
         }
         assert!(lost >= 6, "only {lost} of 8 power losses lost something after {steps}");
     }
-    let (status, text) = folder.run(&["run", "system.toml", "--seeds", "1..20"]);
+    // With `--json` and `--bisect`, no search for the smallest loss follows a failure.
+    let (status, text) = folder.run(&["run", "system.toml", "--seeds", "1..20", "--json"]);
     assert_eq!(status, 1, "{text}");
     let failures = failures(folder.root());
     let names: Vec<&str> = failures.iter().filter_map(|path| path.to_str()).collect();
-    let (status, text) = folder.run(&[&["replay"], &names[..]].concat());
-    assert!(status == 0 && text.contains("as recorded"), "{text}");
+    let (status, text) = folder.run(&[&["replay", "--bisect"], &names[..]].concat());
+    assert!(status == 1 && text.matches(", as recorded: ").count() == names.len(), "{text}");
 }
 
 #[test]

@@ -58,6 +58,15 @@ fn a_program_gets_the_user_the_variables_and_the_files_of_its_service() {
 }
 
 #[test]
+fn a_program_has_no_locale_and_a_writable_random_device() {
+    let folder = image::folder(&[]);
+    let lines = "echo \"locale <${LANG-none}>\"; echo seed >/dev/urandom && echo device writes";
+    let texts = ["locale <none>", "db: device writes"];
+    expect(folder.compose(&script(lines, ""), POWER_LOSS), 0, &texts);
+    expect(folder.compose(&script(lines, "environment: [LANG=C]"), POWER_LOSS), 0, &["locale <C>"]);
+}
+
+#[test]
 fn services_start_in_their_order_and_share_a_volume() {
     let text = r#"
 services:
@@ -235,7 +244,8 @@ fn an_entry_point_can_use_chroot_a_growing_mapping_and_a_shared_port() {
     assert!(built.expect("the test needs a C compiler").success());
     let lines = "/here/probe; echo 10.9.9.9 added >>/etc/hosts; cat /etc/hosts /proc/self/mounts";
     let text = script(lines, "user: root, volumes: [/var/lib/db]");
-    let of_calls = ["chroot 0 -1", "journal <grown>", "one socket has 20, sent to 127.0.0.5"];
+    let of_calls =
+        ["chroot 0 -1", "1 supplementary group: 0", "journal <grown>", "one socket has 20, sent to 127.0.0.5"];
     let of_musl = ["links at once 1", "robust 0", "no inheritance 1", "cancelled 77"];
     let texts = [&of_calls[..], &of_musl, &["db: 10.9.9.9 added", "/var/lib/db ext4"]].concat();
     expect(folder.compose(&text, POWER_LOSS), 0, &texts);

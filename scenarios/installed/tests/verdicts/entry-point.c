@@ -76,6 +76,9 @@ static void do_as_musl(void) {
 
 int main(void) {
     printf("chroot %d %d\n", chroot("/"), chroot("/tmp"));
+    gid_t group = 9;
+    int count = getgroups(1, &group);
+    printf("%d supplementary group: %d\n", count, group);
     grow_mapping();
     share_port();
     do_as_musl();

@@ -15,7 +15,7 @@ fn system(switch: &str) -> String {
 
 #[test]
 fn a_lost_write_names_the_change_of_the_file_that_had_to_be_lost() {
-    let (status, text) = Folder::new("").replay(&system("lazy"), POWER_LOSS);
+    let (status, text) = Folder::new("").explain(&system("lazy"), POWER_LOSS);
     assert_eq!(status, 1, "{text}");
     for wanted in
         ["unsynced writes on db whose loss at 2.500s reproduces this (1 of", "of /log", "that shows the failure: ext4"]
@@ -26,7 +26,8 @@ fn a_lost_write_names_the_change_of_the_file_that_had_to_be_lost() {
 
 #[test]
 fn a_failure_of_every_restart_blames_no_disk() {
-    Folder::new("").expect(&system("loses"), POWER_LOSS, 1, "no disk has to lose anything");
+    let (status, text) = Folder::new("").explain(&system("loses"), POWER_LOSS);
+    assert!(status == 1 && text.contains("no disk has to lose anything"), "{text}");
 }
 
 #[test]

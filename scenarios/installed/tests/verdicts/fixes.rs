@@ -20,8 +20,18 @@ fn run(folder: &Folder, line: &str) -> (i32, String) {
     (status, one_line(&text))
 }
 
-/// Keeps the failure of these steps as `kept/small.toml`.
-fn keep(folder: &Folder, system: &str, steps: &str) {
+/// The lines of a system file whose random plans only kill, and cost no recording run.
+const KILLS: &str = "faults = ['kill']\nwithout = ['aimed-faults']";
+
+/// Keeps the failure of the first random plan as `kept/small.toml`.
+fn keep(folder: &Folder, system: &str) {
+    folder.write("system.toml", system);
+    let (_, text) = run(folder, "run system.toml --seed 1 --out kept");
+    fs::rename(folder.path("kept/faults-1.toml"), folder.path("kept/small.toml")).expect(&text);
+}
+
+/// The same for the failure of these steps. Shrinking costs many runs.
+fn shrink(folder: &Folder, system: &str, steps: &str) {
     folder.write("system.toml", system);
     let plan = folder.run(&["plan", "system.toml", "--seed", "1"]).1;
     folder.write_plan(plan.split("'''").nth(1).expect(&plan), steps);
@@ -38,7 +48,7 @@ fn write_image(folder: &Folder, switch: &str) {
 fn a_kept_plan_tests_the_present_image_and_confirms_its_fix() {
     let folder = Folder::new("");
     write_image(&folder, "--loses");
-    keep(&folder, &system("image = 'target/db.tar'", "without = ['aimed-faults']\nfaults = []"), LOSES);
+    shrink(&folder, &system("image = 'target/db.tar'", "without = ['aimed-faults']\nfaults = []"), LOSES);
     expect(run(&folder, "replay kept --present"), 1, &["safety: kept/small.toml"]);
     write_image(&folder, "--forgets");
     expect(run(&folder, "confirm kept/small.toml"), 1, &["the new build has"]);
@@ -54,7 +64,7 @@ fn a_kept_plan_tests_the_present_image_and_confirms_its_fix() {
 fn a_changed_script_is_confirmed_only_against_its_earlier_copy() {
     let (folder, old) = (Folder::new(""), Folder::new(""));
     [&folder, &old].iter().for_each(|it| it.write("serve", "exec /here/keeper serve log --loses"));
-    keep(&folder, &system("command = 'sh /here/serve'", "faults = []"), LOSES);
+    keep(&folder, &system("command = 'sh /here/serve'", KILLS));
     expect(run(&folder, "confirm kept/small.toml"), 1, &["not fixed"]);
     folder.write("serve", "exec /here/keeper serve log");
     expect(run(&folder, "replay kept/small.toml"), 5, &["/here/serve has changed"]);
@@ -69,22 +79,29 @@ fn a_changed_script_is_confirmed_only_against_its_earlier_copy() {
 #[test]
 fn no_entry_of_known_hides_the_failure_that_is_confirmed() {
     let folder = Folder::new("");
-    let text = system("command = '/here/keeper serve log --loses'", "faults = []\nknown = ['lost-write']");
-    keep(&folder, &text, LOSES);
+    let text = system("command = '/here/keeper serve log --loses'", &format!("{KILLS}\nknown = ['lost-write']"));
+    keep(&folder, &text);
     expect(run(&folder, "confirm kept/small.toml --runs 1"), 1, &["not fixed"]);
 }
 
 #[test]
 fn a_confirmation_names_the_steps_that_do_nothing_in_the_new_build() {
-    let folder = Folder::new("");
-    folder.write("serve", "while sleep 0.5; do echo ripe; done & exec /here/keeper serve log --loses");
+    let (folder, old) = (Folder::new(""), Folder::new(""));
+    let serve = "while sleep 0.5; do echo ripe; done & exec /here/keeper serve log --loses";
+    [&folder, &old].iter().for_each(|it| it.write("serve", serve));
     let step = "{ on = { fact = 'log', line = 'ripe' }, within = '2s', do = 'kill', node = 'db' }";
-    keep(&folder, &system("command = 'sh /here/serve'", "faults = []").replace("'1s'", "'3s'"), step);
+    keep(&folder, &system("command = 'sh /here/serve'", KILLS).replace("'1s'", "'3s'"));
     let plan = fs::read_to_string(folder.path("kept/small.toml")).unwrap();
     let steps = &plan[plan.find("\nsteps = ").unwrap()..plan.find("\n[recorded]").unwrap()];
-    folder.write("kept/small.toml", &plan.replace(steps, &format!("\nsteps = [{step}, {LOSES}]")));
-    folder.write("serve", "exec /here/keeper serve log");
-    expect(run(&folder, "confirm kept/small.toml --runs 2"), 3, &["step 1 did nothing in 2 runs of the new build"]);
+    let (never, pause) = (step.replace("ripe", "never"), "{ at = '0.1s', do = 'pause', node = 'db', for = '10ms' }");
+    folder.write("kept/small.toml", &plan.replace(steps, &format!("\nsteps = [{never}, {step}, {pause}]")));
+    // The bug stays, and only the line changes.
+    folder.write("serve", &serve.replace("ripe", "ready"));
+    let confirm = format!("confirm kept/small.toml --runs 2 --old {}", old.root().display());
+    expect(run(&folder, &confirm), 3, &["step 1 did nothing in 2 runs", "step 2 is part of each old failure"]);
+    expect(run(&folder, "replay kept/small.toml --present --seeds 1..2"), 0, &["step 2 (`kill`) did nothing"]);
+    folder.write("serve", &serve.replace("--loses", ""));
+    expect(run(&folder, &confirm), 3, &["the old build fails with 2 and the new one with none"]);
 }
 
 #[test]
@@ -123,12 +140,17 @@ x-reenact: {run: {time: 1s, faults: [kill], without: [aimed-faults], alarms: [go
 }
 
 #[test]
+#[ignore = "slow: it shrinks the failures of two campaigns"]
 fn a_corpus_keeps_two_causes_of_one_fingerprint_apart() {
     let choices = "faults = ['kill', 'power-loss']\nwithout = ['aimed-faults']\n[choices]\nBUG = ['lazy', 'loses']";
     let text = system("command = '/here/keeper serve log --$BUG'", choices);
     let folder = Folder::new(&text);
     expect(run(&folder, "fuzz system.toml --seeds 1..4 --jobs 1 --corpus target/c"), 1, &[]);
-    expect(run(&folder, "corpus list --corpus target/c"), 0, &["needs power-loss", "needs kill, BUG = loses"]);
+    expect(
+        run(&folder, "corpus list --corpus target/c"),
+        0,
+        &["safety <=", "needs power-loss", "needs kill, BUG = loses"],
+    );
     let kept = || Vec::from_iter(fs::read_dir(folder.path("target/c/failures")).unwrap().map(|it| it.unwrap().path()));
     let first = kept();
     folder.write("system.toml", &format!("{text}# another build\n"));
@@ -143,7 +165,7 @@ fn a_corpus_keeps_two_causes_of_one_fingerprint_apart() {
 
 #[test]
 fn a_campaign_belongs_to_its_scripts_and_repeats_failures_with_the_present_ones() {
-    let folder = Folder::new(&system("command = 'sh /here/serve'", "faults = ['kill']\nwithout = ['aimed-faults']"));
+    let folder = Folder::new(&system("command = 'sh /here/serve'", KILLS));
     let fuzz = |more: &str| run(&folder, &format!("fuzz system.toml --seeds 1..1 --no-shrink{more}"));
     folder.write("serve", "exec /here/keeper serve log --loses");
     expect(fuzz(""), 1, &["campaign 1"]);

@@ -62,8 +62,18 @@ impl Folder {
         (output.status.code().unwrap_or(-1), String::from_utf8_lossy(&text).into_owned())
     }
 
-    /// Runs a plan with a system file and steps. Returns the status, and the output on one line.
+    /// Runs a plan with a system file and steps. Returns the status that `replay` gives, and the output on one line.
+    ///
+    /// With `--bisect`, no further runs explain a failure. They would cost more than the run itself.
     pub fn replay(&self, system: &str, steps: &str) -> (i32, String) {
+        const BISECT_SKIP: i32 = 125;
+        self.write_plan(system, steps);
+        let (status, text) = self.run(&["replay", "plan.toml", "--bisect"]);
+        (if status == BISECT_SKIP { 3 } else { status }, one_line(&text))
+    }
+
+    /// The same with the explanation of a failure: the run without faults, and the smallest loss.
+    pub fn explain(&self, system: &str, steps: &str) -> (i32, String) {
         self.write_plan(system, steps);
         let (status, text) = self.run(&["replay", "plan.toml"]);
         (status, one_line(&text))

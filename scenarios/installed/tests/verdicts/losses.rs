@@ -152,6 +152,26 @@ fn the_summary_says_if_the_survivor_had_nothing_to_keep() {
 }
 
 #[test]
+fn a_fault_for_a_lost_machine_tests_the_restore_on_a_spare_one() {
+    let replay = |spare: &str| {
+        let system = format!(
+            "[node.db]\ncount = 1\ncommand = '/here/keeper member'\n[node.new]\nspare = true\n{spare}\n\
+             [client]\nwrite = './keeper set $NODE $KEY $VALUE'\ndump = './keeper dump $NODE'\n\
+             [admin.p]\nsteps = [{BACKUP}, {{ do = 'lose' }}, {{ do = 'start', node = 'new' }}, \
+             {{ do = 'run', node = 'new', command = './keeper restore $NODE \"$(cat /tmp/backup)\"' }}]\n\
+             [run]\ntime = '3s'\nrecovery = '3s'\n"
+        );
+        let steps =
+            "{ at = '500ms', do = 'admin', name = 'p', node = 'db-1' }, { at = '2.5s', do = 'kill', node = 'db-1' }";
+        Folder::new("").replay(&system, steps)
+    };
+    let sound = "command = '/here/keeper member'";
+    expect(replay(sound), 0, &["excused 1 time: lost writes"]);
+    expect(replay("command = 'rm -f log; exec /here/keeper member'"), 1, &["new is killed"]);
+    expect(replay(&format!("{sound}\nkeep-up = true")), 3, &["db-1 was no part of the system"]);
+}
+
+#[test]
 fn a_backup_of_parts_excuses_newer_writes() {
     let steps = |end: &str| format!("{BACKUP}, {{ do = 'wipe' }}, {end}");
     run((1, "db-1"), "holds = 'part'", &steps(RESTORE), 0, &["excused 1 time: lost writes"]);

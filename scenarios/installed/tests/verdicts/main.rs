@@ -1,6 +1,6 @@
 //! The commands on small systems of installed programs. Their program is `keeper`.
 //!
-//! Of the slow tests, those in `python` belong to the step `systems`, and the others to `searches`.
+//! Of the slow tests, those in `python` and `races` belong to the step `systems`, and the others to `searches`.
 
 mod assertions;
 mod blame;
@@ -15,6 +15,7 @@ mod excuses;
 mod explanations;
 mod fixes;
 mod folder;
+mod functions;
 mod generated;
 mod image;
 mod last_checks;
@@ -24,6 +25,7 @@ mod obligations;
 mod operator;
 mod promises;
 mod python;
+mod races;
 mod sdk;
 mod search;
 mod setup;

@@ -59,6 +59,17 @@ fn a_report_shows_the_events_of_its_key_and_a_way_into_the_run() {
 }
 
 #[test]
+fn open_takes_the_machine_that_has_failed() {
+    let nodes = "[node.other]\ncommand = 'exec sleep 1d'\n[node.db]\ncommand = 'mkdir started && exec sleep 1d'";
+    let folder = Folder::new(&format!("{nodes}\n[run]\ntime = '2s'\nfaults = ['kill']"));
+    let (status, text) = folder.run(&["run", "system.toml", "--seeds", "1..8", "--fail-fast", "--jobs", "1"]);
+    assert_eq!(status, 1, "{text}");
+    let state = text.lines().find_map(|line| line.strip_prefix("Open:")?.split(' ').next_back()).expect(&text);
+    expect(folder.run(&["open", state, "--only-files"]), 0, &["The files of `db`"]);
+    expect(folder.run(&["open", state, "other", "--only-files"]), 0, &["The files of `other`"]);
+}
+
+#[test]
 fn a_long_command_says_through_a_pipe_where_it_is_and_that_it_was_interrupted() {
     let folder = Folder::new("[node.db]\ncommand = 'exec sleep 1d'\n[run]\ntime = '1s'\nfaults = []");
     let mut command = Command::new(crate::tested::program());

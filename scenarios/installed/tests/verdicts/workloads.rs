@@ -88,6 +88,19 @@ fn commands_notice_every_switch() {
 }
 
 #[test]
+fn each_line_of_an_operation_names_its_process_once() {
+    let folder = Folder::new("");
+    folder.write_plan(&system("set", "stale", None), CLOCK);
+    for (options, words) in [(&[][..], ", and gets "), (&["--log", "info"], "client: gets ")] {
+        let (status, text) = folder.run(&[&["replay", "plan.toml"], options].concat());
+        assert_eq!(status, 1, "{text}");
+        let lines = text.lines().filter(|line| line.contains(words));
+        let counts: Vec<usize> = lines.map(|line| line.matches(" in client process ").count()).collect();
+        assert!(!counts.is_empty() && counts.iter().all(|count| *count == 1), "{words}\n{text}");
+    }
+}
+
+#[test]
 fn a_workload_that_judges_nothing_does_not_pass() {
     let folder = Folder::new("");
     for (kind, (old, new), message) in [

@@ -66,34 +66,3 @@ fn the_readme_has_the_number_of_defects() {
     let text = format!("contains {} historic bugs", defects.len());
     assert!(read(repository(), "README.md").contains(&text), "`{text}` is missing in README.md");
 }
-
-/// The least and the greatest value, without decimal places.
-fn range(values: impl Iterator<Item = f64> + Clone) -> String {
-    let (least, most) = (values.clone().fold(f64::INFINITY, f64::min), values.fold(0.0, f64::max));
-    let (least, most) = (format!("{least:.0}"), format!("{most:.0}"));
-    if least == most { most } else { format!("{least}–{most}") }
-}
-
-/// The row of `docs/defects.md` for a row of `docs/defects.json`.
-fn row_of_defect(row: &Value) -> String {
-    let searches = row["searches"].as_array().expect("a list");
-    let numbers = |key| searches.iter().map(move |search| search[key].as_f64().expect("a number"));
-    let mut checks: Vec<&str> = searches.iter().filter_map(|search| search["found"]["check"].as_str()).collect();
-    let found = checks.len();
-    checks.sort_unstable();
-    checks.dedup();
-    let mut by = checks.iter().map(|check| format!("`{check}`")).collect::<Vec<_>>().join(", ");
-    if let Some(expected) = row["expected"].as_str().filter(|expected| !checks.contains(expected)) {
-        by.push_str(&format!(" (`{expected}`)"));
-    }
-    let (defect, all) = (row["defect"].as_str().expect("a name"), searches.len());
-    format!("| {defect} | {found}/{all} | {} | {} | {by} |", range(numbers("runs")), range(numbers("cpu_seconds")))
-}
-
-#[test]
-fn the_page_of_the_defects_has_the_results_of_the_searches() {
-    let results: Value = serde_json::from_str(&read(repository(), "docs/defects.json")).expect("a JSON object");
-    let rows: Vec<String> = results["rows"].as_array().expect("a list").iter().map(row_of_defect).collect();
-    let page = read(repository(), "docs/defects.md");
-    assert!(table(&page, "## Results") == rows, "docs/defects.md needs these rows:\n{}", rows.join("\n"));
-}

@@ -27,7 +27,7 @@ fn missing(expected: &str, output: &str) -> Option<String> {
 }
 
 /// Runs the commands of a block. Returns their number.
-fn run(directory: &Path, programs: &Path, block: &str) -> usize {
+fn run(directory: &Path, programs: &Path, variables: &[(&str, &Path)], block: &str) -> usize {
     let path = format!("{}:{}", programs.display(), std::env::var("PATH").expect("the test needs a `PATH`"));
     let block = format!("\n{block}");
     let commands: Vec<&str> = block.split("\n$ ").skip(1).collect();
@@ -35,7 +35,7 @@ fn run(directory: &Path, programs: &Path, block: &str) -> usize {
         let (command, expected) = command.split_once('\n').unwrap_or((command, ""));
         let mut shell = Command::new("sh");
         shell.args(["-c", &format!("{CARGO}; exec 2>&1; {command}")]).env("PATH", &path).current_dir(directory);
-        let output = shell.output().expect("the shell starts");
+        let output = shell.envs(variables.iter().copied()).output().expect("the shell starts");
         let text = String::from_utf8_lossy(&output.stdout);
         assert!(output.status.success() || !expected.trim().is_empty(), "`{command}` fails:\n{text}");
         if let Some(part) = missing(expected, &text) {
@@ -46,6 +46,10 @@ fn run(directory: &Path, programs: &Path, block: &str) -> usize {
 }
 
 fn follow(page: &str) {
+    follow_with(page, &[]);
+}
+
+fn follow_with(page: &str, variables: &[(&str, &Path)]) {
     let root = tempfile::tempdir().expect("a temporary directory");
     let (directory, programs) = (root.path().join("work"), root.path().join("bin"));
     [&directory, &programs].into_iter().for_each(|path| fs::create_dir(path).expect("the directory is writable"));
@@ -58,7 +62,7 @@ fn follow(page: &str) {
         let name = || paragraph.rsplit('`').nth(1).expect("the paragraph names a file");
         let (language, block) = pair[1].split_once('\n').expect("a block has lines");
         if language == "console" {
-            commands += run(&directory, &programs, block);
+            commands += run(&directory, &programs, variables, block);
         } else if language == "diff" {
             let without = |sign| block.lines().filter(move |line| !line.starts_with(sign)).map(|line| &line[1..]);
             let [old, new] = ['+', '-'].map(|sign| without(sign).collect::<Vec<_>>().join("\n"));
@@ -87,9 +91,27 @@ fn the_readme_prints_what_it_shows() {
 }
 
 #[test]
+#[ignore = "slow: it shrinks a failure"]
+fn the_guide_for_the_store_prints_what_it_shows() {
+    follow("docs/store.md");
+}
+
+#[test]
 #[ignore = "slow: it needs servers"]
 fn the_guide_for_clusters_prints_what_it_shows() {
     follow("docs/clusters.md");
+}
+
+#[test]
+#[ignore = "slow: it needs redis"]
+fn the_guide_for_compose_files_prints_what_it_shows() {
+    // `make-image` would need minutes and a network, so this image has the same programs from the host.
+    let [image, cache] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
+    let mut save = Command::new("sh");
+    save.arg(repository().join("scenarios/installed/tests/programs/save-image.sh")).current_dir(image.path());
+    save.args(["debian-redis", "0", "/bin/sh", "/usr/bin/redis-server", "/usr/bin/redis-cli"]);
+    assert!(save.status().expect("the shell starts").success());
+    follow_with("docs/compose.md", &[("REENACT_IMAGES", image.path()), ("REENACT_CACHE", cache.path())]);
 }
 
 #[test]

@@ -23,7 +23,12 @@ pub(crate) struct AnyPlan {
     /// The files of the recorded run. Only [`AnyPlan::kept`] prints such a table.
     pub files: Arc<UsedFiles>,
     pub body: Arc<Body>,
+    /// Whether this is a survey in the place of a plan. The user has asked for neither its scenario nor its seed.
+    pub is_survey: bool,
 }
+
+/// The name of a survey in reports.
+const SURVEY: &str = "recording run";
 
 /// The part of a plan that only its system can change.
 pub(crate) struct Body {
@@ -64,7 +69,18 @@ impl AnyPlan {
                 known_failures: plan.setup.known_failures().to_vec(),
                 typed: Box::new(plan),
             }),
+            is_survey: false,
         }
+    }
+
+    /// The name of its run in reports, such as `faults seed 3`.
+    pub fn title(&self) -> String {
+        if self.is_survey { SURVEY.to_owned() } else { format!("{} seed {}", self.scenario, self.seed) }
+    }
+
+    /// The row of its run in tables.
+    pub fn row(&self) -> &str {
+        if self.is_survey { SURVEY } else { &self.scenario }
     }
 
     /// The same for a plan from outside of the command line.

@@ -18,7 +18,7 @@ use crate::{
     },
     event::{Event, Header, readable},
     plan::{Place, Plan, PlanError},
-    registry::{self, List},
+    registry::{self, Entry, List},
     renamed::Renamed,
     run::{Coverage, LeftOut, Outcome, RunOptions},
     scenario::{self, GenerateOptions},
@@ -66,6 +66,8 @@ pub(crate) trait Typed: Sync {
     fn mutations(&self, wanted: &Mutations) -> Ended;
     fn check(&self, args: cli::check::Args) -> Ended;
     fn lists(&self) -> Vec<List>;
+    fn list_of(&self, setup: &AnyPlan, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>>;
+    fn shortcuts(&self, plan: &AnyPlan, outcome: &Outcome) -> Vec<(String, AnyPlan)>;
     fn leak_entropy(&self);
 }
 
@@ -139,7 +141,8 @@ impl<S: System> Typed for PhantomData<S> {
             Arc::new(move |scenario, seed, options| match plan(scenario, seed, options) {
                 Ok(plan) => Ok(AnyPlan::new(system, plan)),
                 Err(failed) => {
-                    Err(Box::new(AnyUnplanned { survey: AnyPlan::new(system, failed.plan), why: failed.why }))
+                    let survey = AnyPlan { is_survey: true, ..AnyPlan::new(system, failed.plan) };
+                    Err(Box::new(AnyUnplanned { survey, why: failed.why }))
                 }
             })
         });
@@ -253,6 +256,15 @@ impl<S: System> Typed for PhantomData<S> {
 
     fn lists(&self) -> Vec<List> {
         registry::lists::<S>()
+    }
+
+    fn list_of(&self, setup: &AnyPlan, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>> {
+        S::list_of(setup.setup::<S>(), list, pattern)
+    }
+
+    fn shortcuts(&self, plan: &AnyPlan, outcome: &Outcome) -> Vec<(String, AnyPlan)> {
+        let all = S::shortcuts(&plan.typed(), outcome).into_iter();
+        all.map(|(what, smaller)| (what, AnyPlan::new(plan.system, smaller))).collect()
     }
 
     fn leak_entropy(&self) {

@@ -22,10 +22,27 @@ pub mod planned;
 pub mod pool;
 pub mod tally;
 
+use std::{
+    fs::File,
+    io::{BufRead as _, BufReader},
+};
+
+use xxhash_rust::xxh3::Xxh3;
+
 /// The name of this build in kept plans: the version, and a hash of the program. Steps and traces
 /// are comparable only within one build.
+///
+/// It reads the whole program, so a command that may not need the name calls it lazily.
 pub fn build() -> String {
-    let program = std::fs::read("/proc/self/exe").unwrap_or_default();
-    let hash = xxhash_rust::xxh3::xxh3_64(&program);
-    format!("{} {hash:016x}", env!("CARGO_PKG_VERSION"))
+    let mut hash = Xxh3::new();
+    if let Ok(file) = File::open("/proc/self/exe") {
+        // A copy of the whole program in memory would cost more than a small run.
+        let mut program = BufReader::with_capacity(1 << 16, file);
+        while let Ok(bytes @ [_, ..]) = program.fill_buf() {
+            let length = bytes.len();
+            hash.update(bytes);
+            program.consume(length);
+        }
+    }
+    format!("{} {:016x}", env!("CARGO_PKG_VERSION"), hash.digest())
 }

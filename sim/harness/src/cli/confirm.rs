@@ -5,6 +5,8 @@
 //! each failure would be that of the old one with a chance of at most a half. So a new build without any failure is
 //! luck in at most one of 2^n cases. The seed of the plan was chosen because it fails, so it does not count.
 
+mod steps;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::ControlFlow,
@@ -12,6 +14,7 @@ use std::{
     time::Instant,
 };
 
+use self::steps::Steps;
 use crate::{
     any::{AnyPlan, Systems},
     cli::{
@@ -47,7 +50,7 @@ Exit status:
   0    fixed: seven seeds fail on the old build, and no seed fails on the new one
   1    the new build fails, in this way or in another
   2    wrong usage, or a plan without a recorded failure
-  3    not sure: too few seeds fail on the old build, or there is no old build
+  3    not sure: too few seeds fail on the old build, there is no old build, or a step has lost its effect
   130  interrupted";
 
 /// Arguments of `confirm`.
@@ -146,18 +149,20 @@ impl Build {
     fn try_seeds(&self, seeds: &[u64], on_done: &mut dyn FnMut(Done) -> ControlFlow<()>) -> std::io::Result<()> {
         let (bar, mut waiting, mut next) = (progress::spinner(), BTreeMap::new(), seeds.iter().peekable());
         bar.set_message(format!("on the {} build", self.name));
-        self.pool.run(
-            seeds.iter().map(|seed| Job::new(*seed, &AnyPlan { seed: *seed, ..self.plan.clone() })),
-            |done| {
-                bar.inc(1);
-                waiting.insert(done.number, done);
-                while let Some(done) = next.peek().and_then(|seed| waiting.remove(*seed)) {
-                    next.next();
-                    on_done(done)?;
-                }
-                ControlFlow::Continue(())
-            },
-        )?;
+        let job = |seed: &u64| {
+            let mut job = Job::new(*seed, &AnyPlan { seed: *seed, ..self.plan.clone() });
+            job.options.report = true;
+            job
+        };
+        self.pool.run(seeds.iter().map(job), |done| {
+            bar.inc(1);
+            waiting.insert(done.number, done);
+            while let Some(done) = next.peek().and_then(|seed| waiting.remove(*seed)) {
+                next.next();
+                on_done(done)?;
+            }
+            ControlFlow::Continue(())
+        })?;
         bar.finish_and_clear();
         Ok(())
     }
@@ -172,6 +177,7 @@ struct Answer {
     passed: BTreeSet<u64>,
     /// For each step, the number of those runs in which it has done nothing.
     idle: BTreeMap<usize, u64>,
+    steps: Steps,
     /// The first run of the new build that fails.
     failure: Option<Done>,
     /// For each build, the number of runs that prove nothing, and the first of them.
@@ -180,7 +186,11 @@ struct Answer {
 
 impl Answer {
     fn of_old(&mut self, recorded: &Recorded, done: Done) -> ControlFlow<()> {
-        self.old.insert(done.number, recorded.is_failure_of(&done.outcome.verdict));
+        let fails = recorded.is_failure_of(&done.outcome.verdict);
+        self.old.insert(done.number, fails);
+        if fails {
+            self.steps.add_old_failure(&done);
+        }
         if done.outcome.verdict.class == Class::Harness {
             let is_hopeless = self.old.len() == 1;
             self.void.entry("old").or_insert((0, done)).0 += 1;
@@ -201,6 +211,7 @@ impl Answer {
         match done.outcome.verdict.class {
             Class::Pass => {
                 self.passed.insert(done.number);
+                self.steps.add_new_pass(&done);
                 done.outcome.stats.idle_steps.iter().for_each(|idle| *self.idle.entry(idle.step).or_default() += 1);
             }
             class if class.is_violation() && !is_excused() => {
@@ -230,10 +241,21 @@ impl Answer {
         let failures = self.passed.iter().filter(|seed| self.old.get(seed) == Some(&true)).count();
         let counts = format!("of {seeds}, the old build fails with {failures} and the new one with none");
         let chance = format!("without a fix, the chance of that is at most 1 in {}", 1_u64 << failures);
-        let remedy = "shrink the plan, or raise --runs and --budget";
+        if let Some(step) = self.steps.lost() {
+            let text = format!(
+                "not sure: step {step} is part of each old failure, but mostly does nothing on the new build; adapt it, \
+                 or search again with `run`\n"
+            );
+            return (text, exit::VOID);
+        }
+        let remedy = match () {
+            () if interrupt::happened() => "let the command end",
+            () if !self.void.is_empty() => "see the runs that were not counted",
+            () => "shrink the plan, or raise --runs and --budget",
+        };
         let text = match failures {
             FAILURES.. => return (format!("fixed: {counts}; {chance}\n{SCOPE}\n"), exit::PASSED),
-            _ if self.passed.is_empty() => "no further seed has passed on the new build; raise --budget".to_owned(),
+            _ if self.passed.is_empty() => format!("no further seed has passed on the new build; {remedy}"),
             _ if !has_old => format!(
                 "the new build passes with {seeds}, but the plan pins no other build, so the old one might pass with \
                  them, too; name it with --old"

@@ -192,10 +192,13 @@ fn table(failures: &[Sorted]) -> String {
             Some(shrunk) if shrunk.is_done => shrunk.plan_steps.to_string(),
             Some(shrunk) => format!("<={}", shrunk.plan_steps),
         };
+        // Campaigns count seeds by fingerprint, and learn the causes of only a few.
+        let is_shared =
+            failures.iter().filter(|other| other.failure.record.fingerprint == record.fingerprint).count() > 1;
         table.add_row([
             status.as_str().to_owned(),
             record.class.to_string(),
-            count.to_string(),
+            if is_shared && *count > 0 { format!("<={count}") } else { count.to_string() },
             record.plan_steps.to_string(),
             shrunk,
             failure.name(),

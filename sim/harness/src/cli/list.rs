@@ -12,6 +12,7 @@ use crate::{
         output,
         tested::Tested,
     },
+    event::path_matches,
     registry::{Entry, SYSTEM_FILE},
 };
 
@@ -23,6 +24,9 @@ pub struct Args {
     /// Shows the list for this system file or plan [default: for every system of the program]
     #[arg(value_name = "SYSTEM.toml")]
     system: Option<PathBuf>,
+    /// Shows only the rows whose names match this pattern, in which `*` stands for any text
+    #[arg(long, value_name = "PATTERN")]
+    matching: Option<String>,
     /// Prints a JSON array, for one system
     #[arg(long)]
     json: bool,
@@ -43,21 +47,29 @@ pub fn with_names(command: clap::Command, systems: Systems) -> clap::Command {
 
 /// Prints one list.
 pub fn list(systems: Systems, args: Args) -> anyhow::Result<u8> {
-    let mut file = SYSTEM_FILE.to_owned();
+    let (mut file, mut setup) = (SYSTEM_FILE.to_owned(), None);
     let chosen: Vec<&AnySystem> = match &args.system {
         None => systems.iter().collect(),
         Some(path) => match Tested::of_file(systems, Some(path)) {
             Ok(tested) => {
                 file = called::word(path);
+                setup = tested.setup().cloned();
                 vec![tested.system]
             }
-            Err(refused) => vec![input::any_plan_file(systems, path).map_err(|_| refused)?.system],
+            Err(refused) => vec![setup.insert(input::any_plan_file(systems, path).map_err(|_| refused)?).system],
         },
     };
     let mut lists: Vec<_> =
         chosen.iter().filter_map(|system| Some((system.name, entries(system, &args.what)?))).collect();
     if lists.is_empty() {
         return Err(Refused(format!("the system of this file has no list `{}`; leave out the file", args.what)).into());
+    }
+    let pattern = args.matching.as_deref();
+    match setup.and_then(|setup| setup.system.typed.list_of(&setup, &args.what, pattern)) {
+        Some(entries) => lists[0].1 = entries.map_err(anyhow::Error::msg)?,
+        None => lists.iter_mut().for_each(|(_, entries)| {
+            entries.retain(|entry| pattern.is_none_or(|pattern| path_matches(pattern, &entry.name)));
+        }),
     }
     for entry in lists.iter_mut().flat_map(|(_, entries)| entries) {
         entry.line = entry.line.replace(SYSTEM_FILE, &file);
@@ -81,6 +93,10 @@ pub fn entries(system: &AnySystem, name: &str) -> Option<Vec<Entry>> {
 }
 
 fn show(entry: &Entry) -> String {
+    // Such a list has thousands of rows.
+    if entry.line.is_empty() {
+        return format!("{}\t{}\n", output::text::inline(&entry.name), output::text::inline(&entry.doc));
+    }
     let mut text = format!("{}\n    {}\n", entry.name, entry.doc);
     for (key, value) in &entry.details {
         text.push_str(&format!("    {key}: {value}\n"));

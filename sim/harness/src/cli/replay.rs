@@ -3,7 +3,7 @@
 mod filter;
 mod seeds;
 
-use std::{ops::ControlFlow, path::PathBuf, time::Duration};
+use std::{cell::LazyCell, ops::ControlFlow, path::PathBuf, time::Duration};
 
 pub use self::filter::LogFilter;
 use crate::{
@@ -164,7 +164,7 @@ fn run_all(args: &Args, systems: Systems, plans: &mut [AnyPlan]) -> anyhow::Resu
         ControlFlow::Continue(())
     })?;
     bar.iter().for_each(|bar| bar.finish_and_clear());
-    let build = campaign::build();
+    let build = LazyCell::new(campaign::build);
     let mut worst = exit::PASSED;
     for ((file, plan), done) in args.files.iter().zip(&*plans).zip(results) {
         // An interruption leaves some without a result.
@@ -196,6 +196,9 @@ fn run_all(args: &Args, systems: Systems, plans: &mut [AnyPlan]) -> anyhow::Resu
         }
         if plan.recorded.as_ref().is_some_and(|it| it.class.is_violation()) && changed.len() + outdated.len() > 0 {
             text.push_str(&format!("  is it fixed? {} confirm {}\n", plan.system.command, inline(&called::word(file))));
+            text.extend(
+                outdated.is_empty().then_some("  for a sure answer, add --old with a copy of the earlier files\n"),
+            );
         }
         text.push_str(&format!("  {:<12} {}, seed {}\n", "scenario:", plan.scenario, plan.seed));
         text.push_str(&match verdict.class {

@@ -5,6 +5,7 @@
 //! interruption loses nothing.
 
 use std::{
+    cell::LazyCell,
     collections::{BTreeMap, BTreeSet},
     ops::ControlFlow,
     path::PathBuf,
@@ -243,6 +244,9 @@ pub fn run(systems: Systems, args: Args) -> anyhow::Result<u8> {
             output::print(SILENT);
         }
         show(new);
+        if status == exit::PASSED && args.scenarios.is_empty() && args.defect.is_empty() {
+            output::print(&next_steps(systems, system));
+        }
         if interrupt::happened() {
             output::print(&format!("interrupted after {} of {}\n", tally.total().drawn, counted(total, "run")));
         }
@@ -265,6 +269,24 @@ pub fn run(systems: Systems, args: Args) -> anyhow::Result<u8> {
     }
 }
 
+/// Commands to try after all scenarios have passed. A system without historic defects has none.
+fn next_steps(systems: Systems, system: &AnySystem) -> String {
+    let Some(history) = system.scenarios.iter().find_map(|(_, histories)| histories.first()) else {
+        return String::new();
+    };
+    let mut steps = vec![
+        (format!("run --defect {} --fail-fast", history.name), "switch on a historic bug"),
+        ("fuzz".to_owned(), "run random plans until you stop it"),
+    ];
+    if systems.iter().any(|system| system.needs_file) {
+        steps.push(("init".to_owned(), "list the system files for installed programs"));
+    }
+    let width = steps.iter().map(|(arguments, _)| arguments.len()).max().unwrap_or(0);
+    let line =
+        |(arguments, purpose): &(String, &str)| format!("  {} {arguments:width$}  # {purpose}\n", system.command);
+    format!("\nTry next:\n{}", steps.iter().map(line).collect::<String>())
+}
+
 /// Runs `total` plans, and keeps each failure at once.
 fn run_all(
     args: &Args,
@@ -274,7 +296,7 @@ fn run_all(
     wants_cases: bool,
 ) -> anyhow::Result<Results> {
     let options = RunOptions { without_checks: args.without_check.clone(), ..RunOptions::default() };
-    let (bar, build, mut results) = (progress::bar(total), campaign::build(), Results::default());
+    let (bar, build, mut results) = (progress::bar(total), LazyCell::new(campaign::build), Results::default());
     let system = tested.system;
     let pool = Pool { report: true, ..args.pool.pool(system, true) };
     let pool = tested.setup().map_or(pool, |setup| pool.around(setup));

@@ -224,7 +224,6 @@ impl Runner {
         first: Outcome,
         mut on_better: impl FnMut(&Shrunk) -> anyhow::Result<()>,
     ) -> anyhow::Result<Shrunk> {
-        let mut search = plan.system.typed.search(plan);
         let mut best = Shrunk {
             plan: AnyPlan { recorded: None, ..plan.clone() },
             outcome: first,
@@ -234,6 +233,20 @@ impl Runner {
         };
         let bar = progress::spinner();
         bar.set_message(format!("{} steps", plan.body.steps.len()));
+        loop {
+            let mut shortcuts = plan.system.typed.shortcuts(&best.plan, &best.outcome);
+            if shortcuts.is_empty() {
+                break;
+            }
+            let (found, tried) = self.first_that_fails(&shortcuts, &best.outcome, &bar)?;
+            best.attempts += tried;
+            let Some((position, outcome)) = found else { break };
+            let (what, plan) = shortcuts.swap_remove(position);
+            bar.set_message(format!("{} steps: {what}", plan.body.steps.len()));
+            (best.plan, best.outcome) = (plan, outcome);
+            on_better(&best)?;
+        }
+        let mut search = plan.system.typed.search(&best.plan);
         loop {
             let attempts = search.attempts();
             if attempts.is_empty() {

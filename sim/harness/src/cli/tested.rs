@@ -10,10 +10,12 @@ use crate::{
         seeds::Seeds,
     },
     scenario::GenerateOptions,
+    system::Setup,
 };
 
 /// The folders with the releases to test.
 #[derive(clap::Args, Clone, Default)]
+#[non_exhaustive]
 pub struct Paths {
     /// Puts a directory first in the `PATH` of all machines of a system file, to test the release in it
     #[arg(long, value_name = "DIR")]
@@ -29,8 +31,16 @@ impl Paths {
         plan.system.typed.renewed(plan, self.path.as_deref(), self.upgrade_path.as_deref()).map_err(Refused)
     }
 
+    /// A setup with the releases of these folders.
+    pub fn apply<T: Setup>(&self, setup: T) -> Result<T, Refused> {
+        match (self.path.as_deref(), self.upgrade_path.as_deref()) {
+            (None, None) => Ok(setup),
+            (path, upgrade) => setup.with_paths(path, upgrade).map_err(Refused),
+        }
+    }
+
     /// The folders as text, which is empty without any.
-    pub fn identity(&self) -> String {
+    pub(crate) fn identity(&self) -> String {
         let folder = |(flag, path): (&str, &Option<PathBuf>)| Some(format!(" {flag} {}", path.as_ref()?.display()));
         [("--path", &self.path), ("--upgrade-path", &self.upgrade_path)].into_iter().filter_map(folder).collect()
     }

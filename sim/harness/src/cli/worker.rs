@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     any::{AnyPlan, Systems},
     cli::exit,
+    isolated::json_with_disks,
     run::{Outcome, RunOptions},
 };
 
@@ -97,7 +98,8 @@ pub fn serve(systems: Systems, args: Args) -> anyhow::Result<u8> {
         });
         let reply = Reply { number: job.number, outcome, resident_bytes: resident_bytes(), panicked };
         let mut out = std::io::stdout().lock();
-        writeln!(out, "{}", serde_json::to_string(&reply)?)?;
+        let line = if reply.outcome.state.is_some() { json_with_disks(&reply) } else { serde_json::to_string(&reply)? };
+        writeln!(out, "{line}")?;
         out.flush()?;
         if panicked {
             break;

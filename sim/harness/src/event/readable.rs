@@ -20,6 +20,7 @@ use crate::{
 /// flags; of an object with an `id`, only the id. The `state` knows the names of processes.
 pub fn event<S: System>(body: &Body<S>, facts: &[FactSpec], state: &S::State, is_short: bool) -> String {
     match body {
+        Body::Node(fact) if let Some(words) = S::fact_in_words(fact) => words,
         Body::Node(fact) => {
             let spec = &facts[S::fact_index(fact)];
             let process_name = |id| state.process_name(id).map(str::to_owned);

@@ -18,6 +18,8 @@ pub struct WaitingStep {
     until_ns: Option<u64>,
     seen: u64,
     done: bool,
+    /// Whether the run counts the facts, and says when the step is due.
+    is_told: bool,
 }
 
 /// The steps of a plan that wait for a fact.
@@ -35,6 +37,7 @@ pub fn steps<S: System>(plan: &Plan<S>, header: &Header, facts: &[FactSpec]) -> 
         until_ns: None,
         seen: 0,
         done: false,
+        is_told: false,
     };
     waits.map(step).collect()
 }
@@ -54,6 +57,25 @@ impl WaitingStep {
         }
     }
 
+    pub fn position(&self) -> usize {
+        self.position
+    }
+
+    /// From now on, only [`WaitingStep::end`] makes the step due.
+    pub fn leave_to_run(&mut self) {
+        self.is_told = true;
+    }
+
+    /// The fact has come.
+    pub fn end(&mut self) {
+        self.done = true;
+    }
+
+    /// The end of its wait, once that has begun.
+    pub fn until_ns(&self) -> Option<u64> {
+        self.until_ns
+    }
+
     /// The name of its fact.
     pub fn fact(&self) -> &str {
         &self.on.fact
@@ -67,7 +89,7 @@ impl WaitingStep {
 
     /// The position of the step, if this is the event that it waits for.
     pub fn is_due<S: System>(&mut self, node: NodeId, body: &Body<S>, now_ns: u64) -> Option<usize> {
-        if !self.is_waiting(now_ns) || self.node.is_some_and(|wanted| wanted != node) {
+        if self.is_told || !self.is_waiting(now_ns) || self.node.is_some_and(|wanted| wanted != node) {
             return None;
         }
         let is_awaited = match body {

@@ -168,7 +168,7 @@ impl AnyPage<'_> {
     /// The page as HTML.
     pub fn html(&self) -> String {
         let verdict = &self.outcome.verdict;
-        let title = format!("{}: {} seed {}", verdict.class, self.plan.scenario, self.plan.seed);
+        let title = format!("{}: {}", verdict.class, self.plan.title());
         let page = html! {
             header {
                 @if let Some(blame) = self.blame.filter(|blame| blame.fails_too()) { (without_faults(blame)) }

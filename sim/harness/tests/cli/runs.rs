@@ -15,9 +15,12 @@ use crate::program::{
 #[test]
 fn run_prints_a_line_for_each_scenario_and_details_of_failures() {
     let folder = folder();
-    let passed = output(folder.path(), &["run", "--seeds", "1..5"], 0);
+    let passed = output(folder.path(), &["run", "crashes", "--seeds", "1..5"], 0);
     assert_contains(&passed, &["1 scenario × 5 seeds\n", "\n5 runs: 5 pass\n"]);
     assert!(!passed.contains("counter-1") && !passed.contains("crash 5"), "{passed}");
+    let next = "\nTry next:\n  counter run --defect counter-1 --fail-fast  # switch on a historic bug\n  \
+                counter fuzz                                # run random plans until you stop it\n";
+    assert_eq!(output(folder.path(), &["run", "--seeds", "1..5"], 0), passed + next);
     let verbose = output(folder.path(), &["run", "--seeds", "1..5", "--verbose"], 0);
     assert_contains(&verbose, &["crashes, events of counter-1: 5 passed\n", "took effect: add 15, crash 5\n"]);
     let failed = output(folder.path(), &["run", "--seeds", "1..5", "--defect", "counter-1"], 1);

@@ -23,6 +23,7 @@ const CALM_MIN: u64 = 5;
 /// Ends a run that has tested too little.
 pub fn demand_proof(world: &mut World<'_>, of_workload: Option<Failure>) -> Result<(), Stop> {
     world.logs.demand_files(&world.core)?;
+    world.entries.demand_functions(&mut world.core)?;
     if world.core.system.client.count > 0 && !world.clients.has_talked(&world.core) {
         let words = world.keys.reason(&world.clients);
         let words = words.map(|words| format!("; it printed `{}`", crate::last_words::shown(&words)));

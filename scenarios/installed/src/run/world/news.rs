@@ -51,6 +51,7 @@ pub fn take(world: &mut World<'_>) -> Result<(), Stop> {
     report_messages(world);
     take_file_changes(&mut world.core);
     take_events(world)?;
+    world.entries.take(&mut world.core);
     world.logs.follow_files(&mut world.core, false)?;
     let (servers, mut around) = world.for_servers();
     servers.watch_background(&mut around)?;

@@ -231,8 +231,11 @@ fn cause(world: &mut World<'_>, position: usize, action: &Action, node: usize) -
         Action::Hold { lasting } => {
             let lasting_ns = end_of(&mut world.core, *lasting) - world.core.cluster.now_ns();
             if !matches!(world.core.plan.steps[position].when, When::On(_)) || !world.core.cluster.hold(lasting_ns) {
-                return Ok(Err("no thread of a machine had just changed a file or printed".to_owned()));
+                return Ok(Err(
+                    "no thread of a machine had just changed a file, printed or entered a function".to_owned()
+                ));
             }
+            world.entries.note_hold(&mut world.core, position, lasting_ns);
             world.faults.begin(&mut world.core, position, Lasting::Hold, *lasting);
         }
         Action::Damage { path, place, kind, .. } => return damage(world, node, path, *place, *kind),

@@ -6,12 +6,13 @@ use super::World;
 use crate::{
     last_words::shown,
     run::{
-        core::{Phase, Reply, Stop},
+        core::{Core, Phase, Reply, Stop},
         parts::commands::of_client,
     },
     spec::{
         obligations::Sort,
         operator::{BY_TRAFFIC, SAME},
+        steps::Kind,
     },
 };
 
@@ -21,7 +22,7 @@ const ROLE_MAX: Nanos = Nanos::secs(5);
 /// The machine that a step of the plan names.
 pub fn target(world: &mut World<'_>, position: usize, name: &str) -> Result<Reply<usize>, Stop> {
     if let Some(node) = world.core.machines.called(name).first() {
-        return Ok(Ok(*node));
+        return Ok(Ok(successor(&world.core, position, *node).unwrap_or(*node)));
     }
     let is_role = world.core.settings.operator.roles.iter().any(|(role, _)| role == name);
     if let Some(place) = BY_TRAFFIC.iter().position(|known| *known == name && !is_role) {
@@ -39,6 +40,21 @@ pub fn target(world: &mut World<'_>, position: usize, name: &str) -> Result<Repl
     }
     let subject = world.core.subject(position).filter(|node| !world.core.settings.nodes[*node].is_kept_up);
     Ok(subject.ok_or_else(|| "no fact or step before it names a machine that faults may strike".to_owned()))
+}
+
+/// The spare machine that gets a fault in the place of a lost node, once all data has moved to spare machines. Random
+/// plans name only the first members, so no fault would test the data after a restore.
+fn successor(core: &Core<'_>, position: usize, node: usize) -> Option<usize> {
+    let (kind, nodes) = (core.plan.steps[position].action.sort(), &core.settings.nodes);
+    // These steps need a table, a release or files of the named machine.
+    let is_bound = kind.is_passive() || [Kind::Admin, Kind::Upgrade, Kind::Damage].contains(&kind);
+    let mut holders = core.machines.holders();
+    if is_bound || holders.iter().any(|holder| !nodes[*holder].is_spare) {
+        return None;
+    }
+    holders.retain(|holder| !nodes[*holder].is_kept_up);
+    let place = core.settings.holders().iter().position(|first| *first == node)?;
+    holders.into_iter().cycle().nth(place)
 }
 
 /// Asks which machine has a role.

@@ -128,7 +128,7 @@ impl Row {
 impl Tally {
     /// Adds a run.
     pub(crate) fn add(&mut self, plan: &AnyPlan, outcome: &Outcome) {
-        let key = (plan.scenario.clone(), plan.history.clone().unwrap_or_default());
+        let key = (plan.row().to_owned(), plan.history.clone().unwrap_or_default());
         let (stats, class) = (&outcome.stats, outcome.verdict.class);
         let is_silent = stats.checks_reached.is_empty() && stats.coverage.facts.is_empty();
         self.has_tested |= !is_silent || plan.system.checks.is_empty();

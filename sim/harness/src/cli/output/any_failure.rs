@@ -29,7 +29,7 @@ const EVENTS: usize = 10;
 
 /// The report of a failed run. The first line says which run it was; see [`details`] for the rest.
 pub fn report(plan: &AnyPlan, outcome: &Outcome, stderr: &str) -> String {
-    format!("{}: {} seed {}\n{}", outcome.verdict.class, plan.scenario, plan.seed, details(plan, outcome, stderr))
+    format!("{}: {}\n{}", outcome.verdict.class, plan.title(), details(plan, outcome, stderr))
 }
 
 /// The same with the result of the run without faults.
@@ -40,7 +40,7 @@ pub fn blamed_report(plan: &AnyPlan, done: &Done) -> String {
 /// The short report of a failed run. The first line says which run it was.
 pub fn summary(plan: &AnyPlan, outcome: &Outcome, stderr: &str) -> String {
     let class = label(outcome.verdict.class);
-    format!("{class}: {} seed {}\n{}", plan.scenario, plan.seed, short(plan.system, outcome, stderr))
+    format!("{class}: {}\n{}", plan.title(), short(plan.system, outcome, stderr))
 }
 
 /// A class, for people. Most runs without a verdict have a mistake in their set-up.

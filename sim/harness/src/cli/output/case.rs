@@ -55,7 +55,7 @@ impl Case {
     }
 
     pub(crate) fn any_quiet(plan: &AnyPlan, outcome: &Outcome) -> Self {
-        let mut name = format!("seed {}", plan.seed);
+        let mut name = if plan.is_survey { plan.title() } else { format!("seed {}", plan.seed) };
         if let Some(history) = &plan.history {
             name.push_str(&format!(", events of {history}"));
         }
@@ -63,7 +63,7 @@ impl Case {
             name.push_str(&format!(", with the defect {}", plan.defects.join(", ")));
         }
         let simulated_ns = outcome.stats.simulated_ns;
-        Self { simulated_ns, ..Self::new(&plan.scenario, name, outcome.verdict.class) }
+        Self { simulated_ns, ..Self::new(plan.row(), name, outcome.verdict.class) }
     }
 
     /// A run that failed.

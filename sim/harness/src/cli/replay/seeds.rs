@@ -3,14 +3,17 @@
 //! A failure that depends on a race needs the right times. They change with the seed, and also with the versions
 //! of the programs that take part.
 
-use std::{collections::BTreeSet, ops::ControlFlow};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
+};
 
 use crate::{
     any::AnyPlan,
     cli::{
         campaign::{self, pool::Pool},
         exit,
-        output::{self, any_failure, progress},
+        output::{self, any_failure, progress, text::inline},
         seeds::Seeds,
         worker::Job,
     },
@@ -27,9 +30,13 @@ pub fn try_all(plan: &AnyPlan, seeds: Seeds, fail_fast: bool, pool: &Pool) -> an
     let bar = progress::bar(seeds.count());
     let (mut ran, mut shown, mut shown_void) = (0_u64, None, None);
     let (mut failed, mut void) = (BTreeSet::new(), BTreeSet::new());
+    let mut idle = BTreeMap::new();
     pool.run(seeds.iter().map(|seed| Job::new(seed, &with(seed))), |done| {
         bar.inc(1);
         ran += 1;
+        for step in &done.outcome.stats.idle_steps {
+            idle.entry(step.step).or_insert((0, step.clone())).0 += 1;
+        }
         let class = done.outcome.verdict.class;
         if class.is_void() {
             void.insert(done.number);
@@ -51,6 +58,9 @@ pub fn try_all(plan: &AnyPlan, seeds: Seeds, fail_fast: bool, pool: &Pool) -> an
         let plan = with(done.number);
         let found = campaign::blame::find(pool, &plan, &done.outcome.verdict, &[])?;
         output::print(&blame::around(found.as_ref(), &any_failure::summary(&plan, &done.outcome, &done.stderr)));
+    }
+    for (_, it) in idle.values().filter(|(runs, _)| *runs == ran) {
+        output::print(&format!("step {} (`{}`) did nothing with any seed: {}\n", it.step, it.kind, inline(&it.why)));
     }
     output::print(&format!("{} of {ran} seeds fail{}\n", failed.len(), list(&failed)));
     if !void.is_empty() {

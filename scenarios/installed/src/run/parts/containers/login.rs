@@ -11,7 +11,7 @@ use crate::spec::container::Container;
 pub struct User {
     /// The numbers of the user and of the group.
     pub owner: [u32; 2],
-    /// Further groups.
+    /// The supplementary groups. The primary one is among them.
     pub groups: Vec<u32>,
     /// The home folder.
     pub home: String,
@@ -37,11 +37,10 @@ impl User {
             group.is_empty() && row[3].split(',').any(|name| Some(name) == own.first().map(String::as_str))
         };
         let further = groups.iter().filter(has_user).map(|row| &row[2]).chain(&container.groups);
-        Ok(Self {
-            owner: [number(&users, user, "user")?, number(&groups, first, "group")?],
-            groups: further.map(|name| number(&groups, name, "group")).collect::<Result<_, _>>()?,
-            home: own.get(5).cloned().unwrap_or_else(|| "/".to_owned()),
-        })
+        let owner = [number(&users, user, "user")?, number(&groups, first, "group")?];
+        let mut groups = further.map(|name| number(&groups, name, "group")).collect::<Result<Vec<_>, _>>()?;
+        groups.extend(Some(owner[1]).filter(|primary| !groups.contains(primary)));
+        Ok(Self { owner, groups, home: own.get(5).cloned().unwrap_or_else(|| "/".to_owned()) })
     }
 }
 

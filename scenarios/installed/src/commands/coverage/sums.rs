@@ -1,0 +1,171 @@
+//! Adds up the functions that runs have reached, and sorts them into packages.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Serialize;
+
+use crate::run::counts::{self, Covered, FileId, Function};
+
+/// The command ends if its first runs, up to this number, all have no verdict.
+const VOID_MAX: usize = 3;
+
+/// The runs so far.
+#[derive(Default)]
+pub struct Sums {
+    files: BTreeMap<FileId, Vec<Function>>,
+    /// For each address, the position of the first function with its name and source.
+    positions: BTreeMap<FileId, BTreeMap<u64, usize>>,
+    /// The number of runs that have reached each such function.
+    reached: BTreeMap<FileId, BTreeMap<usize, u64>>,
+    runs: u64,
+    failed: Vec<String>,
+    void: Vec<(String, String)>,
+}
+
+/// The result, which is also the JSON of the command.
+#[derive(Serialize)]
+pub struct Report {
+    pub runs: u64,
+    /// The runs that a checker has ended, and those without a verdict, with the reason. They count up to their end.
+    pub failed: Vec<String>,
+    pub void: Vec<(String, String)>,
+    pub programs: Vec<Program>,
+}
+
+/// A program or a library.
+#[derive(Serialize)]
+pub struct Program {
+    pub path: String,
+    /// The functions that are left out, because they have no name, or were inlined somewhere.
+    pub unnamed: usize,
+    pub inlined: usize,
+    /// Its own packages come first.
+    pub packages: Vec<Package>,
+}
+
+#[derive(Serialize)]
+pub struct Package {
+    pub name: String,
+    /// Whether it is no dependency.
+    pub own: bool,
+    pub functions: Vec<Reached>,
+}
+
+/// All functions of one name and source, such as the instances of a generic one.
+#[derive(Serialize)]
+pub struct Reached {
+    pub name: String,
+    /// The file and the line.
+    pub source: Option<(String, u32)>,
+    /// The number of runs that have entered it.
+    pub runs: u64,
+}
+
+impl Sums {
+    pub fn known(&self) -> BTreeSet<FileId> {
+        self.files.keys().cloned().collect()
+    }
+
+    pub fn is_hopeless(&self) -> bool {
+        self.void.len() >= VOID_MAX && self.void.len() as u64 == self.runs
+    }
+
+    /// Adds a run, or the reason why it has no plan.
+    pub fn add(&mut self, run: &str, covered: Result<Covered, String>) {
+        self.runs += 1;
+        let covered = match covered {
+            Ok(covered) => covered,
+            Err(why) => return self.void.push((run.to_owned(), format!("a recording run failed: {why}"))),
+        };
+        for (file, mut all) in covered.described {
+            let is_same = |one: &Function, other: &Function| one.name == other.name && one.source == other.source;
+            all.sort_by(|one, other| (&one.name, &one.source).cmp(&(&other.name, &other.source)));
+            let groups = all.chunk_by(is_same).enumerate();
+            let positions = groups.flat_map(|(position, group)| group.iter().map(move |it| (it.address, position)));
+            self.positions.insert(file.clone(), positions.collect());
+            all.dedup_by(|one, other| is_same(one, other));
+            self.files.insert(file, all);
+        }
+        let all = covered.reached.iter().flat_map(|(file, all)| all.iter().map(move |address| (file, address)));
+        let all = all.filter_map(|(file, address)| Some((file, *self.positions.get(file)?.get(address)?)));
+        for (file, position) in all.collect::<BTreeSet<_>>() {
+            *self.reached.entry(file.clone()).or_default().entry(position).or_default() += 1;
+        }
+        self.failed.extend(covered.has_failed.then(|| run.to_owned()));
+        self.void.extend(covered.problem.map(|problem| (run.to_owned(), problem)));
+    }
+
+    /// The report, or the reason why there is none. `libraries` are the patterns of `--library`.
+    pub fn report(mut self, libraries: &[String]) -> Result<Report, String> {
+        self.failed.sort();
+        self.void.sort();
+        if let Some((run, why)) = self.void.first().filter(|_| self.void.len() as u64 == self.runs) {
+            return Err(format!("no run has a verdict; {run}: {why}"));
+        }
+        let names = || self.files.keys().map(|(path, _)| path.rsplit('/').next().unwrap_or(path));
+        if let Some(pattern) = libraries.iter().find(|it| !names().any(|name| functions::matches(it, name))) {
+            let remedy =
+                if pattern.ends_with('*') { "`ldd` shows the libraries of a program" } else { "end it with `*`" };
+            return Err(format!("--library: no node has loaded a file whose name matches `{pattern}`; {remedy}"));
+        }
+        if self.files.is_empty() {
+            return Err(counts::NO_CODE.to_owned());
+        }
+        if !self.files.values().flatten().any(|function| function.is_named && !function.is_of_runtime) {
+            return Err("no function of the programs has a name; build them without stripping".to_owned());
+        }
+        let program = |(file, all): (FileId, _)| program(&self.reached.remove(&file).unwrap_or_default(), file.0, all);
+        Ok(Report {
+            runs: self.runs,
+            failed: self.failed,
+            void: self.void,
+            programs: self.files.into_iter().map(program).collect(),
+        })
+    }
+}
+
+fn program(reached: &BTreeMap<usize, u64>, path: String, all: Vec<Function>) -> Program {
+    let mut all: Vec<_> = all.into_iter().enumerate().filter(|(_, function)| !function.is_of_runtime).collect();
+    let unnamed = all.extract_if(.., |(_, function)| !function.is_named).count();
+    let inlined = all.extract_if(.., |(_, function)| function.is_inlined).count();
+    let mut packages = BTreeMap::<(bool, String), Vec<Reached>>::new();
+    for (position, Function { name, package, source, is_own, .. }) in all {
+        let runs = reached.get(&position).copied().unwrap_or(0);
+        packages.entry((!is_own, package)).or_default().push(Reached { name, source, runs });
+    }
+    let package = |((is_foreign, name), functions): ((bool, _), _)| Package { name, own: !is_foreign, functions };
+    Program { path, unnamed, inlined, packages: packages.into_iter().map(package).collect() }
+}
+
+impl Package {
+    pub fn missed(&self) -> impl Iterator<Item = &Reached> {
+        self.functions.iter().filter(|function| function.runs == 0)
+    }
+
+    /// The number of functions that were reached.
+    pub fn reached(&self) -> usize {
+        self.functions.len() - self.missed().count()
+    }
+}
+
+impl Program {
+    /// Its numbers as a sentence.
+    pub fn sentence(&self) -> String {
+        let sum = |own: bool| {
+            let packages = self.packages.iter().filter(|package| package.own == own);
+            packages
+                .fold((0, 0), |(reached, all), package| (reached + package.reached(), all + package.functions.len()))
+        };
+        let ((reached, all), (of_others, all_of_others)) = (sum(true), sum(false));
+        let has_sources =
+            self.packages.iter().filter(|it| it.own).flat_map(|it| &it.functions).any(|it| it.source.is_some());
+        let parts = [
+            (all > 0 || self.unnamed == 0).then(|| format!("{reached} of {all} functions reached")),
+            (all_of_others > 0).then(|| format!("{of_others} of {all_of_others} in dependencies")),
+            (self.inlined > 0).then(|| format!("{} inlined ones left out", self.inlined)),
+            (self.unnamed > 0).then(|| format!("{} without a name left out", self.unnamed)),
+            (all > 0 && !has_sources).then(|| "without debug information, inlined calls go unseen".to_owned()),
+        ];
+        parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
+    }
+}

@@ -1,0 +1,165 @@
+//! Runs that count the entries of functions: for coverage, for the list of functions, and for plans with holds.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use functions::Owner;
+use harness::{Plan, RunOptions, System as _, run::RUN_TIMEOUT};
+use machine::cluster::{CodeFile, Entry};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Job, Observed, Observer, Purpose,
+    core::{Phase, Stop},
+    is_complete, play_for, script, users,
+};
+use crate::spec::Installed;
+
+/// A survey counts so many entries of a function. Each costs two signals.
+pub const COUNT_MAX: u8 = 32;
+
+/// The message for a system without functions.
+pub const NO_CODE: &str =
+    "the nodes run no compiled program; functions of Java, Python and shell scripts are not visible";
+
+/// A file with code: its path on its machine, and its length.
+pub type FileId = (String, u64);
+
+/// The question of a run with [`Purpose::Cover`].
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct Wish {
+    /// The patterns of the files that count beside the code of the system.
+    pub further: Vec<String>,
+    /// The files that need no description.
+    pub known: BTreeSet<FileId>,
+    /// Whether only the descriptions are wanted. The run then ends after the first start.
+    pub is_list: bool,
+}
+
+/// Its answer.
+#[derive(Default, Serialize, Deserialize)]
+pub struct Covered {
+    pub described: Vec<(FileId, Vec<Function>)>,
+    /// The addresses of the functions that were entered.
+    pub reached: Vec<(FileId, Vec<u64>)>,
+    /// Whether a checker has ended the run.
+    pub has_failed: bool,
+    /// The reason why the run has no verdict.
+    pub problem: Option<String>,
+    needs_user: bool,
+}
+
+/// A function of a file.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Function {
+    /// Its name in steps, and whether that is a symbol.
+    pub name: String,
+    pub is_named: bool,
+    /// Its further names. Steps accept those, too.
+    pub aliases: Vec<String>,
+    pub address: u64,
+    pub package: String,
+    pub source: Option<(String, u32)>,
+    /// Whether it belongs to the program itself, and whether to the runtime of its language.
+    pub is_own: bool,
+    pub is_of_runtime: bool,
+    /// Whether its code also runs inside of other functions, where no breakpoint sees it.
+    pub is_inlined: bool,
+}
+
+/// The entries of a function in a survey.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Counted {
+    pub is_own: bool,
+    pub is_of_first_start: bool,
+    /// The times of the first [`COUNT_MAX`] entries since the steps began.
+    pub times_ns: Vec<u64>,
+}
+
+/// Runs a plan in an isolated process, and returns the functions that it has reached.
+pub fn cover(plan: &Plan<Installed>, wish: &Wish) -> Covered {
+    let (settings, broken) =
+        (plan.setup.settings(), |problem| Covered { problem: Some(problem), ..Covered::default() });
+    if let Err((_, problem)) = is_complete(plan, &settings) {
+        return broken(problem);
+    }
+    let run = |has_user| {
+        let job = Job::new(plan, &settings, Purpose::Cover, has_user, Some(Installed::RUN_TIMEOUT));
+        Job { counts: wish.clone(), ..job }.ask(plan, &RunOptions::default()).unwrap_or_else(broken)
+    };
+    let as_root = run(false);
+    if as_root.needs_user { run(true) } else { as_root }
+}
+
+/// Does that in this isolated process.
+pub fn inside(plan: &Plan<Installed>, job: &Job) -> Covered {
+    let (settings, options, wish) = (users::settings(&plan.setup, job.has_user), RunOptions::default(), &job.counts);
+    let mut world = match job.world(plan, &settings, &options) {
+        Ok(world) => world,
+        Err(stop) => return Covered { problem: Some(stop.to_string()), ..Covered::default() },
+    };
+    world.entries.count(&mut world.core, wish.further.clone(), (u8::from(!wish.is_list), None));
+    let played = match wish.is_list {
+        true => script::play_faults(&mut world, job.props(&options)),
+        false => script::play(&mut world, job.props(&options)).map(drop),
+    };
+    let mut covered = Covered { has_failed: world.core.recorder.has_violation(), ..Covered::default() };
+    if let Err(Stop::Failed(failure)) = played {
+        let failure = users::blame_root(&world, failure);
+        (covered.needs_user, covered.problem) = (failure.check == users::NEEDS_USER, Some(failure.detail));
+    }
+    let mut reached = BTreeMap::<usize, Vec<u64>>::new();
+    for entry in world.core.cluster.counted_entries() {
+        reached.entry(entry.file).or_default().push(entry.address);
+    }
+    let mut known = wish.known.clone();
+    for (position, file) in world.core.cluster.code_files().iter().enumerate().filter(|(_, file)| file.is_counted) {
+        let id = (file.path.to_string_lossy().into_owned(), file.bytes());
+        covered.described.extend(known.insert(id.clone()).then(|| (id.clone(), describe(file))));
+        covered.reached.push((id, reached.remove(&position).unwrap_or_default()));
+    }
+    covered
+}
+
+fn describe(file: &CodeFile) -> Vec<Function> {
+    let description = file.describe();
+    let function = |function: &functions::Function| Function {
+        name: file.name_of(function),
+        is_named: !function.names.is_empty(),
+        aliases: function.names.iter().skip(1).cloned().collect(),
+        address: function.address,
+        package: function.package(),
+        source: function.source.clone(),
+        is_own: function.owner == Owner::Program,
+        is_of_runtime: function.owner == Owner::Runtime,
+        is_inlined: function.names.iter().any(|name| description.inlined.contains(name)),
+    };
+    description.functions.iter().map(function).collect()
+}
+
+/// Runs a survey in this isolated process. Returns the functions of the files that the first start has run, because
+/// each plan has those. A program that checks its own code may not start with breakpoints, and has none.
+pub fn observe(plan: &Plan<Installed>, job: &Job, observer: Observer<'_>) -> (Observed, BTreeMap<String, Counted>) {
+    let (settings, mut all) = (users::settings(&plan.setup, job.has_user), BTreeMap::<String, Counted>::new());
+    let mut world = match job.world(plan, &settings, &RunOptions::default()) {
+        Ok(world) => world,
+        Err(stop) => return (Observed::Broken(stop.to_string()), all),
+    };
+    world.entries.count(&mut world.core, Vec::new(), (1, Some(COUNT_MAX)));
+    match play_for(&mut world, job, observer) {
+        Some(failure) if failure.check == users::NEEDS_USER => return (Observed::NeedsUser, all),
+        Some(failure) if failure.check == RUN_TIMEOUT => return (Observed::Broken(failure.detail), all),
+        _ if world.core.phase() < Phase::Work => return (Observed::Ended, all),
+        _ => {}
+    }
+    let (began_ns, mut files) = (world.core.began_ns(), BTreeSet::new());
+    for Entry { at_ns, file, function, owner, .. } in world.core.cluster.counted_entries() {
+        files.extend((at_ns < began_ns).then_some(file));
+        if files.contains(&file) {
+            let counted = all.entry(function).or_default();
+            counted.is_own = owner == Owner::Program;
+            counted.is_of_first_start |= at_ns < began_ns;
+            counted.times_ns.extend(at_ns.checked_sub(began_ns));
+        }
+    }
+    (Observed::Ended, all)
+}

@@ -1,0 +1,122 @@
+//! The steps that wait until a machine enters a function, and the counts of entries.
+//!
+//! The machine counts the entries for each step, so only the awaited one becomes an event.
+
+use functions::Description;
+use harness::{event::Text, plan::On};
+use machine::cluster::{CodeFile, Entry, HostId};
+
+use crate::{
+    facts::Fact,
+    run::core::{Core, Phase, Stop, fail},
+    spec::entries::awaited,
+};
+
+/// The state of the breakpoints.
+pub struct Entries {
+    /// The steps, in the order of their watches.
+    steps: Vec<Awaiting>,
+    /// The most entries of a function that count once the steps have begun, unless the count goes on as it is.
+    later_max: Option<u8>,
+}
+
+struct Awaiting {
+    position: usize,
+    on: On,
+    pattern: String,
+    has_begun: bool,
+    entry: Option<Entry>,
+}
+
+impl Entries {
+    pub fn new(core: &mut Core<'_>) -> Self {
+        let step = |(position, step)| {
+            let (on, pattern) = awaited(step)?;
+            core.recorder.leave_step_to_run(position);
+            Some(Awaiting { position, on: on.clone(), pattern: pattern.to_owned(), has_begun: false, entry: None })
+        };
+        let entries = Self { steps: core.plan.steps.iter().enumerate().filter_map(step).collect(), later_max: None };
+        if !entries.steps.is_empty() {
+            entries.use_breakpoints(core, None);
+        }
+        entries
+    }
+
+    fn use_breakpoints(&self, core: &mut Core<'_>, further: Option<Vec<String>>) {
+        let patterns = self.steps.iter().map(|step| step.pattern.clone()).collect();
+        core.cluster.use_breakpoints(core.system.nodes.len(), patterns, further);
+    }
+
+    /// Counts up to so many entries of each function: in the code of the system, and in the files that `further`
+    /// names. With `later_max`, the counts begin anew with the steps. Call it before the first start.
+    pub fn count(&mut self, core: &mut Core<'_>, further: Vec<String>, (first_max, later_max): (u8, Option<u8>)) {
+        self.use_breakpoints(core, Some(further));
+        core.cluster.count_entries(first_max);
+        self.later_max = later_max;
+    }
+
+    /// Tells the machine about the steps that have begun to wait.
+    pub fn watch(&mut self, core: &mut Core<'_>) {
+        if let Some(count_max) = self.later_max.take_if(|_| core.phase() >= Phase::Work) {
+            core.cluster.count_entries(count_max);
+        }
+        for (watch, step) in self.steps.iter_mut().enumerate().filter(|(_, step)| !step.has_begun) {
+            if let Some(until_ns) = core.recorder.step_waits_until(step.position) {
+                let host = step.on.node.as_ref().and_then(|node| core.machines.called(node.as_str()).first().copied());
+                core.cluster.await_entry(watch, host.map(|host| host as HostId), step.on.nth, until_ns);
+                step.has_begun = true;
+            }
+        }
+    }
+
+    /// Records the entry at which the machine has stopped, if there is one. Its steps are then due.
+    pub fn take(&mut self, core: &mut Core<'_>) {
+        let Some((entry, watches)) = core.cluster.take_entry() else { return };
+        for (_, step) in self.steps.iter_mut().enumerate().filter(|(watch, _)| watches >> watch & 1 != 0) {
+            core.recorder.step_is_due(step.position);
+            step.entry = Some(entry.clone());
+        }
+        core.fact(entry.host as usize, Fact::Enters { function: Text::from(entry.function) });
+    }
+
+    /// A step holds a thread. If it has waited for a function, a sentence takes its place in reports.
+    pub fn note_hold(&self, core: &mut Core<'_>, position: usize, lasting_ns: u64) {
+        if let Some(entry) = self.steps.iter().find(|step| step.position == position).and_then(|it| it.entry.as_ref()) {
+            let (function, is_goroutine) = (Text::from(&entry.function[..]), entry.is_goroutine);
+            core.recorder.hide_step(position);
+            core.fact(entry.host as usize, Fact::Held { function, lasting_ns, is_goroutine });
+        }
+    }
+
+    /// Ends a run in which a pattern has matched no function. Until its end, a program may load further code.
+    pub fn demand_functions(&self, core: &mut Core<'_>) -> Result<(), Stop> {
+        let mut steps = self.steps.iter().enumerate();
+        let Some((_, step)) = steps.find(|(watch, _)| !core.cluster.has_function(*watch)) else { return Ok(()) };
+        let (number, pattern) = (step.position + 1, &step.pattern);
+        let advice = advice(pattern, core.cluster.code_files());
+        fail(
+            "functions",
+            format!("step {number} waits for `{pattern}`, but no node has a breakpoint for such a function; {advice}"),
+        )
+    }
+}
+
+/// The remedy for a pattern that matches no function of these files.
+fn advice(pattern: &str, files: &[CodeFile]) -> String {
+    if pattern.contains("+0x") {
+        return "an address holds for one build only; take it from `list functions`, or search again".to_owned();
+    }
+    let described: Vec<Description> = files.iter().map(CodeFile::describe).collect();
+    let inlined = || described.iter().flat_map(|file| &file.inlined);
+    // Debug information may lack the namespace.
+    let is_meant = |name: &&String| functions::matches(pattern, name) || pattern.ends_with(&format!("::{name}"));
+    if let Some(name) = inlined().find(is_meant) {
+        return format!("the compiler has inlined `{name}`, so wait for its caller, or for a function that it calls");
+    }
+    let names = described.iter().flat_map(|file| &file.functions).flat_map(|function| &function.names);
+    let near: Vec<String> =
+        functions::near(pattern, names.map(String::as_str)).iter().map(|it| format!("`{it}`")).collect();
+    let list =
+        "`list functions` shows the names; it lacks functions that are inlined, stripped or selected by the loader";
+    if near.is_empty() { list.to_owned() } else { format!("did you mean {}? {list}", near.join(" or ")) }
+}

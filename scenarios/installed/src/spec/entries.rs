@@ -1,0 +1,35 @@
+//! The steps that wait until a machine enters a function.
+
+use harness::plan::{FactValue, Fields, On, PlanError, Step, When};
+use machine::kernel::breakpoints::WATCHES;
+
+use super::steps::Action;
+
+/// Their fact, and its field with the pattern.
+pub const ENTERS: &str = "enters";
+pub const FUNCTION: &str = "function";
+
+/// The condition of such a step, and its pattern.
+pub fn awaited(step: &Step<Action>) -> Option<(&On, &str)> {
+    let When::On(on) = &step.when else { return None };
+    match on.fields.get(FUNCTION) {
+        Some(FactValue::Text(pattern)) if on.fact == ENTERS => Some((on, pattern)),
+        _ => None,
+    }
+}
+
+/// Refuses such a step without a pattern, and too many of them.
+pub fn check(steps: &[Fields<'_, '_>]) -> Result<(), PlanError> {
+    let mut count = 0;
+    for spot in steps.iter().filter_map(|step| step.spot("on")) {
+        let on = spot.fields("an `on` of the fact `enters`")?;
+        let Some(fact) = on.spot("fact").filter(|fact| fact.text("") == Ok(ENTERS)) else { continue };
+        on.required::<String>(FUNCTION, Some(r#"on = { fact = "enters", function = "*.applySnapshot" }"#))?;
+        count += 1;
+        if count > WATCHES {
+            let remedy = "remove some, or let one pattern match several functions";
+            return Err(fact.wrong_value(format!("at most {WATCHES} steps can wait for a function; {remedy}")));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,155 @@
+"""Admin commands for the parts of JetStream that clients of keys never reach.
+
+The first argument names a function below. Each attempt has a stream of its own, so an interrupted one leaves nothing in
+the way of the next.
+"""
+
+from __future__ import annotations
+
+import binascii
+import itertools
+import json
+import os
+import sys
+import time
+from typing import Any
+
+from effects import expect
+from nats import API, COPIES, NO_MESSAGE, NODE, ask, connect, until
+
+NAME = f"T{os.environ['SEED']}"
+CONFIG = {"name": NAME, "subjects": [f"{NAME}.*"], "storage": "file", "num_replicas": COPIES}
+link, numbers = connect(NODE), itertools.count()
+
+
+def publish(subject: str, reply: str = "", data: bytes = b"", headers: str = "") -> None:
+    head = f"NATS/1.0\r\n{headers}\r\n\r\n".encode() if headers else b""
+    sizes = f"{len(head)} {len(head) + len(data)}" if head else len(data)
+    link.write(f"{'HPUB' if head else 'PUB'} {subject} {reply} {sizes}\r\n".encode() + head + data + b"\r\n")
+    link.flush()
+
+
+def inbox() -> str:
+    number = next(numbers)
+    link.write(f"SUB inbox.{NAME}.{number} {number}\r\n".encode())
+    return f"inbox.{NAME}.{number}"
+
+
+def receive() -> tuple[str, bytes]:
+    """The next message for any inbox: its subject for replies, and its data without headers."""
+    while words := link.readline().decode().split():
+        if words[0] == "PING":
+            link.write(b"PONG\r\n")
+        elif words[0] in ("MSG", "HMSG"):
+            head, has_reply = (int(words[-2]), len(words) == 6) if words[0] == "HMSG" else (0, len(words) == 5)
+            return words[3] if has_reply else "", link.read(int(words[-1]) + 2)[head:-2]
+    raise OSError("the connection has ended")
+
+
+def request(subject: str, data: bytes = b"", headers: str = "") -> Any:
+    publish(subject, inbox(), data, headers)
+    answer = json.loads(receive()[1] or "{}")
+    if "error" in answer:
+        raise OSError(answer["error"])
+    return answer
+
+
+def create(config: dict[str, Any]) -> None:
+    until(lambda: ask(f"{API}.CREATE.{config['name']}", json.dumps(config)), 8)
+
+
+def fill() -> list[str]:
+    """Creates the stream with six messages, and returns them. Two subjects take turns."""
+    create(CONFIG)
+    for number in range(1, 7):
+        stored = request(f"{NAME}.{'ab'[number % 2]}", f"m{number}".encode(), f"Nats-Msg-Id: {number}")["seq"]
+        expect("a stream numbers its messages in order", stored, number)
+    return [f"m{number}" for number in range(1, 7)]
+
+
+def messages(stream: str = NAME) -> list[str]:
+    found = []
+    for number in range(1, 7):
+        try:
+            message = ask(f"{API}.MSG.GET.{stream}", json.dumps({"seq": number}))["message"]
+            found.append(binascii.a2b_base64(message["data"]).decode())
+        except OSError as error:
+            if f"'err_code': {NO_MESSAGE}" not in str(error):
+                raise
+    return found
+
+
+def await_messages(wanted: list[str], stream: str = NAME) -> None:
+    """A new leader may answer before it has applied everything, so a wrong answer only fails the attempt."""
+
+    def compare() -> None:
+        if (found := messages(stream)) != wanted:
+            raise OSError(f"the stream has {' '.join(found)} in place of {' '.join(wanted)}")
+
+    until(compare, 8)
+
+
+def consume() -> None:
+    """A durable consumer gets the messages, and remembers their acknowledgements."""
+    sent = fill()
+    expect("a stream knows a repeated message", request(f"{NAME}.b", b"m1", "Nats-Msg-Id: 1")["seq"], 1)
+    config = {"stream_name": NAME, "config": {"durable_name": "C", "ack_policy": "explicit"}}
+    until(lambda: ask(f"$JS.API.CONSUMER.DURABLE.CREATE.{NAME}.C", json.dumps(config)), 8)
+    for _ in sent:
+        publish(f"$JS.API.CONSUMER.MSG.NEXT.{NAME}.C", inbox(), b"1")
+        reply, data = receive()
+        number = int(reply.split(".")[-4])
+        expect("a consumer gets the message of its number", data.decode(), sent[number - 1])
+        request(reply, b"+ACK")
+    if ask(f"$JS.API.CONSUMER.INFO.{NAME}.C")["ack_floor"]["stream_seq"] != len(sent):
+        sys.exit("the consumer has forgotten an acknowledgement")
+    ask(f"$JS.API.CONSUMER.DELETE.{NAME}.C")
+
+
+def trim() -> None:
+    """Removes messages by number, by subject, by a limit and by age."""
+    fill()
+    ask(f"{API}.MSG.DELETE.{NAME}", '{"seq": 3}')
+    ask(f"{API}.PURGE.{NAME}", json.dumps({"filter": f"{NAME}.a", "keep": 1}))
+    await_messages(["m1", "m5", "m6"])
+    ask(f"{API}.PURGE.{NAME}", '{"seq": 5}')
+    ask(f"{API}.UPDATE.{NAME}", json.dumps({**CONFIG, "max_msgs": 1}))
+    await_messages(["m6"])
+    ask(f"{API}.UPDATE.{NAME}", json.dumps({**CONFIG, "max_age": 10**9, "duplicate_window": 10**9}))
+    time.sleep(1)
+    await_messages([])
+
+
+def mirror() -> None:
+    sent = fill()
+    for name, origin in ((f"M{NAME}", {"mirror": {"name": NAME}}), (f"S{NAME}", {"sources": [{"name": NAME}]})):
+        create({**CONFIG, "name": name, "subjects": [], **origin})
+        await_messages(sent, name)
+        ask(f"{API}.DELETE.{name}")
+
+
+def restore() -> None:
+    """Makes a backup of the stream, deletes the stream, and restores it."""
+    sent, parts = fill(), []
+    backup = ask(f"{API}.SNAPSHOT.{NAME}", json.dumps({"deliver_subject": subscribed()}))
+    while (part := receive())[1]:
+        parts.append(part[1])
+        if part[0]:
+            publish(part[0])
+    ask(f"{API}.DELETE.{NAME}")
+    subject = ask(f"{API}.RESTORE.{NAME}", json.dumps({key: backup[key] for key in ("config", "state")}))
+    for data in [*parts, b""]:
+        request(subject["deliver_subject"], data)
+    await_messages(sent)
+
+
+def subscribed() -> str:
+    """An inbox that the server knows by now."""
+    subject = inbox()
+    publish(subject)
+    receive()
+    return subject
+
+
+globals()[sys.argv[1]]()
+ask(f"{API}.DELETE.{NAME}")

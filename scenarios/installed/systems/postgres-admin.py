@@ -1,0 +1,115 @@
+"""Admin commands for the records of PostgreSQL's log that clients of keys never write.
+
+The first argument names a function below. Each command replaces its own objects, so it can run again after a fault.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from typing import Any
+
+from effects import expect, take_turn
+from postgres import NODE, PRIMARY, finish_prepared, session
+
+# For each kind of index: its column, and a condition that it serves. SP-GiST is missing: with it, PostgreSQL 18 can
+# spin on shared memory without a system call, and the run has no verdict.
+INDEXES = {
+    "btree": ("n", "n between 50 and 900"),
+    "hash": ("t", "t = '7'"),
+    "gin": ("a", "a @> array[3]"),
+    "gist": ("p", "p <@ box '(0,0),(400,9)'"),
+    "brin": ("m", "m < 500"),
+}
+ROWS = "select n, n % 50, array[n % 7, n], point(n, n % 13), n from generate_series(1, 1200) n"
+
+
+def rows(cursor: Any, statement: str) -> list[Any]:
+    cursor.execute(statement)
+    return list(cursor)
+
+
+def compare_indexes(cursor: Any) -> None:
+    """Each index must find the rows that the table has, within one snapshot."""
+    cursor.execute("begin isolation level repeatable read; lock mixed in access share mode")
+    for kind, (_, condition) in INDEXES.items():
+        query = f"select count(*), sum(n) from mixed where {condition}"
+        by_index = rows(cursor, f"set enable_seqscan = off; reset enable_indexscan; reset enable_bitmapscan; {query}")
+        by_table = rows(cursor, f"reset all; set enable_indexscan = off; set enable_bitmapscan = off; {query}")
+        expect(f"an index of kind {kind} agrees with its table", by_index, by_table)
+    cursor.execute("commit")
+
+
+def contents() -> None:
+    """Prints the tables of the commands below as this machine has them, and checks their indexes."""
+    with session(NODE) as cursor:
+        names = "select relname from pg_class where relname in ('mixed', 'nested', 'loaded') and relpersistence = 'p'"
+        print("tables:")
+        for (name,) in rows(cursor, f"{names} order by 1"):
+            print(name, *rows(cursor, f"select count(*), sum(n) from {name}"))
+            if name == "mixed":
+                compare_indexes(cursor)
+
+
+def indexes() -> None:
+    """Splits and vacuums the pages of each kind of index."""
+    with session(PRIMARY) as cursor:
+        table = "create table if not exists mixed (n int, t text, a int[], p point, m int)"
+        create = [
+            f"create index if not exists {kind} on mixed using {kind} ({it})" for kind, (it, _) in INDEXES.items()
+        ]
+        cursor.execute("; ".join([table, *create, f"insert into mixed {ROWS}"]))
+        cursor.execute("update mixed set t = '7' where n % 40 = 0; delete from mixed where n > 200")
+        cursor.execute("vacuum analyze mixed")
+        compare_indexes(cursor)
+
+
+def subtransactions() -> None:
+    """A session keeps only 64 subtransactions in memory, and tells the standby about further ones."""
+    with session(PRIMARY) as cursor:
+        cursor.execute("create table if not exists nested (id serial, n int)")
+        steps = (f"savepoint s; insert into nested (n) values ({n})" + n % 2 * "; rollback to s" for n in range(200))
+        cursor.execute(f"begin; truncate nested; {'; '.join(steps)}; commit")
+        expect("rolled back subtransactions leave no rows", rows(cursor, "select sum(n) from nested"), [(9900,)])
+
+
+def load() -> None:
+    """Fills an unlogged table, makes it durable, and sorts it. A crash before the second step empties it."""
+    with session(PRIMARY) as cursor:
+        cursor.execute("drop table if exists loaded; create unlogged table loaded (n int primary key)")
+        cursor.execute("insert into loaded select generate_series(500, 1, -1)")
+        cursor.execute("alter table loaded set logged")
+        cursor.execute("cluster loaded using loaded_pkey")
+        expect("a loaded table has its rows in order", rows(cursor, "table loaded"), [(n,) for n in range(1, 501)])
+
+
+def decode() -> None:
+    """A replication slot keeps the log. With `wal_level = logical`, it also returns each committed change once."""
+    # A new logical slot waits for all open transactions.
+    finish_prepared()
+    with session(PRIMARY) as cursor:
+        cursor.execute("select pg_drop_replication_slot(slot_name) from pg_replication_slots")
+        if os.environ["WAL_LEVEL"] == "logical":
+            cursor.execute("create table if not exists decoded (n int)")
+            cursor.execute("select pg_create_logical_replication_slot('slot', 'test_decoding')")
+            for number, end in enumerate(["commit", "rollback", "commit"]):
+                cursor.execute(f"begin; insert into decoded values ({number}); {end}")
+            changes = (
+                "select right(data, 1) from pg_logical_slot_get_changes('slot', null, null) where data ~ 'decoded:'"
+            )
+            expect(
+                "a slot returns each committed change once",
+                rows(cursor, changes) + rows(cursor, changes),
+                [("0",), ("2",)],
+            )
+        else:
+            cursor.execute("select pg_create_physical_replication_slot('slot', true)")
+            cursor.execute("select pg_replication_slot_advance('slot', pg_current_wal_flush_lsn())")
+        cursor.execute("checkpoint")
+        expect("a slot outlives a checkpoint", rows(cursor, "select slot_name from pg_replication_slots"), [("slot",)])
+        cursor.execute("select pg_drop_replication_slot('slot')")
+
+
+if sys.argv[1] != "contents":
+    take_turn(sys.argv[1])
+globals()[sys.argv[1]]()

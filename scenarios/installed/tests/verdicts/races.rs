@@ -1,0 +1,91 @@
+//! The search finds races between two system calls, in each language. `ci/install-tools` installs Go.
+
+use std::fs;
+
+use crate::{
+    folder::Folder,
+    functions::{RACES, compile, with_store},
+};
+
+const GO: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/tools/bin/go");
+
+/// The stores have no disk, so no fault may end them.
+fn system(arguments: &str, run: &str) -> String {
+    format!(
+        "[node.db]\ncommand = 'exec /here/store {arguments}'\n\
+         [client]\ncommand = 'python3 -S client.py'\ncount = 2\nevery = '50ms'\n\
+         [run]\ntime = '3s'\nfaults = ['pause', 'slow-link', 'hold']\n{run}"
+    )
+}
+
+/// The default search finds the race by a hold in this function, and the mended store passes.
+#[track_caller]
+fn finds_the_race(folder: &Folder, held: &str) {
+    folder.write("client.py", include_str!("../programs/races/client.py"));
+    folder.write("system.toml", &system("", ""));
+    let (status, text) = folder.run(&["run", "system.toml", "--fail-fast", "--jobs", "1"]);
+    assert!(status == 1 && text.contains("acknowledged/lost-write") && text.contains(held), "{text}");
+    folder.write("mended.toml", &system("mended", ""));
+    let (status, text) = folder.run(&["run", "mended.toml", "--seeds", "1..4", "--verbose"]);
+    assert!(status == 0 && text.contains("hold"), "{text}");
+}
+
+fn with_go(flags: &[&str]) -> Folder {
+    let (folder, source) = (Folder::new(""), format!("{RACES}/store.go"));
+    compile(&folder, GO, &[&["build", "-ldflags=-s", "-o", "store"], flags, &[&source]].concat());
+    folder
+}
+
+#[test]
+#[ignore = "slow: it needs Python"]
+fn a_race_in_c_needs_holds_and_shrinks_to_one() {
+    let folder = with_store(&[]);
+    finds_the_race(&folder, "in `clear_log`");
+    folder.write("without.toml", &system("", "without = ['holds']"));
+    assert_eq!(folder.run(&["run", "without.toml", "--seeds", "1..8"]).0, 0);
+    let mut kept = fs::read_dir(folder.path("target/reenact")).expect("a failure is kept").flatten();
+    let plan = kept.find(|file| file.path().extension() == Some("toml".as_ref())).expect("it has a plan").path();
+    let (status, text) = folder.run(&["shrink", plan.to_str().expect("it is text"), "--budget", "30m"]);
+    let holds: Vec<&str> = text.lines().filter(|line| line.contains("do = \"hold\"")).collect();
+    assert!(status == 0 && matches!(holds[..], [hold] if hold.contains("\"clear_log\"")), "{text}");
+}
+
+#[test]
+#[ignore = "slow: it needs Python"]
+fn the_search_finds_a_race_in_rust() {
+    let folder = Folder::new("");
+    compile(&folder, "rustc", &["--edition=2024", "-O", "-o", "store", &format!("{RACES}/store.rs")]);
+    finds_the_race(&folder, "in `store::Store::clear_log`");
+}
+
+#[test]
+#[ignore = "slow: it needs Python and Go"]
+fn the_search_finds_a_race_of_goroutines() {
+    finds_the_race(&with_go(&[]), "in `main.(*store).clearLog`");
+}
+
+#[test]
+#[ignore = "slow: it needs Python and Go"]
+fn a_position_independent_program_of_go_shows_its_inlined_functions() {
+    let folder = with_go(&["-buildmode=pie"]);
+    folder.write("client.py", include_str!("../programs/races/client.py"));
+    let step = |name| format!("{{ on = {{ fact = 'enters', function = '{name}' }}, within = '2s', do = 'hold' }}");
+    folder.expect(&system("", ""), &step("*.clearLog"), 1, "this goroutine waits 1s in `main.(*store).clearLog`");
+    folder.expect(&system("", ""), &step("*.isWrite"), 3, "the compiler has inlined `main.isWrite`");
+}
+
+#[test]
+#[ignore = "slow: it needs Python and a compiler of C++"]
+fn a_library_of_cpp_that_is_loaded_later_has_readable_names() {
+    let folder = Folder::new("");
+    folder.write("log.cpp", "namespace db { struct Log { void flush(int); }; void Log::flush(int) {} }");
+    compile(&folder, "c++", &["-shared", "-fPIC", "-s", "-o", "liblog.so", "log.cpp"]);
+    let calls =
+        "import ctypes, time; time.sleep(8); ctypes.CDLL('/here/liblog.so')._ZN2db3Log5flushEi(); time.sleep(99)";
+    folder.write("server.py", calls);
+    let system = "[node.db]\ncommand = 'python3 /here/server.py'\nready = 'true'\n[run]\ntime = '10s'\n";
+    let step = "{ on = { fact = 'enters', function = 'db::Log::flush' }, within = '10s', do = 'hold' }";
+    folder.write_plan(system, step);
+    let (_, log) = folder.run(&["replay", "plan.toml", "--log", "info"]);
+    assert!(log.contains("db: <this thread waits 1s in `db::Log::flush`>"), "{log}");
+}
