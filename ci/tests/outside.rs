@@ -66,6 +66,8 @@ impl Outside {
         command.args(["-c", line]).current_dir(self.0.path());
         // The build takes minutes, so that of the last test is used again.
         command.env("CARGO_TARGET_DIR", repository().join("target/outside"));
+        // No test reads debug information, and the state of incremental builds costs more than it saves.
+        command.env("CARGO_PROFILE_DEV_DEBUG", "false").env("CARGO_INCREMENTAL", "0");
         // These variables belong to the cargo that runs this test.
         let of_cargo = |name: &String| name.starts_with("CARGO_PKG") || name == "CARGO_MANIFEST_DIR";
         for name in std::env::vars().map(|(name, _)| name).filter(of_cargo) {

@@ -7,7 +7,7 @@ use crate::count::{self, Count};
 use crate::{archive, cargo, program, test};
 
 /// The modules with slow tests that need servers or Python.
-const OF_SYSTEMS: [&str; 3] = ["guides::", "python::", "servers::"];
+const OF_SYSTEMS: [&str; 4] = ["guides::", "python::", "races::", "servers::"];
 
 /// The modules with slow tests that need Docker, or other users.
 const OF_HOSTS: [&str; 4] = ["container::", "docker::", "examples::", "findings::"];
