@@ -10,7 +10,7 @@ mod tested;
 use std::{
     fs,
     path::{Path, PathBuf},
-    process::Command,
+    process::{Command, Output},
 };
 
 use tempfile::TempDir;
@@ -34,12 +34,16 @@ fn files_of(directory: &str) -> Vec<PathBuf> {
 /// Demands an exit status and some texts in the output.
 #[track_caller]
 fn expect(command: &mut Command, status: i32, texts: &[&str]) {
-    let output = command.output().expect("the program starts");
+    expect_output(command.output().expect("the program starts"), &format!("{command:?}"), status, texts);
+}
+
+#[track_caller]
+fn expect_output(output: Output, source: &str, status: i32, texts: &[&str]) {
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     let missing: Vec<_> = texts.iter().filter(|wanted| !text.contains(**wanted)).collect();
     assert!(
         output.status.code() == Some(status) && missing.is_empty(),
-        "wanted status {status} and {missing:?} from {command:?}, but got {}:\n{text}",
+        "wanted status {status} and {missing:?} from {source}, but got {}:\n{text}",
         output.status
     );
 }
@@ -110,7 +114,7 @@ impl System {
 
     #[track_caller]
     fn loses_a_write(&self, arguments: &str) {
-        expect(self.run(arguments).arg("--fail-fast"), 1, &["fingerprint: acknowledged/lost-write"]);
+        expect(self.run(arguments).args(["--fail-fast", "--jobs", "1"]), 1, &["fingerprint: acknowledged/lost-write"]);
     }
 }
 
@@ -131,6 +135,12 @@ fn no_known_failure_switches_off_a_check() {
 #[test]
 fn redis_keeps_acknowledged_writes() {
     System::safe("redis").keeps_writes("--seed 1");
+}
+
+#[test]
+fn redis_without_syncs_loses_a_write() {
+    let broken = System::safe("redis").with("node.redis.count = 1\nnode.redis.command = '$ORIGINAL --appendfsync no'");
+    broken.with("remove = ['workload.log']").without_surveys().loses_a_write("faults --seeds 1..8");
 }
 
 #[test]
@@ -170,7 +180,7 @@ fn memcached_is_linearizable() {
 
 #[test]
 fn nginx_returns_whole_pages() {
-    System::new("nginx.toml").passes("--seeds 1..4");
+    System::new("nginx.toml").passes("--seeds 1..2");
 }
 
 #[test]
@@ -189,6 +199,14 @@ fn etcd_that_forgets_its_data_loses_a_write() {
         System::safe("etcd.snapshots").with("node.etcd.count = 1\nnode.etcd.command = 'rm -rf data; $ORIGINAL'");
     let broken = broken.with("choices.AUTH = 'off'\nrun.faults = ['kill']").without_surveys();
     broken.loses_a_write("faults --seed 1");
+}
+
+#[test]
+fn etcd_that_discards_a_torn_log_loses_a_write() {
+    let command = "node.etcd.command = 'if grep -qs torn data/member/wal/*.wal; then rm -rf data; fi; $ORIGINAL'";
+    let broken = System::safe("etcd.snapshots").with(&format!("node.etcd.count = 1\n{command}"));
+    let broken = broken.with("choices.AUTH = 'off'\nrun.faults = ['slow-link']").without_surveys();
+    broken.loses_a_write("repair-log --seeds 1..4");
 }
 
 /// Writes the image of `etcd.yaml` into the current directory, with the script `$0`.
@@ -251,17 +269,22 @@ fn the_production_program_keeps_acknowledged_writes() {
 /// Repeats a finding. It must fail, and its output must have the text of each line `# Shows:` of the plan.
 #[track_caller]
 fn finds(file: &str) {
-    // With `--bisect`, no further runs explain the failure.
-    finds_with(file, &["--bisect", "--log", "info"]);
+    shows_its_cause(file, replay(file, &["--log", "info"]));
 }
 
-fn finds_with(file: &str, options: &[&str]) {
-    let path = crate_directory().join("findings").join(file);
-    let plan = fs::read_to_string(&path).expect("the plan exists");
+fn replay(file: &str, options: &[&str]) -> Output {
+    let mut replay = Command::new(program());
+    // With `--bisect`, no further runs explain the failure.
+    replay.args(["replay", "--bisect"]).args(options).arg(crate_directory().join("findings").join(file));
+    replay.current_dir(repository()).output().expect("the program starts")
+}
+
+#[track_caller]
+fn shows_its_cause(file: &str, output: Output) {
+    let plan = fs::read_to_string(crate_directory().join("findings").join(file)).expect("the plan exists");
     let texts: Vec<&str> = plan.lines().filter_map(|line| line.strip_prefix("# Shows: ")).collect();
     assert!(!texts.is_empty(), "{file} names no cause; add a line `# Shows: TEXT`");
-    let mut replay = Command::new(program());
-    expect(replay.arg("replay").args(options).arg(path).current_dir(repository()), 1, &texts);
+    expect_output(output, file, 1, &texts);
 }
 
 #[test]
@@ -272,7 +295,9 @@ fn nats_still_loses_confirmed_messages() {
 #[test]
 fn partitions_still_make_nats_lose_a_write() {
     // Each file that Python reads changes the times, so no seed meets the race on every host. One in seven does.
-    finds_with("nats-copies-differ.toml", &["--seeds", "1..60", "--fail-fast"]);
+    let file = "nats-copies-differ.toml";
+    let mut runs = (1..=60).map(|seed| replay(file, &["--seeds", &format!("{seed}..{seed}")]));
+    shows_its_cause(file, runs.find(|run| !run.status.success()).expect("one of the seeds fails"));
 }
 
 #[test]

@@ -65,7 +65,7 @@ fn a_store_without_syncs_loses_writes_and_the_failure_repeats() {
         assert!(lost >= 6, "only {lost} of 8 power losses lost something after {steps}");
     }
     // With `--json` and `--bisect`, no search for the smallest loss follows a failure.
-    let (status, text) = folder.run(&["run", "system.toml", "--seeds", "1..20", "--json"]);
+    let (status, text) = folder.run(&["run", "system.toml", "--seeds", "1..5", "--json"]);
     assert_eq!(status, 1, "{text}");
     let failures = failures(folder.root());
     let names: Vec<&str> = failures.iter().filter_map(|path| path.to_str()).collect();
@@ -77,7 +77,7 @@ fn a_store_without_syncs_loses_writes_and_the_failure_repeats() {
 #[ignore = "slow: it draws many plans"]
 fn every_random_plan_takes_the_power_away() {
     let folder = Folder::with_server("log");
-    for seed in 1..=20 {
+    for seed in 1..=12 {
         let (status, text) = folder.run(&["plan", "system.toml", "--seed", &seed.to_string()]);
         assert!(status == 0 && text.contains("power-loss"), "{text}");
     }

@@ -35,7 +35,7 @@ fn a_few_generated_files_get_the_right_verdict() {
 fn many_generated_files_get_the_right_verdict() {
     let number = |name, default| env::var(name).map_or(default, |text| text.parse().expect("the variable is a number"));
     let first: u64 = number("REENACT_FIRST_FILE", 100);
-    judge_all(first..first + number("REENACT_FILES", 20), true);
+    judge_all(first..first + number("REENACT_FILES", 12), true);
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

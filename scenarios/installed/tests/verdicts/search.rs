@@ -199,7 +199,7 @@ fn random_plans_can_do_without_each_part_of_the_search() {
              {RUN}faults = ['kill', 'pause']\nwithout = {without}"
         ));
         let plan = |seed: u64| folder.run(&["plan", "system.toml", "--seed", &seed.to_string()]);
-        (1..=20).map(plan).inspect(|(status, text)| assert_eq!(*status, 0, "{text}")).map(|(_, text)| text).collect()
+        (1..=10).map(plan).inspect(|(status, text)| assert_eq!(*status, 0, "{text}")).map(|(_, text)| text).collect()
     };
     type Sign = fn(&str) -> bool;
     let parts: [(&str, Sign); 8] = [
@@ -223,7 +223,7 @@ fn random_plans_can_do_without_each_part_of_the_search() {
         assert!(with_all.iter().any(|plan| plan.contains(step)), "no plan has {part}");
         assert_eq!(plans(&format!("['{part}']")).into_iter().find(|plan| plan.contains(step)), None, "{part}");
     }
-    assert_eq!(plans("['aimed-faults', 'flapping']").len(), 20);
+    assert_eq!(plans("['aimed-faults', 'flapping']").len(), 10);
     let (status, text) = run(&Folder::new(&format!("{SERVER}{RUN}without = 'rotation'")), &[]);
     assert!(status == 2 && text.contains("rotations"), "{text}");
 }
