@@ -51,7 +51,7 @@ use crate::{
         },
         corpus::{
             self,
-            failure::Record,
+            failure::{Failure, Record},
             folder::{Folder, Header, Novelty, SavedFailure},
             reader::Reader,
             shard::{State, Writer},
@@ -251,26 +251,34 @@ impl Campaign {
             let Record { class, campaign, .. } = &failure.record;
             class.is_violation() && *campaign != self.header.number
         });
-        let plans: Vec<_> = known.iter().filter_map(|failure| Some((failure, failure.plans().next()?.1))).collect();
-        let jobs = (0..).zip(&plans).map(|(number, (_, plan))| Job::new(number, &self.source.present(plan)));
-        let jobs = jobs.collect::<Vec<_>>().into_iter();
-        let (mut still_fail, bar) = (BTreeSet::new(), progress::bar(plans.len() as u64));
-        bar.set_message("of earlier failures");
-        Pool { repeat_one_of: 0, ..self.pool }.run(jobs, |done| {
-            bar.inc(1);
-            let (failure, plan) = plans[done.number as usize];
-            if plan.recorded.as_ref().is_some_and(|recorded| recorded.is_failure_of(&done.outcome.verdict)) {
-                let is_one_of_many = failure.record.is_one_of_many();
-                still_fail.insert(if is_one_of_many { failure.name() } else { failure.record.fingerprint.clone() });
+        known.retain(|failure| failure.plans().next().is_some());
+        let key = |failure: &Failure| match failure.record.is_one_of_many() {
+            true => failure.name(),
+            false => failure.record.fingerprint.clone(),
+        };
+        let mut still_fail = BTreeSet::new();
+        // A shrunk plan only just fails, so another build may move it past the bug. The original plan then decides.
+        for turn in 0..2 {
+            let open = known.iter().filter(|failure| !still_fail.contains(&key(failure)));
+            let plans: Vec<_> = open.filter_map(|failure| Some((failure, failure.plans().nth(turn)?.1))).collect();
+            let jobs = (0..).zip(&plans).map(|(number, (_, plan))| Job::new(number, &self.source.present(plan)));
+            let (jobs, bar) = (jobs.collect::<Vec<_>>().into_iter(), progress::bar(plans.len() as u64));
+            bar.set_message("of earlier failures");
+            Pool { repeat_one_of: 0, ..self.pool }.run(jobs, |done| {
+                bar.inc(1);
+                let (failure, plan) = plans[done.number as usize];
+                if plan.recorded.as_ref().is_some_and(|recorded| recorded.is_failure_of(&done.outcome.verdict)) {
+                    still_fail.insert(key(failure));
+                }
+                ControlFlow::Continue(())
+            })?;
+            bar.finish_and_clear();
+            if interrupt::happened() {
+                return Ok(());
             }
-            ControlFlow::Continue(())
-        })?;
-        bar.finish_and_clear();
-        if interrupt::happened() {
-            return Ok(());
         }
-        if !plans.is_empty() {
-            self.reporter.replayed(plans.len(), still_fail.len());
+        if !known.is_empty() {
+            self.reporter.replayed(known.len(), still_fail.len());
         }
         (self.writer.state.still_fail, self.writer.state.has_replayed) = (still_fail, true);
         self.writer.checkpoint()

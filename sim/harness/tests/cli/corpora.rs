@@ -143,6 +143,22 @@ fn the_original_plan_is_replayed_if_the_shrunk_one_is_damaged() {
 }
 
 #[test]
+fn a_failure_is_ongoing_until_both_of_its_plans_pass() {
+    for (passing, wanted) in [(&["shrunk.toml"][..], "ongoing"), (&["shrunk.toml", "original.toml"], "resolved")] {
+        let folder = folder();
+        for failure in kept_failures(folder.path(), &["--shrink-seconds", "5"]) {
+            for name in passing {
+                let plan = read(&failure, name);
+                let recorded = &plan[plan.find("[recorded]").expect("the outcome is recorded")..];
+                write(&failure, name, &format!("{}\n{recorded}", read(folder.path(), "passes.toml")));
+            }
+        }
+        let (next, statuses) = next_campaign(folder.path());
+        assert_eq!(statuses, [wanted], "{next}");
+    }
+}
+
+#[test]
 fn a_failure_without_a_usable_plan_stays_rare_and_gets_the_next_plan() {
     let folder = folder();
     let failures = kept_failures(folder.path(), &["--no-shrink"]);
