@@ -18,16 +18,14 @@ use crate::workspace::Workspace;
 /// The target directory of production builds.
 pub const TARGET: &str = "target/production";
 
-/// Less optimisation makes the build cheaper. The checks here do not depend on it.
-pub const QUICK: [&str; 2] = ["--config=profile.release.opt-level=1", "--config=profile.release.codegen-units=16"];
+/// The option for a cheaper build.
+pub const QUICK: &str = "--config=ci/production.toml";
 
 const PROGRAM: &str = "target/production/release/reenact-node";
 
 /// Builds the production program and returns its problems, one line each.
 pub fn check(root: &Path) -> anyhow::Result<Vec<String>> {
-    let build = [&["build", "--release", "-p", "node", "--target-dir", TARGET], &QUICK[..]].concat();
-    let built = cargo::succeeds(root, &build)?;
-    if !built {
+    if !build(root)? {
         return Ok(vec!["the production build failed; remedy: run the command above".to_owned()]);
     }
     let program = root.join(PROGRAM);
@@ -51,6 +49,11 @@ pub fn check(root: &Path) -> anyhow::Result<Vec<String>> {
             .push(format!("{PROGRAM} contains `{name}`; remedy: use the name only in `sites!`, `defects!` and tests"));
     }
     Ok(problems)
+}
+
+/// Builds the production program, and returns whether that has worked.
+pub fn build(root: &Path) -> anyhow::Result<bool> {
+    cargo::succeeds(root, &["build", "--release", "-p", "node", "--target-dir", TARGET, QUICK])
 }
 
 /// Returns the names in the tables `sites!` (`NAME: Async = "…"`) and `defects!`

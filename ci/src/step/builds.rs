@@ -79,8 +79,12 @@ pub fn production(root: &Path) -> anyhow::Result<Count> {
 /// its events, which the program `reenact` then checks.
 pub fn production_tests(root: &Path) -> anyhow::Result<Count> {
     let mut tests = cargo::command(root, &["test", "--release", "-p", "env", "-p", "failpoints", "-p", "node"]);
-    tests.args(["--target-dir", production::TARGET, "--no-fail-fast"]).args(production::QUICK);
+    tests.args(["--target-dir", production::TARGET, "--no-fail-fast", production::QUICK]);
+    // Tests add features to its dependencies, so cargo compiles `node` twice more. That takes longer than its tests.
+    tests.arg("--config=profile.release.package.node.opt-level=0");
     let mut count = count::tests(&mut tests)?;
+    // The tests have replaced the program that the step `systems` runs.
+    ensure!(production::build(root)?, "the production program does not build");
     program::build(root)?;
     for name in ["real-cluster", "real-storm"] {
         count += program::run(root, &["check", &format!("{}/tmp/{name}.jsonl", production::TARGET)])?;

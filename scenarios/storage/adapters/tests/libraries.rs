@@ -4,6 +4,7 @@
 use std::{
     fs,
     io::Read as _,
+    ops::RangeInclusive,
     path::Path,
     process::{Command, Stdio},
     sync::mpsc,
@@ -26,7 +27,7 @@ fn survives(program: &str) {
     let (status, text) = run(program, &["run", "kill", "ext4", "--seeds", "1..50"], folder.path());
     assert_eq!(status, Some(0), "{text}");
     // The same test must notice a disk that does not keep its promises.
-    let broken = ["run", "ext4", "--seeds", "1..20", "--defect", "syncs-do-nothing"];
+    let broken = ["run", "ext4", "--seeds", "1..20", "--fail-fast", "--defect", "syncs-do-nothing"];
     let (status, text) = run(program, &broken, folder.path());
     assert_eq!(status, Some(1), "{text}");
 }
@@ -44,21 +45,22 @@ fn lmdb_keeps_every_acknowledged_batch() {
 /// Runs a library until it fails with these words, and checks that it fails in the same way on the
 /// real file system.
 fn fails(program: &str, scenario: &str, words: &str) {
-    fails_with(program, scenario, "1..50", words);
+    fails_with(program, scenario, 1..=50, words);
 }
 
-fn fails_with(program: &str, scenario: &str, seeds: &str, words: &str) {
-    let folder = folder();
-    let (status, text) = run(program, &["run", scenario, "--seeds", seeds], folder.path());
-    assert_eq!(status, Some(1), "{text}");
-    let mut states = text.lines().filter_map(|line| line.strip_prefix("Open:")?.split(' ').next_back());
-    let mut opened = String::new();
-    let fails_alike = states.any(|state| {
-        let (status, text) = run(program, &["open", state], folder.path());
-        opened += &text;
-        status == Some(1) && text.contains("On the real file system, the ") && text.contains(words)
+fn fails_with(program: &str, scenario: &str, mut seeds: RangeInclusive<u64>, words: &str) {
+    let (folder, mut printed) = (folder(), String::new());
+    let fails_alike = seeds.any(|seed| {
+        let (status, text) = run(program, &["run", scenario, "--seeds", &format!("{seed}..{seed}")], folder.path());
+        printed += &text;
+        let state = text.lines().find_map(|line| line.strip_prefix("Open:")?.split(' ').next_back());
+        state.filter(|_| status == Some(1)).is_some_and(|state| {
+            let (status, text) = run(program, &["open", state], folder.path());
+            printed += &text;
+            status == Some(1) && text.contains("On the real file system, the ") && text.contains(words)
+        })
     });
-    assert!(fails_alike, "no failure has the words `{words}`:\n{text}\n{opened}");
+    assert!(fails_alike, "no failure has the words `{words}`:\n{printed}");
 }
 
 #[test]
@@ -73,7 +75,7 @@ fn sled_never_opens_after_a_kill() {
 
 #[test]
 fn redb_never_opens_after_a_kill() {
-    fails_with(env!("CARGO_BIN_EXE_redb"), "kill", "101..150", "magic number mismatch");
+    fails_with(env!("CARGO_BIN_EXE_redb"), "kill", 101..=150, "magic number mismatch");
 }
 
 #[test]
@@ -104,12 +106,12 @@ fn nebari_cannot_read_after_a_failed_sync() {
 
 #[test]
 fn parity_db_never_opens_after_a_power_loss() {
-    fails_with(env!("CARGO_BIN_EXE_parity-db"), "ext4", "1..10", "Unsupported database version 0");
+    fails_with(env!("CARGO_BIN_EXE_parity-db"), "ext4", 1..=10, "Unsupported database version 0");
 }
 
 #[test]
 fn agdb_damages_committed_data() {
-    fails_with(env!("CARGO_BIN_EXE_agdb"), "ext4", "1..10", "Failed to create database");
+    fails_with(env!("CARGO_BIN_EXE_agdb"), "ext4", 1..=10, "Failed to create database");
 }
 
 #[test]
@@ -121,12 +123,12 @@ fn rustbreak_loses_the_last_save() {
 #[test]
 fn yaque_never_opens_after_a_kill() {
     // With other seeds, it often hangs.
-    fails_with(env!("CARGO_BIN_EXE_yaque"), "kill", "49..49", "failed to parse recv lock file");
+    fails_with(env!("CARGO_BIN_EXE_yaque"), "kill", 49..=49, "failed to parse recv lock file");
 }
 
 #[test]
 fn commitlog_never_opens_after_a_kill() {
-    fails_with(env!("CARGO_BIN_EXE_commitlog"), "kill", "51..100", "does not contain Version 1 magic");
+    fails_with(env!("CARGO_BIN_EXE_commitlog"), "kill", 51..=100, "does not contain Version 1 magic");
 }
 
 #[test]
@@ -136,7 +138,7 @@ fn simple_wal_loses_acknowledged_batches() {
 
 #[test]
 fn lmdb_never_opens_if_its_creation_is_interrupted() {
-    fails_with(env!("CARGO_BIN_EXE_lmdb"), "kill", "1000..1001", "File is not an LMDB file");
+    fails_with(env!("CARGO_BIN_EXE_lmdb"), "kill", 1000..=1001, "File is not an LMDB file");
 }
 
 #[test]

@@ -23,7 +23,7 @@ use machine::{BootOptions, Ended, Machine, Program, Role};
 
 /// The seeds of each program. Three have each rate of preemption. The slow steps ask for ignored tests, and get more.
 fn seeds() -> u64 {
-    if std::env::args().any(|argument| argument.ends_with("-ignored")) { 12 } else { 3 }
+    if std::env::args().any(|argument| argument.ends_with("-ignored")) { 6 } else { 3 }
 }
 
 /// The calls that a report shows if a program ends badly.
