@@ -16,7 +16,7 @@ use crate::{
     disk::Disk,
     isolate::{self, Watched},
     kernel::{
-        EPOCH_NS, End, Settings, Shared, call,
+        EPOCH_NS, End, Layout, Settings, call,
         fault::{FAULTS, Fault},
         outside::REAL_PROC,
         trace,
@@ -146,7 +146,7 @@ impl Machine {
         }
         let shared = OpenOptions::new().create(true).truncate(true).read(true).write(true).open(system.join("shared"));
         let shared = shared.tried("make the shared memory")?;
-        shared.set_len(size_of::<Shared>() as u64).tried("make the shared memory")?;
+        shared.set_len(size_of::<Layout>() as u64).tried("make the shared memory")?;
         let mut memory = Memory::map(&shared).tried("map the shared memory")?;
         memory.processor().features = processor::words();
         let device = |path| fs::metadata(path).map(|file| file.dev()).tried("read a file's inode");

@@ -21,7 +21,7 @@ use crate::{
     inject,
     isolate::{self, Watched},
     kernel::{
-        End, Files, Kernel, Settings, Shared,
+        End, Files, Kernel, Layout, Settings, Shared,
         breakpoints::Breakpoints,
         call,
         net::Net,
@@ -46,12 +46,12 @@ pub struct Memory(*mut Shared, Option<io::Result<File>>, Lister);
 unsafe impl Send for Memory {}
 
 impl Memory {
-    /// Maps a file, which must have the size of [`Shared`].
+    /// Maps a file, which must have the size of [`Layout`].
     pub fn map(file: &File) -> io::Result<Self> {
         let (protection, flags) = (ProtFlags::READ | ProtFlags::WRITE, MapFlags::SHARED | MapFlags::NORESERVE);
         // SAFETY: the kernel chooses the place, so the mapping replaces nothing.
         Ok(Self(
-            unsafe { mmap(null_mut(), size_of::<Shared>(), protection, flags, file, 0) }?.cast(),
+            unsafe { mmap(null_mut(), size_of::<Layout>(), protection, flags, file, 0) }?.cast(),
             None,
             Lister::default(),
         ))
@@ -225,7 +225,7 @@ impl Memory {
     /// The breakpoints and their functions. No program of the machine may run.
     pub fn breakpoints(&mut self) -> (&mut Breakpoints, &mut Lister) {
         // SAFETY: as for `kernel`.
-        (unsafe { &mut (*self.0).breakpoints }, &mut self.2)
+        (unsafe { &mut (*self.0.cast::<Layout>()).breakpoints }, &mut self.2)
     }
 
     /// The simulated processor. No program of the machine may run.
@@ -312,7 +312,7 @@ impl Memory {
             let has_begun = (*self.0).turns[holder].selector.load(Ordering::Relaxed) == 1;
             let process = (&raw const (*schedule).threads[holder].process).read_volatile() as usize % PROCESSES;
             let pid = (&raw const (*schedule).processes[process].pid).read_volatile();
-            let entries = (&raw const (*self.0).breakpoints.progress).read_volatile();
+            let entries = (&raw const (*self.0.cast::<Layout>()).breakpoints.progress).read_volatile();
             ((&raw const (*schedule).calls).read_volatile() + entries, pid, has_begun.then_some(tid))
         }
     }

@@ -88,6 +88,16 @@ pub const RECORD_BYTES: usize = 1 << 30;
 
 /// The memory that all processes share.
 #[repr(C)]
+#[non_exhaustive]
+pub struct Layout {
+    /// It comes first, so its fields have the same offsets here.
+    pub shared: Shared,
+    /// The breakpoints at functions.
+    pub breakpoints: breakpoints::Breakpoints,
+}
+
+/// The released part of the [`Layout`]. It cannot get further fields.
+#[repr(C)]
 pub struct Shared {
     /// The words on which threads sleep until it is their turn.
     pub turns: [SharedThread; schedule::THREADS],
@@ -109,8 +119,6 @@ pub struct Shared {
     pub used: used::Used,
     /// The lines that the harness has not taken yet.
     pub transcript: transcript::Transcript,
-    /// The breakpoints at functions.
-    pub breakpoints: breakpoints::Breakpoints,
     /// The calls of the trace.
     pub calls: [trace::Entry; trace::ENTRIES],
     /// The record of disk operations and output.
@@ -271,7 +279,7 @@ pub struct Answer {
 /// The model.
 #[repr(C)]
 pub struct Kernel {
-    /// The size of [`Shared`], to notice a shim that belongs to another build.
+    /// The size of [`Layout`], to notice a shim that belongs to another build.
     pub size: u64,
     /// The settings.
     pub settings: Settings,
@@ -308,7 +316,7 @@ impl Kernel {
     /// A machine that has just started, with the first process on its first thread.
     pub const fn new(settings: Settings, pid: u32) -> Self {
         let mut kernel = Self {
-            size: size_of::<Shared>() as u64,
+            size: size_of::<Layout>() as u64,
             settings,
             schedule: Schedule::new(0, 0, false),
             random: Random::new(0),

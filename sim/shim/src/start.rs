@@ -7,7 +7,7 @@ use core::arch::naked_asm;
 
 use crate::{
     calls, code, fence,
-    kernel::{Shared, processor::OLD_FEATURES, schedule::THREADS},
+    kernel::{Layout, processor::OLD_FEATURES, schedule::THREADS},
     prelude::*,
     processor, traps, vdso,
 };
@@ -52,7 +52,7 @@ unsafe extern "C" fn start(stack: Ptr<usize>, file: i32, is_first: bool) {
     }
     // SAFETY: the model is mapped now. The thread has kept the turn through `execve`, or the harness waits for it.
     let task = &mut unsafe { Task::enter(None) };
-    if task.kernel.size != size_of::<Shared>() as u64 {
+    if task.kernel.size != size_of::<Layout>() as u64 {
         real::fail(format_args!("the shim and the harness come from different builds"));
     }
     begin_program(task);
@@ -76,7 +76,7 @@ unsafe fn map() -> Result {
     let (protection, flags) = (PROT_READ | PROT_WRITE, MAP_FIXED | MAP_NORESERVE);
     let fd = real::open(AT_FDCWD, c"/machine/shared", O_RDWR | O_CLOEXEC, 0)?;
     // SAFETY: the range is reserved for the model, and the caller promises that it is unused.
-    unsafe { sys!(__NR_mmap, ADDRESS, size_of::<Shared>(), protection, MAP_SHARED | flags, fd, 0) }?;
+    unsafe { sys!(__NR_mmap, ADDRESS, size_of::<Layout>(), protection, MAP_SHARED | flags, fd, 0) }?;
     real::close(fd);
     // SAFETY: the same holds for the stacks.
     unsafe {

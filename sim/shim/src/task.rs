@@ -23,7 +23,7 @@ use crate::{
     calls::{aio::Contexts, maps::Mappings, shared::Regions},
     frames::Own,
     kernel::{
-        Files, Kernel, RECORD_BYTES, Shared,
+        Files, Kernel, Layout, RECORD_BYTES, Shared,
         breakpoints::Breakpoints,
         clock::Clock,
         nameless::Nameless,
@@ -57,7 +57,7 @@ pub struct Task<'a> {
     pub outside: Part<Outside, { offset_of!(Shared, outside) }>,
     pub used: Part<Used, { offset_of!(Shared, used) }>,
     pub transcript: Part<Transcript, { offset_of!(Shared, transcript) }>,
-    pub breakpoints: Part<Breakpoints, { offset_of!(Shared, breakpoints) }>,
+    pub breakpoints: Part<Breakpoints, { offset_of!(Layout, breakpoints) }>,
     pub local: Private,
     /// The call, as the program made it.
     number: usize,
@@ -196,7 +196,7 @@ impl<'a> Task<'a> {
     }
 }
 
-/// The right to the field of [`Shared`] at an offset. Only a task has one, so the borrow checker sees each use.
+/// The right to the field of the [`Layout`] at an offset. Only a task has one, so the borrow checker sees each use.
 pub struct Part<T, const OFFSET: usize>(PhantomData<*mut T>);
 
 impl<T, const OFFSET: usize> Part<T, OFFSET> {
