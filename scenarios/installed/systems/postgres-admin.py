@@ -22,6 +22,8 @@ INDEXES = {
     "brin": ("m", "m < 500"),
 }
 ROWS = "select n, n % 50, array[n % 7, n], point(n, n % 13), n from generate_series(1, 1200) n"
+# The count and the sum of the rows of a filled table. The transaction that makes them durable comments on the table.
+FILLED = {"nested": (100, 9900), "loaded": (500, 125250)}
 
 
 def rows(cursor: Any, statement: str) -> list[Any]:
@@ -40,8 +42,16 @@ def compare_indexes(cursor: Any) -> None:
     cursor.execute("commit")
 
 
+def check_rows(cursor: Any, table: str) -> None:
+    """A single server has no copy to compare with, so a filled table must have its known rows."""
+    if rows(cursor, f"select where to_regclass('{table}') is not null"):
+        is_filled = f"obj_description('{table}'::regclass, 'pg_class') = 'filled'"
+        for found in rows(cursor, f"select count(*), sum(n) from {table} having {is_filled}"):
+            expect(f"the table {table} keeps its rows", found, FILLED[table])
+
+
 def contents() -> None:
-    """Prints the tables of the commands below as this machine has them, and checks their indexes."""
+    """Prints the tables of the commands below as this machine has them, and checks their rows and indexes."""
     with session(NODE) as cursor:
         names = "select relname from pg_class where relname in ('mixed', 'nested', 'loaded') and relpersistence = 'p'"
         print("tables:")
@@ -49,6 +59,8 @@ def contents() -> None:
             print(name, *rows(cursor, f"select count(*), sum(n) from {name}"))
             if name == "mixed":
                 compare_indexes(cursor)
+            else:
+                check_rows(cursor, name)
 
 
 def indexes() -> None:
@@ -67,28 +79,30 @@ def indexes() -> None:
 def subtransactions() -> None:
     """A session keeps only 64 subtransactions in memory, and tells the standby about further ones."""
     with session(PRIMARY) as cursor:
+        check_rows(cursor, "nested")
         cursor.execute("create table if not exists nested (id serial, n int)")
         steps = (f"savepoint s; insert into nested (n) values ({n})" + n % 2 * "; rollback to s" for n in range(200))
-        cursor.execute(f"begin; truncate nested; {'; '.join(steps)}; commit")
+        cursor.execute(f"begin; truncate nested; {'; '.join(steps)}; comment on table nested is 'filled'; commit")
         expect("rolled back subtransactions leave no rows", rows(cursor, "select sum(n) from nested"), [(9900,)])
 
 
 def load() -> None:
     """Fills an unlogged table, makes it durable, and sorts it. A crash before the second step empties it."""
     with session(PRIMARY) as cursor:
+        check_rows(cursor, "loaded")
         cursor.execute("drop table if exists loaded; create unlogged table loaded (n int primary key)")
         cursor.execute("insert into loaded select generate_series(500, 1, -1)")
-        cursor.execute("alter table loaded set logged")
+        cursor.execute("alter table loaded set logged; comment on table loaded is 'filled'")
         cursor.execute("cluster loaded using loaded_pkey")
         expect("a loaded table has its rows in order", rows(cursor, "table loaded"), [(n,) for n in range(1, 501)])
 
 
 def decode() -> None:
     """A replication slot keeps the log. With `wal_level = logical`, it also returns each committed change once."""
-    # A new logical slot waits for all open transactions.
-    finish_prepared()
+    # A backup has a slot, too.
+    own = "from pg_replication_slots where slot_name = 'slot'"
     with session(PRIMARY) as cursor:
-        cursor.execute("select pg_drop_replication_slot(slot_name) from pg_replication_slots")
+        cursor.execute(f"select pg_drop_replication_slot(slot_name) {own}")
         if os.environ["WAL_LEVEL"] == "logical":
             cursor.execute("create table if not exists decoded (n int)")
             cursor.execute("select pg_create_logical_replication_slot('slot', 'test_decoding')")
@@ -106,10 +120,12 @@ def decode() -> None:
             cursor.execute("select pg_create_physical_replication_slot('slot', true)")
             cursor.execute("select pg_replication_slot_advance('slot', pg_current_wal_flush_lsn())")
         cursor.execute("checkpoint")
-        expect("a slot outlives a checkpoint", rows(cursor, "select slot_name from pg_replication_slots"), [("slot",)])
+        expect("a slot outlives a checkpoint", rows(cursor, f"select slot_name {own}"), [("slot",)])
         cursor.execute("select pg_drop_replication_slot('slot')")
 
 
 if sys.argv[1] != "contents":
     take_turn(sys.argv[1])
+    # `decode` needs this, too: a new logical slot waits for all open transactions.
+    finish_prepared()
 globals()[sys.argv[1]]()

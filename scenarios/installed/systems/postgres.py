@@ -99,6 +99,7 @@ def on_node(statement: str) -> None:
 
 
 def on_primary(*words: str) -> None:
+    finish_prepared()
     sql(PRIMARY, " ".join(words))
 
 
@@ -107,20 +108,28 @@ def take_turn() -> None:
     fcntl.flock(os.open("/tmp/lock", os.O_CREAT), fcntl.LOCK_EX)
 
 
-def finish_prepared() -> None:
-    take_turn()
-    for (name,) in sql(PRIMARY, "select gid from pg_prepared_xacts"):
-        sql(PRIMARY, "commit prepared %s", name)
+def finish_prepared(lock: int = fcntl.LOCK_SH) -> None:
+    """Commits the prepared transactions, and makes `prepare` wait for the end of this command.
+
+    A standby keeps the locks of a crashed transaction while an older one is prepared; see FINDINGS.md. So each command
+    that locks a table calls this, after `take_turn`.
+    """
+    fcntl.flock(os.open("/tmp/prepare.lock", os.O_CREAT), lock)
+    with open(ACKNOWLEDGED, "a") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        for (name,) in sql(PRIMARY, "select gid from pg_prepared_xacts"):
+            sql(PRIMARY, "commit prepared %s", name)
 
 
 def reindex(*options: str) -> None:
-    finish_prepared()
+    take_turn()
     on_primary("reindex table", *options, "kv")
 
 
 def prepare() -> None:
     """Commits the prepared transactions of earlier commands, and prepares one between two checkpoints."""
-    finish_prepared()
+    take_turn()
+    finish_prepared(fcntl.LOCK_EX)
     with session(PRIMARY) as cursor:
         cursor.execute(f"begin; insert into prepared values ({SEED}); {TIMELINE}")
         [timeline] = cursor.fetchone()
@@ -153,6 +162,7 @@ def share_locks() -> None:
 
 def freeze() -> None:
     """Freezes all databases while rows are locked. The last vacuum truncates the multixacts that nothing needs."""
+    take_turn()
     finish_prepared()
     with shared_row(1):
         sql(PRIMARY, "alter database template0 allow_connections true")
@@ -194,7 +204,7 @@ def use_tablespace() -> None:
 
 def move_table() -> None:
     with tablespace() as name:
-        sql(PRIMARY, f"alter table kv set tablespace {name}")
+        on_primary(f"alter table kv set tablespace {name}")
         sql(PRIMARY, "alter table kv set tablespace pg_default")
 
 
