@@ -6,10 +6,12 @@ The first argument names a function below.
 from __future__ import annotations
 
 import binascii
+import contextlib
 import os
 import socket
 import sys
 import time
+from collections.abc import Iterator
 from typing import Any
 
 from effects import expect, take_turn
@@ -19,12 +21,15 @@ SEED = os.environ.get("SEED", "")
 # Larger collections leave their compact encodings.
 MANY = [str(number) for number in range(600)]
 READS = {
+    "none": "GET {}",
     "string": "GET {}",
     "list": "LRANGE {} 0 -1",
     "zset": "ZRANGE {} 0 -1 WITHSCORES",
     "hash": "HGETALL {}",
     "stream": "XRANGE {} - +",
 }
+# A single server has no copy to compare with. So these commands store a checksum of their keys in database 0.
+KEYS = {"large_values": ["list", "set", "numbers", "zset", "hash", "copy"], "consume": ["queue"]}
 link = socket.create_connection((os.environ["NODE"], 6379), timeout=3).makefile("rwb")
 
 
@@ -45,22 +50,57 @@ def has_functions() -> bool:
 def contents(key: str) -> Any:
     kind = call(f"TYPE {key}")
     found = call(READS[kind].format(key)) if kind != "set" else sorted(call(f"SMEMBERS {key}"))
+    for group in call(f"XINFO GROUPS {key}") if kind == "stream" else []:
+        found.append([group[1], group[7], [entry[:2] for entry in call(f"XPENDING {key} {group[1]} - + 99")]])
     return sorted(zip(found[::2], found[1::2])) if kind == "hash" else found
 
 
+def checksum(*keys: str) -> str:
+    return " ".join(f"{key}:{binascii.crc32(repr(contents(key)).encode())}" for key in keys)
+
+
+def in_database_0(command: str, *more: str) -> Any:
+    call("SELECT 0")
+    found = call(command, *more)
+    call("SELECT 1")
+    return found
+
+
+def check_keys(name: str) -> None:
+    """Compares the keys of a command with their checksum, unless an attempt changes them meanwhile."""
+    if stored := in_database_0(f"GET {name}"):
+        found = checksum(*KEYS[name])
+        if in_database_0(f"GET {name}") == stored:
+            expect(f"the keys of {name} keep their values", found, stored)
+
+
+@contextlib.contextmanager
+def replacing_keys(name: str) -> Iterator[None]:
+    # The last request of an interrupted attempt may still be on its way.
+    for client in call("CLIENT LIST").splitlines():
+        if f" name={name} " in client:
+            call("CLIENT KILL ID", client.split()[0].partition("=")[2])
+    call(f"CLIENT SETNAME {name}")
+    check_keys(name)
+    in_database_0(f"DEL {name}")
+    call("UNLINK", *KEYS[name])
+    yield
+    in_database_0(f"SET {name}", checksum(*KEYS[name]))
+
+
 def objects() -> None:
-    """Prints a checksum of each key of the commands below, the groups of streams, and the libraries."""
+    """Prints a checksum of each key of the commands below, and the libraries."""
+    for name in KEYS:
+        check_keys(name)
     for database in (1, 2):
         call(f"SELECT {database}")
         for key in sorted(call("KEYS *")):
-            print(database, key, binascii.crc32(repr(contents(key)).encode()), call(f"TTL {key}") > 0)
-            for group in call(f"XINFO GROUPS {key}") if call(f"TYPE {key}") == "stream" else []:
-                print(group[1], group[7], [entry[:2] for entry in call(f"XPENDING {key} {group[1]} - + 99")])
-    print(sorted(library[1] for library in call("FUNCTION LIST")) if has_functions() else "")
+            print(database, checksum(key), call(f"TTL {key}") > 0)
+    print("libraries:", sorted(library[1] for library in call("FUNCTION LIST")) if has_functions() else [])
 
 
+@replacing_keys("large_values")
 def large_values() -> None:
-    call("UNLINK list set numbers zset hash copy")
     call("RPUSH list", *MANY, "x" * 9000)
     call("SADD set", *(f"{SEED}-{number}" for number in MANY))
     call("SADD numbers 1 70000", SEED)
@@ -99,8 +139,8 @@ def scripts() -> None:
         expect("a function runs once", call("FCALL add 1 counter"), before + 4)
 
 
+@replacing_keys("consume")
 def consume() -> None:
-    call("DEL queue")
     call("XGROUP CREATE queue group 0 MKSTREAM")
     ids = [call(f"XADD queue * job {number}") for number in range(6)]
     [(_, taken)] = call("XREADGROUP GROUP group first COUNT 4 STREAMS queue >")
