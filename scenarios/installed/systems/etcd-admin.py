@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any, BinaryIO
 
 from effects import expect
-from etcd import NODE, ask, chunk, current, decode, encode, own, tokens
+from etcd import NODE, ask, chunk, current, decode, encode, leader_of, own, tokens
 
 NAME = f"probe-{os.environ['SEED']}"
 KEY = encode(NAME)
@@ -155,13 +155,26 @@ def elect() -> None:
     expect("an election has its last value", decode(ask(NODE, "election/leader", name=KEY)["kv"]["value"]), "b")
     ask(NODE, "election/resign", leader=leader)
     lock = ask(NODE, "lock/lock", name=KEY, lease=lease)["key"]
-    left = ask(NODE, "lease/timetolive", ID=lease, keys=True)
-    expect("a lease has no keys of others", set(left.get("keys", [])) <= {lock, leader["key"]}, True)
+    # The leader lists the keys without a linearizable read. So it must lead throughout, and the lock must still exist.
+    term, member = current(NODE)["raft_term"], leader_of(NODE)
+    keys = ask(member, "lease/timetolive", ID=lease, keys=True).get("keys", [])
+    after = ask(member, "kv/range", key=lock)
+    expect("a lease has no keys of others", set(keys) - {lock}, set())
+    if after.get("kvs") and after["header"]["raft_term"] == term:
+        expect("a lease lists its lock", keys, [lock])
     for _ in range(20):
         time.sleep(0.5)
         if not ask(NODE, "kv/range", key=lock).get("kvs"):
             return
     sys.exit("the lock has outlived its lease")
+
+
+def locks() -> None:
+    """A fault may prolong the lease of `elect`. At rest, the keys of all its attempts must be gone."""
+    entries = ask(NODE, "kv/range", key=encode("probe-"), range_end=encode("probe.")).get("kvs", [])
+    if any("/" in decode(entry["key"]) for entry in entries):
+        sys.exit("a lock has outlived its lease")
+    print("none")
 
 
 def update_member() -> None:
