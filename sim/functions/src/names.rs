@@ -24,8 +24,20 @@ const STANDARD: [&str; 16] = [
     "__cxxabiv1",
 ];
 
-/// Compilers add these functions to each program, and others whose names begin with `_`.
-const START: [&str; 4] = ["frame_dummy", "register_tm_clones", "deregister_tm_clones", "rust_eh_personality"];
+/// The names of compilers, loaders and C libraries begin like this. One `_` is not enough: PostgreSQL has `_bt_split`.
+const RESERVED: [&str; 9] = ["__", "_dl", "_cgo", "x_cgo", "_GLOBAL_", "_IO_", "_Unwind_", "_Z", "_R"];
+
+/// Compilers add these functions to each program.
+const START: [&str; 8] = [
+    "_start",
+    "_start_c",
+    "_init",
+    "_fini",
+    "frame_dummy",
+    "register_tm_clones",
+    "deregister_tm_clones",
+    "rust_eh_personality",
+];
 
 /// The name of a symbol as its source has it, without parameters and hashes. Wrappers and parts of functions have none.
 pub fn readable(symbol: &str) -> Option<(String, Language)> {
@@ -69,7 +81,7 @@ pub fn find_owners(functions: Vec<&mut Function>, has_go: bool) {
     for function in functions {
         let name = function.names.first().map_or("", String::as_str);
         function.owner = match function.language {
-            Language::C if name.starts_with('_') || name.starts_with("x_cgo") || START.contains(&name) => {
+            Language::C if RESERVED.iter().any(|start| name.starts_with(start)) || START.contains(&name) => {
                 Owner::Runtime
             }
             Language::C if main.is_some() && name == "main" => Owner::Runtime,
@@ -116,6 +128,14 @@ mod tests {
         assert_eq!(name("_ZN7rocksdb6DBImpl5FlushEi").as_deref(), Some("rocksdb::DBImpl::Flush"));
         assert_eq!(name("merge.constprop.0.isra.0").as_deref(), Some("merge"));
         assert_eq!([name("merge.cold"), name("merge.part.0"), name("_ZThn8_N1A1fEv")], [None, None, None]);
+    }
+
+    #[test]
+    fn a_program_owns_its_functions_with_one_underscore() {
+        let names = ["_bt_split", "_start", "__libc_csu_init"];
+        let mut all = names.map(|name| function(0, 0, vec![(name.to_owned(), Language::C)]));
+        find_owners(all.iter_mut().collect(), false);
+        assert_eq!(all.map(|function| function.owner), [Owner::Program, Owner::Runtime, Owner::Runtime]);
     }
 
     #[test]

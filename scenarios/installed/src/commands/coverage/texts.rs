@@ -25,8 +25,8 @@ pub fn summary(report: &Report, pattern: Option<&str>) -> String {
             }
             continue;
         }
-        packages.retain(|package| package.own);
-        packages.sort_by_key(|package| Reverse(package.missed().count()));
+        // The other crates of a workspace count as dependencies.
+        packages.sort_by_key(|package| Reverse((package.own, package.missed().count())));
         for package in packages.iter().take(PACKAGES_MAX) {
             let _ = writeln!(
                 text,
@@ -39,7 +39,7 @@ pub fn summary(report: &Report, pattern: Option<&str>) -> String {
         let more = packages.len().saturating_sub(PACKAGES_MAX) as u64;
         text.extend(
             (more > 0)
-                .then(|| format!("  {} with fewer gaps; `--matching` names functions\n", counted(more, "package"))),
+                .then(|| format!("  {} with gaps; `--matching` names functions\n", counted(more, "further package"))),
         );
     }
     let packages = report.programs.iter().flat_map(|program| &program.packages);
