@@ -94,6 +94,21 @@ impl LastWords {
         ERRORS.iter().find_map(last).map(|(line, _)| (*line).clone())
     }
 
+    /// The same with the details of a banner.
+    pub fn crash(&self) -> Option<String> {
+        self.error().map(|error| self.with_details(error))
+    }
+
+    /// A banner such as `=== PANIC ===` is the same for all bugs. So the next line with a place in the source follows
+    /// it, or the line that this one announces.
+    fn with_details(&self, reason: String) -> String {
+        let rest = self.0.iter().map(|(_, line)| line.trim()).skip_while(|line| *line != reason);
+        let mut rest = rest.skip(1).skip_while(|line| !line.split(' ').any(is_place_in_source));
+        let details = rest.next().and_then(|line| if line.ends_with(':') { rest.next() } else { Some(line) });
+        let is_banner = ["===", "***", "---", "!!!"].iter().any(|frame| reason.ends_with(frame));
+        details.filter(|_| is_banner).map_or(reason.clone(), |details| format!("{reason}\n{details}"))
+    }
+
     /// The line that names an error, or else the last one.
     pub fn reason(&self) -> Option<String> {
         self.error().or_else(|| self.0.back().map(|(_, line)| line.trim().to_owned()))
@@ -106,7 +121,7 @@ impl LastWords {
         let is_severe = |line: &str| SEVERE.iter().any(|level| line.contains(level));
         let is_telling = is_severe(&reason) || CRASHES.iter().any(|word| reason.to_lowercase().contains(word));
         let severe = self.0.iter().rfind(|(_, line)| is_severe(line) && !is_telling);
-        Some(severe.map_or(reason.clone(), |(_, line)| format!("{reason}\n{}", line.trim())))
+        Some(severe.map_or_else(|| self.with_details(reason.clone()), |(_, line)| format!("{reason}\n{}", line.trim())))
     }
 
     /// Whether a runtime has reported a panic. Such programs end with a status, not by a signal.
@@ -116,6 +131,13 @@ impl LastWords {
         };
         self.0.iter().any(|(_, line)| is_one(line))
     }
+}
+
+/// Whether a word has the form `file.c:12`.
+fn is_place_in_source(word: &str) -> bool {
+    let (file, line) = word.split_once(':').unwrap_or_default();
+    let has_ending = file.rsplit_once('.').is_some_and(|(_, ending)| ending.chars().all(char::is_alphabetic));
+    has_ending && line.starts_with(|c: char| c.is_ascii_digit())
 }
 
 /// The end of a command's output, on one line.
@@ -215,6 +237,21 @@ mod tests {
             let mut words = LastWords::default();
             log.lines().for_each(|line| words.note(0, line));
             assert_eq!(words.reasons().as_deref(), Some(wanted));
+        }
+    }
+
+    #[test]
+    fn the_cause_follows_a_banner() {
+        let banner = "=== PANIC in the server ===";
+        for (rest, wanted) in [
+            ("peer 10.0.0.1:80\n==> a.c:12 'ok' is not true\nb.c:3", "\n==> a.c:12 'ok' is not true"),
+            ("panicked at src/a.rs:105:37:\nindex out of range\nplease report", "\nindex out of range"),
+            ("please report", ""),
+        ] {
+            let mut words = LastWords::default();
+            ["old.c:1 starts", banner].into_iter().chain(rest.lines()).for_each(|line| words.note(0, line));
+            assert_eq!(words.crash(), Some(format!("{banner}{wanted}")));
+            assert_eq!(words.reasons(), words.crash());
         }
     }
 

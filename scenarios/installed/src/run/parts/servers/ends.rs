@@ -128,7 +128,7 @@ impl Servers {
 
     /// A program that was asked to stop is gone. Its status means nothing, because many report the signal with it.
     fn stopped(&mut self, around: &mut Around<'_, '_>, node: usize, cause: Exit) -> Result<(), Stop> {
-        let reason = around.logs.reason(around.core, node, LastWords::error)?.filter(|_| around.logs.has_panic(node));
+        let reason = around.logs.reason(around.core, node, LastWords::crash)?.filter(|_| around.logs.has_panic(node));
         let has_failed = self.all[node].status.is_some_and(|status| !status.success());
         if let Some(reason) = reason.filter(|_| has_failed) {
             self.excuse_disk(around, node, &reason);
@@ -185,7 +185,7 @@ impl Servers {
         let Some((_, signal, may_be_of_disk)) = CRASHES.into_iter().find(|(signal, ..)| *signal == death.signal) else {
             return Ok(());
         };
-        let reason = around.logs.reason(around.core, node, LastWords::error)?;
+        let reason = around.logs.reason(around.core, node, LastWords::crash)?;
         if may_be_of_disk {
             self.excuse_disk(around, node, reason.as_deref().unwrap_or_default());
         }
