@@ -244,6 +244,9 @@ impl Description {
         };
         Err(spot.wrong_value(match faults::is_asked(self, steps::Kind::Upgrade) {
             true => "no node has `upgrade`; add the command of the other release to one",
+            false if faults::is_asked(self, steps::Kind::Damage) => {
+                "`damage` needs three machines with data, and a node whose key `damage` names its files"
+            }
             false => "these faults need a second machine; add a client, or other faults",
         }))
     }
@@ -489,6 +492,7 @@ mod tests {
             ("[client]\ncommand = 'x'\ncount = 0", "at least one machine"),
             ("[run]\nfaults = ['upgrade']", "no node has `upgrade`"),
             ("[run]\nfaults = ['cut']", "need a second machine"),
+            ("[run]\nfaults = ['damage']", "needs three machines with data"),
             ("[run]\nknown = ['']", "matches everything"),
             ("user = 'postgress'", "did you mean `postgres`"),
             ("holds = 'nothing'\n[client]\nread = 'r'", "no machine to ask"),
