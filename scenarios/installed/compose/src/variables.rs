@@ -37,6 +37,10 @@ impl Within {
             // In a secret, it is the name of a variable.
             "environment" => !matches!(node.value, Value::Text(_)),
             "env" | "literal-env" => self.is_ours,
+            // At other depths, it is the name of a table.
+            "files" => self.is_ours && self.depth == 3,
+            "ready" | "setup" | "once" | "upgrade" | "write" | "read" | "remove" | "cas" | "dump" | "verify"
+            | "text" => self.is_ours && !matches!(node.value, Value::Map(_)),
             _ => false,
         };
         Self {
