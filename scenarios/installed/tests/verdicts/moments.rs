@@ -100,3 +100,23 @@ fn a_halted_run_lists_the_processes_of_images_and_of_other_machines() {
     child.wait().unwrap();
     assert!(before.iter().any(|line| line.ends_with("# keeper on boxed")), "{before:?}");
 }
+
+#[test]
+#[ignore = "slow: it needs gdb"]
+fn the_suggested_gdb_shows_the_stack_of_the_program() {
+    let folder = Folder::new("");
+    folder
+        .write("server.c", "#include <unistd.h>\nvoid await_work(void) { sleep(999); }\nint main() { await_work(); }");
+    crate::functions::compile(&folder, "cc", &["-g", "-o", "server", "server.c"]);
+    folder.write_plan("[node.db]\ncommand = 'exec /here/server'", "");
+    let mut command = Command::new(crate::tested::program());
+    command.args(["replay", "plan.toml", "--stop-at", "500ms"]).current_dir(folder.root());
+    let mut child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(child.stderr.take().unwrap()).lines().map(Result::unwrap);
+    let line = lines.find(|line| line.ends_with("# server on db")).expect("the run halts");
+    let gdb = Command::new("sh").args(["-c", &format!("echo backtrace | {line}")]).current_dir(folder.root()).output();
+    assert!(Command::new("kill").args(["-INT", &child.id().to_string()]).status().unwrap().success());
+    child.wait().unwrap();
+    let gdb = gdb.unwrap();
+    assert!(String::from_utf8_lossy(&gdb.stdout).contains("await_work () at server.c:2"), "{gdb:?}");
+}
