@@ -261,6 +261,13 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
         name.into()
     }
 
+    /// The names that programs can see beside the system file: in the run with this outcome, or else now.
+    #[doc(hidden)]
+    fn listing(setup: &Self::Setup, outcome: Option<&Outcome>) -> Vec<String> {
+        let _ = (setup, outcome);
+        Vec::new()
+    }
+
     /// The names of the programs and other files that the runs of a setup use. A campaign belongs to their contents.
     #[doc(hidden)]
     fn programs(setup: &Self::Setup) -> Vec<String> {

@@ -98,13 +98,19 @@ impl AnyPlan {
     pub fn kept(&self, outcome: &Outcome, build: &str) -> String {
         let mut text = Self { recorded: Some(Recorded::of(&outcome.verdict, build)), ..self.clone() }.to_string();
         let typed = self.system.typed;
-        UsedFiles::of(typed.used_files(outcome), &|name| typed.place_of_file(self, name)).write(&mut text);
+        let used = UsedFiles::of(typed.used_files(outcome), &|name| typed.place_of_file(self, name));
+        used.with_listing(&typed.listing(self, Some(outcome))).write(&mut text);
         text
     }
 
     /// A sentence for each file of the recorded run that has changed.
     pub fn changed_files(&self) -> Vec<String> {
         self.files.changes(&|name| self.system.typed.place_of_file(self, name))
+    }
+
+    /// A sentence for each change in the names beside the system file.
+    pub fn changed_listing(&self) -> Vec<String> {
+        self.files.changes_of_listing(&self.system.typed.listing(self, None))
     }
 
     /// The hashes of the files that the runs of this setup use, as text.
@@ -114,11 +120,12 @@ impl AnyPlan {
         text
     }
 
-    /// The [ingredients](System::ingredients) of a failure whose fingerprint does not name its cause, as that of a
-    /// crash does.
+    /// The [ingredients](System::ingredients) of a failure. The list of a crash is empty, because its fingerprint
+    /// quotes the cause.
     pub fn ingredients(&self, outcome: &Outcome) -> Option<Vec<String>> {
         let class = outcome.verdict.class;
-        (class.is_violation() && class != Class::Crash).then(|| self.system.typed.ingredients(self, outcome)).flatten()
+        let all = class.is_violation().then(|| self.system.typed.ingredients(self, outcome))??;
+        Some(if class == Class::Crash { Vec::new() } else { all })
     }
 
     /// The same steps with another setup.

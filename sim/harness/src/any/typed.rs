@@ -57,6 +57,7 @@ pub(crate) trait Typed: Sync {
     fn in_folder(&self, plan: &AnyPlan, folder: &Path) -> Option<AnyPlan>;
     fn surroundings(&self, setup: &AnyPlan) -> Option<(&'static str, String)>;
     fn used_files(&self, outcome: &Outcome) -> Vec<String>;
+    fn listing(&self, plan: &AnyPlan, outcome: Option<&Outcome>) -> Vec<String>;
     fn place_of_file(&self, plan: &AnyPlan, name: &str) -> PathBuf;
     fn summary(&self, setup: &AnyPlan, coverage: &Coverage) -> Vec<String>;
     fn left_out(&self, setup: Option<&AnyPlan>) -> Vec<LeftOut>;
@@ -176,6 +177,10 @@ impl<S: System> Typed for PhantomData<S> {
 
     fn used_files(&self, outcome: &Outcome) -> Vec<String> {
         S::used_files(outcome)
+    }
+
+    fn listing(&self, plan: &AnyPlan, outcome: Option<&Outcome>) -> Vec<String> {
+        S::listing(plan.setup::<S>(), outcome)
     }
 
     fn place_of_file(&self, plan: &AnyPlan, name: &str) -> PathBuf {

@@ -96,6 +96,7 @@ pub fn confirm(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let present = args.present.of(systems, &plan)?;
     let new = Build { name: "new", pool: pool.around(&present), plan: present };
     let old = old_build(&plan, &new, pool, args.old.as_deref())?;
+    args.present.give_hint(std::slice::from_ref(&plan));
     interrupt::listen()?;
     let others = (1..).filter(|seed| *seed != plan.seed).take(args.runs);
     let mut answer = Answer::default();

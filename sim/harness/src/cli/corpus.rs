@@ -255,7 +255,10 @@ fn find<'a>(failures: &'a [Sorted], name: &str, dir: &Path) -> Result<&'a Sorted
         |failures: &[&Sorted]| failures.iter().map(|sorted| sorted.failure.name()).collect::<Vec<_>>().join(", ");
     let begins = |sorted: &&Sorted| names(sorted).iter().any(|known| known.starts_with(name));
     match failures.iter().filter(begins).collect::<Vec<_>>()[..] {
-        [one] => Ok(one),
+        // Several plans of one cause are one failure.
+        [one, ref more @ ..] if more.iter().all(|it| it.failure.record.label() == one.failure.record.label()) => {
+            Ok(one)
+        }
         [] if failures.is_empty() => Err(Refused(format!("{} has no failures", dir.display()))),
         [] => Err(Refused(format!(
             "{} has no failure whose name begins with `{name}`; it has {}",

@@ -9,6 +9,7 @@
 //! |---|---|
 //! | `source` | makes the plan of a seed |
 //! | `shard` | the seeds of one process |
+//! | `earlier` | replays the failures of earlier campaigns |
 //! | `shrinking` | shrinks the failures of the campaign |
 //! | `cause` | finds the ingredients that a shrunk failure needs |
 //! | `reporter` | progress and results, for people or as JSON |
@@ -16,13 +17,13 @@
 
 mod cases;
 mod cause;
+mod earlier;
 mod reporter;
 pub mod shard;
 mod shrinking;
 mod source;
 
 use std::{
-    collections::BTreeSet,
     ops::ControlFlow,
     path::PathBuf,
     sync::atomic::{AtomicBool, Ordering},
@@ -51,7 +52,6 @@ use crate::{
         },
         corpus::{
             self,
-            failure::{Failure, Record},
             folder::{Folder, Header, Novelty, SavedFailure},
             reader::Reader,
             shard::{State, Writer},
@@ -62,7 +62,6 @@ use crate::{
         input::{self, Refused},
         output::{
             case::Case,
-            progress,
             server::{self, Server},
         },
         run::PoolArgs,
@@ -200,7 +199,7 @@ pub fn fuzz(systems: Systems, args: Args) -> anyhow::Result<u8> {
         server.report(TITLE, "The canary passed.", &[cases::canary(false)])?;
         return Ok(exit::VOID);
     }
-    campaign.replay().map_err(unusable)?;
+    earlier::replay(&mut campaign).map_err(unusable)?;
     let budget = (!args.no_shrink).then_some(Duration::from_secs(args.shrink_seconds));
     let has_failed_setup = campaign.run(args.seeds, args.minutes, budget)?;
     if let Some(budget) = budget {
@@ -238,50 +237,6 @@ impl Campaign {
             if fails { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
         Ok(fails)
-    }
-
-    /// Runs the plans that earlier campaigns have kept, once in a campaign. A failure that still
-    /// exists is thus ongoing, even if no seed finds it again.
-    fn replay(&mut self) -> anyhow::Result<()> {
-        if self.shard.index > 1 || self.writer.state.has_replayed {
-            return Ok(());
-        }
-        let mut known = self.folder.failures(&mut Reader::read_only())?;
-        known.retain(|failure| {
-            let Record { class, campaign, .. } = &failure.record;
-            class.is_violation() && *campaign != self.header.number
-        });
-        known.retain(|failure| failure.plans().next().is_some());
-        let key = |failure: &Failure| match failure.record.is_one_of_many() {
-            true => failure.name(),
-            false => failure.record.fingerprint.clone(),
-        };
-        let mut still_fail = BTreeSet::new();
-        // A shrunk plan only just fails, so another build may move it past the bug. The original plan then decides.
-        for turn in 0..2 {
-            let open = known.iter().filter(|failure| !still_fail.contains(&key(failure)));
-            let plans: Vec<_> = open.filter_map(|failure| Some((failure, failure.plans().nth(turn)?.1))).collect();
-            let jobs = (0..).zip(&plans).map(|(number, (_, plan))| Job::new(number, &self.source.present(plan)));
-            let (jobs, bar) = (jobs.collect::<Vec<_>>().into_iter(), progress::bar(plans.len() as u64));
-            bar.set_message("of earlier failures");
-            Pool { repeat_one_of: 0, ..self.pool }.run(jobs, |done| {
-                bar.inc(1);
-                let (failure, plan) = plans[done.number as usize];
-                if plan.recorded.as_ref().is_some_and(|recorded| recorded.is_failure_of(&done.outcome.verdict)) {
-                    still_fail.insert(key(failure));
-                }
-                ControlFlow::Continue(())
-            })?;
-            bar.finish_and_clear();
-            if interrupt::happened() {
-                return Ok(());
-            }
-        }
-        if !known.is_empty() {
-            self.reporter.replayed(known.len(), still_fail.len());
-        }
-        (self.writer.state.still_fail, self.writer.state.has_replayed) = (still_fail, true);
-        self.writer.checkpoint()
     }
 
     /// Runs the seeds that are left. New failures are shrunk meanwhile, each for at most `budget`. Returns whether

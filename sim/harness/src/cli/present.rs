@@ -9,6 +9,7 @@ use crate::{
     any::{AnyPlan, Systems},
     cli::{
         input::Refused,
+        output::hint,
         tested::{Paths, Tested},
     },
 };
@@ -27,6 +28,13 @@ impl Present {
     /// Whether the user has named a part of it.
     pub fn is_named(&self) -> bool {
         self.system.is_some() || !self.paths.identity().is_empty()
+    }
+
+    /// Says that the plans' own system file runs. Plans do not know its path, so its changes would go unnoticed.
+    pub fn give_hint(&self, plans: &[AnyPlan]) {
+        if self.system.is_none() && plans.iter().any(|plan| plan.system.needs_file) {
+            hint("the settings and image tags are those in the plan; if your file has others, add --system FILE");
+        }
     }
 
     /// The steps of a plan with the present build, and without a recorded outcome.

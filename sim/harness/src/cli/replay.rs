@@ -116,6 +116,9 @@ pub fn replay(systems: Systems, mut args: Args) -> anyhow::Result<u8> {
     };
     let mut plans = args.files.iter().map(read).collect::<Result<Vec<_>, _>>()?;
     refuse_unknown_machines(&args.filter.only, &plans)?;
+    if args.present {
+        args.build.give_hint(&plans);
+    }
     interrupt::listen()?;
     let status = run_all(&args, systems, &mut plans)?;
     if interrupt::happened() {
@@ -193,6 +196,9 @@ fn run_all(args: &Args, systems: Systems, plans: &mut [AnyPlan]) -> anyhow::Resu
         }
         if changed.len() > CHANGES_SHOWN {
             text.push_str(&format!("  … and {} more files of `[recorded.files]`\n", changed.len() - CHANGES_SHOWN));
+        }
+        if differences.as_ref().is_some_and(|all| !all.is_empty()) {
+            text.extend(plan.changed_listing().iter().take(CHANGES_SHOWN).map(|it| format!("  {}\n", inline(it))));
         }
         if plan.recorded.as_ref().is_some_and(|it| it.class.is_violation()) && changed.len() + outdated.len() > 0 {
             text.push_str(&format!("  is it fixed? {} confirm {}\n", plan.system.command, inline(&called::word(file))));

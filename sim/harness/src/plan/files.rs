@@ -10,7 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use xxhash_rust::xxh3::Xxh3;
+use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 use super::{
     Vocabulary,
@@ -21,6 +21,10 @@ use super::{
 
 /// A file of this size may be a password. It gets only four digits, because a whole hash would confirm a guess.
 const SECRET_BYTES_MAX: u64 = 64;
+
+/// The entry with a short hash of each name beside the system file. Python lists that directory for its imports, so a
+/// file can change a run that never opens it.
+const LISTING: &str = ".";
 
 /// The hash of each name.
 #[derive(Clone, Debug, Default)]
@@ -40,6 +44,13 @@ impl UsedFiles {
             Some((name, hash))
         };
         Self(names.into_iter().filter_map(kept).collect())
+    }
+
+    /// Adds the names beside the system file, if there is one.
+    pub fn with_listing(mut self, names: &[String]) -> Self {
+        let hashes: Vec<String> = names.iter().map(|name| hash_of_name(name)).collect();
+        self.0.extend((!names.is_empty()).then(|| (LISTING.to_owned(), hashes.join(" "))));
+        self
     }
 
     /// The table in the text of a plan, if it has one.
@@ -76,8 +87,23 @@ impl UsedFiles {
             Ok(_) => Some(format!("{name} has changed since the plan was kept")),
             Err(error) => Some(format!("{name} cannot be read any more: {error}")),
         };
-        self.0.iter().filter_map(change).collect()
+        self.0.iter().filter(|(name, _)| *name != LISTING).filter_map(change).collect()
     }
+
+    /// A sentence for each of these names that is new, and one if others are gone.
+    pub fn changes_of_listing(&self, names: &[String]) -> Vec<String> {
+        let Some(recorded) = self.0.get(LISTING) else { return Vec::new() };
+        let recorded: BTreeSet<String> = recorded.split(' ').map(str::to_owned).collect();
+        let new = names.iter().filter(|name| !recorded.contains(&hash_of_name(name)));
+        let new = new.map(|name| format!("{name} is new"));
+        let lacks_one = !recorded.is_subset(&names.iter().map(|name| hash_of_name(name)).collect());
+        let all = new.chain(lacks_one.then(|| "a file is missing".to_owned()));
+        all.map(|change| format!("{change} beside the system file, and programs can list that directory")).collect()
+    }
+}
+
+fn hash_of_name(name: &str) -> String {
+    format!("{:04x}", xxh3_64(name.as_bytes()) as u16)
 }
 
 fn hash(path: &Path) -> io::Result<String> {

@@ -155,7 +155,29 @@ fn a_failure_is_ongoing_until_both_of_its_plans_pass() {
         }
         let (next, statuses) = next_campaign(folder.path());
         assert_eq!(statuses, [wanted], "{next}");
+        let name = report(&next)["failures"][0]["failure"]["fingerprint"].clone();
+        let shown = output(folder.path(), &["corpus", "show", name.as_str().expect("it is text"), "--corpus", "c"], 0);
+        assert_eq!(shown.trim_end().ends_with("original.toml"), wanted == "ongoing", "{shown}");
     }
+}
+
+#[test]
+fn a_later_shard_replays_the_failures_of_its_own_corpus() {
+    let folder = folder();
+    kept_failures(folder.path(), &["--no-shrink"]);
+    let next = output(folder.path(), &fuzz(&["passes.toml"], &["--seeds", "1..9", "--new-build", "--shard", "2/2"]), 0);
+    assert_eq!(report(&next)["failures"][0]["status"], "ongoing", "{next}");
+}
+
+#[test]
+fn a_failure_that_another_one_hides_is_not_resolved() {
+    let folder = folder();
+    let failure = &kept_failures(folder.path(), &["--no-shrink"])[0];
+    let plan = read(failure, "original.toml");
+    let recorded = &plan[plan.find("[recorded]").expect("the outcome is recorded")..];
+    write(failure, "original.toml", &format!("{}\n{recorded}", read(folder.path(), "panics.toml")));
+    let (next, statuses) = next_campaign(folder.path());
+    assert_eq!(statuses, ["rare"], "{next}");
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Failures that a team knows. They are reported, but no command fails because of them.
 //!
 //! An entry is a part of a fingerprint. It may go on with a cause, as in `lost-write when kill, db count = 1`, and then
-//! accepts only the runs that have all these ingredients.
+//! accepts only the runs that have all these ingredients. `kill` also stands for `kill of db`.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,9 @@ pub fn accepts(entries: &[String], plan: &AnyPlan, outcome: &Outcome) -> bool {
 
 /// The same for a failure with these ingredients. Only a violation can be known.
 pub fn is_known(entries: &[String], class: Class, fingerprint: &str, ingredients: &[String]) -> bool {
-    let has = |wanted: &str| ingredients.iter().any(|own| inline(own) == inline(wanted.trim()));
+    let kinds = ingredients.iter().filter_map(|own| own.split_once(" of ")).map(|(kind, _)| kind);
+    let all = kinds.filter(|kind| !kind.contains(' ')).chain(ingredients.iter().map(String::as_str));
+    let has = |wanted: &str| all.clone().any(|own| inline(own) == inline(wanted.trim()));
     let is_its = |entry: &String| {
         matches(entry, fingerprint) || causes(entry, fingerprint).any(|cause| cause.split(',').all(has))
     };
@@ -105,12 +107,24 @@ mod tests {
 
     #[test]
     fn an_entry_with_a_cause_needs_all_its_ingredients() {
-        let ingredients = ["kill", "db count = 1", "at log * when *"].map(String::from);
+        let ingredients = ["kill of db", "db count = 1", "at log * when *"].map(String::from);
         let is = |entry: &str| is_known(&[entry.to_owned()], Class::Safety, "a/lost when read", &ingredients);
-        for entry in ["lost when read", "lost when kill,db count = 1", "lost when read when at log * when *"] {
+        for entry in [
+            "lost when kill of db",
+            "lost when read",
+            "lost when kill,db count = 1",
+            "lost when read when at log * when *",
+        ] {
             assert!(is(entry), "{entry}");
         }
-        for entry in ["lost when kill, pause", "lost when db count = ", "other when kill", " when kill", "a/ when "] {
+        for entry in [
+            "lost when kill of api",
+            "lost when kill, pause",
+            "lost when db count = ",
+            "other when kill",
+            " when kill",
+            "a/ when ",
+        ] {
             assert!(!is(entry), "{entry}");
         }
     }

@@ -7,7 +7,10 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use super::reader::{self, FORMAT, Form, Reader};
+use super::{
+    folder::Identity,
+    reader::{self, FORMAT, Form, Reader},
+};
 use crate::{
     any::{AnyPlan, Systems},
     cli::{
@@ -84,6 +87,39 @@ pub struct Record {
     /// Those that the shrunk plan needs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<Vec<String>>,
+    /// The latest replay by a later campaign.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replay: Option<Replay>,
+}
+
+/// A replay of the plans of a failure.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Replay {
+    /// The digest of the campaign's identity. Unlike its number, that is valid in any corpus.
+    pub with: String,
+    /// The result.
+    pub result: Replayed,
+}
+
+/// The result of a replay. Of the results of two plans, the greater one counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Replayed {
+    /// No plan fails.
+    Gone,
+    /// A plan has no verdict, or another failure, which may hide this one.
+    Unknown,
+    /// The original plan has the failure, and the shrunk one does not.
+    OnlyOriginalFails,
+    /// The smallest plan has the failure.
+    Fails,
+}
+
+impl Replayed {
+    /// Whether the failure still exists.
+    pub fn fails(self) -> bool {
+        self >= Self::OnlyOriginalFails
+    }
 }
 
 /// The result of shrinking a failure.
@@ -152,6 +188,11 @@ impl Failure {
         self.folder.file_name().unwrap_or_default().to_string_lossy().into_owned()
     }
 
+    /// Its name among the failures that still exist.
+    pub fn key(&self) -> String {
+        if self.record.is_one_of_many() { self.name() } else { self.record.fingerprint.clone() }
+    }
+
     /// Whether the run of another record should replace the kept one. A plan of another build may
     /// no longer fail. Within one build, a confirmed failure is better than an unconfirmed one, and
     /// then the one with fewer steps.
@@ -169,7 +210,8 @@ impl Failure {
 
     /// The command that repeats the failure.
     pub fn reproduce(&self) -> String {
-        match self.plans().next() {
+        let is_outdated = self.record.replay.as_ref().is_some_and(|it| it.result == Replayed::OnlyOriginalFails);
+        match if is_outdated { self.plans().last() } else { self.plans().next() } {
             Some((path, plan)) => format!("Reproduce: {} replay {}", plan.system.command, called::word(&path)),
             None => format!("no plan can be read; it was {} seed {}", self.record.scenario, self.record.seed),
         }
@@ -179,7 +221,7 @@ impl Failure {
 impl Record {
     /// The record of a run.
     pub fn new(plan: &AnyPlan, done: &Done, build: &str, campaign: u64) -> Self {
-        let verdict = &done.outcome.verdict;
+        let (verdict, ingredients) = (&done.outcome.verdict, plan.ingredients(&done.outcome));
         Self {
             reenact_failure: FORMAT,
             fingerprint: verdict.fingerprint.clone(),
@@ -198,9 +240,26 @@ impl Record {
             shrunk: None,
             is_unconfirmed: done.is_unconfirmed,
             without_faults: done.blame.clone(),
-            ingredients: plan.ingredients(&done.outcome),
-            cause: None,
+            cause: ingredients.clone().filter(Vec::is_empty),
+            ingredients,
+            replay: None,
         }
+    }
+
+    /// The result of its replay by a campaign with this identity.
+    pub fn replayed(&self, identity: &Identity) -> Option<Replayed> {
+        self.replay.as_ref().filter(|replay| replay.with == identity.digest()).map(|replay| replay.result)
+    }
+
+    /// Takes the first campaign of the failures with its cause, so that it is not new. Their plans stay, because two
+    /// bugs can need the same ingredients. Released corpora have no causes, so there the fingerprint decides.
+    pub fn date_back(&mut self, kin: &[Failure]) {
+        let is_alike = |other: &&Self| match &self.cause {
+            Some(cause) if other.ingredients.is_none() => cause.is_empty(),
+            cause => cause.is_some() && *cause == other.cause,
+        };
+        let alike = kin.iter().map(|other| &other.record).filter(is_alike);
+        self.first_campaign = alike.map(|other| other.first_campaign).fold(self.first_campaign, u64::min);
     }
 
     /// Whether one of the entries of `known` matches.
@@ -218,6 +277,11 @@ impl Record {
     /// Whether other bugs may have its fingerprint, so that only its own plan shows whether it still exists.
     pub fn is_one_of_many(&self) -> bool {
         self.ingredients.is_some() && self.campaign != 0
+    }
+
+    /// Whether its fingerprint has several causes, and its own is not known yet.
+    pub fn needs_shrinking(&self) -> bool {
+        self.ingredients.is_some() && self.cause.is_none()
     }
 
     /// The fingerprint with the cause, if that is known.
@@ -289,6 +353,7 @@ fn record_of_plan(plan: &AnyPlan) -> Option<Record> {
         without_faults: None,
         ingredients: None,
         cause: None,
+        replay: None,
     })
 }
 

@@ -350,6 +350,7 @@ impl Folder {
         let mut reader = Reader::repairing();
         let (folder, novelty) = match self.place(&record, &header.identity.known, &mut reader)? {
             Place::Free(folder) => {
+                record.date_back(&self.kin(&record.fingerprint, &mut Reader::read_only())?);
                 self.make_failure(&folder, |new| record.write((new, &folder), plan, done))?;
                 (folder, Novelty::New)
             }
@@ -436,6 +437,11 @@ impl Folder {
 }
 
 impl Identity {
+    /// A hash of all fields.
+    pub fn digest(&self) -> String {
+        format!("{:016x}", super::hash(&serde_json::to_string(self).expect("it is plain data")))
+    }
+
     /// The system that the campaign tests. Earlier versions name only the scenario of its random plans.
     pub fn system(&self, systems: Systems) -> Option<&'static AnySystem> {
         match self.tests.is_empty() {

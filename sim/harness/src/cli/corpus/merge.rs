@@ -139,6 +139,11 @@ fn merge_failure(into: &Folder, failure: &Failure) -> anyhow::Result<bool> {
         copy_file(failure, SHRUNK, &folder)?;
         (merged.record.shrunk, merged.record.cause) = (failure.record.shrunk.clone(), failure.record.cause.clone());
     }
+    let header = into.header(&mut Reader::read_only())?;
+    let is_replayed = |record: &Record| header.as_ref().is_some_and(|it| record.replayed(&it.identity).is_some());
+    if is_replayed(&failure.record) && !is_replayed(&merged.record) && merged.record.seed == failure.record.seed {
+        merged.record.replay.clone_from(&failure.record.replay);
+    }
     if merged.record != known.record {
         merged.save()?;
     }

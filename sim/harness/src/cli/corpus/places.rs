@@ -1,9 +1,9 @@
 //! Decides whether a corpus keeps a failing run, and in which folder.
 //!
-//! The fingerprint of a crash quotes its cause, so one plan stands for it, and a better one replaces that. Other
-//! fingerprints, such as that of a lost write, stand for many bugs. Each plan of them gets a folder of its own, and
-//! none is replaced. The *ingredients* of a plan are its kinds of steps, its crash points and its choices. Those that
-//! are left after shrinking are its *cause*.
+//! If a system's fingerprints tell all causes apart, one plan stands for each, and a better one replaces that. Those of
+//! installed programs can stand for many bugs, as that of a lost write or a null pointer does. Each plan of them gets a
+//! folder of its own, and none is replaced. The *ingredients* of a plan are its kinds of steps, its crash points and
+//! its choices. Those that are left after shrinking are its *cause*.
 
 use std::path::PathBuf;
 
@@ -79,8 +79,9 @@ fn standing_for<'a>(record: &Record, kin: &'a [Failure], entries: &[String]) -> 
     let explained = |by: &Failure| recent.iter().filter(|other| by.record.explains(&other.record)).count();
     let is_unexplained = |record: &Record| recent.iter().all(|by| !by.record.explains(record));
     let is_crowded = recent.iter().filter(|known| is_unexplained(&known.record)).count() >= UNEXPLAINED_MAX;
+    let equal = recent.iter().filter(|known| known.record.ingredients == record.ingredients).count();
     let stands = |known: &&&Failure| {
-        known.record.ingredients == record.ingredients
+        known.record.ingredients == record.ingredients && (equal >= KEPT_PER_CAUSE || known.record.seed == record.seed)
             || known.record.explains(record) && explained(known) >= KEPT_PER_CAUSE
             || is_crowded
     };

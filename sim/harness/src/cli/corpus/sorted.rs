@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::{
-    failure::Failure,
+    failure::{Failure, Replayed},
     folder::{Folder, Summary},
     reader::Reader,
 };
@@ -28,7 +28,7 @@ pub enum Status {
     Ongoing,
     /// It still exists, and the system file of the campaign lists it.
     Known,
-    /// It has not appeared again, but the campaign is too small to call it resolved.
+    /// It has not appeared again, but the campaign is too small to call it resolved, or its replay proves nothing.
     Rare,
     /// It has not appeared again, although it should have.
     Resolved,
@@ -92,7 +92,7 @@ impl Overview {
         let failures = folder.failures(reader)?.into_iter();
         let mut failures: Vec<_> = failures.map(|failure| sorted(failure, summary.as_ref(), &earlier)).collect();
         failures.sort_by_cached_key(|Sorted { failure: Failure { record, .. }, status, .. }| {
-            (*status, record.fingerprint.clone(), record.cause.is_none(), record.cause.clone())
+            (*status, record.fingerprint.clone(), record.needs_shrinking(), record.cause.clone())
         });
         let of_plans = || failures.iter().find_map(|sorted| Some(sorted.failure.plans().next()?.1.system));
         let system = campaign.and_then(|header| header.identity.system(folder.systems)).or_else(of_plans);
@@ -103,7 +103,7 @@ impl Overview {
     /// plans.
     pub fn causes(&self) -> Vec<(&Sorted, u64)> {
         let key =
-            |sorted: &Sorted| (sorted.status, sorted.failure.record.label(), sorted.failure.record.cause.is_some());
+            |sorted: &Sorted| (sorted.status, sorted.failure.record.label(), sorted.failure.record.needs_shrinking());
         let size =
             |sorted: &&Sorted| sorted.failure.plans().next().map_or(usize::MAX, |(_, plan)| plan.body.steps.len());
         let groups = self.failures.chunk_by(|a, b| key(a) == key(b));
@@ -124,9 +124,10 @@ fn sorted(failure: Failure, now: Option<&Summary>, earlier: &[Summary]) -> Sorte
     let before =
         earlier.iter().rev().find_map(|summary| Some((summary.failures.get(fingerprint)?.count, summary.seeds)));
     let number = now.map_or(0, |now| now.campaign.number);
-    let is_one_of_many = failure.record.is_one_of_many();
-    let name = if is_one_of_many { failure.name() } else { fingerprint.clone() };
-    let still_fails = now.is_some_and(|now| now.still_fail.contains(&name));
+    let replayed = now.and_then(|now| failure.record.replayed(&now.campaign.identity));
+    let is_one_of_many = failure.record.is_one_of_many() || failure.record.ingredients.is_some() && replayed.is_some();
+    // Released corpora have the results of replays only in their shards.
+    let still_fails = replayed.map_or(now.is_some_and(|now| now.still_fail.contains(&failure.key())), Replayed::fails);
     let is_new_cause = failure.record.cause.is_some() && failure.record.first_campaign == number;
     let entries = now.map_or(&[][..], |now| &now.campaign.identity.known);
     let status = match before {
@@ -139,6 +140,7 @@ fn sorted(failure: Failure, now: Option<&Summary>, earlier: &[Summary]) -> Sorte
         _ if count > 0 || still_fails => Status::Ongoing,
         Some((found, seeds))
             if failure.plans().next().is_some()
+                && replayed != Some(Replayed::Unknown)
                 && expected(found, seeds, now.map_or(0, |now| now.seeds)) >= EXPECTED_MIN =>
         {
             Status::Resolved
@@ -210,6 +212,7 @@ mod tests {
             without_faults: None,
             ingredients: None,
             cause: None,
+            replay: None,
         };
         Failure { folder: PathBuf::new(), record, original: Some(AnyPlan::of(&counter::plan(1))), shrunk: None }
     }

@@ -78,7 +78,8 @@ fn of_failure(sorted: &Sorted) -> Case {
             if *status == Status::Known { case.known() } else { case }
         }
         Status::Rare => {
-            let headline = "absent, but the campaign is too small to call it resolved".to_owned();
+            let headline =
+                "absent, but the campaign is too small to call it resolved, or its replay proves nothing".to_owned();
             Case { class: Class::Unarmed, headline, ..case }
         }
         Status::Resolved => Case { class: Class::Pass, ..case },

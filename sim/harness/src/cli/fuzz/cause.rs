@@ -13,7 +13,8 @@ use crate::{
 /// The seeds with which another value of a choice may show the failure.
 const SEEDS: u64 = 3;
 
-/// The cause. A choice belongs to it unless the failure also occurs with another value before the time `ends`.
+/// The cause. A choice belongs to it unless the failure occurs with each other value before the time `ends`. Otherwise
+/// its entry of `known` would accept a failure with a value that is meant to be safe.
 pub fn find(
     pool: Pool,
     shrunk: &Shrunk,
@@ -24,15 +25,22 @@ pub fn find(
     let Some(mut cause) = plan.ingredients(&shrunk.outcome) else { return Ok(None) };
     let pool = Pool { confirm: false, repeat_one_of: 0, ..pool };
     for (choice, others) in setup.map_or_else(Vec::new, |setup| plan.system.typed.other_choices(plan, setup)) {
-        let mut is_needed = !others.is_empty();
-        let seeds = (0..SEEDS).map(|number| plan.seed.wrapping_add(number));
-        let plans = seeds.flat_map(|seed| others.iter().map(move |other| AnyPlan { seed, ..other.clone() }));
-        let jobs = (0..).zip(plans).map(|(number, plan)| Job::new(number, &plan));
-        pool.run(jobs.take_while(|_| Instant::now() < ends), |done| {
-            is_needed = done.outcome.verdict.fingerprint != *wanted;
-            if is_needed { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        })?;
-        cause.retain(|ingredient| is_needed || *ingredient != choice);
+        let mut is_needless = cause.contains(&choice);
+        for other in &others {
+            is_needless = is_needless && fails(pool, other, wanted, ends)?;
+        }
+        cause.retain(|ingredient| !is_needless || *ingredient != choice);
     }
     Ok(Some(cause))
+}
+
+/// Whether a plan has this fingerprint with one of a few seeds.
+fn fails(pool: Pool, plan: &AnyPlan, fingerprint: &str, ends: Instant) -> std::io::Result<bool> {
+    let job = |number| Job::new(number, &AnyPlan { seed: plan.seed.wrapping_add(number), ..plan.clone() });
+    let mut fails = false;
+    pool.run((0..SEEDS).take_while(|_| Instant::now() < ends).map(job), |done| {
+        fails |= done.outcome.verdict.fingerprint == fingerprint;
+        if fails { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    })?;
+    Ok(fails)
 }

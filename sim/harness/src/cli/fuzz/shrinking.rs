@@ -15,7 +15,7 @@ use crate::{
     cli::{
         campaign::{interrupt, keep},
         corpus::{
-            failure::{Failure, Record, SHRUNK, Shrunk},
+            failure::{Failure, Record, Replayed, SHRUNK, Shrunk},
             reader::Reader,
         },
         input,
@@ -69,8 +69,13 @@ pub(super) fn shrink(campaign: &Campaign, budget: Duration, most: usize) -> anyh
         if let Some(now) = Failure::read(campaign.folder.systems, &failure.folder, &mut Reader::read_only())? {
             failure.record = Record { shrunk: failure.record.shrunk, ..now.record };
         }
-        failure.record.cause = cause.flatten().filter(|_| failure.record.ingredients.is_some());
-        save(campaign, &mut failure)?;
+        let record = &mut failure.record;
+        if let Some(cause) = cause {
+            record.cause = cause.filter(|_| record.ingredients.is_some());
+            record.replay.take_if(|replay| replay.result == Replayed::OnlyOriginalFails);
+        }
+        record.date_back(&campaign.folder.kin(&record.fingerprint, &mut Reader::read_only())?);
+        failure.save()?;
         drop(lock);
         campaign.reporter.shrunk(&failure);
     }
@@ -84,7 +89,7 @@ fn next(campaign: &Campaign, budget: Duration, tried: &[PathBuf]) -> anyhow::Res
     let is_recent = |record: &Record| record.ingredients.is_none() || [0, header.number].contains(&record.campaign);
     let explained = |failure: &Failure| {
         let others = all.iter().filter(|other| other.folder != failure.folder && is_recent(&other.record));
-        others.filter(|other| other.record.explains(&failure.record)).count()
+        others.filter(|other| other.record.shrunk.is_some() && other.record.explains(&failure.record)).count()
     };
     let is_due = |failure @ Failure { record, .. }: &&Failure| {
         record.class.is_violation()
@@ -97,16 +102,6 @@ fn next(campaign: &Campaign, budget: Duration, tried: &[PathBuf]) -> anyhow::Res
             && !tried.contains(&failure.folder)
     };
     Ok(all.iter().filter(is_due).min_by_key(|it| (Reverse(it.record.first_campaign), explained(it))).cloned())
-}
-
-/// Saves a failure. It is not new if an earlier campaign has found its cause. The earlier plans stay, because two bugs
-/// can need the same ingredients.
-fn save(campaign: &Campaign, failure: &mut Failure) -> anyhow::Result<()> {
-    let mut kin = campaign.folder.kin(&failure.record.fingerprint, &mut Reader::read_only())?;
-    kin.retain(|other| other.record.cause.is_some() && other.record.cause == failure.record.cause);
-    let record = &mut failure.record;
-    record.first_campaign = kin.iter().map(|other| other.record.first_campaign).fold(record.first_campaign, u64::min);
-    failure.save()
 }
 
 /// Whether earlier searches with this build have left some of the budget.
