@@ -61,7 +61,7 @@ use self::{
     core::{Doubt, Phase, Stop, fail},
     parts::disks::Disks,
     script::Props,
-    used::State,
+    used::{Notes, State},
     world::World,
 };
 use crate::spec::{Installed, images, knobs, machines::Machines, secrets, settings::Settings};
@@ -264,7 +264,7 @@ fn test(kept: &Plan<Installed>, options: &RunOptions, job: &Job) -> Result<Answe
     let releases = script::evidence::Releases::list(&settings.paths);
     let visit = job.visit.as_ref().map(visit::Visit::new).transpose();
     let visit = visit.or_else(|error| fail("files", format!("cannot reach the user: {error}")))?;
-    let mounted = used::mounted(&plan.setup, &settings);
+    let (mounted, listing) = (used::mounted(&plan.setup, &settings), used::listing(&plan.setup));
     let mut world = job.world(plan, &settings, options)?;
     world.visit = visit;
     trace.into_iter().for_each(|file| world.core.cluster.transcribe(file));
@@ -301,7 +301,8 @@ fn test(kept: &Plan<Installed>, options: &RunOptions, job: &Job) -> Result<Answe
         let disks = names.enumerate().map(|(node, name)| (name, world.core.cluster.image(node as HostId))).collect();
         let effective = (0..plan.steps.len()).filter(|position| world.core.has_had_effect(*position)).collect();
         let used = [used::of_run(&mut world, job), mounted].concat();
-        State { plan: kept.to_string(), disks, used, effective, failed }
+        let targets = (0..plan.steps.len()).filter_map(|at| Some((at, world.core.target(at)?))).collect();
+        State { plan: kept.to_string(), disks, failed, notes: Notes { used, listing, effective, targets } }
     });
     answer.outcome.losses = std::mem::take(&mut world.core.cluster.losses.happened);
     Ok(answer.with(doubt))

@@ -85,7 +85,15 @@ impl System for Installed {
     }
 
     fn used_files(outcome: &Outcome) -> Vec<String> {
-        outcome.state.as_deref().map(used::of_state).unwrap_or_default()
+        used::Notes::of(outcome).used
+    }
+
+    fn listing(system: &Description, outcome: Option<&Outcome>) -> Vec<String> {
+        outcome.map_or_else(|| used::listing(system), |outcome| used::Notes::of(outcome).listing)
+    }
+
+    fn may_shrink(original: &Plan<Self>, smaller: &Plan<Self>) -> bool {
+        shortcuts::longest_hold(smaller) <= shortcuts::longest_hold(original)
     }
 
     fn place_of_file(system: &Description, name: &str) -> PathBuf {

@@ -310,6 +310,11 @@ impl<'a> Core<'a> {
         }
     }
 
+    /// The node that a step has hit, if it names one.
+    pub fn target(&self, position: usize) -> Option<usize> {
+        self.plan.steps[position].action.target().and(self.subjects.get(&position).copied())
+    }
+
     pub fn has_had_effect(&self, position: usize) -> bool {
         self.effective.contains(&position)
     }

@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use harness::{Plan, RunOptions, System as _, plan::Nanos};
+use harness::{Outcome, Plan, RunOptions, System as _, plan::Nanos};
 use machine::{HERE, disk::Image};
 use serde::{Deserialize, Serialize};
 
@@ -19,15 +19,32 @@ pub struct State {
     pub plan: String,
     /// The disk of each machine.
     pub disks: BTreeMap<String, Image>,
-    /// The names of the files that the run has used.
-    #[serde(default)]
-    pub used: Vec<String>,
-    /// The positions of the steps that have had an effect.
-    #[serde(default)]
-    pub effective: Vec<usize>,
     /// The node whose event has shown the violation. The event of a client names none.
     #[serde(default)]
     pub failed: Option<String>,
+    /// The rest, which can be read without the disks.
+    #[serde(flatten, skip_deserializing)]
+    pub notes: Notes,
+}
+
+/// The files and the effective steps of a failing run.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Notes {
+    /// The names of the files that the run has used.
+    pub used: Vec<String>,
+    /// Its [`listing`].
+    pub listing: Vec<String>,
+    /// The positions of the steps that have had an effect.
+    pub effective: Vec<usize>,
+    /// For some positions, the node that the step has hit.
+    pub targets: BTreeMap<usize, usize>,
+}
+
+impl Notes {
+    pub fn of(outcome: &Outcome) -> Self {
+        outcome.state.as_deref().and_then(|state| serde_json::from_str(state).ok()).unwrap_or_default()
+    }
 }
 
 /// The names of the files that the runs of a system use: those of a start without steps, and those that the system file
@@ -85,13 +102,9 @@ pub(super) fn mounted(system: &Description, settings: &Settings) -> Vec<String> 
     logins.flat_map(|login| &login.container).flat_map(|own| &own.mounts).filter_map(|it| name(&it.source)).collect()
 }
 
-/// The positions of the steps that have had an effect, from the state of a failure.
-pub fn effective_steps(state: &str) -> Vec<usize> {
-    #[derive(Deserialize)]
-    struct State {
-        effective: Vec<usize>,
-    }
-    serde_json::from_str(state).map(|State { effective }| effective).unwrap_or_default()
+/// The names that programs see in `/here`.
+pub fn listing(system: &Description) -> Vec<String> {
+    system.here().iter().filter_map(|path| Some(path.file_name()?.to_string_lossy().into_owned())).collect()
 }
 
 /// The names for some paths. Several modules of one folder become one name, such as `/usr/lib/python3/json/*.py`, which
@@ -119,15 +132,6 @@ fn source(path: PathBuf) -> PathBuf {
     let folder = path.parent().filter(|folder| folder.ends_with("__pycache__"));
     let module = path.file_name().and_then(|name| name.to_str()?.split('.').next());
     folder.zip(module).map_or(path.clone(), |(folder, module)| folder.with_file_name(format!("{module}.py")))
-}
-
-/// The names in the state of a failure.
-pub fn of_state(state: &str) -> Vec<String> {
-    #[derive(Deserialize)]
-    struct State {
-        used: Vec<String>,
-    }
-    serde_json::from_str(state).map(|State { used }| used).unwrap_or_default()
 }
 
 /// The place of a name on this computer.

@@ -14,10 +14,12 @@ use crate::{
 
 /// The kinds of the steps that have had an effect, the events for which they have waited, and the choices.
 pub fn of(plan: &Plan<Installed>, outcome: &Outcome) -> Vec<String> {
-    let effective = outcome.state.as_deref().map(used::effective_steps).unwrap_or_default();
-    let steps = || effective.iter().filter_map(|position| plan.steps.get(*position));
-    let mut kinds: Vec<String> = steps().filter_map(kind).collect();
-    let mut points: Vec<String> = steps().filter_map(point).collect();
+    let (notes, nodes) = (used::Notes::of(outcome), plan.setup.settings().nodes);
+    let has_kinds = nodes.iter().any(|node| node.kind != nodes[0].kind);
+    let target = |position| Some(&nodes.get(*notes.targets.get(position)?).filter(|_| has_kinds)?.kind[..]);
+    let steps = || notes.effective.iter().filter_map(|position| Some((position, plan.steps.get(*position)?)));
+    let mut kinds: Vec<String> = steps().filter_map(|(position, step)| kind(step, target(position))).collect();
+    let mut points: Vec<String> = steps().filter_map(|(_, step)| point(step)).collect();
     for all in [&mut kinds, &mut points] {
         all.sort();
         all.dedup();
@@ -25,10 +27,12 @@ pub fn of(plan: &Plan<Installed>, outcome: &Outcome) -> Vec<String> {
     [kinds, points, choices::all(&plan.setup.text).iter().map(choices::Choice::ingredient).collect()].concat()
 }
 
-fn kind(step: &Step<Action>) -> Option<String> {
+/// `target` is the kind of machine that the step has hit, if the system has several.
+fn kind(step: &Step<Action>, target: Option<&str>) -> Option<String> {
     match (&step.action, step.action.sort()) {
         (Action::Admin { name, .. }, _) => Some(format!("admin {}", name.replace(',', ""))),
-        (_, kind) => (!kind.is_passive()).then(|| kind.as_str().to_owned()),
+        (_, kind) if kind.is_passive() => None,
+        (_, kind) => Some(target.map_or_else(|| kind.as_str().to_owned(), |it| format!("{} of {it}", kind.as_str()))),
     }
 }
 

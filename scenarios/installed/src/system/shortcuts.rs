@@ -3,11 +3,15 @@
 //! Each hold moves all later events, so a plan often stops failing if an unrelated hold is removed.
 //! But a race mostly needs one hold, and comes again with other seeds. So these plans try to keep one, not to drop one.
 
-use harness::{Outcome, Plan, shrink::without_step};
+use harness::{Outcome, Plan, plan::Nanos, shrink::without_step};
 
 use crate::{
     run::used,
-    spec::{Installed, entries::awaited, steps::Kind},
+    spec::{
+        Installed,
+        entries::awaited,
+        steps::{Action, Kind},
+    },
 };
 
 /// The seeds that each choice of holds gets, beside that of the plan.
@@ -20,7 +24,7 @@ pub fn fewer_holds(plan: &Plan<Installed>, outcome: &Outcome) -> Vec<(String, Pl
     if holds.len() < 2 {
         return Vec::new();
     }
-    let effective = outcome.state.as_deref().map(used::effective_steps).unwrap_or_default();
+    let effective = used::Notes::of(outcome).effective;
     let fired: Vec<usize> = holds.iter().copied().filter(|at| effective.contains(at)).collect();
     let (early, late) = fired.split_at(fired.len() / 2);
     // The last holds are nearest to the failure.
@@ -37,4 +41,12 @@ pub fn fewer_holds(plan: &Plan<Installed>, outcome: &Outcome) -> Vec<(String, Pl
     // A hold whose function never came has changed nothing.
     let without_idle = (fired.len() < holds.len()).then(|| only(&fired, plan.seed));
     without_idle.into_iter().chain(seeds.flat_map(|seed| choices.iter().map(move |kept| only(kept, seed)))).collect()
+}
+
+/// Shrinking must not raise this to the default. A longer hold can cause the same failure in another way, by a timeout.
+pub fn longest_hold(plan: &Plan<Installed>) -> Option<Nanos> {
+    plan.steps
+        .iter()
+        .filter_map(|step| if let Action::Hold { lasting } = step.action { Some(lasting) } else { None })
+        .max()
 }

@@ -61,6 +61,29 @@ fn a_kept_plan_tests_the_present_image_and_confirms_its_fix() {
 }
 
 #[test]
+fn only_the_option_system_takes_a_changed_file() {
+    let (folder, broken) = (Folder::new(""), system("command = '/here/keeper serve log --loses'", KILLS));
+    keep(&folder, &broken);
+    expect(run(&folder, "replay kept --system system.toml"), 1, &["safety: kept/small.toml"]);
+    folder.write("system.toml", &broken.replace("--loses", ""));
+    expect(run(&folder, "replay kept --present"), 1, &["add --system FILE"]);
+    expect(run(&folder, "replay kept --system system.toml"), 0, &["pass: kept/small.toml"]);
+    expect(run(&folder, "confirm kept/small.toml"), 1, &["add --system FILE", "not fixed"]);
+    expect(run(&folder, "confirm kept/small.toml --system system.toml --runs 1"), 3, &["fails with 1 and the new"]);
+}
+
+#[test]
+fn a_replay_that_differs_names_a_new_file_beside_the_system_file() {
+    let folder = Folder::new("");
+    folder.write("old.txt", "");
+    keep(&folder, &system("command = 'ls /here; exec /here/keeper serve log --loses'", KILLS));
+    fs::rename(folder.path("kept"), folder.path("target")).unwrap();
+    expect(run(&folder, "replay target/small.toml"), 0, &["as recorded"]);
+    fs::rename(folder.path("old.txt"), folder.path("notes.txt")).unwrap();
+    expect(run(&folder, "replay target/small.toml"), 5, &["notes.txt is new beside", "a file is missing beside"]);
+}
+
+#[test]
 fn a_changed_script_is_confirmed_only_against_its_earlier_copy() {
     let (folder, old) = (Folder::new(""), Folder::new(""));
     [&folder, &old].iter().for_each(|it| it.write("serve", "exec /here/keeper serve log --loses"));
@@ -116,6 +139,7 @@ services:
     env_file: my vars.env
     secrets: [s]
     volumes: [./mounted:/mounted]
+    x-reenact: {ready: [sh, -c, "true", "${WORD}"]}
 secrets: {s: {environment: TOKEN}}
 x-reenact: {run: {time: 1s, faults: [kill], without: [aimed-faults], alarms: [got]}}"#;
     let variables = "PASSWORD='hun\"ter'\nTOKEN=sesame\nWORD=plugh\n";
@@ -136,7 +160,9 @@ x-reenact: {run: {time: 1s, faults: [kill], without: [aimed-faults], alarms: [go
     folder.write("my vars.env", "");
     expect(replay(), 3, &["needs the variable `FILED`", "add it to my vars.env"]);
     folder.write(".env", &variables.replace("plugh", "'two words'"));
-    expect(run(&folder, "plan compose.yaml --seed 1"), 0, &["compose.yaml:5:5: plans contain the values"]);
+    folder.write("compose.yaml", &text.replace("{ready:", "{files: {pass: 'db:${TOKEN}'}, ready:"));
+    let hidden = ["compose.yaml:5:5: plans contain the values", "db:${env:TOKEN:"];
+    expect(run(&folder, "plan compose.yaml --seed 1"), 0, &hidden);
 }
 
 #[test]
@@ -174,4 +200,46 @@ fn a_campaign_belongs_to_its_scripts_and_repeats_failures_with_the_present_ones(
     folder.write("serve", "exec /here/keeper serve log");
     expect(fuzz(""), 2, &["--new-build"]);
     expect(fuzz(" --new-build"), 0, &["campaign 2", "0 of 1"]);
+}
+
+/// A server that crashes with one line, whatever has stopped it before.
+const CRASHES: &str = "[node.db]\ncommand = 'mkdir began && exec sleep 1d; echo panic: nil pointer; exit 2'\n\
+    [run]\ntime = '1s'\nfaults = ['kill']\nwithout = ['aimed-faults']";
+
+#[test]
+fn a_corpus_replaces_no_plan_of_a_crash_and_a_merge_keeps_their_replays() {
+    let folder = Folder::new(CRASHES);
+    let fuzz = |more: &str| run(&folder, &format!("fuzz --no-shrink --corpus target/c {more}"));
+    expect(
+        fuzz("system.toml --seeds 1..6"),
+        1,
+        &["1 new", "(4 plans; the fingerprint has 6", "nil pointer\" to `known`"],
+    );
+    expect(run(&folder, "corpus show programs --corpus target/c"), 0, &["nil pointer"]);
+    folder.write_plan(CRASHES, "");
+    expect(fuzz("--plan plan.toml --seeds 1..1 --new-build"), 0, &["4 of 4 known failures still exist"]);
+    expect(run(&folder, "corpus merge target/c --corpus target/merged"), 0, &[]);
+    let (_, list) = run(&folder, "corpus list --corpus target/merged");
+    assert!(list.matches("ongoing crash").count() == 4, "{list}");
+    expect(fuzz("system.toml --seeds 7..7 --new-build"), 1, &["0 new, 1 ongoing"]);
+}
+
+#[test]
+#[ignore = "slow: it shrinks the failure of a campaign"]
+fn the_suggested_entry_names_the_machine_and_a_choice_that_has_a_safe_value() {
+    let more = format!("{KILLS}\n[choices]\nBUG = ['loses', 'loses --sound', 'sound']");
+    let nodes = "command = '/here/keeper serve log --$BUG'\n[node.idle]\ncommand = 'sleep 1d'\nholds = 'nothing'";
+    let text = system(nodes, &more);
+    let folder = Folder::new(&text);
+    let plan = |seed: &u64| run(&folder, &format!("plan system.toml --seed {seed}")).1;
+    let suits = |plan: String| plan.contains("BUG = 'loses' ") && plan.contains("node = \"db\"");
+    let seed = (1..20).find(|seed| suits(plan(seed))).expect("each value gets its turn");
+    let fuzz = || run(&folder, &format!("fuzz system.toml --seeds {seed}..{seed} --shrink-seconds 900 --new-build"));
+    let entry = "\"acknowledged/lost-write when kill of db, BUG = loses\"";
+    expect(fuzz(), 1, &[&format!("add {entry} to `known`")]);
+    let known = |entry: &str| text.replace("[run]", &format!("[run]\nknown = [{entry}]"));
+    folder.write("system.toml", &known(entry));
+    expect(fuzz(), 3, &["known failures have ended all runs"]);
+    let (status, other) = folder.replay(&known(&entry.replace("of db", "of idle")), LOSES);
+    assert!(status == 1 && !other.contains("known failure"), "{other}");
 }

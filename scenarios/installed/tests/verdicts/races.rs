@@ -48,6 +48,8 @@ fn a_race_in_c_needs_holds_and_shrinks_to_one() {
     let (status, text) = folder.run(&["shrink", plan.to_str().expect("it is text"), "--budget", "30m"]);
     let holds: Vec<&str> = text.lines().filter(|line| line.contains("do = \"hold\"")).collect();
     assert!(status == 0 && matches!(holds[..], [hold] if hold.contains("\"clear_log\"")), "{text}");
+    let ms = holds[0].split("for = \"").nth(1).and_then(|rest| rest.split("ms").next()?.parse::<f64>().ok());
+    assert!(ms.is_some_and(|ms| ms <= 250.0), "the hold has grown: {text}");
 }
 
 #[test]
