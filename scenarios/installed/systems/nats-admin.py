@@ -1,7 +1,7 @@
 """Admin commands for the parts of JetStream that clients of keys never reach.
 
 The first argument names a function below. Each attempt has a stream of its own, so an interrupted one leaves nothing in
-the way of the next.
+the way of the next. The invariant `streams` reads what it leaves.
 """
 
 from __future__ import annotations
@@ -14,11 +14,13 @@ import sys
 import time
 from typing import Any
 
-from effects import expect
+from effects import expect, take_turn
 from nats import API, COPIES, NO_MESSAGE, NODE, ask, connect, until
 
 NAME = f"T{os.environ['SEED']}"
 CONFIG = {"name": NAME, "subjects": [f"{NAME}.*"], "storage": "file", "num_replicas": COPIES}
+# No fault reaches this file.
+RECORDS = "/tmp/streams"
 link, numbers = connect(NODE), itertools.count()
 
 
@@ -42,7 +44,10 @@ def receive() -> tuple[str, bytes]:
             link.write(b"PONG\r\n")
         elif words[0] in ("MSG", "HMSG"):
             head, has_reply = (int(words[-2]), len(words) == 6) if words[0] == "HMSG" else (0, len(words) == 5)
-            return words[3] if has_reply else "", link.read(int(words[-1]) + 2)[head:-2]
+            message = link.read(int(words[-1]) + 2)
+            if message[:head].startswith((b"NATS/1.0 4", b"NATS/1.0 5")):
+                raise OSError(message.decode().strip())
+            return words[3] if has_reply else "", message[head:-2]
     raise OSError("the connection has ended")
 
 
@@ -61,13 +66,16 @@ def create(config: dict[str, Any]) -> None:
 def fill() -> list[str]:
     """Creates the stream with six messages, and returns them. Two subjects take turns."""
     create(CONFIG)
+    sent = [f"m{number}" for number in range(1, 7)]
     for number in range(1, 7):
+        record(sent[: number - 1], sent[:number])
         stored = request(f"{NAME}.{'ab'[number % 2]}", f"m{number}".encode(), f"Nats-Msg-Id: {number}")["seq"]
         expect("a stream numbers its messages in order", stored, number)
-    return [f"m{number}" for number in range(1, 7)]
+    record(sent)
+    return sent
 
 
-def messages(stream: str = NAME) -> list[str]:
+def messages(stream: str) -> list[str]:
     found = []
     for number in range(1, 7):
         try:
@@ -79,14 +87,56 @@ def messages(stream: str = NAME) -> list[str]:
     return found
 
 
+def record(*states: list[str], stream: str = NAME) -> None:
+    """Notes the lists of messages of which the stream must have one at rest."""
+    with open(RECORDS, "a") as file:
+        print(json.dumps([stream, states]), file=file)
+
+
+def compare(stream: str, *states: list[str]) -> None:
+    if (found := messages(stream)) not in states:
+        raise OSError(f"a stream has the wrong messages: {stream} has {found} in place of {states[-1]}")
+
+
 def await_messages(wanted: list[str], stream: str = NAME) -> None:
     """A new leader may answer before it has applied everything, so a wrong answer only fails the attempt."""
+    record(wanted, stream=stream)
+    until(lambda: compare(stream, wanted), 8)
 
-    def compare() -> None:
-        if (found := messages(stream)) != wanted:
-            raise OSError(f"the stream has {' '.join(found)} in place of {' '.join(wanted)}")
 
-    until(compare, 8)
+def delete(stream: str = NAME) -> None:
+    record(stream=stream)
+    ask(f"{API}.DELETE.{stream}")
+
+
+def streams() -> None:
+    """Checks the streams and consumers that failed attempts have left."""
+    with open(RECORDS, "a+") as file:
+        file.seek(0)
+        last = dict(map(json.loads, file))
+    for name, states in last.items():
+        if states and name.endswith(".C"):
+            drain(name, *states)
+        elif states:
+            compare(name, *states)
+    print("intact")
+
+
+def acknowledged(consumer: str) -> int:
+    return int(ask(f"$JS.API.CONSUMER.INFO.{consumer}")["ack_floor"]["stream_seq"])
+
+
+def drain(consumer: str, sent: list[str]) -> None:
+    """Acknowledges the remaining messages. After a fault, the consumer may deliver one again."""
+    take_turn(consumer)
+    for _ in range(len(sent) - acknowledged(consumer)):
+        publish(f"$JS.API.CONSUMER.MSG.NEXT.{consumer}", inbox(), b"1")
+        reply, data = receive()
+        number = int(reply.split(".")[-4])
+        expect("a consumer gets the message of its number", data.decode(), sent[number - 1])
+        request(reply, b"+ACK")
+    if acknowledged(consumer) != len(sent):
+        sys.exit("the consumer has forgotten an acknowledgement")
 
 
 def consume() -> None:
@@ -95,29 +145,31 @@ def consume() -> None:
     expect("a stream knows a repeated message", request(f"{NAME}.b", b"m1", "Nats-Msg-Id: 1")["seq"], 1)
     config = {"stream_name": NAME, "config": {"durable_name": "C", "ack_policy": "explicit"}}
     until(lambda: ask(f"$JS.API.CONSUMER.DURABLE.CREATE.{NAME}.C", json.dumps(config)), 8)
-    for _ in sent:
-        publish(f"$JS.API.CONSUMER.MSG.NEXT.{NAME}.C", inbox(), b"1")
-        reply, data = receive()
-        number = int(reply.split(".")[-4])
-        expect("a consumer gets the message of its number", data.decode(), sent[number - 1])
-        request(reply, b"+ACK")
-    if ask(f"$JS.API.CONSUMER.INFO.{NAME}.C")["ack_floor"]["stream_seq"] != len(sent):
-        sys.exit("the consumer has forgotten an acknowledgement")
+    record(sent, stream=f"{NAME}.C")
+    drain(f"{NAME}.C", sent)
+    record(stream=f"{NAME}.C")
     ask(f"$JS.API.CONSUMER.DELETE.{NAME}.C")
 
 
 def trim() -> None:
     """Removes messages by number, by subject, by a limit and by age."""
-    fill()
-    ask(f"{API}.MSG.DELETE.{NAME}", '{"seq": 3}')
-    ask(f"{API}.PURGE.{NAME}", json.dumps({"filter": f"{NAME}.a", "keep": 1}))
-    await_messages(["m1", "m5", "m6"])
-    ask(f"{API}.PURGE.{NAME}", '{"seq": 5}')
-    ask(f"{API}.UPDATE.{NAME}", json.dumps({**CONFIG, "max_msgs": 1}))
-    await_messages(["m6"])
+    before = fill()
+    for operation, fields, after in (
+        ("MSG.DELETE", {"seq": 3}, ["m1", "m2", "m4", "m5", "m6"]),
+        ("PURGE", {"filter": f"{NAME}.a", "keep": 1}, ["m1", "m5", "m6"]),
+        ("PURGE", {"seq": 5}, ["m5", "m6"]),
+        ("UPDATE", {**CONFIG, "max_msgs": 1}, ["m6"]),
+    ):
+        # An interrupted purge may have removed only its first message.
+        record(before, [it for it in before if it != min(set(before) - set(after))], after)
+        ask(f"{API}.{operation}.{NAME}", json.dumps(fields))
+        await_messages(after)
+        before = after
+    # A clock may jump, so the last message has no time at which it must be gone.
+    record(before, [])
     ask(f"{API}.UPDATE.{NAME}", json.dumps({**CONFIG, "max_age": 10**9, "duplicate_window": 10**9}))
     time.sleep(1)
-    await_messages([])
+    until(lambda: compare(NAME, []), 8)
 
 
 def mirror() -> None:
@@ -125,7 +177,7 @@ def mirror() -> None:
     for name, origin in ((f"M{NAME}", {"mirror": {"name": NAME}}), (f"S{NAME}", {"sources": [{"name": NAME}]})):
         create({**CONFIG, "name": name, "subjects": [], **origin})
         await_messages(sent, name)
-        ask(f"{API}.DELETE.{name}")
+        delete(name)
 
 
 def restore() -> None:
@@ -136,7 +188,7 @@ def restore() -> None:
         parts.append(part[1])
         if part[0]:
             publish(part[0])
-    ask(f"{API}.DELETE.{NAME}")
+    delete()
     subject = ask(f"{API}.RESTORE.{NAME}", json.dumps({key: backup[key] for key in ("config", "state")}))
     for data in [*parts, b""]:
         request(subject["deliver_subject"], data)
@@ -152,4 +204,5 @@ def subscribed() -> str:
 
 
 globals()[sys.argv[1]]()
-ask(f"{API}.DELETE.{NAME}")
+if sys.argv[1] != "streams":
+    delete()

@@ -116,6 +116,17 @@ impl System {
     fn loses_a_write(&self, arguments: &str) {
         expect(self.run(arguments).args(["--fail-fast", "--jobs", "1"]), 1, &["fingerprint: acknowledged/lost-write"]);
     }
+
+    /// A plan with these steps fails, and its output has the text.
+    #[track_caller]
+    fn fails_after(&self, steps: &[&str], text: &str) {
+        let system = fs::read_to_string(self.path(&self.file)).expect("the system file exists");
+        let head = "reenact = 1\nscenario = 'hand-written'\nseed = '1'\nknobs = { time = '3s', settled = true }";
+        let plan = format!("{head}\nsystem = '''{system}'''\nsteps = [{}]\n", steps.join(", "));
+        fs::write(self.path("plan.toml"), plan).expect("the directory is writable");
+        let mut replay = Command::new(program());
+        expect(replay.args(["replay", "--bisect", "plan.toml"]).current_dir(self.directory.path()), 1, &[text]);
+    }
 }
 
 #[test]
@@ -141,6 +152,14 @@ fn redis_keeps_acknowledged_writes() {
 fn redis_without_syncs_loses_a_write() {
     let broken = System::safe("redis").with("node.redis.count = 1\nnode.redis.command = '$ORIGINAL --appendfsync no'");
     broken.with("remove = ['workload.log']").without_surveys().loses_a_write("faults --seeds 1..8");
+}
+
+#[test]
+fn a_single_redis_must_recover_its_large_values() {
+    let broken = System::safe("redis").with("node.redis.count = 1\nchoices.REWRITE_AT = '64mb'");
+    let broken = broken.with("node.redis.command = 'sed -i s/^70000/70001/ appendonlydir/*.incr.aof; $ORIGINAL'");
+    let steps = ["{ at = '1s', do = 'admin', name = 'large-values' }", "{ at = '2s', do = 'kill', node = 'redis-1' }"];
+    broken.fails_after(&steps, "assertions/false/the keys of large_values keep their values");
 }
 
 #[test]
@@ -236,6 +255,17 @@ fn nats_keeps_writes_through_kills() {
 fn nats_that_forgets_its_messages_loses_a_write() {
     let broken = System::safe("nats").with("node.nats.command = 'rm -rf data/jetstream/*/streams/S/msgs; $ORIGINAL'");
     broken.with("remove = ['workload.log']").without_surveys().loses_a_write("faults --seeds 1..8");
+}
+
+#[test]
+fn nats_must_keep_the_stream_of_an_interrupted_command() {
+    let broken = System::safe("nats").with("node.nats.count = 1\nrun.recovery = '10s'");
+    let broken = broken.with("node.nats.command = 'rm -rf data/jetstream/*/streams/T*/msgs; $ORIGINAL'");
+    let steps = [
+        "{ at = '1s', do = 'admin', name = 'mirror' }",
+        "{ on = { fact = 'file-created', path = '*/streams/MT*' }, within = '2s', do = 'kill', node = 'same' }",
+    ];
+    broken.fails_after(&steps, "objection/streams: OSError: a stream has the wrong messages");
 }
 
 #[test]
