@@ -10,6 +10,7 @@ import binascii
 import itertools
 import json
 import os
+import socket
 import sys
 import time
 from typing import Any
@@ -131,7 +132,10 @@ def drain(consumer: str, sent: list[str]) -> None:
     take_turn(consumer)
     for _ in range(len(sent) - acknowledged(consumer)):
         publish(f"$JS.API.CONSUMER.MSG.NEXT.{consumer}", inbox(), b"1")
-        reply, data = receive()
+        try:
+            reply, data = receive()
+        except socket.timeout:
+            sys.exit("the consumer withholds a message")
         number = int(reply.split(".")[-4])
         expect("a consumer gets the message of its number", data.decode(), sent[number - 1])
         request(reply, b"+ACK")
