@@ -179,9 +179,14 @@ fn a_corpus_keeps_two_causes_of_one_fingerprint_apart() {
     );
     let kept = || Vec::from_iter(fs::read_dir(folder.path("target/c/failures")).unwrap().map(|it| it.unwrap().path()));
     let first = kept();
+    // The third plan has the ingredients of both causes, so it need not be shrunk.
+    let plans = |name| Vec::from_iter(first.iter().filter_map(|path| fs::read_to_string(path.join(name)).ok()));
+    let before = [plans("original.toml"), plans("shrunk.toml")];
+    assert!(before[0].len() == 3 && before[1].len() >= 2, "{first:?}");
     folder.write("system.toml", &format!("{text}# another build\n"));
     expect(run(&folder, "fuzz system.toml --seeds 1..4 --jobs 1 --corpus target/c --new-build"), 1, &["campaign 2"]);
-    assert!(kept().len() > first.len() && first.iter().all(|path| path.join("shrunk.toml").exists()), "{first:?}");
+    assert!(kept().len() > first.len(), "{first:?}");
+    assert_eq!([plans("original.toml"), plans("shrunk.toml")], before);
     let with = |bug: &str| text.replace("['lazy', 'loses']", &format!("['{bug}']"));
     let known = |text: String| text.replace("[run]", "[run]\nknown = ['lost-write when BUG = loses']");
     expect(folder.replay(&known(with("loses")), LOSES), 1, &["this is a known failure"]);
