@@ -10,7 +10,6 @@ import binascii
 import itertools
 import json
 import os
-import socket
 import sys
 import time
 from typing import Any
@@ -131,11 +130,9 @@ def drain(consumer: str, sent: list[str]) -> None:
     """Acknowledges the remaining messages. After a fault, the consumer may deliver one again."""
     take_turn(consumer)
     for _ in range(len(sent) - acknowledged(consumer)):
-        publish(f"$JS.API.CONSUMER.MSG.NEXT.{consumer}", inbox(), b"1")
-        try:
-            reply, data = receive()
-        except socket.timeout:
-            sys.exit("the consumer withholds a message")
+        # A request that outlives its client makes release 2.9.10 repeat the wrong message; see FINDINGS.md.
+        publish(f"$JS.API.CONSUMER.MSG.NEXT.{consumer}", inbox(), b'{"batch": 1, "expires": 500000000}')
+        reply, data = receive()
         number = int(reply.split(".")[-4])
         expect("a consumer gets the message of its number", data.decode(), sent[number - 1])
         request(reply, b"+ACK")
