@@ -1,4 +1,4 @@
-# Runs the campaigns, the old releases, the large systems and the examples for schedulers each night.
+# Runs the campaigns, the searches, the old releases, the large systems and the examples for schedulers each night.
 #
 # Each job calls one script of ci/jobs, whose first lines say what it checks. If a campaign finds a failure, its job is
 # red, and its corpus is an artifact of the job. docs/red-job.md explains what to do with it.
@@ -27,8 +27,6 @@ jobs:
         part: [1, 2, 3, 4]
     steps:
       - uses: actions/checkout@v5
-      - uses: dtolnay/rust-toolchain@stable
-        with: { components: llvm-tools }
       - uses: ./.github/actions/prepare
         with: { cache: fast }
       - uses: actions/cache/restore@v5
@@ -77,6 +75,28 @@ jobs:
       - uses: ./.github/actions/prepare
         with: { cache: hosts }
       - run: ci/jobs/hosts 100
+
+  searches:
+    runs-on: ubuntu-latest
+    timeout-minutes: 130
+    container: *debian
+    steps:
+      - uses: actions/checkout@v5
+      - uses: ./.github/actions/prepare
+        with: { cache: searches, micromamba: true }
+      - run: ci/jobs/searches 120
+
+  # If this job is green, the compiler in .github/actions/prepare can rise.
+  newest-compiler:
+    runs-on: ubuntu-latest
+    timeout-minutes: 100
+    container: *debian
+    steps:
+      - uses: actions/checkout@v5
+        with: { fetch-depth: 0 }
+      - uses: ./.github/actions/prepare
+        with: { cache: newest-compiler, compiler: stable, micromamba: true }
+      - run: ci/jobs/test 90
 
   known-bugs:
     runs-on: ubuntu-latest

@@ -20,8 +20,6 @@ jobs:
     container: buildpack-deps:jammy
     steps:
       - uses: actions/checkout@v5
-      - uses: dtolnay/rust-toolchain@stable
-        with: { components: llvm-tools }
       - uses: ./.github/actions/prepare
         with: { cache: archive }
       - run: ci/jobs/archive 200

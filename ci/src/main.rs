@@ -4,7 +4,11 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `step` | the steps of the check, and their summary |
+//! | `step` | the steps of the check |
+//! | `summary` | the table of their results and costs |
+//! | `cpu` | counts the CPU time of a step |
+//! | `quick` | the tests of the README's test command |
+//! | `night` | the tests that run only at night |
 //! | `test` | calls of `cargo test` that use the build of `cargo reenact` |
 //! | `program` | builds and runs the program `reenact` |
 //! | `count` | counts the checks that pass and fail |
@@ -23,14 +27,18 @@
 mod archive;
 mod cargo;
 mod count;
+mod cpu;
 mod finding;
 mod layers;
 mod lexer;
 mod lockfile;
+mod night;
 mod production;
 mod program;
+mod quick;
 mod step;
 mod style;
+mod summary;
 mod test;
 mod workspace;
 
@@ -51,9 +59,12 @@ struct Cli {
 enum Command {
     /// Checks format, style, dependencies, tests and scenarios; changes no source file
     Check {
-        /// Runs the slow steps instead, which search many seeds, need servers, or build with other settings
+        /// Runs the further steps of CI instead, which need more time, servers, or builds with other settings
         #[arg(long, conflicts_with = "only")]
         slow: bool,
+        /// Runs the steps of the night instead, which search many seeds and replay the bugs of other programs
+        #[arg(long, conflicts_with_all = ["only", "slow"])]
+        night: bool,
         /// Runs only these steps
         #[arg(long, value_delimiter = ',', value_name = "STEP")]
         only: Vec<step::Name>,
@@ -64,12 +75,12 @@ enum Command {
         #[arg(long)]
         list: bool,
     },
-    /// Runs the quick tests of one crate, and compiles only what has changed in it
+    /// Runs the tests of one crate that are not ignored, and compiles only what has changed in it
     Test {
         /// The crate, such as `installed`
         #[arg(value_name = "CRATE")]
         name: String,
-        /// Runs only the tests with this text in their names, also slow ones
+        /// Runs only the tests with this text in their names, also ignored ones
         filter: Option<String>,
     },
 }
@@ -83,7 +94,14 @@ fn main() -> anyhow::Result<ExitCode> {
             step::print_list();
             true
         }
-        Command::Check { slow, only, except, .. } => step::run(root, &only, &except, slow)?,
+        Command::Check { slow, night, only, except, .. } => {
+            let tier = match (slow, night) {
+                (true, _) => step::Tier::Slow,
+                (_, true) => step::Tier::Night,
+                _ => step::Tier::Quick,
+            };
+            step::run(root, &only, &except, tier)?
+        }
         Command::Test { name, filter } => {
             let count = test::of_crate(root, &name, filter.as_deref())?;
             println!("{count}");

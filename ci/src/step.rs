@@ -1,4 +1,4 @@
-//! The steps of `cargo check-all check`, and their summary.
+//! The steps of `cargo check-all check`.
 //!
 //! Fast steps come first. If a step fails, the next ones run nevertheless, so one run reports all
 //! problems.
@@ -6,12 +6,14 @@
 //! | module | contents |
 //! |---|---|
 //! | `sources` | steps that only read the sources |
-//! | `runs` | steps that run the tests, or the program of `cargo reenact` |
-//! | `builds` | steps that need a build with other settings |
+//! | `runs` | steps that run the program of `cargo reenact` |
+//! | `tests` | steps that run tests with the build of that program |
+//! | `builds` | steps that need a further build |
 
 mod builds;
 mod runs;
 mod sources;
+mod tests;
 
 use std::fmt;
 use std::path::Path;
@@ -20,6 +22,8 @@ use std::time::Instant;
 use clap::ValueEnum;
 
 use crate::count::Count;
+use crate::cpu::CpuTime;
+use crate::summary::{self, Row};
 
 /// The name of a step, for the option `--only`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -27,12 +31,13 @@ pub enum Name {
     Format,
     Style,
     Layers,
-    Lints,
+    Build,
     Tests,
     Scenarios,
-    Searches,
+    Lints,
+    MoreTests,
+    SlowTests,
     Profiles,
-    MoreSeeds,
     Production,
     #[value(alias = "absent")]
     ProductionTests,
@@ -50,6 +55,10 @@ pub enum Name {
     Workflows,
     Packages,
     WithoutMachine,
+    Searches,
+    MoreSeeds,
+    AllLibraries,
+    NewestCrates,
 }
 
 impl fmt::Display for Name {
@@ -59,184 +68,283 @@ impl fmt::Display for Name {
     }
 }
 
+/// The occasion on which a step runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Tier {
+    /// The README's test command, which needs only a clone. CI runs it, too.
+    Quick,
+    /// CI. These steps guard released interfaces and files, determinism, the guides, and one replay of each behaviour.
+    Slow,
+    /// The nightly workflow. These steps search, or can fail without a commit.
+    Night,
+}
+
 struct Step {
     name: Name,
     /// The property that the step checks.
     property: &'static str,
-    /// Whether the step searches many seeds, builds the workspace with other settings, or needs more than a clone.
-    /// Only `--slow` and `--only` run such steps.
-    is_slow: bool,
+    tier: Tier,
+    /// The CPU seconds that the step should need in a fresh clone, on the host of docs/speed.md.
+    share: u64,
     run: fn(&Path) -> anyhow::Result<Count>,
 }
 
 const STEPS: &[Step] = &[
-    Step { name: Name::Format, property: "`cargo fmt` changes no file", is_slow: false, run: sources::format },
+    Step {
+        name: Name::Format,
+        property: "`cargo fmt` changes no file",
+        tier: Tier::Quick,
+        share: 15,
+        run: sources::format,
+    },
     Step {
         name: Name::Style,
         property: "source files follow the rules for style",
-        is_slow: false,
+        tier: Tier::Quick,
+        share: 5,
         run: sources::style,
     },
     Step {
         name: Name::Layers,
         property: "crates and modules use only what they may",
-        is_slow: false,
+        tier: Tier::Quick,
+        share: 5,
         run: sources::layers,
     },
-    Step { name: Name::Lints, property: "clippy has no warnings", is_slow: true, run: sources::lints },
-    Step { name: Name::Tests, property: "all tests of the workspace pass", is_slow: false, run: runs::tests },
+    Step {
+        name: Name::Build,
+        property: "the program of `cargo reenact` builds",
+        tier: Tier::Quick,
+        share: 600,
+        run: runs::build,
+    },
+    Step {
+        name: Name::Tests,
+        property: "each checker notices a broken system, and each command works once",
+        tier: Tier::Quick,
+        share: 250,
+        run: tests::quick,
+    },
     Step {
         name: Name::Scenarios,
         property: "scenarios pass with four fixed seeds and the seed of this commit",
-        is_slow: false,
+        tier: Tier::Quick,
+        share: 10,
         run: runs::scenarios,
     },
+    Step { name: Name::Lints, property: "clippy has no warnings", tier: Tier::Slow, share: 300, run: sources::lints },
     Step {
-        name: Name::Searches,
-        property: "the slow tests pass, such as the searches for bugs whose kept plans the tests replay",
-        is_slow: true,
-        run: runs::searches,
+        name: Name::MoreTests,
+        property: "all other tests pass that are not ignored",
+        tier: Tier::Slow,
+        share: 500,
+        run: tests::more,
+    },
+    Step {
+        name: Name::SlowTests,
+        property: "the slow tests pass that need no server",
+        tier: Tier::Slow,
+        share: 200,
+        run: tests::slow,
     },
     Step {
         name: Name::Profiles,
         property: "code gives equal traces with and without optimisation",
-        is_slow: true,
+        tier: Tier::Slow,
+        share: 100,
         run: builds::profiles,
-    },
-    Step {
-        name: Name::MoreSeeds,
-        property: "scenarios pass with 16 more seeds, and longer property tests pass",
-        is_slow: true,
-        run: runs::more_seeds,
     },
     Step {
         name: Name::Production,
         property: "the production program contains no failpoint and no defect",
-        is_slow: true,
+        tier: Tier::Slow,
+        share: 150,
         run: builds::production,
     },
     Step {
         name: Name::ProductionTests,
         property: "tests pass without failpoints, and checkers accept the events of a real cluster",
-        is_slow: true,
+        tier: Tier::Slow,
+        share: 100,
         run: builds::production_tests,
     },
     Step {
         name: Name::Libraries,
-        property: "SQLite and LMDB survive power losses on the simulated machine, and others fail as their findings say",
-        is_slow: true,
+        property: "SQLite and LMDB survive power losses on the simulated machine",
+        tier: Tier::Slow,
+        share: 100,
         run: builds::libraries,
     },
     Step {
         name: Name::Systems,
-        property: "clusters of installed servers keep their guarantees on simulated machines",
-        is_slow: true,
-        run: runs::systems,
+        property: "installed servers keep their guarantees, broken ones fail, and the guides are true",
+        tier: Tier::Slow,
+        share: 600,
+        run: tests::systems,
     },
     Step {
         name: Name::Hosts,
         property: "a finding has the same trace on disguised hosts and in containers; needs Docker",
-        is_slow: true,
-        run: runs::hosts,
+        tier: Tier::Slow,
+        share: 50,
+        run: tests::hosts,
     },
     Step {
         name: Name::Users,
         property: "users and permissions on the simulated machine agree with the real kernel; needs root",
-        is_slow: true,
-        run: runs::users,
+        tier: Tier::Slow,
+        share: 5,
+        run: tests::users,
     },
     Step {
         name: Name::Histories,
         property: "public histories of Jepsen and Porcupine get their known verdicts",
-        is_slow: true,
-        run: runs::histories,
+        tier: Tier::Slow,
+        share: 30,
+        run: tests::histories,
     },
     Step {
         name: Name::Compose,
         property: "compose files mean the same as for Docker Compose",
-        is_slow: true,
-        run: runs::compose,
+        tier: Tier::Slow,
+        share: 20,
+        run: tests::compose,
     },
     Step {
         name: Name::Pages,
         property: "Chromium shows the reports without an error",
-        is_slow: true,
-        run: runs::pages,
+        tier: Tier::Slow,
+        share: 30,
+        run: tests::pages,
     },
     Step {
         name: Name::Outside,
-        property: "crates outside of this repository build and run as the guide says",
-        is_slow: true,
+        property: "the program of the guide and programs for released crates build and run",
+        tier: Tier::Slow,
+        share: 50,
         run: builds::outside,
     },
     Step {
         name: Name::Interface,
         property: "the public items are those of the releases, and the listed additions",
-        is_slow: true,
+        tier: Tier::Slow,
+        share: 100,
         run: sources::interface,
     },
     Step {
         name: Name::Tools,
         property: "the tests of `interface` and `mutator` pass",
-        is_slow: true,
+        tier: Tier::Slow,
+        share: 50,
         run: builds::tools,
     },
-    Step { name: Name::Python, property: "ruff and mypy have no warnings", is_slow: true, run: sources::python },
+    Step {
+        name: Name::Python,
+        property: "ruff and mypy have no warnings",
+        tier: Tier::Slow,
+        share: 20,
+        run: sources::python,
+    },
     Step {
         name: Name::Workflows,
         property: "actionlint and shellcheck have no warnings",
-        is_slow: true,
+        tier: Tier::Slow,
+        share: 10,
         run: sources::workflows,
     },
     Step {
         name: Name::Packages,
-        property: "cargo packs all crates, and the archive of a release works in another directory",
-        is_slow: true,
+        property: "cargo packs all crates, and the README's lines install the archive of a release",
+        tier: Tier::Slow,
+        share: 30,
         run: runs::packages,
     },
     Step {
         name: Name::WithoutMachine,
         property: "for other architectures, the program builds without the simulated Linux machine, and says so",
-        is_slow: true,
+        tier: Tier::Slow,
+        share: 10,
         run: builds::without_machine,
+    },
+    Step {
+        name: Name::Searches,
+        property: "searches over many seeds find their bugs, and the bugs of other programs show their causes",
+        tier: Tier::Night,
+        share: 1500,
+        run: tests::searches,
+    },
+    Step {
+        name: Name::MoreSeeds,
+        property: "scenarios, property tests and the comparison with the real kernel pass with more seeds",
+        tier: Tier::Night,
+        share: 150,
+        run: runs::more_seeds,
+    },
+    Step {
+        name: Name::AllLibraries,
+        property: "the other storage libraries fail as their findings say",
+        tier: Tier::Night,
+        share: 400,
+        run: builds::all_libraries,
+    },
+    Step {
+        name: Name::NewestCrates,
+        property: "crates outside of this repository build with the newest dependencies, and run",
+        tier: Tier::Night,
+        share: 300,
+        run: builds::newest_crates,
     },
 ];
 
 pub fn print_list() {
     for step in STEPS {
-        println!("{:<18}{}{}", step.name, if step.is_slow { "(slow) " } else { "" }, step.property);
+        let tier = match step.tier {
+            Tier::Quick => "",
+            Tier::Slow => "(slow) ",
+            Tier::Night => "(night) ",
+        };
+        println!("{:<18}{tier}{}", step.name, step.property);
     }
 }
 
-/// Runs the steps in `only`. If `only` is empty, it runs either all slow steps or all others.
-/// Prints a summary and returns whether all steps passed.
-pub fn run(root: &Path, only: &[Name], except: &[Name], slow: bool) -> anyhow::Result<bool> {
-    let is_selected = |step: &&Step| if only.is_empty() { step.is_slow == slow } else { only.contains(&step.name) };
-    let mut total = Count::default();
-    let mut summary = Vec::new();
-    for step in STEPS.iter().filter(is_selected).filter(|step| !except.contains(&step.name)) {
-        println!("== {}: {}", step.name, step.property);
-        let started = Instant::now();
-        let count = (step.run)(root).unwrap_or_else(|error| {
-            println!("error: {error:#}");
-            Count::one(false)
-        });
-        total += count;
-        let result = if count.failed == 0 { "ok" } else { "FAILED" };
-        summary.push(format!("{:<18}{result:<8}{:>4} s", step.name, started.elapsed().as_secs()));
-    }
-    println!("\n{}", summary.join("\n"));
-    println!("{total}");
+/// Runs the steps in `only`, or those of `tier` if `only` is empty. Prints a summary and returns whether all passed.
+pub fn run(root: &Path, only: &[Name], except: &[Name], tier: Tier) -> anyhow::Result<bool> {
+    let is_selected = |step: &&Step| if only.is_empty() { step.tier == tier } else { only.contains(&step.name) };
+    let steps = STEPS.iter().filter(is_selected).filter(|step| !except.contains(&step.name));
+    let rows: Vec<Row> = steps.map(|step| run_step(root, step)).collect();
+    let total = summary::total(&rows);
+    println!("\n{}\n{total}", summary::table(&rows));
     Ok(total.failed == 0)
 }
 
+fn run_step(root: &Path, step: &Step) -> Row {
+    println!("== {}: {}", step.name, step.property);
+    let started = Instant::now();
+    let cpu_time = CpuTime::start();
+    let count = (step.run)(root).unwrap_or_else(|error| {
+        println!("error: {error:#}");
+        Count::one(false)
+    });
+    let cpu_seconds = cpu_time.and_then(CpuTime::seconds);
+    Row { name: step.name.to_string(), count, elapsed: started.elapsed(), cpu_seconds, share: step.share }
+}
+
 #[cfg(test)]
-mod tests {
+mod table_tests {
     use super::*;
+
+    /// The CPU seconds of two cores in 45 minutes, which is half of the time after which CI gives up.
+    const BUDGET: u64 = 2 * 45 * 60;
 
     #[test]
     fn every_name_has_one_step() {
         let names: Vec<_> = STEPS.iter().map(|step| step.name).collect();
         assert_eq!(names, Name::value_variants());
+    }
+
+    #[test]
+    fn the_shares_of_ci_fit_its_budget() {
+        let shares: u64 = STEPS.iter().filter(|step| step.tier != Tier::Night).map(|step| step.share).sum();
+        assert!(shares <= BUDGET, "the shares are {shares} CPU seconds; move a search to the night");
     }
 }

@@ -99,14 +99,15 @@ fn names(file: &File) -> Vec<Finding> {
     segments.filter(|segment| VAGUE_NAMES.contains(segment)).map(finding).collect()
 }
 
-/// The slow steps run all ignored tests, so being slow is the only reason to ignore one.
+/// CI and the night together run all ignored tests, so the reason must say to which of them a test belongs.
 fn ignored_tests(file: &File) -> Vec<Finding> {
     let tokens = tokens(&file.text);
     let ignore = [Kind::Punctuation('#'), Kind::Punctuation('['), Kind::Ident("ignore")];
-    let is_slow = |token: &Token<'_>| matches!(token.kind, Kind::Literal(reason) if reason.starts_with("slow: "));
+    let has_tier = |reason: &str| reason.starts_with("slow: ") || reason.starts_with(crate::night::REASON);
+    let is_slow = |token: &Token<'_>| matches!(token.kind, Kind::Literal(reason) if has_tier(reason));
     let is_ignored = |window: &&[Token<'_>]| window[..3].iter().map(|token| &token.kind).eq(&ignore);
     let found = tokens.windows(5).filter(is_ignored).filter(|window| !is_slow(&window[4]));
-    let remedy = "repair the test or delete it; a slow one needs a reason that begins with `slow: `";
+    let remedy = "repair the test or delete it; a slow one needs a reason that begins with `slow: ` or `night: `";
     found.map(|window| Finding::new(file, window[0].line, "an ignored test", remedy)).collect()
 }
 

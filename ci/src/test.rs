@@ -16,11 +16,14 @@ use crate::{cargo, program};
 /// The variable that tells the tests of `installed` which program they start.
 const TESTED: &str = "REENACT_TESTED_PROGRAM";
 
+/// Crates that only the tests of storage libraries compile. A user who runs an adapter gets the level of the profile.
+const UNOPTIMISED: [&str; 3] = ["adapters", "libsqlite3-sys", "rusqlite"];
+
 /// The command `cargo test`, for tests that do not start the program.
 pub fn command(root: &Path) -> Command {
     let mut command = cargo::command(root, &["test", "--profile", "sim", "--no-default-features", "--no-fail-fast"]);
-    // The program has neither crate, and their tests spend little time in them.
-    command.args(["adapters", "storage"].map(|name| format!("--config=profile.sim.package.{name}.opt-level=0")));
+    // The program has none of these crates, and their tests spend little time in them.
+    command.args(UNOPTIMISED.map(|name| format!("--config=profile.sim.package.{name}.opt-level=0")));
     command.env("NEXT_RUSTC_WRAPPER", std::env::var_os("RUSTC_WRAPPER").unwrap_or_default());
     command.env("RUSTC_WRAPPER", root.join("ci/rustc-for-tests")).env_remove(TESTED);
     command
@@ -43,7 +46,7 @@ pub fn of_crate(root: &Path, name: &str, filter: Option<&str>) -> anyhow::Result
     // With other settings, cargo keeps this build beside that of `cargo reenact`.
     let settings = ["incremental=true", "codegen-units=256"];
     command.args(settings.map(|setting| format!("--config=profile.sim.package.{name}.{setting}")));
-    // A name also selects slow tests.
+    // A name also selects ignored tests.
     command.args(filter.into_iter().flat_map(|filter| ["--", "--include-ignored", filter]));
     count::tests(&mut command)
 }
@@ -51,6 +54,15 @@ pub fn of_crate(root: &Path, name: &str, filter: Option<&str>) -> anyhow::Result
 #[derive(Deserialize)]
 struct Metadata {
     packages: Vec<Package>,
+}
+
+impl Metadata {
+    fn read(root: &Path) -> anyhow::Result<Self> {
+        let output = cargo::command(root, &["metadata", "--no-deps", "--format-version=1"]).output();
+        let output = output.context("start `cargo metadata`")?;
+        serde_json::from_slice(&output.stdout)
+            .with_context(|| format!("`cargo metadata` fails: {}", String::from_utf8_lossy(&output.stderr)))
+    }
 }
 
 #[derive(Deserialize)]
@@ -68,12 +80,22 @@ struct Target {
     required_features: Vec<String>,
 }
 
+impl Target {
+    /// Whether plain `cargo test` runs it.
+    fn is_tested(&self) -> bool {
+        self.test && self.required_features.is_empty()
+    }
+}
+
+/// Returns the names of the programs in the directories `tests` that plain `cargo test` runs.
+pub fn programs(root: &Path) -> anyhow::Result<Vec<String>> {
+    let targets = Metadata::read(root)?.packages.into_iter().flat_map(|package| package.targets);
+    Ok(targets.filter(|target| target.is_tested() && target.kind == ["test"]).map(|target| target.name).collect())
+}
+
 /// The options of cargo that select the test programs of a crate.
 fn targets(root: &Path, name: &str) -> anyhow::Result<Vec<String>> {
-    let output = cargo::command(root, &["metadata", "--no-deps", "--format-version=1"]).output();
-    let output = output.context("start `cargo metadata`")?;
-    let Metadata { packages } = serde_json::from_slice(&output.stdout)
-        .with_context(|| format!("`cargo metadata` fails: {}", String::from_utf8_lossy(&output.stderr)))?;
+    let Metadata { packages } = Metadata::read(root)?;
     let names = || packages.iter().map(|package| &package.name[..]).collect::<Vec<_>>().join(", ");
     let package = packages.iter().find(|package| package.name == name);
     let package = package.with_context(|| format!("there is no crate `{name}`; name one of {}", names()))?;
@@ -81,8 +103,11 @@ fn targets(root: &Path, name: &str) -> anyhow::Result<Vec<String>> {
         Some(kind @ ("test" | "bin" | "example")) => format!("--{kind}={}", target.name),
         _ => "--lib".to_owned(),
     };
-    let tested = package.targets.iter().filter(|target| target.test && target.required_features.is_empty());
+    let tested = package.targets.iter().filter(|target| target.is_tested());
     let options: Vec<String> = tested.map(option).collect();
-    anyhow::ensure!(!options.is_empty(), "`{name}` has no quick tests; `check --list` shows the slow steps");
+    anyhow::ensure!(
+        !options.is_empty(),
+        "`{name}` has no tests that need only a clone; `check --list` shows the slow steps"
+    );
     Ok(options)
 }

@@ -1,5 +1,10 @@
-//! Builds and runs crates outside of this repository, as its users do: in an empty folder, with
-//! cargo's default profile and without the lock file of this repository.
+//! Builds and runs programs of users, in an empty directory outside of this repository.
+//!
+//! CI compiles them with the libraries that the workspace has built. The night builds them as their users do: with
+//! cargo's default profile and the newest dependencies. That takes minutes, and can fail without a commit.
+
+#[path = "outside/libraries.rs"]
+mod libraries;
 
 use std::{
     fs,
@@ -35,13 +40,26 @@ fn files(page: &str) -> impl Iterator<Item = (&str, &str)> {
     blocks.filter_map(file)
 }
 
+/// The way in which a crate is built.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Build {
+    /// rustc gets the libraries of the workspace.
+    Workspace,
+    /// Cargo chooses and compiles all dependencies.
+    Cargo,
+}
+
 /// A crate in a folder of its own.
-struct Outside(tempfile::TempDir);
+struct Outside(tempfile::TempDir, Build);
 
 impl Outside {
+    fn new(build: Build) -> Self {
+        Self(tempfile::tempdir().expect("a temporary folder"), build)
+    }
+
     /// The crate that the guide describes, with another name. The tests share a folder for programs.
-    fn of_guide(name: &str) -> Self {
-        let outside = Self(tempfile::tempdir().expect("a temporary folder"));
+    fn of_guide(name: &str, build: Build) -> Self {
+        let outside = Self::new(build);
         for (path, text) in files(&guide()) {
             outside.write(path, &text.replace("name = \"counter\"", &format!("name = {name:?}")));
         }
@@ -58,6 +76,24 @@ impl Outside {
         let path = self.0.path().join(path);
         fs::create_dir_all(path.parent().expect("a file is in a folder")).expect("the folder is writable");
         fs::write(path, text).expect("the folder is writable");
+    }
+
+    /// Returns the command that runs the program as it is now.
+    fn program(&self) -> &'static str {
+        if self.1 == Build::Cargo {
+            return "cargo run --";
+        }
+        libraries::compile(self.0.path(), &["src/main.rs", "-o", "program"]);
+        "./program"
+    }
+
+    /// Returns the command that runs the tests in `tests/paths.rs`.
+    fn tests(&self) -> &'static str {
+        if self.1 == Build::Cargo {
+            return "cargo test --test paths";
+        }
+        libraries::compile(self.0.path(), &["--test", "tests/paths.rs", "-o", "paths"]);
+        "./paths"
     }
 
     /// Runs a line of the shell and returns its output, after a check of the exit status.
@@ -82,8 +118,42 @@ impl Outside {
 
 #[test]
 fn the_counter_of_the_guide_has_the_bug_that_the_guide_shows() {
-    let outside = Outside::of_guide("counter");
-    let found = outside.shell("cargo run -- run", 1);
+    counter(Build::Workspace);
+}
+
+#[test]
+fn a_program_for_the_first_release_runs_unchanged() {
+    tickets(Build::Workspace);
+}
+
+#[test]
+fn the_paths_of_the_crate_linux_work_as_released() {
+    paths(&adapter(Build::Workspace));
+}
+
+#[test]
+#[ignore = "night: it compiles the newest dependencies"]
+fn cargo_builds_the_counter_and_the_program_for_the_first_release() {
+    counter(Build::Cargo);
+    tickets(Build::Cargo);
+}
+
+#[test]
+#[ignore = "night: it compiles the newest dependencies"]
+fn cargo_builds_a_released_adapter_that_finds_the_bugs_of_sled() {
+    let outside = adapter(Build::Cargo);
+    outside.write("src/main.rs", include_str!("outside/sled.rs"));
+    for (scenario, failure) in [("kill", "Read corrupted data"), ("ext4", "were acknowledged, but only")] {
+        let found = outside.shell(&format!("cargo run -- run {scenario} --seeds 1..8"), 1);
+        assert!(found.contains(failure), "{found}");
+    }
+    paths(&outside);
+}
+
+fn counter(build: Build) {
+    let outside = Outside::of_guide("counter", build);
+    let command = outside.program();
+    let found = outside.shell(&format!("{command} run"), 1);
     assert!(found.contains("Expected: each read returns at least the last confirmed total."), "{found}");
     let lines = ["Reproduce: ", "Shrink: "].map(|title| {
         let line = found.lines().find_map(|line| line.strip_prefix(title));
@@ -96,7 +166,7 @@ fn the_counter_of_the_guide_has_the_bug_that_the_guide_shows() {
     }
 
     let page = guide();
-    let steps = outside.shell("cargo run -- list steps", 0);
+    let steps = outside.shell(&format!("{command} list steps"), 0);
     for step in steps.lines().filter(|line| line.starts_with(|first: char| first.is_ascii_lowercase())) {
         assert!(page.contains(&format!("\n| `{step}` | ")), "the guide does not list the step `{step}`");
     }
@@ -105,31 +175,29 @@ fn the_counter_of_the_guide_has_the_bug_that_the_guide_shows() {
     let correct = program.replace("QUORUM: usize = 1", "QUORUM: usize = 2");
     assert_ne!(program, correct);
     outside.write("src/main.rs", &correct);
-    outside.shell("cargo run -- run --seeds 1..30", 0);
-    outside.shell("cargo run -- replay plan.toml", 0);
+    let command = outside.program();
+    outside.shell(&format!("{command} run --seeds 1..30"), 0);
+    outside.shell(&format!("{command} replay plan.toml"), 0);
 }
 
-#[test]
-fn a_program_for_the_first_release_runs_unchanged() {
-    let outside = Outside::of_guide("tickets");
+fn tickets(build: Build) {
+    let outside = Outside::of_guide("tickets", build);
     outside.write("src/main.rs", include_str!("outside/tickets.rs"));
-    let run = outside.shell("cargo run -- run --seeds 1..50", 0);
+    let run = outside.shell(&format!("{} run --seeds 1..50", outside.program()), 0);
     assert!(run.contains("50"), "{run}");
 }
 
-#[test]
-fn an_adapter_and_the_paths_of_the_crate_linux_work_as_released() {
-    let outside = Outside(tempfile::tempdir().expect("a temporary folder"));
+/// Returns a crate with the dependencies of an adapter for sled.
+fn adapter(build: Build) -> Outside {
+    let outside = Outside::new(build);
     let package = "[package]\nname = \"adapter\"\nedition = \"2024\"\n";
     outside.write("Cargo.toml", &format!("{package}[dependencies]\nlinux = {ADDRESS}\nsled = \"0.34\"\n"));
-    outside.write("src/main.rs", include_str!("outside/sled.rs"));
+    outside
+}
+
+fn paths(outside: &Outside) {
     outside.write("tests/paths.rs", include_str!("outside/paths.rs"));
-    // These are the two findings in sled.
-    for (scenario, failure) in [("kill", "Read corrupted data"), ("ext4", "were acknowledged, but only")] {
-        let found = outside.shell(&format!("cargo run -- run {scenario} --seeds 1..8"), 1);
-        assert!(found.contains(failure), "{found}");
-    }
     // The store of the macro `test!` keeps nothing.
-    let tests = outside.shell("cargo test --test paths", 101);
+    let tests = outside.shell(outside.tests(), 101);
     assert!(tests.contains("1 passed; 1 failed") && tests.contains("were acknowledged"), "{tests}");
 }

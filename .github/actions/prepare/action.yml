@@ -1,11 +1,16 @@
 # The set-up that the jobs of this repository share. It follows the checkout.
 name: prepare
-description: Allows user namespaces, lets git read the checkout, restores the build, and may install micromamba
+description: Installs the compiler, allows user namespaces, restores the build, and may install micromamba
 
 inputs:
   cache:
     description: The name of the cache. Jobs that build the same share one.
     required: true
+  compiler:
+    description: >-
+      The release of Rust. It is fixed, because each new lint is an error, and because the step `interface` reads an
+      unstable format of rustdoc. The nightly job `newest-compiler` says whether it can rise.
+    default: 1.95.0
   micromamba:
     description: Whether the job needs micromamba
     default: "false"
@@ -13,9 +18,15 @@ inputs:
 runs:
   using: composite
   steps:
+    - uses: dtolnay/rust-toolchain@master
+      with:
+        toolchain: ${{ inputs.compiler }}
+        components: clippy, llvm-tools, rustfmt
     - id: runner
       shell: bash
-      run: ci/github/prepare-runner
+      env:
+        COMPILER: ${{ inputs.compiler }}
+      run: ci/github/prepare-runner "$COMPILER"
     - uses: actions/cache@v5
       with:
         path: |

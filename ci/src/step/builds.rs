@@ -1,4 +1,4 @@
-//! The steps that need a build with other settings than those of `cargo reenact`.
+//! The steps that need a further build, besides that of `cargo reenact` and its tests.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -80,8 +80,6 @@ pub fn production(root: &Path) -> anyhow::Result<Count> {
 pub fn production_tests(root: &Path) -> anyhow::Result<Count> {
     let mut tests = cargo::command(root, &["test", "--release", "-p", "env", "-p", "failpoints", "-p", "node"]);
     tests.args(["--target-dir", production::TARGET, "--no-fail-fast", production::QUICK]);
-    // Tests add features to its dependencies, so cargo compiles `node` twice more. That takes longer than its tests.
-    tests.arg("--config=profile.release.package.node.opt-level=0");
     let mut count = count::tests(&mut tests)?;
     // The tests have replaced the program that the step `systems` runs.
     ensure!(production::build(root)?, "the production program does not build");
@@ -92,16 +90,28 @@ pub fn production_tests(root: &Path) -> anyhow::Result<Count> {
     Ok(count)
 }
 
-/// Tests storage libraries of others. They need other features of most dependencies, so they have a build of their own.
+/// Tests the two storage libraries that lose nothing. They share most dependencies with the program.
 pub fn libraries(root: &Path) -> anyhow::Result<Count> {
+    let mut tests = test::command(root);
+    tests.args(["-p", "reenact", "-p", "adapters", "--features=adapters/lmdb,adapters/sqlite", "--test", "controls"]);
+    count::tests(&mut tests)
+}
+
+/// Tests the other libraries. They need other features of most dependencies, so they have a build of their own.
+pub fn all_libraries(root: &Path) -> anyhow::Result<Count> {
     let mut tests = test::command(root);
     tests.args(["-p", "adapters", "--features", "tested", "--test", "libraries", "--target-dir", "target/libraries"]);
     count::tests(tests.arg("--config=profile.sim.package.'*'.opt-level=0"))
 }
 
-/// Builds and runs crates in other folders.
+/// Compiles programs of users with the libraries of this workspace, and runs them.
 pub fn outside(root: &Path) -> anyhow::Result<Count> {
-    count::tests(test::command(root).args(["-p", "ci", "--test", "outside"]))
+    count::tests(test::command(root).args(["--test", "outside"]))
+}
+
+/// Builds the same programs as their users do, with cargo and without the lock file.
+pub fn newest_crates(root: &Path) -> anyhow::Result<Count> {
+    count::tests(test::command(root).args(["--test", "outside", "--", "--ignored"]))
 }
 
 /// Tests the crates that are no default members.

@@ -2,7 +2,8 @@
 //! installed; `ci/install-packages` does it.
 //!
 //! A system with known bugs runs in its configurations of `systems/safe`, so its main checks stay on. A broken server
-//! must fail in the same configuration.
+//! must fail in the same configuration. CI has one configuration of each server, and the finding that the README shows.
+//! The night has the others.
 
 #[path = "programs/tested.rs"]
 mod tested;
@@ -163,22 +164,26 @@ fn a_single_redis_must_recover_its_large_values() {
 }
 
 #[test]
+#[ignore = "night: it searches a further configuration"]
 fn a_cluster_of_redis_keeps_writes_through_failovers() {
     System::safe("redis-cluster").keeps_writes("--seed 1");
 }
 
 #[test]
+#[ignore = "night: it searches a further configuration"]
 fn a_cluster_of_redis_without_a_log_loses_a_write() {
     let broken = System::safe("redis-cluster").with("node.redis.command = '$ORIGINAL --appendonly no'");
     broken.without_surveys().loses_a_write("faults --seeds 1..8");
 }
 
 #[test]
+#[ignore = "night: it searches a further configuration"]
 fn a_cluster_of_redis_keeps_writes_while_slots_move() {
     System::safe("redis-cluster.reshard").keeps_writes("reshard --seeds 1..3");
 }
 
 #[test]
+#[ignore = "night: it searches a further configuration"]
 fn a_move_that_drops_keys_loses_a_write() {
     let broken = System::safe("redis-cluster.reshard").without_surveys();
     let client = fs::read_to_string(broken.path("cluster.py")).expect("the client exists");
@@ -188,6 +193,7 @@ fn a_move_that_drops_keys_loses_a_write() {
 }
 
 #[test]
+#[ignore = "night: it searches a further configuration"]
 fn sentinels_replace_a_lost_primary() {
     System::new("redis-sentinel.toml").passes("--seeds 1..2");
 }
@@ -208,6 +214,7 @@ fn etcd_keeps_all_its_guarantees_without_snapshots() {
 }
 
 #[test]
+#[ignore = "night: it searches a further configuration"]
 fn etcd_is_linearizable_with_snapshots_and_compactions() {
     System::safe("etcd.snapshots").with("node.etcd.count = 3").keeps_writes("compact --seed 1");
 }
@@ -221,6 +228,7 @@ fn etcd_that_forgets_its_data_loses_a_write() {
 }
 
 #[test]
+#[ignore = "night: it searches a further configuration"]
 fn etcd_that_discards_a_torn_log_loses_a_write() {
     let command = "node.etcd.command = 'if grep -qs torn data/member/wal/*.wal; then rm -rf data; fi; $ORIGINAL'";
     let broken = System::safe("etcd.snapshots").with(&format!("node.etcd.count = 1\n{command}"));
@@ -279,11 +287,13 @@ fn postgres_and_its_standby_agree() {
 }
 
 #[test]
+#[ignore = "night: it searches a further configuration"]
 fn a_synchronous_standby_of_postgres_keeps_writes_through_its_promotion() {
     expect(&mut System::new("postgres-failover.toml").run("--seeds 1..2"), 0, &["`acknowledged` checked"]);
 }
 
 #[test]
+#[ignore = "night: it searches a further configuration"]
 fn the_transactions_of_postgres_are_serializable() {
     System::new("postgres-transactions.toml").passes("--seed 1");
 }
@@ -318,11 +328,13 @@ fn shows_its_cause(file: &str, output: Output) {
 }
 
 #[test]
+#[ignore = "night: it replays a bug of another program"]
 fn nats_still_loses_confirmed_messages() {
     finds("nats-loses-confirmed-messages.toml");
 }
 
 #[test]
+#[ignore = "night: it replays a bug of another program"]
 fn partitions_still_make_nats_lose_a_write() {
     // Each file that Python reads changes the times, so no seed meets the race on every host. One in seven does.
     let file = "nats-copies-differ.toml";
@@ -331,21 +343,25 @@ fn partitions_still_make_nats_lose_a_write() {
 }
 
 #[test]
+#[ignore = "night: it replays a bug of another program"]
 fn nats_still_keeps_dead_routes() {
     finds("nats-keeps-dead-routes.toml");
 }
 
 #[test]
+#[ignore = "night: it replays a bug of another program"]
 fn zookeeper_still_never_starts_again() {
     finds("zookeeper-never-starts-again.toml");
 }
 
 #[test]
+#[ignore = "night: it replays a bug of another program"]
 fn a_kill_still_leaves_zookeeper_an_empty_log() {
     finds("zookeeper-empty-log.toml");
 }
 
 #[test]
+#[ignore = "night: it replays a bug of another program"]
 fn a_rejected_snapshot_still_removes_a_node_of_zookeeper() {
     let script = crate_directory().join("findings/zookeeper-rejected-snapshot.py");
     for (arguments, result) in [(&[][..], "the node is lost"), (&["unreadable"], "the node exists")] {
@@ -355,26 +371,31 @@ fn a_rejected_snapshot_still_removes_a_node_of_zookeeper() {
 }
 
 #[test]
+#[ignore = "night: it replays a bug of another program"]
 fn two_holds_still_make_a_watch_of_etcd_panic() {
     finds("etcd-watch-during-stop.toml");
 }
 
 #[test]
+#[ignore = "night: it replays a bug of another program"]
 fn a_power_loss_still_tears_the_first_file_of_etcd() {
     finds("etcd-torn-first-file.toml");
 }
 
 #[test]
+#[ignore = "night: it replays a bug of another program"]
 fn a_power_loss_still_tears_the_file_of_redis_cluster() {
     finds("redis-torn-cluster-file.toml");
 }
 
 #[test]
+#[ignore = "night: it replays a bug of another program"]
 fn a_follower_of_zookeeper_still_stays_out() {
     finds("zookeeper-stays-out.toml");
 }
 
 #[test]
+#[ignore = "night: it replays a bug of another program"]
 fn a_follower_of_etcd_still_cannot_promote() {
     finds("etcd-promotes-in-a-loop.toml");
 }

@@ -118,7 +118,7 @@ fn stores_survive_errors_of_file_names() {
 }
 
 #[test]
-#[ignore = "slow: it searches many seeds"]
+#[ignore = "night: it searches many seeds"]
 fn random_plans_reach_conflicts_of_raft_logs() {
     let plans = (1..).map(scenarios::swarm::generate).filter(|plan| plan.to_string().contains("log-conflict"));
     let has_conflict = |plan: &Plan| {

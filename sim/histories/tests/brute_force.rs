@@ -250,7 +250,7 @@ fn the_search_agrees_with_one_that_tries_every_order() {
 }
 
 #[test]
-#[ignore = "slow: it tries every order of many histories"]
+#[ignore = "night: it tries every order of many histories"]
 fn the_searches_agree_on_many_histories() {
     compare(HISTORIES);
 }

@@ -53,7 +53,7 @@ fn a_step_strikes_at_an_assertion() {
 }
 
 #[test]
-#[ignore = "slow: it needs 400 runs"]
+#[ignore = "night: it needs 400 runs"]
 fn a_large_campaign_fails_if_a_sometimes_never_holds() {
     let folder = Folder::new("");
     for (holds, seeds, status, text) in

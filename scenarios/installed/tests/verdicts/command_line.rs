@@ -261,3 +261,12 @@ fn init_writes_whole_systems_and_replaces_nothing() {
     assert!(folder.read("etcd.py") == "mine" && !folder.0.path().join("etcd.toml").exists());
     assert_contains(&folder.run("init etcetera", 2), &["etcd, "]);
 }
+
+#[test]
+fn bench_runs_a_system_on_both_kernels() {
+    let client = "[client]\ncommand = './keeper set db a 1'\n";
+    let folder = crate::folder::Folder::new(&format!("{}{client}[run]\ntime = '1s'\n", crate::folder::SERVER));
+    let (status, text) = folder.run(&["bench", "system.toml", "--repeat", "1"]);
+    let rows = ["\nruns ", "\nfaults ", "\nsimulated machines ", "\nreal kernel ", "\nratio "];
+    assert!(status == 0 && rows.iter().all(|row| text.contains(row)), "{text}");
+}

@@ -16,7 +16,7 @@ fn failures(folder: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
-#[ignore = "slow: it searches many seeds"]
+#[ignore = "night: it searches many seeds"]
 fn a_store_that_syncs_keeps_what_it_has_confirmed() {
     let folder = Folder::with_server("log");
     let (status, text) = folder.run(&["run", "system.toml", "--seeds", "1..20"]);
@@ -45,7 +45,7 @@ fn a_client_with_long_pauses_ends_with_the_run() {
 }
 
 #[test]
-#[ignore = "slow: it searches many seeds"]
+#[ignore = "night: it searches many seeds"]
 fn a_store_without_syncs_loses_writes_and_the_failure_repeats() {
     let folder = Folder::with_server("log --lazy");
     let system = fs::read_to_string(folder.path("system.toml")).expect("the file was written");
@@ -95,7 +95,7 @@ fn every_machine_is_asked_by_a_script_that_knows_its_name() {
 }
 
 #[test]
-#[ignore = "slow: it runs 56 plans"]
+#[ignore = "night: it runs 56 plans"]
 fn compare_names_the_costs_of_another_setting() {
     let folder = Folder::with_server("log");
     let system = fs::read_to_string(folder.path("system.toml")).expect("the file was written") + "faults = ['kill']\n";

@@ -31,7 +31,7 @@ fn a_few_generated_files_get_the_right_verdict() {
 }
 
 #[test]
-#[ignore = "slow: it runs many files, and some need Python"]
+#[ignore = "night: it runs many files, and some need Python"]
 fn many_generated_files_get_the_right_verdict() {
     let number = |name, default| env::var(name).map_or(default, |text| text.parse().expect("the variable is a number"));
     let first: u64 = number("REENACT_FIRST_FILE", 100);

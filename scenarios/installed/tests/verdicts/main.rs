@@ -1,6 +1,7 @@
 //! The commands on small systems of installed programs. Their program is `keeper`.
 //!
-//! Of the slow tests, those in `python` and `races` belong to the step `systems`, and the others to `searches`.
+//! The test command runs the tests that `ci/src/quick.rs` names. Of the slow tests, those in `python` and `races`
+//! belong to the step `systems`, and the others to `slow-tests`.
 
 mod assertions;
 mod blame;

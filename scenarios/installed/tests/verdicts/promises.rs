@@ -63,13 +63,13 @@ fn commands_notice_every_switch() {
 }
 
 #[test]
-#[ignore = "slow: each operation starts a process"]
+#[ignore = "night: CI has these switches with two other forms of client"]
 fn commands_with_a_dump_notice_every_switch() {
     every_switch_is_noticed(&Folder::new(""), &format!("{COMMANDS}\ndump = './keeper dump $NODE'"));
 }
 
 #[test]
-#[ignore = "slow: each operation starts a process"]
+#[ignore = "night: CI has these switches with two other forms of client"]
 fn a_program_notices_every_switch() {
     every_switch_is_noticed(&Folder::new(""), "command = './keeper work'\nread = './keeper get $NODE \"$KEY\"'");
 }

@@ -37,7 +37,7 @@ fn with_go(flags: &[&str]) -> Folder {
 }
 
 #[test]
-#[ignore = "slow: it needs Python"]
+#[ignore = "night: it searches many seeds"]
 fn a_race_in_c_needs_holds_and_shrinks_to_one() {
     let folder = with_store(&[]);
     finds_the_race(&folder, "in `clear_log`");
@@ -53,7 +53,7 @@ fn a_race_in_c_needs_holds_and_shrinks_to_one() {
 }
 
 #[test]
-#[ignore = "slow: it needs Python"]
+#[ignore = "night: it searches many seeds"]
 fn the_search_finds_a_race_in_rust() {
     let folder = Folder::new("");
     compile(&folder, "rustc", &["--edition=2024", "-O", "-o", "store", &format!("{RACES}/store.rs")]);
@@ -61,7 +61,7 @@ fn the_search_finds_a_race_in_rust() {
 }
 
 #[test]
-#[ignore = "slow: it needs Python and Go"]
+#[ignore = "night: it searches many seeds"]
 fn the_search_finds_a_race_of_goroutines() {
     finds_the_race(&with_go(&[]), "in `main.(*store).clearLog`");
 }

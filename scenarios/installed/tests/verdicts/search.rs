@@ -24,7 +24,7 @@ fn replacing(replace: &str, more: &str) -> Folder {
 }
 
 #[test]
-#[ignore = "slow: it searches many seeds"]
+#[ignore = "night: it searches many seeds"]
 fn an_aimed_fault_meets_a_window_of_microseconds() {
     let every = |replace: &str| replacing(&format!("while sleep 0.3; do echo x > new; {replace}; done &"), "");
     let (status, text) = run(&every("rm state; mv new state"), &["--seeds", "1..30"]);
@@ -151,7 +151,7 @@ fn only_a_sync_with_work_takes_time() {
 }
 
 #[test]
-#[ignore = "slow: it searches many seeds"]
+#[ignore = "night: it searches many seeds"]
 fn random_plans_meet_the_state_that_another_table_leaves() {
     let table =
         |name, command| format!("[admin.{name}]\nsteps = [{{ do = 'check', local = true, command = '{command}' }}]\n");

@@ -157,7 +157,7 @@ fn searches_that_share_their_runs_find_what_separate_searches_find() {
 }
 
 #[test]
-#[ignore = "slow: it tries each smaller plan with many seeds"]
+#[ignore = "night: it tries each smaller plan with many seeds"]
 fn a_shrunk_plan_needs_each_of_its_steps() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let run = ["run", "--defect", "tikv-17403", "--seeds", "1..5", "--fail-fast", "--json", "--out", "kept"];

@@ -21,13 +21,16 @@ use machine::kernel::call as calls;
 use machine::record::Operation;
 use machine::{BootOptions, Ended, Machine, Program, Role};
 
-/// The seeds of each program. Three have each rate of preemption. The slow steps ask for ignored tests, and get more.
+/// The seeds of each program. Three have each rate of preemption. The night asks for ignored tests, and gets more.
 fn seeds() -> u64 {
     if std::env::args().any(|argument| argument.ends_with("-ignored")) { 6 } else { 3 }
 }
 
 /// The calls that a report shows if a program ends badly.
 const LAST_CALLS: usize = 25;
+
+/// The comparison that needs root. It runs only by its name, as in the slow step `users`.
+const NEEDS_ROOT: &str = "users";
 
 fn main() -> ExitCode {
     match machine::role() {
@@ -55,10 +58,16 @@ fn compare_all() -> ExitCode {
     let arguments: Vec<String> = std::env::args().collect();
     let filters = arguments.windows(2).filter(|pair| pair[0] != "--skip" && !pair[1].starts_with('-'));
     let filters: Vec<String> = filters.map(|pair| pair[1].clone()).collect();
-    let is_wanted = |name: &str| match name {
-        // It needs root, so it runs only by its name, as in the slow check `users`.
-        "users" => filters.iter().any(|filter| filter == name),
-        _ => filters.is_empty() || filters.iter().any(|filter| name.contains(filter.as_str())),
+    let has = |flag: &str| arguments.iter().any(|argument| argument == flag);
+    if has("--list") {
+        list(has("--ignored"));
+        return ExitCode::SUCCESS;
+    }
+    let is_wanted = |name: &str| {
+        if name == NEEDS_ROOT || has("--exact") {
+            return filters.iter().any(|filter| filter == name);
+        }
+        filters.is_empty() || filters.iter().any(|filter| name.contains(filter.as_str()))
     };
     let (mut passed, mut failed) = (0, 0);
     for name in programs::names_of_all().chain(linked::NAMES).chain(net::names()).filter(|name| is_wanted(name)) {
@@ -106,6 +115,13 @@ fn compare_all() -> ExitCode {
     }
     println!("test result: {}. {passed} passed; {failed} failed", if failed == 0 { "ok" } else { "FAILED" });
     if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+/// Prints the names of the tests in the format of `cargo test -- --list`, which nextest reads.
+fn list(only_ignored: bool) {
+    let names = programs::names_of_all().chain(linked::NAMES).chain(net::names()).chain(wire::names());
+    let names = names.chain(checks::ALL.iter().map(|(name, _)| *name));
+    names.filter(|name| !only_ignored || *name == NEEDS_ROOT).for_each(|name| println!("{name}: test"));
 }
 
 /// The answer of the real kernel, and those of the machine.

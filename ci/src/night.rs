@@ -1,0 +1,61 @@
+//! Finds the tests that run only at night: those with `#[ignore = "night: REASON"]`.
+//!
+//! A test program cannot select tests by the reason of `ignore`, so this module reads their names from the sources. The
+//! slow steps skip these names, and the steps of the night ask for the same ones. So each test runs in one of the two.
+
+use std::path::Path;
+
+use crate::lexer::{Kind, tokens};
+use crate::workspace::Workspace;
+
+/// The beginning of the reason of such a test.
+pub const REASON: &str = "night: ";
+
+/// Returns the names of these tests, as arguments that select them.
+pub fn tests(root: &Path) -> anyhow::Result<Vec<String>> {
+    Ok(Workspace::read(root)?.rust_files().flat_map(|file| names(&file.text)).collect())
+}
+
+/// Returns the arguments that leave these tests out.
+pub fn skipped(root: &Path) -> anyhow::Result<Vec<String>> {
+    Ok(tests(root)?.into_iter().flat_map(|name| ["--skip".to_owned(), name]).collect())
+}
+
+fn names(text: &str) -> Vec<String> {
+    let tokens = tokens(text);
+    let kinds: Vec<&Kind<'_>> = tokens.iter().map(|token| &token.kind).collect();
+    let name = |at: usize| {
+        let [Kind::Ident("ignore"), Kind::Punctuation('='), Kind::Literal(reason), rest @ ..] = &kinds[at..] else {
+            return None;
+        };
+        reason.strip_prefix(REASON)?;
+        rest.windows(2).find_map(|pair| match pair {
+            [Kind::Ident("fn"), Kind::Ident(name)] => Some((*name).to_owned()),
+            _ => None,
+        })
+    };
+    (0..kinds.len()).filter_map(name).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_reason_makes_a_test_one_of_the_night() {
+        let text = r#"
+            #[test]
+            #[ignore = "slow: it needs servers"]
+            fn a_replay() {}
+
+            #[ignore = "night: it searches many seeds"]
+            #[test]
+            fn a_search() {}
+
+            // #[ignore = "night: in a comment"]
+            #[test]
+            fn at_night() {}
+        "#;
+        assert_eq!(names(text), ["a_search"]);
+    }
+}
