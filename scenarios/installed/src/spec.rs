@@ -409,6 +409,11 @@ impl Setup for Description {
         present::renewed(self, path, upgrade)
     }
 
+    fn releases(&self) -> [Option<std::path::PathBuf>; 2] {
+        let paths = self.settings().paths;
+        [paths.first, paths.upgrade].map(|directory| directory.map(Into::into))
+    }
+
     fn outdated(&self) -> Vec<String> {
         [present::moved_images(self), secrets::changes(self)].concat()
     }

@@ -3,11 +3,12 @@
 mod explain;
 mod functions;
 mod ingredients;
+mod rounds;
 mod shortcuts;
 
 use std::{
     path::{Path, PathBuf},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use failpoints::Catalog;
@@ -16,6 +17,7 @@ use harness::{
     check::CheckSpec,
     cli::input::Refused,
     event::{Event, Value},
+    losses::Effort,
     plan::{FactSpec, KnobSpec},
     registry::{Entry, List},
     run::{Coverage, LeftOut, Target},
@@ -65,11 +67,19 @@ impl System for Installed {
     }
 
     fn explain(plan: &Plan<Self>) -> Vec<String> {
-        explain::losses(plan, explain::CALLS_MAX)
+        explain::losses(plan, Effort::Calls(explain::CALLS_MAX))
     }
 
     fn explain_fully(plan: &Plan<Self>) -> Vec<String> {
-        explain::losses(plan, u64::MAX)
+        explain::losses(plan, Effort::Full)
+    }
+
+    fn explain_unasked(plan: &Plan<Self>, outcome: &Outcome) -> Vec<String> {
+        explain::losses_if_cheap(plan, outcome)
+    }
+
+    fn explain_until(plan: &Plan<Self>, ends: Instant) -> Vec<String> {
+        explain::losses(plan, Effort::Until(ends))
     }
 
     fn ingredients(plan: &Plan<Self>, outcome: &Outcome) -> Option<Vec<String>> {
@@ -133,7 +143,7 @@ impl System for Installed {
     }
 
     fn shortcuts(plan: &Plan<Self>, outcome: &Outcome) -> Vec<(String, Plan<Self>)> {
-        shortcuts::fewer_holds(plan, outcome)
+        [rounds::smaller(plan, outcome), shortcuts::fewer_holds(plan, outcome)].concat()
     }
 
     fn topic(_: &Event<Self>) {}

@@ -19,7 +19,7 @@ use self::typed::Typed;
 pub(crate) use self::{
     plan::{AnyPlan, AnyUnplanned, Planned},
     systems::Systems,
-    typed::AnyPlanner,
+    typed::{AnyPlanner, Asked},
 };
 use crate::{
     plan::{Action as _, Kind, KnobSpec, Vocabulary, vocabulary},

@@ -3,7 +3,10 @@
 //! The search runs the plan again and again with other choices for the power losses. This makes a report
 //! readable: most of what a random power loss loses does not matter.
 
-use std::collections::BTreeSet;
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
 
 use crate::{
     cli::campaign::interrupt,
@@ -16,8 +19,9 @@ use crate::{
 /// The most runs of one search.
 const RUNS: u64 = 80;
 
-/// The fewest runs with which a search is worth its time.
-const RUNS_MIN: u64 = 6;
+/// The line in place of an explanation that would cost more than the user has asked for.
+#[doc(hidden)]
+pub const LEFT_TO_SHRINK: &str = "`shrink` names the smallest set of unsynced writes whose loss reproduces this";
 
 /// Says how a search gets more runs.
 const MORE: &str = "shrink the plan, or replay it with --smallest-loss";
@@ -39,14 +43,35 @@ pub fn explain<S: System>(plan: &Plan<S>) -> Vec<String> {
 /// The same for a system whose runs are expensive. No power loss of the plan follows a rougher model than `roughest`.
 /// Apart from the first one, all runs together have at most `steps_max` steps.
 pub fn explain_within<S: System>(plan: &Plan<S>, roughest: DiskModel, steps_max: u64) -> Vec<String> {
-    let mut search = Search { plan, fingerprint: None, runs_left: RUNS, is_cut_short: false };
+    explain_with(plan, roughest, if steps_max == u64::MAX { Effort::Full } else { Effort::Calls(steps_max) })
+}
+
+/// The limit of a search, beside that of its runs.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Effort {
+    /// The user waits for the result.
+    Full,
+    /// All runs but the first have at most so many steps together. A search that would need more does not begin.
+    Calls(u64),
+    /// No run goes on past this time.
+    Until(Instant),
+}
+
+/// Explains the failure of a plan by its power losses, none of which follows a rougher model than `roughest`.
+#[doc(hidden)]
+pub fn explain_with<S: System>(plan: &Plan<S>, roughest: DiskModel, effort: Effort) -> Vec<String> {
+    let mut search = Search { plan, effort, fingerprint: None, runs_left: RUNS, is_cut_short: false };
     let first = search.run(OtherLosses::new());
     if first.losses.is_empty() || !first.verdict.class.is_violation() {
         return Vec::new();
     }
-    search.runs_left = search.runs_left.min(steps_max / first.verdict.step.max(1));
-    if search.runs_left < RUNS_MIN {
-        return vec![format!("the run is too long to search for the smallest loss unasked; {MORE}")];
+    if let Effort::Calls(steps_max) = effort {
+        search.runs_left = search.runs_left.min(steps_max / first.verdict.step.max(1));
+        if search.runs_left < runs_needed(&first.losses).min(RUNS - 1) {
+            return vec![LEFT_TO_SHRINK.to_owned()];
+        }
     }
     search.fingerprint = Some(first.verdict.fingerprint);
     let (model, losses, happened) = search.mildest(roughest, first.losses);
@@ -57,14 +82,26 @@ pub fn explain_within<S: System>(plan: &Plan<S>, roughest: DiskModel, steps_max:
             let left_out = lines.drain(LISTED_UNFINISHED..lines.len() - 1).count();
             lines.insert(LISTED_UNFINISHED, format!("  and {left_out} more lines"));
         }
-        let more = if steps_max == u64::MAX { "shrink the plan first" } else { MORE };
+        let more = match effort {
+            Effort::Full => "shrink the plan first",
+            Effort::Calls(_) => MORE,
+            Effort::Until(_) if search.time_left().is_zero() => "replay the plan with --smallest-loss",
+            Effort::Until(_) => "a plan with a shorter `time` has fewer writes to search",
+        };
         lines.push(format!("the search has ended early, so less may be enough; {more}"));
     }
     lines
 }
 
+/// Estimates the runs of a search: the draws of one milder model, and two runs for each halving of the lost writes.
+fn runs_needed(happened: &[PowerLoss]) -> u64 {
+    let halvings = happened.iter().map(|loss| u64::from((loss.lost.len() + 1).ilog2()));
+    DRAWS + 2 * halvings.sum::<u64>()
+}
+
 struct Search<'a, S: System> {
     plan: &'a Plan<S>,
+    effort: Effort,
     /// The fingerprint of the failure.
     fingerprint: Option<String>,
     runs_left: u64,
@@ -75,16 +112,25 @@ struct Search<'a, S: System> {
 impl<S: System> Search<'_, S> {
     fn run(&mut self, losses: OtherLosses) -> Outcome {
         self.runs_left -= 1;
-        S::run_within(self.plan, &RunOptions { losses: Some(losses), ..RunOptions::default() }, S::RUN_TIMEOUT)
+        S::run_within(self.plan, &RunOptions { losses: Some(losses), ..RunOptions::default() }, self.time_left())
+    }
+
+    /// The real time that the next run may take.
+    fn time_left(&self) -> Duration {
+        match self.effort {
+            Effort::Until(ends) => ends.saturating_duration_since(Instant::now()).min(S::RUN_TIMEOUT),
+            Effort::Full | Effort::Calls(_) => S::RUN_TIMEOUT,
+        }
     }
 
     /// The power losses of the run with these choices, if it fails in the same way.
     fn fails(&mut self, losses: &OtherLosses) -> Option<Vec<PowerLoss>> {
-        if interrupt::happened() {
+        if interrupt::happened() || self.time_left().is_zero() {
             self.runs_left = 0;
         }
         self.is_cut_short |= self.runs_left == 0;
         let outcome = (self.runs_left > 0).then(|| self.run(losses.clone()))?;
+        self.is_cut_short |= self.time_left().is_zero();
         (Some(outcome.verdict.fingerprint) == self.fingerprint).then_some(outcome.losses)
     }
 

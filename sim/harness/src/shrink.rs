@@ -7,6 +7,9 @@
 //! A change to a plan changes the whole schedule after it, so one seed may miss a race that another
 //! seed hits. The search tries the plan's own seed first, and other seeds when nothing more can be
 //! removed. It tries twenty seeds before it decides that a single step is needed.
+//!
+//! The runs of a system file are expensive, so there it tries other seeds only to remove steps. A rounder time that
+//! fails with one of several seeds would also make the failure rarer.
 
 pub mod settings;
 mod steps;
@@ -133,7 +136,8 @@ impl<'a, S: System> Search<'a, S> {
     fn of_round(&self, round: &Round) -> Vec<Attempt<S>> {
         let mut attempts = Vec::new();
         for (place, reduction) in self.reductions().into_iter().enumerate().skip(self.place) {
-            if round.only_steps && !reduction.is_single_step {
+            let is_for_own_seed = S::NEEDS_SYSTEM_FILE && reduction.plan.steps.len() == self.best.steps.len();
+            if round.only_steps && !reduction.is_single_step || round.seeds > 0 && is_for_own_seed {
                 continue;
             }
             let others = (1..=round.seeds + 1).filter(|seed| *seed != self.best.seed).take(round.seeds as usize);

@@ -9,7 +9,7 @@ use std::{
     collections::BTreeSet,
     fmt,
     path::{Path, PathBuf},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use failpoints::Points;
@@ -325,6 +325,20 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
         Self::explain(plan)
     }
 
+    /// Explains a failure with this outcome, unless that costs much more than the run did.
+    #[doc(hidden)]
+    fn explain_unasked(plan: &Plan<Self>, outcome: &Outcome) -> Vec<String> {
+        let _ = outcome;
+        Self::explain(plan)
+    }
+
+    /// Explains the failure of a shrunk plan by this time, if [`System::explain_unasked`] may have left that out.
+    #[doc(hidden)]
+    fn explain_until(plan: &Plan<Self>, ends: Instant) -> Vec<String> {
+        let _ = (plan, ends);
+        Vec::new()
+    }
+
     /// Runs a plan with each of these defects, one at a time, if the system has a faster way than separate runs.
     fn try_defects(plan: &Plan<Self>, defects: &[String]) -> Option<Vec<defects::Tried>> {
         let _ = (plan, defects);
@@ -427,6 +441,12 @@ pub trait Setup: Clone + fmt::Debug + PartialEq + Eq + Send + Sync + 'static {
     fn with_paths(&self, path: Option<&Path>, upgrade: Option<&Path>) -> Result<Self, String> {
         let _ = (path, upgrade);
         Err("this system has no installed programs".to_owned())
+    }
+
+    /// The directories that `--path` and `--upgrade-path` have named, or the system file in their place.
+    #[doc(hidden)]
+    fn releases(&self) -> [Option<PathBuf>; 2] {
+        [None, None]
     }
 
     /// The setup with the values that have been drawn for `other`, wherever both leave a choice.

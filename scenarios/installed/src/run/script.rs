@@ -11,6 +11,7 @@
 //! | `procedures` | carries out the steps of a procedure |
 //! | `loss` | finds what a procedure must keep, and excuses the rest |
 //! | `rest` | ends the faults early if nothing more can happen |
+//! | `comeback` | waits until all programs are ready and stay up |
 //! | `recovery` | last phase: reads every key |
 //! | `last_write` | writes a key again, and reads it |
 //! | `proof` | decides whether a run has proved anything |
@@ -22,6 +23,7 @@
 //! | `costs` | counts the messages, the disk calls and the system calls |
 
 pub mod aims;
+mod comeback;
 mod contents;
 mod costs;
 pub mod evidence;

@@ -1,6 +1,12 @@
 //! Explains a failure: the least that its power losses had to lose, and the things that its page is about.
 
-use harness::{Body, Event, Plan, losses, report::Subject, verdict::Verdict};
+use harness::{
+    Body, Event, Outcome, Plan,
+    losses::{self, Effort},
+    report::Subject,
+    verdict::Verdict,
+};
+use machine::disk::DiskModel;
 
 use crate::{
     check::{ACKNOWLEDGED, PROCEDURES_END},
@@ -8,17 +14,33 @@ use crate::{
     spec::{Description, Installed, faults::disk_of, steps::Action},
 };
 
-/// The system calls that all runs of a search may make together, without `--smallest-loss`. Calls stand for the time,
+/// The system calls that all runs of a search may make together, unless the user asks for it. Calls stand for the time,
 /// because the explanation must not depend on the clock.
 pub const CALLS_MAX: u64 = 1_000_000;
 
+/// A search needs about so many runs even if a power loss has lost only a few writes.
+const RUNS_MIN: u64 = 20;
+
 /// The lines that name the changes which must be lost. A plan without a power loss has none, and costs no run.
-pub fn losses(plan: &Plan<Installed>, calls_max: u64) -> Vec<String> {
+pub fn losses(plan: &Plan<Installed>, effort: Effort) -> Vec<String> {
+    roughest_model(plan).map_or_else(Vec::new, |model| losses::explain_with(plan, model, effort))
+}
+
+/// Searches for those lines only if the failing run was short. Otherwise, it names the commands that search.
+pub fn losses_if_cheap(plan: &Plan<Installed>, outcome: &Outcome) -> Vec<String> {
+    let is_long = outcome.verdict.step > CALLS_MAX / RUNS_MIN;
+    match roughest_model(plan) {
+        Some(_) if is_long => vec![losses::LEFT_TO_SHRINK.to_owned()],
+        _ => losses(plan, Effort::Calls(CALLS_MAX)),
+    }
+}
+
+fn roughest_model(plan: &Plan<Installed>) -> Option<DiskModel> {
     let models = plan.steps.iter().filter_map(|step| match step.action {
         Action::PowerLoss { disk, .. } => Some(disk_of(&plan.setup, disk)),
         _ => None,
     });
-    models.max().map_or_else(Vec::new, |model| losses::explain_within(plan, model, calls_max))
+    models.max()
 }
 
 /// The command that may be to blame for a failure that needs no fault.

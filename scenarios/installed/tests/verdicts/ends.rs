@@ -146,3 +146,18 @@ fn shrinking_keeps_the_cause() {
     let small = fs::read_to_string(folder.path("small.toml")).unwrap_or_else(|_| panic!("{text}"));
     assert!(small.contains("do = \"upgrade\"") && !small.contains("do = \"kill\""), "{small}");
 }
+
+#[test]
+fn a_crash_loop_gets_one_last_start_at_the_end_of_the_recovery() {
+    // After its kill, the server fails until a lock of this age has expired.
+    let system = |seconds: u32| {
+        let is_locked = format!("[ -e lock ] && [ $(date +%s) -lt $(($(cat lock) + {seconds})) ]");
+        let command = format!("if {is_locked}; then echo error: locked; exit 1; fi; date +%s > lock; exec sleep 1000");
+        format!("[node.db]\nrestart = 'always'\ncommand = '{command}'\n[run]\ntime = '1s'\nrecovery = '60s'\n")
+    };
+    let (folder, kill) = (Folder::new(""), "{ at = '0.9s', do = 'kill', node = 'db' }");
+    folder.expect(&system(50), kill, 0, "`comes-back` checked");
+    folder.expect(&system(80), kill, 1, "db: the program has ended: error: locked");
+    let (_, log) = folder.run(&["replay", "plan.toml", "--log", "info"]);
+    assert_eq!(log.matches(" db: error: locked\n").count(), 4, "{log}");
+}

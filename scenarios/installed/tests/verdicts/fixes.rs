@@ -1,6 +1,6 @@
 //! From a kept failure to its fix: `replay --present`, `confirm`, and the causes in a corpus.
 
-use std::fs;
+use std::{fs, os::unix::fs::PermissionsExt as _};
 
 use crate::{
     folder::{Folder, one_line},
@@ -70,6 +70,26 @@ fn only_the_option_system_takes_a_changed_file() {
     expect(run(&folder, "replay kept --system system.toml"), 0, &["pass: kept/small.toml"]);
     expect(run(&folder, "confirm kept/small.toml"), 1, &["add --system FILE", "not fixed"]);
     expect(run(&folder, "confirm kept/small.toml --system system.toml --runs 1"), 3, &["fails with 1 and the new"]);
+}
+
+#[test]
+fn the_option_system_keeps_the_release_of_the_plan() {
+    let folder = Folder::new("");
+    // Machines have a `/tmp` of their own.
+    let releases = tempfile::tempdir_in("/var/tmp").expect("a directory can be made");
+    for (release, command) in [("old", "[ ! -e started ] || exit 1; touch started"), ("new", "true")] {
+        let program = releases.path().join(release).join("sleep");
+        fs::create_dir(releases.path().join(release)).unwrap();
+        fs::write(&program, format!("#!/bin/sh\n{command}; exec /bin/sleep \"$@\"")).unwrap();
+        fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
+    }
+    let path = |release: &str| format!("--path {}", releases.path().join(release).display());
+    folder.write("system.toml", &format!("[node.db]\ncommand = 'sleep 1000'\n[run]\ntime = '1s'\n{KILLS}"));
+    expect(run(&folder, &format!("run system.toml --seed 1 --out kept {}", path("old"))), 1, &[]);
+    let confirm = "confirm kept/faults-1.toml --system system.toml";
+    expect(run(&folder, confirm), 1, &["not fixed"]);
+    expect(run(&folder, "replay kept --system system.toml"), 1, &["crash: kept/faults-1.toml"]);
+    expect(run(&folder, &format!("{confirm} {}", path("new"))), 0, &["fixed: of 7 seeds"]);
 }
 
 #[test]

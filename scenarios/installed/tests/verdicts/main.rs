@@ -30,6 +30,7 @@ mod races;
 mod sdk;
 mod search;
 mod setup;
+mod shrinking;
 #[path = "../programs/tested.rs"]
 mod tested;
 mod workloads;

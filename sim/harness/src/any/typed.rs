@@ -6,7 +6,7 @@ use std::{
     marker::PhantomData,
     path::{Path, PathBuf},
     sync::Arc,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use super::{AnyPlan, AnySystem, AnyUnplanned, Planned};
@@ -48,12 +48,13 @@ pub(crate) trait Typed: Sync {
     /// The scenarios that only this setup has, and the maker of its plans or of those for `compare`.
     fn planner(&self, setup: &AnyPlan, is_of_costs: bool) -> (Vec<String>, Option<AnyPlanner>);
     fn run(&self, plan: &AnyPlan, options: &RunOptions, limit: Option<Duration>) -> Outcome;
-    fn explain(&self, plan: &AnyPlan, fully: bool) -> Vec<String>;
+    fn explain(&self, plan: &AnyPlan, outcome: &Outcome, asked: Asked) -> Vec<String>;
     fn programs(&self, setup: &AnyPlan) -> Vec<String>;
     fn ingredients(&self, plan: &AnyPlan, outcome: &Outcome) -> Option<Vec<String>>;
     fn other_choices(&self, plan: &AnyPlan, setup: &AnyPlan) -> Vec<(String, Vec<AnyPlan>)>;
     fn renewed(&self, plan: &AnyPlan, path: Option<&Path>, upgrade: Option<&Path>) -> Result<AnyPlan, String>;
     fn outdated(&self, plan: &AnyPlan) -> Vec<String>;
+    fn releases(&self, plan: &AnyPlan) -> [Option<PathBuf>; 2];
     fn in_folder(&self, plan: &AnyPlan, folder: &Path) -> Option<AnyPlan>;
     fn surroundings(&self, setup: &AnyPlan) -> Option<(&'static str, String)>;
     fn used_files(&self, outcome: &Outcome) -> Vec<String>;
@@ -70,6 +71,15 @@ pub(crate) trait Typed: Sync {
     fn list_of(&self, setup: &AnyPlan, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>>;
     fn shortcuts(&self, plan: &AnyPlan, outcome: &Outcome) -> Vec<(String, AnyPlan)>;
     fn leak_entropy(&self);
+}
+
+/// Whether the user has asked for the explanation of a failure.
+#[derive(Clone, Copy)]
+pub(crate) enum Asked {
+    No,
+    /// By `shrink`, whose budget ends at this time.
+    Until(Instant),
+    Fully,
 }
 
 /// The scenario, the setup if a system file gives it, and the seed of a plan.
@@ -187,8 +197,12 @@ impl<S: System> Typed for PhantomData<S> {
         S::place_of_file(plan.setup::<S>(), name)
     }
 
-    fn explain(&self, plan: &AnyPlan, fully: bool) -> Vec<String> {
-        if fully { S::explain_fully(&plan.typed()) } else { S::explain(&plan.typed()) }
+    fn explain(&self, plan: &AnyPlan, outcome: &Outcome, asked: Asked) -> Vec<String> {
+        match asked {
+            Asked::No => S::explain_unasked(&plan.typed(), outcome),
+            Asked::Until(ends) => S::explain_until(&plan.typed(), ends),
+            Asked::Fully => S::explain_fully(&plan.typed()),
+        }
     }
 
     fn programs(&self, setup: &AnyPlan) -> Vec<String> {
@@ -211,6 +225,10 @@ impl<S: System> Typed for PhantomData<S> {
 
     fn outdated(&self, plan: &AnyPlan) -> Vec<String> {
         plan.setup::<S>().outdated()
+    }
+
+    fn releases(&self, plan: &AnyPlan) -> [Option<PathBuf>; 2] {
+        plan.setup::<S>().releases()
     }
 
     fn in_folder(&self, plan: &AnyPlan, folder: &Path) -> Option<AnyPlan> {

@@ -41,7 +41,9 @@ impl Present {
     pub fn of(&self, systems: Systems, plan: &AnyPlan) -> Result<AnyPlan, Refused> {
         let plan = AnyPlan { recorded: None, ..plan.clone() };
         let Some(file) = &self.system else { return self.paths.renew(&plan) };
-        let tested = Tested::of_file(systems, Some(file))?.with_paths(&self.paths)?;
+        let tested = Tested::of_file(systems, Some(file))?;
+        let paths = self.paths.or_those_of(&plan, tested.setup());
+        let tested = tested.with_paths(&paths)?;
         let setup = tested.setup().filter(|setup| setup.system.is(plan.system));
         let refused = |why: &str| Refused(format!("--system: the plan does not suit {}: {why}", file.display()));
         with_setup(&plan, setup.ok_or_else(|| refused("it tests another kind of system"))?).map_err(|why| refused(&why))

@@ -217,7 +217,7 @@ fn run_all(args: &Args, systems: Systems, plans: &mut [AnyPlan]) -> anyhow::Resu
         if !args.bisect && args.log.is_none() && args.record.is_none() {
             output::print(&std::mem::take(&mut text));
             text = match args.smallest_loss {
-                true => any_failure::explained(plan, &done.outcome, true),
+                true => any_failure::explained(plan, &done.outcome, crate::any::Asked::Fully),
                 false => any_failure::blamed_explanation(plan, &done),
             };
         }

@@ -5,6 +5,8 @@
 //! of workers, unless the time runs out. The command writes every improvement at once, so an
 //! interrupted search keeps its best plan.
 
+mod frequent;
+
 use std::{
     ops::ControlFlow,
     path::{Path, PathBuf},
@@ -15,7 +17,7 @@ use std::{
 use indicatif::ProgressBar;
 
 use crate::{
-    any::{AnyPlan, AnySystem, Systems},
+    any::{AnyPlan, AnySystem, Asked, Systems},
     cli::{
         called,
         campaign::{
@@ -109,8 +111,9 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
         (false, false) => format!("{left}; the time ran out, so a smaller plan may exist"),
         (false, true) => left,
     };
+    let losses = any_failure::explained(small, outcome, Asked::Until(ends));
     output::print_guarded(&format!(
-        "{small}\n{}: {}\n{result}\nReproduce: {} replay {}\n{page}",
+        "{small}\n{}: {}\n{losses}{result}\nReproduce: {} replay {}\n{page}",
         outcome.verdict.class,
         text::continued(&plan.system.sentence(outcome), ""),
         plan.system.command,
@@ -247,6 +250,8 @@ impl Runner {
             on_better(&best)?;
         }
         let mut search = plan.system.typed.search(&best.plan);
+        // The first plan that had as few steps as the best one.
+        let mut untidy = (best.plan.clone(), best.outcome.clone());
         loop {
             let attempts = search.attempts();
             if attempts.is_empty() {
@@ -260,12 +265,21 @@ impl Runner {
                     let (what, plan) = attempts.into_iter().nth(position).expect("the position is below the length");
                     bar.set_message(format!("{} steps: {what}", plan.body.steps.len()));
                     search.answer(Some(position));
+                    if plan.body.steps.len() < best.plan.body.steps.len() {
+                        untidy = (plan.clone(), outcome.clone());
+                    }
                     (best.plan, best.outcome) = (plan, outcome);
                     on_better(&best)?;
                 }
                 None if Instant::now() >= self.ends || interrupt::happened() => break,
                 None => search.answer(None),
             }
+        }
+        bar.set_message("comparing the rates of failure");
+        // `confirm` pays little for a seed of a system without a file.
+        let has_choice = plan.system.needs_file && untidy.0.to_string() != best.plan.to_string();
+        if has_choice && self.fails_more_often(&untidy.0, &best.plan, &best.outcome)? {
+            (best.plan, best.outcome) = untidy;
         }
         bar.finish_and_clear();
         if interrupt::happened() {

@@ -31,6 +31,15 @@ impl Paths {
         plan.system.typed.renewed(plan, self.path.as_deref(), self.upgrade_path.as_deref()).map_err(Refused)
     }
 
+    /// Completes these directories with those of a plan, unless the system file `setup` names its own. Without them, the
+    /// plan would test another release.
+    pub(crate) fn or_those_of(&self, plan: &AnyPlan, setup: Option<&AnyPlan>) -> Self {
+        let releases = |plan: &AnyPlan| plan.system.typed.releases(plan);
+        let has_own = setup.is_some_and(|setup| releases(setup) != [None, None]);
+        let [path, upgrade_path] = if has_own { [None, None] } else { releases(plan) };
+        Self { path: self.path.clone().or(path), upgrade_path: self.upgrade_path.clone().or(upgrade_path) }
+    }
+
     /// A setup with the releases of these folders.
     pub fn apply<T: Setup>(&self, setup: T) -> Result<T, Refused> {
         match (self.path.as_deref(), self.upgrade_path.as_deref()) {

@@ -39,6 +39,9 @@ pub const QUIET_START: Nanos = Nanos::secs(1);
 /// A program that does not stop within this time is killed.
 const STOP_MAX: Nanos = Nanos::secs(30);
 
+/// So many equal failures in a row are a crash loop.
+const CRASH_LOOP: u32 = 3;
+
 /// The kernel chooses ports from this one on.
 const FIRST_CHOSEN_PORT: u16 = 32768;
 
@@ -72,6 +75,8 @@ struct Server {
     /// The longest time that it has run before a failure which `restart` allows, and the number of those.
     longest_life: Nanos,
     failures: u32,
+    /// The site of its last failure, and how often that came in a row while no fault lasted and all peers were up.
+    repeated: (String, u32),
     /// The time of the present start.
     started_ns: u64,
     /// How long it stays down after it has stopped, if it was asked to stop.
@@ -152,6 +157,11 @@ impl Servers {
     /// The number of failures that `restart` has allowed, and the longest time that the program ran before one.
     pub fn failures(&self, node: usize) -> (u32, Nanos) {
         (self.all[node].failures, self.all[node].longest_life)
+    }
+
+    /// A program that is down, and has failed in the same way at each of its last starts without a reason outside.
+    pub fn crash_loop(&self) -> Option<usize> {
+        self.all.iter().position(|server| server.program.is_none() && server.repeated.1 >= CRASH_LOOP)
     }
 
     /// A crash during the first start. It counts if the system then works, and otherwise the set-up is wrong.

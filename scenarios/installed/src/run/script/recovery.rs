@@ -7,12 +7,13 @@ use harness::{
 };
 
 use super::{
+    comeback::await_programs,
     contents::{Question, dump, read_all, tell_differences},
     invariants::ask_at_rest,
     last_write::write_again,
     promises,
     requests::answering,
-    start::{check_ready, wait_until_ready},
+    start::check_ready,
     templates,
     work::repeat_commands,
 };
@@ -40,17 +41,7 @@ pub fn recover(world: &mut World<'_>, disks: &Disks) -> Result<Option<Failure>, 
     world.go_on(u64::MAX, &|world| !world.servers.is_any_stopping())?;
     lose_damaged(world, works)?;
     promises::end_rounds(world)?;
-    let recovery = world.core.system.limits.recovery;
-    let until_ns = world.core.after(recovery);
-    for node in world.core.machines.members() {
-        if let Err(why) = wait_until_ready(world, node, until_ns)? {
-            let what = why.split([';', ':']).next().unwrap_or_default();
-            return silent(world, node, format!("{recovery} after all faults had ended: {why}"), what);
-        }
-        world.core.witness.serves(node);
-        world.core.fact(node, Fact::Ready {});
-    }
-    world.core.machines.nodes().try_for_each(|node| demand_rest(world, node))?;
+    await_programs(world)?;
     wait_for_clients(world)?;
     world.clients.has_talked(&world.core);
     judge_contents(world)?;
@@ -77,25 +68,6 @@ pub fn recover(world: &mut World<'_>, disks: &Disks) -> Result<Option<Failure>, 
     world.end_all_lines()?;
     world.core.happened(0, SimulatorEvent::AtRest {});
     Ok(failure)
-}
-
-/// A program that has ended with a failure, as `restart` allows, must now run for longer than it did then.
-fn demand_rest(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
-    if world.servers.failures(node).0 == 0 || world.core.machines.is_absent(node) {
-        return Ok(());
-    }
-    let life = Nanos((world.servers.failures(node).1.0 + Nanos::secs(2).0).min(world.core.system.limits.recovery.0));
-    let stays = world.persist(|world, _| {
-        let failures = world.servers.failures(node).0;
-        world.pause(life)?;
-        Ok(if world.servers.failures(node).0 == failures { Ok(()) } else { Err(()) })
-    })?;
-    if stays.is_err() {
-        let why =
-            world.logs.with_last_words(node, "it ends again and again, although all faults have ended".to_owned());
-        return silent(world, node, why, "it ends again and again");
-    }
-    Ok(())
 }
 
 /// Takes the damaged machines out of the system that do not pass `probe` in time.

@@ -231,10 +231,20 @@ fn give_disk(world: &mut World<'_>, host: usize, user: u32) -> Result<Reply<()>,
 
 /// Waits until a program can be used.
 pub fn wait_until_ready(world: &mut World<'_>, node: usize, until_ns: u64) -> Result<Reply<()>, Stop> {
+    wait_until_ready_unless(world, node, until_ns, &|_| false)
+}
+
+/// Waits until a program can be used, or until `is_in_vain`.
+pub fn wait_until_ready_unless(
+    world: &mut World<'_>,
+    node: usize,
+    until_ns: u64,
+    is_in_vain: &dyn Fn(&World<'_>) -> bool,
+) -> Result<Reply<()>, Stop> {
     loop {
         let Err(why) = check_ready(world, node)? else { return Ok(Ok(())) };
         let left_ns = until_ns.saturating_sub(world.core.now_ns());
-        if left_ns == 0 || !world.servers.runs(node) && !world.core.will_start(node) {
+        if left_ns == 0 || is_in_vain(world) || !world.servers.runs(node) && !world.core.will_start(node) {
             return Ok(Err(world.logs.with_last_words(node, why)));
         }
         world.pause(Nanos(left_ns.min(AGAIN.0)))?;

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::{
-    any::{AnyPlan, AnySystem},
+    any::{AnyPlan, AnySystem, Asked},
     cli::{
         called,
         campaign::{interrupt, keep::FailureFiles, pool::Done},
@@ -156,15 +156,15 @@ pub fn details(plan: &AnyPlan, outcome: &Outcome, stderr: &str) -> String {
 /// The system's own explanation of a failure. It can take many runs, so only reports that a person
 /// reads have it.
 pub fn explanation(plan: &AnyPlan, outcome: &Outcome) -> String {
-    explained(plan, outcome, false)
+    explained(plan, outcome, Asked::No)
 }
 
-/// The same. With `fully`, it may take many more runs.
-pub fn explained(plan: &AnyPlan, outcome: &Outcome, fully: bool) -> String {
+/// The explanation of a failure, with as many runs as the user has asked for.
+pub fn explained(plan: &AnyPlan, outcome: &Outcome, asked: Asked) -> String {
     if !outcome.verdict.class.is_violation() || interrupt::happened() {
         return String::new();
     }
-    let lines = progress::during("searching for the smallest loss", || plan.system.typed.explain(plan, fully));
+    let lines = progress::during("searching for the smallest loss", || plan.system.typed.explain(plan, outcome, asked));
     lines.iter().map(|line| format!("  {}\n", inline(line))).collect()
 }
 

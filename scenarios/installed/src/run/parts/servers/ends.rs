@@ -165,7 +165,11 @@ impl Servers {
         if is_excused || core.phase() != Phase::Start {
             // Without words, only the status tells ends apart.
             let kind = if reason.is_some() { "exit".to_owned() } else { format!("silent exit, {}", spelled(status)) };
-            core.fact(node, end(core, node, [&status.to_string(), &kind], reason));
+            let fact = end(core, node, [&status.to_string(), &kind], reason);
+            if policy != Restart::Never && !status.success() && !is_damaged {
+                self.count_repetition(core, node, &fact);
+            }
+            core.fact(node, fact);
         }
         if is_damaged {
             self.abandon(core, node)?;
@@ -178,6 +182,19 @@ impl Servers {
             core.at(EFFECT, Task::Start(node));
         }
         Ok(())
+    }
+
+    /// Counts the failures in a row that are equal to this one. Faults and missing peers explain a failure.
+    fn count_repetition(&mut self, core: &Core<'_>, node: usize, failure: &Fact) {
+        let Fact::Ended { site, .. } = failure else { return };
+        let are_peers_up = core.machines.members().into_iter().all(|peer| peer == node || self.is_up(peer));
+        let (last_site, count) = &self.all[node].repeated;
+        let count = match core.phase() == Phase::Healed && are_peers_up {
+            true if last_site == site => count + 1,
+            true => 1,
+            false => 0,
+        };
+        self.all[node].repeated = (site.clone(), count);
     }
 
     /// A signal has ended a process of a node's program.

@@ -1,0 +1,95 @@
+//! Waits until all programs are ready and stay up, once all faults have ended.
+//!
+//! A program with the key `restart` may fail in the same way at each start. Further starts then only cost time, so the
+//! run leaves them out. But the program may be waiting for a lock or a session to expire. So it gets one last start at
+//! the end of the time of recovery, and that start decides.
+
+use harness::plan::Nanos;
+
+use super::{recovery::silent, start::wait_until_ready_unless};
+use crate::{
+    facts::Fact,
+    run::{
+        core::{Stop, Task},
+        world::World,
+    },
+};
+
+/// A program must stay up for so much longer than it did before any of its failures.
+const MARGIN: Nanos = Nanos::secs(2);
+
+/// A program that has not come back.
+struct Absence {
+    node: usize,
+    /// The sentence for the report.
+    why: String,
+    /// The words that tell this failure from others.
+    words: String,
+    /// The end of the time that the program had.
+    until_ns: u64,
+}
+
+/// Reports the first program that does not come back.
+pub fn await_programs(world: &mut World<'_>) -> Result<(), Stop> {
+    let mut absence = first_absence(world)?;
+    if let Some(Absence { node, until_ns, .. }) = absence
+        && world.servers.crash_loop() == Some(node)
+        && world.core.now_ns() < until_ns
+    {
+        world.core.cancel(|task| task == Task::Start(node));
+        world.go_on(until_ns, &|_| false)?;
+        world.start(node)?;
+        absence = first_absence(world)?;
+    }
+    absence.map_or(Ok(()), |Absence { node, why, words, .. }| silent(world, node, why, &words))
+}
+
+/// Waits for each program, at most for the time of recovery. A crash loop of any program ends the wait.
+fn first_absence(world: &mut World<'_>) -> Result<Option<Absence>, Stop> {
+    let recovery = world.core.system.limits.recovery;
+    let until_ns = world.core.after(recovery);
+    let has_loop = |world: &World<'_>| world.servers.crash_loop().is_some();
+    for node in world.core.machines.members() {
+        if let Err(why) = wait_until_ready_unless(world, node, until_ns, &has_loop)? {
+            // The awaited program may need the one that fails.
+            let (node, why) = match world.servers.crash_loop() {
+                Some(failing) => (failing, world.logs.with_last_words(failing, "the program has ended".to_owned())),
+                None => (node, why),
+            };
+            let words = why.split([';', ':']).next().unwrap_or_default().to_owned();
+            let why = format!("{recovery} after all faults had ended: {why}");
+            return Ok(Some(Absence { node, why, words, until_ns }));
+        }
+        world.core.witness.serves(node);
+        world.core.fact(node, Fact::Ready {});
+    }
+    for node in world.core.machines.nodes() {
+        let until_ns = world.core.after(recovery);
+        if !stays_up(world, node)? {
+            let words = "it ends again and again".to_owned();
+            let why = world.logs.with_last_words(node, format!("{words}, although all faults have ended"));
+            return Ok(Some(Absence { node, why, words, until_ns }));
+        }
+    }
+    Ok(None)
+}
+
+/// A program that has ended with a failure, as `restart` allows, must now run for longer than it did then.
+fn stays_up(world: &mut World<'_>, node: usize) -> Result<bool, Stop> {
+    let (failures, longest_life) = world.servers.failures(node);
+    if failures == 0 || world.core.machines.is_absent(node) {
+        return Ok(true);
+    }
+    let life = Nanos(longest_life.0 + MARGIN.0).min(world.core.system.limits.recovery);
+    let has_loop = |world: &World<'_>| world.servers.crash_loop() == Some(node);
+    let stays = world.persist(|world, _| {
+        let (failures, until_ns) = (world.servers.failures(node).0, world.core.after(life));
+        world.go_on(until_ns, &has_loop)?;
+        Ok(match () {
+            () if has_loop(world) => Ok(false),
+            () if world.servers.failures(node).0 == failures => Ok(true),
+            () => Err(()),
+        })
+    })?;
+    Ok(stays == Ok(true))
+}

@@ -1,0 +1,56 @@
+//! Shrinks plans that have several rounds, each of which ends with a `check`.
+//!
+//! The data was right at the last check before the failure, so the round after it is often enough. Removing halves and
+//! quarters of the steps would cut through that round.
+
+use harness::{Outcome, Plan, shrink::without_step};
+
+use crate::{
+    run::used,
+    spec::{Installed, steps::Kind},
+};
+
+/// The seeds that the last round gets, beside that of the plan. Without the earlier rounds, all its times differ.
+const OTHER_SEEDS: usize = 2;
+
+/// Returns the last round of a failing plan alone, and then the plan without the steps that only count.
+pub fn smaller(plan: &Plan<Installed>, outcome: &Outcome) -> Vec<(String, Plan<Installed>)> {
+    let kinds: Vec<Kind> = plan.steps.iter().map(|step| step.action.sort()).collect();
+    let only = |kept: &dyn Fn(usize) -> bool| {
+        let gone = (0..kinds.len()).rev().filter(|at| kinds[*at] == Kind::Count || !kept(*at));
+        gone.fold(plan.clone(), |plan, at| without_step(&plan, at))
+    };
+    let mut all = Vec::new();
+    if let Some(round) = last_round(&kinds, &used::Notes::of(outcome).effective) {
+        let alone = only(&|at| round.contains(&at));
+        let seeds = [plan.seed].into_iter().chain((1..).filter(|seed| *seed != plan.seed).take(OTHER_SEEDS));
+        all.extend(seeds.map(|seed| ("the last round alone".to_owned(), Plan { seed, ..alone.clone() })));
+    }
+    if kinds.contains(&Kind::Count) {
+        all.push(("without the steps that only count".to_owned(), only(&|_| true)));
+    }
+    all
+}
+
+/// Returns the positions of the round with the last fault or admin step that took effect, unless it is the only round.
+fn last_round(kinds: &[Kind], effective: &[usize]) -> Option<std::ops::Range<usize>> {
+    let last = effective.iter().copied().filter(|at| kinds.get(*at).is_some_and(|kind| !kind.is_passive())).max()?;
+    let is_check = |at: &usize| kinds[*at] == Kind::Check;
+    let begin = (0..last).rev().find(is_check).map_or(0, |at| at + 1);
+    let end = (last..kinds.len()).find(is_check).map_or(kinds.len(), |at| at + 1);
+    (end - begin < kinds.len()).then_some(begin..end)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Kind::*, last_round};
+
+    #[test]
+    fn the_last_round_has_the_last_step_that_took_effect() {
+        let kinds = [Mark, Kill, Check, Work, PowerLoss, Count, Check, Kill, Check];
+        assert_eq!(last_round(&kinds, &[0, 1, 2, 3, 4, 5, 6]), Some(3..7));
+        assert_eq!(last_round(&kinds, &[0, 1, 2, 3]), Some(0..3));
+        assert_eq!(last_round(&kinds[3..7], &[0, 1, 2, 3]), None);
+        assert_eq!(last_round(&kinds, &[0]), None);
+    }
+}

@@ -1,0 +1,60 @@
+//! `shrink` takes short cuts, keeps a plan that fails often, and explains what the report of a long run leaves out.
+
+use std::fs;
+
+use crate::{folder::Folder, image::expect};
+
+/// A server that cannot start again once the file `armed` exists. `arms` makes that file.
+fn system(arms: &str) -> String {
+    format!(
+        "[node.db]\ncommand = '''[ ! -e armed ] || exit 1; ({arms}) & exec sleep 1000'''\n\
+         [run]\ntime = '9s'\nrecovery = '3s'\n"
+    )
+}
+
+#[test]
+fn shrinking_begins_with_the_last_round() {
+    let folder = Folder::new("");
+    let count = "do = 'count', in = 'work', subject = 'db', way = 'kill'";
+    let pauses = (0..12).map(|at| format!("{{ at = '{at}00ms', do = 'pause', node = 'db', for = '1ms' }}, "));
+    let steps = format!(
+        "{}{{ at = '2s', do = 'check' }}, {{ after = 13, do = 'kill', node = 'db' }}, {{ after = 14, {count} }}",
+        pauses.collect::<String>()
+    );
+    folder.write_plan(&system("touch armed"), &steps);
+    let (status, text) = folder.run(&["shrink", "plan.toml", "--jobs", "1"]);
+    expect((status, text.clone()), 0, &["1 of 15 steps left", "do = \"kill\""]);
+    // A plan with the kill alone needs only the one attempt of the short cut less.
+    let attempts = |text: &str| -> u64 {
+        text.split(" left after ").nth(1).and_then(|rest| rest.split(' ').next()?.parse().ok()).expect(text)
+    };
+    folder.write_plan(&system("touch armed"), "{ at = '2s', do = 'kill', node = 'db' }");
+    assert_eq!(attempts(&text), attempts(&folder.run(&["shrink", "plan.toml", "--jobs", "1"]).1) + 1, "{text}");
+}
+
+#[test]
+fn shrinking_keeps_the_time_that_fails_with_more_seeds() {
+    // With one seed in eight, any kill fails. With the others, only a late one does.
+    let system = system("[ $(od -An -N1 -tu1 /dev/urandom) -lt 32 ] || sleep 7; touch armed");
+    let folder = Folder::new("");
+    folder.write_plan(&system, "{ at = '0s', do = 'kill', node = 'db' }");
+    let fails =
+        |seed: &u64| folder.run(&["replay", "plan.toml", "--bisect", "--seeds", &format!("{seed}..{seed}")]).0 == 1;
+    let lucky = (1..=100).find(fails).expect("an early kill fails with some seeds");
+    folder.write_plan(&system, "{ at = '8s', do = 'kill', node = 'db' }");
+    let plan = fs::read_to_string(folder.path("plan.toml")).expect("it was just written");
+    folder.write("plan.toml", &plan.replace("seed = '1'", &format!("seed = '{lucky}'")));
+    expect(folder.run(&["shrink", "plan.toml"]), 0, &["{ at = \"8s\", do = \"kill\""]);
+}
+
+#[test]
+fn only_shrink_searches_for_the_smallest_loss_of_a_long_run() {
+    let folder = Folder::new("");
+    let busy = "dd if=/dev/zero of=/dev/null bs=1 count=30000";
+    let server =
+        format!("if [ -e file ]; then grep -q whole file || exit 1; else >file; sync; {busy}; echo whole >file; fi");
+    let system = format!("[node.db]\ncommand = '{server}; exec sleep 1000'\n[run]\ntime = '1s'\n");
+    let (status, text) = folder.explain(&system, "{ at = '0s', do = 'power-loss', node = 'db', disk = 'ext4' }");
+    assert!(status == 1 && text.contains("`shrink` names the smallest set") && !text.contains("of /file"), "{text}");
+    expect(folder.run(&["shrink", "plan.toml"]), 0, &["smallest set of unsynced writes on db", "of /file"]);
+}
