@@ -85,8 +85,15 @@ pub enum Purpose {
     Cover,
     /// To learn the files that the system uses.
     ListFiles,
-    /// To make the disk of a node with the key `once`, as a user.
-    Keep { node: usize, user: u32 },
+}
+
+/// The request to an isolated process.
+#[derive(Serialize, Deserialize)]
+enum Work {
+    /// It runs a plan.
+    Run(Box<Request<Job>>),
+    /// It makes the disk of a node with the key `once`.
+    Once(once::Order),
 }
 
 /// The request for a run.
@@ -118,8 +125,9 @@ impl Job {
 
     /// Lets an isolated process do it.
     pub fn ask<T: DeserializeOwned>(self, plan: &Plan<Installed>, options: &RunOptions) -> Result<T, String> {
-        let request = Request::new(plan, options, self);
-        machine::ask_with(&request, &once::bytes(&request.purpose.disks), &[]).map(|(answer, _)| answer)
+        let disks = self.disks.clone();
+        let work = Work::Run(Box::new(Request::new(plan, options, self)));
+        machine::ask_with(&work, &once::bytes(&disks), &[]).map(|(answer, _)| answer)
     }
 
     /// Makes the machines of a plan, in the isolated process.
@@ -219,7 +227,11 @@ pub fn visit(plan: &Plan<Installed>, wish: &visit::Wish) -> Result<bool, String>
 
 /// The `main` function of the isolated process. `other` answers for the purposes of the layers above.
 pub fn serve(other: fn(&Plan<Installed>, &Job) -> std::convert::Infallible) -> ExitCode {
-    machine::serve(|mut request: Request<Job>| {
+    machine::serve(|work| {
+        let mut request = match work {
+            Work::Run(request) => request,
+            Work::Once(order) => once::answer(order),
+        };
         once::receive(&mut request.purpose.disks);
         let job = &request.purpose;
         request.answer(|plan| match job.purpose {
@@ -227,7 +239,6 @@ pub fn serve(other: fn(&Plan<Installed>, &Job) -> std::convert::Infallible) -> E
                 Stop::Failed(failure) => Outcome::harness(failure.check, failure.detail).into(),
                 _ => unreachable!("only a run that has begun ends in another way"),
             }),
-            Purpose::Keep { node, user } => once::answer(&prepared(plan), node, user, job.limit),
             _ => match other(&prepared(plan), job) {},
         })
     })

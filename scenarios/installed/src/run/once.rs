@@ -1,23 +1,28 @@
 //! The key `once`: a command whose files are the first ones of a machine in every run.
 //!
-//! It runs on a machine of its own with a fixed seed, and sees nothing of the plan. So every process that makes the
-//! disk gets the same one, and keeps it for all of its runs.
+//! It runs with a fixed seed, in a process that gets only a [`Recipe`] and no plan. So equal recipes give equal disks,
+//! whichever plan has needed one first, and a process keeps each disk for all of its runs.
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
+    path::PathBuf,
     sync::{Arc, Mutex, PoisonError},
     time::{Duration, Instant},
 };
 
-use harness::{Plan, RunOptions, System as _, isolated::Request};
+use harness::{
+    Plan, RunOptions, System as _,
+    plan::{Vocabulary, vocabulary::HAND_WRITTEN},
+};
 use machine::{
     BootOptions, Program,
     cluster::{Cluster, Happened, HostId},
     disk::Image,
 };
+use serde::{Deserialize, Serialize};
 
 use super::{
-    Job, Purpose,
+    Work,
     core::{Reply, Stop, fail},
     parts::{
         assertions, commands,
@@ -28,43 +33,83 @@ use super::{
 };
 use crate::{
     last_words,
-    spec::{Installed, machines::Machines, settings::Settings},
+    spec::{
+        Description, Installed,
+        machines::Machines,
+        secrets,
+        settings::{Settings, Variables},
+    },
 };
 
-/// Everything that a disk depends on: the folder, the user, the command, its variables, and the container as text.
-type Recipe = (String, u32, Vec<String>, Vec<(String, String)>, String);
+/// Everything that a disk depends on, besides the files of the host. It has the values of secret variables.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+struct Recipe {
+    /// The arguments of the shell.
+    arguments: Vec<String>,
+    environment: Variables,
+    machine: Machine,
+}
+
+/// The machine on which the command runs.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+enum Machine {
+    /// The only machine of a cluster, with a limit for the bytes of all files.
+    Alone { user: u32, disk_space: u64 },
+    /// A node with an image. It sees the names of the other machines and shares volumes with them, so it needs the
+    /// whole system, which is that of a plan without steps.
+    InImage { plan: String, node: usize },
+}
+
+/// The request for a disk.
+#[derive(Serialize, Deserialize)]
+pub struct Order {
+    recipe: Recipe,
+    /// The files that programs see in `/here`.
+    here: Vec<PathBuf>,
+    /// The real time that it may take.
+    limit: Duration,
+}
+
+/// The used files of the host, and the lines that the command has sent through an SDK.
+type Traces = (Vec<PathBuf>, Vec<String>);
 
 /// The disks of a plan. It makes those that this process does not have yet, each within `limit`.
 pub fn disks(plan: &Plan<Installed>, settings: &Settings, has_user: bool, limit: Option<Duration>) -> Disks {
-    static KNOWN: Mutex<BTreeMap<Recipe, Kept>> = Mutex::new(BTreeMap::new());
-    let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
+    if settings.nodes.iter().all(|node| node.once.is_none()) {
+        return Disks::new();
+    }
+    let system = secrets::revealed(&plan.setup).unwrap_or_else(|_| plan.setup.clone());
+    let settings = super::users::settings(&system, has_user);
     let disk = |node: usize| {
-        let Program { arguments, environment, .. } = commands::once(settings, node)?;
-        let user = if has_user { super::users::USER } else { settings.nodes[node].login.user };
-        let job = Job {
-            purpose: Purpose::Keep { node, user },
-            limit,
-            has_user,
-            disks: Disks::new(),
-            visit: None,
-            counts: <_>::default(),
+        let Program { arguments, environment, .. } = commands::once(&settings, node)?;
+        let login = &settings.nodes[node].login;
+        let (system, machine) = if login.container.is_some() {
+            // The command gets the variables of `choices` only through its own, so all their values share a disk.
+            let plan = Plan::<Installed>::new(HAND_WRITTEN, 0, system.with_only_counts());
+            let machine = Machine::InImage { plan: plan.to_string(), node };
+            (plan.setup, machine)
+        } else {
+            (system.clone(), Machine::Alone { user: login.user, disk_space: settings.disk_space.0 })
         };
-        let make = || -> Reply<Kept> {
-            let (told, bytes): (Reply<_>, _) =
-                machine::ask_with(&Request::new(plan, &RunOptions::default(), job), &[], &[])?;
-            let (used, notes) = told?;
-            Ok(Kept { length: bytes.len(), bytes: Arc::new(bytes), used, notes })
-        };
-        let container = settings.nodes[node].login.container.as_ref();
-        let container = container.map_or_else(String::new, |own| format!("{node} {own:?} {:?}", settings.digests));
-        let disk = match known.entry((plan.setup.folder.clone(), user, arguments, environment, container)) {
-            Entry::Occupied(entry) => Ok(entry.get().clone()),
-            Entry::Vacant(entry) => make().map(|kept| entry.insert(kept).clone()),
-        };
-        Some((settings.nodes[node].kind.clone(), disk))
+        let recipe = Recipe { arguments, environment, machine };
+        Some((settings.nodes[node].kind.clone(), disk(&system, recipe, limit.unwrap_or(Installed::RUN_TIMEOUT))))
     };
     let is_first = |node: &usize| *node == 0 || settings.nodes[*node - 1].kind != settings.nodes[*node].kind;
     (0..settings.nodes.len()).filter(is_first).filter_map(disk).collect()
+}
+
+fn disk(system: &Description, recipe: Recipe, limit: Duration) -> Reply<Kept> {
+    static KNOWN: Mutex<BTreeMap<(Recipe, Vec<PathBuf>), Kept>> = Mutex::new(BTreeMap::new());
+    let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
+    let entry = match known.entry((recipe, system.here())) {
+        Entry::Occupied(entry) => return Ok(entry.get().clone()),
+        Entry::Vacant(entry) => entry,
+    };
+    let (recipe, here) = entry.key();
+    let work = Work::Once(Order { recipe: recipe.clone(), here: here.clone(), limit });
+    let (told, bytes): (Reply<Traces>, _) = machine::ask_with(&work, &[], &[])?;
+    let (used, notes) = told?;
+    Ok(entry.insert(Kept { length: bytes.len(), bytes: Arc::new(bytes), used, notes }).clone())
 }
 
 /// The bytes that a request with these disks must have behind it.
@@ -79,53 +124,51 @@ pub fn receive(disks: &mut Disks) {
     }
 }
 
-/// Runs the command of a node in this isolated process, and answers with its disk.
-pub fn answer(plan: &Plan<Installed>, node: usize, user: u32, limit: Option<Duration>) -> ! {
-    let (told, bytes) = match make(plan, node, user, limit.unwrap_or(Installed::RUN_TIMEOUT)) {
+/// Runs the command in this isolated process, and answers with its disk.
+pub fn answer(order: Order) -> ! {
+    let (told, bytes) = match make(order) {
         Ok((told, image)) => (Ok(told), image.to_bytes()),
         Err(stop) => (Err(stop.to_string()), Vec::new()),
     };
     machine::answer_with(&serde_json::to_string(&told).expect("paths and texts are plain data"), &bytes)
 }
 
-/// Returns the used files and the lines of SDKs, then the disk.
-fn make(plan: &Plan<Installed>, node: usize, user: u32, limit: Duration) -> Result<([Vec<String>; 2], Image), Stop> {
-    let settings = plan.setup.settings();
-    let mut program = commands::once(&settings, node).expect("the node has the key");
-    if settings.nodes[node].login.container.is_some() {
-        return make_in_image(plan, &settings, (node, &program), limit);
-    }
+fn make(Order { recipe, here, limit }: Order) -> Result<(Traces, Image), Stop> {
+    let Recipe { arguments, environment, machine } = recipe;
+    let mut program = Program { arguments, environment, ..Program::shell("", "") };
+    let (user, disk_space) = match machine {
+        Machine::Alone { user, disk_space } => (user, disk_space),
+        Machine::InImage { plan, node } => return make_in_image(&plan, node, &program, limit),
+    };
     program.environment.splice(..0, assertions::variables());
-    let mut cluster = Cluster::new(BootOptions::default(), &plan.setup.here())?;
-    cluster.limits.deadline = Instant::now().checked_add(limit);
-    cluster.limits.space = Some(settings.disk_space.0);
+    let mut cluster = Cluster::new(BootOptions::default(), &here)?;
+    cluster.limits.space = Some(disk_space);
     let (host, mut notes) = (cluster.host("once")?, Vec::new());
-    assertions::make_files()
-        .or_else(|error| fail("files", format!("cannot make the files for assertions: {error}")))?;
+    prepare(&mut cluster, limit)?;
     for (program, user) in [(Program::shell(&format!("chown {user}:{user} ."), ""), 0), (program, user)] {
         finish(&mut cluster, host, &program, user, &mut notes)?.or_else(|why| fail("node-setup", why))?;
     }
     cluster.kill(host);
     notes.extend(cluster.take_notes().into_iter().map(|note| note.line));
-    let used = cluster.used_files().into_iter().filter_map(|path| path.into_os_string().into_string().ok());
-    Ok(([used.collect(), notes], cluster.image(host)))
+    let used = cluster.used_files().into_iter().filter(|path| path.to_str().is_some()).collect();
+    Ok(((used, notes), cluster.image(host)))
 }
 
 /// The same for a node with an image. Its disk has its root and its volumes, so it needs the machines of a run.
-fn make_in_image(
-    plan: &Plan<Installed>,
-    settings: &Settings,
-    (node, program): (usize, &Program),
-    limit: Duration,
-) -> Result<([Vec<String>; 2], Image), Stop> {
-    let plan = Plan::<Installed>::new(&plan.scenario, 0, plan.setup.clone());
-    let mut world = World::new(Machines::new(&plan, settings), &RunOptions::default())?;
-    world.core.cluster.limits.deadline = Instant::now().checked_add(limit);
-    assertions::make_files()
-        .or_else(|error| fail("files", format!("cannot make the files for assertions: {error}")))?;
+fn make_in_image(plan: &str, node: usize, program: &Program, limit: Duration) -> Result<(Traces, Image), Stop> {
+    let plan = Plan::<Installed>::parse(plan, &Vocabulary::of::<Installed>());
+    let plan = plan.or_else(|error| fail("plan", error.to_string()))?;
+    let settings = plan.setup.settings();
+    let mut world = World::new(Machines::new(&plan, &settings), &RunOptions::default())?;
+    prepare(&mut world.core.cluster, limit)?;
     world.ask(node, program, SETUP_MAX)?.or_else(|why| fail("node-setup", why))?;
     world.core.cluster.kill(node as HostId);
-    Ok((Default::default(), world.core.cluster.image(node as HostId)))
+    Ok((Traces::default(), world.core.cluster.image(node as HostId)))
+}
+
+fn prepare(cluster: &mut Cluster, limit: Duration) -> Result<(), Stop> {
+    cluster.limits.deadline = Instant::now().checked_add(limit);
+    assertions::make_files().or_else(|error| fail("files", format!("cannot make the files for assertions: {error}")))
 }
 
 /// Runs a program to its end.

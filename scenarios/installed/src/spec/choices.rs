@@ -84,9 +84,13 @@ pub fn all(text: &str) -> Vec<Choice> {
 
 /// The text with one value for each choice. `choose` returns its position.
 pub fn made(text: &str, mut choose: impl FnMut(&Choice) -> usize) -> String {
+    replaced(text, |choice| choice.values[choose(choice)].clone())
+}
+
+fn replaced(text: &str, mut value: impl FnMut(&Choice) -> String) -> String {
     let (mut made, mut end) = (String::new(), 0);
     for choice in all(text) {
-        made.extend([&text[end..choice.place.start], &choice.values[choose(&choice)]]);
+        made.extend([&text[end..choice.place.start], &value(&choice)]);
         end = choice.place.end;
     }
     made + &text[end..]
@@ -108,6 +112,16 @@ pub fn others(file: &Description, drawn: &Description) -> Vec<(String, Vec<Descr
 }
 
 impl Description {
+    /// The same machines, with empty variables and the usual disk in place of the other choices.
+    pub(crate) fn with_only_counts(&self) -> Self {
+        let text = replaced(&self.text, |choice| match choice.of {
+            Of::Count => choice.values[0].clone(),
+            Of::Variable => "''".to_owned(),
+            Of::Disk => "'ext4'".to_owned(),
+        });
+        Self::read_text(&text, &self.folder, false).expect("no other key depends on these values").0
+    }
+
     /// The system with one value for each choice. `choose` returns its position.
     pub(crate) fn chosen(&self, choose: impl FnMut(&Choice) -> usize) -> (Self, Settings) {
         let text = made(&self.text, choose);

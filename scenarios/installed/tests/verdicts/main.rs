@@ -5,6 +5,7 @@
 
 mod assertions;
 mod blame;
+mod cache;
 mod chains;
 mod command_line;
 mod commands;
