@@ -7,6 +7,7 @@
 mod entries;
 mod faults;
 mod forks;
+mod inputs;
 mod libraries;
 mod limits;
 mod names;
@@ -30,6 +31,7 @@ use seeds::Seed;
 pub(crate) use self::limits::reached;
 pub use self::{
     entries::Entry,
+    inputs::Inputs,
     libraries::add_library,
     limits::Limits,
     notes::{NOTES, Note},
@@ -306,7 +308,7 @@ impl Cluster {
     /// The same, as the user with this number. A [`Root`] has a user of its own.
     pub fn start_as(&mut self, host: HostId, program: &Program, user: u32) -> Result<ProgramId, MachineError> {
         self.start_in_root(host, program).unwrap_or_else(|| {
-            self.real_etc.show_named(program);
+            self.show_named(host, program);
             let identity = user::Identity { users: [user; 3], groups: [user; 3], ..Default::default() };
             self.start_with(host, program, Input::Text, identity, self.own(host).view())
         })

@@ -32,6 +32,7 @@
 //! | [`disk`] | follows the record on a model of the crate `disks` |
 //! | `attributes` | carries extended attributes over a power loss |
 //! | `root` | the file system that programs see |
+//! | `digest` | hashes files of the host, for a cache of results |
 //! | `processor` | the features of the real processor |
 //! | `scan` | finds the instructions `cpuid` in a file |
 //! | `breakpoints` | chooses the functions of a file that get a breakpoint |
@@ -45,6 +46,7 @@ mod breakpoints;
 mod clocks;
 pub mod cluster;
 mod control;
+mod digest;
 pub mod disk;
 mod inject;
 mod isolate;
@@ -67,6 +69,7 @@ pub use shim::{CALLS, Call, Support, kernel};
 pub use self::{
     boot::{Boot, BootOptions, Ended, Machine},
     control::{Role, answer, answer_with, ask, ask_with, attached, role, run_isolated, serve, set_role},
+    digest::Snapshot,
     isolate::notice_children,
     program::Program,
     root::accounts::users,

@@ -24,6 +24,7 @@ use crate::{
         End, Files, Kernel, Layout, Settings, Shared,
         breakpoints::Breakpoints,
         call,
+        lookups::Lookups,
         net::Net,
         outside::Outside,
         process::PROCESSES,
@@ -226,6 +227,12 @@ impl Memory {
     pub fn breakpoints(&mut self) -> (&mut Breakpoints, &mut Lister) {
         // SAFETY: as for `kernel`.
         (unsafe { &mut (*self.0.cast::<Layout>()).breakpoints }, &mut self.2)
+    }
+
+    /// The lookups of programs. No program of the machine may run.
+    pub fn lookups(&mut self) -> &mut Lookups {
+        // SAFETY: as for `kernel`.
+        unsafe { &mut (*self.0.cast::<Layout>()).lookups }
     }
 
     /// The simulated processor. No program of the machine may run.

@@ -52,6 +52,7 @@ mod folders;
 mod futex;
 mod libraries;
 pub mod limits;
+pub mod lookups;
 pub mod maps;
 pub mod net;
 mod open_files;
@@ -163,6 +164,9 @@ pub fn answer(task: &mut Task) -> usize {
     let (settings, schedule) = (&task.kernel.settings, &task.kernel.schedule);
     if schedule.calls > settings.calls_max || schedule.now_ns > settings.until_ns {
         turn::stop(task, End::TooLong, [0; 3]);
+    }
+    if task.lookups.began_ns != 0 {
+        lookups::note_call(task);
     }
     let result = match table::dispatch(task) {
         Err(ENOENT) if task.kernel.settings.cluster => libraries::retry(task),

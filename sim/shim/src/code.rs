@@ -32,6 +32,7 @@ pub fn patch(task: &mut Task, fd: Fd, mapping: Bytes, offset: usize, protection:
 pub fn patch_program(task: &mut Task, entry: usize, base: usize) {
     let loader = patch_file(task, c"/machine/proc/self/exe", |in_file| entry.wrapping_sub(in_file));
     if let Some(path) = loader.filter(|_| base != 0) {
+        task.local.started.loader = path;
         patch_file(task, path, |_| base);
     }
 }

@@ -21,6 +21,7 @@
 //! | `trace` | a hash and a ring of all calls, to compare runs |
 //! | `transcript` | each call with its bytes, as text |
 //! | `used` | the files of the real computer that programs have used |
+//! | `lookups` | the names that programs have looked up there, for a cache of results |
 //! | `processor` | the simulated processor |
 //! | `breakpoints` | the functions that steps wait for, or whose entries are counted |
 //! | `outside` | inodes and limits in place of those of the real computer |
@@ -40,6 +41,7 @@ pub mod costs;
 pub mod fault;
 pub mod full;
 pub mod futex;
+pub mod lookups;
 pub mod nameless;
 pub mod net;
 pub mod outside;
@@ -94,6 +96,8 @@ pub struct Layout {
     pub shared: Shared,
     /// The breakpoints at functions.
     pub breakpoints: breakpoints::Breakpoints,
+    /// The lookups outside of the disks.
+    pub lookups: lookups::Lookups,
 }
 
 /// The released part of the [`Layout`]. It cannot get further fields.

@@ -110,6 +110,7 @@ fn describe(task: &mut Task, stack: Ptr<usize>) -> Result<[usize; 2]> {
             AT_NULL => return Ok([entry, base]),
             AT_ENTRY => entry = value.load()?,
             AT_BASE => base = value.load()?,
+            AT_EXECFN => task.local.started.program = value.cast().load()?,
             AT_RANDOM => Bytes { at: value.cast().load()?, length: 16 }.fill(|bytes| task.kernel.random.fill(bytes))?,
             other => fixed_value(other).map_or(Ok(()), |fixed| value.store(fixed))?,
         }

@@ -20,12 +20,13 @@ use core::{
 
 use crate::{
     breakpoints::Armed,
-    calls::{aio::Contexts, maps::Mappings, shared::Regions},
+    calls::{aio::Contexts, lookups::Started, maps::Mappings, shared::Regions},
     frames::Own,
     kernel::{
         Files, Kernel, Layout, RECORD_BYTES, Shared,
         breakpoints::Breakpoints,
         clock::Clock,
+        lookups::Lookups,
         nameless::Nameless,
         net::Net,
         outside::Outside,
@@ -58,6 +59,7 @@ pub struct Task<'a> {
     pub used: Part<Used, { offset_of!(Shared, used) }>,
     pub transcript: Part<Transcript, { offset_of!(Shared, transcript) }>,
     pub breakpoints: Part<Breakpoints, { offset_of!(Layout, breakpoints) }>,
+    pub lookups: Part<Lookups, { offset_of!(Layout, lookups) }>,
     pub local: Private,
     /// The call, as the program made it.
     number: usize,
@@ -86,6 +88,7 @@ pub struct Local {
     pub stepping: Stepping,
     pub unlocks: Unlocks,
     pub armed: Armed,
+    pub started: Started,
     /// The addresses of the known instructions of a loop, from the repeated registers on.
     pub round: [usize; STEPS_MAX],
     /// The number of calls at the last read of a clock, and the reads since then.
@@ -119,6 +122,7 @@ impl<'a> Task<'a> {
             used: Part::NEW,
             transcript: Part::NEW,
             breakpoints: Part::NEW,
+            lookups: Part::NEW,
             local,
             number,
             arguments,
@@ -241,6 +245,7 @@ static LOCAL: Guarded = Guarded(UnsafeCell::new(Local {
     stepping: Stepping::IDLE,
     unlocks: Unlocks::NONE,
     armed: Armed::NONE,
+    started: Started::NONE,
     round: Plain::ZERO,
     clock_reads: (0, 0),
 }));

@@ -235,6 +235,15 @@ impl Cluster {
         Some(self.source(host, root, &Path::new(&root.home).join(path), 0))
     }
 
+    /// The path by which the harness reaches a path of a program. `None` for the files of an image and of its mounts,
+    /// other than those in `/here`.
+    pub(super) fn outside_of_image(&self, host: HostId, path: PathBuf) -> Option<PathBuf> {
+        match self.path_in_root(host, &path).filter(|_| !path.starts_with(HERE)) {
+            Some(source) => Some(source).filter(|source| source.starts_with(HERE)),
+            None => Some(path),
+        }
+    }
+
     /// The place of a path, through the innermost mount. `skipped` parts at its end are not taken for a mount.
     fn source(&self, host: HostId, root: &Root, path: &Path, skipped: usize) -> PathBuf {
         let mounted = path.ancestors().skip(skipped).find_map(|at| root.mounts.get_key_value(at.to_str()?));

@@ -112,18 +112,26 @@ fn belongs_to_program(name: &OsStr) -> bool {
     NEEDED.contains(&&*name) || name.split_once('.').is_some_and(|(program, _)| is_installed(program))
 }
 
+/// The files in `/etc` that a command names, as in `server -c /etc/mine.conf`.
+pub fn named(program: &Program) -> impl Iterator<Item = &str> {
+    let variables = program.environment.iter().map(|(_, value)| value);
+    let texts = program.arguments.iter().chain(variables).chain([&program.input]);
+    let rests = texts.flat_map(|text| text.split("/etc/").skip(1));
+    rests.filter_map(|rest| rest.split(|c: char| !c.is_alphanumeric() && !"._-+@".contains(c)).next())
+}
+
 impl RealEtc {
-    /// Adds the real files that a command names, as in `server -c /etc/mine.conf`, unless there are made ones.
+    /// Adds the real files that a command names.
     pub fn show_named(&self, program: &Program) {
-        let variables = program.environment.iter().map(|(_, value)| value);
-        let texts = program.arguments.iter().chain(variables).chain([&program.input]);
-        for rest in texts.flat_map(|text| text.split("/etc/").skip(1)) {
-            let name = rest.split(|c: char| !c.is_alphanumeric() && !"._-+@".contains(c)).next().unwrap_or_default();
-            let own = Path::new(MADE).join("etc").join(name);
-            if own.symlink_metadata().is_err() {
-                // The program reports a file that is not there.
-                let _ = self.copy(name, &own);
-            }
+        named(program).for_each(|name| self.show(name));
+    }
+
+    /// Adds a real file, unless there is a made one.
+    pub fn show(&self, name: &str) {
+        let own = Path::new(MADE).join("etc").join(name);
+        if own.symlink_metadata().is_err() {
+            // The program reports a file that is not there.
+            let _ = self.copy(name, &own);
         }
     }
 

@@ -120,7 +120,7 @@ pub fn newfstatat(task: &mut Task, path: Path, out: Ptr<Stat>, flags: u32) -> Re
 /// Whether a path is that of an installed module of Python. It keeps the second of its last change, which its compiled
 /// form has, too. With any other time, Python compiles its whole library at each start, which takes four times as long.
 #[inline(never)]
-fn is_installed_module(path: Path) -> bool {
+pub fn is_installed_module(path: Path) -> bool {
     const LIBRARY: &[u8] = b"/lib/python";
     let is_one = |text: &mut [u8]| text.ends_with(b".py") && text.windows(LIBRARY.len()).any(|part| part == LIBRARY);
     path.text.text(&mut [0; PATH_MAX]).is_ok_and(is_one)

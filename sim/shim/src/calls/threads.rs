@@ -151,6 +151,7 @@ pub fn execve(task: &mut Task, path: Ptr<u8>) -> Result {
     // Only the harness sees this signal. It leaves the thread alone then.
     real::raise(SIGSTOP);
     turn::arm(task);
+    super::lookups::note_failed_start(task, path, error);
     error
 }
 
