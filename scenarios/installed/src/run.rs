@@ -15,6 +15,7 @@
 //! |---|---|
 //! | `blame` | decides by a control whether a failing command is a mistake of the system file |
 //! | `once` | makes a disk once for many runs |
+//! | `cache` | keeps such disks and recording runs between commands |
 //! | `users` | an ordinary user for programs that refuse root |
 //! | `summary` | says what runs have judged and excused |
 //! | `used` | the state of a failing run, and the files that runs use |
@@ -22,6 +23,7 @@
 //! | `halted` | names the processes of a run that a debugger can look at |
 
 mod blame;
+mod cache;
 mod core;
 pub mod counts;
 mod halted;
@@ -52,6 +54,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 pub use self::{
     blame::without_faults,
+    cache::Computed,
     core::Observer,
     parts::commands,
     script::{MODULE, finale},
@@ -65,6 +68,9 @@ use self::{
     world::World,
 };
 use crate::spec::{Installed, images, knobs, machines::Machines, secrets, settings::Settings};
+
+/// The checks that can fail because of the host's load or memory, so that the same run may pass the next time.
+const OF_THE_HOST: [&str; 4] = [RUN_TIMEOUT, "machine", "disk-space", "files"];
 
 /// The purpose of a run.
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -94,6 +100,8 @@ enum Work {
     Run(Box<Request<Job>>),
     /// It makes the disk of a node with the key `once`.
     Once(once::Order),
+    /// It compares the inputs of an entry of the cache with the present files.
+    Compare(cache::Comparison),
 }
 
 /// The request for a run.
@@ -128,6 +136,16 @@ impl Job {
         let disks = self.disks.clone();
         let work = Work::Run(Box::new(Request::new(plan, options, self)));
         machine::ask_with(&work, &once::bytes(&disks), &[]).map(|(answer, _)| answer)
+    }
+
+    /// The same for a job whose process answers with a [`Computed`], unless the cache has that answer.
+    pub fn ask_cache_first<T: Serialize + DeserializeOwned>(self, plan: &Plan<Installed>) -> Result<T, String> {
+        // With the values of the variables in it, the request is all that the process learns about the plan.
+        let plan = Plan { setup: secrets::revealed(&plan.setup)?, ..plan.clone() };
+        let (disks, limit) = (self.disks.clone(), self.limit.unwrap_or(Installed::RUN_TIMEOUT));
+        let work = &Work::Run(Box::new(Request::new(&plan, &RunOptions::default(), self)));
+        let (system, here, attached) = (&plan.setup, &plan.setup.here(), &once::bytes(&disks));
+        cache::Question { system, here, work, attached, limit }.answer(work).map(|(answer, _)| answer)
     }
 
     /// Makes the machines of a plan, in the isolated process.
@@ -231,6 +249,7 @@ pub fn serve(other: fn(&Plan<Installed>, &Job) -> std::convert::Infallible) -> E
         let mut request = match work {
             Work::Run(request) => request,
             Work::Once(order) => once::answer(order),
+            Work::Compare(comparison) => cache::compare(&comparison),
         };
         once::receive(&mut request.purpose.disks);
         let job = &request.purpose;
@@ -339,9 +358,18 @@ pub fn observe(plan: &Plan<Installed>, job: &Job, observer: Observer<'_>) -> Obs
 fn play_for<'a>(world: &mut World<'a>, job: &Job, observer: Observer<'a>) -> Option<Failure> {
     world.core.observer = Some(observer);
     world.core.cluster.limits.deadline = Instant::now().checked_add(Installed::RUN_TIMEOUT);
+    cache::note_inputs(&mut world.core.cluster);
     let played = script::play_faults(world, job.props(&RunOptions::default()));
-    let Err(Stop::Failed(failure)) = played.and_then(|()| world.pause(Nanos::secs(1))) else { return None };
-    Some(users::blame_root(world, failure))
+    let failure = match played.and_then(|()| world.pause(Nanos::secs(1))) {
+        Err(Stop::Failed(failure)) => Some(users::blame_root(world, failure)),
+        _ => None,
+    };
+    if failure.as_ref().is_none_or(|failure| !OF_THE_HOST.contains(&failure.check))
+        && let (Some(observer), Some(inputs)) = (world.core.observer.take(), world.core.cluster.inputs())
+    {
+        (observer.on_inputs)(inputs);
+    }
+    failure
 }
 
 /// Runs a plan without judging it, in this isolated process.

@@ -99,6 +99,7 @@ impl System {
     fn run(&self, arguments: &str) -> Command {
         let mut command = Command::new(program());
         command.args(["run", &self.file]).args(arguments.split(' ')).current_dir(self.directory.path());
+        command.env("REENACT_CACHE", self.path("target/cache"));
         command
     }
 
@@ -126,6 +127,7 @@ impl System {
         let plan = format!("{head}\nsystem = '''{system}'''\nsteps = [{}]\n", steps.join(", "));
         fs::write(self.path("plan.toml"), plan).expect("the directory is writable");
         let mut replay = Command::new(program());
+        replay.env("REENACT_CACHE", self.path("target/cache"));
         expect(replay.args(["replay", "--bisect", "plan.toml"]).current_dir(self.directory.path()), 1, &[text]);
     }
 }
@@ -250,7 +252,7 @@ fn the_compose_file_of_etcd_is_linearizable() {
     let script = crate_directory().join("tests/programs/save-image.sh");
     expect(Command::new("sh").args(["-c", SAVE_IMAGE]).arg(script).current_dir(image.path()), 0, &[]);
     let mut run = system.run("--seed 1");
-    run.env("REENACT_IMAGES", image.path()).env("REENACT_CACHE", system.path("target/cache"));
+    run.env("REENACT_IMAGES", image.path());
     expect(&mut run, 0, &["`acknowledged` checked", "`linearizable` checked"]);
 }
 
@@ -316,7 +318,7 @@ fn replay(file: &str, options: &[&str]) -> Output {
     let mut replay = Command::new(program());
     // With `--bisect`, no further runs explain the failure.
     replay.args(["replay", "--bisect"]).args(options).arg(crate_directory().join("findings").join(file));
-    replay.current_dir(repository()).output().expect("the program starts")
+    replay.arg("--no-cache").current_dir(repository()).output().expect("the program starts")
 }
 
 #[track_caller]

@@ -15,8 +15,11 @@
 //! | `present` | a kept plan with the present build |
 //! | `tested` | tells system files from scenarios |
 //! | `called` | the command that started the program, for lines to copy |
+//! | `cache` | the option `--no-cache`, and the size of the cache |
 //! | `meter` | processor time and memory |
 
+#[doc(hidden)]
+pub mod cache;
 #[doc(hidden)]
 pub mod called;
 pub(crate) mod campaign;
@@ -176,7 +179,7 @@ impl Program {
         let common = Cli::command().bin_name(&self.systems.first().command);
         let about = common.get_about().cloned().unwrap_or_default();
         // clap takes the description of the own commands for that of the program.
-        let all = (self.add_own)(common).about(about).long_about(None);
+        let all = (self.add_own)(common).about(about).long_about(None).arg(cache::option());
         all.mut_subcommand("list", |list| list::with_names(list, self.systems))
     }
 
@@ -209,6 +212,7 @@ impl Program {
     }
 
     fn run(&self, matches: &ArgMatches) -> anyhow::Result<u8> {
+        cache::apply(matches)?;
         if matches.subcommand_name() != Some("worker") {
             // If the caller ignores this signal, no wait for a child works. A handler undoes that, also in children.
             signal_hook::flag::register(signal_hook::consts::SIGCHLD, Arc::default())?;

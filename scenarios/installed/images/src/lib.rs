@@ -31,7 +31,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 pub use self::{
-    store::Store,
+    store::{Store, cache_directory},
     tree::{Entry, Kind, Tree},
 };
 

@@ -16,6 +16,17 @@ use crate::{
 /// The only platform of simulated machines.
 const PLATFORM: &str = "linux/amd64";
 
+/// The directory with all that Reenact keeps between commands. The variable `REENACT_CACHE` can name it.
+pub fn cache_directory() -> PathBuf {
+    let shared = || variable("XDG_CACHE_HOME").or_else(|| Some(env::home_dir()?.join(".cache")));
+    let cache = variable("REENACT_CACHE").unwrap_or_else(|| shared().unwrap_or("target".into()).join("reenact"));
+    std::path::absolute(&cache).unwrap_or(cache)
+}
+
+fn variable(name: &str) -> Option<PathBuf> {
+    env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from)
+}
+
 /// The places that have images, and their cache.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -37,11 +48,8 @@ impl Store {
 
     /// The store that the variables `REENACT_CACHE` and `REENACT_IMAGES` describe.
     pub fn of_user() -> Self {
-        let path = |name| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-        let shared = || path("XDG_CACHE_HOME").or_else(|| Some(env::home_dir()?.join(".cache")));
-        let cache = path("REENACT_CACHE").unwrap_or_else(|| shared().unwrap_or("target".into()).join("reenact"));
-        let cache = std::path::absolute(&cache).unwrap_or(cache).join("images");
-        let archives = path("REENACT_IMAGES").iter().flat_map(env::split_paths).collect::<Vec<_>>();
+        let cache = cache_directory().join("images");
+        let archives = variable("REENACT_IMAGES").iter().flat_map(env::split_paths).collect::<Vec<_>>();
         Self { archives: archives.into_iter().filter(|path| path != Path::new("")).collect(), ..Self::new(cache) }
     }
 

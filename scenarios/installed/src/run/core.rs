@@ -14,7 +14,10 @@ use harness::{
     recorder::{EventRecorder, Stamp, StepRunner},
     run::Failure,
 };
-use machine::{MachineError, cluster::Cluster};
+use machine::{
+    MachineError,
+    cluster::{Cluster, Inputs},
+};
 
 use crate::{
     check::evidence::Witness,
@@ -67,6 +70,8 @@ pub struct Observer<'a> {
     pub on: Box<OnEvent<'a>>,
     /// It gets the position of each step that has had its effect, and the time.
     pub on_step: Box<dyn FnMut(usize, u64) + 'a>,
+    /// It gets the files of the host that the run has looked up, if only they and the plan have decided its course.
+    pub on_inputs: Box<dyn FnOnce(Inputs) + 'a>,
     /// The run ends after so many system calls.
     pub calls_max: u64,
 }

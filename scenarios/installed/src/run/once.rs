@@ -1,7 +1,8 @@
 //! The key `once`: a command whose files are the first ones of a machine in every run.
 //!
 //! It runs with a fixed seed, in a process that gets only a [`Recipe`] and no plan. So equal recipes give equal disks,
-//! whichever plan has needed one first, and a process keeps each disk for all of its runs.
+//! whichever plan has needed one first, and a process keeps each disk for all of its runs. Other processes find it in
+//! the cache.
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -23,6 +24,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Work,
+    cache::{self, Computed, Question},
     core::{Reply, Stop, fail},
     parts::{
         assertions, commands,
@@ -71,9 +73,12 @@ pub struct Order {
 }
 
 /// The used files of the host, and the lines that the command has sent through an SDK.
-type Traces = (Vec<PathBuf>, Vec<String>);
+type Usage = (Vec<PathBuf>, Vec<String>);
 
-/// The disks of a plan. It makes those that this process does not have yet, each within `limit`.
+/// That, and the disk.
+type Made = (Computed<Usage>, Image);
+
+/// The disks of a plan. It makes those that neither this process nor the cache has, each within `limit`.
 pub fn disks(plan: &Plan<Installed>, settings: &Settings, has_user: bool, limit: Option<Duration>) -> Disks {
     if settings.nodes.iter().all(|node| node.once.is_none()) {
         return Disks::new();
@@ -106,8 +111,8 @@ fn disk(system: &Description, recipe: Recipe, limit: Duration) -> Reply<Kept> {
         Entry::Vacant(entry) => entry,
     };
     let (recipe, here) = entry.key();
-    let work = Work::Once(Order { recipe: recipe.clone(), here: here.clone(), limit });
-    let (told, bytes): (Reply<Traces>, _) = machine::ask_with(&work, &[], &[])?;
+    let work = &Work::Once(Order { recipe: recipe.clone(), here: here.clone(), limit });
+    let (told, bytes): (Reply<Usage>, _) = Question { system, here, work, attached: &[], limit }.answer(recipe)?;
     let (used, notes) = told?;
     Ok(entry.insert(Kept { length: bytes.len(), bytes: Arc::new(bytes), used, notes }).clone())
 }
@@ -127,13 +132,13 @@ pub fn receive(disks: &mut Disks) {
 /// Runs the command in this isolated process, and answers with its disk.
 pub fn answer(order: Order) -> ! {
     let (told, bytes) = match make(order) {
-        Ok((told, image)) => (Ok(told), image.to_bytes()),
-        Err(stop) => (Err(stop.to_string()), Vec::new()),
+        Ok((Computed { value, inputs }, image)) => (Computed { value: Ok(value), inputs }, image.to_bytes()),
+        Err(stop) => (Computed { value: Err(stop.to_string()), inputs: None }, Vec::new()),
     };
     machine::answer_with(&serde_json::to_string(&told).expect("paths and texts are plain data"), &bytes)
 }
 
-fn make(Order { recipe, here, limit }: Order) -> Result<(Traces, Image), Stop> {
+fn make(Order { recipe, here, limit }: Order) -> Result<Made, Stop> {
     let Recipe { arguments, environment, machine } = recipe;
     let mut program = Program { arguments, environment, ..Program::shell("", "") };
     let (user, disk_space) = match machine {
@@ -151,23 +156,25 @@ fn make(Order { recipe, here, limit }: Order) -> Result<(Traces, Image), Stop> {
     cluster.kill(host);
     notes.extend(cluster.take_notes().into_iter().map(|note| note.line));
     let used = cluster.used_files().into_iter().filter(|path| path.to_str().is_some()).collect();
-    Ok(((used, notes), cluster.image(host)))
+    Ok((Computed { value: (used, notes), inputs: cluster.inputs() }, cluster.image(host)))
 }
 
 /// The same for a node with an image. Its disk has its root and its volumes, so it needs the machines of a run.
-fn make_in_image(plan: &str, node: usize, program: &Program, limit: Duration) -> Result<(Traces, Image), Stop> {
+fn make_in_image(plan: &str, node: usize, program: &Program, limit: Duration) -> Result<Made, Stop> {
     let plan = Plan::<Installed>::parse(plan, &Vocabulary::of::<Installed>());
     let plan = plan.or_else(|error| fail("plan", error.to_string()))?;
     let settings = plan.setup.settings();
     let mut world = World::new(Machines::new(&plan, &settings), &RunOptions::default())?;
     prepare(&mut world.core.cluster, limit)?;
     world.ask(node, program, SETUP_MAX)?.or_else(|why| fail("node-setup", why))?;
-    world.core.cluster.kill(node as HostId);
-    Ok((Traces::default(), world.core.cluster.image(node as HostId)))
+    let cluster = &mut world.core.cluster;
+    cluster.kill(node as HostId);
+    Ok((Computed { value: Usage::default(), inputs: cluster.inputs() }, cluster.image(node as HostId)))
 }
 
 fn prepare(cluster: &mut Cluster, limit: Duration) -> Result<(), Stop> {
     cluster.limits.deadline = Instant::now().checked_add(limit);
+    cache::note_inputs(cluster);
     assertions::make_files().or_else(|error| fail("files", format!("cannot make the files for assertions: {error}")))
 }
 

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     facts::{COMMAND, Fact},
-    run::{self, Job, Observed, Observer, Purpose, counts::Counted},
+    run::{self, Computed, Job, Observed, Observer, Purpose, counts::Counted},
     spec::{Installed, settings::Settings},
 };
 
@@ -59,10 +59,11 @@ impl Moment {
     }
 }
 
-/// Runs a plan up to the end of its steps, in an isolated process. A run that fails has fewer moments, or none.
+/// Runs a plan up to the end of its steps, in an isolated process, unless the cache has its record. A run that fails
+/// has fewer moments, or none.
 pub fn of(plan: &Plan<Installed>, settings: &Settings, purpose: Purpose) -> Survey {
     let look = |has_user| {
-        let answer = Job::new(plan, settings, purpose, has_user, None).ask(plan, &<_>::default());
+        let answer = Job::new(plan, settings, purpose, has_user, None).ask_cache_first(plan);
         answer.unwrap_or_else(|why| Survey { observed: Observed::Broken(why), ..Survey::default() })
     };
     let as_root: Survey = look(false);
@@ -70,7 +71,7 @@ pub fn of(plan: &Plan<Installed>, settings: &Settings, purpose: Purpose) -> Surv
 }
 
 /// Does that in this isolated process.
-pub fn inside(plan: &Plan<Installed>, job: &Job) -> Survey {
+pub fn inside(plan: &Plan<Installed>, job: &Job) -> Computed<Survey> {
     let (survey, mut positions) = (RefCell::new(Survey::default()), BTreeMap::new());
     let on = |host: usize, at_ns: u64, body: &Body<Installed>| {
         let Survey { moments, events, .. } = &mut *survey.borrow_mut();
@@ -93,12 +94,15 @@ pub fn inside(plan: &Plan<Installed>, job: &Job) -> Survey {
         let Survey { steps, events, .. } = &mut *survey.borrow_mut();
         steps.insert(position, (at_ns, events.len()));
     };
-    let observer = Observer { on: Box::new(on), on_step: Box::new(on_step), calls_max: CALLS_MAX };
+    let mut inputs = None;
+    let on_inputs = Box::new(|found| inputs = Some(found));
+    let observer = Observer { on: Box::new(on), on_step: Box::new(on_step), on_inputs, calls_max: CALLS_MAX };
     let (observed, functions) = match job.purpose {
         Purpose::SurveyFunctions => run::counts::observe(plan, job, observer),
         _ => (run::observe(plan, job, observer), BTreeMap::new()),
     };
-    Survey { observed, functions, ..survey.into_inner() }
+    let inputs = inputs.filter(|_| !matches!(observed, Observed::Broken(_)));
+    Computed { value: Survey { observed, functions, ..survey.into_inner() }, inputs }
 }
 
 /// The fact, the field and the pattern with which a step waits for an event.

@@ -16,10 +16,10 @@ pub const ENTRIES_MAX: usize = 1000;
 const BESIDE_A_PLAN: [&str; 4] = ["toml", "txt", "html", "state"];
 
 /// Commands write here by default. Programs always see it, so that its creation changes nothing.
-const OUTPUT: &str = "target";
+pub const OUTPUT: &str = "target";
 
 /// The variable in which a command tells its workers the files that it has seen at its start.
-const LISTING: &str = "REENACT_HERE";
+pub const LISTING: &str = "REENACT_HERE";
 
 /// Linux limits a variable to 128 KiB.
 const LISTING_BYTES_MAX: usize = 100_000;

@@ -60,6 +60,8 @@ impl Place {
     pub fn command(&self, disguise: &str) -> Command {
         let mut command = Command::new("sh");
         command.arg(own_file("disguise.sh")).arg(disguise).arg(self.program()).current_dir(self.work());
+        // Each disguise has to compute all that the tests compare.
+        command.env("REENACT_CACHE_SIZE", "0");
         command
     }
 }

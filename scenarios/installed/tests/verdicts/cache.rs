@@ -1,6 +1,346 @@
 //! The disks of `once` and recording runs are made once, and again if one of their inputs changes.
+//!
+//! A new entry has a new inode, so the inodes show whether a command has computed anything.
 
-use crate::image::{self, expect};
+use std::{
+    collections::BTreeMap,
+    fs::{self, File, Permissions},
+    io::Write as _,
+    os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink},
+    path::{Path, PathBuf},
+    process::Command,
+    time::{Duration, SystemTime},
+};
+
+use serde_json::json;
+use tempfile::TempDir;
+
+use crate::{
+    folder::{Folder, one_line},
+    image::{self, expect},
+};
+
+/// A short run without recording runs.
+const RUN: &str = "[run]\ntime = '1ms'\nfaults = []\n";
+
+const REPLAY: [&str; 4] = ["replay", "plan.toml", "--log", "info"];
+
+/// A system whose program prints what its command `once` has printed. `more` has further keys of its node.
+fn system(once: &str, more: &str) -> String {
+    let once = json!(format!("{{ {once}; }} > made 2>&1; true"));
+    format!("[node.db]\nonce = {once}\ncommand = 'echo made: $(cat made) .; exec sleep 1000'\n{more}\n{RUN}")
+}
+
+fn with_once(once: &str) -> Folder {
+    let folder = Folder::new("");
+    folder.write_plan(&system(once, ""), "");
+    folder
+}
+
+/// A directory that machines see at its own path. They have a `/tmp` of their own.
+fn of_host() -> TempDir {
+    tempfile::tempdir_in("/var/tmp").expect("the test needs /var/tmp")
+}
+
+fn write(path: &Path, text: &str, mode: u32) {
+    let written = fs::create_dir_all(path.with_file_name("")).and_then(|()| fs::write(path, text));
+    written.and_then(|()| fs::set_permissions(path, Permissions::from_mode(mode))).expect("the directory is writable");
+}
+
+fn link(target: impl AsRef<Path>, path: &Path) {
+    let _ = fs::remove_file(path);
+    symlink(target, path).expect("the directory is writable");
+}
+
+fn make_pipe(directory: &TempDir) -> PathBuf {
+    let pipe = directory.path().join("pipe");
+    assert!(Command::new("mkfifo").arg(&pipe).status().expect("the test needs `mkfifo`").success());
+    pipe
+}
+
+impl Folder {
+    /// The files of the cache, with their inodes.
+    fn entries(&self) -> BTreeMap<PathBuf, u64> {
+        let all = fs::read_dir(self.path("target/cache/runs")).into_iter().flatten().flatten();
+        all.map(|entry| (entry.path(), entry.metadata().expect("no command runs").ino())).collect()
+    }
+
+    fn only_entry(&self) -> PathBuf {
+        let mut all = self.entries();
+        assert_eq!(all.len(), 1, "{all:?}");
+        all.pop_first().expect("there is one").0
+    }
+
+    /// Runs a command that replays the plan. Returns the output of `once`, and whether the cache is as before.
+    #[track_caller]
+    fn made_by(&self, command: &mut Command) -> (String, bool) {
+        let before = self.entries();
+        let (status, log) = Self::finish(command);
+        let log = one_line(&log);
+        let made = log.split_once("db: made: ").and_then(|(_, rest)| rest.split_once(" .")).filter(|_| status == 0);
+        (made.unwrap_or_else(|| panic!("{status}: {log}")).0.to_owned(), self.entries() == before)
+    }
+
+    /// Demands that a replay makes and keeps a disk with this output.
+    #[track_caller]
+    fn computes(&self, output: &str) {
+        assert_eq!(self.made_by(&mut self.command(&REPLAY)), (output.to_owned(), false));
+    }
+
+    /// Demands that a replay has a disk with this output, and keeps no new one.
+    #[track_caller]
+    fn keeps_nothing(&self, output: &str) {
+        assert_eq!(self.made_by(&mut self.command(&REPLAY)), (output.to_owned(), true));
+    }
+}
+
+#[test]
+fn a_change_of_a_file_that_once_has_looked_up_gives_a_new_disk() {
+    let host = of_host();
+    let at = |name: &str| host.path().join(name);
+    let once = "cat text; stat -c %a mode; stat -c %s length; readlink link; ls list; cat /disk/far/file; \
+                [ $PWD/lib/python3/module.py -nt text ] && echo later || echo earlier; \
+                PATH=$PWD/first:$PWD/second:$PATH; tool; ./script | wc -w";
+    let folder = with_once(&format!("ln -s {0}/far far; cd {0}; {once}", host.path().display()));
+    let touch = |seconds| {
+        let file = File::open(at("lib/python3/module.py")).expect("it exists");
+        file.set_modified(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds)).expect("it is ours");
+    };
+    for name in ["mode", "length", "list/one", "lib/python3/module.py", "first/other"] {
+        write(&at(name), "", 0o644);
+    }
+    write(&at("text"), "old\n", 0o644);
+    write(&at("far/file"), "near\n", 0o644);
+    write(&at("second/tool"), "echo second", 0o755);
+    write(&at("script"), &format!("#!{}\n", at("interpreter").display()), 0o755);
+    link("/bin/true", &at("interpreter"));
+    link("left", &at("link"));
+    touch(1000);
+    let mut output = "old 644 0 left one near earlier second 0".to_owned();
+    folder.computes(&output);
+
+    // Neither a file that no program has looked up, nor a new inode with the same bytes is a change.
+    write(&at("unused"), "old\n", 0o644);
+    fs::rename(at("unused"), at("text")).expect("the directory is writable");
+    write(&at("first/unused"), "", 0o644);
+    folder.write("unused", "");
+    folder.keeps_nothing(&output);
+
+    let changes: [(&dyn Fn(), &str, &str); 9] = [
+        (&|| write(&at("text"), "new\n", 0o644), "old", "new"),
+        (&|| write(&at("mode"), "", 0o600), "644", "600"),
+        (&|| write(&at("length"), "abc", 0o644), " 0 ", " 3 "),
+        (&|| link("right", &at("link")), "left", "right"),
+        (&|| write(&at("list/two"), "", 0o644), "one", "one two"),
+        (&|| write(&at("far/file"), "away\n", 0o644), "near", "away"),
+        (&|| touch(2_000_000_000), "earlier", "later"),
+        (&|| write(&at("first/tool"), "echo first", 0o755), "second", "first"),
+        (&|| link("/bin/echo", &at("interpreter")), "first 0", "first 1"),
+    ];
+    for (change, old, new) in changes {
+        change();
+        output = output.replace(old, new);
+        folder.computes(&output);
+    }
+}
+
+#[test]
+fn a_new_library_or_module_that_is_found_first_gives_a_new_disk() {
+    let folder = with_once(
+        "LD_LIBRARY_PATH=/here/lib /bin/true 2>/dev/null && echo loads; \
+         cd /here; python3 -S -c 'import keyword; print(keyword.__file__.startswith(\"/here\"))'",
+    );
+    folder.write("lib/other", "");
+    folder.computes("loads False");
+    folder.keeps_nothing("loads False");
+    folder.write("keyword.py", "");
+    folder.computes("loads True");
+    folder.write("lib/libc.so.6", "");
+    folder.computes("True");
+}
+
+#[test]
+fn a_change_of_the_hosts_etc_gives_a_new_disk() {
+    let (folder, etc) = (with_once("cat /etc/named-file; cd /etc; cat service/settings sh.conf"), of_host());
+    let made = || {
+        let (plain, mut command) = (folder.command(&REPLAY), Command::new("unshare"));
+        command.args(["--map-root-user", "--mount", "sh", "-c", r#"mount --bind "$0" /etc && exec "$@""#]);
+        command.arg(etc.path()).arg(plain.get_program()).args(REPLAY).current_dir(folder.root());
+        folder.made_by(command.env("REENACT_CACHE", folder.path("target/cache")))
+    };
+    let names = ["named-file", "service/settings", "sh.conf"];
+    names.iter().for_each(|name| write(&etc.path().join(name), "old\n", 0o644));
+    assert_eq!([made(), made()], [("old old old".to_owned(), false), ("old old old".to_owned(), true)]);
+    for (name, output) in names.into_iter().zip(["new old old", "new new old", "new new new"]) {
+        write(&etc.path().join(name), "new\n", 0o644);
+        assert_eq!(made(), (output.to_owned(), false));
+    }
+}
+
+#[test]
+fn a_change_of_the_system_file_or_of_reenact_gives_a_new_disk() {
+    let (folder, host) = (Folder::new(""), of_host());
+    let release = |name: &str| {
+        write(&host.path().join(name).join("tool"), &format!("echo {name}"), 0o755);
+        format!("[path]\nfirst = {}", json!(host.path().join(name)))
+    };
+    fs::set_permissions(host.path(), Permissions::from_mode(0o755)).expect("it is ours");
+    let (one, two) = (release("one"), release("two"));
+    for (user, size, path, output) in
+        [(0, 1, &one, "0 1 one"), (0, 2, &one, "0 2 one"), (0, 2, &two, "0 2 two"), (7, 2, &two, "7 2 two")]
+    {
+        let more = format!("user = {user}\nenv.A = '$SIZE'\n[choices]\nSIZE = {size}\n{path}");
+        folder.write_plan(&system("id -u; echo $A; tool", &more), "");
+        folder.computes(output);
+    }
+    // Another process writes the copy, so that no child of this one inherits a descriptor that keeps it busy.
+    let (build, mut copy) = (host.path().join("reenact"), Command::new("sh"));
+    copy.args(["-c", r#"cp "$0" "$1" && echo >> "$1""#]).arg(crate::tested::program()).arg(&build);
+    assert!(copy.status().expect("the shell starts").success());
+    let mut other = Command::new(build);
+    other.args(REPLAY).current_dir(folder.root()).env("REENACT_CACHE", folder.path("target/cache"));
+    assert_eq!(folder.made_by(&mut other), ("7 2 two".to_owned(), false));
+}
+
+#[test]
+fn a_change_of_an_image_a_mount_or_a_secret_gives_a_new_disk() {
+    let folder = Folder::new("");
+    let build =
+        |text| image::write(&folder, "db", &json!({ "Env": ["PATH=/bin"] }), &[("/built", 0o644, [0; 2], text)]);
+    let service = json!({
+        "image": "target/db.tar",
+        "command": ["sh", "-c", "echo made: $$(cat /made) .; exec sleep 1000"],
+        "environment": { "PASSWORD": "${PASSWORD}" },
+        "volumes": ["./mounted:/mounted", ".:/project"],
+        "x-reenact": { "once": "{ cat /built /mounted/* /project/target/output; echo $$PASSWORD; } > /made" },
+    });
+    let compose = json!({ "services": { "db": service }, "x-reenact": { "run": { "time": "1ms", "faults": [] } } });
+    folder.write("compose.yaml", &compose.to_string());
+    let plan = || {
+        let (status, plan) = folder.run(&["plan", "compose.yaml", "--seed", "1"]);
+        folder.write_plan(plan.split("'''").nth(1).filter(|_| status == 0).expect(&plan), "");
+    };
+    build("first ");
+    for (name, text) in [("mounted/a", "a "), ("target/output", "old "), (".env", "PASSWORD=swordfish\n")] {
+        folder.write(name, text);
+    }
+    plan();
+    folder.computes("first a old swordfish");
+    folder.keeps_nothing("first a old swordfish");
+    folder.write("mounted/b", "b ");
+    folder.computes("first a b old swordfish");
+    folder.write("target/output", "new ");
+    folder.computes("first a b new swordfish");
+    let mut with_variable = folder.command(&REPLAY);
+    assert_eq!(folder.made_by(with_variable.env("PASSWORD", "tuna")), ("first a b new tuna".to_owned(), false));
+    build("second ");
+    plan();
+    folder.computes("second a b new swordfish");
+}
+
+#[test]
+fn a_recording_run_is_kept_until_its_inputs_change() {
+    let server = |name: &str| format!("while :; do echo > {name}.new; mv {name}.new {name}; sleep 1; done");
+    let folder = Folder::new("[node.db]\ncommand = 'sh /here/server.sh'\n[run]\ntime = '2s'\nfaults = ['kill']\n");
+    let plan = |more: &[&str]| {
+        let before = folder.entries();
+        let (status, plan) = folder.run(&[&["plan", "system.toml", "--seed", "1"], more].concat());
+        assert_eq!(status, 0, "{plan}");
+        (plan, folder.entries() == before)
+    };
+    folder.write("server.sh", &server("apple"));
+    let (fresh, _) = plan(&["--no-cache"]);
+    assert!(fresh.contains("apple") && folder.entries().is_empty(), "{fresh}");
+    assert_eq!([plan(&[]), plan(&[])], [(fresh.clone(), false), (fresh.clone(), true)]);
+    folder.write("server.sh", &server("lemon"));
+    let (changed, _) = plan(&[]);
+    assert!(changed.contains("lemon") && !changed.contains("apple"), "{changed}");
+}
+
+#[test]
+fn nothing_is_kept_of_a_run_during_which_an_input_changes() {
+    let host = of_host();
+    let (text, pipe) = (host.path().join("text"), make_pipe(&host));
+    write(&text, "old\n", 0o644);
+    let folder = with_once(&format!("cd {}; cat text; cat pipe", host.path().display()));
+    std::thread::spawn(move || {
+        // This waits until `once` has read the text, and `once` waits until the pipe is closed again.
+        let _open = File::options().write(true).open(pipe).expect("it exists");
+        write(&text, "new\n", 0o644);
+    });
+    folder.keeps_nothing("old");
+}
+
+#[test]
+fn a_damaged_entry_is_made_again() {
+    let folder = with_once("echo intact");
+    folder.computes("intact");
+    let entry = folder.only_entry();
+    let whole = fs::read(&entry).expect("it is ours");
+    let mut flipped = whole.clone();
+    flipped[whole.windows(6).rposition(|part| part == b"intact").expect("the entry has the disk")] ^= 1;
+    for damaged in [&flipped, &whole[..whole.len() / 2], &[]] {
+        fs::write(&entry, damaged).expect("it is ours");
+        folder.computes("intact");
+    }
+}
+
+#[test]
+fn the_cache_is_private_and_drops_the_least_recently_used_entry() {
+    let folder = with_once("echo a");
+    folder.computes("a");
+    let first = folder.only_entry();
+    let mode = |path: &Path| path.metadata().expect("it exists").mode() & 0o777;
+    assert_eq!((mode(&first), mode(&first.with_file_name(""))), (0o600, 0o700));
+    let room_for_two = format!("{}B", first.metadata().expect("it exists").len() * 5 / 2);
+    let is_hit = |name: &str, size: &str| {
+        folder.write_plan(&system(&format!("echo {name}"), ""), "");
+        folder.made_by(folder.command(&REPLAY).env("REENACT_CACHE_SIZE", size)).1
+    };
+    assert_eq!(["b", "a", "c", "a"].map(|name| is_hit(name, &room_for_two)), [false, true, false, true]);
+    assert!(folder.entries().len() == 2 && !is_hit("b", &room_for_two));
+    assert!(is_hit("large", "100B"), "an entry that does not fit leaves the others alone");
+    expect(Folder::finish(folder.command(&REPLAY).env("REENACT_CACHE_SIZE", "big")), 2, &["`big` is no size"]);
+}
+
+#[test]
+fn a_command_works_without_the_cache() {
+    let folder = with_once("echo fresh");
+    let (output, _) = folder.made_by(folder.command(&REPLAY).arg("--no-cache"));
+    assert!(output == "fresh" && !folder.path("target/cache").exists());
+    folder.write("target/cache", "no directory");
+    folder.keeps_nothing("fresh");
+    fs::remove_file(folder.path("target/cache")).expect("it is ours");
+    folder.computes("fresh");
+}
+
+#[test]
+fn commands_share_the_cache_at_once() {
+    let folder = with_once("echo shared");
+    std::thread::scope(|scope| {
+        for _ in 0..3 {
+            scope.spawn(|| expect(folder.run(&REPLAY), 0, &["made: shared ."]));
+        }
+    });
+    folder.only_entry();
+    folder.keeps_nothing("shared");
+}
+
+#[test]
+fn determinism_compares_a_kept_disk_with_a_new_one() {
+    let host = of_host();
+    let pipe = make_pipe(&host);
+    // The bytes in a pipe of the host are the one thing that is no input.
+    let once = format!("dd bs=1 count=1 status=none iflag=nonblock if={}", pipe.display());
+    let folder = Folder::new(&system(&once, "").replace("echo made:", "grep -q a made && ls; echo made:"));
+    let mut pipe = File::options().read(true).write(true).open(pipe).expect("it exists");
+    let determinism = || folder.run(&["determinism", "system.toml", "--seeds", "1..1"]);
+    pipe.write_all(b"aaa").expect("the pipe has room");
+    let with_empty_cache = determinism();
+    assert_eq!((with_empty_cache.0, &with_empty_cache), (0, &determinism()));
+    pipe.write_all(b"bbbb").expect("the pipe has room");
+    expect(determinism(), 3, &["differs"]);
+}
 
 #[test]
 fn once_in_an_image_sees_the_machines_of_its_own_plan() {

@@ -35,7 +35,7 @@ impl Folder {
     /// All output of a command on GitHub, after a check of its status.
     fn run(&self, arguments: &str, status: i32) -> String {
         let mut command = Command::new(crate::tested::program());
-        command.args(arguments.split(' ')).current_dir(self.0.path());
+        command.args(arguments.split(' ')).current_dir(self.0.path()).env("REENACT_CACHE_SIZE", "0");
         command.env("GITHUB_ACTIONS", "true").env("GITHUB_STEP_SUMMARY", "summary.md").env("CLICOLOR_FORCE", "1");
         let output = command.output().expect("the program starts");
         let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();

@@ -55,9 +55,20 @@ impl Folder {
 
     /// Runs the program. Returns its status, and all that it has printed.
     pub fn run(&self, arguments: &[&str]) -> (i32, String) {
+        Self::finish(&mut self.command(arguments))
+    }
+
+    /// The program with a cache of its own, so that no other test can hide a failure.
+    pub fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(crate::tested::program());
-        command.env("REENACT_CACHE", self.path("target/cache"));
-        let output = command.args(arguments).current_dir(self.root()).output().expect("the program starts");
+        command.env("REENACT_CACHE", self.path("target/cache")).env_remove("REENACT_CACHE_SIZE");
+        command.args(arguments).current_dir(self.root());
+        command
+    }
+
+    /// Runs a command. Returns its status, and all that it has printed.
+    pub fn finish(command: &mut Command) -> (i32, String) {
+        let output = command.output().expect("the program starts");
         let text = [&output.stdout[..], &output.stderr[..]].concat();
         (output.status.code().unwrap_or(-1), String::from_utf8_lossy(&text).into_owned())
     }

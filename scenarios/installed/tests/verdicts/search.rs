@@ -241,7 +241,7 @@ fn all_runs_begin_with_the_files_of_once() {
     let once = "mkdir made; echo $A-$SIZE-$NODE $(od -An -N8 -tx8 /dev/urandom) > made/a";
     let chance = |seed: &str| {
         folder.write("system.toml", &system(once, "7-- * db-2"));
-        let (status, text) = run(&folder, &["faults", "--seed", seed]);
+        let (status, text) = run(&folder, &["faults", "--seed", seed, "--no-cache"]);
         let printed = text.split("7-- ").find(|rest| !rest.starts_with('*') && rest.get(16..21) == Some(" db-2"));
         assert_eq!(status, 1, "{text}");
         assert!(text.contains("`SIZE` is empty in `once` of `db`"), "{text}");

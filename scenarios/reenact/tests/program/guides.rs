@@ -35,6 +35,7 @@ fn run(directory: &Path, programs: &Path, variables: &[(&str, &Path)], block: &s
         let (command, expected) = command.split_once('\n').unwrap_or((command, ""));
         let mut shell = Command::new("sh");
         shell.args(["-c", &format!("{CARGO}; exec 2>&1; {command}")]).env("PATH", &path).current_dir(directory);
+        shell.env("REENACT_CACHE", directory.with_file_name("cache"));
         let output = shell.envs(variables.iter().copied()).output().expect("the shell starts");
         let text = String::from_utf8_lossy(&output.stdout);
         assert!(output.status.success() || !expected.trim().is_empty(), "`{command}` fails:\n{text}");

@@ -3,6 +3,8 @@
 //! The plans run in order and then in reverse order. So each plan runs after other plans the second
 //! time, which must not change its trace. If two traces differ, the command records both and shows
 //! the first event that differs.
+//!
+//! The second run bypasses the cache. So it repeats all that the first one has stored there or taken from there.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -15,6 +17,7 @@ use std::{
 use crate::{
     any::{AnyPlan, AnySystem, Systems},
     cli::{
+        cache,
         campaign::pool::Pool,
         exit, input,
         output::{self, progress},
@@ -63,8 +66,9 @@ pub struct Args {
 }
 
 impl Args {
-    fn pool(&self, system: &'static AnySystem) -> Pool {
-        Pool { leak_entropy: self.leak_entropy, ..self.pool.pool(system, false) }
+    fn pool(&self, system: &'static AnySystem, is_first: bool) -> Pool {
+        let surroundings = (!is_first).then_some(cache::BYPASS);
+        Pool { leak_entropy: self.leak_entropy, surroundings, ..self.pool.pool(system, false) }
     }
 }
 
@@ -74,18 +78,18 @@ pub fn determinism(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let generate = GenerateOptions { defects: input::defects_of(tested.system, &args.defect)? };
     let plans = tested.plans(scenarios, args.seeds, &generate)?;
     let bar = progress::bar(2 * plans.len() as u64);
-    let run = |order: Vec<usize>| -> std::io::Result<BTreeMap<u64, Outcome>> {
+    let run = |order: Vec<usize>, is_first| -> std::io::Result<BTreeMap<u64, Outcome>> {
         let mut outcomes = BTreeMap::new();
         let job = |i: usize| Job::new(i as u64, &plans[i]);
-        args.pool(tested.system).run(order.into_iter().map(job), |done| {
+        args.pool(tested.system, is_first).run(order.into_iter().map(job), |done| {
             outcomes.insert(done.number, done.outcome);
             bar.inc(1);
             ControlFlow::Continue(())
         })?;
         Ok(outcomes)
     };
-    let first = run((0..plans.len()).collect())?;
-    let second = run((0..plans.len()).rev().collect())?;
+    let first = run((0..plans.len()).collect(), true)?;
+    let second = run((0..plans.len()).rev().collect(), false)?;
     bar.finish_and_clear();
 
     let (mut differing, mut steps, mut failed, mut traces) = (0, 0, 0, 0_u64);
@@ -134,7 +138,7 @@ fn first_difference(args: &Args, plan: &AnyPlan) -> anyhow::Result<String> {
     let record = |path: &Path| {
         let options = RunOptions { record: Some(path.to_owned()), ..RunOptions::default() };
         let job = Job { options, ..Job::new(0, plan) };
-        args.pool(plan.system).run([job].into_iter(), |_| ControlFlow::Continue(()))
+        args.pool(plan.system, path == first).run([job].into_iter(), |_| ControlFlow::Continue(()))
     };
     let difference = record(&first).and_then(|()| {
         let mut attempts = (1..RECORDINGS).map(|_| record(&other).and_then(|()| compare(&first, &other)));

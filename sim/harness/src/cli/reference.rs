@@ -17,6 +17,8 @@ pub fn reference(systems: Systems, program: Command) -> u8 {
     let mut program = program.bin_name(&name);
     program.build();
     let mut text = format!("# Reference\n\n`{name} reference` prints this page.\n\n## Commands\n{}", notes(&program));
+    let common: String = program.get_arguments().filter(|it| it.is_global_set()).map(argument).collect();
+    text.push_str(&format!("\n| option of all commands | meaning |\n|---|---|\n{common}"));
     commands(&program, &mut text);
     for (list, title) in LISTS {
         for system in systems.iter() {
@@ -36,7 +38,7 @@ fn commands(parent: &Command, text: &mut String) {
         let usage = command.clone().render_usage().to_string();
         let about = command.get_about().map(ToString::to_string).unwrap_or_default();
         text.push_str(&format!("\n### `{}`\n\n{about}.\n", usage.trim_start_matches("Usage: ")));
-        let is_shown = |argument: &&Arg| !argument.is_hide_set() && argument.get_id() != "help";
+        let is_shown = |it: &&Arg| !it.is_hide_set() && !it.is_global_set() && it.get_id() != "help";
         let rows: String = command.get_arguments().filter(is_shown).map(argument).collect();
         if !rows.is_empty() {
             text.push_str(&format!("\n| argument | meaning |\n|---|---|\n{rows}"));

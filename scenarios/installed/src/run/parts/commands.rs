@@ -87,6 +87,8 @@ pub fn worker(machines: &Machines<'_>, table: &workloads::Workload, number: usiz
 fn own_client(machines: &Machines<'_>, number: usize, commands: Commands, orders: Option<Vec<Order>>) -> Program {
     let job = Job { commands, timeout: machines.system.client.timeout.duration(), orders };
     let mut program = Program::own(serde_json::to_string(&job).expect("a job is plain data"));
+    // A run must be the same with and without the cache.
+    program.environment.retain(|(name, _)| name != harness::cli::cache::SIZE);
     program.environment.extend(client_variables(machines, number));
     program
 }
