@@ -70,6 +70,7 @@ fn deliver_next(task: &mut Task) -> Option<Option<bool>> {
     match task.process().effect(signal) {
         Effect::Ignored | Effect::Stops => {
             let _ = real::take_signal(bit(signal));
+            task.schedule().take_notice(bit(signal) & FAULTS);
             Some(None)
         }
         Effect::Fatal => die(task, signal),
@@ -98,7 +99,14 @@ fn take(task: &mut Task, signal: u32) -> Siginfo {
     details.unwrap_or(Siginfo { si_signo: signal, ..Plain::ZERO })
 }
 
-/// An instruction of the program caused a fault.
+/// Takes a pending signal of a set, if it is one of the [`FAULTS`]. Only the model holds those.
+pub fn take_fault(task: &mut Task, set: u64) -> Option<Siginfo> {
+    let notice = task.schedule().take_notice(set & FAULTS)?;
+    task.schedule().forget_signals(bit(notice.signal));
+    Some(notice.into())
+}
+
+/// An instruction of the program caused a fault or a trap. As on Linux, it is fatal if it is ignored or blocked.
 pub fn on_fault(task: &mut Task, signal: u32, info: &Siginfo) {
     let (action, before) = (task.local.actions[signal as usize], task.thread().blocked);
     if action.sa_handler <= SIG_IGN || before & bit(signal) != 0 {
@@ -125,6 +133,7 @@ pub fn note_action(task: &mut Task, signal: u32, wanted: Sigaction) {
     }
     if task.process().effect(signal) == Effect::Ignored {
         task.schedule().forget_signals(bit(signal));
+        while take_fault(task, bit(signal)).is_some() {}
     }
     if task.owns_memory() {
         task.local.actions[signal as usize] = wanted;

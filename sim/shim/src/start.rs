@@ -89,6 +89,11 @@ fn begin_program(task: &mut Task) {
     let (holder, process) = (task.schedule().holder, task.schedule().process());
     task.schedule().end_threads(process, Some(holder));
     (task.process().caught, task.local.owner) = (0, process);
+    // An ignored signal stays ignored. The real kernel cannot tell that of faults, whose handlers are the shim's.
+    let ignored = task.process().ignored & FAULTS;
+    for signal in (1..=_NSIG).filter(|signal| ignored & bit(*signal) != 0) {
+        task.local.actions[signal as usize].sa_handler = SIG_IGN;
+    }
     let (pid, thread) = (task.process().pid, task.thread());
     (thread.tid, thread.exit_word, thread.robust_list, thread.signal_stack) = (pid, 0, 0, [0, SS_DISABLE, 0]);
     task.schedule().release_parent(process);

@@ -72,6 +72,9 @@ unsafe extern "C" fn on_fault(signal: u32, info: &Siginfo, context: &mut Context
 }
 
 /// The harness has seen no call for a while, or the thread has met a breakpoint or made a single step.
+///
+/// The kernel gives the reason `SI_KERNEL` for `int3` and `int 3`, and `TRAP_BRKPT` for `icebp`. A single step has
+/// another one.
 unsafe extern "C" fn on_loop(signal: u32, info: &Siginfo, context: &mut Context) {
     // The thread sleeps without the turn, answers a call, or reads a clock.
     if start::is_own(context.registers.rip) {
@@ -82,7 +85,13 @@ unsafe extern "C" fn on_loop(signal: u32, info: &Siginfo, context: &mut Context)
     match signal {
         INTERRUPT if task.local.armed.is_stepping() => {}
         INTERRUPT => spins::on_interrupt(task),
-        _ if info.si_code == SI_KERNEL && breakpoints::on_trap(task) || breakpoints::end_step(task) => {}
+        _ if info.si_code == SI_KERNEL && breakpoints::on_trap(task) => {}
+        _ if matches!(info.si_code, SI_KERNEL | TRAP_BRKPT) => {
+            // The instruction is the program's own. It may be the first one of a function with a breakpoint.
+            breakpoints::end_step(task);
+            delivery::on_fault(task, signal, info);
+        }
+        _ if breakpoints::end_step(task) => {}
         _ => spins::on_step(task),
     }
 }

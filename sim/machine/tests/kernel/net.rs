@@ -114,6 +114,7 @@ impl Stage {
         let until_ns = self.cluster.now_ns() + time.as_nanos() as u64;
         while self.cluster.now_ns() < until_ns && program.is_none_or(|program| self.programs[program].1.is_none()) {
             let result = self.cluster.go_on(until_ns);
+            self.cluster.take_deaths();
             for event in self.cluster.take_events() {
                 match event.what {
                     Happened::Printed(text) | Happened::Complained(text) => {

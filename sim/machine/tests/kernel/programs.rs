@@ -11,6 +11,7 @@ mod signals;
 mod sockets;
 mod storage;
 mod timers;
+mod traps;
 mod users;
 
 use std::{
@@ -30,7 +31,7 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-pub use self::{memory::remap_file, storage::attributes};
+pub use self::{memory::remap_file, storage::attributes, traps::traps};
 
 type Row = (&'static str, fn() -> io::Result<()>);
 
@@ -57,6 +58,8 @@ const PROGRAMS: &[Row] = &[
     ("ends", signals::ends),
     ("interruptions", signals::interruptions),
     ("without-handlers", signals::without_handlers),
+    ("traps", traps::traps),
+    ("traps-without-handler", traps::without_handler),
     ("timers", timers::with_signals),
     ("timer-descriptors", timers::with_descriptors),
     ("shells", processes::shells),

@@ -14,7 +14,7 @@ pub fn rt_sigaction(task: &mut Task, signal: u32, new: Ptr<Sigaction>, old: Ptr<
     if !(1..=_NSIG).contains(&signal) || size != u64::BYTES || new.is_some() && bit(signal) & BLOCKABLE == 0 {
         return Err(EINVAL);
     }
-    if [SIGSYS, SIGTRAP, INTERRUPT].contains(&signal) {
+    if [SIGSYS, INTERRUPT].contains(&signal) {
         // The shim needs these itself. The program only believes that it has set the handler.
         let action = task.owns_memory().then(|| &mut task.local.actions[signal as usize]);
         return old
@@ -188,6 +188,9 @@ pub fn rt_sigtimedwait(task: &mut Task, set: Ptr<u64>, out: Ptr<Siginfo>, timeou
     delivery::drop_stale(task, set);
     let until_ns = waits::after_timeout(task, timeout)?;
     loop {
+        if let Some(info) = delivery::take_fault(task, set) {
+            return out.store_optional(info).map(|()| info.si_signo);
+        }
         delivery::adopt(task, set & !FAULTS);
         if let Ok(info) = real::take_signal(set) {
             delivery::forget_taken(task);

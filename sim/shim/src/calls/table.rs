@@ -118,7 +118,7 @@ calls! {
         __NR_capset => forward, Partly("capabilities have no effect");
 
         // Signals.
-        __NR_rt_sigaction => signals::rt_sigaction, Partly("the shim keeps SIGSYS, SIGTRAP and signal 63"), Fast;
+        __NR_rt_sigaction => signals::rt_sigaction, Partly("the shim keeps SIGSYS, signal 63 and single steps"), Fast;
         __NR_rt_sigprocmask => signals::rt_sigprocmask, Full;
         __NR_sigaltstack => signals::sigaltstack, Full;
         __NR_kill => signals::kill, Full;
@@ -131,8 +131,8 @@ calls! {
         __NR_rt_sigtimedwait => signals::rt_sigtimedwait, Full;
         __NR_rt_sigsuspend => signals::rt_sigsuspend, Full;
         __NR_pause => signals::pause, Full;
-        __NR_signalfd => forward, Full;
-        __NR_signalfd4 => forward, Full;
+        __NR_signalfd => forward, Partly("not for SIGTRAP, SIGSEGV and other signals of faults");
+        __NR_signalfd4 => forward, Partly("not for SIGTRAP, SIGSEGV and other signals of faults");
         // It never gets here: `traps` gives it to `frames`.
         __NR_rt_sigreturn => ignore, Full;
 

@@ -1,4 +1,4 @@
-//! The reports of a cluster about its programs: their output, and why they cannot go on.
+//! The reports of a cluster about its programs: their output, their traps, and why they cannot go on.
 
 use std::{io, time::Duration};
 
@@ -13,6 +13,7 @@ pub const CHECKS: &[Row] = &[
     ("cluster-full", a_full_table_is_explained),
     ("cluster-descriptors", the_real_limit_of_open_files_is_explained),
     ("cluster-ring", io_uring_is_refused_and_reported),
+    ("cluster-traps", breakpoints_do_not_change_the_traps_of_a_program),
 ];
 
 pub const PROGRAMS: &[Program] = &[
@@ -21,6 +22,7 @@ pub const PROGRAMS: &[Program] = &[
     ("cluster-threads", start_threads),
     ("cluster-descriptors", open_files),
     ("cluster-ring", ask_for_ring),
+    ("cluster-traps", crate::programs::traps),
 ];
 
 /// Writes to both descriptors in turn, and ends inside a character.
@@ -40,6 +42,30 @@ fn output_has_whole_characters(stage: &mut Stage, [one, two]: [HostId; 2]) {
     }
     // Only the network makes the traces of the seeds differ.
     stage.run(one, "wire-asker");
+}
+
+fn breakpoints_do_not_change_the_traps_of_a_program(stage: &mut Stage, [one, two]: [HostId; 2]) {
+    /// The program calls each of its three functions with a trap seven times.
+    const ENTRIES: u64 = 21;
+    stage.cluster.use_breakpoints(1, vec!["*trap_by_*".to_owned()], None);
+    stage.cluster.await_entry(0, None, ENTRIES + 1, u64::MAX);
+    let without = stage.run(two, "cluster-traps");
+    assert!(without.starts_with("int3, default, blocked []:\n  killed by 5\n"), "{without}");
+    assert_eq!(stage.run(one, "cluster-traps"), without);
+    // Only the network makes the traces of the seeds differ.
+    stage.run(one, "wire-asker");
+    // If no breakpoint was lost, the awaited entry is the first one of the next start.
+    stage.start(one, "cluster-traps");
+    let entry = loop {
+        assert!(stage.cluster.is_running(one), "the program has met too few breakpoints");
+        stage.cluster.go_on(u64::MAX).expect("the program runs");
+        stage.cluster.take_deaths();
+        stage.cluster.take_events();
+        if let Some((entry, _)) = stage.cluster.take_entry() {
+            break entry;
+        }
+    };
+    assert!(entry.function.ends_with("trap_by_int3"), "{entry:?}");
 }
 
 fn start_threads() -> io::Result<()> {
