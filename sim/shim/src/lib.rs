@@ -24,7 +24,7 @@
 //! | `witness` | notes used files, and writes the transcript |
 //! | `start` | the beginning of a program |
 //! | `traps` | the signal handlers of the shim |
-//! | `patches` | makes frequent calls of the C library fast |
+//! | `patches` | makes frequent calls of the C library and of Go fast |
 //! | `vdso` | clocks that programs read without a call |
 //! | `processor` | instructions that tell about the real processor |
 //! | `code` | makes `cpuid` a fault |

@@ -2,7 +2,8 @@
 //!
 //! A call that comes back as a signal costs more than two microseconds. Once a process has made some, the shim replaces
 //! each further instruction by a jump into its own code. It needs five bytes, so it does this only where a comparison
-//! of the result follows, as in most C libraries and in the runtime of Go.
+//! of the result follows, as in most C libraries and in Go's package `syscall`. No comparison follows the three most
+//! frequent calls of Go's runtime. There, the jump replaces the instruction that loads the number of the call.
 
 use core::arch::naked_asm;
 
@@ -91,6 +92,17 @@ const COMPARISON: usize = 20;
 /// A process gets patches after so many signals. A patch costs as much as several, so it would slow a short command.
 const SIGNALS_MAX: u8 = 200;
 
+/// The code in front of `mov eax, NUMBER; syscall` in Go's runtime. The bytes of that `mov` alone could also be the end
+/// of a longer instruction.
+const GO_CALLS: [(usize, [u8; 10]); 3] = [
+    // The end of `mov [rsp + 8], rax`; mov rdi, rsp; mov esi, 0
+    (__NR_nanosleep, [0x24, 0x08, 0x48, 0x89, 0xe7, 0xbe, 0, 0, 0, 0]),
+    // mov r8, [rsp + 32]; mov r9d, [rsp + 40]
+    (__NR_futex, [0x4c, 0x8b, 0x44, 0x24, 0x20, 0x44, 0x8b, 0x4c, 0x24, 0x28]),
+    // The end of `mov r10d, [rsp + 28]`; mov r8, 0. Since Go 1.20, a comparison follows this call.
+    (__NR_epoll_pwait, [0x54, 0x24, 0x1c, 0x49, 0xc7, 0xc0, 0, 0, 0, 0]),
+];
+
 /// The patches of a process.
 pub struct Patches {
     areas: [Area; 8],
@@ -109,11 +121,18 @@ struct Area {
     used: usize,
 }
 
+/// A short jump reaches less far than this, with a margin for the size of an area.
+const FAR: usize = 0x7000_0000;
+
+impl Area {
+    fn has_room_near(&self, near: usize) -> bool {
+        self.begin != 0 && self.begin.abs_diff(near) < FAR && self.used < STUBS
+    }
+}
+
 /// Finds or maps an area with room for a stub.
 fn area_near(areas: &mut [Area], near: usize) -> Option<&mut Area> {
-    const FAR: usize = 0x7000_0000;
-    let is_usable = |area: &Area| area.begin != 0 && area.begin.abs_diff(near) < FAR && area.used < STUBS;
-    if let Some(position) = areas.iter().position(is_usable) {
+    if let Some(position) = areas.iter().position(|area| area.has_room_near(near)) {
         return Some(&mut areas[position]);
     }
     let area = areas.iter_mut().find(|area| area.begin == 0)?;
@@ -149,9 +168,12 @@ pub fn patch(task: &mut Task) -> Option<()> {
     let site = calls::FAST.has(task.number()).then(|| site(task))?;
     let code: [u8; 8] = site.cast().load().ok()?;
     let (instruction, comparison) = code.split_at(SYSCALL.len());
-    // cmp rax, -4096 or -4095
-    if instruction != SYSCALL || !matches!(comparison, [0x48, 0x3d, 0 | 1, 0xf0, 0xff, 0xff]) {
+    if instruction != SYSCALL {
         return None;
+    }
+    // cmp rax, -4096 or -4095
+    if !matches!(comparison, [0x48, 0x3d, 0 | 1, 0xf0, 0xff, 0xff]) {
+        return patch_go(task, site);
     }
     // The area comes with the first call, before the program's own mappings can take its place.
     area_near(&mut task.local.patches.areas, site.address())?;
@@ -164,6 +186,24 @@ pub fn patch(task: &mut Task) -> Option<()> {
     let target = (jump as *const () as usize).to_le_bytes();
     let parts = [&[0x49, 0xbb], &target[..], &[0x48, 0x8d, 0x0d, 3, 0, 0, 0, 0x41, 0xff, 0xe3], comparison];
     divert(task, site, code.len(), &parts)
+}
+
+/// Replaces `mov eax, NUMBER` in front of one of the [`GO_CALLS`]. The instruction `syscall` stays, so threads that wait
+/// in it go on as before, and signal handlers see the same place.
+fn patch_go(task: &mut Task, site: Ptr<u8>) -> Option<()> {
+    let (number, known) = GO_CALLS.iter().find(|(number, _)| *number == task.number())?;
+    let [a, b, c, d] = (*number as u32).to_le_bytes();
+    let load = [0xb8, a, b, c, d];
+    let first = site.element((known.len() + load.len()).wrapping_neg());
+    let replaced = first.element(known.len());
+    let is_go = first.cast().load() == Ok(*known) && replaced.cast().load() == Ok(load);
+    // A new area would move the later mappings of the program.
+    if !is_go || !task.local.patches.areas.iter().any(|area| area.has_room_near(replaced.address())) {
+        return None;
+    }
+    // mov eax, NUMBER; mov r11, jump; mov rcx, behind; jmp r11
+    let [target, behind] = [jump as *const () as usize, site.address() + SYSCALL.len()].map(usize::to_le_bytes);
+    divert(task, replaced, load.len(), &[&load, &[0x49, 0xbb], &target, &[0x48, 0xb9], &behind, &[0x41, 0xff, 0xe3]])
 }
 
 /// Lets a stub with these parts run in place of so many bytes of the program.

@@ -15,11 +15,12 @@ use super::{job, programs, seeds};
 type Check = fn() -> Vec<String>;
 
 /// The checks.
-pub const ALL: [(&str, Check); 6] = [
+pub const ALL: [(&str, Check); 7] = [
     ("outside", nothing_leads_out),
     ("writes", writes_are_cut_at_pages),
     ("disk", the_disk_is_a_real_one),
     ("loss", a_power_loss_keeps_times),
+    ("go-calls", only_the_calls_of_go_lose_their_load),
     ("chance", || replays_are_equal(programs::CHANCE)),
     ("rounds", || replays_are_equal(programs::ROUNDS)),
 ];
@@ -96,6 +97,13 @@ pub fn control_loss() {
     machine.install(disk.after_loss(&items, &vec![true; items.len()])).expect("the disk can be mounted");
     let second = machine.boot(&Program::own(programs::LOSS), BootOptions::default()).expect("the program starts");
     machine::answer(&(synced + &second.output));
+}
+
+/// The second result is `ENOSYS`, with which the machine refuses locks with inheritance of priority.
+fn only_the_calls_of_go_lose_their_load() -> Vec<String> {
+    let answer = machine::run_isolated(&format!("1 {}", programs::GO), &[]).unwrap_or_else(|error| error.to_string());
+    let expected = r#"["[0, -38, 0], patched: true\n[0, -38, 0], patched: false\n"]"#;
+    if answer == expected { Vec::new() } else { vec![format!("{answer} in place of {expected}")] }
 }
 
 /// The same seeds give the same answers again, also from files with random texts, or from a loop that waits.

@@ -99,6 +99,9 @@ pub const CHANCE: &str = "chance";
 /// The same for a thread that counts the rounds of its wait.
 pub const ROUNDS: &str = "rounds";
 
+/// The program that looks at the patches of its own code.
+pub const GO: &str = "go-calls";
+
 pub fn run(name: &str) {
     processes::lead_session();
     let result = match name.split_once(' ') {
@@ -107,6 +110,7 @@ pub fn run(name: &str) {
         _ if name == DISK => use_disk(),
         _ if name == LOSS => memory::see_power_loss(),
         _ if name == CHANCE => devices::chance(),
+        _ if name == GO => memory::call_like_go(),
         _ if name == ROUNDS => count_rounds(),
         _ => {
             let (_, program) = PROGRAMS.iter().find(|(known, _)| *known == name).expect("the name is in the table");

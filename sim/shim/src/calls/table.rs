@@ -10,7 +10,7 @@ calls! {
         __NR_gettimeofday => time::gettimeofday, Full, Looks;
         __NR_time => time::time, Full, Looks;
         __NR_clock_getres => time::clock_getres, Full;
-        __NR_nanosleep => time::nanosleep, Full;
+        __NR_nanosleep => time::nanosleep, Full, Fast;
         __NR_clock_nanosleep => time::clock_nanosleep, Full;
         __NR_alarm => timers::alarm, Full;
         __NR_setitimer => timers::setitimer, Partly("timers of CPU time count all time");

@@ -56,6 +56,30 @@ pub fn generated_code() -> io::Result<()> {
     Ok(())
 }
 
+/// Calls `futex` with the code of Go's runtime, and with code in which the same last bytes belong to another
+/// instruction. Prints the results, and whether the shim has replaced the five bytes in front of `syscall`.
+pub fn call_like_go() -> io::Result<()> {
+    // mov r8, [rsp + 32]; mov r9d, [rsp + 40]; mov eax, SYS_futex
+    const GO: [u8; 15] = [0x4c, 0x8b, 0x44, 0x24, 0x20, 0x44, 0x8b, 0x4c, 0x24, 0x28, 0xb8, 202, 0, 0, 0];
+    // nop; nop; mov eax, SYS_futex; mov dword [rsp - 72], SYS_futex
+    const OTHER: [u8; 15] = [0x90, 0x90, 0xb8, 202, 0, 0, 0, 0xc7, 0x44, 0x24, 0xb8, 202, 0, 0, 0];
+    // syscall; ret
+    const END: [u8; 3] = [0x0f, 0x05, 0xc3];
+    for start in [GO, OTHER] {
+        let (protection, word) = (libc::PROT_READ | libc::PROT_WRITE | libc::PROT_EXEC, 1u32);
+        // SAFETY: the memory is new, and the code is a function of this type. It writes only to its red zone.
+        unsafe {
+            let code = libc::mmap(ptr::null_mut(), 4096, protection, libc::MAP_PRIVATE | libc::MAP_ANONYMOUS, -1, 0);
+            code.cast::<[u8; 15]>().write(start);
+            code.add(start.len()).cast::<[u8; 3]>().write(END);
+            let futex: extern "C" fn(&u32, i32, u32) -> i64 = std::mem::transmute(code);
+            let results = [libc::FUTEX_WAKE, libc::FUTEX_LOCK_PI, libc::FUTEX_WAKE].map(|what| futex(&word, what, 1));
+            println!("{results:?}, patched: {}", code.cast::<[u8; 15]>().read_volatile() != start);
+        }
+    }
+    Ok(())
+}
+
 pub fn futexes() -> io::Result<()> {
     let semaphore: *mut libc::sem_t = shared_page().cast();
     // SAFETY: the memory is large enough.
