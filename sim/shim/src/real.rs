@@ -221,6 +221,12 @@ pub fn gettid() -> u32 {
     unsafe { sys!(__NR_gettid) }.word() as u32
 }
 
+/// The name of this thread, with zero bytes behind it.
+pub fn thread_name() -> [u8; 16] {
+    // SAFETY: the call writes 16 bytes.
+    unsafe { fetch(|name| sys!(__NR_prctl, PR_GET_NAME, name)) }.unwrap_or_default()
+}
+
 /// Sends a signal to this thread.
 pub fn raise(signal: u32) {
     let _ = tgkill(getpid() as i32, gettid() as i32, signal);

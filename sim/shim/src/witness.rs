@@ -43,8 +43,7 @@ fn begin(task: &mut Task, text: fmt::Arguments<'_>) {
     if task.transcript.is_full() {
         turn::ask_harness(task, TRANSCRIBES);
     }
-    // SAFETY: the call writes 16 bytes.
-    let name = unsafe { real::fetch::<[u8; 16]>(|name| sys!(__NR_prctl, PR_GET_NAME, name)) }.unwrap_or_default();
+    let name = real::thread_name();
     let (host, tid) = (task.transcript.hosts[task.kernel.schedule.host() as usize], task.thread().tid);
     let [host, name] =
         [&host[..], &name].map(|text| text.split(|byte| *byte == 0).next().unwrap_or(&[]).escape_ascii());

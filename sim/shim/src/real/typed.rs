@@ -24,6 +24,7 @@ typed!(unsafe {
     __NR_flock: fn flock(fd: Fd, operation: u32);
     __NR_ftruncate: fn ftruncate(fd: Fd, length: u64);
     __NR_getpgid: fn getpgid(pid: u32);
+    __NR_getppid: fn getppid();
     __NR_getsid: fn getsid(pid: u32);
     __NR_kill: fn kill(pid: i32, signal: u32);
     __NR_lseek: fn lseek(fd: Fd, offset: usize, whence: u32);

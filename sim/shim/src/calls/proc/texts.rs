@@ -104,8 +104,8 @@ pub fn of_process(task: &mut Task, subject: Subject, name: &str, more: &str) -> 
         ("status", "") => status,
         _ => return None,
     };
-    let Some([_, outer]) = outer_thread(subject) else { return Some(Err(ENOENT)) };
-    let mut path = [0; 64];
+    let (mut folder, mut path) = ([0; 12], [0; 64]);
+    let Some(outer) = real_folder(task, subject, &mut folder) else { return Some(Err(ENOENT)) };
     let path = match name {
         "fdinfo" => real::format(&mut path, format_args!("{REAL_PROC}/{outer}/fdinfo/{more}")),
         "smaps" => real::format(&mut path, format_args!("{REAL_PROC}/{outer}/maps")),
@@ -113,6 +113,16 @@ pub fn of_process(task: &mut Task, subject: Subject, name: &str, more: &str) -> 
         _ => real::format(&mut path, format_args!("{REAL_PROC}/{outer}/{name}")),
     };
     Some(text_file(|text| write(task, subject, path, text)))
+}
+
+/// The name of a thread's folder in the real `/proc`. redis reads its own `stat` at each tick, so the common case needs
+/// no search for the outer number.
+fn real_folder<'a>(task: &mut Task, subject: Subject, buffer: &'a mut [u8]) -> Option<&'a str> {
+    if subject.tid == task.process().pid {
+        return Some("self");
+    }
+    let [_, outer] = outer_thread(subject)?;
+    real::format(buffer, format_args!("{outer}")).to_str().ok()
 }
 
 fn auxv(_: &mut Task, _: Subject, real: &CStr, text: &mut Text) -> Result<()> {
@@ -202,12 +212,24 @@ fn maps(task: &mut Task, real: &CStr, text: &mut Text, has_sizes: bool) -> Resul
 }
 
 /// Writes the name of a thread. `real` is its real `status`.
-fn name(real: &CStr, text: &mut Text) -> Result<()> {
+fn name(task: &mut Task, subject: Subject, real: &CStr, text: &mut Text) -> Result<()> {
+    if subject.tid == task.thread().tid {
+        let own = real::thread_name();
+        let own = CStr::from_bytes_until_nul(&own).unwrap_or_default().to_bytes();
+        // The real file escapes some bytes.
+        if own.iter().all(|byte| matches!(byte, b' '..=b'~') && *byte != b'\\') {
+            text.add(own);
+            return Ok(());
+        }
+    }
     lines(real, |line| text.add(line.strip_prefix("Name:\t").unwrap_or("").as_bytes()))
 }
 
 /// The number of the parent. `real` is the real `status`.
-fn parent(real: &CStr) -> u32 {
+fn parent(task: &mut Task, subject: Subject, real: &CStr) -> u32 {
+    if subject.pid == task.process().pid {
+        return real::getppid().word() as u32;
+    }
     field(format_args!("{}", real.to_str().unwrap_or("")), "PPid:").and_then(inner).unwrap_or(1)
 }
 
@@ -223,9 +245,9 @@ fn state(task: &mut Task, subject: Subject) -> &'static str {
 
 fn stat(task: &mut Task, subject: Subject, real: &CStr, text: &mut Text) -> Result<()> {
     write!(text, "{} (", subject.tid);
-    name(real, text)?;
+    name(task, subject, real, text)?;
     let (group, session) = (real::getpgid(subject.pid)?, real::getsid(subject.pid)?);
-    write!(text, ") {} {} {group} {session} 0 -1 4194304", &state(task, subject)[..1], parent(real));
+    write!(text, ") {} {} {group} {session} 0 -1 4194304", &state(task, subject)[..1], parent(task, subject, real));
     // Faults and times, the priority, the threads, the start and the memory, as in `statm`.
     write!(text, " 0 0 0 0 0 0 0 0 20 0 {} 0 100 4096000 500", threads_of(task, subject.process).count().max(1));
     (25..=52).for_each(|_| text.add(b" 0"));
@@ -235,10 +257,10 @@ fn stat(task: &mut Task, subject: Subject, real: &CStr, text: &mut Text) -> Resu
 
 fn status(task: &mut Task, subject: Subject, real: &CStr, text: &mut Text) -> Result<()> {
     text.add(b"Name:\t");
-    name(real, text)?;
+    name(task, subject, real, text)?;
     let Subject { process, pid, tid } = subject;
     writeln!(text, "\nState:\t{}\nTgid:\t{pid}\nPid:\t{tid}", state(task, subject));
-    writeln!(text, "PPid:\t{}\nTracerPid:\t0", parent(real));
+    writeln!(text, "PPid:\t{}\nTracerPid:\t0", parent(task, subject, real));
     let identity = task.users.identities[process as usize];
     for (name, [real, effective, saved]) in [("Uid", identity.users), ("Gid", identity.groups)] {
         writeln!(text, "{name}:\t{real}\t{effective}\t{saved}\t{effective}");
