@@ -30,6 +30,7 @@ use std::{
     io,
     os::unix::net::UnixListener,
     path::Path,
+    sync::atomic::Ordering,
 };
 
 use events::MessageEnd;
@@ -75,6 +76,7 @@ pub struct Wire {
     woken: u64,
     /// The real inodes of the sockets that have changed in this turn.
     woken_sockets: Vec<u64>,
+    used: sockets::Used,
     /// Sockets without a wire. Programs close them without a message to the wire.
     unseen: Vec<u32>,
     unseen_max: usize,
@@ -117,6 +119,7 @@ impl Wire {
             has_changed: false,
             woken: 0,
             woken_sockets: Vec::new(),
+            used: sockets::Used::default(),
             unseen: Vec::new(),
             unseen_max: connections::UNSEEN_MAX,
             buffer: vec![0; FILL_BYTES + 1],
@@ -179,6 +182,7 @@ impl Wire {
         }
         self.woken_sockets.drain(..).for_each(|inode| memory.kernel().schedule.socket_changed(inode));
         self.forget_unseen(memory);
+        memory.kernel().schedule.wire_used(self.used.swap(0, Ordering::Relaxed));
         Ok(next_ns.min(probe_ns))
     }
 

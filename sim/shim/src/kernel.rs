@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `schedule` | threads, and which of them runs next |
 //! | `queues` | finds the threads in a state |
+//! | `pollers` | finds the threads that were woken in vain |
 //! | `process` | processes: their beginnings and ends |
 //! | `futex` | futexes |
 //! | `signal` | which thread gets a signal, and when |
@@ -46,6 +47,7 @@ pub mod nameless;
 pub mod net;
 pub mod outside;
 pub mod pace;
+mod pollers;
 pub mod process;
 pub mod processor;
 mod queues;

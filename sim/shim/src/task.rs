@@ -81,6 +81,8 @@ pub struct Local {
     pub timers: [u16; DESCRIPTORS],
     /// Whether the process has ever had a descriptor with a timer.
     pub has_timers: bool,
+    /// The epoll instances that no other process has, as bits of the descriptors below 64.
+    pub own_epolls: u64,
     pub mappings: Mappings,
     pub regions: Regions,
     pub contexts: Contexts,
@@ -238,6 +240,7 @@ static LOCAL: Guarded = Guarded(UnsafeCell::new(Local {
     inodes: Plain::ZERO,
     timers: Plain::ZERO,
     has_timers: false,
+    own_epolls: 0,
     mappings: Mappings::NONE,
     regions: Regions::NONE,
     contexts: Contexts::NONE,

@@ -29,7 +29,7 @@ impl Wire {
         let socket = &memory.net().sockets[slot as usize];
         let wanted = socket.option(RECEIVE_BUFFER).filter(|_| socket.protocol == Protocol::Stream);
         let bytes = wanted.map_or(REAL_BUFFER_BYTES, |bytes| bytes as usize);
-        self.end(slot).map_or(Ok(()), |end| set_size(&end.stream, bytes))
+        self.end(slot).map_or(Ok(()), |end| set_size(end.stream.real(), bytes))
     }
 
     /// Makes room in the real buffer of a sender whose receiver is full.
@@ -42,7 +42,7 @@ impl Wire {
         let wanted = socket.option(SEND_BUFFER).map_or(SEND_BYTES_MAX - REAL_BUFFER_BYTES, |bytes| bytes as usize);
         let (room, before) = (wanted.saturating_sub(REAL_BUFFER_BYTES), end.early.len());
         while let count @ 1.. = end.unread.min(room.saturating_sub(end.early.len())).min(self.buffer.len())
-            && let read @ 1.. = sockets::peek(&end.stream, &mut self.buffer[..count])
+            && let read @ 1.. = sockets::peek(end.stream.real(), &mut self.buffer[..count])
         {
             end.early.extend(&self.buffer[..read]);
             (end.kept, end.unread) = (end.kept + read, end.unread - read);
@@ -60,7 +60,7 @@ impl Wire {
             && let padding @ 1.. = std::mem::take(&mut socket.padding) as usize
             && let Some(end) = self.ends[slot as usize].as_deref_mut()
         {
-            end.kept += sockets::peek(&end.stream, &mut self.buffer[..padding]);
+            end.kept += sockets::peek(end.stream.real(), &mut self.buffer[..padding]);
             end.take_kept(&mut self.buffer);
             self.wake(socket);
         }

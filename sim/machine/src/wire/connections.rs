@@ -56,7 +56,7 @@ impl Wire {
         let new = net.add_connected(listener, inode, wanted, from);
         let new = new.ok_or_else(|| cluster::reached(Table::Sockets as u64))?;
         let Some(end) = self.end(listener) else { return Ok(()) };
-        if sockets::send_descriptor(&end.stream, new, &program).is_err() {
+        if sockets::send_descriptor(end.stream.real(), new, &program).is_err() {
             // The queue is longer than a real buffer.
             net.remove(new);
             self.send_again(slot, sent_ns, Parcel::Connect, false, memory);

@@ -41,7 +41,7 @@ impl Wire {
     pub(super) fn post_letter(&mut self, slot: u32, at_ns: u64, memory: &mut Memory) {
         let socket = memory.net().sockets[slot as usize];
         let Some(end) = self.ends.get_mut(slot as usize).and_then(Option::as_mut) else { return };
-        let Ok(length) = end.stream.read(&mut self.buffer) else { return };
+        let Ok(length) = end.stream.real().read(&mut self.buffer) else { return };
         if socket.wants_space {
             self.wake(&socket);
         }
@@ -117,7 +117,7 @@ impl Wire {
     /// Gives a datagram to a program. A full buffer loses it.
     pub(super) fn hand_over(&mut self, slot: u32, [from, to]: [Address; 2], bytes: &[u8], memory: &mut Memory) {
         if let Some(end) = self.end(slot) {
-            let _ = end.stream.write(&[&from.to_bytes(), &to.to_bytes(), bytes].concat());
+            let _ = end.stream.real().write(&[&from.to_bytes(), &to.to_bytes(), bytes].concat());
         }
         let socket = memory.net().sockets[slot as usize];
         self.wake(&socket);

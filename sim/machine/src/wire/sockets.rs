@@ -1,13 +1,17 @@
-//! Calls on the real sockets of the network that std does not offer.
+//! Calls on the real sockets of the network that std does not offer, and the notes of which sockets were used.
 
 use std::{
     io::{self, IoSlice},
     mem::MaybeUninit,
     os::{
         fd::{AsFd, AsRawFd, OwnedFd},
-        unix::net::UnixListener,
+        unix::net::{UnixListener, UnixStream},
     },
     path::Path,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use rustix::{
@@ -17,6 +21,34 @@ use rustix::{
         SocketFlags, SocketType,
     },
 };
+
+/// The sockets that the wire has used since it last told the schedule. Each sets the bit of its slot modulo 64.
+pub type Used = Arc<AtomicU64>;
+
+/// The wire's end of a real socket. Each use may change what `poll` reports at the other end, so it notes them all.
+pub struct Stream {
+    real: UnixStream,
+    slot: u32,
+    used: Used,
+}
+
+impl Stream {
+    pub fn new(real: UnixStream, slot: u32, used: &Used) -> Self {
+        Self { real, slot, used: Arc::clone(used) }
+    }
+
+    /// Returns the real socket, and notes the use.
+    pub fn real(&self) -> &UnixStream {
+        self.used.fetch_or(1 << (self.slot % u64::BITS), Ordering::Relaxed);
+        &self.real
+    }
+}
+
+impl Drop for Stream {
+    fn drop(&mut self) {
+        self.real();
+    }
+}
 
 /// Notices the ends of many sockets.
 pub struct Epoll(OwnedFd);

@@ -68,7 +68,7 @@ impl Parcel {
 /// about an error when the wire closes its end, as after a reset. It keeps more at other times, because
 /// taking several messages out of the buffer at once is faster.
 pub struct End {
-    pub stream: UnixStream,
+    pub stream: sockets::Stream,
     /// The slot at the other end of the connection.
     pub other: Option<u32>,
     /// Parcels that are on their way from here, each with the times when it left and when it arrives.
@@ -113,7 +113,7 @@ impl End {
         if let Ok(read @ 1..) = self.early.read(bytes) {
             return read;
         }
-        let read = sockets::peek(&self.stream, bytes);
+        let read = sockets::peek(self.stream.real(), bytes);
         (self.kept, self.unread) = (self.kept + read, self.unread.saturating_sub(read));
         read
     }
@@ -122,7 +122,7 @@ impl End {
     pub fn take_kept(&mut self, scratch: &mut [u8]) {
         while self.kept > 1 {
             let most = (self.kept - 1).min(scratch.len());
-            match self.stream.read(&mut scratch[..most]) {
+            match self.stream.real().read(&mut scratch[..most]) {
                 Ok(0) | Err(_) => break,
                 Ok(read) => self.kept -= read,
             }
@@ -149,7 +149,7 @@ impl Wire {
         stream.set_nonblocking(true)?;
         self.epoll.watch(&stream, u64::from(slot))?;
         let end = End {
-            stream,
+            stream: sockets::Stream::new(stream, slot, &self.used),
             other,
             parcels: VecDeque::new(),
             last_ns: 0,
@@ -262,7 +262,7 @@ impl Wire {
             Parcel::End => {
                 let Some(target) = other.and_then(|other| self.end(other)) else { return Ok(Next::GoesOn) };
                 target.hear(now_ns);
-                let _ = target.stream.shutdown(Shutdown::Write);
+                let _ = target.stream.real().shutdown(Shutdown::Write);
                 let target = &mut memory.net().sockets[other.unwrap_or(0) as usize];
                 target.is_at_end = true;
                 self.wake(target);
@@ -345,7 +345,7 @@ impl Wire {
         };
         let mut at = 0;
         while at < bytes.len() {
-            match target.stream.write(&bytes[at..]) {
+            match target.stream.real().write(&bytes[at..]) {
                 Ok(written) => at += written,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                 // The program wants to read no more, but has the socket.
@@ -414,7 +414,7 @@ impl Wire {
         // The bytes that filled the buffer.
         end.kept = FILL_BYTES;
         end.take_kept(&mut self.buffer);
-        sockets::peek_behind_first(&end.stream)?;
+        sockets::peek_behind_first(end.stream.real())?;
         let socket = &mut memory.net().sockets[other as usize];
         socket.state = State::Connected;
         self.wake(socket);

@@ -31,7 +31,7 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-pub use self::{memory::remap_file, storage::attributes, traps::traps};
+pub use self::{c::fork, memory::remap_file, storage::attributes, traps::traps};
 
 type Row = (&'static str, fn() -> io::Result<()>);
 

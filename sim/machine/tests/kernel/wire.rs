@@ -2,6 +2,7 @@
 
 mod abandoned;
 mod large;
+mod pollers;
 mod reports;
 mod timeouts;
 
@@ -36,7 +37,7 @@ fn seeds(name: &str) -> u64 {
 }
 
 fn checks() -> impl Iterator<Item = &'static Row> {
-    CHECKS.iter().chain(abandoned::CHECKS).chain(large::CHECKS).chain(reports::CHECKS).chain(timeouts::CHECKS)
+    [CHECKS, abandoned::CHECKS, large::CHECKS, pollers::CHECKS, reports::CHECKS, timeouts::CHECKS].into_iter().flatten()
 }
 
 pub fn names() -> impl Iterator<Item = &'static str> {
@@ -91,6 +92,7 @@ pub fn run(name: &str) -> bool {
         .iter()
         .chain(abandoned::PROGRAMS)
         .chain(large::PROGRAMS)
+        .chain(pollers::PROGRAMS)
         .chain(reports::PROGRAMS)
         .chain(timeouts::PROGRAMS)
         .find(|(known, _)| *known == name)

@@ -1,6 +1,6 @@
 //! Calls that close, copy, lock and control descriptors.
 
-use super::{missing, net, timers};
+use super::{missing, net, polls, timers};
 use crate::{
     kernel::net::{Protocol, address::HEAD},
     prelude::*,
@@ -8,7 +8,12 @@ use crate::{
 
 pub fn close(task: &mut Task, fd: Fd) -> Result {
     forget(task, fd);
-    release(task)
+    if real::fstat(fd).is_ok_and(|stat| stat.is(S_IFIFO) || stat.is(S_IFSOCK)) {
+        return release(task);
+    }
+    task.schedule().changed_without_readiness();
+    net::closed(task);
+    task.forward()
 }
 
 pub fn close_range(task: &mut Task, first: u32, last: u32, flags: u32) -> Result {
@@ -20,12 +25,13 @@ pub fn close_range(task: &mut Task, first: u32, last: u32, flags: u32) -> Result
 }
 
 pub fn dup(task: &mut Task, from: Fd) -> Result {
-    task.schedule().changed();
+    task.schedule().changed_without_readiness();
     task.forward().inspect(|to| timers::replace(task, real::descriptor(*to), Some(from)))
 }
 
 pub fn dup2(task: &mut Task, from: Fd, to: Fd) -> Result {
     net::forget(task, to);
+    polls::forget(task, to);
     release(task).inspect(|_| timers::replace(task, to, Some(from)))
 }
 
@@ -34,6 +40,7 @@ pub use self::dup2 as dup3;
 
 fn forget(task: &mut Task, fd: Fd) {
     net::forget(task, fd);
+    polls::forget(task, fd);
     timers::replace(task, fd, None);
 }
 
@@ -53,8 +60,13 @@ pub fn fcntl(task: &mut Task, fd: Fd, command: u32, lock: Ptr<u8>) -> Result {
             let attempt = |_: &mut Task| unsafe { sys!(__NR_fcntl, fd, command, lock) };
             waits::retry(task, FOR_EVER, &[Err(EAGAIN), Err(EACCES)], attempt)
         }
-        // Duplicates, flags, locks, the sizes of pipes, seals and hints.
-        F_DUPFD..=F_SETLK | F_OFD_GETLK | F_OFD_SETLK | F_DUPFD_CLOEXEC..=F_SET_FILE_RW_HINT => {
+        // Duplicates, flags and locks.
+        F_DUPFD..=F_SETLK | F_OFD_GETLK | F_OFD_SETLK | F_DUPFD_CLOEXEC => {
+            task.schedule().changed_without_readiness();
+            task.forward()
+        }
+        // The sizes of pipes, seals and hints.
+        F_SETPIPE_SZ..=F_SET_FILE_RW_HINT => {
             task.schedule().changed();
             task.forward()
         }

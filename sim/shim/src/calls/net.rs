@@ -44,7 +44,7 @@ const FLAGS: u32 =
 #[derive(Clone, Copy)]
 pub struct Inet {
     fd: Fd,
-    slot: u32,
+    pub slot: u32,
 }
 
 impl Inet {

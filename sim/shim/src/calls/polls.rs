@@ -10,12 +10,32 @@ fn wait(task: &mut Task, until_ns: u64, mask: Ptr<u64>, attempt: impl Fn() -> Re
 
 fn wait_for(task: &mut Task, key: Key, until_ns: u64, mask: Ptr<u64>, attempt: impl Fn() -> Result) -> Result {
     let limits = (until_ns, Signals::End);
-    delivery::with_mask(task, mask, |task| waits::retry_for(task, key, limits, &[Ok(0)], |_| attempt()))
+    let attempt = |task: &mut Task| {
+        if key == Key::NONE {
+            task.schedule().begin_idleness();
+        }
+        attempt()
+    };
+    let result = delivery::with_mask(task, mask, |task| waits::retry_for(task, key, limits, &[Ok(0)], attempt));
+    let schedule = task.schedule();
+    schedule.pollers.end_idleness(schedule.process());
+    result
+}
+
+/// Tells the schedule that the process polls a descriptor; see `pollers` of the model.
+fn note_polled(task: &mut Task, fd: Fd) {
+    if let Some(socket) = net::find(task, fd) {
+        task.schedule().poll_socket(socket.slot);
+    }
 }
 
 /// Servers with a thread for each connection poll one socket.
 fn wait_for_list(task: &mut Task, all: Ptr<Pollfd>, count: u32, until_ns: u64, mask: Ptr<u64>) -> Result {
     let key = if count == 1 { net::key(task, Fd(all.load()?.fd)) } else { Key::NONE };
+    if key == Key::NONE {
+        let listed = (0..count as usize).map_while(|index| all.element(index).load().ok()).take(DESCRIPTORS);
+        listed.for_each(|entry| note_polled(task, Fd(entry.fd)));
+    }
     wait_for(task, key, until_ns, mask, || real::poll_all(all, count, 0))
 }
 
@@ -40,6 +60,29 @@ pub fn ppoll(task: &mut Task, all: Ptr<Pollfd>, count: u32, timeout: Ptr<Timespe
     let result = wait_for_list(task, all, count, until_ns, mask);
     store_left(task, until_ns, timeout, Timespec::of);
     result
+}
+
+/// The bit of a descriptor in `own_epolls`, or zero if it has none. A child of `vfork` sees the bits of its parent.
+fn epoll_bit(task: &Task, fd: Fd) -> u64 {
+    if task.owns_memory() { 1u64.unbounded_shl(fd.0 as u32) } else { 0 }
+}
+
+pub fn epoll_create(task: &mut Task) -> Result {
+    task.forward().inspect(|fd| task.local.own_epolls |= epoll_bit(task, real::descriptor(*fd)))
+}
+
+/// A descriptor gets another meaning.
+pub fn forget(task: &mut Task, fd: Fd) {
+    task.local.own_epolls &= !epoll_bit(task, fd);
+}
+
+pub fn epoll_ctl(task: &mut Task, epoll: Fd, _operation: u32, fd: Fd) -> Result {
+    if task.local.own_epolls & epoll_bit(task, epoll) == 0 {
+        let schedule = task.schedule();
+        schedule.pollers.share_descriptors(1 << schedule.host());
+    }
+    note_polled(task, fd);
+    task.forward()
 }
 
 pub fn epoll_wait(task: &mut Task, fd: Fd, events: Ptr<u8>, most: i32, timeout_ms: i32) -> Result {
@@ -94,6 +137,11 @@ fn wait_for_sets(task: &mut Task, count: u32, sets: [Set; 3], until_ns: u64, mas
     }
     let given = || sets.into_iter().enumerate().filter(|(_, set)| !set.is_null());
     given().try_for_each(|(index, set)| set.read(&mut wanted[index][..words]))?;
+    for word in 0..words {
+        let bits = wanted.iter().fold(0, |bits, set| bits | set[word]);
+        let listed = (0..64).filter(|bit| bits >> bit & 1 != 0);
+        listed.for_each(|bit| note_polled(task, real::descriptor(word * 64 + bit)));
+    }
     let reset = || given().try_for_each(|(index, set)| set.write(&wanted[index][..words]));
     let result = wait(task, until_ns, mask, || {
         let mut none = Timeval::ZERO;

@@ -44,8 +44,14 @@ fn read_at(task: &mut Task, fd: Fd, buffers: Buffers, offset: Option<usize>) -> 
     }
     if !stat.is(S_IFREG) {
         waits::until_ready(task, fd, POLLIN, NEVER)?;
-        task.schedule().changed();
-        return task.forward();
+        let result = task.forward();
+        // A read makes room in a pipe, or in an eventfd. Only its eight bytes tell an eventfd from a signalfd.
+        if stat.is(S_IFIFO) || result == Ok(u64::BYTES) {
+            task.schedule().changed();
+        } else {
+            task.schedule().changed_without_readiness();
+        }
+        return result;
     }
     check_alignment(task, fd, offset, buffers.length())?;
     let count = task.forward()?;

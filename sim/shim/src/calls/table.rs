@@ -176,9 +176,9 @@ calls! {
         __NR_epoll_wait => polls::epoll_wait, Full, Fast, Looks;
         __NR_epoll_pwait => polls::epoll_pwait, Full, Fast, Looks;
         __NR_epoll_pwait2 => polls::epoll_pwait2, Full, Looks;
-        __NR_epoll_create => forward, Full;
-        __NR_epoll_create1 => forward, Full;
-        __NR_epoll_ctl => forward, Full, Fast, Looks;
+        __NR_epoll_create => polls::epoll_create, Full;
+        __NR_epoll_create1 => polls::epoll_create, Full;
+        __NR_epoll_ctl => polls::epoll_ctl, Full, Fast, Looks;
         __NR_pipe => rights::pipe, Full;
         __NR_pipe2 => rights::pipe2, Full;
         __NR_eventfd => forward, Full;

@@ -40,6 +40,13 @@ fn make(task: &mut Task, wanted: CloneArgs) -> Result {
     let slot =
         if wanted.flags & CLONE_THREAD != 0 { schedule.add_thread(schedule.process()) } else { schedule.add_process() };
     let Some(slot) = slot else { turn::full(task, Table::Threads) };
+    if wanted.flags & CLONE_THREAD == 0 {
+        task.local.own_epolls = 0;
+    }
+    if wanted.flags & (CLONE_THREAD | CLONE_FILES) == CLONE_FILES {
+        let schedule = task.schedule();
+        schedule.pollers.share_descriptors(1 << schedule.host());
+    }
     let child = &mut task.kernel.schedule.threads[slot as usize];
     child.blocked = blocked;
     if wanted.flags & CLONE_CHILD_CLEARTID != 0 {

@@ -118,6 +118,10 @@ pub fn read(task: &mut Task, fd: Fd, buffers: Buffers) -> Result {
 /// follows.
 pub fn send(task: &mut Task, fd: Fd, buffers: Buffers, flags: u32, message: Msghdr) -> Result {
     stay_inside(task, Bytes { at: message.msg_name, length: message.msg_namelen as usize })?;
+    if message.msg_control.length > 0 {
+        // The receiver may get an epoll instance, and may be on any host.
+        task.schedule().pollers.share_descriptors(u64::MAX);
+    }
     let (msg_iov, msg_iovlen) = match &buffers {
         // SAFETY: the call only reads the one range.
         Buffers::One(bytes) => (unsafe { lend(bytes) }, 1),

@@ -101,6 +101,7 @@ impl Schedule {
         let slot = self.next_process()?;
         self.processes[slot as usize] = Process { pid: self.last_tid + 1, ..process };
         self.processes_ns[slot as usize] = 0;
+        self.pollers.add_process(slot, process.parent);
         self.open_files[slot as usize] = self.open_files.get(process.parent as usize).copied().unwrap_or(OPEN_FILES);
         (self.processes_used, self.last_process) = (self.processes_used.max(slot + 1), slot);
         self.add_thread(slot).map(|thread| (slot, thread))

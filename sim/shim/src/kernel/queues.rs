@@ -61,7 +61,7 @@ impl Queues {
 }
 
 /// The slots that the bits of a word stand for.
-fn slots(word: usize, bits: u64) -> impl Iterator<Item = u32> + Clone {
+pub(super) fn slots(word: usize, bits: u64) -> impl Iterator<Item = u32> + Clone {
     let rests = core::iter::successors(Some(bits), |rest| Some(rest & rest.wrapping_sub(1)));
     rests.take_while(|rest| *rest != 0).map(move |rest| (word * WORD) as u32 + rest.trailing_zeros())
 }

@@ -7,6 +7,7 @@
 use core::sync::atomic::{AtomicU8, AtomicU32};
 
 use super::{
+    pollers::Pollers,
     process::OPEN_FILES,
     queues::{Queue, Queues},
     random::Random,
@@ -241,6 +242,7 @@ pub struct Schedule {
     /// The limits of open files that each process sees.
     pub(crate) open_files: [[u32; 2]; PROCESSES],
     pub(super) queues: Queues,
+    pub(crate) pollers: Pollers,
     /// The simulated time for which each thread and each process has worked.
     pub(super) threads_ns: [u64; THREADS],
     pub(super) processes_ns: [u64; PROCESSES],
@@ -301,6 +303,7 @@ impl Schedule {
             processes: [Process { is_alive: false, ..Process::new(0, u32::MAX) }; PROCESSES],
             open_files: [OPEN_FILES; PROCESSES],
             queues: Queues::EMPTY,
+            pollers: Pollers::NONE,
             threads_ns: [0; THREADS],
             processes_ns: [0; PROCESSES],
             idle_spins: [0; THREADS],
@@ -373,6 +376,16 @@ impl Schedule {
 
     /// The same for a host.
     pub fn changed_on(&mut self, host: u32) {
+        self.pollers.note_change();
+        self.wake_host(host);
+    }
+
+    /// The same for a change that can make no descriptor of another process ready, such as that of a lock.
+    pub(crate) fn changed_without_readiness(&mut self) {
+        self.wake_host(self.host());
+    }
+
+    fn wake_host(&mut self, host: u32) {
         self.wake(Queue::Change, |all, thread| all.processes[thread.process as usize].host == host);
     }
 
@@ -438,6 +451,9 @@ impl Schedule {
                 self.release_yielded();
                 (self.idle_yields, self.idle_rings) = (0, 0);
                 self.slice_end_ns = self.now_ns + SLICE_NS;
+                if self.keep_waiting(chosen) {
+                    continue;
+                }
                 return Some(chosen);
             }
             // Threads that wait by yielding see the next timer after a few rounds, not after the

@@ -125,6 +125,7 @@ impl Schedule {
     /// A signal is on its way to a process, or to one of its threads. It ends the wait of the thread that
     /// takes it. Returns false if the process ignores it.
     pub fn post(&mut self, process: u32, thread: Option<u32>, signal: u32) -> bool {
+        self.pollers.end_idleness(process);
         if signal == CONTINUE {
             self.continue_process(process);
         }
@@ -203,6 +204,8 @@ impl Schedule {
     pub fn take_signal(&mut self) -> Option<u32> {
         let open = self.open_signals();
         let signal = (open != 0).then(|| open.trailing_zeros() + 1)?;
+        // The handler may wait for something else.
+        self.pollers.end_idleness(self.process());
         let process = self.process() as usize;
         if self.running().pending & bit(signal) != 0 {
             self.running().pending &= !bit(signal);
