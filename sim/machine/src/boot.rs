@@ -179,6 +179,8 @@ impl Machine {
         program.start(PID, ("input", Input::Text), None)?;
         let program = Watched::new(PID).tried("watch the program")?;
         let is_stuck = self.memory.wait([Duration::ZERO, QUIET], || program.ends_within(Duration::ZERO)).is_err();
+        // The next disk uses the same inodes.
+        *self.memory.mapped_files() = <_>::default();
         if is_stuck {
             isolate::kill(PID, libc::SIGKILL);
         }

@@ -260,6 +260,7 @@ impl Cluster {
     fn lay_out(&mut self, id: HostId, disk: Disk) -> Result<(), MachineError> {
         if self.hosts[id as usize].boots > 0 {
             self.own(id).remove().tried("remove the old disk")?;
+            self.memory.mapped_files().close_removed();
         }
         self.hosts[id as usize].boots += 1;
         self.own(id).make(self.here_in_tmp.as_deref()).tried("make the folders of a host")?;

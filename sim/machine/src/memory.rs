@@ -29,19 +29,22 @@ use crate::{
         outside::Outside,
         process::PROCESSES,
         processor::Processor,
-        schedule::{EXECUTES, HARNESS, LISTS_FUNCTIONS, SCANS, SharedThread, State, THREADS, TRANSCRIBES, TURN},
+        schedule::{
+            EXECUTES, HARNESS, LISTS_FUNCTIONS, LISTS_PAGES, SCANS, SharedThread, State, THREADS, TRANSCRIBES, TURN,
+        },
         trace::{ENTRIES, Entry},
         transcript::Transcript,
         used::Used,
         user::Users,
     },
+    mapped::MappedFiles,
     root, scan,
     silence::{Action, Silence},
 };
 
-/// Memory that this process shares with the programs of the machine, the file for their transcript, and the
-/// functions of their files.
-pub struct Memory(*mut Shared, Option<io::Result<File>>, Lister);
+/// Memory that this process shares with the programs of the machine, the file for their transcript, the
+/// functions of their files, and the files that they have mapped.
+pub struct Memory(*mut Shared, Option<io::Result<File>>, Lister, MappedFiles);
 
 // SAFETY: the pointer stays valid, and `&mut self` guards every access.
 unsafe impl Send for Memory {}
@@ -55,6 +58,7 @@ impl Memory {
             unsafe { mmap(null_mut(), size_of::<Layout>(), protection, flags, file, 0) }?.cast(),
             None,
             Lister::default(),
+            MappedFiles::default(),
         ))
     }
 
@@ -190,6 +194,10 @@ impl Memory {
                 self.list_functions();
                 false
             }
+            LISTS_PAGES => {
+                self.list_pages();
+                false
+            }
             _ => {
                 self.wait_for_leaving();
                 true
@@ -212,6 +220,26 @@ impl Memory {
         let (table, lister) = self.breakpoints();
         table.add_file(key, &lister.add(&process.join("exe"), &path));
         self.wake(slot);
+    }
+
+    /// The running thread compares a mapped file with its copy.
+    fn list_pages(&mut self) {
+        let schedule = &self.kernel().schedule;
+        let (slot, pid) = (schedule.holder, schedule.processes[schedule.process() as usize].pid);
+        // SAFETY: as for `kernel`.
+        let question = unsafe { &mut (*self.0.cast::<Layout>()).pages };
+        if question.descriptor >= 0
+            && let Some(process) = root::real_folder(pid)
+        {
+            self.3.add(question.inode, &process.join(format!("fd/{}", question.descriptor)));
+        }
+        self.3.answer(question);
+        self.wake(slot);
+    }
+
+    /// The files of which programs have made large mappings.
+    pub fn mapped_files(&mut self) -> &mut MappedFiles {
+        &mut self.3
     }
 
     /// The thread that asks about a file, the directory of its process in `/proc`, and the file in there.

@@ -25,6 +25,7 @@
 //! | `lookups` | the names that programs have looked up there, for a cache of results |
 //! | `processor` | the simulated processor |
 //! | `breakpoints` | the functions that steps wait for, or whose entries are counted |
+//! | `pages` | the pages of a mapped file that have data |
 //! | `outside` | inodes and limits in place of those of the real computer |
 //! | `call` | the numbers and names of system calls |
 //! | `user` | users, groups and the owners of files |
@@ -47,6 +48,7 @@ pub mod nameless;
 pub mod net;
 pub mod outside;
 pub mod pace;
+pub mod pages;
 mod pollers;
 pub mod process;
 pub mod processor;
@@ -100,6 +102,8 @@ pub struct Layout {
     pub breakpoints: breakpoints::Breakpoints,
     /// The lookups outside of the disks.
     pub lookups: lookups::Lookups,
+    /// The last question about a mapped file.
+    pub pages: pages::Pages,
 }
 
 /// The released part of the [`Layout`]. It cannot get further fields.

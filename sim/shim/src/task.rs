@@ -30,6 +30,7 @@ use crate::{
         nameless::Nameless,
         net::Net,
         outside::Outside,
+        pages::Pages,
         process::Process,
         processor::Processor,
         schedule::{Schedule, THREADS, Thread},
@@ -60,6 +61,7 @@ pub struct Task<'a> {
     pub transcript: Part<Transcript, { offset_of!(Shared, transcript) }>,
     pub breakpoints: Part<Breakpoints, { offset_of!(Layout, breakpoints) }>,
     pub lookups: Part<Lookups, { offset_of!(Layout, lookups) }>,
+    pub pages: Part<Pages, { offset_of!(Layout, pages) }>,
     pub local: Private,
     /// The call, as the program made it.
     number: usize,
@@ -125,6 +127,7 @@ impl<'a> Task<'a> {
             transcript: Part::NEW,
             breakpoints: Part::NEW,
             lookups: Part::NEW,
+            pages: Part::NEW,
             local,
             number,
             arguments,

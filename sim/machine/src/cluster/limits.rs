@@ -80,6 +80,7 @@ impl Cluster {
         let is_due = now_ns >= self.looked_ns + LOOK_NS;
         if is_due {
             self.looked_ns = now_ns;
+            self.memory.mapped_files().close_removed();
         }
         let is_full = self.limits.space.is_some_and(|space| kept_bytes > space || is_due && used_bytes() > space);
         if is_full || self.limits.is_late() { Err(self.exceeded()) } else { Ok(()) }

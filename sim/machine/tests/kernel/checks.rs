@@ -15,9 +15,10 @@ use super::{job, programs, seeds};
 type Check = fn() -> Vec<String>;
 
 /// The checks.
-pub const ALL: [(&str, Check); 7] = [
+pub const ALL: [(&str, Check); 8] = [
     ("outside", nothing_leads_out),
     ("writes", writes_are_cut_at_pages),
+    ("mapping-record", the_record_has_each_change_of_a_mapping),
     ("disk", the_disk_is_a_real_one),
     ("loss", a_power_loss_keeps_times),
     ("go-calls", only_the_calls_of_go_lose_their_load),
@@ -52,6 +53,25 @@ fn writes_are_cut_at_pages() -> Vec<String> {
     let memory = [(8186, 6, false), (8192, 4, false), (4101, 1, false)];
     let expected = format!("{:?}", [&parts[..], &flags, &memory].concat());
     if answer == expected { Vec::new() } else { vec![format!("{answer} in place of {expected}")] }
+}
+
+/// The shim compares all pages of a small mapping, and skips the holes of a large one. The record is the same.
+fn the_record_has_each_change_of_a_mapping() -> Vec<String> {
+    let places = [
+        // The write before the mapping, and those through memory: by the program, by `read` and by the child.
+        &[(0, 2), (1, 1), (4096, 1), (8192, 3), (12_288, 1)][..],
+        // A write by a call also changes the mapping.
+        &[(16_384, 2), (16_384, 2)],
+        // The truncation has emptied the last two of these pages, and then the program writes the same byte again.
+        &[(12_288, 1), (16_384, 2), (12_288, 1)],
+        // After `mremap`.
+        &[(20_480, 1)],
+    ];
+    let expected: Vec<_> = places.concat().into_iter().map(|(at, length)| (at, length, false)).collect();
+    let run = |length: usize| machine::run_isolated(&format!("{} {length}", programs::MAPPING), &[]);
+    let answers = [1 << 15, 1 << 26].map(|length| run(length).unwrap_or_else(|error| error.to_string()));
+    let wrong = answers.into_iter().filter(|answer| *answer != format!("{expected:?}"));
+    wrong.map(|answer| format!("{answer} in place of {expected:?}")).collect()
 }
 
 /// After an error, each open descriptor gets it once. Direct access needs whole sectors. A directory lists its
@@ -116,11 +136,11 @@ fn replays_are_equal(name: &str) -> Vec<String> {
     vec![format!("the first run: {first}\nthe second run: {second}")]
 }
 
-/// Runs the program that writes, and answers with the place, length and durability of each write in the record.
-pub fn control_writes() {
+/// Runs a program that writes, and answers with the place, length and durability of each write in the record.
+pub fn control_writes(name: &str) {
     let mut machine = Machine::new().expect("the test can make a machine");
     machine.install(Disk::new(0)).expect("the disk can be mounted");
-    let boot = machine.boot(&Program::own(programs::WRITE), BootOptions::default()).expect("the program starts");
+    let boot = machine.boot(&Program::own(name), BootOptions::default()).expect("the program starts");
     let writes = boot.record.iter().filter_map(|entry| match &entry.operation {
         Operation::Write { offset, bytes, durable, .. } => Some((*offset, bytes.len(), *durable)),
         Operation::WriteThroughMemory { offset, bytes, .. } => Some((*offset, bytes.len(), false)),

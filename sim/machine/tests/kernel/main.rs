@@ -177,8 +177,8 @@ fn control() {
     if name == programs::LOSS {
         return checks::control_loss();
     }
-    if name == programs::WRITE {
-        return checks::control_writes();
+    if name == programs::WRITE || name.starts_with(programs::MAPPING) {
+        return checks::control_writes(&name);
     }
     if let Some(job) = name.strip_prefix("net ") {
         return net::control(job);

@@ -4,6 +4,7 @@ mod arguments;
 mod c;
 mod devices;
 mod fifos;
+mod mappings;
 mod memory;
 mod processes;
 mod resources;
@@ -68,6 +69,7 @@ const PROGRAMS: &[Row] = &[
     ("users", users::users),
     ("futexes", memory::futexes),
     ("reservations", memory::reservations),
+    ("sparse-mapping", mappings::keep_holes),
     ("generated-code", memory::generated_code),
     ("unix-sockets", sockets::unix_sockets),
     ("randomness", devices::randomness),
@@ -99,6 +101,9 @@ pub const CHANCE: &str = "chance";
 /// The same for a thread that counts the rounds of its wait.
 pub const ROUNDS: &str = "rounds";
 
+/// The program that changes a mapped file in each way. The length of the mapping follows.
+pub const MAPPING: &str = "mapping";
+
 /// The program that looks at the patches of its own code.
 pub const GO: &str = "go-calls";
 
@@ -106,6 +111,7 @@ pub fn run(name: &str) {
     processes::lead_session();
     let result = match name.split_once(' ') {
         Some((CONNECT, path)) => connect(path),
+        Some((MAPPING, length)) => mappings::change_in_each_way(length.parse().expect("it is a number")),
         _ if name == WRITE => write_in_parts().and_then(|()| arguments::write_flags()).and_then(|()| write_in_memory()),
         _ if name == DISK => use_disk(),
         _ if name == LOSS => memory::see_power_loss(),

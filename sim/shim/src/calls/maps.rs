@@ -3,13 +3,20 @@
 //! No call tells of such a change. So the shim keeps a copy of each writable shared mapping of a
 //! file on the simulated disk, and compares both before it writes anything into the record. Changes
 //! thus have their place among the operations.
+//!
+//! The first access to a page fills its hole in the file, whether a program or the kernel makes it. So the shim
+//! compares only the pages of a large mapping that have had data; see `pages` of the model. Write protection would find
+//! fewer pages, but the real kernel could then not write into the mapping, as in `read`.
 
 use super::shared::{self, List};
 use crate::{
     code,
-    kernel::{full::MAPPINGS, record::Kind},
+    kernel::{full::MAPPINGS, record::Kind, schedule::LISTS_PAGES},
     prelude::*,
 };
+
+/// The shim compares all pages of a mapping up to this length, because that costs about as much as a question.
+const SMALL_BYTES: usize = 32 * PAGE_SIZE;
 
 /// The shared mappings of the disk in one process.
 pub type Mappings = List<Mapping, MAPPINGS>;
@@ -65,10 +72,10 @@ pub fn mmap(task: &mut Task, wanted: Bytes, protection: u32, flags: u32, fd: Fd,
     }
     if let Some(stat) = file.filter(|stat| record::is_on_disk(task, stat)) {
         record::file(task, stat.st_ino).size = stat.st_size;
-        let copy = if protection & PROT_WRITE != 0 { copy_of(fd, offset, length) } else { Ok(0) };
         // SAFETY: the kernel has just given the address to the program.
         let at = unsafe { Ptr::at(address) };
-        let mapping = copy.map(|copy| Mapping { at, length, offset, inode: stat.st_ino, copy });
+        let mapping = Mapping { at, length, offset, inode: stat.st_ino, copy: 0 };
+        let mapping = if protection & PROT_WRITE != 0 { with_copy(task, mapping, Some(fd)) } else { Ok(mapping) };
         if !mapping.is_ok_and(|mapping| task.local.mappings.add(mapping, |known| known.length == 0)) {
             turn::full(task, Table::Mappings);
         }
@@ -76,16 +83,49 @@ pub fn mmap(task: &mut Task, wanted: Bytes, protection: u32, flags: u32, fd: Fd,
     Ok(address)
 }
 
-/// Copies what a file contains now. Returns the address of the copy.
-fn copy_of(fd: Fd, offset: usize, length: usize) -> Result {
+/// Gives a mapping a copy of what its file contains now. `fd` is the file if the program is mapping it.
+fn with_copy(task: &mut Task, mapping: Mapping, fd: Option<Fd>) -> Result<Mapping> {
     // Processes that share the mapping share the copy, too, and such memory has no limit.
-    let copy = real::map_anonymous(0, length, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_NORESERVE)?;
-    // SAFETY: the memory is new.
-    let (bytes, mut at) = (unsafe { core::slice::from_raw_parts_mut(copy as *mut u8, length) }, 0);
-    while let Ok(read @ 1..) = real::pread(fd, &mut bytes[at..], offset + at) {
-        at += read;
+    let copy = real::map_anonymous(0, mapping.length, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_NORESERVE)?;
+    let mapping = Mapping { copy, ..mapping };
+    each_page(task, mapping, fd, |_, at, copy| match fd {
+        // A read through the mapping would fill a hole.
+        Some(fd) => _ = real::pread(fd, copy, mapping.offset + at),
+        None => _ = mapping.at.element(at).read(copy),
+    });
+    Ok(mapping)
+}
+
+/// Calls `visit` with the offset in the mapping and the copy of each page that may have, or have had, other bytes than
+/// zeros. The harness needs `fd` with the first question about a file.
+fn each_page(
+    task: &mut Task,
+    mapping: Mapping,
+    mut fd: Option<Fd>,
+    mut visit: impl FnMut(&mut Task, usize, &mut [u8]),
+) {
+    let size = task.files.get(mapping.inode).map_or(0, |file| file.size as usize);
+    let length = mapping.length.min(size.saturating_sub(mapping.offset));
+    // SAFETY: `with_copy` mapped the memory. Only this function uses it, and no other thread runs while it does.
+    let copy = unsafe { core::slice::from_raw_parts_mut(mapping.copy as *mut u8, length) };
+    let mut visit = |task: &mut Task, at: usize| visit(task, at, &mut copy[at..length.min(at + PAGE_SIZE)]);
+    if mapping.length <= SMALL_BYTES {
+        return (0..length).step_by(PAGE_SIZE).for_each(|at| visit(task, at));
     }
-    Ok(copy)
+    let [first, end] = [mapping.offset, mapping.offset + length].map(|offset| offset.div_ceil(PAGE_SIZE) as u64);
+    let mut rest = Some(first);
+    while let Some(from) = rest {
+        let question = &mut *task.pages;
+        (question.inode, question.range) = (mapping.inode, [from, end]);
+        question.descriptor = fd.take().map_or(-1, |fd| fd.0);
+        turn::ask_harness(task, LISTS_PAGES);
+        let mut position = 0;
+        while let Some(page) = task.pages.get(position) {
+            visit(task, (page - first) as usize * PAGE_SIZE);
+            position += 1;
+        }
+        rest = task.pages.rest();
+    }
 }
 
 /// Writes down every change since the last call.
@@ -101,12 +141,8 @@ pub fn record_changes(task: &mut Task) {
 /// Writes down the part of each page that changed.
 #[inline(never)]
 fn record_mapping(task: &mut Task, mapping: Mapping) {
-    let size = task.files.get(mapping.inode).map_or(0, |file| file.size as usize);
-    let length = mapping.length.min(size.saturating_sub(mapping.offset));
-    // SAFETY: `copy_of` mapped the memory. Only this function uses it afterwards, and keeps the turn while it does.
-    let copy = unsafe { core::slice::from_raw_parts_mut(mapping.copy as *mut u8, length) };
     let mut page = [0; PAGE_SIZE];
-    for (at, copy) in (0..).step_by(PAGE_SIZE).zip(copy.chunks_mut(PAGE_SIZE)) {
+    each_page(task, mapping, None, |task, at, copy| {
         let now = &mut page[..copy.len()];
         if mapping.at.element(at).read(now).is_ok() && now != copy {
             let differs = |index: &usize| now[*index] != copy[*index];
@@ -115,7 +151,7 @@ fn record_mapping(task: &mut Task, mapping: Mapping) {
             let words = [mapping.inode, (mapping.offset + at + first) as u64, 0];
             record::push_as_is(task, Kind::WriteThroughMemory, words, &[&now[first..=last]]);
         }
-    }
+    });
 }
 
 pub fn msync(task: &mut Task, range: Bytes, flags: Flags<{ MS_SYNC | MS_ASYNC | MS_INVALIDATE }>) -> Result<()> {
@@ -148,7 +184,7 @@ fn forget(task: &mut Task, range: Bytes) {
             _ if end <= own || own + whole <= begin => {}
             (true, true) => {
                 if mapping.copy != 0 {
-                    // SAFETY: `copy_of` mapped this range. No slice of it exists, and the entry becomes free.
+                    // SAFETY: `with_copy` mapped this range. No slice of it exists, and the entry becomes free.
                     let _ = unsafe { sys!(__NR_munmap, mapping.copy, whole) };
                 }
                 mapping.length = 0;
@@ -185,18 +221,13 @@ pub fn mremap(task: &mut Task, range: Bytes, new_length: usize) -> Result {
 }
 
 /// Gives a mapping whose changes are in the record a copy of its new length.
-fn copy_again(task: &Task, mapping: Mapping, old_length: usize) -> Result<Mapping> {
+fn copy_again(task: &mut Task, mapping: Mapping, old_length: usize) -> Result<Mapping> {
     if mapping.copy == 0 {
         return Ok(mapping);
     }
-    // SAFETY: `copy_of` or this function mapped the range, and no slice of it exists.
+    // SAFETY: `with_copy` mapped the range, and no slice of it exists.
     unsafe { sys!(__NR_munmap, mapping.copy, old_length) }?;
-    let copy = real::map_anonymous(0, mapping.length, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_NORESERVE)?;
-    let size = task.files.get(mapping.inode).map_or(0, |file| file.size as usize);
-    let length = mapping.length.min(size.saturating_sub(mapping.offset));
-    // SAFETY: the memory is new.
-    mapping.at.read(unsafe { core::slice::from_raw_parts_mut(copy as *mut u8, length) })?;
-    Ok(Mapping { copy, ..mapping })
+    with_copy(task, mapping, None)
 }
 
 /// A mapping that was read-only has no copy to compare with.
