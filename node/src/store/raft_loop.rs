@@ -441,8 +441,9 @@ impl RaftLoop {
         }
         let mine = |named: PeerId| named == peer.me.id;
         match msg {
-            // The region has a newer peer on this store. This one was removed before it got data.
-            StoreMsg::PeerMessage(message) if message.to.id > peer.me.id && !peer.region.is_initialized() => {
+            // The sender repeats its message, which then creates the newer peer.
+            StoreMsg::PeerMessage(message) if peer.is_superseded_by(&message) => {
+                mark!(ctx.env.points, site::NEW_PEER_REPLACES_ONE_WITH_DATA, peer.region.is_initialized());
                 self.start_destroy(id, "superseded");
             }
             StoreMsg::PeerMessage(message) => peer.on_message(ctx, *message),

@@ -88,6 +88,8 @@ failpoints::sites! {
         REMOVED_BEFORE_ITS_RANGE: Mark = "removed-before-its-range";
         /// The placement driver does not know the region of a peer that waits for its first snapshot.
         REGION_OF_A_NEW_PEER_IS_GONE: Mark = "region-of-a-new-peer-is-gone";
+        /// A message for a newer peer finds a removed one that still has its range.
+        NEW_PEER_REPLACES_ONE_WITH_DATA: Mark = "new-peer-replaces-one-with-data";
         /// A start finds a new peer and the log of the removed one.
         NEW_PEER_BESIDE_AN_OLD_LOG: Mark = "new-peer-beside-an-old-log";
 

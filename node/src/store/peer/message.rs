@@ -79,6 +79,15 @@ impl Peer {
         }
     }
 
+    /// Whether a message shows that the region has removed this peer, and has added a newer one on this store. As in
+    /// TiKV, the store then destroys this peer, because all peers that it knows and could ask may be lost.
+    ///
+    /// A peer with data gives way only to a newer configuration, because ids need not be added in their order.
+    pub fn is_superseded_by(&self, message: &PeerMessage) -> bool {
+        let is_outdated = !self.region.is_initialized() || message.epoch.conf_ver > self.region.epoch.conf_ver;
+        message.to.id > self.me.id && is_outdated
+    }
+
     /// Drops a message from a removed peer, and tells the sender. The sender was removed if the
     /// region does not list it, although its configuration is not newer than this peer's.
     fn is_from_removed_peer(&mut self, ctx: &mut PollContext, message: &PeerMessage) -> bool {
