@@ -150,6 +150,10 @@ fn fdinfo(_: &mut Task, _: Subject, real: &CStr, text: &mut Text) -> Result<()> 
     })
 }
 
+/// The beginnings of the shim's image and of the model, with the lengths that programs see. The real lengths change
+/// with each version of Reenact. redis reads `smaps`, so one more digit there would change its trace.
+const OWN_AREAS: [(usize, u64); 2] = [(SHIM, 0xf_9000), (ADDRESS, 0xc621_7000)];
+
 /// A line of `maps`.
 struct Area {
     begin: u64,
@@ -173,7 +177,9 @@ impl Area {
             inode => stat::identity(task, stat::device(hex(major)? as u32, hex(minor)? as u32), inode),
         };
         let rights = rights.as_bytes().try_into().ok()?;
-        Some(Self { begin: hex(begin)?, end: hex(end)?, rights, offset: hex(offset)?, file, path })
+        let (begin, end) = (hex(begin)?, hex(end)?);
+        let end = OWN_AREAS.iter().find(|(own, _)| *own as u64 == begin).map_or(end, |(_, length)| begin + length);
+        Some(Self { begin, end, rights, offset: hex(offset)?, file, path })
     }
 
     fn goes_on_with(&self, next: &Self) -> bool {
