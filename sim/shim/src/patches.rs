@@ -188,8 +188,8 @@ pub fn patch(task: &mut Task) -> Option<()> {
     divert(task, site, code.len(), &parts)
 }
 
-/// Replaces `mov eax, NUMBER` in front of one of the [`GO_CALLS`]. The instruction `syscall` stays, so threads that wait
-/// in it go on as before, and signal handlers see the same place.
+/// Replaces `mov eax, NUMBER` in front of one of the [`GO_CALLS`]. The instruction `syscall` stays, so threads that
+/// wait in it go on as before, and signal handlers see the same place.
 fn patch_go(task: &mut Task, site: Ptr<u8>) -> Option<()> {
     let (number, known) = GO_CALLS.iter().find(|(number, _)| *number == task.number())?;
     let [a, b, c, d] = (*number as u32).to_le_bytes();
