@@ -29,8 +29,9 @@ pub struct MappedFiles {
 
 struct Mapped {
     file: File,
-    /// The pages that have had data. One that becomes a hole again stays here, because the shim's copy has its bytes.
-    pages: BTreeSet<u64>,
+    /// The ranges of pages that have had data: the start of each, by its end. A page that becomes a hole again stays
+    /// here, because the shim's copy has its bytes.
+    extents: BTreeMap<u64, u64>,
 }
 
 impl MappedFiles {
@@ -42,7 +43,7 @@ impl MappedFiles {
             && !self.whole.contains(&inode)
             && let Ok(file) = File::open(path)
         {
-            self.open.insert(inode, Mapped { file, pages: BTreeSet::new() });
+            self.open.insert(inode, Mapped { file, extents: BTreeMap::new() });
         }
     }
 
@@ -65,18 +66,23 @@ impl MappedFiles {
 }
 
 impl Mapped {
-    /// The pages of a range that have or had data. It reads the file only as far as the caller goes.
+    /// The pages of a range that have or had data.
     fn data(&mut self, Range { start, end }: Range<u64>) -> impl Iterator<Item = u64> {
-        let (mut at, mut extent) = (start, 0..0);
-        std::iter::from_fn(move || {
-            if extent.end <= at {
-                extent = next_extent(&self.file, at).unwrap_or(end..u64::MAX);
-            }
-            let with_data = extent.start.max(at);
-            let page = self.pages.range(at..with_data).next().map_or(with_data, |emptied| *emptied);
-            at = page + 1;
-            (page < end).then_some(page).inspect(|page| _ = self.pages.insert(*page))
-        })
+        let mut at = start;
+        while let Some(extent) = next_extent(&self.file, at).filter(|extent| extent.start < end) {
+            at = extent.end;
+            self.add(extent);
+        }
+        self.extents.range(start + 1..).flat_map(move |(to, from)| start.max(*from)..end.min(*to))
+    }
+
+    /// Joins an extent with those that it overlaps or touches.
+    fn add(&mut self, Range { mut start, mut end }: Range<u64>) {
+        while let Some((&other_end, &other_start)) = self.extents.range(start..).next().filter(|(_, it)| **it <= end) {
+            self.extents.remove(&other_end);
+            (start, end) = (start.min(other_start), end.max(other_end));
+        }
+        self.extents.insert(end, start);
     }
 }
 
