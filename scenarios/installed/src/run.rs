@@ -44,6 +44,7 @@ use std::{
 
 use harness::{
     Outcome, Plan, RunOptions, System as _,
+    evidence::{Evidence, Row},
     isolated::{Answer, Request},
     plan::Nanos,
     run::{Ended, Failure, RUN_TIMEOUT},
@@ -67,7 +68,7 @@ use self::{
     used::{Notes, State},
     world::World,
 };
-use crate::spec::{Installed, images, knobs, machines::Machines, secrets, settings::Settings};
+use crate::spec::{Installed, images, knobs, machines::Machines, secrets, settings::Settings, terms::Gap};
 
 /// The checks that can fail because of the host's load or memory, so that the same run may pass the next time.
 const OF_THE_HOST: [&str; 4] = [RUN_TIMEOUT, "machine", "disk-space", "files"];
@@ -159,7 +160,7 @@ impl Job {
         world.core.cluster.limits.deadline = self.limit.and_then(|limit| Instant::now().checked_add(limit));
         world.core.cluster.losses.wanted.clone_from(&options.losses);
         if self.has_user {
-            world.core.gap(users::GAP);
+            world.core.gap(Gap::Root);
         }
         Ok(world)
     }
@@ -317,9 +318,13 @@ fn test(kept: &Plan<Installed>, options: &RunOptions, job: &Job) -> Result<Answe
     let stamp = world.core.stamp();
     world.core.recorder.finish(stamp);
     let mut recorded = world.core.recorder.recorded();
-    recorded.coverage.points_reached.extend(script::evidence::marks(&mut world, &releases, is_whole));
-    recorded.coverage.points_reached.extend(script::aims::marks(&world.core));
-    recorded.coverage.points_reached.extend(summary::marks(&mut world));
+    let used = [used::of_run(&mut world, job), mounted].concat();
+    let mut evidence = Evidence::default();
+    evidence.extend(script::evidence::rows(&mut world, &releases, is_whole));
+    evidence.extend(script::aims::rows(&world.core));
+    evidence.extend(summary::rows(&mut world));
+    evidence.extend(used.iter().map(|name| (Row::Used(name.clone()), 1)));
+    evidence.write(&mut recorded.coverage.points_reached);
     let cluster = &mut world.core.cluster;
     cluster.end_transcript().or_else(|error| fail("files", error.to_string()))?;
     let ended = Ended { steps: stamp.step, trace_hash: cluster.trace().0.hash, simulated_ns: stamp.time_ns, failure };
@@ -330,7 +335,6 @@ fn test(kept: &Plan<Installed>, options: &RunOptions, job: &Job) -> Result<Answe
         let names = plan.setup.nodes.iter().map(|node| node.name.clone());
         let disks = names.enumerate().map(|(node, name)| (name, world.core.cluster.image(node as HostId))).collect();
         let effective = (0..plan.steps.len()).filter(|position| world.core.has_had_effect(*position)).collect();
-        let used = [used::of_run(&mut world, job), mounted].concat();
         let targets = (0..plan.steps.len()).filter_map(|at| Some((at, world.core.target(at)?))).collect();
         State { plan: kept.to_string(), disks, failed, notes: Notes { used, listing, effective, targets } }
     });

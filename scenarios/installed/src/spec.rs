@@ -7,6 +7,7 @@ pub mod entries;
 pub mod faults;
 pub mod file;
 pub mod files;
+pub mod flat;
 pub mod images;
 mod keys;
 pub mod knobs;
@@ -18,6 +19,7 @@ mod present;
 pub mod secrets;
 pub mod settings;
 pub mod steps;
+pub mod terms;
 pub mod workloads;
 
 use std::{
@@ -409,11 +411,6 @@ impl Setup for Description {
         present::renewed(self, path, upgrade)
     }
 
-    fn releases(&self) -> [Option<std::path::PathBuf>; 2] {
-        let paths = self.settings().paths;
-        [paths.first, paths.upgrade].map(|directory| directory.map(Into::into))
-    }
-
     fn outdated(&self) -> Vec<String> {
         [present::moved_images(self), secrets::changes(self)].concat()
     }
@@ -431,12 +428,7 @@ impl Setup for Description {
     }
 
     fn with_choices_of(&self, other: &Self) -> Self {
-        let made = choices::all(&other.text);
-        self.chosen(|choice| {
-            let made = made.iter().find(|made| (&made.key, made.of) == (&choice.key, choice.of));
-            made.and_then(|made| choice.values.iter().position(|value| *value == made.values[0])).unwrap_or(0)
-        })
-        .0
+        choices::of_plan(self, other).0
     }
 
     fn write(&self, key: &str, out: &mut String) {

@@ -1,37 +1,35 @@
 //! Installed programs as a system for the harness.
 
 mod explain;
+mod external;
 mod functions;
 mod ingredients;
+mod moving;
+mod needs;
 mod rounds;
 mod shortcuts;
 
-use std::{
-    path::{Path, PathBuf},
-    time::{Duration, Instant},
-};
+use std::time::Duration;
 
 use failpoints::Catalog;
 use harness::{
     GenerateOptions, Outcome, Plan, RunOptions, Scenario, System,
     check::CheckSpec,
-    cli::input::Refused,
     event::{Event, Value},
     losses::Effort,
     plan::{FactSpec, KnobSpec},
     registry::{Entry, List},
-    run::{Coverage, LeftOut, Target},
-    system::{FalliblePlanner, Planner},
-    verdict::Verdict,
+    run::{LeftOut, Target},
+    system::{External, Planner},
 };
 
 use crate::{
     check::{self, ledger::Ledger},
     facts::{Fact, Operation},
-    run::{self, summary, used},
+    run,
     search::{self, FAULTS},
     spec::{
-        Description, Installed, KEYS, defects, faults, file, knobs,
+        Description, Installed, KEYS, defects, knobs,
         steps::{Action, Kind},
     },
 };
@@ -42,9 +40,7 @@ impl System for Installed {
     const NEEDS_SYSTEM_FILE: bool = true;
     /// Real programs take longer than simulated ones.
     const RUN_TIMEOUT: Duration = Duration::from_secs(600);
-    const EARLIER_WORKER_VARIABLES: &'static [&'static str] = &["REENACT_SYSTEM"];
     const MANAGES_PROCESSES: bool = true;
-    const CAN_ENTER: bool = true;
 
     type Setup = Description;
     type Action = Action;
@@ -62,52 +58,20 @@ impl System for Installed {
         run::outside(plan, options, Some(limit))
     }
 
-    fn summary(system: &Description, coverage: &Coverage) -> Vec<String> {
-        summary::lines(system, coverage)
+    fn external() -> Option<&'static dyn External<Self>> {
+        Some(&Self)
     }
 
     fn explain(plan: &Plan<Self>) -> Vec<String> {
         explain::losses(plan, Effort::Calls(explain::CALLS_MAX))
     }
 
-    fn explain_fully(plan: &Plan<Self>) -> Vec<String> {
-        explain::losses(plan, Effort::Full)
-    }
-
-    fn explain_unasked(plan: &Plan<Self>, outcome: &Outcome) -> Vec<String> {
-        explain::losses_if_cheap(plan, outcome)
-    }
-
-    fn explain_until(plan: &Plan<Self>, ends: Instant) -> Vec<String> {
-        explain::losses(plan, Effort::Until(ends))
-    }
-
-    fn ingredients(plan: &Plan<Self>, outcome: &Outcome) -> Option<Vec<String>> {
-        Some(ingredients::of(plan, outcome))
-    }
-
-    fn programs(system: &Description) -> Vec<String> {
-        used::of_system(system)
-    }
-
     fn subjects(event: &Event<Self>, _: &Ledger) -> Vec<harness::report::Subject> {
         explain::subjects(event)
     }
 
-    fn used_files(outcome: &Outcome) -> Vec<String> {
-        used::Notes::of(outcome).used
-    }
-
-    fn listing(system: &Description, outcome: Option<&Outcome>) -> Vec<String> {
-        outcome.map_or_else(|| used::listing(system), |outcome| used::Notes::of(outcome).listing)
-    }
-
     fn may_shrink(original: &Plan<Self>, smaller: &Plan<Self>) -> bool {
         shortcuts::longest_hold(smaller) <= shortcuts::longest_hold(original)
-    }
-
-    fn place_of_file(system: &Description, name: &str) -> PathBuf {
-        used::place(system, name)
     }
 
     fn swarm() -> &'static Scenario<Self> {
@@ -138,14 +102,6 @@ impl System for Installed {
         fact.in_words()
     }
 
-    fn list_of(system: &Description, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>> {
-        (list == functions::LIST.name).then(|| functions::of(system, pattern))
-    }
-
-    fn shortcuts(plan: &Plan<Self>, outcome: &Outcome) -> Vec<(String, Plan<Self>)> {
-        [rounds::smaller(plan, outcome), shortcuts::fewer_holds(plan, outcome)].concat()
-    }
-
     fn topic(_: &Event<Self>) {}
 
     fn lists() -> Vec<List> {
@@ -160,10 +116,7 @@ impl System for Installed {
         Catalog { sites: &[], defects: &[defects::TABLE] }
     }
 
-    fn read_setup(name: &Path) -> Option<Result<Description, Refused>> {
-        file::is_named(name).then(|| file::read(name).map_err(Refused))
-    }
-
+    // No command calls this member or the next one. Programs of users may.
     fn generate_for(system: &Description, _: &Scenario<Self>, seed: u64, options: &GenerateOptions) -> Plan<Self> {
         search::Planner::new(system).plan(FAULTS.name, seed, options)
     }
@@ -173,38 +126,12 @@ impl System for Installed {
         Some(Box::new(move |scenario, seed, options| planner.plan(scenario, seed, options)))
     }
 
-    fn fallible_planner(system: &Description) -> Option<FalliblePlanner<Self>> {
-        let planner = search::Planner::new(system);
-        Some(Box::new(move |scenario, seed, options| planner.try_plan(scenario, seed, options)))
-    }
-
-    fn planner_of_costs(system: &Description) -> Option<FalliblePlanner<Self>> {
-        let planner = search::Planner::new(system).of_costs();
-        Some(Box::new(move |scenario, seed, options| planner.try_plan(scenario, seed, options)))
-    }
-
-    fn without_faults(plan: &Plan<Self>) -> Option<Plan<Self>> {
-        Some(run::without_faults(plan))
-    }
-
-    fn advice_without_faults(system: &Description, verdict: &Verdict) -> Option<String> {
-        explain::advice(system, verdict)
-    }
-
     fn knobs() -> &'static [KnobSpec] {
         knobs::TABLE
     }
 
     fn left_out() -> Vec<LeftOut> {
         left_out(&[])
-    }
-
-    fn left_out_for(system: &Description) -> Vec<LeftOut> {
-        let reason = "the system file does not ask for it";
-        let settings = system.settings();
-        let knobs =
-            search::knobs_left_out(&settings).into_iter().map(|name| LeftOut { target: Target::Knob, name, reason });
-        left_out(&faults::drawn(system, &settings)).into_iter().chain(knobs).collect()
     }
 
     fn timeline_facts() -> &'static [&'static str] {

@@ -19,12 +19,13 @@ use self::typed::Typed;
 pub(crate) use self::{
     plan::{AnyPlan, AnyUnplanned, Planned},
     systems::Systems,
-    typed::{AnyPlanner, Asked},
+    typed::AnyPlanner,
 };
 use crate::{
+    evidence::Term,
     plan::{Action as _, Kind, KnobSpec, Vocabulary, vocabulary},
     scenario::{self, History},
-    system::{Setup as _, System},
+    system::{Setup as _, System, external},
 };
 
 /// A system under test, as the command line sees it.
@@ -33,11 +34,11 @@ pub struct AnySystem {
     pub(crate) name: &'static str,
     /// See [`System::NEEDS_SYSTEM_FILE`].
     pub(crate) needs_file: bool,
-    /// See [`System::CAN_ENTER`].
+    /// See [`External::can_enter`](external::External::can_enter).
     pub(crate) can_enter: bool,
     /// See [`System::RUN_TIMEOUT`].
     pub(crate) run_timeout: Duration,
-    /// See [`System::EARLIER_WORKER_VARIABLES`].
+    /// See [`External::earlier_worker_variables`](external::External::earlier_worker_variables).
     pub(crate) earlier_worker_variables: &'static [&'static str],
     /// See [`System::command`].
     pub(crate) command: String,
@@ -71,9 +72,9 @@ impl AnySystem {
         Box::leak(Box::new(Self {
             name: S::NAME,
             needs_file: S::NEEDS_SYSTEM_FILE,
-            can_enter: S::CAN_ENTER,
+            can_enter: external::of::<S>().can_enter(),
             run_timeout: S::RUN_TIMEOUT,
-            earlier_worker_variables: S::EARLIER_WORKER_VARIABLES,
+            earlier_worker_variables: external::of::<S>().earlier_worker_variables(),
             command: S::command(),
             keys: S::Setup::KEYS,
             vocabulary: Vocabulary::of::<S>(),
@@ -106,6 +107,11 @@ impl AnySystem {
         self.scenarios[..self.scenarios.len() - 1]
             .iter()
             .find_map(|(name, histories)| Some((*name, histories.iter().find(|history| history.name == defect)?)))
+    }
+
+    /// The words for a term of its evidence.
+    pub(crate) fn words(&self, term: &Term) -> String {
+        self.typed.words(term).unwrap_or_else(|| term.plain_words())
     }
 
     pub(crate) fn checker(&self, name: &str) -> Option<&Checker> {

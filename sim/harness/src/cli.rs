@@ -12,7 +12,9 @@
 //! | `campaign` | many runs: worker processes, totals, kept failures |
 //! | `output` | tables and reports, for people and for CI servers |
 //! | `input`, `seeds`, `exit` | plan files, ranges of seeds, exit statuses |
-//! | `present` | a kept plan with the present build |
+//! | `present` | the arguments that name the present build |
+//! | `kept` | a kept plan as the test of a later build |
+//! | `fixed` | the statistics behind "is it fixed?" |
 //! | `tested` | tells system files from scenarios |
 //! | `called` | the command that started the program, for lines to copy |
 //! | `cache` | the option `--no-cache`, and the size of the cache |
@@ -31,8 +33,10 @@ pub mod defects;
 mod determinism;
 pub mod exit;
 mod explain;
+mod fixed;
 mod fuzz;
 pub mod input;
+mod kept;
 mod list;
 #[doc(hidden)]
 pub mod meter;

@@ -1,16 +1,16 @@
 //! The crash points and the pairs that runs have aimed at, and whether they have hit them.
 //!
-//! Each run reports its aims as coverage marks, so shards and merged corpora add them up. A run also says how many aims
-//! exist. So a sum of marks shows what no run has tried, although it cannot name that.
+//! Each run reports its aims as evidence, so shards and merged corpora add them up. A run also says how many aims
+//! exist. So the sum shows what no run has tried, although it cannot name that.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::cli::output::{counted, text::inline};
-
-/// The beginning of the marks. An [`Aim`] follows, as JSON.
-const MARK: &str = "aim ";
+use crate::{
+    cli::output::{counted, text::inline},
+    evidence::{Evidence, Row},
+};
 
 /// The most names in a line of the summary.
 const NAMES_MAX: usize = 4;
@@ -20,7 +20,7 @@ pub(crate) const NO_PROOF: &str =
     "this is no proof: each hit tests one state, and the points are only those that a recording run saw";
 
 /// One attempt of a run to hit a crash point or a pair.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Aim {
     /// Whether it is a pair: a command that begins inside the situation. Otherwise it is a crash point.
@@ -40,9 +40,9 @@ pub struct Aim {
 }
 
 impl Aim {
-    /// Its coverage mark.
+    /// Its key among the counts of a run.
     pub fn mark(&self) -> String {
-        format!("{MARK}{}", serde_json::to_string(self).expect("an aim is plain data"))
+        Row::Aim(self.clone()).key()
     }
 }
 
@@ -72,15 +72,10 @@ impl Situation {
     }
 }
 
-/// Whether a coverage mark is that of an aim.
-pub(crate) fn is_mark(mark: &str) -> bool {
-    mark.starts_with(MARK)
-}
-
-/// The crash points and the pairs in a sum of marks, as far as it has any.
-pub(crate) fn of(marks: &BTreeMap<String, u64>) -> Vec<Explored> {
-    let read = |mark: &str| serde_json::from_str::<Aim>(mark.strip_prefix(MARK)?).ok();
-    let aims: Vec<(Aim, u64)> = marks.iter().filter_map(|(mark, runs)| Some((read(mark)?, *runs))).collect();
+/// The crash points and the pairs in the evidence of some runs, as far as it has any.
+pub(crate) fn of(evidence: &Evidence) -> Vec<Explored> {
+    let aim = |(row, runs): (&Row, u64)| if let Row::Aim(aim) = row { Some((aim.clone(), runs)) } else { None };
+    let aims: Vec<(Aim, u64)> = evidence.rows().filter_map(aim).collect();
     let sum = |(is_pair, kind)| {
         let (mut situations, mut total) = (BTreeMap::<String, Situation>::new(), 0);
         for (aim, runs) in aims.iter().filter(|(aim, _)| aim.is_pair == is_pair) {
@@ -143,13 +138,13 @@ mod tests {
             let (situation, subject, way) = ("start".to_owned(), subject.to_owned(), way.to_owned());
             marks.insert(Aim { is_pair: false, situation, situations: 3, subject, subjects: 5, way, is_hit }.mark(), 2);
         }
-        let (all, lines) = (of(&marks), lines(&of(&marks)));
+        let (all, lines) = (of(&Evidence::of(&marks)), lines(&of(&Evidence::of(&marks))));
         assert_eq!(
             lines[0],
             "1 of 5 crash points hit, in 2 ways; no run has tried those of 2 further situations (start 1/5)"
         );
         assert!(lines[1].starts_with("never came: `b") && lines[1].lines().count() == 1 && lines[2] == NO_PROOF);
         assert_eq!((all.len(), all[0].situations["start"].untried()), (1, 3));
-        assert!(of(&BTreeMap::new()).is_empty());
+        assert!(of(&Evidence::default()).is_empty());
     }
 }

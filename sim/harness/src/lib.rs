@@ -18,6 +18,7 @@
 //! | [`check`] | the checker framework |
 //! | [`recorder`] | passes each event of a run to checkers, triggers and waiting steps |
 //! | [`trigger`] | counts the events that a run must reach to prove anything |
+//! | [`evidence`] | the record of what runs have done and checked |
 //! | [`properties`] | the assertions of programs, and their results over many runs |
 //! | [`explored`] | the crash points and the pairs that runs have hit |
 //! | [`obligations`] | the declarations of a system file, and the evidence of runs for them |
@@ -46,6 +47,8 @@ pub mod costs;
 #[doc(hidden)]
 pub mod counter;
 pub mod event;
+#[doc(hidden)]
+pub mod evidence;
 #[doc(hidden)]
 pub mod explored;
 #[doc(hidden)]

@@ -1,17 +1,17 @@
 //! The things that a system file declares, and the evidence of runs that they have happened.
 //!
-//! One run need not meet every obligation. So each run reports its evidence as coverage marks, and campaigns add them
+//! One run need not meet every obligation. So each run reports its [evidence](crate::evidence), and campaigns add them
 //! up. A command then names the obligations that no run has met.
 
 use std::collections::BTreeMap;
 
 use serde::Serialize;
-use serde_json::json;
 
-use crate::cli::output::{counted, text::inline};
-
-/// The beginning of the marks. A JSON array follows, with the kind of evidence, the subject and the reason.
-const MARK: &str = "obligation ";
+use crate::{
+    any::AnySystem,
+    cli::output::{counted, text::inline},
+    evidence::{self, Row, Term},
+};
 
 /// The evidence of one run for an obligation. A text says why, with a remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,14 +25,15 @@ pub enum Evidence {
     Against(String),
 }
 
-/// The marks of one run. `subject` names the obligation in any words, such as "the workload `lease`".
+/// The counts of one run, for a system that has no [`Term`]s. `subject` names the obligation in any words, such as "the workload `lease`".
 pub fn marks(subject: &str, evidence: &Evidence) -> impl Iterator<Item = (String, u64)> + use<> {
-    let (kind, why) = match evidence {
-        Evidence::Met => ("met", ""),
-        Evidence::Lacking(why) => ("lacking", why.as_str()),
-        Evidence::Against(why) => ("against", why.as_str()),
+    let subject = Term::of_words(subject);
+    let row = match evidence {
+        Evidence::Met => Row::Met(subject),
+        Evidence::Lacking(why) => Row::Lacking(subject, Term::of_words(why)),
+        Evidence::Against(why) => Row::Against(subject, Term::of_words(why)),
     };
-    std::iter::once((format!("{MARK}{}", json!([kind, subject, why])), 1))
+    std::iter::once((row.key(), 1))
 }
 
 /// An obligation, and its state after some runs.
@@ -78,22 +79,18 @@ impl Obligation {
     }
 }
 
-/// Whether a coverage mark is the evidence of an obligation.
-pub(crate) fn is_mark(mark: &str) -> bool {
-    mark.starts_with(MARK)
-}
-
-/// The obligations in a sum of marks. Those that no run has met come first.
-pub(crate) fn of(marks: &BTreeMap<String, u64>) -> Vec<Obligation> {
-    let read = |mark: &str| serde_json::from_str::<[String; 3]>(mark.strip_prefix(MARK)?).ok();
+/// The obligations in the evidence of some runs, in words. Those that no run has met come first.
+pub(crate) fn of(system: &AnySystem, evidence: &evidence::Evidence) -> Vec<Obligation> {
     // The strongest evidence for each subject: that of a stronger kind, or else that of more runs.
     let mut strongest: BTreeMap<String, (u8, u64, State, String)> = BTreeMap::new();
-    for ([kind, subject, why], runs) in marks.iter().filter_map(|(mark, runs)| Some((read(mark)?, *runs))) {
-        let (strength, state) = match kind.as_str() {
-            "met" => (2, State::Met),
-            "against" => (1, State::CannotBeMet),
-            _ => (0, State::Unmet),
+    for (row, runs) in evidence.rows() {
+        let (strength, state, subject, why) = match row {
+            Row::Met(subject) => (2, State::Met, subject, String::new()),
+            Row::Against(subject, why) => (1, State::CannotBeMet, subject, system.words(why)),
+            Row::Lacking(subject, why) => (0, State::Unmet, subject, system.words(why)),
+            _ => continue,
         };
+        let subject = system.words(subject);
         let evidence = (strength, runs, state, why);
         if strongest.get(&subject).is_none_or(|known| *known < evidence) {
             strongest.insert(subject, evidence);
@@ -139,7 +136,7 @@ mod tests {
         for (mark, count) in runs.iter().flat_map(|(subject, evidence)| marks(subject, evidence)) {
             *sum.entry(mark).or_default() += count;
         }
-        of(&sum)
+        of(AnySystem::of::<crate::counter::Counter>(), &evidence::Evidence::of(&sum))
     }
 
     #[test]

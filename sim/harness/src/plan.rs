@@ -21,6 +21,7 @@ pub mod field;
 pub(crate) mod files;
 pub mod knobs;
 pub mod name;
+mod needs;
 mod old_names;
 mod parse;
 mod print;
@@ -30,6 +31,8 @@ mod spaces;
 pub mod step;
 pub mod vocabulary;
 
+#[doc(hidden)]
+pub use self::needs::Needs;
 pub use self::{
     action::{Action, Kind, KindField},
     error::{Place, PlanError, Problem},

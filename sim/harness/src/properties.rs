@@ -1,14 +1,14 @@
 //! The properties that programs declare about themselves, and their results over many runs.
 //!
-//! One run cannot show that something never happens. So each run reports its properties as coverage marks, campaigns
+//! One run cannot show that something never happens. So each run reports its properties as evidence, campaigns
 //! add them up, and a large campaign fails if a property that must hold in some run has held in none.
 
 use std::collections::BTreeMap;
 
-use crate::cli::output::counted;
-
-/// The beginning of the marks. It is followed by the result, the kind, `!` or `?`, and the name.
-const MARK: &str = "property ";
+use crate::{
+    cli::output::counted,
+    evidence::{Assertion, AssertionResult, Evidence, Row},
+};
 
 /// A property, and its results.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -32,14 +32,20 @@ impl Property {
         Self { kind: kind.to_owned(), name: name.to_owned(), is_needed, held: 0, failed: 0 }
     }
 
-    /// The marks of one run.
+    /// Its evidence from one run.
+    pub fn rows(&self) -> impl Iterator<Item = (Row, u64)> {
+        let results = [
+            (AssertionResult::Declared, true),
+            (AssertionResult::Held, self.held > 0 && self.failed == 0),
+            (AssertionResult::Failed, self.failed > 0),
+        ];
+        let assertion = Assertion { name: self.name.clone(), kind: self.kind.clone(), is_needed: self.is_needed };
+        results.into_iter().filter(|(_, is)| *is).map(move |(result, _)| (Row::Assertion(assertion.clone(), result), 1))
+    }
+
+    /// The keys and counts of those rows.
     pub fn marks(&self) -> impl Iterator<Item = (String, u64)> {
-        let results = [("declared", true), ("held", self.held > 0 && self.failed == 0), ("failed", self.failed > 0)];
-        let (kind, needed, name) = (&self.kind, if self.is_needed { '!' } else { '?' }, &self.name);
-        results
-            .into_iter()
-            .filter(|(_, is)| *is)
-            .map(move |(result, _)| (format!("{MARK}{result} {kind} {needed} {name}"), 1))
+        self.rows().map(|(row, count)| (row.key(), count))
     }
 
     /// Whether it had to hold in some run, and no run has reached that.
@@ -60,15 +66,14 @@ impl Property {
 
 /// The properties in a sum of marks. Those that failed or were missed come first.
 pub fn of(marks: &BTreeMap<String, u64>) -> Vec<Property> {
-    let mut all = BTreeMap::new();
-    for (mark, count) in marks {
-        let parts: Vec<&str> = mark.strip_prefix(MARK).unwrap_or_default().splitn(4, ' ').collect();
-        let [result, kind, needed, name] = parts[..] else { continue };
-        let property = all.entry((name, kind)).or_insert_with(|| Property::new(kind, name, needed == "!"));
+    let (evidence, mut all) = (Evidence::of(marks), BTreeMap::new());
+    for (row, count) in evidence.rows() {
+        let Row::Assertion(Assertion { name, kind, is_needed }, result) = row else { continue };
+        let property = all.entry((name, kind)).or_insert_with(|| Property::new(kind, name, *is_needed));
         match result {
-            "held" => property.held += count,
-            "failed" => property.failed += count,
-            _ => {}
+            AssertionResult::Held => property.held += count,
+            AssertionResult::Failed => property.failed += count,
+            AssertionResult::Declared => {}
         }
     }
     let mut all: Vec<Property> = all.into_values().collect();

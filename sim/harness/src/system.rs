@@ -3,18 +3,21 @@
 //! [`System`] joins the tables of a system with the function that runs a plan. A small system uses
 //! `()` for every part that it does not need.
 
+pub(crate) mod external;
 mod named;
 
 use std::{
     collections::BTreeSet,
     fmt,
     path::{Path, PathBuf},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use failpoints::Points;
 use serde::{Serialize, de::DeserializeOwned};
 
+#[doc(hidden)]
+pub use external::{Asked, External, PlansFor};
 pub use named::Named;
 
 use crate::{
@@ -46,20 +49,11 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
     /// systems needs it.
     const NAME: &'static str = "";
 
-    /// Whether the system has no plans without a system file. See [`System::read_setup`].
+    /// Whether the system has no plans without a system file.
     const NEEDS_SYSTEM_FILE: bool = false;
 
     /// The default of `--run-timeout`.
     const RUN_TIMEOUT: Duration = Duration::from_secs(120);
-
-    /// Variables of the environment without which the workers of earlier builds do not serve this system. The
-    /// command `compare` sets them to an empty text.
-    #[doc(hidden)]
-    const EARLIER_WORKER_VARIABLES: &'static [&'static str] = &[];
-
-    /// Whether the program has the command `enter`, which reports then suggest.
-    #[doc(hidden)]
-    const CAN_ENTER: bool = false;
 
     /// The command that started the program, for lines to copy.
     fn command() -> String {
@@ -94,13 +88,6 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
     fn run_within(plan: &Plan<Self>, options: &RunOptions, limit: Duration) -> Outcome {
         let _ = limit;
         Self::run(plan, options)
-    }
-
-    /// Lines for the summary of some runs with one setup: what they judged, and what they did not. `coverage` is
-    /// the sum over the runs.
-    fn summary(setup: &Self::Setup, coverage: &Coverage) -> Vec<String> {
-        let _ = (setup, coverage);
-        Vec::new()
     }
 
     /// The names of the processes, if the setup is [`Named`]. Steps can name them.
@@ -195,12 +182,6 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
         Vec::new()
     }
 
-    /// The same for the setup of a system file.
-    fn left_out_for(setup: &Self::Setup) -> Vec<LeftOut> {
-        let _ = setup;
-        Self::left_out()
-    }
-
     /// Names that have changed. Plans and event files may still have the old ones.
     fn renamed() -> &'static [Renamed] {
         &[]
@@ -211,20 +192,6 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
         Vec::new()
     }
 
-    /// The rows of such a list, if they depend on the setup. Only those whose names match a pattern are wanted.
-    #[doc(hidden)]
-    fn list_of(setup: &Self::Setup, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>> {
-        let _ = (setup, list, pattern);
-        None
-    }
-
-    /// Plans with fewer steps that shrinking tries first, each with its simplification in words.
-    #[doc(hidden)]
-    fn shortcuts(plan: &Plan<Self>, outcome: &Outcome) -> Vec<(String, Plan<Self>)> {
-        let _ = (plan, outcome);
-        Vec::new()
-    }
-
     /// Whether shrinking may go from `original` to `smaller`. A system refuses plans that take away
     /// more than it promises to survive, because they fail for another reason.
     fn may_shrink(original: &Plan<Self>, smaller: &Plan<Self>) -> bool {
@@ -232,111 +199,9 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
         true
     }
 
-    /// Reads the setup of plans from a file that people write, a *system file*. Returns `None` if a name on the
-    /// command line is that of no such file, as always if the system has none.
-    fn read_setup(name: &Path) -> Option<Result<Self::Setup, input::Refused>> {
-        let _ = name;
-        None
-    }
-
-    /// Makes the plan of a scenario and a seed for the setup of a system file.
-    fn generate_for(
-        setup: &Self::Setup,
-        scenario: &Scenario<Self>,
-        seed: u64,
-        options: &GenerateOptions,
-    ) -> Plan<Self> {
-        Plan { setup: setup.clone(), ..(scenario.generate)(seed, options) }
-    }
-
-    /// The names of the files that a failing run has used, if runs depend on files. Its plan keeps their hashes.
-    fn used_files(outcome: &Outcome) -> Vec<String> {
-        let _ = outcome;
-        Vec::new()
-    }
-
-    /// The place of such a file on this computer.
-    fn place_of_file(setup: &Self::Setup, name: &str) -> PathBuf {
-        let _ = setup;
-        name.into()
-    }
-
-    /// The names that programs can see beside the system file: in the run with this outcome, or else now.
-    #[doc(hidden)]
-    fn listing(setup: &Self::Setup, outcome: Option<&Outcome>) -> Vec<String> {
-        let _ = (setup, outcome);
-        Vec::new()
-    }
-
-    /// The names of the programs and other files that the runs of a setup use. A campaign belongs to their contents.
-    #[doc(hidden)]
-    fn programs(setup: &Self::Setup) -> Vec<String> {
-        let _ = setup;
-        Vec::new()
-    }
-
-    /// The things in a failing plan that may have caused the failure, in words without commas: kinds of steps, crash
-    /// points and choices. `None` if fingerprints tell all causes apart.
-    #[doc(hidden)]
-    fn ingredients(plan: &Plan<Self>, outcome: &Outcome) -> Option<Vec<String>> {
-        let _ = (plan, outcome);
-        None
-    }
-
-    /// Makes the plans of a system file, in place of [`System::generate_for`]. One command has one planner, so it
-    /// can keep what it learns about the system. A plan must not depend on the plans before it.
-    fn planner(setup: &Self::Setup) -> Option<Planner<Self>> {
-        let _ = setup;
-        None
-    }
-
-    /// The same for a system that may fail to make a plan. Commands use only this planner.
-    fn fallible_planner(setup: &Self::Setup) -> Option<FalliblePlanner<Self>> {
-        let plan = Self::planner(setup)?;
-        Some(Box::new(move |scenario, seed, options| Ok(plan(scenario, seed, options))))
-    }
-
-    /// The same for `compare`. Its plans must cause the same faults and the same load with another setup or build.
-    #[doc(hidden)]
-    fn planner_of_costs(setup: &Self::Setup) -> Option<FalliblePlanner<Self>> {
-        Self::fallible_planner(setup)
-    }
-
-    /// The same plan without its faults. Commands run it after a violation, to see whether the failure needs a fault.
-    fn without_faults(plan: &Plan<Self>) -> Option<Plan<Self>> {
-        let _ = plan;
-        None
-    }
-
-    /// A further line for the report, if the run without faults fails, too. `verdict` is the one of that run.
-    fn advice_without_faults(setup: &Self::Setup, verdict: &Verdict) -> Option<String> {
-        let _ = (setup, verdict);
-        None
-    }
-
     /// Explains the failure of a plan, with further runs if that helps. Reports show these lines.
     fn explain(plan: &Plan<Self>) -> Vec<String> {
         losses::explain(plan)
-    }
-
-    /// The same for a user who has asked for it, and waits for more runs.
-    #[doc(hidden)]
-    fn explain_fully(plan: &Plan<Self>) -> Vec<String> {
-        Self::explain(plan)
-    }
-
-    /// Explains a failure with this outcome, unless that costs much more than the run did.
-    #[doc(hidden)]
-    fn explain_unasked(plan: &Plan<Self>, outcome: &Outcome) -> Vec<String> {
-        let _ = outcome;
-        Self::explain(plan)
-    }
-
-    /// Explains the failure of a shrunk plan by this time, if [`System::explain_unasked`] may have left that out.
-    #[doc(hidden)]
-    fn explain_until(plan: &Plan<Self>, ends: Instant) -> Vec<String> {
-        let _ = (plan, ends);
-        Vec::new()
     }
 
     /// Runs a plan with each of these defects, one at a time, if the system has a faster way than separate runs.
@@ -366,6 +231,155 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
     /// `determinism` needs it.
     #[doc(hidden)]
     fn leak_entropy() {}
+
+    /// The interface of a system whose programs a system file describes.
+    #[doc(hidden)]
+    fn external() -> Option<&'static dyn External<Self>> {
+        None
+    }
+
+    // The other members are those of earlier releases. The commands call them only if `external` returns `None`.
+
+    /// See [`External::earlier_worker_variables`].
+    #[doc(hidden)]
+    #[deprecated(note = "a system with a system file implements `External`")]
+    const EARLIER_WORKER_VARIABLES: &'static [&'static str] = &[];
+
+    /// See [`External::can_enter`].
+    #[doc(hidden)]
+    #[deprecated(note = "a system with a system file implements `External`")]
+    const CAN_ENTER: bool = false;
+
+    /// See [`External::read`].
+    #[doc(hidden)]
+    #[deprecated(note = "a system with a system file implements `External`")]
+    fn read_setup(name: &Path) -> Option<Result<Self::Setup, input::Refused>> {
+        Self::external()?.read(name)
+    }
+
+    /// See [`External::plan`].
+    #[doc(hidden)]
+    #[deprecated(note = "a system with a system file implements `External`")]
+    fn generate_for(
+        setup: &Self::Setup,
+        scenario: &Scenario<Self>,
+        seed: u64,
+        options: &GenerateOptions,
+    ) -> Plan<Self> {
+        Plan { setup: setup.clone(), ..(scenario.generate)(seed, options) }
+    }
+
+    /// Returns a planner that cannot fail.
+    #[doc(hidden)]
+    #[deprecated(note = "a system with a system file implements `External`")]
+    fn planner(setup: &Self::Setup) -> Option<Planner<Self>> {
+        let _ = setup;
+        None
+    }
+
+    /// See [`External::planner`].
+    #[doc(hidden)]
+    #[deprecated(note = "a system with a system file implements `External`")]
+    #[allow(deprecated, reason = "the default is released")]
+    fn fallible_planner(setup: &Self::Setup) -> Option<FalliblePlanner<Self>> {
+        if let Some(external) = Self::external() {
+            return external.planner(setup, PlansFor::Failures);
+        }
+        let plan = Self::planner(setup)?;
+        Some(Box::new(move |scenario, seed, options| Ok(plan(scenario, seed, options))))
+    }
+
+    /// See [`PlansFor::Costs`].
+    #[doc(hidden)]
+    #[deprecated(note = "a system with a system file implements `External`")]
+    #[allow(deprecated, reason = "the default is released")]
+    fn planner_of_costs(setup: &Self::Setup) -> Option<FalliblePlanner<Self>> {
+        Self::external().map_or_else(|| Self::fallible_planner(setup), |it| it.planner(setup, PlansFor::Costs))
+    }
+
+    /// See [`External::left_out`].
+    #[doc(hidden)]
+    #[deprecated(note = "a system with a system file implements `External`")]
+    fn left_out_for(setup: &Self::Setup) -> Vec<LeftOut> {
+        Self::external().map_or_else(Self::left_out, |it| it.left_out(setup))
+    }
+
+    /// See [`External::list`].
+    #[doc(hidden)]
+    #[deprecated(note = "a system with a system file implements `External`")]
+    fn list_of(setup: &Self::Setup, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>> {
+        Self::external()?.list(setup, list, pattern)
+    }
+
+    /// See [`External::summary`].
+    #[doc(hidden)]
+    #[deprecated(note = "a system with a system file implements `External`")]
+    fn summary(setup: &Self::Setup, coverage: &Coverage) -> Vec<String> {
+        Self::external().map_or_else(Vec::new, |it| it.summary(setup, coverage))
+    }
+
+    /// See [`External::used_files`].
+    #[doc(hidden)]
+    #[deprecated(note = "a system with a system file implements `External`")]
+    fn used_files(outcome: &Outcome) -> Vec<String> {
+        Self::external().map_or_else(Vec::new, |it| it.used_files(outcome))
+    }
+
+    /// See [`External::programs`].
+    #[doc(hidden)]
+    #[deprecated(note = "a system with a system file implements `External`")]
+    fn programs(setup: &Self::Setup) -> Vec<String> {
+        Self::external().map_or_else(Vec::new, |it| it.programs(setup))
+    }
+
+    /// See [`External::place_of_file`].
+    #[doc(hidden)]
+    #[deprecated(note = "a system with a system file implements `External`")]
+    fn place_of_file(setup: &Self::Setup, name: &str) -> PathBuf {
+        Self::external().map_or_else(|| name.into(), |it| it.place_of_file(setup, name))
+    }
+
+    /// See [`External::listing`].
+    #[doc(hidden)]
+    #[deprecated(note = "a system with a system file implements `External`")]
+    fn listing(setup: &Self::Setup, outcome: Option<&Outcome>) -> Vec<String> {
+        Self::external().map_or_else(Vec::new, |it| it.listing(setup, outcome))
+    }
+
+    /// See [`External::ingredients`].
+    #[doc(hidden)]
+    #[deprecated(note = "a system with a system file implements `External`")]
+    fn ingredients(plan: &Plan<Self>, outcome: &Outcome) -> Option<Vec<String>> {
+        Self::external()?.ingredients(plan, outcome)
+    }
+
+    /// See [`External::shortcuts`].
+    #[doc(hidden)]
+    #[deprecated(note = "a system with a system file implements `External`")]
+    fn shortcuts(plan: &Plan<Self>, outcome: &Outcome) -> Vec<(String, Plan<Self>)> {
+        Self::external().map_or_else(Vec::new, |it| it.shortcuts(plan, outcome))
+    }
+
+    /// See [`External::without_faults`].
+    #[doc(hidden)]
+    #[deprecated(note = "a system with a system file implements `External`")]
+    fn without_faults(plan: &Plan<Self>) -> Option<Plan<Self>> {
+        Self::external()?.without_faults(plan)
+    }
+
+    /// See [`External::advice_without_faults`].
+    #[doc(hidden)]
+    #[deprecated(note = "a system with a system file implements `External`")]
+    fn advice_without_faults(setup: &Self::Setup, verdict: &Verdict) -> Option<String> {
+        Self::external()?.advice_without_faults(setup, verdict)
+    }
+
+    /// See [`Asked::Fully`].
+    #[doc(hidden)]
+    #[deprecated(note = "a system with a system file implements `External`")]
+    fn explain_fully(plan: &Plan<Self>) -> Vec<String> {
+        Self::external().map_or_else(|| Self::explain(plan), |it| it.explain(plan, Asked::Fully))
+    }
 }
 
 /// Makes the plan of a scenario and a seed. The scenario is that of random plans, or one of [`Setup::scenarios`].
@@ -426,7 +440,7 @@ pub trait Setup: Clone + fmt::Debug + PartialEq + Eq + Send + Sync + 'static {
         text
     }
 
-    /// The scenarios that only this setup has. [`System::planner`] makes their plans.
+    /// The scenarios that only this setup has. The planner of the system makes their plans.
     fn scenarios(&self) -> Vec<String> {
         Vec::new()
     }
@@ -441,12 +455,6 @@ pub trait Setup: Clone + fmt::Debug + PartialEq + Eq + Send + Sync + 'static {
     fn with_paths(&self, path: Option<&Path>, upgrade: Option<&Path>) -> Result<Self, String> {
         let _ = (path, upgrade);
         Err("this system has no installed programs".to_owned())
-    }
-
-    /// The directories that `--path` and `--upgrade-path` have named, or the system file in their place.
-    #[doc(hidden)]
-    fn releases(&self) -> [Option<PathBuf>; 2] {
-        [None, None]
     }
 
     /// The setup with the values that have been drawn for `other`, wherever both leave a choice.

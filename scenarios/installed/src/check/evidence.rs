@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use harness::{
     Body,
     event::{SimulatorEvent, Text},
-    obligations::{self, Evidence},
+    evidence::{Row, Term},
 };
 
 use super::number;
@@ -18,12 +18,23 @@ use crate::{
         obligations::{Obligation, Sort, declared},
         operator::Property,
         settings::Settings,
+        terms::Why,
         workloads,
     },
 };
 
 /// The name under which the operations on keys stand.
 const KEYS: &str = "client";
+
+/// The evidence of one run for an obligation. A term says why.
+#[derive(Clone, PartialEq, Eq)]
+pub enum Evidence {
+    Met,
+    /// The run has not met it, but another run may.
+    Lacking(Term),
+    /// The run shows that it cannot be met.
+    Against(Term),
+}
 
 /// The obligations of a run, each with its evidence so far.
 pub struct Witness {
@@ -131,10 +142,7 @@ impl Witness {
                 self.open.insert(*number, obligation);
                 if is_cas && !self.is_linearizable {
                     self.declare(Sort::Comparison.named(""));
-                    self.show(
-                        Sort::Comparison.named(""),
-                        Evidence::Lacking("`linearizable = true` checks that".to_owned()),
-                    );
+                    self.show(Sort::Comparison.named(""), Evidence::Lacking(Why::NotLinearizable.into()));
                 }
             }
             Operation::Calls { number, function, .. } => {
@@ -162,15 +170,18 @@ impl Witness {
             (Property::AtMostOne, answers.has_claim && answers.any.len() > 1),
         ];
         for (property, _) in met.into_iter().filter(|(_, is_met)| *is_met && has_begun) {
-            self.meet(Sort::Invariant(property).named(name));
+            self.meet(Sort::Invariant.of(name, property.as_str()));
         }
     }
 
-    /// The coverage marks of all obligations.
-    pub fn marks(&self) -> impl Iterator<Item = (String, u64)> {
-        self.all.iter().flat_map(|(obligation, evidence)| {
-            let (subject, lack) = obligation.words();
-            obligations::marks(&subject, &evidence.clone().unwrap_or_else(|| Evidence::Lacking(lack.to_owned())))
-        })
+    /// The rows of all obligations.
+    pub fn rows(&self) -> impl Iterator<Item = (Row, u64)> {
+        let row = |(obligation, evidence): (&Obligation, &Option<Evidence>)| match evidence.clone() {
+            Some(Evidence::Met) => Row::Met(obligation.term()),
+            Some(Evidence::Lacking(why)) => Row::Lacking(obligation.term(), why),
+            Some(Evidence::Against(why)) => Row::Against(obligation.term(), why),
+            None => Row::Lacking(obligation.term(), obligation.lack().into()),
+        };
+        self.all.iter().map(row).map(|row| (row, 1))
     }
 }

@@ -8,11 +8,16 @@ use std::borrow::Cow;
 use harness::{
     Body,
     event::{NodeId, SimulatorEvent},
+    evidence::Term,
 };
 use serde::{Deserialize, Serialize};
 
 use super::{Entries, Fact};
-use crate::spec::Installed;
+use crate::spec::{
+    Installed,
+    settings::Restart,
+    terms::{self, Relaxed},
+};
 
 /// Something that is no failure for a while.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,28 +92,31 @@ pub enum Cause<'a> {
 }
 
 impl Cause<'_> {
+    /// Its term in the evidence, for machines of this kind and with this value of `restart`.
+    pub fn term(&self, kind: &str, policy: Restart) -> Term {
+        match self {
+            Self::Loss(name, _) => Relaxed::Loss.with(&[name]),
+            Self::EmptyDisk => Relaxed::EmptyDisk.with(&[kind]),
+            Self::Damage => Relaxed::Damage.with(&[kind]),
+            Self::DiskError => Relaxed::DiskError.with(&[kind]),
+            Self::RestartPolicy => Relaxed::RestartPolicy.with(&[kind, policy.as_str()]),
+            Self::Joining => Relaxed::Joining.with(&[kind]),
+            Self::EarlyEnd => Relaxed::EarlyEnd.into(),
+        }
+    }
+
     /// The fact for these machines, which are of this kind.
     pub fn fact(self, machines: &[usize], kind: &str) -> Fact {
         use Excused::{Alarms, Answers, Ends, LateFailures, Silence, Writes};
-        let (what, span, words): (&[Excused], _, _) = match &self {
-            Self::Loss(name, _) => (&[Writes, Answers], Span::Before, format!("lost writes: `{name}` may lose them")),
-            Self::EmptyDisk => {
-                (&[Answers], Span::Before, format!("earlier answers of `{kind}` to invariants: it lost its disk"))
-            }
-            Self::Damage => (
-                &[Ends, Alarms, Silence],
-                Span::UntilWiped,
-                format!("exits, alarms and refusals of `{kind}`: a file was damaged"),
-            ),
-            Self::DiskError => (&[Ends], Span::Once, format!("an exit of `{kind}`: its disk had just failed")),
-            Self::RestartPolicy => (&[Ends], Span::Once, format!("an exit of `{kind}`: `restart` allows it")),
-            Self::Joining => (&[Ends], Span::Once, format!("an exit of `{kind}`: a procedure started it among faults")),
-            Self::EarlyEnd => (
-                &[LateFailures],
-                Span::AfterTheEnd,
-                "late failures, in runs that ended early: `without = [\"early-ends\"]` judges them".to_owned(),
-            ),
+        let (what, span): (&[Excused], _) = match &self {
+            Self::Loss(..) => (&[Writes, Answers], Span::Before),
+            Self::EmptyDisk => (&[Answers], Span::Before),
+            Self::Damage => (&[Ends, Alarms, Silence], Span::UntilWiped),
+            Self::DiskError | Self::RestartPolicy | Self::Joining => (&[Ends], Span::Once),
+            Self::EarlyEnd => (&[LateFailures], Span::AfterTheEnd),
         };
+        // The words name no value of `restart`.
+        let words = terms::words(&self.term(kind, Restart::Always)).unwrap_or_default();
         let kept = if let Self::Loss(_, kept) = self { kept } else { Kept::default() };
         let machines = machines.iter().map(|node| *node as NodeId).collect();
         Fact::Excused { from: words.into(), excuse: Excuse { what: what.to_vec(), machines, span, kept } }

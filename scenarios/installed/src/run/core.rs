@@ -10,6 +10,7 @@ use std::{
 use harness::{
     Body, Plan, RunOptions,
     event::{Header, NodeId, SimulatorEvent},
+    evidence::{Row, Term},
     plan::{Nanos, On, When},
     recorder::{EventRecorder, Stamp, StepRunner},
     run::Failure,
@@ -60,8 +61,7 @@ pub struct Core<'a> {
     starts: Vec<(u32, bool)>,
     excuses: Excuses,
     /// How often the run has excused each thing, and the things that it could not judge.
-    excused: BTreeMap<String, u64>,
-    gaps: Vec<String>,
+    reservations: BTreeMap<Row, u64>,
     has_log: bool,
 }
 
@@ -187,7 +187,7 @@ impl<'a> Core<'a> {
         let seen = Arc::new(Seen::default());
         recorder.set_runner(Arc::downgrade(&seen) as Weak<dyn StepRunner>);
         cluster.wire.log = recorder.wants_messages().then(Vec::new);
-        let (observer, agenda, subjects, excuses, excused, gaps) = Default::default();
+        let (observer, agenda, subjects, excuses, reservations) = Default::default();
         Ok(Self {
             plan,
             system,
@@ -208,8 +208,7 @@ impl<'a> Core<'a> {
             effective: BTreeSet::new(),
             starts: vec![(0, false); system.nodes.len()],
             excuses,
-            excused,
-            gaps,
+            reservations,
             has_log: options.log.is_some(),
         })
     }
@@ -377,11 +376,9 @@ impl<'a> Core<'a> {
             return;
         }
         let first = nodes.first().copied().unwrap_or(0);
-        let fact = cause.fact(nodes, &self.settings.nodes[first].kind);
-        if let Fact::Excused { from, .. } = &fact {
-            *self.excused.entry(from.to_string()).or_default() += 1;
-        }
-        self.fact(first, fact);
+        let own = &self.settings.nodes[first];
+        *self.reservations.entry(Row::Excuse(cause.term(&own.kind, own.restart))).or_default() += 1;
+        self.fact(first, cause.fact(nodes, &own.kind));
     }
 
     pub fn is_excused(&self, host: usize, what: Excused) -> bool {
@@ -389,13 +386,13 @@ impl<'a> Core<'a> {
     }
 
     /// Notes something that the run cannot judge.
-    pub fn gap(&mut self, gap: impl Into<String>) {
-        self.gaps.push(gap.into());
+    pub fn gap(&mut self, gap: impl Into<Term>) {
+        self.reservations.insert(Row::Gap(gap.into()), 1);
     }
 
     /// The gaps, and how often each thing was excused.
-    pub fn reservations(&self) -> (&[String], &BTreeMap<String, u64>) {
-        (&self.gaps, &self.excused)
+    pub fn reservations(&self) -> &BTreeMap<Row, u64> {
+        &self.reservations
     }
 
     /// Records a fact about a machine.

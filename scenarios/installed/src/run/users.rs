@@ -14,10 +14,6 @@ pub const NEEDS_USER: &str = "system-starts-as-root";
 /// The checks that fail if a system does not start.
 const OF_START: [&str; 2] = ["system-starts", "client-setup"];
 
-/// The gap of a run with the ordinary user.
-pub const GAP: &str =
-    "the programs as root: they fail to start, so they ran as `user`; the key `user` saves that attempt";
-
 /// The number of the account `user`.
 pub const USER: u32 = 1000;
 

@@ -9,7 +9,7 @@ use harness::plan::{Fields, PlanError, Spot, Vocabulary, read_file};
 
 use super::{
     Description,
-    settings::{Settings, variable},
+    settings::{Settings, variable, word},
 };
 
 /// A key that may have a list.
@@ -19,6 +19,8 @@ pub struct Choice {
     pub of: Of,
     /// The values, as they stand in the file.
     pub values: Vec<String>,
+    /// The same values without their quotes and escapes.
+    meanings: Vec<String>,
     place: Range<usize>,
 }
 
@@ -33,9 +35,20 @@ pub enum Of {
 impl Choice {
     /// Its first value as an ingredient of a failure, such as `db count = 3`.
     pub fn ingredient(&self) -> String {
-        let (count, value) =
-            (if self.of == Of::Count { " count" } else { "" }, self.values[0].trim_matches(['"', '\'']));
+        let count = if self.of == Of::Count { " count" } else { "" };
+        // Entries of `known` have the value as it stands in the file.
+        let value = self.values[0].trim_matches(['"', '\'']);
         format!("{}{count} = {value}", self.key).replace(',', "").trim_end().to_owned()
+    }
+
+    /// Its first value, without quotes.
+    pub fn first_value(&self) -> String {
+        self.meanings[0].clone()
+    }
+
+    /// The position of a value without quotes.
+    pub fn position_of(&self, value: &str) -> Option<usize> {
+        self.meanings.iter().position(|own| own == value)
     }
 
     /// The position of the most or the fewest machines. For a variable, that of its first value.
@@ -73,8 +86,9 @@ pub fn all(text: &str) -> Vec<Choice> {
         let disk = table("run").filter(|(_, spot)| spot.key == "disk").map(|(_, spot)| (spot.key, Of::Disk, spot));
         let variables = table("choices").map(|(_, spot)| (spot.key, Of::Variable, spot));
         for (key, of, spot) in counts.chain(variables).chain(disk) {
+            let meanings = values(spot)?.iter().map(word).collect::<Result<_, _>>()?;
             let values = values(spot)?.iter().map(|value| text[value.value.span()].to_owned()).collect();
-            all.push(Choice { key: key.to_owned(), of, values, place: spot.value.span() });
+            all.push(Choice { key: key.to_owned(), of, values, meanings, place: spot.value.span() });
         }
         all.sort_by_key(|choice| choice.place.start);
         Ok(all)
@@ -109,6 +123,20 @@ pub fn others(file: &Description, drawn: &Description) -> Vec<(String, Vec<Descr
         (choice.ingredient(), values.into_iter().filter_map(with).collect())
     };
     all(&drawn.text).into_iter().map(of).collect()
+}
+
+/// Returns the system file with the values that a plan has drawn, and a sentence for each that it no longer offers.
+pub fn of_plan(file: &Description, drawn: &Description) -> (Description, Vec<String>) {
+    let (made, mut differences) = (all(&drawn.text), Vec::new());
+    let choose = |choice: &Choice| {
+        let Some(made) = made.iter().find(|made| (&made.key, made.of) == (&choice.key, choice.of)) else { return 0 };
+        choice.position_of(&made.first_value()).unwrap_or_else(|| {
+            let (old, new) = (made.ingredient(), choice.first_value());
+            differences.push(format!("the system file no longer offers `{old}`, so the plan takes `{new}`"));
+            0
+        })
+    };
+    (file.chosen(choose).0, differences)
 }
 
 impl Description {

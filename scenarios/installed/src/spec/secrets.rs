@@ -42,6 +42,12 @@ pub fn revealed(system: &Description) -> Result<Description, String> {
     read.map_err(|error| format!("with the present values of its variables, {}", error.problem))
 }
 
+/// Returns the name of each variable that has the value which its reference stands for, with the hash in that reference.
+pub fn hashes(text: &str, folder: &Path) -> Vec<(String, String)> {
+    let unchanged = references(text, folder).into_iter().filter(|it| it.value.is_some() && !it.has_changed);
+    unchanged.filter_map(|it| Some((it.name, it.text.split(':').nth(2)?.to_owned()))).collect()
+}
+
 /// A sentence for each variable that has another value than when the plan was made.
 pub fn changes(system: &Description) -> Vec<String> {
     let changed = references(&system.text, Path::new(&system.folder)).into_iter().filter(|it| it.has_changed);

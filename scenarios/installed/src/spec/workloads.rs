@@ -1,8 +1,11 @@
 //! The tables `[workload.KIND]` of the system file.
 
 use harness::plan::{Fields, Nanos, PlanError, Problem, Spot};
+use harness::{Plan, Seed, Stream};
 use histories::workload::{Kind, Level};
 use serde::{Deserialize, Serialize};
+
+use super::{Installed, knobs, settings::Settings};
 
 /// The most workers of a workload.
 const CLIENTS_MAX: u64 = 32;
@@ -122,19 +125,41 @@ pub fn read(file: &Fields<'_, '_>) -> Result<Vec<Workload>, PlanError> {
     if all.is_empty() { Err(table.wrong_value("name a kind, as in [workload.queue]")) } else { Ok(all) }
 }
 
-fn read_one(kind: Kind, spot: &Spot<'_, '_>) -> Result<Workload, PlanError> {
-    let fields = spot.fields(format!("the workload `{}`", kind.as_str()))?;
-    let promises: &[&str] = match kind {
+/// Returns the keys with which the table of a workload says what the system guarantees.
+pub fn guarantees(kind: Kind) -> &'static [&'static str] {
+    match kind {
         Kind::Transactions => &["isolation"],
         Kind::Queue => &[NO_REDELIVERY],
         Kind::Set | Kind::Counter => &["linearizable"],
         Kind::Bank => &["negative-balances"],
         Kind::Lease => &["ttl", "tokens"],
         _ => &[],
-    };
+    }
+}
+
+/// Returns the workload of a run, if it has one beside the operations on keys.
+pub fn drawn<'a>(plan: &Plan<Installed>, settings: &'a Settings) -> Option<&'a Workload> {
+    draw(plan, settings, &mut stream(plan))
+}
+
+/// Returns the random numbers of the workload of a run. The first one chooses it.
+pub fn stream(plan: &Plan<Installed>) -> Stream {
+    Seed::new(plan.seed).split("workload").stream()
+}
+
+/// Chooses the workload with these numbers, unless a knob names it.
+pub fn draw<'a>(plan: &Plan<Installed>, settings: &'a Settings, stream: &mut Stream) -> Option<&'a Workload> {
+    let by_seed = stream.pick(&settings.workloads);
+    let by_knob = plan.knobs.get(knobs::WORKLOAD).checked_sub(1).and_then(|at| settings.workloads.get(at as usize));
+    let is_left_out = plan.knobs.get(knobs::ONLY_KEYS) && plan.setup.client.has_program();
+    by_knob.or(by_seed).filter(|_| !is_left_out)
+}
+
+fn read_one(kind: Kind, spot: &Spot<'_, '_>) -> Result<Workload, PlanError> {
+    let fields = spot.fields(format!("the workload `{}`", kind.as_str()))?;
     let functions = Function::of(kind).iter().map(|function| function.as_str());
     let mut keys: Vec<&str> = vec!["command", "clients", "every"];
-    keys.extend(promises.iter().copied());
+    keys.extend(guarantees(kind));
     keys.extend(functions);
     // Errors list the allowed keys, so the alias joins them only if the table uses it.
     if kind == Kind::Queue && fields.spot(ONCE).is_some() {

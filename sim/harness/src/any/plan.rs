@@ -1,13 +1,13 @@
 //! A plan of any system.
 
-use std::{any::Any, fmt, sync::Arc};
+use std::{any::Any, collections::BTreeSet, fmt, sync::Arc};
 
 use super::AnySystem;
 use crate::{
-    plan::{Action as _, Plan, PlanError, Recorded, files::UsedFiles},
+    evidence::Evidence,
+    plan::{Action as _, Needs, Plan, PlanError, Recorded, files::UsedFiles},
     run::Outcome,
     system::{Setup as _, System},
-    verdict::Class,
 };
 
 /// A plan of any system. Commands change its fields as they change those of a [`Plan`].
@@ -22,6 +22,8 @@ pub(crate) struct AnyPlan {
     pub recorded: Option<Recorded>,
     /// The files of the recorded run. Only [`AnyPlan::kept`] prints such a table.
     pub files: Arc<UsedFiles>,
+    /// The table `[recorded.needs]`. Plans of releases up to 0.4.0 lack it.
+    pub needs: Option<Arc<Needs>>,
     pub body: Arc<Body>,
     /// Whether this is a survey in the place of a plan. The user has asked for neither its scenario nor its seed.
     pub is_survey: bool,
@@ -63,6 +65,7 @@ impl AnyPlan {
             test_defects: plan.test_defects.clone(),
             recorded: plan.recorded.clone(),
             files: Arc::default(),
+            needs: None,
             body: Arc::new(Body {
                 steps: plan.steps.iter().map(|step| step.action.kind()).collect(),
                 endpoints: plan.setup.endpoints(),
@@ -88,15 +91,43 @@ impl AnyPlan {
         Self::new(AnySystem::of::<S>(), plan.clone())
     }
 
-    /// Adds the recorded files from the text of the plan.
-    pub(super) fn with_files_of(self, text: &str) -> Result<Self, PlanError> {
-        let files = if self.recorded.is_some() { UsedFiles::of_plan(text)? } else { UsedFiles::default() };
-        Ok(Self { files: Arc::new(files), ..self })
+    /// Adds the tables below `[recorded]` from the text of the plan.
+    pub(super) fn with_tables_of(self, text: &str) -> Result<Self, PlanError> {
+        if self.recorded.is_none() {
+            return Ok(self);
+        }
+        Ok(Self { files: Arc::new(UsedFiles::of_plan(text)?), needs: Needs::of_plan(text)?.map(Arc::new), ..self })
     }
 
-    /// The text of the plan with the outcome of its run, and with the hashes of the files that the run has used.
+    /// Returns what the failure of a run has needed.
+    pub fn needs_of_run(&self, outcome: &Outcome) -> Needs {
+        let is_idle = |step: &usize| outcome.stats.idle_steps.iter().any(|idle| idle.step == *step);
+        let steps = (1..=self.body.steps.len()).filter(|step| !is_idle(step)).collect();
+        let evidence = Evidence::of(&outcome.stats.coverage.points_reached);
+        self.needs_with(steps, &Recorded::of(&outcome.verdict, ""), &evidence)
+    }
+
+    /// Returns what the recorded failure has needed. Without the table, only the text of the plan can show that.
+    pub fn needs_of(&self, recorded: &Recorded) -> Needs {
+        self.needs
+            .as_deref()
+            .cloned()
+            .unwrap_or_else(|| self.needs_with(BTreeSet::new(), recorded, &Evidence::default()))
+    }
+
+    fn needs_with(&self, steps: BTreeSet<usize>, failure: &Recorded, evidence: &Evidence) -> Needs {
+        let check = self.system.checker(&failure.check).map(|checker| checker.name.to_owned());
+        let mut needs = Needs { steps, check, excused: evidence.excuses().cloned().collect(), ..Needs::default() };
+        self.system.typed.add_needs(self, failure, evidence, &mut needs);
+        needs
+    }
+
+    /// The text of the plan with the outcome of its run, what that has needed, and the hashes of the used files.
     pub fn kept(&self, outcome: &Outcome, build: &str) -> String {
         let mut text = Self { recorded: Some(Recorded::of(&outcome.verdict, build)), ..self.clone() }.to_string();
+        if outcome.verdict.class.is_violation() {
+            self.needs_of_run(outcome).write(&mut text);
+        }
         let typed = self.system.typed;
         let used = UsedFiles::of(typed.used_files(outcome), &|name| typed.place_of_file(self, name));
         used.with_listing(&typed.listing(self, Some(outcome))).write(&mut text);
@@ -120,12 +151,9 @@ impl AnyPlan {
         text
     }
 
-    /// The [ingredients](System::ingredients) of a failure. The list of a crash is empty, because its fingerprint
-    /// quotes the cause.
+    /// The [ingredients](crate::system::External::ingredients) of a failure.
     pub fn ingredients(&self, outcome: &Outcome) -> Option<Vec<String>> {
-        let class = outcome.verdict.class;
-        let all = class.is_violation().then(|| self.system.typed.ingredients(self, outcome))??;
-        Some(if class == Class::Crash { Vec::new() } else { all })
+        outcome.verdict.class.is_violation().then(|| self.system.typed.ingredients(self, outcome))?
     }
 
     /// The same steps with another setup.

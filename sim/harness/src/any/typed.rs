@@ -6,7 +6,7 @@ use std::{
     marker::PhantomData,
     path::{Path, PathBuf},
     sync::Arc,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use super::{AnyPlan, AnySystem, AnyUnplanned, Planned};
@@ -17,13 +17,14 @@ use crate::{
         input::Refused,
     },
     event::{Event, Header, readable},
-    plan::{Place, Plan, PlanError},
+    evidence::{Evidence, Term},
+    plan::{Needs, Place, Plan, PlanError, Recorded},
     registry::{self, Entry, List},
     renamed::Renamed,
     run::{Coverage, LeftOut, Outcome, RunOptions},
     scenario::{self, GenerateOptions},
     shrink::{self, Attempt, Search},
-    system::{Setup as _, State, System},
+    system::{Asked, PlansFor, Setup as _, State, System, external},
     verdict::Verdict,
 };
 
@@ -40,15 +41,21 @@ pub(crate) trait Typed: Sync {
     fn without_step(&self, plan: &AnyPlan, position: usize) -> AnyPlan;
     fn without_faults(&self, plan: &AnyPlan) -> Option<AnyPlan>;
     fn advice_without_faults(&self, setup: &AnyPlan, verdict: &Verdict) -> Option<String>;
-    fn with_setup(&self, plan: &AnyPlan, setup: &AnyPlan) -> AnyPlan;
+    fn moved(&self, plan: &AnyPlan, setup: &AnyPlan) -> (AnyPlan, Vec<String>);
+    fn draws(&self, setup: &AnyPlan) -> String;
+    fn words(&self, term: &Term) -> Option<String>;
+    fn add_needs(&self, plan: &AnyPlan, failure: &Recorded, evidence: &Evidence, needs: &mut Needs);
+    /// The terms that a run has not had.
+    fn not_had(&self, plan: &AnyPlan, evidence: &Evidence, needs: &Needs) -> Vec<Term>;
+    fn can_hide(&self, excuse: &Term, check: &str) -> bool;
     /// A plan without steps that has the setup of a system file.
     fn read_setup(&self, system: &'static AnySystem, file: &Path) -> Option<Result<AnyPlan, Refused>>;
     fn generate(&self, system: &'static AnySystem, wanted: Wanted<'_>, options: &GenerateOptions) -> AnyPlan;
     fn with_paths(&self, setup: &AnyPlan, path: Option<&Path>, upgrade: Option<&Path>) -> Result<AnyPlan, String>;
     /// The scenarios that only this setup has, and the maker of its plans or of those for `compare`.
-    fn planner(&self, setup: &AnyPlan, is_of_costs: bool) -> (Vec<String>, Option<AnyPlanner>);
+    fn planner(&self, setup: &AnyPlan, plans: PlansFor) -> (Vec<String>, Option<AnyPlanner>);
     fn run(&self, plan: &AnyPlan, options: &RunOptions, limit: Option<Duration>) -> Outcome;
-    fn explain(&self, plan: &AnyPlan, outcome: &Outcome, asked: Asked) -> Vec<String>;
+    fn explain(&self, plan: &AnyPlan, asked: Asked<'_>) -> Vec<String>;
     fn programs(&self, setup: &AnyPlan) -> Vec<String>;
     fn ingredients(&self, plan: &AnyPlan, outcome: &Outcome) -> Option<Vec<String>>;
     fn other_choices(&self, plan: &AnyPlan, setup: &AnyPlan) -> Vec<(String, Vec<AnyPlan>)>;
@@ -73,15 +80,6 @@ pub(crate) trait Typed: Sync {
     fn leak_entropy(&self);
 }
 
-/// Whether the user has asked for the explanation of a failure.
-#[derive(Clone, Copy)]
-pub(crate) enum Asked {
-    No,
-    /// By `shrink`, whose budget ends at this time.
-    Until(Instant),
-    Fully,
-}
-
 /// The scenario, the setup if a system file gives it, and the seed of a plan.
 pub(crate) type Wanted<'a> = (&'a str, Option<&'a AnyPlan>, u64);
 
@@ -102,7 +100,7 @@ pub(crate) trait AnySearch {
 
 impl<S: System> Typed for PhantomData<S> {
     fn parse(&self, system: &'static AnySystem, text: &str) -> Result<AnyPlan, PlanError> {
-        AnyPlan::new(system, Plan::<S>::parse(text, &system.vocabulary)?).with_files_of(text)
+        AnyPlan::new(system, Plan::<S>::parse(text, &system.vocabulary)?).with_tables_of(text)
     }
 
     fn old_names(&self, text: &str) -> Vec<(Place, &'static Renamed)> {
@@ -128,16 +126,37 @@ impl<S: System> Typed for PhantomData<S> {
     }
 
     fn without_faults(&self, plan: &AnyPlan) -> Option<AnyPlan> {
-        Some(AnyPlan::new(plan.system, S::without_faults(&plan.typed())?))
+        Some(AnyPlan::new(plan.system, external::of::<S>().without_faults(&plan.typed())?))
     }
 
     fn advice_without_faults(&self, setup: &AnyPlan, verdict: &Verdict) -> Option<String> {
-        S::advice_without_faults(setup.setup::<S>(), verdict)
+        external::of::<S>().advice_without_faults(setup.setup::<S>(), verdict)
     }
 
-    fn with_setup(&self, plan: &AnyPlan, setup: &AnyPlan) -> AnyPlan {
-        let typed = plan.typed::<S>();
-        AnyPlan::new(plan.system, Plan { setup: setup.typed::<S>().setup.with_choices_of(&typed.setup), ..typed })
+    fn moved(&self, plan: &AnyPlan, setup: &AnyPlan) -> (AnyPlan, Vec<String>) {
+        let (moved, differences) = external::of::<S>().moved(&plan.typed(), setup.setup::<S>());
+        (AnyPlan::new(plan.system, moved), differences)
+    }
+
+    fn draws(&self, setup: &AnyPlan) -> String {
+        external::of::<S>().draws(setup.setup::<S>())
+    }
+
+    fn words(&self, term: &Term) -> Option<String> {
+        external::of::<S>().words(term)
+    }
+
+    fn add_needs(&self, plan: &AnyPlan, failure: &Recorded, evidence: &Evidence, needs: &mut Needs) {
+        external::of::<S>().add_needs(&plan.typed(), failure, evidence, needs);
+    }
+
+    fn not_had(&self, plan: &AnyPlan, evidence: &Evidence, needs: &Needs) -> Vec<Term> {
+        let plan = plan.typed();
+        needs.had.iter().filter(|term| !external::of::<S>().has_had(&plan, evidence, term)).cloned().collect()
+    }
+
+    fn can_hide(&self, excuse: &Term, check: &str) -> bool {
+        external::of::<S>().can_hide(excuse, check)
     }
 
     fn with_paths(&self, setup: &AnyPlan, path: Option<&Path>, upgrade: Option<&Path>) -> Result<AnyPlan, String> {
@@ -145,9 +164,9 @@ impl<S: System> Typed for PhantomData<S> {
         Ok(AnyPlan::new(setup.system, Plan { setup: typed.setup.with_paths(path, upgrade)?, ..typed }))
     }
 
-    fn planner(&self, setup: &AnyPlan, is_of_costs: bool) -> (Vec<String>, Option<AnyPlanner>) {
+    fn planner(&self, setup: &AnyPlan, plans: PlansFor) -> (Vec<String>, Option<AnyPlanner>) {
         let (system, setup) = (setup.system, setup.typed::<S>().setup);
-        let planner = if is_of_costs { S::planner_of_costs(&setup) } else { S::fallible_planner(&setup) };
+        let planner = external::of::<S>().planner(&setup, plans);
         let planner = planner.map(|plan| -> AnyPlanner {
             Arc::new(move |scenario, seed, options| match plan(scenario, seed, options) {
                 Ok(plan) => Ok(AnyPlan::new(system, plan)),
@@ -161,7 +180,9 @@ impl<S: System> Typed for PhantomData<S> {
     }
 
     fn read_setup(&self, system: &'static AnySystem, file: &Path) -> Option<Result<AnyPlan, Refused>> {
-        Some(S::read_setup(file)?.map(|setup| AnyPlan::new(system, Plan::<S>::new(system.swarm(), 0, setup))))
+        Some(
+            external::of::<S>().read(file)?.map(|setup| AnyPlan::new(system, Plan::<S>::new(system.swarm(), 0, setup))),
+        )
     }
 
     fn generate(
@@ -172,7 +193,7 @@ impl<S: System> Typed for PhantomData<S> {
     ) -> AnyPlan {
         let scenario = scenario::find::<S>(name).expect("commands check the names of scenarios");
         let plan = match setup {
-            Some(setup) => S::generate_for(&setup.typed::<S>().setup, scenario, seed, options),
+            Some(setup) => external::of::<S>().plan(&setup.typed::<S>().setup, scenario, seed, options),
             None => (scenario.generate)(seed, options),
         };
         AnyPlan::new(system, plan)
@@ -186,31 +207,27 @@ impl<S: System> Typed for PhantomData<S> {
     }
 
     fn used_files(&self, outcome: &Outcome) -> Vec<String> {
-        S::used_files(outcome)
+        external::of::<S>().used_files(outcome)
     }
 
     fn listing(&self, plan: &AnyPlan, outcome: Option<&Outcome>) -> Vec<String> {
-        S::listing(plan.setup::<S>(), outcome)
+        external::of::<S>().listing(plan.setup::<S>(), outcome)
     }
 
     fn place_of_file(&self, plan: &AnyPlan, name: &str) -> PathBuf {
-        S::place_of_file(plan.setup::<S>(), name)
+        external::of::<S>().place_of_file(plan.setup::<S>(), name)
     }
 
-    fn explain(&self, plan: &AnyPlan, outcome: &Outcome, asked: Asked) -> Vec<String> {
-        match asked {
-            Asked::No => S::explain_unasked(&plan.typed(), outcome),
-            Asked::Until(ends) => S::explain_until(&plan.typed(), ends),
-            Asked::Fully => S::explain_fully(&plan.typed()),
-        }
+    fn explain(&self, plan: &AnyPlan, asked: Asked<'_>) -> Vec<String> {
+        external::of::<S>().explain(&plan.typed(), asked)
     }
 
     fn programs(&self, setup: &AnyPlan) -> Vec<String> {
-        S::programs(setup.setup::<S>())
+        external::of::<S>().programs(setup.setup::<S>())
     }
 
     fn ingredients(&self, plan: &AnyPlan, outcome: &Outcome) -> Option<Vec<String>> {
-        S::ingredients(&plan.typed(), outcome)
+        external::of::<S>().ingredients(&plan.typed(), outcome)
     }
 
     fn other_choices(&self, plan: &AnyPlan, setup: &AnyPlan) -> Vec<(String, Vec<AnyPlan>)> {
@@ -228,7 +245,7 @@ impl<S: System> Typed for PhantomData<S> {
     }
 
     fn releases(&self, plan: &AnyPlan) -> [Option<PathBuf>; 2] {
-        plan.setup::<S>().releases()
+        external::of::<S>().releases(plan.setup::<S>())
     }
 
     fn in_folder(&self, plan: &AnyPlan, folder: &Path) -> Option<AnyPlan> {
@@ -240,11 +257,11 @@ impl<S: System> Typed for PhantomData<S> {
     }
 
     fn summary(&self, setup: &AnyPlan, coverage: &Coverage) -> Vec<String> {
-        S::summary(&setup.typed::<S>().setup, coverage)
+        external::of::<S>().summary(&setup.typed::<S>().setup, coverage)
     }
 
     fn left_out(&self, setup: Option<&AnyPlan>) -> Vec<LeftOut> {
-        setup.map_or_else(S::left_out, |setup| S::left_out_for(&setup.typed::<S>().setup))
+        setup.map_or_else(S::left_out, |setup| external::of::<S>().left_out(&setup.typed::<S>().setup))
     }
 
     fn search(&self, plan: &AnyPlan) -> Box<dyn AnySearch> {
@@ -282,11 +299,11 @@ impl<S: System> Typed for PhantomData<S> {
     }
 
     fn list_of(&self, setup: &AnyPlan, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>> {
-        S::list_of(setup.setup::<S>(), list, pattern)
+        external::of::<S>().list(setup.setup::<S>(), list, pattern)
     }
 
     fn shortcuts(&self, plan: &AnyPlan, outcome: &Outcome) -> Vec<(String, AnyPlan)> {
-        let all = S::shortcuts(&plan.typed(), outcome).into_iter();
+        let all = external::of::<S>().shortcuts(&plan.typed(), outcome).into_iter();
         all.map(|(what, smaller)| (what, AnyPlan::new(plan.system, smaller))).collect()
     }
 

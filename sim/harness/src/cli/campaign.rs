@@ -3,6 +3,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `pool` | worker processes, and the confirmation of failures |
+//! | `proof` | what some runs prove, and their exit status |
 //! | `planned` | makes plans while the pool runs them, and stops after a failed set-up |
 //! | `tally` | totals by scenario, for `run` |
 //! | `coverage` | totals of a campaign, for `fuzz` |
@@ -20,6 +21,7 @@ pub mod keep;
 pub mod known;
 pub mod planned;
 pub mod pool;
+pub mod proof;
 pub mod tally;
 
 use std::{

@@ -141,7 +141,7 @@ impl Side {
     fn run(&self, plans: &[AnyPlan], pool: Pool, bar: &ProgressBar) -> anyhow::Result<Vec<Outcome>> {
         let mut outcomes = BTreeMap::new();
         let jobs = (0..).zip(plans).map(|(number, plan)| match &self.setup {
-            Some(setup) => Job::new(number, &plan.system.typed.with_setup(plan, setup)),
+            Some(setup) => Job::new(number, &plan.system.typed.moved(plan, setup).0),
             None => Job::new(number, plan),
         });
         let done = Pool { program: self.program, ..pool }.run(jobs, |done| {

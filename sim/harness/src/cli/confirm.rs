@@ -1,29 +1,30 @@
 //! `confirm`: says whether the failure of a plan is fixed, and how sure that is.
 //!
 //! A fix changes the timing, so one pass proves little. The command runs the steps with other seeds on the old build
-//! until [`FAILURES`] of them fail, and then with the same seeds on the new one. If both builds failed equally often,
-//! each failure would be that of the old one with a chance of at most a half. So a new build without any failure is
-//! luck in at most one of 2^n cases. The seed of the plan was chosen because it fails, so it does not count.
-
-mod steps;
+//! until [`FAILURES`] of them fail, and then on the new one. That gets all the seeds and the time that are left, because
+//! a wrong fix often only makes the bug rarer. The seed of the plan was chosen because it fails, so it does not count.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     ops::ControlFlow,
     path::{Path, PathBuf},
     time::Instant,
 };
 
-use self::steps::Steps;
 use crate::{
     any::{AnyPlan, Systems},
     cli::{
         campaign::{
-            self, interrupt, keep, known,
+            self,
+            coverage::{Ran, Totals},
+            interrupt, keep,
             pool::{Done, Pool},
+            proof::Runs,
         },
         exit,
+        fixed::{self, Sightings},
         input::{self, Refused},
+        kept::Kept,
         output::{self, any_failure, counted, progress, text::inline},
         present::Present,
         run::PoolArgs,
@@ -33,11 +34,14 @@ use crate::{
     verdict::Class,
 };
 
-/// The failures of the old build that confirm a fix. Seven leave a chance of less than 1%.
-const FAILURES: usize = 7;
+/// The failures of the old build after which the new one gets its turn. As many passes then reach [`fixed::FIXED`].
+const FAILURES: u64 = 7;
 
-/// The seeds for a new build that has no old one.
+/// The seeds for a new build that cannot be confirmed, because it has no old one.
 const SEEDS_ALONE: usize = 20;
+
+/// The new build gets no further seed once so many have run without a pass that counts.
+const IN_VAIN_MAX: u64 = 20;
 
 /// A wrong fix often closes the window that the plan hits, and opens one beside it.
 const SCOPE: &str = "only the steps of this plan have run; a fix can move a bug, so search again with `run`";
@@ -46,11 +50,13 @@ const HELP: &str = "\
 The old build is the one that the plan pins: its images, its system file and its release directories. The new build has
 the present images, or what --system and --path name. If a program or a script was replaced, --old names the earlier one.
 
+The old build runs until seven seeds fail. The new one then gets all of --runs and the rest of --budget.
+
 Exit status:
-  0    fixed: seven seeds fail on the old build, and no seed fails on the new one
+  0    fixed: no seed fails on the new build, and the chance of that without a fix is at most 1 in 128
   1    the new build fails, in this way or in another
   2    wrong usage, or a plan without a recorded failure
-  3    not sure: too few seeds fail on the old build, there is no old build, or a step has lost its effect
+  3    not sure: too few seeds fail on the old build, there is no old build, or the passes lack what the failure needed
   130  interrupted";
 
 /// Arguments of `confirm`.
@@ -93,34 +99,37 @@ pub fn confirm(systems: Systems, args: Args) -> anyhow::Result<u8> {
     })?;
     input::out_folder("--out", &args.out)?;
     let pool = Pool { ends: Some(began + args.budget.duration()), report: true, ..args.pool.pool(plan.system, true) };
-    let present = args.present.of(systems, &plan)?;
-    let new = Build { name: "new", pool: pool.around(&present), plan: present };
+    let kept = args.present.of(systems, &plan)?;
+    let new = Build { name: "new", pool: pool.around(&kept.plan), plan: kept.plan.clone() };
     let old = old_build(&plan, &new, pool, args.old.as_deref())?;
-    args.present.give_hint(std::slice::from_ref(&plan));
+    args.present.give_hint(std::slice::from_ref(&kept));
+    output::print(&kept.lines());
     interrupt::listen()?;
-    let others = (1..).filter(|seed| *seed != plan.seed).take(args.runs);
-    let mut answer = Answer::default();
-    new.try_seeds(&[plan.seed], &mut |done| answer.of_new(&new.plan, &recorded, done))?;
-    answer.passed.clear();
-    answer.idle.clear();
-    let seeds: Vec<u64> = match old.as_ref().filter(|_| answer.failure.is_none()) {
+    let mut seeds: Vec<u64> = kept.other_seeds().take(args.runs).collect();
+    let mut own = Answer::new(kept.clone());
+    new.try_seeds(&[plan.seed], &mut |done| own.of_new(done))?;
+    let mut answer = Answer { failure: own.failure, ..Answer::new(kept) };
+    match old.as_ref().filter(|_| answer.failure.is_none()) {
         Some(old) => {
-            // The new build needs as much time as the old one.
+            // The new build needs at least as much time as the old one.
             let ends = pool.ends.map(|ends| ends - ends.saturating_duration_since(Instant::now()) * 11 / 20);
             let old = Build { pool: Pool { ends, confirm: false, ..old.pool }, plan: old.plan.clone(), ..*old };
-            old.try_seeds(&others.collect::<Vec<_>>(), &mut |done| answer.of_old(&recorded, done))?;
-            answer.old.keys().copied().collect()
+            old.try_seeds(&seeds, &mut |done| answer.of_old(&old.plan, done))?;
+            // Without a failure of the old build, no number of passes would confirm anything.
+            if answer.sightings.failures == 0 {
+                seeds.truncate(SEEDS_ALONE);
+            }
         }
-        None => others.take(SEEDS_ALONE).collect(),
-    };
+        None => seeds.truncate(SEEDS_ALONE),
+    }
     if answer.failure.is_none() {
-        new.try_seeds(&seeds, &mut |done| answer.of_new(&new.plan, &recorded, done))?;
+        new.try_seeds(&seeds, &mut |done| answer.of_new(done))?;
     }
     if let Some(done) = &answer.failure {
         return report_failure(&new.plan, done, &recorded, &args.out);
     }
     let (text, status) = answer.sentence(old.is_some());
-    output::print(&(answer.reservations(plan.system) + &text));
+    output::print(&(answer.reservations() + &text));
     if interrupt::happened() {
         output::print("interrupted\n");
         return Ok(exit::INTERRUPTED);
@@ -150,11 +159,7 @@ impl Build {
     fn try_seeds(&self, seeds: &[u64], on_done: &mut dyn FnMut(Done) -> ControlFlow<()>) -> std::io::Result<()> {
         let (bar, mut waiting, mut next) = (progress::spinner(), BTreeMap::new(), seeds.iter().peekable());
         bar.set_message(format!("on the {} build", self.name));
-        let job = |seed: &u64| {
-            let mut job = Job::new(*seed, &AnyPlan { seed: *seed, ..self.plan.clone() });
-            job.options.report = true;
-            job
-        };
+        let job = |seed: &u64| Job::new(*seed, &AnyPlan { seed: *seed, ..self.plan.clone() });
         self.pool.run(seeds.iter().map(job), |done| {
             bar.inc(1);
             waiting.insert(done.number, done);
@@ -170,15 +175,12 @@ impl Build {
 }
 
 /// The results so far.
-#[derive(Default)]
 struct Answer {
-    /// The seeds of the old build, and whether each has the failure.
-    old: BTreeMap<u64, bool>,
-    /// The seeds that pass on the new build.
-    passed: BTreeSet<u64>,
-    /// For each step, the number of those runs in which it has done nothing.
-    idle: BTreeMap<usize, u64>,
-    steps: Steps,
+    /// The plan with the new build. It needs only what all failures of the old build have had.
+    kept: Kept,
+    sightings: Sightings,
+    /// The runs of the new build.
+    totals: Totals,
     /// The first run of the new build that fails.
     failure: Option<Done>,
     /// For each build, the number of runs that prove nothing, and the first of them.
@@ -186,85 +188,76 @@ struct Answer {
 }
 
 impl Answer {
-    fn of_old(&mut self, recorded: &Recorded, done: Done) -> ControlFlow<()> {
-        let fails = recorded.is_failure_of(&done.outcome.verdict);
-        self.old.insert(done.number, fails);
-        if fails {
-            self.steps.add_old_failure(&done);
+    fn new(kept: Kept) -> Self {
+        Self { kept, sightings: Sightings::default(), totals: Totals::default(), failure: None, void: BTreeMap::new() }
+    }
+
+    fn of_old(&mut self, plan: &AnyPlan, done: Done) -> ControlFlow<()> {
+        self.sightings.seeds += 1;
+        if self.kept.is_repeated_by(&done.outcome.verdict) {
+            self.sightings.failures += 1;
+            let needs = AnyPlan { seed: done.number, ..plan.clone() }.needs_of_run(&done.outcome);
+            self.kept.narrow(needs, self.sightings.failures == 1);
         }
         if done.outcome.verdict.class == Class::Harness {
-            let is_hopeless = self.old.len() == 1;
             self.void.entry("old").or_insert((0, done)).0 += 1;
-            if is_hopeless {
+            // A build that cannot run its first seed mostly runs none.
+            if self.sightings.seeds == 1 {
                 return ControlFlow::Break(());
             }
         }
-        let is_enough = self.old.values().filter(|fails| **fails).count() >= FAILURES;
-        if is_enough { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        if self.sightings.failures >= FAILURES { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 
-    fn of_new(&mut self, plan: &AnyPlan, recorded: &Recorded, done: Done) -> ControlFlow<()> {
-        // Teams list a failure in `known` until it is fixed, so no entry excuses the recorded one.
-        let is_excused = || {
-            !recorded.is_failure_of(&done.outcome.verdict)
-                && known::accepts(&plan.body.known_failures, plan, &done.outcome)
-        };
+    fn of_new(&mut self, mut done: Done) -> ControlFlow<()> {
+        // Teams list a failure in `known` until it is fixed. So no entry excuses the recorded one, and `weigh` has dealt
+        // with all others.
+        self.kept.weigh(&mut done.outcome);
+        self.totals.add(&Ran::new(&self.kept.plan, &done.outcome, false, &[]));
         match done.outcome.verdict.class {
-            Class::Pass => {
-                self.passed.insert(done.number);
-                self.steps.add_new_pass(&done);
-                done.outcome.stats.idle_steps.iter().for_each(|idle| *self.idle.entry(idle.step).or_default() += 1);
-            }
-            class if class.is_violation() && !is_excused() => {
-                self.failure = Some(done);
-                return ControlFlow::Break(());
-            }
+            Class::Pass => self.sightings.passes += 1,
+            class if class.is_violation() => self.failure = Some(done),
             _ => self.void.entry("new").or_insert((0, done)).0 += 1,
         }
-        ControlFlow::Continue(())
+        let is_in_vain = self.sightings.passes == 0 && self.totals.runs >= IN_VAIN_MAX.max(self.sightings.seeds);
+        if self.failure.is_some() || is_in_vain { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 
-    /// Lines about the runs that prove nothing, and about the steps that have done nothing.
-    fn reservations(&self, system: &crate::any::AnySystem) -> String {
+    /// Lines about the runs that prove nothing.
+    fn reservations(&self) -> String {
         let lines = |(build, (count, first)): (&&str, &(u64, Done))| {
-            let (runs, message) = (counted(*count, "run"), any_failure::message(system, &first.outcome));
-            format!("not counted: {runs} of the {build} build without a verdict, or with a known failure:\n{message}")
+            let (runs, message) = (counted(*count, "run"), any_failure::message(self.kept.plan.system, &first.outcome));
+            format!("not counted: {runs} of the {build} build, such as this one:\n{message}")
         };
-        let idle = |(step, runs): (_, &u64)| {
-            format!("step {step} did nothing in {} of the new build\n", counted(*runs, "run"))
-        };
-        self.void.iter().map(lines).chain(self.idle.iter().map(idle)).collect()
+        self.void.iter().map(lines).collect()
     }
 
     /// The answer if the new build has no failure, and the exit status.
     fn sentence(&self, has_old: bool) -> (String, u8) {
-        let seeds = counted(self.passed.len() as u64, "seed");
-        let failures = self.passed.iter().filter(|seed| self.old.get(seed) == Some(&true)).count();
-        let counts = format!("of {seeds}, the old build fails with {failures} and the new one with none");
-        let chance = format!("without a fix, the chance of that is at most 1 in {}", 1_u64 << failures);
-        if let Some(step) = self.steps.lost() {
-            let text = format!(
-                "not sure: step {step} is part of each old failure, but mostly does nothing on the new build; adapt it, \
-                 or search again with `run`\n"
-            );
-            return (text, exit::VOID);
-        }
+        let sightings @ Sightings { failures, seeds, passes } = self.sightings;
+        let (seeds, passed) = (counted(seeds, "seed"), counted(passes, "seed"));
+        let counts = format!("the old build fails with {failures} of {seeds}, and the new one passes all of {passes}");
+        let proof = Runs::new(self.kept.plan.system, &self.totals).proof();
         let remedy = match () {
             () if interrupt::happened() => "let the command end",
             () if !self.void.is_empty() => "see the runs that were not counted",
             () => "shrink the plan, or raise --runs and --budget",
         };
-        let text = match failures {
-            FAILURES.. => return (format!("fixed: {counts}; {chance}\n{SCOPE}\n"), exit::PASSED),
-            _ if self.passed.is_empty() => format!("no further seed has passed on the new build; {remedy}"),
-            _ if !has_old => format!(
-                "the new build passes with {seeds}, but the plan pins no other build, so the old one might pass with \
+        let why = match () {
+            () if passes == 0 => format!("no further seed has passed on the new build; {remedy}"),
+            () if proof.status != exit::PASSED => format!("the passes prove nothing:\n{}", proof.lines().trim_end()),
+            () if !has_old => format!(
+                "the new build passes with {passed}, but the plan pins no other build, so the old one might pass with \
                  them, too; name it with --old"
             ),
-            0 => format!("{counts}, so the passes say nothing; {remedy}"),
-            _ => format!("{counts}; {chance}; {remedy}"),
+            () if failures == 0 => format!("{counts}, so the passes say nothing; {remedy}"),
+            () if sightings.luck() > fixed::FIXED => format!("{counts}; {}; {remedy}", sightings.luck_in_words()),
+            () => {
+                let (luck, ruled_out) = (sightings.luck_in_words(), sightings.ruled_out());
+                return (format!("fixed: {counts}; {luck}\n{ruled_out}\n{SCOPE}\n"), exit::PASSED);
+            }
         };
-        (format!("not sure: {text}\n"), exit::VOID)
+        (format!("not sure: {why}\n"), exit::VOID)
     }
 }
 
@@ -283,18 +276,4 @@ fn report_failure(plan: &AnyPlan, done: &Done, recorded: &Recorded, out: &Path) 
         ),
     });
     Ok(exit::VIOLATION)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_failures_whose_seed_passes_on_the_new_build_count() {
-        let status = |failures: u64, passes: u64| {
-            let old = (1..=10).map(|seed| (seed, seed <= failures)).collect();
-            Answer { old, passed: (1..=passes).collect(), ..Answer::default() }.sentence(true).1
-        };
-        assert_eq!([status(7, 10), status(6, 10), status(7, 6), status(0, 10)], [0, 3, 3, 3]);
-    }
 }

@@ -9,6 +9,7 @@
 //! | `failure` | one failure |
 //! | `places` | decides whether a run is kept, and where |
 //! | `sorted` | the status of failures: new, ongoing, known, rare or resolved |
+//! | `sightings` | how often campaigns have seen the cause of a failure |
 //! | `reader` | reads files that may be damaged |
 //! | `prune`, `merge` | the commands that change a corpus |
 
@@ -19,6 +20,7 @@ pub mod places;
 mod prune;
 pub mod reader;
 pub mod shard;
+mod sightings;
 pub mod sorted;
 
 use std::path::{Path, PathBuf};
@@ -184,7 +186,7 @@ fn table(failures: &[Sorted]) -> String {
     for column in 2..5 {
         table.column_mut(column).expect("the header has six columns").set_cell_alignment(CellAlignment::Right);
     }
-    for Sorted { failure, status, count } in failures {
+    for Sorted { failure, status, count, .. } in failures {
         let record = &failure.record;
         let shrunk = match &record.shrunk {
             None => "-".to_owned(),
@@ -212,7 +214,7 @@ fn show(systems: Systems, dir: &Path, name: &str) -> anyhow::Result<u8> {
     let mut reader = Reader::read_only();
     let overview = Overview::of(&folder, &mut reader)?;
     print_notes(&reader);
-    let Sorted { failure, status, count } = find(&overview.failures, name, dir)?;
+    let Sorted { failure, status, count, .. } = find(&overview.failures, name, dir)?;
     let record = &failure.record;
     output::print(&format!(
         "{}: {} of this campaign; found first in campaign {}\n",

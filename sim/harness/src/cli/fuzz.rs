@@ -42,17 +42,15 @@ use crate::{
     cli::{
         campaign::{
             blame,
-            coverage::{
-                self, Ran, Totals,
-                gaps::{self, Gap},
-            },
-            interrupt, known,
+            coverage::{self, Ran, gaps},
+            interrupt,
             planned::Runs,
             pool::{Done, Pool},
+            proof,
         },
         corpus::{
             self,
-            folder::{Folder, Header, Novelty, SavedFailure},
+            folder::{Folder, Header, Novelty, SavedFailure, Wanted},
             reader::Reader,
             shard::{State, Writer},
             sorted::Overview,
@@ -60,16 +58,13 @@ use crate::{
         },
         exit,
         input::{self, Refused},
-        output::{
-            case::Case,
-            server::{self, Server},
-        },
+        output::server::{self, Server},
         run::PoolArgs,
         seeds::Seeds,
         tested::Paths,
         worker::Job,
     },
-    obligations::{self, Obligation},
+    obligations,
     run::RunOptions,
     verdict::Class,
 };
@@ -95,11 +90,11 @@ at most half of the time. The rest is shrunk after the last run.
 
 Exit status, for all runs of the campaign so far:
   0    every run passed, or ended in a known failure
-  1    a run failed: a checker reported a violation
+  1    a run failed, or a kept failure still exists: a checker reported a violation that is not known
   2    wrong usage, or a corpus that cannot be used
   3    no run failed, but the campaign proves nothing: a run has no verdict, the canary passed, too many runs were
        unarmed, all ended in known failures, something that the system file declares cannot be checked, or 200 runs of
-       random plans never reached some knob, fault or kind of step
+       random plans never reached some knob, fault or kind of step; for a system file, only all shards together count
   4    no seed was left to run
   130  interrupted";
 
@@ -133,7 +128,7 @@ pub struct Args {
     paths: Paths,
     #[command(flatten)]
     pool: PoolArgs,
-    /// Begins a new campaign if the corpus belongs to another build, system file, image, program or other plans
+    /// Begins a new campaign if the corpus belongs to another build, system file, image, used file or other plans
     #[arg(long)]
     new_build: bool,
     /// Does not shrink failures
@@ -164,7 +159,7 @@ fn minutes(text: &str) -> Result<Duration, String> {
 pub fn fuzz(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let shard = shard(args.shard.as_deref())?;
     let source = Source::new(systems, args.system.as_deref(), &args.paths, &args.plan, &args.defect)?;
-    let (system, identity) = (source.tested.system, source.identity());
+    let system = source.tested.system;
     let server = args.server.server()?;
     interrupt::listen()?;
     let reporter = Reporter::new(args.json);
@@ -172,7 +167,8 @@ pub fn fuzz(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let folder = Folder::create(systems, &corpus::dir(args.corpus.as_deref(), args.system.as_deref()))?;
     let mut reader = Reader::repairing();
     let entered = folder.lock().map_err(anyhow::Error::from).and_then(|lock| {
-        let header = folder.enter(&identity, args.new_build, &lock, &mut reader)?;
+        let wanted = Wanted { identity: source.identity(), search: source.search(), place: &|name| source.place(name) };
+        let header = folder.enter(&wanted, args.new_build, &lock, &mut reader)?;
         // Renames damaged failures while the lock keeps other processes away.
         folder.failures(&mut reader)?;
         let writer = folder.shard(&header, shard, &mut reader)?;
@@ -270,6 +266,7 @@ impl Campaign {
             let mut results = Results {
                 folder: &self.folder,
                 header: &self.header,
+                source: &self.source,
                 pool: self.pool,
                 writer: &mut self.writer,
                 reporter: &self.reporter,
@@ -313,14 +310,18 @@ impl Campaign {
             Some(summary) if self.shard.count == 1 => &summary.totals,
             _ => &self.writer.state.totals,
         };
-        // Any run may meet an obligation, so a shard also asks the other shards in its folder.
-        let obligations = &overview.summary.as_ref().map_or(totals, |summary| &summary.totals).obligations();
-        let tested = &self.source.tested;
-        let gaps = if self.source.is_random() { gaps::gaps(tested.system, tested.setup(), totals) } else { Vec::new() };
-        let status = match interrupt::happened() {
-            true => exit::INTERRUPTED,
-            false => status(totals, &gaps, obligations),
-        };
+        let (tested, system) = (&self.source.tested, self.source.tested.system);
+        let of_all_shards = overview.summary.as_ref().map_or(totals, |summary| &summary.totals);
+        let obligations = &of_all_shards.obligations(system);
+        let gaps = if self.source.is_random() { gaps::gaps(system, tested.setup(), of_all_shards) } else { Vec::new() };
+        let is_whole = !self.source.is_random() || self.folder.has_whole_search(&self.header, system)?;
+        let proof = proof::Runs::new(system, totals)
+            .among(of_all_shards)
+            .with_gaps(is_whole.then_some(&gaps))
+            .with_failures(overview.violations())
+            .with_changed_files(self.folder.changed_files(&self.header, &|name| self.source.place(name))?)
+            .proof();
+        let status = if interrupt::happened() { exit::INTERRUPTED } else { proof.status };
         let setup = self.source.plan(0).unwrap_or_else(|unplanned| unplanned.survey);
         let summary = tested.system.typed.summary(&setup, &totals.coverage());
         let summary = &[summary, crate::explored::lines(&totals.explored()), obligations::lines(obligations)].concat();
@@ -329,6 +330,8 @@ impl Campaign {
             overview: &overview,
             totals,
             gaps: &gaps,
+            is_whole,
+            proof: &proof,
             obligations,
             summary,
             known,
@@ -336,8 +339,7 @@ impl Campaign {
             status,
         };
         self.reporter.report(&conclusion, self.shard);
-        let mut cases = cases::cases(&overview, totals, &holes(totals, &gaps), tested.system.canary.is_some());
-        cases.extend(Case::of_obligations(obligations));
+        let cases = cases::cases(&overview, &proof, system.canary.is_some());
         server.report(TITLE, &reporter::text(&conclusion), &cases)?;
         Ok(status)
     }
@@ -347,6 +349,7 @@ impl Campaign {
 struct Results<'a> {
     folder: &'a Folder,
     header: &'a Header,
+    source: &'a Source,
     pool: Pool,
     writer: &'a mut Writer,
     reporter: &'a Reporter,
@@ -355,6 +358,12 @@ struct Results<'a> {
 impl Results<'_> {
     /// Writes a finished run to the disk, and reports it.
     fn add(&mut self, plan: &AnyPlan, mut done: Done) -> anyhow::Result<Option<SavedFailure>> {
+        self.source.weigh(done.number, &mut done.outcome);
+        let used = self.source.take_used_files(plan, &mut done.outcome);
+        // The run must not count before the corpus knows its files.
+        if self.writer.state.used.add(used, &|name| self.source.place(name)) {
+            self.writer.checkpoint()?;
+        }
         let is_failure = coverage::is_kept(done.outcome.verdict.class);
         let is_twice = !is_failure && !done.is_unconfirmed && self.pool.is_repeated(done.number);
         // A survey has a seed of its own.
@@ -379,29 +388,5 @@ impl Results<'_> {
         self.writer.add(&ran)?;
         self.reporter.ran((&ran, plan), done, kept.as_ref());
         Ok(kept)
-    }
-}
-
-/// The gaps that make the campaign fail. A small campaign has none.
-fn holes<'a>(totals: &Totals, gaps: &'a [Gap]) -> Vec<&'a Gap> {
-    gaps.iter().filter(|gap| totals.runs >= gaps::RUNS_MIN && gap.is_hole()).collect()
-}
-
-/// The exit status of the campaign.
-fn status(totals: &Totals, gaps: &[Gap], obligations: &[Obligation]) -> u8 {
-    let is_void = totals.count(Class::Harness) + totals.count(Class::Inconclusive) > 0
-        || totals.unarmed().next().is_some()
-        || !holes(totals, gaps).is_empty()
-        || obligations::impossible(obligations).next().is_some()
-        || !totals.missed_properties().is_empty()
-        || known::hide_everything(&totals.known, totals.count(Class::Pass), 0);
-    if totals.runs == 0 {
-        exit::NOTHING
-    } else if totals.failed() > 0 {
-        exit::VIOLATION
-    } else if is_void {
-        exit::VOID
-    } else {
-        exit::PASSED
     }
 }

@@ -9,6 +9,7 @@ use crate::{
     any::{AnyPlan, Systems},
     cli::{
         input::Refused,
+        kept::Kept,
         output::hint,
         tested::{Paths, Tested},
     },
@@ -31,27 +32,19 @@ impl Present {
     }
 
     /// Says that the plans' own system file runs. Plans do not know its path, so its changes would go unnoticed.
-    pub fn give_hint(&self, plans: &[AnyPlan]) {
-        if self.system.is_none() && plans.iter().any(|plan| plan.system.needs_file) {
+    pub fn give_hint(&self, plans: &[Kept]) {
+        if self.system.is_none() && plans.iter().any(|kept| kept.plan.system.needs_file) {
             hint("the settings and image tags are those in the plan; if your file has others, add --system FILE");
         }
     }
 
-    /// The steps of a plan with the present build, and without a recorded outcome.
-    pub fn of(&self, systems: Systems, plan: &AnyPlan) -> Result<AnyPlan, Refused> {
-        let plan = AnyPlan { recorded: None, ..plan.clone() };
-        let Some(file) = &self.system else { return self.paths.renew(&plan) };
+    /// A plan with the present build.
+    pub fn of(&self, systems: Systems, plan: &AnyPlan) -> Result<Kept, Refused> {
+        let Some(file) = &self.system else { return Kept::renewed(plan, &self.paths) };
         let tested = Tested::of_file(systems, Some(file))?;
-        let paths = self.paths.or_those_of(&plan, tested.setup());
+        let paths = self.paths.or_those_of(plan, tested.setup());
         let tested = tested.with_paths(&paths)?;
-        let setup = tested.setup().filter(|setup| setup.system.is(plan.system));
-        let refused = |why: &str| Refused(format!("--system: the plan does not suit {}: {why}", file.display()));
-        with_setup(&plan, setup.ok_or_else(|| refused("it tests another kind of system"))?).map_err(|why| refused(&why))
+        let moved = Kept::moved(plan, tested.setup().expect("a system file has a setup"));
+        moved.map_err(|why| Refused(format!("--system: the plan does not suit {}: {why}", file.display())))
     }
-}
-
-/// The steps of a plan with the setup of a system file, unless they name something that it lacks.
-pub fn with_setup(plan: &AnyPlan, setup: &AnyPlan) -> Result<AnyPlan, String> {
-    let (system, typed) = (plan.system, plan.system.typed);
-    typed.parse(system, &typed.with_setup(plan, setup).to_string()).map_err(|error| error.problem.to_string())
 }

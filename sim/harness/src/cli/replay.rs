@@ -6,18 +6,21 @@ mod seeds;
 use std::{cell::LazyCell, ops::ControlFlow, path::PathBuf, time::Duration};
 
 pub use self::filter::LogFilter;
+use self::seeds::Trial;
 use crate::{
-    any::{AnyPlan, Systems},
+    any::{AnyPlan, AnySystem, Systems},
     cli::{
         called,
-        campaign::{self, interrupt, known, pool::Pool},
+        campaign::{self, interrupt, known, pool::Pool, proof::Proof},
         exit, input,
+        kept::Kept,
         output::{self, any_failure, progress, text::inline},
         present::Present,
         run::PoolArgs,
         seeds::Seeds,
         worker::Job,
     },
+    evidence::Evidence,
     obligations::{self, Obligation},
     plan::Nanos,
     report::blame,
@@ -28,16 +31,16 @@ use crate::{
 const HELP: &str = "\
 Exit status:
   0    the outcome is the recorded one; or nothing was recorded and the run passed
-  1    nothing was recorded, and a checker reported a violation
+  1    nothing was recorded, and a checker reported a violation that is not known
   2    wrong usage, or a plan that cannot be read
-  3    the run proves nothing: it was unarmed, or has no verdict
+  3    the run proves nothing, for one of the reasons that `run` has
   5    the outcome differs from the recorded one
 With several plans, the status is 5 if any has it, then 1, then 3.
 
 With --present, --system or --path, and with several seeds:
-  0    every run passed
-  1    a run failed: a checker reported a violation
-  3    no run failed, but some prove nothing
+  0    no run failed, and each plan passed with all that its recorded failure needed
+  1    a run failed: a checker reported a violation that is not known
+  3    no run failed, but the runs of some plan prove nothing
 
 With --bisect, for `git bisect run`:
   0    no violation
@@ -53,7 +56,8 @@ const NEVER: Duration = Duration::from_secs(365 * 24 * 3600);
 const CHANGES_SHOWN: usize = 20;
 
 /// Exit statuses from the least to the most important. The command returns the most important one.
-const PRECEDENCE: [u8; 5] = [exit::PASSED, exit::BISECT_SKIP, exit::VOID, exit::VIOLATION, exit::NOT_AS_RECORDED];
+const PRECEDENCE: [u8; 6] =
+    [exit::PASSED, exit::NOTHING, exit::BISECT_SKIP, exit::VOID, exit::VIOLATION, exit::NOT_AS_RECORDED];
 
 /// Arguments of `replay`.
 #[derive(clap::Args)]
@@ -84,7 +88,8 @@ pub struct Args {
     /// Exits with the statuses that `git bisect run` expects
     #[arg(long)]
     bisect: bool,
-    /// Runs the plan with these seeds, not its own, and says how many fail. For a single plan, or with --present
+    /// Runs the plan with these seeds, and says how many fail. Several seeds, or --present, add that of a recorded
+    /// failure. For a single plan, or with --present
     #[arg(long, value_name = "A..B")]
     seeds: Option<Seeds>,
     /// Stops at the first failure
@@ -92,6 +97,12 @@ pub struct Args {
     fail_fast: bool,
     #[command(flatten)]
     pool: PoolArgs,
+}
+
+impl Args {
+    fn is_for_one_run(&self) -> bool {
+        self.log.is_some() || self.record.is_some() || self.stop_at.is_some() || self.bisect
+    }
 }
 
 /// Checks the levels of a filter. The system checks the rest, such as fields in brackets, because a dependency on
@@ -110,17 +121,30 @@ fn log_filter(text: &str) -> Result<String, String> {
 pub fn replay(systems: Systems, mut args: Args) -> anyhow::Result<u8> {
     (args.files, args.present) = (input::plan_files(&args.files)?, args.present || args.build.is_named());
     refuse_several_runs(&args)?;
-    let read = |file: &PathBuf| {
-        let plan = input::any_plan_file(systems, file)?;
-        if args.present { args.build.of(systems, &plan) } else { Ok(plan) }
-    };
-    let mut plans = args.files.iter().map(read).collect::<Result<Vec<_>, _>>()?;
-    refuse_unknown_machines(&args.filter.only, &plans)?;
+    let plans = args.files.iter().map(|file| input::any_plan_file(systems, file)).collect::<Result<Vec<_>, _>>()?;
+    let with_build = |plan| if args.present { args.build.of(systems, plan) } else { Ok(Kept::pinned(plan)) };
+    let mut kept = plans.iter().map(with_build).collect::<Result<Vec<_>, _>>()?;
+    refuse_unknown_machines(&args.filter.only, &kept)?;
     if args.present {
-        args.build.give_hint(&plans);
+        args.build.give_hint(&kept);
     }
     interrupt::listen()?;
-    let status = run_all(&args, systems, &mut plans)?;
+    let system =
+        plans.iter().map(|plan| plan.system).max_by_key(|system| system.run_timeout).unwrap_or(systems.first());
+    let status = match args.seeds {
+        Some(seeds) if seeds.count() > 1 || args.present && !args.is_for_one_run() => {
+            run_seeds(&args, system, &plans, &kept, seeds)?
+        }
+        Some(seeds) => {
+            for kept in &mut kept {
+                kept.plan.seed = seeds.first;
+                // The user wants to see this one run, and asks nothing about the recorded failure.
+                kept.failure.take_if(|_| !args.present);
+            }
+            run_once(&args, system, &kept, None)?
+        }
+        None => run_once(&args, system, &kept, Some(&plans[..]).filter(|_| !args.present))?,
+    };
     if interrupt::happened() {
         output::print("interrupted\n");
         return Ok(exit::INTERRUPTED);
@@ -128,28 +152,41 @@ pub fn replay(systems: Systems, mut args: Args) -> anyhow::Result<u8> {
     Ok(status)
 }
 
-fn run_all(args: &Args, systems: Systems, plans: &mut [AnyPlan]) -> anyhow::Result<u8> {
-    let system =
-        plans.iter().map(|plan| plan.system).max_by_key(|system| system.run_timeout).unwrap_or(systems.first());
-    match args.seeds {
-        Some(seeds) if seeds.count() > 1 => {
-            let mut worst = exit::PASSED;
-            for (file, plan) in args.files.iter().zip(&*plans).take_while(|_| !interrupt::happened()) {
-                if plans.len() > 1 {
-                    output::print(&format!("{}:\n", inline(&file.to_string_lossy())));
-                }
-                let status = seeds::try_all(plan, seeds, args.fail_fast, &args.pool.pool(system, true).around(plan))?;
-                worst = exit::worse(&PRECEDENCE, worst, status);
-            }
-            return Ok(worst);
-        }
-        Some(seeds) => plans.iter_mut().for_each(|plan| (plan.seed, plan.recorded) = (seeds.first, None)),
-        None => {}
+/// Runs each plan with several seeds. `plans` are the same plans as their files have them.
+fn run_seeds(
+    args: &Args,
+    system: &'static AnySystem,
+    plans: &[AnyPlan],
+    kept: &[Kept],
+    seeds: Seeds,
+) -> anyhow::Result<u8> {
+    let mut proofs = Vec::new();
+    for ((file, plan), kept) in args.files.iter().zip(plans).zip(kept).take_while(|_| !interrupt::happened()) {
+        let mut text = if plans.len() > 1 { format!("{}:\n", inline(&file.to_string_lossy())) } else { String::new() };
+        let outdated = system.typed.outdated(if args.present { &kept.plan } else { plan });
+        text.extend(outdated.iter().map(|sentence| format!("  {}\n", inline(sentence))));
+        output::print(&(text + &kept.lines()));
+        let mut trial = Trial::new(kept, args.pool.pool(system, true).around(&kept.plan));
+        trial.run_seeds(seeds, args.present || kept.failure.is_some(), args.fail_fast)?;
+        trial.insist()?;
+        trial.report(true)?;
+        proofs.push(trial.proof());
     }
+    Ok(Proof::together(&proofs))
+}
+
+/// Runs each plan once. With `as_in_files`, it compares the outcomes with those that these plans record.
+fn run_once(
+    args: &Args,
+    system: &'static AnySystem,
+    kept: &[Kept],
+    as_in_files: Option<&[AnyPlan]>,
+) -> anyhow::Result<u8> {
+    let plans = as_in_files.map_or_else(|| kept.iter().map(|kept| kept.plan.clone()).collect(), <[_]>::to_vec);
     let record = args.record.as_ref().map(std::path::absolute).transpose()?;
     let stop_at_ns = args.stop_at.map(|time| time.0);
     let options = RunOptions { log: args.log.clone(), record, stop_at_ns, ..RunOptions::default() };
-    let jobs = (0..).zip(&*plans).map(|(number, plan)| Job { options: options.clone(), ..Job::new(number, plan) });
+    let jobs = (0..).zip(&plans).map(|(number, plan)| Job { options: options.clone(), ..Job::new(number, plan) });
     let mut results: Vec<_> = plans.iter().map(|_| None).collect();
     // A confirmation would write the same log a second time.
     let is_watched = args.log.is_some() || args.stop_at.is_some();
@@ -168,10 +205,13 @@ fn run_all(args: &Args, systems: Systems, plans: &mut [AnyPlan]) -> anyhow::Resu
     })?;
     bar.iter().for_each(|bar| bar.finish_and_clear());
     let build = LazyCell::new(campaign::build);
-    let mut worst = exit::PASSED;
-    for ((file, plan), done) in args.files.iter().zip(&*plans).zip(results) {
+    let (mut worst, mut proofs) = (exit::PASSED, Vec::new());
+    for (((file, plan), kept), done) in args.files.iter().zip(&plans).zip(kept).zip(results) {
         // An interruption leaves some without a result.
         let Some(mut done) = done else { continue };
+        if plan.recorded.is_none() {
+            kept.weigh(&mut done.outcome);
+        }
         let verdict = &done.outcome.verdict;
         let differences = plan.recorded.as_ref().map(|recorded| recorded.differences(verdict, &build));
         let comparison = match differences.as_deref() {
@@ -185,7 +225,7 @@ fn run_all(args: &Args, systems: Systems, plans: &mut [AnyPlan]) -> anyhow::Resu
             let find = || campaign::blame::find(&calm, plan, verdict, &[]);
             done.blame = progress::during("running the plan without its faults", find)?;
         }
-        let mut text = blame::lines(done.blame.as_ref());
+        let mut text = blame::lines(done.blame.as_ref()) + &kept.lines();
         for difference in differences.iter().flatten() {
             text.push_str(&format!("  {}\n", inline(difference)));
         }
@@ -217,7 +257,7 @@ fn run_all(args: &Args, systems: Systems, plans: &mut [AnyPlan]) -> anyhow::Resu
         if !args.bisect && args.log.is_none() && args.record.is_none() {
             output::print(&std::mem::take(&mut text));
             text = match args.smallest_loss {
-                true => any_failure::explained(plan, &done.outcome, crate::any::Asked::Fully),
+                true => any_failure::explained(plan, &done.outcome, crate::system::Asked::Fully),
                 false => any_failure::blamed_explanation(plan, &done),
             };
         }
@@ -227,27 +267,46 @@ fn run_all(args: &Args, systems: Systems, plans: &mut [AnyPlan]) -> anyhow::Resu
         let coverage = &done.outcome.stats.coverage;
         let mut summary = plan.system.typed.summary(plan, coverage);
         // One plan leaves most obligations unmet, so they are no news.
-        summary.extend(obligations::impossible(&obligations::of(&coverage.points_reached)).map(Obligation::line));
+        summary.extend(
+            obligations::impossible(&obligations::of(plan.system, &Evidence::of(&coverage.points_reached)))
+                .map(Obligation::line),
+        );
         text.push_str(&any_failure::summed_up(&summary, "  "));
         if known::accepts(&plan.body.known_failures, plan, &done.outcome) {
-            text.push_str("  this is a known failure, so `run` and `fuzz` do not fail because of it\n");
+            text.push_str("  this is a known failure, so no command fails because of it\n");
         }
         output::print(&text);
-        worst = exit::worse(&PRECEDENCE, worst, status(verdict.class, differences.as_deref(), args.bisect));
+        if let Some(differences) = differences.filter(|_| !args.bisect) {
+            worst = exit::worse(&PRECEDENCE, worst, status_of_comparison(verdict.class, &differences));
+            continue;
+        }
+        let is_violation = verdict.class.is_violation();
+        let mut trial = Trial::new(kept, args.pool.pool(system, true).around(plan));
+        done.number = plan.seed;
+        trial.add(done);
+        if plan.recorded.is_none() && !args.is_for_one_run() && trial.insist()? {
+            trial.report(false)?;
+        }
+        match args.bisect {
+            true => worst = exit::worse(&PRECEDENCE, worst, status_for_bisect(is_violation, &trial.proof())),
+            false => proofs.push(trial.proof()),
+        }
     }
-    Ok(worst)
+    Ok(exit::worse(&PRECEDENCE, worst, Proof::together(&proofs)))
 }
 
 /// Refuses several plans or seeds with an option that is for one.
 fn refuse_several_runs(args: &Args) -> Result<(), input::Refused> {
     let several_files = args.files.len() > 1;
     let several_seeds = args.seeds.is_some_and(|seeds| seeds.count() > 1);
-    let for_one_run = args.log.is_some() || args.record.is_some() || args.stop_at.is_some() || args.bisect;
     let refusals = [
         (several_files && args.record.is_some(), "--record writes the trace of one plan; name one file"),
         (several_files && args.stop_at.is_some(), "--stop-at halts the run of one plan; name one file"),
         (several_files && args.seeds.is_some() && !args.present, "--seeds is for one plan; name one file"),
-        (several_seeds && for_one_run, "--log, --record, --stop-at and --bisect are for one run; name one seed"),
+        (
+            several_seeds && args.is_for_one_run(),
+            "--log, --record, --stop-at and --bisect are for one run; name one seed",
+        ),
     ];
     match refusals.iter().find(|(applies, _)| *applies) {
         Some((_, reason)) => Err(input::Refused((*reason).to_owned())),
@@ -256,8 +315,8 @@ fn refuse_several_runs(args: &Args) -> Result<(), input::Refused> {
 }
 
 /// Refuses a name of `--only` that would show nothing.
-fn refuse_unknown_machines(names: &[String], plans: &[AnyPlan]) -> Result<(), input::Refused> {
-    let of_plans = plans.iter().flat_map(|plan| &plan.body.endpoints).map(String::as_str);
+fn refuse_unknown_machines(names: &[String], plans: &[Kept]) -> Result<(), input::Refused> {
+    let of_plans = plans.iter().flat_map(|kept| &kept.plan.body.endpoints).map(String::as_str);
     let known: Vec<&str> = of_plans.chain(["operator", "plan"]).collect();
     match names.iter().find(|name| !known.iter().any(|machine| filter::is_called(machine, name))) {
         Some(name) => Err(input::unknown("machine", name, known.into_iter())),
@@ -265,18 +324,21 @@ fn refuse_unknown_machines(names: &[String], plans: &[AnyPlan]) -> Result<(), in
     }
 }
 
-/// The exit status of one plan. `differences` are those from the recorded outcome, if there is one.
-fn status(class: Class, differences: Option<&[String]>, bisect: bool) -> u8 {
+/// The exit status of a plan with a recorded outcome, from which its run has these differences.
+fn status_of_comparison(class: Class, differences: &[String]) -> u8 {
     match (class, differences) {
-        (class, _) if bisect && class.is_void() => exit::BISECT_SKIP,
-        (Class::Pass, _) if bisect => exit::PASSED,
-        (_, _) if bisect => exit::VIOLATION,
-        (_, Some([])) => exit::PASSED,
+        (_, []) => exit::PASSED,
         (Class::Harness, _) => exit::VOID,
-        (_, Some(_)) => exit::NOT_AS_RECORDED,
-        (class, None) if class.is_void() => exit::VOID,
-        (Class::Pass, None) => exit::PASSED,
-        (_, None) => exit::VIOLATION,
+        _ => exit::NOT_AS_RECORDED,
+    }
+}
+
+/// The exit status for `git bisect run`. People bisect known failures, too.
+fn status_for_bisect(is_violation: bool, proof: &Proof) -> u8 {
+    match proof.status {
+        _ if is_violation => exit::VIOLATION,
+        exit::PASSED => exit::PASSED,
+        _ => exit::BISECT_SKIP,
     }
 }
 
@@ -287,18 +349,16 @@ mod tests {
     #[test]
     fn a_recorded_violation_that_repeats_is_a_success() {
         let differs = ["class".to_owned()];
-        assert_eq!(status(Class::Safety, Some(&[]), false), exit::PASSED);
-        assert_eq!(status(Class::Pass, Some(&differs), false), exit::NOT_AS_RECORDED);
-        assert_eq!(status(Class::Harness, Some(&differs), false), exit::VOID);
-        assert_eq!(status(Class::Safety, None, false), exit::VIOLATION);
-        assert_eq!(status(Class::Unarmed, None, false), exit::VOID);
-        assert_eq!(status(Class::Pass, None, false), exit::PASSED);
+        assert_eq!(status_of_comparison(Class::Safety, &[]), exit::PASSED);
+        assert_eq!(status_of_comparison(Class::Pass, &differs), exit::NOT_AS_RECORDED);
+        assert_eq!(status_of_comparison(Class::Harness, &differs), exit::VOID);
     }
 
     #[test]
-    fn bisect_ignores_the_recorded_outcome() {
-        assert_eq!(status(Class::Safety, Some(&[]), true), exit::VIOLATION);
-        assert_eq!(status(Class::Pass, Some(&["class".to_owned()]), true), exit::PASSED);
-        assert_eq!(status(Class::Unarmed, None, true), exit::BISECT_SKIP);
+    fn bisect_skips_a_run_that_proves_nothing_but_no_known_failure() {
+        let proof = |status| Proof { status, doubts: Vec::new() };
+        assert_eq!(status_for_bisect(true, &proof(exit::VOID)), exit::VIOLATION);
+        assert_eq!(status_for_bisect(false, &proof(exit::PASSED)), exit::PASSED);
+        assert_eq!(status_for_bisect(false, &proof(exit::VOID)), exit::BISECT_SKIP);
     }
 }

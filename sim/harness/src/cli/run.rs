@@ -20,6 +20,7 @@ use crate::{
             self, interrupt, keep, known,
             planned::{Runs, SETUP_FAILED},
             pool::{Done, Pool},
+            proof::{self, Doubt},
             tally::Tally,
         },
         exit, input,
@@ -27,6 +28,7 @@ use crate::{
         seeds::Seeds,
         tested::{Paths, Tested},
     },
+    evidence::released,
     explored, obligations,
     plan::Nanos,
     report::blame,
@@ -157,14 +159,16 @@ impl Failure {
 
     fn as_json(&self) -> serde_json::Value {
         let Self { plan, done, kept } = self;
-        let kept = kept.as_ref().ok();
+        let (kept, mut outcome) = (kept.as_ref().ok(), done.outcome.clone());
+        let counts = &mut outcome.stats.coverage.points_reached;
+        *counts = released::marks(plan.system, counts, |_| true);
         json!({
             "scenario": plan.scenario,
             "history": plan.history,
             "seed": plan.seed.to_string(),
             "defects": plan.defects,
             "armed": done.outcome.is_armed(),
-            "outcome": done.outcome,
+            "outcome": outcome,
             "without_faults": done.blame,
             "plan": kept.map(|kept| &kept.plan),
             "report": kept.map(|kept| &kept.report),
@@ -208,19 +212,22 @@ pub fn run(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let Results { tally, failures, mut cases, has_failed_setup } =
         run_all(&args, &tested, total, &plan_of, server.wants_all())?;
 
+    let proof = proof::Runs::new(system, &tally.totals).proof();
     let status = match interrupt::happened() {
         _ if failures.values().any(|failure| failure.kept.is_err()) => exit::USAGE,
         true => exit::INTERRUPTED,
-        false => tally.status(),
+        false => proof.status,
     };
     let (setup, totals) = (plan_of(0).unwrap_or_else(|unplanned| unplanned.survey), &tally.totals);
-    let (obligations, explored) = (totals.obligations(), totals.explored());
+    let (obligations, explored) = (totals.obligations(system), totals.explored());
     let of_system = system.typed.summary(&setup, &totals.coverage());
     let summary = [of_system, explored::lines(&explored), obligations::lines(&obligations)].concat();
     let entries = &setup.body.known_failures;
     let mut table = table::tally(&tally, args.verbose)
         + &any_failure::summed_up(&summary, "")
         + &known::lines(entries, &totals.known, totals.count(Class::Pass), totals.failed());
+    let never_held = proof.doubts.iter().filter(|doubt| matches!(doubt, Doubt::NeverHeld(_)));
+    table.extend(never_held.map(|doubt| format!("{}\n", doubt.line())));
     table.extend((has_failed_setup && total > 1).then(|| format!("{SETUP_FAILED}\n")));
     let (known, new): (Vec<&Failure>, Vec<&Failure>) = failures.values().partition(|failure| failure.is_known());
     if args.json {
@@ -240,7 +247,7 @@ pub fn run(systems: Systems, args: Args) -> anyhow::Result<u8> {
         output::print(&format!("{object}\n"));
     } else {
         output::print(&format!("\n{table}"));
-        if !tally.has_tested && failures.is_empty() && status != exit::INTERRUPTED {
+        if proof.doubts.contains(&Doubt::Silent) && status == exit::VOID {
             output::print(SILENT);
         }
         show(new);
@@ -257,11 +264,7 @@ pub fn run(systems: Systems, args: Args) -> anyhow::Result<u8> {
         cases.insert(*number, if failure.is_known() { case.known() } else { case });
     }
     let status = if interrupt::happened() && status != exit::USAGE { exit::INTERRUPTED } else { status };
-    let mut cases: Vec<Case> = cases.into_values().chain(Case::of_obligations(&obligations)).collect();
-    // Servers show unarmed runs and known failures as skipped, which looks like success.
-    if status == exit::VOID && !cases.iter().any(Case::is_failure) {
-        cases.push(Case::void("run", "the runs prove nothing", &table));
-    }
+    let cases: Vec<Case> = cases.into_values().chain(proof.cases()).collect();
     let reported = server.report("Reenact", &table, &cases);
     match failures.into_values().find_map(|failure| failure.kept.err()) {
         Some(error) => Err(input::not_kept(error)),

@@ -17,7 +17,7 @@ use std::{
 use indicatif::ProgressBar;
 
 use crate::{
-    any::{AnyPlan, AnySystem, Asked, Systems},
+    any::{AnyPlan, AnySystem, Systems},
     cli::{
         called,
         campaign::{
@@ -33,6 +33,7 @@ use crate::{
     plan::{Nanos, comment},
     report::RunHistory,
     run::Outcome,
+    system::Asked,
     verdict::Class,
 };
 

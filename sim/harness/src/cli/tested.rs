@@ -10,7 +10,7 @@ use crate::{
         seeds::Seeds,
     },
     scenario::GenerateOptions,
-    system::Setup,
+    system::{PlansFor, Setup},
 };
 
 /// The folders with the releases to test.
@@ -73,7 +73,7 @@ impl Tested {
     }
 
     fn of_setup(setup: AnyPlan) -> Self {
-        let (own, planner) = setup.system.typed.planner(&setup, false);
+        let (own, planner) = setup.system.typed.planner(&setup, PlansFor::Failures);
         // A command reads few files, and the names of other scenarios last as long as the program, too.
         let own = own.into_iter().map(|name| &*name.leak()).collect();
         Self { system: setup.system, setup: Some(setup), own, planner }
@@ -81,7 +81,7 @@ impl Tested {
 
     /// The same with plans whose costs can be compared.
     pub(crate) fn for_costs(self) -> Self {
-        Self { planner: self.setup().and_then(|setup| self.system.typed.planner(setup, true).1), ..self }
+        Self { planner: self.setup().and_then(|setup| self.system.typed.planner(setup, PlansFor::Costs).1), ..self }
     }
 
     /// The same with the releases of these folders.

@@ -10,6 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 use super::{
@@ -27,7 +28,7 @@ const SECRET_BYTES_MAX: u64 = 64;
 const LISTING: &str = ".";
 
 /// The hash of each name.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct UsedFiles(BTreeMap<String, String>);
 
 /// Finds the file that a name means on this computer.
@@ -44,6 +45,24 @@ impl UsedFiles {
             Some((name, hash))
         };
         Self(names.into_iter().filter_map(kept).collect())
+    }
+
+    /// Adds the present hashes of the names that are new. Returns whether there are any.
+    pub fn add(&mut self, mut names: Vec<String>, place: Place<'_>) -> bool {
+        names.retain(|name| !self.0.contains_key(name));
+        let new = Self::of(names, place);
+        self.merge(&new);
+        !new.0.is_empty()
+    }
+
+    /// Adds the files of other runs.
+    pub fn merge(&mut self, other: &Self) {
+        self.0.extend(other.0.clone());
+    }
+
+    /// Whether other runs have used one of these files with other contents.
+    pub fn contradicts(&self, other: &Self) -> bool {
+        self.0.iter().any(|(name, hash)| other.0.get(name).is_some_and(|theirs| theirs != hash))
     }
 
     /// Adds the names beside the system file, if there is one.
@@ -82,9 +101,14 @@ impl UsedFiles {
 
     /// A sentence for each file that is not as recorded.
     pub fn changes(&self, place: Place<'_>) -> Vec<String> {
+        self.changes_since("the plan was kept", place)
+    }
+
+    /// A sentence for each file that has changed since this moment.
+    pub fn changes_since(&self, moment: &str, place: Place<'_>) -> Vec<String> {
         let change = |(name, recorded): (&String, &String)| match hash(&place(name)) {
             Ok(now) if now.starts_with(recorded) => None,
-            Ok(_) => Some(format!("{name} has changed since the plan was kept")),
+            Ok(_) => Some(format!("{name} has changed since {moment}")),
             Err(error) => Some(format!("{name} cannot be read any more: {error}")),
         };
         self.0.iter().filter(|(name, _)| *name != LISTING).filter_map(change).collect()

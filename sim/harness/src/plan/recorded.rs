@@ -7,6 +7,7 @@ use super::{
     error::PlanError,
     field::{Spot, quote},
     files::UsedFiles,
+    needs::Needs,
 };
 use crate::verdict::{Class, Verdict};
 
@@ -71,7 +72,8 @@ impl Recorded {
 
     pub(super) fn read(spot: &Spot<'_, '_>) -> Result<Self, PlanError> {
         let fields = spot.fields("[recorded]")?;
-        fields.only(&["class", "check", "fingerprint", "step", "trace", "build", "files"])?;
+        fields.only(&["class", "check", "fingerprint", "step", "trace", "build", "needs", "files"])?;
+        Needs::read(&fields)?;
         UsedFiles::read(&fields)?;
         let class = fields.spot("class");
         let names: Vec<&str> = Class::ALL.iter().map(|class| class.as_str()).collect();

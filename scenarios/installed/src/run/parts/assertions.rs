@@ -87,8 +87,8 @@ pub fn variables() -> Variables {
 
 impl Assertions {
     /// The coverage marks of all properties.
-    pub fn marks(&self) -> impl Iterator<Item = (String, u64)> {
-        self.properties.values().flat_map(Property::marks)
+    pub fn rows(&self) -> impl Iterator<Item = (harness::evidence::Row, u64)> {
+        self.properties.values().flat_map(Property::rows)
     }
 
     /// A property. It is declared if it is new.

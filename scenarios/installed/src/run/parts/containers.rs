@@ -9,6 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use harness::evidence::Term;
 use images::{Image, Store};
 use machine::{
     HERE, Program,
@@ -17,6 +18,7 @@ use machine::{
 
 use self::login::User;
 use super::{assertions, commands::PATH};
+use crate::spec::terms::Gap;
 use crate::{
     run::core::{Core, Stop, fail},
     spec::{
@@ -96,7 +98,7 @@ impl Opened {
         names: &[String],
         settings: &Settings,
         cluster: &mut Cluster,
-    ) -> Result<(Containers, BTreeSet<String>), String> {
+    ) -> Result<(Containers, BTreeSet<Term>), String> {
         let containers = all(settings, names.len());
         let mut maker = Maker { cluster, paths: BTreeMap::new(), shared: BTreeMap::new(), gaps: BTreeSet::new() };
         let mut images = BTreeMap::new();
@@ -139,7 +141,7 @@ struct Maker<'a> {
     paths: BTreeMap<PathBuf, PathBuf>,
     /// The things that are mounted more than once, and their places once they are made.
     shared: BTreeMap<Source, Option<PathBuf>>,
-    gaps: BTreeSet<String>,
+    gaps: BTreeSet<Term>,
 }
 
 impl Maker<'_> {
@@ -256,7 +258,7 @@ impl Maker<'_> {
         fill(&mut own, "/it")?;
         let shared = self.cluster.share(own).map_err(io::Error::other)?.join("it");
         self.shared.insert(source.clone(), Some(shared.clone()));
-        self.gaps.extend(is_folder.then(|| format!("lost writes in {target} while a machine that shares it runs")));
+        self.gaps.extend(is_folder.then(|| Gap::SharedVolume.with(&[target])));
         Ok((Mount::Real(shared, *is_read_only), is_folder))
     }
 }

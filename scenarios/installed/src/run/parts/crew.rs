@@ -5,7 +5,7 @@
 
 use std::{ops::Range, process::ExitStatus};
 
-use harness::{Seed, plan::Nanos};
+use harness::plan::Nanos;
 use histories::workload::{Kind, Report};
 use machine::kernel::EPOCH_NS;
 use serde_json::Value;
@@ -28,7 +28,7 @@ use crate::{
     run::core::{Core, Phase, Stop, Task, fail},
     spec::{
         knobs,
-        workloads::{Function, Workload},
+        workloads::{self, Function, Workload},
     },
 };
 
@@ -95,10 +95,8 @@ pub struct Around<'w, 'a> {
 impl<'a> Crew<'a> {
     /// Draws one of the workloads of the system file, if it has any.
     pub fn new(&Core { plan, settings, .. }: &Core<'a>) -> Option<Self> {
-        let mut stream = Seed::new(plan.seed).split("workload").stream();
-        let is_left_out = plan.knobs.get(knobs::ONLY_KEYS) && plan.setup.client.has_program();
-        let (drawn, position) = (stream.pick(&settings.workloads), plan.knobs.get(knobs::WORKLOAD).checked_sub(1));
-        let table = position.and_then(|at| settings.workloads.get(at as usize)).or(drawn).filter(|_| !is_left_out)?;
+        let mut stream = workloads::stream(plan);
+        let table = workloads::draw(plan, settings, &mut stream)?;
         // The holder of a lease must renew it in time.
         let (is_lease, pace) = (table.kind == Kind::Lease, plan.knobs.get(knobs::PACE).max(1));
         let crowd =

@@ -17,6 +17,7 @@ use super::{
     programs::{Owner, Programs},
     servers::{Servers, refuse_read_only},
 };
+use crate::spec::terms::Gap;
 use crate::{
     facts::{COMMAND, Fact},
     last_words::{LastWords, shown},
@@ -268,7 +269,7 @@ fn templates(
                         let problem = format!("the command `{name}` is not executable; use `chmod +x`");
                         return fail("template", problem);
                     }
-                    (None, Some(true)) => ignored.push(format!("`{name}`: its name is not that of a command")),
+                    (None, Some(true)) => ignored.push(Gap::NoCommand.with(&[&name])),
                     _ => {}
                 }
             }

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use harness::{explored::Aim, plan::When};
+use harness::{evidence::Row, explored::Aim, plan::When};
 
 use crate::{run::core::Core, spec::steps::Action};
 
-/// The coverage marks of all aims whose situation has begun.
-pub fn marks(core: &Core<'_>) -> Vec<(String, u64)> {
+/// The rows of all aims whose situation has begun.
+pub fn rows(core: &Core<'_>) -> Vec<(Row, u64)> {
     // Each aim as a miss, with the number of steps that still have to count.
-    let mut aims: BTreeMap<String, (Aim, u64)> = BTreeMap::new();
+    let mut aims: BTreeMap<Aim, u64> = BTreeMap::new();
     for (position, step) in core.plan.steps.iter().enumerate() {
         let Action::Count { situation, subject, way, is_pair, times, subjects, situations } = &step.action else {
             continue;
@@ -26,12 +26,12 @@ pub fn marks(core: &Core<'_>) -> Vec<(String, u64)> {
         let mut aim = Aim::default();
         (aim.is_pair, aim.situations, aim.subjects) = (*is_pair, *situations, *subjects);
         (aim.situation, aim.subject, aim.way) = (situation.clone(), subject.clone(), way.clone());
-        let (_, left) = aims.entry(aim.mark()).or_insert((aim, *times));
+        let left = aims.entry(aim).or_insert(*times);
         *left = left.saturating_sub(u64::from(is_hit));
     }
-    let mark = |(mut aim, left): (Aim, u64)| {
+    let row = |(mut aim, left): (Aim, u64)| {
         aim.is_hit = left == 0;
-        (aim.mark(), 1)
+        (Row::Aim(aim), 1)
     };
-    aims.into_values().map(mark).collect()
+    aims.into_iter().map(row).collect()
 }

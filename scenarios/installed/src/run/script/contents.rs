@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::requests::{answering, request};
+use crate::spec::terms::Gap;
 use crate::{
     check::ledger::{Contents, INVENTED, entries, plain},
     client::orders::{Kind, Request, What},
@@ -200,7 +201,7 @@ fn read_machine(
     }
     if reply.is_ok() && !has_asked(&world.core, node) {
         let (command, name) = (question.name(), world.core.name(node));
-        world.core.gap(format!("the copy on `{name}`: `{command}` does not talk to it; use `$NODE`, or set `holds`"));
+        world.core.gap(Gap::CopyNotAsked.with(&[&name, command]));
     }
     world.core.cluster.wire.forget_contacts();
     Ok(reply)

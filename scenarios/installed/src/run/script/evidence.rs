@@ -2,32 +2,29 @@
 
 use std::{ffi::OsString, fs, os::unix::fs::MetadataExt as _, path::PathBuf};
 
-use harness::obligations::{
-    self,
-    Evidence::{Against, Lacking, Met},
-};
+use harness::evidence::Row;
 use machine::cluster::HostId;
 
 use crate::{
+    check::evidence::Evidence::{Against, Lacking, Met},
     client::orders::Kind,
     run::{
         core::{Core, Phase},
         parts::{faults::Faults, servers::LABELS},
         world::{World, damage},
     },
-    spec::{faults, obligations::Sort, paths::Paths, steps},
+    spec::{faults, obligations::Sort, paths::Paths, steps, terms::Why},
 };
 
-/// The coverage marks of all obligations, at the end of a run. `is_whole` says whether it has got through all phases.
-pub fn marks(world: &mut World<'_>, releases: &Releases, is_whole: bool) -> Vec<(String, u64)> {
+/// The rows of all obligations, at the end of a run. `is_whole` says whether it has got through all phases.
+pub fn rows(world: &mut World<'_>, releases: &Releases, is_whole: bool) -> Vec<(Row, u64)> {
     if world.core.phase() >= Phase::Work {
         gather(world, releases, is_whole);
-        return world.core.witness.marks().collect();
+        return world.core.witness.rows().collect();
     }
     // The failure of the set-up says enough. But other runs must not claim that none drew this workload.
     let Some(crew) = world.crew.as_ref().filter(|crew| crew.is_in_trial()) else { return Vec::new() };
-    let (subject, _) = Sort::Workload.named(crew.table().kind.as_str()).words();
-    obligations::marks(&subject, &Against("it fails before the first step".to_owned())).collect()
+    vec![(Row::Against(Sort::Workload.with(&[crew.table().kind.as_str()]), Why::FailsEarly.into()), 1)]
 }
 
 /// Only a whole run shows that an obligation cannot be met.
@@ -38,7 +35,7 @@ fn gather(world: &mut World<'_>, releases: &Releases, is_whole: bool) {
     }
     if let Some(crew) = crew {
         let is_judged = crew.judge().is_some_and(|judge| judge.judged() > 0);
-        let evidence = if is_judged { Met } else { Lacking("no run checked a result of it".to_owned()) };
+        let evidence = if is_judged { Met } else { Lacking(Why::NoResult.into()) };
         core.witness.show(Sort::Workload.named(crew.table().kind.as_str()), evidence);
     }
     let judged = crew.as_ref().map(|crew| crew.table().kind.as_str());
@@ -55,8 +52,7 @@ fn gather(world: &mut World<'_>, releases: &Releases, is_whole: bool) {
         core.witness.meet(Sort::Logs.of(pattern, &core.settings.nodes[*node].kind));
     }
     if is_whole && template.is_some() {
-        let why = "no command ended within `time` and `recovery`; raise `time`, or let the commands end sooner";
-        core.witness.show(Sort::Template.named(""), Against(why.to_owned()));
+        core.witness.show(Sort::Template.named(""), Against(Why::NoEndInTime.into()));
     }
     releases.show(core, is_whole);
     kinds_of_faults(core, of_run);
@@ -79,19 +75,17 @@ fn kinds_of_faults(core: &mut Core<'_>, of_run: &Faults) {
     let has_patterns = settings.nodes.iter().any(|node| !node.damage.is_empty());
     for kind in steps::Kind::ALL.iter().filter(|kind| !suitable.contains(kind)) {
         let evidence = match kind {
-            steps::Kind::Upgrade => Against("no node has `upgrade`; add it, or remove this fault".to_owned()),
-            steps::Kind::Damage if !has_patterns => {
-                Against("no node has `damage`; add it, or remove this fault".to_owned())
-            }
+            steps::Kind::Upgrade => Against(Why::NoKey.with(&["upgrade"])),
+            steps::Kind::Damage if !has_patterns => Against(Why::NoKey.with(&["damage"])),
             // Another run may draw more machines.
-            _ => Lacking("it needs more machines".to_owned()),
+            _ => Lacking(Why::FewMachines.into()),
         };
         core.witness.show(Sort::Fault.named(kind.as_str()), evidence);
     }
     let has_failed = core.machines.nodes().any(|node| core.cluster.disk_error_ns(node as HostId).is_some());
     for kind in of_run.kinds() {
         let is_of_disk = [steps::Kind::DiskFault, steps::Kind::DiskFull].iter().any(|of_disk| of_disk.as_str() == kind);
-        let evidence = if is_of_disk && !has_failed { Lacking("it never let a call fail".to_owned()) } else { Met };
+        let evidence = if is_of_disk && !has_failed { Lacking(Why::NoFailedCall.into()) } else { Met };
         core.witness.show(Sort::Fault.named(kind), evidence);
     }
 }
@@ -101,12 +95,11 @@ fn patterns(core: &mut Core<'_>) {
     for node in core.machines.members() {
         let own = &core.settings.nodes[node];
         for pattern in &own.damage {
-            let why = "it matches no file with data; correct it, or let the program write more";
-            let evidence = if damage::files(core, node, pattern).is_empty() { Against(why.to_owned()) } else { Met };
+            let evidence =
+                if damage::files(core, node, pattern).is_empty() { Against(Why::NoMatch.into()) } else { Met };
             core.witness.show(Sort::Pattern.of(pattern, &own.kind), evidence);
             if core.settings.holders().len() <= 2 {
-                let why = "plans damage only systems with three copies or more";
-                core.witness.show(Sort::Damage.of(pattern, &own.kind), Lacking(why.to_owned()));
+                core.witness.show(Sort::Damage.of(pattern, &own.kind), Lacking(Why::FewCopies.into()));
             }
         }
     }
@@ -136,13 +129,12 @@ impl Releases {
             let has_one =
                 |used: &[([u64; 2], PathBuf)]| used.iter().any(|(file, _)| files.iter().any(|(_, own)| own == file));
             let has_rival = used.iter().any(|(_, path)| files.iter().any(|(name, _)| path.file_name() == Some(name)));
-            let remedy = "let `command` name its program without a path";
             let evidence = if has_one(&used) {
                 Met
             } else if label == LABELS[0] && !has_rival && has_one(&core.cluster.files_with_labels(0)) {
-                Lacking(format!("only clients or the set-up have run its programs; {remedy}"))
+                Lacking(Why::OnlyClients.into())
             } else if is_whole && !used.is_empty() {
-                Against(format!("no machine has run a program from this directory; {remedy}"))
+                Against(Why::NeverRun.into())
             } else {
                 continue;
             };

@@ -12,6 +12,7 @@ use super::{
     promises,
     start::check_ready,
 };
+use crate::spec::terms::Gap;
 use crate::{
     check::ledger,
     facts::{Fact, Function, excuse::Excused},
@@ -144,7 +145,7 @@ fn check(world: &mut World<'_>, lasting: Option<Nanos>) -> Result<Reply<()>, Sto
     }
     hold(world, false);
     if checked.is_err() {
-        world.core.gap("the state after some faults: a check ended before all machines gave the right answers");
+        world.core.gap(Gap::UnfinishedCheck);
     }
     Ok(checked)
 }

@@ -12,6 +12,7 @@ use super::{
     proof::has_writes,
     requests::dismiss,
 };
+use crate::spec::terms::Gap;
 use crate::{
     check::judge::Judge,
     client::results::has_content,
@@ -86,9 +87,7 @@ impl Losses {
             has_waited = true;
         }
         if has_waited && world.core.phase() == Phase::Healed {
-            world.core.gap(format!(
-                "the workload after `{name}`, in runs whose copies did not agree before the faults ended"
-            ));
+            world.core.gap(Gap::WorkloadAfterLoss.with(&[name]));
         }
         Ok(())
     }
@@ -96,8 +95,7 @@ impl Losses {
     /// Notes a step of this table that takes copies away, and may lose nothing.
     pub fn forbid(&self, world: &mut World<'_>, name: &str) {
         if self.last.is_some() && world.crew.is_some() {
-            let why = "its workers stop at a step that may lose writes; give these steps a table of their own";
-            world.core.gap(format!("the workload in the later steps of `{name}`: {why}"));
+            world.core.gap(Gap::WorkloadInLaterSteps.with(&[name]));
         }
     }
 
@@ -118,21 +116,16 @@ impl Losses {
             kept.reads = last.reads.into_iter().chain(kept.reads).collect::<BTreeSet<_>>().into_iter().collect();
         }
         if kept.keys.is_none() && world.core.system.client.has_program() {
-            let remedy = "that needs `dump`, and a survivor or the step `remember`";
-            world.core.gap(format!("the writes that `{name}` must keep: {remedy}"));
+            world.core.gap(Gap::KeptWithoutDump.with(&[name]));
         }
         if kept.keys.as_ref().is_some_and(Vec::is_empty) && has_writes(world) {
-            world
-                .core
-                .gap(format!("the writes that `{name}` must keep, in runs where `dump` showed none before the loss"));
+            world.core.gap(Gap::KeptNothing.with(&[name]));
         }
         if let Some(kind) = world.crew.as_ref().map(|crew| crew.table().kind) {
-            let why = match kind {
-                Kind::Queue | Kind::Lease => "no read shows what a copy has",
-                _ => "that needs reads that ask only `$NODE`: at `remember`, or of one survivor that answers alone",
-            };
+            let gap =
+                if matches!(kind, Kind::Queue | Kind::Lease) { Gap::KeptUnreadable } else { Gap::KeptWithoutReads };
             if kept.reads.is_empty() {
-                world.core.gap(format!("the writes of the workload before `{name}`, for the {}: {why}", kind.as_str()));
+                world.core.gap(gap.with(&[name, kind.as_str()]));
             }
             promises::stop(world);
             world.for_crew().0.allow_loss(&kept.reads)?;
@@ -174,9 +167,7 @@ pub fn read_workload(world: &mut World<'_>, name: &str, nodes: &[usize]) -> Resu
         }
         if is_read && !shown.iter().any(|result| shows_write(kind, result)) {
             let kind = kind.as_str();
-            world.core.gap(format!(
-                "the writes of the workload before `{name}`, in runs where no read of the {kind} showed one"
-            ));
+            world.core.gap(Gap::KeptNoWrite.with(&[name, kind]));
         }
         dismiss(world, ClientId::Worker(reader));
         attempts += 1;

@@ -11,6 +11,7 @@ use super::{
     recovery::{lose_if_damaged, silent},
     requests::{dismiss, request_one},
 };
+use crate::spec::terms::Gap;
 use crate::{
     check::judge::Judge,
     client::{
@@ -150,7 +151,7 @@ pub fn end_rounds(world: &mut World<'_>) -> Result<(), Stop> {
     let until_ns = world.core.after(world.core.system.client.timeout);
     world.go_on(until_ns, &|world| world.crew.as_ref().and_then(Crew::open_function).is_none())?;
     if let Some(function) = crew(world).open_function() {
-        world.core.gap(format!("a `{}` that did not end; give its connection a timeout", function.as_str()));
+        world.core.gap(Gap::OpenCall.with(&[function.as_str()]));
     }
     stop(world);
     Ok(())
@@ -176,7 +177,7 @@ pub fn judge_workload(world: &mut World<'_>) -> Result<Option<Failure>, Stop> {
     stop(world);
     let (crew, around) = world.for_crew();
     let report = crew.conclude(around.core)?;
-    report.gaps.iter().for_each(|gap| world.core.gap(gap));
+    report.gaps.iter().for_each(|gap| world.core.gap(harness::evidence::Term::of_words(gap)));
     if world.core.recorder.has_violation() {
         return Err(Stop::Violated);
     }
@@ -215,7 +216,7 @@ fn demand_rise(world: &mut World<'_>) -> Result<(), Stop> {
         has_risen = rise.is_ok();
     }
     if !was_read {
-        world.core.gap("whether the counter rises after a loss, in runs where `add` or `read` kept failing");
+        world.core.gap(Gap::CounterAfterLoss);
     } else if !has_risen {
         let (first, why) = (world.core.machines.holders()[0], "an `add` was confirmed, but the sum does not rise");
         return silent(world, first, format!("although all faults have ended, {why}"), why);
@@ -327,11 +328,11 @@ fn read_at_last(world: &mut World<'_>, worker: usize) -> Result<Result<(), (usiz
             return Ok(reply);
         }
         if reply.is_err() {
-            world.core.gap(format!("the copy on `{}`: `take` fails there", world.core.name(node)));
+            world.core.gap(Gap::CopyWithoutTake.with(&[&world.core.name(node)]));
         }
         if reply.is_ok() && kind != Kind::Lease && !has_asked(&world.core, node) {
             let (name, machine) = (kind.as_str(), world.core.name(node));
-            world.core.gap(format!("the copy on `{machine}`: the workload `{name}` does not talk to it"));
+            world.core.gap(Gap::CopyWithoutWorkload.with(&[&machine, name]));
         }
         replies.push(reply);
     }

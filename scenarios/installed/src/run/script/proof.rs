@@ -11,7 +11,7 @@ use crate::{
         core::{Stop, fail},
         world::World,
     },
-    spec::workloads::Workload,
+    spec::{terms::Gap, workloads::Workload},
 };
 
 /// Of the operations of a kind that begin while no fault lasts, one in so many must succeed.
@@ -66,35 +66,17 @@ fn note_gaps(world: &mut World<'_>) {
     let has_reads = has(Function::Read) || world.keys.can(Kind::Read);
     let alarms = &world.core.system.alarms;
     let gaps = [
-        (file.count == 0 && world.template.is_none(), "the data: the system file has no client"),
-        (
-            file.has_program() && !has_operations,
-            "the data: the client prints no operations, so only its own verdict counts",
-        ),
-        (has_operations && !has_writes(world), "writes: the client makes none"),
-        (has_operations && file.dump.is_none(), "keys that no client knows: only `dump` shows them"),
-        (
-            has_reads && !file.is_linearizable && !world.core.settings.are_reads_fresh,
-            "whether reads during the run are stale: `linearizable = true` judges that",
-        ),
-        (
-            file.command.is_some() && (file.write.is_some() || file.remove.is_some()),
-            "`write` and `remove` of the file: `command` replaces them",
-        ),
-        (
-            has(Function::Append) && !file.is_linearizable,
-            "the order of appends, and their keys during the run: `linearizable = true` judges that",
-        ),
-        (
-            has_operations && world.core.recorder.with_state(|ledger| ledger.first().is_none()),
-            "whether the first value that a read finds is one of `setup`: `dump` shows these",
-        ),
-        (
-            has_writes(world) && !world.keys.can(Kind::Write),
-            "whether the write at the end stays: the program makes it, and it is not read",
-        ),
-        (world.crew.is_none() && !world.core.settings.workloads.is_empty(), "the workloads, in runs with only keys"),
-        (world.core.plan.steps.is_empty(), "faults: the plan has none"),
+        (file.count == 0 && world.template.is_none(), Gap::NoClient),
+        (file.has_program() && !has_operations, Gap::NoOperations),
+        (has_operations && !has_writes(world), Gap::NoWrites),
+        (has_operations && file.dump.is_none(), Gap::UnknownKeys),
+        (has_reads && !file.is_linearizable && !world.core.settings.are_reads_fresh, Gap::StaleReads),
+        (file.command.is_some() && (file.write.is_some() || file.remove.is_some()), Gap::ReplacedCommands),
+        (has(Function::Append) && !file.is_linearizable, Gap::Appends),
+        (has_operations && world.core.recorder.with_state(|ledger| ledger.first().is_none()), Gap::FirstValue),
+        (has_writes(world) && !world.keys.can(Kind::Write), Gap::LastWrite),
+        (world.crew.is_none() && !world.core.settings.workloads.is_empty(), Gap::OnlyKeys),
+        (world.core.plan.steps.is_empty(), Gap::NoFaults),
     ];
     let of_workload = world.crew.as_ref().map(|crew| gaps_of_workload(crew.table()));
     gaps.into_iter()
@@ -104,22 +86,19 @@ fn note_gaps(world: &mut World<'_>) {
     for node in
         world.core.machines.members().into_iter().filter(|node| !world.logs.has_printed(*node) && !alarms.is_empty())
     {
-        world.core.gap(format!(
-            "alarms of `{}`: it printed nothing; let it flush its output, or set `logs`",
-            world.core.name(node)
-        ));
+        world.core.gap(Gap::SilentLog.with(&[&world.core.name(node)]));
     }
 }
 
 /// The promises that the table of a workload may leave out, each with whether it does.
-fn gaps_of_workload(Workload { kind, clients, promise, .. }: &Workload) -> [(bool, &'static str); 4] {
+fn gaps_of_workload(Workload { kind, clients, promise, .. }: &Workload) -> [(bool, Gap); 4] {
     [
-        (*clients == 1, "operations at the same time: the workload has one client"),
+        (*clients == 1, Gap::OneClient),
         (
             matches!(kind, workload::Kind::Set | workload::Kind::Counter) && !promise.is_linearizable,
-            "whether reads of the workload are stale: its `linearizable = true` judges that",
+            Gap::StaleWorkloadReads,
         ),
-        (*kind == workload::Kind::Queue && !promise.is_once, "messages that come again: `once = true` judges that"),
-        (*kind == workload::Kind::Lease && !promise.has_tokens, "fencing tokens: `tokens = true` judges them"),
+        (*kind == workload::Kind::Queue && !promise.is_once, Gap::Redelivery),
+        (*kind == workload::Kind::Lease && !promise.has_tokens, Gap::Tokens),
     ]
 }

@@ -17,6 +17,7 @@ use super::{
     templates,
     work::repeat_commands,
 };
+use crate::spec::terms::Gap;
 use crate::{
     check::ledger,
     client::orders::Kind,
@@ -99,7 +100,7 @@ pub fn lose_if_damaged(world: &mut World<'_>, node: usize) -> Result<bool, Stop>
     let is_excused = world.core.is_excused(node, Excused::Silence) && !world.core.machines.is_absent(node);
     if is_excused {
         let name = world.core.name(node);
-        world.core.gap(format!("the copy on `{name}`, in runs where it was damaged and refused a request"));
+        world.core.gap(Gap::DamagedCopy.with(&[&name]));
         world.servers.abandon(&mut world.core, node)?;
     }
     Ok(is_excused)

@@ -8,6 +8,7 @@ use crate::run::{
     parts::templates::{self, Command, Kind, Template},
     world::World,
 };
+use crate::spec::terms::Gap;
 
 /// The time that a first command, a singleton driver or an ending may take.
 const ALONE_MAX: Nanos = Nanos::secs(600);
@@ -19,7 +20,7 @@ pub fn begin(world: &mut World<'_>) -> Result<(), Stop> {
     let until_ns = world.core.after(world.core.system.limits.recovery);
     world.go_on(until_ns, &|world| world.assertions.is_set_up())?;
     if !world.assertions.is_set_up() {
-        world.core.gap("whether the system was set up: no program sent `antithesis_setup`");
+        world.core.gap(Gap::NoSetup);
     }
     first.map_or(Ok(()), |first| run_alone(world, first))?;
     // As `setup` of a node, it has all the time that it needs.

@@ -11,6 +11,7 @@ use machine::{
 };
 
 use super::{World, damage::damage, targets::target};
+use crate::spec::terms::Gap;
 use crate::{
     facts::Fact,
     run::{
@@ -64,7 +65,7 @@ pub fn step(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
 pub fn begin_step(World { core, faults, keys, clients, .. }: &mut World<'_>, position: usize) {
     // A client that judges by itself may have given its verdict before the first step.
     if faults.note_step() && keys.have_ended_silently(clients) && core.system.client.verify.is_none() {
-        core.gap("the effects of faults: the client ended before the first one; add `verify`");
+        core.gap(Gap::ClientEndedEarly);
     }
     let (action, now_ns) = (&core.plan.steps[position].action, core.now_ns());
     core.recorder.step_done(position, action, now_ns);

@@ -14,12 +14,20 @@ use serde::{Deserialize, Serialize};
 
 use self::states::States;
 use crate::{
-    any::AnyPlan,
-    cli::campaign::known::{self, KNOWN},
+    any::{AnyPlan, AnySystem},
+    cli::{
+        campaign::known::{self, KNOWN},
+        kept::NEEDS_MET,
+    },
+    evidence::{self, Evidence},
     obligations::{self, Obligation},
     run::{Asked, Coverage, Outcome, RunStats},
     verdict::Class,
 };
+
+/// The name under which totals count the runs that lack what the failure of their plan needed, in place of their class.
+/// No generator is to blame for them, so they do not count as unarmed.
+pub const LACKING: &str = "lacking";
 
 /// One run of a campaign, as the journal keeps it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -37,6 +45,12 @@ pub struct Ran {
     /// Whether the team knows the failure.
     #[serde(default)]
     pub is_known: bool,
+    /// Whether it lacks what the recorded failure of its plan needed.
+    #[serde(default)]
+    pub is_lacking: bool,
+    /// The ingredients of the failure, if its fingerprint may stand for several bugs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ingredients: Option<Vec<String>>,
     /// The kinds of steps in the plan.
     pub steps: BTreeSet<String>,
     /// The numbers of the run.
@@ -46,7 +60,8 @@ pub struct Ran {
 impl Ran {
     /// The run of a plan.
     pub(crate) fn new(plan: &AnyPlan, outcome: &Outcome, is_twice: bool, known: &[String]) -> Self {
-        let verdict = &outcome.verdict;
+        let (verdict, mut stats) = (&outcome.verdict, outcome.stats.clone());
+        evidence::take_used_files(&mut stats.coverage.points_reached);
         Self {
             seed: plan.seed,
             class: verdict.class,
@@ -54,8 +69,19 @@ impl Ran {
             drawn_for: (plan.scenario.clone(), plan.history.clone().unwrap_or_default()),
             is_twice,
             is_known: known::accepts(known, plan, outcome),
+            is_lacking: verdict.check == NEEDS_MET,
+            ingredients: plan.ingredients(outcome),
             steps: plan.body.steps.iter().map(|kind| (*kind).to_owned()).collect(),
-            stats: outcome.stats.clone(),
+            stats,
+        }
+    }
+
+    /// The name under which totals count the run.
+    pub fn class_name(&self) -> &'static str {
+        match self {
+            Self { is_known: true, .. } => KNOWN,
+            Self { is_lacking: true, .. } => LACKING,
+            Self { class, .. } => class.as_str(),
         }
     }
 
@@ -96,7 +122,7 @@ pub struct Totals {
     pub steps_planned: BTreeMap<String, u64>,
     /// How many steps of each kind took effect.
     pub steps_done: BTreeMap<String, u64>,
-    /// How often runs passed each failpoint.
+    /// How often runs passed each failpoint, and the counts of their [evidence](Totals::evidence).
     pub points_reached: BTreeMap<String, u64>,
     /// How often each failpoint fired.
     pub points_fired: BTreeMap<String, u64>,
@@ -120,7 +146,7 @@ impl Totals {
         let (stats, coverage) = (&ran.stats, &ran.stats.coverage);
         self.runs += 1;
         self.twice += u64::from(ran.is_twice);
-        *self.classes.entry(if ran.is_known { KNOWN } else { ran.class.as_str() }.to_owned()).or_default() += 1;
+        *self.classes.entry(ran.class_name().to_owned()).or_default() += 1;
         count(&mut self.known, ran.is_known.then_some(&ran.fingerprint));
         self.steps += stats.steps;
         self.events += stats.events;
@@ -140,7 +166,7 @@ impl Totals {
         let drawn_for = if history.is_empty() { scenario.clone() } else { format!("{scenario} {history}") };
         let (drawn, unarmed) = self.drawn.entry(drawn_for).or_default();
         *drawn += 1;
-        *unarmed += u64::from(ran.class == Class::Unarmed);
+        *unarmed += u64::from(ran.class == Class::Unarmed && !ran.is_lacking);
     }
 
     /// Adds the totals of another shard.
@@ -179,20 +205,25 @@ impl Totals {
         Class::ALL.iter().filter(|class| class.is_violation()).map(|class| self.count(*class)).sum()
     }
 
-    /// The properties that make the campaign fail, because no run has reached them. A small campaign has none.
+    /// The record of what the runs have done and checked.
+    pub(crate) fn evidence(&self) -> Evidence {
+        Evidence::of(&self.points_reached)
+    }
+
+    /// The properties that must hold in some run, and that no run has reached.
     pub fn missed_properties(&self) -> Vec<crate::properties::Property> {
         let all = crate::properties::of(&self.points_reached).into_iter();
-        all.filter(|property| self.runs >= gaps::RUNS_MIN && property.is_missed()).collect()
+        all.filter(|property| property.is_missed()).collect()
     }
 
     /// The obligations that the runs have reported.
-    pub(crate) fn obligations(&self) -> Vec<Obligation> {
-        obligations::of(&self.points_reached)
+    pub(crate) fn obligations(&self, system: &AnySystem) -> Vec<Obligation> {
+        obligations::of(system, &self.evidence())
     }
 
     /// The crash points and the pairs at which the runs have aimed.
     pub(crate) fn explored(&self) -> Vec<crate::explored::Explored> {
-        crate::explored::of(&self.points_reached)
+        crate::explored::of(&self.evidence())
     }
 
     /// The sum of what the runs reached, without their states.
@@ -207,14 +238,16 @@ impl Totals {
         }
     }
 
-    /// Scenarios and histories of which more than a fifth of the runs are unarmed. One unarmed run
-    /// among several is tolerated.
+    /// The scenarios and histories that have too many unarmed runs.
     pub fn unarmed(&self) -> impl Iterator<Item = &str> {
-        let is_unarmed = |drawn: u64, unarmed: u64| unarmed * 5 > drawn && (unarmed > 1 || drawn == 1);
-        self.drawn
-            .iter()
-            .filter(move |(_, (drawn, unarmed))| is_unarmed(*drawn, *unarmed))
-            .map(|(name, _)| name.as_str())
+        let unarmed = self.drawn.iter().filter(|(_, (drawn, unarmed))| self.are_too_many(*unarmed, *drawn));
+        unarmed.map(|(name, _)| name.as_str())
+    }
+
+    /// Whether more than a fifth of the runs of a scenario are unarmed. A generator can miss its events by chance, but if
+    /// it misses them often, it tests nothing. A single unarmed run counts only if all runs are unarmed.
+    pub fn are_too_many(&self, unarmed: u64, drawn: u64) -> bool {
+        unarmed * 5 > drawn && (unarmed > 1 || self.count(Class::Unarmed) == self.runs)
     }
 }
 
@@ -252,6 +285,8 @@ mod tests {
             drawn_for,
             is_twice: false,
             is_known: false,
+            is_lacking: false,
+            ingredients: None,
             steps: BTreeSet::new(),
             stats,
         }

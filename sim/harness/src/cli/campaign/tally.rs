@@ -9,14 +9,7 @@ use serde::Serialize;
 
 use crate::{
     any::AnyPlan,
-    cli::{
-        campaign::{
-            coverage::{Ran, Totals},
-            known::{self, KNOWN},
-        },
-        exit,
-    },
-    obligations,
+    cli::campaign::coverage::{Ran, Totals},
     run::{FAULTS_TOOK_EFFECT, Outcome},
     verdict::{self, Class},
 };
@@ -26,9 +19,6 @@ use crate::{
 pub struct Tally {
     /// The rows by scenario and history. The history is empty for plans that re-enact none.
     pub rows: BTreeMap<(String, String), Row>,
-    /// Whether a process reported a fact, or a checker judged something. A system without checkers
-    /// tests only that no process fails.
-    pub has_tested: bool,
     /// The sums of all runs.
     pub totals: Totals,
     /// The steps that did nothing.
@@ -115,14 +105,6 @@ impl Row {
         }
         self.checks.extend(other.checks.iter().cloned());
     }
-
-    /// Whether more than a fifth of the runs are unarmed. A generator can miss its events by
-    /// chance, but if it misses them often, it tests nothing. A single unarmed run counts only if
-    /// it is the only run.
-    fn is_unarmed(&self, is_only_run: bool) -> bool {
-        let unarmed = self.count(Class::Unarmed);
-        unarmed * 5 > self.drawn && (unarmed > 1 || is_only_run)
-    }
 }
 
 impl Tally {
@@ -130,8 +112,6 @@ impl Tally {
     pub(crate) fn add(&mut self, plan: &AnyPlan, outcome: &Outcome) {
         let key = (plan.row().to_owned(), plan.history.clone().unwrap_or_default());
         let (stats, class) = (&outcome.stats, outcome.verdict.class);
-        let is_silent = stats.checks_reached.is_empty() && stats.coverage.facts.is_empty();
-        self.has_tested |= !is_silent || plan.system.checks.is_empty();
         let ran = Ran::new(plan, outcome, false, &plan.body.known_failures);
         self.totals.add(&ran);
         if class == Class::Unarmed {
@@ -149,7 +129,7 @@ impl Tally {
         self.rows.entry(key).or_default().add(&Row {
             drawn: 1,
             armed: u64::from(outcome.is_armed() && !matches!(class, Class::Unarmed | Class::Harness)),
-            classes: BTreeMap::from([(if ran.is_known { KNOWN } else { class.as_str() }, 1)]),
+            classes: BTreeMap::from([(ran.class_name(), 1)]),
             steps: stats.steps,
             events: stats.events,
             operations: stats.operations_committed,
@@ -169,70 +149,7 @@ impl Tally {
 
     /// Scenarios and histories whose triggers were reached too seldom.
     pub fn unarmed(&self) -> impl Iterator<Item = &(String, String)> {
-        let is_only_run = self.rows.values().map(|row| row.drawn).sum::<u64>() == 1;
-        self.rows.iter().filter(move |(_, row)| row.is_unarmed(is_only_run)).map(|(key, _)| key)
-    }
-
-    /// The exit status of the program.
-    pub fn status(&self) -> u8 {
-        let total = self.total();
-        let is_void = total.count(Class::Inconclusive) + total.count(Class::Harness) > 0
-            || self.unarmed().next().is_some()
-            || !self.has_tested
-            || obligations::impossible(&self.totals.obligations()).next().is_some()
-            || known::hide_everything(&self.totals.known, total.count(Class::Pass), 0);
-        if total.drawn == 0 {
-            exit::NOTHING
-        } else if total.count_if(Class::is_violation) > 0 {
-            exit::VIOLATION
-        } else if is_void {
-            exit::VOID
-        } else {
-            exit::PASSED
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn tally(classes: &[(Class, u64)]) -> Tally {
-        let classes: BTreeMap<_, _> = classes.iter().map(|(class, count)| (class.as_str(), *count)).collect();
-        let row = Row { drawn: classes.values().sum(), classes, ..Row::default() };
-        Tally { rows: BTreeMap::from([(("s".to_owned(), "h".to_owned()), row)]), has_tested: true, ..Tally::default() }
-    }
-
-    #[test]
-    fn a_violation_takes_precedence_over_runs_that_prove_nothing() {
-        assert_eq!(Tally::default().status(), exit::NOTHING);
-        assert_eq!(tally(&[(Class::Pass, 3)]).status(), exit::PASSED);
-        assert_eq!(tally(&[(Class::Pass, 3), (Class::Crash, 1)]).status(), exit::VIOLATION);
-        assert_eq!(tally(&[(Class::Safety, 1), (Class::Harness, 3)]).status(), exit::VIOLATION);
-        assert_eq!(tally(&[(Class::Safety, 1), (Class::Unarmed, 3)]).status(), exit::VIOLATION);
-        assert_eq!(tally(&[(Class::Pass, 3), (Class::Harness, 1)]).status(), exit::VOID);
-        assert_eq!(tally(&[(Class::Pass, 3), (Class::Inconclusive, 1)]).status(), exit::VOID);
-    }
-
-    #[test]
-    fn runs_without_a_fact_and_a_judgement_prove_nothing() {
-        let silent = |classes| Tally { has_tested: false, ..tally(classes) };
-        assert_eq!(silent(&[(Class::Pass, 3)]).status(), exit::VOID);
-        assert_eq!(silent(&[(Class::Pass, 3), (Class::Crash, 1)]).status(), exit::VIOLATION);
-    }
-
-    #[test]
-    fn a_history_is_unarmed_if_more_than_a_fifth_of_its_runs_are() {
-        assert_eq!(tally(&[(Class::Unarmed, 1)]).status(), exit::VOID);
-        assert_eq!(tally(&[(Class::Unarmed, 1), (Class::Pass, 1)]).status(), exit::PASSED);
-        assert_eq!(tally(&[(Class::Unarmed, 2), (Class::Pass, 8)]).status(), exit::PASSED);
-        assert_eq!(tally(&[(Class::Unarmed, 3), (Class::Pass, 7)]).status(), exit::VOID);
-    }
-
-    #[test]
-    fn one_unarmed_run_among_others_is_tolerated() {
-        let mut two = tally(&[(Class::Unarmed, 1)]);
-        two.rows.extend([(("s".to_owned(), "other".to_owned()), Row { drawn: 1, armed: 1, ..Row::default() })]);
-        assert_eq!(two.status(), exit::PASSED);
+        let is_unarmed = |row: &Row| self.totals.are_too_many(row.count(Class::Unarmed), row.drawn);
+        self.rows.iter().filter(move |(_, row)| is_unarmed(row)).map(|(key, _)| key)
     }
 }

@@ -39,6 +39,9 @@ pub const PAGE: &str = "report.html";
 /// The record for programs.
 pub const VERDICT: &str = "verdict.json";
 
+/// The campaign of a failure that comes from another corpus, because the numbers of campaigns are valid only there.
+pub const MERGED: u64 = 0;
+
 /// The length of the readable part of a folder's name.
 const NAME_MAX: usize = 72;
 
@@ -105,9 +108,9 @@ pub struct Replay {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Replayed {
-    /// No plan fails.
+    /// No plan fails, and one has passed with all that the failure needed.
     Gone,
-    /// A plan has no verdict, or another failure, which may hide this one.
+    /// No run proves anything, or one has another failure, which may hide this one.
     Unknown,
     /// The original plan has the failure, and the shrunk one does not.
     OnlyOriginalFails,
@@ -274,9 +277,14 @@ impl Record {
             && both.is_some_and(|(cause, all)| cause.iter().all(|it| all.contains(it)))
     }
 
+    /// Whether a run with its fingerprint and these ingredients may have its cause.
+    pub fn may_cause(&self, ingredients: &[String]) -> bool {
+        self.cause.iter().flatten().all(|needed| ingredients.contains(needed))
+    }
+
     /// Whether other bugs may have its fingerprint, so that only its own plan shows whether it still exists.
     pub fn is_one_of_many(&self) -> bool {
-        self.ingredients.is_some() && self.campaign != 0
+        self.ingredients.is_some() && self.campaign != MERGED
     }
 
     /// Whether its fingerprint has several causes, and its own is not known yet.

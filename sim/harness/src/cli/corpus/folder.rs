@@ -35,6 +35,7 @@ use crate::{
         fuzz::shard::Shard,
         input::Refused,
     },
+    plan::files::{self, UsedFiles},
 };
 
 /// Everything that determines the plan of a seed.
@@ -69,6 +70,44 @@ pub struct Header {
     pub identity: Identity,
     /// The first seed if `--seeds` is absent: the one after the previous campaign.
     pub first_seed: u64,
+    /// The search of its system file. Corpora of releases up to 0.4.0 lack it.
+    #[serde(default, skip_serializing_if = "Search::is_empty")]
+    pub search: Search,
+}
+
+/// The facts about a system file that commands need when they have only the corpus.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Search {
+    /// The hash of the parts that decide which plans the seeds give.
+    pub draws: String,
+    /// The steps and knobs that its random plans leave out, each after its kind.
+    pub left_out: Vec<(String, String)>,
+}
+
+impl Search {
+    fn is_empty(&self) -> bool {
+        self.draws.is_empty()
+    }
+}
+
+impl Header {
+    /// Whether the seeds of another campaign give plans of the same kinds, equally often.
+    pub fn draws_like(&self, other: &Self) -> bool {
+        self.identity.source == other.identity.source && self.search.draws == other.search.draws
+    }
+
+    /// Whether its plans are random, and it is known what they leave out.
+    pub fn expects_everything(&self, system: &AnySystem) -> bool {
+        self.identity.source == system.swarm() && !(system.needs_file && self.search.is_empty())
+    }
+}
+
+/// The campaign that a command wants to run.
+pub struct Wanted<'a> {
+    pub identity: Identity,
+    pub search: Search,
+    /// Finds a file that a run has used.
+    pub place: files::Place<'a>,
 }
 
 impl Form for Header {
@@ -191,7 +230,7 @@ impl Folder {
     /// `may_begin` allows it.
     pub fn enter(
         &self,
-        wanted: &Identity,
+        Wanted { identity: wanted, search, place }: &Wanted<'_>,
         may_begin: bool,
         _lock: &CorpusLock,
         reader: &mut Reader,
@@ -200,14 +239,19 @@ impl Folder {
         // This reads all earlier summaries before anything is written: a file of a newer build ends
         // the command here.
         self.summaries(reader)?;
-        let known = match self.header(reader)? {
-            Some(known) if known.identity == *wanted => {
+        let known = self.header(reader)?;
+        let changes = match known.as_ref().filter(|known| known.identity == *wanted) {
+            Some(known) => self.changed_files(known, place)?,
+            None => Vec::new(),
+        };
+        let known = match known {
+            Some(known) if known.identity == *wanted && changes.is_empty() => {
                 self.remove_shards_before(known.number)?;
                 reader::write(&self.dir.join("campaign.json"), &known)?;
                 return Ok(known);
             }
             Some(known) if !may_begin && self.has_results(&known, reader)? => {
-                return Err(self.other_campaign(&known.identity, wanted).into());
+                return Err(self.other_campaign(&known.identity, wanted, changes.first()).into());
             }
             known => known,
         };
@@ -216,18 +260,41 @@ impl Folder {
             for path in with_extension(&self.dir.join("shards"), "lock")? {
                 shard::lock(&path)?;
             }
+            self.forget_replays(wanted, reader)?;
             let summary = self.summary(known, reader)?;
             reader::write(&self.dir.join(format!("campaigns/{:04}.json", known.number)), &summary)?;
         }
         let last = self.summaries(reader)?.into_iter().map(|summary| (summary.campaign.number, summary.end)).max();
         let (number, first_seed) = last.map_or((1, 1), |(number, end)| (number + 1, end));
-        let header = Header { reenact_campaign: FORMAT, number, identity: wanted.clone(), first_seed };
+        let header =
+            Header { reenact_campaign: FORMAT, number, identity: wanted.clone(), first_seed, search: search.clone() };
         reader::write(&self.dir.join("campaign.json"), &header)?;
         self.remove_shards_before(number)?;
         Ok(header)
     }
 
-    /// Whether a campaign has something to lose. One whose set-up has failed has not.
+    /// The files that the runs of a campaign have used.
+    pub fn used_files(&self, header: &Header) -> anyhow::Result<UsedFiles> {
+        let mut used = UsedFiles::default();
+        self.shards(header, &mut Reader::read_only())?.iter().for_each(|shard| used.merge(&shard.used));
+        Ok(used)
+    }
+
+    /// A sentence for each file that has changed since a run of a campaign used it.
+    pub fn changed_files(&self, header: &Header, place: files::Place<'_>) -> anyhow::Result<Vec<String>> {
+        Ok(self.used_files(header)?.changes_since("a run used it", place))
+    }
+
+    /// Removes the results of replays with this identity. It does not cover the files that only some runs use.
+    fn forget_replays(&self, identity: &Identity, reader: &mut Reader) -> anyhow::Result<()> {
+        for mut failure in self.failures(reader)?.into_iter().filter(|it| it.record.replayed(identity).is_some()) {
+            failure.record.replay = None;
+            failure.save()?;
+        }
+        Ok(())
+    }
+
+    /// Whether a new campaign would end one that has results. A campaign whose set-up has failed has none.
     fn has_results(&self, header: &Header, reader: &mut Reader) -> anyhow::Result<bool> {
         Ok(header.identity.setup.is_empty() || self.summary(header, reader)?.seeds > 0)
     }
@@ -271,6 +338,15 @@ impl Folder {
             states.extend(state.filter(|state| state.campaign == *header && state.shard == shard));
         }
         Ok(states)
+    }
+
+    /// Whether the runs of a campaign can have reached everything. The kind of a system file's plan depends on its seed
+    /// in a cycle, as the shard does, so there only all shards together can.
+    pub fn has_whole_search(&self, header: &Header, system: &AnySystem) -> anyhow::Result<bool> {
+        let mut shards = self.shards(header, &mut Reader::read_only())?;
+        shards.retain(|state| state.done.len() > 0);
+        let is_complete = |count: u64| shards.iter().filter(|state| state.shard.count == count).count() as u64 == count;
+        Ok(!system.needs_file || shards.iter().any(|state| is_complete(state.shard.count)))
     }
 
     /// The totals of a campaign so far.
@@ -389,8 +465,9 @@ impl Folder {
         keep::sync_folder_of(folder)
     }
 
-    fn other_campaign(&self, known: &Identity, wanted: &Identity) -> Refused {
+    fn other_campaign(&self, known: &Identity, wanted: &Identity, change: Option<&String>) -> Refused {
         let what = match known.build == wanted.build {
+            _ if let Some(change) = change => format!("belongs to another build: {change}"),
             false => format!("belongs to build {}, and this is build {}", known.build, wanted.build),
             true if known.tests == wanted.tests && known.setup != wanted.setup => {
                 "belongs to another system file, or to an earlier text, image, variable or program of it".to_owned()
@@ -398,7 +475,7 @@ impl Folder {
             true => format!("runs {}, and this one would run {}", known.describe(), wanted.describe()),
         };
         Refused(format!(
-            "the campaign in {} {what}, so its seeds would give other plans. --new-build begins a new campaign in this \
+            "the campaign in {} {what}, so its seeds would give other runs. --new-build begins a new campaign in this \
              directory and keeps the failures; --corpus names another directory",
             self.dir.display()
         ))

@@ -15,26 +15,31 @@ use anyhow::Context;
 
 use super::{
     CorpusArg,
-    failure::{Failure, ORIGINAL, REPORT, Record, SHRUNK, is_folder_of},
+    failure::{Failure, MERGED, ORIGINAL, REPORT, Record, SHRUNK, is_folder_of},
     folder::{Folder, Header},
     print_notes,
     reader::{self, FORMAT, Reader},
     shard::State,
+    sorted::Overview,
     unusable,
 };
 use crate::{
     any::Systems,
     cli::{
-        campaign::keep,
-        exit,
+        campaign::{coverage::gaps, keep, proof::Runs},
         input::{self, Refused},
         output::{self, any_failure},
     },
     obligations,
 };
 
+const HELP: &str = "\
+The exit status is that of `fuzz` for the merged campaign. It is 1, too, if a merged corpus has a failure of another build,
+and 2 if a failure cannot be copied.";
+
 /// Arguments of `corpus merge`.
 #[derive(clap::Args)]
+#[command(after_help = HELP)]
 pub struct Args {
     /// Corpora to copy from
     #[arg(value_name = "FROM", required = true)]
@@ -53,23 +58,42 @@ pub fn merge(systems: Systems, args: &Args) -> anyhow::Result<u8> {
         }
     }
     let lock = into.lock()?;
-    let mut lost = Vec::new();
+    let (mut lost, mut violations) = (Vec::new(), 0);
     for source in &sources {
+        // The failure of a corpus counts even if its seeds belong to another build.
+        violations += Overview::of(source, &mut Reader::read_only()).map_err(unusable)?.violations();
         lost.extend(merge_one(&into, source).map_err(unusable)?);
     }
     drop(lock);
-    // Only the sum of all shards shows which obligations no run has met.
-    if let Some(header) = into.header(&mut Reader::read_only())? {
-        let totals = into.summary(&header, &mut Reader::read_only())?.totals;
-        let lines = [crate::explored::lines(&totals.explored()), obligations::lines(&totals.obligations())].concat();
-        output::print(&any_failure::summed_up(&lines, ""));
-    }
+    let status = conclude(&into, violations)?;
     if lost.is_empty() {
-        return Ok(exit::PASSED);
+        return Ok(status);
     }
     let lost: String = lost.iter().map(|folder| format!("\n  in {}", folder.display())).collect();
     let remedy = "merge with the build that found them, or remove their directories";
     Err(Refused(format!("cannot copy failures, because none of their plans can be read; {remedy}{lost}")).into())
+}
+
+/// Prints what the merged campaign has proved, and returns its status. Only the sum of all shards shows that.
+fn conclude(into: &Folder, violations_of_sources: u64) -> anyhow::Result<u8> {
+    let overview = Overview::of(into, &mut Reader::read_only())?;
+    let (system, totals) = (overview.system, overview.summary.as_ref().map(|it| it.totals.clone()).unwrap_or_default());
+    let mut gaps = Some(Vec::new());
+    if let Some(header) = overview.summary.as_ref().map(|it| &it.campaign).filter(|it| it.expects_everything(system)) {
+        gaps = into
+            .has_whole_search(header, system)?
+            .then(|| gaps::gaps_of_corpus(system, &header.search.left_out, &totals));
+    }
+    let runs = Runs::new(system, &totals).with_gaps(gaps.as_deref());
+    let proof = runs.with_failures(overview.violations() + violations_of_sources).proof();
+    let lines = [crate::explored::lines(&totals.explored()), obligations::lines(&totals.obligations(system))].concat();
+    let others = proof.lines();
+    let others = others.lines().filter(|line| !lines.iter().any(|shown| shown == line)).map(str::to_owned);
+    output::print(&any_failure::summed_up(&[lines.clone(), others.collect()].concat(), ""));
+    if !overview.failures.is_empty() {
+        output::print(&format!("failures: {}\n", overview.counts()));
+    }
+    Ok(proof.status)
 }
 
 /// Merges one corpus, and returns the folders of the failures that cannot be copied.
@@ -114,8 +138,7 @@ fn merge_failure(into: &Folder, failure: &Failure) -> anyhow::Result<bool> {
         if failure.plans().next().is_none() {
             return Ok(false);
         }
-        // The numbers of campaigns are valid in their own corpus only.
-        let record = Record { first_campaign: 0, campaign: 0, ..failure.record.clone() };
+        let record = Record { first_campaign: MERGED, campaign: MERGED, ..failure.record.clone() };
         into.make_failure(&folder, |new| {
             copy_plans(failure, new)?;
             Failure { folder: new.to_owned(), record, ..failure.clone() }.save()
@@ -187,7 +210,7 @@ fn merge_seeds(into: &Folder, source: &Folder, reader: &mut Reader) -> anyhow::R
             ours
         }
     };
-    if ours.identity != theirs.identity {
+    if ours.identity != theirs.identity || into.used_files(&ours)?.contradicts(&source.used_files(&theirs)?) {
         return Ok("seeds ignored, because they belong to another build or other plans".to_owned());
     }
     let (mut taken, mut ignored) = (0, 0);
@@ -213,6 +236,7 @@ fn merge_seeds(into: &Folder, source: &Folder, reader: &mut Reader) -> anyhow::R
         if common == 0 {
             merged.done.add(&state.done);
             merged.totals.merge(&state.totals);
+            merged.used.merge(&state.used);
             merged.still_fail.extend(state.still_fail.iter().cloned());
             for (fingerprint, found) in &state.failures {
                 merged.failures.entry(fingerprint.clone()).or_default().add(found);

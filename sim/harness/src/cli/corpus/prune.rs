@@ -1,19 +1,20 @@
 //! `corpus prune`: removes resolved failures, and damaged files that were renamed.
 //!
-//! New, ongoing and rare failures stay. A rare failure may still exist.
+//! New, ongoing and rare failures stay. A rare failure may still exist. So may a resolved one, so the last plan of a
+//! cause goes only on the evidence that `confirm` demands.
 
-use std::path::PathBuf;
+use std::{collections::BTreeMap, path::PathBuf};
 
 use super::{
     NamedCorpus,
     folder::Folder,
     print_notes,
     reader::{DAMAGED, Reader, paths_in},
-    sorted::{Overview, Status},
+    sorted::{Overview, Sorted, Status},
 };
 use crate::{
     any::Systems,
-    cli::{exit, input::Refused, output},
+    cli::{exit, fixed, input::Refused, output},
 };
 
 /// Arguments of `corpus prune`.
@@ -33,8 +34,20 @@ pub fn prune(systems: Systems, args: &Args) -> anyhow::Result<u8> {
     let mut reader = Reader::read_only();
     let overview = Overview::of(&folder, &mut reader)?;
     print_notes(&reader);
-    let resolved = overview.failures.iter().filter(|sorted| sorted.status == Status::Resolved);
-    let mut removed: Vec<PathBuf> = resolved.map(|sorted| sorted.failure.folder.clone()).collect();
+    let mut removed: Vec<PathBuf> = Vec::new();
+    for cause in by_cause(&overview.failures) {
+        let last = last_plan(&cause);
+        if let Some(Sorted { failure, sightings, .. }) = last {
+            let why = sightings.luck_in_words();
+            output::print(&format!(
+                "kept {}, the last plan of its cause: it is absent, but {why}\n",
+                failure.folder.display()
+            ));
+        }
+        let resolved = cause.iter().filter(|sorted| sorted.status == Status::Resolved);
+        let needless = resolved.filter(|sorted| last.is_none_or(|last| last.failure.folder != sorted.failure.folder));
+        removed.extend(needless.map(|sorted| sorted.failure.folder.clone()));
+    }
     let mut folders = ["", "failures", "shards", "campaigns"].map(|name| folder.dir().join(name)).to_vec();
     folders.extend(paths_in(&folder.failures_dir())?.into_iter().filter(|path| path.is_dir()));
     for folder in folders {
@@ -53,4 +66,25 @@ pub fn prune(systems: Systems, args: &Args) -> anyhow::Result<u8> {
     }
     drop(lock);
     Ok(exit::PASSED)
+}
+
+/// Groups failures by their cause. If that is not known, only plans with equal ingredients stand for each other.
+fn by_cause(failures: &[Sorted]) -> Vec<Vec<&Sorted>> {
+    let mut groups = BTreeMap::<_, Vec<&Sorted>>::new();
+    for sorted in failures {
+        let record = &sorted.failure.record;
+        groups
+            .entry((&record.fingerprint, record.cause.as_ref().or(record.ingredients.as_ref())))
+            .or_default()
+            .push(sorted);
+    }
+    groups.into_values().collect()
+}
+
+/// Returns the plan of a cause that must stay although all its plans are resolved: the smallest one.
+fn last_plan<'a>(cause: &[&'a Sorted]) -> Option<&'a Sorted> {
+    let are_resolved = cause.iter().all(|sorted| sorted.status == Status::Resolved);
+    let is_weak = cause.iter().any(|sorted| sorted.sightings.luck() > fixed::FIXED);
+    let size = |sorted: &&Sorted| sorted.failure.plans().next().map(|(_, plan)| plan.body.steps.len());
+    cause.iter().copied().min_by_key(size).filter(|_| are_resolved && is_weak)
 }

@@ -31,12 +31,16 @@ use crate::cli::{
     fuzz::shard::Shard,
     input::Refused,
 };
+use crate::plan::files::UsedFiles;
 
 /// The least size of a journal that is merged into the state, in bytes.
 const JOURNAL_MIN: u64 = 256 << 10;
 
 /// The number of seeds that are listed for a fingerprint.
 const SEEDS_MAX: usize = 8;
+
+/// The number of different lists of ingredients that are counted for a fingerprint.
+const INGREDIENTS_MAX: usize = 256;
 
 /// The content of the state file.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -59,6 +63,9 @@ pub struct State {
     /// Fingerprints whose plan from an earlier campaign still fails.
     #[serde(default)]
     pub still_fail: BTreeSet<String>,
+    /// The files that its runs have used. They belong to the build of the campaign.
+    #[serde(default)]
+    pub(crate) used: UsedFiles,
 }
 
 impl Form for State {
@@ -73,6 +80,9 @@ pub struct Found {
     pub count: u64,
     /// The first seeds.
     pub seeds: Vec<u64>,
+    /// The number of seeds with each list of ingredients. Lists past [`INGREDIENTS_MAX`] are left out.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub by_ingredients: Vec<(Vec<String>, u64)>,
 }
 
 impl Found {
@@ -82,6 +92,15 @@ impl Found {
         self.seeds.extend(&other.seeds);
         self.seeds.sort_unstable();
         self.seeds.truncate(SEEDS_MAX);
+        for (ingredients, runs) in &other.by_ingredients {
+            match self.by_ingredients.binary_search_by(|(known, _)| known.cmp(ingredients)) {
+                Ok(at) => self.by_ingredients[at].1 += runs,
+                Err(at) if self.by_ingredients.len() < INGREDIENTS_MAX => {
+                    self.by_ingredients.insert(at, (ingredients.clone(), *runs));
+                }
+                Err(_) => {}
+            }
+        }
     }
 }
 
@@ -90,7 +109,17 @@ impl State {
     pub fn new(campaign: Header, shard: Shard) -> Self {
         let (done, totals, failures) = (Intervals::default(), Totals::default(), BTreeMap::new());
         let (has_replayed, still_fail) = (false, BTreeSet::new());
-        Self { reenact_shard: FORMAT, campaign, shard, done, totals, failures, has_replayed, still_fail }
+        Self {
+            reenact_shard: FORMAT,
+            campaign,
+            shard,
+            done,
+            totals,
+            failures,
+            has_replayed,
+            still_fail,
+            used: UsedFiles::default(),
+        }
     }
 
     /// The number of seeds that both have finished.
@@ -120,7 +149,8 @@ impl State {
         }
         self.totals.add(ran);
         if let Some(fingerprint) = ran.failure() {
-            let found = Found { count: 1, seeds: vec![ran.seed] };
+            let by_ingredients = ran.ingredients.iter().map(|all| (all.clone(), 1)).collect();
+            let found = Found { count: 1, seeds: vec![ran.seed], by_ingredients };
             self.failures.entry(fingerprint.to_owned()).or_default().add(&found);
         }
     }

@@ -1,22 +1,25 @@
 //! The status of each failure: new, ongoing, known, rare or resolved.
 //!
-//! A failure is ongoing if a seed of the current campaign has it, or if its kept plan still fails.
-//! It is resolved only if the campaign is large enough: at its earlier rate, the failure should
-//! have appeared three times by now, which happens by chance in one of twenty campaigns. Until then
-//! it is rare. A failure without a usable plan stays rare, because no run shows that it is gone.
+//! A failure is ongoing if a seed of the current campaign has it, or if its kept plan still fails. It is resolved only if
+//! its plan passes with all that it needed, and so many seeds have passed that [luck](crate::cli::fixed) is unlikely.
+//! Until then it is rare.
 
 use serde::Serialize;
 use serde_json::json;
 
 use super::{
-    failure::{Failure, Replayed},
+    failure::{Failure, MERGED, Replayed},
     folder::{Folder, Summary},
     reader::Reader,
+    sightings,
 };
-use crate::{any::AnySystem, cli::campaign::known};
-
-/// How often a failure should have appeared before its absence counts.
-const EXPECTED_MIN: f64 = 3.0;
+use crate::{
+    any::AnySystem,
+    cli::{
+        campaign::known,
+        fixed::{self, Sightings},
+    },
+};
 
 /// The status of a failure in the current campaign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -59,6 +62,8 @@ pub struct Sorted {
     pub status: Status,
     /// The number of seeds of the current campaign that have it.
     pub count: u64,
+    /// How often earlier campaigns have seen its cause, and how many seeds have passed since.
+    pub sightings: Sightings,
 }
 
 impl Sorted {
@@ -67,6 +72,7 @@ impl Sorted {
         json!({
             "status": self.status,
             "count": self.count,
+            "sightings": self.sightings,
             "folder": self.failure.folder,
             "failure": self.failure.record,
         })
@@ -89,8 +95,7 @@ impl Overview {
         let campaign = folder.header(reader)?;
         let summary = campaign.as_ref().map(|header| folder.summary(header, reader)).transpose()?;
         let earlier = folder.summaries(reader)?;
-        let failures = folder.failures(reader)?.into_iter();
-        let mut failures: Vec<_> = failures.map(|failure| sorted(failure, summary.as_ref(), &earlier)).collect();
+        let mut failures = sort(folder.failures(reader)?, summary.as_ref(), &earlier);
         failures.sort_by_cached_key(|Sorted { failure: Failure { record, .. }, status, .. }| {
             (*status, record.fingerprint.clone(), record.needs_shrinking(), record.cause.clone())
         });
@@ -110,6 +115,12 @@ impl Overview {
         groups.filter_map(|all| Some((all.iter().min_by_key(size)?, all.len() as u64))).collect()
     }
 
+    /// The number of violations that exist in the current campaign, and are not known.
+    pub fn violations(&self) -> u64 {
+        let exists = |sorted: &&Sorted| matches!(sorted.status, Status::New | Status::Ongoing);
+        self.failures.iter().filter(exists).filter(|sorted| sorted.failure.record.class.is_violation()).count() as u64
+    }
+
     /// The number of failures of each status, as text.
     pub fn counts(&self) -> String {
         let count = |status| self.causes().iter().filter(|(sorted, _)| sorted.status == status).count();
@@ -118,41 +129,66 @@ impl Overview {
     }
 }
 
-fn sorted(failure: Failure, now: Option<&Summary>, earlier: &[Summary]) -> Sorted {
-    let fingerprint = &failure.record.fingerprint;
-    let count = now.and_then(|now| now.failures.get(fingerprint)).map_or(0, |found| found.count);
-    let before =
-        earlier.iter().rev().find_map(|summary| Some((summary.failures.get(fingerprint)?.count, summary.seeds)));
-    let number = now.map_or(0, |now| now.campaign.number);
-    let replayed = now.and_then(|now| failure.record.replayed(&now.campaign.identity));
-    let is_one_of_many = failure.record.is_one_of_many() || failure.record.ingredients.is_some() && replayed.is_some();
-    // Released corpora have the results of replays only in their shards.
-    let still_fails = replayed.map_or(now.is_some_and(|now| now.still_fail.contains(&failure.key())), Replayed::fails);
-    let is_new_cause = failure.record.cause.is_some() && failure.record.first_campaign == number;
-    let entries = now.map_or(&[][..], |now| &now.campaign.identity.known);
-    let status = match before {
-        _ if (count > 0 || still_fails) && failure.record.is_accepted(entries) => Status::Known,
-        _ if is_one_of_many && failure.record.campaign != number && count > 0 && !still_fails => Status::Rare,
-        _ if is_new_cause => Status::New,
-        None if failure.record.first_campaign == number || count > 0 && failure.record.first_campaign == 0 => {
-            Status::New
+/// Gives each failure its status.
+fn sort(mut failures: Vec<Failure>, now: Option<&Summary>, earlier: &[Summary]) -> Vec<Sorted> {
+    failures.sort_by(|one, other| one.record.fingerprint.cmp(&other.record.fingerprint));
+    let campaigns: Vec<&Summary> = earlier.iter().chain(now).collect();
+    let mut all = Vec::new();
+    for kin in failures.chunk_by(|one, other| one.record.fingerprint == other.record.fingerprint) {
+        let kin: Vec<&Failure> = kin.iter().collect();
+        for failure in kin.iter().copied() {
+            let sightings = sightings::of(failure, &kin, &campaigns);
+            let status = now.map_or(Status::Rare, |now| status(failure, &kin, sightings, now, earlier));
+            let count = now.map_or(0, |now| seeds_with(failure, now));
+            all.push(Sorted { failure: failure.clone(), status, count, sightings });
         }
-        _ if count > 0 || still_fails => Status::Ongoing,
-        Some((found, seeds))
-            if failure.plans().next().is_some()
-                && replayed != Some(Replayed::Unknown)
-                && expected(found, seeds, now.map_or(0, |now| now.seeds)) >= EXPECTED_MIN =>
-        {
-            Status::Resolved
-        }
-        _ => Status::Rare,
-    };
-    Sorted { failure, status, count }
+    }
+    all
 }
 
-/// How often a failure should appear in `now` seeds if it appeared `found` times in `seeds` seeds.
-fn expected(found: u64, seeds: u64, now: u64) -> f64 {
-    found as f64 / seeds.max(1) as f64 * now as f64
+fn status(failure: &Failure, kin: &[&Failure], sightings: Sightings, now: &Summary, earlier: &[Summary]) -> Status {
+    let (record, exists) = (&failure.record, exists(failure, now));
+    if (exists || seeds_with(failure, now) > 0) && record.is_accepted(&now.campaign.identity.known) {
+        return Status::Known;
+    }
+    if exists {
+        return if is_new(failure, now, earlier) { Status::New } else { Status::Ongoing };
+    }
+    let may_be_the_same = |other: &&&Failure| other.record.ingredients.as_ref().is_none_or(|all| record.may_cause(all));
+    let has_living_twin = kin.iter().filter(may_be_the_same).any(|other| self::exists(other, now));
+    let is_resolved = !has_living_twin && has_passed_its_replay(failure, now) && sightings.luck() <= fixed::RESOLVED;
+    if is_resolved { Status::Resolved } else { Status::Rare }
+}
+
+/// The number of seeds of a campaign that have the fingerprint of a failure.
+fn seeds_with(failure: &Failure, summary: &Summary) -> u64 {
+    summary.failures.get(&failure.record.fingerprint).map_or(0, |found| found.count)
+}
+
+/// Whether the current campaign has seen this very failure.
+fn exists(failure: &Failure, now: &Summary) -> bool {
+    let (record, replayed) = (&failure.record, failure.record.replayed(&now.campaign.identity));
+    // Released corpora have the results of replays only in their shards.
+    let still_fails = replayed.map_or(now.still_fail.contains(&failure.key()), Replayed::fails);
+    // A merge brings the plans of a campaign together with its seeds.
+    let fingerprint_decides = record.ingredients.is_none() || record.campaign == MERGED && replayed.is_none();
+    still_fails || record.campaign == now.campaign.number || fingerprint_decides && seeds_with(failure, now) > 0
+}
+
+/// Whether the current campaign is the first one that has a failure.
+fn is_new(failure: &Failure, now: &Summary, earlier: &[Summary]) -> bool {
+    let record = &failure.record;
+    let has_new_fingerprint = earlier.iter().all(|summary| seeds_with(failure, summary) == 0);
+    match record.first_campaign {
+        MERGED => has_new_fingerprint && seeds_with(failure, now) > 0,
+        first => first == now.campaign.number && (has_new_fingerprint || record.cause.is_some()),
+    }
+}
+
+fn has_passed_its_replay(failure: &Failure, now: &Summary) -> bool {
+    // Campaigns do not replay runs without a verdict.
+    let is_gone = failure.record.replayed(&now.campaign.identity) == Some(Replayed::Gone);
+    failure.plans().next().is_some() && (is_gone || !failure.record.class.is_violation())
 }
 
 #[cfg(test)]
@@ -168,7 +204,7 @@ mod tests {
         cli::{
             campaign::coverage::Totals,
             corpus::{
-                failure::Record,
+                failure::{Record, Replay},
                 folder::{Header, Identity},
                 shard::Found,
             },
@@ -177,17 +213,26 @@ mod tests {
         verdict::Class,
     };
 
+    fn identity() -> Identity {
+        Identity { build: "b".to_owned(), source: "s".to_owned(), ..Identity::default() }
+    }
+
     fn summary(number: u64, seeds: u64, count: u64) -> Summary {
-        let identity = Identity { build: "b".to_owned(), source: "s".to_owned(), ..Identity::default() };
-        let found = Found { count, seeds: Vec::new() };
+        let found = Found { count, ..Found::default() };
         Summary {
             reenact_summary: 1,
-            campaign: Header { reenact_campaign: 1, number, identity, first_seed: 1 },
+            campaign: Header {
+                reenact_campaign: 1,
+                number,
+                identity: identity(),
+                first_seed: 1,
+                search: <_>::default(),
+            },
             seeds,
             end: seeds,
             failures: if count > 0 { BTreeMap::from([("f".to_owned(), found)]) } else { BTreeMap::new() },
             still_fail: BTreeSet::new(),
-            totals: Totals::default(),
+            totals: Totals { classes: [("pass".to_owned(), seeds - count)].into(), ..Totals::default() },
         }
     }
 
@@ -212,30 +257,65 @@ mod tests {
             without_faults: None,
             ingredients: None,
             cause: None,
-            replay: None,
+            replay: Some(Replay { with: identity().digest(), result: Replayed::Gone }),
         };
         Failure { folder: PathBuf::new(), record, original: Some(AnyPlan::of(&counter::plan(1))), shrunk: None }
     }
 
-    fn status(first_campaign: u64, now: &Summary, earlier: &[Summary]) -> Status {
-        sorted(failure(first_campaign), Some(now), earlier).status
+    fn statuses(failures: Vec<Failure>, now: &Summary, earlier: &[Summary]) -> Vec<Status> {
+        sort(failures, Some(now), earlier).iter().map(|sorted| sorted.status).collect()
+    }
+
+    fn status(failure: Failure, now: &Summary, earlier: &[Summary]) -> Status {
+        statuses(vec![failure], now, earlier)[0]
+    }
+
+    fn replayed(result: Replayed) -> Failure {
+        let mut failure = failure(1);
+        failure.record.replay = Some(Replay { with: identity().digest(), result });
+        failure
     }
 
     #[test]
     fn a_failure_is_new_in_its_first_campaign_and_ongoing_in_later_ones() {
-        assert_eq!(status(1, &summary(1, 100, 2), &[]), Status::New);
-        assert_eq!(status(1, &summary(2, 100, 2), &[summary(1, 100, 2)]), Status::Ongoing);
-        let still = Summary { still_fail: ["f".to_owned()].into(), ..summary(2, 100, 0) };
-        assert_eq!(status(1, &still, &[summary(1, 100, 2)]), Status::Ongoing);
+        assert_eq!(status(failure(1), &summary(1, 100, 2), &[]), Status::New);
+        assert_eq!(status(failure(1), &summary(2, 100, 2), &[summary(1, 100, 2)]), Status::Ongoing);
+        assert_eq!(status(replayed(Replayed::Fails), &summary(2, 100, 0), &[summary(1, 100, 2)]), Status::Ongoing);
     }
 
     #[test]
-    fn an_absent_failure_is_resolved_once_it_should_have_appeared_again() {
-        let earlier = [summary(1, 100, 5), summary(2, 100, 0)];
-        assert_eq!(status(1, &summary(3, 59, 0), &earlier), Status::Rare);
-        assert_eq!(status(1, &summary(3, 60, 0), &earlier), Status::Resolved);
-        assert_eq!(status(9, &summary(3, 1000, 0), &[]), Status::Rare, "merged: its earlier rate is unknown");
-        let without_plan = Failure { original: None, ..failure(1) };
-        assert_eq!(sorted(without_plan, Some(&summary(3, 60, 0)), &earlier).status, Status::Rare);
+    fn the_passes_of_several_campaigns_resolve_a_failure_once_luck_is_unlikely() {
+        // (100 / 183)^5 is just below 0.05.
+        let earlier = [summary(1, 100, 5), summary(2, 50, 0)];
+        assert_eq!(status(failure(1), &summary(3, 32, 0), &earlier), Status::Rare);
+        assert_eq!(status(failure(1), &summary(3, 33, 0), &earlier), Status::Resolved);
+    }
+
+    #[test]
+    fn no_number_of_passes_resolves_a_failure_whose_rate_or_replay_says_nothing() {
+        let (earlier, now) = ([summary(1, 100, 5)], summary(2, 9000, 0));
+        assert_eq!(status(failure(MERGED), &now, &[]), Status::Rare);
+        assert_eq!(status(Failure { original: None, ..failure(1) }, &now, &earlier), Status::Rare);
+        assert_eq!(status(replayed(Replayed::Unknown), &now, &earlier), Status::Rare);
+        let mut with_other_plans = now;
+        with_other_plans.campaign.search.draws = "shorter".to_owned();
+        assert_eq!(status(failure(1), &with_other_plans, &earlier), Status::Rare);
+    }
+
+    #[test]
+    fn each_cause_has_its_own_rate() {
+        let words = |text: &str| Vec::from_iter(text.split(' ').map(str::to_owned));
+        let with_cause = |cause: &str| {
+            let mut failure = failure(1);
+            (failure.record.ingredients, failure.record.cause) = (Some(words(cause)), Some(words(cause)));
+            failure
+        };
+        let mut first = summary(1, 20, 17);
+        let by_ingredients = vec![(words("kill"), 12), (words("kill pause"), 3), (words("pause"), 2)];
+        first.failures.insert("f".to_owned(), Found { count: 17, seeds: Vec::new(), by_ingredients });
+        let both = || vec![with_cause("kill"), with_cause("pause")];
+        let earlier = [first];
+        assert_eq!(statuses(both(), &summary(2, 10, 0), &earlier), [Status::Resolved, Status::Rare]);
+        assert_eq!(statuses(both(), &summary(2, 70, 0), &earlier), [Status::Resolved; 2]);
     }
 }

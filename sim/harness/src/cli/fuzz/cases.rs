@@ -1,4 +1,4 @@
-//! The results of a campaign for CI servers: one case for the canary, each hole and each failure.
+//! The results of a campaign for CI servers: one case for the canary, each doubt and each failure.
 //!
 //! Single runs have no case, because a campaign has millions of them. The name of a failure is its
 //! fingerprint with its cause, so that a server recognises it the next night. The case of a resolved failure
@@ -6,10 +6,7 @@
 
 use crate::{
     cli::{
-        campaign::{
-            coverage::{Totals, gaps::Gap},
-            known,
-        },
+        campaign::proof::{CAMPAIGN, Proof},
         corpus::{
             failure::REPORT,
             sorted::{Overview, Sorted, Status},
@@ -22,28 +19,9 @@ use crate::{
     verdict::Class,
 };
 
-/// The suite of cases about the campaign itself.
-const CAMPAIGN: &str = "campaign";
-
-/// The cases of a campaign. `holes` are the gaps that make it fail.
-pub(super) fn cases(overview: &Overview, totals: &Totals, holes: &[&Gap], has_canary: bool) -> Vec<Case> {
-    let mut cases: Vec<Case> = has_canary.then(|| canary(true)).into_iter().collect();
-    cases.extend(holes.iter().map(|gap| {
-        let name = format!("never reached: {} {}", gap.what.as_str(), gap.name);
-        of_campaign(&name, "no run of this campaign reached it, and no reason is known")
-    }));
-    cases.extend(totals.missed_properties().iter().map(|property| {
-        let name = inline(&format!("never held: {} {}", property.kind, property.name));
-        of_campaign(&name, "no run of this campaign reached it, so the workload or the assertion is wrong")
-    }));
-    cases.extend(totals.unarmed().map(|name| {
-        let name = format!("unarmed: {name}");
-        of_campaign(&name, "too many runs did not reach their trigger, so they prove nothing")
-    }));
-    if known::hide_everything(&totals.known, totals.count(Class::Pass), totals.failed()) {
-        cases
-            .push(of_campaign("only known failures", "known failures have ended all runs, so nothing else was tested"));
-    }
+/// The cases of a campaign.
+pub(super) fn cases(overview: &Overview, proof: &Proof, has_canary: bool) -> Vec<Case> {
+    let mut cases: Vec<Case> = has_canary.then(|| canary(true)).into_iter().chain(proof.cases()).collect();
     cases.extend(overview.causes().into_iter().map(|(sorted, _)| of_failure(sorted)));
     cases
 }
@@ -61,7 +39,7 @@ fn of_campaign(name: &str, text: &str) -> Case {
 }
 
 fn of_failure(sorted: &Sorted) -> Case {
-    let Sorted { failure, status, count } = sorted;
+    let Sorted { failure, status, count, .. } = sorted;
     let record = &failure.record;
     let fingerprint = inline(&record.label());
     let case = Case { fingerprint: fingerprint.clone(), ..Case::new(&record.scenario, fingerprint, record.class) };

@@ -1,4 +1,4 @@
-//! Replays the failures of earlier campaigns with the present build.
+//! Replays kept plans with the present build: the failures of earlier campaigns, and the plans of `--plan`.
 //!
 //! A failure that still exists is thus ongoing, even if no seed finds it again. The result goes into the failure's
 //! record, so a merge keeps it.
@@ -9,15 +9,19 @@ use super::Campaign;
 use crate::{
     any::AnyPlan,
     cli::{
-        campaign::{interrupt, pool::Pool},
+        campaign::{
+            interrupt,
+            pool::{Done, Pool},
+        },
         corpus::{
             failure::{Failure, Replay, Replayed},
             reader::Reader,
         },
+        kept::{FURTHER_SEEDS, Kept},
         output::progress,
         worker::Job,
     },
-    verdict::{Class, Verdict},
+    verdict::Class,
 };
 
 /// Replays them, unless a shard in this corpus has done so.
@@ -28,7 +32,10 @@ pub(super) fn replay(campaign: &mut Campaign) -> anyhow::Result<()> {
     }
     let mut all = folder.failures(reader)?;
     all.retain(|it| it.record.class.is_violation() && it.record.campaign != header.number && it.plans().count() > 0);
-    let results = run(campaign, &all)?;
+    let mut replays = Replays { campaign, used: Vec::new() };
+    let results = replays.of_failures(&all)?;
+    replays.of_named_plans()?;
+    let used = replays.used;
     if interrupt::happened() {
         return Ok(());
     }
@@ -46,37 +53,115 @@ pub(super) fn replay(campaign: &mut Campaign) -> anyhow::Result<()> {
     if !all.is_empty() {
         campaign.reporter.replayed(all.len(), failing.len());
     }
+    campaign.writer.state.used.add(used, &|name| campaign.source.place(name));
     campaign.writer.state.still_fail = failing.into_iter().map(Failure::key).collect();
     campaign.writer.state.has_replayed = true;
     campaign.writer.checkpoint()
 }
 
-/// The result for each failure. A shrunk plan only just fails, so another build may move it past the bug. The original
-/// plan then gets a turn.
-fn run(campaign: &Campaign, all: &[Failure]) -> std::io::Result<Vec<Replayed>> {
-    let mut results = vec![Replayed::Gone; all.len()];
-    for (turn, fails) in [Replayed::Fails, Replayed::OnlyOriginalFails].into_iter().enumerate() {
-        let open = all.iter().enumerate().filter(|(at, _)| !results[*at].fails() && !interrupt::happened());
-        let plans: Vec<_> = open.filter_map(|(at, failure)| Some((at, failure.plans().nth(turn)?.1))).collect();
-        let jobs = (0..).zip(&plans).map(|(number, (_, plan))| Job::new(number, &campaign.source.present(plan)));
-        let (jobs, bar) = (jobs.collect::<Vec<_>>().into_iter(), progress::bar(plans.len() as u64));
+struct Replays<'a> {
+    campaign: &'a Campaign,
+    /// The files that the replays have used.
+    used: Vec<String>,
+}
+
+/// The results of the plans of one failure so far.
+#[derive(Default)]
+struct Results {
+    /// The most important one, unless all runs have lacked something.
+    best: Option<Replayed>,
+    /// The reason why the first such run proves nothing.
+    lack: Option<String>,
+    /// A plan whose run has missed a step.
+    unlucky: Option<Kept>,
+}
+
+impl Replays<'_> {
+    /// Returns the result for each failure. A shrunk plan only just fails, so another build may move it past the bug. The
+    /// original plan then gets a turn.
+    fn of_failures(&mut self, all: &[Failure]) -> anyhow::Result<Vec<Replayed>> {
+        let mut results: Vec<Results> = all.iter().map(|_| Results::default()).collect();
+        for (turn, fails) in [Replayed::Fails, Replayed::OnlyOriginalFails].into_iter().enumerate() {
+            let mut plans = Vec::new();
+            for (at, (failure, own)) in all.iter().zip(&mut results).enumerate() {
+                let plan = failure.plans().nth(turn).filter(|_| !own.best.is_some_and(Replayed::fails));
+                match plan.map(|(_, plan)| self.campaign.source.present(plan)) {
+                    Some(Ok(kept)) => plans.push((at, kept)),
+                    Some(Err(why)) => own.lack = Some(format!("its plan does not suit this campaign: {why}")),
+                    None => {}
+                }
+            }
+            self.add(&plans, fails, &mut results)?;
+        }
+        for turn in 0..FURTHER_SEEDS {
+            let open = results.iter().enumerate().filter(|(_, own)| own.best.is_none());
+            let with_seed =
+                |kept: &Kept| Some(Kept { plan: kept.with_seed(kept.other_seeds().nth(turn)?), ..kept.clone() });
+            let plans: Vec<_> = open.filter_map(|(at, own)| Some((at, with_seed(own.unlucky.as_ref()?)?))).collect();
+            self.add(&plans, Replayed::Fails, &mut results)?;
+        }
+        for (failure, own) in all.iter().zip(&results).filter(|(_, own)| own.best.is_none()) {
+            own.lack
+                .iter()
+                .for_each(|lack| self.campaign.reporter.note(&format!("{} stays rare: {lack}", failure.name())));
+        }
+        Ok(results.iter().map(|own| own.best.unwrap_or(Replayed::Unknown)).collect())
+    }
+
+    /// Runs plans, each for the failure at its position. `fails` is the result if one has that failure.
+    fn add(&mut self, plans: &[(usize, Kept)], fails: Replayed, results: &mut [Results]) -> anyhow::Result<()> {
+        for done in self.run(plans.iter().map(|(_, kept)| &kept.plan))? {
+            let (at, kept) = &plans[done.number as usize];
+            let (own, mut done) = (&mut results[*at], done);
+            kept.weigh(&mut done.outcome);
+            let verdict = &done.outcome.verdict;
+            let result = match verdict.class {
+                _ if kept.is_repeated_by(verdict) => Some(fails),
+                Class::Pass => Some(Replayed::Gone),
+                Class::Unarmed => None,
+                _ => Some(Replayed::Unknown),
+            };
+            own.best = own.best.max(result);
+            own.lack = own.lack.take().or(result.is_none().then(|| verdict.detail.clone()));
+            own.unlucky = own.unlucky.take().or(kept.has_missed_a_step(&done.outcome).then(|| kept.clone()));
+            if result == Some(Replayed::Unknown) {
+                self.keep(&kept.plan, &done)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs the plans of `--plan` that record a failure with their own seeds, which the campaign may never reach.
+    fn of_named_plans(&mut self) -> anyhow::Result<()> {
+        let plans = self.campaign.source.plans_of_failures();
+        for done in self.run(plans.iter())? {
+            self.keep(&plans[done.number as usize], &done)?;
+        }
+        Ok(())
+    }
+
+    /// Keeps a violation as a failure of this campaign, although no seed of it has had that.
+    fn keep(&self, plan: &AnyPlan, done: &Done) -> anyhow::Result<()> {
+        if done.outcome.verdict.class.is_violation() {
+            self.campaign.folder.keep(plan, done, &self.campaign.header)?;
+        }
+        Ok(())
+    }
+
+    /// Runs plans. The number of each result is the position of its plan.
+    fn run<'p>(&mut self, plans: impl Iterator<Item = &'p AnyPlan>) -> std::io::Result<Vec<Done>> {
+        let plans: Vec<&AnyPlan> = plans.collect();
+        let jobs: Vec<Job> = (0..).zip(&plans).map(|(number, plan)| Job::new(number, plan)).collect();
+        let (bar, mut all) = (progress::bar(jobs.len() as u64), Vec::new());
         bar.set_message("of earlier failures");
-        Pool { repeat_one_of: 0, ..campaign.pool }.run(jobs, |done| {
+        Pool { repeat_one_of: 0, ..self.campaign.pool }.run(jobs.into_iter(), |mut done| {
             bar.inc(1);
-            let (at, plan) = plans[done.number as usize];
-            results[at] = results[at].max(result(plan, &done.outcome.verdict, fails));
+            self.used.extend(self.campaign.source.take_used_files(plans[done.number as usize], &mut done.outcome));
+            all.push(done);
             ControlFlow::Continue(())
         })?;
         bar.finish_and_clear();
-    }
-    Ok(results)
-}
-
-fn result(plan: &AnyPlan, verdict: &Verdict, fails: Replayed) -> Replayed {
-    match verdict.class {
-        _ if plan.recorded.as_ref().is_some_and(|recorded| recorded.is_failure_of(verdict)) => fails,
-        // A fix can remove the event for which a step waits.
-        Class::Pass | Class::Unarmed => Replayed::Gone,
-        _ => Replayed::Unknown,
+        all.sort_by_key(|done| done.number);
+        Ok(all)
     }
 }

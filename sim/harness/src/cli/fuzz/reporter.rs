@@ -16,6 +16,7 @@ use crate::{
             known,
             planned::SETUP_FAILED,
             pool::Done,
+            proof::{Doubt, Proof},
         },
         corpus::{
             failure::Failure,
@@ -28,6 +29,7 @@ use crate::{
             text::{continued, guarded, inline},
         },
     },
+    evidence::{Row, released},
     obligations::Obligation,
     report::blame,
     verdict::Class,
@@ -202,12 +204,16 @@ impl Reporter {
 
     /// Reports the results of the campaign.
     pub fn report(&self, conclusion: &Conclusion<'_>, shard: Shard) {
-        let Conclusion { overview, totals, gaps, obligations, summary, known, has_failed_setup, status } = *conclusion;
+        let Conclusion { overview, totals, gaps, obligations, summary, known, has_failed_setup, status, .. } =
+            *conclusion;
         if self.is_json {
+            // Obligations and aims have fields of their own.
+            let is_shown = |row: &Row| !matches!(row, Row::Met(_) | Row::Lacking(..) | Row::Against(..) | Row::Aim(_));
+            let points_reached = released::marks(overview.system, &totals.points_reached, is_shown);
             return self.print_json(&json!({
                 "event": "report",
                 "shard": shard.to_string(),
-                "coverage": coverage::as_json(totals, gaps),
+                "coverage": coverage::as_json(&Totals { points_reached, ..totals.clone() }, gaps),
                 "failures": overview.failures.iter().map(Sorted::as_json).collect::<Vec<_>>(),
                 "known_not_met": known::unmet(known, &totals.known),
                 "setup_failed": has_failed_setup,
@@ -235,6 +241,9 @@ pub struct Conclusion<'a> {
     pub overview: &'a Overview,
     pub totals: &'a Totals,
     pub gaps: &'a [Gap],
+    /// Whether the runs are those of a whole search, so that its holes count.
+    pub is_whole: bool,
+    pub proof: &'a Proof,
     pub obligations: &'a [Obligation],
     /// The lines in which the system sums up the runs.
     pub summary: &'a [String],
@@ -255,10 +264,16 @@ fn headline(class: Class, [check, fingerprint, detail]: [&str; 3]) -> String {
 
 /// The results of a campaign as text.
 pub fn text(conclusion: &Conclusion<'_>) -> String {
-    let Conclusion { overview, totals, gaps, summary, known, status, .. } = *conclusion;
-    let mut text =
-        format!("\n{}{}", coverage::table(overview.system, totals, gaps), any_failure::summed_up(summary, ""));
+    let Conclusion { overview, totals, gaps, is_whole, proof, summary, known, status, .. } = *conclusion;
+    let mut text = format!(
+        "\n{}{}",
+        coverage::table(overview.system, totals, gaps, is_whole),
+        any_failure::summed_up(summary, "")
+    );
     text.push_str(&known::lines(known, &totals.known, totals.count(Class::Pass), totals.failed()));
+    // The table and the summary have the other doubts.
+    let doubts = proof.doubts.iter().filter(|doubt| matches!(doubt, Doubt::NoPass | Doubt::Silent | Doubt::Changed(_)));
+    text.extend(doubts.map(|doubt| format!("{}\n", doubt.line())));
     if !overview.failures.is_empty() {
         text.push_str(&format!("\nfailures: {}\n", overview.counts()));
     }
@@ -283,6 +298,12 @@ pub fn text(conclusion: &Conclusion<'_>) -> String {
                 (cause, _) => format!("  {}", known::advice(&record.fingerprint, cause.as_deref().unwrap_or_default())),
             });
         }
+    }
+    for (Sorted { failure, sightings, .. }, _) in causes.iter().filter(|(sorted, _)| sorted.status == Status::Resolved)
+    {
+        let (label, passes) = (inline(&failure.record.label()), counted(sightings.passes, "seed"));
+        let (luck, ruled_out) = (sightings.luck_in_words(), sightings.ruled_out());
+        text.push_str(&format!("resolved {label}\n  {passes} passed since; {luck}\n  {ruled_out}\n"));
     }
     if status == exit::INTERRUPTED {
         text.push_str("interrupted: the results so far are kept, and the same command resumes the campaign\n");

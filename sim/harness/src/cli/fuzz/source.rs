@@ -11,13 +11,18 @@ use std::{
 use crate::{
     any::{AnyPlan, Planned, Systems},
     cli::{
-        campaign,
-        corpus::{self, folder::Identity},
+        campaign::{self, coverage::gaps},
+        corpus::{
+            self,
+            folder::{Identity, Search},
+        },
         input::{self, Refused},
+        kept::Kept,
         output::progress,
-        present,
         tested::{Paths, Tested},
     },
+    evidence,
+    run::Outcome,
     scenario::GenerateOptions,
 };
 
@@ -26,6 +31,8 @@ pub struct Source {
     pub tested: Tested,
     /// The plans from files. Empty for random plans.
     plans: Vec<AnyPlan>,
+    /// The same plans, with what their failures have needed.
+    kept: Vec<Kept>,
     /// Defects that are switched on in every plan.
     defects: Vec<String>,
     /// The hash of the system file, its images, its programs and the folders of its releases. Empty without such a
@@ -62,7 +69,8 @@ impl Source {
                 "{file} tests the system `{its}`, not `{ours}`; give it a campaign of its own"
             )));
         }
-        Ok(Self { defects: input::defects_of(tested.system, defects)?, tested, plans, setup })
+        let kept = plans.iter().map(Kept::pinned).collect();
+        Ok(Self { defects: input::defects_of(tested.system, defects)?, tested, plans, kept, setup })
     }
 
     /// The plan of a seed. Plans from files take turns.
@@ -84,11 +92,46 @@ impl Source {
         self.tested.setup().filter(|_| self.is_random())
     }
 
-    /// A plan of an earlier campaign with the build of this one.
-    pub fn present(&self, plan: &AnyPlan) -> AnyPlan {
-        let setup = self.setup().filter(|setup| setup.system.is(plan.system));
-        let present = setup.and_then(|setup| present::with_setup(plan, setup).ok());
-        present.or_else(|| Paths::default().renew(plan).ok()).unwrap_or_else(|| plan.clone())
+    /// A plan of an earlier campaign with the build of this one. The error says why there is none.
+    pub fn present(&self, plan: &AnyPlan) -> Result<Kept, String> {
+        match self.setup() {
+            Some(setup) => Kept::moved(plan, setup),
+            None => Kept::renewed(plan, &Paths::default()).map_err(|refused| refused.0),
+        }
+    }
+
+    /// The plans from files that record a failure, with their own seeds.
+    pub fn plans_of_failures(&self) -> Vec<AnyPlan> {
+        self.kept.iter().filter(|kept| kept.failure.is_some()).map(|kept| kept.plan.clone()).collect()
+    }
+
+    /// Makes the run of a seed unarmed if its plan is from a file, and it lacks what that plan's failure needed.
+    pub fn weigh(&self, seed: u64, outcome: &mut Outcome) {
+        if let Some(turn) = seed.checked_rem(self.kept.len() as u64) {
+            self.kept[turn as usize].weigh(outcome);
+        }
+    }
+
+    /// Takes the names of the files that a run has used out of its outcome. [`Source::place`] finds them.
+    pub fn take_used_files(&self, plan: &AnyPlan, outcome: &mut Outcome) -> Vec<String> {
+        let names = evidence::take_used_files(&mut outcome.stats.coverage.points_reached);
+        // Each plan from a file may have a directory of its own.
+        let place = |name: String| plan.system.typed.place_of_file(plan, &name).to_string_lossy().into_owned();
+        if self.is_random() { names } else { names.into_iter().map(place).collect() }
+    }
+
+    /// The place of such a file on this host.
+    pub fn place(&self, name: &str) -> PathBuf {
+        self.setup().map_or(name.into(), |setup| setup.system.typed.place_of_file(setup, name))
+    }
+
+    /// The facts about the system file that the corpus keeps.
+    pub fn search(&self) -> Search {
+        let of_file = |setup: &AnyPlan| Search {
+            draws: format!("{:016x}", corpus::hash(&setup.system.typed.draws(setup))),
+            left_out: gaps::left_out_by_file(setup),
+        };
+        self.setup().map(of_file).unwrap_or_default()
     }
 
     /// Everything that determines the plans.

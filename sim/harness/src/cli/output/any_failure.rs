@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::{
-    any::{AnyPlan, AnySystem, Asked},
+    any::{AnyPlan, AnySystem},
     cli::{
         called,
         campaign::{interrupt, keep::FailureFiles, pool::Done},
@@ -15,6 +15,7 @@ use crate::{
     plan::Nanos,
     report::blame::{self, Blame},
     run::Outcome,
+    system::Asked,
     verdict::Class,
 };
 
@@ -156,15 +157,15 @@ pub fn details(plan: &AnyPlan, outcome: &Outcome, stderr: &str) -> String {
 /// The system's own explanation of a failure. It can take many runs, so only reports that a person
 /// reads have it.
 pub fn explanation(plan: &AnyPlan, outcome: &Outcome) -> String {
-    explained(plan, outcome, Asked::No)
+    explained(plan, outcome, Asked::No(outcome))
 }
 
 /// The explanation of a failure, with as many runs as the user has asked for.
-pub fn explained(plan: &AnyPlan, outcome: &Outcome, asked: Asked) -> String {
+pub fn explained(plan: &AnyPlan, outcome: &Outcome, asked: Asked<'_>) -> String {
     if !outcome.verdict.class.is_violation() || interrupt::happened() {
         return String::new();
     }
-    let lines = progress::during("searching for the smallest loss", || plan.system.typed.explain(plan, outcome, asked));
+    let lines = progress::during("searching for the smallest loss", || plan.system.typed.explain(plan, asked));
     lines.iter().map(|line| format!("  {}\n", inline(line))).collect()
 }
 

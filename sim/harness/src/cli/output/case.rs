@@ -1,14 +1,7 @@
 //! One result as CI servers show it, for JUnit files, annotations and summaries.
 
 use super::{any_failure, text::inline};
-use crate::{
-    any::AnyPlan,
-    obligations::{self, Obligation},
-    plan::Plan,
-    run::Outcome,
-    system::System,
-    verdict::Class,
-};
+use crate::{any::AnyPlan, plan::Plan, run::Outcome, system::System, verdict::Class};
 
 /// Begins the headline of a known failure.
 const KNOWN: &str = "known failure: ";
@@ -87,12 +80,6 @@ impl Case {
     pub(crate) fn void(suite: &str, name: &str, text: &str) -> Self {
         let (fingerprint, headline, text) = (name.to_owned(), name.to_owned(), text.to_owned());
         Self { fingerprint, headline, text, ..Self::new(suite, name.to_owned(), Class::Harness) }
-    }
-
-    /// A case for each obligation that cannot be met.
-    pub(crate) fn of_obligations(all: &[Obligation]) -> impl Iterator<Item = Self> {
-        obligations::impossible(all)
-            .map(|own| Self { headline: own.line(), ..Self::void("obligations", &own.title(), &own.line()) })
     }
 
     /// The case of a failure that the team knows. Servers show it as skipped, like an unarmed run.

@@ -8,12 +8,11 @@ use crate::{
     any::AnySystem,
     cli::campaign::{
         coverage::{
-            Totals,
+            LACKING, Totals,
             gaps::{Gap, RUNS_MIN},
         },
         known::KNOWN,
     },
-    obligations,
     run::{Asked, Target},
     verdict::Class,
 };
@@ -21,8 +20,8 @@ use crate::{
 /// The number of names in one line of unreached things.
 const NAMES_MAX: usize = 12;
 
-/// The totals as text.
-pub(crate) fn table(system: &AnySystem, totals: &Totals, gaps: &[Gap]) -> String {
+/// The totals as text. `is_whole` says whether they are those of a whole search, so that holes count.
+pub(crate) fn table(system: &AnySystem, totals: &Totals, gaps: &[Gap], is_whole: bool) -> String {
     let mut text = String::new();
     let mut row = |name: &str, value: String| text.push_str(&format!("{name:<22} {value}\n"));
     row("seeds", format!("{}: {}", totals.runs, classes(totals)));
@@ -57,19 +56,19 @@ pub(crate) fn table(system: &AnySystem, totals: &Totals, gaps: &[Gap]) -> String
     for name in totals.unarmed() {
         row("unarmed", format!("{name}: too few runs reached the trigger to prove anything"));
     }
-    text.push_str(&unreached(totals, gaps));
+    text.push_str(&unreached(totals, gaps, is_whole));
     text
 }
 
 /// The number of runs in each class.
 pub(crate) fn classes(totals: &Totals) -> String {
-    let names = Class::ALL.iter().map(|class| class.as_str()).chain([KNOWN]);
+    let names = Class::ALL.iter().map(|class| class.as_str()).chain([KNOWN, LACKING]);
     let said = |name| if name == Class::Harness.as_str() { "without a verdict" } else { name };
     let counts = names.filter_map(|name| Some(format!("{} {}", totals.classes.get(name)?, said(name))));
     counts.collect::<Vec<_>>().join(", ")
 }
 
-fn unreached(totals: &Totals, gaps: &[Gap]) -> String {
+fn unreached(totals: &Totals, gaps: &[Gap], is_whole: bool) -> String {
     let mut text = String::new();
     for target in Target::ALL {
         let mut row = |what: &str, value: &str| {
@@ -95,6 +94,10 @@ fn unreached(totals: &Totals, gaps: &[Gap]) -> String {
     let holes: Vec<&str> = gaps.iter().filter(|gap| gap.is_hole()).map(|gap| gap.name.as_str()).collect();
     if !holes.is_empty() {
         text.push_str(&match totals.runs >= RUNS_MIN {
+            _ if !is_whole => {
+                "A shard sees only a part of the search, so only the merged campaign fails because of this.\n"
+                    .to_owned()
+            }
             true => format!(
                 "The campaign failed: {} runs never reached these steps, faults or knobs, and no reason is known: {}\n",
                 totals.runs,
@@ -108,11 +111,6 @@ fn unreached(totals: &Totals, gaps: &[Gap]) -> String {
 
 /// The totals as JSON.
 pub fn as_json(totals: &Totals, gaps: &[Gap]) -> serde_json::Value {
-    let points_reached: BTreeMap<_, _> = totals
-        .points_reached
-        .iter()
-        .filter(|(mark, _)| !obligations::is_mark(mark) && !crate::explored::is_mark(mark))
-        .collect();
     json!({
         "seeds": totals.runs,
         "twice": totals.twice,
@@ -124,7 +122,7 @@ pub fn as_json(totals: &Totals, gaps: &[Gap]) -> serde_json::Value {
         "faults_fired": totals.faults,
         "steps_planned": totals.steps_planned,
         "steps_done": totals.steps_done,
-        "points_reached": points_reached,
+        "points_reached": totals.points_reached,
         "points_fired": totals.points_fired,
         "facts": totals.facts,
         "operations_by_kind": totals.operations_by_kind,
@@ -151,7 +149,7 @@ mod tests {
         totals.steps_done = [("bounce".to_owned(), 3)].into();
         let hole = Gap { what: Target::Knob, name: "some.knob".to_owned(), reason: None };
         let left = Gap { what: Target::Step, name: "some-step".to_owned(), reason: Some("too loud") };
-        let text = table(AnySystem::of::<Counter>(), &totals, &[hole, left]);
+        let text = table(AnySystem::of::<Counter>(), &totals, &[hole, left], true);
         for line in [
             "plan steps             bounce 3\n",
             "simulator faults       disk-read 2\n",

@@ -1,4 +1,4 @@
-//! `replay --seeds`: runs one plan with other seeds, and counts the failures.
+//! `replay --seeds`: runs one plan with several seeds, and counts the failures.
 //!
 //! A failure that depends on a race needs the right times. They change with the seed, and also with the versions
 //! of the programs that take part.
@@ -9,72 +9,152 @@ use std::{
 };
 
 use crate::{
-    any::AnyPlan,
     cli::{
-        campaign::{self, pool::Pool},
-        exit,
+        campaign::{
+            self,
+            coverage::{Ran, Totals},
+            pool::{Done, Pool},
+            proof::{Proof, Runs},
+        },
+        kept::{FURTHER_SEEDS, Kept},
         output::{self, any_failure, progress, text::inline},
         seeds::Seeds,
         worker::Job,
     },
     report::blame,
+    run::IdleStep,
+    verdict::Class,
 };
 
-/// Runs the plan with each seed. Shows the failure with the lowest seed, and says how many seeds fail.
-pub fn try_all(plan: &AnyPlan, seeds: Seeds, fail_fast: bool, pool: &Pool) -> anyhow::Result<u8> {
-    let with = |seed| {
-        let mut plan = plan.clone();
-        (plan.seed, plan.recorded) = (seed, None);
-        plan
-    };
-    let bar = progress::bar(seeds.count());
-    let (mut ran, mut shown, mut shown_void) = (0_u64, None, None);
-    let (mut failed, mut void) = (BTreeSet::new(), BTreeSet::new());
-    let mut idle = BTreeMap::new();
-    pool.run(seeds.iter().map(|seed| Job::new(seed, &with(seed))), |done| {
-        bar.inc(1);
-        ran += 1;
-        for step in &done.outcome.stats.idle_steps {
-            idle.entry(step.step).or_insert((0, step.clone())).0 += 1;
-        }
-        let class = done.outcome.verdict.class;
-        if class.is_void() {
-            void.insert(done.number);
-        }
-        if !class.is_violation() {
-            if void.first() == Some(&done.number) {
-                shown_void = Some(done);
-            }
-            return ControlFlow::Continue(());
-        }
-        failed.insert(done.number);
-        if failed.first() == Some(&done.number) {
-            shown = Some(done);
-        }
-        if fail_fast { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-    })?;
-    bar.finish_and_clear();
-    if let Some(done) = shown.or(shown_void) {
-        let plan = with(done.number);
-        let found = campaign::blame::find(pool, &plan, &done.outcome.verdict, &[])?;
-        output::print(&blame::around(found.as_ref(), &any_failure::summary(&plan, &done.outcome, &done.stderr)));
-    }
-    for (_, it) in idle.values().filter(|(runs, _)| *runs == ran) {
-        output::print(&format!("step {} (`{}`) did nothing with any seed: {}\n", it.step, it.kind, inline(&it.why)));
-    }
-    output::print(&format!("{} of {ran} seeds fail{}\n", failed.len(), list(&failed)));
-    if !void.is_empty() {
-        output::print(&format!("{} of {ran} seeds prove nothing{}\n", void.len(), list(&void)));
-    }
-    Ok(match (failed.is_empty(), void.is_empty()) {
-        (false, _) => exit::VIOLATION,
-        (true, true) => exit::PASSED,
-        (true, false) => exit::VOID,
-    })
+/// The runs of one plan.
+pub struct Trial<'a> {
+    kept: &'a Kept,
+    pool: Pool,
+    totals: Totals,
+    seeds: BTreeSet<u64>,
+    /// The runs with a violation that is not known, and those that prove nothing. Only the first of each has its result.
+    failed: Group,
+    void: Group,
+    /// Each step that has done nothing, with the number of these runs.
+    idle: BTreeMap<usize, (u64, IdleStep)>,
+    /// Whether a run has lacked a step that the recorded failure needed.
+    has_missed_a_step: bool,
 }
 
-/// The seeds behind a colon, if there are any.
-fn list(seeds: &BTreeSet<u64>) -> String {
-    let seeds: Vec<String> = seeds.iter().map(u64::to_string).collect();
-    if seeds.is_empty() { String::new() } else { format!(": {}", seeds.join(", ")) }
+#[derive(Default)]
+struct Group {
+    seeds: BTreeSet<u64>,
+    first: Option<Done>,
+}
+
+impl Group {
+    fn add(&mut self, done: Done) {
+        self.seeds.insert(done.number);
+        if self.seeds.first() == Some(&done.number) {
+            self.first = Some(done);
+        }
+    }
+
+    /// The seeds behind a colon, if there are any.
+    fn list(&self) -> String {
+        let seeds: Vec<String> = self.seeds.iter().map(u64::to_string).collect();
+        if seeds.is_empty() { String::new() } else { format!(": {}", seeds.join(", ")) }
+    }
+}
+
+impl<'a> Trial<'a> {
+    pub fn new(kept: &'a Kept, pool: Pool) -> Self {
+        let (failed, void) = (Group::default(), Group::default());
+        let (totals, seeds, idle) = (Totals::default(), BTreeSet::new(), BTreeMap::new());
+        Self { kept, pool, totals, seeds, failed, void, idle, has_missed_a_step: false }
+    }
+
+    /// Runs these seeds. The plan of a failure also runs its own one, which is the only one that is known to fail.
+    pub fn run_seeds(&mut self, seeds: Seeds, with_own: bool, fail_fast: bool) -> std::io::Result<()> {
+        let own = Some(self.kept.plan.seed).filter(|own| with_own && !(seeds.first..=seeds.last).contains(own));
+        let total = seeds.count().saturating_add(u64::from(own.is_some()));
+        let ends = |trial: &Self| fail_fast && !trial.failed.seeds.is_empty();
+        self.run(&mut own.into_iter().chain(seeds.iter()), total, &ends)
+    }
+
+    /// Runs further seeds one by one, if all runs so far have missed a step. Returns whether it has run any.
+    pub fn insist(&mut self) -> std::io::Result<bool> {
+        let ends = |trial: &Self| trial.totals.runs > trial.void.seeds.len() as u64;
+        if ends(self) || !self.has_missed_a_step {
+            return Ok(false);
+        }
+        let unused = self.kept.other_seeds().filter(|seed| !self.seeds.contains(seed));
+        let seeds: Vec<u64> = unused.take(FURTHER_SEEDS.saturating_sub(self.seeds.len() - 1)).collect();
+        for seed in &seeds {
+            if !ends(self) && !self.pool.is_over() {
+                self.run(&mut std::iter::once(*seed), 1, &ends)?;
+            }
+        }
+        Ok(!seeds.is_empty())
+    }
+
+    fn run(
+        &mut self,
+        seeds: &mut (dyn Iterator<Item = u64> + Send),
+        total: u64,
+        ends: &dyn Fn(&Self) -> bool,
+    ) -> std::io::Result<()> {
+        let (kept, pool, bar) = (self.kept, self.pool, progress::bar(total));
+        pool.run(seeds.map(|seed| Job::new(seed, &kept.with_seed(seed))), |mut done| {
+            bar.inc(1);
+            kept.weigh(&mut done.outcome);
+            self.add(done);
+            if ends(self) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        })?;
+        bar.finish_and_clear();
+        Ok(())
+    }
+
+    /// Adds a run that [`Kept::weigh`] has seen. Its number is its seed.
+    pub fn add(&mut self, done: Done) {
+        let plan = &self.kept.plan;
+        let ran = Ran::new(plan, &done.outcome, false, &plan.body.known_failures);
+        self.totals.add(&ran);
+        self.seeds.insert(done.number);
+        self.has_missed_a_step |= self.kept.has_missed_a_step(&done.outcome);
+        for step in &done.outcome.stats.idle_steps {
+            self.idle.entry(step.step).or_insert((0, step.clone())).0 += 1;
+        }
+        if ran.class.is_void() {
+            self.void.add(done);
+        } else if ran.class.is_violation() && !ran.is_known {
+            self.failed.add(done);
+        }
+    }
+
+    pub fn proof(&self) -> Proof {
+        Runs::new(self.kept.plan.system, &self.totals).proof()
+    }
+
+    /// Shows the failure with the lowest seed, and says how many seeds fail. If none has passed either, `shows_void`
+    /// says whether it shows a run that proves nothing.
+    pub fn report(&self, shows_void: bool) -> std::io::Result<()> {
+        let is_void =
+            |done: &&Done| self.totals.count(Class::Pass) == 0 || done.outcome.verdict.class != Class::Unarmed;
+        let void = self.void.first.as_ref().filter(|_| shows_void).filter(is_void);
+        if let Some(done) = self.failed.first.as_ref().or(void) {
+            let plan = self.kept.with_seed(done.number);
+            let found = campaign::blame::find(&self.pool, &plan, &done.outcome.verdict, &[])?;
+            output::print(&blame::around(found.as_ref(), &any_failure::summary(&plan, &done.outcome, &done.stderr)));
+        }
+        let runs = self.totals.runs;
+        let mut text = String::new();
+        for (_, it) in self.idle.values().filter(|(idle_runs, _)| *idle_runs == runs) {
+            text += &format!("step {} (`{}`) did nothing with any seed: {}\n", it.step, it.kind, inline(&it.why));
+        }
+        text += &format!("{} of {runs} seeds fail{}\n", self.failed.seeds.len(), self.failed.list());
+        if !self.void.seeds.is_empty() {
+            text += &format!("{} of {runs} seeds prove nothing{}\n", self.void.seeds.len(), self.void.list());
+        }
+        for (fingerprint, known) in &self.totals.known {
+            text += &format!("{known} of {runs} seeds have the known failure {}\n", inline(fingerprint));
+        }
+        output::print(&(text + &self.proof().lines()));
+        Ok(())
+    }
 }

@@ -38,7 +38,7 @@ pub fn page(systems: Systems, dir: &Path) -> anyhow::Result<(String, String)> {
         true => format!("No failure in {}", counted(seeds, "seed")),
         false => format!("{} after {}", overview.counts(), counted(seeds, "seed")),
     };
-    let all = overview.summary.as_ref().map_or_else(Vec::new, |summary| summary.totals.obligations());
+    let all = overview.summary.as_ref().map_or_else(Vec::new, |summary| summary.totals.obligations(overview.system));
     let impossible = obligations::impossible(&all).count() as u64;
     headline.extend((impossible > 0).then(|| format!("; {} cannot be met", counted(impossible, "obligation"))));
     let system = overview.system;
@@ -80,7 +80,7 @@ fn title(status: Status) -> &'static str {
     }
 }
 
-fn failure(system: &AnySystem, Sorted { failure, count, .. }: &Sorted) -> Markup {
+fn failure(system: &AnySystem, Sorted { failure, count, status, sightings }: &Sorted) -> Markup {
     let record = &failure.record;
     let page = [SHRUNK_PAGE, PAGE].into_iter().find(|name| failure.folder.join(name).exists());
     let plan = failure.plans().next().map(|(_, plan)| plan);
@@ -105,6 +105,7 @@ fn failure(system: &AnySystem, Sorted { failure, count, .. }: &Sorted) -> Markup
             @if let Some(cause) = record.cause.as_ref().filter(|cause| !cause.is_empty()) {
                 p.note { "it needs: " code { (cause.join(", ")) } }
             }
+            @if *status == Status::Resolved { p.note { (sightings.luck_in_words()) "; " (sightings.ruled_out()) } }
             @if !steps.is_empty() { pre { (steps.join("\n")) } }
             pre.commands { code { (failure.reproduce().trim_start_matches("Reproduce: ")) } }
         }
@@ -173,8 +174,9 @@ fn properties(summary: &Summary) -> Markup {
 
 fn covered(system: &AnySystem, summary: &Summary) -> Markup {
     let totals = &summary.totals;
-    let is_random = summary.campaign.identity.source == system.swarm();
-    let gaps = if is_random { gaps::gaps(system, None, totals) } else { Vec::new() };
+    let is_random = summary.campaign.expects_everything(system);
+    let gaps =
+        if is_random { gaps::gaps_of_corpus(system, &summary.campaign.search.left_out, totals) } else { Vec::new() };
     html! {
         section aria-labelledby="covered" {
             h2 #covered { "What campaign " (summary.campaign.number) " covered" }
@@ -184,7 +186,7 @@ fn covered(system: &AnySystem, summary: &Summary) -> Markup {
                     (format!("{:.0}", chance * 100.0)) " of the next 100 seeds should reach a new one."
                 }
             }
-            pre { (coverage::table(system, totals, &gaps)) }
+            pre { (coverage::table(system, totals, &gaps, true)) }
         }
     }
 }

@@ -9,6 +9,7 @@ use harness::{
 use machine::cluster::{Death, HostId, ProgramId};
 
 use super::{STOP_MAX, Servers};
+use crate::spec::terms::Gap;
 use crate::{
     facts::{
         Fact,
@@ -109,7 +110,7 @@ impl Servers {
             return fail("system-starts", format!("`{name}` has ended with the status 0, so nothing is left to test"));
         }
         if !is_awaited {
-            core.gap(format!("`{name}` after its end with the status 0: it had no port"));
+            core.gap(Gap::Job.with(&[&name]));
         }
         Ok(true)
     }

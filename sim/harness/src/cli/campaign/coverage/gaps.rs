@@ -35,6 +35,22 @@ impl Gap {
     }
 }
 
+/// Returns the steps and knobs that the random plans of a system file leave out, for a corpus to keep.
+pub fn left_out_by_file(setup: &AnyPlan) -> Vec<(String, String)> {
+    let all = setup.system.typed.left_out(Some(setup));
+    all.iter().map(|left| (left.target.as_str().to_owned(), left.name.to_owned())).collect()
+}
+
+/// The gaps of a campaign whose system file is not at hand. `left_out` comes from [`left_out_by_file`].
+pub fn gaps_of_corpus(system: &AnySystem, left_out: &[(String, String)], totals: &Totals) -> Vec<Gap> {
+    let mut all = gaps(system, None, totals);
+    for gap in all.iter_mut().filter(|_| system.needs_file) {
+        let is_left_out = left_out.iter().any(|(target, name)| target == gap.what.as_str() && *name == gap.name);
+        gap.reason = is_left_out.then_some("the system file does not ask for it");
+    }
+    all
+}
+
 /// The gaps of a campaign of random plans. `setup` is that of its system file.
 pub fn gaps(system: &AnySystem, setup: Option<&AnyPlan>, totals: &Totals) -> Vec<Gap> {
     let left_out = system.typed.left_out(setup);

@@ -1,0 +1,126 @@
+//! The answers of installed programs to the commands that read a system file.
+
+use std::path::{Path, PathBuf};
+
+use harness::{
+    Outcome, Plan,
+    cli::input::Refused,
+    evidence::{Evidence, Term},
+    losses::Effort,
+    plan::{Needs, Recorded},
+    registry::Entry,
+    run::{Coverage, LeftOut, Target},
+    system::{Asked, External, FalliblePlanner, PlansFor},
+    verdict::Verdict,
+};
+
+use super::{explain, functions, ingredients, moving, needs, rounds, shortcuts};
+use crate::{
+    run::{self, summary, used},
+    search::{self, Planner},
+    spec::{Description, Installed, faults, file, terms},
+};
+
+impl External<Self> for Installed {
+    fn read(&self, name: &Path) -> Option<Result<Description, Refused>> {
+        file::is_named(name).then(|| file::read(name).map_err(Refused))
+    }
+
+    fn planner(&self, system: &Description, plans: PlansFor) -> Option<FalliblePlanner<Self>> {
+        let planner = if plans == PlansFor::Costs { Planner::new(system).of_costs() } else { Planner::new(system) };
+        Some(Box::new(move |scenario, seed, options| planner.try_plan(scenario, seed, options)))
+    }
+
+    fn left_out(&self, system: &Description) -> Vec<LeftOut> {
+        let reason = "the system file does not ask for it";
+        let settings = system.settings();
+        let knobs =
+            search::knobs_left_out(&settings).into_iter().map(|name| LeftOut { target: Target::Knob, name, reason });
+        super::left_out(&faults::drawn(system, &settings)).into_iter().chain(knobs).collect()
+    }
+
+    fn draws(&self, system: &Description) -> String {
+        moving::draws(system)
+    }
+
+    fn list(&self, system: &Description, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>> {
+        (list == functions::LIST.name).then(|| functions::of(system, pattern))
+    }
+
+    fn words(&self, term: &Term) -> Option<String> {
+        terms::words(term)
+    }
+
+    fn summary(&self, system: &Description, coverage: &Coverage) -> Vec<String> {
+        summary::lines(system, coverage)
+    }
+
+    fn used_files(&self, outcome: &Outcome) -> Vec<String> {
+        used::Notes::of(outcome).used
+    }
+
+    fn programs(&self, system: &Description) -> Vec<String> {
+        used::of_system(system)
+    }
+
+    fn place_of_file(&self, system: &Description, name: &str) -> PathBuf {
+        used::place(system, name)
+    }
+
+    fn listing(&self, system: &Description, outcome: Option<&Outcome>) -> Vec<String> {
+        outcome.map_or_else(|| used::listing(system), |outcome| used::Notes::of(outcome).listing)
+    }
+
+    fn releases(&self, system: &Description) -> [Option<PathBuf>; 2] {
+        let paths = system.settings().paths;
+        [paths.first, paths.upgrade].map(|directory| directory.map(Into::into))
+    }
+
+    fn moved(&self, plan: &Plan<Self>, system: &Description) -> (Plan<Self>, Vec<String>) {
+        moving::moved(plan, system)
+    }
+
+    fn add_needs(&self, plan: &Plan<Self>, failure: &Recorded, evidence: &Evidence, needs: &mut Needs) {
+        needs::add(plan, failure, evidence, needs);
+    }
+
+    fn has_had(&self, plan: &Plan<Self>, evidence: &Evidence, term: &Term) -> bool {
+        needs::has_had(plan, evidence, term)
+    }
+
+    fn can_hide(&self, excuse: &Term, check: &str) -> bool {
+        needs::can_hide(excuse, check)
+    }
+
+    fn ingredients(&self, plan: &Plan<Self>, outcome: &Outcome) -> Option<Vec<String>> {
+        Some(ingredients::of(plan, outcome))
+    }
+
+    fn shortcuts(&self, plan: &Plan<Self>, outcome: &Outcome) -> Vec<(String, Plan<Self>)> {
+        [rounds::smaller(plan, outcome), shortcuts::fewer_holds(plan, outcome)].concat()
+    }
+
+    fn without_faults(&self, plan: &Plan<Self>) -> Option<Plan<Self>> {
+        Some(run::without_faults(plan))
+    }
+
+    fn advice_without_faults(&self, system: &Description, verdict: &Verdict) -> Option<String> {
+        explain::advice(system, verdict)
+    }
+
+    fn explain(&self, plan: &Plan<Self>, asked: Asked<'_>) -> Vec<String> {
+        match asked {
+            Asked::No(outcome) => explain::losses_if_cheap(plan, outcome),
+            Asked::Until(ends) => explain::losses(plan, Effort::Until(ends)),
+            _ => explain::losses(plan, Effort::Full),
+        }
+    }
+
+    fn can_enter(&self) -> bool {
+        true
+    }
+
+    fn earlier_worker_variables(&self) -> &'static [&'static str] {
+        &["REENACT_SYSTEM"]
+    }
+}

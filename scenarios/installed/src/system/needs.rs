@@ -1,0 +1,218 @@
+//! Says what a failure has needed beside its steps, and whether a later run has had the same.
+//!
+//! A need is something that a change of the system file can take away without fixing the bug: a workload, a release, a
+//! choice, or a key that the failed check depends on. Only those that can matter for that check count, so that a
+//! harmless edit leaves a regression test green.
+
+use std::path::Path;
+
+use harness::{
+    Plan,
+    evidence::{AssertionResult, Evidence, Row, Term},
+    plan::{Nanos, Needs, Recorded},
+};
+use histories::workload::Kind as Workload;
+
+use crate::{
+    check::{ACKNOWLEDGED, PROCEDURES_END},
+    spec::{
+        Installed,
+        choices::{self, Of},
+        flat, knobs,
+        operator::{Do, Invariant},
+        secrets,
+        settings::{Holds, Restart, Settings},
+        steps::{Action, Kind},
+        terms::{Need, Relaxed, Sort},
+        workloads,
+    },
+};
+
+const PROGRAMS_GO_ON: &str = "programs-go-on";
+const NO_ALARMS: &str = "no-alarms";
+const COMES_BACK: &str = "comes-back";
+const INVARIANTS: &str = "invariants";
+const ASSERTIONS: &str = "assertions";
+const CLIENT_AGREES: &str = "client-agrees";
+
+/// The checkers of the operations on keys.
+const OF_KEYS: [&str; 3] = [ACKNOWLEDGED, "machines-agree", "linearizable"];
+
+/// Adds the needs of a failure.
+pub fn add(plan: &Plan<Installed>, failure: &Recorded, evidence: &Evidence, needs: &mut Needs) {
+    let settings = plan.setup.settings();
+    let is_of_operator = [INVARIANTS, PROCEDURES_END].contains(&failure.check.as_str());
+    let admins = settings.operator.admins.iter().filter(|admin| is_of_operator && is_named(&admin.name, failure));
+    let is_in_plan = |name: &str| plan.steps.iter().any(|step| is_admin(&step.action, name));
+    needs.had.extend(admins.filter(|admin| is_in_plan(&admin.name)).map(|admin| Sort::Admin.with(&[&admin.name])));
+    // A sound program prints no alarm, and never reaches an assertion `unreachable`. The checks of procedures fail in the
+    // name of the checker of invariants, although a file may have none.
+    let may_be_idle = |check: &str| match check {
+        INVARIANTS => settings.operator.invariants.is_empty(),
+        _ => [NO_ALARMS, ASSERTIONS].contains(&check),
+    };
+    needs.check.take_if(|check| may_be_idle(check));
+    needs.had.extend(of_file(plan, &settings).into_iter().filter(|term| matters(term, plan, failure)));
+    needs.had.extend(of_run(evidence, failure));
+    needs.had.extend(workloads::drawn(plan, &settings).map(|table| Sort::Workload.with(&[table.kind.as_str()])));
+    let allowed = allowed_excuses(plan, &settings, needs);
+    needs.excused.extend(allowed);
+    needs.excused.retain(|excuse| can_hide(excuse, &failure.check));
+}
+
+/// Whether a run has had a need.
+pub fn has_had(plan: &Plan<Installed>, evidence: &Evidence, term: &Term) -> bool {
+    let (settings, name) = (plan.setup.settings(), term.name(0));
+    match Need::of_term(term) {
+        Some(Need::Time) => name.parse().is_ok_and(|needed: Nanos| time(plan) >= needed),
+        Some(Need::Recovery) => name.parse().is_ok_and(|needed: Nanos| plan.setup.limits.recovery <= needed),
+        Some(Need::Holders) => name.parse().is_ok_and(|needed| settings.holders().len() >= needed),
+        Some(Need::Copies) => name.parse().is_ok_and(|needed| copies(&settings) >= needed),
+        Some(Need::Assertion) => evidence
+            .rows()
+            .any(|(row, _)| matches!(row, Row::Assertion(own, AssertionResult::Held) if own.name == name)),
+        Some(_) => of_file(plan, &settings).contains(term),
+        None => evidence.count(&Row::Met(term.clone())) > 0,
+    }
+}
+
+/// Whether an excuse can hide a failure of a checker.
+pub fn can_hide(excuse: &Term, check: &str) -> bool {
+    let is_of_programs = [PROGRAMS_GO_ON, COMES_BACK].contains(&check);
+    match Relaxed::of_term(excuse) {
+        Some(Relaxed::RestartPolicy | Relaxed::DiskError | Relaxed::Joining) => is_of_programs,
+        Some(Relaxed::Loss) => !is_of_programs && ![NO_ALARMS, ASSERTIONS, PROCEDURES_END].contains(&check),
+        Some(Relaxed::EmptyDisk) => check == INVARIANTS,
+        // The plan's own knobs end the run early, with each build.
+        Some(Relaxed::EarlyEnd) => false,
+        Some(Relaxed::Damage) | None => true,
+    }
+}
+
+/// The time with operations and faults.
+fn time(plan: &Plan<Installed>) -> Nanos {
+    plan.setup.limits.time.min(plan.knobs.get(knobs::TIME))
+}
+
+/// The number of machines that have all data.
+fn copies(settings: &Settings) -> usize {
+    settings.members().filter(|node| settings.nodes[*node].holds == Holds::All).count()
+}
+
+fn is_admin(action: &Action, table: &str) -> bool {
+    matches!(action, Action::Admin { name, .. } if name == table)
+}
+
+/// Whether the fingerprint of a failure has the letters of a name. It has neither numbers nor all punctuation.
+fn is_named(name: &str, failure: &Recorded) -> bool {
+    let letters = |text: &str| text.chars().filter(|c| c.is_alphabetic()).collect::<String>();
+    let site = failure.fingerprint.splitn(3, '/').nth(2).unwrap_or_default();
+    name.split('*').all(|part| letters(site).contains(&letters(part)))
+}
+
+/// Returns the needs that the text of a plan can meet.
+fn of_file(plan: &Plan<Installed>, settings: &Settings) -> Vec<Term> {
+    let (system, keys) = (&plan.setup, flat::of(&plan.setup.text));
+    let choice = |choice: choices::Choice| match choice.of {
+        Of::Variable => Some(Need::Choice.with(&[&choice.key, &choice.first_value()])),
+        Of::Count => Some(Need::Count.with(&[&choice.key, &choice.first_value()])),
+        Of::Disk => None,
+    };
+    let mut all: Vec<Term> = choices::all(&system.text).into_iter().filter_map(choice).collect();
+    all.push(Need::Time.with(&[&time(plan).to_string()]));
+    all.push(Need::Recovery.with(&[&system.limits.recovery.to_string()]));
+    all.push(Need::Disk.with(&[&system.limits.disk.to_string()]));
+    all.push(Need::Holders.with(&[&settings.holders().len().to_string()]));
+    all.push(Need::Copies.with(&[&copies(settings).to_string()]));
+    let variables = secrets::hashes(&system.text, Path::new(&system.folder));
+    all.extend(variables.iter().map(|(name, hash)| Need::Variable.with(&[name, hash])));
+    all.extend(settings.paths.first.iter().map(|_| Need::Release.with(&["--path"])));
+    all.extend(settings.paths.upgrade.iter().map(|_| Need::Release.with(&["--upgrade-path"])));
+    all.extend(system.client.has_program().then(|| Need::Keys.into()));
+    all.extend((settings.are_reads_fresh || system.client.is_linearizable).then(|| Need::FreshReads.into()));
+    all.extend(system.alarms.iter().map(|alarm| Need::Alarm.with(&[alarm])));
+    let with_ready = system.nodes.iter().zip(&settings.nodes).filter(|(node, _)| node.ready.is_some());
+    all.extend(with_ready.map(|(_, own)| Need::Ready.with(&[&own.kind])));
+    for Invariant { name, holds, .. } in &settings.operator.invariants {
+        all.extend(holds.iter().map(|property| Need::Invariant.with(&[name, property.as_str()])));
+    }
+    for table in &settings.workloads {
+        let kind = table.kind.as_str();
+        let value = |key| keys.get(&format!("workload.{kind}.{key}")).map_or("default", String::as_str);
+        all.extend(workloads::guarantees(table.kind).iter().map(|key| Need::Guarantee.with(&[kind, key, value(key)])));
+    }
+    all
+}
+
+/// Whether a failure may depend on a term of [`of_file`].
+fn matters(term: &Term, plan: &Plan<Installed>, failure: &Recorded) -> bool {
+    let (check, name) = (failure.check.as_str(), term.name(0));
+    let is_of_data = OF_KEYS.contains(&check) || Workload::ALL.iter().any(|kind| kind.as_str() == check);
+    let mut actions = plan.steps.iter().map(|step| &step.action);
+    match Need::of_term(term) {
+        Some(Need::Disk) => actions.any(|action| matches!(action, Action::PowerLoss { disk: None, .. })),
+        Some(Need::Holders | Need::Copies) => is_of_data,
+        Some(Need::FreshReads) => check == ACKNOWLEDGED,
+        Some(Need::Guarantee) => name == check,
+        Some(Need::Recovery) => check == COMES_BACK,
+        Some(Need::Ready) => check == COMES_BACK && is_named(name, failure),
+        Some(Need::Invariant) => check == INVARIANTS && is_named(name, failure),
+        Some(Need::Alarm) => {
+            let is_unclear = !plan.setup.alarms.iter().any(|alarm| is_named(alarm, failure));
+            check == NO_ALARMS && (is_unclear || is_named(name, failure))
+        }
+        _ => true,
+    }
+}
+
+/// Returns the needs that only the evidence of the failing run shows.
+fn of_run(evidence: &Evidence, failure: &Recorded) -> Vec<Term> {
+    let check = failure.check.as_str();
+    let is_needed = |met: &Term| match Sort::of_term(met) {
+        Some(Sort::Upgrade | Sort::Rollback) => true,
+        Some(Sort::Fault) => [Kind::DiskFault, Kind::DiskFull].iter().any(|kind| kind.as_str() == met.name(0)),
+        Some(Sort::Dump) => OF_KEYS.contains(&check),
+        Some(Sort::Verify) => check == CLIENT_AGREES,
+        Some(Sort::Logs) => check == NO_ALARMS,
+        _ => false,
+    };
+    let need = |(row, _): (&Row, u64)| match row {
+        Row::Assertion(own, AssertionResult::Failed) if own.kind != "unreachable" => {
+            Some(Need::Assertion.with(&[&own.name]))
+        }
+        Row::Met(term) if is_needed(term) => Some(term.clone()),
+        _ => None,
+    };
+    evidence.rows().filter_map(need).collect()
+}
+
+/// Returns the excuses that a run of the plan may have. The failing one may have ended before it got to them.
+fn allowed_excuses(plan: &Plan<Installed>, settings: &Settings, needs: &Needs) -> Vec<Term> {
+    let has = |kind: Kind| plan.steps.iter().any(|step| step.action.sort() == kind);
+    let admins = || settings.operator.admins.iter().filter(|_| has(Kind::Admin));
+    let has_move = |is_it: fn(&Do) -> bool| admins().flat_map(|admin| &admin.moves).any(|it| is_it(&it.action));
+    let starts = has_move(|action| matches!(action, Do::Start(_) | Do::Restart(_)));
+    let empties = has(Kind::Damage) || has_move(|action| matches!(action, Do::Lose { .. } | Do::Wipe { .. }));
+    let of_steps = [
+        (Relaxed::DiskError, has(Kind::DiskFault) || has(Kind::DiskFull)),
+        (Relaxed::Damage, has(Kind::Damage)),
+        (Relaxed::Joining, starts),
+        (Relaxed::EmptyDisk, empties),
+    ];
+    let mut all = Vec::new();
+    for node in &settings.nodes {
+        all.extend(of_steps.iter().filter(|(_, is_allowed)| *is_allowed).map(|(it, _)| it.with(&[&node.kind])));
+        let policies = Restart::ALL.iter().filter(|policy| **policy != Restart::Never && **policy <= node.restart);
+        all.extend(policies.map(|policy| Relaxed::RestartPolicy.with(&[&node.kind, policy.as_str()])));
+    }
+    for admin in admins() {
+        // A table that has run has shown whether it may lose writes by default.
+        let has_run = needs.steps.iter().any(|step| is_admin(&plan.steps[step - 1].action, &admin.name));
+        let may_lose = |action: &Do| match action {
+            Do::Lose { may_lose } | Do::Wipe { may_lose } => may_lose.unwrap_or(!has_run),
+            _ => false,
+        };
+        all.extend(admin.moves.iter().any(|it| may_lose(&it.action)).then(|| Relaxed::Loss.with(&[&admin.name])));
+    }
+    all
+}

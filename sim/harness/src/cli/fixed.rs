@@ -1,0 +1,92 @@
+//! The statistics behind "is it fixed?", for `confirm` and for the corpus.
+//!
+//! Suppose that a failure came with k of N seeds, and then with none of M further ones. If nothing has changed, each of
+//! the k failures was as likely to come with any of the N + M seeds. So the chance that all came early is at most
+//! (N / (N + M))^k. That holds for every rate of the failure, and also if the N seeds end with the k-th failure.
+
+/// The greatest chance of luck at which `confirm` says `fixed`, and `prune` removes the last plan of a cause.
+pub const FIXED: f64 = 1.0 / 128.0;
+
+/// The greatest chance of luck at which a corpus calls a failure resolved. The next campaign can take that back.
+pub const RESOLVED: f64 = 0.05;
+
+/// The chance with which a failure of the ruled-out rate passes all seeds nevertheless.
+const MISSED: f64 = 0.05;
+
+/// How often one cause of a failure was seen, and for how long it has stayed away.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
+pub struct Sightings {
+    /// The number of seeds that have failed.
+    pub failures: u64,
+    /// The number of seeds among which they came.
+    pub seeds: u64,
+    /// The number of later seeds that have passed.
+    pub passes: u64,
+}
+
+impl Sightings {
+    /// Returns the chance of so many passes if the failure were as frequent as before.
+    pub fn luck(self) -> f64 {
+        let share = self.seeds.max(1) as f64 / (self.seeds.max(1) + self.passes) as f64;
+        share.powi(i32::try_from(self.failures).unwrap_or(i32::MAX))
+    }
+
+    /// Returns that chance as a clause.
+    pub fn luck_in_words(self) -> String {
+        const SHOWN_MAX: f64 = 1e6;
+        format!("without a fix, the chance of that is at most 1 in {}", (1.0 / self.luck()).min(SHOWN_MAX) as u64)
+    }
+
+    /// Says which rate of failure the passes rule out. A fix may only have made the bug rarer.
+    pub fn ruled_out(self) -> String {
+        let rate = 1.0 - MISSED.powf(1.0 / self.passes.max(1) as f64);
+        match (1.0 / rate) as u64 {
+            0 | 1 => "so few passes rule out no rate of failure".to_owned(),
+            one_in => {
+                format!("with 95% confidence, fewer than 1 in {one_in} seeds still fail; a rarer bug is not ruled out")
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sightings(failures: u64, seeds: u64, passes: u64) -> Sightings {
+        Sightings { failures, seeds, passes }
+    }
+
+    #[test]
+    fn one_sighting_needs_nineteen_times_as_many_passes() {
+        assert_eq!(sightings(1, 100, 300).luck(), 0.25);
+        assert!(sightings(1, 100, 1899).luck() > RESOLVED && sightings(1, 100, 1900).luck() <= RESOLVED);
+        assert_eq!(sightings(7, 49, 49).luck(), FIXED);
+        assert_eq!([sightings(0, 9, 900).luck(), sightings(7, 7, 0).luck()], [1.0; 2]);
+    }
+
+    /// Sums the binomial distribution of the sightings, for rates from 1 in 10,000 to nearly 1.
+    #[test]
+    fn no_rate_of_an_unfixed_bug_beats_the_stated_error() {
+        for (seeds, passes) in [(20, 4), (20, 20), (20, 400), (200, 100), (200, 4000)] {
+            for rate in (0..90).map(|step| 1e-4 * 1.1_f64.powi(step)) {
+                let mut chance = (1.0 - rate).powi(seeds);
+                let mut wrong = 0.0;
+                for failures in 1..=seeds {
+                    chance *= f64::from(seeds - failures + 1) / f64::from(failures) * rate / (1.0 - rate);
+                    if sightings(failures as u64, seeds as u64, passes as u64).luck() <= RESOLVED {
+                        wrong += chance * (1.0 - rate).powi(passes);
+                    }
+                }
+                assert!(wrong <= RESOLVED, "{seeds} seeds, {passes} passes, rate {rate}: {wrong}");
+            }
+        }
+    }
+
+    #[test]
+    fn more_passes_rule_out_a_lower_rate() {
+        assert!(sightings(7, 7, 200).ruled_out().contains("fewer than 1 in 67 seeds"));
+        assert!(sightings(7, 7, 8).ruled_out().contains("fewer than 1 in 3 seeds"));
+        assert!(sightings(7, 7, 0).ruled_out().contains("no rate"));
+    }
+}

@@ -1,0 +1,135 @@
+//! A kept plan as the test of a later build.
+//!
+//! `replay`, `confirm` and `fuzz` all move the plan with [`Kept::moved`], and pass each outcome through
+//! [`Kept::weigh`]. So no command counts a pass that lacks what the failure needed.
+
+use crate::{
+    any::AnyPlan,
+    cli::{campaign::known, input::Refused, output::text::inline, tested::Paths},
+    evidence::Evidence,
+    plan::{Needs, Recorded},
+    run::Outcome,
+    verdict::{Class, Verdict},
+};
+
+/// The name that reports show instead of a checker if a run lacks something that the failure of its plan needed.
+pub const NEEDS_MET: &str = "needs-met";
+
+/// The further seeds that a plan gets if its steps miss their events with its own. A fix changes all times.
+pub const FURTHER_SEEDS: usize = 5;
+
+/// The end of the detail of such a run.
+const REMEDY: &str = "adapt the plan, or remove what the failure does not need from its `[recorded.needs]`";
+
+/// A plan with the build to test, and the knowledge about its failure.
+#[derive(Clone)]
+pub struct Kept {
+    /// The plan, without its recorded outcome.
+    pub plan: AnyPlan,
+    /// The recorded outcome if that is a violation, with what it needed.
+    pub failure: Option<(Recorded, Needs)>,
+    /// A sentence for each difference between the kept plan and this one.
+    pub differences: Vec<String>,
+}
+
+impl Kept {
+    /// The plan with the build that it pins.
+    pub fn pinned(plan: &AnyPlan) -> Self {
+        let failure = plan.recorded.clone().filter(|recorded| recorded.class.is_violation());
+        let failure = failure.map(|recorded| (recorded.clone(), plan.needs_of(&recorded)));
+        Self { plan: AnyPlan { recorded: None, ..plan.clone() }, failure, differences: Vec::new() }
+    }
+
+    /// The plan with the present images, and with these directories of releases.
+    pub fn renewed(plan: &AnyPlan, paths: &Paths) -> Result<Self, Refused> {
+        let kept = Self::pinned(plan);
+        Ok(Self { plan: paths.renew(&kept.plan)?, ..kept })
+    }
+
+    /// The plan with the setup of another system file. The error names a thing of the steps that this file lacks.
+    pub fn moved(plan: &AnyPlan, setup: &AnyPlan) -> Result<Self, String> {
+        let (kept, system) = (Self::pinned(plan), plan.system);
+        if !setup.system.is(system) {
+            return Err("it tests another kind of system".to_owned());
+        }
+        let (moved, differences) = system.typed.moved(&kept.plan, setup);
+        let plan = system.typed.parse(system, &moved.to_string()).map_err(|error| error.problem.to_string())?;
+        Ok(Self { plan, differences, ..kept })
+    }
+
+    /// Keeps only the needs that another failure of the plan has had, too. The steps of the first such failure count if
+    /// the plan records none, as those of earlier releases do.
+    pub fn narrow(&mut self, other: Needs, is_first: bool) {
+        let Some((_, needs)) = &mut self.failure else { return };
+        if is_first && needs.steps.is_empty() {
+            needs.steps.clone_from(&other.steps);
+        }
+        needs.narrow(&other);
+    }
+
+    /// Returns a line for each difference.
+    pub fn lines(&self) -> String {
+        self.differences.iter().map(|difference| format!("  {}\n", inline(difference))).collect()
+    }
+
+    pub fn with_seed(&self, seed: u64) -> AnyPlan {
+        AnyPlan { seed, ..self.plan.clone() }
+    }
+
+    /// Returns the seeds from 1 on, without that of the plan.
+    pub fn other_seeds(&self) -> impl Iterator<Item = u64> + use<> {
+        let own = self.plan.seed;
+        (1..).filter(move |seed| *seed != own)
+    }
+
+    /// Whether a run has the recorded failure.
+    pub fn is_repeated_by(&self, verdict: &Verdict) -> bool {
+        self.failure.as_ref().is_some_and(|(recorded, _)| recorded.is_failure_of(verdict))
+    }
+
+    /// Whether a weighed run lacks a step, so that another seed may do better.
+    pub fn has_missed_a_step(&self, outcome: &Outcome) -> bool {
+        let is_needed = |step: &usize| self.failure.as_ref().is_some_and(|(_, needs)| needs.steps.contains(step));
+        outcome.verdict.class == Class::Unarmed && outcome.stats.idle_steps.iter().any(|idle| is_needed(&idle.step))
+    }
+
+    /// Makes a run unarmed if it says nothing about the recorded failure. The detail then says what it lacked.
+    pub fn weigh(&self, outcome: &mut Outcome) {
+        let Some((recorded, needs)) = &self.failure else { return };
+        let detail = match outcome.verdict.class {
+            Class::Pass => match self.lacks(recorded, needs, outcome).join("; ") {
+                lacks if lacks.is_empty() => return,
+                lacks => format!("the run passes, but proves nothing about the recorded failure: {lacks}; {REMEDY}"),
+            },
+            _ if self.is_repeated_by(&outcome.verdict) => return,
+            _ if known::accepts(&self.plan.body.known_failures, &self.plan, outcome) => {
+                format!(
+                    "a known failure has ended the run, and may hide the recorded one: {}",
+                    outcome.verdict.fingerprint
+                )
+            }
+            _ => return,
+        };
+        let Verdict { step, time_ns, trace, .. } = outcome.verdict;
+        outcome.verdict = Verdict::new(Class::Unarmed, NEEDS_MET, detail, step, time_ns, trace);
+    }
+
+    /// Returns a clause for each thing that a passing run lacks.
+    fn lacks(&self, recorded: &Recorded, needs: &Needs, outcome: &Outcome) -> Vec<String> {
+        let (system, stats) = (self.plan.system, &outcome.stats);
+        let evidence = Evidence::of(&stats.coverage.points_reached);
+        let idle = stats.idle_steps.iter().filter(|idle| needs.steps.contains(&idle.step));
+        let mut lacks: Vec<String> =
+            idle.map(|idle| format!("step {} (`{}`) did nothing: {}", idle.step, idle.kind, idle.why)).collect();
+        let missing = needs.steps.iter().filter(|step| **step > self.plan.body.steps.len());
+        lacks.extend(missing.map(|step| format!("the plan has no step {step}")));
+        let unreached = needs.check.iter().filter(|check| !stats.checks_reached.contains(check));
+        lacks.extend(unreached.map(|check| format!("`{check}` checked nothing")));
+        let not_had = system.typed.not_had(&self.plan, &evidence, needs);
+        lacks.extend(not_had.iter().map(|term| format!("it lacked {}", system.words(term))));
+        let new = evidence.excuses().filter(|excuse| !needs.excused.contains(excuse));
+        let hiding = new.filter(|excuse| system.typed.can_hide(excuse, &recorded.check));
+        lacks.extend(hiding.map(|excuse| format!("it newly excused {}", system.words(excuse))));
+        lacks
+    }
+}

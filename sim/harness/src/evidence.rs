@@ -1,0 +1,202 @@
+//! The record of what runs have done and checked.
+//!
+//! A run adds typed [`Row`]s, each with a count, and the rows of many runs add up over shards and merges. No row has a
+//! sentence. A system names its things with [`Term`]s, and gives the words for a term only when a command prints it.
+//!
+//! The released type [`Coverage`](crate::run::Coverage) cannot get another field. So the rows travel in its map of
+//! counts, each as JSON behind a prefix. `released` reads the marks that earlier releases have put there.
+
+pub(crate) mod released;
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::explored::Aim;
+
+/// The beginning of the key of a row.
+const PREFIX: &str = "evidence ";
+
+/// The kind of a term that is only a sentence: one of an earlier release, or of a library that has no terms.
+const WORDS: &str = "words";
+
+/// A thing that a system names: its kind, and then the names that tell it from others of this kind, as in
+/// `["workload", "log"]`. Plans and corpora keep terms, so a kind never changes.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(transparent)]
+#[non_exhaustive]
+pub struct Term(pub(crate) Vec<String>);
+
+impl Term {
+    /// The thing of this kind with these names.
+    pub fn new(kind: &str, names: &[&str]) -> Self {
+        Self([kind].iter().chain(names).map(|part| (*part).to_owned()).collect())
+    }
+
+    /// A term that is only this sentence.
+    pub fn of_words(words: &str) -> Self {
+        Self::new(WORDS, &[words])
+    }
+
+    /// Its kind.
+    pub fn kind(&self) -> &str {
+        self.0.first().map_or("", String::as_str)
+    }
+
+    /// Its name at this position, or an empty text.
+    pub fn name(&self, position: usize) -> &str {
+        self.0.get(position + 1).map_or("", String::as_str)
+    }
+
+    /// Returns the words for a term that its system has none for.
+    pub fn plain_words(&self) -> String {
+        if self.kind() == WORDS { self.name(0).to_owned() } else { self.0.join(" ") }
+    }
+}
+
+/// Something that runs have done, checked, or left unchecked.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Row {
+    /// Runs have met this obligation of the system file.
+    Met(Term),
+    /// Runs have not met this obligation, for this reason. Another run may meet it.
+    Lacking(Term, Term),
+    /// Runs have shown that this obligation cannot be met, for this reason.
+    Against(Term, Term),
+    /// Runs could not check this.
+    Gap(Term),
+    /// An event has relaxed a checker.
+    Excuse(Term),
+    /// The checker with this name has checked something.
+    Checked(String),
+    /// Operations of clients have ended in this way.
+    Operations(Ending),
+    /// Runs have aimed at a crash point or at a pair.
+    Aim(Aim),
+    /// Runs have had this result of an assertion.
+    Assertion(Assertion, AssertionResult),
+    /// Runs have used the file of the host with this name.
+    Used(String),
+}
+
+/// The way in which an operation has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Ending {
+    /// The system has acknowledged it.
+    Succeeded,
+    /// It has had no effect.
+    Failed,
+    /// It may have had an effect.
+    Unknown,
+}
+
+/// An assertion inside of a program.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Assertion {
+    /// Its message.
+    pub name: String,
+    /// One word, such as `always` or `sometimes`.
+    pub kind: String,
+    /// Whether it must hold in some run.
+    pub is_needed: bool,
+}
+
+/// The result of an assertion in one run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum AssertionResult {
+    /// A program has the assertion.
+    Declared,
+    /// It has held.
+    Held,
+    /// It has ended the run as a failure.
+    Failed,
+}
+
+impl Row {
+    /// Returns its key among the counts of a run.
+    pub fn key(&self) -> String {
+        format!("{PREFIX}{}", serde_json::to_string(self).expect("a row is plain data"))
+    }
+
+    /// Reads a key. Returns `None` for the name of a failpoint or of a coverage mark.
+    pub(crate) fn of_key(key: &str) -> Option<Self> {
+        key.strip_prefix(PREFIX).map_or_else(|| released::read(key), |row| serde_json::from_str(row).ok())
+    }
+}
+
+/// The rows of some runs.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Evidence(BTreeMap<Row, u64>);
+
+impl Evidence {
+    /// Reads the rows among the counts of some runs, which are those of `Coverage::points_reached`.
+    pub fn of(counts: &BTreeMap<String, u64>) -> Self {
+        let mut evidence = Self::default();
+        evidence.extend(counts.iter().filter_map(|(key, count)| Some((Row::of_key(key)?, *count))));
+        evidence
+    }
+
+    /// Adds the rows to the counts of a run.
+    pub fn write(&self, counts: &mut BTreeMap<String, u64>) {
+        counts.extend(self.0.iter().map(|(row, count)| (row.key(), *count)));
+    }
+
+    /// Returns the count of a row.
+    pub fn count(&self, row: &Row) -> u64 {
+        self.0.get(row).copied().unwrap_or(0)
+    }
+
+    /// Returns all rows with their counts.
+    pub fn rows(&self) -> impl Iterator<Item = (&Row, u64)> {
+        self.0.iter().map(|(row, count)| (row, *count))
+    }
+
+    /// Returns the excuses.
+    pub fn excuses(&self) -> impl Iterator<Item = &Term> {
+        self.0.keys().filter_map(|row| if let Row::Excuse(excuse) = row { Some(excuse) } else { None })
+    }
+}
+
+impl Extend<(Row, u64)> for Evidence {
+    fn extend<T: IntoIterator<Item = (Row, u64)>>(&mut self, rows: T) {
+        for (row, count) in rows.into_iter().filter(|(_, count)| *count > 0) {
+            *self.0.entry(row).or_default() += count;
+        }
+    }
+}
+
+/// Takes the names of the used files out of the counts of a run. They are many, and most runs have the same ones.
+pub(crate) fn take_used_files(counts: &mut BTreeMap<String, u64>) -> Vec<String> {
+    let mut names = Vec::new();
+    counts.retain(|key, _| {
+        let Some(Row::Used(name)) = Row::of_key(key) else { return true };
+        names.push(name);
+        false
+    });
+    names
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rows_keep_any_name_and_leave_failpoints_alone() {
+        let odd = Term::new("workload", &["a: \"b\", c]\n"]);
+        let mut evidence = Evidence::default();
+        evidence.extend([(Row::Met(odd.clone()), 2), (Row::Met(odd.clone()), 1), (Row::Used("/bin/sh".into()), 1)]);
+        let mut counts = BTreeMap::from([("evidence of a failpoint".to_owned(), 7)]);
+        evidence.write(&mut counts);
+        assert_eq!(Evidence::of(&counts), evidence);
+        assert_eq!(take_used_files(&mut counts), ["/bin/sh"]);
+        assert_eq!((counts.len(), Evidence::of(&counts).count(&Row::Met(odd))), (2, 3));
+    }
+}

@@ -1,0 +1,119 @@
+//! The marks of releases up to 0.4.0, whose keys are English sentences.
+//!
+//! Their corpora have these keys, and `--json` goes on printing them. No other file knows them.
+
+use std::collections::BTreeMap;
+
+use serde_json::json;
+
+use super::{Assertion, AssertionResult, Ending, Row, Term};
+use crate::any::AnySystem;
+
+const OBLIGATION: &str = "obligation ";
+const AIM: &str = "aim ";
+const PROPERTY: &str = "property ";
+const CHECKED: &str = "judged by ";
+const GAP: &str = "not judged: ";
+const EXCUSE: &str = "excused: ";
+
+const OPERATIONS: [(Ending, &str); 3] = [
+    (Ending::Succeeded, "operations succeeded"),
+    (Ending::Failed, "operations failed"),
+    (Ending::Unknown, "operations stayed unknown"),
+];
+
+const RESULTS: [(AssertionResult, &str); 3] =
+    [(AssertionResult::Declared, "declared"), (AssertionResult::Held, "held"), (AssertionResult::Failed, "failed")];
+
+/// The words of a mark, and those that the manual has for them.
+const REWORDED: [(&str, &str); 2] = [("`once = true`", "`no-redelivery = true`"), ("` judges th", "` checks th")];
+
+/// Reads a mark.
+pub(super) fn read(mark: &str) -> Option<Row> {
+    let term =
+        |words: &str| Term::of_words(&REWORDED.iter().fold(words.to_owned(), |it, (old, new)| it.replace(old, new)));
+    if let Some(fields) = mark.strip_prefix(OBLIGATION) {
+        let [state, subject, why] = serde_json::from_str::<[String; 3]>(fields).ok()?;
+        return Some(match state.as_str() {
+            "met" => Row::Met(Term::of_words(&subject)),
+            "against" => Row::Against(Term::of_words(&subject), Term::of_words(&why)),
+            _ => Row::Lacking(Term::of_words(&subject), Term::of_words(&why)),
+        });
+    }
+    if let Some(fields) = mark.strip_prefix(PROPERTY) {
+        let [result, kind, needed, name] = fields.splitn(4, ' ').collect::<Vec<_>>()[..] else { return None };
+        let (result, _) = RESULTS.into_iter().find(|(_, word)| *word == result)?;
+        let assertion = Assertion { name: name.to_owned(), kind: kind.to_owned(), is_needed: needed == "!" };
+        return Some(Row::Assertion(assertion, result));
+    }
+    let aim = || serde_json::from_str(mark.strip_prefix(AIM)?).ok().map(Row::Aim);
+    let operations = || OPERATIONS.into_iter().find(|(_, key)| *key == mark).map(|(ending, _)| Row::Operations(ending));
+    aim()
+        .or_else(operations)
+        .or_else(|| mark.strip_prefix(CHECKED).map(|check| Row::Checked(check.to_owned())))
+        .or_else(|| mark.strip_prefix(GAP).map(|words| Row::Gap(term(words))))
+        .or_else(|| mark.strip_prefix(EXCUSE).map(|words| Row::Excuse(term(words))))
+}
+
+/// Returns the counts of some runs with the released keys, for `--json`. It has only the rows that `is_shown` accepts.
+pub(crate) fn marks(
+    system: &AnySystem,
+    counts: &BTreeMap<String, u64>,
+    is_shown: fn(&Row) -> bool,
+) -> BTreeMap<String, u64> {
+    let mark = |(key, count): (&String, &u64)| match Row::of_key(key) {
+        Some(row) => Some((mark(system, &row).filter(|_| is_shown(&row))?, *count)),
+        None => Some((key.clone(), *count)),
+    };
+    counts.iter().filter_map(mark).collect()
+}
+
+fn mark(system: &AnySystem, row: &Row) -> Option<String> {
+    let old_words = |term| REWORDED.iter().fold(system.words(term), |it, (old, new)| it.replace(new, old));
+    let obligation =
+        |state, subject, why: String| format!("{OBLIGATION}{}", json!([state, system.words(subject), why]));
+    Some(match row {
+        Row::Met(subject) => obligation("met", subject, String::new()),
+        Row::Lacking(subject, why) => obligation("lacking", subject, system.words(why)),
+        Row::Against(subject, why) => obligation("against", subject, system.words(why)),
+        Row::Gap(gap) => format!("{GAP}{}", old_words(gap)),
+        Row::Excuse(excuse) => format!("{EXCUSE}{}", old_words(excuse)),
+        Row::Checked(check) => format!("{CHECKED}{check}"),
+        Row::Operations(ending) => OPERATIONS.into_iter().find(|(own, _)| own == ending)?.1.to_owned(),
+        Row::Aim(aim) => format!("{AIM}{}", serde_json::to_string(aim).ok()?),
+        Row::Assertion(Assertion { name, kind, is_needed }, result) => {
+            let (_, result) = RESULTS.into_iter().find(|(own, _)| own == result)?;
+            format!("{PROPERTY}{result} {kind} {} {name}", if *is_needed { '!' } else { '?' })
+        }
+        Row::Used(_) => return None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{counter::Counter, evidence::Evidence};
+
+    #[test]
+    fn each_released_mark_is_a_row_and_prints_as_before() {
+        let aim = r#"aim {"is_pair":false,"situation":"start","situations":2,"subject":"a","subjects":3,"way":"kill","is_hit":true}"#;
+        let keys = [
+            r#"obligation ["lacking","the role `leader`","no step found its machine"]"#,
+            r#"obligation ["met","`dump`",""]"#,
+            aim,
+            "property held always ! a b",
+            "judged by acknowledged",
+            "not judged: messages that come again: `once = true` judges that",
+            "excused: an exit of `db`: `restart` allows it",
+            "operations stayed unknown",
+        ];
+        let mut old: BTreeMap<String, u64> = keys.into_iter().map(|key| (key.to_owned(), 2)).collect();
+        old.insert("a-failpoint".to_owned(), 1);
+        let evidence = Evidence::of(&old);
+        let reworded = Term::of_words("messages that come again: `no-redelivery = true` checks that");
+        assert_eq!((evidence.rows().count(), evidence.count(&Row::Gap(reworded))), (keys.len(), 2));
+        let mut new = BTreeMap::from([("a-failpoint".to_owned(), 1)]);
+        evidence.write(&mut new);
+        assert_eq!(marks(AnySystem::of::<Counter>(), &new, |_| true), old);
+    }
+}

@@ -1,0 +1,228 @@
+//! The interface of a system whose programs a system file describes.
+//!
+//! Such a system has more to tell the commands than one in Rust: how to read the file, which files of the host a run
+//! has used, and what a failure has needed. [`System::external`] leads to it.
+
+use std::{
+    marker::PhantomData,
+    path::{Path, PathBuf},
+    time::Instant,
+};
+
+use super::{FalliblePlanner, Setup as _, System};
+use crate::{
+    cli::input::Refused,
+    evidence::{Evidence, Term},
+    plan::{Needs, Plan, Recorded},
+    registry::Entry,
+    run::{Coverage, LeftOut, Outcome},
+    scenario::{GenerateOptions, Scenario},
+    verdict::Verdict,
+};
+
+/// A system that a system file describes. Only Reenact's own crates implement it.
+pub trait External<S: System>: Sync {
+    /// Reads a system file. Returns `None` if a name on the command line is not that of such a file.
+    fn read(&self, name: &Path) -> Option<Result<S::Setup, Refused>>;
+
+    /// Returns the maker of the plans of a system file. One command has one planner, so it can keep what it learns
+    /// about the system. A plan must not depend on the plans before it.
+    fn planner(&self, setup: &S::Setup, plans: PlansFor) -> Option<FalliblePlanner<S>>;
+
+    /// Makes the plan of a scenario and a seed, for a system without a planner.
+    fn plan(&self, setup: &S::Setup, scenario: &Scenario<S>, seed: u64, options: &GenerateOptions) -> Plan<S> {
+        Plan { setup: setup.clone(), ..(scenario.generate)(seed, options) }
+    }
+
+    /// Returns the steps, knobs and faults that the random plans of a system file leave out on purpose.
+    fn left_out(&self, setup: &S::Setup) -> Vec<LeftOut>;
+
+    /// Returns the parts of a system file that decide which plans the seeds give, as text. The rate of a failure says
+    /// nothing about a file for which this text differs.
+    fn draws(&self, setup: &S::Setup) -> String {
+        setup.identity()
+    }
+
+    /// Returns the rows of a list that depend on the system file, and whose names match the pattern.
+    fn list(&self, setup: &S::Setup, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>>;
+
+    /// Returns the words for a term of its evidence.
+    fn words(&self, term: &Term) -> Option<String> {
+        let _ = term;
+        None
+    }
+
+    /// Returns lines that say what some runs have checked, and what they have not. `coverage` is their sum.
+    fn summary(&self, setup: &S::Setup, coverage: &Coverage) -> Vec<String>;
+
+    /// Returns the names of the files that a failing run has used. Its plan keeps their hashes.
+    fn used_files(&self, outcome: &Outcome) -> Vec<String>;
+
+    /// Returns the names of the files that the runs of a system file use, as far as that is known before the first one.
+    fn programs(&self, setup: &S::Setup) -> Vec<String>;
+
+    /// Returns the place of such a file on this host.
+    fn place_of_file(&self, setup: &S::Setup, name: &str) -> PathBuf;
+
+    /// Returns the names that programs can see beside the system file: in the run with this outcome, or else now.
+    fn listing(&self, setup: &S::Setup, outcome: Option<&Outcome>) -> Vec<String>;
+
+    /// Returns the directories that `--path` and `--upgrade-path` have named, or the system file in their place.
+    fn releases(&self, setup: &S::Setup) -> [Option<PathBuf>; 2] {
+        let _ = setup;
+        [None, None]
+    }
+
+    /// Moves a kept plan to another system file. Returns a sentence for each difference, too.
+    fn moved(&self, plan: &Plan<S>, setup: &S::Setup) -> (Plan<S>, Vec<String>) {
+        (Plan { setup: setup.with_choices_of(&plan.setup), ..plan.clone() }, Vec::new())
+    }
+
+    /// Adds what a failure has needed, beside its steps and its checker.
+    fn add_needs(&self, plan: &Plan<S>, failure: &Recorded, evidence: &Evidence, needs: &mut Needs) {
+        let _ = (plan, failure, evidence, needs);
+    }
+
+    /// Whether a run has had a term of [`Needs::had`].
+    fn has_had(&self, plan: &Plan<S>, evidence: &Evidence, term: &Term) -> bool {
+        let _ = (plan, evidence, term);
+        true
+    }
+
+    /// Whether an excuse can hide a failure of this checker.
+    fn can_hide(&self, excuse: &Term, check: &str) -> bool {
+        let _ = (excuse, check);
+        true
+    }
+
+    /// Returns the things in a failing plan that may have caused the failure, in words without commas: kinds of steps,
+    /// crash points and choices. Returns `None` if fingerprints tell all causes apart.
+    fn ingredients(&self, plan: &Plan<S>, outcome: &Outcome) -> Option<Vec<String>>;
+
+    /// Returns plans with fewer steps that shrinking tries first, each with its simplification in words.
+    fn shortcuts(&self, plan: &Plan<S>, outcome: &Outcome) -> Vec<(String, Plan<S>)>;
+
+    /// Returns a plan without its faults. Commands run it after a violation, to see whether the failure needs a fault.
+    fn without_faults(&self, plan: &Plan<S>) -> Option<Plan<S>>;
+
+    /// Returns a further line for the report, if the run without faults has failed with this verdict.
+    fn advice_without_faults(&self, setup: &S::Setup, verdict: &Verdict) -> Option<String>;
+
+    /// Explains the failure of a plan, with further runs if that helps.
+    fn explain(&self, plan: &Plan<S>, asked: Asked<'_>) -> Vec<String>;
+
+    /// Whether the program has the command `enter`, which reports then suggest.
+    fn can_enter(&self) -> bool;
+
+    /// Returns the variables of the environment without which the workers of earlier builds do not serve this system.
+    /// The command `compare` sets them to an empty text.
+    fn earlier_worker_variables(&self) -> &'static [&'static str];
+}
+
+/// The purpose of a planner.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum PlansFor {
+    /// To find failures.
+    Failures,
+    /// To compare costs. These plans must cause the same faults and the same load with another setup or build.
+    Costs,
+}
+
+/// Whether the user has asked for the explanation of a failure.
+#[derive(Clone, Copy)]
+#[non_exhaustive]
+pub enum Asked<'a> {
+    /// The report of a run with this outcome can have it, if it is cheap.
+    No(&'a Outcome),
+    /// `shrink` asks for it, and its budget ends at this time.
+    Until(Instant),
+    /// The user waits for it.
+    Fully,
+}
+
+/// Returns the interface of a system. For one that lacks it, the released members of [`System`] answer.
+pub(crate) fn of<S: System>() -> &'static dyn External<S> {
+    S::external().unwrap_or(&Released(PhantomData))
+}
+
+struct Released<S>(PhantomData<S>);
+
+#[allow(deprecated, reason = "systems of users implement these members")]
+impl<S: System> External<S> for Released<S> {
+    fn read(&self, name: &Path) -> Option<Result<S::Setup, Refused>> {
+        S::read_setup(name)
+    }
+
+    fn planner(&self, setup: &S::Setup, plans: PlansFor) -> Option<FalliblePlanner<S>> {
+        match plans {
+            PlansFor::Failures => S::fallible_planner(setup),
+            PlansFor::Costs => S::planner_of_costs(setup),
+        }
+    }
+
+    fn plan(&self, setup: &S::Setup, scenario: &Scenario<S>, seed: u64, options: &GenerateOptions) -> Plan<S> {
+        S::generate_for(setup, scenario, seed, options)
+    }
+
+    fn left_out(&self, setup: &S::Setup) -> Vec<LeftOut> {
+        S::left_out_for(setup)
+    }
+
+    fn list(&self, setup: &S::Setup, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>> {
+        S::list_of(setup, list, pattern)
+    }
+
+    fn summary(&self, setup: &S::Setup, coverage: &Coverage) -> Vec<String> {
+        S::summary(setup, coverage)
+    }
+
+    fn used_files(&self, outcome: &Outcome) -> Vec<String> {
+        S::used_files(outcome)
+    }
+
+    fn programs(&self, setup: &S::Setup) -> Vec<String> {
+        S::programs(setup)
+    }
+
+    fn place_of_file(&self, setup: &S::Setup, name: &str) -> PathBuf {
+        S::place_of_file(setup, name)
+    }
+
+    fn listing(&self, setup: &S::Setup, outcome: Option<&Outcome>) -> Vec<String> {
+        S::listing(setup, outcome)
+    }
+
+    fn ingredients(&self, plan: &Plan<S>, outcome: &Outcome) -> Option<Vec<String>> {
+        S::ingredients(plan, outcome)
+    }
+
+    fn shortcuts(&self, plan: &Plan<S>, outcome: &Outcome) -> Vec<(String, Plan<S>)> {
+        S::shortcuts(plan, outcome)
+    }
+
+    fn without_faults(&self, plan: &Plan<S>) -> Option<Plan<S>> {
+        S::without_faults(plan)
+    }
+
+    fn advice_without_faults(&self, setup: &S::Setup, verdict: &Verdict) -> Option<String> {
+        S::advice_without_faults(setup, verdict)
+    }
+
+    fn explain(&self, plan: &Plan<S>, asked: Asked<'_>) -> Vec<String> {
+        match asked {
+            Asked::No(_) => S::explain(plan),
+            // The report of the failure has had the explanation.
+            Asked::Until(_) => Vec::new(),
+            Asked::Fully => S::explain_fully(plan),
+        }
+    }
+
+    fn can_enter(&self) -> bool {
+        S::CAN_ENTER
+    }
+
+    fn earlier_worker_variables(&self) -> &'static [&'static str] {
+        S::EARLIER_WORKER_VARIABLES
+    }
+}
