@@ -7,11 +7,13 @@
 //! counts, each as JSON behind a prefix. `released` reads the marks that earlier releases have put there.
 
 pub(crate) mod released;
+mod texts;
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::texts::change_texts;
 use crate::explored::Aim;
 
 /// The beginning of the key of a row.
@@ -79,6 +81,8 @@ pub enum Row {
     Assertion(Assertion, AssertionResult),
     /// Runs have used the file of the host with this name.
     Used(String),
+    /// The step with this number has done nothing before the violation that ended its run.
+    Needless(usize),
 }
 
 /// The way in which an operation has ended.

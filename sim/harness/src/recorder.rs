@@ -28,6 +28,7 @@ use crate::{
     check::{Checks, Tally, UnknownCheck, Violation},
     costs::Costs,
     event::{Body, Event, Header, NodeId, SimulatorEvent, file},
+    evidence::Row,
     plan::{Action as _, FactSpec, Plan},
     report::{
         MessageEnd, RunHistory,
@@ -374,7 +375,12 @@ impl<S: System> EventRecorder<S> {
     pub fn recorded(&self) -> RecordedRun {
         let mut inner = self.inner.lock();
         let inner = &mut *inner;
-        let coverage = inner.counters.finish(inner.state.take_abstract_states());
+        let mut coverage = inner.counters.finish(inner.state.take_abstract_states());
+        let mut idle_steps = inner.effects.idle();
+        // A violation ends the run early, so reports do not blame the plan for the steps that did nothing.
+        if inner.violation.is_some() {
+            coverage.points_reached.extend(idle_steps.drain(..).map(|idle| (Row::Needless(idle.step).key(), 1)));
+        }
         let reached = inner.checks.tallies().into_iter().filter(|tally| tally.reached > 0);
         RecordedRun {
             violation: inner.violation.clone(),
@@ -384,7 +390,7 @@ impl<S: System> EventRecorder<S> {
             operations: inner.operations,
             faults: inner.faults.clone(),
             costs: inner.costs.clone().into_iter().chain(inner.counters.waiting()).collect(),
-            idle_steps: if inner.violation.is_none() { inner.effects.idle() } else { Vec::new() },
+            idle_steps,
             is_idle: inner.effects.prove_nothing(),
             coverage,
             last_events: inner.ring.lines(&inner.state),

@@ -124,7 +124,7 @@ fn known_failures_are_reported_and_fail_nothing() {
     assert!((1..8).contains(&failed), "{first}");
     assert_contains(
         &folder.run(&format!("run system.toml --seed {seed}"), 1),
-        &[&format!("add {fingerprint} to `known`")],
+        &["`shrink` names the entry for `known`"],
     );
 
     folder.write("system.toml", &format!("{FRAGILE}known = [{fingerprint}, 'mended*long ago']\n"));
@@ -178,7 +178,7 @@ fn a_merge_that_cannot_copy_a_failure_counts_no_seed() {
     let folder = Folder::new(FRAGILE);
     let report = folder.json("fuzz system.toml --seeds 1..4 --no-shrink --corpus part", 1);
     let kept = report["failures"][0]["folder"].as_str().expect("a path");
-    assert_contains(&folder.run("corpus merge part --corpus all", 0), &["2 of them new; 4 seeds added"]);
+    assert_contains(&folder.run("corpus merge part --corpus all", 1), &["2 of them new; 4 seeds added"]);
     folder.run(&format!("replay {}/original.toml", kept.replace("part/", "all/")), 0);
 
     let plan = format!("{kept}/original.toml");

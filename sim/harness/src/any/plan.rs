@@ -4,10 +4,11 @@ use std::{any::Any, collections::BTreeSet, fmt, sync::Arc};
 
 use super::AnySystem;
 use crate::{
-    evidence::Evidence,
+    evidence::{Evidence, Row},
     plan::{Action as _, Needs, Plan, PlanError, Recorded, files::UsedFiles},
     run::Outcome,
     system::{Setup as _, System},
+    verdict::Verdict,
 };
 
 /// A plan of any system. Commands change its fields as they change those of a [`Plan`].
@@ -22,7 +23,7 @@ pub(crate) struct AnyPlan {
     pub recorded: Option<Recorded>,
     /// The files of the recorded run. Only [`AnyPlan::kept`] prints such a table.
     pub files: Arc<UsedFiles>,
-    /// The table `[recorded.needs]`. Plans of releases up to 0.4.0 lack it.
+    /// The table `[recorded.needs]`. Plans of releases up to 0.4.0 lack it, and so do those that people write.
     pub needs: Option<Arc<Needs>>,
     pub body: Arc<Body>,
     /// Whether this is a survey in the place of a plan. The user has asked for neither its scenario nor its seed.
@@ -93,17 +94,38 @@ impl AnyPlan {
 
     /// Adds the tables below `[recorded]` from the text of the plan.
     pub(super) fn with_tables_of(self, text: &str) -> Result<Self, PlanError> {
-        if self.recorded.is_none() {
-            return Ok(self);
+        let (files, needs) = match self.recorded {
+            Some(_) => (Arc::new(UsedFiles::of_plan(text)?), Needs::of_plan(text)?),
+            None => (Arc::default(), None),
+        };
+        let needs = needs.or_else(|| {
+            let steps = (1..=self.body.steps.len()).collect();
+            self.has_only_chosen_steps(text).then(|| self.needs_with(steps, &self.failure(), &Evidence::default()))
+        });
+        Ok(Self { files, needs: needs.map(Arc::new), ..self })
+    }
+
+    /// Whether each step is there for a reason: `shrink` has left it, or a person has written the plan. Random plans
+    /// have knobs, and many steps that do nothing.
+    fn has_only_chosen_steps(&self, text: &str) -> bool {
+        match &self.recorded {
+            Some(recorded) => text.trim_start_matches('\u{feff}').starts_with(&format!("# {}: ", recorded.class)),
+            None => !text.lines().any(|line| line.trim_start_matches([' ', '[']).starts_with("knobs")),
         }
-        Ok(Self { files: Arc::new(UsedFiles::of_plan(text)?), needs: Needs::of_plan(text)?.map(Arc::new), ..self })
+    }
+
+    /// Returns its recorded outcome. If it has none, no check and no fingerprint are known.
+    pub fn failure(&self) -> Recorded {
+        self.recorded.clone().unwrap_or_else(|| Recorded::of(&Verdict::pass(0, 0, 0), ""))
     }
 
     /// Returns what the failure of a run has needed.
     pub fn needs_of_run(&self, outcome: &Outcome) -> Needs {
-        let is_idle = |step: &usize| outcome.stats.idle_steps.iter().any(|idle| idle.step == *step);
-        let steps = (1..=self.body.steps.len()).filter(|step| !is_idle(step)).collect();
         let evidence = Evidence::of(&outcome.stats.coverage.points_reached);
+        let is_idle = |step: usize| {
+            evidence.count(&Row::Needless(step)) > 0 || outcome.stats.idle_steps.iter().any(|idle| idle.step == step)
+        };
+        let steps = (1..=self.body.steps.len()).filter(|step| !is_idle(*step)).collect();
         self.needs_with(steps, &Recorded::of(&outcome.verdict, ""), &evidence)
     }
 

@@ -19,7 +19,7 @@ pub const NEEDS_MET: &str = "needs-met";
 pub const FURTHER_SEEDS: usize = 5;
 
 /// The end of the detail of such a run.
-const REMEDY: &str = "adapt the plan, or remove what the failure does not need from its `[recorded.needs]`";
+const REMEDY: &str = "adapt the plan, or remove what the failure does not need from its steps or its `[recorded.needs]`";
 
 /// A plan with the build to test, and the knowledge about its failure.
 #[derive(Clone)]
@@ -40,15 +40,22 @@ impl Kept {
         Self { plan: AnyPlan { recorded: None, ..plan.clone() }, failure, differences: Vec::new() }
     }
 
+    /// The same for the test of another build. A plan without a recorded outcome then needs what its text shows.
+    fn of_regression(plan: &AnyPlan) -> Self {
+        let unrecorded = plan.recorded.is_none().then(|| (plan.failure(), plan.needs_of(&plan.failure())));
+        let kept = Self::pinned(plan);
+        Self { failure: kept.failure.or(unrecorded), ..kept }
+    }
+
     /// The plan with the present images, and with these directories of releases.
     pub fn renewed(plan: &AnyPlan, paths: &Paths) -> Result<Self, Refused> {
-        let kept = Self::pinned(plan);
+        let kept = Self::of_regression(plan);
         Ok(Self { plan: paths.renew(&kept.plan)?, ..kept })
     }
 
     /// The plan with the setup of another system file. The error names a thing of the steps that this file lacks.
     pub fn moved(plan: &AnyPlan, setup: &AnyPlan) -> Result<Self, String> {
-        let (kept, system) = (Self::pinned(plan), plan.system);
+        let (kept, system) = (Self::of_regression(plan), plan.system);
         if !setup.system.is(system) {
             return Err("it tests another kind of system".to_owned());
         }
@@ -99,7 +106,7 @@ impl Kept {
         let detail = match outcome.verdict.class {
             Class::Pass => match self.lacks(recorded, needs, outcome).join("; ") {
                 lacks if lacks.is_empty() => return,
-                lacks => format!("the run passes, but proves nothing about the recorded failure: {lacks}; {REMEDY}"),
+                lacks => format!("the run passes, but proves nothing about the failure of its plan: {lacks}; {REMEDY}"),
             },
             _ if self.is_repeated_by(&outcome.verdict) => return,
             _ if known::accepts(&self.plan.body.known_failures, &self.plan, outcome) => {

@@ -240,7 +240,7 @@ fn another_build_begins_a_new_campaign_only_if_it_is_asked_to() {
 fn a_kept_failure_that_still_exists_is_ongoing_without_a_seed_that_finds_it() {
     let folder = folder();
     output(folder.path(), &fuzz(&["fails.toml"], &["--seeds", "1..3", "--no-shrink"]), 1);
-    let next = output(folder.path(), &fuzz(&["passes.toml"], &["--seeds", "1..2", "--new-build"]), 0);
+    let next = output(folder.path(), &fuzz(&["passes.toml"], &["--seeds", "1..2", "--new-build"]), 1);
     let replayed = events(&next, "replayed");
     assert!(replayed.len() == 1 && replayed[0]["still_fail"] == replayed[0]["known"], "{next}");
     assert_eq!(report(&next)["failures"][0]["status"], "ongoing");

@@ -89,7 +89,7 @@ fn a_second_merge_changes_nothing() {
         output(folder.path(), &args, 3);
     }
     let merge = ["corpus", "merge", "a", "b", "--corpus", "all"];
-    let merged = output(folder.path(), &merge, 0);
+    let merged = output(folder.path(), &merge, 3);
     assert_contains(
         &merged,
         &["a: 2 failures, 2 of them new; 4 seeds added", "b: 2 failures, 0 of them new; 5 seeds added"],
@@ -102,7 +102,7 @@ fn a_second_merge_changes_nothing() {
     assert_eq!(once["campaign"]["seeds"], 9);
     let counts: Vec<_> = once["failures"].as_array().expect("a list").iter().map(|f| f["count"].clone()).collect();
     assert_eq!(counts, [3, 3]);
-    assert_contains(&output(folder.path(), &merge, 0), &["0 of them new; 0 seeds added"]);
+    assert_contains(&output(folder.path(), &merge, 3), &["0 of them new; 0 seeds added"]);
     assert_eq!(list(), once);
     let itself = output(folder.path(), &["corpus", "merge", "a", "--corpus", "a"], 2);
     assert_contains(&itself, &["cannot be merged into itself"]);
@@ -119,8 +119,9 @@ fn kept_failures(folder: &Path, more: &[&str]) -> Vec<PathBuf> {
 
 /// Runs another campaign, in which every seed passes. Returns its output and the status of each
 /// failure.
-fn next_campaign(folder: &Path) -> (String, Vec<String>) {
-    let text = output(folder, &fuzz(&["passes.toml"], &["--seeds", "1..9", "--new-build"]), 0);
+fn next_campaign(folder: &Path, exit: i32) -> (String, Vec<String>) {
+    let args = fuzz(&["passes.toml"], &["--seeds", "1..9", "--new-build"]);
+    let text = output(folder, &args, exit);
     let status = |failure: &Value| failure["status"].as_str().expect("a status is text").to_owned();
     let statuses = report(&text)["failures"].as_array().expect("a list").iter().map(status).collect();
     (text, statuses)
@@ -136,7 +137,7 @@ fn the_original_plan_is_replayed_if_the_shrunk_one_is_damaged() {
     }
     let listed = output(folder.path(), &["corpus", "list", "--corpus", "c"], 0);
     assert_contains(&listed, &["shrunk.toml: the file is damaged"]);
-    let (next, statuses) = next_campaign(folder.path());
+    let (next, statuses) = next_campaign(folder.path(), 1);
     assert_eq!(next.matches("shrunk.toml.damaged").count(), failures.len(), "{next}");
     assert_eq!(events(&next, "replayed")[0]["still_fail"], failures.len(), "{next}");
     assert!(statuses.iter().all(|status| status == "ongoing"), "{next}");
@@ -144,7 +145,10 @@ fn the_original_plan_is_replayed_if_the_shrunk_one_is_damaged() {
 
 #[test]
 fn a_failure_is_ongoing_until_both_of_its_plans_pass() {
-    for (passing, wanted) in [(&["shrunk.toml"][..], "ongoing"), (&["shrunk.toml", "original.toml"], "resolved")] {
+    // The passes of other plans resolve nothing.
+    for (passing, wanted, exit) in
+        [(&["shrunk.toml"][..], "ongoing", 1), (&["shrunk.toml", "original.toml"], "rare", 0)]
+    {
         let folder = folder();
         for failure in kept_failures(folder.path(), &["--shrink-seconds", "5"]) {
             for name in passing {
@@ -153,7 +157,7 @@ fn a_failure_is_ongoing_until_both_of_its_plans_pass() {
                 write(&failure, name, &format!("{}\n{recorded}", read(folder.path(), "passes.toml")));
             }
         }
-        let (next, statuses) = next_campaign(folder.path());
+        let (next, statuses) = next_campaign(folder.path(), exit);
         assert_eq!(statuses, [wanted], "{next}");
         let name = report(&next)["failures"][0]["failure"]["fingerprint"].clone();
         let shown = output(folder.path(), &["corpus", "show", name.as_str().expect("it is text"), "--corpus", "c"], 0);
@@ -165,7 +169,7 @@ fn a_failure_is_ongoing_until_both_of_its_plans_pass() {
 fn a_later_shard_replays_the_failures_of_its_own_corpus() {
     let folder = folder();
     kept_failures(folder.path(), &["--no-shrink"]);
-    let next = output(folder.path(), &fuzz(&["passes.toml"], &["--seeds", "1..9", "--new-build", "--shard", "2/2"]), 0);
+    let next = output(folder.path(), &fuzz(&["passes.toml"], &["--seeds", "1..9", "--new-build", "--shard", "2/2"]), 1);
     assert_eq!(report(&next)["failures"][0]["status"], "ongoing", "{next}");
 }
 
@@ -176,7 +180,7 @@ fn a_failure_that_another_one_hides_is_not_resolved() {
     let plan = read(failure, "original.toml");
     let recorded = &plan[plan.find("[recorded]").expect("the outcome is recorded")..];
     write(failure, "original.toml", &format!("{}\n{recorded}", read(folder.path(), "panics.toml")));
-    let (next, statuses) = next_campaign(folder.path());
+    let (next, statuses) = next_campaign(folder.path(), 0);
     assert_eq!(statuses, ["rare"], "{next}");
 }
 
@@ -189,7 +193,7 @@ fn a_failure_without_a_usable_plan_stays_rare_and_gets_the_next_plan() {
         write(failure, "original.toml", &original[..original.find("[recorded]").expect("the outcome is recorded")]);
         write(failure, "shrunk.toml", "x");
     }
-    let (next, statuses) = next_campaign(folder.path());
+    let (next, statuses) = next_campaign(folder.path(), 0);
     assert!(events(&next, "replayed").is_empty() && statuses.iter().all(|status| status == "rare"), "{next}");
     let pruned = output(folder.path(), &["corpus", "prune", "--corpus", "c", "--dry-run"], 0);
     assert!(failures.iter().all(|failure| !pruned.contains(&format!("{}\n", failure.display()))), "{pruned}");
@@ -218,7 +222,7 @@ fn a_damaged_plan_is_replaced_by_the_next_one_with_its_fingerprint() {
 fn a_failure_with_a_defect_is_replayed_by_a_campaign_without_defects() {
     let folder = folder();
     let failures = kept_failures(folder.path(), &["--no-shrink", "--defect", "counter-1"]);
-    let (next, statuses) = next_campaign(folder.path());
+    let (next, statuses) = next_campaign(folder.path(), 1);
     assert_eq!(events(&next, "replayed")[0]["still_fail"], failures.len(), "{next}");
     assert!(statuses.iter().all(|status| status == "ongoing"), "{next}");
 }
@@ -262,7 +266,7 @@ fn a_merge_copies_no_damaged_plan_and_leaves_no_incomplete_failure() {
         }
     }
     let before = originals();
-    let merged = output(folder.path(), &["corpus", "merge", "d", "--corpus", "c"], 0);
+    let merged = output(folder.path(), &["corpus", "merge", "d", "--corpus", "c"], 1);
     assert_contains(&merged, &["original.toml: the file is damaged"]);
     assert_eq!(before, originals());
     let merged = output(folder.path(), &["corpus", "merge", "d", "--corpus", "e"], 2);

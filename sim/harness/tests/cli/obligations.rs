@@ -39,7 +39,7 @@ fn an_obligation_that_cannot_be_met_gives_status_3_unless_a_run_fails() {
 fn junit_has_an_error_whenever_the_status_is_3() {
     let script = Script::new("unarmed");
     script.output("run s --seeds 1..3 --junit j.xml", 3);
-    assert_contains(&script.read("j.xml"), &["errors=\"1\"", "the runs prove nothing"]);
+    assert_contains(&script.read("j.xml"), &["errors=\"1\"", "so they prove nothing"]);
 }
 
 #[test]
@@ -47,7 +47,7 @@ fn the_runs_of_other_shards_meet_an_obligation() {
     let script = Script::new("against met@2");
     script.output("fuzz s --seeds 1..4 --shard 1/2 --corpus even", 0);
     script.output("fuzz s --seeds 1..4 --shard 2/2 --corpus odd", 3);
-    assert_contains(&script.output("corpus merge odd --corpus all", 0), &[CANNOT]);
+    assert_contains(&script.output("corpus merge odd --corpus all", 3), &[CANNOT]);
     assert_contains(&script.output("corpus merge even --corpus all", 0), &["2 of 2 obligations met"]);
     script.output("fuzz s --seeds 1..4 --shard 2/2 --corpus even", 0);
 }
@@ -65,9 +65,9 @@ fn the_page_of_a_corpus_lists_the_unmet_obligations_first() {
 #[test]
 fn replay_shows_only_the_obligations_that_cannot_be_met() {
     let script = Script::new("lacking against@2");
-    let [unmet, impossible] = [1, 2].map(|seed| {
+    let [unmet, impossible] = [(1, 0), (2, 3)].map(|(seed, status)| {
         script.write("p.toml", &script.output(&format!("plan s --seed {seed}"), 0));
-        script.output("replay p.toml", 0)
+        script.output("replay p.toml", status)
     });
     assert!(!unmet.contains("checked") && !unmet.contains("obligation"), "{unmet}");
     assert_contains(&impossible, &[CANNOT]);

@@ -110,7 +110,7 @@ fn lists_are_for_people_and_for_programs() {
 #[test]
 fn the_help_names_the_command_of_the_system() {
     let folder = folder();
-    assert_contains(&output(folder.path(), &["help"], 0), &["Usage: counter <COMMAND>", "Exit status:"]);
+    assert_contains(&output(folder.path(), &["help"], 0), &["Usage: counter [OPTIONS] <COMMAND>", "Exit status:"]);
     for command in ["run", "replay"] {
         let words = [&*format!("Usage: counter {command} "), "Exit status:"];
         assert_contains(&output(folder.path(), &[command, "--help"], 0), &words);
