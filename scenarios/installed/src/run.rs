@@ -108,6 +108,8 @@ enum Work {
 /// The request for a run.
 #[derive(Serialize, Deserialize)]
 pub struct Job {
+    /// The secrets that an answer for the cache must not contain.
+    pub mask: secrets::Mask,
     pub purpose: Purpose,
     /// The real time that it may take.
     limit: Option<Duration>,
@@ -129,7 +131,15 @@ impl Job {
         limit: Option<Duration>,
     ) -> Self {
         let disks = once::disks(plan, settings, has_user, limit);
-        Self { purpose, limit, has_user, disks, visit: None, counts: counts::Wish::default() }
+        Self {
+            mask: secrets::Mask::default(),
+            purpose,
+            limit,
+            has_user,
+            disks,
+            visit: None,
+            counts: counts::Wish::default(),
+        }
     }
 
     /// Lets an isolated process do it.
@@ -140,7 +150,8 @@ impl Job {
     }
 
     /// The same for a job whose process answers with a [`Computed`], unless the cache has that answer.
-    pub fn ask_cache_first<T: Serialize + DeserializeOwned>(self, plan: &Plan<Installed>) -> Result<T, String> {
+    pub fn ask_cache_first<T: Serialize + DeserializeOwned>(mut self, plan: &Plan<Installed>) -> Result<T, String> {
+        self.mask = secrets::Mask::of(&plan.setup);
         // With the values of the variables in it, the request is all that the process learns about the plan.
         let plan = Plan { setup: secrets::revealed(&plan.setup)?, ..plan.clone() };
         let (disks, limit) = (self.disks.clone(), self.limit.unwrap_or(Installed::RUN_TIMEOUT));
@@ -194,6 +205,14 @@ pub struct Measured {
 
 /// Runs a plan in an isolated process.
 pub fn outside(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Duration>) -> Outcome {
+    let (mut outcome, mask) = (with_secrets(plan, options, limit), secrets::Mask::of(&plan.setup));
+    if !mask.is_empty() {
+        harness::evidence::change_texts(&mut outcome, &|text| mask.hide(text));
+    }
+    outcome
+}
+
+fn with_secrets(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Duration>) -> Outcome {
     let settings = plan.setup.settings();
     if let Err((check, problem)) = is_complete(plan, &settings) {
         return Outcome::harness(check, problem);

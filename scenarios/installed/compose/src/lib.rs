@@ -36,7 +36,7 @@ use self::scope::Sources;
 pub use self::{
     keys::{KEYS, Use},
     mounts::{Mount, Source},
-    scope::{Reference, references},
+    scope::{Reference, is_secret, references},
     service::{Condition, Service},
     variables::Variables,
     yaml::{Node, Place, Value},

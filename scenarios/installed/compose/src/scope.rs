@@ -1,7 +1,8 @@
 //! The variables that a file can use, and the references that stand for their values in plans.
 //!
 //! Values from the environment and from files of variables may be passwords. A *reference* has only the name, the file
-//! and four digits of a hash, as in `${env:PASSWORD:3f2a:.env}`. A whole hash would confirm a guess.
+//! and four digits of a hash, as in `${env:PASSWORD:3f2a:.env}`. These digits show a changed value.
+//! They also rule out most wrong guesses, so a password that can be guessed is not safe in a plan.
 
 use std::{
     collections::BTreeSet,
@@ -67,6 +68,14 @@ impl Sources<'_> {
         let file: String = file.to_string_lossy().as_bytes().iter().map(escaped).collect();
         format!("{kind}{name}:{}:{file}}}", hash(name, value))
     }
+}
+
+/// Whether the name of a variable says that its value is a secret. A path only names one.
+pub fn is_secret(name: &str, value: &str) -> bool {
+    const ENDINGS: [&str; 10] =
+        ["PASSWORD", "PASSWD", "PASS", "PWD", "PASSPHRASE", "SECRET", "TOKEN", "KEY", "AUTH", "CREDENTIALS"];
+    let name = name.to_ascii_uppercase();
+    ENDINGS.iter().any(|ending| name.ends_with(ending)) && !value.starts_with(['/', '.', '~'])
 }
 
 /// Sixteen bits of FNV-1a.

@@ -5,7 +5,11 @@ use std::{
     path::Path,
 };
 
-use crate::{BYTES_MAX, EXTENSION, Error, Node, Place, Value, scope::Scope, text_of};
+use crate::{
+    BYTES_MAX, EXTENSION, Error, Node, Place, Value,
+    scope::{Scope, is_secret},
+    text_of,
+};
 
 /// Variables by name.
 pub type Variables = BTreeMap<String, String>;
@@ -36,7 +40,7 @@ impl Within {
             "command" | "entrypoint" | "test" | "content" => !matches!(node.value, Value::Map(_)),
             // In a secret, it is the name of a variable.
             "environment" => !matches!(node.value, Value::Text(_)),
-            "env" | "literal-env" => self.is_ours,
+            "env" | "literal-env" | "alarms" => self.is_ours,
             // At other depths, it is the name of a table.
             "files" => self.is_ours && self.depth == 3,
             "ready" | "setup" | "once" | "upgrade" | "write" | "read" | "remove" | "cas" | "dump" | "verify"
@@ -69,10 +73,16 @@ pub fn replace_all(
         Value::Text(text) => {
             // Our settings are single words, and our commands are not.
             let is_command = within.is_ours && !within.is_known && text.contains(' ');
-            let all = if within.is_for_programs || is_command { &scope.shown } else { &scope.values };
+            let lookup = |name: &str| match scope.values.get(name)? {
+                // Fingerprints have this in the place of a secret.
+                value if within.is_known && is_secret(name, value) => Some("*"),
+                value if within.is_for_programs || is_command || is_secret(name, value) => {
+                    scope.shown.get(name).map(String::as_str)
+                }
+                value => Some(value.as_str()),
+            };
             let mut missing = BTreeSet::new();
-            *text = replace(text, &|name| all.get(name).map(String::as_str), &mut missing)
-                .map_err(|problem| node.place.error(problem))?;
+            *text = replace(text, &lookup, &mut missing).map_err(|problem| node.place.error(problem))?;
             if let Some(name) = missing.first().filter(|_| within.is_ours) {
                 return Err(node
                     .place

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     facts::{COMMAND, Fact},
     run::{self, Computed, Job, Observed, Observer, Purpose, counts::Counted},
-    spec::{Installed, settings::Settings},
+    spec::{Installed, secrets::Mask, settings::Settings},
 };
 
 /// A program in a loop must not hold up all plans.
@@ -75,7 +75,7 @@ pub fn inside(plan: &Plan<Installed>, job: &Job) -> Computed<Survey> {
     let (survey, mut positions) = (RefCell::new(Survey::default()), BTreeMap::new());
     let on = |host: usize, at_ns: u64, body: &Body<Installed>| {
         let Survey { moments, events, .. } = &mut *survey.borrow_mut();
-        let moment = moment(body, host < plan.setup.nodes.len()).map(|(fact, field, pattern)| {
+        let moment = moment(body, host < plan.setup.nodes.len(), &job.mask).map(|(fact, field, pattern)| {
             *positions.entry(Moment { fact: fact.to_owned(), field: field.to_owned(), pattern }).or_insert_with_key(
                 |new| {
                     moments.push(new.clone());
@@ -106,18 +106,18 @@ pub fn inside(plan: &Plan<Installed>, job: &Job) -> Computed<Survey> {
 }
 
 /// The fact, the field and the pattern with which a step waits for an event.
-fn moment(body: &Body<Installed>, is_of_node: bool) -> Option<(&'static str, &'static str, String)> {
+fn moment(body: &Body<Installed>, is_of_node: bool, mask: &Mask) -> Option<(&'static str, &'static str, String)> {
     match body {
         Body::Node(Fact::Log { line } | Fact::Alarm { line, .. }) if is_of_node => {
-            Some(("log", "line", line_pattern(line)?))
+            Some(("log", "line", line_pattern(&mask.hide(line))?))
         }
-        Body::Node(fact @ Fact::Event { name, .. }) => Some((fact.name(), "name", name.to_string())),
+        Body::Node(fact @ Fact::Event { name, .. }) => Some((fact.name(), "name", mask.hide(name.as_str()))),
         Body::Node(fact @ Fact::AssertionHeld { message, kind }) if kind.as_str() != COMMAND => {
-            Some((fact.name(), "message", message.to_string()))
+            Some((fact.name(), "message", mask.hide(message.as_str())))
         }
-        Body::Simulator(event) => {
-            ["path", "to"].into_iter().find_map(|field| Some((event.name(), field, path_pattern(event.path(field)?))))
-        }
+        Body::Simulator(event) => ["path", "to"]
+            .into_iter()
+            .find_map(|field| Some((event.name(), field, path_pattern(&mask.hide(event.path(field)?))))),
         _ => None,
     }
 }

@@ -2,11 +2,14 @@
 //!
 //! The text of a system has a reference for each. Only the process of a run and `open` see the values.
 
+mod mask;
+
 use std::{env, path::Path};
 
 use compose::{Reference, Variables};
 use harness::plan::field::quote;
 
+pub use self::mask::Mask;
 use super::Description;
 
 /// The variables of this process.
@@ -42,9 +45,16 @@ pub fn revealed(system: &Description) -> Result<Description, String> {
     read.map_err(|error| format!("with the present values of its variables, {}", error.problem))
 }
 
-/// Returns the name of each variable that has the value which its reference stands for, with the hash in that reference.
+/// Returns a text with `*` in the place of each reference, as a fingerprint has it for a secret.
+pub fn as_pattern(text: &str, folder: &Path) -> String {
+    references(text, folder).iter().fold(text.to_owned(), |text, reference| text.replace(&reference.text, "*"))
+}
+
+/// Returns the name of each setting that has the value which its reference stands for, with the hash in that reference.
+/// A secret is no setting: each member of a team may have another one.
 pub fn hashes(text: &str, folder: &Path) -> Vec<(String, String)> {
-    let unchanged = references(text, folder).into_iter().filter(|it| it.value.is_some() && !it.has_changed);
+    let is_setting = |it: &Reference| it.value.as_ref().is_some_and(|value| !compose::is_secret(&it.name, value));
+    let unchanged = references(text, folder).into_iter().filter(|it| is_setting(it) && !it.has_changed);
     unchanged.filter_map(|it| Some((it.name, it.text.split(':').nth(2)?.to_owned()))).collect()
 }
 

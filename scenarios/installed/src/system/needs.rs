@@ -99,6 +99,10 @@ fn copies(settings: &Settings) -> usize {
     settings.members().filter(|node| settings.nodes[*node].holds == Holds::All).count()
 }
 
+fn alarms(plan: &Plan<Installed>) -> impl Iterator<Item = String> {
+    plan.setup.alarms.iter().map(|alarm| secrets::as_pattern(alarm, Path::new(&plan.setup.folder)))
+}
+
 fn is_admin(action: &Action, table: &str) -> bool {
     matches!(action, Action::Admin { name, .. } if name == table)
 }
@@ -130,7 +134,7 @@ fn of_file(plan: &Plan<Installed>, settings: &Settings) -> Vec<Term> {
     all.extend(settings.paths.upgrade.iter().map(|_| Need::Release.with(&["--upgrade-path"])));
     all.extend(system.client.has_program().then(|| Need::Keys.into()));
     all.extend((settings.are_reads_fresh || system.client.is_linearizable).then(|| Need::FreshReads.into()));
-    all.extend(system.alarms.iter().map(|alarm| Need::Alarm.with(&[alarm])));
+    all.extend(alarms(plan).map(|alarm| Need::Alarm.with(&[&alarm])));
     let with_ready = system.nodes.iter().zip(&settings.nodes).filter(|(node, _)| node.ready.is_some());
     all.extend(with_ready.map(|(_, own)| Need::Ready.with(&[&own.kind])));
     for Invariant { name, holds, .. } in &settings.operator.invariants {
@@ -158,7 +162,7 @@ fn matters(term: &Term, plan: &Plan<Installed>, failure: &Recorded) -> bool {
         Some(Need::Ready) => check == COMES_BACK && is_named(name, failure),
         Some(Need::Invariant) => check == INVARIANTS && is_named(name, failure),
         Some(Need::Alarm) => {
-            let is_unclear = !plan.setup.alarms.iter().any(|alarm| is_named(alarm, failure));
+            let is_unclear = !alarms(plan).any(|alarm| is_named(&alarm, failure));
             check == NO_ALARMS && (is_unclear || is_named(name, failure))
         }
         _ => true,

@@ -57,7 +57,11 @@ fn a_kept_plan_tests_the_present_image_and_confirms_its_fix() {
     expect(run(&folder, "replay kept/small.toml"), 0, &moved);
     expect(run(&folder, "replay kept --present"), 0, &["pass: kept/small.toml"]);
     expect(run(&folder, "confirm kept/small.toml --runs 2"), 3, &["not sure", "1 in 4"]);
-    expect(run(&folder, "confirm kept/small.toml"), 0, &["fixed: of 7 seeds", "1 in 128"]);
+    expect(
+        run(&folder, "confirm kept/small.toml --runs 7"),
+        0,
+        &["fixed: the old build fails with 7 of 7", "1 in 128"],
+    );
 }
 
 #[test]
@@ -69,7 +73,11 @@ fn only_the_option_system_takes_a_changed_file() {
     expect(run(&folder, "replay kept --present"), 1, &["add --system FILE"]);
     expect(run(&folder, "replay kept --system system.toml"), 0, &["pass: kept/small.toml"]);
     expect(run(&folder, "confirm kept/small.toml"), 1, &["add --system FILE", "not fixed"]);
-    expect(run(&folder, "confirm kept/small.toml --system system.toml --runs 1"), 3, &["fails with 1 and the new"]);
+    expect(
+        run(&folder, "confirm kept/small.toml --system system.toml --runs 1"),
+        3,
+        &["fails with 1 of 1 seed, and the new"],
+    );
 }
 
 #[test]
@@ -89,7 +97,7 @@ fn the_option_system_keeps_the_release_of_the_plan() {
     let confirm = "confirm kept/faults-1.toml --system system.toml";
     expect(run(&folder, confirm), 1, &["not fixed"]);
     expect(run(&folder, "replay kept --system system.toml"), 1, &["crash: kept/faults-1.toml"]);
-    expect(run(&folder, &format!("{confirm} {}", path("new"))), 0, &["fixed: of 7 seeds"]);
+    expect(run(&folder, &format!("{confirm} --runs 7 {}", path("new"))), 0, &["fixed: the old build"]);
 }
 
 #[test]
@@ -113,7 +121,7 @@ fn a_changed_script_is_confirmed_only_against_its_earlier_copy() {
     expect(run(&folder, "replay kept/small.toml"), 5, &["/here/serve has changed"]);
     expect(run(&folder, "confirm kept/small.toml --runs 2"), 3, &["not sure", "--old"]);
     let with_old = format!("confirm kept/small.toml --runs 2 --old {}", old.root().display());
-    expect(run(&folder, &with_old), 3, &["the old build fails with 2 and the new one with none"]);
+    expect(run(&folder, &with_old), 3, &["fails with 2 of 2 seeds, and the new one passes all of 2"]);
     // Passes say nothing if the old build has them, too.
     old.write("serve", "exec /here/keeper serve log");
     expect(run(&folder, &with_old), 3, &["the passes say nothing"]);
@@ -135,16 +143,22 @@ fn a_confirmation_names_the_steps_that_do_nothing_in_the_new_build() {
     let step = "{ on = { fact = 'log', line = 'ripe' }, within = '2s', do = 'kill', node = 'db' }";
     keep(&folder, &system("command = 'sh /here/serve'", KILLS).replace("'1s'", "'3s'"));
     let plan = fs::read_to_string(folder.path("kept/small.toml")).unwrap();
-    let steps = &plan[plan.find("\nsteps = ").unwrap()..plan.find("\n[recorded]").unwrap()];
+    let steps = &plan[plan.find("\nsteps = ").unwrap()..];
     let (never, pause) = (step.replace("ripe", "never"), "{ at = '0.1s', do = 'pause', node = 'db', for = '10ms' }");
-    folder.write("kept/small.toml", &plan.replace(steps, &format!("\nsteps = [{never}, {step}, {pause}]")));
+    folder.write("plan.toml", &plan.replace(steps, &format!("\nsteps = [{never}, {step}, {pause}]")));
+    expect(run(&folder, "fuzz --plan plan.toml --seeds 1..1 --no-shrink --corpus target/c"), 1, &[]);
+    let failure = fs::read_dir(folder.path("target/c/failures")).unwrap().next().unwrap().unwrap().path();
+    fs::copy(failure.join("original.toml"), folder.path("kept/small.toml")).unwrap();
+    assert!(fs::read_to_string(folder.path("kept/small.toml")).unwrap().contains("\nsteps = [2, 3]\n"));
     // The bug stays, and only the line changes.
     folder.write("serve", &serve.replace("ripe", "ready"));
     let confirm = format!("confirm kept/small.toml --runs 2 --old {}", old.root().display());
-    expect(run(&folder, &confirm), 3, &["step 1 did nothing in 2 runs", "step 2 is part of each old failure"]);
-    expect(run(&folder, "replay kept/small.toml --present --seeds 1..2"), 0, &["step 2 (`kill`) did nothing"]);
+    let (status, text) = run(&folder, &confirm);
+    assert!(!text.contains("step 1 ("), "the failure never needed it: {text}");
+    expect((status, text), 3, &["not counted: 2 runs of the new build", "step 2 (`kill`) did nothing"]);
+    expect(run(&folder, "replay kept/small.toml --present --seeds 1..2"), 3, &["step 2 (`kill`) did nothing"]);
     folder.write("serve", &serve.replace("--loses", ""));
-    expect(run(&folder, &confirm), 3, &["the old build fails with 2 and the new one with none"]);
+    expect(run(&folder, &confirm), 3, &["fails with 2 of 2 seeds, and the new one passes all of 2"]);
 }
 
 #[test]
@@ -167,7 +181,8 @@ x-reenact: {run: {time: 1s, faults: [kill], without: [aimed-faults], alarms: [go
     {
         folder.write(name, &text.replace("$0", "$$0"));
     }
-    expect(run(&folder, "run compose.yaml --seed 1"), 1, &["got <hun\"ter> xyzzy plugh sesame1"]);
+    expect(run(&folder, "run compose.yaml --seed 1"), 1, &["got <*> xyzzy plugh *1"]);
+    expect(run(&folder, "replay target/reenact/faults-1.toml --log info"), 0, &["got <hun\"ter> xyzzy plugh sesame1"]);
     let read = |ending| fs::read_to_string(folder.path(&format!("target/reenact/faults-1.{ending}"))).unwrap();
     let plan = read("toml");
     let system = &plan[plan.find("reenact = 1").unwrap()..plan.find("[recorded]").unwrap()];
@@ -176,7 +191,7 @@ x-reenact: {run: {time: 1s, faults: [kill], without: [aimed-faults], alarms: [go
     assert!(!replay().1.contains("has changed"));
     folder.write(".env", &variables.replace("sesame", "other"));
     folder.write("mounted", "2");
-    expect(replay(), 5, &["other2", "the variable `TOKEN` has changed", "/here/mounted has changed"]);
+    expect(replay(), 5, &["*2", "the variable `TOKEN` has changed", "/here/mounted has changed"]);
     folder.write("my vars.env", "");
     expect(replay(), 3, &["needs the variable `FILED`", "add it to my vars.env"]);
     folder.write(".env", &variables.replace("plugh", "'two words'"));
@@ -238,12 +253,12 @@ fn a_corpus_replaces_no_plan_of_a_crash_and_a_merge_keeps_their_replays() {
     expect(
         fuzz("system.toml --seeds 1..6"),
         1,
-        &["1 new", "(4 plans; the fingerprint has 6", "nil pointer\" to `known`"],
+        &["1 new", "(4 plans; the fingerprint has 6", "`shrink` names the entry"],
     );
     expect(run(&folder, "corpus show programs --corpus target/c"), 0, &["nil pointer"]);
     folder.write_plan(CRASHES, "");
-    expect(fuzz("--plan plan.toml --seeds 1..1 --new-build"), 0, &["4 of 4 known failures still exist"]);
-    expect(run(&folder, "corpus merge target/c --corpus target/merged"), 0, &[]);
+    expect(fuzz("--plan plan.toml --seeds 1..1 --new-build"), 1, &["4 of 4 known failures still exist"]);
+    expect(run(&folder, "corpus merge target/c --corpus target/merged"), 1, &[]);
     let (_, list) = run(&folder, "corpus list --corpus target/merged");
     assert!(list.matches("ongoing crash").count() == 4, "{list}");
     expect(fuzz("system.toml --seeds 7..7 --new-build"), 1, &["0 new, 1 ongoing"]);

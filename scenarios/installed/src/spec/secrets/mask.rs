@@ -1,0 +1,135 @@
+//! Takes secrets out of the text that comes from a run, such as a log line, before it gets into a plan or a report for CI.
+
+use std::{collections::BTreeSet, fs, path::Path};
+
+use harness::verdict::normal;
+use serde::{Deserialize, Serialize};
+
+use crate::spec::{Description, container::Source};
+
+/// Stands for a secret. In the pattern of a step and in an entry of `known`, it matches any text.
+const HIDDEN: &str = "*";
+
+/// Compose mounts its secrets here.
+const SECRETS: &str = "/run/secrets/";
+
+/// A larger file is no password and no key.
+const FILE_MAX: u64 = 16 * 1024;
+
+/// The fewest characters of a value whose name or place says that it is a secret.
+const DECLARED_MIN: usize = 3;
+
+/// The same for any other value. Shorter ones are mostly settings, such as `debug`.
+const OTHER_MIN: usize = 6;
+
+/// The fewest characters at which a secret is recognised at the end of a text that was cut.
+const CUT_MIN: usize = 5;
+
+/// The texts to hide, the longest first.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Mask(Vec<String>);
+
+impl Mask {
+    /// The mask for the present values of the variables and the secret files of a system.
+    pub fn of(system: &Description) -> Self {
+        let folder = Path::new(&system.folder);
+        let of_variable = |reference: compose::Reference| {
+            let value = reference.value?;
+            let is_number = value.chars().all(|c| c.is_ascii_digit());
+            let is_secret = compose::is_secret(&reference.name, &value) || value.len() >= OTHER_MIN && !is_number;
+            is_secret.then_some(value)
+        };
+        let variables = super::references(&system.text, folder).into_iter().filter_map(of_variable);
+        // Whoever reads the plan sees such a value anyway, as with the password `postgres` for the image of that name.
+        let is_public = |text: &str| system.text.contains(text);
+        Self::new(variables.chain(secret_files(system)), &is_public)
+    }
+
+    fn new(secrets: impl Iterator<Item = String>, is_public: &dyn Fn(&str) -> bool) -> Self {
+        let mut texts = BTreeSet::new();
+        for secret in secrets {
+            texts.extend(secret.lines().map(str::trim).chain(password_in_url(&secret)).flat_map(spellings));
+        }
+        let mut texts = Vec::from_iter(texts.into_iter().filter(|it| it.len() >= DECLARED_MIN && !is_public(it)));
+        texts.sort_by_key(|text| std::cmp::Reverse(text.len()));
+        Self(texts)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns a text without the secrets.
+    pub fn hide(&self, text: &str) -> String {
+        let whole = self.0.iter().fold(text.to_owned(), |text, secret| text.replace(secret, HIDDEN));
+        whole.split_inclusive(['…', '\n']).map(|part| self.hide_at_end(part)).collect()
+    }
+
+    /// Hides the beginning of a secret with which a text ends.
+    fn hide_at_end(&self, text: &str) -> String {
+        let kept = text.trim_end_matches(['…', '\n']);
+        let beginnings = self.0.iter().flat_map(|secret| secret.char_indices().rev().map(|(at, _)| &secret[..at]));
+        match beginnings.filter(|it| it.len() >= CUT_MIN).find_map(|beginning| kept.strip_suffix(beginning)) {
+            Some(before) => format!("{before}{HIDDEN}{}", &text[kept.len()..]),
+            None => text.to_owned(),
+        }
+    }
+}
+
+fn secret_files(system: &Description) -> Vec<String> {
+    if !system.text.contains(SECRETS) {
+        return Vec::new();
+    }
+    let settings = system.settings();
+    let containers = settings.nodes.iter().filter_map(|node| node.login.container.as_ref());
+    let mounts = containers.flat_map(|container| &container.mounts).filter(|mount| mount.target.starts_with(SECRETS));
+    let read = |source: &Source| {
+        let Source::Path(path) = source else { return None };
+        let path = Path::new(&system.folder).join(path);
+        let is_small = path.metadata().is_ok_and(|file| file.is_file() && file.len() <= FILE_MAX);
+        is_small.then(|| fs::read_to_string(path).ok())?
+    };
+    mounts.filter_map(|mount| read(&mount.source)).collect()
+}
+
+/// Returns the password in a value such as `postgres://user:password@host/db`.
+fn password_in_url(value: &str) -> Option<&str> {
+    Some(value.split_once("://")?.1.rsplit_once('@')?.0.split_once(':')?.1)
+}
+
+/// Returns a secret as it is, as it stands between quotes, and as much of it as a fingerprint keeps.
+fn spellings(secret: &str) -> Vec<String> {
+    let has_letters = |text: &String| text.chars().filter(|c| c.is_alphabetic()).count() >= DECLARED_MIN;
+    let quoted = format!("{secret:?}");
+    let escaped = [quoted[1..quoted.len() - 1].to_owned(), secret.escape_default().to_string()];
+    [secret.to_owned()].into_iter().chain(escaped).chain(Some(normal(secret)).filter(has_letters)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hidden(secrets: &[&str], text: &str) -> String {
+        Mask::new(secrets.iter().map(|it| (*it).to_owned()), &|text| text == "postgres").hide(text)
+    }
+
+    #[test]
+    fn a_secret_is_hidden_in_each_spelling_and_if_it_is_cut() {
+        let secrets = ["hun\"ter", "horse-9-staple", "db://ann:sesame@host/x", "first line\nsecond line\n"];
+        for (text, expected) in [
+            ("<hun\"ter> and \"hun\\\"ter\"", "<*> and \"*\""),
+            ("token horse-#-staple refused", "token * refused"),
+            ("with sesame", "with *"),
+            ("second line", "*"),
+            ("got horse-9-s…\ngot horse-#", "got *…\ngot *"),
+            ("a horse is no secret", "a horse is no secret"),
+        ] {
+            assert_eq!(hidden(&secrets, text), expected);
+        }
+    }
+
+    #[test]
+    fn a_value_that_the_system_file_shows_anyway_stays() {
+        assert_eq!(hidden(&["postgres", "x"], "postgres exits"), "postgres exits");
+    }
+}
