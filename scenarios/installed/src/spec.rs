@@ -16,6 +16,7 @@ pub mod obligations;
 pub mod operator;
 pub mod paths;
 mod present;
+mod parsed;
 pub mod secrets;
 pub mod settings;
 pub mod steps;
@@ -146,9 +147,10 @@ impl Description {
         Ok(system)
     }
 
-    /// The keys that this type has no fields for. This parses the text, so a run or a planner keeps the result.
+    /// The keys that this type has no fields for.
     pub(crate) fn settings(&self) -> Settings {
-        Self::read_text(&self.text, &self.folder, false).expect("the text is that of a system file").1
+        let parse = || Self::read_text(&self.text, &self.folder, false).expect("the text is that of a system file").1;
+        parsed::find(self).unwrap_or_else(parse)
     }
 
     /// With `draws_plans`, the file must also allow random plans. A plan has its steps already.
@@ -160,6 +162,7 @@ impl Description {
             if let Some(run) = file.spot("run").filter(|_| draws_plans) {
                 system.refuse_idle_plans(&settings, &run.fields("the table `run`")?)?;
             }
+            parsed::keep(&system, &settings);
             Ok((system, settings))
         })
     }
