@@ -23,6 +23,7 @@ mod image;
 mod last_checks;
 mod losses;
 mod moments;
+mod needs;
 mod obligations;
 mod operator;
 mod promises;
@@ -30,6 +31,7 @@ mod python;
 mod races;
 mod sdk;
 mod search;
+mod sequences;
 mod setup;
 mod shrinking;
 #[path = "../programs/tested.rs"]

@@ -7,6 +7,7 @@
 //! keeper relay HOST              # a second machine, which passes all requests on
 //! keeper set HOST KEY VALUE      # also: get HOST KEY, del HOST KEY, dump HOST
 //! keeper work                    # a client that chooses its operations, and prints them
+//! keeper one-in N                # succeeds by chance, and never with 0
 //! ```
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a program")]
@@ -17,6 +18,7 @@ mod services;
 
 use std::{
     env,
+    hash::{BuildHasher as _, RandomState},
     io::{self, Write as _},
     net::{TcpStream, ToSocketAddrs as _},
     process::ExitCode,
@@ -40,6 +42,10 @@ fn main() -> ExitCode {
         ["member"] => member::serve(),
         ["relay", host] => server::relay(host),
         ["work"] => work(),
+        ["one-in", count] => {
+            let drawn = RandomState::new().hash_one(());
+            return ExitCode::from(u8::from(count.parse().ok().and_then(|count| drawn.checked_rem(count)) != Some(0)));
+        }
         [command, host, ref words @ ..] => {
             ask(host, &[&[command], words].concat().join("\t")).map(|answer| println!("{answer}"))
         }

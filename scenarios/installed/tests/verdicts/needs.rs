@@ -1,0 +1,139 @@
+//! A pass counts only if it has had what the failure of its plan needed, in `replay`, `confirm` and a corpus.
+
+use std::fs;
+
+use crate::{
+    folder::{Folder, one_line},
+    image::{self, expect},
+};
+
+/// A server that runs the script `recover` at each start but the first.
+const SERVER: &str = "[node.db]\ncommand = 'mkdir began || . /here/recover; exec sleep 1d'\n\
+    [run]\ntime = '2s'\nfaults = ['kill']\nwithout = ['aimed-faults']\n";
+
+const ENDS: &str = "echo cannot recover; exit 1";
+
+fn run(folder: &Folder, line: &str) -> (i32, String) {
+    let (status, text) = folder.run(&line.split(' ').collect::<Vec<_>>());
+    (status, one_line(&text))
+}
+
+/// A folder in which `target/kept` has the first failure of this script.
+fn with_failure(system: &str, recover: &str, first_seed: u64) -> Folder {
+    let folder = Folder::new(system);
+    folder.write("recover", recover);
+    let line = format!("run system.toml --seeds {first_seed}..200 --fail-fast --jobs 1 --out target/kept");
+    expect(run(&folder, &line), 1, &[]);
+    folder
+}
+
+fn kept_plan(folder: &Folder) -> String {
+    let files = fs::read_dir(folder.path("target/kept")).unwrap().map(|entry| entry.unwrap().path());
+    files.map(|path| path.display().to_string()).find(|path| path.ends_with(".toml")).expect("the plan is kept")
+}
+
+#[test]
+fn a_regression_test_runs_the_seed_of_its_failure() {
+    let recover = format!("/here/keeper one-in 40 && {{ {ENDS}; }}");
+    let folder = with_failure(SERVER, &recover, 100);
+    let plan = kept_plan(&folder);
+    let passes = |seed: &u64| run(&folder, &format!("replay {plan} --seeds {seed}")).0 == 0;
+    let seed = (1..9).find(passes).expect("the bug is rare");
+    let line = format!("replay target/kept --system system.toml --seeds {seed}..{seed}");
+    expect(run(&folder, &line), 1, &["1 of 2 seeds fail"]);
+    folder.write("recover", "");
+    expect(run(&folder, &line), 0, &["0 of 2 seeds fail"]);
+}
+
+#[test]
+fn a_pass_proves_nothing_with_less_time_another_choice_or_a_new_excuse() {
+    let system = format!("{SERVER}[choices]\nMODE = ['fast']\n");
+    let once = format!("[ $MODE = safe ] || ! mkdir again || {{ {ENDS}; }}");
+    let folder = with_failure(&system, &once, 1);
+    let confirm = format!("confirm {} --system system.toml --runs 7", kept_plan(&folder));
+    for (from, to, lack) in [
+        ("'2s'", "'1ms'", "no fault of the plan did anything"),
+        ("['fast']", "['safe']", "no longer offers `MODE = fast`"),
+        ("[run]", "restart = 'always'\n[run]", "it newly excused"),
+    ] {
+        folder.write("system.toml", &system.replace(from, to));
+        expect(run(&folder, "replay target/kept --system system.toml"), 3, &[lack]);
+        expect(run(&folder, &confirm), 3, &["not sure", lack]);
+    }
+    folder.write("system.toml", &system.replace("['fast']", "[\"safe\", \"fast\"] # Modes"));
+    expect(run(&folder, "replay target/kept --system system.toml"), 1, &["cannot recover"]);
+}
+
+#[test]
+fn a_plan_that_a_person_has_written_needs_all_of_its_steps() {
+    let folder = Folder::new(SERVER);
+    let waits = "{ on = { fact = 'log', line = 'recovered' }, within = '1s', do = 'kill', node = 'db' }";
+    folder.write_plan(SERVER, &format!("{{ at = '100ms', do = 'kill', node = 'db', down = '10ms' }}, {waits}"));
+    folder.write("recover", "echo recovered");
+    expect(run(&folder, "replay plan.toml --present"), 0, &[]);
+    folder.write("recover", "echo reworded");
+    expect(run(&folder, "replay plan.toml --present"), 3, &["step 2 (`kill`) did nothing"]);
+    expect(run(&folder, "replay plan.toml"), 0, &["step 2 (`kill`) did nothing"]);
+}
+
+#[test]
+fn a_fix_that_makes_a_bug_rarer_is_not_confirmed() {
+    let system = SERVER.replace("mkdir began", "RATE=1; mkdir began");
+    let folder = with_failure(&system, &format!("/here/keeper one-in $RATE && {{ {ENDS}; }}"), 1);
+    let confirm = format!("confirm {} --system system.toml", kept_plan(&folder));
+    folder.write("system.toml", &system.replace("RATE=1", "RATE=100"));
+    expect(run(&folder, &confirm), 1, &["not fixed"]);
+    folder
+        .write("system.toml", &system.replace("RATE=1", "RATE=0").replace("exec", "mkdir two || kill -SEGV $$; exec"));
+    expect(run(&folder, &confirm), 1, &["not confirmed"]);
+    folder.write("system.toml", &system.replace("RATE=1", "RATE=0"));
+    expect(run(&folder, &format!("{confirm} --runs 12")), 0, &["passes all of 12", "fewer than 1 in 4 seeds"]);
+}
+
+#[test]
+fn a_corpus_resolves_and_prunes_a_failure_only_on_enough_passes_of_like_plans() {
+    let folder = Folder::new(SERVER);
+    let fuzz = |seeds| run(&folder, &format!("fuzz system.toml --no-shrink --corpus target/c --seeds {seeds}"));
+    let kept = || fs::read_dir(folder.path("target/c/failures")).unwrap().count();
+    folder.write("recover", "");
+    expect(fuzz("1..2"), 0, &[]);
+    // No start without a fault reads this script.
+    folder.write("recover", ENDS);
+    expect(fuzz("1..2"), 2, &["--new-build"]);
+    expect(fuzz("1..3 --new-build"), 1, &["1 new"]);
+    folder.write("recover", "");
+    folder.write("system.toml", &SERVER.replace("'2s'", "'1s'"));
+    expect(fuzz("1..20 --new-build"), 0, &["1 rare, 0 resolved"]);
+    folder.write("system.toml", SERVER);
+    expect(fuzz("1..7 --new-build"), 0, &["0 rare, 1 resolved"]);
+    expect(run(&folder, "corpus prune --corpus target/c"), 0, &["the last plan of its cause"]);
+    assert!(kept() >= 1);
+    expect(fuzz("8..14"), 0, &["1 resolved"]);
+    expect(run(&folder, "corpus prune --corpus target/c"), 0, &["removed"]);
+    assert_eq!(kept(), 0);
+}
+
+#[test]
+fn no_plan_or_report_for_ci_has_a_secret_that_a_program_prints() {
+    let folder = image::folder(&[]);
+    let text = r#"
+services:
+  db:
+    image: target/db.tar
+    entrypoint: [sh, -c, 'echo starting with $$TOKEN and $$(cat /run/secrets/s); [ -e x ] && echo bad $$TOKEN; > x; sleep 1d']
+    environment: [TOKEN]
+    secrets: [s]
+secrets: {s: {file: ./secret}}
+x-reenact: {run: {time: 2s, faults: [kill], alarms: ["bad ${TOKEN}", "${OTHER}"]}}"#;
+    let variables = "TOKEN=battery-staple\nOTHER=plugh-plugh\n";
+    for (name, text) in [("compose.yaml", text), (".env", variables), ("secret", "open sesame\n")] {
+        folder.write(name, text);
+    }
+    expect(run(&folder, "run compose.yaml --seeds 1..6 --out target/kept --junit target/kept.xml"), 1, &["bad *"]);
+    let mut shared = fs::read_to_string(folder.path("target/kept.xml")).unwrap();
+    let files = fs::read_dir(folder.path("target/kept")).unwrap().map(|entry| entry.unwrap().path());
+    shared.extend(files.filter(|path| path.extension().unwrap() == "toml").map(|it| fs::read_to_string(it).unwrap()));
+    assert!(shared.contains("line = \"*starting with*\""), "{shared}");
+    assert!(["battery", "staple", "sesame", "plugh"].iter().all(|secret| !shared.contains(secret)), "{shared}");
+    expect(run(&folder, "replay target/kept"), 0, &["as recorded"]);
+}

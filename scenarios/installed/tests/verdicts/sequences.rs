@@ -1,0 +1,77 @@
+//! Tests the commands around a run, with sequences that a seed draws.
+//!
+//! A sequence begins with a project that has a bug. It then edits the project, fixes it rightly or wrongly, and gives
+//! commands. The sequence knows whether the bug is there, so it can judge each answer.
+//!
+//! | variable of the slow test | meaning |
+//! |---|---|
+//! | `REENACT_FIRST_SEQUENCE` | the first seed |
+//! | `REENACT_SEQUENCES` | the number of seeds |
+
+#![allow(clippy::print_stdout, reason = "the counts are the result")]
+
+mod commands;
+mod project;
+
+use std::{collections::BTreeMap, env, ops::Range};
+
+use harness::Seed;
+
+use self::{
+    commands::{Judged, Session},
+    project::{Edit, Project},
+};
+
+/// The edits and commands of a sequence, after those that find its bug.
+const LENGTH: usize = 6;
+
+#[test]
+fn a_few_sequences_of_commands_get_the_right_answers() {
+    judge_all(1..4);
+}
+
+#[test]
+#[ignore = "night: it runs many sequences"]
+fn many_sequences_of_commands_get_the_right_answers() {
+    let number = |name, default| env::var(name).map_or(default, |text| text.parse().expect("the variable is a number"));
+    let first: u64 = number("REENACT_FIRST_SEQUENCE", 100);
+    judge_all(first..first + number("REENACT_SEQUENCES", 30));
+}
+
+fn judge_all(seeds: Range<u64>) {
+    let (mut counts, mut wrong) = (BTreeMap::new(), Vec::new());
+    for seed in seeds {
+        let session = play(seed);
+        for (command, judged) in &session.answers {
+            *counts.entry((*command, *judged)).or_insert(0) += 1;
+        }
+        if let Some(why) = &session.wrong {
+            println!("sequence {seed} is wrong: {why}");
+            wrong.push(format!("==== sequence {seed}: {why}\n{}", session.log));
+        }
+    }
+    counts.iter().for_each(|((command, judged), count)| println!("{command}: {count} × {judged:?}"));
+    assert!(wrong.is_empty(), "{} wrong sequences\n{}", wrong.len(), wrong.join("\n"));
+    assert!(counts.keys().any(|(_, judged)| *judged == Judged::Red), "no sequence has found its bug");
+}
+
+fn play(seed: u64) -> Session {
+    let stream = &mut Seed::new(seed).stream();
+    let mut session = Session::new(Project::draw(stream), stream.range(1..=1_000_000));
+    session.find_the_bug();
+    // Half of the sequences get a true fix. The others get only wrong ones, or none.
+    let fixed_at = stream.range(0..=LENGTH as u64 - 1) as usize;
+    for position in 0..LENGTH {
+        if session.wrong.is_some() {
+            break;
+        }
+        if position == fixed_at && position < LENGTH / 2 {
+            session.edit(Edit::TrueFix);
+        }
+        if stream.ratio(1, 2) {
+            session.edit(Edit::draw(stream));
+        }
+        session.any_command(stream);
+    }
+    session
+}
