@@ -90,7 +90,7 @@ fn a_campaign_continues_in_an_old_corpus() {
     run(&["report", "corpus"], 0);
     let campaign =
         ["fuzz", "--new-build", "--defect", "tikv-17405", "--seeds", "1..1", "--no-shrink", "--corpus", "corpus"];
-    let text = run(&campaign, 0);
+    let text = run(&campaign, 1);
     assert!(text.contains("1 of 1 known failures still exist"), "{text}");
 }
 
@@ -122,10 +122,8 @@ fn plans_and_states_of_installed_programs_stay_readable() {
 fn a_corpus_of_installed_programs_keeps_its_failures_in_a_merge() {
     let folder = files_of("605ba12");
     let run = |args: &[&str]| stdout(&reenact(folder.path(), args), 0);
-    assert_eq!(
-        run(&["corpus", "merge", "corpus-redis", "--corpus", "all"]),
-        "corpus-redis: 2 failures, 2 of them new; 3 seeds added\n"
-    );
+    let merged = stdout(&reenact(folder.path(), &["corpus", "merge", "corpus-redis", "--corpus", "all"]), 1);
+    assert!(merged.starts_with("corpus-redis: 2 failures, 2 of them new; 3 seeds added\n"), "{merged}");
     for corpus in ["corpus-redis", "all"] {
         let list = run(&["corpus", "list", "--corpus", corpus]);
         assert!(list.contains("programs-go-on") && !list.contains("note:"), "{list}");
@@ -146,6 +144,25 @@ fn system_files_with_operations_and_workloads_stay_readable() {
     }
 }
 
+#[test]
+fn a_corpus_keeps_its_crash_points_obligations_and_plans_with_holds() {
+    let folder = files_of("377f2845");
+    let run = |args: &[&str], status| stdout(&reenact(folder.path(), args), status);
+    let merged = run(&["corpus", "merge", "redis/corpus", "--corpus", "all"], 1);
+    for line in ["11 failures, 11 of them new; 12 seeds added", "3 of 63 crash points hit", "29 of 46 obligations met"] {
+        assert!(merged.contains(line), "{merged}");
+    }
+    assert_eq!(run(&["corpus", "list", "--corpus", "all"], 0).matches(" new ").count(), 11);
+    assert!(run(&["report", "all"], 0).starts_with("2 new, "));
+    let files = std::fs::read_dir(folder.path().join("init")).expect("the folder exists").flatten();
+    let files: Vec<String> = files.map(|file| format!("init/{}", file.file_name().display())).collect();
+    assert_eq!(files.len(), 18);
+    let with_holds = "all/failures/acknowledged_lost-write-48ef26ad-cab43216/original.toml";
+    for file in files.iter().map(String::as_str).chain([with_holds]) {
+        assert!(run(&["list", "steps", file], 0).contains("hold"), "{file}");
+    }
+}
+
 /// The fields of an earlier JSON value that a later one lacks.
 pub fn missing_fields(before: &Value, now: &Value) -> Vec<String> {
     let lacks = |(name, value): (&String, &Value)| match now.get(name) {
@@ -161,7 +178,11 @@ pub fn missing_fields(before: &Value, now: &Value) -> Vec<String> {
 
 #[test]
 fn the_list_of_a_corpus_keeps_its_fields() {
-    let folder = files_of("d6043f4");
+    ["d6043f4", "377f2845"].into_iter().for_each(compare_lists);
+}
+
+fn compare_lists(commit: &str) {
+    let folder = files_of(commit);
     let now = stdout(&reenact(&folder.path().join("redis"), &["corpus", "list", "--corpus", "corpus", "--json"]), 0);
     let [before, now] = [read(folder.path(), "corpus-list.json"), now].map(|text| text.parse().expect("it is JSON"));
     assert_eq!(missing_fields(&before, &now), Vec::<String>::new());
@@ -183,7 +204,11 @@ fn guarantees(help: &str) -> BTreeSet<String> {
 
 #[test]
 fn commands_keep_their_options_defaults_and_statuses() {
-    let folder = files_of("d6043f4");
+    ["d6043f4", "377f2845"].into_iter().for_each(compare_helps);
+}
+
+fn compare_helps(commit: &str) {
+    let folder = files_of(commit);
     // The help hides the alias `--once`. The tests of `check` show that it works.
     let helps = read(folder.path(), "help.txt").replace("--once ", "--no-redelivery ");
     let mut count = 0;
