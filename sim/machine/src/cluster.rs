@@ -37,6 +37,7 @@ pub use self::{
     notes::{NOTES, Note},
     pace::{FileChange, Watched},
     roots::{Content, Files, Mount, OF_MACHINE, Outside, Root},
+    witness::Lineage,
 };
 use super::{
     BootOptions, DISK, Machine, MachineError, Program, Tried, attributes, boot, isolate,

@@ -13,27 +13,38 @@ use crate::{
 /// A line has at most so many bytes of a call, and a hash of the others.
 const SHOWN_BYTES: usize = 4096;
 
+/// The directories of a machine. A path through them reaches a file of the host only by a link that the harness lacks.
+const OF_MACHINE: [&[u8]; 4] = [b"/proc/", b"/disk/", b"/tmp/", b"/run/"];
+
 /// A program has opened a file by a path. A link that names a version may lead elsewhere later, so an absolute path
 /// stays as it is.
 pub fn opened(task: &mut Task, fd: Fd, path: &[u8]) {
+    add(task, fd, path);
+}
+
+/// Does that. Returns the position of the file in the list if the program has labels.
+fn add(task: &mut Task, fd: Fd, path: &[u8]) -> Option<u32> {
     let own = [task.kernel.settings.disk, task.kernel.settings.system, task.outside.proc, task.outside.made];
     let stat = task.kernel.settings.cluster.then(|| real::fstat(fd).ok()).flatten();
-    let Some(stat) = stat.filter(|stat| stat.is(S_IFREG) && !own.contains(&stat.st_dev)) else { return };
+    let stat = stat.filter(|stat| stat.is(S_IFREG) && !own.contains(&stat.st_dev))?;
     let program = task.process().program;
     task.used.add_for(program, [stat.st_dev, stat.st_ino], |room| match room.get_mut(..path.len()) {
-        Some(room) if path.starts_with(b"/") && !path.starts_with(b"/proc/") => {
+        Some(room) if path.starts_with(b"/") && !OF_MACHINE.iter().any(|own| path.starts_with(own)) => {
             room.copy_from_slice(path);
             path.len()
         }
         _ => real::readlink(real::format(&mut [0; 48], format_args!("{REAL_PROC}/self/fd/{}", fd.0)), room).len(),
-    });
+    })
 }
 
 /// The same for a file that the kernel opens, to run it.
 #[inline(never)]
 pub fn runs(task: &mut Task, path: Ptr<u8>) {
     if let Ok(fd) = real::open(AT_FDCWD, path, O_PATH, 0) {
-        opened(task, fd, path.text(&mut [0; _]).map_or(&[], |text| text));
+        if let Some(file) = add(task, fd, path.text(&mut [0; _]).map_or(&[], |text| text)) {
+            let process = task.schedule().process();
+            task.used.add_start(process, file);
+        }
         real::close(fd);
     }
 }

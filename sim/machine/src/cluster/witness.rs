@@ -7,8 +7,18 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::Cluster;
+use super::{Cluster, HostId};
 use crate::{MachineError, Tried};
+
+/// The files of this computer that a process and its ancestors have run.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub struct Lineage {
+    /// The files, from the last one back, each as in [`Cluster::files_with_labels`].
+    pub files: Vec<([u64; 2], PathBuf)>,
+    /// Whether the process has, or may have got, a socket with an address.
+    pub uses_network: bool,
+}
 
 impl Cluster {
     /// Writes each further call to a file, as a line with its bytes. Call it after the last host is added.
@@ -33,6 +43,23 @@ impl Cluster {
     /// and inode, and the path by which a program has first found it.
     pub fn files_with_labels(&mut self, labels: u8) -> Vec<([u64; 2], PathBuf)> {
         self.memory.used().labelled(labels).map(|(identity, path)| (identity, OsStr::from_bytes(path).into())).collect()
+    }
+
+    /// The lineages of the living processes of a host, as far as their programs have labels.
+    pub fn lineages(&mut self, host: HostId) -> Vec<Lineage> {
+        let mut all = Vec::new();
+        for process in self.alive(host) {
+            let uses_network = self.memory.kernel().schedule.processes[process as usize].uses_network;
+            let files = self.memory.used().lineage(process);
+            let files: Vec<_> = files.map(|(identity, path)| (identity, OsStr::from_bytes(path).into())).collect();
+            all.extend((!files.is_empty()).then_some(Lineage { files, uses_network }));
+        }
+        all
+    }
+
+    /// The device and the inode of each file that a program with labels has run.
+    pub fn started_files(&mut self) -> Vec<[u64; 2]> {
+        self.memory.used().started().collect()
     }
 
     /// The programs, libraries and other files of this computer that programs have used. Those that only some hosts

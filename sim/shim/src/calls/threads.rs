@@ -42,6 +42,8 @@ fn make(task: &mut Task, wanted: CloneArgs) -> Result {
     let Some(slot) = slot else { turn::full(task, Table::Threads) };
     if wanted.flags & CLONE_THREAD == 0 {
         task.local.own_epolls = 0;
+        let (parent, child) = (task.schedule().process(), task.schedule().threads[slot as usize].process);
+        task.used.inherit(parent, child);
     }
     if wanted.flags & (CLONE_THREAD | CLONE_FILES) == CLONE_FILES {
         let schedule = task.schedule();

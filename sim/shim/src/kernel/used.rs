@@ -6,6 +6,9 @@ use super::{process::PROCESSES, trace::mix};
 const FILES: usize = 1 << 16;
 const TEXT_BYTES: usize = 1 << 24;
 
+/// The most calls of `execve` that lineages keep. Later ones are left out.
+const STARTS: usize = 1 << 16;
+
 /// A file: its device and its inode.
 pub type Identity = [u64; 2];
 
@@ -19,6 +22,16 @@ struct File {
     labels: u8,
 }
 
+/// A call of `execve` in a program with labels.
+#[repr(C)]
+#[derive(Clone, Copy)]
+struct Start {
+    /// The position of the file.
+    file: u32,
+    /// The number of the call before it in this process or its ancestors, from 1 on.
+    earlier: u32,
+}
+
 /// The list. Zeroes are an empty one.
 #[repr(C)]
 pub struct Used {
@@ -29,6 +42,10 @@ pub struct Used {
     text: [u8; TEXT_BYTES],
     /// The labels of each program, by its first process.
     labels: [u8; PROCESSES],
+    starts: [Start; STARTS],
+    start_count: usize,
+    /// For each process, the number of its last call of `execve`, or else that of its parent.
+    last_starts: [u32; PROCESSES],
 }
 
 impl Used {
@@ -37,14 +54,47 @@ impl Used {
         self.add_labelled(0, identity, path);
     }
 
-    /// The same for the program with this first process.
-    pub(crate) fn add_for(&mut self, program: u32, identity: Identity, path: impl FnOnce(&mut [u8]) -> usize) {
-        self.add_labelled(self.labels.get(program as usize).copied().unwrap_or(0), identity, path);
+    /// The same for the program with this first process. Returns the position of the file if the program has labels.
+    pub(crate) fn add_for(
+        &mut self,
+        program: u32,
+        identity: Identity,
+        path: impl FnOnce(&mut [u8]) -> usize,
+    ) -> Option<u32> {
+        let labels = self.labels.get(program as usize).copied().unwrap_or(0);
+        self.add_labelled(labels, identity, path).filter(|_| labels != 0)
+    }
+
+    /// Notes that a process runs the file at this position.
+    pub(crate) fn add_start(&mut self, process: u32, file: u32) {
+        if let Some(room) = self.starts.get_mut(self.start_count) {
+            *room = Start { file, earlier: self.last_starts[process as usize] };
+            self.start_count += 1;
+            self.last_starts[process as usize] = self.start_count as u32;
+        }
+    }
+
+    /// Gives a new process the lineage of its parent.
+    pub(crate) fn inherit(&mut self, parent: u32, child: u32) {
+        self.last_starts[child as usize] = self.last_starts[parent as usize];
+    }
+
+    /// The files that a process and its ancestors have run, from the last one back. Only programs with labels have any.
+    pub fn lineage(&self, process: u32) -> impl Iterator<Item = (Identity, &[u8])> {
+        let start = |number: u32| Some(self.starts[number.checked_sub(1)? as usize]);
+        let all = core::iter::successors(start(self.last_starts[process as usize]), move |last| start(last.earlier));
+        all.map(|start| self.get(start.file as usize))
+    }
+
+    /// The files that programs with labels have run.
+    pub fn started(&self) -> impl Iterator<Item = Identity> {
+        self.starts[..self.start_count].iter().map(|start| self.files[start.file as usize].identity)
     }
 
     /// Gives labels to the program with this first process.
     pub fn label(&mut self, program: u32, labels: u8) {
         self.labels[program as usize] = labels;
+        self.last_starts[program as usize] = 0;
     }
 
     /// The files that programs with all these labels have used. Without a label, those of all programs.
@@ -52,21 +102,23 @@ impl Used {
         self.all().zip(&self.files).filter(move |(_, file)| file.labels & labels == labels).map(|(known, _)| known)
     }
 
-    fn add_labelled(&mut self, labels: u8, identity: Identity, path: impl FnOnce(&mut [u8]) -> usize) {
+    fn add_labelled(&mut self, labels: u8, identity: Identity, path: impl FnOnce(&mut [u8]) -> usize) -> Option<u32> {
         let mut place = mix(identity[0], identity[1]) as usize % self.places.len();
         while let Some(known) = self.places[place].checked_sub(1) {
             if self.files[known as usize].identity == identity {
                 self.files[known as usize].labels |= labels;
-                return;
+                return Some(known);
             }
             place = (place + 1) % self.places.len();
         }
-        if self.count < FILES {
-            let begin = self.begin(self.count);
-            self.files[self.count] = File { identity, end: begin + path(&mut self.text[begin..]), labels };
-            self.count += 1;
-            self.places[place] = self.count as u32;
+        if self.count == FILES {
+            return None;
         }
+        let begin = self.begin(self.count);
+        self.files[self.count] = File { identity, end: begin + path(&mut self.text[begin..]), labels };
+        self.count += 1;
+        self.places[place] = self.count as u32;
+        Some(self.count as u32 - 1)
     }
 
     fn begin(&self, position: usize) -> usize {
@@ -75,6 +127,10 @@ impl Used {
 
     /// All files with their paths.
     pub fn all(&self) -> impl Iterator<Item = (Identity, &[u8])> {
-        (0..self.count).map(|at| (self.files[at].identity, &self.text[self.begin(at)..self.files[at].end]))
+        (0..self.count).map(|position| self.get(position))
+    }
+
+    fn get(&self, position: usize) -> (Identity, &[u8]) {
+        (self.files[position].identity, &self.text[self.begin(position)..self.files[position].end])
     }
 }
