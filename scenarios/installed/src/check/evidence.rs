@@ -88,6 +88,13 @@ impl Witness {
         }
     }
 
+    /// Takes back an obligation that events have met, because they were not about the thing itself.
+    pub fn refute(&mut self, obligation: Obligation, why: Term) {
+        if let Some(known) = self.all.get_mut(&obligation).filter(|known| **known == Some(Evidence::Met)) {
+            *known = Some(Evidence::Against(why));
+        }
+    }
+
     /// The program of a node listens, or has succeeded in its command `ready`.
     pub fn serves(&mut self, node: usize) {
         if let Some(sort) = self.changes.remove(&node) {

@@ -17,7 +17,7 @@ use harness::{
 };
 use machine::{
     MachineError,
-    cluster::{Cluster, Inputs},
+    cluster::{Cluster, HostId, Inputs, Lineage},
 };
 
 use crate::{
@@ -59,6 +59,8 @@ pub struct Core<'a> {
     effective: BTreeSet<usize>,
     /// The number of starts of each node, and whether the last one was of the other release.
     starts: Vec<(u32, bool)>,
+    /// The processes that nodes had when they were ready, in the first release and in the other one.
+    lineages: [BTreeSet<(usize, Lineage)>; 2],
     excuses: Excuses,
     /// How often the run has excused each thing, and the things that it could not judge.
     reservations: BTreeMap<Row, u64>,
@@ -207,6 +209,7 @@ impl<'a> Core<'a> {
             subjects,
             effective: BTreeSet::new(),
             starts: vec![(0, false); system.nodes.len()],
+            lineages: Default::default(),
             excuses,
             reservations,
             has_log: options.log.is_some(),
@@ -361,6 +364,11 @@ impl<'a> Core<'a> {
         self.starts[node].1
     }
 
+    /// The processes that nodes had when they were ready in a release, each with its node.
+    pub fn lineages(&self, is_upgraded: bool) -> &BTreeSet<(usize, Lineage)> {
+        &self.lineages[usize::from(is_upgraded)]
+    }
+
     /// The kind of a machine, for fingerprints. Two releases are two programs, with bugs of their own.
     pub fn kind(&self, host: usize) -> String {
         match self.settings.nodes.get(host) {
@@ -397,6 +405,10 @@ impl<'a> Core<'a> {
 
     /// Records a fact about a machine.
     pub fn fact(&mut self, host: usize, fact: Fact) {
+        if let (Fact::Ready {}, Some((_, is_upgraded))) = (&fact, self.starts.get(host)) {
+            let lineages = self.cluster.lineages(host as HostId).into_iter().map(|lineage| (host, lineage));
+            self.lineages[usize::from(*is_upgraded)].extend(lineages);
+        }
         let now_ns = self.now_ns();
         self.record(host, now_ns, Body::Node(fact));
     }

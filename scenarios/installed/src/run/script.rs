@@ -16,6 +16,7 @@
 //! | `last_write` | writes a key again, and reads it |
 //! | `proof` | decides whether a run has proved anything |
 //! | `evidence` | gathers the evidence for obligations that no event has |
+//! | `releases` | finds out whether the servers of two different releases have run |
 //! | `requests` | the run's own questions to the clients of any workload |
 //! | `contents` | asks each machine for all its keys |
 //! | `invariants` | asks the invariants while no fault lasts |
@@ -35,6 +36,7 @@ mod procedures;
 mod promises;
 pub mod proof;
 mod recovery;
+mod releases;
 mod requests;
 mod rest;
 mod start;

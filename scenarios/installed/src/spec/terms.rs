@@ -73,7 +73,7 @@ terms! {
         Upgrade "upgrade" "the other release of `{0}`",
         /// A machine was ready in the first release again.
         Rollback "rollback" "the rollback of `{0}`",
-        /// The program of a node has used a file in the directory of a release.
+        /// The server of a node has come from the directory of a release, and differs from that of the other one.
         Folder "release-in" "the release in {0}",
         /// A command of a test template has ended by itself, after the first one.
         Template "templates" "the test templates",
@@ -114,6 +114,12 @@ terms! {
             "only clients or the set-up have run its programs; let `command` name its program without a path",
         NeverRun "never-run"
             "no machine has run a program from this directory; let `command` name its program without a path",
+        OnlyTools "only-tools"
+            "nodes have run only tools from this directory, and no server; add the server, or set `PATH` in `env`",
+        ServerElsewhere "server-elsewhere"
+            "the server was {0}, although this directory has one; let `command` name it without a path",
+        SameRelease "same-release"
+            "it has the programs and the command of the first release, so the upgrade is only a restart",
         NoEnd "no-end" "no command ended",
         NoEndInTime "no-end-in-time"
             "no command ended within `time` and `recovery`; raise `time`, or let the commands end sooner",
@@ -134,6 +140,7 @@ terms! {
         NoCommand "no-command" "`{0}`: its name is not that of a command",
         NoSetup "no-setup" "whether the system was set up: no program sent `antithesis_setup`",
         Job "job" "`{0}` after its end with the status 0: it had no port",
+        ServerElsewhere "other-server" "the release on the nodes that run {0}: they name their server by its path",
         NoClient "no-client" "the data: the system file has no client",
         NoOperations "no-operations" "the data: the client prints no operations, so only its own verdict counts",
         NoWrites "no-writes" "writes: the client makes none",

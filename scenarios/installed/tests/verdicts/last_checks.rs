@@ -115,7 +115,7 @@ fn a_release_that_never_listens_was_not_ready() {
         let seed = (1..20).map(|seed: u64| seed.to_string()).find(goes_back).expect("some plan goes back");
         folder.run(&["run", "system.toml", "upgrade-rollback", "--seed", &seed]).1
     };
-    assert!(!run("/here/keeper serve log").contains("the other release of"));
+    assert!(!run("/here/keeper serve log --sound").contains("the other release of"));
     assert!(run("sleep 1000").contains("not checked: the other release of `db`: it was never ready"));
 }
 

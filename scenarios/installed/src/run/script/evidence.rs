@@ -1,19 +1,18 @@
 //! Gathers the evidence for obligations that no event has: it comes from the disks, and from the programs that ran.
 
-use std::{ffi::OsString, fs, os::unix::fs::MetadataExt as _, path::PathBuf};
-
 use harness::evidence::Row;
 use machine::cluster::HostId;
 
+pub use super::releases::Releases;
 use crate::{
     check::evidence::Evidence::{Against, Lacking, Met},
     client::orders::Kind,
     run::{
         core::{Core, Phase},
-        parts::{faults::Faults, servers::LABELS},
+        parts::faults::Faults,
         world::{World, damage},
     },
-    spec::{faults, obligations::Sort, paths::Paths, steps, terms::Why},
+    spec::{faults, obligations::Sort, steps, terms::Why},
 };
 
 /// The rows of all obligations, at the end of a run. `is_whole` says whether it has got through all phases.
@@ -101,44 +100,6 @@ fn patterns(core: &mut Core<'_>) {
             if core.settings.holders().len() <= 2 {
                 core.witness.show(Sort::Damage.of(pattern, &own.kind), Lacking(Why::FewCopies.into()));
             }
-        }
-    }
-}
-
-/// The files in the folders of the first release and of the other one: their names, devices and inodes.
-pub struct Releases([Vec<(OsString, [u64; 2])>; 2]);
-
-impl Releases {
-    /// Lists them. A cluster hides some folders, so it must not exist yet.
-    pub fn list(paths: &Paths) -> Self {
-        let describe = |entry: fs::DirEntry| {
-            entry.path().metadata().ok().map(|file| (entry.file_name(), [file.dev(), file.ino()]))
-        };
-        Self(
-            [&paths.first, &paths.upgrade]
-                .map(|folder| folder.iter().flat_map(fs::read_dir).flatten().flatten().filter_map(describe).collect()),
-        )
-    }
-
-    /// Runs would pass for a release whose programs never ran.
-    fn show(&self, core: &mut Core<'_>, is_whole: bool) {
-        let paths = &core.settings.paths;
-        for ((folder, files), label) in [&paths.first, &paths.upgrade].into_iter().zip(&self.0).zip(LABELS) {
-            let Some(folder) = folder else { continue };
-            let used = core.cluster.files_with_labels(label);
-            let has_one =
-                |used: &[([u64; 2], PathBuf)]| used.iter().any(|(file, _)| files.iter().any(|(_, own)| own == file));
-            let has_rival = used.iter().any(|(_, path)| files.iter().any(|(name, _)| path.file_name() == Some(name)));
-            let evidence = if has_one(&used) {
-                Met
-            } else if label == LABELS[0] && !has_rival && has_one(&core.cluster.files_with_labels(0)) {
-                Lacking(Why::OnlyClients.into())
-            } else if is_whole && !used.is_empty() {
-                Against(Why::NeverRun.into())
-            } else {
-                continue;
-            };
-            core.witness.show(Sort::Folder.named(folder), evidence);
         }
     }
 }
