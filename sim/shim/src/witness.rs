@@ -26,14 +26,21 @@ pub fn opened(task: &mut Task, fd: Fd, path: &[u8]) {
 fn add(task: &mut Task, fd: Fd, path: &[u8]) -> Option<u32> {
     let own = [task.kernel.settings.disk, task.kernel.settings.system, task.outside.proc, task.outside.made];
     let stat = task.kernel.settings.cluster.then(|| real::fstat(fd).ok()).flatten();
-    let stat = stat.filter(|stat| stat.is(S_IFREG) && !own.contains(&stat.st_dev))?;
+    let stat = stat.filter(|stat| stat.is(S_IFREG))?;
+    let find = |room: &mut [u8]| {
+        real::readlink(real::format(&mut [0; 48], format_args!("{REAL_PROC}/self/fd/{}", fd.0)), room).len()
+    };
+    task.used.add_if_watched(find);
+    if own.contains(&stat.st_dev) {
+        return None;
+    }
     let program = task.process().program;
     task.used.add_for(program, [stat.st_dev, stat.st_ino], |room| match room.get_mut(..path.len()) {
         Some(room) if path.starts_with(b"/") && !OF_MACHINE.iter().any(|own| path.starts_with(own)) => {
             room.copy_from_slice(path);
             path.len()
         }
-        _ => real::readlink(real::format(&mut [0; 48], format_args!("{REAL_PROC}/self/fd/{}", fd.0)), room).len(),
+        _ => find(room),
     })
 }
 

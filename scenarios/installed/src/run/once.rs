@@ -167,9 +167,10 @@ fn make_in_image(plan: &str, node: usize, program: &Program, limit: Duration) ->
     let mut world = World::new(Machines::new(&plan, &settings), &RunOptions::default())?;
     prepare(&mut world.core.cluster, limit)?;
     world.ask(node, program, SETUP_MAX)?.or_else(|why| fail("node-setup", why))?;
+    let used = super::used::paths(&mut world).into_iter().filter(|path| path.to_str().is_some()).collect();
     let cluster = &mut world.core.cluster;
     cluster.kill(node as HostId);
-    Ok((Computed { value: Usage::default(), inputs: cluster.inputs() }, cluster.image(node as HostId)))
+    Ok((Computed { value: (used, Vec::new()), inputs: cluster.inputs() }, cluster.image(node as HostId)))
 }
 
 fn prepare(cluster: &mut Cluster, limit: Duration) -> Result<(), Stop> {

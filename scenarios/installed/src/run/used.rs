@@ -84,7 +84,13 @@ pub fn inside(plan: &Plan<Installed>, job: &Job) -> Option<Vec<String>> {
 /// The names of the files that a run has used so far.
 pub(super) fn of_run(world: &mut World<'_>, job: &Job) -> Vec<String> {
     let of_once = job.disks.values().flatten().flat_map(|kept| kept.used.clone());
-    names(world.core.cluster.used_files().into_iter().chain(of_once).collect())
+    names(paths(world).into_iter().chain(of_once).collect())
+}
+
+/// The paths of the files that the programs of some machines have used so far.
+pub(super) fn paths(world: &mut World<'_>) -> Vec<PathBuf> {
+    let cluster = &mut world.core.cluster;
+    [cluster.used_files(), world.programs.containers().used_files(cluster)].concat()
 }
 
 /// The names of the files and folders that machines with an image mount. It looks at them, so it comes before the run.
@@ -94,7 +100,7 @@ pub(super) fn mounted(system: &Description, settings: &Settings) -> Vec<String> 
     let name = |source: &Source| {
         let Source::Path(path) = source else { return None };
         let (real, name) = (folder.join(path).canonicalize().ok()?, Path::new(HERE).join(path));
-        // A folder around the system file also has the results of Reenact.
+        // A folder around the system file also has the results of Reenact, so `paths` names its used files.
         let name = if real.is_dir() { name.join("**") } else { name };
         let name: PathBuf = name.components().collect();
         (!folder.canonicalize().ok()?.starts_with(real)).then(|| name.into_os_string().into_string().ok())?

@@ -62,6 +62,18 @@ impl Cluster {
         self.memory.used().started().collect()
     }
 
+    /// Notes the files that programs use below this path of their root, even if these are copies on a disk.
+    pub fn watch_directory(&mut self, path: &str) -> Result<(), MachineError> {
+        let has_room = self.memory.used().watch(path.as_bytes());
+        has_room.then_some(()).ok_or_else(|| std::io::Error::other("there are too many")).tried("watch a mount")
+    }
+
+    /// Those files, by their paths in the roots of the programs.
+    pub fn watched_files(&mut self) -> Vec<PathBuf> {
+        let watched = self.memory.used().all().filter(|([device, _], _)| *device == 0);
+        watched.map(|(_, path)| OsStr::from_bytes(path).into()).collect()
+    }
+
     /// The programs, libraries and other files of this computer that programs have used. Those that only some hosts
     /// have at their path are left out.
     pub fn used_files(&mut self) -> Vec<PathBuf> {

@@ -9,6 +9,9 @@ const TEXT_BYTES: usize = 1 << 24;
 /// The most calls of `execve` that lineages keep. Later ones are left out.
 const STARTS: usize = 1 << 16;
 
+/// The room for the paths of the watched directories.
+const WATCHED_BYTES: usize = 1 << 14;
+
 /// A file: its device and its inode.
 pub type Identity = [u64; 2];
 
@@ -46,6 +49,9 @@ pub struct Used {
     start_count: usize,
     /// For each process, the number of its last call of `execve`, or else that of its parent.
     last_starts: [u32; PROCESSES],
+    /// The paths of the watched directories. Each ends with a slash and a zero.
+    watched: [u8; WATCHED_BYTES],
+    watched_bytes: usize,
 }
 
 impl Used {
@@ -63,6 +69,33 @@ impl Used {
     ) -> Option<u32> {
         let labels = self.labels.get(program as usize).copied().unwrap_or(0);
         self.add_labelled(labels, identity, path).filter(|_| labels != 0)
+    }
+
+    /// From now on, the list also gets the files below this directory, on any disk. Their device is zero, and their
+    /// paths are those within the root of the program, without links. Returns false if there is no room.
+    pub fn watch(&mut self, directory: &[u8]) -> bool {
+        let end = self.watched_bytes + directory.len() + 2;
+        let Some(room) = self.watched.get_mut(self.watched_bytes..end) else { return false };
+        room[..directory.len()].copy_from_slice(directory);
+        room[directory.len()] = b'/';
+        self.watched_bytes = end;
+        true
+    }
+
+    /// Adds a file if it lies below a watched directory. `path` writes its path, and returns the length.
+    pub(crate) fn add_if_watched(&mut self, path: impl FnOnce(&mut [u8]) -> usize) {
+        if self.watched_bytes == 0 {
+            return;
+        }
+        let begin = self.begin(self.count);
+        let length = path(&mut self.text[begin..]);
+        let path = &self.text[begin..begin + length];
+        if self.watched[..self.watched_bytes - 1].split(|byte| *byte == 0).any(|directory| path.starts_with(directory))
+        {
+            // A power loss gives the files of a disk other inodes. The path is at its place in the text already.
+            let hash = path.iter().fold(0, |hash, byte| mix(hash, (*byte).into()));
+            self.add([0, hash], |_| length);
+        }
     }
 
     /// Notes that a process runs the file at this position.

@@ -44,6 +44,18 @@ pub struct Containers {
     releases: BTreeMap<usize, Vec<Release>>,
     /// The position of the release that each runs.
     present: BTreeMap<usize, usize>,
+    /// The mounts of directories around the system file.
+    projects: BTreeSet<Project>,
+}
+
+/// A mount of the directory of the system file, or of one around it. Reenact writes its results there, so only the
+/// files that programs use belong to the build.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Project {
+    /// Its path in the root of the machine, without links.
+    target: String,
+    /// Its path as the system file has it.
+    source: PathBuf,
 }
 
 /// An image on a machine.
@@ -60,6 +72,8 @@ pub struct Opened {
     images: Vec<(String, Image, Outside)>,
     /// The folder of the system file is `None`. Reenact writes its results there, and `/here` leaves them out.
     paths: Vec<(PathBuf, Option<Outside>)>,
+    /// Those of the paths that are that folder, or lie around it.
+    around: BTreeSet<PathBuf>,
 }
 
 /// The containers of the first machines. Those of the clients and of the operator come after the nodes.
@@ -72,7 +86,7 @@ impl Opened {
     pub fn new(system: &Description, settings: &Settings) -> Result<Self, String> {
         let open =
             |path: &Path| Outside::open(path).map_err(|error| format!("cannot mount {}: {error}", path.display()));
-        let mut opened = Self { images: Vec::new(), paths: Vec::new() };
+        let mut opened = Self { images: Vec::new(), paths: Vec::new(), around: BTreeSet::new() };
         for name in names(settings) {
             let image = settings.digests.get(name).and_then(|digest| Store::of_user().cached(digest));
             let image = image.ok_or_else(|| format!("the cache has lost the image `{name}`; run the command again"))?;
@@ -87,6 +101,7 @@ impl Opened {
             // A missing path is an empty folder, as in Docker.
             let Ok(real) = folder.join(path).canonicalize() else { continue };
             let is_other = folder.canonicalize().is_ok_and(|folder| folder != real);
+            opened.around.extend(folder.canonicalize().is_ok_and(|it| it.starts_with(&real)).then(|| path.clone()));
             opened.paths.push((path.clone(), is_other.then(|| open(&real)).transpose()?));
         }
         Ok(opened)
@@ -116,13 +131,22 @@ impl Opened {
                 maker.shared.insert(mount.source.clone(), None);
             }
         }
-        let mut releases = BTreeMap::new();
+        let (mut releases, mut projects) = (BTreeMap::new(), BTreeSet::new());
         for (host, container) in &containers {
             let own: Vec<&Image> = container.images.iter().map(|name| &images[name]).collect();
             let made = maker.machine(*host as HostId, &names[*host], container, &own);
             releases.insert(*host, made.map_err(|error| format!("`{}` cannot start: {error}", names[*host]))?);
+            for mount in &container.mounts {
+                if let Source::Path(source) = &mount.source
+                    && self.around.contains(source)
+                {
+                    let targets = own.iter().filter_map(|image| image.tree.resolve(&mount.target));
+                    projects.extend(targets.map(|target| Project { target, source: source.clone() }));
+                }
+            }
         }
         let gaps = maker.gaps;
+        projects.iter().try_for_each(|it| cluster.watch_directory(&it.target)).map_err(|error| error.to_string())?;
         let further = |(host, own): &(usize, &Container)| {
             let kind = settings.nodes.get(*host).map_or("client", |node| &node.kind);
             let number = names[*host].strip_prefix(kind).and_then(|rest| rest.strip_prefix('-')).unwrap_or("1");
@@ -130,7 +154,7 @@ impl Opened {
             (*host as HostId, own.address, all.collect())
         };
         cluster.name_hosts(containers.iter().map(further).collect()).map_err(|error| error.to_string())?;
-        Ok((Containers { releases, present: BTreeMap::new() }, gaps))
+        Ok((Containers { releases, present: BTreeMap::new(), projects }, gaps))
     }
 }
 
@@ -299,6 +323,18 @@ impl Containers {
     /// Whether a machine has an image.
     pub fn has(&self, host: usize) -> bool {
         self.releases.contains_key(&host)
+    }
+
+    /// The files that programs have used through mounts of the directories around the system file, as paths from
+    /// `/here`. Those that a program has created do not exist on the host.
+    pub fn used_files(&self, cluster: &mut Cluster) -> Vec<PathBuf> {
+        let used = cluster.watched_files();
+        let mut all = Vec::new();
+        for Project { target, source } in &self.projects {
+            let inner = used.iter().filter_map(|path| path.strip_prefix(target).ok());
+            all.extend(inner.map(|inner| Path::new(HERE).join(source).join(inner).components().collect::<PathBuf>()));
+        }
+        all
     }
 
     /// The signal that asks the program of a machine to stop.
