@@ -173,7 +173,11 @@ fn defaults(project: &Project, images: &[(&Service, Image)]) -> Table {
     let has_templates = |(service, image): &(&Service, Image)| {
         let is_near =
             |path: &Path| path.starts_with(TEMPLATES) || Path::new(TEMPLATES).starts_with(path) && path != "/opt";
-        image.tree.get(TEMPLATES).is_some() || service.mounts.iter().any(|mount| is_near(Path::new(&mount.target)))
+        let place = image.tree.resolve(TEMPLATES).unwrap_or_else(|| TEMPLATES.to_owned());
+        let is_linked = place != TEMPLATES && service.mounts.iter().any(|mount| mount.target == place);
+        image.tree.get(TEMPLATES).or(image.tree.get(&place)).is_some()
+            || is_linked
+            || service.mounts.iter().any(|mount| is_near(Path::new(&mount.target)))
     };
     let has_plain_server = images.iter().any(|own| !is_job(own.0) && !has_templates(own));
     let mut nodes = Table::new();

@@ -138,6 +138,7 @@ terms! {
         ClientEndedEarly "client-ended-early"
             "the effects of faults: the client ended before the first one; add `verify`",
         NoCommand "no-command" "`{0}`: its name is not that of a command",
+        BrokenLink "broken-link" "the template `{0}` of `{1}`: its link leads nowhere",
         NoSetup "no-setup" "whether the system was set up: no program sent `antithesis_setup`",
         Job "job" "`{0}` after its end with the status 0: it had no port",
         ServerElsewhere "other-server" "the release on the nodes that run {0}: they name their server by its path",

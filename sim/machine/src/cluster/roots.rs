@@ -42,6 +42,9 @@ pub const OF_MACHINE: [(&str, bool); 8] = [
     ("/etc/resolv.conf", false),
 ];
 
+/// Linux follows at most so many links in one path.
+const LINKS_MAX: usize = 40;
+
 /// The files with which a disk begins, by path. A path begins with `/`, and the top is the empty text.
 #[derive(Clone, Debug)]
 pub struct Files {
@@ -233,6 +236,29 @@ impl Cluster {
     pub(super) fn path_in_root(&self, host: HostId, path: &Path) -> Option<PathBuf> {
         let root = self.roots.roots.get(&host)?;
         Some(self.source(host, root, &Path::new(&root.home).join(path), 0))
+    }
+
+    /// The place of an absolute path for the harness, after all links, which it follows within the root of the host.
+    /// `None` if the host has no root of its own, or if the links form a loop.
+    pub fn follow_links(&self, host: HostId, path: &Path) -> Option<PathBuf> {
+        let place =
+            |path: &Path| self.path_in_root(host, path).map(|it| if path.starts_with(HERE) { path.into() } else { it });
+        let parts = |path: &Path| path.iter().rev().map(PathBuf::from).collect::<Vec<_>>();
+        let (mut done, mut rest, mut links) = (PathBuf::from("/"), parts(path), 0);
+        while let Some(part) = rest.pop() {
+            if part == Path::new("..") {
+                done.pop();
+                continue;
+            }
+            // The first part of an absolute path replaces all before it.
+            done = done.join(part).components().collect();
+            if let Ok(target) = fs::read_link(place(&done)?) {
+                links = Some(links + 1).filter(|links| *links <= LINKS_MAX)?;
+                done.pop();
+                rest.extend(parts(&target));
+            }
+        }
+        place(&done)
     }
 
     /// The path by which the harness reaches a path of a program. `None` for the files of an image and of its mounts,

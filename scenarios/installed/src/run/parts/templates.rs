@@ -248,17 +248,22 @@ fn templates(
     let (mut ignored, mut orphans) = (Vec::new(), Vec::new());
     let has_started = |node: &usize| !core.machines.is_absent(*node) || servers.is_done(*node);
     for node in core.machines.nodes().filter(|node| has_started(node) && programs.has_image(*node)) {
-        let real =
-            |name: &str| core.cluster.real_path(node as HostId, &Path::new(TEMPLATES).join(name)).unwrap_or_default();
+        let real = |name: &str| {
+            core.cluster.follow_links(node as HostId, &Path::new(TEMPLATES).join(name)).unwrap_or_default()
+        };
         let kind_of = |file: &str| PREFIXES.into_iter().find(|(prefix, _)| file.starts_with(prefix));
         for template in names(&real("")) {
             if kind_of(&template).is_some() && !real(&template).is_dir() {
                 let remedy = format!("move it into a folder, such as {TEMPLATES}/main");
                 return fail("template", format!("the command `{template}` is in no template; {remedy}"));
             }
+            // Services may share an image, although only one of them mounts the target of its link.
+            ignored.extend((!real(&template).exists()).then(|| Gap::BrokenLink.with(&[&template, &core.name(node)])));
             for file in names(&real(&template)) {
                 let name = format!("{template}/{file}");
-                let found = fs::symlink_metadata(real(&name)).ok().filter(|file| !file.is_dir());
+                // A link that leads nowhere counts as a command, so that its start reports it.
+                let found = fs::metadata(real(&name)).or_else(|_| fs::symlink_metadata(real(&template).join(&file)));
+                let found = found.ok().filter(|file| !file.is_dir());
                 match (kind_of(&file), found.map(|file| file.permissions().mode() & 0o111 != 0)) {
                     (Some(_), Some(true)) if servers.is_done(node) => orphans.push((node, name)),
                     _ if servers.is_done(node) => {}
