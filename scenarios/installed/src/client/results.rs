@@ -31,6 +31,11 @@ pub fn has_content(result: &Value) -> bool {
     !matches!(result, Value::Null | Value::Bool(false)) && result.as_array().is_none_or(|all| !all.is_empty())
 }
 
+/// Whether a result is one of the ways in which systems say no, such as 0, `"false"` or an empty list.
+pub fn looks_like_no(result: &Value) -> bool {
+    !has_content(result) || result.as_f64() == Some(0.0) || result.as_str().is_some_and(|text| !super::is_yes(text))
+}
+
 /// A position, with a number in place of its digits.
 pub fn position(value: &Value) -> Value {
     match value.as_str().map(str::trim) {

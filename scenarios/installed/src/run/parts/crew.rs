@@ -54,6 +54,8 @@ pub struct Crew<'a> {
     was_tried: bool,
     /// Whether a loss of writes was excused.
     has_lost: bool,
+    /// The first grant of the lease. No rival exists then.
+    first_grant: Option<Value>,
     operations: u64,
 }
 
@@ -113,6 +115,7 @@ impl<'a> Crew<'a> {
             is_working: false,
             was_tried: false,
             has_lost: false,
+            first_grant: None,
             operations: 0,
         })
     }
@@ -366,6 +369,9 @@ impl<'a> Crew<'a> {
                     .or_else(|why| fail("client-works", why))?),
                 _ => Err(shown(&text(value))),
             };
+        if let (Function::Acquire, Ok(grant)) = (function, &reply) {
+            self.refuse_doubtful_grant(value, grant)?;
+        }
         let id = ClientId::Worker(position);
         if core.phase() != Phase::Work || !matches!(self.seat(position), Seat::Client(_)) {
             clients.reply(id, reply.clone());
@@ -377,6 +383,19 @@ impl<'a> Crew<'a> {
         }
         let (worker, value) = (position as u64 + 1, reply.unwrap_or_default().to_string());
         self.record(core, (position, host), at_ns, Operation::Returns { number, worker, answer, value })
+    }
+
+    /// The module for Python takes every result but `False` and `None` for a grant. So a worker that gives 0 for "no"
+    /// goes on to release a lease that it does not have. But 0 is a token if the first grant was.
+    fn refuse_doubtful_grant(&mut self, result: &Value, grant: &Value) -> Result<(), Stop> {
+        if !results::has_content(grant) || *self.first_grant.get_or_insert_with(|| grant.clone()) == 0 {
+            return Ok(());
+        }
+        if results::looks_like_no(result) {
+            let remedy = "if another holder has the lease, it must return `False` or `None`";
+            return fail("client-works", format!("`acquire` gives {}; {remedy}", shown(&result.to_string())));
+        }
+        Ok(())
     }
 
     fn record(
