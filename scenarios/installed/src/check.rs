@@ -10,7 +10,7 @@
 //! | `order` | all operations have one order that explains their results |
 //!
 //! `ledger` knows the values that each key may have, and `judge` gives the other workloads to the crate `histories`.
-//! `evidence` follows the obligations of the system file.
+//! `mismatches` helps `order` with each `cas` that says no. `evidence` follows the obligations of the system file.
 
 mod acknowledged;
 mod agree;
@@ -18,6 +18,7 @@ pub mod evidence;
 mod invariants;
 pub mod judge;
 pub mod ledger;
+mod mismatches;
 mod order;
 mod reports;
 mod workload;

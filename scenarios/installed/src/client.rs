@@ -31,6 +31,12 @@ use crate::{last_words, spec::workloads::Function};
 /// The exit status with which a command says that its operation had no effect, and never will.
 const REFUSED: i32 = 98;
 
+/// The error of a `cas` that has found another value. The module for Python has the same words.
+pub const MISMATCH: &str = "the key has another value";
+
+/// The error of a `cas` whose script says no after one of its programs has failed. It may not have reached the system.
+const DOUBTFUL_NO: &str = "it says no, with an error";
+
 /// The commands of a client.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Job {
@@ -148,9 +154,10 @@ fn operate(
     let value = old.as_ref().map_or_else(|| json!(value), |old| json!([old, value]));
     event("invoke", value.clone(), None)?;
     let result = run(command, &environment, job.timeout)?;
-    match result.as_ref().map(|printed| printed.trim_end_matches(['\r', '\n'])) {
+    let no = if result.as_ref().is_ok_and(|printed| printed.has_errors) { DOUBTFUL_NO } else { MISMATCH };
+    match result.as_ref().map(|printed| printed.output.trim_end_matches(['\r', '\n'])) {
         Ok(found) if is_read => event("ok", json!(Some(found).filter(|found| !found.is_empty())), None),
-        Ok(answer) if old.is_some() && !is_yes(answer) => event("fail", value, Some("the key has another value")),
+        Ok(answer) if old.is_some() && !is_yes(answer) => event("fail", value, Some(no)),
         Ok(_) => event("ok", value, None),
         // A read without an answer changes nothing.
         Err((status, error)) => {
@@ -169,12 +176,19 @@ fn say(line: impl Display) -> io::Result<()> {
     io::stdout().write_all(format!("{line}\n").as_bytes())
 }
 
+/// The output of a command that has succeeded.
+struct Printed {
+    output: String,
+    /// Whether it has also written to standard error.
+    has_errors: bool,
+}
+
 /// Runs a command. Returns its output if it has succeeded in time, and otherwise its status and its last words.
 fn run(
     command: &str,
     environment: &[(&str, &str)],
     timeout: Duration,
-) -> io::Result<Result<String, (Option<i32>, String)>> {
+) -> io::Result<Result<Printed, (Option<i32>, String)>> {
     let child = start(command, environment)?;
     let group = rustix::process::Pid::from_child(&child);
     let (has_ended, end) = channel::<()>();
@@ -194,7 +208,7 @@ fn run(
     Ok(match (is_late, output.status.success()) {
         (true, _) => Err((None, format!("it did not end within {timeout:?}; {}", words()))),
         (false, false) => Err((output.status.code(), words())),
-        (false, true) => Ok(printed.into_owned()),
+        (false, true) => Ok(Printed { output: printed.into_owned(), has_errors: !errors.trim().is_empty() }),
     })
 }
 

@@ -18,6 +18,9 @@ use crate::{
 /// The kind of the assertion that a command of a test template succeeds.
 pub const COMMAND: &str = "command";
 
+/// The result of a failed `cas` that has found another value. One that may not have reached the system has any other.
+pub const OTHER_VALUE: &str = r#"{"mismatch":true}"#;
+
 /// Keys and values, as JSON.
 pub type Entries = Vec<(Text, Text)>;
 
@@ -267,6 +270,7 @@ impl ClientEvent for Operation {
             Self::Begins { function, key, value, .. } => format!("{}s {value} to {key}", function.as_str()),
             Self::Ends { answer: Answer::Ok, value, .. } if value != "null" => format!("gets the answer {value}"),
             Self::Ends { answer: Answer::Ok, .. } => "gets an acknowledgement without a value".to_owned(),
+            Self::Ends { answer: Answer::Fail, value, .. } if value == OTHER_VALUE => "finds another value".to_owned(),
             Self::Ends { answer: Answer::Fail, .. } => "gets a refusal".to_owned(),
             Self::Ends { answer: Answer::Info, .. } => "gets no answer".to_owned(),
             Self::Calls { worker, function, value, .. } => {

@@ -15,7 +15,10 @@ use histories::{
 };
 
 use crate::{
-    check::ledger::{self, Ledger},
+    check::{
+        ledger::{self, Ledger},
+        mismatches::{self, WrongNo},
+    },
     facts::{
         Answer, Fact, Function, Operation,
         excuse::{Excuse, Excused},
@@ -59,7 +62,7 @@ impl Check<Installed> for Order {
                 self.events.push((event.seq, operation.clone()));
                 Ok(())
             }
-            Body::Node(Fact::HistoryEnded {}) => self.judge(),
+            Body::Node(Fact::HistoryEnded {}) => self.judge().and_then(|()| self.judge_mismatches()),
             body if Excuse::of(body, Excused::Writes).is_some() => {
                 self.allow_loss();
                 Ok(())
@@ -196,6 +199,16 @@ impl Order {
             history.push(event, *seq).map_err(unreadable)?;
         }
         Ok(history)
+    }
+
+    fn judge_mismatches(&self) -> Judged {
+        let wrong = mismatches::find(&self.events, &self.ledger, self.lost.is_some());
+        let Some(WrongNo { number, ended, key, expected, shown }) = wrong else { return Ok(()) };
+        let (client, expected) =
+            (&self.nodes[usize::from(self.processes[&process(number)].0)], ledger::short(&expected));
+        let detail = format!("a `cas` of {client} on key {key} says no, although the key had {expected} all that time");
+        let violation = Violation::new("no-order", detail).against(shown, "the key has had the value since then");
+        Err(violation.against(ended, "no order explains this answer"))
     }
 
     fn judge(&mut self) -> Judged {

@@ -85,7 +85,8 @@ impl<'a> Worker<'a> {
         let variables: Vec<_> =
             variables.iter().map(|(name, value)| (*name, &value[..])).chain([("NODE", node)]).collect();
         say(json!(Notice::Calls { f, value: value.clone() }))?;
-        let ended = run(self.command(f).unwrap_or_default(), &variables, self.job.timeout)?;
+        let ended =
+            run(self.command(f).unwrap_or_default(), &variables, self.job.timeout)?.map(|printed| printed.output);
         let (answer, value) = match (&ended, f) {
             (Ok(output), Function::Take) => (Answer::Ok, split(output).0.into()),
             (Ok(output), Function::Acquire | Function::Renew) if !is_yes(output) => (Answer::Ok, false.into()),

@@ -148,6 +148,8 @@ terms! {
         UnknownKeys "unknown-keys" "keys that no client knows: only `dump` shows them",
         StaleReads "stale-reads" "whether reads during the run are stale: `linearizable = true` checks that",
         ReplacedCommands "replaced-commands" "`write` and `remove` of the file: `command` replaces them",
+        FailedCas "failed-cas"
+            "whether a `cas` fails rightly: a program adds `\"mismatch\": true`, and a command prints no error",
         Appends "appends" "the order of appends, and their keys during the run: `linearizable = true` checks that",
         FirstValue "first-value" "whether the first value that a read finds is one of `setup`: `dump` shows these",
         LastWrite "last-write" "whether the write at the end stays: the program makes it, and it is not read",

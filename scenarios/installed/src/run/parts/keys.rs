@@ -18,8 +18,11 @@ use super::{
     traffic,
 };
 use crate::{
-    client::orders::{Kind, Notice, Start},
-    facts::{Answer, Fact, Function, Operation, text},
+    client::{
+        MISMATCH,
+        orders::{Kind, Notice, Start},
+    },
+    facts::{Answer, Fact, Function, OTHER_VALUE, Operation, text},
     last_words::{names_a_mistake, shown},
     run::core::{Core, Doubt, Phase, Reply, Stop, fail},
     spec::steps,
@@ -37,6 +40,7 @@ pub struct Keys {
     answering: [Option<usize>; 2],
     /// The client that reads for the step `check`, on the machine of the operator.
     checker: Option<usize>,
+    has_mismatch: bool,
 }
 
 #[derive(Default)]
@@ -89,6 +93,17 @@ struct Line {
     value: Option<Value>,
     #[serde(default)]
     error: Value,
+    /// `true` if a `cas` has failed because it has found another value.
+    #[serde(default)]
+    mismatch: Value,
+}
+
+impl Line {
+    /// Whether this is the end of a `cas` that has found another value. Reenact's own clients say so in their error.
+    fn is_mismatch(&self) -> bool {
+        let has_words = self.error.as_str().is_some_and(|error| error.trim_start_matches("Refused: ") == MISMATCH);
+        matches!((self.kind, self.f), (Type::Fail, Function::Cas)) && (self.mismatch == true || has_words)
+    }
 }
 
 /// Tells `null` from a missing field.
@@ -105,7 +120,14 @@ pub enum Answering {
 
 impl Keys {
     pub fn new(core: &Core<'_>) -> Self {
-        Self { all: Vec::new(), bursts: Bursts::new(core.plan), operations: 0, answering: [None; 2], checker: None }
+        Self {
+            all: Vec::new(),
+            bursts: Bursts::new(core.plan),
+            operations: 0,
+            answering: [None; 2],
+            checker: None,
+            has_mismatch: false,
+        }
     }
 
     /// The positions of all clients.
@@ -129,6 +151,11 @@ impl Keys {
     /// Whether the history has an operation.
     pub fn has_history(&self) -> bool {
         self.operations > 0
+    }
+
+    /// Whether a client has said that a `cas` has found another value.
+    pub fn has_mismatch(&self) -> bool {
+        self.has_mismatch
     }
 
     /// The kinds of operations of a client, if it takes orders.
@@ -426,6 +453,8 @@ impl Keys {
         if open.at_ns == at_ns && answer == Answer::Ok && core.system.client.count > 1 {
             return wrong_line(line, "it came together with its `invoke`; flush the output after each line");
         }
+        let is_mismatch = event.is_mismatch();
+        self.has_mismatch |= is_mismatch;
         let value = event.value.unwrap_or_default();
         let error = (answer != Answer::Ok && !event.error.is_null()).then(|| shown(&text(&event.error)));
         if core.phase() != Phase::Work || self.checker == Some(client) {
@@ -442,7 +471,8 @@ impl Keys {
         }
         let Some(number) = open.number else { return Ok(None) };
         clients.count_end(clients::Function::Keys(open.function), open.is_calm, answer, error);
-        Ok(Some(Operation::Ends { number, answer, value: json(value, open.function, line) }))
+        let value = if is_mismatch { OTHER_VALUE.to_owned() } else { json(value, open.function, line) };
+        Ok(Some(Operation::Ends { number, answer, value }))
     }
 }
 

@@ -64,6 +64,7 @@ fn note_gaps(world: &mut World<'_>) {
     let (file, has_operations) = (&world.core.system.client, world.keys.has_history());
     let has = |function| world.clients.counts_of_keys().any(|(known, _)| known == function);
     let has_reads = has(Function::Read) || world.keys.can(Kind::Read);
+    let has_failed_cas = world.clients.counts_of_keys().any(|(it, counts)| it == Function::Cas && counts.failed > 0);
     let alarms = &world.core.system.alarms;
     let gaps = [
         (file.count == 0 && world.template.is_none(), Gap::NoClient),
@@ -72,6 +73,7 @@ fn note_gaps(world: &mut World<'_>) {
         (has_operations && file.dump.is_none(), Gap::UnknownKeys),
         (has_reads && !file.is_linearizable && !world.core.settings.are_reads_fresh, Gap::StaleReads),
         (file.command.is_some() && (file.write.is_some() || file.remove.is_some()), Gap::ReplacedCommands),
+        (has_failed_cas && file.is_linearizable && !world.keys.has_mismatch(), Gap::FailedCas),
         (has(Function::Append) && !file.is_linearizable, Gap::Appends),
         (has_operations && world.core.recorder.with_state(|ledger| ledger.first().is_none()), Gap::FirstValue),
         (has_writes(world) && !world.keys.can(Kind::Write), Gap::LastWrite),
