@@ -336,8 +336,8 @@ fn read_client(fields: &Fields<'_, '_>, has_workloads: bool) -> Result<Client, P
     };
     let has_operations = client.write.is_some() || client.read.is_some() || client.remove.is_some();
     match (&client.command, has_operations) {
-        (None, false) if !has_workloads => Err(fields.error(Problem::Conflict(
-            "the client needs `command`, or commands for operations, such as `write` and `read`".to_owned(),
+        (None, false) if !has_workloads && client.verify.is_none() => Err(fields.error(Problem::Conflict(
+            "the client needs `command`, `verify`, or commands for operations, such as `write` and `read`".to_owned(),
         ))),
         _ if client.write.is_some() && client.read.is_none() && client.dump.is_none() => {
             Err(fields.error(Problem::Conflict(

@@ -55,6 +55,8 @@ terms! {
         Dump "dump" "`dump`",
         /// `verify` has given its verdict.
         Verify "verify" "`verify`",
+        /// A client with its own checks, `verify` or a singleton driver has worked after the first fault.
+        Test "test" "the test under faults",
         /// The last step of an admin table has succeeded.
         Admin "admin" "the admin table `{0}`",
         /// The answers that a property of an invariant needs were compared.
@@ -95,6 +97,11 @@ terms! {
         NotLinearizable "not-linearizable" "`linearizable = true` checks that",
         NotCompared "not-compared" "no run compared its output with operations on keys",
         NotReached "not-reached" "no run got to it",
+        TestEndsEarly "test-ends-early"
+            "it reached no machine after the first fault; let it work for `$SECONDS_TO_RUN`, or move its writes to \
+             `setup` and its checks to `verify`",
+        DriverEndsEarly "driver-ends-early"
+            "its driver ended before the first fault; let it work for longer, or add a command `eventually_`",
         NotFinished "not-finished" "no run carried it out to its end",
         NoAnswer "no-answer" "no machine answered after the steps began",
         NoTwoNumbers "no-two-numbers" "no machine gave two numbers",

@@ -204,8 +204,8 @@ fn the_summary_says_what_was_not_judged() {
     let folder = Folder::new("");
     folder.expect(SERVER, CLOCK, 0, "not checked: the data: the system file has no client");
     let system = format!("{SERVER}[client]\ncommand = './keeper get db a'\n[run]\ntime = '1s'");
-    folder.expect(&system, CLOCK, 0, "not checked: the data: the client prints no operations");
-    folder.expect(&system, CLOCK, 0, "not checked: the effects of faults");
+    folder.expect(&system, "", 0, "not checked: the data: the client prints no operations");
+    folder.expect(&system, CLOCK, 3, "not checked: the effects of faults");
     let system = format!(
         "{SERVER}[node.other]\ncommand = 'sleep 100'\n[client]\nwrite = './keeper set db $KEY $VALUE'\n\
          read = './keeper get db $KEY'\n[run]\ntime = '1s'"

@@ -24,6 +24,10 @@ pub struct Faults {
     kinds: BTreeSet<&'static str>,
     /// The number of those faults.
     count: u64,
+    /// The bytes that nodes had got from clients at the first of them.
+    bytes_at_first: u64,
+    /// Whether a test of the user has gone on after that.
+    has_met_test: bool,
 }
 
 /// A fault that lasts.
@@ -58,9 +62,26 @@ impl Faults {
 
     /// A fault has taken effect.
     pub fn note_fault(&mut self, core: &Core<'_>, kind: &'static str) {
+        if !self.has_faulted() {
+            self.bytes_at_first = bytes_of_clients(core);
+        }
         self.kinds.insert(kind);
         self.count += 1;
         core.recorder.fault(kind);
+    }
+
+    /// A test of the user ends, or still runs. `has_worked` says whether it has done anything since the first fault.
+    pub fn note_test(&mut self, has_worked: bool) {
+        self.has_met_test |= has_worked && self.has_faulted();
+    }
+
+    /// Whether a client has reached a node since the first fault.
+    pub fn have_clients_talked(&self, core: &Core<'_>) -> bool {
+        bytes_of_clients(core) > self.bytes_at_first
+    }
+
+    pub fn has_met_test(&self) -> bool {
+        self.has_met_test
     }
 
     pub fn count(&self) -> u64 {
@@ -173,4 +194,10 @@ impl Faults {
             }
         }
     }
+}
+
+/// The bytes that nodes have got from clients.
+fn bytes_of_clients(core: &Core<'_>) -> u64 {
+    let of = |client| core.machines.nodes().map(move |to| core.cluster.wire.delivered(client as HostId, to as HostId));
+    (core.machines.client(0)..core.machines.operator()).flat_map(of).sum()
 }

@@ -148,6 +148,16 @@ impl Template {
         !self.running.is_empty()
     }
 
+    /// Whether it is one test: no command follows its singleton driver, or runs beside it.
+    pub fn is_one_test(&self) -> bool {
+        self.commands.iter().all(|command| matches!(command.kind, Kind::First | Kind::Singleton))
+    }
+
+    /// Whether it is one test, which has ended.
+    pub fn is_over(&self) -> bool {
+        self.is_one_test() && self.has_driven && !self.is_running()
+    }
+
     pub fn has_singleton(&self) -> bool {
         self.count(Kind::Singleton) > 0
     }

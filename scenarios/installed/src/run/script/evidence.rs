@@ -9,7 +9,7 @@ use crate::{
     client::orders::Kind,
     run::{
         core::{Core, Phase},
-        parts::faults::Faults,
+        parts::{faults::Faults, templates::Template},
         world::{World, damage},
     },
     spec::{faults, obligations::Sort, steps, terms::Why},
@@ -57,6 +57,17 @@ fn gather(world: &mut World<'_>, releases: &Releases, is_whole: bool) {
     kinds_of_faults(core, of_run);
     if is_whole {
         patterns(core);
+        own_test(world);
+    }
+}
+
+/// If only a test of the user checks the system, that test must go on after a fault.
+fn own_test(World { core, keys, crew, template, faults, .. }: &mut World<'_>) {
+    let has_test = template.as_ref().map_or(core.system.client.has_program(), Template::is_one_test);
+    if has_test && faults.has_faulted() && !keys.has_history() && crew.is_none() {
+        let why = if template.is_some() { Why::DriverEndsEarly } else { Why::TestEndsEarly };
+        core.witness.declare(Sort::Test.named(""));
+        core.witness.show(Sort::Test.named(""), if faults.has_met_test() { Met } else { Against(why.into()) });
     }
 }
 

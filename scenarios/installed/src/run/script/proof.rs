@@ -65,10 +65,11 @@ fn note_gaps(world: &mut World<'_>) {
     let has = |function| world.clients.counts_of_keys().any(|(known, _)| known == function);
     let has_reads = has(Function::Read) || world.keys.can(Kind::Read);
     let has_failed_cas = world.clients.counts_of_keys().any(|(it, counts)| it == Function::Cas && counts.failed > 0);
+    let has_only_verify = file.verify.is_some() && world.core.settings.workloads.is_empty();
     let alarms = &world.core.system.alarms;
     let gaps = [
         (file.count == 0 && world.template.is_none(), Gap::NoClient),
-        (file.has_program() && !has_operations, Gap::NoOperations),
+        ((file.has_program() || has_only_verify) && !has_operations, Gap::NoOperations),
         (has_operations && !has_writes(world), Gap::NoWrites),
         (has_operations && file.dump.is_none(), Gap::UnknownKeys),
         (has_reads && !file.is_linearizable && !world.core.settings.are_reads_fresh, Gap::StaleReads),

@@ -26,7 +26,12 @@ use crate::{
     run::{
         core::{Reply, Stop, fail},
         parts::{
-            bursts::key, clients::ANSWER_MAX, commands::of_client, disks::Disks, keys::judged, programs::ClientId,
+            bursts::key,
+            clients::{ANSWER_MAX, has_asked},
+            commands::of_client,
+            disks::Disks,
+            keys::judged,
+            programs::ClientId,
         },
         world::World,
     },
@@ -177,6 +182,7 @@ fn verify(world: &mut World<'_>) -> Result<(), Stop> {
     let verdict = world.ask(world.core.machines.client(0), &program, ANSWER_MAX)?;
     let objection = verdict.err().map(|why| format!("`verify` fails: {why}")).unwrap_or_default();
     world.core.witness.meet(Sort::Verify.named(""));
+    world.faults.note_test(world.core.machines.nodes().any(|node| has_asked(&world.core, node)));
     let host = world.core.machines.client(0);
     judged(&mut world.core, host, objection)
 }

@@ -146,7 +146,10 @@ fn ended(world: &mut World<'_>, program: ProgramId, status: ExitStatus) -> Resul
             template.map_or(Ok(()), |template| template.ended(&mut around, program, status))
         }
         Owner::Client(id) if !world.clients.ended(id, status) => Ok(()),
-        Owner::Client(ClientId::Keys(client)) => world.keys.ended(&mut world.core, &mut world.clients, client, status),
+        Owner::Client(ClientId::Keys(client)) => {
+            world.faults.note_test(world.faults.have_clients_talked(&world.core));
+            world.keys.ended(&mut world.core, &mut world.clients, client, status)
+        }
         Owner::Client(ClientId::Worker(worker)) => {
             let (crew, mut around) = world.for_crew();
             crew.ended(&mut around, worker, status)

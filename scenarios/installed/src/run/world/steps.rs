@@ -53,6 +53,7 @@ pub fn step(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
     };
     if done.is_ok() && !action.sort().is_passive() {
         world.faults.note_fault(&world.core, action.kind());
+        world.faults.note_test(world.template.as_ref().is_some_and(|template| !template.is_over()));
     }
     if matches!(action, Action::Count { .. } | Action::Ask { .. }) {
         world.core.recorder.hide_step(position);
