@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// The name under which the operations on keys stand.
-const KEYS: &str = "client";
+pub const KEYS: &str = "client";
 
 /// The evidence of one run for an obligation. A term says why.
 #[derive(Clone, PartialEq, Eq)]
@@ -43,7 +43,7 @@ pub struct Witness {
     kinds: Vec<String>,
     is_linearizable: bool,
     workload: String,
-    /// The function of each open operation.
+    /// The function of each open operation of the workload.
     open: BTreeMap<u64, Obligation>,
     /// The release that each node is starting in, if that is a change.
     changes: BTreeMap<usize, Sort>,
@@ -141,12 +141,11 @@ impl Witness {
 
     fn operate(&mut self, operation: &Operation) {
         match operation {
-            Operation::Begins { number, function, value, .. } => {
+            Operation::Begins { function, value, .. } => {
                 let (is_cas, is_removal) =
                     (*function == Function::Cas, *function == Function::Write && value == "null");
                 let obligation = Sort::Function.of(if is_removal { "remove" } else { function.as_str() }, KEYS);
-                self.declare(obligation.clone());
-                self.open.insert(*number, obligation);
+                self.declare(obligation);
                 if is_cas && !self.is_linearizable {
                     self.declare(Sort::Comparison.named(""));
                     self.show(Sort::Comparison.named(""), Evidence::Lacking(Why::NotLinearizable.into()));
@@ -155,12 +154,12 @@ impl Witness {
             Operation::Calls { number, function, .. } => {
                 self.open.insert(*number, Sort::Function.of(function.as_str(), &self.workload));
             }
-            Operation::Ends { number, answer, value } | Operation::Returns { number, answer, value, .. } => {
+            Operation::Ends { .. } => {}
+            Operation::Returns { number, answer, value, .. } => {
                 let Some(obligation) = self.open.remove(number).filter(|_| *answer == Answer::Ok) else { return };
                 if obligation.name == workloads::Function::Acquire.as_str() && value == "false" {
                     self.meet(Sort::Exclusion.named(&obligation.of));
                 }
-                self.meet(obligation);
             }
         }
     }

@@ -14,6 +14,7 @@
 //! | `traffic` | finds the node that sends the most |
 //! | `servers` | the programs of the system: their starts, and every way in which they end |
 //! | `clients` | the programs of all workloads, their orders and their counts |
+//! | `successes` | how each function of the clients has fared after the trial |
 //! | `keys`, `bursts` | the workload of keys, and the draw of its operations |
 //! | `crew`, `rounds` | the other workload of the run, and the draw of its operations |
 //! | `operator` | the admin steps that wait or run |
@@ -39,6 +40,7 @@ pub mod operator;
 pub mod programs;
 pub mod rounds;
 pub mod servers;
+pub mod successes;
 pub mod templates;
 mod throttle;
 pub mod traffic;

@@ -14,6 +14,7 @@
 //! | `comeback` | waits until all programs are ready and stay up |
 //! | `recovery` | last phase: reads every key |
 //! | `last_write` | writes a key again, and reads it |
+//! | `last_calls` | calls the functions that the recovery has not needed |
 //! | `proof` | decides whether a run has proved anything |
 //! | `evidence` | gathers the evidence for obligations that no event has |
 //! | `releases` | finds out whether the servers of two different releases have run |
@@ -30,6 +31,7 @@ mod costs;
 pub mod evidence;
 mod interludes;
 mod invariants;
+mod last_calls;
 mod last_write;
 mod loss;
 mod procedures;
@@ -64,7 +66,9 @@ pub struct Props<'a> {
 /// The whole run. Returns the failure if its workload proves too little.
 pub fn play(world: &mut World<'_>, props: Props<'_>) -> Result<Option<Failure>, Stop> {
     play_faults(world, props)?;
-    recovery::recover(world, props.disks)
+    let failure = recovery::recover(world, props.disks)?;
+    last_calls::call_the_rest(world)?;
+    Ok(failure)
 }
 
 /// The run up to the end of its faults and its procedures.

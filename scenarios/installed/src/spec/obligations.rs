@@ -40,7 +40,7 @@ impl Obligation {
     pub fn lack(&self) -> Why {
         match self.sort {
             Sort::Workload => Why::NotDrawn,
-            Sort::Function => Why::NoSuccess,
+            Sort::Function => Why::NoLaterSuccess,
             Sort::Exclusion => Why::NeverHeld,
             Sort::Pair => Why::NotTogether,
             Sort::Comparison => Why::NoRefusal,

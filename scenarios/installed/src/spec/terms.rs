@@ -43,7 +43,7 @@ terms! {
     Sort {
         /// Its checker has checked a result.
         Workload "workload" "the workload `{0}`",
-        /// A function of a workload, or an operation on keys, has succeeded.
+        /// A function of a workload, or an operation on keys, has gone on working after the trial.
         Function "function" "the function `{0}` of `{1}`",
         /// An `acquire` has found the lease held.
         Exclusion "exclusion" "the exclusion in the workload `{0}`",
@@ -90,7 +90,10 @@ terms! {
         NotDrawn "not-drawn" "no run drew it",
         NoResult "no-result" "no run checked a result of it",
         FailsEarly "fails-early" "it fails before the first step",
-        NoSuccess "no-success" "it never succeeded",
+        NoLaterSuccess "no-success" "it never succeeded after the trial",
+        FewSuccesses "few-successes" "hardly any of its calls among the faults succeeded",
+        FailsAfterTrial "fails-after-trial"
+            "it kept failing after the trial, also while no fault lasted; let the client reconnect",
         NeverHeld "never-held" "no `acquire` found it held",
         NotTogether "not-together" "no run had both",
         NoRefusal "no-refusal" "no `cas` with a wrong value was refused",
@@ -160,6 +163,8 @@ terms! {
         Appends "appends" "the order of appends, and their keys during the run: `linearizable = true` checks that",
         FirstValue "first-value" "whether the first value that a read finds is one of `setup`: `dump` shows these",
         LastWrite "last-write" "whether the write at the end stays: the program makes it, and it is not read",
+        AfterFaults "after-faults" "whether `{0}` works after the faults: its last calls failed",
+        LastCalls "last-calls" "whether `{0}` works after the faults: no client can work after the last checks",
         OnlyKeys "only-keys" "the workloads, in runs with only keys",
         NoFaults "no-faults" "faults: the plan has none",
         SilentLog "silent-log" "alarms of `{0}`: it printed nothing; let it flush its output, or set `logs`",

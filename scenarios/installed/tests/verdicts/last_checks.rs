@@ -24,8 +24,8 @@ fn dump_shows_whether_the_last_write_stays() {
 
 #[test]
 fn a_removal_without_an_answer_does_not_hide_that_the_last_write_is_lost() {
-    // Only the removal of the trial gets an answer, so `k0` may be missing at any time.
-    let remove = "remove = './keeper del db $KEY && mkdir /tmp/removed'\nkeys = 1\nevery = '20ms'\n";
+    // The first removal after the trial gets no answer, so `k0` may be missing at any time.
+    let remove = "remove = './keeper del db $KEY && { mkdir /tmp/1 || ! mkdir /tmp/2; }'\nkeys = 1\nevery = '20ms'\n";
     let system = |switch| format!("[node.db]\ncommand = '/here/keeper serve log --{switch}'\n{DUMP}{remove}");
     let steps = "{ at = '1.999s', do = 'kill', node = 'db', down = '100ms' }";
     let emptied = |switch| system(switch).replace("command = '", "command = '[ ! -e log ] || : > log; ");

@@ -15,7 +15,10 @@ use machine::{
 };
 use serde_json::Value;
 
-use super::programs::{ClientId, Owner, Programs};
+use super::{
+    programs::{ClientId, Owner, Programs},
+    successes::Successes,
+};
 use crate::{
     client::orders::{self, Notice, Order, Request, Start},
     facts::{self, Answer},
@@ -36,6 +39,7 @@ pub struct Clients {
     all: BTreeMap<ClientId, Client>,
     counts: BTreeMap<Function, Counts>,
     has_talked: bool,
+    pub successes: Successes,
 }
 
 /// The program of a client.
@@ -82,6 +86,13 @@ pub struct Counts {
 }
 
 impl Function {
+    /// Whether it has worked with this answer. A `cas` that finds another value has, and so has a transfer that finds
+    /// too little money.
+    pub fn has_worked(self, answer: Answer) -> bool {
+        let may_fail = matches!(self, Self::Keys(facts::Function::Cas) | Self::Other(workloads::Function::Transfer));
+        answer == Answer::Ok || answer == Answer::Fail && may_fail
+    }
+
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Keys(function) => function.as_str(),
@@ -237,13 +248,10 @@ impl Clients {
 
     /// Counts its end.
     pub fn count_end(&mut self, function: Function, is_calm: bool, answer: Answer, error: Option<String>) {
-        // A `cas` that finds another value has worked, and so has a transfer that finds too little money.
-        let may_fail =
-            matches!(function, Function::Keys(facts::Function::Cas) | Function::Other(workloads::Function::Transfer));
         let counts = self.counts.entry(function).or_default();
         counts.succeeded += u64::from(answer == Answer::Ok);
         counts.failed += u64::from(answer == Answer::Fail);
-        counts.calm_succeeded += u64::from(is_calm && (answer == Answer::Ok || answer == Answer::Fail && may_fail));
+        counts.calm_succeeded += u64::from(is_calm && function.has_worked(answer));
         counts.error = error.or(counts.error.take());
     }
 

@@ -15,6 +15,7 @@ use super::{
     commands,
     programs::{ClientId, Programs, is_not_found, not_found},
     rounds::{AHEAD, BURST, ROUND_MAX, Rounds},
+    successes::Call,
     traffic,
 };
 use crate::{
@@ -28,6 +29,7 @@ use crate::{
     run::core::{Core, Phase, Stop, Task, fail},
     spec::{
         knobs,
+        obligations::Sort,
         workloads::{self, Function, Workload},
     },
 };
@@ -84,6 +86,7 @@ struct Open {
     number: u64,
     function: Function,
     argument: Value,
+    at_ns: u64,
     is_calm: bool,
 }
 
@@ -329,7 +332,7 @@ impl<'a> Crew<'a> {
                 let (number, argument) = (FIRST_NUMBER + self.operations, results::position(&value));
                 let (value, is_calm) = (argument.to_string(), is_calm && around.core.phase() == Phase::Work);
                 let kept = if let Seat::Reader(number) = worker.seat { Some(number) } else { None };
-                worker.open = Some(Open { number, function, argument, is_calm });
+                worker.open = Some(Open { number, function, argument, at_ns, is_calm });
                 around.clients.count_begin(clients::Function::Other(function), is_calm);
                 let (worker, copy) = (position as u64 + 1, worker.copy.clone());
                 self.record(
@@ -360,7 +363,8 @@ impl<'a> Crew<'a> {
         (answer, value): (Answer, &Value),
         at_ns: u64,
     ) -> Result<(), Stop> {
-        let Some(Open { number, function, argument, is_calm }) = self.workers[position].open.take() else {
+        let Some(Open { number, function, argument, at_ns: began_ns, is_calm }) = self.workers[position].open.take()
+        else {
             return Ok(());
         };
         let reply =
@@ -377,6 +381,8 @@ impl<'a> Crew<'a> {
             clients.reply(id, reply.clone());
         }
         clients.count_end(clients::Function::Other(function), is_calm, answer, reply.clone().err());
+        let call = Call { began_ns, is_calm, has_worked: clients::Function::Other(function).has_worked(answer) };
+        clients.successes.add(core, Sort::Function.of(function.as_str(), self.table.kind.as_str()), &call);
         let host = clients.get(id).host();
         if let Err(error) = &reply {
             core.log(Some(host), || format!("<{} fails> {error}", function.as_str()));

@@ -15,9 +15,11 @@ use super::{
     clients::{self, Clients},
     commands,
     programs::{ClientId, Programs, is_not_found, not_found},
+    successes::Call,
     traffic,
 };
 use crate::{
+    check::evidence::KEYS,
     client::{
         MISMATCH,
         orders::{Kind, Notice, Start},
@@ -25,7 +27,7 @@ use crate::{
     facts::{Answer, Fact, Function, OTHER_VALUE, Operation, text},
     last_words::{names_a_mistake, shown},
     run::core::{Core, Doubt, Phase, Reply, Stop, fail},
-    spec::steps,
+    spec::{obligations::Sort, steps},
 };
 
 /// The clients of keys.
@@ -41,6 +43,8 @@ pub struct Keys {
     /// The client that reads for the step `check`, on the machine of the operator.
     checker: Option<usize>,
     has_mismatch: bool,
+    /// Whether a program that still ran has had to start anew, because its operations kept failing.
+    needed_restart: bool,
 }
 
 #[derive(Default)]
@@ -65,6 +69,7 @@ struct Open {
     /// Its number, if it is a part of the history.
     number: Option<u64>,
     function: Function,
+    is_removal: bool,
     at_ns: u64,
     is_calm: bool,
 }
@@ -127,6 +132,7 @@ impl Keys {
             answering: [None; 2],
             checker: None,
             has_mismatch: false,
+            needed_restart: false,
         }
     }
 
@@ -151,6 +157,10 @@ impl Keys {
     /// Whether the history has an operation.
     pub fn has_history(&self) -> bool {
         self.operations > 0
+    }
+
+    pub fn needed_restart(&self) -> bool {
+        self.needed_restart
     }
 
     /// Whether a client has said that a `cas` has found another value.
@@ -298,6 +308,8 @@ impl Keys {
         if let Some(known) = known.filter(is_fit) {
             return Ok(Some(Answering::Ready(known)));
         }
+        let is_at_work = |known: usize| self.all[known].is_judge && !clients.get(ClientId::Keys(known)).is_gone();
+        self.needed_restart |= is_fresh && has_connections && known.is_some_and(is_at_work);
         self.answering[slot].into_iter().for_each(|old| clients.dismiss(core, ClientId::Keys(old)));
         let program = match uses_read {
             true => commands::with_commands(&core.machines, first, Vec::new()),
@@ -422,7 +434,9 @@ impl Keys {
         }
         known.has_operations = true;
         let number = known.is_recorded.then_some(self.operations + 1);
-        if known.open.insert(event.process.to_string(), Open { number, function, at_ns, is_calm }).is_some() {
+        let is_removal = function == Function::Write && event.value == Some(Value::Null);
+        if known.open.insert(event.process.to_string(), Open { number, function, is_removal, at_ns, is_calm }).is_some()
+        {
             return wrong_line(line, "the last operation of this process has not ended");
         }
         let Some(number) = number else { return Ok(None) };
@@ -468,6 +482,13 @@ impl Keys {
         }
         if let Some(error) = &error {
             core.log(Some(clients.get(id).host()), || format!("<{} fails> {error}", event.f.as_str()));
+        }
+        // The reads of a check say nothing about the clients.
+        if self.checker != Some(client) {
+            let name = if open.is_removal { Kind::Remove.as_str() } else { open.function.as_str() };
+            let has_worked = clients::Function::Keys(open.function).has_worked(answer);
+            let call = Call { began_ns: open.at_ns, is_calm: open.is_calm, has_worked };
+            clients.successes.add(core, Sort::Function.of(name, KEYS), &call);
         }
         let Some(number) = open.number else { return Ok(None) };
         clients.count_end(clients::Function::Keys(open.function), open.is_calm, answer, error);

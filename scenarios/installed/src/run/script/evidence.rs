@@ -28,9 +28,15 @@ pub fn rows(world: &mut World<'_>, releases: &Releases, is_whole: bool) -> Vec<(
 
 /// Only a whole run shows that an obligation cannot be met.
 fn gather(world: &mut World<'_>, releases: &Releases, is_whole: bool) {
-    let World { core, keys, crew, operator, logs, template, faults: of_run, .. } = world;
+    let World { core, keys, clients, crew, operator, logs, template, faults: of_run, .. } = world;
     for kind in [Kind::Write, Kind::Read, Kind::Remove, Kind::Cas].into_iter().filter(|kind| keys.can(*kind)) {
         core.witness.declare_operation(kind.as_str());
+    }
+    for (function, evidence) in clients.successes.evidence(keys.needed_restart()) {
+        // A failure of the system may have ended the run, and the operations before it.
+        if is_whole || evidence == Met {
+            core.witness.show(function, evidence);
+        }
     }
     if let Some(crew) = crew {
         let is_judged = crew.judge().is_some_and(|judge| judge.judged() > 0);

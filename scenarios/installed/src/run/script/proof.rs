@@ -9,16 +9,11 @@ use crate::{
     facts::Function,
     run::{
         core::{Stop, fail},
+        parts::successes::{CALM_MIN, CALM_SHARE},
         world::World,
     },
     spec::{terms::Gap, workloads::Workload},
 };
-
-/// Of the operations of a kind that begin while no fault lasts, one in so many must succeed.
-const CALM_SHARE: u64 = 10;
-
-/// Fewer such operations say nothing: a system needs some time after each fault.
-const CALM_MIN: u64 = 5;
 
 /// Ends a run that has tested too little.
 pub fn demand_proof(world: &mut World<'_>, of_workload: Option<Failure>) -> Result<(), Stop> {
@@ -86,6 +81,10 @@ fn note_gaps(world: &mut World<'_>) {
         .chain(of_workload.into_iter().flatten())
         .filter(|(applies, _)| *applies)
         .for_each(|(_, gap)| world.core.gap(gap));
+    // The last calls have covered the functions of clients that take orders.
+    for function in world.clients.successes.stuck() {
+        world.core.gap(Gap::AfterFaults.with(&[&function.name]));
+    }
     for node in
         world.core.machines.members().into_iter().filter(|node| !world.logs.has_printed(*node) && !alarms.is_empty())
     {

@@ -1,0 +1,97 @@
+//! Counts how each function of the clients has fared after the trial, for its obligation.
+//!
+//! The trial only shows that a function can work. A run tests the system only if it goes on working.
+
+use std::collections::BTreeMap;
+
+use crate::{
+    check::evidence::Evidence::{self, Against, Lacking, Met},
+    run::core::{Core, Phase},
+    spec::{obligations::Obligation, terms::Why},
+};
+
+/// Of the operations of a kind that begin while no fault lasts, one in so many must succeed.
+pub const CALM_SHARE: u64 = 10;
+
+/// Fewer such operations say nothing: a system needs some time after each fault.
+pub const CALM_MIN: u64 = 5;
+
+/// The calls of all functions after the trial.
+#[derive(Default)]
+pub struct Successes(BTreeMap<Obligation, Calls>);
+
+/// A call that has ended.
+pub struct Call {
+    pub began_ns: u64,
+    /// Whether no fault lasted then.
+    pub is_calm: bool,
+    /// Whether it has succeeded, or has got a "no" that is an answer, as a `cas` may.
+    pub has_worked: bool,
+}
+
+#[derive(Default)]
+struct Calls {
+    /// Those before the end of the faults, those of them while no fault lasted, and those after the end.
+    among_faults: Share,
+    calm: Share,
+    healed: Share,
+    /// The calls that have failed while no fault lasted, since the last one that has worked.
+    last_failures: u64,
+}
+
+#[derive(Default)]
+struct Share {
+    all: u64,
+    worked: u64,
+}
+
+impl Share {
+    fn add(&mut self, has_worked: bool) {
+        self.all += 1;
+        self.worked += u64::from(has_worked);
+    }
+
+    fn is_small(&self) -> bool {
+        self.worked * CALM_SHARE < self.all
+    }
+}
+
+impl Successes {
+    pub fn add(&mut self, core: &Core<'_>, function: Obligation, call: &Call) {
+        let calls = self.0.entry(function).or_default();
+        if core.phase() < Phase::Work || call.began_ns < core.began_ns() {
+            return;
+        }
+        if core.phase() == Phase::Healed && call.began_ns >= core.healed_ns() {
+            calls.healed.add(call.has_worked);
+        } else {
+            calls.among_faults.add(call.has_worked);
+        }
+        if call.is_calm {
+            calls.calm.add(call.has_worked);
+        }
+        calls.last_failures = if call.has_worked { 0 } else { calls.last_failures + u64::from(call.is_calm) };
+    }
+
+    /// The evidence for each function that was called. `needed_restart` says whether the program of a client has worked
+    /// only after a new start.
+    pub fn evidence(&self, needed_restart: bool) -> impl Iterator<Item = (Obligation, Evidence)> {
+        let evidence = move |Calls { among_faults, calm, healed, .. }: &Calls| {
+            if among_faults.is_small() {
+                let has_no_excuse =
+                    calm.all >= CALM_MIN && calm.is_small() || needed_restart && among_faults.worked == 0;
+                if has_no_excuse { Against(Why::FailsAfterTrial.into()) } else { Lacking(Why::FewSuccesses.into()) }
+            } else if among_faults.worked + healed.worked > 0 {
+                Met
+            } else {
+                Lacking(Why::NoLaterSuccess.into())
+            }
+        };
+        self.0.iter().map(move |(function, calls)| (function.clone(), evidence(calls)))
+    }
+
+    /// The functions whose last calls have all failed, although no fault lasted.
+    pub fn stuck(&self) -> impl Iterator<Item = &Obligation> {
+        self.0.iter().filter(|(_, calls)| calls.last_failures >= CALM_MIN).map(|(function, _)| function)
+    }
+}
