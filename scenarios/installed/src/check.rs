@@ -11,6 +11,7 @@
 //!
 //! `ledger` knows the values that each key may have, and `judge` gives the other workloads to the crate `histories`.
 //! `mismatches` helps `order` with each `cas` that says no. `evidence` follows the obligations of the system file.
+//! `parts` knows which machine has which key if they hold only parts.
 
 mod acknowledged;
 mod agree;
@@ -20,6 +21,7 @@ pub mod judge;
 pub mod ledger;
 mod mismatches;
 mod order;
+pub mod parts;
 mod reports;
 mod workload;
 

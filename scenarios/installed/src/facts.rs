@@ -93,6 +93,10 @@ harness::facts! {
     Enters "enters" { function: Text } {}
     /// A step holds a thread or a goroutine at the entry of a function.
     Held "held" { function: Text } { lasting_ns: u64, is_goroutine: bool }
+    /// The machines have returned these keys by themselves, and some of them hold only a part.
+    Parts "parts" {} { parts: Vec<(String, Entries)>, whole: Vec<(String, Entries)>, copies: u64 }
+    /// The client has read these keys at the end. An empty value is a key that does not exist.
+    ReadBack "read-back" {} { entries: Entries }
 }
 
 impl Fact {

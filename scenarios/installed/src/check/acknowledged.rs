@@ -7,7 +7,10 @@ use harness::{
 };
 
 use crate::{
-    check::ledger::{Contents, Ledger, contents, short},
+    check::{
+        ledger::{Contents, Ledger, contents, short},
+        parts::Parts,
+    },
     facts::Fact,
     spec::Installed,
 };
@@ -19,11 +22,35 @@ pub struct Acknowledged {
     keys: u64,
     /// The keys that the machines have last returned differently, for each machine.
     differences: Vec<(String, Contents)>,
+    parts: Parts,
 }
 
+/// The place in reports of a value that the client has read at the end.
+const READ_BACK: &str = "the last read of the client";
+
 impl Acknowledged {
+    /// Judges some keys of the contents of a machine.
+    fn judge(&mut self, found: &Contents, machine: &str, is_meant: impl Fn(&str) -> bool) -> Judged {
+        let mut judged = self.ledger.judge(found, machine);
+        judged.retain(|(key, _)| is_meant(key));
+        self.keys += judged.len() as u64;
+        // A system that loses writes mostly loses removals, too. One rule for both keeps its runs in one group.
+        let violations = judged.into_iter().filter_map(|(key, judged)| Some((key, judged.err()?)));
+        let Some((key, mut violation)) = violations.min_by_key(|(_, violation)| violation.rule != "lost-write") else {
+            return Ok(());
+        };
+        let place = self.parts.place(machine, &key);
+        // The detail begins with the place.
+        violation.detail = violation.detail.replacen(&format!("on {machine}"), &format!("on {place}"), 1);
+        violation.detail += &self.of_others(&key, place);
+        Err(violation)
+    }
+
     /// Says what the other machines return for a key that is wrong on this one.
     fn of_others(&self, key: &str, machine: &str) -> String {
+        if !self.parts.is_empty() {
+            return self.parts.of_others(key, machine);
+        }
         if self.differences.iter().all(|(_, copy)| !copy.contains_key(key)) {
             return if self.differences.is_empty() { "" } else { "; the other machines return the same" }.to_owned();
         }
@@ -41,16 +68,18 @@ impl Check<Installed> for Acknowledged {
         if let Body::Node(Fact::Differences { copies }) = &event.body {
             self.differences = copies.iter().map(|(name, entries)| (name.clone(), contents(entries))).collect();
         }
-        let Body::Node(Fact::Contents { machine, entries }) = &event.body else { return self.ledger.follow(event) };
-        let judged = self.ledger.judge(&contents(entries), machine);
-        self.keys += judged.len() as u64;
-        // A system that loses writes mostly loses removals, too. One rule for both keeps its runs in one group.
-        let violations = judged.into_iter().filter_map(|(key, judged)| Some((key, judged.err()?)));
-        let Some((key, mut violation)) = violations.min_by_key(|(_, violation)| violation.rule != "lost-write") else {
-            return Ok(());
-        };
-        violation.detail += &self.of_others(&key, machine);
-        Err(violation)
+        match &event.body {
+            Body::Node(Fact::Contents { machine, entries }) => self.judge(&contents(entries), machine, |_| true),
+            Body::Node(Fact::ReadBack { entries }) => {
+                let found = contents(entries);
+                self.judge(&found, READ_BACK, |key| found.contains_key(key))
+            }
+            Body::Node(fact) if let Some(parts) = Parts::of(fact) => {
+                self.parts = parts;
+                self.parts.judge_copies(&self.ledger)
+            }
+            _ => self.ledger.follow(event),
+        }
     }
 
     fn reached(&self) -> u64 {

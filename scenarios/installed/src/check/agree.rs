@@ -8,17 +8,27 @@ use harness::{
     event::{Body, Text},
 };
 
-use crate::{facts::Fact, spec::Installed};
+use super::parts::Parts;
+use crate::{
+    facts::{Fact, text},
+    spec::Installed,
+};
 
 /// Compares each machine with the first one that answered.
 #[derive(Default)]
 pub struct Agree {
     first: Option<(u64, String, BTreeMap<Text, Text>)>,
+    parts: Parts,
     reached: u64,
 }
 
 impl Check<Installed> for Agree {
     fn on(&mut self, event: &Event<Installed>, (): &()) -> Judged {
+        if let Body::Node(fact) = &event.body
+            && let Some(parts) = Parts::of(fact)
+        {
+            self.parts = parts;
+        }
         let Body::Node(Fact::Contents { machine, entries }) = &event.body else { return Ok(()) };
         let found: BTreeMap<Text, Text> = entries.iter().cloned().collect();
         // The run may read all machines a second time, in the same order.
@@ -32,6 +42,8 @@ impl Check<Installed> for Agree {
         let Some(key) = differs.first() else { return Ok(()) };
         let value = |all: &BTreeMap<Text, Text>| all.get(*key).map_or("missing".to_owned(), ToString::to_string);
         let (here, there, more) = (value(&found), value(first), differs.len() - 1);
+        let name = text(&key.parse().unwrap_or_default());
+        let (machine, other) = (self.parts.place(machine, &name), self.parts.place(other, &name));
         let detail = format!("{key} is {here} on {machine}, and {there} on {other}; {more} other keys differ, too");
         Err(Violation::new("copies-differ", detail).against(*seq, "this machine returns something else"))
     }

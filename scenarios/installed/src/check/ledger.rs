@@ -213,6 +213,14 @@ impl Ledger {
         self.open.values().any(|open| open.function != Function::Read && open.key == key)
     }
 
+    /// Whether a key has an acknowledged value, or one of the set-up, and no removal may be under way.
+    pub fn must_exist(&self, name: &str) -> bool {
+        let key = self.keys.get(name);
+        let is_first = !self.may_lack_first && self.first.as_ref().is_some_and(|first| first.contains_key(name));
+        let has_value = key.and_then(|key| key.latest.as_ref()).map_or(is_first, |latest| !latest.value.is_empty());
+        has_value && key.and_then(|key| key.values.get("")).is_none_or(|removals| removals.unknown == 0)
+    }
+
     /// The contents before the first operation, if they are known.
     pub fn first(&self) -> Option<&Contents> {
         self.first.as_ref()

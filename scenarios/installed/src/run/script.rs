@@ -15,6 +15,7 @@
 //! | `recovery` | last phase: reads every key |
 //! | `last_write` | writes a key again, and reads it |
 //! | `last_calls` | calls the functions that the recovery has not needed |
+//! | `read_back` | reads the keys through the client if machines hold only parts |
 //! | `proof` | decides whether a run has proved anything |
 //! | `evidence` | gathers the evidence for obligations that no event has |
 //! | `releases` | finds out whether the servers of two different releases have run |
@@ -37,6 +38,7 @@ mod loss;
 mod procedures;
 mod promises;
 pub mod proof;
+mod read_back;
 mod recovery;
 mod releases;
 mod requests;

@@ -35,6 +35,7 @@ pub const KEYS: &[(&str, &str, &str, &str)] = &[
     ("client", "remove", "", "removes `$KEY`"),
     ("client", "cas", "", "stores `$VALUE` for `$KEY` if that has `$OLD`; prints `1` if it has done so, and `0` if not"),
     ("client", "dump", "", "prints all that `$NODE` has, as lines `KEY VALUE` or `{\"key\": …, \"value\": …}`"),
+    ("client", "copies", "", "the fewest machines that must have each key at the end, if some have `holds = \"part\"`; it needs `dump`"),
     ("client", "command", "", "a program that makes all operations, in place of `write` and `remove`"),
     ("client", "setup", "", "runs once, when all machines are ready"),
     ("client", "verify", "", "runs at the end, and fails if the system is wrong"),

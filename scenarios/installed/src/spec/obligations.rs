@@ -44,7 +44,7 @@ impl Obligation {
             Sort::Exclusion => Why::NeverHeld,
             Sort::Pair => Why::NotTogether,
             Sort::Comparison => Why::NoRefusal,
-            Sort::Dump => Why::NotCompared,
+            Sort::Dump | Sort::Copies => Why::NotCompared,
             Sort::Verify | Sort::Test => Why::NotReached,
             Sort::Admin => Why::NotFinished,
             Sort::Invariant if self.of == Property::NeverFalls.as_str() => Why::NoTwoNumbers,
@@ -73,6 +73,7 @@ pub fn declared(system: &Description, settings: &Settings) -> Vec<Obligation> {
     let mut all: Vec<Obligation> =
         settings.workloads.iter().map(|table| Sort::Workload.named(table.kind.as_str())).collect();
     all.extend(client.dump.iter().map(|_| Sort::Dump.named("")));
+    all.extend((settings.copies > 0).then(|| Sort::Copies.named(&settings.copies.to_string())));
     all.extend(client.verify.iter().map(|_| Sort::Verify.named("")));
     all.extend(settings.cas.iter().map(|_| Sort::Comparison.named("")));
     all.extend(operator.admins.iter().map(|admin| Sort::Admin.named(&admin.name)));

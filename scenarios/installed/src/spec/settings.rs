@@ -77,6 +77,8 @@ pub struct Settings {
     pub are_reads_fresh: bool,
     /// The command for compare-and-set.
     pub cas: Option<String>,
+    /// The fewest machines that must have each key at the end. Zero if the file does not say.
+    pub copies: u64,
     /// Whether random plans have steps.
     pub has_faults: bool,
     /// The parts of the search that random plans leave out.
@@ -157,6 +159,7 @@ impl Settings {
         };
         Ok(Self {
             value_size,
+            copies: client.map_or(Ok(0), |client| copies(client, &nodes))?,
             has_rollback: of_run("rollback").map_or(Ok(true), |spot| bool::read(&spot))?,
             choices: choices::variables(file)?,
             paths: Paths::read(file)?,
@@ -218,6 +221,20 @@ impl Login {
         let container = Container::read(table)?.map(Arc::new);
         let user = table.spot("user").filter(|_| container.is_none()).map_or(Ok(0), |spot| user(&spot))?;
         Ok(Self { user, env: environment(table)?, container })
+    }
+}
+
+/// The key `copies` of the client, or zero.
+fn copies(client: &Fields<'_, '_>, nodes: &[NodeSettings]) -> Result<u64, PlanError> {
+    let Some(spot) = client.spot("copies") else { return Ok(0) };
+    let holders = nodes.iter().filter(|node| node.holds != Holds::Nothing && !node.is_spare).count() as u64;
+    match u64::read(&spot)? {
+        _ if nodes.iter().all(|node| node.holds != Holds::Part) => {
+            Err(spot.wrong_value("no node has `holds = \"part\"`, so each one must have every key; remove this key"))
+        }
+        _ if client.spot("dump").is_none() => Err(spot.wrong_value("only `dump` shows the copies; add it")),
+        copies if (1..=holders).contains(&copies) => Ok(copies),
+        _ => Err(spot.wrong_value(format!("name a number from 1 to {holders}, that of the machines with data"))),
     }
 }
 

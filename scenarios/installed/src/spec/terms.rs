@@ -53,6 +53,8 @@ terms! {
         Comparison "comparison" "the comparison of `cas`",
         /// The output of `dump` was compared with the operations.
         Dump "dump" "`dump`",
+        /// The machines that have each key were counted. The name is the value of `copies`.
+        Copies "copy-count" "`copies = {0}`",
         /// `verify` has given its verdict.
         Verify "verify" "`verify`",
         /// A client with its own checks, `verify` or a singleton driver has worked after the first fault.
@@ -156,6 +158,7 @@ terms! {
         NoOperations "no-operations" "the data: the client prints no operations, so only its own verdict counts",
         NoWrites "no-writes" "writes: the client makes none",
         UnknownKeys "unknown-keys" "keys that no client knows: only `dump` shows them",
+        ReadBack "read-back" "whether clients find the keys that the parts have: that needs `read` after `verify`",
         StaleReads "stale-reads" "whether reads during the run are stale: `linearizable = true` checks that",
         ReplacedCommands "replaced-commands" "`write` and `remove` of the file: `command` replaces them",
         FailedCas "failed-cas"

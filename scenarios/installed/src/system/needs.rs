@@ -14,7 +14,7 @@ use harness::{
 use histories::workload::Kind as Workload;
 
 use crate::{
-    check::{ACKNOWLEDGED, PROCEDURES_END},
+    check::{ACKNOWLEDGED, PROCEDURES_END, parts::LOST_COPY},
     spec::{
         Installed,
         choices::{self, Of},
@@ -176,6 +176,7 @@ fn of_run(evidence: &Evidence, failure: &Recorded) -> Vec<Term> {
         Some(Sort::Upgrade | Sort::Rollback) => true,
         Some(Sort::Fault) => [Kind::DiskFault, Kind::DiskFull].iter().any(|kind| kind.as_str() == met.name(0)),
         Some(Sort::Dump) => OF_KEYS.contains(&check),
+        Some(Sort::Copies) => failure.fingerprint.contains(LOST_COPY),
         Some(Sort::Verify) => check == CLIENT_AGREES,
         Some(Sort::Logs) => check == NO_ALARMS,
         _ => false,

@@ -7,11 +7,14 @@ use serde_json::Value;
 use super::requests::{answering, request};
 use crate::spec::terms::Gap;
 use crate::{
-    check::ledger::{Contents, INVENTED, entries, plain},
+    check::{
+        ledger::{Contents, INVENTED, entries, plain},
+        parts::Parts,
+    },
     client::orders::{Kind, Request, What},
     facts::{Fact, text},
     run::{
-        core::{Reply, Stop, fail},
+        core::{Phase, Reply, Stop, fail},
         parts::{
             clients::{ANSWER_MAX, has_asked},
             commands::of_client,
@@ -19,7 +22,7 @@ use crate::{
         },
         world::World,
     },
-    spec::settings::Holds,
+    spec::{obligations::Sort, settings::Holds},
 };
 
 /// The reads that may fail in a row before a machine counts as silent for a round.
@@ -89,7 +92,11 @@ pub fn read_all(world: &mut World<'_>, question: &Question) -> Result<Result<Cop
             (copies, Found::Right | Found::Wrong(_)) => Ok(Ok(copies)),
         })
     })?;
-    Ok(last.unwrap_or_else(|last| last))
+    let last = last.unwrap_or_else(|last| last);
+    if last.is_ok() && world.core.phase() == Phase::Healed {
+        readings.tell_parts(world);
+    }
+    Ok(last)
 }
 
 impl Readings {
@@ -137,8 +144,33 @@ impl Readings {
                 }
             }
         }
+        if let Some(parts) = self.parts(world).as_ref().and_then(Parts::of) {
+            world.core.recorder.with_state(|ledger| again.extend(parts.scarce_keys(ledger).map(str::to_owned)));
+        }
         self.0.values_mut().for_each(|reading| reading.keys.clone_from(&again));
         (copies, if again.is_empty() { Found::Right } else { Found::Lagging })
+    }
+
+    /// Records the keys that each machine has by itself, if some hold only a part.
+    pub fn tell_parts(&self, world: &mut World<'_>) {
+        let Some(fact) = self.parts(world) else { return };
+        if let Fact::Parts { copies: 1.., .. } = fact {
+            world.core.witness.meet(Sort::Copies.named(&world.core.settings.copies.to_string()));
+        }
+        world.core.fact(0, fact);
+    }
+
+    fn parts(&self, World { core, keys, .. }: &World<'_>) -> Option<Fact> {
+        let of = |holds: Holds| -> Vec<_> {
+            let all = self.0.iter().filter(|(node, _)| core.settings.nodes[**node].holds == holds);
+            all.map(|(node, reading)| (core.name(*node), entries(&reading.contents))).collect()
+        };
+        let parts = Some(of(Holds::Part)).filter(|parts| !parts.is_empty())?;
+        // Copies count only at the end. A machine that a step has taken away for good had one of them.
+        let lost = core.settings.holders().len().saturating_sub(self.0.len()) as u64;
+        let are_counted = core.phase() == Phase::Healed && keys.has_history();
+        let copies = if are_counted { core.settings.copies.saturating_sub(lost) } else { 0 };
+        Some(Fact::Parts { parts, whole: of(Holds::All), copies })
     }
 }
 

@@ -264,6 +264,7 @@ fn round(
         }
         match readings.compare(world, question) {
             (copies, Found::Wrong(position)) => {
+                readings.tell_parts(world);
                 tell_differences(world, &copies);
                 let (node, contents) = &copies[position];
                 let (machine, entries) = (world.core.name(*node), ledger::entries(contents));

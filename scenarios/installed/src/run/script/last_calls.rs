@@ -9,6 +9,7 @@ use histories::workload;
 
 use super::{
     promises::{start_worker, wait_for_worker},
+    read_back::read_back,
     recovery::silent,
     requests::{answering, dismiss, request_of_any, request_one},
 };
@@ -50,6 +51,7 @@ pub fn call_the_rest(world: &mut World<'_>) -> Result<(), Stop> {
         return Ok(());
     }
     world.clients.has_talked(&world.core);
+    read_back(world)?;
     // The last write was read.
     let needs_read = !world.keys.can(Kind::Write) && world.core.system.client.dump.is_some();
     for kind in [Kind::Remove, Kind::Cas].into_iter().chain(needs_read.then_some(Kind::Read)) {

@@ -32,6 +32,11 @@ const ROWS: &[(&str, &[&str], Proof)] = &[
     ("client", &["write", "read", "remove", "command"], Proof::OfRun(Sort::Function)),
     ("client", &["cas"], Proof::Declared(Sort::Comparison, "[client]\nread = 'r'\ncas = 'c'")),
     ("client", &["dump"], Proof::Declared(Sort::Dump, "[client]\nread = 'r'\ndump = 'd'")),
+    (
+        "client",
+        &["copies"],
+        Proof::Declared(Sort::Copies, "holds = 'part'\n[client]\nread = 'r'\ndump = 'd'\ncopies = 1"),
+    ),
     ("client", &["verify"], Proof::Declared(Sort::Verify, "[client]\nread = 'r'\nverify = 'v'")),
     ("client", &["linearizable"], Proof::None("a run without a history proves nothing, and fails as such")),
     ("client", &["setup", "image"], SET_UP),
