@@ -184,9 +184,13 @@ impl Job {
 /// How the run of an observer has ended.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Observed {
-    /// In a way that only the plan decides. The runs of other plans report what went wrong.
+    /// Without a failure.
     #[default]
     Ended,
+    /// With the violation that has this fingerprint.
+    Violated(String),
+    /// Without a verdict, for this reason, which only the plan decides.
+    Stopped(String),
     /// The system has refused to start as root.
     NeedsUser,
     /// Its set-up has failed, or the host has ended it.
@@ -373,7 +377,16 @@ pub fn observe(plan: &Plan<Installed>, job: &Job, observer: Observer<'_>) -> Obs
         Some(failure) if failure.check == RUN_TIMEOUT || world.core.phase() < Phase::Work => {
             Observed::Broken(failure.detail)
         }
-        _ => Observed::Ended,
+        failure => ending(&mut world, failure),
+    }
+}
+
+/// The end of such a run whose set-up has worked.
+fn ending(world: &mut World<'_>, failure: Option<Failure>) -> Observed {
+    match (world.core.recorder.recorded().violation, failure) {
+        (Some(record), _) => Observed::Violated(record.violation.fingerprint()),
+        (None, Some(failure)) => Observed::Stopped(failure.detail),
+        (None, None) => Observed::Ended,
     }
 }
 

@@ -36,7 +36,7 @@ pub mod survey;
 mod surveys;
 mod turns;
 
-use harness::{GenerateOptions, Plan, Scenario, Seed, Stream, plan::Nanos, system::Unplanned};
+use harness::{GenerateOptions, Plan, Scenario, Seed, Stream, evidence::Row, plan::Nanos, system::Unplanned};
 
 use self::{
     groups::Draw,
@@ -116,17 +116,25 @@ impl Planner {
         Self { is_of_costs: true, ..self }
     }
 
-    /// The plan of a scenario and a seed, unless a survey that it needs has failed.
+    /// The plan of a scenario and a seed, unless the set-up of a survey that it needs has failed.
     pub fn try_plan(
         &self,
         scenario: &str,
         seed: u64,
         options: &GenerateOptions,
     ) -> Result<Plan<Installed>, Box<Unplanned<Installed>>> {
-        match self.draw(scenario, seed, options) {
-            (plan, None) => Ok(plan),
-            (_, Some(unplanned)) => Err(Box::new(unplanned)),
-        }
+        self.plan_with_evidence(scenario, seed, options).map(|(plan, _)| plan)
+    }
+
+    /// The same with the evidence of these surveys.
+    pub fn plan_with_evidence(
+        &self,
+        scenario: &str,
+        seed: u64,
+        options: &GenerateOptions,
+    ) -> Result<(Plan<Installed>, Vec<Row>), Box<Unplanned<Installed>>> {
+        let (plan, evidence) = self.draw(scenario, seed, options);
+        Ok((plan, evidence?))
     }
 
     /// The same for callers that cannot fail. After a failed survey, the plan lacks the aimed steps.
@@ -139,7 +147,7 @@ impl Planner {
         scenario: &str,
         seed: u64,
         options: &GenerateOptions,
-    ) -> (Plan<Installed>, Option<Unplanned<Installed>>) {
+    ) -> (Plan<Installed>, Result<Vec<Row>, Box<Unplanned<Installed>>>) {
         let (root, surveys) = (Seed::new(seed).split(scenario), self.surveys.reader());
         let admin = self.settings.operator.admins.iter().position(|admin| admin.name == scenario);
         let subject = admin.map(Situation::Admin).or((scenario == UPGRADE).then_some(Situation::Upgrade));
@@ -203,9 +211,9 @@ impl Planner {
             plan.knobs
                 .set(knobs::OVERTIME, Nanos(time.0.saturating_mul(OVERTIMES) + draw.overtime.0).min(OVERTIME_MAX));
         }
-        let unplanned = draw.surveys.failure();
+        let evidence = draw.surveys.failure().map_or_else(|| Ok(draw.surveys.evidence()), |it| Err(Box::new(it)));
         plan.steps = draw.finish();
-        (plan, unplanned)
+        (plan, evidence)
     }
 
     /// Draws the choices of the system file, with its most or its fewest machines.

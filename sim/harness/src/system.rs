@@ -17,7 +17,7 @@ use failpoints::Points;
 use serde::{Serialize, de::DeserializeOwned};
 
 #[doc(hidden)]
-pub use external::{Asked, External, PlansFor};
+pub use external::{Asked, External, PlannerWithEvidence, PlansFor, may_be_known};
 pub use named::Named;
 
 use crate::{

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     Job, Observed, Observer, Purpose,
     core::{Phase, Stop},
-    is_complete, play_for, script, users,
+    ending, is_complete, play_for, script, users,
 };
 use crate::spec::Installed;
 
@@ -145,12 +145,12 @@ pub fn observe(plan: &Plan<Installed>, job: &Job, observer: Observer<'_>) -> (Ob
         Err(stop) => return (Observed::Broken(stop.to_string()), all),
     };
     world.entries.count(&mut world.core, Vec::new(), (1, Some(COUNT_MAX)));
-    match play_for(&mut world, job, observer) {
+    let observed = match play_for(&mut world, job, observer) {
         Some(failure) if failure.check == users::NEEDS_USER => return (Observed::NeedsUser, all),
         Some(failure) if failure.check == RUN_TIMEOUT => return (Observed::Broken(failure.detail), all),
         _ if world.core.phase() < Phase::Work => return (Observed::Ended, all),
-        _ => {}
-    }
+        failure => ending(&mut world, failure),
+    };
     let (began_ns, mut files) = (world.core.began_ns(), BTreeSet::new());
     for Entry { at_ns, file, function, owner, .. } in world.core.cluster.counted_entries() {
         files.extend((at_ns < began_ns).then_some(file));
@@ -161,5 +161,5 @@ pub fn observe(plan: &Plan<Installed>, job: &Job, observer: Observer<'_>) -> (Ob
             counted.times_ns.extend(at_ns.checked_sub(began_ns));
         }
     }
-    (Observed::Ended, all)
+    (observed, all)
 }

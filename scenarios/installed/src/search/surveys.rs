@@ -1,13 +1,21 @@
 //! The surveys of a system: one for each variant, and further ones for its procedures and its upgrade.
 //!
 //! A survey has a fixed seed, so the plan of a seed stays the same. Each is made when a plan first needs it.
+//!
+//! A failure ends a survey. The situations after it then get a further one, so that one bug does not hide their crash
+//! points. The runs of the plans report the failure, and each situation that is still incomplete.
 
-use std::{cell::Cell, collections::BTreeMap, sync::OnceLock};
+use std::{
+    cell::{Cell, RefCell},
+    collections::{BTreeMap, BTreeSet},
+    sync::OnceLock,
+};
 
 use harness::{
     Plan, Seed, Stream,
+    evidence::Row,
     plan::{Nanos, vocabulary::HAND_WRITTEN},
-    system::Unplanned,
+    system::{Unplanned, may_be_known},
 };
 
 use super::{
@@ -26,6 +34,7 @@ use crate::{
         knobs,
         settings::{SearchPart, Settings},
         steps::Action,
+        terms::{Gap, Sort, Why},
     },
 };
 
@@ -64,6 +73,10 @@ struct Made {
     places: BTreeMap<Situation, Places>,
     can_check: bool,
     observed: Observed,
+    /// The situations whose end it has not seen, in their order.
+    unfinished: Vec<Situation>,
+    /// The failures of the survey, and the situations that they have cut short.
+    evidence: Vec<Row>,
 }
 
 /// The surveys as one plan sees them. It must not depend on those that only other plans have needed.
@@ -71,6 +84,7 @@ pub struct Reader<'a> {
     surveys: &'a Surveys,
     /// The first one that has failed.
     failed: Cell<Option<&'a Made>>,
+    evidence: RefCell<BTreeSet<&'a Row>>,
 }
 
 impl Surveys {
@@ -97,7 +111,7 @@ impl Surveys {
     }
 
     pub fn reader(&self) -> Reader<'_> {
-        Reader { surveys: self, failed: Cell::new(None) }
+        Reader { surveys: self, failed: Cell::new(None), evidence: RefCell::default() }
     }
 }
 
@@ -137,18 +151,59 @@ impl Variant {
 
     /// Makes the survey of a situation that has its own, or that of all others.
     fn survey(&self, own: Option<Situation>, purpose: Purpose) -> Made {
+        let mut wanted = own.map_or_else(|| self.situations.clone(), |own| vec![own]);
+        wanted.retain(|situation| own.is_some() || !situation.is_final(&self.settings));
+        // A bug ends the survey, so the situations without faults come first.
+        wanted.sort_by_key(|situation| (*situation != Situation::Work, situation.is_return(), *situation));
+        let mut all = self.record_all(&wanted, own.is_some(), purpose);
+        let (mut observed, mut left) = (all.observed.clone(), std::mem::take(&mut all.unfinished));
+        // Normal work tells the points of the other situations from the usual ones.
+        let mut usual = Vec::from_iter(wanted.first().copied().filter(|first| *first == Situation::Work));
+        while let Observed::Violated(why) | Observed::Stopped(why) = &observed {
+            all.evidence.push(self.failure(&observed, why, purpose));
+            // The failure may be a late effect of an earlier situation, so only the first one is given up.
+            let first = wanted.iter().find(|situation| !usual.contains(situation));
+            if let Some(cut) = left.first().copied().filter(|cut| first == Some(cut) || usual.contains(cut)) {
+                let situation = Sort::Situation.with(&[&cut.name(&self.settings)]);
+                all.evidence.push(Row::Lacking(situation, Why::RecordingCut.with(&[why])));
+                left.remove(0);
+                usual.retain(|situation| *situation != cut);
+            }
+            wanted = left.iter().copied().filter(|situation| !usual.contains(situation)).collect();
+            if wanted.is_empty() {
+                break;
+            }
+            let next = self.record_all(&[&usual[..], &wanted].concat(), false, purpose);
+            if matches!(next.observed, Observed::Broken(_)) {
+                return next;
+            }
+            all.situations.extend(next.situations.into_iter().filter(|(situation, _)| wanted.contains(situation)));
+            all.places.extend(next.places.into_iter().filter(|(situation, _)| wanted.contains(situation)));
+            (observed, left) = (next.observed, next.unfinished);
+        }
+        all
+    }
+
+    /// The evidence for the failure of a survey. A violation that is not known must not end in status 0.
+    fn failure(&self, observed: &Observed, why: &str, purpose: Purpose) -> Row {
+        // A program may notice the breakpoints that count its functions.
+        let is_violation = matches!((observed, purpose), (Observed::Violated(_), Purpose::Survey));
+        if is_violation && !may_be_known(&self.settings.known, why) {
+            return Row::Against(Sort::Recording.into(), Why::RecordingFails.with(&[why]));
+        }
+        Row::Gap(Gap::Recording.with(&[why]))
+    }
+
+    /// Makes one run with these situations. `is_own` says whether a situation has this survey to itself.
+    fn record_all(&self, situations: &[Situation], is_own: bool, purpose: Purpose) -> Made {
         let (Self { system, settings, .. }, none) = (self, Surveys::default());
         let mut draw = Draw::new((system, settings), system.limits.time, none.reader(), fixed());
         let mut chain = Chain::new(&mut draw);
         let (mut spans, mut check) = (Vec::new(), None);
-        let mut situations = own.map_or_else(|| self.situations.clone(), |own| vec![own]);
-        situations.retain(|situation| own.is_some() || !situation.is_final(settings));
-        // A bug ends the survey, so the situations without faults come first.
-        situations.sort_by_key(|situation| (*situation != Situation::Work, situation.is_return(), *situation));
-        chain.work(if own.is_some() { 10 } else { 1 });
-        for situation in situations {
+        chain.work(if is_own { 10 } else { 1 });
+        for situation in situations.iter().copied() {
             // A command may do different things from time to time, and from machine to machine.
-            let turns = if matches!(situation, Situation::Admin(_)) && own.is_none() { 2 } else { 1 };
+            let turns = if matches!(situation, Situation::Admin(_)) && !is_own { 2 } else { 1 };
             for center in chain.draw.centers(situation).into_iter().cycle().take(turns) {
                 let (first, last) = record(&mut chain, situation, &center);
                 spans.push(Span { situation, center, first, last });
@@ -172,7 +227,10 @@ impl Variant {
         let survey = survey::of(&plan, settings, purpose);
         let can_check = check.is_some_and(|step| survey.steps.contains_key(&(step as usize - 1)));
         let (situations, places) = (points::of(&survey, &spans, (system, settings)), places::of(&survey, &spans));
-        Made { plan, situations, places, can_check, observed: survey.observed }
+        let unfinished = spans.iter().filter(|span| !survey.steps.contains_key(&(span.last as usize - 1)));
+        let mut unfinished: Vec<Situation> = unfinished.map(|span| span.situation).collect();
+        unfinished.dedup();
+        Made { plan, situations, places, can_check, observed: survey.observed, unfinished, evidence: Vec::new() }
     }
 }
 
@@ -199,6 +257,11 @@ impl<'a> Reader<'a> {
         Some(Unplanned::new(plan.clone(), why))
     }
 
+    /// The evidence of the surveys that the plan has needed.
+    pub fn evidence(&self) -> Vec<Row> {
+        self.evidence.borrow().iter().copied().cloned().collect()
+    }
+
     /// There are none if the system file leaves out aimed faults.
     pub fn variants(&self) -> &'a [Variant] {
         &self.surveys.0
@@ -212,6 +275,7 @@ impl<'a> Reader<'a> {
         if matches!(made.observed, Observed::Broken(_)) {
             self.failed.set(self.failed.get().or(Some(made)));
         }
+        self.evidence.borrow_mut().extend(&made.evidence);
         made
     }
 

@@ -45,7 +45,7 @@ impl Obligation {
             Sort::Pair => Why::NotTogether,
             Sort::Comparison => Why::NoRefusal,
             Sort::Dump | Sort::Copies => Why::NotCompared,
-            Sort::Verify | Sort::Test => Why::NotReached,
+            Sort::Verify | Sort::Test | Sort::Recording | Sort::Situation => Why::NotReached,
             Sort::Admin => Why::NotFinished,
             Sort::Invariant if self.of == Property::NeverFalls.as_str() => Why::NoTwoNumbers,
             Sort::Invariant if self.of == Property::EqualAtRest.as_str() => Why::NoTwoAnswers,

@@ -83,6 +83,10 @@ terms! {
         Template "templates" "the test templates",
         /// This command of a template has ended by itself.
         Command "test-command" "the test command `{0}`",
+        /// No recording run has had a violation that is not known. Only the lack of this is reported.
+        Recording "recording" "the recording run",
+        /// A recording run has seen this situation to its end. Only the lack of this is reported.
+        Situation "situation" "all crash points of `{0}`",
         /// A fault of this kind has taken effect. One of the disk has let a call fail.
         Fault "fault" "the fault `{0}`",
     }
@@ -138,6 +142,9 @@ terms! {
         Unfinished "unfinished" "it never ran to its end",
         NoEffect "no-effect" "no run had such a fault take effect",
         NoFailedCall "no-failed-call" "it never let a call fail",
+        RecordingFails "recording-fails"
+            "it fails with `{0}`; run more seeds to get a plan of this failure, or add it to `known`",
+        RecordingCut "recording-cut" "its recording run ended early, with `{0}`",
         FewMachines "few-machines" "it needs more machines",
         NoKey "no-key" "no node has `{0}`; add it, or remove this fault",
     }
@@ -169,6 +176,7 @@ terms! {
         AfterFaults "after-faults" "whether `{0}` works after the faults: its last calls failed",
         LastCalls "last-calls" "whether `{0}` works after the faults: no client can work after the last checks",
         OnlyKeys "only-keys" "the workloads, in runs with only keys",
+        Recording "recording-ended" "the events after `{0}` in a recording run, which has ended there",
         NoFaults "no-faults" "faults: the plan has none",
         SilentLog "silent-log" "alarms of `{0}`: it printed nothing; let it flush its output, or set `logs`",
         OneClient "one-client" "operations at the same time: the workload has one client",

@@ -10,7 +10,7 @@ use harness::{
     plan::{Needs, Recorded},
     registry::Entry,
     run::{Coverage, LeftOut, Target},
-    system::{Asked, External, FalliblePlanner, PlansFor},
+    system::{Asked, External, FalliblePlanner, PlannerWithEvidence, PlansFor},
     verdict::Verdict,
 };
 
@@ -27,8 +27,13 @@ impl External<Self> for Installed {
     }
 
     fn planner(&self, system: &Description, plans: PlansFor) -> Option<FalliblePlanner<Self>> {
+        let planner = self.planner_with_evidence(system, plans)?;
+        Some(Box::new(move |scenario, seed, options| planner(scenario, seed, options).map(|(plan, _)| plan)))
+    }
+
+    fn planner_with_evidence(&self, system: &Description, plans: PlansFor) -> Option<PlannerWithEvidence<Self>> {
         let planner = if plans == PlansFor::Costs { Planner::new(system).of_costs() } else { Planner::new(system) };
-        Some(Box::new(move |scenario, seed, options| planner.try_plan(scenario, seed, options)))
+        Some(Box::new(move |scenario, seed, options| planner.plan_with_evidence(scenario, seed, options)))
     }
 
     fn left_out(&self, system: &Description) -> Vec<LeftOut> {

@@ -28,6 +28,8 @@ pub(crate) struct AnyPlan {
     pub body: Arc<Body>,
     /// Whether this is a survey in the place of a plan. The user has asked for neither its scenario nor its seed.
     pub is_survey: bool,
+    /// The evidence of the recording runs from which a seed has got this plan. The text of the plan lacks it.
+    pub of_planner: Vec<Row>,
 }
 
 /// The name of a survey in reports.
@@ -74,6 +76,7 @@ impl AnyPlan {
                 typed: Box::new(plan),
             }),
             is_survey: false,
+            of_planner: Vec::new(),
         }
     }
 

@@ -166,10 +166,10 @@ impl<S: System> Typed for PhantomData<S> {
 
     fn planner(&self, setup: &AnyPlan, plans: PlansFor) -> (Vec<String>, Option<AnyPlanner>) {
         let (system, setup) = (setup.system, setup.typed::<S>().setup);
-        let planner = external::of::<S>().planner(&setup, plans);
+        let planner = external::of::<S>().planner_with_evidence(&setup, plans);
         let planner = planner.map(|plan| -> AnyPlanner {
             Arc::new(move |scenario, seed, options| match plan(scenario, seed, options) {
-                Ok(plan) => Ok(AnyPlan::new(system, plan)),
+                Ok((plan, of_planner)) => Ok(AnyPlan { of_planner, ..AnyPlan::new(system, plan) }),
                 Err(failed) => {
                     let survey = AnyPlan { is_survey: true, ..AnyPlan::new(system, failed.plan) };
                     Err(Box::new(AnyUnplanned { survey, why: failed.why }))

@@ -9,10 +9,10 @@ use std::{
     time::Instant,
 };
 
-use super::{FalliblePlanner, Setup as _, System};
+use super::{FalliblePlanner, Setup as _, System, Unplanned};
 use crate::{
-    cli::input::Refused,
-    evidence::{Evidence, Term},
+    cli::{campaign::known, input::Refused},
+    evidence::{Evidence, Row, Term},
     plan::{Needs, Plan, Recorded},
     registry::Entry,
     run::{Coverage, LeftOut, Outcome},
@@ -28,6 +28,12 @@ pub trait External<S: System>: Sync {
     /// Returns the maker of the plans of a system file. One command has one planner, so it can keep what it learns
     /// about the system. A plan must not depend on the plans before it.
     fn planner(&self, setup: &S::Setup, plans: PlansFor) -> Option<FalliblePlanner<S>>;
+
+    /// Returns the same planner, with the evidence that it has for each plan. The run of the plan reports that, too.
+    fn planner_with_evidence(&self, setup: &S::Setup, plans: PlansFor) -> Option<PlannerWithEvidence<S>> {
+        let planner = self.planner(setup, plans)?;
+        Some(Box::new(move |scenario, seed, options| Ok((planner(scenario, seed, options)?, Vec::new()))))
+    }
 
     /// Makes the plan of a scenario and a seed, for a system without a planner.
     fn plan(&self, setup: &S::Setup, scenario: &Scenario<S>, seed: u64, options: &GenerateOptions) -> Plan<S> {
@@ -117,6 +123,15 @@ pub trait External<S: System>: Sync {
     /// Returns the variables of the environment without which the workers of earlier builds do not serve this system.
     /// The command `compare` sets them to an empty text.
     fn earlier_worker_variables(&self) -> &'static [&'static str];
+}
+
+/// A [`FalliblePlanner`] that also says what its recording runs have missed.
+pub type PlannerWithEvidence<S> =
+    Box<dyn Fn(&str, u64, &GenerateOptions) -> Result<(Plan<S>, Vec<Row>), Box<Unplanned<S>>> + Send + Sync>;
+
+/// Whether an entry of `known` has this fingerprint, with any cause.
+pub fn may_be_known(entries: &[String], fingerprint: &str) -> bool {
+    known::unmet(entries, &[(fingerprint.to_owned(), 1)].into()).len() < entries.len()
 }
 
 /// The purpose of a planner.

@@ -78,6 +78,7 @@ fn result(planned: Planned, mut done: Done) -> (AnyPlan, Done) {
         }
         unplanned.survey
     });
+    done.outcome.stats.coverage.points_reached.extend(plan.of_planner.iter().map(|row| (row.key(), 1)));
     (plan, done)
 }
 
