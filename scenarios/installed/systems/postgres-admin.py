@@ -5,12 +5,14 @@ The first argument names a function below. Each command replaces its own objects
 
 from __future__ import annotations
 
+import contextlib
 import os
 import sys
+import time
 from typing import Any
 
 from effects import expect, take_turn
-from postgres import NODE, PRIMARY, finish_prepared, session
+from postgres import NODE, PRIMARY, TIMELINE, finish_prepared, session
 
 # For each kind of index: its column, and a condition that it serves. SP-GiST is missing: with it, PostgreSQL 18 can
 # spin on shared memory without a system call, and the run has no verdict.
@@ -42,8 +44,32 @@ def compare_indexes(cursor: Any) -> None:
     cursor.execute("commit")
 
 
+def set_mark(cursor: Any, table: str) -> None:
+    """Notes that a table is filled. A server may lose its comment with it, but no fault reaches this file."""
+    [(timeline,)] = rows(cursor, TIMELINE)
+    with open(f"/tmp/{table}.mark", "w") as file:
+        print(timeline, time.time_ns(), file=file)
+
+
+def mark(table: str) -> list[str]:
+    """The timeline on which a table was filled, and a number that tells the attempts apart."""
+    with contextlib.suppress(FileNotFoundError), open(f"/tmp/{table}.mark") as file:
+        return file.read().split()
+    return []
+
+
+def check_mark(cursor: Any, table: str) -> None:
+    """A primary must have each table that it has filled. A failover may lose those of earlier timelines."""
+    kept = mark(table)
+    if kept and rows(cursor, "select where not pg_is_in_recovery()") and rows(cursor, TIMELINE) == [(kept[0],)]:
+        found = rows(cursor, f"select obj_description(to_regclass('{table}'), 'pg_class')")
+        if mark(table) == kept:
+            expect(f"the table {table} stays filled", found, [("filled",)])
+
+
 def check_rows(cursor: Any, table: str) -> None:
     """A single server has no copy to compare with, so a filled table must have its known rows."""
+    check_mark(cursor, table)
     if rows(cursor, f"select where to_regclass('{table}') is not null"):
         is_filled = f"obj_description('{table}'::regclass, 'pg_class') = 'filled'"
         for found in rows(cursor, f"select count(*), sum(n) from {table} having {is_filled}"):
@@ -61,6 +87,8 @@ def contents() -> None:
                 compare_indexes(cursor)
             else:
                 check_rows(cursor, name)
+        for name in FILLED:
+            check_mark(cursor, name)
 
 
 def indexes() -> None:
@@ -83,6 +111,7 @@ def subtransactions() -> None:
         cursor.execute("create table if not exists nested (id serial, n int)")
         steps = (f"savepoint s; insert into nested (n) values ({n})" + n % 2 * "; rollback to s" for n in range(200))
         cursor.execute(f"begin; truncate nested; {'; '.join(steps)}; comment on table nested is 'filled'; commit")
+        set_mark(cursor, "nested")
         expect("rolled back subtransactions leave no rows", rows(cursor, "select sum(n) from nested"), [(9900,)])
 
 
@@ -90,9 +119,12 @@ def load() -> None:
     """Fills an unlogged table, makes it durable, and sorts it. A crash before the second step empties it."""
     with session(PRIMARY) as cursor:
         check_rows(cursor, "loaded")
+        with contextlib.suppress(FileNotFoundError):
+            os.remove("/tmp/loaded.mark")
         cursor.execute("drop table if exists loaded; create unlogged table loaded (n int primary key)")
         cursor.execute("insert into loaded select generate_series(500, 1, -1)")
         cursor.execute("alter table loaded set logged; comment on table loaded is 'filled'")
+        set_mark(cursor, "loaded")
         cursor.execute("cluster loaded using loaded_pkey")
         expect("a loaded table has its rows in order", rows(cursor, "table loaded"), [(n,) for n in range(1, 501)])
 

@@ -28,7 +28,8 @@ READS = {
     "hash": "HGETALL {}",
     "stream": "XRANGE {} - +",
 }
-# A single server has no copy to compare with. So these commands store a checksum of their keys in database 0.
+# A single server has no copy to compare with. So these commands store a checksum of their keys in database 0. A server
+# may lose that with the keys, so the operator keeps it, too, in a file that no fault reaches.
 KEYS = {"large_values": ["list", "set", "numbers", "zset", "hash", "copy"], "consume": ["queue"]}
 link = socket.create_connection((os.environ["NODE"], 6379), timeout=3).makefile("rwb")
 
@@ -66,9 +67,23 @@ def in_database_0(command: str, *more: str) -> Any:
     return found
 
 
+def mark_file(name: str) -> str:
+    return f"/tmp/{name}.{os.environ['NODE']}.mark"
+
+
+def mark(name: str) -> str:
+    """The checksum that this server has acknowledged, with a line that tells the attempts apart."""
+    with contextlib.suppress(FileNotFoundError), open(mark_file(name)) as file:
+        return file.read()
+    return ""
+
+
 def check_keys(name: str) -> None:
     """Compares the keys of a command with their checksum, unless an attempt changes them meanwhile."""
-    if stored := in_database_0(f"GET {name}"):
+    kept, stored = mark(name), in_database_0(f"GET {name}")
+    if kept and mark(name) == kept:
+        expect(f"the checksum of {name} stays", stored, kept.splitlines()[0])
+    if stored:
         found = checksum(*KEYS[name])
         if in_database_0(f"GET {name}") == stored:
             expect(f"the keys of {name} keep their values", found, stored)
@@ -82,10 +97,15 @@ def replacing_keys(name: str) -> Iterator[None]:
             call("CLIENT KILL ID", client.split()[0].partition("=")[2])
     call(f"CLIENT SETNAME {name}")
     check_keys(name)
+    with contextlib.suppress(FileNotFoundError):
+        os.remove(mark_file(name))
     in_database_0(f"DEL {name}")
     call("UNLINK", *KEYS[name])
     yield
-    in_database_0(f"SET {name}", checksum(*KEYS[name]))
+    stored = checksum(*KEYS[name])
+    in_database_0(f"SET {name}", stored)
+    with open(mark_file(name), "w") as file:
+        print(stored, time.time_ns(), sep="\n", file=file)
 
 
 def objects() -> None:
