@@ -1,0 +1,219 @@
+//! Evidence is about the thing itself: the server of a release, a function after the faults, a test under faults, the
+//! recording of each situation, and the files of a build.
+
+use std::{
+    fs,
+    os::unix::fs::{PermissionsExt as _, symlink},
+};
+
+use crate::{
+    folder::{Folder, SERVER, one_line},
+    image::{self, expect},
+    promises::CLOCK,
+    workloads,
+};
+
+const RUN: &str = "[run]\ntime = '1s'\nrecovery = '2s'\n";
+const KEYS: &str = "[client]\nwrite = './keeper set db $KEY $VALUE'\nread = './keeper get db $KEY'\nkeys = 2\n";
+const KILL: &str = "{ at = '0.5s', do = 'kill', node = 'db', down = '1ms' }";
+const LAST_KILL: &str = "{ at = '0.999s', do = 'kill', node = 'db', down = '1ms' }";
+const UPGRADE: &str = "{ at = '0.1s', do = 'upgrade', node = 'db' }";
+
+/// A server that has the key `starts` from its second start on.
+const MARKS_RESTART: &str =
+    "[node.db]\ncommand = '[ ! -e log ] || echo \"set\tstarts\t2\" >> log; /here/keeper serve log'\n";
+
+fn script(folder: &Folder, name: &str, text: &str) {
+    folder.write(name, &format!("#!/bin/sh\n{text}\n"));
+    fs::set_permissions(folder.path(name), fs::Permissions::from_mode(0o755)).expect("the file exists");
+}
+
+fn run(folder: &Folder, arguments: &str) -> (i32, String) {
+    let (status, text) = folder.run(&arguments.split(' ').collect::<Vec<_>>());
+    (status, one_line(&text))
+}
+
+#[test]
+fn a_release_has_run_only_if_its_server_has() {
+    let folder = Folder::new("");
+    script(&folder, "next/tool", "");
+    script(&folder, "next/launch", "exec \"$@\"");
+    script(&folder, "next/server", "exec /here/keeper serve log");
+    script(&folder, "next/daemon", "/here/keeper serve log &");
+    let system =
+        |command| format!("[node.db]\ncommand = '{command}'\n{RUN}[path]\nfirst = '{}'", folder.path("next").display());
+    folder.expect(&system("tool; exec /here/keeper serve log"), CLOCK, 3, "only tools");
+    folder.expect(&system("tool; exec server"), CLOCK, 0, "");
+    folder.expect(&system("daemon"), CLOCK, 0, "");
+    script(&folder, "next/keeper", "exit 1");
+    folder.expect(&system("launch /here/keeper serve log"), CLOCK, 3, "the server was /here/keeper");
+}
+
+#[test]
+fn an_upgrade_to_the_same_release_proves_nothing() {
+    let folder = Folder::new("");
+    for (name, text) in [("old", ""), ("copy", ""), ("new", "# fixed")] {
+        script(&folder, &format!("{name}/server"), &format!("exec /here/keeper serve log {text}"));
+    }
+    let with_path = |name: &str| {
+        let (first, upgrade) = (folder.path("old"), folder.path(name));
+        format!("[node.db]\ncommand = 'server'\n{RUN}[path]\nfirst = {first:?}\nupgrade = {upgrade:?}")
+    };
+    let with_key =
+        |upgrade: &str| format!("[node.db]\ncommand = '/here/old/server'\nupgrade = '/here/{upgrade}'\n{RUN}");
+    for system in [with_path("copy"), with_key("old/server"), with_key("copy/server")] {
+        folder.expect(&system, UPGRADE, 3, "the upgrade is only a restart");
+    }
+    for system in [with_path("new"), with_key("new/server"), with_key("old/server --flag")] {
+        folder.expect(&system, UPGRADE, 0, "");
+    }
+}
+
+#[test]
+fn an_upgrade_to_the_same_image_proves_nothing() {
+    let folder = image::folder(&[]);
+    fs::copy(folder.path("target/db.tar"), folder.path("target/next.tar")).expect("the folder is writable");
+    let services = "services:\n  db: {image: target/db.tar, x-reenact: {upgrade: {image: target/next.tar}}}\n";
+    expect(folder.compose(&format!("{services}x-reenact: {{run: {{time: 1s}}}}"), UPGRADE), 3, &["only a restart"]);
+}
+
+#[test]
+fn each_operation_on_keys_must_work_after_the_faults() {
+    let (folder, is_fresh) = (Folder::new(""), "[ -z \"$(./keeper get db starts)\" ] &&");
+    for (name, command) in [("remove", "./keeper del db $KEY"), ("cas", "./keeper cas db $KEY $OLD $VALUE")] {
+        let system = |guard| format!("{MARKS_RESTART}{KEYS}{name} = '{guard} {command}'\n{RUN}");
+        folder.expect(&system(""), LAST_KILL, 0, "");
+        folder.expect(&system(is_fresh), LAST_KILL, 1, &format!("no `{name}` works although all faults have ended"));
+    }
+}
+
+#[test]
+fn each_function_of_a_lease_must_work_after_the_faults() {
+    let folder = Folder::new("");
+    // This machine answers only from its second start on.
+    let server = "[node.other]\nholds = 'nothing'\n\
+                  command = '[ ! -e ran ] || exec /here/keeper serve log; touch ran; sleep 99'\n";
+    let step = "{ at = '1.999s', do = 'kill', node = 'other', down = '1ms' }";
+    let sound = format!("{server}{}", workloads::system("lease", "", None));
+    folder.expect(&sound, step, 0, "`lease` checked");
+    for name in ["renew", "release"] {
+        let system = sound.replace(&format!("{name} = '"), &format!("{name} = '! ./keeper get other a && "));
+        folder.expect(&system, step, 1, &format!("no `{name}` works although all faults have ended"));
+    }
+}
+
+#[test]
+fn a_function_that_works_only_in_the_trial_proves_nothing() {
+    let folder = Folder::new(&format!(
+        "{SERVER}{KEYS}every = '20ms'\nremove = 'mkdir /tmp/once && ./keeper del db $KEY'\n{RUN}faults = []"
+    ));
+    expect(run(&folder, "run system.toml --seed 1"), 1, &["no `remove` works"]);
+    // This one works again in each new program.
+    let text = fs::read_to_string(folder.path("system.toml")).expect("the file exists");
+    folder.write("system.toml", &text.replace("/tmp/once", "/tmp/$PPID"));
+    expect(run(&folder, "run system.toml --seed 1"), 3, &["the function `remove` of `client`: it kept failing"]);
+}
+
+#[test]
+fn a_test_that_ends_before_the_first_fault_proves_nothing() {
+    let (folder, set) = (Folder::new(""), "./keeper set db a 1");
+    let verify = "verify = '[ \"$(./keeper get db a)\" = 1 ]'";
+    let system =
+        |switch, client: &str| format!("{}[client]\n{client}\n{RUN}", SERVER.replace("log", &format!("log {switch}")));
+    for rest in ["", "; sleep 1"] {
+        folder.expect(
+            &system("", &format!("command = '{set}{rest}'")),
+            KILL,
+            3,
+            "cannot be checked: the test under faults",
+        );
+    }
+    folder.expect(&system("", &format!("command = '{set}; sleep 1; {set}'")), KILL, 0, "");
+    folder.expect(&system("", &format!("command = '{set}'\n{verify}")), KILL, 0, "");
+    folder.expect(&system("", &format!("setup = '{set}'\n{verify}")), KILL, 0, "`client-agrees` checked");
+    folder.expect(&system("--loses", &format!("setup = '{set}'\n{verify}")), KILL, 1, "`verify` fails");
+}
+
+/// A compose file whose service `driver` has the templates in `v1`, and the directory `tests` at another place.
+const TEMPLATES: &str = "services:\n  db: {image: target/db.tar}\n  \
+                         driver: {image: target/db.tar, entrypoint: sleep 1d, \
+                         volumes: ['./v1:/opt/antithesis/test/v1', './tests:/app/tests']}\n\
+                         x-reenact: {run: {time: 1s, recovery: 2s}}\n";
+
+#[test]
+fn a_template_behind_a_link_runs_and_its_only_driver_must_meet_a_fault() {
+    let folder = image::folder(&[]);
+    fs::create_dir(folder.path("v1")).expect("the folder is writable");
+    symlink("/app/tests", folder.path("v1/main")).expect("the folder is writable");
+    for (text, status, words) in
+        [("exit 1", 1, "suite` fails"), ("", 3, "its driver ended before"), ("sleep 1", 0, "held")]
+    {
+        script(&folder, "tests/singleton_driver_suite", text);
+        expect(folder.compose(TEMPLATES, KILL), status, &[words]);
+    }
+}
+
+#[test]
+fn a_recording_goes_on_after_a_failure_and_reports_it() {
+    let system = |known: &str| {
+        format!(
+            "{SERVER}{KEYS}every = '20ms'\n[admin.backup]\nlocal = true\ncommand = 'kill -ABRT $(cat pid)'\n\
+             [admin.compact]\nlocal = true\ncommand = 'echo > a.tmp; sync a.tmp; mv a.tmp a'\n\
+             {RUN}faults = ['kill']\n{known}"
+        )
+        .replace("'/here/keeper serve", "'echo $$ > pid; exec /here/keeper serve")
+    };
+    let (command, cut) =
+        ("run system.toml compact --seeds 1..3 --jobs 1", "not checked: all crash points of `admin backup`");
+    let folder = Folder::new(&system("known = ['SIGABRT']"));
+    expect(run(&folder, command), 0, &[cut, "(admin compact "]);
+    // The second command takes the recordings from the cache.
+    expect(run(&folder, command), 0, &[cut]);
+    let folder = Folder::new(&system(""));
+    let is_harmless =
+        |seed: &u64| !run(&folder, &format!("plan system.toml compact --seed {seed}")).1.contains("name = \"backup\"");
+    let seed = (1..20).find(is_harmless).expect("some plan makes no backup");
+    expect(
+        run(&folder, &format!("run system.toml compact --seed {seed}")),
+        3,
+        &["cannot be checked: the recording run"],
+    );
+}
+
+#[test]
+fn a_plan_has_the_files_that_a_service_uses_in_the_mount_of_the_project() {
+    for (file, mount, name) in
+        [("compose.yaml", ".", "/here/recover.sh"), ("deploy/compose.yaml", "..", "/here/../recover.sh")]
+    {
+        let folder = image::folder(&[]);
+        folder.write("start.sh", "cd /app; [ ! -e ~/log ] || . ./recover.sh; cd; exec keeper serve log");
+        folder.write("recover.sh", "exit 1");
+        folder.write("unused.txt", "");
+        let service = format!("image: {mount}/target/db.tar, entrypoint: sh /app/start.sh, volumes: ['{mount}:/app']");
+        let limits = "time: 2s, recovery: 2s, faults: [kill], without: [aimed-faults]";
+        folder.write(file, &format!("services:\n  db: {{{service}}}\nx-reenact: {{run: {{{limits}}}}}\n"));
+        expect(run(&folder, &format!("run {file} --seed 1 --out target/out")), 1, &[]);
+        let plan = fs::read_to_string(folder.path("target/out/faults-1.toml")).expect("the failure has a plan");
+        // Several scripts of another directory share a name.
+        let has_name = plan.contains(&format!("\"{name}\" = ")) || plan.contains("\"/here/../*.sh\" = ");
+        assert!(has_name && !plan.contains("unused.txt"), "{plan}");
+    }
+}
+
+#[test]
+#[ignore = "slow: needs Python"]
+fn python_must_not_give_0_for_a_lease_that_is_held() {
+    let folder = Folder::new("");
+    let program = |no: &str| {
+        format!(
+            "import subprocess, reenact\n\
+             ask = lambda name, holder: subprocess.check_output(['./keeper', name, 'db', str(holder)]).strip()\n\
+             acquire = lambda holder: {no} if (token := ask('acquire', holder)) == b'no' else int(token)\n\
+             reenact.run_lease(acquire, lambda it: ask('renew', it) != b'no', lambda it: ask('release', it))\n"
+        )
+    };
+    for (no, status, words) in [("False", 0, "`lease` checked"), ("0", 3, "`acquire` gives 0")] {
+        folder.write("lease.py", &program(no));
+        folder.expect(&workloads::system("lease", "", Some("python3 -S lease.py")), CLOCK, status, words);
+    }
+}
