@@ -101,6 +101,12 @@ pub fn inside(plan: &Plan<Installed>, job: &Job) -> Computed<Survey> {
         Purpose::SurveyFunctions => run::counts::observe(plan, job, observer),
         _ => (run::observe(plan, job, observer), BTreeMap::new()),
     };
+    let observed = match observed {
+        Observed::Violated(fingerprint) => Observed::Violated(job.mask.hide(&fingerprint)),
+        Observed::Stopped(why) => Observed::Stopped(job.mask.hide(&why)),
+        Observed::Broken(why) => Observed::Broken(job.mask.hide(&why)),
+        Observed::Ended | Observed::NeedsUser => observed,
+    };
     let inputs = inputs.filter(|_| !matches!(observed, Observed::Broken(_)));
     Computed { value: Survey { observed, functions, ..survey.into_inner() }, inputs }
 }
