@@ -126,7 +126,7 @@ impl Planner {
         self.plan_with_evidence(scenario, seed, options).map(|(plan, _)| plan)
     }
 
-    /// The same with the evidence of these surveys.
+    /// The plan of a scenario and a seed, with the evidence of the surveys that it has needed.
     pub fn plan_with_evidence(
         &self,
         scenario: &str,
@@ -137,7 +137,7 @@ impl Planner {
         Ok((plan, evidence?))
     }
 
-    /// The same for callers that cannot fail. After a failed survey, the plan lacks the aimed steps.
+    /// The plan of a scenario and a seed, for callers that cannot fail. After a failed survey, the plan lacks the aimed steps.
     pub fn plan(&self, scenario: &str, seed: u64, options: &GenerateOptions) -> Plan<Installed> {
         self.draw(scenario, seed, options).0
     }
@@ -151,14 +151,7 @@ impl Planner {
         let (root, surveys) = (Seed::new(seed).split(scenario), self.surveys.reader());
         let admin = self.settings.operator.admins.iter().position(|admin| admin.name == scenario);
         let subject = admin.map(Situation::Admin).or((scenario == UPGRADE).then_some(Situation::Upgrade));
-        let (largest, of_largest) = self.system.chosen(|choice| choice.extreme(true));
-        let (mut family, number) =
-            Draw::new((&largest, &of_largest), largest.limits.time, self.surveys.reader(), root.stream())
-                .turn(subject, seed);
-        if self.is_of_costs || family == Family::Holds && surveys.places(subject.unwrap_or(Situation::Work)).is_none() {
-            family = Family::Random;
-        }
-        let batch = (family == Family::Crashes).then(|| crashes::batch(&surveys, subject, number)).flatten();
+        let (family, number, batch) = self.family(&surveys, subject, seed, root);
         let choices = &mut root.split("choices").stream();
         let (system, mut settings) = match (family, &batch) {
             (_, Some(batch)) => batch.variant.drawn(&self.system, batch.is_repeated, choices),
@@ -168,7 +161,6 @@ impl Planner {
             (Family::Rotation, _) => self.with_machines(true, choices),
             (Family::Fill, _) => self.with_machines(false, choices),
             (Family::Random | Family::Crashes, _) => {
-                family = Family::Random;
                 self.choose(root, admin.map_or(1, |admin| self.settings.operator.admins[admin].machines))
             }
         };
@@ -199,10 +191,8 @@ impl Planner {
             draw_knobs_of_admin(&mut plan, &settings, &mut root.split("admin").stream(), is_tour);
         }
         plan.knobs.set(knobs::FORKS, settings.searches_with(SearchPart::Forks));
-        // The workloads take turns, so that few seeds or few scenarios reach them all. Each meets every family.
         if let count @ 2.. = settings.workloads.len() as u64 {
-            let (turn, position) = (seed.wrapping_sub(1), admin.map_or(0, |admin| admin as u64 + 1));
-            plan.knobs.set(knobs::WORKLOAD, 1 + (turn % count + turn / 12.max(count * 3) + position) % count);
+            plan.knobs.set(knobs::WORKLOAD, workload_in_turn(seed, admin, count));
         }
         if draw.time != time {
             plan.knobs.set(knobs::TIME, draw.time);
@@ -214,6 +204,30 @@ impl Planner {
         let evidence = draw.surveys.failure().map_or_else(|| Ok(draw.surveys.evidence()), |it| Err(Box::new(it)));
         plan.steps = draw.finish();
         (plan, evidence)
+    }
+
+    /// Returns the family of a seed's plan, the plan's number in it, and its crashes. A family that has nothing to aim
+    /// at gives way to a random plan.
+    fn family<'a>(
+        &'a self,
+        surveys: &surveys::Reader<'a>,
+        subject: Option<Situation>,
+        seed: u64,
+        root: Seed,
+    ) -> (Family, u64, Option<crashes::Batch<'a>>) {
+        let (largest, of_largest) = self.system.chosen(|choice| choice.extreme(true));
+        let draw = Draw::new((&largest, &of_largest), largest.limits.time, self.surveys.reader(), root.stream());
+        let (in_turn, number) = draw.turn(subject, seed);
+        let (family, batch) = match in_turn {
+            _ if self.is_of_costs => (Family::Random, None),
+            Family::Holds if surveys.places(subject.unwrap_or(Situation::Work)).is_none() => (Family::Random, None),
+            Family::Crashes => match crashes::batch(surveys, subject, number) {
+                None => (Family::Random, None),
+                batch => (Family::Crashes, batch),
+            },
+            other => (other, None),
+        };
+        (family, number, batch)
     }
 
     /// Draws the choices of the system file, with its most or its fewest machines.
@@ -234,6 +248,21 @@ impl Planner {
         let mut all = (0..ATTEMPTS).map(attempt);
         all.find(|(_, settings)| settings.members().count() as u64 >= machines).unwrap_or_else(|| attempt(0))
     }
+}
+
+/// Returns the number of a plan's workload, from 1 to `count`. `admin` is the position of the scenario's admin table.
+///
+/// The workloads take turns, so that few seeds or few scenarios reach them all. The families of plans take turns, too.
+/// So the order shifts by one after each round, and each workload meets every family.
+fn workload_in_turn(seed: u64, admin: Option<usize>, count: u64) -> u64 {
+    /// The longest cycle of the families.
+    const ROUND_MIN: u64 = 12;
+    /// The fewest turns of each workload in a round.
+    const TURNS_MIN: u64 = 3;
+    let turn = seed.wrapping_sub(1);
+    let round = turn / ROUND_MIN.max(count * TURNS_MIN);
+    let scenario = admin.map_or(0, |admin| admin as u64 + 1);
+    1 + (turn % count + round + scenario) % count
 }
 
 /// A time between two others, with two digits. Each time is about as likely as its half.

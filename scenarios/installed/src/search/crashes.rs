@@ -22,6 +22,20 @@ use crate::spec::{
     steps::{Action, Kind, Target},
 };
 
+/// The batches of all variants come in the order of their number times their cost. So the smallest system gets three
+/// plans for every two of one with more machines, whose runs take longer.
+const COST_OF_SMALLEST: u64 = 2;
+const COST_OF_LARGER: u64 = 3;
+
+/// Crashes come in the order of the rank of their point times that of their fault. With ranks from 1, the first point
+/// would get twice as many early crashes as the second. From 2, it gets three for every two.
+const FIRST_RANK: u64 = 2;
+
+/// A plan has a round for each such part of its time, and at most so many. A rejoin is the longest situation.
+const ROUND: Nanos = Nanos::secs(8);
+const ROUNDS_MAX: u64 = 3;
+const REJOINS_MAX: u64 = 2;
+
 /// The faults at a point, and whether each strikes all machines.
 const WAYS: [(Kind, bool); 6] = [
     (Kind::Kill, false),
@@ -94,7 +108,7 @@ pub fn batch<'a>(surveys: &Reader<'a>, only: Option<Situation>, number: u64) -> 
         let mut points: Vec<(bool, &Point)> = recorded.points.iter().map(|it| (!names.insert(&it.name), it)).collect();
         points.retain(|(is_known, _)| !is_known || variant.position == 0);
         points.sort_by_key(|(is_known, point)| (point.is_usual, *is_known, recorded.rank(point)));
-        let cost = if variant.system.nodes.len() > fewest { 3 } else { 2 };
+        let cost = if variant.system.nodes.len() > fewest { COST_OF_LARGER } else { COST_OF_SMALLEST };
         let crashes = crashes(variant, situation, points.into_iter().map(|(_, point)| point));
         batches
             .extend((1..).zip(crashes.chunks(size)).map(|(place, crashes)| (place * cost, variant, crashes.to_vec())));
@@ -110,10 +124,10 @@ pub fn batch<'a>(surveys: &Reader<'a>, only: Option<Situation>, number: u64) -> 
 pub fn rounds(variant: &Variant, situation: Situation) -> usize {
     let most = match situation {
         _ if situation.is_final(&variant.settings) => 1,
-        Situation::Rejoin => 2,
-        _ => 3,
+        Situation::Rejoin => REJOINS_MAX,
+        _ => ROUNDS_MAX,
     };
-    (variant.system.limits.time.0 / Nanos::secs(8).0).clamp(1, most) as usize
+    (variant.system.limits.time.0 / ROUND.0).clamp(1, most) as usize
 }
 
 /// All crashes at some points. An early point has all its faults before a late one has its first.
@@ -131,8 +145,8 @@ fn crashes<'a>(variant: &Variant, situation: Situation, points: impl Iterator<It
         all.iter().map(move |turn| (point, *turn))
     };
     let mut all = Vec::new();
-    for (rank, (point, turn)) in (2..).zip(points.flat_map(turns)) {
-        for (place, (kind, is_of_all)) in (2..).zip(ways.iter().copied().filter(|(kind, _)| suits(*kind))) {
+    for (rank, (point, turn)) in (FIRST_RANK..).zip(points.flat_map(turns)) {
+        for (place, (kind, is_of_all)) in (FIRST_RANK..).zip(ways.iter().copied().filter(|(kind, _)| suits(*kind))) {
             all.push((rank * place, Crash { point, turn, kind, is_of_all }));
         }
     }

@@ -30,6 +30,15 @@ use crate::{
     spec::{obligations::Sort, steps},
 };
 
+/// The thing that puts the run's own questions to the system.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Asker {
+    /// The key `read`, in a file whose other operations are those of a program.
+    ReadCommand,
+    /// The client that makes all operations.
+    Client,
+}
+
 /// The clients of keys.
 pub struct Keys {
     /// First those of the system file, then the programs that the run starts for its questions.
@@ -37,9 +46,8 @@ pub struct Keys {
     bursts: Bursts,
     /// The number of operations in the history.
     operations: u64,
-    /// The client that answers the run's questions with the command `read`, and the one that does so with its own
-    /// functions.
-    answering: [Option<usize>; 2],
+    /// The clients that were started to answer the run's questions.
+    answering: BTreeMap<Asker, usize>,
     /// The client that reads for the step `check`, on the machine of the operator.
     checker: Option<usize>,
     has_mismatch: bool,
@@ -129,7 +137,7 @@ impl Keys {
             all: Vec::new(),
             bursts: Bursts::new(core.plan),
             operations: 0,
-            answering: [None; 2],
+            answering: BTreeMap::new(),
             checker: None,
             has_mismatch: false,
             needed_restart: false,
@@ -293,30 +301,38 @@ impl Keys {
         is_fresh: bool,
     ) -> Result<Option<Answering>, Stop> {
         let file = &core.system.client;
-        let uses_read = kind == Kind::Read && file.read.is_some() && file.command.is_some();
-        let Some(first) = self.all().find(|client| self.all[*client].is_judge && self.has(*client, kind) || uses_read)
-        else {
+        let asker = match (kind, &file.read, &file.command) {
+            (Kind::Read, Some(_), Some(_)) => Asker::ReadCommand,
+            _ => Asker::Client,
+        };
+        let can_answer = |client: &usize| self.all[*client].is_judge && self.has(*client, kind);
+        let Some(first) = self.all().find(|client| asker == Asker::ReadCommand || can_answer(client)) else {
             return Ok(None);
         };
-        let slot = usize::from(!uses_read);
-        let known = self.answering[slot].or(Some(first).filter(|_| !uses_read));
-        let has_connections = !uses_read && file.command.is_some();
+        let started = self.answering.get(&asker).copied();
+        let reusable = match asker {
+            Asker::ReadCommand => started,
+            // Only a program keeps connections. Commands make a new one for each operation.
+            Asker::Client if is_fresh && file.command.is_some() => None,
+            Asker::Client => started.or(Some(first)),
+        };
         let is_fit = |known: &usize| {
             let client = clients.get(ClientId::Keys(*known));
-            !client.is_gone() && self.has(*known, kind) && client.is_idle() && !(is_fresh && has_connections)
+            !client.is_gone() && self.has(*known, kind) && client.is_idle()
         };
-        if let Some(known) = known.filter(is_fit) {
+        if let Some(known) = reusable.filter(is_fit) {
             return Ok(Some(Answering::Ready(known)));
         }
-        let is_at_work = |known: usize| self.all[known].is_judge && !clients.get(ClientId::Keys(known)).is_gone();
-        self.needed_restart |= is_fresh && has_connections && known.is_some_and(is_at_work);
-        self.answering[slot].into_iter().for_each(|old| clients.dismiss(core, ClientId::Keys(old)));
-        let program = match uses_read {
-            true => commands::with_commands(&core.machines, first, Vec::new()),
-            false => commands::operations(&core.machines, first),
+        if let Some(old) = started {
+            clients.dismiss(core, ClientId::Keys(old));
+        }
+        let program = match asker {
+            Asker::ReadCommand => commands::with_commands(&core.machines, first, Vec::new()),
+            Asker::Client => commands::operations(&core.machines, first),
         };
-        self.answering[slot] = Some(self.start(core, programs, clients, first, program)?);
-        Ok(self.answering[slot].map(Answering::New))
+        let new = self.start(core, programs, clients, first, program)?;
+        self.answering.insert(asker, new);
+        Ok(Some(Answering::New(new)))
     }
 
     /// Gives a client operations to make. It always has a second order, so that it never waits for one.
