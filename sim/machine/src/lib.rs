@@ -26,7 +26,7 @@
 //! | `program` | a program, and its start |
 //! | `inject` | puts the shim into each new program |
 //! | `memory` | the kernel model, from the side of the harness |
-//! | `mapped` | finds the pages of a mapped file that have data |
+//! | `mapped` | finds the pages of a mapped file that may have changed |
 //! | `silence` | judges a thread that makes no call |
 //! | [`record`] | reads what programs have done |
 //! | `output` | decodes what they print |

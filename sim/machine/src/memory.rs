@@ -222,18 +222,13 @@ impl Memory {
         self.wake(slot);
     }
 
-    /// The running thread compares a mapped file with its copy.
+    /// The running thread has a request about a mapped file.
     fn list_pages(&mut self) {
         let schedule = &self.kernel().schedule;
         let (slot, pid) = (schedule.holder, schedule.processes[schedule.process() as usize].pid);
         // SAFETY: as for `kernel`.
         let question = unsafe { &mut (*self.0.cast::<Layout>()).pages };
-        if question.descriptor >= 0
-            && let Some(process) = root::real_folder(pid)
-        {
-            self.3.add(question.inode, &process.join(format!("fd/{}", question.descriptor)));
-        }
-        self.3.answer(question);
+        self.3.answer(question, pid);
         self.wake(slot);
     }
 
@@ -280,6 +275,7 @@ impl Memory {
         let schedule = &mut self.kernel().schedule;
         let (slot, tid, process) = (schedule.holder, schedule.running().tid, schedule.process());
         let pid = schedule.processes[process as usize].pid;
+        self.3.note_exec(pid);
         let followed = inject::attach(tid).and_then(|()| {
             self.wake(slot);
             inject::follow(tid, pid)

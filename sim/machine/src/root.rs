@@ -200,7 +200,8 @@ fn show(path: &Path, files: &Path) -> io::Result<()> {
 pub fn new_disk() -> io::Result<&'static Path> {
     // There is none the first time.
     let _ = unmount(DISK, UnmountFlags::DETACH);
-    mount("disk", DISK, "tmpfs", MountFlags::empty(), c"mode=755,size=50%")?;
+    // The kernel unmaps a huge page when it splits it, and `mapped` would then miss a change.
+    mount("disk", DISK, "tmpfs", MountFlags::empty(), c"mode=755,size=50%,huge=never")?;
     Ok(Path::new(DISK))
 }
 

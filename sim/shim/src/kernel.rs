@@ -25,7 +25,7 @@
 //! | `lookups` | the names that programs have looked up there, for a cache of results |
 //! | `processor` | the simulated processor |
 //! | `breakpoints` | the functions that steps wait for, or whose entries are counted |
-//! | `pages` | the pages of a mapped file that have data |
+//! | `pages` | the pages of a mapped file that may have changed |
 //! | `outside` | inodes and limits in place of those of the real computer |
 //! | `call` | the numbers and names of system calls |
 //! | `user` | users, groups and the owners of files |

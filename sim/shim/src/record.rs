@@ -86,6 +86,7 @@ pub fn touch(task: &mut Task, inode: u64, has_new_contents: bool) {
 
 /// A file has got another length.
 pub fn resize(task: &mut Task, inode: u64, length: u64) {
+    maps::note_change(task, inode, length as usize..usize::MAX);
     push(task, Kind::Length, [inode, length, 0], &[]);
     file(task, inode).size = length;
 }

@@ -158,6 +158,7 @@ impl Cluster {
         self.sync_disk(host);
         let file = fs::OpenOptions::new().write(true).open(path).tried("damage a file")?;
         let inode = file.write_all_at(bytes, offset).and_then(|()| file.metadata()).tried("damage a file")?.ino();
+        self.memory.mapped_files().note_write(inode);
         let write = Operation::Write { inode, offset, bytes: bytes.to_vec(), durable: true, is_part: false };
         let now_ns = self.now_ns();
         self.hosts[host as usize].operations.push((now_ns, write));

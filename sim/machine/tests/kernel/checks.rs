@@ -15,10 +15,11 @@ use super::{job, programs, seeds};
 type Check = fn() -> Vec<String>;
 
 /// The checks.
-pub const ALL: [(&str, Check); 8] = [
+pub const ALL: [(&str, Check); 9] = [
     ("outside", nothing_leads_out),
     ("writes", writes_are_cut_at_pages),
     ("mapping-record", the_record_has_each_change_of_a_mapping),
+    ("mapping-touched", the_record_has_changes_that_the_page_table_lacks),
     ("disk", the_disk_is_a_real_one),
     ("loss", a_power_loss_keeps_times),
     ("go-calls", only_the_calls_of_go_lose_their_load),
@@ -67,9 +68,27 @@ fn the_record_has_each_change_of_a_mapping() -> Vec<String> {
         // After `mremap`.
         &[(20_480, 1)],
     ];
-    let expected: Vec<_> = places.concat().into_iter().map(|(at, length)| (at, length, false)).collect();
-    let run = |length: usize| machine::run_isolated(&format!("{} {length}", programs::MAPPING), &[]);
-    let answers = [1 << 15, 1 << 26].map(|length| run(length).unwrap_or_else(|error| error.to_string()));
+    compare_records(programs::MAPPING, &places.concat())
+}
+
+/// Of a large mapping, the shim compares only the touched pages. The record is that of a small one all the same.
+fn the_record_has_changes_that_the_page_table_lacks() -> Vec<String> {
+    let places = [
+        // Before `madvise`, before `mprotect`, by a child that waits, and by one that is killed.
+        &[(0, 1), (4096, 1), (8192, 1), (12_288, 1)][..],
+        // The hole is a write by a call, which also changes the mapping.
+        &[(0, 1), (0, 1)],
+        // Both mappings of the file see the change through one of them.
+        &[(16_384, 1), (16_384, 1)],
+    ];
+    compare_records(programs::DENSE_MAPPING, &places.concat())
+}
+
+/// Runs a program with a small and with a large mapping. Both records must have writes with these places and lengths.
+fn compare_records(program: &str, places: &[(u64, usize)]) -> Vec<String> {
+    let expected: Vec<_> = places.iter().map(|(at, length)| (at, length, false)).collect();
+    let run = |length: usize| machine::run_isolated(&format!("{program} {length}"), &[]);
+    let answers = [1 << 15, 1 << 27].map(|length| run(length).unwrap_or_else(|error| error.to_string()));
     let wrong = answers.into_iter().filter(|answer| *answer != format!("{expected:?}"));
     wrong.map(|answer| format!("{answer} in place of {expected:?}")).collect()
 }

@@ -104,6 +104,9 @@ pub const ROUNDS: &str = "rounds";
 /// The program that changes a mapped file in each way. The length of the mapping follows.
 pub const MAPPING: &str = "mapping";
 
+/// The same for a file without holes.
+pub const DENSE_MAPPING: &str = "mapping-dense";
+
 /// The program that looks at the patches of its own code.
 pub const GO: &str = "go-calls";
 
@@ -111,6 +114,9 @@ pub fn run(name: &str) {
     processes::lead_session();
     let result = match name.split_once(' ') {
         Some((CONNECT, path)) => connect(path),
+        Some((DENSE_MAPPING, length)) => {
+            mappings::change_behind_the_page_table(length.parse().expect("it is a number"))
+        }
         Some((MAPPING, length)) => mappings::change_in_each_way(length.parse().expect("it is a number")),
         _ if name == WRITE => write_in_parts().and_then(|()| arguments::write_flags()).and_then(|()| write_in_memory()),
         _ if name == DISK => use_disk(),

@@ -4,14 +4,22 @@
 //! file on the simulated disk, and compares both before it writes anything into the record. Changes
 //! thus have their place among the operations.
 //!
-//! The first access to a page fills its hole in the file, whether a program or the kernel makes it. So the shim
-//! compares only the pages of a large mapping that have had data; see `pages` of the model. Write protection would find
-//! fewer pages, but the real kernel could then not write into the mapping, as in `read`.
+//! Of a large mapping, the shim compares only the pages that the harness lists; see `pages` of the model. After each
+//! comparison it drops the mapping's entries of the page table, so that the table shows the pages that a program or the
+//! kernel touches next. It reports the changes that no table shows, such as those by `write`. Write protection would
+//! find fewer pages, but the real kernel could then not write into the mapping, as in `read`.
+
+use core::ops::Range;
 
 use super::shared::{self, List};
 use crate::{
     code,
-    kernel::{full::MAPPINGS, record::Kind, schedule::LISTS_PAGES},
+    kernel::{
+        full::MAPPINGS,
+        pages::{Request, UNWATCHED},
+        record::Kind,
+        schedule::LISTS_PAGES,
+    },
     prelude::*,
 };
 
@@ -32,6 +40,10 @@ pub struct Mapping {
     inode: u64,
     /// The address of the copy, or zero if the program can only read.
     copy: usize,
+    /// Its number for the harness, or [`UNWATCHED`].
+    watch: u64,
+    /// Not zero if a part of the range is missing, so that other memory can take its place.
+    has_gap: usize,
 }
 
 // SAFETY: it consists of numbers of one size.
@@ -43,6 +55,11 @@ impl Mapping {
     fn overlaps(&self, range: Bytes) -> bool {
         let (own, other) = (self.at.address(), range.at.address());
         self.length != 0 && own < other.saturating_add(range.length.max(1)) && other < own + self.length
+    }
+
+    /// The bytes of the file that it shows.
+    fn in_file(&self) -> Range<usize> {
+        self.offset..self.offset + self.length
     }
 }
 
@@ -74,7 +91,7 @@ pub fn mmap(task: &mut Task, wanted: Bytes, protection: u32, flags: u32, fd: Fd,
         record::file(task, stat.st_ino).size = stat.st_size;
         // SAFETY: the kernel has just given the address to the program.
         let at = unsafe { Ptr::at(address) };
-        let mapping = Mapping { at, length, offset, inode: stat.st_ino, copy: 0 };
+        let mapping = Mapping { at, length, offset, inode: stat.st_ino, copy: 0, watch: UNWATCHED, has_gap: 0 };
         let mapping = if protection & PROT_WRITE != 0 { with_copy(task, mapping, Some(fd)) } else { Ok(mapping) };
         if !mapping.is_ok_and(|mapping| task.local.mappings.add(mapping, |known| known.length == 0)) {
             turn::full(task, Table::Mappings);
@@ -87,23 +104,81 @@ pub fn mmap(task: &mut Task, wanted: Bytes, protection: u32, flags: u32, fd: Fd,
 fn with_copy(task: &mut Task, mapping: Mapping, fd: Option<Fd>) -> Result<Mapping> {
     // Processes that share the mapping share the copy, too, and such memory has no limit.
     let copy = real::map_anonymous(0, mapping.length, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_NORESERVE)?;
-    let mapping = Mapping { copy, ..mapping };
-    each_page(task, mapping, fd, |_, at, copy| match fd {
+    let mut mapping = Mapping { copy, ..mapping };
+    mapping.watch = announce(task, mapping, fd);
+    each_page(task, mapping, |_, at, copy| match fd {
         // A read through the mapping would fill a hole.
         Some(fd) => _ = real::pread(fd, copy, mapping.offset + at),
         None => _ = mapping.at.element(at).read(copy),
     });
+    drop_page_table(&mut mapping);
     Ok(mapping)
 }
 
-/// Calls `visit` with the offset in the mapping and the copy of each page that may have, or have had, other bytes than
-/// zeros. The harness needs `fd` with the first question about a file.
-fn each_page(
-    task: &mut Task,
-    mapping: Mapping,
-    mut fd: Option<Fd>,
-    mut visit: impl FnMut(&mut Task, usize, &mut [u8]),
-) {
+/// Tells the harness about a writable mapping. Returns its number.
+fn announce(task: &mut Task, mapping: Mapping, fd: Option<Fd>) -> u64 {
+    if mapping.length <= SMALL_BYTES {
+        ask(task, Request::MapSmall, mapping.inode, mapping.in_file());
+        return UNWATCHED;
+    }
+    let pages = &mut *task.pages;
+    pages.note_mapped(mapping.inode);
+    (pages.address, pages.descriptor) = (mapping.at.address() as u64, fd.map_or(-1, |fd| fd.0));
+    ask(task, Request::Map, mapping.inode, mapping.in_file());
+    task.pages.watch
+}
+
+/// Makes a request about the pages with some bytes of a file.
+fn ask(task: &mut Task, request: Request, inode: u64, bytes: Range<usize>) {
+    let pages = &mut *task.pages;
+    (pages.request, pages.inode) = (request, inode);
+    pages.range = [bytes.start / PAGE_SIZE, bytes.end.div_ceil(PAGE_SIZE)].map(|page| page as u64);
+    turn::ask_harness(task, LISTS_PAGES);
+}
+
+/// Reports bytes of a file that may have changed, although no page table shows it.
+pub fn note_change(task: &mut Task, inode: u64, bytes: Range<usize>) {
+    if !bytes.is_empty() && task.pages.may_be_mapped(inode) {
+        ask(task, Request::Change, inode, bytes);
+    }
+}
+
+/// The child of `fork` has the mappings of its parent, but a page table of its own.
+pub fn inherit(task: &mut Task) {
+    for index in 0..task.local.mappings.len() {
+        let mut mapping = task.local.mappings[index];
+        if mapping.length != 0 && mapping.watch != UNWATCHED {
+            mapping.watch = announce(task, mapping, None);
+            // This finds the gaps that `MADV_DONTFORK` leaves, before the child can fill them.
+            drop_page_table(&mut mapping);
+            task.local.mappings[index] = mapping;
+        }
+    }
+}
+
+/// Drops the entries of a watched mapping from the page table. The file keeps the data.
+fn drop_page_table(mapping: &mut Mapping) {
+    if mapping.watch != UNWATCHED && mapping.length > SMALL_BYTES && mapping.has_gap == 0 {
+        // SAFETY: the range is a shared mapping of a file, whose contents this advice does not change.
+        let dropped = unsafe { sys!(__NR_madvise, mapping.at.address(), mapping.length, MADV_DONTNEED) };
+        mapping.has_gap = dropped.is_err().into();
+    }
+}
+
+/// Frees the copy of a mapping that ends.
+fn release(task: &mut Task, mapping: Mapping) {
+    if mapping.copy != 0 {
+        // SAFETY: `with_copy` mapped this range. No slice of it exists, and the callers replace the entry.
+        let _ = unsafe { sys!(__NR_munmap, mapping.copy, mapping.length) };
+    }
+    if mapping.watch != UNWATCHED {
+        task.pages.watch = mapping.watch;
+        ask(task, Request::Unmap, mapping.inode, mapping.in_file());
+    }
+}
+
+/// Calls `visit` with the offset in the mapping and the copy of each page that may differ from its copy.
+fn each_page(task: &mut Task, mapping: Mapping, mut visit: impl FnMut(&mut Task, usize, &mut [u8])) {
     let size = task.files.get(mapping.inode).map_or(0, |file| file.size as usize);
     let length = mapping.length.min(size.saturating_sub(mapping.offset));
     // SAFETY: `with_copy` mapped the memory. Only this function uses it, and no other thread runs while it does.
@@ -112,19 +187,16 @@ fn each_page(
     if mapping.length <= SMALL_BYTES {
         return (0..length).step_by(PAGE_SIZE).for_each(|at| visit(task, at));
     }
-    let [first, end] = [mapping.offset, mapping.offset + length].map(|offset| offset.div_ceil(PAGE_SIZE) as u64);
-    let mut rest = Some(first);
-    while let Some(from) = rest {
-        let question = &mut *task.pages;
-        (question.inode, question.range) = (mapping.inode, [from, end]);
-        question.descriptor = fd.take().map_or(-1, |fd| fd.0);
-        turn::ask_harness(task, LISTS_PAGES);
+    let mut next = Some((Request::List, mapping.offset));
+    while let Some((request, from)) = next {
+        task.pages.watch = mapping.watch;
+        ask(task, request, mapping.inode, from..mapping.offset + length);
         let mut position = 0;
         while let Some(page) = task.pages.get(position) {
-            visit(task, (page - first) as usize * PAGE_SIZE);
+            visit(task, page as usize * PAGE_SIZE - mapping.offset);
             position += 1;
         }
-        rest = task.pages.rest();
+        next = task.pages.rest().map(|page| (Request::ListMore, page as usize * PAGE_SIZE));
     }
 }
 
@@ -134,6 +206,7 @@ pub fn record_changes(task: &mut Task) {
         let mapping = task.local.mappings[index];
         if mapping.length != 0 && mapping.copy != 0 {
             record_mapping(task, mapping);
+            drop_page_table(&mut task.local.mappings[index]);
         }
     }
 }
@@ -141,10 +214,13 @@ pub fn record_changes(task: &mut Task) {
 /// Writes down the part of each page that changed.
 #[inline(never)]
 fn record_mapping(task: &mut Task, mapping: Mapping) {
-    let mut page = [0; PAGE_SIZE];
-    each_page(task, mapping, None, |task, at, copy| {
+    let (mut page, mut unreadable) = ([0; PAGE_SIZE], None::<Range<usize>>);
+    each_page(task, mapping, |task, at, copy| {
         let now = &mut page[..copy.len()];
-        if mapping.at.element(at).read(now).is_ok() && now != copy {
+        if mapping.at.element(at).read(now).is_err() {
+            let offset = mapping.offset + at;
+            unreadable.get_or_insert(offset..offset).end = offset + PAGE_SIZE;
+        } else if now != copy {
             let differs = |index: &usize| now[*index] != copy[*index];
             let (first, last) = ((0..now.len()).find(differs).unwrap_or(0), (0..now.len()).rfind(differs).unwrap_or(0));
             copy.copy_from_slice(now);
@@ -152,6 +228,26 @@ fn record_mapping(task: &mut Task, mapping: Mapping) {
             record::push_as_is(task, Kind::WriteThroughMemory, words, &[&now[first..=last]]);
         }
     });
+    // These pages need their comparison later, for example after `mprotect`.
+    note_change(task, mapping.inode, unreadable.unwrap_or_default());
+}
+
+/// Some kinds of advice drop entries of the page table, or punch a hole.
+pub fn madvise(task: &mut Task, range: Bytes) -> Result {
+    note_changes_in(task, range);
+    task.forward()
+}
+
+/// Reports the bytes of files that a range of memory shows.
+fn note_changes_in(task: &mut Task, range: Bytes) {
+    for index in 0..task.local.mappings.len() {
+        let mapping = task.local.mappings[index];
+        if mapping.overlaps(range) {
+            let [start, end] = [range.at.address(), range.at.address().saturating_add(range.length)]
+                .map(|address| mapping.offset + address.saturating_sub(mapping.at.address()).min(mapping.length));
+            note_change(task, mapping.inode, start..end);
+        }
+    }
 }
 
 pub fn msync(task: &mut Task, range: Bytes, flags: Flags<{ MS_SYNC | MS_ASYNC | MS_INVALIDATE }>) -> Result<()> {
@@ -178,15 +274,14 @@ fn forget(task: &mut Task, range: Bytes) {
     task.local.armed.forget(begin, end);
     task.local.regions.forget(begin, end).unwrap_or_else(|| turn::full(task, Table::Regions));
     record_changes(task);
-    for mapping in task.local.mappings.iter_mut().filter(|mapping| mapping.length != 0) {
+    note_changes_in(task, range);
+    for index in 0..task.local.mappings.len() {
+        let mut mapping = task.local.mappings[index];
         let (own, whole) = (mapping.at.address(), mapping.length.next_multiple_of(PAGE_SIZE));
         match (begin <= own, own + whole <= end) {
-            _ if end <= own || own + whole <= begin => {}
+            _ if whole == 0 || end <= own || own + whole <= begin => continue,
             (true, true) => {
-                if mapping.copy != 0 {
-                    // SAFETY: `with_copy` mapped this range. No slice of it exists, and the entry becomes free.
-                    let _ = unsafe { sys!(__NR_munmap, mapping.copy, whole) };
-                }
+                release(task, mapping);
                 mapping.length = 0;
             }
             (false, true) => mapping.length = begin - own,
@@ -198,6 +293,7 @@ fn forget(task: &mut Task, range: Bytes) {
             }
             (false, false) => turn::unsupported(task, [begin, range.length]),
         }
+        task.local.mappings[index] = mapping;
     }
 }
 
@@ -213,21 +309,13 @@ pub fn mremap(task: &mut Task, range: Bytes, new_length: usize) -> Result {
     if let Some(index) = whole {
         // SAFETY: the kernel has just given the address to the program.
         let (old, at) = (task.local.mappings[index], unsafe { Ptr::at(address) });
-        let moved = copy_again(task, Mapping { at, length: new_length, ..old }, old.length);
+        release(task, old);
+        let moved = Mapping { at, length: new_length, ..old };
+        let moved = if old.copy == 0 { Ok(moved) } else { with_copy(task, moved, None) };
         task.local.mappings[index] = moved.unwrap_or_else(|_| turn::full(task, Table::Mappings));
     }
     let moved = task.local.regions.remap(range.at.address(), range.length, address, new_length);
     Ok(moved.map_or_else(|| turn::full(task, Table::Regions), |()| address))
-}
-
-/// Gives a mapping whose changes are in the record a copy of its new length.
-fn copy_again(task: &mut Task, mapping: Mapping, old_length: usize) -> Result<Mapping> {
-    if mapping.copy == 0 {
-        return Ok(mapping);
-    }
-    // SAFETY: `with_copy` mapped the range, and no slice of it exists.
-    unsafe { sys!(__NR_munmap, mapping.copy, old_length) }?;
-    with_copy(task, mapping, None)
 }
 
 /// A mapping that was read-only has no copy to compare with.

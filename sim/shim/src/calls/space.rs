@@ -40,6 +40,7 @@ pub fn fallocate(task: &mut Task, fd: Fd, mode: u32, offset: u64, length: u64) -
     if how != 0 {
         record_zeros(task, fd, st_ino, offset, end.min(st_size))?;
         real::fallocate(fd, PUNCHES, offset, length)?;
+        super::maps::note_change(task, st_ino, offset as usize..end as usize);
     }
     record::touch(task, st_ino, true);
     if mode & FALLOC_FL_KEEP_SIZE == 0 && end > st_size {

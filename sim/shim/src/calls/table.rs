@@ -147,7 +147,7 @@ calls! {
         __NR_shmget => forward, Full;
         __NR_shmctl => system::shmctl, Partly("all times are zero");
         __NR_brk => forward, Full;
-        __NR_madvise => forward, Full;
+        __NR_madvise => maps::madvise, Full;
         __NR_mlock => ignore, Partly("the machine has no swap, so it locks nothing");
         __NR_mlock2 => ignore, Partly("the machine has no swap, so it locks nothing");
         __NR_munlock => ignore, Partly("the machine has no swap, so it locks nothing");

@@ -142,6 +142,7 @@ fn copy_memory(task: &mut Task, slot: u32, wanted: CloneArgs) -> Result {
         turn::wait(task, slot);
         task.local.owner = task.schedule().process();
         turn::arm(task);
+        maps::inherit(task);
     } else if wanted.flags & CLONE_PARENT_SETTID != 0 {
         // Linux, too, has made the child by now, and ignores a bad address.
         let _ = wanted.parent_tid.store(pid as u32);

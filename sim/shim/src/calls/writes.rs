@@ -72,6 +72,7 @@ fn write_at(task: &mut Task, fd: Fd, buffers: Buffers, offset: Option<usize>, fl
 
 /// Writes down a write. The real kernel writes page after page, and a power loss can come between two of them.
 fn record_pages(task: &mut Task, inode: u64, range: Range<usize>, is_durable: bool, buffers: Buffers) -> Result<()> {
+    maps::note_change(task, inode, range.clone());
     maps::record_changes(task);
     // The parts of the next entry lie between `begin` and `at`.
     let (mut parts, mut used, mut begin, mut at) = ([Bytes::ZERO; 64], 0, range.start, range.start);

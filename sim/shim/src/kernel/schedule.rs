@@ -55,7 +55,7 @@ pub const SCANS: u32 = 3;
 /// The thread with the turn waits for the breakpoints of a file. Only the harness gets this value.
 pub const LISTS_FUNCTIONS: u32 = 4;
 
-/// The thread with the turn waits for the pages of a mapped file that have data. Only the harness gets this value.
+/// The thread with the turn has a request about the pages of a mapped file. Only the harness gets this value.
 pub const LISTS_PAGES: u32 = 5;
 
 /// The thread with the turn has filled the buffer of the transcript. Only the harness gets this value.

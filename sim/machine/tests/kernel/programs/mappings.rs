@@ -2,7 +2,7 @@
 
 use std::{
     fs::{self, File},
-    io::{self, Write as _},
+    io::{self, Read as _, Write as _},
     os::{
         fd::AsRawFd as _,
         unix::fs::{FileExt as _, MetadataExt as _},
@@ -63,6 +63,43 @@ pub fn change_in_each_way(length: usize) -> io::Result<()> {
         bytes.add(3 * PAGE).write_volatile(1);
         let moved = libc::mremap(bytes.cast(), length, 2 * length, libc::MREMAP_MAYMOVE).cast::<u8>();
         moved.add(5 * PAGE).write_volatile(1);
+    }
+    Ok(())
+}
+
+/// Changes a file without holes in ways that leave no entry in the page table of the process that syncs it.
+pub fn change_behind_the_page_table(length: usize) -> io::Result<()> {
+    let (bytes, sync) = (map(length)?, || open()?.sync_all());
+    // SAFETY: all places are in the mappings and in the file, and nothing uses a page while it is protected.
+    unsafe {
+        (0..length).step_by(PAGE).for_each(|at| bytes.add(at).write_volatile(0));
+        sync()?;
+        bytes.write_volatile(1);
+        libc::madvise(bytes.cast(), PAGE, libc::MADV_DONTNEED);
+        sync()?;
+        bytes.add(PAGE).write_volatile(1);
+        libc::mprotect(bytes.add(PAGE).cast(), PAGE, libc::PROT_NONE);
+        sync()?;
+        libc::mprotect(bytes.add(PAGE).cast(), PAGE, libc::PROT_READ | libc::PROT_WRITE);
+        sync()?;
+        let ((mut reader, writer), (mut orders, mut orderer)) = (io::pipe()?, io::pipe()?);
+        let child = fork(|| {
+            for page in [2, 3] {
+                bytes.add(page * PAGE).write_volatile(1);
+                (&writer).write_all(b".").and_then(|()| orders.read_exact(&mut [0])).expect("the parent lives");
+            }
+            0
+        });
+        reader.read_exact(&mut [0])?;
+        sync()?;
+        orderer.write_all(b".")?;
+        reader.read_exact(&mut [0])?;
+        libc::kill(child, libc::SIGKILL);
+        wait(child, 0);
+        sync()?;
+        libc::fallocate(open()?.as_raw_fd(), libc::FALLOC_FL_PUNCH_HOLE | libc::FALLOC_FL_KEEP_SIZE, 0, 1);
+        sync()?;
+        map(length)?.add(4 * PAGE).write_volatile(1);
     }
     Ok(())
 }
