@@ -54,6 +54,22 @@ impl<'a> Elf<'a> {
         self.segments.iter().find_map(|part| part.from(address)).map(|(_, bytes)| bytes)
     }
 
+    /// The address of a place in the file.
+    pub fn address_of(&self, offset: usize) -> Option<u64> {
+        let part = self.segments.iter().find(|part| (part.offset..part.offset + part.bytes.len()).contains(&offset))?;
+        Some(part.address + (offset - part.offset) as u64)
+    }
+
+    /// The symbols of the function that contains an address.
+    pub fn symbols_at(&self, address: u64) -> Vec<&'a str> {
+        let symbols = self.file.symbols().chain(self.file.dynamic_symbols());
+        let functions = symbols.filter(|symbol| symbol.kind() == SymbolKind::Text && symbol.is_definition());
+        functions
+            .filter(|symbol| address.checked_sub(symbol.address()).is_some_and(|inside| inside < symbol.size()))
+            .filter_map(|symbol| symbol.name().ok())
+            .collect()
+    }
+
     pub fn section(&self, name: &str) -> Option<Part<'a>> {
         let part = self.file.section_by_name(name)?;
         Some(Part { address: part.address(), offset: part.file_range()?.0 as usize, bytes: part.data().ok()? })

@@ -10,6 +10,7 @@
 //! | `go` | Go's table of functions |
 //! | `dwarf` | source lines and inlined functions of C, C++ and Rust |
 //! | `pattern` | patterns of names, and advice for one that matches nothing |
+//! | `stack` | the function at a place of the code, and its caller |
 
 #![doc(hidden)]
 
@@ -18,6 +19,7 @@ mod elf;
 mod go;
 mod names;
 mod pattern;
+pub mod stack;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -139,7 +139,7 @@ fn keep_fit(functions: &mut Vec<Function>, bytes: &[u8]) {
 }
 
 /// Whether a file that this program maps is code of the system under test.
-fn is_of_system(file: &Path, program: &Path) -> bool {
+pub fn is_of_system(file: &Path, program: &Path) -> bool {
     let name = |path: &Path| path.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let stem = name(program).trim_end_matches(|c: char| c.is_ascii_digit() || c == '.').to_owned();
     let is_shared = file.parent().is_some_and(|folder| SHARED.iter().any(|shared| folder == Path::new(shared)));

@@ -138,6 +138,8 @@ pub struct Death {
     pub signal: i32,
     /// The file that the process ran.
     pub path: PathBuf,
+    /// The function of the system under test in which it crashed, if that has a name.
+    pub function: Option<String>,
 }
 
 /// A cluster.
@@ -459,7 +461,9 @@ impl Cluster {
                     if let Some((signal, path)) = note.strip_prefix(DIED).and_then(|rest| rest.split_once(' '))
                         && let (Ok(signal), Some(program)) = (signal.parse(), self.owner(entry.process))
                     {
-                        self.deaths.push(Death { program, signal, path: path.into() });
+                        let (path, function) = path.split_once('\0').unwrap_or((path, ""));
+                        let function = Some(function.to_owned()).filter(|name| !name.is_empty());
+                        self.deaths.push(Death { program, signal, path: path.into(), function });
                     } else if let Some(program) = self.owner(entry.process) {
                         self.notes.add(program, entry.process, &note);
                     }

@@ -37,6 +37,7 @@
 //! | `processor` | the features of the real processor |
 //! | `scan` | finds the instructions `cpuid` in a file |
 //! | `breakpoints` | chooses the functions of a file that get a breakpoint |
+//! | `crash` | names the function in which a process dies |
 //! | `isolate` | namespaces, limits and processes |
 
 #![doc(hidden)]
@@ -47,6 +48,7 @@ mod breakpoints;
 mod clocks;
 pub mod cluster;
 mod control;
+mod crash;
 mod digest;
 pub mod disk;
 mod inject;

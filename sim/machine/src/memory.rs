@@ -18,7 +18,7 @@ use rustix::{
 
 use crate::{
     breakpoints::Lister,
-    inject,
+    crash, inject,
     isolate::{self, Watched},
     kernel::{
         End, Files, Kernel, Layout, Settings, Shared,
@@ -30,7 +30,8 @@ use crate::{
         process::PROCESSES,
         processor::Processor,
         schedule::{
-            EXECUTES, HARNESS, LISTS_FUNCTIONS, LISTS_PAGES, SCANS, SharedThread, State, THREADS, TRANSCRIBES, TURN,
+            EXECUTES, HARNESS, LISTS_FUNCTIONS, LISTS_PAGES, NAMES_CRASH, SCANS, SharedThread, State, THREADS,
+            TRANSCRIBES, TURN,
         },
         trace::{ENTRIES, Entry},
         transcript::Transcript,
@@ -198,6 +199,10 @@ impl Memory {
                 self.list_pages();
                 false
             }
+            NAMES_CRASH => {
+                self.name_crash();
+                false
+            }
             _ => {
                 self.wait_for_leaving();
                 true
@@ -224,12 +229,26 @@ impl Memory {
 
     /// The running thread has a request about a mapped file.
     fn list_pages(&mut self) {
-        let schedule = &self.kernel().schedule;
-        let (slot, pid) = (schedule.holder, schedule.processes[schedule.process() as usize].pid);
+        let (slot, pid) = self.asker();
         // SAFETY: as for `kernel`.
         let question = unsafe { &mut (*self.0.cast::<Layout>()).pages };
         self.3.answer(question, pid);
         self.wake(slot);
+    }
+
+    /// A signal ends the running thread.
+    fn name_crash(&mut self) {
+        let (slot, pid) = self.asker();
+        // SAFETY: as for `kernel`.
+        let question = unsafe { &mut (*self.0.cast::<Layout>()).crash };
+        question.answer(&crash::function(pid, question.registers).unwrap_or_default());
+        self.wake(slot);
+    }
+
+    /// The thread that has a request, and the number of its process.
+    fn asker(&mut self) -> (u32, u32) {
+        let schedule = &self.kernel().schedule;
+        (schedule.holder, schedule.processes[schedule.process() as usize].pid)
     }
 
     /// The files of which programs have made large mappings.
@@ -239,8 +258,7 @@ impl Memory {
 
     /// The thread that asks about a file, the directory of its process in `/proc`, and the file in there.
     fn question(&mut self) -> (u32, PathBuf, PathBuf) {
-        let schedule = &self.kernel().schedule;
-        let (slot, pid) = (schedule.holder, schedule.processes[schedule.process() as usize].pid);
+        let (slot, pid) = self.asker();
         let process = root::real_folder(pid).unwrap_or_default();
         let file = process.join(format!("fd/{}", self.processor().question.1));
         (slot, process, file)

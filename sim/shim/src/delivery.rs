@@ -6,7 +6,9 @@
 use crate::{
     calls::maps,
     kernel::{
+        crash::NAME_BYTES,
         record::{DIED, Kind},
+        schedule::NAMES_CRASH,
         signal::{Effect, FREE, Notice},
     },
     prelude::*,
@@ -197,7 +199,9 @@ pub fn die(task: &mut Task, signal: u32) -> ! {
     if task.kernel.settings.cluster {
         // Only its parent would learn the cause.
         let (mut path, digits) = ([0; 256], [b'0' + (signal / 10) as u8, b'0' + (signal % 10) as u8, b' ']);
-        let parts = [DIED.as_bytes(), &digits, real::readlink(c"/proc/self/exe", &mut path)];
+        let mut name = [0; NAME_BYTES];
+        let function = crashed_function(task, signal, &mut name);
+        let parts = [DIED.as_bytes(), &digits, real::readlink(c"/proc/self/exe", &mut path), b"\0", function];
         record::push_as_is(task, Kind::Note, [0; 3], &parts);
     }
     turn::leave(task, || {
@@ -209,4 +213,13 @@ pub fn die(task: &mut Task, signal: u32) -> ! {
         real::sigprocmask(SIG_SETMASK, 0);
         BY_SIGNAL + signal
     })
+}
+
+/// The name of the function in which a signal ends this process. It is empty if it is unknown, or if that is no crash.
+fn crashed_function<'a>(task: &mut Task, signal: u32, buffer: &'a mut [u8; NAME_BYTES]) -> &'a [u8] {
+    let is_crash = bit(signal) & (FAULTS | bit(SIGABRT)) != 0;
+    let Some(Registers { rip, rsp, rbp, .. }) = task.registers().filter(|_| is_crash) else { return &[] };
+    task.crash.registers = [rip as u64, rsp as u64, rbp as u64];
+    turn::ask_harness(task, NAMES_CRASH);
+    task.crash.name(buffer)
 }

@@ -26,6 +26,7 @@
 //! | `processor` | the simulated processor |
 //! | `breakpoints` | the functions that steps wait for, or whose entries are counted |
 //! | `pages` | the pages of a mapped file that may have changed |
+//! | `crash` | the function in which a signal ends a process |
 //! | `outside` | inodes and limits in place of those of the real computer |
 //! | `call` | the numbers and names of system calls |
 //! | `user` | users, groups and the owners of files |
@@ -40,6 +41,7 @@ pub mod breakpoints;
 pub mod call;
 pub mod clock;
 pub mod costs;
+pub mod crash;
 pub mod fault;
 pub mod full;
 pub mod futex;
@@ -104,6 +106,8 @@ pub struct Layout {
     pub lookups: lookups::Lookups,
     /// The last question about a mapped file.
     pub pages: pages::Pages,
+    /// The last question about a crash.
+    pub crash: crash::Crash,
 }
 
 /// The released part of the [`Layout`]. It cannot get further fields.

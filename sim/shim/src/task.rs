@@ -26,6 +26,7 @@ use crate::{
         Files, Kernel, Layout, RECORD_BYTES, Shared,
         breakpoints::Breakpoints,
         clock::Clock,
+        crash::Crash,
         lookups::Lookups,
         nameless::Nameless,
         net::Net,
@@ -62,6 +63,7 @@ pub struct Task<'a> {
     pub breakpoints: Part<Breakpoints, { offset_of!(Layout, breakpoints) }>,
     pub lookups: Part<Lookups, { offset_of!(Layout, lookups) }>,
     pub pages: Part<Pages, { offset_of!(Layout, pages) }>,
+    pub crash: Part<Crash, { offset_of!(Layout, crash) }>,
     pub local: Private,
     /// The call, as the program made it.
     number: usize,
@@ -128,6 +130,7 @@ impl<'a> Task<'a> {
             breakpoints: Part::NEW,
             lookups: Part::NEW,
             pages: Part::NEW,
+            crash: Part::NEW,
             local,
             number,
             arguments,
@@ -138,6 +141,11 @@ impl<'a> Task<'a> {
     /// The registers with which the program goes on.
     pub fn program(&mut self) -> &mut Context {
         self.program.as_mut().expect("the program entered by a call or a signal")
+    }
+
+    /// The registers of the program, unless it called the shim as a function.
+    pub fn registers(&self) -> Option<Registers> {
+        self.program.as_ref().map(|context| context.registers)
     }
 
     /// The number of the call.

@@ -8,7 +8,7 @@
 use super::{End, Kernel, RECORD_BYTES, full::Table};
 
 /// The beginning of the note that a signal ends a process of a cluster. The number of the signal and the path of the
-/// program follow.
+/// program follow, then a zero byte and the name of the function.
 pub const DIED: &str = "died of signal ";
 
 /// The harness of a cluster gets the turn when the record has this size, so that it can enforce its limits.

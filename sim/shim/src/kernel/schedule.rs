@@ -58,6 +58,9 @@ pub const LISTS_FUNCTIONS: u32 = 4;
 /// The thread with the turn has a request about the pages of a mapped file. Only the harness gets this value.
 pub const LISTS_PAGES: u32 = 5;
 
+/// The thread with the turn dies, and waits for the name of its function. Only the harness gets this value.
+pub const NAMES_CRASH: u32 = 6;
+
 /// The thread with the turn has filled the buffer of the transcript. Only the harness gets this value.
 pub const TRANSCRIBES: u32 = 8;
 

@@ -1,0 +1,90 @@
+//! Names the function in which a signal ends a process: the innermost one that belongs to the system under test.
+//!
+//! The faulting instruction is often in the C library, as in `abort` or `memcpy`, or in a handler that raises the
+//! signal again. So this module walks up the stack. A function without a symbol gets no name, because its address
+//! changes with each build.
+
+use std::{
+    fs::{self, File},
+    ops::Range,
+    os::unix::fs::FileExt as _,
+    path::{Path, PathBuf},
+};
+
+use functions::stack::{self, Code, Registers};
+
+use crate::{breakpoints::is_of_system, isolate, root};
+
+/// The most frames that are read. A stack that has overflowed has far more.
+const FRAMES_MAX: usize = 64;
+
+/// The size of a return address.
+const WORD_BYTES: u64 = 8;
+
+/// A mapping of a file with code.
+struct Mapping {
+    addresses: Range<u64>,
+    offset: u64,
+    /// The path on its host, and the one by which the harness reaches the file.
+    path: PathBuf,
+    real: PathBuf,
+}
+
+/// Returns the name for a process whose running thread waits with these registers.
+pub fn function(pid: u32, registers: Registers) -> Option<String> {
+    let process = root::real_folder(pid)?;
+    let program = process.join("exe").read_link().ok()?;
+    let maps = fs::read_to_string(process.join("maps")).ok()?;
+    let mappings: Vec<Mapping> = maps.lines().filter_map(|line| Mapping::parse(line, &process, &program)).collect();
+    let frames = frames(&mappings, &File::open(process.join("mem")).ok()?, registers);
+    for (mapping, offset) in frames.into_iter().filter(|(mapping, _)| is_of_system(&mapping.path, &program)) {
+        match isolate::with_contents(&mapping.real, |file| stack::code_at(file, offset)).ok()? {
+            Code::Named(name) => return Some(name),
+            Code::Runtime => {}
+            _ => return None,
+        }
+    }
+    None
+}
+
+/// The place of each frame in its file, from the innermost one on. Those of signal handlers are left out.
+fn frames<'a>(mappings: &'a [Mapping], memory: &File, mut registers: Registers) -> Vec<(&'a Mapping, usize)> {
+    let read = |address| {
+        let mut word = [0; WORD_BYTES as usize];
+        memory.read_exact_at(&mut word, address).ok().map(|()| u64::from_le_bytes(word))
+    };
+    let (mut frames, mut is_interrupted) = (Vec::new(), true);
+    for _ in 0..FRAMES_MAX {
+        let [rip, rsp, rbp] = registers;
+        // A return address lies behind its call, which may be the last instruction of the function.
+        let address = if is_interrupted { rip } else { rip.wrapping_sub(1) };
+        let Some(mapping) = mappings.iter().find(|mapping| mapping.addresses.contains(&address)) else {
+            // A call through a bad pointer has left only its return address.
+            let Some(caller) = read(rsp).filter(|_| is_interrupted) else { break };
+            (registers, is_interrupted) = ([caller, rsp + WORD_BYTES, rbp], false);
+            continue;
+        };
+        let offset = (address - mapping.addresses.start + mapping.offset) as usize;
+        frames.push((mapping, offset));
+        let caller = isolate::with_contents(&mapping.real, |file| stack::caller(file, offset, registers, &read));
+        let Ok(Some(caller)) = caller else { break };
+        (registers, is_interrupted) = (caller.registers, caller.is_interrupted);
+        if is_interrupted {
+            frames.clear();
+        }
+    }
+    frames
+}
+
+impl Mapping {
+    /// Reads a line of `maps`. `process` is the directory in `/proc`, and `program` the path of its program.
+    fn parse(line: &str, process: &Path, program: &Path) -> Option<Self> {
+        let hex = |text| u64::from_str_radix(text, 16).ok();
+        let mut fields = line.split(' ');
+        let ((start, end), rights, offset) = (fields.next()?.split_once('-')?, fields.next()?, fields.next()?);
+        let path = &line[line.find('/').filter(|_| rights.contains('x'))?..];
+        let is_program = Path::new(path) == program;
+        let real = if is_program { process.join("exe") } else { process.join(format!("root{path}")) };
+        Some(Self { addresses: hex(start)?..hex(end)?, offset: hex(offset)?, path: path.into(), real })
+    }
+}
