@@ -1,10 +1,23 @@
 //! Finds the line of a log that says why a program has ended, and the part of it that stays the same in every run.
 //!
 //! Fingerprints need this part: it keeps different bugs apart, and the runs with one bug together.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `crash_report` | the reports of runtimes about panics and uncaught exceptions |
+//! | `files` | the names of files in a line |
+
+mod crash_report;
+mod files;
 
 use std::collections::VecDeque;
 
 use serde_json::Value;
+
+pub use self::{
+    crash_report::{CrashReport, CrashReports},
+    files::files,
+};
 
 /// The lines that are kept. A crash report can have thousands.
 const LINES_MAX: usize = 4000;
@@ -26,6 +39,12 @@ const ERRORS: [&[&str]; 4] = [
     &["error", "exception", "fail", "cannot", "can't", "could not", "not found", "bad ", "corrupt", "invalid"],
     &["unsupported"],
 ];
+
+/// Words with which a program reports its end, if they stand as a label: in capitals, as a level, or before a colon.
+const LABELS: [&str; 7] = ["panic", "assert", "fatal", "fatal error", "unrecoverable error", "emerg", "caused by"];
+
+/// The words of dates.
+const TIMES: &str = "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec Mon Tue Wed Thu Fri Sat Sun UTC GMT";
 
 /// The levels of lines with which programs give up.
 const SEVERE: [&str; 6] = ["[ERROR]", "[FATAL]", "[CRITICAL]", " FATAL", " PANIC", " C | "];
@@ -77,26 +96,50 @@ impl LastWords {
 
     /// The line that names an error.
     pub fn error(&self) -> Option<String> {
-        let has = |line: &str, words: &[&str]| words.iter().any(|word| line.contains(word));
+        let lines = self.unindented();
+        let at = position_of_error(&lines)?;
+        let (line, lower) = &lines[at];
+        // A headline has its details on the next line.
+        let is_headline = has(lower, &CRASHES) && (cause(line).split(' ').count() < 3 || line.ends_with(':'));
+        Some(match lines.get(at + 1).filter(|_| is_headline) {
+            Some((next, _)) => format!("{line} {next}").trim_end().to_owned(),
+            None if has(lower, &CRASHES) => line.trim_end().to_owned(),
+            None => (*line).to_owned(),
+        })
+    }
+
+    /// The lines without those of stack traces, each also in lower case.
+    fn unindented(&self) -> Vec<(&str, String)> {
         // Stack traces are indented, but for the names of functions in those of Go.
         let is_place =
             |at: usize| self.0.get(at).is_some_and(|(_, line)| line.starts_with('\t') && line.contains(".go:"));
         let lines = self.0.iter().enumerate().filter(|(at, _)| !is_place(at + 1));
-        let lines = lines.map(|(_, (_, line))| (line, line.to_lowercase()));
-        let lines: Vec<_> = lines.filter(|(line, _)| !line.starts_with([' ', '\t'])).collect();
-        if let Some(first) = lines.iter().position(|(_, lower)| has(lower, &CRASHES)) {
-            // A headline has its details on the next line.
-            let is_headline = cause(lines[first].0).split(' ').count() < 3 || lines[first].0.ends_with(':');
-            let next = lines.get(first + 1).filter(|_| is_headline).map_or("", |(next, _)| next);
-            return Some(format!("{} {next}", lines[first].0).trim_end().to_owned());
-        }
-        let last = |words: &&[&str]| lines.iter().rfind(|(_, lower)| has(lower, words) && !has(lower, &NOISE));
-        ERRORS.iter().find_map(last).map(|(line, _)| (*line).clone())
+        let lines = lines.map(|(_, (_, line))| (&line[..], line.to_lowercase()));
+        lines.filter(|(line, _)| !line.starts_with([' ', '\t'])).collect()
+    }
+
+    /// Whether a line has this text.
+    pub fn contains(&self, text: &str) -> bool {
+        self.0.iter().any(|(_, line)| line.contains(text))
     }
 
     /// The same with the details of a banner.
     pub fn crash(&self) -> Option<String> {
-        self.error().map(|error| self.with_details(error))
+        self.error().map(|error| self.with_later_cause(self.with_details(error)))
+    }
+
+    /// A harmless line can have a word of errors, as in `the server has crashed before`. The cause is then a later
+    /// line. It comes last, so that entries of `known` for the first go on matching.
+    pub fn with_later_cause(&self, reason: String) -> String {
+        let lines = self.unindented();
+        let Some(first) = position_of_error(&lines).filter(|at| !is_report(lines[*at].0)) else { return reason };
+        let later = &lines[first + 1..];
+        let report = later.iter().position(|(line, lower)| has(lower, &CRASHES) && is_report(line));
+        let last = || later.len().checked_sub(1).filter(|_| has(&lines[first].1, &CRASHES));
+        match report.or_else(|| position_of_last_error(later)).or_else(last).map(|at| later[at].0.trim()) {
+            Some(line) if !reason.contains(line) => format!("{reason}\n{line}"),
+            _ => reason,
+        }
     }
 
     /// A banner such as `=== PANIC ===` is the same for all bugs. So the next line with a place in the source follows
@@ -121,16 +164,50 @@ impl LastWords {
         let is_severe = |line: &str| SEVERE.iter().any(|level| line.contains(level));
         let is_telling = is_severe(&reason) || CRASHES.iter().any(|word| reason.to_lowercase().contains(word));
         let severe = self.0.iter().rfind(|(_, line)| is_severe(line) && !is_telling);
-        Some(severe.map_or_else(|| self.with_details(reason.clone()), |(_, line)| format!("{reason}\n{}", line.trim())))
+        let severe = severe.map(|(_, line)| format!("{reason}\n{}", line.trim()));
+        Some(self.with_later_cause(severe.unwrap_or_else(|| self.with_details(reason))))
     }
 
-    /// Whether a runtime has reported a panic. Such programs end with a status, not by a signal.
+    /// Whether a line has the words of a panic of Go or Rust, even without the rest of a [`CrashReport`].
     pub fn has_panic(&self) -> bool {
         let is_one = |line: &str| {
             line.starts_with("panic: ") || line.starts_with("fatal error: ") || line.contains(" panicked at ")
         };
         self.0.iter().any(|(_, line)| is_one(line))
     }
+}
+
+fn has(line: &str, words: &[&str]) -> bool {
+    words.iter().any(|word| line.contains(word))
+}
+
+/// The position of the first line about a crash, or else that of the last error.
+fn position_of_error(lines: &[(&str, String)]) -> Option<usize> {
+    lines.iter().position(|(_, lower)| has(lower, &CRASHES)).or_else(|| position_of_last_error(lines))
+}
+
+fn position_of_last_error(lines: &[(&str, String)]) -> Option<usize> {
+    ERRORS.iter().find_map(|words| lines.iter().rposition(|(_, lower)| has(lower, words) && !has(lower, &NOISE)))
+}
+
+/// Whether a line reports the end of a program, and does not only have one of the words for it.
+fn is_report(line: &str) -> bool {
+    let lower = line.to_lowercase();
+    let is_harmless = has(&lower, &["warn", "[info]", "recovered from", "recovering from", "non-fatal"]);
+    let is_assertion = lower.contains("assert") && lower.contains("fail");
+    let is_phrase = is_assertion || has(&lower, &[" panicked", "crashed by signal"]);
+    !is_harmless && (is_phrase || LABELS.iter().any(|label| has_label(line, label)))
+}
+
+/// Whether a line has the level of an error.
+pub fn is_error(line: &str) -> bool {
+    is_report(line) || has_label(line, "error")
+}
+
+fn has_label(line: &str, label: &str) -> bool {
+    let lower = line.to_lowercase();
+    let forms = [format!("{label}:"), format!("\"{label}\""), format!("[{label}]"), format!("level={label}")];
+    line.contains(&label.to_uppercase()) || forms.iter().any(|form| lower.contains(form))
 }
 
 /// Whether a word has the form `file.c:12`.
@@ -166,6 +243,12 @@ pub fn names_a_mistake(message: &str) -> bool {
     is_of_shell || MISTAKES.iter().any(|words| lower.contains(words))
 }
 
+/// Whether a crash in the first moments of a system can come from its set-up, as if a port is taken.
+pub fn may_be_of_setup(message: &str) -> bool {
+    const ERRORS: [&str; 6] = ["already in use", "addrinuse", "no such file", "not found", "notfound", "config"];
+    names_a_mistake(message) || names_root(message) || has(&message.to_lowercase(), &ERRORS)
+}
+
 /// Whether a line may come from a program that refuses to run as root, or that gives up root for a part of its work.
 pub fn names_root(line: &str) -> bool {
     let lower = line.to_lowercase();
@@ -174,7 +257,6 @@ pub fn names_root(line: &str) -> bool {
 
 /// The words of a line that do not change from run to run: it has no time, no number and no quoted value.
 pub fn cause(line: &str) -> String {
-    const TIMES: &str = "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec Mon Tue Wed Thu Fri Sat Sun UTC GMT";
     let message = message(line);
     let parts: Vec<&str> = message.split('"').step_by(2).collect();
     let unquoted = parts.join("\"…\"");
@@ -184,6 +266,16 @@ pub fn cause(line: &str) -> String {
         words.skip_while(|word| TIMES.split(' ').any(|time| word.trim_matches('[') == time)).collect();
     let text: String = words.join(" ").chars().filter(|c| !c.is_control()).take(CAUSE_MAX).collect();
     text.trim_end_matches("(os error").trim_end_matches([' ', '.', ':', ';', ',']).to_owned()
+}
+
+/// The clauses that some lines add to a fingerprint: the cause of each, and then their files.
+pub fn clauses(lines: &str) -> String {
+    lines.lines().fold(String::new(), |text, line| format!("{text}: {}", cause(line))) + &files(lines)
+}
+
+/// The cause of a line, and then its files.
+pub fn cause_with_files(line: &str) -> String {
+    cause(line) + &files(line)
 }
 
 /// The message of a structured log line, or else the whole line.

@@ -359,7 +359,8 @@ fn test(kept: &Plan<Installed>, options: &RunOptions, job: &Job) -> Result<Answe
         let disks = names.enumerate().map(|(node, name)| (name, world.core.cluster.image(node as HostId))).collect();
         let effective = (0..plan.steps.len()).filter(|position| world.core.has_had_effect(*position)).collect();
         let targets = (0..plan.steps.len()).filter_map(|at| Some((at, world.core.target(at)?))).collect();
-        State { plan: kept.to_string(), disks, failed, notes: Notes { used, listing, effective, targets } }
+        let function = world.servers.crashed_in().map(str::to_owned);
+        State { plan: kept.to_string(), disks, failed, notes: Notes { used, listing, effective, targets, function } }
     });
     answer.outcome.losses = std::mem::take(&mut world.core.cluster.losses.happened);
     Ok(answer.with(doubt))

@@ -46,7 +46,7 @@ impl Reports {
         Fact::Judged { objection } if objection.is_empty() => Some(Ok(())),
         Fact::Judged { objection } => {
             let words = objection.split_once(": ").map_or("", |(_, words)| words);
-            broken("objection", objection.to_string(), &crate::last_words::cause(words))
+            broken("objection", objection.to_string(), &crate::last_words::cause_with_files(words))
         }
         _ => None,
     });

@@ -16,6 +16,7 @@
 //! | `last_write` | writes a key again, and reads it |
 //! | `last_calls` | calls the functions that the recovery has not needed |
 //! | `read_back` | reads the keys through the client if machines hold only parts |
+//! | `last_start` | gives the last start of each program the time to fail |
 //! | `proof` | decides whether a run has proved anything |
 //! | `evidence` | gathers the evidence for obligations that no event has |
 //! | `releases` | finds out whether the servers of two different releases have run |
@@ -33,6 +34,7 @@ pub mod evidence;
 mod interludes;
 mod invariants;
 mod last_calls;
+mod last_start;
 mod last_write;
 mod loss;
 mod procedures;
@@ -70,6 +72,7 @@ pub fn play(world: &mut World<'_>, props: Props<'_>) -> Result<Option<Failure>, 
     play_faults(world, props)?;
     let failure = recovery::recover(world, props.disks)?;
     last_calls::call_the_rest(world)?;
+    last_start::watch(world)?;
     Ok(failure)
 }
 

@@ -39,6 +39,9 @@ pub struct Notes {
     pub effective: Vec<usize>,
     /// For some positions, the node that the step has hit.
     pub targets: BTreeMap<usize, usize>,
+    /// The function in which the program crashed, if that has failed the run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub function: Option<String>,
 }
 
 impl Notes {

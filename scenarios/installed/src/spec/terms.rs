@@ -161,6 +161,7 @@ terms! {
         NoSetup "no-setup" "whether the system was set up: no program sent `antithesis_setup`",
         Job "job" "`{0}` after its end with the status 0: it had no port",
         ServerElsewhere "other-server" "the release on the nodes that run {0}: they name their server by its path",
+        RepeatedJob "repeated-job" "whether `{0}` stays up: it has no port and exits with 0, so it counts as a job",
         NoClient "no-client" "the data: the system file has no client",
         NoOperations "no-operations" "the data: the client prints no operations, so only its own verdict counts",
         NoWrites "no-writes" "writes: the client makes none",

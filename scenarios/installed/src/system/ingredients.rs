@@ -12,7 +12,8 @@ use crate::{
     spec::{Installed, choices, steps::Action},
 };
 
-/// The kinds of the steps that have had an effect, the events for which they have waited, and the choices.
+/// The kinds of the steps that have had an effect, the events for which they have waited, the function in which a
+/// program has crashed, and the choices.
 pub fn of(plan: &Plan<Installed>, outcome: &Outcome) -> Vec<String> {
     let (notes, nodes) = (used::Notes::of(outcome), plan.setup.settings().nodes);
     let has_kinds = nodes.iter().any(|node| node.kind != nodes[0].kind);
@@ -24,7 +25,8 @@ pub fn of(plan: &Plan<Installed>, outcome: &Outcome) -> Vec<String> {
         all.sort();
         all.dedup();
     }
-    [kinds, points, choices::all(&plan.setup.text).iter().map(choices::Choice::ingredient).collect()].concat()
+    let function = notes.function.iter().map(|name| format!("in {}", name.replace(',', ""))).collect();
+    [kinds, points, function, choices::all(&plan.setup.text).iter().map(choices::Choice::ingredient).collect()].concat()
 }
 
 /// `target` is the kind of machine that the step has hit, if the system has several.

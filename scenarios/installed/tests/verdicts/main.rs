@@ -7,6 +7,7 @@ mod assertions;
 mod blame;
 mod cache;
 mod chains;
+mod comebacks;
 mod command_line;
 mod commands;
 mod containers;

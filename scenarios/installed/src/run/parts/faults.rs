@@ -22,6 +22,8 @@ pub struct Faults {
     has_stepped: bool,
     /// The kinds of faults that have taken effect.
     kinds: BTreeSet<&'static str>,
+    /// The time of the first one.
+    first_ns: Option<u64>,
     /// The number of those faults.
     count: u64,
     /// The bytes that nodes had got from clients at the first of them.
@@ -61,7 +63,8 @@ impl Faults {
     }
 
     /// A fault has taken effect.
-    pub fn note_fault(&mut self, core: &Core<'_>, kind: &'static str) {
+    pub fn note_fault(&mut self, core: &mut Core<'_>, kind: &'static str) {
+        self.first_ns.get_or_insert(core.now_ns());
         if !self.has_faulted() {
             self.bytes_at_first = bytes_of_clients(core);
         }
@@ -86,6 +89,10 @@ impl Faults {
 
     pub fn count(&self) -> u64 {
         self.count
+    }
+
+    pub fn first_ns(&self) -> Option<u64> {
+        self.first_ns
     }
 
     pub fn has_faulted(&self) -> bool {

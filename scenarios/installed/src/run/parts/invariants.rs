@@ -8,7 +8,7 @@ use machine::cluster::ProgramId;
 use super::{operator::Operator, programs::Programs, servers::Servers};
 use crate::{
     facts::Fact,
-    last_words::cause,
+    last_words::cause_with_files,
     run::core::{Core, Stop},
     spec::{
         machines::Machines,
@@ -141,7 +141,7 @@ pub fn answered(core: &mut Core<'_>, invariant: &Invariant, (node, asked_ns, val
 
 /// The command of an invariant objects.
 pub fn objects<T>(core: &mut Core<'_>, invariant: &Invariant, node: usize, why: &str) -> Result<T, Stop> {
-    let (name, site) = (Text::from(&invariant.name[..]), format!("{}: {}", invariant.name, cause(why)));
+    let (name, site) = (Text::from(&invariant.name[..]), format!("{}: {}", invariant.name, cause_with_files(why)));
     core.fact(node, Fact::Objected { name, why: Text::from(format!("on {}: {why}", core.name(node))), site });
     Err(Stop::Violated)
 }

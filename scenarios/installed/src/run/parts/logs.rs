@@ -6,6 +6,7 @@ use std::{
     io::{Read as _, Seek as _},
     os::unix::fs::{FileExt as _, MetadataExt as _},
     path::{Path, PathBuf},
+    process::ExitStatus,
 };
 
 use harness::{Body, event::Text};
@@ -13,7 +14,7 @@ use machine::cluster::HostId;
 
 use crate::{
     facts::{Fact, excuse::Excused},
-    last_words::{self, LastWords, shown},
+    last_words::{self, CrashReport, CrashReports, LastWords, shown},
     run::core::{Core, LOOK, Phase, Stop, fail},
 };
 
@@ -35,6 +36,7 @@ pub struct Logs {
     looked_ns: u64,
     /// The end of the log of the present start of each node.
     words: BTreeMap<usize, LastWords>,
+    crashes: BTreeMap<usize, CrashReports>,
     refused: BTreeMap<usize, (u64, String)>,
     doubts_root: bool,
 }
@@ -76,6 +78,7 @@ impl Logs {
         }
         if core.machines.nodes().contains(&host) {
             self.words.entry(host).or_default().note(at_ns, line);
+            self.crashes.entry(host).or_default().note(at_ns, line);
             self.doubts_root |= core.phase() < Phase::Work && last_words::names_root(line);
         }
         let alarm = core.system.alarms.iter().find_map(|alarm| Some((alarm, find(alarm, line)?)));
@@ -84,7 +87,7 @@ impl Logs {
         }
         if let Some((alarm, at)) = alarm {
             let near = &line[line.floor_char_boundary(at.saturating_sub(BEFORE_ALARM))..];
-            let site = format!("{}: {}", core.kind(host), last_words::cause(line));
+            let site = format!("{}: {}", core.kind(host), last_words::cause_with_files(line));
             core.fact(host, Fact::Alarm { text: Text::from(&alarm[..]), line: Text::from(shown(near)), site });
         }
         Ok(())
@@ -93,6 +96,7 @@ impl Logs {
     /// The program of a node starts, so the earlier lines say nothing about its end.
     pub fn begin_anew(&mut self, node: usize) {
         self.words.remove(&node);
+        self.crashes.remove(&node);
         self.refused.remove(&node);
     }
 
@@ -109,6 +113,28 @@ impl Logs {
         Ok(choose(words))
     }
 
+    /// The report of a runtime that explains the end of a node's program with this status.
+    pub fn crash_report(&self, node: usize, now_ns: u64, status: ExitStatus) -> Option<CrashReport> {
+        self.crashes.get(&node)?.of_end(now_ns, status).cloned()
+    }
+
+    /// The report of a runtime that has ended one of the processes of a node.
+    pub fn fatal_report(&self, node: usize) -> Option<&CrashReport> {
+        self.crashes.get(&node)?.fatal()
+    }
+
+    /// That report has been checked.
+    pub fn settle_fatal_report(&mut self, node: usize) {
+        self.crashes.entry(node).or_default().settle();
+    }
+
+    /// The reason for an end with a report. The last lines of the log lack the beginning of a long one.
+    pub fn with_report(&self, node: usize, reason: Option<String>, report: Option<&CrashReport>) -> Option<String> {
+        let Some(report) = report else { return reason };
+        let is_whole = self.words.get(&node).is_some_and(|words| words.contains(&report.headline));
+        reason.filter(|_| is_whole).or_else(|| Some(report.error().to_owned()))
+    }
+
     pub fn has_panic(&self, node: usize) -> bool {
         self.words.get(&node).is_some_and(LastWords::has_panic)
     }
@@ -118,9 +144,10 @@ impl Logs {
         why + &self.last_reason(node).map(|line| format!("; its log ends with `{}`", shown(&line))).unwrap_or_default()
     }
 
-    /// The line at the end of a node's log that names a cause, or else the last one.
+    /// The line at the end of a node's log that names a cause, or else the last one. A second line may follow.
     pub fn last_reason(&self, node: usize) -> Option<String> {
-        self.words.get(&node).and_then(LastWords::reason)
+        let words = self.words.get(&node)?;
+        words.reason().map(|reason| words.with_later_cause(reason))
     }
 
     /// The last line of a node about a write to a read-only folder, and its time.

@@ -1,7 +1,9 @@
 //! The programs of the system: their starts, their stops, and whether they listen. `ends` has the ways in which they
-//! end by themselves.
+//! end by themselves, `crashes` the reports of crashes, and `exits` the ends that `restart` allows.
 
+mod crashes;
 mod ends;
+mod exits;
 
 use std::{collections::BTreeSet, process::ExitStatus};
 
@@ -16,6 +18,10 @@ use machine::{
 };
 
 pub use self::ends::{Around, refuse_read_only};
+use self::{
+    crashes::{End, LateCrash},
+    exits::Exits,
+};
 use super::{
     commands,
     logs::Logs,
@@ -50,6 +56,10 @@ pub struct Servers {
     all: Vec<Server>,
     /// The kinds of machines that have been ready. Their later ends are no mistakes of the system file.
     worked: BTreeSet<String>,
+    /// The first crash after which its program went on or started again.
+    late_crash: Option<LateCrash>,
+    /// The function in which the crash happened that fails the run.
+    crashed_in: Option<String>,
 }
 
 #[derive(Default)]
@@ -71,7 +81,11 @@ struct Server {
     /// The ports on which it has listened before its first fault.
     ports: Vec<u16>,
     /// A crash during the first start. It counts if the system then works, and otherwise the set-up is wrong.
-    early_crash: Option<Fact>,
+    early_crash: Option<End>,
+    /// Whether it has counted as ready before that crash.
+    was_ready: bool,
+    /// The ends that `restart` has allowed, with any status.
+    exits: Exits,
     /// The longest time that it has run before a failure which `restart` allows, and the number of those.
     longest_life: Nanos,
     failures: u32,
@@ -98,7 +112,12 @@ impl Server {
 
 impl Servers {
     pub fn new(count: usize) -> Self {
-        Self { all: (0..count).map(|_| Server::default()).collect(), worked: BTreeSet::new() }
+        Self {
+            all: (0..count).map(|_| Server::default()).collect(),
+            worked: BTreeSet::new(),
+            late_crash: None,
+            crashed_in: None,
+        }
     }
 
     pub fn runs(&self, node: usize) -> bool {
@@ -164,11 +183,6 @@ impl Servers {
         self.all.iter().position(|server| server.program.is_none() && server.repeated.1 >= CRASH_LOOP)
     }
 
-    /// A crash during the first start. It counts if the system then works, and otherwise the set-up is wrong.
-    pub fn take_early_crash(&mut self, node: usize) -> Option<Fact> {
-        self.all[node].early_crash.take()
-    }
-
     /// Whether something may change without an event: a process in the background, or the ports of an awaited start.
     pub fn have_silent_work(&self, awaits_ready: bool) -> bool {
         self.all.iter().any(|server| server.status.is_some() || awaits_ready && server.is_starting)
@@ -201,6 +215,7 @@ impl Servers {
         }
         logs.begin_anew(node);
         (server.started_ns, server.is_starting) = (core.now_ns(), core.phase() == Phase::Work);
+        server.exits.note_start(server.started_ns);
         let (was_upgraded, upgrade) =
             (core.is_upgraded(node), description.upgrade.as_ref().filter(|_| server.wants_upgrade));
         let program = self.command(core, node, upgrade.unwrap_or(&description.command));

@@ -16,7 +16,10 @@ use crate::{
 };
 
 /// A program must stay up for so much longer than it did before any of its failures.
-const MARGIN: Nanos = Nanos::secs(2);
+pub const MARGIN: Nanos = Nanos::secs(2);
+
+/// The words for a program that never stays up.
+const ENDS_AGAIN: &str = "it ends again and again";
 
 /// A program that has not come back.
 struct Absence {
@@ -66,12 +69,19 @@ fn first_absence(world: &mut World<'_>) -> Result<Option<Absence>, Stop> {
     for node in world.core.machines.nodes() {
         let until_ns = world.core.after(recovery);
         if !stays_up(world, node)? {
-            let words = "it ends again and again".to_owned();
-            let why = world.logs.with_last_words(node, format!("{words}, although all faults have ended"));
-            return Ok(Some(Absence { node, why, words, until_ns }));
+            return Ok(Some(Absence { node, why: ends_again(world, node), words: ENDS_AGAIN.to_owned(), until_ns }));
         }
     }
     Ok(None)
+}
+
+/// Reports a program that never stays up.
+pub fn report_loop(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
+    silent(world, node, ends_again(world, node), ENDS_AGAIN)
+}
+
+fn ends_again(world: &World<'_>, node: usize) -> String {
+    world.logs.with_last_words(node, format!("{ENDS_AGAIN}, although all faults have ended"))
 }
 
 /// A program that has ended with a failure, as `restart` allows, must now run for longer than it did then.

@@ -20,7 +20,7 @@ use crate::{
         Entries, Fact,
         excuse::{Cause, Kept},
     },
-    last_words::{cause, names_a_mistake},
+    last_words::{cause_with_files, names_a_mistake},
     run::{
         core::{Doubt, Phase, Reply, Stop},
         parts::{disks::Disks, operator::Errand, servers::demand_data},
@@ -282,7 +282,7 @@ fn give_up(world: &mut World<'_>, procedure: &Procedure<'_>, node: usize, why: &
     let Procedure { admin, errand, step, .. } = *procedure;
     let (name, machine, does) = (&admin.name, world.core.name(node), &procedure.present().action);
     let words = if admin.is_command { String::new() } else { format!("step {step}, `{}`: ", does.word()) };
-    let (site, is_check) = (format!("{name}: {}", cause(why)), matches!(does, Do::Check(_)));
+    let (site, is_check) = (format!("{name}: {}", cause_with_files(why)), matches!(does, Do::Check(_)));
     let fact = Fact::AdminFailed {
         name: Text::from(&name[..]),
         why: format!("for {machine}: {words}{why}").into(),

@@ -22,7 +22,7 @@ use crate::{
     check::ledger,
     client::orders::Kind,
     facts::{Fact, excuse::Excused},
-    last_words::cause,
+    last_words::{cause, clauses, files},
     run::{
         core::{Reply, Stop, fail},
         parts::{
@@ -114,7 +114,7 @@ pub fn lose_if_damaged(world: &mut World<'_>, node: usize) -> Result<bool, Stop>
 /// A machine has not recovered. `words` tell this failure from others.
 pub fn silent<T>(world: &mut World<'_>, node: usize, why: String, words: &str) -> Result<T, Stop> {
     let ended = world.logs.last_reason(node).filter(|_| !world.servers.runs(node));
-    let ended = ended.map(|line| format!(": {}", cause(&line))).unwrap_or_default();
+    let ended = ended.map_or_else(|| files(words), |lines| clauses(&lines));
     let site = format!("{}: {}{ended}", world.core.kind(node), cause(words));
     world.core.fact(node, Fact::Silent { why: Text::from(why), site });
     Err(Stop::Violated)

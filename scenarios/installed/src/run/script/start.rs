@@ -6,7 +6,6 @@ use harness::plan::Nanos;
 use machine::{Program, cluster::HostId, disk::DiskModel};
 
 use crate::{
-    facts::Fact,
     last_words::shown,
     run::{
         core::{Phase, Reply, Stop, fail},
@@ -56,6 +55,7 @@ pub fn start_all(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
     let until_ns = world.core.after(world.core.system.limits.recovery);
     for node in members.clone() {
         check_start(world, node, until_ns)?;
+        world.servers.note_first_answer(node);
     }
     // A part of a program may fail a moment later, for example because its port is taken.
     world.pause(QUIET_START)?;
@@ -66,7 +66,7 @@ pub fn start_all(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
     }
     world.core.enter(Phase::Trial);
     for node in world.core.machines.nodes() {
-        world.servers.take_early_crash(node).into_iter().for_each(|crash| world.core.fact(node, crash));
+        world.servers.report_early_crash(&mut world.core, node);
     }
     for number in 0..world.core.system.client.count as usize + usize::from(world.core.machines.has_operator()) {
         give_disk(world, world.core.machines.client(number), world.core.settings.client.user)?
@@ -123,6 +123,7 @@ fn start_in_order(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
             continue;
         };
         if world.core.now_ns() >= until_ns || !world.servers.runs(other) && !world.core.will_start(other) {
+            blame_crash(world)?;
             let (why, node, other) =
                 (world.logs.with_last_words(other, why), world.core.name(node), world.core.name(other));
             return fail("system-starts", format!("`{node}` waits in vain for `{other}`: {why}"));
@@ -183,16 +184,23 @@ fn find_paths(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
 fn check_start(world: &mut World<'_>, node: usize, until_ns: u64) -> Result<(), Stop> {
     let name = &world.core.system.nodes[node].name;
     wait_until_ready(world, node, until_ns)?.or_else(|why| {
-        let crash = match world.servers.take_early_crash(node) {
-            Some(Fact::Ended { how, .. }) => format!("; {how}"),
-            _ => String::new(),
-        };
+        blame_crash(world)?;
+        let crash = world.servers.early_crash(node).map(|how| format!("; {how}")).unwrap_or_default();
         let remedy = match world.programs.has_image(node) && why.contains("ermission denied") {
             true => "; large folders of an image belong to root here, so make a volume of the one that it writes in",
             false => "",
         };
         fail("system-starts", format!("`{name}` cannot be used, although no fault occurred: {why}{crash}{remedy}"))
     })
+}
+
+/// Fails the run if the system does not start because a program has crashed after it was ready.
+fn blame_crash(world: &mut World<'_>) -> Result<(), Stop> {
+    let crashed = world.core.machines.nodes().find(|node| world.servers.has_crashed_when_ready(*node));
+    // The run that follows as an ordinary user decides about a program that may refuse root.
+    let Some(node) = crashed.filter(|_| !world.logs.doubts_root()) else { return Ok(()) };
+    world.servers.report_early_crash(&mut world.core, node);
+    Err(Stop::Violated)
 }
 
 /// Writes the files of a machine, and runs its set-up.

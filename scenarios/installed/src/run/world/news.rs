@@ -54,6 +54,7 @@ pub fn take(world: &mut World<'_>) -> Result<(), Stop> {
     world.entries.take(&mut world.core);
     world.logs.follow_files(&mut world.core, false)?;
     let (servers, mut around) = world.for_servers();
+    servers.watch_reports(&mut around);
     servers.watch_background(&mut around)?;
     for node in world.core.machines.nodes() {
         if world.servers.notice_start(&mut world.core, node) {

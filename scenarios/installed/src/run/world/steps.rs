@@ -52,7 +52,7 @@ pub fn step(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
         Err(why) => Err(why),
     };
     if done.is_ok() && !action.sort().is_passive() {
-        world.faults.note_fault(&world.core, action.kind());
+        world.faults.note_fault(&mut world.core, action.kind());
         world.faults.note_test(world.template.as_ref().is_some_and(|template| !template.is_over()));
     }
     if matches!(action, Action::Count { .. } | Action::Ask { .. }) {

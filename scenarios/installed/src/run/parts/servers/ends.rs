@@ -8,8 +8,7 @@ use harness::{
 };
 use machine::cluster::{Death, HostId, ProgramId};
 
-use super::{STOP_MAX, Servers};
-use crate::spec::terms::Gap;
+use super::{End, STOP_MAX, Servers};
 use crate::{
     facts::{
         Fact,
@@ -24,7 +23,7 @@ use crate::{
             programs::{Programs, is_not_found, not_found},
         },
     },
-    spec::{container::State, settings::Restart},
+    spec::{container::State, settings::Restart, terms::Gap},
 };
 
 /// An end within this time after an error of the disk is its effect. The program starts again after the same time.
@@ -78,8 +77,10 @@ impl Servers {
         server.is_daemon |= !is_stopping && (core.phase() == Phase::Start || core.is_upgraded(node) || is_first);
         let is_serving =
             !server.ports.is_empty() && server.missing_port(&core.cluster.listens(node as HostId)).is_none();
+        // A container ends with its main process, as in Docker.
+        let goes_on = status.success() && (server.is_daemon || is_serving) && !around.programs.has_image(node);
         // The first process of a program that stops may be just a shell.
-        if !is_stopping && !(status.success() && (server.is_daemon || is_serving)) {
+        if !is_stopping && !goes_on {
             return self.exited(around, node, status);
         }
         server.status = Some(status);
@@ -99,7 +100,8 @@ impl Servers {
         let is_awaited = core.settings.after.iter().flatten().any(|awaited| *awaited == (node, State::Done));
         let is_job =
             programs.has_image(node) && !self.has_ports(node) && core.settings.nodes[node].restart != Restart::Always;
-        if !status.success() || !self.is_up(node) || !(is_job || is_awaited && is_start) {
+        let has_crashed = logs.crash_report(node, now_ns, status).is_some();
+        if !status.success() || has_crashed || !self.is_up(node) || !(is_job || is_awaited && is_start) {
             return Ok(false);
         }
         self.kill(core, node, Exit::Exited(Text::from(status.to_string())));
@@ -129,12 +131,14 @@ impl Servers {
 
     /// A program that was asked to stop is gone. Its status means nothing, because many report the signal with it.
     fn stopped(&mut self, around: &mut Around<'_, '_>, node: usize, cause: Exit) -> Result<(), Stop> {
-        let reason = around.logs.reason(around.core, node, LastWords::crash)?.filter(|_| around.logs.has_panic(node));
-        let has_failed = self.all[node].status.is_some_and(|status| !status.success());
-        if let Some(reason) = reason.filter(|_| has_failed) {
+        let reason = around.logs.reason(around.core, node, LastWords::crash)?;
+        let (status, now_ns) = (self.all[node].status.unwrap_or_default(), around.core.now_ns());
+        let report = around.logs.crash_report(node, now_ns, status).filter(|report| !report.gives_up());
+        let has_crashed = report.is_some() || around.logs.has_panic(node) && !status.success();
+        if let Some(reason) = around.logs.with_report(node, reason, report.as_ref()).filter(|_| has_crashed) {
             self.excuse_disk(around, node, &reason);
-            let fact = end(around.core, node, ["it panics while it stops", "panic while it stops"], Some(reason));
-            around.core.fact(node, fact);
+            let end = End::new(around.core, node, ["it panics while it stops", "panic while it stops"], Some(&reason));
+            self.report(around.core, node, end.with_report(report.as_ref()));
         }
         let down = self.kill(around.core, node, cause).filter(|_| around.core.phase() != Phase::Healed);
         around.core.at(down.unwrap_or(Nanos::ZERO), Task::Start(node));
@@ -144,6 +148,8 @@ impl Servers {
     /// A program has ended although no step asked it to.
     fn exited(&mut self, around: &mut Around<'_, '_>, node: usize, status: ExitStatus) -> Result<(), Stop> {
         let reason = around.logs.reason(around.core, node, LastWords::reasons)?;
+        let report = around.logs.crash_report(node, around.core.now_ns(), status);
+        let reason = around.logs.with_report(node, reason, report.as_ref());
         let (words, core) = (reason.as_deref().map(last_words::shown).unwrap_or_default(), &mut *around.core);
         let is_mistake = is_not_found(status) || core.is_upgraded(node) && last_words::names_a_mistake(&words);
         if is_mistake && !self.has_worked(core, node) {
@@ -151,43 +157,66 @@ impl Servers {
             return not_found(&format!("`{key}` of `{}`", core.name(node)), &words);
         }
         self.kill(core, node, Exit::Exited(Text::from(status.to_string())));
+        // Without words, only the status tells ends apart.
+        let kind = if reason.is_some() { "exit".to_owned() } else { format!("silent exit, {}", spelled(status)) };
+        let end = End::new(core, node, [&status.to_string(), &kind], reason.as_deref()).with_report(report.as_ref());
         let (policy, is_damaged) = (core.settings.nodes[node].restart, core.is_excused(node, Excused::Silence));
-        if is_damaged {
-            // Its excuse lasts.
-        } else if policy == Restart::Always || policy == Restart::OnFailure && !status.success() {
-            core.excuse(Cause::RestartPolicy, &[node]);
-        } else if self.all[node].awaited.is_some() && around.faults.has_faulted() && !around.logs.has_panic(node) {
-            core.excuse(Cause::Joining, &[node]);
-        } else {
-            self.excuse_disk(around, node, &words);
+        let has_crashed = report.as_ref().is_some_and(|report| !report.gives_up());
+        // The excuse of a damaged machine lasts.
+        if !is_damaged {
+            self.excuse_exit(around, node, status, &words);
+        }
+        let is_excused = around.core.is_excused(node, Excused::Ends);
+        if is_excused && has_crashed && !is_damaged && !self.is_of_disk(around, node, &words) {
+            self.keep_late_crash(around.core, node, end.clone());
         }
         let core = &mut *around.core;
-        let is_excused = core.is_excused(node, Excused::Ends);
         if is_excused || core.phase() != Phase::Start {
-            // Without words, only the status tells ends apart.
-            let kind = if reason.is_some() { "exit".to_owned() } else { format!("silent exit, {}", spelled(status)) };
-            let fact = end(core, node, [&status.to_string(), &kind], reason);
             if policy != Restart::Never && !status.success() && !is_damaged {
-                self.count_repetition(core, node, &fact);
+                self.count_repetition(core, node, &end.site);
             }
-            core.fact(node, fact);
+            self.report(core, node, end);
+        } else if has_crashed {
+            self.keep_early_crash(core, node, end);
         }
         if is_damaged {
             self.abandon(core, node)?;
         } else if is_excused {
-            if policy != Restart::Never && !status.success() {
-                let server = &mut self.all[node];
-                server.longest_life = server.longest_life.max(Nanos(core.now_ns() - server.started_ns));
-                server.failures += 1;
+            if policy != Restart::Never {
+                let has_error = report.is_some() || last_words::is_error(&words);
+                self.count_exit(around, node, status, has_error);
             }
-            core.at(EFFECT, Task::Start(node));
+            around.core.at(EFFECT, Task::Start(node));
         }
         Ok(())
     }
 
+    /// Excuses an exit with these words if `restart`, a procedure or a fault of the disk allows it.
+    fn excuse_exit(&self, around: &mut Around<'_, '_>, node: usize, status: ExitStatus, words: &str) {
+        let policy = around.core.settings.nodes[node].restart;
+        if policy == Restart::Always || policy == Restart::OnFailure && !status.success() {
+            around.core.excuse(Cause::RestartPolicy, &[node]);
+        } else if self.all[node].awaited.is_some() && around.faults.has_faulted() && !around.logs.has_panic(node) {
+            around.core.excuse(Cause::Joining, &[node]);
+        } else {
+            self.excuse_disk(around, node, words);
+        }
+    }
+
+    /// Counts an exit of a program with the key `restart`.
+    fn count_exit(&mut self, around: &mut Around<'_, '_>, node: usize, status: ExitStatus, has_error: bool) {
+        let may_be_job = status.success() && !has_error && !self.has_ports(node);
+        let server = &mut self.all[node];
+        let life = Nanos(around.core.now_ns() - server.started_ns);
+        server.exits.note(life, may_be_job, around.faults.first_ns());
+        if !status.success() {
+            server.longest_life = server.longest_life.max(life);
+            server.failures += 1;
+        }
+    }
+
     /// Counts the failures in a row that are equal to this one. Faults and missing peers explain a failure.
-    fn count_repetition(&mut self, core: &Core<'_>, node: usize, failure: &Fact) {
-        let Fact::Ended { site, .. } = failure else { return };
+    fn count_repetition(&mut self, core: &Core<'_>, node: usize, site: &str) {
         let are_peers_up = core.machines.members().into_iter().all(|peer| peer == node || self.is_up(peer));
         let (last_site, count) = &self.all[node].repeated;
         let count = match core.phase() == Phase::Healed && are_peers_up {
@@ -195,7 +224,7 @@ impl Servers {
             true => 1,
             false => 0,
         };
-        self.all[node].repeated = (site.clone(), count);
+        self.all[node].repeated = (site.to_owned(), count);
     }
 
     /// A signal has ended a process of a node's program.
@@ -204,33 +233,46 @@ impl Servers {
             return Ok(());
         };
         let reason = around.logs.reason(around.core, node, LastWords::crash)?;
+        let report = around.logs.crash_report(node, around.core.now_ns(), ExitStatus::from_raw(death.signal));
+        let reason = around.logs.with_report(node, reason, report.as_ref());
         if may_be_of_disk {
             self.excuse_disk(around, node, reason.as_deref().unwrap_or_default());
         }
         let name = last_words::shown(&death.path.file_name().unwrap_or_default().to_string_lossy());
         let plain = name.replace(char::is_numeric, "");
         let kind = format!("{signal} in {}", plain.trim_end_matches(['.', '-']));
-        let fact = end(around.core, node, [&format!("`{name}` dies of {signal}"), &kind], reason);
+        let end = End::new(around.core, node, [&format!("`{name}` dies of {signal}"), &kind], reason.as_deref());
+        let end = end.with_function(death.function.as_deref()).with_report(report.as_ref());
         match around.core.phase() {
-            Phase::Start => drop(self.all[node].early_crash.get_or_insert(fact)),
-            _ => around.core.fact(node, fact),
+            Phase::Start => self.keep_early_crash(around.core, node, end),
+            _ => self.report(around.core, node, end),
         }
         Ok(())
     }
 
-    /// Excuses an end with these words if a fault of the disk can have caused it. A call must have failed since the
-    /// start. Once the fault is healed, the program must end at once, or name the error.
-    fn excuse_disk(&self, Around { core, faults, .. }: &mut Around<'_, '_>, node: usize, words: &str) {
+    /// Excuses an end with these words if a fault of the disk can have caused it.
+    fn excuse_disk(&self, around: &mut Around<'_, '_>, node: usize, words: &str) {
+        if self.is_of_disk(around, node, words) {
+            around.core.excuse(Cause::DiskError, &[node]);
+        }
+    }
+
+    /// Whether a fault of the disk can have caused an end with these words. A call must have failed since the start.
+    /// Once the fault is healed, the program must end at once, or name the error.
+    pub(super) fn is_of_disk(
+        &self,
+        Around { core, faults, .. }: &mut Around<'_, '_>,
+        node: usize,
+        words: &str,
+    ) -> bool {
         let started_ns = self.all[node].started_ns;
         let Some(error_ns) = core.cluster.disk_error_ns(node as HostId).filter(|at_ns| *at_ns >= started_ns) else {
-            return;
+            return false;
         };
         let lower = words.to_lowercase();
         let is_named = ["no space left", "input/output error", "i/o error"].iter().any(|error| lower.contains(error));
         let passed_ns = core.now_ns() - error_ns;
-        if faults.is_disk_full(node) || passed_ns <= EFFECT.0 || is_named && passed_ns <= STOP_MAX.0 {
-            core.excuse(Cause::DiskError, &[node]);
-        }
+        faults.is_disk_full(node) || passed_ns <= EFFECT.0 || is_named && passed_ns <= STOP_MAX.0
     }
 }
 
@@ -241,14 +283,6 @@ pub fn refuse_read_only(core: &Core<'_>, programs: &Programs, node: usize, words
     }
     let remedy = "large folders of an image are read-only; make a volume of the folder that it writes in";
     fail("read-only", format!("a program of `{}` fails with `{words}`; {remedy}", core.name(node)))
-}
-
-/// The fact of an end. `how` is for people, and `kind` for the fingerprint.
-fn end(core: &Core<'_>, node: usize, [how, kind]: [&str; 2], reason: Option<String>) -> Fact {
-    let site = format!("{}: {kind}", core.kind(node));
-    let Some(reason) = reason else { return Fact::Ended { how: Text::from(how), site } };
-    let how = Text::from(format!("{how}: {}", last_words::shown(&reason)));
-    Fact::Ended { how, site: reason.lines().fold(site, |site, line| format!("{site}: {}", last_words::cause(line))) }
 }
 
 /// A status in words, because fingerprints have no numbers.

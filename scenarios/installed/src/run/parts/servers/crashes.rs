@@ -1,0 +1,147 @@
+//! Makes the facts of ends, and keeps the crashes that fail a run only later.
+//!
+//! A crash during the first start may be a mistake of the system file, so it waits until that is known. After a panic
+//! that `restart` or a wrapper survives, the run goes on, as a real system does. It fails at its end, so that a worse
+//! effect, such as a crash loop or a lost write, gives the fingerprint.
+
+use harness::{Body, event::Text};
+
+use super::{Around, QUIET_START, Servers};
+use crate::{
+    facts::{Fact, excuse::Excused},
+    last_words::{self, CrashReport},
+    run::core::Core,
+};
+
+/// An exit or a crash.
+#[derive(Clone)]
+pub struct End {
+    /// The words for people, and those for the fingerprint.
+    how: String,
+    pub site: String,
+    /// The function in which the program crashed.
+    function: Option<String>,
+}
+
+/// A crash that is reported at the end of the run.
+pub struct LateCrash {
+    node: usize,
+    /// The number of the start.
+    start: u32,
+    at_ns: u64,
+    end: End,
+}
+
+impl End {
+    /// `how` is for people, and `kind` for the fingerprint.
+    pub fn new(core: &Core<'_>, node: usize, [how, kind]: [&str; 2], reason: Option<&str>) -> Self {
+        let site = format!("{}: {kind}{}", core.kind(node), last_words::clauses(reason.unwrap_or_default()));
+        let how = reason.map_or_else(|| how.to_owned(), |reason| format!("{how}: {}", last_words::shown(reason)));
+        Self { how, site, function: None }
+    }
+
+    /// Adds the function in which the program crashed, unless one is known.
+    pub fn with_function(self, function: Option<&str>) -> Self {
+        Self { function: self.function.or_else(|| function.map(last_words::shown)), ..self }
+    }
+
+    /// The same for the function that a report names.
+    pub fn with_report(self, report: Option<&CrashReport>) -> Self {
+        self.with_function(report.and_then(|report| report.function.as_deref()))
+    }
+
+    fn words(&self) -> String {
+        self.function.as_ref().map_or_else(|| self.how.clone(), |name| format!("{}; it crashed in `{name}`", self.how))
+    }
+}
+
+impl Servers {
+    /// Records an end that has happened now.
+    pub(super) fn report(&mut self, core: &mut Core<'_>, node: usize, end: End) {
+        let now_ns = core.now_ns();
+        self.report_at(core, node, now_ns, end);
+    }
+
+    fn report_at(&mut self, core: &mut Core<'_>, node: usize, at_ns: u64, end: End) {
+        let fact = Fact::Ended { how: Text::from(end.words()), site: end.site };
+        if !core.is_excused(node, Excused::Ends) && !core.recorder.has_violation() {
+            self.crashed_in = end.function;
+        }
+        core.record(node, at_ns, Body::Node(fact));
+    }
+
+    /// The function in which the crash happened that fails the run.
+    pub fn crashed_in(&self) -> Option<&str> {
+        self.crashed_in.as_deref()
+    }
+
+    /// Keeps the first crash of a program during the first start of the system.
+    pub(super) fn keep_early_crash(&mut self, core: &mut Core<'_>, node: usize, end: End) {
+        let server = &mut self.all[node];
+        let is_guessed = core.system.nodes[node].ready.is_none();
+        if server.early_crash.is_none() {
+            server.was_ready |= is_guessed && core.now_ns() >= server.started_ns + QUIET_START.0;
+            server.early_crash = Some(end);
+        }
+    }
+
+    /// Notes that a program has answered during the first start of the system.
+    pub fn note_first_answer(&mut self, node: usize) {
+        self.all[node].was_ready |= self.all[node].early_crash.is_none();
+    }
+
+    /// The words for a crash during the first start.
+    pub fn early_crash(&self, node: usize) -> Option<String> {
+        self.all[node].early_crash.as_ref().map(End::words)
+    }
+
+    /// Whether such a crash is a bug even if the system does not start: the program was ready, and blames no set-up.
+    pub fn has_crashed_when_ready(&self, node: usize) -> bool {
+        let server = &self.all[node];
+        server.was_ready && server.early_crash.as_ref().is_some_and(|end| !last_words::may_be_of_setup(&end.how))
+    }
+
+    /// Records the crash of a program during the first start, if it had one.
+    pub fn report_early_crash(&mut self, core: &mut Core<'_>, node: usize) {
+        if let Some(end) = self.all[node].early_crash.take() {
+            self.report(core, node, end);
+        }
+    }
+
+    /// Keeps a crash for the end of the run. The exit of a program says more than the report that came before it.
+    pub(super) fn keep_late_crash(&mut self, core: &mut Core<'_>, node: usize, end: End) {
+        let start = core.starts(node);
+        if self.late_crash.as_ref().is_none_or(|known| (known.node, known.start) == (node, start)) {
+            self.late_crash = Some(LateCrash { node, start, at_ns: core.now_ns(), end });
+        }
+    }
+
+    /// Records that crash, with the time at which it happened.
+    pub fn report_late_crash(&mut self, core: &mut Core<'_>) {
+        if let Some(LateCrash { node, at_ns, end, .. }) = self.late_crash.take() {
+            self.report_at(core, node, at_ns, end);
+        }
+    }
+
+    /// Notices a process that its runtime has ended while the program goes on, as under a supervisor.
+    pub fn watch_reports(&mut self, around: &mut Around<'_, '_>) {
+        for node in 0..self.all.len() {
+            let is_open = self.late_crash.is_none() && self.runs(node);
+            let Some(report) = around.logs.fatal_report(node).filter(|_| is_open) else { continue };
+            // The rest of the report can name the function, or show that the program has recovered.
+            if report.is_complete(around.core.now_ns()) {
+                let report = report.clone();
+                self.keep_survived_crash(around, node, &report);
+            }
+        }
+    }
+
+    fn keep_survived_crash(&mut self, around: &mut Around<'_, '_>, node: usize, report: &CrashReport) {
+        let is_damaged = around.core.is_excused(node, Excused::Silence);
+        if !is_damaged && !report.gives_up() && !self.is_of_disk(around, node, report.error()) {
+            let end = End::new(around.core, node, ["one of its processes crashes", "exit"], Some(report.error()));
+            self.keep_late_crash(around.core, node, end.with_report(Some(report)));
+        }
+        around.logs.settle_fatal_report(node);
+    }
+}
