@@ -105,7 +105,7 @@ fn a_command_that_fails_is_a_failure_unless_a_step_has_killed_it() {
     let kill = "{ at = '1s', do = 'kill', node = 'db' }";
     let commands = [("singleton_driver_a", "sleep 2; echo the sum is wrong; exit 4"), ("finally_b", "exit 1")];
     expect(with_template(&commands, ""), 1, &["`t/singleton_driver_a` fails: exit status: 4: the sum is wrong"]);
-    expect(with_template(&commands, kill), 0, &["`t/finally_b` NEVER held"]);
+    expect(with_template(&commands, kill), 3, &["pass: ", "`t/finally_b` NEVER held", "no command ended"]);
     let waits = [("singleton_driver_a", "sleep 1d"), ("eventually_b", "exit 1")];
     expect(with_template(&waits, kill), 1, &["`t/eventually_b` fails"]);
     expect(with_template(&[("first_a", "")], ""), 3, &["has no driver"]);

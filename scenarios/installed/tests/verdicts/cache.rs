@@ -182,6 +182,7 @@ fn a_change_of_the_system_file_or_of_reenact_gives_a_new_disk() {
     let (folder, host) = (Folder::new(""), of_host());
     let release = |name: &str| {
         write(&host.path().join(name).join("tool"), &format!("echo {name}"), 0o755);
+        write(&host.path().join(name).join("sleep"), "#!/bin/sh\nexec /bin/sleep \"$@\"", 0o755);
         format!("[path]\nfirst = {}", json!(host.path().join(name)))
     };
     fs::set_permissions(host.path(), Permissions::from_mode(0o755)).expect("it is ours");

@@ -41,8 +41,9 @@ const SWITCHES: &[(&str, &str, &str, &str)] = &[
     ("counter", "doubles", CLOCK, "give at most"),
     ("bank", "burns", CLOCK, "the sum of all accounts changes from 30"),
     ("bank", "forgets", CLOCK, "the final balances fit no set of transfers"),
-    ("lease", "shares", CLOCK, "can rely on it for another"),
+    // This one comes first: with two clients, their pace decides which rule of a lease is broken first.
     ("lease", "hasty", CLOCK, "a lease of 1.000 s has ended"),
+    ("lease", "shares", CLOCK, "can rely on it for another"),
     ("lease", "same-token", CLOCK, "the fencing token 1 follows 1"),
 ];
 
