@@ -221,7 +221,7 @@ mod tests {
 
     /// The findings of the whole step for one file, beside a `World`.
     fn problems(path: &str, text: &str) -> Vec<(usize, String)> {
-        let world = "pub struct World<'a> { pub core: Core<'a>, pub logs: Logs, pub crew: Option<parts::Crew> }";
+        let world = "pub struct World<'a> { pub core: Core<'a>, pub logs: Logs, pub workers: Option<parts::Workers> }";
         let files = [(&format!("{SOURCES}run/world.rs")[..], world), (&format!("{SOURCES}{path}")[..], text)];
         let findings = crate::layers::check(&Workspace::of(&files));
         findings.into_iter().map(|finding| (finding.line, finding.problem)).collect()
@@ -233,7 +233,7 @@ mod tests {
             ("commands/init.rs", "use crate::{run::{self, world::World as W}, spec::*, system::a,};"),
             ("run.rs", "use self::parts::Logs;\nuse super::check::ALL;\nmod tests { use super::*; }"),
             ("run/once.rs", "use super::{Stop, script::play};"),
-            ("run/parts/logs.rs", "use super::{super::core::Core, crew};\npub(in crate::run) fn a() {}"),
+            ("run/parts/logs.rs", "use super::{super::core::Core, workers};\npub(in crate::run) fn a() {}"),
             ("run/parts.rs", "mod tests { use super::Logs; }\nuse super::core::Core;"),
             (
                 "spec.rs",
@@ -269,8 +269,8 @@ mod tests {
         let problem = |name| format!("`{name}` is the state of a part, and has a public field");
         let logs = "pub struct Line { pub text: u8 }\npub struct Logs<F: Fn()> {\nown: F,\npub(super) lines: u8 }";
         assert_eq!(problems("run/parts/logs.rs", logs), [(4, problem("Logs"))]);
-        assert_eq!(problems("run/parts/crew.rs", "pub struct Crew(pub u8);"), [(1, problem("Crew"))]);
-        assert_eq!(problems("run/parts/crew.rs", "pub struct Crew;\nimpl Crew { pub fn new() {} }"), []);
+        assert_eq!(problems("run/parts/workers.rs", "pub struct Workers(pub u8);"), [(1, problem("Workers"))]);
+        assert_eq!(problems("run/parts/workers.rs", "pub struct Workers;\nimpl Workers { pub fn new() {} }"), []);
         assert_eq!(problems("run/core.rs", "pub struct Core { pub now: u8 }"), []);
     }
 

@@ -85,9 +85,9 @@ pub enum Purpose {
     /// To count its processor time, its operations and its faults.
     Count,
     /// To learn the moments at which faults can strike.
-    Survey,
+    Recording,
     /// The same for the functions at which threads can be held.
-    SurveyFunctions,
+    RecordingFunctions,
     /// To learn the functions of the programs, and those that a plan reaches.
     Cover,
     /// To learn the files that the system uses.
@@ -391,7 +391,7 @@ fn ending(world: &mut World<'_>, failure: Option<Failure>) -> Observed {
     }
 }
 
-/// Does that with these machines. Returns the failure that ends the run without a verdict.
+/// Runs a plan for an observer on these machines. Returns the failure that ends the run without a verdict.
 fn play_for<'a>(world: &mut World<'a>, job: &Job, observer: Observer<'a>) -> Option<Failure> {
     world.core.observer = Some(observer);
     world.core.cluster.limits.deadline = Instant::now().checked_add(Installed::RUN_TIMEOUT);

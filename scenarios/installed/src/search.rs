@@ -8,14 +8,14 @@
 //! | `turns` | the families of plans, and the one that a seed gets |
 //! | `settings`, `loads` | the knobs of a plan, and those for hot keys and full logs |
 //! | `situation` | the situations of a system, and the steps that bring them about |
-//! | `survey`, `surveys` | a run that records file operations and log lines, and all such runs of a system |
-//! | `points` | the crash points in a survey |
-//! | `places` | the functions in a survey at which threads can be held |
+//! | `recording`, `recordings` | a run that records file operations and log lines, and all such runs of a system |
+//! | `points` | the crash points in a recording run |
+//! | `places` | the functions in a recording run at which threads can be held |
 //! | `chain` | steps that follow each other |
 //! | `crashes`, `pairs`, `rotation`, `holds` | the families whose steps do so |
 //! | `shapes` | the kinds of random plans |
 //! | `groups` | groups of steps after which systems often fail |
-//! | `aims` | faults that strike at the moments that a survey has found |
+//! | `aims` | faults that strike at the moments that a recording run has found |
 //! | `single` | single steps |
 
 mod aims;
@@ -27,23 +27,23 @@ mod loads;
 mod pairs;
 mod places;
 mod points;
+pub mod recording;
+mod recordings;
 mod rotation;
 mod settings;
 mod shapes;
 mod single;
 mod situation;
-pub mod survey;
-mod surveys;
 mod turns;
 
 use harness::{GenerateOptions, Plan, Scenario, Seed, Stream, evidence::Row, plan::Nanos, system::Unplanned};
 
 use self::{
     groups::Draw,
+    recordings::Recordings,
     settings::{draw_knobs, draw_knobs_of_admin},
     shapes::Shape,
     situation::Situation,
-    surveys::Surveys,
     turns::Family,
 };
 use crate::spec::{
@@ -61,7 +61,7 @@ pub const FAULTS: Scenario<Installed> = Scenario {
     histories: &[],
     generate: |seed, options| {
         let system = Description::parse(IDLE, ".").expect("the text is valid");
-        Planner { surveys: Surveys::default(), settings: system.settings(), system, is_of_costs: false }
+        Planner { recordings: Recordings::default(), settings: system.settings(), system, is_of_costs: false }
             .plan("faults", seed, options)
     },
 };
@@ -73,7 +73,7 @@ const IDLE: &str = "node.server.command = 'sleep infinity'";
 const OVERTIMES: u64 = 5;
 const OVERTIME_MAX: Nanos = Nanos::secs(3600);
 
-/// The number of first plans of pairs that have the choices of the survey.
+/// The number of first plans of pairs that have the choices of the recording run.
 const PAIRS_AS_RECORDED: u64 = 40;
 
 /// The knobs that a large campaign need not reach.
@@ -101,14 +101,14 @@ pub fn knobs_left_out(settings: &Settings) -> Vec<&'static str> {
 pub struct Planner {
     system: Description,
     settings: Settings,
-    surveys: Surveys,
+    recordings: Recordings,
     is_of_costs: bool,
 }
 
 impl Planner {
     pub fn new(system: &Description) -> Self {
         let settings = system.settings();
-        Self { system: system.clone(), surveys: Surveys::of(system, &settings), settings, is_of_costs: false }
+        Self { system: system.clone(), recordings: Recordings::of(system, &settings), settings, is_of_costs: false }
     }
 
     /// Makes only random plans with a calm load. Steps that wait for the system would change with its costs.
@@ -116,7 +116,7 @@ impl Planner {
         Self { is_of_costs: true, ..self }
     }
 
-    /// The plan of a scenario and a seed, unless the set-up of a survey that it needs has failed.
+    /// The plan of a scenario and a seed, unless the set-up of a recording run that it needs has failed.
     pub fn try_plan(
         &self,
         scenario: &str,
@@ -126,7 +126,7 @@ impl Planner {
         self.plan_with_evidence(scenario, seed, options).map(|(plan, _)| plan)
     }
 
-    /// The plan of a scenario and a seed, with the evidence of the surveys that it has needed.
+    /// The plan of a scenario and a seed, with the evidence of the recording runs that it has needed.
     pub fn plan_with_evidence(
         &self,
         scenario: &str,
@@ -137,7 +137,8 @@ impl Planner {
         Ok((plan, evidence?))
     }
 
-    /// The plan of a scenario and a seed, for callers that cannot fail. After a failed survey, the plan lacks the aimed steps.
+    /// The plan of a scenario and a seed, for callers that cannot fail. After a failed recording run, the plan lacks
+    /// the aimed steps.
     pub fn plan(&self, scenario: &str, seed: u64, options: &GenerateOptions) -> Plan<Installed> {
         self.draw(scenario, seed, options).0
     }
@@ -148,16 +149,16 @@ impl Planner {
         seed: u64,
         options: &GenerateOptions,
     ) -> (Plan<Installed>, Result<Vec<Row>, Box<Unplanned<Installed>>>) {
-        let (root, surveys) = (Seed::new(seed).split(scenario), self.surveys.reader());
+        let (root, recordings) = (Seed::new(seed).split(scenario), self.recordings.reader());
         let admin = self.settings.operator.admins.iter().position(|admin| admin.name == scenario);
         let subject = admin.map(Situation::Admin).or((scenario == UPGRADE).then_some(Situation::Upgrade));
-        let (family, number, batch) = self.family(&surveys, subject, seed, root);
+        let (family, number, batch) = self.family(&recordings, subject, seed, root);
         let choices = &mut root.split("choices").stream();
         let (system, mut settings) = match (family, &batch) {
             (_, Some(batch)) => batch.variant.drawn(&self.system, batch.is_repeated, choices),
-            (Family::Pairs, _) => surveys.variants()[0].drawn(&self.system, number >= PAIRS_AS_RECORDED, choices),
+            (Family::Pairs, _) => recordings.variants()[0].drawn(&self.system, number >= PAIRS_AS_RECORDED, choices),
             // Other choices might start other programs, which lack the functions.
-            (Family::Holds, _) => surveys.variants()[0].drawn(&self.system, false, choices),
+            (Family::Holds, _) => recordings.variants()[0].drawn(&self.system, false, choices),
             (Family::Rotation, _) => self.with_machines(true, choices),
             (Family::Fill, _) => self.with_machines(false, choices),
             (Family::Random | Family::Crashes, _) => {
@@ -171,7 +172,7 @@ impl Planner {
             draw_knobs(&mut plan, &settings, &mut root.split("knobs").stream(), family);
         }
         let time = system.limits.time.min(plan.knobs.get(knobs::TIME));
-        let mut draw = Draw::new((&system, &settings), time, surveys, root.stream());
+        let mut draw = Draw::new((&system, &settings), time, recordings, root.stream());
         let mut trigger = subject.map(|subject| if subject == Situation::Upgrade { "upgraded" } else { "admin-ended" });
         let (mut is_of_admin, mut is_tour) = (matches!(family, Family::Crashes | Family::Pairs), false);
         match (family, &batch) {
@@ -201,7 +202,7 @@ impl Planner {
             plan.knobs
                 .set(knobs::OVERTIME, Nanos(time.0.saturating_mul(OVERTIMES) + draw.overtime.0).min(OVERTIME_MAX));
         }
-        let evidence = draw.surveys.failure().map_or_else(|| Ok(draw.surveys.evidence()), |it| Err(Box::new(it)));
+        let evidence = draw.recordings.failure().map_or_else(|| Ok(draw.recordings.evidence()), |it| Err(Box::new(it)));
         plan.steps = draw.finish();
         (plan, evidence)
     }
@@ -210,18 +211,18 @@ impl Planner {
     /// at gives way to a random plan.
     fn family<'a>(
         &'a self,
-        surveys: &surveys::Reader<'a>,
+        recordings: &recordings::Reader<'a>,
         subject: Option<Situation>,
         seed: u64,
         root: Seed,
     ) -> (Family, u64, Option<crashes::Batch<'a>>) {
         let (largest, of_largest) = self.system.chosen(|choice| choice.extreme(true));
-        let draw = Draw::new((&largest, &of_largest), largest.limits.time, self.surveys.reader(), root.stream());
+        let draw = Draw::new((&largest, &of_largest), largest.limits.time, self.recordings.reader(), root.stream());
         let (in_turn, number) = draw.turn(subject, seed);
         let (family, batch) = match in_turn {
             _ if self.is_of_costs => (Family::Random, None),
-            Family::Holds if surveys.places(subject.unwrap_or(Situation::Work)).is_none() => (Family::Random, None),
-            Family::Crashes => match crashes::batch(surveys, subject, number) {
+            Family::Holds if recordings.places(subject.unwrap_or(Situation::Work)).is_none() => (Family::Random, None),
+            Family::Crashes => match crashes::batch(recordings, subject, number) {
                 None => (Family::Random, None),
                 batch => (Family::Crashes, batch),
             },

@@ -81,8 +81,8 @@ impl System {
         self
     }
 
-    /// Each survey costs as much as a run, and each admin table needs one.
-    fn without_surveys(self) -> Self {
+    /// Each recording run costs as much as a run, and each admin table needs one.
+    fn without_recordings(self) -> Self {
         self.with("run.without = ['aimed-faults']")
     }
 
@@ -154,7 +154,7 @@ fn redis_keeps_acknowledged_writes() {
 #[test]
 fn redis_without_syncs_loses_a_write() {
     let broken = System::safe("redis").with("node.redis.count = 1\nnode.redis.command = '$ORIGINAL --appendfsync no'");
-    broken.with("remove = ['workload.log']").without_surveys().loses_a_write("faults --seeds 1..8");
+    broken.with("remove = ['workload.log']").without_recordings().loses_a_write("faults --seeds 1..8");
 }
 
 #[test]
@@ -175,7 +175,7 @@ fn a_cluster_of_redis_keeps_writes_through_failovers() {
 #[ignore = "night: it searches a further configuration"]
 fn a_cluster_of_redis_without_a_log_loses_a_write() {
     let broken = System::safe("redis-cluster").with("node.redis.command = '$ORIGINAL --appendonly no'");
-    broken.without_surveys().loses_a_write("faults --seeds 1..8");
+    broken.without_recordings().loses_a_write("faults --seeds 1..8");
 }
 
 #[test]
@@ -187,7 +187,7 @@ fn a_cluster_of_redis_keeps_writes_while_slots_move() {
 #[test]
 #[ignore = "night: it searches a further configuration"]
 fn a_move_that_drops_keys_loses_a_write() {
-    let broken = System::safe("redis-cluster.reshard").without_surveys();
+    let broken = System::safe("redis-cluster.reshard").without_recordings();
     let client = fs::read_to_string(broken.path("cluster.py")).expect("the client exists");
     let dropping = client.replace("MIGRATE {target['host']} 6379", "DEL").replace(" 0 {PATIENCE * 1000 // 2}", "");
     fs::write(broken.path("cluster.py"), dropping).expect("the directory is writable");
@@ -212,7 +212,7 @@ fn nginx_returns_whole_pages() {
 
 #[test]
 fn etcd_keeps_all_its_guarantees_without_snapshots() {
-    System::safe("etcd").without_surveys().keeps_writes("--seed 1");
+    System::safe("etcd").without_recordings().keeps_writes("--seed 1");
 }
 
 #[test]
@@ -225,7 +225,7 @@ fn etcd_is_linearizable_with_snapshots_and_compactions() {
 fn etcd_that_forgets_its_data_loses_a_write() {
     let broken =
         System::safe("etcd.snapshots").with("node.etcd.count = 1\nnode.etcd.command = 'rm -rf data; $ORIGINAL'");
-    let broken = broken.with("choices.AUTH = 'off'\nrun.faults = ['kill']").without_surveys();
+    let broken = broken.with("choices.AUTH = 'off'\nrun.faults = ['kill']").without_recordings();
     broken.loses_a_write("faults --seed 1");
 }
 
@@ -234,7 +234,7 @@ fn etcd_that_forgets_its_data_loses_a_write() {
 fn etcd_that_discards_a_torn_log_loses_a_write() {
     let command = "node.etcd.command = 'if grep -qs torn data/member/wal/*.wal; then rm -rf data; fi; $ORIGINAL'";
     let broken = System::safe("etcd.snapshots").with(&format!("node.etcd.count = 1\n{command}"));
-    let broken = broken.with("choices.AUTH = 'off'\nrun.faults = ['slow-link']").without_surveys();
+    let broken = broken.with("choices.AUTH = 'off'\nrun.faults = ['slow-link']").without_recordings();
     broken.loses_a_write("repair-log --seeds 1..4");
 }
 
@@ -264,7 +264,7 @@ fn nats_keeps_writes_through_kills() {
 #[test]
 fn nats_that_forgets_its_messages_loses_a_write() {
     let broken = System::safe("nats").with("node.nats.command = 'rm -rf data/jetstream/*/streams/S/msgs; $ORIGINAL'");
-    broken.with("remove = ['workload.log']").without_surveys().loses_a_write("faults --seeds 1..8");
+    broken.with("remove = ['workload.log']").without_recordings().loses_a_write("faults --seeds 1..8");
 }
 
 #[test]
@@ -280,12 +280,12 @@ fn nats_must_keep_the_stream_of_an_interrupted_command() {
 
 #[test]
 fn zookeeper_keeps_writes_without_power_losses() {
-    System::safe("zookeeper").without_surveys().keeps_writes("faults --seed 1");
+    System::safe("zookeeper").without_recordings().keeps_writes("faults --seed 1");
 }
 
 #[test]
 fn postgres_and_its_standby_agree() {
-    System::safe("postgres").without_surveys().keeps_writes("--seed 1");
+    System::safe("postgres").without_recordings().keeps_writes("--seed 1");
 }
 
 #[test]

@@ -25,7 +25,8 @@ pub enum Evidence {
     Against(String),
 }
 
-/// The counts of one run, for a system that has no [`Term`]s. `subject` names the obligation in any words, such as "the workload `lease`".
+/// The counts of one run, for a system that has no [`Term`]s. `subject` names the obligation in any words, such as "the
+/// workload `lease`".
 pub fn marks(subject: &str, evidence: &Evidence) -> impl Iterator<Item = (String, u64)> + use<> {
     let subject = Term::of_words(subject);
     let row = match evidence {

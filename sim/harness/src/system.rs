@@ -389,18 +389,18 @@ pub type Planner<S> = Box<dyn Fn(&str, u64, &GenerateOptions) -> Plan<S> + Send 
 pub type FalliblePlanner<S> =
     Box<dyn Fn(&str, u64, &GenerateOptions) -> Result<Plan<S>, Box<Unplanned<S>>> + Send + Sync>;
 
-/// The reason why a seed has no plan: a survey, which is a run that the planner needs, has failed.
+/// The reason why a seed has no plan: a recording run that the planner needs has failed.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Unplanned<S: System> {
-    /// The plan of the survey.
+    /// The plan of the recording run.
     pub plan: Plan<S>,
     /// The cause of its failure.
     pub why: String,
 }
 
 impl<S: System> Unplanned<S> {
-    /// The survey `plan` has failed because of `why`.
+    /// The recording run `plan` has failed because of `why`.
     pub fn new(plan: Plan<S>, why: impl Into<String>) -> Self {
         Self { plan, why: why.into() }
     }

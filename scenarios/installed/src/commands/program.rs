@@ -9,7 +9,7 @@ use super::{Commands, bench, open};
 use crate::{
     client,
     run::{self, Purpose},
-    search::survey,
+    search::recording,
     spec::Installed,
 };
 
@@ -42,7 +42,7 @@ pub fn inside() -> Option<ExitCode> {
 fn control() -> ExitCode {
     run::serve(|plan, job| match job.purpose {
         Purpose::Cover => run::answer(&run::counts::inside(plan, job)),
-        Purpose::Survey | Purpose::SurveyFunctions => run::answer(&survey::inside(plan, job)),
+        Purpose::Recording | Purpose::RecordingFunctions => run::answer(&recording::inside(plan, job)),
         Purpose::ListFiles => run::answer(&run::used::inside(plan, job)),
         _ => run::answer(&bench::inside(plan, job)),
     })

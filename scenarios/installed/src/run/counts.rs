@@ -14,7 +14,7 @@ use super::{
 };
 use crate::spec::Installed;
 
-/// A survey counts so many entries of a function. Each costs two signals.
+/// A recording run counts so many entries of a function. Each costs two signals.
 pub const COUNT_MAX: u8 = 32;
 
 /// The message for a system without functions.
@@ -66,7 +66,7 @@ pub struct Function {
     pub is_inlined: bool,
 }
 
-/// The entries of a function in a survey.
+/// The entries of a function in a recording run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Counted {
     pub is_own: bool,
@@ -136,8 +136,8 @@ fn describe(file: &CodeFile) -> Vec<Function> {
     description.functions.iter().map(function).collect()
 }
 
-/// Runs a survey in this isolated process. Returns the functions of the files that the first start has run, because
-/// each plan has those. A program that checks its own code may not start with breakpoints, and has none.
+/// Makes a recording run in this isolated process. Returns the functions of the files that the first start has run,
+/// because each plan has those. A program that checks its own code may not start with breakpoints, and has none.
 pub fn observe(plan: &Plan<Installed>, job: &Job, observer: Observer<'_>) -> (Observed, BTreeMap<String, Counted>) {
     let (settings, mut all) = (users::settings(&plan.setup, job.has_user), BTreeMap::<String, Counted>::new());
     let mut world = match job.world(plan, &settings, &RunOptions::default()) {

@@ -16,7 +16,7 @@
 //! | `clients` | the programs of all workloads, their orders and their counts |
 //! | `successes` | how each function of the clients has fared after the trial |
 //! | `keys`, `bursts` | the workload of keys, and the draw of its operations |
-//! | `crew`, `rounds` | the other workload of the run, and the draw of its operations |
+//! | `workers`, `rounds` | the other workload of the run, and the draw of its operations |
 //! | `operator` | the admin steps that wait or run |
 //! | `invariants` | the open questions of the invariants |
 //! | `assertions`, `lenient` | the messages that programs send through the SDKs of Antithesis |
@@ -27,7 +27,6 @@ pub mod bursts;
 pub mod clients;
 pub mod commands;
 pub mod containers;
-pub mod crew;
 pub mod disks;
 pub mod entries;
 pub mod faults;
@@ -44,3 +43,4 @@ pub mod successes;
 pub mod templates;
 mod throttle;
 pub mod traffic;
+pub mod workers;

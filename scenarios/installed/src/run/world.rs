@@ -29,7 +29,6 @@ use super::{
         assertions::Assertions,
         clients::Clients,
         containers::Opened,
-        crew::{self, Crew},
         entries::Entries,
         faults::Faults,
         invariants::{self, Questions},
@@ -40,6 +39,7 @@ use super::{
         servers::{self, Servers},
         templates::{self, Template},
         traffic::Traffic,
+        workers::{self, Workers},
     },
 };
 use crate::spec::{defects::SYNCS_DO_NOTHING, files, machines::Machines, operator::Command};
@@ -54,7 +54,7 @@ pub struct World<'a> {
     pub servers: Servers,
     pub clients: Clients,
     pub keys: Keys,
-    pub crew: Option<Crew<'a>>,
+    pub workers: Option<Workers<'a>>,
     pub operator: Operator,
     pub questions: Questions,
     pub assertions: Assertions,
@@ -75,7 +75,7 @@ impl<'a> World<'a> {
         let mut core = Core::new(machines, cluster, options)?;
         gaps.into_iter().for_each(|gap| core.gap(gap));
         let (programs, servers) = (Programs::new(containers), Servers::new(core.system.nodes.len()));
-        let (entries, keys, crew) = (Entries::new(&mut core), Keys::new(&core), Crew::new(&core));
+        let (entries, keys, workers) = (Entries::new(&mut core), Keys::new(&core), Workers::new(&core));
         let (logs, faults, clients, operator, questions, assertions, template, traffic, news) = Default::default();
         Ok(Self {
             core,
@@ -86,7 +86,7 @@ impl<'a> World<'a> {
             servers,
             clients,
             keys,
-            crew,
+            workers,
             operator,
             questions,
             assertions,
@@ -156,8 +156,8 @@ impl<'a> World<'a> {
             }
             Task::Resume => self.hold_clients(self.operator.holds_clients()),
             Task::StartWorkers => {
-                let (crew, mut around) = self.for_crew();
-                crew.fill_seats(&mut around)?;
+                let (workers, mut around) = self.for_workers();
+                workers.fill_seats(&mut around)?;
             }
             Task::Heal => steps::heal(self)?,
             Task::Drive => {
@@ -286,9 +286,9 @@ impl<'a> World<'a> {
     }
 
     /// Only runs that have a workload other than keys call this.
-    pub fn for_crew(&mut self) -> (&mut Crew<'a>, crew::Around<'_, 'a>) {
-        let Self { core, programs, clients, crew, .. } = self;
-        (crew.as_mut().expect("the run has a workload"), crew::Around { core, programs, clients })
+    pub fn for_workers(&mut self) -> (&mut Workers<'a>, workers::Around<'_, 'a>) {
+        let Self { core, programs, clients, workers, .. } = self;
+        (workers.as_mut().expect("the run has a workload"), workers::Around { core, programs, clients })
     }
 }
 
@@ -298,7 +298,7 @@ fn cluster(machines: &Machines<'_>) -> Result<Cluster, Stop> {
     let (folder, here) = (Path::new(&plan.setup.folder), plan.setup.here());
     let refused = |problem: &str| fail("folder", format!("{} {problem}", folder.display()));
     if !folder.is_dir() {
-        return refused("is no folder; run the command where the system file was, or correct `folder` in the plan");
+        return refused("is not a directory; run the command where the system file was, or correct `folder` in the plan");
     }
     if here.len() > files::ENTRIES_MAX {
         let most = files::ENTRIES_MAX;

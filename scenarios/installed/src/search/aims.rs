@@ -1,15 +1,15 @@
 //! Faults of random plans that strike at events: a sync, a rename, a line of a log.
 //!
-//! Each moment of a survey gets the same share of the faults, however often it comes. Changes of files get at least
-//! half of them, because logs have far more moments.
+//! Each moment of a recording run gets the same share of the faults, however often it comes. Changes of files get at
+//! least half of them, because logs have far more moments.
 
 use harness::plan::{Nanos, On, Step, When};
 
 use super::{
     groups::{Draw, ENDS},
+    recording::Moment,
     situation::Situation,
     spread,
-    survey::Moment,
 };
 use crate::spec::{
     operator::SAME,
@@ -78,7 +78,7 @@ impl Draw<'_> {
     }
 
     fn strike_into(&mut self, steps: &mut Vec<Step<Action>>, admin: usize, kind: Kind, is_last: bool) {
-        let took = self.surveys.first(Situation::Admin(admin)).map_or(Nanos::secs(1), |recorded| recorded.took);
+        let took = self.recordings.first(Situation::Admin(admin)).map_or(Nanos::secs(1), |recorded| recorded.took);
         let aims = self.moments(Situation::Admin(admin));
         match self.choose(aims).filter(|_| kind == Kind::Hold || self.stream.ratio(3, 4)) {
             Some(aim) => self.strike_at(steps, &aim, kind, is_last),
@@ -126,7 +126,7 @@ impl Draw<'_> {
     }
 
     fn moments(&self, situation: Situation) -> Vec<Aim> {
-        self.surveys.first(situation).into_iter().flat_map(|recorded| recorded.moments.clone()).collect()
+        self.recordings.first(situation).into_iter().flat_map(|recorded| recorded.moments.clone()).collect()
     }
 
     fn choose(&mut self, aims: Vec<Aim>) -> Option<Aim> {

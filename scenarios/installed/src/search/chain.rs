@@ -71,9 +71,9 @@ impl<'d, 'a> Chain<'d, 'a> {
         self.work(writes);
     }
 
-    /// Adds a check, if one has passed in the survey. An invariant may hold only once the clients have ended.
+    /// Adds a check, if one has passed in the recording run. An invariant may hold only once the clients have ended.
     pub fn check(&mut self) {
-        if self.draw.surveys.can_check() {
+        if self.draw.recordings.can_check() {
             self.then(Action::Check { lasting: None });
         }
     }

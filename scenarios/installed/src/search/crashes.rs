@@ -12,8 +12,8 @@ use super::{
     chain::{ANSWER, Chain, UNTIL_HEALED},
     groups::{Draw, ENDS},
     points::{Point, Recorded},
+    recordings::{Reader, Variant},
     situation::Situation,
-    surveys::{Reader, Variant},
     turns::in_turn,
 };
 use crate::spec::{
@@ -77,22 +77,23 @@ enum Turn {
 }
 
 /// The plan with this number, of one situation or of all. Returns `None` if there is no point.
-pub fn batch<'a>(surveys: &Reader<'a>, only: Option<Situation>, number: u64) -> Option<Batch<'a>> {
-    let first = surveys.variants().first()?;
-    // The survey of a procedure is made only when it has its turn.
+pub fn batch<'a>(recordings: &Reader<'a>, only: Option<Situation>, number: u64) -> Option<Batch<'a>> {
+    let first = recordings.variants().first()?;
+    // The recording run of a procedure is made only when it has its turn.
     let has_points = |situation: &Situation| {
-        let has = |variant| surveys.recorded(variant, *situation).is_some_and(|recorded| !recorded.points.is_empty());
-        situation.is_final(&first.settings) || surveys.variants().iter().any(has)
+        let has =
+            |variant| recordings.recorded(variant, *situation).is_some_and(|recorded| !recorded.points.is_empty());
+        situation.is_final(&first.settings) || recordings.variants().iter().any(has)
     };
     let all: Vec<Situation> = first.situations().iter().copied().filter(has_points).collect();
     let wanted: Vec<Situation> = all.iter().copied().filter(|it| only.is_none_or(|only| only == *it)).collect();
     let weight = |situation: Situation| match situation {
         // A plan has only one crash in such a situation.
         _ if situation.is_final(&first.settings) => 2,
-        _ => surveys
+        _ => recordings
             .variants()
             .iter()
-            .filter_map(|it| surveys.recorded(it, situation))
+            .filter_map(|it| recordings.recorded(it, situation))
             .map(Recorded::weight)
             .max()
             .unwrap_or(1),
@@ -101,10 +102,11 @@ pub fn batch<'a>(surveys: &Reader<'a>, only: Option<Situation>, number: u64) -> 
     let size = rounds(first, situation);
     let (mut batches, mut names) = (Vec::new(), BTreeSet::new());
     // The smallest system comes first, and those with other choices add only their new points.
-    let (mut variants, fewest) = (Vec::from_iter(surveys.variants()), surveys.variants().last()?.system.nodes.len());
+    let (mut variants, fewest) =
+        (Vec::from_iter(recordings.variants()), recordings.variants().last()?.system.nodes.len());
     variants.sort_by_key(|variant| (variant.position, variant.system.nodes.len()));
     for variant in variants.into_iter().filter(|variant| variant.situations().contains(&situation)) {
-        let Some(recorded) = surveys.recorded(variant, situation) else { continue };
+        let Some(recorded) = recordings.recorded(variant, situation) else { continue };
         let mut points: Vec<(bool, &Point)> = recorded.points.iter().map(|it| (!names.insert(&it.name), it)).collect();
         points.retain(|(is_known, _)| !is_known || variant.position == 0);
         points.sort_by_key(|(is_known, point)| (point.is_usual, *is_known, recorded.rank(point)));

@@ -6,7 +6,7 @@ use harness::{
     system::Setup as _,
 };
 
-use super::{chain::ANSWER, spread, surveys::Reader};
+use super::{chain::ANSWER, recordings::Reader, spread};
 use crate::spec::{
     Description,
     faults::suitable,
@@ -25,7 +25,7 @@ pub const GROUPS_COMPOSED: u64 = 8;
 pub struct Draw<'a> {
     pub system: &'a Description,
     pub settings: &'a Settings,
-    pub surveys: Reader<'a>,
+    pub recordings: Reader<'a>,
     pub stream: Stream,
     pub endpoints: Vec<String>,
     /// The time with faults.
@@ -43,7 +43,7 @@ impl<'a> Draw<'a> {
     pub fn new(
         (system, settings): (&'a Description, &'a Settings),
         time: Nanos,
-        surveys: Reader<'a>,
+        recordings: Reader<'a>,
         mut stream: Stream,
     ) -> Self {
         let allowed = if settings.has_faults { suitable(system, settings) } else { Vec::new() };
@@ -60,7 +60,7 @@ impl<'a> Draw<'a> {
         Self {
             system,
             settings,
-            surveys,
+            recordings,
             stream,
             endpoints: system.endpoints(),
             time,
@@ -122,7 +122,7 @@ impl<'a> Draw<'a> {
 
     /// Sometimes adds a check, a while after the last step.
     pub fn check_after(&mut self, steps: &mut Vec<Step<Action>>, wait: Nanos) {
-        if self.stream.ratio(1, 2) && self.settings.searches_with(SearchPart::Checks) && self.surveys.can_check() {
+        if self.stream.ratio(1, 2) && self.settings.searches_with(SearchPart::Checks) && self.recordings.can_check() {
             let when = When::After { step: steps.len() as u64, wait };
             steps.push(Step { when, action: Action::Check { lasting: None } });
         }

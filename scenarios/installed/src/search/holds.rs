@@ -38,7 +38,9 @@ impl Draw<'_> {
     pub fn holds(&mut self, subject: Option<Situation>, number: u64) {
         let members = self.members();
         let mut others = self.situations();
-        others.retain(|it| *it != Situation::Work && !it.is_final(self.settings) && self.surveys.places(*it).is_some());
+        others.retain(|it| {
+            *it != Situation::Work && !it.is_final(self.settings) && self.recordings.places(*it).is_some()
+        });
         let rounds = self.rounds(subject);
         let mut chain = Chain::new(self);
         chain.live();
@@ -48,7 +50,7 @@ impl Draw<'_> {
             let other =
                 (turn / 2).checked_rem(others.len() as u64).filter(|_| turn % 2 == 1).map(|at| others[at as usize]);
             let situation = subject.or(other).unwrap_or(Situation::Work);
-            if let Some(places) = chain.draw.surveys.places(situation) {
+            if let Some(places) = chain.draw.recordings.places(situation) {
                 chain.round(situation, places);
             }
         }
@@ -57,9 +59,9 @@ impl Draw<'_> {
 
     /// Only plans with checks are sure to get overtime. The rounds of others must fit into `time`.
     fn rounds(&self, subject: Option<Situation>) -> u64 {
-        match self.surveys.places(subject.unwrap_or(Situation::Work)) {
+        match self.recordings.places(subject.unwrap_or(Situation::Work)) {
             _ if subject.is_some_and(|it| it.is_final(self.settings)) => 1,
-            Some(places) if !self.surveys.can_check() => {
+            Some(places) if !self.recordings.can_check() => {
                 (self.time.0 / (places.took.clamp(ROUND[0], ROUND[1]).0 + BETWEEN.0)).clamp(1, ROUNDS)
             }
             _ => ROUNDS,

@@ -46,7 +46,7 @@ impl Draw<'_> {
             // A mixed cluster has no points, and a member that returns does the most at once.
             Situation::Upgrade => all.len().div_ceil(2) * 3,
             Situation::Rejoin => 4,
-            _ => self.surveys.first(situation).map_or(1, Recorded::weight),
+            _ => self.recordings.first(situation).map_or(1, Recorded::weight),
         };
         let weighted: Vec<(Situation, usize)> = all.iter().map(|it| (*it, weight(*it))).collect();
         let (situation, turn) = in_turn(&weighted, number).unwrap_or((Situation::Work, number));
@@ -72,11 +72,11 @@ impl Draw<'_> {
 impl Chain<'_, '_> {
     fn inside(&mut self, pairs: &Pairs) {
         let Pairs { situation, turn, .. } = *pairs;
-        let points = self.draw.surveys.first(situation).map_or(&[][..], |recorded| &recorded.points);
+        let points = self.draw.recordings.first(situation).map_or(&[][..], |recorded| &recorded.points);
         let (commands, mut procedures): (Vec<usize>, Vec<usize>) =
             pairs.tables.iter().partition(|admin| self.draw.is_command(**admin));
         procedures.retain(|_| !matches!(situation, Situation::Admin(_)));
-        let count = self.draw.surveys.variants().first().map_or(1, |first| rounds(first, situation));
+        let count = self.draw.recordings.variants().first().map_or(1, |first| rounds(first, situation));
         let rounds = if commands.is_empty() { 0 } else { count };
         for round in turn * rounds..(turn + 1) * rounds {
             // Alone, a command meets states that the others would change.

@@ -1,4 +1,4 @@
-//! Finds the functions in a survey at which plans hold threads.
+//! Finds the functions in a recording run at which plans hold threads.
 //!
 //! Races that survive for long lie in code that seldom runs. So a situation gets the functions that only it reaches,
 //! and normal work those that run less often than its operations.
@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use harness::plan::Nanos;
 
-use super::{points::Span, situation::Situation, survey::Survey};
+use super::{points::Span, recording::Recording, situation::Situation};
 use crate::run::counts::COUNT_MAX;
 
 /// The functions of a situation.
@@ -31,15 +31,15 @@ pub struct Place {
 }
 
 /// The situations that have functions.
-pub fn of(survey: &Survey, spans: &[Span]) -> BTreeMap<Situation, Places> {
-    let time = |step: u64| survey.steps.get(&(step as usize - 1)).map(|(at_ns, _)| *at_ns);
+pub fn of(recording: &Recording, spans: &[Span]) -> BTreeMap<Situation, Places> {
+    let time = |step: u64| recording.steps.get(&(step as usize - 1)).map(|(at_ns, _)| *at_ns);
     let spans: Vec<_> =
         spans.iter().filter_map(|span| Some((span.situation, time(span.first)?..time(span.last)?))).collect();
-    // A survey begins with normal work.
+    // A recording run begins with normal work.
     let usual_ns =
         spans.first().map_or(0, |(first, times)| if *first == Situation::Work { times.end } else { times.start });
     let mut all = BTreeMap::<Situation, Places>::new();
-    for (function, counted) in &survey.functions {
+    for (function, counted) in &recording.functions {
         let is_usual = counted.is_of_first_start || counted.times_ns.first().is_some_and(|first| *first < usual_ns);
         let is_frequent = counted.times_ns.get(usize::from(COUNT_MAX) - 1).is_some_and(|last| *last < usual_ns);
         for (situation, times) in spans.iter().filter(|(situation, _)| !is_usual || *situation == Situation::Work) {

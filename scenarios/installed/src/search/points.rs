@@ -1,4 +1,5 @@
-//! Finds the crash points in a survey. A point is a kind of file operation, of one kind of machine, in one situation.
+//! Finds the crash points in a recording run. A point is a kind of file operation, of one kind of machine, in one
+//! situation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,18 +10,18 @@ use harness::{
 
 use super::{
     chain::Chain,
+    recording::{Moment, Recording, Seen},
     situation::Situation,
-    survey::{Moment, Seen, Survey},
 };
 use crate::spec::{Description, settings::Settings, steps::Action};
 
-/// The mean time of a sync in a survey. One that takes far less had nothing to write, and makes no new state.
+/// The mean time of a sync in a recording run. One that takes far less had nothing to write, and makes no new state.
 pub const SYNC_TIME: Nanos = Nanos::millis(2);
 
 /// The fewest kinds of files in one directory that count as one.
 const LIKE_FILES: usize = 6;
 
-/// A situation in the plan of a survey.
+/// A situation in the plan of a recording run.
 pub struct Span {
     pub situation: Situation,
     pub center: String,
@@ -29,7 +30,7 @@ pub struct Span {
     pub last: u64,
 }
 
-/// All that a survey has seen of a situation.
+/// All that a recording run has seen of a situation.
 #[derive(Default)]
 pub struct Recorded {
     /// The rare ones come first.
@@ -92,26 +93,26 @@ impl Recorded {
     }
 }
 
-/// The records of the situations in a survey.
-pub fn of(survey: &Survey, spans: &[Span], system: (&Description, &Settings)) -> BTreeMap<Situation, Recorded> {
+/// The records of the situations in a recording run.
+pub fn of(recording: &Recording, spans: &[Span], system: (&Description, &Settings)) -> BTreeMap<Situation, Recorded> {
     let mut all = BTreeMap::<Situation, Recorded>::new();
     for span in spans {
-        let Some((began_ns, first)) = survey.steps.get(&(span.first as usize - 1)).copied() else { continue };
-        let end = survey.events.last().map(|last| (last.at_ns.max(began_ns), survey.events.len()));
+        let Some((began_ns, first)) = recording.steps.get(&(span.first as usize - 1)).copied() else { continue };
+        let end = recording.events.last().map(|last| (last.at_ns.max(began_ns), recording.events.len()));
         let (ended_ns, last) =
-            survey.steps.get(&(span.last as usize - 1)).copied().or(end).unwrap_or((began_ns, first));
+            recording.steps.get(&(span.last as usize - 1)).copied().or(end).unwrap_or((began_ns, first));
         let mut exited = BTreeSet::new();
         let is_inside = |seen: &Seen| {
             exited.extend((seen.moment.is_none() && span.situation == Situation::Stop).then_some(seen.host));
             !exited.contains(&seen.host)
         };
-        let events: Vec<Seen> = survey.events[first..last].iter().copied().filter(is_inside).collect();
+        let events: Vec<Seen> = recording.events[first..last].iter().copied().filter(is_inside).collect();
         let recorded = all.entry(span.situation).or_default();
         recorded.took = recorded.took.max(Nanos(ended_ns - began_ns));
         for moment in events.iter().filter_map(|seen| seen.moment) {
-            *recorded.moments.entry(survey.moments[moment].clone()).or_default() += 1;
+            *recorded.moments.entry(recording.moments[moment].clone()).or_default() += 1;
         }
-        for point in points(&survey.moments, (&events, began_ns), &span.center, system) {
+        for point in points(&recording.moments, (&events, began_ns), &span.center, system) {
             if recorded.points.iter().all(|known| known.name != point.name) {
                 recorded.points.push(point);
             }

@@ -22,7 +22,7 @@ pub fn draw_knobs(plan: &mut Plan<Installed>, settings: &Settings, stream: &mut 
     if is_random {
         plan.knobs.set(knobs::TIME, shorter.min(time));
     }
-    // With slow syncs, a point would come later than in the survey.
+    // With slow syncs, a point would come later than in the recording run.
     let (least, most) = if is_random && stream.ratio(1, 4) { (20_000, 300_000) } else { (100, 20_000) };
     let sync_time = spread(stream, Nanos(least * 1000), Nanos(most * 1000));
     if settings.searches_with(SearchPart::SlowSyncs) {

@@ -48,7 +48,7 @@ impl Situation {
         .to_owned()
     }
 
-    /// Whether it changes the system for good. It then comes once in a run, and has a survey of its own.
+    /// Whether it changes the system for good. It then comes once in a run, and has a recording run of its own.
     pub fn is_final(self, settings: &Settings) -> bool {
         self == Self::Upgrade || matches!(self, Self::Admin(admin) if !settings.operator.admins[admin].is_command)
     }
@@ -75,7 +75,7 @@ impl Draw<'_> {
         own.chain(self.admins().into_iter().map(Situation::Admin)).collect()
     }
 
-    /// The machines on which a survey may center a situation. It prefers the first one.
+    /// The machines on which a recording run may center a situation. It prefers the first one.
     pub fn centers(&self, situation: Situation) -> Vec<String> {
         let mut names = match situation {
             Situation::Admin(admin) => self.nodes_of_admin(admin),

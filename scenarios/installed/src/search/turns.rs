@@ -63,13 +63,14 @@ impl Draw<'_> {
     /// Whether the system file allows a family.
     fn has(&self, family: Family, subject: Option<Situation>) -> bool {
         let (settings, can_end) = (self.settings, !self.allowed_of(&ENDS).is_empty());
-        let can_aim = !self.surveys.variants().is_empty() && subject.is_none_or(|it| self.situations().contains(&it));
+        let can_aim =
+            !self.recordings.variants().is_empty() && subject.is_none_or(|it| self.situations().contains(&it));
         match family {
             Family::Random => true,
             _ if !settings.has_faults => false,
             Family::Crashes => can_aim && can_end && settings.searches_with(SearchPart::CrashPoints),
             // Without overtime, a plan might end before its subject.
-            Family::Pairs if subject.is_some() && !self.surveys.can_check() => false,
+            Family::Pairs if subject.is_some() && !self.recordings.can_check() => false,
             Family::Pairs => can_aim && !self.admins().is_empty() && settings.searches_with(SearchPart::Pairs),
             Family::Rotation => {
                 let can_leave = !self.allowed_of(&[Kind::Isolate, Kind::Kill, Kind::PowerLoss, Kind::Pause]).is_empty();

@@ -41,7 +41,7 @@ harness::closed_list! {
         SlowSyncs = "slow-syncs",
         /// Long outages, faults inside a partition, and faults during a recovery.
         ComposedFaults = "composed-faults",
-        /// Faults at the moments that a survey has found.
+        /// Faults at the moments that a recording run has found.
         AimedFaults = "aimed-faults",
         /// No plan has this part. Released system files may name it.
         Flapping = "flapping",

@@ -45,8 +45,8 @@ pub fn add(plan: &Plan<Installed>, failure: &Recorded, evidence: &Evidence, need
     let admins = settings.operator.admins.iter().filter(|admin| is_of_operator && is_named(&admin.name, failure));
     let is_in_plan = |name: &str| plan.steps.iter().any(|step| is_admin(&step.action, name));
     needs.had.extend(admins.filter(|admin| is_in_plan(&admin.name)).map(|admin| Sort::Admin.with(&[&admin.name])));
-    // A sound program prints no alarm, and never reaches an assertion `unreachable`. The checks of procedures fail in the
-    // name of the checker of invariants, although a file may have none.
+    // A sound program prints no alarm, and never reaches an assertion `unreachable`. The checks of procedures fail in
+    // the name of the checker of invariants, although a file may have none.
     let may_be_idle = |check: &str| match check {
         INVARIANTS => settings.operator.invariants.is_empty(),
         _ => [NO_ALARMS, ASSERTIONS].contains(&check),

@@ -142,7 +142,7 @@ fn status_98_of_a_write_says_that_it_had_no_effect() {
 }
 
 #[test]
-fn a_seed_whose_survey_fails_has_no_plan() {
+fn a_seed_whose_recording_fails_has_no_plan() {
     let plan = |server: &str| Folder::new(&format!("{server}{RUN}")).run(&["plan", "system.toml", "--seed", "2"]);
     let (status, text) = plan(&SERVER.replace("keeper", "absent"));
     assert!(status == 3 && text.contains("/here/absent") && !text.contains("steps = "), "{status}: {text}");

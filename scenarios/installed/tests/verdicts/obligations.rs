@@ -10,7 +10,7 @@ use crate::{
 
 const CLIENT: &str = "[client]\nwrite = './keeper set db $KEY $VALUE'\nread = './keeper get db $KEY'\nkeys = 4\n";
 
-/// Short runs without a survey. The kinds of faults follow.
+/// Short runs without a recording run. The kinds of faults follow.
 const RUN: &str = "[run]\ntime = '2s'\nrecovery = '3s'\nwithout = ['aimed-faults', 'early-ends']\nfaults = ";
 
 /// Runs the first seed of a system file, unless `arguments` name others.

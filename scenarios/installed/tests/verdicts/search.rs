@@ -212,7 +212,7 @@ fn random_plans_can_do_without_each_part_of_the_search() {
         ("forks", |plan| plan.contains("\"forks\" = true")),
         ("early-ends", |plan| plan.contains("\"rest\" = ")),
     ];
-    // Surveys take most of the time, so the other parts are compared without them.
+    // Recording runs take most of the time, so the other parts are compared without them.
     let (with_all, unaimed): (Vec<String>, Vec<String>) = (plans("[]"), plans("['aimed-faults']"));
     for (part, sign) in parts {
         let with_part = if part == "aimed-faults" { &with_all } else { &unaimed };

@@ -26,14 +26,15 @@ pub(crate) struct AnyPlan {
     /// The table `[recorded.needs]`. Plans of releases up to 0.4.0 lack it, and so do those that people write.
     pub needs: Option<Arc<Needs>>,
     pub body: Arc<Body>,
-    /// Whether this is a survey in the place of a plan. The user has asked for neither its scenario nor its seed.
-    pub is_survey: bool,
+    /// Whether this is a recording run in the place of a plan. The user has asked for neither its scenario nor its
+    /// seed.
+    pub is_recording: bool,
     /// The evidence of the recording runs from which a seed has got this plan. The text of the plan lacks it.
     pub of_planner: Vec<Row>,
 }
 
-/// The name of a survey in reports.
-const SURVEY: &str = "recording run";
+/// The name of a recording run in reports.
+const RECORDING: &str = "recording run";
 
 /// The part of a plan that only its system can change.
 pub(crate) struct Body {
@@ -52,7 +53,7 @@ pub(crate) type Planned = Result<AnyPlan, Box<AnyUnplanned>>;
 
 /// An [`Unplanned`](crate::system::Unplanned) of any system.
 pub(crate) struct AnyUnplanned {
-    pub survey: AnyPlan,
+    pub recording: AnyPlan,
     pub why: String,
 }
 
@@ -75,19 +76,19 @@ impl AnyPlan {
                 known_failures: plan.setup.known_failures().to_vec(),
                 typed: Box::new(plan),
             }),
-            is_survey: false,
+            is_recording: false,
             of_planner: Vec::new(),
         }
     }
 
     /// The name of its run in reports, such as `faults seed 3`.
     pub fn title(&self) -> String {
-        if self.is_survey { SURVEY.to_owned() } else { format!("{} seed {}", self.scenario, self.seed) }
+        if self.is_recording { RECORDING.to_owned() } else { format!("{} seed {}", self.scenario, self.seed) }
     }
 
     /// The row of its run in tables.
     pub fn row(&self) -> &str {
-        if self.is_survey { SURVEY } else { &self.scenario }
+        if self.is_recording { RECORDING } else { &self.scenario }
     }
 
     /// The same for a plan from outside of the command line.

@@ -171,8 +171,8 @@ impl<S: System> Typed for PhantomData<S> {
             Arc::new(move |scenario, seed, options| match plan(scenario, seed, options) {
                 Ok((plan, of_planner)) => Ok(AnyPlan { of_planner, ..AnyPlan::new(system, plan) }),
                 Err(failed) => {
-                    let survey = AnyPlan { is_survey: true, ..AnyPlan::new(system, failed.plan) };
-                    Err(Box::new(AnyUnplanned { survey, why: failed.why }))
+                    let recording = AnyPlan { is_recording: true, ..AnyPlan::new(system, failed.plan) };
+                    Err(Box::new(AnyUnplanned { recording, why: failed.why }))
                 }
             })
         });

@@ -1,8 +1,9 @@
 //! `confirm`: says whether the failure of a plan is fixed, and how sure that is.
 //!
 //! A fix changes the timing, so one pass proves little. The command runs the steps with other seeds on the old build
-//! until [`FAILURES`] of them fail, and then on the new one. That gets all the seeds and the time that are left, because
-//! a wrong fix often only makes the bug rarer. The seed of the plan was chosen because it fails, so it does not count.
+//! until [`FAILURES`] of them fail, and then on the new one. That gets all the seeds and the time that are left,
+//! because a wrong fix often only makes the bug rarer. The seed of the plan was chosen because it fails, so it does not
+//! count.
 
 use std::{
     collections::BTreeMap,
@@ -210,8 +211,8 @@ impl Answer {
     }
 
     fn of_new(&mut self, mut done: Done) -> ControlFlow<()> {
-        // Teams list a failure in `known` until it is fixed. So no entry excuses the recorded one, and `weigh` has dealt
-        // with all others.
+        // Teams list a failure in `known` until it is fixed. So no entry excuses the recorded one, and `weigh` has
+        // dealt with all others.
         self.kept.weigh(&mut done.outcome);
         self.totals.add(&Ran::new(&self.kept.plan, &done.outcome, false, &[]));
         match done.outcome.verdict.class {

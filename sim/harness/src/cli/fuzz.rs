@@ -322,7 +322,7 @@ impl Campaign {
             .with_changed_files(self.folder.changed_files(&self.header, &|name| self.source.place(name))?)
             .proof();
         let status = if interrupt::happened() { exit::INTERRUPTED } else { proof.status };
-        let setup = self.source.plan(0).unwrap_or_else(|unplanned| unplanned.survey);
+        let setup = self.source.plan(0).unwrap_or_else(|unplanned| unplanned.recording);
         let summary = tested.system.typed.summary(&setup, &totals.coverage());
         let summary = &[summary, crate::explored::lines(&totals.explored()), obligations::lines(obligations)].concat();
         let known = &self.header.identity.known;
@@ -366,7 +366,7 @@ impl Results<'_> {
         }
         let is_failure = coverage::is_kept(done.outcome.verdict.class);
         let is_twice = !is_failure && !done.is_unconfirmed && self.pool.is_repeated(done.number);
-        // A survey has a seed of its own.
+        // A recording run has a seed of its own.
         let ran = Ran { seed: done.number, ..Ran::new(plan, &done.outcome, is_twice, &self.header.identity.known) };
         // The result belongs to one plan, so a run that replaces the kept one needs its own. `keep` reports a corpus
         // that cannot be read.

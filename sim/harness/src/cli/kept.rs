@@ -19,7 +19,8 @@ pub const NEEDS_MET: &str = "needs-met";
 pub const FURTHER_SEEDS: usize = 5;
 
 /// The end of the detail of such a run.
-const REMEDY: &str = "adapt the plan, or remove what the failure does not need from its steps or its `[recorded.needs]`";
+const REMEDY: &str =
+    "adapt the plan, or remove what the failure does not need from its steps or its `[recorded.needs]`";
 
 /// A plan with the build to test, and the knowledge about its failure.
 #[derive(Clone)]

@@ -218,7 +218,7 @@ pub fn run(systems: Systems, args: Args) -> anyhow::Result<u8> {
         true => exit::INTERRUPTED,
         false => proof.status,
     };
-    let (setup, totals) = (plan_of(0).unwrap_or_else(|unplanned| unplanned.survey), &tally.totals);
+    let (setup, totals) = (plan_of(0).unwrap_or_else(|unplanned| unplanned.recording), &tally.totals);
     let (obligations, explored) = (totals.obligations(system), totals.explored());
     let of_system = system.typed.summary(&setup, &totals.coverage());
     let summary = [of_system, explored::lines(&explored), obligations::lines(&obligations)].concat();

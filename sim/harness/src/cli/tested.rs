@@ -31,8 +31,8 @@ impl Paths {
         plan.system.typed.renewed(plan, self.path.as_deref(), self.upgrade_path.as_deref()).map_err(Refused)
     }
 
-    /// Completes these directories with those of a plan, unless the system file `setup` names its own. Without them, the
-    /// plan would test another release.
+    /// Completes these directories with those of a plan, unless the system file `setup` names its own. Without them,
+    /// the plan would test another release.
     pub(crate) fn or_those_of(&self, plan: &AnyPlan, setup: Option<&AnyPlan>) -> Self {
         let releases = |plan: &AnyPlan| plan.system.typed.releases(plan);
         let has_own = setup.is_some_and(|setup| releases(setup) != [None, None]);
@@ -151,7 +151,7 @@ impl Tested {
         self.setup.as_ref()
     }
 
-    /// The plan of a seed, or the survey that has failed.
+    /// The plan of a seed, or the recording run that has failed.
     pub fn planned(&self, scenario: &str, seed: u64, options: &GenerateOptions) -> Planned {
         match &self.planner {
             Some(plan) => plan(scenario, seed, options),

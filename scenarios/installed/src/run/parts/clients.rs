@@ -1,5 +1,5 @@
 //! The programs of all workloads: their starts, their [orders](crate::client::orders), their ends, and the counts of
-//! their operations. `keys` and `crew` say what the orders and the lines mean.
+//! their operations. `keys` and `workers` say what the orders and the lines mean.
 
 use std::{
     collections::BTreeMap,

@@ -22,13 +22,13 @@ pub fn rows(world: &mut World<'_>, releases: &Releases, is_whole: bool) -> Vec<(
         return world.core.witness.rows().collect();
     }
     // The failure of the set-up says enough. But other runs must not claim that none drew this workload.
-    let Some(crew) = world.crew.as_ref().filter(|crew| crew.is_in_trial()) else { return Vec::new() };
-    vec![(Row::Against(Sort::Workload.with(&[crew.table().kind.as_str()]), Why::FailsEarly.into()), 1)]
+    let Some(workers) = world.workers.as_ref().filter(|workers| workers.is_in_trial()) else { return Vec::new() };
+    vec![(Row::Against(Sort::Workload.with(&[workers.table().kind.as_str()]), Why::FailsEarly.into()), 1)]
 }
 
 /// Only a whole run shows that an obligation cannot be met.
 fn gather(world: &mut World<'_>, releases: &Releases, is_whole: bool) {
-    let World { core, keys, clients, crew, operator, logs, template, faults: of_run, .. } = world;
+    let World { core, keys, clients, workers, operator, logs, template, faults: of_run, .. } = world;
     for kind in [Kind::Write, Kind::Read, Kind::Remove, Kind::Cas].into_iter().filter(|kind| keys.can(*kind)) {
         core.witness.declare_operation(kind.as_str());
     }
@@ -38,12 +38,12 @@ fn gather(world: &mut World<'_>, releases: &Releases, is_whole: bool) {
             core.witness.show(function, evidence);
         }
     }
-    if let Some(crew) = crew {
-        let is_judged = crew.judge().is_some_and(|judge| judge.judged() > 0);
+    if let Some(workers) = workers {
+        let is_judged = workers.judge().is_some_and(|judge| judge.judged() > 0);
         let evidence = if is_judged { Met } else { Lacking(Why::NoResult.into()) };
-        core.witness.show(Sort::Workload.named(crew.table().kind.as_str()), evidence);
+        core.witness.show(Sort::Workload.named(workers.table().kind.as_str()), evidence);
     }
-    let judged = crew.as_ref().map(|crew| crew.table().kind.as_str());
+    let judged = workers.as_ref().map(|workers| workers.table().kind.as_str());
     for (number, admin) in core.settings.operator.admins.iter().enumerate() {
         if operator.has_worked(number, admin.moves.len() as u64, None) {
             core.witness.meet(Sort::Admin.named(&admin.name));
@@ -68,9 +68,9 @@ fn gather(world: &mut World<'_>, releases: &Releases, is_whole: bool) {
 }
 
 /// If only a test of the user checks the system, that test must go on after a fault.
-fn own_test(World { core, keys, crew, template, faults, .. }: &mut World<'_>) {
+fn own_test(World { core, keys, workers, template, faults, .. }: &mut World<'_>) {
     let has_test = template.as_ref().map_or(core.system.client.has_program(), Template::is_one_test);
-    if has_test && faults.has_faulted() && !keys.has_history() && crew.is_none() {
+    if has_test && faults.has_faulted() && !keys.has_history() && workers.is_none() {
         let why = if template.is_some() { Why::DriverEndsEarly } else { Why::TestEndsEarly };
         core.witness.declare(Sort::Test.named(""));
         core.witness.show(Sort::Test.named(""), if faults.has_met_test() { Met } else { Against(why.into()) });

@@ -113,7 +113,7 @@ fn written(world: &World<'_>) -> u64 {
 
 fn idle(world: &mut World<'_>, lasting: Nanos) -> Result<(), Stop> {
     // A worker that stood still for so long would break the terms of its lease or its queue.
-    if world.crew.is_some() {
+    if world.workers.is_some() {
         promises::stop(world);
     }
     hold(world, world.takes_orders());

@@ -22,8 +22,8 @@ use crate::{
         core::{Reply, Stop},
         parts::{
             bursts::key,
-            crew::{Crew, Seat},
             programs::ClientId,
+            workers::{Seat, Workers},
         },
         world::World,
     },
@@ -60,7 +60,7 @@ pub fn call_the_rest(world: &mut World<'_>) -> Result<(), Stop> {
         }
     }
     // The final reads of the other workloads have used all their functions.
-    if let Some(table) = world.crew.as_ref().map(Crew::table).filter(|it| it.kind == workload::Kind::Lease) {
+    if let Some(table) = world.workers.as_ref().map(Workers::table).filter(|it| it.kind == workload::Kind::Lease) {
         let (ttl, mut holder) = (Nanos(table.promise.ttl_ns), None);
         // The run has killed the last holder. Each earlier attempt would only cost the start of a program.
         world.pause(ttl)?;
@@ -143,7 +143,7 @@ fn use_lease(
     let Some(Holder { worker, node }) = *holder else { return Ok(Err(Failed::Before)) };
     let what = match function {
         Function::Release => What::Release { crashes: false },
-        _ => world.for_crew().0.rounds().write(),
+        _ => world.for_workers().0.rounds().write(),
     };
     let reply = request_one(world, worker, what, node)?;
     let reply =
@@ -161,7 +161,7 @@ fn acquire(world: &mut World<'_>) -> Result<Option<Holder>, Stop> {
     let position = start_worker(world, Seat::Probe)?;
     let (worker, has_begun) = (ClientId::Worker(position), wait_for_worker(world, position)?.is_ok());
     for node in world.core.machines.holders().into_iter().filter(|_| has_begun) {
-        let what = world.for_crew().0.rounds().write();
+        let what = world.for_workers().0.rounds().write();
         if request_one(world, worker, what, node)?.is_ok_and(|grant| has_content(&grant)) {
             return Ok(Some(Holder { worker, node }));
         }

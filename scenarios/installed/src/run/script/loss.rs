@@ -23,8 +23,8 @@ use crate::{
     run::{
         core::{Phase, Stop},
         parts::{
-            crew::{Crew, Seat},
             programs::ClientId,
+            workers::{Seat, Workers},
         },
         world::World,
     },
@@ -94,7 +94,7 @@ impl Losses {
 
     /// Notes a step of this table that takes copies away, and may lose nothing.
     pub fn forbid(&self, world: &mut World<'_>, name: &str) {
-        if self.last.is_some() && world.crew.is_some() {
+        if self.last.is_some() && world.workers.is_some() {
             world.core.gap(Gap::WorkloadInLaterSteps.with(&[name]));
         }
     }
@@ -121,14 +121,14 @@ impl Losses {
         if kept.keys.as_ref().is_some_and(Vec::is_empty) && has_writes(world) {
             world.core.gap(Gap::KeptNothing.with(&[name]));
         }
-        if let Some(kind) = world.crew.as_ref().map(|crew| crew.table().kind) {
+        if let Some(kind) = world.workers.as_ref().map(|workers| workers.table().kind) {
             let gap =
                 if matches!(kind, Kind::Queue | Kind::Lease) { Gap::KeptUnreadable } else { Gap::KeptWithoutReads };
             if kept.reads.is_empty() {
                 world.core.gap(gap.with(&[name, kind.as_str()]));
             }
             promises::stop(world);
-            world.for_crew().0.allow_loss(&kept.reads)?;
+            world.for_workers().0.allow_loss(&kept.reads)?;
         }
         self.last = Some(kept.clone());
         let others: Vec<usize> = world.core.machines.nodes().filter(|node| Some(*node) != survivor).collect();
@@ -144,7 +144,7 @@ impl Losses {
 /// The kind of the run's workload other than keys, if reads show its data. A read would empty a queue, and a lease has
 /// none.
 pub fn readable(world: &World<'_>) -> Option<Kind> {
-    world.crew.as_ref().map(|crew| crew.table().kind).filter(|kind| !matches!(kind, Kind::Queue | Kind::Lease))
+    world.workers.as_ref().map(|workers| workers.table().kind).filter(|kind| !matches!(kind, Kind::Queue | Kind::Lease))
 }
 
 /// Reads the data of that workload on these nodes. Returns the number of these reads, if they have shown what the nodes
@@ -152,13 +152,13 @@ pub fn readable(world: &World<'_>) -> Option<Kind> {
 pub fn read_workload(world: &mut World<'_>, name: &str, nodes: &[usize]) -> Result<Option<u64>, Stop> {
     let Some(kind) = readable(world) else { return Ok(None) };
     // A log that grows has no end.
-    let stands = kind == Kind::Log && world.for_crew().0.is_working();
+    let stands = kind == Kind::Log && world.for_workers().0.is_working();
     if stands {
         promises::stop(world);
     }
     let (mut attempts, began_ns) = (0, world.core.now_ns());
     let read = loop {
-        let number = world.for_crew().0.all().end as u64;
+        let number = world.for_workers().0.all().end as u64;
         let reader = start_worker(world, Seat::Reader(number))?;
         let mut is_read = wait_for_worker(world, reader)?.is_ok();
         let mut shown = Vec::new();
@@ -196,8 +196,8 @@ fn read_node(
     // The only copy must have every write, as at the end.
     let is_only = world.core.machines.holders() == [node];
     if is_only {
-        let (crew, around) = world.for_crew();
-        crew.read_copy(reader, around.core.name(node));
+        let (workers, around) = world.for_workers();
+        workers.read_copy(reader, around.core.name(node));
     }
     let quiet = if readable(world) == Some(Kind::Log) && !is_only { QUIET } else { Nanos::ZERO };
     let (mut until_ns, mut asks_others) = (None, None);
@@ -220,7 +220,7 @@ fn read_node(
 
 /// Whether the reads of the only copy lack a write, and it still has time to show it.
 fn must_go_on(world: &mut World<'_>, began_ns: u64) -> bool {
-    has_time(world, began_ns) && world.crew.as_ref().and_then(Crew::judge).is_some_and(Judge::lacks_something)
+    has_time(world, began_ns) && world.workers.as_ref().and_then(Workers::judge).is_some_and(Judge::lacks_something)
 }
 
 /// Whether a wait may go on: until the time of recovery has passed after the faults.

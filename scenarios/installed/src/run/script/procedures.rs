@@ -183,7 +183,7 @@ fn make(world: &mut World<'_>, procedure: &mut Procedure<'_>, step: &Move) -> Re
     if matches!(step.action, Do::Start(_) | Do::Restart(_)) {
         procedure.losses.emptied.retain(|node| !nodes.contains(node));
     }
-    let is_stop = matches!(step.action, Do::Stop | Do::Kill) && world.crew.is_some();
+    let is_stop = matches!(step.action, Do::Stop | Do::Kill) && world.workers.is_some();
     let left = is_stop.then(|| procedure.later_survivors(world, &nodes)).flatten();
     if left.is_some() {
         // After a failover, the workers would see the loss before its excuse.

@@ -23,8 +23,8 @@ use crate::{
         core::{Reply, Stop, fail},
         parts::{
             clients::{self, has_asked},
-            crew::{Crew, Seat},
             programs::ClientId::Worker,
+            workers::{Seat, Workers},
         },
         world::World,
     },
@@ -34,25 +34,25 @@ use crate::{
 /// A log or queue that gives so many results more than were written never gets to its end.
 const SURPLUS_MAX: u64 = 1000;
 
-fn crew<'w, 'a>(world: &'w mut World<'a>) -> &'w mut Crew<'a> {
-    world.for_crew().0
+fn workers<'w, 'a>(world: &'w mut World<'a>) -> &'w mut Workers<'a> {
+    world.for_workers().0
 }
 
 /// Starts the workers, and returns when each function has succeeded.
 pub fn try_workload(world: &mut World<'_>) -> Result<(), Stop> {
-    let Some(table) = world.crew.as_ref().map(Crew::table) else { return Ok(()) };
+    let Some(table) = world.workers.as_ref().map(Workers::table) else { return Ok(()) };
     let (kind, name) = (table.kind, table.kind.as_str());
     for seat in 0..table.clients as usize {
         start_worker(world, Seat::Client(seat))?;
     }
-    for worker in crew(world).all() {
+    for worker in workers(world).all() {
         if let Err(why) = wait_for_worker(world, worker)? {
             let remedy = format!("it must call `reenact.run_{name}`");
             return fail("client-works", format!("the workload `{name}` does not begin: {why}; {remedy}"));
         }
     }
-    let (crew, around) = world.for_crew();
-    crew.begin(around.core);
+    let (workers, around) = world.for_workers();
+    workers.begin(around.core);
     if kind == Kind::Bank {
         let balances = try_function(world, Function::Read)?;
         if !note_accounts(world, &balances) {
@@ -66,13 +66,13 @@ pub fn try_workload(world: &mut World<'_>) -> Result<(), Stop> {
             return fail("client-works", "the file has `tokens = true`, but `acquire` gives no number");
         }
     }
-    self::crew(world).note_tried();
+    self::workers(world).note_tried();
     Ok(())
 }
 
 pub fn start_worker(world: &mut World<'_>, seat: Seat) -> Result<usize, Stop> {
-    let (crew, mut around) = world.for_crew();
-    crew.start(&mut around, seat)
+    let (workers, mut around) = world.for_workers();
+    workers.start(&mut around, seat)
 }
 
 pub fn wait_for_worker(world: &mut World<'_>, worker: usize) -> Result<Reply<()>, Stop> {
@@ -86,7 +86,7 @@ pub fn wait_for_worker(world: &mut World<'_>, worker: usize) -> Result<Reply<()>
 fn note_accounts(world: &mut World<'_>, balances: &Value) -> bool {
     let mut all: Vec<_> = balances.as_object().into_iter().flatten().collect();
     all.sort_by_key(|(_, balance)| std::cmp::Reverse(balance.as_i64()));
-    crew(world).rounds().accounts = all.iter().map(|(account, _)| position(&account.as_str().into())).collect();
+    workers(world).rounds().accounts = all.iter().map(|(account, _)| position(&account.as_str().into())).collect();
     all.len() >= 2 && all[0].1.as_i64() > Some(0)
 }
 
@@ -100,13 +100,13 @@ fn try_function(world: &mut World<'_>, function: Function) -> Result<Value, Stop
 fn use_function(world: &mut World<'_>, worker: usize, function: Function) -> Result<Reply<Value>, Stop> {
     let mut first = None;
     for node in world.core.machines.holders() {
-        let crew = crew(world);
+        let workers = workers(world);
         let what = match function {
-            Function::Read | Function::Follow | Function::Take => crew.rounds().read(),
+            Function::Read | Function::Follow | Function::Take => workers.rounds().read(),
             Function::Release => What::Release { crashes: false },
-            _ => crew.rounds().write(),
+            _ => workers.rounds().write(),
         };
-        let is_set = crew.table().kind == Kind::Set;
+        let is_set = workers.table().kind == Kind::Set;
         let shows_nothing = |result: &Value| match function {
             Function::Transact => result[1][2].as_array().is_none_or(|list| !list.contains(&result[0][2])),
             Function::Follow | Function::Take | Function::Acquire | Function::Renew => !has_content(result),
@@ -130,27 +130,27 @@ fn use_function(world: &mut World<'_>, worker: usize, function: Function) -> Res
 
 /// Lets the workers take part in the rounds, if the run has a workload.
 pub fn resume(world: &mut World<'_>) -> Result<(), Stop> {
-    if world.crew.is_none() {
+    if world.workers.is_none() {
         return Ok(());
     }
-    let (crew, mut around) = world.for_crew();
-    crew.resume(&mut around)
+    let (workers, mut around) = world.for_workers();
+    workers.resume(&mut around)
 }
 
 /// Ends the workers.
 pub fn stop(world: &mut World<'_>) {
-    let (crew, mut around) = world.for_crew();
-    crew.stop(&mut around);
+    let (workers, mut around) = world.for_workers();
+    workers.stop(&mut around);
 }
 
 /// Waits for the last operations of the workers, and ends them. That frees their leases and their messages.
 pub fn end_rounds(world: &mut World<'_>) -> Result<(), Stop> {
-    if world.crew.is_none() {
+    if world.workers.is_none() {
         return Ok(());
     }
     let until_ns = world.core.after(world.core.system.client.timeout);
-    world.go_on(until_ns, &|world| world.crew.as_ref().and_then(Crew::open_function).is_none())?;
-    if let Some(function) = crew(world).open_function() {
+    world.go_on(until_ns, &|world| world.workers.as_ref().and_then(Workers::open_function).is_none())?;
+    if let Some(function) = workers(world).open_function() {
         world.core.gap(Gap::OpenCall.with(&[function.as_str()]));
     }
     stop(world);
@@ -160,8 +160,8 @@ pub fn end_rounds(world: &mut World<'_>) -> Result<(), Stop> {
 /// Makes a write and the final reads with a new worker, and lets the checker judge the whole history. Returns the
 /// failure of a run whose history proves too little.
 pub fn judge_workload(world: &mut World<'_>) -> Result<Option<Failure>, Stop> {
-    let Some(table) = world.crew.as_ref().map(Crew::table) else { return Ok(None) };
-    if table.kind == Kind::Counter && crew(world).has_lost() {
+    let Some(table) = world.workers.as_ref().map(Workers::table) else { return Ok(None) };
+    if table.kind == Kind::Counter && workers(world).has_lost() {
         demand_rise(world)?;
     }
     write_and_read_at_last(world)?;
@@ -175,8 +175,8 @@ pub fn judge_workload(world: &mut World<'_>) -> Result<Option<Failure>, Stop> {
         contend(world)?;
     }
     stop(world);
-    let (crew, around) = world.for_crew();
-    let report = crew.conclude(around.core)?;
+    let (workers, around) = world.for_workers();
+    let report = workers.conclude(around.core)?;
     report.gaps.iter().for_each(|gap| world.core.gap(harness::evidence::Term::of_words(gap)));
     if world.core.recorder.has_violation() {
         return Err(Stop::Violated);
@@ -228,7 +228,7 @@ fn demand_rise(world: &mut World<'_>) -> Result<(), Stop> {
 fn highest_sum(world: &mut World<'_>, worker: usize) -> Result<Option<i64>, Stop> {
     let mut highest = None;
     for node in world.core.machines.holders() {
-        let read = crew(world).rounds().read();
+        let read = workers(world).rounds().read();
         let Ok(sum) = request_one(world, Worker(worker), read, node)? else { return Ok(None) };
         highest = highest.max(Some(sum.as_i64().unwrap_or(0)));
     }
@@ -237,7 +237,7 @@ fn highest_sum(world: &mut World<'_>, worker: usize) -> Result<Option<i64>, Stop
 
 /// Reads the whole log of a damaged node, outside of the history. Final reads that break off would lack entries.
 pub fn probe_log(world: &mut World<'_>, node: usize) -> Result<Reply<()>, Stop> {
-    if world.crew.as_ref().is_none_or(|crew| crew.table().kind != Kind::Log)
+    if world.workers.as_ref().is_none_or(|workers| workers.table().kind != Kind::Log)
         || !world.core.machines.holders().contains(&node)
     {
         return Ok(Ok(()));
@@ -250,7 +250,7 @@ pub fn probe_log(world: &mut World<'_>, node: usize) -> Result<Reply<()>, Stop> 
 
 /// Lets a second worker ask for the lease that the last one holds. The rounds may have had no such moment.
 fn contend(world: &mut World<'_>) -> Result<(), Stop> {
-    let holder = crew(world).all().end - 1;
+    let holder = workers(world).all().end - 1;
     let rival = start_worker(world, Seat::Client(0))?;
     if wait_for_worker(world, rival)?.is_ok() && use_function(world, holder, Function::Renew)?.is_ok() {
         // The checker judges the answer.
@@ -260,12 +260,12 @@ fn contend(world: &mut World<'_>) -> Result<(), Stop> {
 }
 
 fn write_and_read_at_last(world: &mut World<'_>) -> Result<(), Stop> {
-    let (table, mut has_written, mut unread) = (crew(world).table(), false, None);
+    let (table, mut has_written, mut unread) = (workers(world).table(), false, None);
     // The run has killed the holder of the lease.
     let time = Nanos(world.core.system.limits.recovery.0.saturating_add(table.promise.ttl_ns));
     // The inner error says that the reads work, but lack something.
     let last = world.persist_for(time, |world, is_late| {
-        let worker = crew(world).all().end - 1;
+        let worker = workers(world).all().end - 1;
         let worker =
             if world.clients.get(Worker(worker)).is_gone() { start_worker(world, Seat::Client(0))? } else { worker };
         let mut reply = wait_for_worker(world, worker)?.map_err(|why| format!("the workload does not begin: {why}"));
@@ -284,7 +284,7 @@ fn write_and_read_at_last(world: &mut World<'_>) -> Result<(), Stop> {
         if reply.is_err() && (is_late || table.kind == Kind::Lease) {
             dismiss(world, Worker(worker));
         }
-        let lacks_something = crew(world).judge().is_some_and(Judge::lacks_something);
+        let lacks_something = workers(world).judge().is_some_and(Judge::lacks_something);
         Ok(reply.map_err(Some).and(if lacks_something { Err(None) } else { Ok(()) }))
     })?;
     match (last, unread) {
@@ -297,7 +297,7 @@ fn write_and_read_at_last(world: &mut World<'_>) -> Result<(), Stop> {
 }
 
 fn write_at_last(world: &mut World<'_>, worker: usize) -> Result<Reply<()>, Stop> {
-    let kind = crew(world).table().kind;
+    let kind = workers(world).table().kind;
     if kind == Kind::Bank
         && let Ok(balances) = use_function(world, worker, Function::Read)?
         && !note_accounts(world, &balances)
@@ -315,11 +315,11 @@ fn write_at_last(world: &mut World<'_>, worker: usize) -> Result<Reply<()>, Stop
 
 /// An error names the node that gives no data.
 fn read_at_last(world: &mut World<'_>, worker: usize) -> Result<Result<(), (usize, String)>, Stop> {
-    let (kind, mut replies) = (crew(world).table().kind, Vec::new());
+    let (kind, mut replies) = (workers(world).table().kind, Vec::new());
     for node in world.core.machines.holders() {
         // A queue has no copies that a client could read: one machine that empties it is enough.
         let copy = if kind == Kind::Queue { String::new() } else { world.core.name(node) };
-        crew(world).read_copy(worker, copy);
+        workers(world).read_copy(worker, copy);
         world.core.cluster.wire.forget_contacts();
         let hint = if kind == Kind::Queue { " (for an empty queue, `take` must return nothing)" } else { "" };
         let reply = read_copy(world, worker, node)?.map(drop);
@@ -341,9 +341,9 @@ fn read_at_last(world: &mut World<'_>, worker: usize) -> Result<Result<(), (usiz
 
 /// Reads all that a node has. Returns the results, without the empty one at the end of a log or a queue.
 pub fn read_copy(world: &mut World<'_>, worker: usize, node: usize) -> Result<Reply<Vec<Value>>, Stop> {
-    let write = clients::Function::Other(Function::of(crew(world).table().kind)[0]);
+    let write = clients::Function::Other(Function::of(workers(world).table().kind)[0]);
     let (most, mut results) = (world.clients.counts()[&write].begun + SURPLUS_MAX, Vec::new());
-    for what in crew(world).rounds().final_reads() {
+    for what in workers(world).rounds().final_reads() {
         let is_repeated = !matches!(what, What::Call { .. });
         loop {
             match request_one(world, Worker(worker), what.clone(), node)? {

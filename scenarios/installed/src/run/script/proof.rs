@@ -73,10 +73,10 @@ fn note_gaps(world: &mut World<'_>) {
         (has(Function::Append) && !file.is_linearizable, Gap::Appends),
         (has_operations && world.core.recorder.with_state(|ledger| ledger.first().is_none()), Gap::FirstValue),
         (has_writes(world) && !world.keys.can(Kind::Write), Gap::LastWrite),
-        (world.crew.is_none() && !world.core.settings.workloads.is_empty(), Gap::OnlyKeys),
+        (world.workers.is_none() && !world.core.settings.workloads.is_empty(), Gap::OnlyKeys),
         (world.core.plan.steps.is_empty(), Gap::NoFaults),
     ];
-    let of_workload = world.crew.as_ref().map(|crew| gaps_of_workload(crew.table()));
+    let of_workload = world.workers.as_ref().map(|workers| gaps_of_workload(workers.table()));
     gaps.into_iter()
         .chain(of_workload.into_iter().flatten())
         .filter(|(applies, _)| *applies)

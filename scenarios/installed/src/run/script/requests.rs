@@ -40,8 +40,8 @@ pub fn dismiss(world: &mut World<'_>, id: ClientId) {
     match id {
         ClientId::Keys(_) => world.clients.dismiss(&mut world.core, id),
         ClientId::Worker(worker) => {
-            let (crew, mut around) = world.for_crew();
-            crew.dismiss(&mut around, worker);
+            let (workers, mut around) = world.for_workers();
+            workers.dismiss(&mut around, worker);
         }
     }
 }

@@ -152,8 +152,8 @@ fn ended(world: &mut World<'_>, program: ProgramId, status: ExitStatus) -> Resul
             world.keys.ended(&mut world.core, &mut world.clients, client, status)
         }
         Owner::Client(ClientId::Worker(worker)) => {
-            let (crew, mut around) = world.for_crew();
-            crew.ended(&mut around, worker, status)
+            let (workers, mut around) = world.for_workers();
+            workers.ended(&mut around, worker, status)
         }
     }
 }
@@ -172,8 +172,8 @@ fn printed(world: &mut World<'_>, program: ProgramId, stream: usize, text: &str,
                 world.keys.printed(&mut world.core, &mut world.clients, client, (line, at_ns), is_calm)?
             }
             Owner::Client(ClientId::Worker(worker)) => {
-                let (crew, mut around) = world.for_crew();
-                crew.printed(&mut around, worker, (line, at_ns), is_calm)?
+                let (workers, mut around) = world.for_workers();
+                workers.printed(&mut around, worker, (line, at_ns), is_calm)?
             }
             Owner::Template => {
                 world.template.iter_mut().for_each(|template| template.printed(program, line, at_ns));

@@ -1,4 +1,5 @@
-//! Takes secrets out of the text that comes from a run, such as a log line, before it gets into a plan or a report for CI.
+//! Takes secrets out of the text that comes from a run, such as a log line, before it gets into a plan or a report for
+//! CI.
 
 use std::{collections::BTreeSet, fs, path::Path};
 

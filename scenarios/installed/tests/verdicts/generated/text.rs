@@ -221,7 +221,7 @@ impl Writer<'_> {
         faults.extend(features.upgrade.map(|_| "upgrade"));
         let faults = only(self.stream.ratio(5, 6), &format!("faults = {faults:?}\n"));
         let mut without = some(self.stream, &["slow-syncs", "early-ends", "checks"], &[0, 1, 2]);
-        // A survey costs a run for each scenario, and for each plan that is only looked at.
+        // Recording costs a run for each scenario, and for each plan that is only looked at.
         without.extend((features.wanted_plan.is_some() || self.stream.ratio(9, 10)).then_some("aimed-faults"));
         let rollback = only(features.upgrade.is_some() && self.stream.ratio(1, 3), "rollback = false\n");
         format!("[run]\ntime = '2500ms'\nrecovery = '{RECOVERY}s'\n{faults}without = {without:?}\n{rollback}")

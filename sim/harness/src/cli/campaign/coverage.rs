@@ -244,8 +244,8 @@ impl Totals {
         unarmed.map(|(name, _)| name.as_str())
     }
 
-    /// Whether more than a fifth of the runs of a scenario are unarmed. A generator can miss its events by chance, but if
-    /// it misses them often, it tests nothing. A single unarmed run counts only if all runs are unarmed.
+    /// Whether more than a fifth of the runs of a scenario are unarmed. A generator can miss its events by chance, but
+    /// if it misses them often, it tests nothing. A single unarmed run counts only if all runs are unarmed.
     pub fn are_too_many(&self, unarmed: u64, drawn: u64) -> bool {
         unarmed * 5 > drawn && (unarmed > 1 || self.count(Class::Unarmed) == self.runs)
     }

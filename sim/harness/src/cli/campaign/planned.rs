@@ -1,7 +1,7 @@
 //! Makes the plans of `run` and `fuzz` while the pool runs them.
 //!
-//! If a seed has no plan because a survey has failed, the survey runs in its place. So its failure is reported and kept
-//! like any other.
+//! If a seed has no plan because a recording run has failed, that run takes its place. So its failure is reported and
+//! kept like any other.
 //!
 //! A set-up that fails in the first run mostly fails in all, and each of them may wait for a simulated minute. So the
 //! first job decides whether the others count. They run beside it, but their results wait for its result. The output is
@@ -43,11 +43,11 @@ impl Runs<'_> {
     ) -> std::io::Result<bool> {
         let mut numbers = numbers.peekable();
         let mut awaited = numbers.peek().copied().filter(|_| self.tries_setup);
-        // A survey may end in another way the next time, so each plan is made only once.
+        // A recording run may end in another way the next time, so each plan is made only once.
         let running = Mutex::new(BTreeMap::new());
         let jobs = numbers.map(|number| {
             let planned = (self.plan_of)(number);
-            let job = Job::new(number, planned.as_ref().unwrap_or_else(|unplanned| &unplanned.survey));
+            let job = Job::new(number, planned.as_ref().unwrap_or_else(|unplanned| &unplanned.recording));
             running.lock().insert(number, planned);
             Job { options: self.options.clone(), ..job }
         });
@@ -70,13 +70,13 @@ impl Runs<'_> {
     }
 }
 
-/// The plan that has run, and its result. A survey in the place of a plan never has a verdict.
+/// The plan that has run, and its result. A recording run in the place of a plan never has a verdict.
 fn result(planned: Planned, mut done: Done) -> (AnyPlan, Done) {
     let plan = planned.unwrap_or_else(|unplanned| {
         if done.outcome.verdict.class != Class::Harness {
             (done.outcome, done.history) = (Outcome::harness("survey", unplanned.why), None);
         }
-        unplanned.survey
+        unplanned.recording
     });
     done.outcome.stats.coverage.points_reached.extend(plan.of_planner.iter().map(|row| (row.key(), 1)));
     (plan, done)

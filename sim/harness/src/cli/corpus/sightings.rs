@@ -1,7 +1,8 @@
 //! Counts how often the campaigns of a corpus have seen the cause of a failure, and how many seeds have passed since.
 //!
-//! One fingerprint can stand for a frequent bug and for a rare one, and a fix of the first says nothing about the other.
-//! So the rate counts only runs that certainly have this cause, and the passes begin after the last run that may have it.
+//! One fingerprint can stand for a frequent bug and for a rare one, and a fix of the first says nothing about the
+//! other. So the rate counts only runs that certainly have this cause, and the passes begin after the last run that may
+//! have it.
 
 use super::{
     failure::{Failure, Record},

@@ -1,8 +1,8 @@
 //! The status of each failure: new, ongoing, known, rare or resolved.
 //!
-//! A failure is ongoing if a seed of the current campaign has it, or if its kept plan still fails. It is resolved only if
-//! its plan passes with all that it needed, and so many seeds have passed that [luck](crate::cli::fixed) is unlikely.
-//! Until then it is rare.
+//! A failure is ongoing if a seed of the current campaign has it, or if its kept plan still fails. It is resolved only
+//! if its plan passes with all that it needed, and so many seeds have passed that [luck](crate::cli::fixed) is
+//! unlikely. Until then it is rare.
 
 use serde::Serialize;
 use serde_json::json;

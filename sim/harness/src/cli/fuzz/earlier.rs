@@ -77,8 +77,8 @@ struct Results {
 }
 
 impl Replays<'_> {
-    /// Returns the result for each failure. A shrunk plan only just fails, so another build may move it past the bug. The
-    /// original plan then gets a turn.
+    /// Returns the result for each failure. A shrunk plan only just fails, so another build may move it past the bug.
+    /// The original plan then gets a turn.
     fn of_failures(&mut self, all: &[Failure]) -> anyhow::Result<Vec<Replayed>> {
         let mut results: Vec<Results> = all.iter().map(|_| Results::default()).collect();
         for (turn, fails) in [Replayed::Fails, Replayed::OnlyOriginalFails].into_iter().enumerate() {

@@ -48,7 +48,7 @@ impl Case {
     }
 
     pub(crate) fn any_quiet(plan: &AnyPlan, outcome: &Outcome) -> Self {
-        let mut name = if plan.is_survey { plan.title() } else { format!("seed {}", plan.seed) };
+        let mut name = if plan.is_recording { plan.title() } else { format!("seed {}", plan.seed) };
         if let Some(history) = &plan.history {
             name.push_str(&format!(", events of {history}"));
         }

@@ -32,7 +32,8 @@ pub struct Trial<'a> {
     pool: Pool,
     totals: Totals,
     seeds: BTreeSet<u64>,
-    /// The runs with a violation that is not known, and those that prove nothing. Only the first of each has its result.
+    /// The runs with a violation that is not known, and those that prove nothing. Only the first of each has its
+    /// result.
     failed: Group,
     void: Group,
     /// Each step that has done nothing, with the number of these runs.

@@ -1,4 +1,4 @@
-//! The survey: a run that records the file operations, log lines and messages at which faults can aim.
+//! A recording run records the file operations, log lines and messages at which faults can aim.
 
 use std::{cell::RefCell, collections::BTreeMap};
 
@@ -27,7 +27,7 @@ pub struct Moment {
     pub pattern: String,
 }
 
-/// An event of a survey.
+/// An event of a recording run.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Seen {
     pub at_ns: u64,
@@ -38,7 +38,7 @@ pub struct Seen {
 
 /// The record of a run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Survey {
+pub struct Recording {
     pub moments: Vec<Moment>,
     pub events: Vec<Seen>,
     /// For each step that has had an effect, by position: its time, and the number of events before it.
@@ -61,20 +61,20 @@ impl Moment {
 
 /// Runs a plan up to the end of its steps, in an isolated process, unless the cache has its record. A run that fails
 /// has fewer moments, or none.
-pub fn of(plan: &Plan<Installed>, settings: &Settings, purpose: Purpose) -> Survey {
+pub fn of(plan: &Plan<Installed>, settings: &Settings, purpose: Purpose) -> Recording {
     let look = |has_user| {
         let answer = Job::new(plan, settings, purpose, has_user, None).ask_cache_first(plan);
-        answer.unwrap_or_else(|why| Survey { observed: Observed::Broken(why), ..Survey::default() })
+        answer.unwrap_or_else(|why| Recording { observed: Observed::Broken(why), ..Recording::default() })
     };
-    let as_root: Survey = look(false);
+    let as_root: Recording = look(false);
     if as_root.observed == Observed::NeedsUser { look(true) } else { as_root }
 }
 
-/// Does that in this isolated process.
-pub fn inside(plan: &Plan<Installed>, job: &Job) -> Computed<Survey> {
-    let (survey, mut positions) = (RefCell::new(Survey::default()), BTreeMap::new());
+/// Makes a recording run in this isolated process.
+pub fn inside(plan: &Plan<Installed>, job: &Job) -> Computed<Recording> {
+    let (recording, mut positions) = (RefCell::new(Recording::default()), BTreeMap::new());
     let on = |host: usize, at_ns: u64, body: &Body<Installed>| {
-        let Survey { moments, events, .. } = &mut *survey.borrow_mut();
+        let Recording { moments, events, .. } = &mut *recording.borrow_mut();
         let moment = moment(body, host < plan.setup.nodes.len(), &job.mask).map(|(fact, field, pattern)| {
             *positions.entry(Moment { fact: fact.to_owned(), field: field.to_owned(), pattern }).or_insert_with_key(
                 |new| {
@@ -91,14 +91,14 @@ pub fn inside(plan: &Plan<Installed>, job: &Job) -> Computed<Survey> {
         }));
     };
     let on_step = |position: usize, at_ns: u64| {
-        let Survey { steps, events, .. } = &mut *survey.borrow_mut();
+        let Recording { steps, events, .. } = &mut *recording.borrow_mut();
         steps.insert(position, (at_ns, events.len()));
     };
     let mut inputs = None;
     let on_inputs = Box::new(|found| inputs = Some(found));
     let observer = Observer { on: Box::new(on), on_step: Box::new(on_step), on_inputs, calls_max: CALLS_MAX };
     let (observed, functions) = match job.purpose {
-        Purpose::SurveyFunctions => run::counts::observe(plan, job, observer),
+        Purpose::RecordingFunctions => run::counts::observe(plan, job, observer),
         _ => (run::observe(plan, job, observer), BTreeMap::new()),
     };
     let observed = match observed {
@@ -108,7 +108,7 @@ pub fn inside(plan: &Plan<Installed>, job: &Job) -> Computed<Survey> {
         Observed::Ended | Observed::NeedsUser => observed,
     };
     let inputs = inputs.filter(|_| !matches!(observed, Observed::Broken(_)));
-    Computed { value: Survey { observed, functions, ..survey.into_inner() }, inputs }
+    Computed { value: Recording { observed, functions, ..recording.into_inner() }, inputs }
 }
 
 /// The fact, the field and the pattern with which a step waits for an event.

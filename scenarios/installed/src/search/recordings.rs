@@ -1,9 +1,9 @@
-//! The surveys of a system: one for each variant, and further ones for its procedures and its upgrade.
+//! The recording runs of a system: one for each variant, and further ones for its procedures and its upgrade.
 //!
-//! A survey has a fixed seed, so the plan of a seed stays the same. Each is made when a plan first needs it.
+//! A recording run has a fixed seed, so the plan of a seed stays the same. Each is made when a plan first needs it.
 //!
-//! A failure ends a survey. The situations after it then get a further one, so that one bug does not hide their crash
-//! points. The runs of the plans report the failure, and each situation that is still incomplete.
+//! A failure ends a recording run. The situations after it then get a further one, so that one bug does not hide their
+//! crash points. The runs of the plans report the failure, and each situation that is still incomplete.
 
 use std::{
     cell::{Cell, RefCell},
@@ -23,8 +23,8 @@ use super::{
     groups::Draw,
     places::{self, Places},
     points::{self, Recorded, SYNC_TIME, Span},
+    recording,
     situation::Situation,
-    survey,
 };
 use crate::{
     run::{Observed, Purpose},
@@ -38,19 +38,19 @@ use crate::{
     },
 };
 
-/// The time for which a survey may outlast that of the system file.
+/// The time for which a recording run may outlast that of the system file.
 const OVERTIME: Nanos = Nanos::secs(240);
 
 /// The effects of a command may come so long after its end.
 const AFTERMATH: Nanos = Nanos::millis(400);
 
-/// The most values of a choice that have a survey.
+/// The most values of a choice that have a recording run.
 const VALUES_MAX: usize = 8;
 
 /// The variants of a system. The first one has the most machines, and the first value of each choice. The others have
 /// the fewest machines, and each value of each choice.
 #[derive(Default)]
-pub struct Surveys(Vec<Variant>);
+pub struct Recordings(Vec<Variant>);
 
 /// A system with one value for each choice.
 pub struct Variant {
@@ -60,13 +60,13 @@ pub struct Variant {
     pub position: usize,
     has_most: bool,
     situations: Vec<Situation>,
-    /// The survey of each situation that has its own, and that of all others.
+    /// The recording run of each situation that has its own, and that of all others.
     made: BTreeMap<Option<Situation>, OnceLock<Made>>,
     /// The same with counts of functions. Those cost more, and only plans with holds need them.
     counted: BTreeMap<Option<Situation>, OnceLock<Made>>,
 }
 
-/// The results of one survey.
+/// The results of one recording run.
 struct Made {
     plan: Plan<Installed>,
     situations: BTreeMap<Situation, Recorded>,
@@ -75,19 +75,19 @@ struct Made {
     observed: Observed,
     /// The situations whose end it has not seen, in their order.
     unfinished: Vec<Situation>,
-    /// The failures of the survey, and the situations that they have cut short.
+    /// The failures of the recording run, and the situations that they have cut short.
     evidence: Vec<Row>,
 }
 
-/// The surveys as one plan sees them. It must not depend on those that only other plans have needed.
+/// The recording runs as one plan sees them. It must not depend on those that only other plans have needed.
 pub struct Reader<'a> {
-    surveys: &'a Surveys,
+    recordings: &'a Recordings,
     /// The first one that has failed.
     failed: Cell<Option<&'a Made>>,
     evidence: RefCell<BTreeSet<&'a Row>>,
 }
 
-impl Surveys {
+impl Recordings {
     pub fn of(system: &Description, settings: &Settings) -> Self {
         if !settings.searches_with(SearchPart::AimedFaults) {
             return Self::default();
@@ -111,7 +111,7 @@ impl Surveys {
     }
 
     pub fn reader(&self) -> Reader<'_> {
-        Reader { surveys: self, failed: Cell::new(None), evidence: RefCell::default() }
+        Reader { recordings: self, failed: Cell::new(None), evidence: RefCell::default() }
     }
 }
 
@@ -149,11 +149,11 @@ impl Variant {
         })
     }
 
-    /// Makes the survey of a situation that has its own, or that of all others.
-    fn survey(&self, own: Option<Situation>, purpose: Purpose) -> Made {
+    /// Makes the recording run of a situation that has its own, or that of all others.
+    fn recording(&self, own: Option<Situation>, purpose: Purpose) -> Made {
         let mut wanted = own.map_or_else(|| self.situations.clone(), |own| vec![own]);
         wanted.retain(|situation| own.is_some() || !situation.is_final(&self.settings));
-        // A bug ends the survey, so the situations without faults come first.
+        // A bug ends the recording run, so the situations without faults come first.
         wanted.sort_by_key(|situation| (*situation != Situation::Work, situation.is_return(), *situation));
         let mut all = self.record_all(&wanted, own.is_some(), purpose);
         let (mut observed, mut left) = (all.observed.clone(), std::mem::take(&mut all.unfinished));
@@ -184,19 +184,19 @@ impl Variant {
         all
     }
 
-    /// The evidence for the failure of a survey. A violation that is not known must not end in status 0.
+    /// The evidence for the failure of a recording run. A violation that is not known must not end in status 0.
     fn failure(&self, observed: &Observed, why: &str, purpose: Purpose) -> Row {
         // A program may notice the breakpoints that count its functions.
-        let is_violation = matches!((observed, purpose), (Observed::Violated(_), Purpose::Survey));
+        let is_violation = matches!((observed, purpose), (Observed::Violated(_), Purpose::Recording));
         if is_violation && !may_be_known(&self.settings.known, why) {
             return Row::Against(Sort::Recording.into(), Why::RecordingFails.with(&[why]));
         }
         Row::Gap(Gap::Recording.with(&[why]))
     }
 
-    /// Makes one run with these situations. `is_own` says whether a situation has this survey to itself.
+    /// Makes one run with these situations. `is_own` says whether a situation has this recording run to itself.
     fn record_all(&self, situations: &[Situation], is_own: bool, purpose: Purpose) -> Made {
-        let (Self { system, settings, .. }, none) = (self, Surveys::default());
+        let (Self { system, settings, .. }, none) = (self, Recordings::default());
         let mut draw = Draw::new((system, settings), system.limits.time, none.reader(), fixed());
         let mut chain = Chain::new(&mut draw);
         let (mut spans, mut check) = (Vec::new(), None);
@@ -224,17 +224,17 @@ impl Variant {
         plan.knobs.set(knobs::OVERTIME, OVERTIME);
         plan.knobs.set(knobs::REST, Nanos::ZERO);
         plan.knobs.set(knobs::BURST, 2);
-        let survey = survey::of(&plan, settings, purpose);
-        let can_check = check.is_some_and(|step| survey.steps.contains_key(&(step as usize - 1)));
-        let (situations, places) = (points::of(&survey, &spans, (system, settings)), places::of(&survey, &spans));
-        let unfinished = spans.iter().filter(|span| !survey.steps.contains_key(&(span.last as usize - 1)));
+        let recording = recording::of(&plan, settings, purpose);
+        let can_check = check.is_some_and(|step| recording.steps.contains_key(&(step as usize - 1)));
+        let (situations, places) = (points::of(&recording, &spans, (system, settings)), places::of(&recording, &spans));
+        let unfinished = spans.iter().filter(|span| !recording.steps.contains_key(&(span.last as usize - 1)));
         let mut unfinished: Vec<Situation> = unfinished.map(|span| span.situation).collect();
         unfinished.dedup();
-        Made { plan, situations, places, can_check, observed: survey.observed, unfinished, evidence: Vec::new() }
+        Made { plan, situations, places, can_check, observed: recording.observed, unfinished, evidence: Vec::new() }
     }
 }
 
-/// Adds a situation to a survey. Returns the steps between which it lasts.
+/// Adds a situation to a recording run. Returns the steps between which it lasts.
 fn record(chain: &mut Chain<'_, '_>, situation: Situation, center: &str) -> (u64, u64) {
     let members = chain.draw.members();
     let first = chain.begin(situation, center, &members);
@@ -251,24 +251,24 @@ fn record(chain: &mut Chain<'_, '_>, situation: Situation, center: &str) -> (u64
 }
 
 impl<'a> Reader<'a> {
-    /// The first survey that the plan has needed, and that has failed.
+    /// The first recording run that the plan has needed, and that has failed.
     pub fn failure(&self) -> Option<Unplanned<Installed>> {
         let Made { plan, observed: Observed::Broken(why), .. } = self.failed.get()? else { return None };
         Some(Unplanned::new(plan.clone(), why))
     }
 
-    /// The evidence of the surveys that the plan has needed.
+    /// The evidence of the recording runs that the plan has needed.
     pub fn evidence(&self) -> Vec<Row> {
         self.evidence.borrow().iter().copied().cloned().collect()
     }
 
     /// There are none if the system file leaves out aimed faults.
     pub fn variants(&self) -> &'a [Variant] {
-        &self.surveys.0
+        &self.recordings.0
     }
 
     fn made(&self, variant: &'a Variant, own: Option<Situation>) -> Option<&'a Made> {
-        Some(self.noted(variant.made.get(&own)?.get_or_init(|| variant.survey(own, Purpose::Survey))))
+        Some(self.noted(variant.made.get(&own)?.get_or_init(|| variant.recording(own, Purpose::Recording))))
     }
 
     fn noted(&self, made: &'a Made) -> &'a Made {
@@ -283,11 +283,11 @@ impl<'a> Reader<'a> {
     pub fn places(&self, situation: Situation) -> Option<&'a Places> {
         let variant = self.variants().first()?;
         let own = Some(situation).filter(|situation| situation.is_final(&variant.settings));
-        let made = variant.counted.get(&own)?.get_or_init(|| variant.survey(own, Purpose::SurveyFunctions));
+        let made = variant.counted.get(&own)?.get_or_init(|| variant.recording(own, Purpose::RecordingFunctions));
         self.noted(made).places.get(&situation)
     }
 
-    /// The record of a situation in a variant, if its survey has got so far.
+    /// The record of a situation in a variant, if its recording run has got so far.
     pub fn recorded(&self, variant: &'a Variant, situation: Situation) -> Option<&'a Recorded> {
         let own = Some(situation).filter(|situation| situation.is_final(&variant.settings));
         self.made(variant, own)?.situations.get(&situation)

@@ -41,7 +41,7 @@ const RESTART: Nanos = Nanos::millis(500);
 const FIRST_NUMBER: u64 = 1_000_000;
 
 /// The workload of a run.
-pub struct Crew<'a> {
+pub struct Workers<'a> {
     table: &'a Workload,
     rounds: Rounds,
     /// The number of workers that take part in the rounds.
@@ -49,7 +49,7 @@ pub struct Crew<'a> {
     /// It exists once the first worker has named its functions.
     judge: Option<Judge>,
     /// All workers that were started.
-    workers: Vec<Worker>,
+    all: Vec<Worker>,
     /// Whether the workers take part in the rounds.
     is_working: bool,
     /// Whether each function has succeeded before the first fault.
@@ -97,7 +97,7 @@ pub struct Around<'w, 'a> {
     pub clients: &'w mut Clients,
 }
 
-impl<'a> Crew<'a> {
+impl<'a> Workers<'a> {
     /// Draws one of the workloads of the system file, if it has any.
     pub fn new(&Core { plan, settings, .. }: &Core<'a>) -> Option<Self> {
         let mut stream = workloads::stream(plan);
@@ -114,7 +114,7 @@ impl<'a> Crew<'a> {
             rounds,
             seats: table.clients * crowd,
             judge: None,
-            workers: Vec::new(),
+            all: Vec::new(),
             is_working: false,
             was_tried: false,
             has_lost: false,
@@ -137,16 +137,16 @@ impl<'a> Crew<'a> {
 
     /// The positions of all workers.
     pub fn all(&self) -> Range<usize> {
-        0..self.workers.len()
+        0..self.all.len()
     }
 
     pub fn seat(&self, worker: usize) -> Seat {
-        self.workers[worker].seat
+        self.all[worker].seat
     }
 
     /// The function of an operation that has not ended.
     pub fn open_function(&self) -> Option<Function> {
-        self.workers.iter().find_map(|worker| Some(worker.open.as_ref()?.function))
+        self.all.iter().find_map(|worker| Some(worker.open.as_ref()?.function))
     }
 
     pub fn note_tried(&mut self) {
@@ -155,7 +155,7 @@ impl<'a> Crew<'a> {
 
     /// Whether its trial has begun, and not ended.
     pub fn is_in_trial(&self) -> bool {
-        !self.workers.is_empty() && !self.was_tried
+        !self.all.is_empty() && !self.was_tried
     }
 
     pub fn has_lost(&self) -> bool {
@@ -168,14 +168,14 @@ impl<'a> Crew<'a> {
 
     /// The next operations of a worker are final reads of this copy.
     pub fn read_copy(&mut self, worker: usize, copy: String) {
-        self.workers[worker].copy = Some(copy);
+        self.all[worker].copy = Some(copy);
     }
 
     /// Begins the history, once the workers have named their functions.
     pub fn begin(&mut self, core: &mut Core<'_>) {
         let (kind, mut promise) = (self.table.kind, self.table.promise.clone());
         promise.allows_lag = kind == Kind::Bank && core.machines.holders().len() > 1;
-        promise.has_acknowledgements = self.workers[0].functions.contains(&Function::Acknowledge);
+        promise.has_acknowledgements = self.all[0].functions.contains(&Function::Acknowledge);
         self.judge = Some(Judge::new(kind, &promise));
         core.fact(core.machines.client(0), Fact::WorkloadBegan { name: kind.as_str().into(), promise });
     }
@@ -207,9 +207,9 @@ impl<'a> Crew<'a> {
             Seat::Reader(_) | Seat::Probe if core.settings.operator.is_needed() => (0, core.machines.operator()),
             Seat::Reader(_) | Seat::Probe => (0, core.machines.client(0)),
         };
-        let (position, program) = (self.workers.len(), commands::worker(&core.machines, self.table, number));
+        let (position, program) = (self.all.len(), commands::worker(&core.machines, self.table, number));
         clients.start(core, programs, (ClientId::Worker(position), host), program, Some(self.table.kind.as_str()))?;
-        self.workers.push(Worker { seat, functions: Vec::new(), round: 0, copy: None, open: None });
+        self.all.push(Worker { seat, functions: Vec::new(), round: 0, copy: None, open: None });
         Ok(position)
     }
 
@@ -249,7 +249,7 @@ impl<'a> Crew<'a> {
         };
         let (passed_ns, nodes) = (core.now_ns() - began_ns, core.machines.names_of(nodes));
         let wall = |ns: u64| EPOCH_NS as f64 / 1e9 + began_ns.saturating_add(ns) as f64 / 1e9;
-        let (worker, rounds) = (&mut self.workers[position], &mut self.rounds);
+        let (worker, rounds) = (&mut self.all[position], &mut self.rounds);
         while core.phase() == Phase::Work && self.is_working && matches!(worker.seat, Seat::Client(_)) {
             let (at_ns, client) = (rounds.time_of(worker.round), clients.get(id));
             let has_enough = client.unfinished() >= 2 && at_ns > passed_ns + AHEAD.0;
@@ -276,7 +276,7 @@ impl<'a> Crew<'a> {
         if !clients.get(id).is_gone() {
             clients.dismiss(core, id);
         }
-        if let Some(Open { number, .. }) = self.workers[position].open.take() {
+        if let Some(Open { number, .. }) = self.all[position].open.take() {
             let (worker, value, now_ns) = (position as u64 + 1, Value::Null.to_string(), core.now_ns());
             // An operation without an answer has no result that could be malformed.
             let _ = self.record(
@@ -319,7 +319,7 @@ impl<'a> Crew<'a> {
     ) -> Result<bool, Stop> {
         let id = ClientId::Worker(position);
         let Some(notice) = around.clients.hear(id, line, at_ns) else { return Ok(line.is_empty()) };
-        let (host, worker) = (around.clients.get(id).host(), &mut self.workers[position]);
+        let (host, worker) = (around.clients.get(id).host(), &mut self.all[position]);
         match notice {
             _ if around.clients.get(id).is_gone() => {}
             Notice::Imported | Notice::Can { .. } => {}
@@ -363,8 +363,7 @@ impl<'a> Crew<'a> {
         (answer, value): (Answer, &Value),
         at_ns: u64,
     ) -> Result<(), Stop> {
-        let Some(Open { number, function, argument, at_ns: began_ns, is_calm }) = self.workers[position].open.take()
-        else {
+        let Some(Open { number, function, argument, at_ns: began_ns, is_calm }) = self.all[position].open.take() else {
             return Ok(());
         };
         let reply =
