@@ -5,6 +5,7 @@
 
 pub(crate) mod external;
 mod named;
+mod planners;
 
 use std::{
     collections::BTreeSet,
@@ -19,6 +20,7 @@ use serde::{Serialize, de::DeserializeOwned};
 #[doc(hidden)]
 pub use external::{Asked, External, PlannerWithEvidence, PlansFor, may_be_known};
 pub use named::Named;
+pub use planners::{FalliblePlanner, Planner, Unplanned};
 
 use crate::{
     check::CheckSpec,
@@ -379,30 +381,6 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
     #[deprecated(note = "a system with a system file implements `External`")]
     fn explain_fully(plan: &Plan<Self>) -> Vec<String> {
         Self::external().map_or_else(|| Self::explain(plan), |it| it.explain(plan, Asked::Fully))
-    }
-}
-
-/// Makes the plan of a scenario and a seed. The scenario is that of random plans, or one of [`Setup::scenarios`].
-pub type Planner<S> = Box<dyn Fn(&str, u64, &GenerateOptions) -> Plan<S> + Send + Sync>;
-
-/// A [`Planner`] that may fail.
-pub type FalliblePlanner<S> =
-    Box<dyn Fn(&str, u64, &GenerateOptions) -> Result<Plan<S>, Box<Unplanned<S>>> + Send + Sync>;
-
-/// The reason why a seed has no plan: a recording run that the planner needs has failed.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct Unplanned<S: System> {
-    /// The plan of the recording run.
-    pub plan: Plan<S>,
-    /// The cause of its failure.
-    pub why: String,
-}
-
-impl<S: System> Unplanned<S> {
-    /// The recording run `plan` has failed because of `why`.
-    pub fn new(plan: Plan<S>, why: impl Into<String>) -> Self {
-        Self { plan, why: why.into() }
     }
 }
 

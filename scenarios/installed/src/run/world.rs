@@ -298,7 +298,9 @@ fn cluster(machines: &Machines<'_>) -> Result<Cluster, Stop> {
     let (folder, here) = (Path::new(&plan.setup.folder), plan.setup.here());
     let refused = |problem: &str| fail("folder", format!("{} {problem}", folder.display()));
     if !folder.is_dir() {
-        return refused("is not a directory; run the command where the system file was, or correct `folder` in the plan");
+        return refused(
+            "is not a directory; run the command where the system file was, or correct `folder` in the plan",
+        );
     }
     if here.len() > files::ENTRIES_MAX {
         let most = files::ENTRIES_MAX;

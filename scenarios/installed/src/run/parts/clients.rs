@@ -17,13 +17,14 @@ use serde_json::Value;
 
 use super::{
     programs::{ClientId, Owner, Programs},
-    successes::Successes,
+    successes::{Call, Successes},
 };
 use crate::{
     client::orders::{self, Notice, Order, Request, Start},
     facts::{self, Answer},
     last_words::{LastWords, shown},
     run::core::{Core, Reply, Stop, fail},
+    spec::obligations::Obligation,
     spec::workloads,
 };
 
@@ -39,7 +40,7 @@ pub struct Clients {
     all: BTreeMap<ClientId, Client>,
     counts: BTreeMap<Function, Counts>,
     has_talked: bool,
-    pub successes: Successes,
+    successes: Successes,
 }
 
 /// The program of a client.
@@ -151,6 +152,16 @@ impl Client {
 }
 
 impl Clients {
+    /// The calls of each function that have succeeded, before and after faults.
+    pub fn successes(&self) -> &Successes {
+        &self.successes
+    }
+
+    /// Counts a call of a function.
+    pub fn count_call(&mut self, core: &Core<'_>, function: Obligation, call: &Call) {
+        self.successes.add(core, function, call);
+    }
+
     pub fn get(&self, id: ClientId) -> &Client {
         &self.all[&id]
     }

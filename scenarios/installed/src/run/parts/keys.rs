@@ -504,7 +504,7 @@ impl Keys {
             let name = if open.is_removal { Kind::Remove.as_str() } else { open.function.as_str() };
             let has_worked = clients::Function::Keys(open.function).has_worked(answer);
             let call = Call { began_ns: open.at_ns, is_calm: open.is_calm, has_worked };
-            clients.successes.add(core, Sort::Function.of(name, KEYS), &call);
+            clients.count_call(core, Sort::Function.of(name, KEYS), &call);
         }
         let Some(number) = open.number else { return Ok(None) };
         clients.count_end(clients::Function::Keys(open.function), open.is_calm, answer, error);

@@ -45,7 +45,7 @@ pub const QUIET_START: Nanos = Nanos::secs(1);
 /// A program that does not stop within this time is killed.
 const STOP_MAX: Nanos = Nanos::secs(30);
 
-/// So many equal failures in a row are a crash loop.
+/// The number of equal failures in a row that is a crash loop.
 const CRASH_LOOP: u32 = 3;
 
 /// The kernel chooses ports from this one on.

@@ -381,7 +381,7 @@ impl<'a> Workers<'a> {
         }
         clients.count_end(clients::Function::Other(function), is_calm, answer, reply.clone().err());
         let call = Call { began_ns, is_calm, has_worked: clients::Function::Other(function).has_worked(answer) };
-        clients.successes.add(core, Sort::Function.of(function.as_str(), self.table.kind.as_str()), &call);
+        clients.count_call(core, Sort::Function.of(function.as_str(), self.table.kind.as_str()), &call);
         let host = clients.get(id).host();
         if let Err(error) = &reply {
             core.log(Some(host), || format!("<{} fails> {error}", function.as_str()));

@@ -32,7 +32,7 @@ fn gather(world: &mut World<'_>, releases: &Releases, is_whole: bool) {
     for kind in [Kind::Write, Kind::Read, Kind::Remove, Kind::Cas].into_iter().filter(|kind| keys.can(*kind)) {
         core.witness.declare_operation(kind.as_str());
     }
-    for (function, evidence) in clients.successes.evidence(keys.needed_restart()) {
+    for (function, evidence) in clients.successes().evidence(keys.needed_restart()) {
         // A failure of the system may have ended the run, and the operations before it.
         if is_whole || evidence == Met {
             core.witness.show(function, evidence);

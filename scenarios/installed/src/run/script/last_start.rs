@@ -28,7 +28,7 @@ const CHEAP_CALLS: u64 = 2000;
 /// The time between two looks at the programs.
 const LOOK: Nanos = Nanos::millis(250);
 
-/// So many exits during the wait are a loop if they outlast the time of recovery.
+/// The number of exits during the wait that is a loop if they outlast the time of recovery.
 const LOOP_EXITS: u32 = 2;
 
 /// Waits until each program has stayed up for long enough, and reports the crashes that the run has survived.

@@ -82,7 +82,7 @@ fn note_gaps(world: &mut World<'_>) {
         .filter(|(applies, _)| *applies)
         .for_each(|(_, gap)| world.core.gap(gap));
     // The last calls have covered the functions of clients that take orders.
-    for function in world.clients.successes.stuck() {
+    for function in world.clients.successes().stuck() {
         world.core.gap(Gap::AfterFaults.with(&[&function.name]));
     }
     for node in

@@ -41,7 +41,7 @@ impl Mask {
             is_secret.then_some(value)
         };
         let variables = super::references(&system.text, folder).into_iter().filter_map(of_variable);
-        // Whoever reads the plan sees such a value anyway, as with the password `postgres` for the image of that name.
+        // The plan shows such a value anyway, as with the password `postgres` for the image of that name.
         let is_public = |text: &str| system.text.contains(text);
         Self::new(variables.chain(secret_files(system)), &is_public)
     }

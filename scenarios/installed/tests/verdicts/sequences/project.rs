@@ -8,7 +8,7 @@ use crate::{folder::Folder, image};
 /// Compose files give this to the system, which prints it.
 pub const SECRET: &str = "battery-staple";
 
-/// What a start after a kill does wrong.
+/// The mistake of a start after a kill.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Bug {
     Panics,

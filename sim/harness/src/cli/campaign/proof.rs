@@ -38,7 +38,7 @@ pub struct Runs<'a> {
 /// A reason why runs without a violation prove nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Doubt {
-    /// So many runs have no verdict.
+    /// This number of runs has no verdict.
     NoVerdict(u64),
     /// Too many runs of this scenario have missed their events.
     Unarmed(String),
