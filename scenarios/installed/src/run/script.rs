@@ -3,6 +3,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `start` | first phase: starts the system |
+//! | `workload` | the hooks through which the keys and the other workload take part in each phase |
 //! | `trial` | second phase: each operation on keys succeeds once |
 //! | `promises` | the trial and the final reads of the other workload |
 //! | `work` | third phase: lets faults and admin steps happen |
@@ -12,7 +13,7 @@
 //! | `loss` | finds what a procedure must keep, and excuses the rest |
 //! | `rest` | ends the faults early if nothing more can happen |
 //! | `comeback` | waits until all programs are ready and stay up |
-//! | `recovery` | last phase: reads every key |
+//! | `recovery` | last phase: reads all data |
 //! | `last_write` | writes a key again, and reads it |
 //! | `last_calls` | calls the functions that the recovery has not needed |
 //! | `read_back` | reads the keys through the client if machines hold only parts |
@@ -49,6 +50,7 @@ mod start;
 mod templates;
 mod trial;
 mod work;
+mod workload;
 
 use harness::{plan::Nanos, run::Failure};
 
@@ -80,8 +82,7 @@ pub fn play(world: &mut World<'_>, props: Props<'_>) -> Result<Option<Failure>, 
 pub fn play_faults(world: &mut World<'_>, props: Props<'_>) -> Result<(), Stop> {
     start::start_all(world, props.disks)?;
     templates::begin(world)?;
-    trial::try_clients(world)?;
-    promises::try_workload(world)?;
+    workload::each(world, workload::Workload::try_out)?;
     trial::try_roles(world)?;
     invariants::ask_at_rest(world)?;
     work::begin(world, props.halt)?;

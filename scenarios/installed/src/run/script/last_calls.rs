@@ -5,13 +5,12 @@
 //! write works.
 
 use harness::plan::Nanos;
-use histories::workload;
 
 use super::{
     promises::{start_worker, wait_for_worker},
-    read_back::read_back,
     recovery::silent,
     requests::{answering, dismiss, request_of_any, request_one},
+    workload::{Workload, each},
 };
 use crate::{
     client::{
@@ -20,11 +19,7 @@ use crate::{
     },
     run::{
         core::{Reply, Stop},
-        parts::{
-            bursts::key,
-            programs::ClientId,
-            workers::{Seat, Workers},
-        },
+        parts::{bursts::key, programs::ClientId, workers::Seat},
         world::World,
     },
     spec::{terms::Gap, workloads::Function},
@@ -51,7 +46,14 @@ pub fn call_the_rest(world: &mut World<'_>) -> Result<(), Stop> {
         return Ok(());
     }
     world.clients.has_talked(&world.core);
-    read_back(world)?;
+    each(world, Workload::last_calls)?;
+    // The bytes of the run's own questions do not count as talk.
+    world.core.cluster.wire.forget_contacts();
+    Ok(())
+}
+
+/// Demands the operations on keys that the last write has not needed.
+pub fn call_keys(world: &mut World<'_>) -> Result<(), Stop> {
     // The last write was read.
     let needs_read = !world.keys.can(Kind::Write) && world.core.system.client.dump.is_some();
     for kind in [Kind::Remove, Kind::Cas].into_iter().chain(needs_read.then_some(Kind::Read)) {
@@ -59,17 +61,17 @@ pub fn call_the_rest(world: &mut World<'_>) -> Result<(), Stop> {
             demand(world, kind.as_str(), Nanos::ZERO, |world, is_late| operate(world, kind, is_late))?;
         }
     }
-    // The final reads of the other workloads have used all their functions.
-    if let Some(table) = world.workers.as_ref().map(Workers::table).filter(|it| it.kind == workload::Kind::Lease) {
-        let (ttl, mut holder) = (Nanos(table.promise.ttl_ns), None);
-        // The run has killed the last holder. Each earlier attempt would only cost the start of a program.
-        world.pause(ttl)?;
-        for function in [Function::Renew, Function::Release] {
-            demand(world, function.as_str(), ttl, |world, _| use_lease(world, &mut holder, function))?;
-        }
+    Ok(())
+}
+
+/// Demands that a lease with this time to live can be renewed and released.
+pub fn call_lease(world: &mut World<'_>, ttl: Nanos) -> Result<(), Stop> {
+    let mut holder = None;
+    // The run has killed the last holder. Each earlier attempt would only cost the start of a program.
+    world.pause(ttl)?;
+    for function in [Function::Renew, Function::Release] {
+        demand(world, function.as_str(), ttl, |world, _| use_lease(world, &mut holder, function))?;
     }
-    // The bytes of the run's own questions do not count as talk.
-    world.core.cluster.wire.forget_contacts();
     Ok(())
 }
 

@@ -1,73 +1,54 @@
-//! The end of a run: every key is read, and a write must succeed again.
+//! The end of a run: all data is read, and a write must succeed again.
 
 use harness::{
     event::{SimulatorEvent, Text},
-    plan::Nanos,
     run::Failure,
 };
 
 use super::{
     comeback::await_programs,
-    contents::{Question, dump, read_all, tell_differences},
+    contents::dump,
     invariants::ask_at_rest,
-    last_write::write_again,
-    promises,
-    requests::answering,
     start::check_ready,
     templates,
     work::repeat_commands,
+    workload::{self, Workload, each},
 };
-use crate::spec::terms::Gap;
 use crate::{
-    check::ledger,
-    client::orders::Kind,
     facts::{Fact, excuse::Excused},
     last_words::{cause, clauses, files},
     run::{
-        core::{Reply, Stop, fail},
+        core::{Reply, Stop},
         parts::{
-            bursts::key,
             clients::{ANSWER_MAX, has_asked},
             commands::of_client,
             disks::Disks,
             keys::judged,
-            programs::ClientId,
         },
         world::World,
     },
-    spec::obligations::Sort,
+    spec::{obligations::Sort, terms::Gap},
 };
-
-/// The most keys that are read at the end although no operation had them.
-const UNUSED_KEYS_MAX: u64 = 8;
 
 /// Lets the checkers see whether the system has recovered. Returns the failure if the workload proves too little.
 pub fn recover(world: &mut World<'_>, disks: &Disks) -> Result<Option<Failure>, Stop> {
     // A task kills each program that takes too long.
     world.go_on(u64::MAX, &|world| !world.servers.is_any_stopping())?;
     lose_damaged(world, works)?;
-    promises::end_rounds(world)?;
+    each(world, Workload::end_work)?;
     await_programs(world)?;
-    wait_for_clients(world)?;
+    each(world, Workload::await_clients)?;
     world.clients.has_talked(&world.core);
-    judge_contents(world)?;
+    each(world, Workload::look)?;
     // A command that succeeds only now may also destroy data only now.
     if repeat_commands(world, disks)? {
-        judge_contents(world)?;
+        each(world, Workload::look)?;
     }
-    write_again(world)?;
-    // The keys come first, because a machine that refuses a log may still give wrong keys.
-    lose_damaged(world, promises::probe_log)?;
-    let failure = promises::judge_workload(world)?;
-    for client in world.keys.all().filter(|client| world.keys.takes_orders(*client)) {
-        world.clients.order(ClientId::Keys(client), None)?;
+    let mut failure = None;
+    for workload in workload::all(world) {
+        failure = failure.or(workload.final_reads(world)?);
     }
-    // The bytes of the run's own questions do not count as talk.
-    world.core.cluster.wire.forget_contacts();
-    wait_for_clients(world)?;
-    if world.core.system.client.is_linearizable {
-        world.core.fact(0, Fact::HistoryEnded {});
-    }
+    each(world, Workload::finish)?;
     ask_at_rest(world)?;
     verify(world)?;
     templates::end(world)?;
@@ -77,7 +58,7 @@ pub fn recover(world: &mut World<'_>, disks: &Disks) -> Result<Option<Failure>, 
 }
 
 /// Takes the damaged machines out of the system that do not pass `probe` in time.
-fn lose_damaged(
+pub fn lose_damaged(
     world: &mut World<'_>,
     probe: fn(&mut World<'_>, usize) -> Result<Reply<()>, Stop>,
 ) -> Result<(), Stop> {
@@ -118,61 +99,6 @@ pub fn silent<T>(world: &mut World<'_>, node: usize, why: String, words: &str) -
     let site = format!("{}: {}{ended}", world.core.kind(node), cause(words));
     world.core.fact(node, Fact::Silent { why: Text::from(why), site });
     Err(Stop::Violated)
-}
-
-/// Waits until the clients have done their work. One that goes on for too long makes the run worthless.
-fn wait_for_clients(world: &mut World<'_>) -> Result<(), Stop> {
-    // After an early end, their last orders may last until the planned one.
-    let ends_ns = world.core.now_ns().max(world.core.began_ns().saturating_add(world.core.time().0));
-    let until_ns =
-        ends_ns.saturating_add(world.core.system.client.timeout.0).saturating_add(world.core.system.limits.recovery.0);
-    world.go_on(until_ns, &|world| world.keys.are_idle(&world.clients))?;
-    let Some(client) = world.keys.all().find(|client| !world.clients.get(ClientId::Keys(*client)).is_idle()) else {
-        return Ok(());
-    };
-    let remedy = match (!world.keys.has_open_operation(client), world.keys.takes_orders(client)) {
-        (false, _) => "an operation never ends; give its connection a timeout",
-        (true, true) => "it must end when `reenact.run` returns",
-        (true, false) => "it must end by itself after `$SECONDS_TO_RUN`",
-    };
-    let (name, time) =
-        (world.core.name(world.clients.get(ClientId::Keys(client)).host()), world.core.system.limits.time);
-    fail("client-ends", format!("`{name}` still runs long after the {time} of the run; {remedy}"))
-}
-
-/// Lets the checkers see all that each machine has.
-fn judge_contents(world: &mut World<'_>) -> Result<(), Stop> {
-    let question = match world.core.system.client.dump.is_some() {
-        true if !world.core.system.client.has_program() => return Ok(()),
-        true => Question::Dump,
-        false if !world.keys.has_history() || answering(world, Kind::Read, false)?.is_none() => return Ok(()),
-        false => {
-            let used = world
-                .core
-                .recorder
-                .with_state(|ledger| ledger.keys().into_iter().map(str::to_owned).collect::<Vec<_>>());
-            let has_own_keys = !world.keys.takes_orders(0);
-            let numbers = (0..world.core.system.client.keys).rev().take_while(|_| !has_own_keys);
-            Question::Read(numbers.take(UNUSED_KEYS_MAX as usize).map(key).chain(used).collect())
-        }
-    };
-    let name = question.name();
-    match read_all(world, &question)? {
-        Ok(copies) => {
-            if matches!(question, Question::Dump) && world.keys.has_history() {
-                world.core.witness.meet(Sort::Dump.named(""));
-            }
-            tell_differences(world, &copies);
-            for (node, contents) in copies {
-                world
-                    .core
-                    .fact(node, Fact::Contents { machine: world.core.name(node), entries: ledger::entries(&contents) });
-            }
-            world.pause(Nanos::ZERO)
-        }
-        Err((node, _)) if lose_if_damaged(world, node)? => judge_contents(world),
-        Err((node, why)) => silent(world, node, format!("`{name}` fails although all faults have ended: {why}"), &why),
-    }
 }
 
 /// Runs the user's own verdict.

@@ -6,7 +6,12 @@ use harness::{
 };
 use machine::cluster::HostId;
 
-use super::{interludes, procedures::carry_out, promises, rest::skip_idle_time};
+use super::{
+    interludes,
+    procedures::carry_out,
+    rest::skip_idle_time,
+    workload::{Workload, each},
+};
 use crate::{
     facts::Fact,
     run::{
@@ -48,8 +53,7 @@ pub fn begin(world: &mut World<'_>, halt: Option<Nanos>) -> Result<(), Stop> {
         core.at(Nanos::ZERO, Task::Drive);
     }
     halt.into_iter().for_each(|at| core.at(at, Task::Halt));
-    world.keys.all().try_for_each(|client| world.keys.give_work(core, &mut world.clients, client))?;
-    promises::resume(world)
+    each(world, Workload::begin_work)
 }
 
 /// Lets the time of operations and faults pass, and carries out the admin steps meanwhile.
