@@ -42,7 +42,7 @@ use signatures::Interface;
 /// The released commits, the newest first. Its listing is whole. The others have only the lines that it lacks.
 ///
 /// After a release, add its commit here, and run the commands `releases` and `add`.
-const RELEASES: [&str; 3] = ["d6043f4", "605ba12", "18c80a2"];
+const RELEASES: [&str; 4] = ["377f2845", "d6043f4", "605ba12", "18c80a2"];
 
 const ADDED: &str = "ci/interface/listings/added.txt";
 const ACCEPTED: &str = "ci/interface/accepted.txt";
