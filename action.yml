@@ -20,8 +20,8 @@ inputs:
     default: ""
   artifact:
     description: >-
-      The name of the artifact with the failures. Each job needs its own. Its plans hold the values of all variables of
-      a compose file, including passwords.
+      The name of the artifact with the failures. Each job needs its own. Its reports can show passwords that a program
+      prints, sends or stores.
     default: reenact-failures
 
 runs:

@@ -1,7 +1,8 @@
 # Runs the campaigns, the searches, the old releases, the large systems and the examples for schedulers each night.
 #
 # Each job calls one script of ci/jobs, whose first lines say what it checks. If a campaign finds a failure, its job is
-# red, and its corpus is an artifact of the job. docs/red-job.md explains what to do with it.
+# red until the failure is fixed or known, and its corpus is an artifact of the job. docs/red-job.md explains what to do
+# with it.
 name: campaign
 
 on:

@@ -1,4 +1,4 @@
-# Runs all tests and checks of this repository for each change.
+# Runs the tests and checks of this repository for each change. night.yml runs those that search many seeds.
 #
 # The container has the versions of the servers that FINDINGS.md names. It has a Docker engine of its own, which needs
 # `--privileged` and the control groups of the host. `--init` collects the processes whose parents have ended.
