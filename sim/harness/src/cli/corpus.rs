@@ -82,7 +82,7 @@ enum Command {
     List(ListArgs),
     /// Shows one failure with commands that repeat it
     Show(ShowArgs),
-    /// Removes resolved failures and damaged files
+    /// Removes resolved failures and damaged files, but keeps the last plan of a cause until its fix is sure
     Prune(prune::Args),
     /// Copies the failures and finished seeds of other corpora into one
     Merge(merge::Args),

@@ -90,11 +90,12 @@ at most half of the time. The rest is shrunk after the last run.
 
 Exit status, for all runs of the campaign so far:
   0    every run passed, or ended in a known failure
-  1    a run failed, or a kept failure still exists: a checker reported a violation that is not known
+  1    a run failed, or a saved failure still fails: a checker reported a violation that is not known
   2    wrong usage, or a corpus that cannot be used
   3    no run failed, but the campaign proves nothing: a run has no verdict, the canary passed, too many runs were
-       unarmed, all ended in known failures, something that the system file declares cannot be checked, or 200 runs of
-       random plans never reached some knob, fault or kind of step; for a system file, only all shards together count
+       unarmed, none passed, a used file has changed, or something that the system file declares cannot be checked;
+       or 200 runs of random plans never reached some knob, fault, kind of step or assertion, for which the shards of a
+       system file count only together
   4    no seed was left to run
   130  interrupted";
 

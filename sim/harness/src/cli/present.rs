@@ -18,7 +18,7 @@ use crate::{
 /// The arguments that name the present build.
 #[derive(clap::Args)]
 pub struct Present {
-    /// Takes this system file or compose file in place of the one in the plan
+    /// Takes this system file or compose file in place of the one in the plan, and keeps the plan's releases
     #[arg(long, value_name = "FILE")]
     system: Option<PathBuf>,
     #[command(flatten)]

@@ -37,7 +37,7 @@ Exit status:
   5    the outcome differs from the recorded one
 With several plans, the status is 5 if any has it, then 1, then 3.
 
-With --present, --system or --path, and with several seeds:
+With --present, --system, --path or several seeds:
   0    no run failed, and each plan passed with all that its recorded failure needed
   1    a run failed: a checker reported a violation that is not known
   3    no run failed, but the runs of some plan prove nothing
@@ -88,8 +88,8 @@ pub struct Args {
     /// Exits with the statuses that `git bisect run` expects
     #[arg(long)]
     bisect: bool,
-    /// Runs the plan with these seeds, and says how many fail. Several seeds, or --present, add that of a recorded
-    /// failure. For a single plan, or with --present
+    /// Runs the plan with these seeds, and says how many fail. With several seeds or --present, the seed of a recorded
+    /// failure runs, too. For a single plan, or with --present
     #[arg(long, value_name = "A..B")]
     seeds: Option<Seeds>,
     /// Stops at the first failure

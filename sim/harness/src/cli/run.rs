@@ -49,10 +49,10 @@ remedy: report facts with `Env::emit`, and write a checker for them
 const HELP: &str = "\
 Exit status:
   0    every run passed, or ended in a known failure
-  1    a run failed: a checker reported a violation
+  1    a run failed: a checker reported a violation that is not known
   2    wrong usage, or a failure that cannot be kept
-  3    no run failed, but some prove nothing: they were unarmed or silent, or have no verdict; all ended in known
-       failures; or something that the system file declares cannot be checked
+  3    no run failed, but some prove nothing: they were unarmed or silent, or have no verdict; none passed;
+       or something that the system file declares cannot be checked
   4    nothing ran
   130  interrupted; the failures so far are kept";
 

@@ -34,8 +34,8 @@ use crate::{
 };
 
 const HELP: &str = "\
-The exit status is that of `fuzz` for the merged campaign. It is 1, too, if a merged corpus has a failure of another build,
-and 2 if a failure cannot be copied.";
+The exit status is that of `fuzz` for the merged campaign. It is also 1 if any source has an open failure, even from
+another build. It is 2 if a failure cannot be copied.";
 
 /// Arguments of `corpus merge`.
 #[derive(clap::Args)]
