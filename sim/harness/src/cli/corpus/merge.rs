@@ -27,6 +27,7 @@ use crate::{
     any::Systems,
     cli::{
         campaign::{coverage::gaps, keep, proof::Runs},
+        exit,
         input::{self, Refused},
         output::{self, any_failure},
     },
@@ -34,8 +35,8 @@ use crate::{
 };
 
 const HELP: &str = "\
-The exit status is that of `fuzz` for the merged campaign. It is also 1 if any source has an open failure, even from
-another build. It is 2 if a failure cannot be copied.";
+The exit status is that of `fuzz` for the merged campaign. A source of another build adds no seeds, and counts with
+its own status. The status is 2 if a failure cannot be copied.";
 
 /// Arguments of `corpus merge`.
 #[derive(clap::Args)]
@@ -65,7 +66,17 @@ pub fn merge(systems: Systems, args: &Args) -> anyhow::Result<u8> {
         lost.extend(merge_one(&into, source).map_err(unusable)?);
     }
     drop(lock);
-    let status = conclude(&into, violations)?;
+    // The campaign of another build says nothing about a source, so such a source has its own status.
+    let mut foreign = Vec::new();
+    for source in &sources {
+        foreign.extend(is_foreign(&into, source).map_err(unusable)?.then_some(source));
+    }
+    let mut status = if foreign.len() < sources.len() { conclude(&into, violations)? } else { exit::PASSED };
+    for source in foreign {
+        output::print(&format!("{} alone, since it has another campaign:\n", source.dir().display()));
+        let precedence = [exit::PASSED, exit::NOTHING, exit::VOID, exit::VIOLATION];
+        status = exit::worse(&precedence, status, conclude(source, 0)?);
+    }
     if lost.is_empty() {
         return Ok(status);
     }
@@ -199,6 +210,13 @@ fn copy_file(failure: &Failure, name: &str, to: &Path) -> anyhow::Result<()> {
     keep::write(&to.join(name), &String::from_utf8_lossy(&bytes))
 }
 
+/// Whether two corpora have campaigns of different builds, or with different plans.
+fn is_foreign(into: &Folder, source: &Folder) -> anyhow::Result<bool> {
+    let headers = into.header(&mut Reader::read_only())?.zip(source.header(&mut Reader::read_only())?);
+    let Some((ours, theirs)) = headers else { return Ok(false) };
+    Ok(ours.identity != theirs.identity || into.used_files(&ours)?.contradicts(&source.used_files(&theirs)?))
+}
+
 /// Merges the finished seeds, and describes the result.
 fn merge_seeds(into: &Folder, source: &Folder, reader: &mut Reader) -> anyhow::Result<String> {
     let Some(theirs) = source.header(reader)? else { return Ok("no seeds".to_owned()) };
@@ -210,7 +228,7 @@ fn merge_seeds(into: &Folder, source: &Folder, reader: &mut Reader) -> anyhow::R
             ours
         }
     };
-    if ours.identity != theirs.identity || into.used_files(&ours)?.contradicts(&source.used_files(&theirs)?) {
+    if is_foreign(into, source)? {
         return Ok("seeds ignored, because they belong to another build or other plans".to_owned());
     }
     let (mut taken, mut ignored) = (0, 0);

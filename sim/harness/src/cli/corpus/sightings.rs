@@ -20,12 +20,15 @@ pub fn of(failure: &Failure, kin: &[&Failure], campaigns: &[&Summary]) -> Sighti
     // A rate from other plans predicts nothing.
     let Some(newest) = until_last.iter().rfind(|summary| seen(summary) > 0) else { return Sightings::default() };
     let is_alike = |summary: &&&Summary| summary.campaign.draws_like(&newest.campaign);
-    let while_present = || until_last.iter().filter(is_alike).skip_while(|summary| seen(summary) == 0);
-    Sightings {
-        failures: while_present().map(|summary| seen(summary)).sum(),
-        seeds: while_present().map(|summary| summary.seeds).sum(),
-        passes: later.iter().filter(is_alike).map(|summary| summary.totals.count(Class::Pass)).sum(),
+    let passes = later.iter().filter(is_alike).map(|summary| summary.totals.count(Class::Pass)).sum();
+    // A partial fix may have lowered the rate in any campaign. So the least sure of all possible beginnings counts.
+    let (mut sum, mut candidates) = (Sightings { passes, ..Sightings::default() }, Vec::new());
+    for summary in until_last.iter().rev().filter(is_alike) {
+        sum.failures += seen(summary);
+        sum.seeds += summary.seeds;
+        candidates.extend((seen(summary) > 0).then_some(sum));
     }
+    candidates.into_iter().max_by(|one, other| one.luck().total_cmp(&other.luck())).unwrap_or_default()
 }
 
 /// Whether a run of a campaign may have had the cause of a failure.

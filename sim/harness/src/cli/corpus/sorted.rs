@@ -303,6 +303,13 @@ mod tests {
     }
 
     #[test]
+    fn the_rate_from_before_a_partial_fix_resolves_nothing() {
+        let earlier = [summary(1, 100, 100), summary(2, 1000, 1)];
+        assert_eq!(status(failure(1), &summary(3, 600, 0), &earlier), Status::Rare);
+        assert_eq!(status(failure(1), &summary(3, 19_001, 0), &earlier), Status::Resolved);
+    }
+
+    #[test]
     fn each_cause_has_its_own_rate() {
         let words = |text: &str| Vec::from_iter(text.split(' ').map(str::to_owned));
         let with_cause = |cause: &str| {
