@@ -35,15 +35,17 @@ impl Mask {
     pub fn of(system: &Description) -> Self {
         let folder = Path::new(&system.folder);
         let of_variable = |reference: compose::Reference| {
-            let value = reference.value?;
-            let is_number = value.chars().all(|c| c.is_ascii_digit());
-            let is_secret = compose::is_secret(&reference.name, &value) || value.len() >= OTHER_MIN && !is_number;
-            is_secret.then_some(value)
+            let value = reference.value.unwrap_or_default();
+            match compose::is_secret(&reference.name, &value) {
+                true => with_pieces(value),
+                false if value.len() < OTHER_MIN || value.chars().all(|c| c.is_ascii_digit()) => Vec::new(),
+                false => vec![value],
+            }
         };
-        let variables = super::references(&system.text, folder).into_iter().filter_map(of_variable);
+        let variables = super::references(&system.text, folder).into_iter().flat_map(of_variable);
         // The plan shows such a value anyway, as with the password `postgres` for the image of that name.
         let is_public = |text: &str| system.text.contains(text);
-        Self::new(variables.chain(secret_files(system)), &is_public)
+        Self::new(variables.chain(secret_files(system).into_iter().flat_map(with_pieces)), &is_public)
     }
 
     fn new(secrets: impl Iterator<Item = String>, is_public: &dyn Fn(&str) -> bool) -> Self {
@@ -93,6 +95,12 @@ fn secret_files(system: &Description) -> Vec<String> {
     mounts.filter_map(|mount| read(&mount.source)).collect()
 }
 
+/// Returns a secret with the long pieces between its digits. Fingerprints drop numbers, and would keep these.
+fn with_pieces(secret: String) -> Vec<String> {
+    let pieces = secret.split(|c: char| c.is_ascii_digit()).filter(|piece| piece.len() >= OTHER_MIN);
+    pieces.map(str::to_owned).chain([secret.clone()]).collect()
+}
+
 /// Returns the password in a value such as `postgres://user:password@host/db`.
 fn password_in_url(value: &str) -> Option<&str> {
     Some(value.split_once("://")?.1.rsplit_once('@')?.0.split_once(':')?.1)
@@ -127,6 +135,12 @@ mod tests {
         ] {
             assert_eq!(hidden(&secrets, text), expected);
         }
+    }
+
+    #[test]
+    fn no_long_piece_of_a_secret_stays_in_a_name_without_numbers() {
+        let mask = Mask::new(with_pieces("sk-live-plugh12345".to_owned()).into_iter(), &|_| false);
+        assert_eq!(mask.hide("file /keys/sk-live-plugh#.pem"), "file /keys/*#.pem");
     }
 
     #[test]
