@@ -83,6 +83,10 @@ pub enum Row {
     Used(String),
     /// The step with this number has done nothing before the violation that ended its run.
     Needless(usize),
+    /// Runs of a kept plan may have had its failure, behind a new excuse or behind an entry of `known`.
+    Hidden,
+    /// Runs of the kept plan at this position of a campaign have counted, or have proved nothing.
+    OfPlan(usize, bool),
 }
 
 /// The way in which an operation has ended.

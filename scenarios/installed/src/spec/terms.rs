@@ -232,6 +232,7 @@ terms! {
         Release "release" "a release that `{0}` names",
         Keys "keys" "operations on keys",
         Recovery "recovery" "a `recovery` of at most {0}",
+        Machine "machine" "a machine `{0}` that starts with the run",
         Holders "holders" "{0} machines with data",
         Copies "copies" "{0} machines with all data",
         Ready "ready" "the key `ready` of `{0}`",

@@ -93,8 +93,8 @@ impl External<Self> for Installed {
         needs::has_had(plan, evidence, term)
     }
 
-    fn can_hide(&self, excuse: &Term, check: &str) -> bool {
-        needs::can_hide(excuse, check)
+    fn can_hide(&self, excuse: &Term, failure: &Recorded) -> bool {
+        needs::can_hide(excuse, failure)
     }
 
     fn ingredients(&self, plan: &Plan<Self>, outcome: &Outcome) -> Option<Vec<String>> {

@@ -10,6 +10,7 @@ use harness::{
     Plan,
     evidence::{AssertionResult, Evidence, Row, Term},
     plan::{Nanos, Needs, Recorded},
+    verdict::normal,
 };
 use histories::workload::Kind as Workload;
 
@@ -57,7 +58,7 @@ pub fn add(plan: &Plan<Installed>, failure: &Recorded, evidence: &Evidence, need
     needs.had.extend(workloads::drawn(plan, &settings).map(|table| Sort::Workload.with(&[table.kind.as_str()])));
     let allowed = allowed_excuses(plan, &settings, needs);
     needs.excused.extend(allowed);
-    needs.excused.retain(|excuse| can_hide(excuse, &failure.check));
+    needs.excused.retain(|excuse| can_hide(excuse, failure));
 }
 
 /// Whether a run has had a need.
@@ -76,11 +77,14 @@ pub fn has_had(plan: &Plan<Installed>, evidence: &Evidence, term: &Term) -> bool
     }
 }
 
-/// Whether an excuse can hide a failure of a checker.
-pub fn can_hide(excuse: &Term, check: &str) -> bool {
+/// Whether an excuse can hide a failure.
+pub fn can_hide(excuse: &Term, failure: &Recorded) -> bool {
+    let check = failure.check.as_str();
     let is_of_programs = [PROGRAMS_GO_ON, COMES_BACK].contains(&check);
     match Relaxed::of_term(excuse) {
-        Some(Relaxed::RestartPolicy | Relaxed::DiskError | Relaxed::Joining) => is_of_programs,
+        Some(Relaxed::RestartPolicy | Relaxed::DiskError | Relaxed::Joining) => {
+            is_of_programs && (check == COMES_BACK || is_of_machine(excuse.name(0), failure))
+        }
         Some(Relaxed::Loss) => !is_of_programs && ![NO_ALARMS, ASSERTIONS, PROCEDURES_END].contains(&check),
         Some(Relaxed::EmptyDisk) => check == INVARIANTS,
         // The plan's own knobs end the run early, with each build.
@@ -107,6 +111,11 @@ fn is_admin(action: &Action, table: &str) -> bool {
     matches!(action, Action::Admin { name, .. } if name == table)
 }
 
+/// Whether the fingerprint of a failure names this kind of machine.
+fn is_of_machine(kind: &str, failure: &Recorded) -> bool {
+    [' ', '/'].iter().any(|before| failure.fingerprint.contains(&format!("{before}{}:", normal(kind))))
+}
+
 /// Whether the fingerprint of a failure has the letters of a name. It has neither numbers nor all punctuation.
 fn is_named(name: &str, failure: &Recorded) -> bool {
     let letters = |text: &str| text.chars().filter(|c| c.is_alphabetic()).collect::<String>();
@@ -123,6 +132,7 @@ fn of_file(plan: &Plan<Installed>, settings: &Settings) -> Vec<Term> {
         Of::Disk => None,
     };
     let mut all: Vec<Term> = choices::all(&system.text).into_iter().filter_map(choice).collect();
+    all.extend(settings.members().map(|node| Need::Machine.with(&[&settings.nodes[node].kind])));
     all.push(Need::Time.with(&[&time(plan).to_string()]));
     all.push(Need::Recovery.with(&[&system.limits.recovery.to_string()]));
     all.push(Need::Disk.with(&[&system.limits.disk.to_string()]));
@@ -155,6 +165,7 @@ fn matters(term: &Term, plan: &Plan<Installed>, failure: &Recorded) -> bool {
     let mut actions = plan.steps.iter().map(|step| &step.action);
     match Need::of_term(term) {
         Some(Need::Disk) => actions.any(|action| matches!(action, Action::PowerLoss { disk: None, .. })),
+        Some(Need::Machine) => is_of_machine(name, failure),
         Some(Need::Holders | Need::Copies) => is_of_data,
         Some(Need::FreshReads) => check == ACKNOWLEDGED,
         Some(Need::Guarantee) => name == check,

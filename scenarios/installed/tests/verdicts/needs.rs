@@ -65,6 +65,57 @@ fn a_pass_proves_nothing_with_less_time_another_choice_or_a_new_excuse() {
 }
 
 #[test]
+fn the_passes_of_other_seeds_do_not_make_up_for_an_excused_failure() {
+    let recover = "/here/keeper one-in 2 && mkdir again && { echo cannot recover; exit 1; }";
+    let folder = with_failure(SERVER, recover, 1);
+    let plan = kept_plan(&folder);
+    let known = format!("{SERVER}known = ['cannot recover']");
+    let restarts = SERVER.replace("[run]", "restart = 'always'\n[run]");
+    for (system, message) in [(restarts, "recover"), (known, "recover the log")] {
+        folder.write("system.toml", &system);
+        folder.write("recover", &recover.replace("recover", message));
+        expect(run(&folder, "replay target/kept --system system.toml --seeds 1..12"), 3, &["with a new excuse"]);
+        expect(run(&folder, &format!("confirm {plan} --system system.toml")), 3, &["may hide the failure"]);
+    }
+}
+
+#[test]
+fn a_pass_needs_the_machine_that_has_failed_and_no_other() {
+    let worker = "[node.worker]\ncommand = 'sleep 3; . /here/job; exec sleep 1d'\n";
+    let folder = Folder::new("");
+    folder.write("job", "echo bad job; exit 1");
+    folder.write("recover", "");
+    folder.write_plan(&format!("{worker}{SERVER}"), "{ at = '1ms', do = 'kill', node = 'db' }");
+    expect(run(&folder, "shrink plan.toml -o small.toml"), 0, &[]);
+    folder.write("system.toml", SERVER);
+    expect(run(&folder, "replay small.toml --system system.toml"), 3, &["it lacked a machine `worker`"]);
+    folder.write("job", "");
+    let cron = "[node.cron]\ncommand = 'sleep 3; mkdir ran && exit 1; exec sleep 1d'\nrestart = 'always'\n";
+    folder.write("system.toml", &format!("{cron}{worker}{SERVER}"));
+    expect(run(&folder, "replay small.toml --system system.toml"), 0, &["an exit of `cron`"]);
+}
+
+#[test]
+fn each_plan_of_a_campaign_and_each_source_of_a_merge_must_prove_something() {
+    let folder = Folder::new(SERVER);
+    let kill = "{ at = '100ms', do = 'kill', node = 'db', down = '10ms' }";
+    let waits = "{ on = { fact = 'log', line = 'recovering' }, within = '1s', do = 'kill', node = 'db' }";
+    folder.write("recover", &format!("! mkdir busy && {{ {ENDS}; }}; echo recovering; sleep 0.2; rmdir busy"));
+    folder.write_plan(SERVER, &format!("{kill}, {waits}"));
+    expect(run(&folder, "shrink plan.toml -o small.toml"), 0, &[]);
+    let fuzz = |more: &str| run(&folder, &format!("fuzz --seeds 1..4 --no-shrink --corpus target/{more}"));
+    let merge =
+        |source: &str, into: &str| run(&folder, &format!("corpus merge target/{source} --corpus target/{into}"));
+    expect(fuzz("red --plan small.toml"), 1, &[]);
+    folder.write("recover", "echo reworded");
+    folder.write_plan(SERVER, kill);
+    expect(fuzz("void --plan small.toml --plan plan.toml"), 3, &["no pass"]);
+    expect(fuzz("green --plan plan.toml"), 0, &[]);
+    expect(merge("green", "red"), 0, &["seeds ignored"]);
+    expect(merge("void", "green"), 3, &["seeds ignored"]);
+}
+
+#[test]
 fn a_plan_that_a_person_has_written_needs_all_of_its_steps() {
     let folder = Folder::new(SERVER);
     let waits = "{ on = { fact = 'log', line = 'recovered' }, within = '1s', do = 'kill', node = 'db' }";
@@ -136,4 +187,8 @@ x-reenact: {run: {time: 2s, faults: [kill], alarms: ["bad ${TOKEN}", "${OTHER}"]
     assert!(shared.contains("line = \"*starting with*\""), "{shared}");
     assert!(["battery", "staple", "sesame", "plugh"].iter().all(|secret| !shared.contains(secret)), "{shared}");
     expect(run(&folder, "replay target/kept"), 0, &["as recorded"]);
+    // Earlier releases have kept the value in the fingerprint.
+    let plan = fs::read_to_string(kept_plan(&folder)).unwrap();
+    folder.write("old.toml", &plan.replace("bad *\"", "bad battery-staple\"").replace("build = \"", "build = \"old"));
+    expect(run(&folder, "replay old.toml"), 0, &["as recorded"]);
 }

@@ -47,7 +47,7 @@ pub(crate) trait Typed: Sync {
     fn add_needs(&self, plan: &AnyPlan, failure: &Recorded, evidence: &Evidence, needs: &mut Needs);
     /// The terms that a run has not had.
     fn not_had(&self, plan: &AnyPlan, evidence: &Evidence, needs: &Needs) -> Vec<Term>;
-    fn can_hide(&self, excuse: &Term, check: &str) -> bool;
+    fn can_hide(&self, excuse: &Term, failure: &Recorded) -> bool;
     /// A plan without steps that has the setup of a system file.
     fn read_setup(&self, system: &'static AnySystem, file: &Path) -> Option<Result<AnyPlan, Refused>>;
     fn generate(&self, system: &'static AnySystem, wanted: Wanted<'_>, options: &GenerateOptions) -> AnyPlan;
@@ -155,8 +155,8 @@ impl<S: System> Typed for PhantomData<S> {
         needs.had.iter().filter(|term| !external::of::<S>().has_had(&plan, evidence, term)).cloned().collect()
     }
 
-    fn can_hide(&self, excuse: &Term, check: &str) -> bool {
-        external::of::<S>().can_hide(excuse, check)
+    fn can_hide(&self, excuse: &Term, failure: &Recorded) -> bool {
+        external::of::<S>().can_hide(excuse, failure)
     }
 
     fn with_paths(&self, setup: &AnyPlan, path: Option<&Path>, upgrade: Option<&Path>) -> Result<AnyPlan, String> {

@@ -25,12 +25,13 @@ use crate::{
         exit,
         fixed::{self, Sightings},
         input::{self, Refused},
-        kept::Kept,
+        kept::{Kept, may_hide_failure},
         output::{self, any_failure, counted, progress, text::inline},
         present::Present,
         run::PoolArgs,
         worker::Job,
     },
+    evidence::Row,
     plan::{Nanos, Recorded},
     verdict::Class,
 };
@@ -107,10 +108,13 @@ pub fn confirm(systems: Systems, args: Args) -> anyhow::Result<u8> {
     output::print(&kept.lines());
     interrupt::listen()?;
     let mut seeds: Vec<u64> = kept.other_seeds().take(args.runs).collect();
-    let mut own = Answer::new(kept.clone());
-    new.try_seeds(&[plan.seed], &mut |done| own.of_new(done))?;
-    let mut answer = Answer { failure: own.failure, ..Answer::new(kept) };
-    match old.as_ref().filter(|_| answer.failure.is_none()) {
+    let mut answer = Answer::new(kept.clone());
+    new.try_seeds(&[plan.seed], &mut |done| answer.of_new(done))?;
+    // The plan was chosen because this seed fails, so its pass is no sample.
+    if !answer.is_decided() {
+        answer = Answer::new(kept);
+    }
+    match old.as_ref().filter(|_| !answer.is_decided()) {
         Some(old) => {
             // The new build needs at least as much time as the old one.
             let ends = pool.ends.map(|ends| ends - ends.saturating_duration_since(Instant::now()) * 11 / 20);
@@ -123,7 +127,7 @@ pub fn confirm(systems: Systems, args: Args) -> anyhow::Result<u8> {
         }
         None => seeds.truncate(SEEDS_ALONE),
     }
-    if answer.failure.is_none() {
+    if !answer.is_decided() {
         new.try_seeds(&seeds, &mut |done| answer.of_new(done))?;
     }
     if let Some(done) = &answer.failure {
@@ -193,6 +197,11 @@ impl Answer {
         Self { kept, sightings: Sightings::default(), totals: Totals::default(), failure: None, void: BTreeMap::new() }
     }
 
+    /// Whether no number of passes could confirm a fix.
+    fn is_decided(&self) -> bool {
+        self.failure.is_some() || self.totals.evidence().count(&Row::Hidden) > 0
+    }
+
     fn of_old(&mut self, plan: &AnyPlan, done: Done) -> ControlFlow<()> {
         self.sightings.seeds += 1;
         if self.kept.is_repeated_by(&done.outcome.verdict) {
@@ -218,10 +227,14 @@ impl Answer {
         match done.outcome.verdict.class {
             Class::Pass => self.sightings.passes += 1,
             class if class.is_violation() => self.failure = Some(done),
+            _ if may_hide_failure(&done.outcome) => {
+                let earlier = self.void.remove("new").map_or(0, |(count, _)| count);
+                self.void.insert("new", (earlier + 1, done));
+            }
             _ => self.void.entry("new").or_insert((0, done)).0 += 1,
         }
         let is_in_vain = self.sightings.passes == 0 && self.totals.runs >= IN_VAIN_MAX.max(self.sightings.seeds);
-        if self.failure.is_some() || is_in_vain { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        if self.is_decided() || is_in_vain { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 
     /// Lines about the runs that prove nothing.
@@ -245,6 +258,7 @@ impl Answer {
             () => "shrink the plan, or raise --runs and --budget",
         };
         let why = match () {
+            () if self.is_decided() => format!("a run of the new build may hide the failure; {remedy}"),
             () if passes == 0 => format!("no further seed has passed on the new build; {remedy}"),
             () if proof.status != exit::PASSED => format!("the passes prove nothing:\n{}", proof.lines().trim_end()),
             () if !has_old => format!(

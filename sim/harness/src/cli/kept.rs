@@ -6,7 +6,7 @@
 use crate::{
     any::AnyPlan,
     cli::{campaign::known, input::Refused, output::text::inline, tested::Paths},
-    evidence::Evidence,
+    evidence::{Evidence, Row},
     plan::{Needs, Recorded},
     run::Outcome,
     verdict::{Class, Verdict},
@@ -21,6 +21,11 @@ pub const FURTHER_SEEDS: usize = 5;
 /// The end of the detail of such a run.
 const REMEDY: &str =
     "adapt the plan, or remove what the failure does not need from its steps or its `[recorded.needs]`";
+
+/// Whether a weighed run may have had the failure of its plan, behind an excuse.
+pub fn may_hide_failure(outcome: &Outcome) -> bool {
+    outcome.stats.coverage.points_reached.contains_key(&Row::Hidden.key())
+}
 
 /// A plan with the build to test, and the knowledge about its failure.
 #[derive(Clone)]
@@ -104,26 +109,45 @@ impl Kept {
     /// Makes a run unarmed if it says nothing about the recorded failure. The detail then says what it lacked.
     pub fn weigh(&self, outcome: &mut Outcome) {
         let Some((recorded, needs)) = &self.failure else { return };
-        let detail = match outcome.verdict.class {
-            Class::Pass => match self.lacks(recorded, needs, outcome).join("; ") {
-                lacks if lacks.is_empty() => return,
-                lacks => format!("the run passes, but proves nothing about the failure of its plan: {lacks}; {REMEDY}"),
-            },
+        let known = &self.plan.body.known_failures;
+        let (detail, may_be_hidden) = match outcome.verdict.class {
+            Class::Pass => {
+                let excuses = self.new_excuses(recorded, needs, outcome);
+                let lacks = [self.lacks(needs, outcome), excuses.clone()].concat().join("; ");
+                if lacks.is_empty() {
+                    return;
+                }
+                let detail =
+                    format!("the run passes, but proves nothing about the failure of its plan: {lacks}; {REMEDY}");
+                (detail, !excuses.is_empty())
+            }
             _ if self.is_repeated_by(&outcome.verdict) => return,
-            _ if known::accepts(&self.plan.body.known_failures, &self.plan, outcome) => {
-                format!(
-                    "a known failure has ended the run, and may hide the recorded one: {}",
-                    outcome.verdict.fingerprint
-                )
+            _ if known::accepts(known, &self.plan, outcome) => {
+                let fingerprint = &outcome.verdict.fingerprint;
+                let detail = format!("a known failure has ended the run, and may hide the recorded one: {fingerprint}");
+                (detail, known::share_an_entry(known, &recorded.fingerprint, fingerprint))
             }
             _ => return,
         };
+        // A run that misses a step is a lost chance. But these may be the very runs that have the bug, so the passes of
+        // other seeds do not make up for them.
+        if may_be_hidden {
+            outcome.stats.coverage.points_reached.insert(Row::Hidden.key(), 1);
+        }
         let Verdict { step, time_ns, trace, .. } = outcome.verdict;
         outcome.verdict = Verdict::new(Class::Unarmed, NEEDS_MET, detail, step, time_ns, trace);
     }
 
+    /// Returns a clause for each excuse of a run that its failure did not have, and that could hide it.
+    fn new_excuses(&self, recorded: &Recorded, needs: &Needs, outcome: &Outcome) -> Vec<String> {
+        let (system, evidence) = (self.plan.system, Evidence::of(&outcome.stats.coverage.points_reached));
+        let new = evidence.excuses().filter(|excuse| !needs.excused.contains(excuse));
+        let hiding = new.filter(|excuse| system.typed.can_hide(excuse, recorded));
+        hiding.map(|excuse| format!("it newly excused {}", system.words(excuse))).collect()
+    }
+
     /// Returns a clause for each thing that a passing run lacks.
-    fn lacks(&self, recorded: &Recorded, needs: &Needs, outcome: &Outcome) -> Vec<String> {
+    fn lacks(&self, needs: &Needs, outcome: &Outcome) -> Vec<String> {
         let (system, stats) = (self.plan.system, &outcome.stats);
         let evidence = Evidence::of(&stats.coverage.points_reached);
         let idle = stats.idle_steps.iter().filter(|idle| needs.steps.contains(&idle.step));
@@ -135,9 +159,6 @@ impl Kept {
         lacks.extend(unreached.map(|check| format!("`{check}` checked nothing")));
         let not_had = system.typed.not_had(&self.plan, &evidence, needs);
         lacks.extend(not_had.iter().map(|term| format!("it lacked {}", system.words(term))));
-        let new = evidence.excuses().filter(|excuse| !needs.excused.contains(excuse));
-        let hiding = new.filter(|excuse| system.typed.can_hide(excuse, &recorded.check));
-        lacks.extend(hiding.map(|excuse| format!("it newly excused {}", system.words(excuse))));
         lacks
     }
 }

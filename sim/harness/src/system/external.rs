@@ -95,9 +95,9 @@ pub trait External<S: System>: Sync {
         true
     }
 
-    /// Whether an excuse can hide a failure of this checker.
-    fn can_hide(&self, excuse: &Term, check: &str) -> bool {
-        let _ = (excuse, check);
+    /// Whether an excuse can hide this failure.
+    fn can_hide(&self, excuse: &Term, failure: &Recorded) -> bool {
+        let _ = (excuse, failure);
         true
     }
 

@@ -53,6 +53,12 @@ fn matches(entry: &str, fingerprint: &str) -> bool {
     !entry.trim().is_empty() && (is_in(fingerprint) || is_in(&inline(fingerprint)))
 }
 
+/// Whether one entry is about both fingerprints, so that they may be two wordings of one failure.
+pub fn share_an_entry(entries: &[String], one: &str, other: &str) -> bool {
+    let is_about = |entry: &str, it: &str| matches(entry, it) || causes(entry, it).next().is_some();
+    entries.iter().any(|entry| is_about(entry, one) && is_about(entry, other))
+}
+
 /// The entries that match none of the fingerprints in `met`.
 pub fn unmet<'a>(entries: &'a [String], met: &BTreeMap<String, u64>) -> Vec<&'a String> {
     let is_met = |entry: &str| met.keys().any(|it| matches(entry, it) || causes(entry, it).next().is_some());

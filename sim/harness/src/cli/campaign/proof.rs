@@ -15,6 +15,7 @@ use crate::{
         exit,
         output::{case::Case, counted, text::inline},
     },
+    evidence::Row,
     obligations::{self, Obligation},
     properties::Property,
     verdict::Class,
@@ -44,8 +45,10 @@ pub enum Doubt {
     Unarmed(String),
     /// Known failures have ended all runs.
     OnlyKnown,
-    /// No run has passed, or had what the failure of its plan needed.
+    /// No run has passed, or no run of some plan has had what its failure needed.
     NoPass,
+    /// This number of runs may have had the failure of their plan, behind an excuse.
+    Hidden(u64),
     /// No process has reported a fact, and no checker has had anything to check.
     Silent,
     /// The system file declares something that cannot be checked.
@@ -111,6 +114,10 @@ impl<'a> Runs<'a> {
         } else if passed + totals.failed() == 0 && doubts.is_empty() {
             doubts.push(Doubt::NoPass);
         }
+        let (evidence, of_all_shards) = (totals.evidence(), self.of_all_shards.evidence());
+        let is_untested = |(row, _): (&Row, u64)| matches!(row, Row::OfPlan(position, false) if of_all_shards.count(&Row::OfPlan(*position, true)) == 0);
+        doubts.extend((doubts.is_empty() && evidence.rows().any(is_untested)).then_some(Doubt::NoPass));
+        doubts.extend(Some(evidence.count(&Row::Hidden)).filter(|runs| *runs > 0).map(Doubt::Hidden));
         // A system without checkers tests only that no process fails.
         let is_silent = totals.checks.is_empty() && totals.facts.is_empty() && !self.system.checks.is_empty();
         doubts.extend((is_silent && passed > 0).then_some(Doubt::Silent));
@@ -170,6 +177,7 @@ impl Doubt {
             Self::Unarmed(name) => format!("unarmed: {name}"),
             Self::OnlyKnown => "only known failures".to_owned(),
             Self::NoPass => "no pass".to_owned(),
+            Self::Hidden(runs) => format!("{} with a new excuse", counted(*runs, "run")),
             Self::Silent => "nothing checked".to_owned(),
             Self::Impossible(own) => own.title(),
             Self::NeverReached(gap) => format!("never reached: {} {}", gap.what.as_str(), gap.name),
@@ -184,6 +192,7 @@ impl Doubt {
             Self::Unarmed(_) => "too many runs did not reach their trigger, so they prove nothing",
             Self::OnlyKnown => "known failures have ended all runs, so nothing else was tested",
             Self::NoPass => "no run has tested what its plan is about, so the runs prove nothing",
+            Self::Hidden(_) => "the failure of the plan may be behind it, so the other passes prove nothing",
             Self::Silent => "no process reported a fact, and no checker had anything to check",
             Self::Impossible(_) => "correct the system file",
             Self::NeverReached(_) => "no run of this campaign reached it, and no reason is known",

@@ -21,7 +21,7 @@ use crate::{
         output::progress,
         tested::{Paths, Tested},
     },
-    evidence,
+    evidence::{self, Row},
     run::Outcome,
     scenario::GenerateOptions,
 };
@@ -108,7 +108,10 @@ impl Source {
     /// Makes the run of a seed unarmed if its plan is from a file, and it lacks what that plan's failure needed.
     pub fn weigh(&self, seed: u64, outcome: &mut Outcome) {
         if let Some(turn) = seed.checked_rem(self.kept.len() as u64) {
-            self.kept[turn as usize].weigh(outcome);
+            let kept = &self.kept[turn as usize];
+            kept.weigh(outcome);
+            let row = kept.failure.as_ref().map(|_| Row::OfPlan(turn as usize, !outcome.verdict.class.is_void()));
+            outcome.stats.coverage.points_reached.extend(row.map(|row| (row.key(), 1)));
         }
     }
 

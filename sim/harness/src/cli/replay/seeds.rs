@@ -16,7 +16,7 @@ use crate::{
             pool::{Done, Pool},
             proof::{Proof, Runs},
         },
-        kept::{FURTHER_SEEDS, Kept},
+        kept::{FURTHER_SEEDS, Kept, may_hide_failure},
         output::{self, any_failure, progress, text::inline},
         seeds::Seeds,
         worker::Job,
@@ -135,8 +135,11 @@ impl<'a> Trial<'a> {
     /// Shows the failure with the lowest seed, and says how many seeds fail. If none has passed either, `shows_void`
     /// says whether it shows a run that proves nothing.
     pub fn report(&self, shows_void: bool) -> std::io::Result<()> {
-        let is_void =
-            |done: &&Done| self.totals.count(Class::Pass) == 0 || done.outcome.verdict.class != Class::Unarmed;
+        let is_void = |done: &&Done| {
+            self.totals.count(Class::Pass) == 0
+                || may_hide_failure(&done.outcome)
+                || done.outcome.verdict.class != Class::Unarmed
+        };
         let void = self.void.first.as_ref().filter(|_| shows_void).filter(is_void);
         if let Some(done) = self.failed.first.as_ref().or(void) {
             let plan = self.kept.with_seed(done.number);
