@@ -296,7 +296,8 @@ impl Runner {
         }
     }
 
-    /// The first attempt that fails like `wanted`, and the number of attempts that ran.
+    /// The first attempt that fails like `wanted`, and the number of attempts up to it. Later ones may have run, too,
+    /// but that depends on the workers.
     fn first_that_fails(
         &self,
         attempts: &[(String, AnyPlan)],
@@ -319,6 +320,7 @@ impl Runner {
             }
             ControlFlow::Continue(())
         })?;
+        let tried = found.as_ref().map_or(tried, |(position, _)| *position as u64 + 1);
         Ok((found, tried))
     }
 }
