@@ -66,6 +66,9 @@ pub const FAULTS: Scenario<Installed> = Scenario {
     },
 };
 
+/// A result that a failed recording run prevents.
+type OrUnplanned<T> = Result<T, Box<Unplanned<Installed>>>;
+
 /// The system of a program that asks for a plan without a system file. No command does.
 const IDLE: &str = "node.server.command = 'sleep infinity'";
 
@@ -117,12 +120,7 @@ impl Planner {
     }
 
     /// The plan of a scenario and a seed, unless the set-up of a recording run that it needs has failed.
-    pub fn try_plan(
-        &self,
-        scenario: &str,
-        seed: u64,
-        options: &GenerateOptions,
-    ) -> Result<Plan<Installed>, Box<Unplanned<Installed>>> {
+    pub fn try_plan(&self, scenario: &str, seed: u64, options: &GenerateOptions) -> OrUnplanned<Plan<Installed>> {
         self.plan_with_evidence(scenario, seed, options).map(|(plan, _)| plan)
     }
 
@@ -132,7 +130,7 @@ impl Planner {
         scenario: &str,
         seed: u64,
         options: &GenerateOptions,
-    ) -> Result<(Plan<Installed>, Vec<Row>), Box<Unplanned<Installed>>> {
+    ) -> OrUnplanned<(Plan<Installed>, Vec<Row>)> {
         let (plan, evidence) = self.draw(scenario, seed, options);
         Ok((plan, evidence?))
     }
@@ -143,12 +141,7 @@ impl Planner {
         self.draw(scenario, seed, options).0
     }
 
-    fn draw(
-        &self,
-        scenario: &str,
-        seed: u64,
-        options: &GenerateOptions,
-    ) -> (Plan<Installed>, Result<Vec<Row>, Box<Unplanned<Installed>>>) {
+    fn draw(&self, scenario: &str, seed: u64, options: &GenerateOptions) -> (Plan<Installed>, OrUnplanned<Vec<Row>>) {
         let (root, recordings) = (Seed::new(seed).split(scenario), self.recordings.reader());
         let admin = self.settings.operator.admins.iter().position(|admin| admin.name == scenario);
         let subject = admin.map(Situation::Admin).or((scenario == UPGRADE).then_some(Situation::Upgrade));
