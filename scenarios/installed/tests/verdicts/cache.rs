@@ -263,9 +263,11 @@ fn nothing_is_kept_of_a_run_during_which_an_input_changes() {
     let host = of_host();
     let (text, pipe) = (host.path().join("text"), make_pipe(&host));
     write(&text, "old\n", 0o644);
-    let folder = with_once(&format!("cd {}; cat text; cat pipe", host.path().display()));
+    let folder =
+        with_once(&format!("cd {}; cat text; exec 3<>pipe; until grep -q new text; do :; done", host.path().display()));
     std::thread::spawn(move || {
-        // This waits until `once` has read the text, and `once` waits until the pipe is closed again.
+        // This waits until `once` has read the text, which then waits for the new one. It must not sleep, since
+        // simulated time would outrun this thread.
         let _open = File::options().write(true).open(pipe).expect("it exists");
         write(&text, "new\n", 0o644);
     });

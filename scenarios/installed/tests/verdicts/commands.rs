@@ -205,7 +205,7 @@ fn programs_reach_nothing_outside() {
     for user in ["", "user"] {
         let system = format!(
             "[node.cell]\ncommand = '/here/keeper serve log'\n\
-             [client]\ncommand = './keeper get cell a && /here/prisoner {port} {place} {user}'\n\
+             [client]\ncommand = './keeper get cell a && /here/prisoner {port} {place} {user} && sleep 1 && ./keeper get cell a'\n\
              [run]\ntime = '1s'\nfaults = ['clock']\nalarms = ['REACHED']\n"
         );
         fs::write(folder.path("system.toml"), system).expect("the folder is writable");
@@ -228,7 +228,7 @@ fn a_server_without_timeouts_waits_for_ever_on_a_forgotten_connection() {
     let run = |kind: &str, at: &str| {
         let plan = format!(
             "reenact = 1\nscenario = \"faults\"\nseed = \"1\"\nsystem = '''\n[node.db]\ncommand = \"/here/keeper serve log\"\n\
-             [client]\ncommand = \"bash -c 'exec 3<>/dev/tcp/db/7000; printf a >&3; sleep 3'\"\ndump = \"/here/keeper dump db\"\n'''\n\
+             [client]\ncommand = \"bash -c 'exec 3<>/dev/tcp/db/7000; printf a >&3; sleep 3'; ./keeper get db a || true\"\ndump = \"/here/keeper dump db\"\n'''\n\
              steps = [{{ at = \"{at}\", do = \"{kind}\", from = \"client\", to = \"db\" }}]\n"
         );
         fs::write(folder.path("plan.toml"), plan).expect("the folder is writable");

@@ -146,8 +146,9 @@ fn only_a_sync_with_work_takes_time() {
         )
     };
     let folder = Folder::with_knobs("sync-time = '1s'");
-    folder.expect(&system(""), CLOCK, 1, "finished");
-    folder.expect(&system("echo >> a;"), CLOCK, 0, "`no-alarms` checked");
+    folder.expect(&system(""), CLOCK, 1, "ms: the log has a line with `finished`");
+    // Syncs are slow until the faults end.
+    folder.expect(&system("echo >> a;"), CLOCK, 1, "Instead, at 3.");
 }
 
 #[test]

@@ -148,7 +148,8 @@ fn a_queue_does_not_pass_by_an_excuse() {
 fn only_a_bank_with_several_machines_may_read_no_accounts() {
     let folder = Folder::new("");
     // The fourth read of a client finds nothing.
-    let read = "./keeper balances db > /tmp/read; echo >> /tmp/reads; [ $(wc -l < /tmp/reads) = 4 ] || cat /tmp/read";
+    let read = "./keeper balances db > /tmp/read$CLIENT; echo >> /tmp/reads$CLIENT; \
+                [ $(wc -l < /tmp/reads$CLIENT) = 4 ] || cat /tmp/read$CLIENT";
     let one = system("bank", "", None).replace("./keeper balances $NODE", read).replace("$NODE", "db");
     folder.expect(&one, CLOCK, 1, "only one of two reads has account");
     let two = format!("{one}[node.replica]\ncommand = '/here/keeper services log --'\n");
