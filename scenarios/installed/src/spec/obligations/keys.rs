@@ -1,6 +1,6 @@
 //! The obligation of each key of the reference, or the reason why it has none. A new key needs a row here.
 
-use super::{Property, Sort, declared};
+use super::{Sort, declared};
 use crate::spec::{Description, KEYS};
 
 enum Proof {

@@ -18,8 +18,8 @@ mod services;
 
 use std::{
     env,
-    hash::{BuildHasher as _, RandomState},
-    io::{self, Write as _},
+    fs::File,
+    io::{self, Read as _, Write as _},
     net::{TcpStream, ToSocketAddrs as _},
     process::ExitCode,
     time::{Duration, Instant},
@@ -42,10 +42,7 @@ fn main() -> ExitCode {
         ["member"] => member::serve(),
         ["relay", host] => server::relay(host),
         ["work"] => work(),
-        ["one-in", count] => {
-            let drawn = RandomState::new().hash_one(());
-            return ExitCode::from(u8::from(count.parse().ok().and_then(|count| drawn.checked_rem(count)) != Some(0)));
-        }
+        ["one-in", count] => return ExitCode::from(u8::from(!is_one_in(count))),
         [command, host, ref words @ ..] => {
             ask(host, &[&[command], words].concat().join("\t")).map(|answer| println!("{answer}"))
         }
@@ -59,6 +56,13 @@ fn main() -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+/// Draws from the machine's random numbers, which the seed of the run decides.
+fn is_one_in(count: &str) -> bool {
+    let mut bytes = [0; 8];
+    File::open("/dev/urandom").and_then(|mut file| file.read_exact(&mut bytes)).expect("each machine has this device");
+    u64::from_le_bytes(bytes).checked_rem(count.parse().expect("the argument is a number")) == Some(0)
 }
 
 /// Sends a request, whose words have tabs between them.
