@@ -31,7 +31,7 @@ pub enum Judged {
     Red,
     /// The bug is fixed, and it passes.
     Green,
-    /// It says that it proves nothing, or refuses.
+    /// It says that it proves nothing.
     Unsure,
     /// The bug is there, but it may have missed it by chance.
     Missed,
@@ -233,7 +233,6 @@ impl Session {
             (0, true) => Judged::Missed,
             (1, true) => Judged::Red,
             (3, _) => Judged::Unsure,
-            (2, _) if self.project.is_weakened() => Judged::Unsure,
             (1, false) => return self.is_wrong("a command stays red after a true fix"),
             _ => return self.is_wrong(&format!("the status is {status}")),
         };

@@ -40,7 +40,7 @@ pub enum Edit {
     ShorterTime,
     NoKills,
     Restart,
-    HoldsNothing,
+    NoClient,
     /// Takes back the four edits above, which hide the bug and leave it there.
     Unhide,
 }
@@ -50,7 +50,7 @@ impl Edit {
     pub fn draw(stream: &mut Stream) -> Self {
         use Edit::*;
         let harmless = [Comment, Notes, Rebuild, MoreChoices, LongerTime, Unhide];
-        let wrong = [Rarer, Reword, ShorterTime, NoKills, Restart, HoldsNothing];
+        let wrong = [Rarer, Reword, ShorterTime, NoKills, Restart, NoClient];
         *stream.pick(&[harmless, wrong].concat()).expect("there are edits")
     }
 }
@@ -103,7 +103,7 @@ impl Project {
 
     /// Whether the system file no longer offers what the failure needs, so that no pass of its plan is luck.
     pub fn is_blind(&self) -> bool {
-        self.has(Edit::ShorterTime) || self.has(Edit::HoldsNothing) && self.bug == Bug::LosesWrites
+        self.has(Edit::ShorterTime) || self.has(Edit::NoClient) && self.bug == Bug::LosesWrites
     }
 
     /// Whether `confirm` needs a copy of the earlier files.
@@ -158,9 +158,7 @@ impl Project {
     /// The keys of the machine, of the client, of the run, and the choices. Each value is both TOML and YAML.
     fn tables(&self) -> [Vec<(&'static str, String)>; 4] {
         let quoted = |text: &str| format!("'{text}'");
-        let mut node = Vec::new();
-        node.extend(self.has(Edit::Restart).then(|| ("restart", quoted("always"))));
-        node.extend(self.has(Edit::HoldsNothing).then(|| ("holds", quoted("nothing"))));
+        let node = Vec::from_iter(self.has(Edit::Restart).then(|| ("restart", quoted("always"))));
         let dollar = if self.is_compose { "$$" } else { "$" };
         let client = vec![
             ("write", format!("'/here/keeper set db {dollar}KEY {dollar}VALUE'")),
@@ -176,7 +174,7 @@ impl Project {
         let faults = if self.has(Edit::NoKills) { "['pause']" } else { "['kill']" };
         let run = vec![("time", quoted(time)), ("recovery", quoted("3s")), ("faults", faults.to_owned())];
         let modes = if self.has(Edit::MoreChoices) { "['c', 'b', 'a']" } else { "['a', 'b']" };
-        let client = if self.bug == Bug::LosesWrites { client } else { Vec::new() };
+        let client = if self.bug == Bug::LosesWrites && !self.has(Edit::NoClient) { client } else { Vec::new() };
         [node, client, run, vec![("MODE", modes.to_owned())]]
     }
 
@@ -205,4 +203,4 @@ impl Project {
 }
 
 /// The edits that hide the bug.
-const HIDING: [Edit; 4] = [Edit::ShorterTime, Edit::NoKills, Edit::Restart, Edit::HoldsNothing];
+const HIDING: [Edit; 4] = [Edit::ShorterTime, Edit::NoKills, Edit::Restart, Edit::NoClient];
