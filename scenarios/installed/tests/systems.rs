@@ -212,6 +212,12 @@ fn nginx_returns_whole_pages() {
 
 #[test]
 fn etcd_keeps_all_its_guarantees_without_snapshots() {
+    System::safe("etcd").without_recordings().keeps_writes("faults --seed 1");
+}
+
+#[test]
+#[ignore = "night: it searches each scenario"]
+fn etcd_keeps_all_its_guarantees_through_its_procedures() {
     System::safe("etcd").without_recordings().keeps_writes("--seed 1");
 }
 
@@ -285,6 +291,12 @@ fn zookeeper_keeps_writes_without_power_losses() {
 
 #[test]
 fn postgres_and_its_standby_agree() {
+    System::safe("postgres").without_recordings().keeps_writes("faults --seed 1");
+}
+
+#[test]
+#[ignore = "night: it searches each scenario"]
+fn postgres_and_its_standby_agree_after_each_procedure() {
     System::safe("postgres").without_recordings().keeps_writes("--seed 1");
 }
 

@@ -74,7 +74,7 @@ fn a_store_without_syncs_loses_writes_and_the_failure_repeats() {
 }
 
 #[test]
-#[ignore = "slow: it draws many plans"]
+#[ignore = "night: it draws the plans of many seeds"]
 fn every_random_plan_takes_the_power_away() {
     let folder = Folder::with_server("log");
     for seed in 1..=12 {

@@ -201,7 +201,7 @@ x-reenact: {run: {time: 1s, faults: [kill], without: [aimed-faults], alarms: [go
 }
 
 #[test]
-#[ignore = "slow: it shrinks the failures of two campaigns"]
+#[ignore = "night: it searches with campaigns, and shrinks their failures"]
 fn a_corpus_keeps_two_causes_of_one_fingerprint_apart() {
     let choices = "faults = ['kill', 'power-loss']\nwithout = ['aimed-faults']\n[choices]\nBUG = ['lazy', 'loses']";
     let text = system("command = '/here/keeper serve log --$BUG'", choices);
@@ -265,7 +265,7 @@ fn a_corpus_replaces_no_plan_of_a_crash_and_a_merge_keeps_their_replays() {
 }
 
 #[test]
-#[ignore = "slow: it shrinks the failure of a campaign"]
+#[ignore = "night: it searches with campaigns, and shrinks their failures"]
 fn the_suggested_entry_names_the_machine_and_a_choice_that_has_a_safe_value() {
     let more = format!("{KILLS}\n[choices]\nBUG = ['loses', 'loses --sound', 'sound']");
     let nodes = "command = '/here/keeper serve log --$BUG'\n[node.idle]\ncommand = 'sleep 1d'\nholds = 'nothing'";

@@ -191,7 +191,7 @@ fn a_run_ends_early_but_has_its_last_steps() {
 }
 
 #[test]
-#[ignore = "slow: it draws many plans"]
+#[ignore = "night: it draws the plans of many seeds"]
 fn random_plans_can_do_without_each_part_of_the_search() {
     let plans = |without: &str| {
         let folder = Folder::new(&format!(
