@@ -144,12 +144,15 @@ impl Session {
         if merges_into_new_corpus {
             let _ = fs::remove_dir_all(self.folder.path("target/merged"));
         }
-        let (status, _) = self.run("corpus merge target/part-1 target/part-2 --corpus target/merged");
+        let (status, text) = self.run("corpus merge target/part-1 target/part-2 --corpus target/merged");
         if (first == 1 || second == 1) && status != 1 {
             self.is_wrong("a merge hides the failure of a shard");
         }
         self.judge("merge", status);
-        self.judge_corpus("target/merged", status);
+        // Shards of another build have their own status, and the campaign of the target stays as it was.
+        if !text.contains("seeds ignored") {
+            self.judge_corpus("target/merged", status);
+        }
     }
 
     fn interrupted_campaign(&mut self, signal: &str) {
