@@ -122,7 +122,7 @@ const STEPS: &[Step] = &[
         name: Name::Tests,
         property: "each checker notices a broken system, and each command works once",
         tier: Tier::Quick,
-        share: 170,
+        share: 200,
         run: tests::quick,
     },
     Step {
@@ -270,7 +270,7 @@ const STEPS: &[Step] = &[
         name: Name::Searches,
         property: "searches over many seeds find their bugs, and the bugs of other programs show their causes",
         tier: Tier::Night,
-        share: 1500,
+        share: 650,
         run: tests::searches,
     },
     Step {
@@ -284,14 +284,14 @@ const STEPS: &[Step] = &[
         name: Name::AllLibraries,
         property: "the other storage libraries fail as their findings say",
         tier: Tier::Night,
-        share: 400,
+        share: 430,
         run: builds::all_libraries,
     },
     Step {
         name: Name::NewestCrates,
         property: "crates outside of this repository build with the newest dependencies, and run",
         tier: Tier::Night,
-        share: 300,
+        share: 380,
         run: builds::newest_crates,
     },
 ];
