@@ -9,7 +9,8 @@
 //! removed. It tries twenty seeds before it decides that a single step is needed.
 //!
 //! The runs of a system file are expensive, so there it tries other seeds only to remove steps. A rounder time that
-//! fails with one of several seeds would also make the failure rarer.
+//! fails with one of several seeds would also make the failure rarer. For the same reason, only a removed step lets it
+//! repeat the simplifications that have failed.
 
 pub mod settings;
 mod steps;
@@ -113,12 +114,12 @@ impl<'a, S: System> Search<'a, S> {
 
     /// Makes an attempt the best plan.
     pub fn adopt(&mut self, attempt: Attempt<S>) {
+        self.has_improved |= !S::NEEDS_SYSTEM_FILE || attempt.plan.steps.len() < self.best.steps.len();
         self.best = attempt.plan;
         self.seen.push(Plan { seed: 0, ..self.best.clone() });
         // Continue at the same position. The simplifications before it have just failed, and the
         // next one has moved to it.
         self.place = attempt.place;
-        self.has_improved = true;
     }
 
     /// None of the attempts failed in the same way.

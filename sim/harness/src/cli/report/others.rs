@@ -6,6 +6,7 @@ use std::{
     io::{BufRead, BufReader},
     ops::ControlFlow,
     path::{Path, PathBuf},
+    sync::atomic::{AtomicBool, Ordering},
     time::Instant,
 };
 
@@ -138,8 +139,12 @@ fn nearest_pass(
 fn passing(pool: &Pool, plan: &AnyPlan, at_ns: u64) -> anyhow::Result<Option<Redraw>> {
     let options = |seed| RunOptions { redraw: Some(Redraw { at_ns, seed }), ..RunOptions::default() };
     let mut passed = BTreeSet::new();
-    pool.run((1..=SEEDS).map(|seed| job(seed, plan, options(seed))), |done| {
+    // The first seed that passes counts, and seeds begin in their order.
+    let has_passed = AtomicBool::new(false);
+    let seeds = (1..=SEEDS).take_while(|_| !has_passed.load(Ordering::Relaxed));
+    pool.run(seeds.map(|seed| job(seed, plan, options(seed))), |done| {
         if matches!(done.outcome.verdict.class, Class::Pass | Class::Unarmed) {
+            has_passed.store(true, Ordering::Relaxed);
             passed.insert(done.number);
         }
         ControlFlow::Continue(())

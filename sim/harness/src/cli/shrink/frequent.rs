@@ -3,7 +3,11 @@
 //! Shorter times and default knobs make a plan easier to read, but they can narrow the window of the bug. `confirm`
 //! then pays for each seed that passes.
 
-use std::{ops::ControlFlow, time::Instant};
+use std::{
+    ops::{ControlFlow, Range},
+    sync::atomic::{AtomicBool, Ordering},
+    time::Instant,
+};
 
 use super::{Runner, is_same_failure};
 use crate::{
@@ -15,6 +19,9 @@ use crate::{
 /// The further seeds that each of the two plans gets.
 const SEEDS: usize = 10;
 
+/// A plan that fails with this many of them is good enough.
+const OFTEN: usize = SEEDS / 2;
+
 /// The plan that is harder to read must fail with so many more seeds. A smaller lead is often luck.
 const LEAD: usize = 2;
 
@@ -23,23 +30,33 @@ impl Runner {
     pub(super) fn fails_more_often(&self, untidy: &AnyPlan, tidy: &AnyPlan, wanted: &Outcome) -> std::io::Result<bool> {
         // Each plan was chosen because it fails with its own seed, so those seeds do not count.
         let seeds: Vec<u64> = (1..).filter(|seed| ![untidy.seed, tidy.seed].contains(seed)).take(SEEDS).collect();
-        let Some(of_tidy) = self.failures(tidy, &seeds, wanted)? else { return Ok(false) };
-        if of_tidy * 2 >= SEEDS {
+        let Some(of_tidy) = self.failures(tidy, &seeds, wanted, 0..OFTEN)?.filter(|count| *count < OFTEN) else {
             return Ok(false);
-        }
-        Ok(self.failures(untidy, &seeds, wanted)?.is_some_and(|of_untidy| of_untidy >= of_tidy + LEAD))
+        };
+        let enough = of_tidy + LEAD;
+        Ok(self.failures(untidy, &seeds, wanted, enough..enough)?.is_some_and(|of_untidy| of_untidy >= enough))
     }
 
-    /// Counts the seeds with which a plan fails like `wanted`. Returns `None` unless all of them have run.
-    fn failures(&self, plan: &AnyPlan, seeds: &[u64], wanted: &Outcome) -> std::io::Result<Option<usize>> {
-        let in_time = seeds.iter().take_while(|_| Instant::now() < self.ends);
-        let jobs = in_time.map(|seed| Job::new(*seed, &AnyPlan { seed: *seed, ..plan.clone() }));
-        let (mut runs, mut failures) = (0, 0);
+    /// Counts the seeds with which a plan fails like `wanted`. It stops when the count has reached the end of
+    /// `of_interest`, or cannot reach its start any more. Returns `None` if the time runs out before that.
+    fn failures(
+        &self,
+        plan: &AnyPlan,
+        seeds: &[u64],
+        wanted: &Outcome,
+        of_interest: Range<usize>,
+    ) -> std::io::Result<Option<usize>> {
+        let is_decided = AtomicBool::new(false);
+        let needed = seeds.iter().take_while(|_| Instant::now() < self.ends && !is_decided.load(Ordering::Relaxed));
+        let jobs = needed.map(|seed| Job::new(*seed, &AnyPlan { seed: *seed, ..plan.clone() }));
+        let (mut left, mut failures) = (seeds.len(), 0);
         Pool { ends: self.pool.ends.map(|_| self.ends), ..self.pool }.run(jobs, |done| {
-            runs += 1;
+            left -= 1;
             failures += usize::from(is_same_failure(&done.outcome, wanted));
+            let is_outside = failures >= of_interest.end || failures + left < of_interest.start;
+            is_decided.fetch_or(is_outside || left == 0, Ordering::Relaxed);
             ControlFlow::Continue(())
         })?;
-        Ok((runs == seeds.len()).then_some(failures))
+        Ok(is_decided.into_inner().then_some(failures))
     }
 }
