@@ -1,7 +1,7 @@
 //! A kept plan as the test of a later build.
 //!
-//! `replay`, `confirm` and `fuzz` all move the plan with [`Kept::moved`], and pass each outcome through
-//! [`Kept::weigh`]. So no command counts a pass that lacks what the failure needed.
+//! `replay`, `confirm` and `fuzz` all make a [`Kept`] of the plan, and pass each outcome through [`Kept::weigh`]. So no
+//! command counts a pass that lacks what the failure needed.
 
 use crate::{
     any::AnyPlan,

@@ -28,14 +28,6 @@ pub struct Recorded {
     pub build: String,
 }
 
-/// Whether a text is another one with `*` in the place of some parts.
-fn is_hidden_form(hidden: &str, plain: &str) -> bool {
-    let Some((first, rest)) = hidden.split_once('*') else { return false };
-    let (middle, last) = rest.rsplit_once('*').unwrap_or(("", rest));
-    let inner = plain.strip_prefix(first).and_then(|inner| inner.strip_suffix(last));
-    inner.is_some_and(|inner| middle.split('*').try_fold(inner, |rest, part| Some(rest.split_once(part)?.1)).is_some())
-}
-
 impl Recorded {
     /// The record of a verdict of this build.
     pub fn of(verdict: &Verdict, build: &str) -> Self {
@@ -54,7 +46,7 @@ impl Recorded {
     pub(crate) fn is_failure_of(&self, verdict: &Verdict) -> bool {
         let (recorded, now) = (&self.fingerprint, &verdict.fingerprint);
         let shorter = now.match_indices(": ").map(|(end, _)| &now[..end]);
-        shorter.chain([&now[..]]).any(|now| now == recorded || is_hidden_form(now, recorded))
+        shorter.chain([&now[..]]).any(|now| crate::event::path_matches(now, recorded))
     }
 
     /// The differences of a new verdict, each as `key: recorded, now`. Empty if nothing

@@ -55,14 +55,17 @@ fn matches(entry: &str, fingerprint: &str) -> bool {
 
 /// Whether one entry is about both fingerprints, so that they may be two wordings of one failure.
 pub fn share_an_entry(entries: &[String], one: &str, other: &str) -> bool {
-    let is_about = |entry: &str, it: &str| matches(entry, it) || causes(entry, it).next().is_some();
     entries.iter().any(|entry| is_about(entry, one) && is_about(entry, other))
+}
+
+/// Whether an entry matches a fingerprint, whatever its cause is.
+fn is_about(entry: &str, fingerprint: &str) -> bool {
+    matches(entry, fingerprint) || causes(entry, fingerprint).next().is_some()
 }
 
 /// The entries that match none of the fingerprints in `met`.
 pub fn unmet<'a>(entries: &'a [String], met: &BTreeMap<String, u64>) -> Vec<&'a String> {
-    let is_met = |entry: &str| met.keys().any(|it| matches(entry, it) || causes(entry, it).next().is_some());
-    entries.iter().filter(|entry| !is_met(entry)).collect()
+    entries.iter().filter(|entry| !met.keys().any(|it| is_about(entry, it))).collect()
 }
 
 /// Whether known failures have ended every run that might have passed.

@@ -139,8 +139,12 @@ impl Proof {
         let has_pass = all.iter().any(|proof| proof.status == exit::PASSED);
         let is_accepted = |proof: &&Proof| has_pass && proof.status == exit::VOID && proof.doubts == [Doubt::OnlyKnown];
         let statuses = all.iter().filter(|proof| !is_accepted(proof)).map(|proof| proof.status);
-        let precedence = [exit::PASSED, exit::NOTHING, exit::VOID, exit::VIOLATION];
-        statuses.fold(exit::PASSED, |worst, status| exit::worse(&precedence, worst, status))
+        statuses.fold(exit::PASSED, Self::worse)
+    }
+
+    /// Returns the status of two sets of runs, each of which must prove something.
+    pub fn worse(one: u8, other: u8) -> u8 {
+        exit::worse(&[exit::PASSED, exit::NOTHING, exit::VOID, exit::VIOLATION], one, other)
     }
 
     /// Returns a failed case for each doubt, because CI servers show skipped runs as a success. Runs without a verdict

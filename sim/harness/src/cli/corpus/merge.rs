@@ -26,7 +26,11 @@ use super::{
 use crate::{
     any::Systems,
     cli::{
-        campaign::{coverage::gaps, keep, proof::Runs},
+        campaign::{
+            coverage::gaps,
+            keep,
+            proof::{Proof, Runs},
+        },
         exit,
         input::{self, Refused},
         output::{self, any_failure},
@@ -74,8 +78,7 @@ pub fn merge(systems: Systems, args: &Args) -> anyhow::Result<u8> {
     let mut status = if foreign.len() < sources.len() { conclude(&into, violations)? } else { exit::PASSED };
     for source in foreign {
         output::print(&format!("{} alone, since it has another campaign:\n", source.dir().display()));
-        let precedence = [exit::PASSED, exit::NOTHING, exit::VOID, exit::VIOLATION];
-        status = exit::worse(&precedence, status, conclude(source, 0)?);
+        status = Proof::worse(status, conclude(source, 0)?);
     }
     if lost.is_empty() {
         return Ok(status);
