@@ -14,6 +14,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `blame` | decides by a control whether a failing command is a mistake of the system file |
+//! | `symptoms` | decides by a control whether a failure needs the steps that wait for its own message |
 //! | `once` | makes a disk once for many runs |
 //! | `cache` | keeps such disks and recording runs between commands |
 //! | `users` | an ordinary user for programs that refuse root |
@@ -31,6 +32,7 @@ mod once;
 mod parts;
 mod script;
 pub mod summary;
+mod symptoms;
 pub mod used;
 mod users;
 mod world;
@@ -235,10 +237,13 @@ fn with_secrets(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Dura
     if let Some(refusal) = (outcome.verdict.class == Class::Harness).then(machine::needs::refusal).flatten() {
         return Outcome::harness("computer", refusal);
     }
-    match doubt {
-        Some(doubt) => blame::decide(plan, (outcome, doubt), |control| run(control, &RunOptions::default())),
+    let control = |control: &Plan<Installed>| run(control, &RunOptions::default());
+    let mut outcome = match doubt {
+        Some(doubt) => blame::decide(plan, (outcome, doubt), control),
         None => outcome,
-    }
+    };
+    symptoms::discount(plan, &mut outcome, |plan| control(plan).0);
+    outcome
 }
 
 /// Runs a plan with the commands of a user. Returns whether one of them has failed.

@@ -81,7 +81,7 @@ pub enum Row {
     Assertion(Assertion, AssertionResult),
     /// Runs have used the file of the host with this name.
     Used(String),
-    /// The step with this number has done nothing before the violation that ended its run.
+    /// The violation that has ended a run does not need the step with this number, mostly because it did nothing.
     Needless(usize),
     /// Runs of a kept plan may have had its failure, behind a new excuse or behind an entry of `known`.
     Hidden,

@@ -80,6 +80,25 @@ fn the_passes_of_other_seeds_do_not_make_up_for_an_excused_failure() {
 }
 
 #[test]
+fn a_step_that_waits_for_a_quoted_line_is_needed_only_if_the_failure_needs_it() {
+    let kill = "{ at = '100ms', do = 'kill', node = 'db', down = '10ms' }";
+    let waits = "{ on = { fact = 'log', line = 'cannot *' }, within = '1s', do = 'kill', node = 'db', down = '10ms' }";
+    let needs_second_kill = "mkdir busy 2>&-; s=$?; echo cannot find the mark; [ $s = 0 ] || exit 1; sleep 0.2; rmdir busy";
+    for (recover, later, status) in
+        [(ENDS, "", 0), (needs_second_kill, &needs_second_kill.replace("cannot", "fail to"), 3)]
+    {
+        let folder = Folder::new(SERVER);
+        folder.write("recover", recover);
+        folder.write_plan(SERVER, &format!("{kill}, {waits}"));
+        expect(run(&folder, "fuzz --plan plan.toml --seeds 1..1 --no-shrink --corpus target/c"), 1, &[]);
+        let failure = fs::read_dir(folder.path("target/c/failures")).unwrap().next().unwrap().unwrap().path();
+        folder.write("recover", later);
+        let line = format!("replay {} --system system.toml", failure.join("original.toml").display());
+        expect(run(&folder, &line), status, &[]);
+    }
+}
+
+#[test]
 fn a_pass_needs_the_machine_that_has_failed_and_no_other() {
     let worker = "[node.worker]\ncommand = 'sleep 3; . /here/job; exec sleep 1d'\n";
     let folder = Folder::new("");
