@@ -4,6 +4,7 @@
 //! the network has something to do, or when the story goes on. While it has the turn, nothing else
 //! runs, so it can look at everything and change everything.
 
+mod delays;
 mod entries;
 mod faults;
 mod forks;
@@ -17,6 +18,7 @@ mod power;
 mod roots;
 mod shares;
 mod witness;
+mod workspaces;
 
 use std::{
     collections::BTreeMap,
@@ -30,6 +32,7 @@ use seeds::Seed;
 
 pub(crate) use self::limits::reached;
 pub use self::{
+    delays::Delay,
     entries::Entry,
     inputs::Inputs,
     libraries::add_library,
@@ -161,6 +164,10 @@ pub struct Cluster {
     deaths: Vec<Death>,
     notes: notes::Notes,
     roots: roots::Roots,
+    workspaces: workspaces::Workspaces,
+    delays: Vec<Delay>,
+    pub(super) date: crate::clocks::Date,
+    pub(super) progress: crate::progress::Reporter,
     watches_files: bool,
     /// See [`Cluster::label_next_program`].
     next_labels: u8,
@@ -209,6 +216,10 @@ impl Cluster {
             deaths: Vec::new(),
             notes: notes::Notes::default(),
             roots: roots::Roots::default(),
+            workspaces: <_>::default(),
+            delays: Vec::new(),
+            date: <_>::default(),
+            progress: <_>::default(),
             watches_files: false,
             next_labels: 0,
             file_changes: Vec::new(),
@@ -314,7 +325,7 @@ impl Cluster {
         self.start_in_root(host, program).unwrap_or_else(|| {
             self.show_named(host, program);
             let identity = user::Identity { users: [user; 3], groups: [user; 3], ..Default::default() };
-            self.start_with(host, program, Input::Text, identity, self.own(host).view())
+            self.start_with(host, program, Input::Text, identity, self.view(host))
         })
     }
 
@@ -352,7 +363,10 @@ impl Cluster {
     /// Waits until the harness has the turn again.
     fn wait(&mut self) -> Result<(), MachineError> {
         let (limits, is_exceeded) = (self.limits, std::cell::Cell::new(false));
+        let (now_ns, progress) = (self.memory.kernel().schedule.now_ns, &self.progress);
+        progress.report_if_due(now_ns);
         let is_over = || {
+            progress.report_if_due(now_ns);
             is_exceeded.set(limits.are_far_exceeded());
             is_exceeded.get()
         };
@@ -455,6 +469,9 @@ impl Cluster {
                     if let Some(program) = self.owner(entry.process) {
                         self.events.push(Event { at_ns: entry.now_ns, program, what: Happened::Missed(call) });
                     }
+                }
+                Operation::Note(note) if let Some(delay) = Delay::of_note(&note, entry.now_ns) => {
+                    self.delays.push(delay)
                 }
                 Operation::Note(note) if self.follow_fork(entry.process, &note, entry.now_ns).is_some() => {}
                 Operation::Note(note) => {

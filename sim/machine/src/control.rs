@@ -1,13 +1,18 @@
 //! The isolated process in which a run happens: its start, its request and its answer.
 
 use std::{
-    io::{self, BufRead as _, Read as _, Write as _},
-    process::{Command, ExitCode, Stdio},
+    io::{self, BufRead as _, BufReader, Read as _, Write as _},
+    process::{Child, Command, ExitCode, Stdio},
+    time::Duration,
 };
 
+use rustix::event::{PollFd, PollFlags, poll};
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::{MachineError, Tried, isolate, needs};
+use crate::{MachineError, Tried, isolate, needs, progress};
+
+/// How often the side that waits for an isolated process checks whether it was stopped.
+const STOP_CHECK: Duration = Duration::from_millis(100);
 
 /// The variable that tells a process of this program its part in a run.
 pub const PART: &str = "REENACT_MACHINE";
@@ -52,10 +57,52 @@ const ANSWER: &str = "--- the answer of the machine ---\n";
 /// Runs a job in an isolated process of this program, and returns its answer. There, [`role`]
 /// returns [`Role::Control`], the job is the standard input, and [`answer`] ends the process.
 pub fn run_isolated(job: &str, arguments: &[&str]) -> Result<String, MachineError> {
-    exchange(&[job.as_bytes()], arguments).map(|answer| String::from_utf8_lossy(&answer).into_owned())
+    exchange(&[job.as_bytes()], arguments, Watcher::NONE).map(|answer| String::from_utf8_lossy(&answer).into_owned())
 }
 
-fn exchange(input: &[&[u8]], arguments: &[&str]) -> Result<Vec<u8>, MachineError> {
+/// The side that waits for an isolated process.
+#[derive(Clone, Copy)]
+#[non_exhaustive]
+pub struct Watcher {
+    on_progress: fn(&str),
+    is_stopped: fn() -> bool,
+}
+
+impl Watcher {
+    const NONE: Self = Self::new(|_| {}, || false);
+
+    /// `on_progress` gets each line about the progress of the run. The process is killed once `is_stopped`.
+    pub const fn new(on_progress: fn(&str), is_stopped: fn() -> bool) -> Self {
+        Self { on_progress, is_stopped }
+    }
+
+    /// Reads all that a process prints, without the lines about its progress.
+    fn read(self, child: &mut Child) -> io::Result<Vec<u8>> {
+        let mut pipe = BufReader::new(child.stdout.take().expect("standard output is a pipe"));
+        let (mut output, pause) = (Vec::new(), STOP_CHECK.try_into().ok());
+        while !output.ends_with(ANSWER.as_bytes()) {
+            if (self.is_stopped)() {
+                child.kill()?;
+                child.wait()?;
+                return Err(io::Error::other("the command was interrupted"));
+            }
+            let is_ready =
+                || matches!(poll(&mut [PollFd::new(pipe.get_ref(), PollFlags::IN)], pause.as_ref()), Ok(1..));
+            if pipe.buffer().is_empty() && !is_ready() {
+                continue;
+            }
+            let mut line = Vec::new();
+            match (pipe.read_until(b'\n', &mut line)?, line.strip_prefix(progress::PREFIX.as_bytes())) {
+                (0, _) => break,
+                (_, Some(text)) => (self.on_progress)(String::from_utf8_lossy(text).trim_end()),
+                (_, None) => output.append(&mut line),
+            }
+        }
+        pipe.read_to_end(&mut output).map(|_| output)
+    }
+}
+
+fn exchange(input: &[&[u8]], arguments: &[&str], watcher: Watcher) -> Result<Vec<u8>, MachineError> {
     let mut command = Command::new("/proc/self/exe");
     set_role(&mut command, Role::Control);
     // The process keeps the disks in its heap, and forks for each command. Huge pages make both cheaper.
@@ -65,12 +112,13 @@ fn exchange(input: &[&[u8]], arguments: &[&str]) -> Result<Vec<u8>, MachineError
     let mut child = command.spawn().map_err(refused)?;
     // If the process ends early, its exit status says more than the broken pipe.
     let _ = child.stdin.take().map(|mut pipe| input.iter().try_for_each(|part| pipe.write_all(part)));
-    let mut output = child.wait_with_output().tried("read from the isolated process")?;
-    match memchr::memmem::find(&output.stdout, ANSWER.as_bytes()) {
-        Some(at) if output.status.success() => Ok(output.stdout.split_off(at + ANSWER.len())),
+    let mut output = watcher.read(&mut child).tried("read from the isolated process")?;
+    let status = child.wait().tried("read from the isolated process")?;
+    match memchr::memmem::find(&output, ANSWER.as_bytes()) {
+        Some(at) if status.success() => Ok(output.split_off(at + ANSWER.len())),
         _ => {
-            let text = String::from_utf8_lossy(&output.stdout);
-            let problem = io::Error::other(format!("it ended with {} and printed `{text}`", output.status));
+            let text = String::from_utf8_lossy(&output);
+            let problem = io::Error::other(format!("it ended with {status} and printed `{text}`"));
             Err(MachineError { action: "the isolated process failed".to_owned(), source: problem })
         }
     }
@@ -94,9 +142,19 @@ pub fn ask_with<T: DeserializeOwned>(
     bytes: &[&[u8]],
     arguments: &[&str],
 ) -> Result<(T, Vec<u8>), String> {
+    ask_watched(request, bytes, arguments, Watcher::NONE)
+}
+
+/// The same for a command that shows its progress, and that its user can interrupt.
+pub fn ask_watched<T: DeserializeOwned>(
+    request: &impl Serialize,
+    bytes: &[&[u8]],
+    arguments: &[&str],
+    watcher: Watcher,
+) -> Result<(T, Vec<u8>), String> {
     let request = serde_json::to_string(request).expect("a request is plain data") + "\n";
     let mut answer =
-        exchange(&[&[request.as_bytes()], bytes].concat(), arguments).map_err(|error| error.to_string())?;
+        exchange(&[&[request.as_bytes()], bytes].concat(), arguments, watcher).map_err(|error| error.to_string())?;
     // JSON has no zero byte.
     let bytes = memchr::memchr(0, &answer).map(|end| answer.split_off(end).split_off(1)).unwrap_or_default();
     let unread = |error| format!("the isolated process answered `{}`: {error}", String::from_utf8_lossy(&answer));

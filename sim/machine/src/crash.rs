@@ -47,6 +47,22 @@ pub fn function(pid: u32, registers: Registers) -> Option<String> {
     None
 }
 
+/// Describes an address in the code of a process: its function, if that has a name, and its place in its file.
+pub fn place(pid: u32, address: u64) -> Option<String> {
+    let process = root::real_folder(pid).filter(|_| address != 0)?;
+    let (program, maps) = (process.join("exe").read_link().ok()?, fs::read_to_string(process.join("maps")).ok()?);
+    let mut mappings = maps.lines().filter_map(|line| Mapping::parse(line, &process, &program));
+    let Some(mapping) = mappings.find(|mapping| mapping.addresses.contains(&address)) else {
+        return Some("code that it has generated".to_owned());
+    };
+    let offset = (address - mapping.addresses.start + mapping.offset) as usize;
+    let place = format!("offset {offset:#x} of {}", mapping.path.display());
+    Some(match isolate::with_contents(&mapping.real, |file| stack::code_at(file, offset)) {
+        Ok(Code::Named(name)) => format!("`{name}`, at {place}"),
+        _ => format!("the code at {place}"),
+    })
+}
+
 /// The place of each frame in its file, from the innermost one on. Those of signal handlers are left out.
 fn frames<'a>(mappings: &'a [Mapping], memory: &File, mut registers: Registers) -> Vec<(&'a Mapping, usize)> {
     let read = |address| {

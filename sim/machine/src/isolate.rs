@@ -298,20 +298,28 @@ pub struct View {
     root: Option<CString>,
     /// The folder in which programs begin.
     home: CString,
+    /// Whether the mounts below each folder come with it.
+    has_trees: bool,
 }
 
 impl View {
     /// Describes a view.
     pub fn new(name: &str, folders: &[(PathBuf, &str)]) -> Self {
         let folders = folders.iter().map(|(from, to)| (text(from), text(Path::new(to)), false)).collect();
-        Self { folders, name: name.to_owned(), root: None, home: c"/disk".into() }
+        Self { folders, name: name.to_owned(), root: None, home: c"/disk".into(), has_trees: false }
     }
 
     /// Describes a view with another root. The mounts below each folder come with it.
     pub fn with_root(name: &str, root: &Path, folders: &[(PathBuf, &str, bool)], home: &str) -> Self {
         let below = |to: &str| text(&root.join(to.trim_start_matches('/')));
         let folders = folders.iter().map(|(from, to, is_read_only)| (text(from), below(to), *is_read_only)).collect();
-        Self { folders, name: name.to_owned(), root: Some(text(root)), home: text(Path::new(home)) }
+        Self { folders, name: name.to_owned(), root: Some(text(root)), home: text(Path::new(home)), has_trees: true }
+    }
+
+    /// Adds folders whose sources lie in this view. The mounts below all folders then come with them.
+    pub fn with_trees(mut self, folders: &[(PathBuf, PathBuf)]) -> Self {
+        self.folders.extend(folders.iter().map(|(from, to)| (text(from), text(to), false)));
+        Self { has_trees: true, ..self }
     }
 
     /// Whether programs get another root.
@@ -325,7 +333,7 @@ impl View {
             // SAFETY: the table of descriptors is not among them.
             unsafe { thread::unshare_unsafe(UnshareFlags::NEWNS | UnshareFlags::NEWUTS | UnshareFlags::NEWIPC) }?;
             rustix::system::sethostname(self.name.as_bytes())?;
-            let mount = if self.root.is_some() { mount_bind_recursive::<&CStr, &CStr> } else { mount_bind };
+            let mount = if self.has_trees { mount_bind_recursive::<&CStr, &CStr> } else { mount_bind };
             for (from, to, is_read_only) in &self.folders {
                 mount(from, to)?;
                 if *is_read_only {

@@ -33,6 +33,8 @@
 //! | [`disk`] | follows the record on a model of the crate `disks` |
 //! | `attributes` | carries extended attributes over a power loss |
 //! | `root` | the file system that programs see |
+//! | `workspace` | a copy of the user's project, in which a test can write |
+//! | `progress` | says what a long run is doing |
 //! | `digest` | hashes files of the host, for a cache of results |
 //! | `processor` | the features of the real processor |
 //! | `scan` | finds the instructions `cpuid` in a file |
@@ -60,11 +62,13 @@ pub mod needs;
 mod output;
 mod processor;
 mod program;
+mod progress;
 pub mod record;
 mod root;
 mod scan;
 mod silence;
 pub mod wire;
+mod workspace;
 
 use std::io;
 
@@ -72,11 +76,14 @@ pub use shim::{CALLS, Call, Support, kernel};
 
 pub use self::{
     boot::{Boot, BootOptions, Ended, Machine},
-    control::{Role, answer, answer_with, ask, ask_with, attached, role, run_isolated, serve, set_role},
+    control::{
+        Role, Watcher, answer, answer_with, ask, ask_watched, ask_with, attached, role, run_isolated, serve, set_role,
+    },
     digest::Snapshot,
     isolate::notice_children,
     program::Program,
     root::accounts::users,
+    workspace::Workspace,
 };
 
 /// The folder of the simulated disk, for programs.

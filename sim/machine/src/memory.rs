@@ -24,6 +24,7 @@ use crate::{
         End, Files, Kernel, Layout, Settings, Shared,
         breakpoints::Breakpoints,
         call,
+        delays::Delays,
         lookups::Lookups,
         net::Net,
         outside::Outside,
@@ -268,6 +269,12 @@ impl Memory {
     pub fn breakpoints(&mut self) -> (&mut Breakpoints, &mut Lister) {
         // SAFETY: as for `kernel`.
         (unsafe { &mut (*self.0.cast::<Layout>()).breakpoints }, &mut self.2)
+    }
+
+    /// The delays of a busy host. No program of the machine may run.
+    pub fn delays(&mut self) -> &mut Delays {
+        // SAFETY: as for `kernel`.
+        unsafe { &mut (*self.0.cast::<Layout>()).delays }
     }
 
     /// The lookups of programs. No program of the machine may run.

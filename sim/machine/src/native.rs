@@ -8,8 +8,10 @@ use std::{
     process::{Child, Stdio},
 };
 
+use rustix::mount::mount_bind_recursive;
+
 pub use self::alone::Alone;
-use super::{DISK, MachineError, Program, Tried, isolate, root};
+use super::{DISK, MachineError, Program, Tried, Workspace, isolate, root};
 
 /// The real kernel. All hosts share one address.
 pub struct RealKernel(root::etc::RealEtc);
@@ -39,6 +41,13 @@ impl RealKernel {
         // A program may end without reading its input.
         let _ = std::io::Write::write_all(&mut input, program.input.as_bytes());
         Ok(child)
+    }
+
+    /// Lets all further programs see a copy of the user's project. Returns the directory in which they find it.
+    pub fn add_workspace(&self, workspace: Workspace) -> Result<PathBuf, MachineError> {
+        let laid_out = workspace.lay_out(Path::new(DISK)).tried("copy the project")?;
+        laid_out.mounts().iter().try_for_each(|(from, to)| mount_bind_recursive(from, to)).tried("show the project")?;
+        Ok(laid_out.places[0].clone())
     }
 
     /// Ends all programs. Returns the processor time that they have used, in seconds.

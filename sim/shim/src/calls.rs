@@ -6,6 +6,7 @@
 use core::fmt;
 
 use crate::{
+    delays,
     kernel::{call, record::Kind, trace::Entry},
     prelude::*,
     spins,
@@ -129,6 +130,8 @@ enum Mark {
     Fast,
     /// It changes nothing, so a thread that repeats it may wait for something; see `spins`.
     Looks,
+    /// It concerns only the threads or the memory of its process, so it does not show that the process gets anywhere.
+    Inward,
 }
 
 /// The numbers of all calls are below this one.
@@ -140,6 +143,7 @@ pub struct Set([u64; NUMBERS / 64]);
 
 pub static FAST: Set = Set::marked(Mark::Fast);
 pub static LOOKS: Set = Set::marked(Mark::Looks);
+pub static INWARD: Set = Set::marked(Mark::Inward);
 
 impl Set {
     const fn marked(wanted: Mark) -> Self {
@@ -159,6 +163,8 @@ impl Set {
 /// Answers a call of the program. Returns the value for its register.
 pub fn answer(task: &mut Task) -> usize {
     spins::stop(task);
+    let own = frames::running(task);
+    (own.reads, own.counts) = (0, 0);
     task.kernel.begin_call();
     waits::prepare(task);
     let (settings, schedule) = (&task.kernel.settings, &task.kernel.schedule);
@@ -188,6 +194,9 @@ pub fn answer(task: &mut Task) -> usize {
     }
     spins::notice_call(task, result);
     record::report(task);
+    if task.delays.longest_ns != 0 {
+        delays::after_call(task);
+    }
     if task.schedule().preempts() {
         turn::pass(task);
     }

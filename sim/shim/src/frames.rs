@@ -34,6 +34,10 @@ pub struct Own {
     inner: *const Inner,
     /// The end of the stack for calls that come by a jump.
     jump_stack: usize,
+    /// The reads of clocks since its last call.
+    pub reads: u64,
+    /// The same for the counter of cycles and the number of the processor.
+    pub counts: u64,
 }
 
 /// A handler that runs inside of a call. It lies in the part of the stack that [`run`] keeps.
@@ -62,6 +66,7 @@ pub fn use_jump_stack(task: &mut Task) {
 pub fn begin_thread(task: &mut Task, stack: u32) {
     let own = task.own(stack);
     (own.inner, own.jump_stack) = (null(), signal_stack(stack).ss_sp as usize);
+    (own.reads, own.counts) = (0, 0);
 }
 
 /// The memory of the running thread.
@@ -185,11 +190,12 @@ pub fn run(task: &mut Task, signal: u32, action: &Sigaction, info: &Siginfo, blo
     }
     own.inner = inner;
     use_jump_stack(task);
-    real::sigprocmask(SIG_UNBLOCK, bit(INTERRUPT));
+    let mask = real::sigprocmask(SIG_UNBLOCK, bit(INTERRUPT));
     let [rdi, rsi, rdx] = arguments(signal, frame);
     // SAFETY: the program has named the handler, which returns through `finish`. The task is borrowed until then.
     unsafe { enter_handler(rdi, rsi, rdx, &raw mut (*inner).shim, frame.address(), action.sa_handler) };
-    real::sigprocmask(SIG_BLOCK, bit(INTERRUPT));
+    // A call that came by a jump has no `rt_sigreturn` that would open the signal again.
+    real::sigprocmask(SIG_SETMASK, mask);
     // SAFETY: it was the signal stack when this function began.
     unsafe { real::sigaltstack(Some(&before)) };
     (running(task).inner, running(task).jump_stack) = (outer, jump_stack);

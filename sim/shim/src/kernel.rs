@@ -14,6 +14,7 @@
 //! | `signal` | which thread gets a signal, and when |
 //! | `timer` | timers that send signals |
 //! | `fault` | faults of the disk |
+//! | `delays` | the delays of a busy host |
 //! | `full` | the tables that can be full |
 //! | `clock` | the clocks of the hosts |
 //! | `net` | sockets with addresses, and messages for the wire |
@@ -42,6 +43,7 @@ pub mod call;
 pub mod clock;
 pub mod costs;
 pub mod crash;
+pub mod delays;
 pub mod fault;
 pub mod full;
 pub mod futex;
@@ -108,6 +110,8 @@ pub struct Layout {
     pub pages: pages::Pages,
     /// The last question about a crash.
     pub crash: crash::Crash,
+    /// The delays of a busy host.
+    pub delays: delays::Delays,
 }
 
 /// The released part of the [`Layout`]. It cannot get further fields.

@@ -21,6 +21,8 @@
 //! | `waits` | lets a call wait |
 //! | `spins` | finds threads that wait in a loop |
 //! | `unlocks` | does so after a fixed number of rounds, if the loop has a mutex |
+//! | `busy` | lets time pass for a process that neither rests nor gets anywhere |
+//! | `delays` | keeps a thread in a call, as a busy host does |
 //! | `witness` | notes used files, and writes the transcript |
 //! | `start` | the beginning of a program |
 //! | `traps` | the signal handlers of the shim |
@@ -42,8 +44,10 @@
 mod abi;
 mod arguments;
 mod breakpoints;
+mod busy;
 mod calls;
 mod code;
+mod delays;
 mod delivery;
 mod fence;
 mod frames;

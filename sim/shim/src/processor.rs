@@ -4,7 +4,7 @@
 //! features, some of which bring chance into a run. The kernel and `code` turn these instructions into faults. The shim
 //! answers with the simulated time and the simulated processor.
 
-use crate::prelude::*;
+use crate::{calls::time, prelude::*};
 
 /// The simulated cycles of a nanosecond.
 const CYCLES: u64 = 3;
@@ -47,5 +47,18 @@ pub fn answer(task: &mut Task) -> bool {
         registers.rcx = if instruction == RDTSCP { 0 } else { rcx };
     }
     task.program().registers.rip += instruction.len();
+    if [RDTSC, RDTSCP].contains(&instruction) {
+        notice_count(task);
+    }
     true
+}
+
+/// In a long row without a call, each read of the counter takes a nanosecond more than the last. Others may run, and
+/// signals arrive.
+fn notice_count(task: &mut Task) {
+    if let more_ns @ 1.. = time::count(task) {
+        time::spend(task, more_ns);
+        frames::enter(task);
+        delivery::deliver(task);
+    }
 }

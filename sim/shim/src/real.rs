@@ -232,9 +232,9 @@ pub fn raise(signal: u32) {
     let _ = tgkill(getpid() as i32, gettid() as i32, signal);
 }
 
-pub fn sigprocmask(how: u32, set: u64) {
-    // SAFETY: the call only reads the set.
-    let _ = unsafe { sys!(__NR_rt_sigprocmask, how, lend(&set), 0, u64::BYTES) };
+pub fn sigprocmask(how: u32, set: u64) -> u64 {
+    // SAFETY: the call reads one set, and writes the one before.
+    unsafe { fetch(|before| sys!(__NR_rt_sigprocmask, how, lend(&set), before, u64::BYTES)) }.unwrap_or(0)
 }
 
 /// Sets the action of a signal, if there is a new one. Returns the one before.

@@ -13,7 +13,7 @@
 //! ends those.
 
 use crate::{
-    calls,
+    busy, calls,
     frames::RED_ZONE,
     kernel::{schedule::State, trace::mix},
     prelude::*,
@@ -128,6 +128,8 @@ fn has_other_threads(task: &Task) -> bool {
 
 /// The harness has seen no call for a while.
 pub fn on_interrupt(task: &mut Task) {
+    // Only the message for a stuck thread uses it, so it changes nothing in the run.
+    task.kernel.end_details[0] = task.program().registers.rip as u64;
     if has_other_threads(task) && task.local.stepping.known == 0 {
         let (now, is_released) = (Moment::of(task), task.program().registers.eflags & TRAP == 0);
         let unlocks = task.local.unlocks.count();
@@ -202,7 +204,25 @@ fn pass_after(task: &mut Task, steps: usize) {
         turn::pass(task);
         // The runtime of Go ends such loops by a signal.
         frames::enter(task);
-        delivery::deliver(task);
+        if delivery::deliver(task).is_none() {
+            follow_again(task);
+        }
+    }
+}
+
+/// The thread goes on in a loop that waits. One more round with the same state shows that it still does. That needs no
+/// real time, and draws the same number as a new search would.
+fn follow_again(task: &mut Task) {
+    let (now, unlocks) = (Moment::of(task), task.local.unlocks.count());
+    task.local.round[0] = now.registers.rip;
+    task.local.stepping = Stepping { repeated: Some(now), known: 1, unlocks, ..Stepping::IDLE };
+    task.program().registers.eflags |= TRAP;
+}
+
+/// The thread reads a clock, so its loop changes the run in each round. Its next step is its last.
+pub fn forget(task: &mut Task) {
+    if task.local.stepping.first.is_some() || task.local.stepping.repeated.is_some() {
+        task.local.stepping = Stepping::IDLE;
     }
 }
 
@@ -231,5 +251,8 @@ pub fn notice_call(task: &mut Task, result: Result) {
         // A signal arrives at the end of the call in any case.
         let _ = waits::change(task, until_ns, Signals::Restart);
         task.thread().idle_calls = idle_calls;
+        busy::rest(task);
+    } else {
+        busy::notice_call(task, idle_calls > 0);
     }
 }

@@ -20,6 +20,7 @@ use core::{
 
 use crate::{
     breakpoints::Armed,
+    busy::Busy,
     calls::{aio::Contexts, lookups::Started, maps::Mappings, shared::Regions},
     frames::Own,
     kernel::{
@@ -27,6 +28,7 @@ use crate::{
         breakpoints::Breakpoints,
         clock::Clock,
         crash::Crash,
+        delays::Delays,
         lookups::Lookups,
         nameless::Nameless,
         net::Net,
@@ -64,6 +66,7 @@ pub struct Task<'a> {
     pub lookups: Part<Lookups, { offset_of!(Layout, lookups) }>,
     pub pages: Part<Pages, { offset_of!(Layout, pages) }>,
     pub crash: Part<Crash, { offset_of!(Layout, crash) }>,
+    pub delays: Part<Delays, { offset_of!(Layout, delays) }>,
     pub local: Private,
     /// The call, as the program made it.
     number: usize,
@@ -97,6 +100,7 @@ pub struct Local {
     pub started: Started,
     /// The addresses of the known instructions of a loop, from the repeated registers on.
     pub round: [usize; STEPS_MAX],
+    pub busy: Busy,
     /// The number of calls at the last read of a clock, and the reads since then.
     pub clock_reads: (u64, u64),
 }
@@ -131,6 +135,7 @@ impl<'a> Task<'a> {
             lookups: Part::NEW,
             pages: Part::NEW,
             crash: Part::NEW,
+            delays: Part::NEW,
             local,
             number,
             arguments,
@@ -261,6 +266,7 @@ static LOCAL: Guarded = Guarded(UnsafeCell::new(Local {
     armed: Armed::NONE,
     started: Started::NONE,
     round: Plain::ZERO,
+    busy: Busy::NONE,
     clock_reads: (0, 0),
 }));
 

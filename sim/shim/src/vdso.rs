@@ -15,9 +15,22 @@ macro_rules! functions {
     ($($family:ident::$name:ident($($parameter:ident: $kind:ty),*);)*) => {$(
         unsafe extern "C" fn $name($($parameter: $kind),*) -> usize {
             // SAFETY: the program calls this, so the thread has the turn, as in `traps`.
-            $family::$name(&mut unsafe { Task::enter(None) }, $($parameter),*).word()
+            let task = &mut unsafe { Task::enter(None) };
+            let result = $family::$name(task, $($parameter),*).word();
+            if time::misses_signal(task) {
+                // SAFETY: the task does not go on.
+                unsafe { let_signals_arrive() };
+            }
+            result
         }
     )*};
+}
+
+/// Makes a call without an effect, as the program would. Only a call has the registers that a handler needs.
+#[unsafe(link_section = ".text_gate")]
+#[unsafe(naked)]
+unsafe extern "C" fn let_signals_arrive() {
+    naked_asm!("mov eax, {}", "syscall", "ret", const __NR_getpid)
 }
 
 functions! {

@@ -1,6 +1,7 @@
 //! Lets a call wait in the model. A real call must never wait, because no other thread has the turn then.
 
 use crate::{
+    busy,
     calls::{net, timers},
     kernel::schedule::{Key, Wait, WaitKind},
     prelude::*,
@@ -34,6 +35,7 @@ pub fn wait(task: &mut Task, wait: Wait, until_ns: u64, signals: Signals) -> Res
     };
     // The mask that lasts as long as the call may let a signal through.
     deliver(task)?;
+    busy::notice_wait(task, until_ns);
     task.schedule().wait(wait, until_ns);
     turn::pass(task);
     match (task.thread().interrupted, task.thread().timed_out) {

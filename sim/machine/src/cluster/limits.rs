@@ -12,7 +12,7 @@ use std::{
 
 use super::{Cluster, HostId};
 use crate::{
-    CALLS, DISK, MachineError, SYSTEM, Support, isolate,
+    CALLS, DISK, MachineError, SYSTEM, Support, crash, isolate,
     kernel::{End, call, full, outside::REAL_PROC, schedule::HARNESS},
     root,
 };
@@ -129,9 +129,25 @@ impl Cluster {
     /// The error for a thread that keeps the turn and makes no call.
     pub(super) fn stuck(&mut self, thread: Option<u32>) -> MachineError {
         let real = fs::read_to_string(format!("{REAL_PROC}/{}/syscall", thread.unwrap_or(0))).unwrap_or_default();
+        let place = if real.trim() == "running" { self.place_of_loop() } else { None };
         isolate::stop_all_others();
-        let action = format!("{} makes no call", self.holder());
-        MachineError { action, source: io::Error::other(format!("the real kernel says `{}`", real.trim())) }
+        let action = format!("{} makes no system call", self.holder());
+        let problem = match real.trim() {
+            "running" => format!(
+                "it has computed for 10 CPU seconds{}; computing takes no simulated time, and other threads run only \
+                 at system calls, so let it sleep or yield if it waits for one of them",
+                place.map(|place| format!(", last in {place}")).unwrap_or_default()
+            ),
+            call => format!("it is blocked in the real kernel, which reports `{call}`"),
+        };
+        MachineError { action, source: io::Error::other(problem) }
+    }
+
+    /// The function and the file in which the last interrupt has found the thread that has the turn.
+    fn place_of_loop(&mut self) -> Option<String> {
+        let kernel = self.memory.kernel();
+        let (address, pid) = (kernel.end_details[0], kernel.schedule.processes[kernel.schedule.process() as usize].pid);
+        crash::place(pid, address)
     }
 
     /// The error for a thread that has ended the run, because it needs more than the machine has.
@@ -172,11 +188,5 @@ impl Cluster {
 
 /// The name of a process, its processor time, and that of its children that have ended.
 fn processor_times(pid: u32) -> Option<(String, [Duration; 2])> {
-    let stat = fs::read_to_string(root::real_folder(pid)?.join("stat")).ok()?;
-    // The name is in brackets, and may contain some.
-    let (start, end) = (stat.find('(')?, stat.rfind(')')?);
-    let ticks: Vec<u64> = stat[end + 1..].split_whitespace().skip(11).take(4).flat_map(str::parse).collect();
-    let [user, system, children_user, children_system] = ticks[..] else { return None };
-    let name = if &stat[start + 1..end] == "program" { "reenact" } else { &stat[start + 1..end] };
-    Some((name.to_owned(), [user + system, children_user + children_system].map(|sum| Duration::from_millis(10 * sum))))
+    crate::progress::cpu_times(&root::real_folder(pid)?)
 }

@@ -22,7 +22,7 @@ impl Cluster {
         let seed = self.seed.split("power").split(&**name).split(u64::from(*boots));
         // An end that keeps everything stays as it is when an explanation tries other choices.
         let wanted = if model == DiskModel::Kill { (None, None) } else { self.losses.begin(name, now_ns) };
-        let loss = disk::lose_power_as(disk.clone(), &done, now_ns, (model, seed), wanted);
+        let loss = disk::lose_power_as(disk.clone(), &done, self.date.for_disks(now_ns), (model, seed), wanted);
         let counts = (loss.kept.len(), loss.lost());
         let shared = self.lose_shares(host, model)?;
         self.lay_out(host, loss.after).map(|()| (counts.0 + shared.0, counts.1 + shared.1))

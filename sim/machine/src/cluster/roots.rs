@@ -156,6 +156,13 @@ impl Outside {
         let flags = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC | OpenTreeFlags::AT_RECURSIVE;
         Ok(Self(open_tree(CWD, path, flags)?, path.is_dir()))
     }
+
+    /// Mounts it at a new path, read-only.
+    pub(crate) fn attach(self, path: &Path) -> io::Result<()> {
+        make_place(path, self.1)?;
+        move_mount(&self.0, "", CWD, path, MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH)?;
+        isolate::make_read_only(path)
+    }
 }
 
 /// The roots of a cluster.
@@ -171,13 +178,10 @@ pub(super) struct Roots {
 
 impl Cluster {
     /// Makes a file or a folder of the computer readable for mounts and for the harness. Returns its new path.
-    pub fn show(&mut self, Outside(tree, is_folder): Outside) -> Result<PathBuf, MachineError> {
+    pub fn show(&mut self, outside: Outside) -> Result<PathBuf, MachineError> {
         self.roots.folders += 1;
         let path = Path::new(SYSTEM).join(format!("outside.{}", self.roots.folders));
-        make_place(&path, is_folder).tried("show a folder of this computer")?;
-        move_mount(&tree, "", CWD, &path, MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH)
-            .tried("show a folder of this computer")?;
-        isolate::make_read_only(&path).tried("show a folder of this computer").map(|()| path)
+        outside.attach(&path).tried("show a folder of this computer").map(|()| path)
     }
 
     /// Makes a folder that several hosts can mount. It has a disk of its own; see `shares`.

@@ -50,6 +50,11 @@ impl Cluster {
 
     /// Gives an operation to the disk that it concerns: that of a shared folder, or else that of its host.
     pub(super) fn keep_operation(&mut self, host: HostId, (at_ns, operation): Timed) {
+        if self.workspaces.has(host) {
+            self.hosts[host as usize].kept_bytes = 0;
+            return;
+        }
+        let at_ns = self.date.for_disks(at_ns);
         for position in 0..self.roots.shares.len() {
             let is_synced = matches!(operation, Operation::SyncAll)
                 && self.mount_of(host, &self.roots.shares[position].path).is_some();
@@ -80,7 +85,13 @@ impl Cluster {
             let Share { disk, operations, owners, .. } = self.roots.shares.remove(position);
             let done = disk::seen(operations.into_iter(), self.syncs_do_nothing);
             let seed = self.seed.split("power").split(&*name).split(u64::from(self.hosts[host as usize].boots));
-            let loss = disk::lose_power_as(disk, &done, now_ns, (model, seed), self.losses.begin(&name, now_ns));
+            let loss = disk::lose_power_as(
+                disk,
+                &done,
+                self.date.for_disks(now_ns),
+                (model, seed),
+                self.losses.begin(&name, now_ns),
+            );
             counts = (counts.0 + loss.kept.len(), counts.1 + loss.lost());
             let share = fs::remove_dir_all(&path).and_then(|()| self.lay_out_share(&path, loss.after, owners));
             self.roots.shares.insert(position, share.tried("make a shared folder")?);

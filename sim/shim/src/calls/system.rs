@@ -21,7 +21,8 @@ pub fn getrandom(task: &mut Task, out: Bytes, _: Flags<{ GRND_NONBLOCK | GRND_RA
     out.fill(|bytes| task.kernel.random.fill(bytes)).map(|()| out.length)
 }
 
-pub fn getcpu(_: &mut Task, cpu: Ptr<u32>, node: Ptr<u32>) -> Result<()> {
+pub fn getcpu(task: &mut Task, cpu: Ptr<u32>, node: Ptr<u32>) -> Result<()> {
+    super::time::count(task);
     cpu.store_optional(0).and(node.store_optional(0))
 }
 

@@ -10,8 +10,8 @@ calls! {
         __NR_gettimeofday => time::gettimeofday, Full, Looks;
         __NR_time => time::time, Full, Looks;
         __NR_clock_getres => time::clock_getres, Full;
-        __NR_nanosleep => time::nanosleep, Full, Fast;
-        __NR_clock_nanosleep => time::clock_nanosleep, Full;
+        __NR_nanosleep => time::nanosleep, Full, Fast, Inward;
+        __NR_clock_nanosleep => time::clock_nanosleep, Full, Inward;
         __NR_alarm => timers::alarm, Full;
         __NR_setitimer => timers::setitimer, Partly("timers of CPU time count all time");
         __NR_getitimer => timers::getitimer, Full;
@@ -35,8 +35,8 @@ calls! {
         __NR_set_tid_address => threads::set_tid_address, Full;
         __NR_set_robust_list => threads::set_robust_list, Full;
         __NR_get_robust_list => threads::get_robust_list, Partly("only of the calling thread");
-        __NR_sched_yield => threads::sched_yield, Full, Looks;
-        __NR_futex => futex::futex, Partly("no `FUTEX_WAKE_OP` and no inheritance of priority"), Fast;
+        __NR_sched_yield => threads::sched_yield, Full, Looks, Inward;
+        __NR_futex => futex::futex, Partly("no `FUTEX_WAKE_OP` and no inheritance of priority"), Fast, Inward;
         __NR_semop => futex::semop, Partly("at most 64 operations");
         __NR_semtimedop => futex::semtimedop, Partly("at most 64 operations");
         __NR_wait4 => children::wait4, Partly("the use of resources is zero");
@@ -119,11 +119,11 @@ calls! {
 
         // Signals.
         __NR_rt_sigaction => signals::rt_sigaction, Partly("the shim keeps SIGSYS, signal 63 and single steps"), Fast;
-        __NR_rt_sigprocmask => signals::rt_sigprocmask, Full;
-        __NR_sigaltstack => signals::sigaltstack, Full;
+        __NR_rt_sigprocmask => signals::rt_sigprocmask, Full, Inward;
+        __NR_sigaltstack => signals::sigaltstack, Full, Inward;
         __NR_kill => signals::kill, Full;
         __NR_tkill => signals::tkill, Full;
-        __NR_tgkill => signals::tgkill, Full;
+        __NR_tgkill => signals::tgkill, Full, Inward;
         __NR_rt_sigqueueinfo => signals::rt_sigqueueinfo, Full;
         __NR_rt_tgsigqueueinfo => signals::rt_tgsigqueueinfo, Full;
         __NR_pidfd_send_signal => signals::pidfd_send_signal, Full;
@@ -137,17 +137,17 @@ calls! {
         __NR_rt_sigreturn => ignore, Full;
 
         // Memory.
-        __NR_mmap => maps::mmap, Partly("no `MAP_FIXED` in the middle of a shared mapping of the disk");
-        __NR_munmap => maps::munmap, Partly("not the middle of a shared mapping of the disk");
+        __NR_mmap => maps::mmap, Partly("no `MAP_FIXED` in the middle of a shared mapping of the disk"), Inward;
+        __NR_munmap => maps::munmap, Partly("not the middle of a shared mapping of the disk"), Inward;
         __NR_mremap => maps::mremap, Partly("not for a part of a shared mapping of the disk");
-        __NR_mprotect => maps::mprotect, Partly("a read-only shared mapping of the disk cannot become writable");
+        __NR_mprotect => maps::mprotect, Partly("a read-only shared mapping of the disk stays read-only"), Inward;
         __NR_msync => maps::msync, Full;
         __NR_shmat => shared::shmat, Full;
         __NR_shmdt => shared::shmdt, Full;
         __NR_shmget => forward, Full;
         __NR_shmctl => system::shmctl, Partly("all times are zero");
-        __NR_brk => forward, Full;
-        __NR_madvise => maps::madvise, Full;
+        __NR_brk => forward, Full, Inward;
+        __NR_madvise => maps::madvise, Full, Inward;
         __NR_mlock => ignore, Partly("the machine has no swap, so it locks nothing");
         __NR_mlock2 => ignore, Partly("the machine has no swap, so it locks nothing");
         __NR_munlock => ignore, Partly("the machine has no swap, so it locks nothing");

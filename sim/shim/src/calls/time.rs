@@ -1,6 +1,6 @@
 //! Calls that read clocks, and that sleep.
 
-use crate::prelude::*;
+use crate::{busy, prelude::*, spins};
 
 /// The simulated time that reading a clock takes. Loops that wait for a time need it.
 const READ_NS: u64 = 50;
@@ -9,16 +9,42 @@ const READ_NS: u64 = 50;
 /// simulated time, so the loop would need millions.
 const READS: u64 = 256;
 
+/// A longer row of reads without a call is a loop. The runtime of Go makes rows of some hundred in its usual work.
+const LONG_ROW: u64 = 4096;
+
+/// The thread reads the counter of cycles, or the number of the processor. Returns by how much its row is too long.
+pub fn count(task: &mut Task) -> u64 {
+    spins::forget(task);
+    let own = frames::running(task);
+    own.counts += 1;
+    own.counts.saturating_sub(LONG_ROW)
+}
+
+/// A read takes its time. Some threads wait in a loop that makes no other call, so others may run.
+pub fn spend(task: &mut Task, ns: u64) {
+    task.schedule().work(ns);
+    if task.schedule().is_slice_over() {
+        turn::pass(task);
+    }
+}
+
+/// Whether a signal waits for a thread that only reads clocks.
+pub fn misses_signal(task: &mut Task) -> bool {
+    frames::running(task).reads > LONG_ROW && task.schedule().open_signals() != 0
+}
+
 /// The time of a clock.
 fn read(task: &mut Task, clock: u32) -> u64 {
     let (calls, (calls_before, reads)) = (task.schedule().calls, task.local.clock_reads);
     let reads = if calls == calls_before { reads + 1 } else { 0 };
     task.local.clock_reads = (calls, reads);
-    task.schedule().work(READ_NS * (1 + reads / READS));
-    // Some threads wait in a loop that makes no other call.
-    if task.schedule().is_slice_over() {
-        turn::pass(task);
-    }
+    spins::forget(task);
+    busy::notice_read(task);
+    // .NET doubles a loop of `getcpu`, and then one of plain work, until each takes more than a microsecond.
+    let own = frames::running(task);
+    own.reads += 1;
+    let more_ns = if own.counts > LONG_ROW { 1_000 } else { 0 };
+    spend(task, READ_NS * (1 + reads / READS) + more_ns);
     match clock {
         CLOCK_REALTIME | CLOCK_REALTIME_COARSE | CLOCK_TAI => task.clock().wall_ns(task.now_ns()),
         CLOCK_PROCESS_CPUTIME_ID => worked_ns(task, 0, true),

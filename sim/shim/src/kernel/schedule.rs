@@ -344,6 +344,12 @@ impl Schedule {
         self.threads[self.holder as usize].process
     }
 
+    /// Whether another thread of the running process can run.
+    pub(crate) fn has_ready_sibling(&self) -> bool {
+        let mut ready = self.queue(Queue::Ready).chain(self.queue(Queue::Yielded));
+        ready.any(|slot| slot != self.holder && self.threads[slot as usize].process == self.process())
+    }
+
     /// The threads that exist or existed.
     pub(super) fn known(&mut self) -> &mut [Thread] {
         &mut self.threads[..self.threads_used as usize]

@@ -1,0 +1,36 @@
+//! Hosts whose further programs work in a copy of the user's project.
+
+use std::{collections::BTreeMap, path::PathBuf};
+
+use super::{Cluster, HostId};
+use crate::{MachineError, Tried as _, Workspace, isolate::View, workspace::LaidOut};
+
+/// The copy of each such host.
+#[derive(Default)]
+pub(super) struct Workspaces(BTreeMap<HostId, LaidOut>);
+
+impl Workspaces {
+    /// The disk model does not know the files of a copy, so it does not follow such a host.
+    pub fn has(&self, host: HostId) -> bool {
+        self.0.contains_key(&host)
+    }
+}
+
+impl Cluster {
+    /// Makes the copy on a host that never loses power. Returns the directory in which programs find it.
+    pub fn add_workspace(&mut self, host: HostId, workspace: Workspace) -> Result<PathBuf, MachineError> {
+        let laid_out = workspace.lay_out(&self.folder(host, "disk")).tried("copy the project")?;
+        let directory = laid_out.places[0].clone();
+        self.workspaces.0.insert(host, laid_out);
+        Ok(directory)
+    }
+
+    /// The view of a host that has no root of its own.
+    pub(super) fn view(&self, host: HostId) -> View {
+        let view = self.own(host).view();
+        match self.workspaces.0.get(&host) {
+            Some(laid_out) => view.with_trees(&laid_out.mounts()),
+            None => view,
+        }
+    }
+}
