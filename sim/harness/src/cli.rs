@@ -8,6 +8,8 @@
 //! | module | contents |
 //! |---|---|
 //! | `run`, `replay`, `plan`, `list`, `check`, `determinism`, `compare`, `confirm`, `fuzz`, `corpus`, `shrink`, `report`, `explain`, `defects`, `reference` | one command each |
+//! | `test` | `run` for a system that the command line describes, such as a team's own test |
+//! | `activity` | the last news from a long run |
 //! | `worker` | the process in which plans run |
 //! | `campaign` | many runs: worker processes, totals, kept failures |
 //! | `output` | tables and reports, for people and for CI servers |
@@ -20,6 +22,8 @@
 //! | `cache` | the option `--no-cache`, and the size of the cache |
 //! | `meter` | processor time and memory |
 
+#[doc(hidden)]
+pub mod activity;
 #[doc(hidden)]
 pub mod cache;
 #[doc(hidden)]
@@ -52,6 +56,8 @@ mod seeds;
 mod shrink;
 #[doc(hidden)]
 pub mod state;
+#[doc(hidden)]
+pub mod test;
 mod tested;
 mod worker;
 
@@ -60,7 +66,7 @@ use std::{panic::AssertUnwindSafe, path::Path, process::ExitCode, sync::Arc};
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 #[doc(hidden)]
-pub use self::{campaign::interrupt, run::jobs, seeds::Seeds, tested::Paths};
+pub use self::{campaign::interrupt, run::jobs, seeds::Seeds, tested::Paths, worker::is_worker};
 use crate::{
     any::{AnySystem, Systems},
     system::System,

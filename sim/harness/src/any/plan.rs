@@ -192,7 +192,7 @@ impl AnyPlan {
     }
 
     /// The plan with its type.
-    pub(super) fn typed<S: System>(&self) -> Plan<S> {
+    pub fn typed<S: System>(&self) -> Plan<S> {
         let plan: &Plan<S> = self.body.typed.downcast_ref().expect("a system gets only its own plans");
         let Self { scenario, history, seed, defects, test_defects, recorded, .. } = self.clone();
         Plan { scenario, history, seed, defects, test_defects, recorded, ..plan.clone() }

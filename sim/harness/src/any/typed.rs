@@ -57,6 +57,8 @@ pub(crate) trait Typed: Sync {
     fn run(&self, plan: &AnyPlan, options: &RunOptions, limit: Option<Duration>) -> Outcome;
     fn explain(&self, plan: &AnyPlan, asked: Asked<'_>) -> Vec<String>;
     fn programs(&self, setup: &AnyPlan) -> Vec<String>;
+    fn output(&self, outcome: &Outcome) -> Vec<String>;
+    fn can_open(&self, setup: &AnyPlan) -> bool;
     fn ingredients(&self, plan: &AnyPlan, outcome: &Outcome) -> Option<Vec<String>>;
     fn other_choices(&self, plan: &AnyPlan, setup: &AnyPlan) -> Vec<(String, Vec<AnyPlan>)>;
     fn renewed(&self, plan: &AnyPlan, path: Option<&Path>, upgrade: Option<&Path>) -> Result<AnyPlan, String>;
@@ -220,6 +222,14 @@ impl<S: System> Typed for PhantomData<S> {
 
     fn explain(&self, plan: &AnyPlan, asked: Asked<'_>) -> Vec<String> {
         external::of::<S>().explain(&plan.typed(), asked)
+    }
+
+    fn output(&self, outcome: &Outcome) -> Vec<String> {
+        external::of::<S>().output(outcome)
+    }
+
+    fn can_open(&self, setup: &AnyPlan) -> bool {
+        external::of::<S>().can_open(setup.setup::<S>())
     }
 
     fn programs(&self, setup: &AnyPlan) -> Vec<String> {

@@ -26,6 +26,7 @@ use crate::{
         exit, input,
         output::{self, any_failure, case::Case, counted, progress, server, table, text},
         seeds::Seeds,
+        test::{self, Always},
         tested::{Paths, Tested},
     },
     evidence::released,
@@ -62,37 +63,37 @@ Exit status:
 pub struct Args {
     /// Scenarios to run, or a system file [default: all scenarios; `list scenarios` shows them]
     #[arg(value_name = "SCENARIO|SYSTEM.toml")]
-    scenarios: Vec<String>,
+    pub(super) scenarios: Vec<String>,
     /// Runs a single seed
     #[arg(long, value_name = "N", conflicts_with = "seeds")]
-    seed: Option<u64>,
+    pub(super) seed: Option<u64>,
     /// Seeds to run, both ends included
     #[arg(long, value_name = "A..B", default_value = "1..20")]
-    seeds: Seeds,
+    pub(super) seeds: Seeds,
     /// Switches on a historic defect; repeatable. Without scenarios, runs those that re-enact it
     #[arg(long, value_name = "ID")]
-    defect: Vec<String>,
+    pub(super) defect: Vec<String>,
     /// Leaves out a checker; repeatable
     #[arg(long, value_name = "NAME")]
-    without_check: Vec<String>,
+    pub(super) without_check: Vec<String>,
     #[command(flatten)]
-    paths: Paths,
+    pub(super) paths: Paths,
     #[command(flatten)]
-    pool: PoolArgs,
+    pub(super) pool: PoolArgs,
     /// Stops at the first failure that is not known
     #[arg(long)]
-    fail_fast: bool,
+    pub(super) fail_fast: bool,
     /// Directory for the plans and reports of failures
     #[arg(long, value_name = "DIR", default_value = "target/reenact")]
-    out: PathBuf,
+    pub(super) out: PathBuf,
     /// Also shows the re-enacted upstream issues, the faults that took effect, and the steps that did nothing
     #[arg(short, long)]
-    verbose: bool,
+    pub(super) verbose: bool,
     /// Prints one JSON object
     #[arg(long)]
-    json: bool,
+    pub(super) json: bool,
     #[command(flatten)]
-    server: server::Args,
+    pub(super) server: server::Args,
 }
 
 /// Arguments for the worker processes.
@@ -191,15 +192,29 @@ struct Results {
 /// Runs the plans and prints the results.
 pub fn run(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let (tested, named) = Tested::of_names(systems, &args.scenarios, &args.paths)?;
+    let status = run_scenarios(&tested, named, &args, None)?;
+    if status == exit::PASSED && !args.json && args.scenarios.is_empty() && args.defect.is_empty() {
+        output::print(&next_steps(systems, tested.system));
+    }
+    Ok(status)
+}
+
+/// The same for a system that is known. With a `judge`, the runs are those of a test without a system.
+pub(super) fn run_scenarios(
+    tested: &Tested,
+    named: Vec<&'static str>,
+    args: &Args,
+    judge: Option<test::Judge<'_>>,
+) -> anyhow::Result<u8> {
     let system = tested.system;
     let defects = input::defects_of(system, &args.defect)?;
     input::names("checker", &args.without_check, system.checks.iter().map(|check| check.name))?;
-    let scenarios = choose(&tested, named, &defects)?;
+    let scenarios = choose(tested, named, &defects)?;
     let seeds = args.seed.map_or(args.seeds, |seed| Seeds { first: seed, last: seed });
     let server = args.server.server()?;
     input::out_folder("--out", &args.out)?;
     interrupt::listen()?;
-    if !args.json {
+    if !args.json && judge.is_none() {
         let (scenarios, seeds) = (counted(scenarios.len() as u64, "scenario"), counted(seeds.count(), "seed"));
         output::print(&format!("{scenarios} × {seeds}\n"));
     }
@@ -210,12 +225,15 @@ pub fn run(systems: Systems, args: Args) -> anyhow::Result<u8> {
     };
     let total = seeds.count().saturating_mul(scenarios.len() as u64);
     let Results { tally, failures, mut cases, has_failed_setup } =
-        run_all(&args, &tested, total, &plan_of, server.wants_all())?;
+        run_all(args, tested, total, &plan_of, server.wants_all())?;
 
     let proof = proof::Runs::new(system, &tally.totals).proof();
+    let of_test = judge.and_then(|judge| conclude_test(judge, &tally, &failures));
+    let is_lacking = matches!(of_test, Some((_, Some(Always::Lacks(_)))));
     let status = match interrupt::happened() {
         _ if failures.values().any(|failure| failure.kept.is_err()) => exit::USAGE,
         true => exit::INTERRUPTED,
+        false if is_lacking => exit::VOID,
         false => proof.status,
     };
     let (setup, totals) = (plan_of(0).unwrap_or_else(|unplanned| unplanned.recording), &tally.totals);
@@ -223,9 +241,13 @@ pub fn run(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let of_system = system.typed.summary(&setup, &totals.coverage());
     let summary = [of_system, explored::lines(&explored), obligations::lines(&obligations)].concat();
     let entries = &setup.body.known_failures;
-    let mut table = table::tally(&tally, args.verbose)
-        + &any_failure::summed_up(&summary, "")
-        + &known::lines(entries, &totals.known, totals.count(Class::Pass), totals.failed());
+    let whole = table::tally(&tally, args.verbose) + &any_failure::summed_up(&summary, "");
+    let sentence = of_test.as_ref().map(|(sentence, _)| format!("{sentence}\n"));
+    let mut table = match sentence {
+        Some(sentence) if !args.verbose => sentence,
+        sentence => whole + &sentence.unwrap_or_default(),
+    };
+    table += &known::lines(entries, &totals.known, totals.count(Class::Pass), totals.failed());
     let never_held = proof.doubts.iter().filter(|doubt| matches!(doubt, Doubt::NeverHeld(_)));
     table.extend(never_held.map(|doubt| format!("{}\n", doubt.line())));
     table.extend((has_failed_setup && total > 1).then(|| format!("{SETUP_FAILED}\n")));
@@ -242,18 +264,16 @@ pub fn run(systems: Systems, args: Args) -> anyhow::Result<u8> {
             "obligations": obligations,
             "explored": explored,
             "summary": summary,
+            "test": of_test.as_ref().map(|(sentence, _)| sentence),
             "status": status,
         });
         output::print(&format!("{object}\n"));
     } else {
-        output::print(&format!("\n{table}"));
+        output::print(&format!("{}{table}", if judge.is_none() { "\n" } else { "" }));
         if proof.doubts.contains(&Doubt::Silent) && status == exit::VOID {
             output::print(SILENT);
         }
         show(new);
-        if status == exit::PASSED && args.scenarios.is_empty() && args.defect.is_empty() {
-            output::print(&next_steps(systems, system));
-        }
         if interrupt::happened() {
             output::print(&format!("interrupted after {} of {}\n", tally.total().drawn, counted(total, "run")));
         }
@@ -261,6 +281,7 @@ pub fn run(systems: Systems, args: Args) -> anyhow::Result<u8> {
     for (number, failure @ Failure { plan, done, .. }) in &failures {
         let case = Case::any_failed(plan, &done.outcome, &done.stderr, failure.commands().unwrap_or_default());
         let case = Case { text: any_failure::blamed_report(plan, done), ..case };
+        let case = if is_lacking { Case { class: Class::Harness, ..case } } else { case };
         cases.insert(*number, if failure.is_known() { case.known() } else { case });
     }
     let status = if interrupt::happened() && status != exit::USAGE { exit::INTERRUPTED } else { status };
@@ -270,6 +291,28 @@ pub fn run(systems: Systems, args: Args) -> anyhow::Result<u8> {
         Some(error) => Err(input::not_kept(error)),
         None => reported.map(|()| status),
     }
+}
+
+/// Returns the sentence about a test without a system, and the reason if no seed has passed. `None` if no run has a
+/// verdict, or if one without a verdict stands beside passes only.
+fn conclude_test(
+    judge: test::Judge<'_>,
+    tally: &Tally,
+    failures: &BTreeMap<u64, Failure>,
+) -> Option<(String, Option<Always>)> {
+    let is_new = |failure: &&Failure| failure.done.outcome.verdict.class.is_violation() && !failure.is_known();
+    let (failed, passed) = (Vec::from_iter(failures.values().filter(is_new)), tally.totals.count(Class::Pass));
+    if failed.is_empty() && (passed == 0 || passed < tally.total().drawn) {
+        return None;
+    }
+    let first = failed.first().filter(|_| passed == 0);
+    let always = first.map(|first| {
+        progress::during("running the test without delays, and on the real kernel", || {
+            judge(&first.plan, &first.done.outcome)
+        })
+    });
+    let seeds: Vec<u64> = failed.iter().map(|failure| failure.plan.seed).collect();
+    Some((test::sentence(&seeds, passed, always.as_ref()), always))
 }
 
 /// Commands to try after all scenarios have passed. A system without historic defects has none.

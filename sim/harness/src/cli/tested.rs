@@ -72,7 +72,7 @@ impl Tested {
         Self { system, setup: None, own: Vec::new(), planner: None }
     }
 
-    fn of_setup(setup: AnyPlan) -> Self {
+    pub(super) fn of_setup(setup: AnyPlan) -> Self {
         let (own, planner) = setup.system.typed.planner(&setup, PlansFor::Failures);
         // A command reads few files, and the names of other scenarios last as long as the program, too.
         let own = own.into_iter().map(|name| &*name.leak()).collect();

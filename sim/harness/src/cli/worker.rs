@@ -108,6 +108,11 @@ pub fn serve(systems: Systems, args: Args) -> anyhow::Result<u8> {
     Ok(exit::PASSED)
 }
 
+/// Whether this process is a worker.
+pub fn is_worker() -> bool {
+    std::env::args_os().nth(1).is_some_and(|command| command == "worker")
+}
+
 /// Ends this process when its parent ends, even in the middle of an endless run.
 pub fn end_with_parent() {
     let parent = parent_id();

@@ -117,6 +117,16 @@ pub trait External<S: System>: Sync {
     /// Explains the failure of a plan, with further runs if that helps.
     fn explain(&self, plan: &Plan<S>, asked: Asked<'_>) -> Vec<String>;
 
+    /// Returns the lines that the user's own test has printed, if that test has failed the run.
+    fn output(&self, _outcome: &Outcome) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Whether the command `open` can start a program on the state of a failure.
+    fn can_open(&self, _setup: &S::Setup) -> bool {
+        true
+    }
+
     /// Whether the program has the command `enter`, which reports then suggest.
     fn can_enter(&self) -> bool;
 

@@ -43,7 +43,7 @@ pub fn keep(out: &Path, plan: &AnyPlan, done: &Done, build: &str) -> anyhow::Res
     let stem = format!("{}-{}{defects}", plan.scenario, plan.seed);
     let file = |extension: &str| out.join(format!("{stem}.{extension}"));
     let page = history.as_ref().map(|_| file("html"));
-    let state = outcome.state.as_ref().map(|_| file("state"));
+    let state = outcome.state.as_ref().filter(|_| plan.system.typed.can_open(plan)).map(|_| file("state"));
     let kept = FailureFiles { plan: file("toml"), report: file("txt"), page, state };
     write(&kept.plan, &plan.kept(outcome, build))?;
     write(&kept.report, &any_failure::blamed_report(plan, done))?;

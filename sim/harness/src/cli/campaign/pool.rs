@@ -35,6 +35,7 @@ use self::process::Worker;
 use crate::{
     any::{AnyPlan, AnySystem},
     cli::{
+        activity,
         campaign::{coverage, interrupt},
         replay::LogFilter,
         worker::{Job, Reply},
@@ -254,6 +255,7 @@ impl Pool {
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             match worker.lines.recv_timeout(left.min(STOP_CHECK)) {
+                Ok(ref line) if let Some(text) = line.strip_prefix(activity::PREFIX) => activity::set(text),
                 Ok(line) => match serde_json::from_str::<Reply>(&line) {
                     Ok(reply) if reply.number == job.number => {
                         let outcome = reply.outcome;

@@ -69,6 +69,7 @@ pub fn short(system: &AnySystem, outcome: &Outcome, stderr: &str) -> String {
     };
     section(&mut text, title, &lines[lines.len().saturating_sub(EVENTS)..]);
     stderr_section(&mut text, stderr);
+    text.push_str(&test_output(system, outcome));
     if verdict.class.is_violation() {
         text.push_str(&format!("  fingerprint: {}\n", inline(&verdict.fingerprint)));
     }
@@ -87,6 +88,14 @@ fn time(outcome: &Outcome) -> Nanos {
 pub fn concerned(done: &Done) -> String {
     let mut text = String::new();
     section(&mut text, "the operations concerned", &done.concerned);
+    text
+}
+
+/// The output of the user's own test, if that has failed. The bar keeps CI servers from obeying its lines.
+fn test_output(system: &AnySystem, outcome: &Outcome) -> String {
+    let lines: Vec<String> = system.typed.output(outcome).iter().map(|line| format!("{BAR}{line}")).collect();
+    let mut text = String::new();
+    section(&mut text, "the output of the test", &Vec::from_iter(lines.iter().map(|line| line.trim_end())));
     text
 }
 
@@ -151,7 +160,7 @@ pub fn details(plan: &AnyPlan, outcome: &Outcome, stderr: &str) -> String {
     section(&mut text, "what happened since the steps began", &outcome.timeline);
     section(&mut text, "last events", &outcome.last_events);
     stderr_section(&mut text, stderr);
-    text
+    text + &test_output(plan.system, outcome)
 }
 
 /// The system's own explanation of a failure. It can take many runs, so only reports that a person

@@ -1,0 +1,100 @@
+//! `run` for a system that the command line describes, such as a team's own test.
+//!
+//! For a test without a system, one sentence takes the place of the table: the test passes, is flaky, or fails always.
+
+use std::path::PathBuf;
+
+use crate::{
+    any::AnyPlan,
+    cli::{
+        output::{counted, server, text::inline},
+        run::{self, PoolArgs},
+        seeds::Seeds,
+        tested::{Paths, Tested},
+    },
+    plan::Plan,
+    run::Outcome,
+    system::System,
+};
+
+/// The most seeds that the sentence names.
+const SEEDS_SHOWN: usize = 8;
+
+/// The arguments for the runs of a test.
+#[derive(clap::Args)]
+#[group(id = "runs")]
+#[non_exhaustive]
+pub struct Args {
+    /// Runs a single seed
+    #[arg(long, value_name = "N", conflicts_with = "seeds")]
+    seed: Option<u64>,
+    /// Seeds to run, both ends included
+    #[arg(long, value_name = "A..B", default_value = "1..20")]
+    seeds: Seeds,
+    #[command(flatten)]
+    pool: PoolArgs,
+    /// Stops at the first failure that is not known
+    #[arg(long)]
+    fail_fast: bool,
+    /// Directory for the plans and reports of failures
+    #[arg(long, value_name = "DIR", default_value = "target/reenact")]
+    out: PathBuf,
+    /// Also shows what the runs have done and checked
+    #[arg(short, long)]
+    verbose: bool,
+    /// Prints one JSON object
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    server: server::Args,
+}
+
+/// The reason why a test has failed with every seed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Always {
+    /// It passes in a run without delays, so it is flaky.
+    CanPass,
+    /// It fails on the real kernel, too.
+    Fails,
+    /// The simulation lacks something, which the text names.
+    Lacks(String),
+    /// The run on the real kernel has no result, for this reason.
+    Unknown(String),
+}
+
+/// Finds that reason from the first failing run.
+pub(super) type Judge<'a> = &'a dyn Fn(&AnyPlan, &Outcome) -> Always;
+
+/// Runs the plans of a setup, and prints the results. A test without a system has a `judge`.
+pub fn run<S: System>(
+    setup: S::Setup,
+    args: Args,
+    judge: Option<fn(&Plan<S>, &Outcome) -> Always>,
+) -> anyhow::Result<u8> {
+    let Args { seed, seeds, pool, fail_fast, out, verbose, json, server } = args;
+    let (scenarios, defect, without_check, paths) = (Vec::new(), Vec::new(), Vec::new(), Paths::default());
+    let args =
+        run::Args { scenarios, seed, seeds, defect, without_check, paths, pool, fail_fast, out, verbose, json, server };
+    let tested = Tested::of_setup(AnyPlan::of(&Plan::<S>::new(S::swarm().name, 0, setup)));
+    let judge = judge.map(|judge| move |plan: &AnyPlan, outcome: &Outcome| judge(&plan.typed(), outcome));
+    run::run_scenarios(&tested, Vec::new(), &args, judge.as_ref().map(|judge| judge as Judge<'_>))
+}
+
+/// Returns the sentence about a test that has failed with these seeds, and has passed with so many others.
+pub(super) fn sentence(failed: &[u64], passed: u64, always: Option<&Always>) -> String {
+    let (count, all) = (failed.len() as u64, failed.len() as u64 + passed);
+    let mut seeds: Vec<String> = failed.iter().take(SEEDS_SHOWN).map(u64::to_string).collect();
+    seeds.extend((failed.len() > SEEDS_SHOWN).then(|| "…".to_owned()));
+    let each = if count == 1 { format!("seed {}", failed[0]) } else { format!("all {count} seeds") };
+    match always {
+        _ if count == 0 => format!("the test passes with {}", counted(passed, "seed")),
+        None => format!("the test is flaky: it fails with {count} of {} ({})", counted(all, "seed"), seeds.join(", ")),
+        Some(Always::CanPass) => format!("the test is flaky: it fails with {each}, but passes in a run without delays"),
+        Some(Always::Fails) => format!("the test fails always: with {each}, without delays, and on the real kernel"),
+        Some(Always::Lacks(cause)) => format!("no verdict: the test fails in every simulated run; {}", inline(cause)),
+        Some(Always::Unknown(why)) => {
+            format!("the test fails with {each}; the run on the real kernel has no result: {}", inline(why))
+        }
+    }
+}
