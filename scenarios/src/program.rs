@@ -18,6 +18,8 @@ use crate::{Store, bench};
 /// The commands that the harness does not have.
 #[derive(clap::Subcommand)]
 enum Command {
+    /// Runs a test that you already have, such as `pytest`, with other orders of threads and the delays of a busy host
+    Test(Box<installed::TestArgs>),
     /// Writes a system file that comes with the program, and its client, into this directory
     Init(installed::InitArgs),
     /// Measures how fast runs are: the store against raft-rs alone, or a system file against the real kernel
@@ -43,6 +45,7 @@ impl Commands for Command {
         match self {
             Self::Bench { system: Some(file), args } => Ok(installed::bench(&file, args.repeat)?),
             Self::Bench { system: None, args } => bench::bench(args),
+            Self::Test(args) => args.test(),
             Self::Init(args) => Ok(args.init()?),
             Self::Coverage(args) => args.report(),
             Self::Enter(args) => args.enter(),

@@ -38,6 +38,9 @@ pub const ACKNOWLEDGED: &str = "acknowledged";
 /// The name of the checker of admin commands and procedures.
 pub const PROCEDURES_END: &str = "procedures-end";
 
+/// The name of the checker of the table `test`.
+pub const TEST_PASSES: &str = "test-passes";
+
 /// All checkers. Of several failures at the same time, the first one counts.
 pub const TABLE: &[Row] = &[
     row("programs-go-on", "program state", Class::Crash, "all programs keep running", || {
@@ -125,6 +128,7 @@ pub const TABLE: &[Row] = &[
         "the assertions inside of programs hold, and test commands succeed",
         || Box::new(reports::Reports::ASSERTIONS),
     ),
+    row(TEST_PASSES, "test run", Class::Safety, "the test passes", || Box::new(reports::Reports::TESTS)),
 ];
 
 /// The checkers of the table, for the harness.

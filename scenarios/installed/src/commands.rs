@@ -7,10 +7,13 @@ pub mod enter;
 pub mod init;
 pub mod open;
 pub mod program;
+pub mod test;
 
 /// The commands.
 #[derive(clap::Subcommand)]
 pub enum Commands {
+    /// Runs a test that you already have, such as `pytest`, with other orders of threads and the delays of a busy host
+    Test(Box<test::Args>),
     /// Writes a system file that comes with the program, and its client, into this directory
     Init(init::Args),
     /// Measures the runs, operations and faults of a CPU second, and compares the machines with the real kernel
@@ -28,6 +31,7 @@ pub enum Commands {
 impl harness::cli::Commands for Commands {
     fn run(self) -> anyhow::Result<u8> {
         match self {
+            Self::Test(args) => args.test(),
             Self::Init(args) => Ok(args.init()?),
             Self::Bench(args) => Ok(bench::measure(&args.system, args.repeat)?),
             Self::Coverage(args) => args.report(),

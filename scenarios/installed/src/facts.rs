@@ -97,12 +97,21 @@ harness::facts! {
     Parts "parts" {} { parts: Vec<(String, Entries)>, whole: Vec<(String, Entries)>, copies: u64 }
     /// The client has read these keys at the end. An empty value is a key that does not exist.
     ReadBack "read-back" {} { entries: Entries }
+    /// The test has ended. `failure` is empty if it has passed.
+    TestEnded "test-ended" { failure: Text } { site: String }
+    /// A thread of the test stays in a system call that has ended, as on a busy host.
+    Delayed "delayed" { thread: Text, call: Text } { lasting_ns: u64 }
 }
 
 impl Fact {
     /// Its sentence in reports, unless its name and its fields say enough.
     pub fn in_words(&self) -> Option<String> {
         match self {
+            Self::TestEnded { failure, .. } if failure.is_empty() => Some("the test passes".to_owned()),
+            Self::TestEnded { failure, .. } => Some(failure.to_string()),
+            Self::Delayed { thread, call, lasting_ns } => {
+                Some(format!("a thread of `{thread}` waits {:.1}ms after `{call}`", *lasting_ns as f64 / 1e6))
+            }
             Self::Enters { function } => Some(format!("enters `{function}`")),
             Self::Held { function, lasting_ns, is_goroutine } => {
                 let held = if *is_goroutine { "goroutine" } else { "thread" };

@@ -5,9 +5,11 @@
 //! | module | contents |
 //! |---|---|
 //! | `crash_report` | the reports of runtimes about panics and uncaught exceptions |
+//! | `failed_case` | the first case that has failed in the output of a test runner |
 //! | `files` | the names of files in a line |
 
 mod crash_report;
+mod failed_case;
 mod files;
 
 use std::collections::VecDeque;
@@ -16,6 +18,7 @@ use serde_json::Value;
 
 pub use self::{
     crash_report::{CrashReport, CrashReports},
+    failed_case::failed_case,
     files::files,
 };
 

@@ -14,7 +14,7 @@
 //!
 //! | layer | contents |
 //! |---|---|
-//! | `commands` | `init`, `enter`, `open`, `coverage`, `bench`, `doctor`, and the `main` functions |
+//! | `commands` | `test`, `init`, `enter`, `open`, `coverage`, `bench`, `doctor`, and the `main` functions |
 //! | `system` | the interface to the harness |
 //! | `search` | records the events of a system, and draws random plans |
 //! | `run` | runs a plan |
@@ -50,6 +50,7 @@ pub use self::{
         init::Args as InitArgs,
         open::Args as OpenArgs,
         program::{alone, inside, main, system},
+        test::Args as TestArgs,
     },
     spec::Installed,
 };

@@ -15,6 +15,8 @@
 //! |---|---|
 //! | `blame` | decides by a control whether a failing command is a mistake of the system file |
 //! | `symptoms` | decides by a control whether a failure needs the steps that wait for its own message |
+//! | `always` | finds out why a test fails with every seed |
+//! | `compile` | compiles `go test` and `cargo test` on the host |
 //! | `once` | makes a disk once for many runs |
 //! | `cache` | keeps such disks and recording runs between commands |
 //! | `users` | an ordinary user for programs that refuse root |
@@ -23,8 +25,10 @@
 //! | `counts` | runs that count the entries of functions |
 //! | `halted` | names the processes of a run that a debugger can look at |
 
+pub mod always;
 mod blame;
 mod cache;
+pub mod compile;
 mod core;
 pub mod counts;
 mod halted;
@@ -46,13 +50,14 @@ use std::{
 
 use harness::{
     Outcome, Plan, RunOptions, System as _,
+    cli::{activity, interrupt},
     evidence::{Evidence, Row},
     isolated::{Answer, Request},
     plan::Nanos,
     run::{Ended, Failure, RUN_TIMEOUT},
     verdict::Class,
 };
-use machine::cluster::HostId;
+use machine::{Watcher, cluster::HostId};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 pub use self::{
@@ -70,10 +75,13 @@ use self::{
     used::{Notes, State},
     world::World,
 };
-use crate::spec::{Installed, images, knobs, machines::Machines, secrets, settings::Settings, terms::Gap};
+use crate::spec::{Installed, date, images, knobs, machines::Machines, secrets, settings::Settings, terms::Gap};
 
 /// The checks that can fail because of the host's load or memory, so that the same run may pass the next time.
 const OF_THE_HOST: [&str; 4] = [RUN_TIMEOUT, "machine", "disk-space", "files"];
+
+/// Lets commands show what an isolated process does, and stop it.
+const WATCHER: Watcher = Watcher::new(activity::set, interrupt::happened);
 
 /// The purpose of a run.
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -94,6 +102,8 @@ pub enum Purpose {
     Cover,
     /// To learn the files that the system uses.
     ListFiles,
+    /// To learn whether a test passes on the real kernel.
+    TestRealKernel,
 }
 
 /// The request to an isolated process.
@@ -122,6 +132,8 @@ pub struct Job {
     visit: Option<visit::Wish>,
     /// The question about functions.
     counts: counts::Wish,
+    /// The line that runs the compiled programs of the test, if it has any.
+    compiled: Option<Result<String, String>>,
 }
 
 impl Job {
@@ -133,6 +145,8 @@ impl Job {
         limit: Option<Duration>,
     ) -> Self {
         let disks = once::disks(plan, settings, has_user, limit);
+        let is_whole = !matches!(purpose, Purpose::Recording | Purpose::RecordingFunctions);
+        let test = settings.test.as_ref().filter(|_| is_whole);
         Self {
             mask: secrets::Mask::default(),
             purpose,
@@ -141,6 +155,7 @@ impl Job {
             disks,
             visit: None,
             counts: counts::Wish::default(),
+            compiled: test.and_then(|test| compile::compiled(&plan.setup, test)),
         }
     }
 
@@ -148,7 +163,7 @@ impl Job {
     pub fn ask<T: DeserializeOwned>(self, plan: &Plan<Installed>, options: &RunOptions) -> Result<T, String> {
         let disks = self.disks.clone();
         let work = Work::Run(Box::new(Request::new(plan, options, self)));
-        machine::ask_with(&work, &once::bytes(&disks), &[]).map(|(answer, _)| answer)
+        machine::ask_watched(&work, &once::bytes(&disks), &[], WATCHER).map(|(answer, _)| answer)
     }
 
     /// The same for a job whose process answers with a [`Computed`], unless the cache has that answer.
@@ -179,7 +194,7 @@ impl Job {
     }
 
     fn props(&self, options: &RunOptions) -> Props<'_> {
-        Props { disks: &self.disks, halt: options.stop_at_ns.map(Nanos) }
+        Props { disks: &self.disks, compiled: self.compiled.as_ref(), halt: options.stop_at_ns.map(Nanos) }
     }
 }
 
@@ -243,6 +258,9 @@ fn with_secrets(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Dura
         None => outcome,
     };
     symptoms::discount(plan, &mut outcome, |plan| control(plan).0);
+    let is_void = outcome.verdict.class == Class::Harness;
+    let hint = date::hint(&outcome.verdict.detail, settings.date_ns).filter(|_| is_void);
+    outcome.verdict.detail.extend(hint.map(|hint| format!("; {hint}")));
     outcome
 }
 
@@ -365,7 +383,8 @@ fn test(kept: &Plan<Installed>, options: &RunOptions, job: &Job) -> Result<Answe
         let effective = (0..plan.steps.len()).filter(|position| world.core.has_had_effect(*position)).collect();
         let targets = (0..plan.steps.len()).filter_map(|at| Some((at, world.core.target(at)?))).collect();
         let function = world.servers.crashed_in().map(str::to_owned);
-        State { plan: kept.to_string(), disks, failed, notes: Notes { used, listing, effective, targets, function } }
+        let notes = Notes { used, listing, effective, targets, function, test: world.test.notes() };
+        State { plan: kept.to_string(), disks, failed, notes }
     });
     answer.outcome.losses = std::mem::take(&mut world.core.cluster.losses.happened);
     Ok(answer.with(doubt))
@@ -399,6 +418,7 @@ fn ending(world: &mut World<'_>, failure: Option<Failure>) -> Observed {
 /// Runs a plan for an observer on these machines. Returns the failure that ends the run without a verdict.
 fn play_for<'a>(world: &mut World<'a>, job: &Job, observer: Observer<'a>) -> Option<Failure> {
     world.core.observer = Some(observer);
+    world.core.show_phase();
     world.core.cluster.limits.deadline = Instant::now().checked_add(Installed::RUN_TIMEOUT);
     cache::note_inputs(&mut world.core.cluster);
     let played = script::play_faults(world, job.props(&RunOptions::default()));

@@ -16,11 +16,13 @@
 //! | `shapes` | the kinds of random plans |
 //! | `groups` | groups of steps after which systems often fail |
 //! | `aims` | faults that strike at the moments that a recording run has found |
+//! | `delays` | the plans of a test without a system |
 //! | `single` | single steps |
 
 mod aims;
 mod chain;
 mod crashes;
+mod delays;
 mod groups;
 mod holds;
 mod loads;
@@ -83,6 +85,8 @@ const PAIRS_AS_RECORDED: u64 = 40;
 pub fn knobs_left_out(settings: &Settings) -> Vec<&'static str> {
     let has_admin = settings.operator.admins.iter().any(|admin| admin.is_drawn);
     let is_drawn = |name: &str| match name {
+        _ if let Some(test) = settings.lone_test() => delays::is_drawn(test, name),
+        _ if delays::is_own(name) => false,
         _ if name == knobs::FORKS.name() => settings.searches_with(SearchPart::Forks),
         _ if [knobs::OVERTIME.name(), knobs::FILL.name()].contains(&name) => false,
         _ if name == knobs::WORKLOAD.name() => settings.workloads.len() > 1,
@@ -143,6 +147,11 @@ impl Planner {
 
     fn draw(&self, scenario: &str, seed: u64, options: &GenerateOptions) -> (Plan<Installed>, OrUnplanned<Vec<Row>>) {
         let (root, recordings) = (Seed::new(seed).split(scenario), self.recordings.reader());
+        if let Some(test) = self.settings.lone_test() {
+            let mut plan = Plan::new(scenario, seed, self.choose(root, 1).0);
+            delays::draw(&mut plan, test, &mut root.split("delays").stream());
+            return (plan, Ok(Vec::new()));
+        }
         let admin = self.settings.operator.admins.iter().position(|admin| admin.name == scenario);
         let subject = admin.map(Situation::Admin).or((scenario == UPGRADE).then_some(Situation::Upgrade));
         let (family, number, batch) = self.family(&recordings, subject, seed, root);

@@ -3,6 +3,7 @@
 pub mod choices;
 mod compose;
 pub mod container;
+pub mod date;
 pub mod entries;
 pub mod faults;
 pub mod file;
@@ -21,6 +22,7 @@ pub mod secrets;
 pub mod settings;
 pub mod steps;
 pub mod terms;
+pub mod test;
 pub mod workloads;
 
 use std::{
@@ -35,8 +37,15 @@ use harness::{
 use machine::disk::DiskModel;
 
 pub use self::keys::KEYS;
-use self::settings::{NodeSettings, Settings, texts};
+use self::{
+    settings::{NodeSettings, Settings, texts},
+    test::Test,
+};
 pub use harness::isolated::defects;
+
+/// The tables of a system file.
+const TABLES: [&str; 11] =
+    ["node", "images", "client", "workload", "test", "run", "choices", "role", "admin", "invariant", "path"];
 
 /// The most machines of a system, with those of the clients.
 const MACHINES_MAX: u64 = 60;
@@ -171,42 +180,38 @@ impl Description {
     pub fn is_one(text: &str) -> bool {
         let begins =
             |word: &str| text.lines().any(|line| line.trim_start_matches('\u{feff}').trim_start().starts_with(word));
-        begins("[node") && !begins("reenact")
+        (begins("[node") || begins("[test]")) && !begins("reenact")
     }
 
     fn read_tables(text: &str, folder: &str, file: &Fields<'_, '_>) -> Result<(Self, Settings), PlanError> {
-        file.only(&["node", "images", "client", "workload", "run", "choices", "role", "admin", "invariant", "path"])?;
-        let example = Some("[node.server]");
-        let missing = || file.error(Problem::Missing { what: file.inside.clone(), key: "node", example });
-        let table = file.spot("node").ok_or_else(missing)?;
-        let (mut nodes, mut of_nodes) = (Vec::<Node>::new(), Vec::new());
-        // `read_node` stops just past the limit, so the error needs a count of its own.
-        let mut wanted = 0_u64;
-        for (_, spot) in table.fields("the table of nodes")?.spots() {
-            let fields = spot.fields(format!("the node `{}`", spot.key))?;
-            wanted = wanted.saturating_add(count(&fields)?.unwrap_or(1));
-            for node in read_node(&spot, &fields)? {
-                if nodes.iter().any(|known| known.name == node.name) {
-                    return Err(spot.error(Problem::Conflict(format!("two machines are called `{}`", node.name))));
-                }
-                nodes.push(node);
-                of_nodes.push(NodeSettings::read(spot.key, &fields)?);
+        file.only(&TABLES)?;
+        let test = Test::read(file)?;
+        let (table, (mut nodes, of_nodes, wanted)) = match (file.spot("node"), file.spot("test").zip(test.as_ref())) {
+            (Some(table), _) => {
+                let machines = read_nodes(file, &table)?;
+                (table, machines)
             }
-        }
-        if nodes.is_empty() {
-            return Err(missing());
-        }
+            (None, Some((table, test))) => {
+                let machine = machine_of_test(test, &table)?;
+                (table, machine)
+            }
+            (None, None) => return Err(lacks_node(file)),
+        };
         let of_client = file.spot("client").map(|spot| spot.fields("the client")).transpose()?;
         let run = file.spot("run").map(|spot| spot.fields("the table `run`")).transpose()?;
         let workloads = workloads::read(file)?;
         let client = match &of_client {
-            Some(fields) => read_client(fields, !workloads.is_empty())?,
-            None if workloads.is_empty() => Client::default(),
+            Some(fields) => read_client(fields, !workloads.is_empty() || test.is_some())?,
+            None if workloads.is_empty() && test.as_ref().is_none_or(|test| test.is_alone) => Client::default(),
             None => Client { count: 1, timeout: TIMEOUT, ..Client::default() },
         };
         let (limits, alarms) = read_run(run.as_ref())?;
-        let settings =
-            Settings { workloads, ..Settings::read(file, (&nodes, of_nodes), of_client.as_ref(), run.as_ref())? };
+        let settings = Settings::read(file, (&nodes, of_nodes), of_client.as_ref(), run.as_ref())?;
+        let has_faults = settings.has_faults && test.as_ref().is_none_or(|test| !test.is_alone);
+        let settings = Settings { workloads, test, has_faults, ..settings };
+        if let Some(spot) = file.spot("test").filter(|_| settings.client.container.is_some()) {
+            return Err(spot.wrong_value("a test uses the programs of this host, so the client can have no `image`"));
+        }
         if settings.members().next().is_none() {
             return Err(table.wrong_value("all machines have `spare`, so none would start"));
         }
@@ -268,6 +273,38 @@ impl Description {
             count => (1..=count).map(|number| format!("client-{number}")).collect(),
         }
     }
+}
+
+/// The nodes, their further keys, and the number of machines that the file asks for.
+type Nodes = (Vec<Node>, Vec<NodeSettings>, u64);
+
+fn read_nodes(file: &Fields<'_, '_>, table: &Spot<'_, '_>) -> Result<Nodes, PlanError> {
+    let (mut nodes, mut of_nodes) = (Vec::<Node>::new(), Vec::new());
+    // `read_node` stops just past the limit, so the error needs a count of its own.
+    let mut wanted = 0_u64;
+    for (_, spot) in table.fields("the table of nodes")?.spots() {
+        let fields = spot.fields(format!("the node `{}`", spot.key))?;
+        wanted = wanted.saturating_add(count(&fields)?.unwrap_or(1));
+        for node in read_node(&spot, &fields)? {
+            if nodes.iter().any(|known| known.name == node.name) {
+                return Err(spot.error(Problem::Conflict(format!("two machines are called `{}`", node.name))));
+            }
+            nodes.push(node);
+            of_nodes.push(NodeSettings::read(spot.key, &fields)?);
+        }
+    }
+    if nodes.is_empty() { Err(lacks_node(file)) } else { Ok((nodes, of_nodes, wanted)) }
+}
+
+fn lacks_node(file: &Fields<'_, '_>) -> PlanError {
+    file.error(Problem::Missing { what: file.inside.clone(), key: "node", example: Some("[node.server]") })
+}
+
+/// The only machine of a test without a system.
+fn machine_of_test(test: &Test, table: &Spot<'_, '_>) -> Result<Nodes, PlanError> {
+    let (name, command) = (test::MACHINE.to_owned(), test.line.clone());
+    let node = Node { name, command, upgrade: None, setup: None, ready: None, files: Vec::new() };
+    Ok((vec![node], vec![NodeSettings::read(test::MACHINE, &table.fields("the test")?)?], 1))
 }
 
 fn read_node(spot: &Spot<'_, '_>, fields: &Fields<'_, '_>) -> Result<Vec<Node>, PlanError> {
@@ -388,7 +425,10 @@ impl Setup for Description {
     }
 
     fn check_steps(&self, steps: &[Fields<'_, '_>]) -> Result<(), PlanError> {
-        let operator = self.settings().operator;
+        let Settings { operator, test, .. } = self.settings();
+        if let Some(step) = steps.first().filter(|_| test.is_some_and(|test| test.is_alone)) {
+            return Err(step.error(Problem::Conflict("steps need a system; a test alone has only knobs".to_owned())));
+        }
         let roles = operator.roles.iter().map(|(name, _)| name.clone());
         let targets: Vec<String> = self
             .nodes()

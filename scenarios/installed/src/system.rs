@@ -1,5 +1,6 @@
 //! Installed programs as a system for the harness.
 
+mod delays;
 mod explain;
 mod external;
 mod functions;
@@ -71,7 +72,7 @@ impl System for Installed {
     }
 
     fn may_shrink(original: &Plan<Self>, smaller: &Plan<Self>) -> bool {
-        shortcuts::longest_hold(smaller) <= shortcuts::longest_hold(original)
+        shortcuts::longest_hold(smaller) <= shortcuts::longest_hold(original) && delays::has_no_more(smaller, original)
     }
 
     fn swarm() -> &'static Scenario<Self> {
@@ -149,6 +150,7 @@ impl System for Installed {
             "lost",
             "enters",
             "held",
+            "delayed",
         ]
     }
 }

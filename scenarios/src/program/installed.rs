@@ -51,6 +51,20 @@ impl EnterArgs {
     }
 }
 
+/// Arguments of `test`.
+#[derive(clap::Args)]
+pub struct TestArgs {
+    /// The test
+    #[arg(value_name = "COMMAND", last = true)]
+    command: Vec<String>,
+}
+
+impl TestArgs {
+    pub fn test(self) -> anyhow::Result<u8> {
+        Err(needs_machine(Path::new(self.command.first().map_or("test", String::as_str))).into())
+    }
+}
+
 /// Arguments of `init`.
 #[derive(clap::Args)]
 pub struct InitArgs {

@@ -51,6 +51,15 @@ impl Reports {
         _ => None,
     });
 
+    /// The test of the team passes. The name of the failed case tells its failures apart.
+    pub const TESTS: Self = Self::new(|fact| match fact {
+        Fact::TestEnded { failure, .. } if failure.is_empty() => Some(Ok(())),
+        Fact::TestEnded { failure, site } => {
+            Some(Err(Box::new(Violation { site: site.clone(), ..*Violation::new("fails", failure.to_string()) })))
+        }
+        _ => None,
+    });
+
     /// Each command and procedure of the operator ends.
     pub const PROCEDURES: Self = Self::new(|fact| match fact {
         Fact::AdminEnded { .. } => Some(Ok(())),

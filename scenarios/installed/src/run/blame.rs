@@ -64,6 +64,9 @@ pub fn without_faults(plan: &Plan<Installed>) -> Plan<Installed> {
     let kept = [Kind::Admin, Kind::Upgrade, Kind::Check, Kind::Work, Kind::Idle];
     let is_kept = |step: &Step<Action>| kept.contains(&step.action.sort());
     let mut plan = Plan { trigger: Vec::new(), recorded: None, ..plan.clone() };
+    if plan.setup.settings().lone_test().is_some() {
+        plan.knobs = Knobs::default();
+    }
     plan.steps.truncate(plan.steps.iter().rposition(is_kept).map_or(0, |last| last + 1));
     plan.steps.iter_mut().filter(|step| !is_kept(step)).for_each(|step| step.action = Action::Mark {});
     plan

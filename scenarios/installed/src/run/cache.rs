@@ -53,7 +53,7 @@ pub(super) struct Question<'a> {
 impl Question<'_> {
     /// Returns the answer and the bytes behind it. `request` has all parts of the work that the answer depends on.
     pub fn answer<T: Serialize + DeserializeOwned>(&self, request: &impl Serialize) -> Reply<(T, Vec<u8>)> {
-        let compute = || machine::ask_with::<Computed<T>>(self.work, self.attached, &[]);
+        let compute = || machine::ask_watched::<Computed<T>>(self.work, self.attached, &[], super::WATCHER);
         let cache = Store::of_user().and_then(|store| Some((store, self.snapshot()?)));
         let Some((store, before)) = cache else { return compute().map(|(computed, bytes)| (computed.value, bytes)) };
         let key = self.key(request, &before);

@@ -223,6 +223,7 @@ impl<'a> Core<'a> {
     /// Begins the next phase.
     pub fn enter(&mut self, phase: Phase) {
         self.phase = phase;
+        self.show_phase();
         match phase {
             Phase::Work => {
                 self.began_ns = self.now_ns();
@@ -235,6 +236,19 @@ impl<'a> Core<'a> {
             }
             Phase::Start | Phase::Trial => {}
         }
+    }
+
+    /// Names the phase for the lines of progress.
+    pub fn show_phase(&mut self) {
+        let phase = match self.phase {
+            Phase::Start => "the first start",
+            Phase::Trial => "the trial of the client",
+            Phase::Work => "the faults",
+            Phase::Healed => "the recovery",
+        };
+        let run =
+            if self.observer.is_some() { "a recording run".to_owned() } else { format!("seed {}", self.plan.seed) };
+        self.cluster.set_phase(&format!("{run} is in {phase}"));
     }
 
     pub fn began_ns(&self) -> u64 {

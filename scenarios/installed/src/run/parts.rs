@@ -41,6 +41,7 @@ pub mod rounds;
 pub mod servers;
 pub mod successes;
 pub mod templates;
+pub mod test;
 mod throttle;
 pub mod traffic;
 pub mod workers;

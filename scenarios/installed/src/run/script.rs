@@ -25,6 +25,7 @@
 //! | `contents` | asks each machine for all its keys |
 //! | `invariants` | asks the invariants while no fault lasts |
 //! | `templates` | the beginning and the end of a test template |
+//! | `test` | the test of the table `test`, alone or after the faults |
 //! | `costs` | counts the messages, the disk calls and the system calls |
 
 pub mod aims;
@@ -48,6 +49,7 @@ mod requests;
 mod rest;
 mod start;
 mod templates;
+mod test;
 mod trial;
 mod work;
 mod workload;
@@ -65,14 +67,19 @@ use super::{core::Stop, parts::disks::Disks, world::World};
 pub struct Props<'a> {
     /// The disks that `once` has made.
     pub disks: &'a Disks,
+    /// The line that runs the compiled programs of the test, if it has any.
+    pub compiled: Option<&'a Result<String, String>>,
     /// The time at which a debugger wants to look at the machines.
     pub halt: Option<Nanos>,
 }
 
 /// The whole run. Returns the failure if its workload proves too little.
 pub fn play(world: &mut World<'_>, props: Props<'_>) -> Result<Option<Failure>, Stop> {
+    if world.core.settings.lone_test().is_some() {
+        return test::play_alone(world, props).map(|()| None);
+    }
     play_faults(world, props)?;
-    let failure = recovery::recover(world, props.disks)?;
+    let failure = recovery::recover(world, props)?;
     last_calls::call_the_rest(world)?;
     last_start::watch(world)?;
     Ok(failure)
@@ -80,6 +87,9 @@ pub fn play(world: &mut World<'_>, props: Props<'_>) -> Result<Option<Failure>, 
 
 /// The run up to the end of its faults and its procedures.
 pub fn play_faults(world: &mut World<'_>, props: Props<'_>) -> Result<(), Stop> {
+    if world.core.settings.lone_test().is_some() {
+        return Ok(());
+    }
     start::start_all(world, props.disks)?;
     templates::begin(world)?;
     workload::each(world, workload::Workload::try_out)?;

@@ -6,11 +6,11 @@ use std::{
 };
 
 use harness::{Outcome, Plan, RunOptions, System as _, plan::Nanos};
-use machine::{HERE, disk::Image};
+use machine::{HERE, Workspace, disk::Image};
 use serde::{Deserialize, Serialize};
 
-use super::{Job, Purpose, script, users, world::World};
-use crate::spec::{Description, Installed, container::Source, knobs, settings::Settings};
+use super::{Job, Purpose, parts::test, script, users, world::World};
+use crate::spec::{Description, Installed, container::Source, files, knobs, settings::Settings};
 
 /// The disks at the end of a run that failed.
 #[derive(Serialize, Deserialize)]
@@ -42,6 +42,9 @@ pub struct Notes {
     /// The function in which the program crashed, if that has failed the run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub function: Option<String>,
+    /// The output and the delays of the test, if the system file has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub test: Option<test::Notes>,
 }
 
 impl Notes {
@@ -87,7 +90,11 @@ pub fn inside(plan: &Plan<Installed>, job: &Job) -> Option<Vec<String>> {
 /// The names of the files that a run has used so far.
 pub(super) fn of_run(world: &mut World<'_>, job: &Job) -> Vec<String> {
     let of_once = job.disks.values().flatten().flat_map(|kept| kept.used.clone());
-    names(paths(world).into_iter().chain(of_once).collect())
+    let copied = world.core.settings.test.iter().flat_map(|_| Workspace::copied(files::is_hidden_from_test));
+    // The machine notes no file of its own disk.
+    let copied = copied.map(|path| if path.is_dir() { path.join("**") } else { path });
+    let copied = copied.filter_map(|path| path.into_os_string().into_string().ok());
+    names(paths(world).into_iter().chain(of_once).collect()).into_iter().chain(copied).collect()
 }
 
 /// The paths of the files that the programs of some machines have used so far.

@@ -38,6 +38,7 @@ use super::{
         programs::{Owner, Programs},
         servers::{self, Servers},
         templates::{self, Template},
+        test::Test,
         traffic::Traffic,
         workers::{self, Workers},
     },
@@ -59,6 +60,7 @@ pub struct World<'a> {
     pub questions: Questions,
     pub assertions: Assertions,
     pub template: Option<Template>,
+    pub test: Test,
     pub traffic: Traffic,
     pub visit: Option<visit::Visit>,
     news: News,
@@ -67,12 +69,14 @@ pub struct World<'a> {
 impl<'a> World<'a> {
     pub fn new(machines: Machines<'a>, options: &RunOptions) -> Result<Self, Stop> {
         let opened = Opened::new(machines.system, machines.settings).or_else(|problem| fail("images", problem))?;
+        let test = Test::new(&machines).or_else(|error| fail("folder", format!("cannot open the project: {error}")))?;
         let mut cluster = cluster(&machines)?;
         let (containers, gaps) = opened
             .install(machines.names(), machines.settings, &mut cluster)
             .or_else(|problem| fail("images", problem))?;
         cluster.limits.space = Some(machines.settings.disk_space.0);
         let mut core = Core::new(machines, cluster, options)?;
+        core.show_phase();
         gaps.into_iter().for_each(|gap| core.gap(gap));
         let (programs, servers) = (Programs::new(containers), Servers::new(core.system.nodes.len()));
         let (entries, keys, workers) = (Entries::new(&mut core), Keys::new(&core), Workers::new(&core));
@@ -91,6 +95,7 @@ impl<'a> World<'a> {
             questions,
             assertions,
             template,
+            test,
             traffic,
             visit: None,
             news,
@@ -308,13 +313,16 @@ fn cluster(machines: &Machines<'_>) -> Result<Cluster, Stop> {
     }
     let seed = Seed::new(plan.seed).split("machines");
     let stream = &mut seed.split("order").stream();
+    // A test is short, and other orders of its threads are all that its seeds can offer.
+    let preempts = if machines.settings.lone_test().is_some() { [0, 2, 8, 64] } else { [0, 0, 64, 512] };
     let options = BootOptions {
         seed: seed.value(),
-        preempt: *stream.pick(&[0, 0, 64, 512]).expect("the list is not empty"),
+        preempt: *stream.pick(&preempts).expect("the list is not empty"),
         starve: stream.ratio(1, 3),
         ..BootOptions::default()
     };
     let mut cluster = Cluster::new(options, &here)?;
+    cluster.set_date(machines.settings.date_ns);
     for name in machines.names() {
         cluster.host(name)?;
     }

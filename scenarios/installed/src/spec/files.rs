@@ -50,6 +50,15 @@ pub fn beside(text: &str, folder: &Path) -> Vec<PathBuf> {
     all
 }
 
+/// Whether a test does not see a path below `/here`. Results and caches change between a run and its replay.
+pub fn is_hidden_from_test(path: &Path) -> bool {
+    const CACHES: [&str; 4] = ["__pycache__", ".pytest_cache", ".mypy_cache", ".ruff_cache"];
+    let is_in_output = path.parent() == Some(&Path::new(machine::HERE).join(OUTPUT));
+    let is_output =
+        || path.ends_with("reenact") || if path.is_dir() { has_only_results(path, 2) } else { is_result(path) };
+    CACHES.iter().any(|name| path.ends_with(name)) || is_in_output && is_output()
+}
+
 fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> {
     fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path())
 }

@@ -45,7 +45,7 @@ impl Obligation {
             Sort::Pair => Why::NotTogether,
             Sort::Comparison => Why::NoRefusal,
             Sort::Dump | Sort::Copies => Why::NotCompared,
-            Sort::Verify | Sort::Test | Sort::Recording | Sort::Situation => Why::NotReached,
+            Sort::Verify | Sort::Test | Sort::OwnTest | Sort::Recording | Sort::Situation => Why::NotReached,
             Sort::Admin => Why::NotFinished,
             Sort::Invariant if self.of == Property::NeverFalls.as_str() => Why::NoTwoNumbers,
             Sort::Invariant if self.of == Property::EqualAtRest.as_str() => Why::NoTwoAnswers,
@@ -75,6 +75,7 @@ pub fn declared(system: &Description, settings: &Settings) -> Vec<Obligation> {
     all.extend(client.dump.iter().map(|_| Sort::Dump.named("")));
     all.extend((settings.copies > 0).then(|| Sort::Copies.named(&settings.copies.to_string())));
     all.extend(client.verify.iter().map(|_| Sort::Verify.named("")));
+    all.extend(settings.test.iter().map(|_| Sort::OwnTest.named("")));
     all.extend(settings.cas.iter().map(|_| Sort::Comparison.named("")));
     all.extend(operator.admins.iter().map(|admin| Sort::Admin.named(&admin.name)));
     all.extend(operator.roles.iter().map(|(name, _)| Sort::Role.named(name)));

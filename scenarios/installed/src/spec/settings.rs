@@ -107,6 +107,10 @@ pub struct Settings {
     pub operator: Operator,
     /// The workloads, of which each run draws one.
     pub workloads: Vec<super::workloads::Workload>,
+    /// The table `test`.
+    pub test: Option<super::test::Test>,
+    /// The time of Unix at which the clocks begin.
+    pub date_ns: u64,
 }
 
 /// Further keys of a node.
@@ -178,12 +182,19 @@ impl Settings {
             disk_space: size("disk-space", Size(1 << 30))?,
             log_space: size("log-space", Size(32 << 20))?,
             workloads: Vec::new(),
+            test: None,
+            date_ns: super::date::read(of_run("date"))?,
         })
     }
 
     /// Whether random plans have a part of the search.
     pub fn searches_with(&self, part: SearchPart) -> bool {
         !self.without.contains(&part)
+    }
+
+    /// The test, if the file has nothing else.
+    pub fn lone_test(&self) -> Option<&super::test::Test> {
+        self.test.as_ref().filter(|test| test.is_alone)
     }
 
     /// The machines that have data at first, by position.

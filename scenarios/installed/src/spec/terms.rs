@@ -59,6 +59,8 @@ terms! {
         Verify "verify" "`verify`",
         /// A client with its own checks, `verify` or a singleton driver has worked after the first fault.
         Test "test" "the test under faults",
+        /// The command of the table `test` has ended.
+        OwnTest "own-test" "the test",
         /// The last step of an admin table has succeeded.
         Admin "admin" "the admin table `{0}`",
         /// The answers that a property of an invariant needs were compared.

@@ -14,8 +14,9 @@ use harness::{
     verdict::Verdict,
 };
 
-use super::{explain, functions, ingredients, moving, needs, rounds, shortcuts};
+use super::{delays, explain, functions, ingredients, moving, needs, rounds, shortcuts};
 use crate::{
+    check,
     run::{self, summary, used},
     search::{self, Planner},
     spec::{Description, Installed, faults, file, terms},
@@ -102,7 +103,7 @@ impl External<Self> for Installed {
     }
 
     fn shortcuts(&self, plan: &Plan<Self>, outcome: &Outcome) -> Vec<(String, Plan<Self>)> {
-        [rounds::smaller(plan, outcome), shortcuts::fewer_holds(plan, outcome)].concat()
+        [rounds::smaller(plan, outcome), shortcuts::fewer_holds(plan, outcome), delays::halves(plan, outcome)].concat()
     }
 
     fn without_faults(&self, plan: &Plan<Self>) -> Option<Plan<Self>> {
@@ -119,6 +120,15 @@ impl External<Self> for Installed {
             Asked::Until(ends) => explain::losses(plan, Effort::Until(ends)),
             _ => explain::losses(plan, Effort::Full),
         }
+    }
+
+    fn output(&self, outcome: &Outcome) -> Vec<String> {
+        let is_of_test = outcome.verdict.check == check::TEST_PASSES;
+        is_of_test.then(|| used::Notes::of(outcome).test).flatten().unwrap_or_default().lines
+    }
+
+    fn can_open(&self, system: &Description) -> bool {
+        system.settings().lone_test().is_none()
     }
 
     fn can_enter(&self) -> bool {

@@ -83,7 +83,8 @@ fn the_passes_of_other_seeds_do_not_make_up_for_an_excused_failure() {
 fn a_step_that_waits_for_a_quoted_line_is_needed_only_if_the_failure_needs_it() {
     let kill = "{ at = '100ms', do = 'kill', node = 'db', down = '10ms' }";
     let waits = "{ on = { fact = 'log', line = 'cannot *' }, within = '1s', do = 'kill', node = 'db', down = '10ms' }";
-    let needs_second_kill = "mkdir busy 2>&-; s=$?; echo cannot find the mark; [ $s = 0 ] || exit 1; sleep 0.2; rmdir busy";
+    let needs_second_kill =
+        "mkdir busy 2>&-; s=$?; echo cannot find the mark; [ $s = 0 ] || exit 1; sleep 0.2; rmdir busy";
     for (recover, later, status) in
         [(ENDS, "", 0), (needs_second_kill, &needs_second_kill.replace("cannot", "fail to"), 3)]
     {

@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 
 use harness::{Plan, Seed, Stream, plan::Nanos};
-use machine::kernel::EPOCH_NS;
 
 use super::rounds::{AHEAD, ROUND_MAX};
 use crate::{
@@ -63,8 +62,8 @@ fn seconds(ns: u64) -> f64 {
 }
 
 /// The time on the wall, so long after the beginning of the work.
-fn wall(began_ns: u64, passed_ns: u64) -> f64 {
-    seconds(EPOCH_NS) + seconds(began_ns) + seconds(passed_ns)
+fn wall(machines: &Machines<'_>, began_ns: u64, passed_ns: u64) -> f64 {
+    seconds(machines.settings.date_ns) + seconds(began_ns) + seconds(passed_ns)
 }
 
 /// The name of a key.
@@ -137,10 +136,13 @@ impl Bursts {
         for request in requests.iter_mut().filter(|request| !nodes.contains(&request.node)) {
             request.node = self.stream.pick(nodes).unwrap_or(&request.node).clone();
         }
-        let until = Some(wall(began_ns, time.0.min(at_ns + ROUND_MAX.0)));
+        let until = Some(wall(machines, began_ns, time.0.min(at_ns + ROUND_MAX.0)));
         // A pause ends with its order, so the first order waits for the round.
-        let wait =
-            Order { start: Start::Pause(seconds(time.0)), until: Some(wall(began_ns, at_ns)), requests: Vec::new() };
+        let wait = Order {
+            start: Start::Pause(seconds(time.0)),
+            until: Some(wall(machines, began_ns, at_ns)),
+            requests: Vec::new(),
+        };
         Some([wait, Order { start: Start::Pause(0.0), until, requests }])
     }
 
@@ -234,7 +236,7 @@ impl Bursts {
             let old = last.filter(|_| kind == Kind::Cas).map(|last| last.unwrap_or_else(|| self.value(client)));
             requests.push(Request { what: What::Key { kind, key, value, old }, node });
         }
-        let until = Some(wall(began_ns, time.0));
+        let until = Some(wall(machines, began_ns, time.0));
         Order { start: Start::Pause(seconds(self.stream.below(pause_max.max(1)))), until, requests }
     }
 

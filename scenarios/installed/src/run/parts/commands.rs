@@ -1,5 +1,7 @@
 //! The commands of a system file as programs, with the variables that they get.
 
+use std::path::Path;
+
 use harness::plan::Nanos;
 use machine::{DISK, HERE, Program};
 
@@ -13,6 +15,7 @@ use crate::{
         knobs,
         machines::Machines,
         settings::{Login, Settings, Variables},
+        test::PROJECT,
         workloads,
     },
 };
@@ -22,6 +25,9 @@ pub const PYTHON: &str = "/machine/python";
 
 /// The folders in which machines look for programs.
 pub const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+
+/// A machine has one CPU. These variables let runtimes use more threads nevertheless.
+const THREADS: [&str; 3] = ["GOMAXPROCS", "RUST_TEST_THREADS", "TOKIO_WORKER_THREADS"];
 
 /// A command of a machine with a program.
 pub fn of_node(machines: &Machines<'_>, node: usize, text: &str) -> Program {
@@ -52,6 +58,24 @@ pub fn of_release(machines: &Machines<'_>, node: usize, text: &str, more: &Varia
 /// A command of a client. It runs in the folder of the system file.
 pub fn of_client(machines: &Machines<'_>, text: &str, number: usize) -> Program {
     Program { environment: client_variables(machines, number), ..Program::shell(&format!("cd {HERE}; {text}"), "") }
+}
+
+/// A command of the test. It runs in the copy of the project, which is at `directory`.
+pub fn of_test(machines: &Machines<'_>, directory: &Path, text: &str) -> Program {
+    let Machines { plan, settings, .. } = machines;
+    let test = settings.test.as_ref().expect("the system file has a test");
+    // Some tools give `NODE` another meaning, so a test without a system does not get it.
+    let mut all = if test.is_alone { settings.choices.clone() } else { client_variables(machines, 0) };
+    let threads = plan.knobs.get(knobs::TEST_THREADS).to_string();
+    all.extend(THREADS.map(|name| (name.to_owned(), threads.clone())));
+    all.extend(
+        [(PROJECT, directory.display().to_string()), ("PYTHONUNBUFFERED", "1".to_owned())]
+            .map(|(name, value)| (name.to_owned(), value)),
+    );
+    all.extend(test.is_alone.then(|| ("PATH".to_owned(), PATH.to_owned())));
+    add(&mut all, &test.env);
+    put_first(&mut all, settings.paths.first.as_ref());
+    Program { environment: all, ..Program::shell(&format!("cd \"${PROJECT}\" || exit\n{text}"), "") }
 }
 
 /// The program that makes the operations on keys of a client.

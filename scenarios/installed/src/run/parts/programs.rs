@@ -27,6 +27,8 @@ pub enum Owner {
     Client(ClientId),
     /// The test template.
     Template,
+    /// The table `test`.
+    Test,
     /// The harness, which waits for the result.
     Harness,
 }

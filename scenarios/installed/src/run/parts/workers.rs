@@ -7,7 +7,6 @@ use std::{ops::Range, process::ExitStatus};
 
 use harness::plan::Nanos;
 use histories::workload::{Kind, Report};
-use machine::kernel::EPOCH_NS;
 use serde_json::Value;
 
 use super::{
@@ -248,7 +247,8 @@ impl<'a> Workers<'a> {
             _ => traffic::reached(core, clients.get(id).host()),
         };
         let (passed_ns, nodes) = (core.now_ns() - began_ns, core.machines.names_of(nodes));
-        let wall = |ns: u64| EPOCH_NS as f64 / 1e9 + began_ns.saturating_add(ns) as f64 / 1e9;
+        let date_ns = core.settings.date_ns;
+        let wall = |ns: u64| date_ns as f64 / 1e9 + began_ns.saturating_add(ns) as f64 / 1e9;
         let (worker, rounds) = (&mut self.all[position], &mut self.rounds);
         while core.phase() == Phase::Work && self.is_working && matches!(worker.seat, Seat::Client(_)) {
             let (at_ns, client) = (rounds.time_of(worker.round), clients.get(id));

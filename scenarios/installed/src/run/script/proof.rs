@@ -15,6 +15,9 @@ use crate::{
 
 /// Ends a run that has tested too little.
 pub fn demand_proof(world: &mut World<'_>, of_workload: Option<Failure>) -> Result<(), Stop> {
+    if world.core.settings.lone_test().is_some() {
+        return Ok(());
+    }
     world.logs.demand_files(&world.core)?;
     world.entries.demand_functions(&mut world.core)?;
     if world.core.system.client.count > 0 && !world.clients.has_talked(&world.core) {

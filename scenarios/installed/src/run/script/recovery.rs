@@ -6,11 +6,12 @@ use harness::{
 };
 
 use super::{
+    Props,
     comeback::await_programs,
     contents::dump,
     invariants::ask_at_rest,
     start::check_ready,
-    templates,
+    templates, test,
     work::repeat_commands,
     workload::{self, Workload, each},
 };
@@ -22,7 +23,6 @@ use crate::{
         parts::{
             clients::{ANSWER_MAX, has_asked},
             commands::of_client,
-            disks::Disks,
             keys::judged,
         },
         world::World,
@@ -31,7 +31,7 @@ use crate::{
 };
 
 /// Lets the checkers see whether the system has recovered. Returns the failure if the workload proves too little.
-pub fn recover(world: &mut World<'_>, disks: &Disks) -> Result<Option<Failure>, Stop> {
+pub fn recover(world: &mut World<'_>, props: Props<'_>) -> Result<Option<Failure>, Stop> {
     // A task kills each program that takes too long.
     world.go_on(u64::MAX, &|world| !world.servers.is_any_stopping())?;
     lose_damaged(world, works)?;
@@ -41,7 +41,7 @@ pub fn recover(world: &mut World<'_>, disks: &Disks) -> Result<Option<Failure>, 
     world.clients.has_talked(&world.core);
     each(world, Workload::look)?;
     // A command that succeeds only now may also destroy data only now.
-    if repeat_commands(world, disks)? {
+    if repeat_commands(world, props.disks)? {
         each(world, Workload::look)?;
     }
     let mut failure = None;
@@ -51,6 +51,7 @@ pub fn recover(world: &mut World<'_>, disks: &Disks) -> Result<Option<Failure>, 
     each(world, Workload::finish)?;
     ask_at_rest(world)?;
     verify(world)?;
+    test::run_after_faults(world, props)?;
     templates::end(world)?;
     world.end_all_lines()?;
     world.core.happened(0, SimulatorEvent::AtRest {});

@@ -108,10 +108,12 @@ fn take_file_changes(core: &mut Core<'_>) {
 fn take_events(world: &mut World<'_>) -> Result<(), Stop> {
     let mut ends = Vec::new();
     for Event { at_ns, program, what } in world.core.cluster.take_events() {
+        world.test.take_delays(&mut world.core, at_ns);
         match what {
             Happened::Printed(text) => printed(world, program, 0, &text, at_ns)?,
             Happened::Complained(text) => printed(world, program, 1, &text, at_ns)?,
             Happened::Missed(call) if world.programs.misses(&call) => {
+                world.test.misses(world.programs.place(program).1, &call);
                 let line = format!("(the simulated machine does not know the call `{call}`)");
                 world.logs.line(&mut world.core, world.programs.place(program).1, &line, at_ns)?;
             }
@@ -119,6 +121,7 @@ fn take_events(world: &mut World<'_>) -> Result<(), Stop> {
             Happened::Ended(status) => ends.push((program, status)),
         }
     }
+    world.test.take_delays(&mut world.core, u64::MAX);
     for note in world.core.cluster.take_notes() {
         world.noted(world.programs.place(note.program).1, &note.line)?;
     }
@@ -137,7 +140,7 @@ fn ended(world: &mut World<'_>, program: ProgramId, status: ExitStatus) -> Resul
     end_lines(world, program)?;
     world.programs.ended(program, status);
     match world.programs.place(program).0 {
-        Owner::Harness => Ok(()),
+        Owner::Harness | Owner::Test => Ok(()),
         Owner::Server(node) => {
             let (servers, mut around) = world.for_servers();
             servers.ended(&mut around, node, program, status)
@@ -177,6 +180,10 @@ fn printed(world: &mut World<'_>, program: ProgramId, stream: usize, text: &str,
             }
             Owner::Template => {
                 world.template.iter_mut().for_each(|template| template.printed(program, line, at_ns));
+                false
+            }
+            Owner::Test => {
+                world.test.printed(line);
                 false
             }
             Owner::Server(_) | Owner::Harness => false,

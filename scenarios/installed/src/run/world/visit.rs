@@ -156,6 +156,7 @@ fn host(world: &World<'_>, name: &str) -> Result<usize, String> {
 fn start(world: &mut World<'_>, machine: &str, line: &str) -> Result<ProgramId, String> {
     let (host, nodes) = (host(world, machine)?, world.core.system.nodes.len());
     let program = match host.checked_sub(nodes) {
+        _ if let Some(program) = world.test.command(&world.core.machines, host, line) => program,
         None if world.servers.is_off(host) => return Err(format!("`{machine}` has no power now; try `:wait 1s`")),
         None => world.servers.command(&world.core, host, line),
         Some(client) => {

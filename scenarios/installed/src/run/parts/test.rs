@@ -1,0 +1,162 @@
+//! The test of the table `test`: its copy of the project, its command, and its output.
+
+use std::{
+    collections::BTreeSet,
+    io,
+    path::{Path, PathBuf},
+};
+
+use harness::{Body, event::Text};
+use machine::{Program, Workspace, cluster::HostId};
+use serde::{Deserialize, Serialize};
+
+use super::commands;
+use crate::{
+    facts::Fact,
+    last_words::{self, failed_case},
+    run::core::{Core, Stop},
+    spec::{Description, files, machines::Machines, test},
+};
+
+/// A report shows so many lines at the first failed case, and so many at the end of the output.
+const LINES_SHOWN: usize = 40;
+
+/// Some runners print the messages of a case before its name.
+const LINES_BEFORE: usize = 10;
+
+/// The state of the test.
+#[derive(Default)]
+pub struct Test {
+    /// The copy that the machine has yet to make.
+    workspace: Option<Workspace>,
+    /// The machine with the copy, and its directory there.
+    place: Option<(usize, PathBuf)>,
+    output: String,
+    notes: Notes,
+}
+
+/// The facts about a failed test that commands need later.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Notes {
+    /// The lines of its output that a report shows.
+    pub lines: Vec<String>,
+    /// The number of its delays.
+    pub delays: u64,
+    /// The system calls that it has made, and that the machine does not have.
+    pub missing: BTreeSet<String>,
+}
+
+/// Prepares the copy of the project. The machines hide the real paths, so this comes before them.
+pub fn workspace(system: &Description, test: &test::Test) -> io::Result<Workspace> {
+    let real = Path::new(&system.folder).canonicalize()?;
+    let texts = test.env.iter().map(|(_, value)| value).chain([&test.line]);
+    let words = texts.flat_map(|text| text.split([' ', ':', '=', '\'', '"']));
+    // A machine has its own /tmp, but a virtual environment or a tool may lie in that of the host.
+    let in_tmp = words.filter_map(|word| Some(Path::new("/tmp").join(word.strip_prefix("/tmp/")?.split('/').next()?)));
+    let in_tmp: BTreeSet<PathBuf> = in_tmp.filter(|path| path != Path::new("/tmp") && path.is_dir()).collect();
+    let places = test.directory.iter().map(PathBuf::from).chain([real]).collect();
+    Workspace::open(places, &Vec::from_iter(in_tmp), files::is_hidden_from_test)
+}
+
+impl Test {
+    pub fn new(machines: &Machines<'_>) -> io::Result<Self> {
+        let workspace = machines.settings.test.as_ref().map(|test| workspace(machines.system, test)).transpose()?;
+        Ok(Self { workspace, ..Self::default() })
+    }
+
+    /// Makes the copy of the project on a machine.
+    pub fn lay_out(&mut self, core: &mut Core<'_>, host: usize) -> Result<(), Stop> {
+        if let Some(workspace) = self.workspace.take() {
+            self.place = Some((host, core.cluster.add_workspace(host as HostId, workspace)?));
+        }
+        Ok(())
+    }
+
+    /// Returns a command with the directory and the variables of the test, if this machine has the copy.
+    pub fn command(&self, machines: &Machines<'_>, host: usize, line: &str) -> Option<Program> {
+        let (_, directory) = self.place.as_ref().filter(|(own, _)| *own == host)?;
+        Some(commands::of_test(machines, directory, line))
+    }
+
+    pub fn printed(&mut self, line: &str) {
+        self.output.extend([line, "\n"]);
+    }
+
+    /// A program on a machine has made a call that the machine does not have.
+    pub fn misses(&mut self, host: usize, call: &str) {
+        self.notes.missing.extend(self.place.iter().filter(|(own, _)| *own == host).map(|_| call.to_owned()));
+    }
+
+    /// Records the delays that have begun until a time.
+    pub fn take_delays(&mut self, core: &mut Core<'_>, until_ns: u64) {
+        let Some((host, _)) = self.place else { return };
+        for delay in core.cluster.take_delays(until_ns) {
+            let (thread, call) = (Text::from(last_words::shown(&delay.thread)), Text::from(delay.call));
+            core.record(host, delay.at_ns, Body::Node(Fact::Delayed { thread, call, lasting_ns: delay.lasting_ns }));
+            self.notes.delays += 1;
+        }
+    }
+
+    /// The reason in the output of a command that has not even started.
+    pub fn last_words(&self) -> String {
+        last_words::of_output(&self.output)
+    }
+
+    /// Returns the fact for a test that has failed in this way. `site` stands for that way in fingerprints.
+    pub fn failure(&mut self, how: &str, site: &str) -> Fact {
+        let lines: Vec<&str> = self.output.lines().collect();
+        let case = failed_case(&lines);
+        self.notes.lines = excerpt(&lines, case.as_ref().map(|(_, at)| *at));
+        let (failure, site) = match case {
+            Some((name, _)) => (format!("`{name}` fails, and the test {how}"), name),
+            None if lines.is_empty() => (format!("the test {how}"), site.to_owned()),
+            None => (format!("the test {how}"), format!("{site}: {}", last_words::cause(&self.last_words()))),
+        };
+        Fact::TestEnded { failure: Text::from(failure), site }
+    }
+
+    /// The notes, if the test has begun.
+    pub fn notes(&self) -> Option<Notes> {
+        self.place.as_ref().map(|_| self.notes.clone())
+    }
+}
+
+/// Returns the lines around the first failed case, and the last ones. One line stands for each gap.
+fn excerpt(lines: &[&str], case: Option<usize>) -> Vec<String> {
+    let last = lines.len().saturating_sub(LINES_SHOWN);
+    let first = case.map_or(last, |at| at.saturating_sub(LINES_BEFORE)).min(last.saturating_sub(LINES_SHOWN));
+    let gap = |count: usize| (count > 0).then(|| format!("[{count} more; `replay --log info` shows all lines]"));
+    let shown = |part: &[&str]| part.iter().map(|line| last_words::shown(&plain(line))).collect::<Vec<_>>();
+    let end_of_first = (first + LINES_SHOWN).min(last);
+    let parts =
+        [Vec::from_iter(gap(first)), shown(&lines[first..end_of_first]), Vec::from_iter(gap(last - end_of_first))];
+    [parts.concat(), shown(&lines[last..])].concat()
+}
+
+/// Returns a line with spaces for its tabs, and without the codes for colours.
+fn plain(line: &str) -> String {
+    let mut parts = line.split("\u{1b}[");
+    let first = parts.next().unwrap_or_default();
+    let rests = parts.map(|part| part.trim_start_matches(|c: char| c.is_ascii_digit() || c == ';'));
+    [first]
+        .into_iter()
+        .chain(rests.map(|rest| rest.strip_prefix('m').unwrap_or(rest)))
+        .collect::<String>()
+        .replace('\t', "    ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_output_shows_its_first_failure_and_its_end() {
+        let lines: Vec<String> = (0..1000).map(|number| format!("\u{1b}[1;31m{number}\u{1b}[0m")).collect();
+        let lines: Vec<&str> = lines.iter().map(String::as_str).collect();
+        let shown = excerpt(&lines, Some(500));
+        assert!(shown[0].starts_with("[490 more") && shown[1] == "490" && shown[41].starts_with("[430 more"));
+        assert_eq!((shown.len(), shown[42].as_str()), (82, "960"));
+        assert_eq!(excerpt(&lines[..70], Some(69)).len(), 70);
+    }
+}

@@ -1,0 +1,36 @@
+//! The plans of a test without a system. They have no steps, and differ in their delays and threads.
+
+use harness::{Plan, Stream, plan::Nanos};
+
+use crate::spec::{Installed, knobs, test::Test};
+
+/// The hosts that seeds take in turn: the divisor of the longest delay, and the chance of a delay in percent. Longer
+/// delays are rarer, so that a test with generous timeouts passes. The first host is idle.
+const HOSTS: [(u64, u64); 6] = [(1, 0), (3, 10), (30, 30), (1, 4), (10, 20), (300, 60)];
+
+/// The divisors of the longest delay that give the mean time of a sync.
+const SYNCS: [u64; 3] = [100, 20, 3];
+
+/// Whether only these plans have a knob.
+pub fn is_own(name: &str) -> bool {
+    let numbers = [knobs::DELAY_PERCENT, knobs::DELAY_PART, knobs::DELAY_SEED, knobs::TEST_THREADS];
+    name == knobs::DELAY.name() || numbers.iter().any(|knob| knob.name() == name)
+}
+
+/// Whether random plans of a test reach a knob.
+pub fn is_drawn(test: &Test, name: &str) -> bool {
+    let of_delays = [knobs::DELAY.name(), knobs::DELAY_PERCENT.name(), knobs::SYNC_TIME.name()];
+    name == knobs::TEST_THREADS.name() || test.delay > Nanos::ZERO && of_delays.contains(&name)
+}
+
+/// Draws the knobs of a plan.
+pub fn draw(plan: &mut Plan<Installed>, test: &Test, stream: &mut Stream) {
+    let (divisor, percent) = HOSTS[(plan.seed.wrapping_sub(1) % HOSTS.len() as u64) as usize];
+    plan.knobs.set(knobs::TEST_THREADS, *stream.pick(&[1, 2, 4]).expect("the list is not empty"));
+    if percent == 0 || test.delay == Nanos::ZERO {
+        return;
+    }
+    plan.knobs.set(knobs::DELAY, Nanos(test.delay.0 / divisor));
+    plan.knobs.set(knobs::DELAY_PERCENT, percent);
+    plan.knobs.set(knobs::SYNC_TIME, Nanos(test.delay.0 / stream.pick(&SYNCS).expect("the list is not empty")));
+}

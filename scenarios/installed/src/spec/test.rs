@@ -1,0 +1,103 @@
+//! The table `[test]`: a test that a team already has, such as `pytest`.
+//!
+//! Without any `[node]`, the test is the only program of its machine, and starts its own servers. Otherwise it runs on
+//! the machine of the first client, after the faults.
+
+use std::path::Path;
+
+use harness::{
+    Plan,
+    cli::called::word,
+    plan::{Field as _, Fields, Nanos, PlanError, Problem},
+};
+
+use super::{
+    Installed, keys, knobs,
+    settings::{Variables, environment},
+};
+
+/// The name of the machine of a test without a system.
+pub const MACHINE: &str = "test";
+
+/// The variable with the directory in which the test sees its project.
+pub const PROJECT: &str = "PROJECT";
+
+/// Go ends a test after ten minutes, and then prints its stacks.
+const TIMEOUT: Nanos = Nanos::secs(900);
+
+/// The default of the longest delay.
+const DELAY: Nanos = Nanos::millis(300);
+
+/// The tables and the keys of `[run]` that need a system.
+const OF_SYSTEM: [&str; 7] = ["images", "client", "workload", "role", "admin", "invariant", "path"];
+const OF_RUN: [&str; 5] = ["date", "alarms", "known", "disk-space", "log-space"];
+
+/// A test.
+#[derive(Clone, Debug)]
+pub struct Test {
+    /// Its command, for the shell.
+    pub line: String,
+    /// The words of that command, if the file has it as a list.
+    pub words: Vec<String>,
+    /// The path at which it sees the project, beside the real one.
+    pub directory: Option<String>,
+    pub env: Variables,
+    /// The simulated time after which it has failed.
+    pub timeout: Nanos,
+    /// The longest delay that plans draw.
+    pub delay: Nanos,
+    /// Whether the file has no system.
+    pub is_alone: bool,
+}
+
+impl Test {
+    /// Reads the table, if the file has it.
+    pub fn read(file: &Fields<'_, '_>) -> Result<Option<Self>, PlanError> {
+        let Some(spot) = file.spot("test") else { return Ok(None) };
+        let (table, is_alone) = (spot.fields("the test")?, file.spot("node").is_none());
+        table.only(&keys::of("test"))?;
+        let words = match table.spot("command").filter(|spot| spot.text("").is_err()) {
+            Some(spot) => spot.items("a command")?.map(|word| String::read(&word)).collect::<Result<_, _>>()?,
+            None => Vec::new(),
+        };
+        let line = match words.is_empty() {
+            true => table.required("command", Some("command = \"pytest\""))?,
+            false => line(&words),
+        };
+        if line.trim().is_empty() || line.contains('\0') {
+            return Err(spot.wrong_value("`command` must be a command, or the test would check nothing"));
+        }
+        let directory: Option<String> = table.optional("directory")?;
+        if directory.as_ref().is_some_and(|path| !path.starts_with('/') || path.contains('\0')) {
+            return Err(spot.wrong_value("`directory` must begin with `/`"));
+        }
+        if is_alone {
+            refuse_parts_of_system(file)?;
+        }
+        let (timeout, delay) =
+            (table.optional("timeout")?.unwrap_or(TIMEOUT), table.optional("delay")?.unwrap_or(DELAY));
+        if delay > Nanos::secs(60) {
+            return Err(spot.wrong_value("`delay` can be at most 60s"));
+        }
+        Ok(Some(Self { line, words, directory, env: environment(&table)?, timeout, delay, is_alone }))
+    }
+}
+
+/// Returns the line for the shell that has these words.
+pub fn line(words: &[String]) -> String {
+    words.iter().map(|own| word(Path::new(own))).collect::<Vec<_>>().join(" ")
+}
+
+fn refuse_parts_of_system(file: &Fields<'_, '_>) -> Result<(), PlanError> {
+    let run = file.spot("run").map(|spot| spot.fields("the table `run`")).transpose()?;
+    let of_run = run.iter().flat_map(|run| run.spots()).map(|(_, spot)| spot).find(|spot| !OF_RUN.contains(&spot.key));
+    match OF_SYSTEM.into_iter().find_map(|table| file.spot(table)).or(of_run) {
+        Some(spot) => Err(spot.error(Problem::Conflict(format!("`{}` needs a system; add a `[node]`", spot.key)))),
+        None => Ok(()),
+    }
+}
+
+/// Returns the part of the delays that a plan has. Another seed draws other delays, and so gets all of them.
+pub fn part_of_delays(plan: &Plan<Installed>) -> u64 {
+    if plan.knobs.get(knobs::DELAY_SEED) == plan.seed { plan.knobs.get(knobs::DELAY_PART) } else { 1 }
+}

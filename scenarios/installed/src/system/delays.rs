@@ -1,0 +1,33 @@
+//! Shrinks the delays of a test, by keeping one half of them after the other.
+
+use harness::{Outcome, Plan};
+
+use crate::{
+    run::used,
+    spec::{Installed, knobs, test::part_of_delays},
+};
+
+/// The knob allows no smaller part.
+const PART_MAX: u64 = 1 << 31;
+
+/// Returns the plans with one half of the delays of a failing run, and those with a quarter.
+pub fn halves(plan: &Plan<Installed>, outcome: &Outcome) -> Vec<(String, Plan<Installed>)> {
+    let (count, part) = (used::Notes::of(outcome).test.map_or(0, |test| test.delays), part_of_delays(plan));
+    if count < 2 || part >= PART_MAX / 2 || plan.seed > 1 << 62 {
+        return Vec::new();
+    }
+    let only = |part: u64| {
+        let mut plan = plan.clone();
+        plan.knobs.set(knobs::DELAY_PART, part);
+        plan.knobs.set(knobs::DELAY_SEED, plan.seed);
+        (format!("with fewer than {count} delays"), plan)
+    };
+    // One delay can hide the effect of another, so a quarter may fail although its half passes.
+    (2 * part..2 * part + 2).chain(4 * part..4 * part + 4).map(only).collect()
+}
+
+/// Whether a plan has no more delays than another one. The defaults of the knobs would bring all of them back.
+pub fn has_no_more(smaller: &Plan<Installed>, original: &Plan<Installed>) -> bool {
+    let has_none = smaller.knobs.get(knobs::DELAY).0 == 0 || smaller.knobs.get(knobs::DELAY_PERCENT) == 0;
+    has_none || part_of_delays(smaller) == part_of_delays(original)
+}
