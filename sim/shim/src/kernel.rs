@@ -228,6 +228,8 @@ pub struct Files {
     reserved: [u64; INODES],
     /// Whether each file has changed since its last sync, and while syncs take time.
     is_dirty: [bool; INODES],
+    /// The time of access that a program has set for each file, or zero.
+    accessed_ns: [u64; INODES],
 }
 
 impl Files {
@@ -255,6 +257,16 @@ impl Files {
         }
     }
 
+    /// The time of access of a file, if a program has set one.
+    pub(crate) fn accessed_ns(&self, inode: u64) -> Option<u64> {
+        (inode < self.used).then(|| self.accessed_ns[inode as usize]).filter(|ns| *ns != 0)
+    }
+
+    /// Sets it for a file that has changed. With zero, it is that of modification again.
+    pub(crate) fn set_accessed_ns(&mut self, inode: u64, ns: u64) {
+        self.accessed_ns[inode as usize] = ns;
+    }
+
     /// The bytes that are reserved for a file.
     pub fn reserved(&self, inode: u64) -> u64 {
         if inode < self.used { self.reserved[inode as usize] } else { 0 }
@@ -277,6 +289,7 @@ impl Files {
         self.all[..self.used as usize].fill(File::default());
         self.reserved[..self.used as usize].fill(0);
         self.is_dirty[..self.used as usize].fill(false);
+        self.accessed_ns[..self.used as usize].fill(0);
         self.used = 0;
     }
 }

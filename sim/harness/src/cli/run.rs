@@ -273,7 +273,7 @@ pub(super) fn run_scenarios(
         if proof.doubts.contains(&Doubt::Silent) && status == exit::VOID {
             output::print(SILENT);
         }
-        show(new);
+        show(new, judge.is_none() && system.needs_file);
         if interrupt::happened() {
             output::print(&format!("interrupted after {} of {}\n", tally.total().drawn, counted(total, "run")));
         }
@@ -394,8 +394,9 @@ fn run_all(
     Ok(results)
 }
 
-/// Shows the first failure of each fingerprint. Violations come before runs without a verdict.
-fn show(mut failures: Vec<&Failure>) {
+/// Shows the first failure of each fingerprint. Violations come before runs without a verdict. `has_file` says whether
+/// the user has a system file in which to accept one.
+fn show(mut failures: Vec<&Failure>, has_file: bool) {
     failures.sort_by_key(|failure| !failure.done.outcome.verdict.class.is_violation());
     let mut groups: Vec<(&Failure, usize)> = Vec::new();
     for failure in failures {
@@ -423,7 +424,7 @@ fn show(mut failures: Vec<&Failure>) {
         text.extend((count > 1).then(|| format!("{count} runs failed in this way.\n")));
         let not_kept = || text::guarded(&format!("This failure could not be kept. Its plan:\n\n{plan}\n"));
         text.push_str(&failure.commands().unwrap_or_else(not_kept));
-        if class.is_violation() && plan.system.needs_file {
+        if class.is_violation() && has_file {
             let is_vague = plan.ingredients(outcome).is_some_and(|all| !all.is_empty());
             text += &if is_vague {
                 known::SHRINK_FIRST.to_owned()

@@ -96,7 +96,9 @@ pub fn ioctl(task: &mut Task, fd: Fd, request: u32, argument: Ptr<i32>) -> Resul
         // A signal when a descriptor is ready. nginx asks for it, but does not use it.
         FIOASYNC => Ok(0),
         // No descriptor is a terminal.
-        TCGETS..=TIOCSPGRP | TIOCSTI..=TIOCSSOFTCAR | TIOCNOTTY | TIOCGSID | TIOCGPTN | TIOCSPTLCK => Err(ENOTTY),
+        TCGETS..=TIOCSPGRP | TIOCSTI..=TIOCSSOFTCAR | TIOCNOTTY | TIOCGSID | TIOCGPTN | TIOCSPTLCK => {
+            real::fstat(fd).and(Err(ENOTTY))
+        }
         // A tmpfs has none of these.
         FICLONE | FICLONERANGE | FS_IOC_GETFLAGS | FS_IOC_SETFLAGS | FS_IOC_FIEMAP => Err(EOPNOTSUPP),
         SIOCGIFNAME..=SIOCGIFTXQLEN if real::fstat(fd).is_ok_and(|stat| stat.is(S_IFSOCK)) => {

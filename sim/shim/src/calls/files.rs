@@ -60,21 +60,24 @@ fn record_mode(task: &mut Task, stat: Result<Stat>) {
 pub fn utimensat(task: &mut Task, path: Path, times: Ptr<[Timespec; 2]>, flags: u32) -> Result {
     task.forward()?;
     let stat = if path.text.is_null() { real::fstat(path.directory) } else { path.stat(flags) };
-    record_times(task, stat, times.load_optional()?.map(|[_, modified]| modified));
+    record_times(task, stat, times.load_optional()?);
     Ok(0)
 }
 
 pub fn utimes(task: &mut Task, path: Ptr<u8>, times: Ptr<[Timeval; 2]>) -> Result {
     task.forward()?;
-    record_times(task, Path::cwd(path).stat(0), times.load_optional()?.map(|[_, modified]| modified.timespec()));
+    record_times(task, Path::cwd(path).stat(0), times.load_optional()?.map(|times| times.map(Timeval::timespec)));
     Ok(0)
 }
 
-/// `modified` is `None` if the file gets the present time.
-fn record_times(task: &mut Task, stat: Result<Stat>, modified: Option<Timespec>) {
+/// `times` are those of access and of modification, or `None` if the file gets the present time.
+fn record_times(task: &mut Task, stat: Result<Stat>, times: Option<[Timespec; 2]>) {
     if let Some(stat) = record::on_disk(task, stat) {
-        let modified = modified.filter(|time| time.tv_nsec != UTIME_NOW);
+        let [accessed, modified] = [0, 1].map(|at| times.map(|both| both[at]).filter(|time| time.tv_nsec != UTIME_NOW));
         record::touch(task, stat.st_ino, modified.is_none());
+        if accessed.is_none_or(|time| time.tv_nsec != UTIME_OMIT) {
+            task.files.set_accessed_ns(stat.st_ino, accessed.map_or(0, Timespec::ns));
+        }
         if let Some(modified) = modified.filter(|time| time.tv_nsec != UTIME_OMIT) {
             record::file(task, stat.st_ino).modified_ns = modified.ns();
         }

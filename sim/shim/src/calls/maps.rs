@@ -251,6 +251,9 @@ fn note_changes_in(task: &mut Task, range: Bytes) {
 }
 
 pub fn msync(task: &mut Task, range: Bytes, flags: Flags<{ MS_SYNC | MS_ASYNC | MS_INVALIDATE }>) -> Result<()> {
+    if !range.at.address().is_multiple_of(PAGE_SIZE) {
+        return Err(EINVAL);
+    }
     let synced = task.local.mappings.iter().find(|mapping| flags.0 & MS_SYNC != 0 && mapping.overlaps(range));
     if let Some(&Mapping { at, offset, inode, .. }) = synced {
         let start = offset + range.at.address().saturating_sub(at.address());

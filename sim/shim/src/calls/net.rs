@@ -13,7 +13,8 @@
 //! | `interfaces` | calls that describe network interfaces |
 
 pub mod connect;
-pub mod datagrams;
+pub mod control;
+mod datagrams;
 mod groups;
 pub mod interfaces;
 pub mod lists;

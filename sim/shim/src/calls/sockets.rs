@@ -111,9 +111,9 @@ pub fn recvmsg(task: &mut Task, fd: Fd, message: Ptr<Msghdr>, flags: u32) -> Res
     let given = message.load()?;
     let received = net::receive(task, socket, Buffers::new(given.msg_iov, given.msg_iovlen)?, flags)?;
     let msg_namelen = if given.msg_name.is_null() { 0 } else { given.msg_namelen };
-    let control = net::datagrams::describe_arrival(task, socket, received.to, given.msg_control)?;
-    let msg_control = Bytes { length: control.unwrap_or(0), ..given.msg_control };
-    let msg_flags = received.flags | if control.is_none() { MSG_CTRUNC } else { 0 };
+    let control = net::control::describe_arrival(task, socket, received.to, given.msg_control)?;
+    let msg_control = Bytes { length: control.length, ..given.msg_control };
+    let msg_flags = received.flags | if control.is_cut { MSG_CTRUNC } else { 0 };
     message.store(Msghdr { msg_namelen, msg_control, msg_flags, ..given })?;
     let sender = Room { at: given.msg_name, length: message.field(offset_of!(Msghdr, msg_namelen)) };
     names::write(task, socket, received.sender, sender).map(|()| received.count)

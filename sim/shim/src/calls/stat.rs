@@ -75,7 +75,8 @@ fn steady(task: &mut Task, real: Stat) -> Stat {
     let is_random = record::is_special(task, &real, task.kernel.settings.random);
     let st_mode = if is_random { real.st_mode & !S_IFMT | S_IFCHR } else { real.st_mode };
     let st_dev = if is_on_disk { DISK } else { OTHERS };
-    Stat { st_dev, st_mode, st_uid, st_gid, st_atime: st_mtime, st_mtime, st_ctime, ..plain(task, real) }
+    let st_atime = task.files.accessed_ns(real.st_ino).filter(|_| is_on_disk).map_or(st_mtime, Timespec::of);
+    Stat { st_dev, st_mode, st_uid, st_gid, st_atime, st_mtime, st_ctime, ..plain(task, real) }
 }
 
 pub fn stat(task: &mut Task, path: Ptr<u8>, out: Ptr<Stat>) -> Result<()> {

@@ -238,8 +238,8 @@ calls! {
         __NR_chmod => files::chmod, Full;
         __NR_fchmod => files::fchmod, Full;
         __NR_fchmodat => files::fchmodat, Full;
-        __NR_utimensat => files::utimensat, Partly("the time of access is that of modification");
-        __NR_utimes => files::utimes, Partly("the time of access is that of modification");
+        __NR_utimensat => files::utimensat, Partly("reads do not change the time of access");
+        __NR_utimes => files::utimes, Partly("reads do not change the time of access");
         __NR_stat => stat::stat, Full;
         __NR_lstat => stat::lstat, Full;
         __NR_fstat => stat::fstat, Full, Fast;

@@ -1,7 +1,8 @@
 //! The delays of a busy host: a thread stays in a call that has ended, while the others go on.
 //!
-//! Races mostly lie at calls that a thread makes rarely, such as its first ones, or a `rename` among thousands of
-//! reads. So the chance of a delay falls with each call of the same kind that the thread has made.
+//! A race needs one thread to fall behind another, so only some threads are slow. It mostly lies at calls that a thread
+//! makes rarely, such as its first ones, or a `rename` among thousands of reads. So the chance of a delay falls with
+//! each call of the same kind that the thread has made.
 //!
 //! The draw depends only on the seed, the thread, the call and that count. So a run that leaves out some delays still
 //! has the others at the same places, and `shrink` can search for the one that a failure needs.
@@ -12,6 +13,9 @@ use crate::calls::NUMBERS;
 /// The beginning of the note about a delay. The number of the call, the nanoseconds and the thread's name follow.
 pub const DELAYED: &str = "\0delayed ";
 
+/// One in so many threads is slow.
+const SLOW_ONE_IN: u64 = 3;
+
 /// From this count on, the chance stays the same, so that the late tests of a long suite get delays, too.
 const COUNT_MAX: u32 = 256;
 
@@ -21,7 +25,7 @@ const COUNT_MAX: u32 = 256;
 pub struct Delays {
     /// The longest delay. The shortest is a quarter of it.
     pub longest_ns: u64,
-    /// The chance of a delay at a thread's first call of a kind, in percent.
+    /// The chance of a delay at a slow thread's first call of a kind, in percent.
     pub percent: u64,
     /// The delays that happen: 1 stands for all, and `2 * n` and `2 * n + 1` for the halves of part `n`.
     pub part: u64,
@@ -38,6 +42,9 @@ struct Counts {
 impl Delays {
     /// Counts a call of the thread in a slot. Returns its delay, or zero.
     pub(crate) fn draw(&mut self, seed: u64, (slot, tid): (u32, u32), call: usize) -> u64 {
+        if !Random::new(mix(seed, tid.into())).one_in(SLOW_ONE_IN) {
+            return 0;
+        }
         let counts = &mut self.threads[slot as usize];
         if core::mem::replace(&mut counts.tid, tid) != tid {
             counts.calls.fill(0);

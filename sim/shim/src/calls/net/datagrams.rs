@@ -9,7 +9,7 @@ use super::{
 use crate::{
     kernel::net::{
         Kind, Protocol, State,
-        address::{Address, HEAD, is_broadcast, is_loopback, is_multicast, is_v4, own_ip},
+        address::{Address, HEAD, is_broadcast, is_multicast},
     },
     prelude::*,
 };
@@ -55,37 +55,6 @@ pub fn receive(task: &mut Task, socket: Inet, buffers: Buffers, flags: u32) -> R
             }
         }
     }
-}
-
-/// Writes the control message with the address to which a datagram was sent, if the socket asks for it. Returns its
-/// length, or `None` if it does not fit.
-pub fn describe_arrival(task: &mut Task, socket: Inet, to: u128, room: Bytes) -> Result<Option<usize>> {
-    /// The type of the message for IPv6.
-    const IPV6_PKTINFO: u32 = 50;
-    let own = socket.get(task);
-    let is_on = |name| own.protocol == Protocol::Datagram && options::number(own, name).is_some_and(|value| value != 0);
-    let (interface, mut message) = (if is_loopback(to) { 1_u32 } else { 2 }.to_ne_bytes(), [0; 40]);
-    let (level, kind, length) = if own.is_v6 && is_on((SOL_IPV6, IPV6_RECVPKTINFO)) {
-        message[16..32].copy_from_slice(&to.to_be_bytes());
-        message[32..36].copy_from_slice(&interface);
-        (SOL_IPV6, IPV6_PKTINFO, 36_usize)
-    } else if is_v4(to) && is_on((SOL_IP, IP_PKTINFO)) {
-        let local = if is_broadcast(to) || is_multicast(to) { own_ip(own.host, to) } else { to };
-        message[16..20].copy_from_slice(&interface);
-        message[20..24].copy_from_slice(&(local as u32).to_be_bytes());
-        message[24..28].copy_from_slice(&(to as u32).to_be_bytes());
-        (SOL_IP, IP_PKTINFO, 28)
-    } else {
-        return Ok(Some(0));
-    };
-    if room.at.is_null() || room.length < length {
-        return Ok(None);
-    }
-    message[..8].copy_from_slice(&length.to_ne_bytes());
-    message[8..12].copy_from_slice(&level.to_ne_bytes());
-    message[12..16].copy_from_slice(&kind.to_ne_bytes());
-    let used = length.next_multiple_of(8).min(room.length);
-    room.at.write(&message[..used]).map(|()| Some(used))
 }
 
 /// The address to which a datagram goes.
