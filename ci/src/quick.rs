@@ -26,7 +26,7 @@ pub const PROGRAMS: [&str; 9] = [
 pub const VERDICTS: &str = "verdicts";
 
 /// The chosen tests of [`VERDICTS`].
-pub const OF_VERDICTS: [&str; 24] = [
+pub const OF_VERDICTS: [&str; 25] = [
     // The checkers of programs and of keys.
     "promises::a_program_with_a_dump_notices_every_switch",
     "promises::commands_notice_a_lost_write_and_a_stale_read",
@@ -43,6 +43,8 @@ pub const OF_VERDICTS: [&str; 24] = [
     // `run`, with a system file and with a compose file.
     "command_line::known_failures_are_reported_and_fail_nothing",
     "containers::services_start_in_their_order_and_share_a_volume",
+    // `test`, and its checker.
+    "own_tests::a_test_that_always_fails_says_whether_the_simulation_is_the_cause",
     // `plan`.
     "search::a_plan_has_the_values_that_its_run_has_drawn",
     // `shrink`.

@@ -7,7 +7,7 @@ use harness::{
     cli::{exit, input::Refused, output},
 };
 
-use crate::spec::Installed;
+use crate::spec::{Installed, date};
 
 /// Makes a list of the files of the folder `systems`, each with its name.
 macro_rules! files {
@@ -61,6 +61,11 @@ const SYSTEMS: &[Shipped] = &[
         "an API with PostgreSQL and a worker, and a planted bug",
         files!["shop.toml", "shop.py", "shop-client.py"],
     ),
+    (
+        "skeleton",
+        "a commented beginning for a system of your own",
+        files!["skeleton.toml", "skeleton-server.py", "skeleton-client.py"],
+    ),
     ("valkey", "valkey with a replica, or alone", REDIS),
     ("valkey-cluster", "a cluster of valkey with six machines", CLUSTER),
     (
@@ -94,7 +99,8 @@ impl Args {
             let names: Vec<&str> = SYSTEMS.iter().map(|(name, ..)| *name).collect();
             return Err(Refused(format!("no system `{name}` comes with the program; these do: {}", names.join(", "))));
         };
-        let files = adapted(name, files);
+        let mut files = adapted(name, files);
+        files[0].1 = with_date(&files[0].1, &fs::read_to_string(&files[0].0).unwrap_or_default());
         let differs = |(file, text): &&(String, String)| {
             Path::new(file).symlink_metadata().is_ok() && fs::read(file).map_or(true, |known| known != text.as_bytes())
         };
@@ -123,6 +129,16 @@ fn adapted(name: &str, files: &[(&str, &str)]) -> Vec<(String, String)> {
             false => ((*file).to_owned(), (*text).to_owned()),
         };
     files.iter().chain(module).map(adapt).collect()
+}
+
+/// Adds the present day to a system file, or the date that an earlier `init` has written.
+fn with_date(text: &str, earlier: &str) -> String {
+    let today = format!("date = {} # the clocks begin here, so a later certificate is not yet valid", date::today());
+    let line = earlier.lines().find(|line| line.starts_with("date = ")).unwrap_or(&today);
+    match text.split_once("\n[run]\n") {
+        Some((before, after)) => format!("{before}\n[run]\n{line}\n{after}"),
+        None => format!("{text}\n[run]\n{line}\n"),
+    }
 }
 
 fn as_valkey(text: &str) -> String {

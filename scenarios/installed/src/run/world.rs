@@ -221,8 +221,14 @@ impl<'a> World<'a> {
         self.programs.result(&mut self.core, id, &format!("within {time}"))
     }
 
-    /// Starts the program of a node, unless it runs.
+    /// Starts the program of a node, unless it runs. With `rolling = false`, the other release must stop first.
     pub fn start(&mut self, node: usize) -> Result<(), Stop> {
+        let (core, servers) = (&self.core, &self.servers);
+        let is_outdated = |other: usize| servers.runs(other) && core.is_upgraded(other) != servers.wants_upgrade(other);
+        if !core.settings.is_rolling && !servers.runs(node) && core.machines.nodes().any(is_outdated) {
+            self.core.at(LOOK, Task::Start(node));
+            return Ok(());
+        }
         self.servers.start(&mut self.core, &mut self.programs, &mut self.logs, node)
     }
 

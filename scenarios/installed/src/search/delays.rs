@@ -6,7 +6,7 @@ use crate::spec::{Installed, knobs, test::Test};
 
 /// The hosts that seeds take in turn: the divisor of the longest delay, and the chance of a delay in percent. Longer
 /// delays are rarer, so that a test with generous timeouts passes. The first host is idle.
-const HOSTS: [(u64, u64); 6] = [(1, 0), (3, 10), (30, 30), (1, 4), (10, 20), (300, 60)];
+const HOSTS: [(u64, u64); 6] = [(1, 0), (3, 30), (30, 60), (1, 12), (10, 50), (300, 100)];
 
 /// The divisors of the longest delay that give the mean time of a sync.
 const SYNCS: [u64; 3] = [100, 20, 3];

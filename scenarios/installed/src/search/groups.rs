@@ -333,6 +333,8 @@ impl<'a> Draw<'a> {
         can.into_iter()
             .filter(|(_, settings)| settings.is_spare != has_member)
             .map(|(node, _)| node.name.clone())
+            // With `rolling = false`, the step for one machine upgrades all.
+            .take(if self.settings.is_rolling { usize::MAX } else { 1 })
             .collect()
     }
 

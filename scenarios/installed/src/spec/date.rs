@@ -12,6 +12,9 @@ const DAY: u64 = 24 * HOUR;
 /// Clocks count nanoseconds in 63 bits, which last until 2262.
 const YEAR_MAX: u16 = 2200;
 
+/// The variable that takes the place of the present day.
+const VARIABLE: &str = "REENACT_DATE";
+
 /// Reads the key, with or without quotes. Returns nanoseconds of Unix time.
 pub fn read(spot: Option<Spot<'_, '_>>) -> Result<u64, PlanError> {
     let Some(spot) = spot else { return Ok(EPOCH_NS) };
@@ -37,6 +40,9 @@ fn parse(text: &str) -> Result<u64, String> {
 
 /// Returns the value for the present day. Its last hour makes the certificates valid that people have made today.
 pub fn today() -> String {
+    if let Some(date) = std::env::var(VARIABLE).ok().filter(|date| parse(date).is_ok()) {
+        return date;
+    }
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
     let now = now.max(EPOCH_NS / 1_000_000_000);
     text((now / DAY * DAY + DAY - HOUR).max(now.next_multiple_of(HOUR)))

@@ -68,6 +68,7 @@ pub const KEYS: &[(&str, &str, &str, &str)] = &[
     ("run", "faults", "all but `disk-fault` and `disk-full`", "the kinds of steps in random plans; `[]` means none"),
     ("run", "without", "", "parts of the search that random plans leave out, such as `aimed-faults` or `early-ends`"),
     ("run", "rollback", "`true`", "`false`: no machine goes back after an upgrade, and all of them end in the new release"),
+    ("run", "rolling", "`true`", "`false`: an upgrade stops all machines before it starts any of them in the other release"),
     ("run", "template", "each run draws one", "the only test template that runs"),
     ("run", "disk", "`ext4`", "the rules for what a power loss leaves; of a list, each run draws one"),
     ("run", "alarms", "", "texts that no line of a log may have; `*` stands for any text"),

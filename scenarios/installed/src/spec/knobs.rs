@@ -14,7 +14,7 @@ harness::knobs! {
     SETTLED "settled": bool = false, false => true;
     /// The longest delay of a thread of a test, as on a busy host.
     DELAY "delay": Nanos = Nanos::ZERO, Nanos::ZERO => Nanos::secs(60);
-    /// The chance in percent that a thread gets a delay at its first system call of a kind. It falls with each further one.
+    /// The chance in percent that a slow thread gets a delay at its first system call of a kind. It then falls.
     DELAY_PERCENT "delay-percent": u64 = 0, 0 => 100;
     /// `shrink` keeps only this part of the delays. Part 1 is all of them, and 2n and 2n + 1 are the halves of part n.
     DELAY_PART "delay-part": u64 = 1, 1 => 1 << 32;

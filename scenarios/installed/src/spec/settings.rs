@@ -93,6 +93,8 @@ pub struct Settings {
     pub value_size: Size,
     /// Whether a machine may go back to the first release.
     pub has_rollback: bool,
+    /// Whether machines of both releases may run at the same time.
+    pub is_rolling: bool,
     /// The variables of the table `choices`.
     pub choices: Variables,
     /// The folders of the releases.
@@ -165,6 +167,7 @@ impl Settings {
             value_size,
             copies: client.map_or(Ok(0), |client| copies(client, &nodes))?,
             has_rollback: of_run("rollback").map_or(Ok(true), |spot| bool::read(&spot))?,
+            is_rolling: of_run("rolling").map_or(Ok(true), |spot| bool::read(&spot))?,
             choices: choices::variables(file)?,
             paths: Paths::read(file)?,
             digests: container::digests(file)?,

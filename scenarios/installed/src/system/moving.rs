@@ -7,12 +7,14 @@ use harness::Plan;
 use crate::spec::{Description, Installed, choices, flat, knobs, workloads};
 
 /// The last parts of the keys whose values decide which plans the seeds give, and how hard their clients work.
-const OF_DRAWS: [&str; 15] = [
+const OF_DRAWS: [&str; 17] = [
     "time",
     "faults",
     "without",
     "disk",
     "rollback",
+    "rolling",
+    "delay",
     "count",
     "clients",
     "keys",

@@ -62,6 +62,7 @@ impl Folder {
     pub fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(crate::tested::program());
         command.env("REENACT_CACHE", self.path("target/cache")).env_remove("REENACT_CACHE_SIZE");
+        command.env("REENACT_DATE", "2026-12-01T23:00:00Z");
         command.args(arguments).current_dir(self.root());
         command
     }

@@ -127,3 +127,19 @@ fn a_template_whose_service_has_ended_does_not_pass() {
     expect(with("sleep 0.2", "entrypoint: sh, stdin_open: true"), 0, &["`main/parallel_driver_work` held"]);
     expect(with("exit 1", "entrypoint: sh"), 3, &["template"]);
 }
+
+#[test]
+fn without_rolling_no_two_releases_run_at_the_same_time() {
+    // The old release needs a second to stop, and the new one refuses to meet it.
+    let old =
+        "trap \"sleep $(echo $NODE | tr -d db-); exit\" TERM; (trap \"\" TERM; exec /here/keeper serve old) & wait";
+    let new = "for n in $NODES; do /here/keeper set $n k v && /here/keeper get $n old | grep yes && exit 1; done; exec /here/keeper serve new";
+    let setup =
+        "[client]\nsetup = 'for n in $NODES; do ./keeper set $n old yes; done'\nverify = './keeper set db-1 k v'\n";
+    let system = format!("[node.db]\ncount = 2\ncommand = '{old}'\nupgrade = '{new}'\n{setup}[run]\ntime = '40s'\n");
+    let (folder, step) = (Folder::new(""), "{ at = '1s', do = 'upgrade', node = 'db-1' }");
+    folder.expect(&system, step, 1, "programs-go-on");
+    folder.write_plan(&format!("{system}rolling = false\n"), step);
+    let (status, log) = folder.run(&["replay", "plan.toml", "--log", "info"]);
+    assert!(status == 0 && log.matches("<upgraded>").count() == 2, "{log}");
+}

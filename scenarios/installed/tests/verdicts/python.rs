@@ -201,3 +201,14 @@ fn only_a_file_with_several_clients_gets_further_ones() {
     crate::image::expect(replay(1, drops), 0, &[]);
     crate::image::expect(replay(2, "raise IndexError"), 0, &[]);
 }
+
+#[test]
+#[ignore = "slow: it needs Python"]
+fn the_skeleton_passes_as_it_is_and_fails_without_its_syncs() {
+    let folder = Folder::new("");
+    crate::image::expect(folder.run(&["init", "skeleton"]), 0, &[]);
+    crate::image::expect(folder.run(&["run", "skeleton.toml", "--seeds", "1..3"]), 0, &["3 pass"]);
+    let server = std::fs::read_to_string(folder.path("skeleton-server.py")).expect("`init` has written it");
+    folder.write("skeleton-server.py", &server.replace("os.fsync(descriptor)", "pass"));
+    crate::image::expect(folder.run(&["run", "skeleton.toml", "--fail-fast"]), 1, &[]);
+}

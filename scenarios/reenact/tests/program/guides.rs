@@ -10,6 +10,9 @@ use crate::{documents::repository, read, write};
 /// Lets `cargo reenact` start the tested program.
 const CARGO: &str = "cargo() { test \"$1\" = reenact && \"$@\"; }";
 
+/// The date that `init` and `test` write. With the present one, the runs of a page would differ from day to day.
+const DATE: &str = "2026-12-01T23:00:00Z";
+
 /// The words of a text, without the marks of continued lines.
 fn words(text: &str) -> String {
     text.split_whitespace().filter(|word| *word != "|").collect::<Vec<_>>().join(" ")
@@ -35,7 +38,7 @@ fn run(directory: &Path, programs: &Path, variables: &[(&str, &Path)], block: &s
         let (command, expected) = command.split_once('\n').unwrap_or((command, ""));
         let mut shell = Command::new("sh");
         shell.args(["-c", &format!("{CARGO}; exec 2>&1; {command}")]).env("PATH", &path).current_dir(directory);
-        shell.env("REENACT_CACHE", directory.with_file_name("cache"));
+        shell.env("REENACT_CACHE", directory.with_file_name("cache")).env("REENACT_DATE", DATE);
         let output = shell.envs(variables.iter().copied()).output().expect("the shell starts");
         let text = String::from_utf8_lossy(&output.stdout);
         assert!(output.status.success() || !expected.trim().is_empty(), "`{command}` fails:\n{text}");
@@ -119,4 +122,10 @@ fn the_guide_for_compose_files_prints_what_it_shows() {
 #[ignore = "slow: it needs PostgreSQL"]
 fn the_shop_goes_from_its_failure_to_a_confirmed_fix() {
     follow("docs/fixes.md");
+}
+
+#[test]
+#[ignore = "slow: it needs pytest"]
+fn a_flaky_test_goes_from_its_failure_to_a_confirmed_fix() {
+    follow("docs/tests.md");
 }

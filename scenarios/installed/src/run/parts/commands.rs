@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use harness::plan::Nanos;
-use machine::{DISK, HERE, Program};
+use machine::{DISK, HERE, Program, kernel::full::DESCRIPTORS};
 
 use super::bursts::Bursts;
 use crate::{
@@ -75,7 +75,9 @@ pub fn of_test(machines: &Machines<'_>, directory: &Path, text: &str) -> Program
     all.extend(test.is_alone.then(|| ("PATH".to_owned(), PATH.to_owned())));
     add(&mut all, &test.env);
     put_first(&mut all, settings.paths.first.as_ref());
-    Program { environment: all, ..Program::shell(&format!("cd \"${PROJECT}\" || exit\n{text}"), "") }
+    // A test may open files until it meets the hard limit, so it sees the one that the machine really has.
+    let line = format!("ulimit -n {DESCRIPTORS} 2>&-; cd \"${PROJECT}\" || exit; {text}");
+    Program { environment: all, ..Program::shell(&line, "") }
 }
 
 /// The program that makes the operations on keys of a client.

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::commands;
 use crate::{
     facts::Fact,
-    last_words::{self, failed_case},
+    last_words::{self, LastWords, failed_case},
     run::core::{Core, Stop},
     spec::{Description, files, machines::Machines, test},
 };
@@ -110,8 +110,12 @@ impl Test {
         self.notes.lines = excerpt(&lines, case.as_ref().map(|(_, at)| *at));
         let (failure, site) = match case {
             Some((name, _)) => (format!("`{name}` fails, and the test {how}"), name),
-            None if lines.is_empty() => (format!("the test {how}"), site.to_owned()),
-            None => (format!("the test {how}"), format!("{site}: {}", last_words::cause(&self.last_words()))),
+            None => {
+                let mut words = LastWords::default();
+                lines.iter().for_each(|line| words.note(0, &plain(line)));
+                let clauses = words.error().map(|error| last_words::clauses(&error)).unwrap_or_default();
+                (format!("the test {how}"), format!("{site}{clauses}"))
+            }
         };
         Fact::TestEnded { failure: Text::from(failure), site }
     }

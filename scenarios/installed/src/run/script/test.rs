@@ -8,7 +8,7 @@ use crate::{
     facts::Fact,
     run::{
         core::{Phase, Stop, Task, fail},
-        parts::programs::Owner,
+        parts::{clients::has_asked, programs::Owner},
         world::World,
     },
     spec::{knobs, obligations::Sort, test::part_of_delays},
@@ -35,7 +35,15 @@ pub fn run_after_faults(world: &mut World<'_>, props: Props<'_>) -> Result<(), S
     }
     // A check may have left the clients standing.
     world.core.cluster.pause(host as HostId, false);
-    run(world, host, props)
+    world.clients.has_talked(&world.core);
+    world.core.cluster.wire.forget_contacts();
+    run(world, host, props)?;
+    if !world.core.machines.nodes().any(|node| has_asked(&world.core, node)) {
+        let remedy = "give it the names of the machines in place of `localhost`, for example with `--env`";
+        return fail("client-works", format!("the test never talked to a machine, so it proves nothing; {remedy}"));
+    }
+    world.faults.note_test(true);
+    Ok(())
 }
 
 fn run(world: &mut World<'_>, host: usize, props: Props<'_>) -> Result<(), Stop> {

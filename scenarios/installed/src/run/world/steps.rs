@@ -144,9 +144,13 @@ fn cause(world: &mut World<'_>, position: usize, action: &Action, node: usize) -
             if world.servers.wants_upgrade(node) != *back {
                 return Ok(Err(format!("{name} already runs this release")));
             }
-            // A program that is down changes its release with its next start.
-            world.ask_to_stop(node, Nanos::ZERO);
-            world.servers.choose_release(node, !back);
+            let (system, is_rolling) = (world.core.system, world.core.settings.is_rolling);
+            let changes = |other: &usize| *other == node || !is_rolling && system.nodes[*other].upgrade.is_some();
+            for node in world.core.machines.nodes().filter(changes) {
+                // A program that is down changes its release with its next start.
+                world.ask_to_stop(node, Nanos::ZERO);
+                world.servers.choose_release(node, !back);
+            }
         }
         Action::Pause { lasting, .. } => {
             if !world.servers.runs(node) {

@@ -53,7 +53,7 @@ const ROWS: &[(&str, &[&str], Proof)] = &[
     ("run", &["template"], Proof::OfRun(Sort::Command)),
     ("run", &["alarms"], Proof::None("each line of a log is compared, and the summary names a machine without lines")),
     ("run", &["known"], Proof::None("the summary names each entry that no failure has matched")),
-    ("run", &["time", "without", "disk"], SEARCH),
+    ("run", &["time", "without", "disk", "rolling"], SEARCH),
     ("run", &["date", "recovery", "disk-space", "log-space"], SETTING),
     ("images", &["NAME"], SET_UP),
     ("choices", &["NAME"], Proof::None("a plan has only the drawn value, so a run does not know the others")),

@@ -1,0 +1,45 @@
+// Loops that make no system call. Each one ends on Linux, except for `computes`.
+#define _GNU_SOURCE
+#include <sched.h>
+#include <signal.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+#include <x86intrin.h>
+
+static volatile sig_atomic_t rang;
+
+static void ring(int signal) { rang = signal; }
+
+static long now(void) {
+    struct timespec time;
+    clock_gettime(CLOCK_MONOTONIC, &time);
+    return time.tv_sec * 1000000000L + time.tv_nsec;
+}
+
+// As .NET does, it doubles a loop until that takes a microsecond.
+static int calibrates(void) {
+    for (long calls = 16; calls <= 1 << 20; calls *= 2) {
+        long began = now();
+        for (long call = 0; call < calls; call++) sched_getcpu();
+        if (now() - began > 1000) return 0;
+    }
+    return 1;
+}
+
+__attribute__((noinline)) void count_for_ever(void) {
+    for (volatile unsigned long count = 0;; count++) {}
+}
+
+int main(int count, char **words) {
+    const char *loop = words[count - 1];
+    if (!strcmp(loop, "calibrates")) return calibrates();
+    if (!strcmp(loop, "computes")) count_for_ever();
+    signal(SIGALRM, ring);
+    alarm(1);
+    for (long round = 0; !rang && round < 3000000; round++) {
+        if (!strcmp(loop, "cycles")) __rdtsc();
+        else time(0);
+    }
+    return !rang;
+}

@@ -1,0 +1,24 @@
+//! Loops that make no system call.
+
+use crate::{folder::Folder, functions::compile, image::expect};
+
+fn with_program() -> Folder {
+    let folder = Folder::new("");
+    compile(&folder, "cc", &["-O1", "-o", "loops", concat!(env!("CARGO_MANIFEST_DIR"), "/tests/verdicts/loops.c")]);
+    folder
+}
+
+#[test]
+fn loops_that_read_clocks_end_and_repeat() {
+    let folder = with_program();
+    folder.write("system.toml", "[test]\ncommand = './loops calibrates && ./loops clock && ./loops cycles'\n");
+    expect(folder.run(&["run", "system.toml", "--seed", "1"]), 0, &["1 pass"]);
+    expect(folder.run(&["determinism", "system.toml", "--seeds", "1..2"]), 0, &[]);
+}
+
+#[test]
+#[ignore = "night: it computes for twenty seconds"]
+fn an_endless_computation_names_its_function() {
+    let found = with_program().run(&["test", "--seed", "1", "--", "./loops", "computes"]);
+    expect(found, 3, &["`loops` on `test` makes no system call", "last in `count_for_ever`"]);
+}

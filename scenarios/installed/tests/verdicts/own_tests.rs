@@ -1,0 +1,171 @@
+//! The command `test`, and the table `test`.
+
+use std::fs;
+
+use crate::{
+    folder::{CLIENT, Folder, one_line},
+    image::expect,
+};
+
+/// It waits for a job with a sleep, so it fails on a busy host.
+const FLAKY: &str = "(cat input; cat input; echo done > result) &\nsleep 0.02\ncat result\n";
+
+fn run(folder: &Folder, line: &str) -> (i32, String) {
+    let (status, text) = folder.run(&line.split(' ').collect::<Vec<_>>());
+    (status, one_line(&text))
+}
+
+/// Tests a line for the shell.
+fn test(folder: &Folder, options: &str, line: &str) -> (i32, String) {
+    let arguments = ["test"].into_iter().chain(options.split_whitespace()).chain(["--", line]);
+    let (status, text) = folder.run(&arguments.collect::<Vec<_>>());
+    (status, one_line(&text))
+}
+
+fn project(script: &str) -> Folder {
+    let folder = Folder::new("");
+    folder.write("input", "the input\n");
+    folder.write("check.sh", script);
+    folder
+}
+
+#[test]
+fn a_flaky_test_is_a_plan_for_replay_shrink_enter_and_confirm() {
+    let (folder, old) = (project(FLAKY), project(FLAKY));
+    fs::create_dir(folder.path("target")).unwrap();
+    let found = test(&folder, "--junit target/junit.xml", "sh check.sh");
+    let plan = found.1.split(' ').find(|word| word.ends_with(".toml")).expect("it names the plan").to_owned();
+    expect(found, 1, &["the test is flaky", "of 20 seeds", "cat: result: No such file or directory"]);
+    assert!(!folder.path("result").exists(), "the real directory stays as it is");
+    assert!(fs::read_to_string(folder.path("target/junit.xml")).unwrap().contains("cat: result"));
+    expect(run(&folder, &format!("replay {plan}")), 0, &["as recorded", "cat: result"]);
+    expect(run(&folder, &format!("shrink {plan} -o target/small.toml")), 0, &[]);
+    let delays =
+        |plan: &str| run(&folder, &format!("replay {plan} --bisect --log info")).1.matches("<a thread").count();
+    assert!((1..=2).contains(&delays("target/small.toml")) && delays(&plan) > 2, "{}", delays(&plan));
+    let (status, text) = folder.run(&["enter", "target/small.toml", "-c", ":wait 5s", "-c", "cat result"]);
+    expect((status, text), 0, &["done"]);
+    let confirm = format!("confirm target/small.toml --old {} --runs 40", old.root().display());
+    folder.write("check.sh", &FLAKY.replace("0.02", "0.03"));
+    expect(run(&folder, &confirm), 1, &["not fixed"]);
+    folder.write("check.sh", &FLAKY.replace("sleep 0.02", "wait"));
+    expect(run(&folder, &confirm), 0, &["fixed:"]);
+    expect(test(&folder, "", "sh check.sh"), 0, &["the test passes with 20 seeds"]);
+}
+
+#[test]
+fn a_test_that_always_fails_says_whether_the_simulation_is_the_cause() {
+    let folder = project("");
+    for (options, line, status, text) in [
+        ("", "cat input", 0, "the test passes with 2 seeds"),
+        ("", "echo '--- FAIL: TestIt (0s)'; exit 1", 1, "and on the real kernel"),
+        ("", "echo '--- FAIL: TestIt (0s)'; exit 1", 1, "fingerprint: test-passes/fails/TestIt"),
+        ("", "kill -SEGV $$", 1, "is ended by a signal"),
+        ("--timeout 100ms", "sleep 1d", 1, "has not ended after 100ms"),
+        ("", "[ $(uname -r) != 6.1.0-reenact ]", 3, "it passes on the real kernel"),
+        ("", "echo > /usr/file", 3, "can write only to its project"),
+        ("", "no-such-program", 3, "the test cannot start a program"),
+        ("", "", 2, "would check nothing"),
+    ] {
+        expect(test(&folder, &format!("--seeds 1..2 {options}"), line), status, &[text]);
+    }
+}
+
+#[test]
+fn a_test_sees_its_project_its_tools_and_only_the_variables_that_it_may_share() {
+    let (folder, tools) = (project(""), Folder::new(""));
+    folder.write("venv/pyvenv.cfg", "");
+    folder.write("venv/lib/module", "module");
+    folder.write("target/reenact/earlier.toml", "reenact = 1\n");
+    tools.write("data", "tool");
+    let line = format!(
+        "set -e; [ $PWD = {} ]; [ $(cat venv/lib/module $TOOLS/data) = moduletool ]; [ -z \"$SECRET\" ]; \
+         [ ! -e target/reenact ]; rm input; mkdir new; touch ~/a /tmp/b; [ /tmp/b -nt check.sh ]",
+        folder.root().canonicalize().unwrap().display()
+    );
+    let mut command = folder.command(&["test", "--seed", "1", "--env", "TOOLS", "--", &line]);
+    // The copy keeps the times of files.
+    command.env("TOOLS", tools.root()).env("SECRET", "hunter2").env_remove("REENACT_DATE");
+    expect(Folder::finish(&mut command), 0, &["passes"]);
+    assert!(folder.path("input").exists() && !folder.path("new").exists());
+    expect(test(&folder, "--env MISSING", "true"), 2, &["--env MISSING=VALUE"]);
+}
+
+#[test]
+fn with_a_system_the_test_runs_after_the_faults() {
+    let client = "[client]\nsetup = '/here/keeper set db k v'\n[run]\ntime = '2s'\nfaults = ['kill']\nwithout = ['aimed-faults']\n";
+    let system = |switch: &str| format!("[node.db]\ncommand = '/here/keeper serve log {switch}'\n{client}");
+    let (folder, line) = (Folder::new(""), "[ $(./keeper get db k) = v ] && echo written > file");
+    folder.write("system.toml", &system("").replace("[client]", "[client]\nverify = 'true'"));
+    expect(test(&folder, "system.toml --seeds 1..3", line), 0, &["3 runs: 3 pass"]);
+    folder.write("system.toml", &system("--loses").replace("[client]", "[client]\nverify = 'true'"));
+    expect(test(&folder, "system.toml --seeds 1..3", line), 1, &["test-passes/fails", "passes without faults"]);
+    folder.write(
+        "system.toml",
+        "[node.db]\ncommand = '/here/keeper serve log --loses'\n[run]\ntime = '1s'\nfaults = []\n",
+    );
+    expect(test(&folder, "system.toml --seed 1", "true"), 3, &["never talked to a machine"]);
+    // The operations of a client do not make up for a test that fails, or for one that asks no machine.
+    folder.write("system.toml", &format!("[node.db]\ncommand = '/here/keeper serve log'\n{CLIENT}faults = []\n"));
+    expect(test(&folder, "system.toml --seed 1", "false"), 1, &["test-passes/fails"]);
+    expect(test(&folder, "system.toml --seed 1", "true"), 3, &["never talked to a machine"]);
+}
+
+#[test]
+fn the_table_refuses_what_only_a_system_has() {
+    let folder = Folder::new("[test]\ncommand = 'true'\n[run]\nfaults = ['kill']\n");
+    expect(run(&folder, "run system.toml"), 2, &["4:", "`faults` needs a system"]);
+    folder.write_plan("[test]\ncommand = 'true'\n", "{ at = '1s', do = 'kill', node = 'test' }");
+    expect(run(&folder, "replay plan.toml"), 2, &["steps need a system"]);
+    folder.write("system.toml", &folder.run(&["test", "--print", "--", "test", "a b", "=", "a b"]).1);
+    expect(run(&folder, "fuzz system.toml --seeds 1..6 --corpus target/c"), 0, &["6 pass"]);
+}
+
+/// Tests a project whose `file` has a race that `fix` removes. `compiler` counts the calls of the tool.
+fn compiled_once(folder: &Folder, tool: &str, (file, racy, sound): (&str, &str, &str), case: &str) {
+    let path = format!("{}/../../target/tools/bin:{}", env!("CARGO_MANIFEST_DIR"), std::env::var("PATH").unwrap());
+    folder
+        .write(&format!("bin/{tool}"), &format!("#!/bin/sh\necho >> target/calls\nPATH='{path}' exec {tool} \"$@\"\n"));
+    crate::functions::compile(folder, "chmod", &["+x", &format!("bin/{tool}")]);
+    let test = || {
+        let mut command = folder.command(&["test", "--seeds", "1..12", "--", &format!("bin/{tool}"), "test"]);
+        for name in ["RUSTC_WRAPPER", "CARGO_TARGET_DIR", "RUSTFLAGS"] {
+            command.env_remove(name);
+        }
+        Folder::finish(command.env("CGO_ENABLED", "0"))
+    };
+    expect(test(), 1, &["the test is flaky", &format!("fingerprint: test-passes/fails/{case}")]);
+    assert_eq!(fs::read_to_string(folder.path("target/calls")).unwrap(), "\n");
+    let text = fs::read_to_string(folder.path(file)).unwrap();
+    folder.write(file, &text.replace(racy, sound));
+    expect(test(), 0, &["the test passes with 12 seeds"]);
+    folder.write(file, &text.replace(racy, "a mistake"));
+    expect(test(), 2, &["cannot compile the tests"]);
+}
+
+#[test]
+#[ignore = "slow: it compiles a crate"]
+fn cargo_test_is_compiled_once() {
+    let (folder, racy) = (Folder::new(""), "std::thread::sleep(std::time::Duration::from_millis(5));");
+    folder.write("Cargo.toml", "[package]\nname = 'a'\nedition = '2021'\n[workspace]\n");
+    let source = format!(
+        "#[test]\nfn saves() {{\nlet job = std::thread::spawn(|| std::fs::write(\"saved\", \"1\"));\n{racy}\n\
+         assert_eq!(std::fs::read(\"saved\").unwrap(), b\"1\");\n}}\n"
+    );
+    folder.write("src/lib.rs", &source);
+    compiled_once(&folder, "cargo", ("src/lib.rs", racy, "job.join().unwrap().unwrap();"), "saves");
+}
+
+#[test]
+#[ignore = "night: it compiles the library of Go"]
+fn go_test_is_compiled_once() {
+    let (folder, racy) = (Folder::new(""), "time.Sleep(5 * time.Millisecond)");
+    folder.write("go.mod", "module a\ngo 1.22\n");
+    let source = format!(
+        "package a\nimport (\"os\"; \"testing\"; \"time\")\nvar _ = time.Now\nfunc TestSaves(t *testing.T) {{\n\
+         done := make(chan error, 1)\ngo func() {{ done <- os.WriteFile(\"saved\", nil, 0o600) }}()\n{racy}\n\
+         if _, err := os.Stat(\"saved\"); err != nil {{ t.Fatal(err) }}\n}}\n"
+    );
+    folder.write("a_test.go", &source);
+    compiled_once(&folder, "go", ("a_test.go", racy, "<-done"), "TestSaves");
+}

@@ -1,0 +1,27 @@
+//! A long run says what it does, and a signal ends it.
+
+use std::{
+    io::{BufRead as _, BufReader},
+    process::{Command, Stdio},
+};
+
+use crate::folder::Folder;
+
+/// Its server makes calls without end, so a run would last until its timeout.
+const BUSY: &str = "[node.db]\ncommand = 'sleep 3; exec dd if=/dev/zero of=/dev/null bs=1'\n[run]\ntime = '10h'\n";
+
+#[test]
+fn progress_names_the_phase_and_the_program_and_a_signal_ends_each_phase() {
+    for (more, phase) in [("", "a recording run is in the faults"), ("faults = []\n", "seed 3 is in the faults")] {
+        let folder = Folder::new(&format!("{BUSY}{more}without = ['early-ends']\n"));
+        let mut command = folder.command(&["run", "system.toml", "--seed", "3", "--run-timeout", "1h"]);
+        command.env("REENACT_PROGRESS", "200ms").stdout(Stdio::null()).stderr(Stdio::piped());
+        let mut child = command.spawn().expect("the program starts");
+        let mut lines = BufReader::new(child.stderr.take().expect("it is a pipe")).lines().map_while(Result::ok);
+        let line = lines.find(|line| line.contains("busiest is `dd` on `db`")).expect("a line names the program");
+        assert!(line.contains(phase) && line.contains("s of simulated time"), "{line}");
+        Command::new("kill").args(["-INT", &child.id().to_string()]).status().expect("the test needs `kill`");
+        lines.for_each(drop);
+        assert_eq!(child.wait().expect("the program was started").code(), Some(130));
+    }
+}
