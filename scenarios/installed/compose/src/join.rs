@@ -1,6 +1,7 @@
 //! Joins files and services: override files, `include` and `extends`.
 //!
-//! Each value keeps its place, so a relative path can begin at the folder of its own file.
+//! The order of the steps is that of Compose's loader, because it decides which value wins. Each document first gets
+//! its included files, then its services get those that they extend, and then it changes the documents before it.
 
 use std::{
     collections::BTreeSet,
@@ -8,10 +9,12 @@ use std::{
 };
 
 use crate::{
-    EXTENSION, Error, Map, Node, Value, clean,
+    Error, Map, NO_FILE, Node, Place, Value, clean, forms,
+    merge::{Tags, merge},
+    mounts::VALUE,
+    paths,
     scope::{Scope, Sources},
-    text_of, variables,
-    yaml::{self, Tag},
+    text_of, variables, yaml,
 };
 
 /// The files that Compose reads unasked.
@@ -34,10 +37,21 @@ pub struct Reader<'a> {
     pub reads: usize,
 }
 
+/// The things that the files of a project share. An included file begins a project of its own.
+#[derive(Clone, Copy)]
+pub struct Level<'a> {
+    /// The folder at which relative paths begin, also those of an override file in another folder.
+    pub folder: &'a Path,
+    pub scope: &'a Scope,
+    /// The number of projects around it.
+    pub depth: usize,
+}
+
 /// The files that change a compose file: the others in `COMPOSE_FILE` if it is the first there, or its override file.
 pub fn further_files(path: &Path, scope: &Scope) -> Vec<PathBuf> {
-    let listed = scope.values.get("COMPOSE_FILE").map_or("", String::as_str);
-    let mut listed = listed.split(':').map(|name| path.with_file_name("").join(name));
+    let variable = |name: &str| scope.values.get(name).map(String::as_str).filter(|value| !value.is_empty());
+    let listed = variable("COMPOSE_FILE").unwrap_or_default().split(variable("COMPOSE_PATH_SEPARATOR").unwrap_or(":"));
+    let mut listed = listed.map(|name| path.with_file_name("").join(name));
     if listed.next().is_some_and(|first| clean(&first) == clean(path)) {
         return listed.collect();
     }
@@ -47,168 +61,136 @@ pub fn further_files(path: &Path, scope: &Scope) -> Vec<PathBuf> {
 
 impl Reader<'_> {
     /// The first file with the changes of the others, and with all that they name.
-    pub fn files(&mut self, paths: &[PathBuf], scope: &Scope, depth: usize) -> Result<Node, Error> {
-        let mut whole = self.whole(&paths[0], scope, depth)?;
-        for path in &paths[1..] {
-            let more = self.whole(path, scope, depth)?;
-            // Its paths would begin at the first file.
-            if clean(&path.with_file_name("")) != clean(&paths[0].with_file_name("")) {
-                return Err(more.error(format!("an override file must lie beside {}; move it", paths[0].display())));
+    pub fn files(&mut self, paths: &[PathBuf], level: Level<'_>) -> Result<Node, Error> {
+        let mut whole = Node::new(Place::new(&paths[0], 1, 1), Value::Map(Map::new()));
+        for path in paths {
+            for (mut document, tags) in self.documents(path, level.scope)? {
+                for item in document.remove("include").as_ref().map_or(Ok(&[][..]), Node::items)? {
+                    add_included(&mut document, self.included(item, level)?, &tags);
+                }
+                let written = document.clone();
+                for (name, service) in document.entries_mut("services") {
+                    *service = self.extended((&written, &tags), name, level, 0)?;
+                }
+                change(&mut whole, &document, &tags);
             }
-            merge(&mut whole, &more, &mut Vec::new());
         }
+        fill_in_variables(&mut whole, level.scope);
         Ok(whole)
     }
 
-    fn plain(&mut self, path: &Path, scope: &Scope) -> Result<Node, Error> {
-        let mut file = yaml::parse(&text_of(path)?, path)?;
+    /// The documents of a file, with the values of their variables.
+    fn documents(&mut self, path: &Path, scope: &Scope) -> Result<Vec<(Node, Tags)>, Error> {
         self.reads += 1;
         if self.reads > READS_MAX {
-            return Err(file.error(format!("`extends` and `include` read more than {READS_MAX} files; use fewer")));
+            let problem = format!("`extends` and `include` read more than {READS_MAX} files; use fewer");
+            return Err(Place::new(path, 1, 1).error(problem));
         }
-        variables::replace_all(&mut file, scope, &mut self.unset, variables::Within::default())?;
-        Ok(file)
-    }
-
-    fn whole(&mut self, path: &Path, scope: &Scope, depth: usize) -> Result<Node, Error> {
-        let written = self.plain(path, scope)?;
-        let mut file = written.clone();
-        for (name, service) in table(&mut file, "services").into_iter().flatten() {
-            if service.get("extends").is_some() {
-                *service = self.extended(&written, name, scope, 0)?;
-            }
-        }
-        for item in written.get("include").map_or(Ok(&[][..]), Node::items)? {
-            if depth >= DEPTH_MAX {
-                return Err(item.error("files include each other in a circle; remove one `include`"));
-            }
-            let included = self.included(item, scope, depth + 1)?;
-            add_included(&mut file, included)?;
-        }
-        Ok(file)
+        let prepare = |mut document: Node| {
+            document.map()?;
+            let tags = Tags::take(&mut document);
+            variables::replace_all(&mut document, scope, &mut self.unset, variables::Within::default())?;
+            Ok((document, tags))
+        };
+        yaml::parse(&text_of(path)?, path)?.into_iter().map(prepare).collect()
     }
 
     /// A service of a file, on top of the one that it extends.
-    fn extended(&mut self, file: &Node, name: &str, scope: &Scope, depth: usize) -> Result<Node, Error> {
-        let own = &file.get("services").expect("the caller has found the service").map()?[name];
-        let Some(extends) = own.get("extends") else { return Ok(own.clone()) };
+    fn extended(&mut self, file: (&Node, &Tags), name: &str, level: Level<'_>, depth: usize) -> Result<Node, Error> {
+        let mut own = file.0.get("services").expect("the caller has found the service").map()?[name].clone();
+        let Some(extends) = own.remove("extends") else { return Ok(own) };
         if depth >= DEPTH_MAX {
             return Err(extends.error("services extend each other in a circle; remove one `extends`"));
         }
-        let base = extends.get("service").unwrap_or(extends).text()?;
-        let other = extends.get("file").map(|name| self.plain(&existing(name)?, scope)).transpose()?;
-        let file = other.as_ref().unwrap_or(file);
-        if !file.get("services").map(Node::map).transpose()?.is_some_and(|all| all.contains_key(base)) {
-            return Err(extends.error(format!("{} has no service `{base}`", file.place.file.display())));
+        let base = extends.get("service").unwrap_or(&extends).text()?;
+        let other = extends.get("file").map(|name| self.file_of_bases(name, level)).transpose()?;
+        let bases = other.as_ref().map_or(file, |(node, tags)| (node, tags));
+        if !bases.0.get("services").map(Node::map).transpose()?.is_some_and(|all| all.contains_key(base)) {
+            return Err(extends.error(format!("{} has no service `{base}`", bases.0.place.file.display())));
         }
-        let mut service = self.extended(file, base, scope, depth + 1)?;
-        merge(&mut service, own, &mut vec!["services", name]);
-        Ok(Node::new(own.place.clone(), service.value))
+        let mut service = self.extended(bases, base, level, depth + 1)?;
+        file.1.clear(&mut service, &["services", name]);
+        merge(&mut service, &own, &mut vec!["services", name]);
+        Ok(Node::new(own.place, service.value))
+    }
+
+    /// The file that `extends` names. Compose does not follow its `include`.
+    fn file_of_bases(&mut self, name: &Node, level: Level<'_>) -> Result<(Node, Tags), Error> {
+        let path = existing(name, level.folder)?;
+        let (mut whole, mut last_tags) = (Node::new(Place::new(&path, 1, 1), Value::Map(Map::new())), Tags::default());
+        for (document, tags) in self.documents(&path, level.scope)? {
+            change(&mut whole, &document, &tags);
+            last_tags = tags;
+        }
+        paths::move_out(&mut whole, &path.with_file_name(""), level.folder);
+        Ok((whole, last_tags))
     }
 
     /// The project behind an item of `include`. The variables of the including one count before its own.
-    fn included(&mut self, item: &Node, outer: &Scope, depth: usize) -> Result<Node, Error> {
-        if let Some(folder) = item.get("project_directory") {
-            return Err(folder.error("`project_directory` is not supported; begin paths at the included file"));
+    fn included(&mut self, item: &Node, outer: Level<'_>) -> Result<Node, Error> {
+        if outer.depth >= DEPTH_MAX {
+            return Err(item.error("files include each other in a circle; remove one `include`"));
         }
-        let all = |node: &Node| node.items()?.iter().map(existing).collect::<Result<Vec<_>, _>>();
+        let all = |node: &Node| -> Result<Vec<_>, _> {
+            node.items()?.iter().map(|name| existing(name, outer.folder)).collect()
+        };
         let paths = all(item.get("path").unwrap_or(item))?;
         let first = paths.first().ok_or_else(|| item.error("name a file in `path`"))?;
-        let files = item.get("env_file").map_or_else(|| Ok(vec![first.with_file_name(".env")]), all)?;
-        let scope = self.sources.scope(&files, outer, &mut self.unset)?;
-        self.files(&paths, &scope, depth)
+        let folder = item.text_of("project_directory")?.map_or(first.with_file_name(""), |own| outer.folder.join(own));
+        let files = item.get("env_file").map(all).transpose()?.filter(|files| !files.is_empty());
+        let files = files.unwrap_or_else(|| vec![folder.join(".env")]);
+        let scope = self.sources.scope(&files, outer.scope, &mut self.unset)?;
+        let mut project = self.files(&paths, Level { folder: &folder, scope: &scope, depth: outer.depth + 1 })?;
+        paths::move_out(&mut project, &folder, outer.folder);
+        Ok(project)
     }
 }
 
 /// The file that a value names.
-fn existing(name: &Node) -> Result<PathBuf, Error> {
-    let path = name.place.file.with_file_name("").join(name.text()?);
+fn existing(name: &Node, folder: &Path) -> Result<PathBuf, Error> {
+    let path = folder.join(name.text()?);
     let missing = || name.error(format!("there is no file {}; correct the path", path.display()));
-    if path.is_file() { Ok(path) } else { Err(missing()) }
+    if path.is_file() || path == Path::new(NO_FILE) { Ok(path) } else { Err(missing()) }
 }
 
-fn table<'a>(file: &'a mut Node, key: &str) -> Option<&'a mut Map> {
-    let Value::Map(top) = &mut file.value else { return None };
-    if let Value::Map(table) = &mut top.get_mut(key)?.value { Some(table) } else { None }
+/// Changes the earlier documents by a further one.
+fn change(whole: &mut Node, document: &Node, tags: &Tags) {
+    tags.clear(whole, &[]);
+    merge(whole, document, &mut Vec::new());
+    whole.entries_mut("services").for_each(|(_, service)| forms::normalize(service));
 }
 
-fn add_included(file: &mut Node, included: Node) -> Result<(), Error> {
-    let (Value::Map(top), Value::Map(more)) = (&mut file.value, included.value) else { return Ok(()) };
-    for (key, mut node) in more.into_iter().filter(|(key, _)| !["name", "include"].contains(&&key[..])) {
-        if let Some(own) = top.get(&key) {
-            let twice = node.map().ok().and_then(|all| all.iter().find(|(name, _)| own.get(name).is_some()));
-            if let Some((name, service)) = twice.filter(|_| key == "services") {
-                return Err(service.error(format!("the including file has a service `{name}`, too; rename one")));
-            }
-            merge(&mut node, own, &mut vec![&key]);
-        }
-        top.insert(key, node);
-    }
-    Ok(())
-}
-
-/// Changes a value by a later one, by the rules of Compose. `path` has the keys that lead to both.
-fn merge<'a>(node: &mut Node, more: &'a Node, path: &mut Vec<&'a str>) {
-    let of_service = if path.first() == Some(&"services") { path.get(2..).unwrap_or_default() } else { &[] };
-    let is_replaced = matches!(of_service, ["command" | "entrypoint"] | ["healthcheck", "test"]);
-    if more.tag != Tag::None || is_replaced {
-        return *node = if more.tag == Tag::Reset { Node::new(more.place.clone(), Value::Null) } else { more.clone() };
-    }
-    if let [key @ ("environment" | "depends_on" | "networks" | "labels")] = of_service {
-        let (mut own, others, is_list) = (as_map(node), as_map(more), matches!(node.value, Value::List(_)));
-        for (name, other) in others {
-            match own.get_mut(&name).filter(|_| *key != "environment") {
-                // Compose resets no item of a list.
-                _ if other.tag == Tag::Reset && is_list => {}
-                _ if other.tag == Tag::Reset => drop(own.remove(&name)),
-                Some(known) => merge(known, &other, &mut Vec::new()),
-                None => drop(own.insert(name, other)),
+/// Adds an included project. The values of the document win, and so do those of the projects that it included earlier.
+fn add_included(document: &mut Node, mut included: Node, tags: &Tags) {
+    included.remove("name");
+    for table in ["services", "volumes", "networks", "secrets", "configs"] {
+        for (name, entry) in included.entries_mut(table) {
+            if document.get(table).and_then(|own| own.map().ok()).is_some_and(|own| own.contains_key(name)) {
+                tags.clear(entry, &[table, name]);
             }
         }
-        return node.value = if *key == "environment" { as_list(own) } else { Value::Map(own) };
     }
-    if let (["env_file" | "tmpfs"], Value::Text(_)) = (of_service, &node.value) {
-        node.value = Value::List(vec![node.clone()]);
-    }
-    match (&mut node.value, &more.value) {
-        (_, Value::Null) => {}
-        (Value::Map(own), Value::Map(others)) => {
-            for (key, other) in others {
-                path.push(key);
-                match own.get_mut(key) {
-                    _ if other.tag == Tag::Reset => drop(own.remove(key)),
-                    Some(known) => merge(known, other, path),
-                    None => drop(own.insert(key.clone(), other.clone())),
-                }
-                path.pop();
+    merge(&mut included, document, &mut Vec::new());
+    document.value = included.value;
+}
+
+/// Gives their values to the variables that are only named, because an including project does not know those of this
+/// one. Compose does that for an `environment` that is a list, but not for a map.
+fn fill_in_variables(project: &mut Node, scope: &Scope) {
+    for (_, service) in project.entries_mut("services") {
+        for item in service.items_mut("environment") {
+            if let Value::Text(name) = &mut item.value
+                && let Some(value) = scope.shown.get(name)
+            {
+                *name = format!("{name}={value}");
             }
         }
-        (Value::List(items), _) if !path.contains(&EXTENSION) => {
-            items.extend(more.items().unwrap_or_default().iter().cloned());
-        }
-        _ => node.clone_from(more),
     }
-}
-
-/// Variables as a list, as Compose has them once it has joined two.
-fn as_list(all: Map) -> Value {
-    let item = |(name, node): (String, Node)| match &node.value {
-        Value::Null => Node::new(node.place, Value::Text(name)),
-        Value::Text(text) | Value::Literal(text) => {
-            Node::new(node.place.clone(), Value::Text(format!("{name}={text}")))
+    for table in ["secrets", "configs"] {
+        for (_, file) in project.entries_mut(table) {
+            if let Some(value) = file.get("environment").and_then(|name| scope.shown.get(name.text().ok()?)) {
+                file.insert(VALUE, Value::Text(value.clone()));
+            }
         }
-        _ => node,
-    };
-    Value::List(all.into_iter().map(item).collect())
-}
-
-/// The entries of a key that may be a map, or a list of `NAME=VALUE` and `NAME`.
-fn as_map(node: &Node) -> Map {
-    let entry = |item: &Node| {
-        let text = item.text().ok()?;
-        let (name, value) =
-            text.split_once('=').map_or((text, Value::Null), |(name, it)| (name, Value::Text(it.into())));
-        Some((name.to_owned(), Node::new(item.place.clone(), value)))
-    };
-    node.map().cloned().unwrap_or_else(|_| node.items().unwrap_or_default().iter().filter_map(entry).collect())
+    }
 }

@@ -9,6 +9,9 @@
 //! | `variables` | `${VARIABLE}`, and files of variables |
 //! | `scope` | the variables of a file, and the references that keep their values out of plans |
 //! | `join` | override files, `include` and `extends` |
+//! | `merge` | how a later value changes an earlier one; `!reset` and `!override` |
+//! | `forms` | the lists and maps in which a key can be written |
+//! | `paths` | the relative paths of included and extended files |
 //! | `keys` | all keys of a service: read, ignored or refused |
 //! | `service` | reads a service |
 //! | `mounts` | volumes, bind mounts, secrets and configs |
@@ -16,9 +19,12 @@
 
 #![doc(hidden)]
 
+mod forms;
 mod join;
 mod keys;
+mod merge;
 mod mounts;
+mod paths;
 mod scope;
 mod service;
 mod variables;
@@ -47,6 +53,9 @@ pub const EXTENSION: &str = "x-reenact";
 
 /// The longest compose file or file of variables.
 const BYTES_MAX: u64 = 1 << 20;
+
+/// The path that stands for no file of variables.
+const NO_FILE: &str = "/dev/null";
 
 /// The meaning of a compose file.
 #[derive(Clone, Debug)]
@@ -114,16 +123,19 @@ fn read_with(path: &Path, sources: &Sources<'_>) -> Result<Project, Error> {
     let overrides = join::further_files(path, &scope);
     let paths = [&[path.to_owned()], &overrides[..]].concat();
     let written = paths.iter().map(|path| yaml::parse(&text_of(path)?, path)).collect::<Result<Vec<_>, _>>()?;
-    let written_name = written.iter().rev().find_map(|file| file.get("name"));
+    let written_name = written.iter().flatten().rev().find_map(|file| file.get("name"));
     let is_named = written_name.is_some() || scope.values.contains_key("COMPOSE_PROJECT_NAME");
     let name = project_name(written_name, folder, &scope.values)?;
     for all in [&mut scope.values, &mut scope.shown] {
         all.insert("COMPOSE_PROJECT_NAME".to_owned(), name.clone());
     }
-    let file = reader.files(&paths, &scope, 0)?;
+    let file = reader.files(&paths, join::Level { folder: &path.with_file_name(""), scope: &scope, depth: 0 })?;
+    if written.iter().all(Vec::is_empty) {
+        return Err(file.error("the file is empty; it needs the key `services`"));
+    }
     for (key, node) in file.map()? {
         match &key[..] {
-            "version" | "name" | "services" | "networks" | "volumes" | "secrets" | "configs" | "include" => {}
+            "version" | "name" | "services" | "networks" | "volumes" | "secrets" | "configs" => {}
             "models" => return Err(node.error(format!("`{key}` is not supported; {}", keys::FLATTEN))),
             key if file.get(EXTENSION).is_none() && is_typo(key) => {
                 return Err(node.error(format!("unknown key `{key}`; did you mean `{EXTENSION}`?")));

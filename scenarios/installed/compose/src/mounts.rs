@@ -7,6 +7,9 @@ use std::{
 
 use crate::{Context, Error, Node, Place, Service, Value, clean};
 
+/// The key under which a secret or a config gets the value of the variable that its `environment` names.
+pub const VALUE: &str = "x-#value";
+
 /// Something that a service sees at a path.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -44,21 +47,25 @@ pub fn read(service: &Node, context: &mut Context<'_>) -> Result<Vec<Mount>, Err
     let items = |key| service.get(key).map_or(Ok(&[][..]), Node::items);
     let mut mounts = Vec::new();
     for item in items("volumes")? {
-        mounts.push(if matches!(item.value, Value::Map(_)) { long(item, context)? } else { short(item, context)? });
+        // Only an item with a mistake still has the short form.
+        if !matches!(item.value, Value::Map(_)) {
+            parts(item)?;
+        }
+        mounts.push(long(item, context)?);
     }
     for item in items("tmpfs")? {
         mounts.push(mount(item, Source::Memory, item.text()?.split(':').next().unwrap_or_default(), false)?);
     }
-    for (key, folder) in [("secrets", "/run/secrets"), ("configs", "/")] {
+    for key in ["secrets", "configs"] {
         for item in items(key)? {
             let name = item.get("source").unwrap_or(item).text()?;
-            let target = Path::new(folder).join(item.text_of("target")?.as_deref().unwrap_or(name));
+            let target = target(key, item).ok_or_else(|| item.error("expected a path in `target`"))?;
             let source = file(declared(key, name, item, context)?, context)?;
             // Compose mounts a file as it is. The service's own user gets one with a text.
             let mode = item.get("mode").filter(|_| matches!(source, Source::Text(_))).map(mode).transpose()?;
             let unused = ["uid", "gid", "mode"].into_iter().filter(|key| *key != "mode" || mode.is_none());
             context.ignored.extend(unused.filter(|own| item.get(own).is_some()).map(|own| format!("{key}.{own}")));
-            mounts.push(Mount { mode, ..mount(item, source, &target.to_string_lossy(), true)? });
+            mounts.push(Mount { mode, ..mount(item, source, &target, true)? });
         }
     }
     // Of two mounts at one path, the later one counts.
@@ -76,19 +83,46 @@ fn mode(node: &Node) -> Result<u32, Error> {
     mode.ok_or_else(|| node.error("expected a mode such as 0755"))
 }
 
-fn short(item: &Node, context: &mut Context<'_>) -> Result<Mount, Error> {
-    let (source, target, options) = match item.text()?.split(':').collect::<Vec<_>>()[..] {
-        [target] => return mount(item, Source::Volume(None), target, false),
-        [source, target] if !source.is_empty() => (source, target, ""),
-        [source, target, options] if !source.is_empty() => (source, target, options),
-        _ => return Err(item.error("expected `SOURCE:TARGET` or `SOURCE:TARGET:ro`")),
-    };
-    let is_read_only = options.split(',').any(|option| option == "ro");
-    if source.starts_with(['.', '/', '~']) {
-        mount(item, Source::Path(context.path(item, source)), target, is_read_only)
-    } else {
-        volume(item, source, target, is_read_only, context)
+/// The path at which an item of `volumes`, `secrets` or `configs` is mounted. `None` if the item has a mistake.
+pub fn target(key: &str, item: &Node) -> Option<String> {
+    let written = item.text_of("target").ok()?;
+    if key == "volumes" {
+        return written.or_else(|| Some(parts(item).ok()?.1.to_owned()));
     }
+    let name = item.get("source").unwrap_or(item).text().ok()?;
+    let folder = Path::new(if key == "secrets" { "/run/secrets" } else { "/" });
+    Some(folder.join(written.as_deref().unwrap_or(name)).to_string_lossy().into_owned())
+}
+
+/// The source and the target of a mount in the short form, and whether it is read-only.
+fn parts(item: &Node) -> Result<(Option<&str>, &str, bool), Error> {
+    match item.text()?.split(':').collect::<Vec<_>>()[..] {
+        [target] => Ok((None, target, false)),
+        [source, target] if !source.is_empty() => Ok((Some(source), target, false)),
+        [source, target, options] if !source.is_empty() => {
+            Ok((Some(source), target, options.split(',').any(|option| option == "ro")))
+        }
+        _ => Err(item.error("expected `SOURCE:TARGET` or `SOURCE:TARGET:ro`")),
+    }
+}
+
+/// Gives an item of `volumes` the long form, in which the source of a bind mount can be any path.
+pub fn spell_out(item: &mut Node) {
+    let Ok((source, target, is_read_only)) = parts(item) else { return };
+    let mut long = Node::new(item.place.clone(), Value::Null);
+    let kind = if source.is_some_and(|source| source.starts_with(['.', '/', '~'])) { "bind" } else { "volume" };
+    let (target, is_read_only) = (clean(Path::new(target)), is_read_only.to_string());
+    let texts =
+        [("type", Some(kind)), ("source", source), ("target", target.to_str()), ("read_only", Some(&is_read_only))];
+    for (key, text) in texts {
+        long.insert(key, text.map_or(Value::Null, |text| Value::Text(text.to_owned())));
+    }
+    *item = long;
+}
+
+/// Whether the flags `o` of a volume make it a bind mount.
+pub fn binds(flags: &str) -> bool {
+    flags.split(',').any(|flag| ["bind", "rbind"].contains(&flag.trim()))
 }
 
 fn long(item: &Node, context: &mut Context<'_>) -> Result<Mount, Error> {
@@ -99,7 +133,7 @@ fn long(item: &Node, context: &mut Context<'_>) -> Result<Mount, Error> {
     let source = match (item.text_of("type")?.as_deref(), item.text_of("source")?) {
         (Some("volume"), Some(name)) => return volume(item, &name, &target, is_read_only, context),
         (Some("volume"), None) => Source::Volume(None),
-        (Some("bind"), Some(path)) => Source::Path(context.path(item, &path)),
+        (Some("bind"), Some(path)) => Source::Path(context.path(&path)),
         (Some("tmpfs"), _) => Source::Memory,
         _ => return Err(item.error("a mount needs the `type` `volume` or `tmpfs`, or `bind` with a `source`")),
     };
@@ -149,10 +183,10 @@ fn volume(
     }
     let (place, option) = (options.unwrap_or(declared), |key| options.map_or(Ok(None), |all| all.text_of(key)));
     let (kind, device, flags) = (option("type")?, option("device")?, option("o")?.unwrap_or_default());
+    let is_bind = binds(&flags);
     let flags: Vec<&str> = flags.split(',').map(str::trim).filter(|flag| !flag.is_empty()).collect();
-    let is_bind = flags.contains(&"bind") || flags.contains(&"rbind");
     let source = match (kind.as_deref(), device.filter(|device| !device.is_empty())) {
-        (_, Some(device)) if is_bind => Source::Path(context.path(place, &device)),
+        (_, Some(device)) if is_bind => Source::Path(context.path(&device)),
         _ if is_bind => return Err(place.error(format!("the volume `{name}` binds nothing; give it a `device`"))),
         (Some("tmpfs" | "ramfs"), _) => Source::Memory,
         (None, None) if flags.is_empty() => Source::Volume(Some(name.to_owned())),
@@ -184,11 +218,11 @@ pub fn refuse_shared_memory(services: &[Service]) -> Result<(), Error> {
 /// The source of a secret or a config.
 fn file(declared: &Node, context: &Context<'_>) -> Result<Source, Error> {
     match (declared.text_of("file")?, declared.text_of("content")?, declared.text_of("environment")?) {
-        (Some(file), ..) => Ok(Source::Path(context.path(declared, &file))),
+        (Some(file), ..) => Ok(Source::Path(context.path(&file))),
         (_, Some(text), _) => Ok(Source::Text(text)),
         (.., Some(name)) => {
-            let text = context.shown.get(&name).ok_or_else(|| declared.error(format!("set the variable `{name}`")));
-            Ok(Source::Text(text?.clone()))
+            let missing = || declared.error(format!("set the variable `{name}`"));
+            declared.text_of(VALUE)?.map(Source::Text).ok_or_else(missing)
         }
         _ => Err(declared.error("only Docker has its contents; give it the key `file`")),
     }
@@ -201,13 +235,11 @@ pub fn declared<'a>(table: &str, name: &str, user: &Node, context: &Context<'a>)
 }
 
 impl Context<'_> {
-    /// A path of this computer, with `~` for the home folder.
-    /// A relative one begins at the file of the value `from`, and the result at the folder of the project.
-    pub fn path(&self, from: &Node, written: &str) -> PathBuf {
-        let own = from.place.file.with_file_name("");
+    /// A path of this computer, with `~` for the home folder. A relative one begins at the folder of the project.
+    pub fn path(&self, written: &str) -> PathBuf {
         match (written.strip_prefix('~'), self.variables.get("HOME")) {
             (Some(rest), Some(home)) => clean(&Path::new(home).join(rest.trim_start_matches('/'))),
-            _ => clean(&own.strip_prefix(self.folder).unwrap_or(&own).join(written)),
+            _ => clean(Path::new(written)),
         }
     }
 }

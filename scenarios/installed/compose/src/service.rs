@@ -3,10 +3,11 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::Ipv4Addr,
+    path::Path,
 };
 
 use crate::{
-    Context, EXTENSION, Error, Mount, Node, Place, Value, Variables,
+    Context, EXTENSION, Error, Mount, NO_FILE, Node, Place, Value, Variables,
     keys::{Use, use_of},
     mounts, variables, words,
 };
@@ -240,13 +241,13 @@ fn environment(service: &Node, context: &mut Context<'_>) -> Result<Variables, E
             if let Some(format) = item.get("format") {
                 return Err(format.error("`format` is not supported; put values with `$` in single quotes"));
             }
-            let path = context.folder.join(context.path(item, item.get("path").unwrap_or(item).text()?));
+            let path = context.folder.join(context.path(item.get("path").unwrap_or(item).text()?));
             if path.is_file() {
                 let before = all.clone();
                 variables::read_file(&path, &outer, &mut all, &mut context.unset)?;
                 let new = all.iter().filter(|(name, value)| before.get(*name) != Some(value));
                 shown.extend(new.map(|(name, value)| (name.clone(), context.sources.of_file(name, value, &path))));
-            } else if item.flag("required")? != Some(false) {
+            } else if item.flag("required")? != Some(false) && path != Path::new(NO_FILE) {
                 return Err(item.error(format!("there is no file {}; create it, or correct its path", path.display())));
             }
         }

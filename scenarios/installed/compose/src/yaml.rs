@@ -93,6 +93,40 @@ impl Node {
         map.get(key).filter(|node| !matches!(node.value, Value::Null))
     }
 
+    /// The same, to change it.
+    pub(crate) fn get_mut(&mut self, key: &str) -> Option<&mut Self> {
+        let Value::Map(map) = &mut self.value else { return None };
+        map.get_mut(key).filter(|node| !matches!(node.value, Value::Null))
+    }
+
+    /// Removes a key. Returns its value, unless it is missing or null.
+    pub(crate) fn remove(&mut self, key: &str) -> Option<Self> {
+        let Value::Map(map) = &mut self.value else { return None };
+        map.remove(key).filter(|node| !matches!(node.value, Value::Null))
+    }
+
+    /// Sets a key of a map. Null counts as an empty map.
+    pub(crate) fn insert(&mut self, key: &str, value: Value) {
+        if matches!(self.value, Value::Null) {
+            self.value = Value::Map(Map::new());
+        }
+        if let Value::Map(map) = &mut self.value {
+            map.insert(key.to_owned(), Self::new(self.place.clone(), value));
+        }
+    }
+
+    /// The entries under a key, if it has a map.
+    pub(crate) fn entries_mut(&mut self, key: &str) -> impl Iterator<Item = (&String, &mut Self)> {
+        let map =
+            self.get_mut(key).and_then(|node| if let Value::Map(map) = &mut node.value { Some(map) } else { None });
+        map.into_iter().flatten()
+    }
+
+    /// The items under a key, if it has a list.
+    pub(crate) fn items_mut(&mut self, key: &str) -> &mut [Self] {
+        if let Some(Self { value: Value::List(items), .. }) = self.get_mut(key) { items } else { &mut [] }
+    }
+
     /// The keys and values of a map.
     pub fn map(&self) -> Result<&BTreeMap<String, Self>, Error> {
         match &self.value {
@@ -153,19 +187,14 @@ impl Node {
     }
 }
 
-/// Reads the only document of a text.
-pub fn parse(text: &str, file: &Path) -> Result<Node, Error> {
+/// Reads the documents of a text, without the empty ones.
+pub fn parse(text: &str, file: &Path) -> Result<Vec<Node>, Error> {
     let mut parser = Parser::new();
     parser.set_input(text.as_bytes());
     let mut reader = Reader { parser, text, file: file.into(), anchors: BTreeMap::new(), copied_bytes: 0 };
-    let empty = || Place::new(file, 1, 1).error("the file is empty; it needs the key `services`");
-    let document = reader.node(0)?.ok_or_else(empty)?;
-    while let Some(next) = reader.node(0)? {
-        if !matches!(next.value, Value::Null) {
-            return Err(next.error(format!("the file has a second document; {}", crate::keys::FLATTEN)));
-        }
-    }
-    Ok(document)
+    let mut documents = std::iter::from_fn(|| reader.node(0).transpose()).collect::<Result<Vec<_>, _>>()?;
+    documents.retain(|document| !matches!(document.value, Value::Null));
+    Ok(documents)
 }
 
 struct Reader<'a> {
@@ -211,7 +240,7 @@ impl Reader<'_> {
                 return self.count(&node, &place, depth).map(|()| Some(node));
             }
             EventData::Scalar { anchor, tag, value, style, .. } => match tag.as_deref() {
-                Some("tag:yaml.org,2002:str") => (anchor, Value::Text(value)),
+                Some("tag:yaml.org,2002:str" | "!reset") => (anchor, Value::Text(value)),
                 _ => (anchor, if style == ScalarStyle::Plain { plain(value) } else { Value::Text(value) }),
             },
             EventData::SequenceStart { anchor, .. } => (
@@ -221,7 +250,7 @@ impl Reader<'_> {
             EventData::MappingStart { anchor, .. } => (anchor, Value::Map(self.map(depth + 1)?)),
             _ => return Ok(None),
         };
-        let node = Node { place, value: if tag == Tag::Reset { Value::Null } else { value }, tag };
+        let node = Node { place, value, tag };
         if let Some(anchor) = anchor {
             self.count(&node, &node.place, depth)?;
             self.anchors.insert(anchor, node.clone());
@@ -243,7 +272,11 @@ impl Reader<'_> {
         }
         for other in merged {
             for (key, node) in other.map()? {
-                map.entry(key.clone()).or_insert_with(|| node.clone());
+                let own = map.entry(key.clone()).or_insert_with(|| node.clone());
+                // Compose drops a key with `!reset` before it follows `<<`, so the value of the anchor remains.
+                if own.tag == Tag::Reset && node.tag != Tag::Reset {
+                    *own = Node { tag: Tag::Override, ..node.clone() };
+                }
             }
         }
         Ok(map)

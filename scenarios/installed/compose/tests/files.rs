@@ -6,6 +6,7 @@ use compose::{Project, Source, Variables};
 
 fn read(files: &[(&str, &[u8])]) -> Result<Project, String> {
     let folder = tempfile::tempdir().unwrap();
+    fs::create_dir(folder.path().join("sub")).unwrap();
     files.iter().for_each(|(name, bytes)| fs::write(folder.path().join(name), bytes).unwrap());
     let read = compose::read(&folder.path().join("compose.yaml"), &Variables::new());
     read.map_err(|error| error.to_string().replace(&format!("{}/", folder.path().display()), ""))
@@ -143,6 +144,28 @@ fn an_override_file_changes_a_file_with_a_usual_name() {
     let alone = read(&[files[0], files[1], (".env", b"COMPOSE_FILE=compose.yaml")]).unwrap();
     assert_eq!(alone.services[0].command, Some(vec!["one".to_owned()]));
     assert!(read(&[("compose.yaml", b"include: [compose.yaml]")]).unwrap_err().contains("in a circle"));
+}
+
+/// `docker compose config` does not print the value of a secret, so the test `oracle` cannot compare it.
+#[test]
+fn an_included_file_takes_named_variables_from_its_own_file() {
+    let included = b"services: {a: {image: a, environment: [V], secrets: [s]}}\nsecrets: {s: {environment: V}}";
+    let files = [("compose.yaml", &b"include: [sub/c.yaml]"[..]), ("sub/c.yaml", included), ("sub/.env", b"V=sub")];
+    let service = read(&files).unwrap().services.remove(0);
+    assert_eq!((&service.environment["V"][..], &service.mounts[0].source), ("sub", &Source::Text("sub".to_owned())));
+    assert!(read(&files[..2]).unwrap_err().contains("sub/c.yaml:2:11: set the variable `V`"));
+}
+
+#[test]
+fn what_an_override_file_replaces_is_not_refused() {
+    let base = b"services: {a: {image: a, volumes: ['nfs:/d'], env_file: [absent.env, /dev/null]}}
+volumes: {nfs: {driver_opts: {type: nfs}}}";
+    let with = |more: &str| read(&[("compose.yaml", base), ("compose.override.yaml", more.as_bytes())]);
+    let optional = "env_file: [{path: absent.env, required: false}]";
+    assert!(with("# Nothing changes.").unwrap_err().contains("there is no file absent.env"));
+    assert!(with(&format!("services: {{a: {{{optional}}}}}")).unwrap_err().contains("the volume `nfs`"));
+    let project = with(&format!("services: {{a: {{{optional}, volumes: [/d]}}}}")).unwrap();
+    assert_eq!(Vec::from_iter(project.services[0].mounts.iter().map(|mount| &mount.source)), [&Source::Volume(None)]);
 }
 
 #[test]
