@@ -51,7 +51,7 @@ pub const CRATES: [Crate; 26] = [
         may_use: &["compose", "failpoints", "functions", "harness", "histories", "images", "machine"],
         never: STORE,
     },
-    Crate { folder: "scenarios/installed/compose", name: "compose", may_use: &[], never: NO_HARNESS },
+    Crate { folder: "scenarios/installed/compose", name: "compose", may_use: &["seeds"], never: NO_HARNESS },
     Crate { folder: "scenarios/installed/images", name: "images", may_use: &[], never: NO_HARNESS },
     Crate { folder: "sim/functions", name: "functions", may_use: &[], never: NO_HARNESS },
     Crate { folder: "sim/shim", name: "shim", may_use: &[], never: NO_HARNESS },

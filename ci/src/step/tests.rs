@@ -62,6 +62,7 @@ pub fn hosts(root: &Path) -> anyhow::Result<Count> {
 pub fn searches(root: &Path) -> anyhow::Result<Count> {
     let mut count = count::tests(&mut test::of_workspace(root, &["--test", "systems", "--", "--ignored"])?)?;
     count += count::tests(ignored(root)?.args(night::tests(root)?))?;
+    count += count::tests(oracle(root)?.args(["--", "--ignored"]))?;
     Ok(count)
 }
 
@@ -76,8 +77,15 @@ pub fn histories(root: &Path) -> anyhow::Result<Count> {
 }
 
 pub fn compose(root: &Path) -> anyhow::Result<Count> {
+    count::tests(&mut oracle(root)?)
+}
+
+/// Returns a command for the comparison with Docker Compose. Plain `cargo test` leaves that program out.
+fn oracle(root: &Path) -> anyhow::Result<std::process::Command> {
     let compose = std::env::var_os("REENACT_COMPOSE").unwrap_or(root.join("target/tools/bin/docker-compose").into());
-    count::tests(test::of_workspace(root, &["--test", "oracle"])?.env("REENACT_COMPOSE", compose))
+    let mut command = test::of_workspace(root, &["--test", "oracle"])?;
+    command.env("REENACT_COMPOSE", compose);
+    Ok(command)
 }
 
 /// Opens reports in a browser.

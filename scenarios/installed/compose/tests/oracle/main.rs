@@ -1,13 +1,17 @@
 //! Compares the meaning of compose files with `docker compose config`.
 //!
 //! The variable `REENACT_COMPOSE_FILES` can name further files, with `:` between them. `REENACT_COMPOSE` can name the
-//! program of Compose, if it is no plugin of Docker.
+//! program of Compose, if it is no plugin of Docker. The nightly test takes its first seed and its count from
+//! `REENACT_FIRST_PROJECT` and `REENACT_PROJECTS`.
 
 #![allow(clippy::print_stdout, reason = "the test reports each file")]
+
+mod projects;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     env,
+    ops::Range,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -20,32 +24,89 @@ fn files_mean_the_same_as_for_compose() {
     let ours = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/files").canonicalize().unwrap();
     let own = ["forms/compose.yaml", "joined/compose.yaml"].map(|name| ours.join(name));
     let further: Vec<PathBuf> = env::var_os("REENACT_COMPOSE_FILES").iter().flat_map(env::split_paths).collect();
-    let environment: Variables = env::vars().filter(|(name, _)| ["HOME", "PATH", "PWD"].contains(&&name[..])).collect();
-    let mut differences = Vec::new();
+    let mut failures = 0;
     for file in further.iter().chain(&own).map(|file| file.canonicalize().unwrap()) {
-        let project = match compose::read(&file, &environment) {
-            Ok(project) => project,
-            Err(error) if !file.starts_with(&ours) => {
-                println!("refused: {error}");
-                continue;
-            }
-            Err(error) => panic!("{error}"),
-        };
-        let (theirs, before) = (config(&file, &environment), differences.len());
-        let names: Vec<&String> = theirs["services"].as_object().unwrap().keys().collect();
-        assert_eq!(project.services.iter().map(|service| &service.name).collect::<Vec<_>>(), names);
-        for service in &project.services {
-            let (ours, theirs) = (of_ours(service, file.parent().unwrap()), of_theirs(&theirs, &service.name));
-            for (key, value) in ours.as_object().unwrap().iter().filter(|(key, value)| theirs[key] != **value) {
-                differences.push(format!("{}: {}.{key}:\n  {value}\n  {}", file.display(), service.name, theirs[key]));
-            }
-        }
-        println!("{}: {}", if differences.len() == before { "equal" } else { "different" }, file.display());
+        let (outcome, details) = compare(&file);
+        println!("{outcome:?}: {}\n{details}", file.display());
+        let is_tolerated = outcome == Outcome::OnlyReenactRefuses && !file.starts_with(&ours);
+        failures += usize::from(outcome != Outcome::Equal && !is_tolerated);
     }
-    assert!(differences.is_empty(), "ours, then that of Compose:\n{}", differences.join("\n"));
+    assert_eq!(failures, 0);
 }
 
-fn config(file: &Path, environment: &Variables) -> Value {
+#[test]
+fn random_projects_mean_the_same_as_for_compose() {
+    compare_projects(1..21);
+}
+
+#[test]
+#[ignore = "night: it starts Compose for many projects"]
+fn many_random_projects_mean_the_same_as_for_compose() {
+    let number = |name, default| env::var(name).map_or(default, |text| text.parse().expect("a number"));
+    let first = number("REENACT_FIRST_PROJECT", 21);
+    compare_projects(first..first + number("REENACT_PROJECTS", 500));
+}
+
+/// The result of a comparison.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Outcome {
+    Equal,
+    BothRefuse,
+    /// A service mounts a volume that simulated machines cannot have.
+    RefusedOnPurpose,
+    Different,
+    OnlyReenactRefuses,
+    OnlyComposeRefuses,
+}
+
+/// Keeps the folder of each project on which the two disagree.
+fn compare_projects(seeds: Range<u64>) {
+    let mut counts = BTreeMap::<Outcome, u64>::new();
+    for seed in seeds.clone() {
+        let top = tempfile::tempdir().unwrap();
+        let folder = top.path().canonicalize().unwrap().join("project");
+        projects::write(seed, &folder);
+        let (outcome, details) = compare(&folder.join("compose.yaml"));
+        *counts.entry(outcome).or_default() += 1;
+        if outcome > Outcome::RefusedOnPurpose {
+            println!("seed {seed}: {outcome:?}: {}\n{details}", top.keep().display());
+        }
+    }
+    println!("{counts:?}");
+    assert!(counts.keys().all(|outcome| *outcome <= Outcome::RefusedOnPurpose), "{counts:?}");
+    assert!(counts[&Outcome::Equal] * 2 > seeds.end - seeds.start, "most projects must be valid: {counts:?}");
+}
+
+/// Reads a file in both ways. Also returns the error, or each different value of ours above that of Compose.
+fn compare(file: &Path) -> (Outcome, String) {
+    let environment: Variables = env::vars().filter(|(name, _)| ["HOME", "PATH", "PWD"].contains(&&name[..])).collect();
+    let (project, theirs) = match (compose::read(file, &environment), config(file, &environment)) {
+        (Ok(project), Ok(theirs)) => (project, theirs),
+        (Ok(_), Err(error)) => return (Outcome::OnlyComposeRefuses, error),
+        (Err(_), Err(error)) => return (Outcome::BothRefuse, error),
+        (Err(error), Ok(theirs)) => {
+            let name = projects::REFUSED_VOLUME;
+            let is_mounted = theirs["services"].to_string().contains(&format!("\"source\":\"{name}\""));
+            let is_meant = is_mounted && error.problem.contains(&format!("the volume `{name}`"));
+            return (if is_meant { Outcome::RefusedOnPurpose } else { Outcome::OnlyReenactRefuses }, error.to_string());
+        }
+    };
+    let names: Vec<&String> = theirs["services"].as_object().unwrap().keys().collect();
+    let own_names: Vec<&String> = project.services.iter().map(|service| &service.name).collect();
+    if own_names != names {
+        return (Outcome::Different, format!("services:\n  {own_names:?}\n  {names:?}"));
+    }
+    let mut differences = String::new();
+    for service in &project.services {
+        let (ours, theirs) = (of_ours(service, file.parent().unwrap()), of_theirs(&theirs, &service.name));
+        for (key, value) in ours.as_object().unwrap().iter().filter(|(key, value)| theirs[key] != **value) {
+            differences += &format!("{}.{key}:\n  {value}\n  {}\n", service.name, theirs[key]);
+        }
+    }
+    (if differences.is_empty() { Outcome::Equal } else { Outcome::Different }, differences)
+}
+
+fn config(file: &Path, environment: &Variables) -> Result<Value, String> {
     let program = env::var("REENACT_COMPOSE").ok();
     let mut command = Command::new(program.as_deref().unwrap_or("docker"));
     command.args(program.is_none().then_some("compose")).current_dir(file.parent().unwrap());
@@ -54,14 +115,12 @@ fn config(file: &Path, environment: &Variables) -> Value {
         command.arg("--file").arg(file);
     }
     command.args(["config", "--format", "json"]);
-    let output = command.env_clear().envs(environment).output().expect("the test needs Docker Compose 2 or newer");
-    assert!(
-        output.status.success(),
-        "Compose 2 or newer must read the file: {}",
-        String::from_utf8_lossy(&output.stderr)
-    );
+    let output = command.env_clear().envs(environment).output().expect("the test needs Docker Compose 5 or newer");
+    if !output.status.success() {
+        return Err(String::from_utf8_lossy(&output.stderr).lines().last().unwrap_or_default().to_owned());
+    }
     // Its output is a compose file again.
-    serde_json::from_str(&String::from_utf8(output.stdout).unwrap().replace("$$", "$")).unwrap()
+    Ok(serde_json::from_str(&String::from_utf8(output.stdout).unwrap().replace("$$", "$")).unwrap())
 }
 
 fn of_ours(service: &Service, folder: &Path) -> Value {
