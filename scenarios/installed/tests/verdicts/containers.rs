@@ -187,6 +187,16 @@ fn a_wrong_service_gets_its_remedy() {
 }
 
 #[test]
+fn a_mount_within_the_directory_of_the_project_needs_its_place() {
+    let (folder, volumes) = (image::folder(&[]), "volumes: ['.:/app', /app/modules], user: root");
+    let text = script("echo x >/app/modules/a && echo it writes", volumes);
+    expect(folder.compose(&text, ""), 3, &["the mount at /app/modules has no place", "the empty directory ./modules"]);
+    fs::create_dir(folder.path("modules")).unwrap();
+    expect(folder.compose(&text, ""), 0, &["it writes"]);
+    assert!(!folder.path("modules/a").exists());
+}
+
+#[test]
 fn a_shared_volume_loses_unsynced_writes_with_the_last_machine_that_uses_it() {
     let text = r#"
 services:

@@ -229,6 +229,12 @@ impl Maker<'_> {
                 let outer =
                     Path::new(target).ancestors().skip(1).find_map(|at| root.mounts.get_key_value(at.to_str()?));
                 let place = match outer {
+                if let Some((at, Mount::Real(real, true))) = outer
+                    && let Some(container::Mount { source: Source::Path(path), .. }) = mounts.get(at)
+                    && self.paths.get(path) == Some(real)
+                {
+                    require_place(target, (path, real), &target[at.len() + 1..], made[&mount.target].1)?;
+                }
                     Some((at, Mount::Disk(path, _))) => format!("{path}{}", &target[at.len()..]),
                     _ => format!("{top}{target}"),
                 };
@@ -288,6 +294,17 @@ impl Maker<'_> {
 }
 
 /// Names the path behind an error. `docker compose up` leaves folders that only the user of a database can read.
+/// Fails if a read-only bind mount lacks the place of a mount within it. Docker creates that place among the user's
+/// files, which Reenact never changes. `path` is the source as the user wrote it, and `real` its place for the harness.
+fn require_place(target: &str, (path, real): (&Path, &Path), inner: &str, is_folder: bool) -> io::Result<()> {
+    if real.join(inner).exists() {
+        return Ok(());
+    }
+    let (kind, path) = (if is_folder { "directory" } else { "file" }, path.join(inner));
+    let remedy = format!("create the empty {kind} {}", path.display());
+    Err(io::Error::other(format!("the mount at {target} has no place in the read-only mount around it; {remedy}")))
+}
+
 fn unreadable(source: &Source, error: io::Error) -> io::Error {
     let Source::Path(path) = source else { return error };
     let remedy = "remove it, make it readable, or use a volume in its place";
