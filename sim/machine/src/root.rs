@@ -46,10 +46,13 @@ pub const NAME: &str = "machine";
 /// Folders of the real file system that the machines do not see. Programs may be installed in all others.
 const OWN: [&str; 10] = ["boot", "dev", "disk", "etc", "here", "machine", "proc", "run", "sys", "tmp"];
 
+/// The files of `/etc` whose contents depend on the plan.
+const OF_PLAN: [&str; 5] = ["/etc/hosts", "/etc/hostname", "/etc/machine-id", "/etc/nsswitch.conf", "/etc/resolv.conf"];
+
 /// Whether the host decides what programs find at a path without links.
 pub fn depends_on_host(path: &Path) -> bool {
     let is_own = path.iter().nth(1).is_some_and(|top| OWN.iter().any(|own| top == *own));
-    let is_of_machine = ["/etc/hosts", "/etc/hostname", "/etc/machine-id"].iter().any(|own| path == Path::new(own));
+    let is_of_machine = OF_PLAN.iter().any(|own| path == Path::new(own));
     !is_own || path.starts_with(HERE) || path.starts_with("/etc") && !is_of_machine
 }
 

@@ -11,9 +11,11 @@
 //! | `sockets` | calls on the real sockets that std does not offer |
 //! | `streams` | TCP: how bytes travel, and when they are sent again |
 //! | `buffers` | TCP: how many bytes a connection holds |
+//! | `pieces` | TCP: writes that arrive in pieces |
 //! | `connections` | TCP: how connections begin and end |
 //! | `timeouts` | TCP: when a host gives up a connection that gets no answers |
 //! | `datagrams` | UDP |
+//! | `name_server` | DNS |
 //! | `interfaces` | answers programs that ask for the interfaces of their host |
 
 mod buffers;
@@ -21,6 +23,8 @@ mod connections;
 mod datagrams;
 mod interfaces;
 mod link;
+pub(crate) mod name_server;
+mod pieces;
 mod sockets;
 mod streams;
 mod timeouts;
@@ -38,6 +42,7 @@ use events::MessageEnd;
 use self::{
     datagrams::Letter,
     link::{Links, printable},
+    name_server::NameServer,
     streams::{End, Parcel},
 };
 pub use link::{Carried, Link};
@@ -66,6 +71,11 @@ pub struct Wire {
     posted: u64,
     random: Random,
     links: Links,
+    /// A longer write arrives in pieces, unless this is zero.
+    segment_bytes: u64,
+    /// The share of datagrams that arrive twice, in millionths.
+    duplicate_ppm: u32,
+    pub(crate) name_server: Option<NameServer>,
     /// Pairs of hosts whose connections break at the next turn.
     resets: Vec<(u32, u32)>,
     /// The next keepalive probes of silent connections: the time and the socket.
@@ -114,6 +124,9 @@ impl Wire {
             posted: 0,
             random: Random::new(seed ^ 0x7769_7265),
             links: Links::new(),
+            segment_bytes: 0,
+            duplicate_ppm: 0,
+            name_server: None,
             resets: Vec::new(),
             probes: BTreeSet::new(),
             has_changed: false,

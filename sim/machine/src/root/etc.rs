@@ -23,6 +23,9 @@ use crate::{Program, isolate, kernel::net::address::ip_of};
 /// The names of the loopback interface. The first line answers programs that take any family of addresses.
 const LOCAL_NAMES: &str = "127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n";
 
+/// Without a name server, the C library must ask none. Otherwise an unknown name would be a temporary failure.
+const NSSWITCH: &str = "passwd: files\ngroup: files\nshadow: files\nhosts: files\nservices: files\nprotocols: files\n";
+
 const PROFILE: &str = "export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin\n";
 
 /// Root becomes any user, and the session changes no limit.
@@ -40,8 +43,7 @@ const FILES: [(&str, &str); 13] = [
     ("machine-id", "00000000000000000000000000000001\n"),
     ("hosts", LOCAL_NAMES),
     ("resolv.conf", "\n"),
-    // The network has no name server. So an unknown name does not exist, and is no temporary failure.
-    ("nsswitch.conf", "passwd: files\ngroup: files\nshadow: files\nhosts: files\nservices: files\nprotocols: files\n"),
+    ("nsswitch.conf", NSSWITCH),
     ("services", SERVICES),
     ("protocols", "ip 0 IP\nicmp 1 ICMP\nigmp 2 IGMP\ntcp 6 TCP\nudp 17 UDP\nipv6 41 IPv6\nipv6-icmp 58 IPv6-ICMP\n"),
     ("timezone", "Etc/UTC\n"),
@@ -155,4 +157,20 @@ pub fn set_hosts<'a>(names: impl Iterator<Item = &'a str>) -> io::Result<()> {
 /// Sets the further lines of `/etc/hosts`.
 pub fn set_names(lines: &str) -> io::Result<()> {
     fs::write(Path::new(MADE).join("etc/hosts"), format!("{LOCAL_NAMES}{lines}"))
+}
+
+/// The IPv4 addresses in `/etc/hosts`, each with its names.
+pub(crate) fn names() -> io::Result<Vec<(Ipv4Addr, Vec<String>)>> {
+    let entry = |line: &str| {
+        let (address, names) = line.split_once(' ')?;
+        Some((address.parse().ok()?, names.split(' ').map(str::to_owned).collect()))
+    };
+    Ok(fs::read_to_string(Path::new(MADE).join("etc/hosts"))?.lines().filter_map(entry).collect())
+}
+
+/// Lets resolvers ask a name server for the names that `/etc/hosts` lacks.
+pub(crate) fn set_name_server(address: Ipv4Addr) -> io::Result<()> {
+    let folder = Path::new(MADE).join("etc");
+    fs::write(folder.join("resolv.conf"), format!("nameserver {address}\n"))?;
+    fs::write(folder.join("nsswitch.conf"), NSSWITCH.replace("hosts: files", "hosts: files dns"))
 }

@@ -1,13 +1,17 @@
-//! UDP: datagrams. They may be lost, and overtake each other.
+//! UDP: datagrams. They may be lost, arrive twice, and overtake each other.
 
 use std::io::{Read as _, Write as _};
 
 use events::MessageEnd;
 
-use super::{Carried, Wire, link::printable};
+use super::{
+    Carried, Wire,
+    link::{happens, printable},
+    name_server,
+};
 use crate::{
     kernel::net::{
-        Protocol, State,
+        LOCAL_DELAY_NS, Protocol, State,
         address::{
             ANY, ANY_V4, Address, HEAD, LOOPBACK, LOOPBACK_V4, host_of, is_broadcast, is_loopback, is_multicast, is_v4,
             own_ip,
@@ -16,7 +20,11 @@ use crate::{
     memory::Memory,
 };
 
+/// The most time by which the copy of a datagram is late, so that later ones can arrive before it.
+const COPY_LATE_NS_MAX: u64 = 50_000_000;
+
 /// A datagram on its way.
+#[derive(Clone)]
 pub struct Letter {
     sent_ns: u64,
     from_host: u32,
@@ -37,6 +45,11 @@ fn is_for_many(ip: u128) -> bool {
 }
 
 impl Wire {
+    /// From now on, this share of the datagrams between two hosts arrives twice. It is given in millionths.
+    pub fn set_duplicate_ppm(&mut self, ppm: u32) {
+        self.duplicate_ppm = ppm;
+    }
+
     /// Takes a datagram from a program.
     pub(super) fn post_letter(&mut self, slot: u32, at_ns: u64, memory: &mut Memory) {
         let socket = memory.net().sockets[slot as usize];
@@ -73,11 +86,19 @@ impl Wire {
         for to_host in receivers {
             let link = self.links.get(socket.host, to_host);
             let due_ns = link.arrival_ns(at_ns, bytes.len() as u64, &mut self.random);
-            self.posted += 1;
             let letter =
                 Letter { sent_ns: at_ns, from_host: socket.host, to_host, from, to, is_local, bytes: bytes.clone() };
-            self.letters.insert((due_ns, self.posted), letter);
+            if to_host != socket.host && happens(self.duplicate_ppm, &mut self.random) {
+                let late_ns = self.random.below(COPY_LATE_NS_MAX);
+                self.send_letter(due_ns + late_ns, letter.clone());
+            }
+            self.send_letter(due_ns, letter);
         }
+    }
+
+    fn send_letter(&mut self, due_ns: u64, letter: Letter) {
+        self.posted += 1;
+        self.letters.insert((due_ns, self.posted), letter);
     }
 
     /// The next datagram arrives, or is lost.
@@ -94,6 +115,13 @@ impl Wire {
             log.push(Carried { from: from_host, to: to_host, sent_ns, ended_ns: due_ns, fate, bytes, text });
         }
         if is_lost {
+            return;
+        }
+        if let Some(server) = self.name_server.as_ref().filter(|_| to == name_server::ADDRESS) {
+            if let Some(bytes) = server.answer(&bytes) {
+                let answer = Letter { sent_ns: due_ns, from_host, to_host, from: to, to: from, is_local, bytes };
+                self.send_letter(due_ns + LOCAL_DELAY_NS, answer);
+            }
             return;
         }
         if is_for_many(to.ip) {

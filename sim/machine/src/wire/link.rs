@@ -23,6 +23,8 @@ pub struct Link {
     pub loss_ppm: u32,
     /// The speed of a slow link. The sender's buffer then fills, and the sender waits.
     pub bytes_per_second: Option<u64>,
+    /// The share of the gaps between the pieces of a write in which TCP breaks the connection, in millionths.
+    pub break_ppm: u32,
     /// A slow link is busy until then.
     busy_until_ns: u64,
 }
@@ -35,6 +37,7 @@ impl Default for Link {
             jitter_ns: 40_000,
             loss_ppm: 0,
             bytes_per_second: None,
+            break_ppm: 0,
             busy_until_ns: 0,
         }
     }
@@ -54,8 +57,18 @@ impl Link {
 
     /// Whether the link loses what it carries now.
     pub(super) fn loses(&self, random: &mut Random) -> bool {
-        self.cut || self.loss_ppm != 0 && random.below(1_000_000) < u64::from(self.loss_ppm)
+        self.cut || happens(self.loss_ppm, random)
     }
+
+    /// Whether a connection breaks before the next piece of a write.
+    pub(super) fn breaks(&self, random: &mut Random) -> bool {
+        happens(self.break_ppm, random)
+    }
+}
+
+/// Draws whether something happens that has a share in millionths. A share of zero draws no number.
+pub(super) fn happens(ppm: u32, random: &mut Random) -> bool {
+    ppm != 0 && random.below(1_000_000) < u64::from(ppm)
 }
 
 /// All links.

@@ -53,7 +53,7 @@ pub enum Parcel {
 
 impl Parcel {
     /// The number of bytes that a program sent.
-    fn bytes(&self) -> u64 {
+    pub fn bytes(&self) -> u64 {
         match self {
             Self::Bytes([bytes, _]) => *bytes,
             Self::Letter(bytes) => bytes.len() as u64,
@@ -234,6 +234,7 @@ impl Wire {
             self.send_again(slot, times[0], parcel, to.is_none(), memory);
             return Ok(Next::Waits);
         }
+        let parcel = self.first_piece(slot, [socket.host, to.unwrap_or(socket.host)], times, parcel);
         let Some(end) = self.end(slot) else { return Ok(Next::Waits) };
         let (other, is_orphan) = (end.other, end.is_orphan);
         match parcel {
