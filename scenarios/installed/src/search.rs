@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `turns` | the families of plans, and the one that a seed gets |
 //! | `settings`, `loads` | the knobs of a plan, and those for hot keys and full logs |
+//! | `delivery` | the knobs for writes in pieces and for duplicates |
 //! | `situation` | the situations of a system, and the steps that bring them about |
 //! | `recording`, `recordings` | a run that records file operations and log lines, and all such runs of a system |
 //! | `points` | the crash points in a recording run |
@@ -23,6 +24,7 @@ mod aims;
 mod chain;
 mod crashes;
 mod delays;
+mod delivery;
 mod groups;
 mod holds;
 mod loads;
@@ -41,6 +43,7 @@ mod turns;
 use harness::{GenerateOptions, Plan, Scenario, Seed, Stream, evidence::Row, plan::Nanos, system::Unplanned};
 
 use self::{
+    delivery::draw_delivery,
     groups::Draw,
     recordings::Recordings,
     settings::{draw_knobs, draw_knobs_of_admin},
@@ -51,7 +54,7 @@ use self::{
 use crate::spec::{
     Description, Installed,
     choices::Of,
-    knobs,
+    knobs, names,
     operator::UPGRADE,
     settings::{SearchPart, Settings},
 };
@@ -88,10 +91,13 @@ pub fn knobs_left_out(settings: &Settings) -> Vec<&'static str> {
         _ if let Some(test) = settings.lone_test() => delays::is_drawn(test, name),
         _ if delays::is_own(name) => false,
         _ if name == knobs::FORKS.name() => settings.searches_with(SearchPart::Forks),
-        _ if [knobs::OVERTIME.name(), knobs::FILL.name()].contains(&name) => false,
+        _ if name == knobs::NAME_SERVER.name() => true,
+        _ if [knobs::OVERTIME.name(), knobs::FILL.name(), knobs::TCP_BREAKS.name()].contains(&name) => false,
         _ if name == knobs::WORKLOAD.name() => settings.workloads.len() > 1,
         _ if !settings.has_faults => false,
         _ if name == knobs::SYNC_TIME.name() => settings.searches_with(SearchPart::SlowSyncs),
+        _ if name == knobs::TCP_SEGMENT.name() => settings.searches_with(SearchPart::SplitWrites),
+        _ if name == knobs::UDP_DUPLICATES.name() => settings.searches_with(SearchPart::Duplicates),
         _ if name == knobs::REST.name() => settings.searches_with(SearchPart::EarlyEnds),
         _ if name == knobs::VALUE_SIZE.name() => settings.value_size.0 > 0,
         _ if [knobs::PACE, knobs::HOT_KEYS, knobs::CROWD].iter().any(|knob| knob.name() == name) => {
@@ -168,10 +174,14 @@ impl Planner {
             }
         };
         settings.without.extend([SearchPart::HotLoads, SearchPart::Checks].into_iter().filter(|_| self.is_of_costs));
-        let mut plan = Plan::new(scenario, seed, system.clone());
+        let mut plan = names::new_plan(scenario, seed, system.clone());
         plan.defects.clone_from(&options.defects);
         if settings.has_faults {
             draw_knobs(&mut plan, &settings, &mut root.split("knobs").stream(), family);
+        }
+        // The other families aim at the times of a recording run, which pieces would move.
+        if settings.has_faults && family == Family::Random && !self.is_of_costs {
+            draw_delivery(&mut plan, &settings, &mut root.split("delivery").stream());
         }
         let time = system.limits.time.min(plan.knobs.get(knobs::TIME));
         let mut draw = Draw::new((&system, &settings), time, recordings, root.stream());

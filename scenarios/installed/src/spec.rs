@@ -13,6 +13,7 @@ pub mod images;
 mod keys;
 pub mod knobs;
 pub mod machines;
+pub mod names;
 pub mod obligations;
 pub mod operator;
 mod parsed;

@@ -1,6 +1,7 @@
 //! `bench`: measures what a second of processor time buys, and how the simulated machines compare with the real kernel.
 
 use std::{
+    net::Ipv4Addr,
     path::{Path, PathBuf},
     thread,
     time::Duration,
@@ -16,7 +17,7 @@ use machine::{MachineError, native::RealKernel};
 use crate::{
     run::{self, Job, Measured, Purpose, commands},
     search::{FAULTS, Planner},
-    spec::{Installed, file, images, machines::Machines},
+    spec::{Installed, file, images, machines::Machines, names},
 };
 
 /// The time that servers on the real kernel get to start.
@@ -56,7 +57,7 @@ pub fn measure(file: &Path, repeat: Option<u64>) -> Result<u8, Refused> {
          operations          {operations:>7.0}\n\
          faults              {faults:>7.1}\n\n"
     ));
-    let mut plan = Plan::<Installed>::new(FAULTS.name, 1, system);
+    let mut plan = names::new_plan(FAULTS.name, 1, system);
     let times = medians(repeat, |seed| {
         plan.seed = seed;
         let real = measured(&plan, Purpose::MeasureRealKernel)?;
@@ -96,7 +97,8 @@ fn real(plan: &Plan<Installed>) -> Result<f64, String> {
     if !images::names(&settings).is_empty() {
         return Err("images run only on simulated machines; name a system file of installed programs".to_owned());
     }
-    let machines = Machines::new(plan, &settings);
+    let mut machines = Machines::new(plan, &settings);
+    machines.addresses = Some(vec![Ipv4Addr::LOCALHOST; system.nodes.len()]);
     let kernel = RealKernel::new(&system.endpoints(), &system.here()).map_err(say)?;
     let mut servers = Vec::new();
     for (number, node) in system.nodes.iter().enumerate() {

@@ -21,12 +21,12 @@ use harness::{
     plan::Vocabulary,
     system::Setup as _,
 };
-use machine::{DISK, native::Alone};
+use machine::{DISK, kernel::net::address::ip_of, native::Alone};
 use serde::{Deserialize, Serialize};
 
 use crate::{
     run::{commands::of_node, used::State},
-    spec::{Installed, machines::Machines, secrets},
+    spec::{Installed, machines::Machines, names, secrets},
 };
 
 /// Starts the user's shell. Its history would change the disk.
@@ -119,7 +119,9 @@ fn start(file: &Path) -> anyhow::Result<u8> {
     std::fs::remove_file(file)?;
     let plan = Plan::<Installed>::parse(&job.plan, &Vocabulary::of::<Installed>())?;
     let (system, settings) = (&plan.setup, plan.setup.settings());
-    let machines = Machines::new(&plan, &settings);
+    let mut machines = Machines::new(&plan, &settings);
+    let addresses = machines.nodes().map(|node| ip_of(node as u32).into());
+    machines.addresses = names::are_served(&plan, &settings).then(|| addresses.collect());
     let machine = Alone::new(&system.endpoints(), job.node, &job.folder, &system.here())?;
     let (command, user) = (system.nodes[job.node].command.trim(), settings.nodes[job.node].login.user);
     let of_disk = (user != 0).then(|| std::fs::metadata(DISK)).transpose()?.map(|folder| (folder.ino(), user));

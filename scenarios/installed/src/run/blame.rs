@@ -55,6 +55,9 @@ fn alone(plan: &Plan<Installed>, (name, node): &(String, Option<String>), number
     let action = Action::Admin { name: name.clone(), node: node.as_ref().map(Target::new) };
     let (steps, mut knobs) = (vec![Step { when: When::At(Nanos::ZERO), action }], Knobs::default());
     knobs.set(knobs::TIME, TIME);
+    if plan.knobs.get(knobs::NAME_SERVER) {
+        knobs.set(knobs::NAME_SERVER, true);
+    }
     Plan { seed: plan.seed.wrapping_add(number), steps, knobs, trigger: vec!["admin-ended".to_owned()], ..plan.clone() }
 }
 

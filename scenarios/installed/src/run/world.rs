@@ -43,7 +43,7 @@ use super::{
         workers::{self, Workers},
     },
 };
-use crate::spec::{defects::SYNCS_DO_NOTHING, files, machines::Machines, operator::Command};
+use crate::spec::{defects::SYNCS_DO_NOTHING, files, machines::Machines, names, operator::Command};
 
 /// A run.
 pub struct World<'a> {
@@ -67,13 +67,16 @@ pub struct World<'a> {
 }
 
 impl<'a> World<'a> {
-    pub fn new(machines: Machines<'a>, options: &RunOptions) -> Result<Self, Stop> {
+    pub fn new(mut machines: Machines<'a>, options: &RunOptions) -> Result<Self, Stop> {
         let opened = Opened::new(machines.system, machines.settings).or_else(|problem| fail("images", problem))?;
         let test = Test::new(&machines).or_else(|error| fail("folder", format!("cannot open the project: {error}")))?;
         let mut cluster = cluster(&machines)?;
         let (containers, gaps) = opened
             .install(machines.names(), machines.settings, &mut cluster)
             .or_else(|problem| fail("images", problem))?;
+        if names::are_served(machines.plan, machines.settings) {
+            serve_names(&mut machines, &mut cluster)?;
+        }
         cluster.limits.space = Some(machines.settings.disk_space.0);
         let mut core = Core::new(machines, cluster, options)?;
         core.show_phase();
@@ -334,4 +337,14 @@ fn cluster(machines: &Machines<'_>) -> Result<Cluster, Stop> {
     }
     cluster.syncs_do_nothing = plan.defects.iter().any(|defect| defect == SYNCS_DO_NOTHING.id());
     Ok(cluster)
+}
+
+/// Gives the machines their name server, and their commands the variables with addresses.
+fn serve_names(machines: &mut Machines<'_>, cluster: &mut Cluster) -> Result<(), Stop> {
+    let mut services = Vec::new();
+    for (host, node) in (0..).zip(&machines.settings.nodes) {
+        services.extend(node.services.iter().map(|(name, port)| (name.clone(), host, *port)));
+    }
+    machines.addresses = Some(machines.nodes().map(|node| cluster.address(node as HostId)).collect());
+    Ok(cluster.serve_names(&services)?)
 }

@@ -31,7 +31,7 @@ use crate::{
     spec::{
         Description, Installed,
         choices::{self, Choice, Of},
-        knobs,
+        knobs, names,
         settings::{SearchPart, Settings},
         steps::Action,
         terms::{Gap, Sort, Why},
@@ -213,7 +213,7 @@ impl Variant {
             }
         }
         chain.finish();
-        let mut plan = Plan::new(HAND_WRITTEN, 0, system.clone());
+        let mut plan = names::new_plan(HAND_WRITTEN, 0, system.clone());
         plan.steps = draw.finish();
         plan.knobs.set(knobs::SETTLED, true);
         plan.knobs.set(knobs::FORKS, settings.searches_with(SearchPart::Forks));

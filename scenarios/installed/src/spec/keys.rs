@@ -13,6 +13,7 @@ pub const KEYS: &[(&str, &str, &str, &str)] = &[
     ("node", "holds", "`all`", "the data of clients that the machine has: `all`, `part` or `nothing`"),
     ("node", "logs", "", "log files that count as output, also for `alarms`; `*` stands for any text in a name"),
     ("node", "env", "", "variables of all commands of the machine: `env = { PATH = \"/opt/db/bin:$PATH\" }`"),
+    ("node", "srv", "", "SRV records that name each such machine, with their ports: `srv = { \"_db._tcp.shop\" = 7000 }`"),
     ("node", "user", "`root`", "the user who runs these commands and owns the disk, by name or number"),
     ("node", "restart", "`never`", "`always` or `on-failure`: the program may exit but not crash, and starts again after a second"),
     ("node", "spare", "`false`", "`true`: the machine has no power until a procedure starts it"),

@@ -30,6 +30,14 @@ harness::knobs! {
     VALUE_SIZE "value-size": Size = Size(0), Size(0) => Size::kib(64);
     /// Whether the scripts of clients and of the operator start by `fork` from a Python that has their libraries.
     FORKS "forks": bool = false, false => true;
+    /// Whether machines have a name server, and commands the variables with their addresses.
+    NAME_SERVER "name-server": bool = false, false => true;
+    /// While faults go on, a longer write to TCP is cut into pieces at multiples of this size. With 0, none is.
+    TCP_SEGMENT "tcp-segment": Size = Size(0), Size(0) => Size::kib(64);
+    /// The share of the gaps between such pieces in which a connection over a slow link breaks.
+    TCP_BREAKS "tcp-breaks": Ratio = Ratio::percent(0), Ratio::percent(0) => Ratio::percent(100);
+    /// The share of UDP datagrams that arrive twice while faults go on.
+    UDP_DUPLICATES "udp-duplicates": Ratio = Ratio::percent(0), Ratio::percent(0) => Ratio::percent(100);
     /// Whether all links get 5 ms slower while programs send thousands of messages a second without a reason.
     THROTTLE "throttle": bool = false, false => true;
     /// Whether clients in Python avoid a machine for a while if it has let them wait.

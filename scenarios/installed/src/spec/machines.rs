@@ -3,6 +3,8 @@
 //! A *node* is a machine with a program of the system. Nodes come first, then the machines of the clients, then that
 //! of the operator.
 
+use std::net::Ipv4Addr;
+
 use harness::{Plan, system::Setup as _};
 
 use super::{
@@ -18,6 +20,8 @@ pub struct Machines<'a> {
     pub system: &'a Description,
     pub settings: &'a Settings,
     names: Vec<String>,
+    /// The addresses of the nodes, if commands get them as variables.
+    pub addresses: Option<Vec<Ipv4Addr>>,
     /// For each node, whether it is no part of the system at present.
     absent: Vec<bool>,
 }
@@ -28,7 +32,7 @@ impl<'a> Machines<'a> {
         let operator = (settings.operator.is_needed() || has_check(plan) && is_free).then(|| MACHINE.to_owned());
         let names = plan.setup.endpoints().into_iter().chain(operator).collect();
         let absent = settings.nodes.iter().map(|node| node.is_spare).collect();
-        Self { plan, system: &plan.setup, settings, names, absent }
+        Self { plan, system: &plan.setup, settings, names, addresses: None, absent }
     }
 
     pub fn names(&self) -> &[String] {

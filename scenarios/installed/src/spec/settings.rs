@@ -9,6 +9,7 @@ use harness::plan::{Field as _, Fields, PlanError, Size, Spot};
 use super::{
     Node, choices,
     container::{self, Container, State},
+    names,
     operator::Operator,
     paths::Paths,
 };
@@ -36,7 +37,7 @@ harness::closed_list! {
         Always = "always",
     }
     /// The parts of the search that random plans can do without.
-    SearchPart, "part of the search", "slow-syncs|composed-faults|aimed-faults|flapping|early-ends|crash-points|pairs|rotations|checks|hot-loads|idling|forks|holds" {
+    SearchPart, "part of the search", "slow-syncs|composed-faults|aimed-faults|flapping|early-ends|crash-points|pairs|rotations|checks|hot-loads|idling|forks|holds|split-writes|duplicates" {
         /// Syncs take time.
         SlowSyncs = "slow-syncs",
         /// Long outages, faults inside a partition, and faults during a recovery.
@@ -63,6 +64,10 @@ harness::closed_list! {
         Forks = "forks",
         /// Plans that hold threads at functions.
         Holds = "holds",
+        /// Long writes to TCP arrive in pieces, and connections break between them.
+        SplitWrites = "split-writes",
+        /// Datagrams arrive twice.
+        Duplicates = "duplicates",
     }
 }
 
@@ -136,6 +141,8 @@ pub struct NodeSettings {
     pub damage: Vec<String>,
     /// The command that makes its first files, for all runs.
     pub once: Option<String>,
+    /// The SRV records that name it, each with its port.
+    pub services: Vec<(String, u16)>,
 }
 
 /// The user and the variables of commands.
@@ -226,6 +233,7 @@ impl NodeSettings {
             is_kept_up: node.optional("keep-up")?.unwrap_or(false),
             damage: texts(node.spot("damage"))?,
             once: node.optional("once")?,
+            services: names::services(node)?,
         })
     }
 }

@@ -29,6 +29,7 @@ mod loops;
 mod losses;
 mod moments;
 mod needs;
+mod network;
 mod obligations;
 mod operator;
 mod own_tests;

@@ -7,7 +7,7 @@ use crate::{
     functions::{RACES, compile, with_store},
 };
 
-const GO: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/tools/bin/go");
+pub const GO: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/tools/bin/go");
 
 /// The stores have no disk, so no fault may end them.
 fn system(arguments: &str, run: &str) -> String {

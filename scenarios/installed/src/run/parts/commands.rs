@@ -33,7 +33,10 @@ const THREADS: [&str; 3] = ["GOMAXPROCS", "RUST_TEST_THREADS", "TOKIO_WORKER_THR
 pub fn of_node(machines: &Machines<'_>, node: usize, text: &str) -> Program {
     // Python would keep its log in a buffer, where no alarm is seen.
     let own = [("NODE", machines.name(node)), ("PYTHONUNBUFFERED", "1".to_owned())];
-    let environment = variables(machines, &machines.settings.nodes[node].login, own);
+    let login = &machines.settings.nodes[node].login;
+    let addresses = [("ADDRESS", vec![node]), ("PEER_ADDRESSES", machines.others(node))];
+    let addresses = addresses.into_iter().filter_map(|(name, nodes)| with_addresses(machines, login, name, nodes));
+    let environment = variables(machines, login, own.into_iter().chain(addresses));
     Program { environment, ..Program::shell(text, "") }
 }
 
@@ -157,11 +160,27 @@ fn variables<'a>(
     let (nodes, members) = (machines.names_of(machines.nodes().collect()), machines.names_of(machines.members()));
     let settings = machines.settings;
     let shared = [("PATH", PATH.to_owned()), ("NODES", nodes.join(" ")), ("MEMBERS", members.join(" "))];
-    let mut all: Variables = shared.into_iter().chain(own).map(|(name, value)| (name.to_owned(), value)).collect();
+    let shared = shared.into_iter().chain(with_addresses(machines, login, "ADDRESSES", machines.nodes().collect()));
+    let mut all: Variables = shared.chain(own).map(|(name, value)| (name.to_owned(), value)).collect();
     add(&mut all, &settings.choices);
     add(&mut all, &login.env);
     put_first(&mut all, settings.paths.first.as_ref());
     all
+}
+
+/// A variable with the addresses of some nodes, if the plan has such variables.
+///
+/// The program of an image may take `ADDRESS` for a setting of its own, which Docker does not set. So an image gets a
+/// variable only if the system file mentions it.
+fn with_addresses<'a>(
+    machines: &Machines<'_>,
+    login: &Login,
+    name: &'a str,
+    nodes: Vec<usize>,
+) -> Option<(&'a str, String)> {
+    let is_mentioned = || [format!("${name}"), format!("${{{name}")].iter().any(|it| machines.system.text.contains(it));
+    let all = machines.addresses.as_ref().filter(|_| login.container.is_none() || is_mentioned())?;
+    Some((name, nodes.into_iter().map(|node| all[node].to_string()).collect::<Vec<_>>().join(" ")))
 }
 
 /// Adds variables whose values may name earlier ones.

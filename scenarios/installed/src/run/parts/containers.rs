@@ -36,7 +36,8 @@ const UPGRADED: &str = "/.upgraded";
 const INNER: &str = "/.mounts";
 
 /// The variables of a run that give way to those of a service or an image.
-const YIELDING: [&str; 5] = ["NODE", "NODES", "MEMBERS", "FIRST", "PYTHONUNBUFFERED"];
+const YIELDING: [&str; 8] =
+    ["NODE", "NODES", "MEMBERS", "ADDRESSES", "ADDRESS", "PEER_ADDRESSES", "FIRST", "PYTHONUNBUFFERED"];
 
 /// The machines with an image, by position.
 #[derive(Default)]
@@ -228,13 +229,13 @@ impl Maker<'_> {
                 // The place of a mount lies in the one around it, which may be on the disk under another path.
                 let outer =
                     Path::new(target).ancestors().skip(1).find_map(|at| root.mounts.get_key_value(at.to_str()?));
-                let place = match outer {
                 if let Some((at, Mount::Real(real, true))) = outer
                     && let Some(container::Mount { source: Source::Path(path), .. }) = mounts.get(at)
                     && self.paths.get(path) == Some(real)
                 {
                     require_place(target, (path, real), &target[at.len() + 1..], made[&mount.target].1)?;
                 }
+                let place = match outer {
                     Some((at, Mount::Disk(path, _))) => format!("{path}{}", &target[at.len()..]),
                     _ => format!("{top}{target}"),
                 };
@@ -293,7 +294,6 @@ impl Maker<'_> {
     }
 }
 
-/// Names the path behind an error. `docker compose up` leaves folders that only the user of a database can read.
 /// Fails if a read-only bind mount lacks the place of a mount within it. Docker creates that place among the user's
 /// files, which Reenact never changes. `path` is the source as the user wrote it, and `real` its place for the harness.
 fn require_place(target: &str, (path, real): (&Path, &Path), inner: &str, is_folder: bool) -> io::Result<()> {
@@ -305,6 +305,7 @@ fn require_place(target: &str, (path, real): (&Path, &Path), inner: &str, is_fol
     Err(io::Error::other(format!("the mount at {target} has no place in the read-only mount around it; {remedy}")))
 }
 
+/// Names the path behind an error. `docker compose up` leaves folders that only the user of a database can read.
 fn unreadable(source: &Source, error: io::Error) -> io::Error {
     let Source::Path(path) = source else { return error };
     let remedy = "remove it, make it readable, or use a volume in its place";
@@ -379,7 +380,7 @@ impl Containers {
             *value = value.replace(PATH, path);
         }
         // Clients need their other variables.
-        let yielding = if host < core.system.nodes.len() { &YIELDING[..] } else { &YIELDING[..3] };
+        let yielding = if host < core.system.nodes.len() { &YIELDING[..] } else { &YIELDING[..4] };
         let is_own = |name: &str| yielding.contains(&name) && release.env.iter().any(|(own, _)| own == name);
         program.environment.retain(|(name, _)| !is_own(name));
         program.environment.splice(..0, release.env.iter().cloned());

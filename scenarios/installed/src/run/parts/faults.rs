@@ -9,7 +9,10 @@ use harness::{
 use machine::cluster::HostId;
 
 use super::throttle::{self, Throttle};
-use crate::run::core::{Core, Phase, Task};
+use crate::{
+    run::core::{Core, Phase, Task},
+    spec::knobs,
+};
 
 /// The faults of a run.
 #[derive(Default)]
@@ -194,6 +197,7 @@ impl Faults {
                     let link = core.cluster.wire.link(*from as HostId, *to as HostId);
                     link.delay_ns += quality.delay.0;
                     link.loss_ppm = link.loss_ppm.max(quality.loss.as_ppm());
+                    link.break_ppm = core.plan.knobs.get(knobs::TCP_BREAKS).as_ppm();
                     let slower = |rate: Size| link.bytes_per_second.map_or(rate.0, |known| known.min(rate.0)).max(1);
                     link.bytes_per_second = quality.rate.map(slower).or(link.bytes_per_second);
                 }

@@ -34,6 +34,8 @@ pub fn begin(world: &mut World<'_>, halt: Option<Nanos>) -> Result<(), Stop> {
     let core = &mut world.core;
     core.enter(Phase::Work);
     core.cluster.set_sync_time(core.plan.knobs.get(knobs::SYNC_TIME).0);
+    core.cluster.wire.set_segment_bytes(core.plan.knobs.get(knobs::TCP_SEGMENT).0);
+    core.cluster.wire.set_duplicate_ppm(core.plan.knobs.get(knobs::UDP_DUPLICATES).as_ppm());
     if core.plan.knobs.get(knobs::SETTLED) {
         core.machines.nodes().for_each(|node| core.cluster.sync_disk(node as HostId));
     }

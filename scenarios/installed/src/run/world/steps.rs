@@ -77,6 +77,8 @@ pub fn begin_step(World { core, faults, keys, clients, .. }: &mut World<'_>, pos
 pub fn heal(world: &mut World<'_>) -> Result<(), Stop> {
     world.core.enter(Phase::Healed);
     world.core.cluster.set_sync_time(0);
+    world.core.cluster.wire.set_segment_bytes(0);
+    world.core.cluster.wire.set_duplicate_ppm(0);
     world.hold_clients(false);
     world.faults.end_all(&mut world.core);
     let (system, nodes) = (world.core.system, world.core.machines.nodes());

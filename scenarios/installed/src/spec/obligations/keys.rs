@@ -22,7 +22,7 @@ const OF_ADMIN: Proof = Proof::None("it is a part of an admin table, which is me
 const ROWS: &[(&str, &[&str], Proof)] = &[
     ("node", &["command", "setup", "once", "ready", "files", "after", "image"], SET_UP),
     ("node", &["holds", "env", "user", "entrypoint", "folder", "groups", "literal-env", "mounts"], SETTING),
-    ("node", &["hostname", "aliases", "address", "stop-signal", "stdin-open"], SETTING),
+    ("node", &["hostname", "aliases", "address", "srv", "stop-signal", "stdin-open"], SETTING),
     ("node", &["count", "keep-up"], SEARCH),
     ("node", &["restart"], Proof::None("it is an excuse, which the summary counts")),
     ("node", &["upgrade"], Proof::Declared(Sort::Upgrade, "upgrade = 'new'")),

@@ -7,12 +7,14 @@
 //! keeper relay HOST              # a second machine, which passes all requests on
 //! keeper set HOST KEY VALUE      # also: get HOST KEY, del HOST KEY, dump HOST
 //! keeper work                    # a client that chooses its operations, and prints them
+//! keeper send HOST               # also: receive RECEIVER, dig NAME TYPE; see `network`
 //! keeper one-in N                # succeeds by chance, and never with 0
 //! ```
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a program")]
 
 mod member;
+mod network;
 mod server;
 mod services;
 
@@ -41,6 +43,9 @@ fn main() -> ExitCode {
         ["services", file, switch] => services::serve(file, switch.trim_start_matches('-')),
         ["member"] => member::serve(),
         ["relay", host] => server::relay(host),
+        ["send", host] => network::send(host),
+        ["receive", receiver] => network::receive(receiver),
+        ["dig", name, kind] => network::dig(name, kind),
         ["work"] => work(),
         ["one-in", count] => return ExitCode::from(u8::from(!is_one_in(count))),
         [command, host, ref words @ ..] => {
