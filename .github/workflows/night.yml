@@ -87,6 +87,16 @@ jobs:
         with: { cache: searches, micromamba: true }
       - run: ci/jobs/searches 120
 
+  runtimes:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    container: *debian
+    steps:
+      - uses: actions/checkout@v5
+      - uses: ./.github/actions/prepare
+        with: { cache: runtimes, micromamba: true }
+      - run: ci/jobs/runtimes 10
+
   # If this job is green, the compiler in .github/actions/prepare can rise.
   newest-compiler:
     runs-on: ubuntu-latest
