@@ -25,13 +25,21 @@ pub fn add(elf: &Elf<'_>, description: &mut Description) {
     }
 }
 
+/// After a tail call, GCC leaves a row of the caller at the address of the next function. That row is no statement, or
+/// its sequence ends there.
 fn add_lines(unit: Unit<'_>, functions: &mut [Function]) -> gimli::Result<()> {
     let Some(mut rows) = unit.line_program.clone().map(|program| program.rows()) else { return Ok(()) };
+    let mut first = None::<(usize, Option<(String, u32)>)>;
     while let Some((header, row)) = rows.next_row()? {
-        if let Ok(at) = functions.binary_search_by_key(&row.address(), |function| function.address)
-            && let (None, false, Some(file)) = (&functions[at].source, row.end_sequence(), row.file(header))
+        if let Some((at, source)) = first.take_if(|(at, _)| functions[*at].address != row.address()) {
+            functions[at].source = source;
+        }
+        if row.end_sequence() {
+            first = None;
+        } else if let Ok(at) = functions.binary_search_by_key(&row.address(), |function| function.address)
+            && let (None, None, true, Some(file)) = (&first, &functions[at].source, row.is_stmt(), row.file(header))
         {
-            functions[at].source = path(unit, header, file).zip(row.line().map(|line| line.get() as u32));
+            first = Some((at, path(unit, header, file).zip(row.line().map(|line| line.get() as u32))));
         }
     }
     Ok(())
@@ -61,7 +69,7 @@ fn name<'a>(mut unit: Unit<'a>, units: &[Unit<'a>], mut offset: UnitOffset) -> O
         let entry = unit.entry(offset).ok()?;
         let text = |key| Some(unit.attr_string(entry.attr_value(key)?).ok()?.to_string_lossy().into_owned());
         if let Some(symbol) = text(gimli::DW_AT_linkage_name) {
-            return names::readable(&symbol).map(|(name, _)| name);
+            return names::readable(&symbol).map(|it| it.name);
         }
         plain = plain.or(text(gimli::DW_AT_name));
         match entry.attr_value(gimli::DW_AT_abstract_origin).or(entry.attr_value(gimli::DW_AT_specification)) {
@@ -74,5 +82,5 @@ fn name<'a>(mut unit: Unit<'a>, units: &[Unit<'a>], mut offset: UnitOffset) -> O
             _ => break,
         }
     }
-    plain
+    plain.map(|name| names::without_arguments(&name))
 }

@@ -24,7 +24,7 @@ pub mod stack;
 use std::collections::{BTreeMap, BTreeSet};
 
 use self::elf::Elf;
-pub use self::pattern::{matches, near};
+pub use self::pattern::{detour, matches, near, select};
 
 /// A function with an entry of its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,6 +32,10 @@ pub use self::pattern::{matches, near};
 pub struct Function {
     /// Its readable names, the best one first. Linkers merge equal functions, and a stripped program may have no name.
     pub names: Vec<String>,
+    /// The same as its symbols spell them, with generic arguments and the tags of the compiler.
+    pub spellings: Vec<String>,
+    /// Whether it is a function of the source, or one that the compiler has made.
+    pub role: Role,
     /// The address of its entry, as debuggers show it.
     pub address: u64,
     /// The place of the entry in the file.
@@ -44,6 +48,18 @@ pub struct Function {
     pub source: Option<(String, u32)>,
     /// The check at which a goroutine can yield.
     pub stack_check: Option<StackCheck>,
+}
+
+/// The relation of compiled code to the function of the source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Role {
+    /// The function itself, or an instance of it.
+    Whole,
+    /// Its body without its first tests, which GCC has inlined into the callers. The name ends with `.part`.
+    Part,
+    /// Code that only leads to it: a wrapper of a generic function of Go, or the resolver of `target_clones`.
+    Wrapper,
 }
 
 /// The language of a function.
@@ -92,7 +108,7 @@ pub struct Description {
     pub inlined: BTreeSet<String>,
 }
 
-/// The functions of a file, by address. The wrappers of compilers are left out.
+/// The functions of a file, by address. Wrappers are left out, unless the name of one looks like a function's.
 pub fn entries(file: &[u8]) -> Vec<Function> {
     Elf::parse(file).map(|elf| read(&elf)).unwrap_or_default()
 }
@@ -105,19 +121,23 @@ pub fn describe(file: &[u8]) -> Description {
         Some(table) => description.inlined = table.inlined(),
         None => dwarf::add(&elf, &mut description),
     }
+    let parts = description.functions.iter().filter(|it| it.role == Role::Part).flat_map(|it| &it.names);
+    description.inlined.extend(parts.filter_map(|name| name.strip_suffix(names::PART)).map(str::to_owned));
     description
 }
 
 fn read(elf: &Elf<'_>) -> Vec<Function> {
-    let mut all = BTreeMap::new();
-    for (address, symbols) in elf.entries() {
+    let entry = |(address, symbols): (u64, Vec<&str>)| {
         let named: Vec<_> = symbols.iter().filter_map(|symbol| names::readable(symbol)).collect();
-        if let Some((offset, _)) = elf.code_at(address).filter(|_| symbols.is_empty() || !named.is_empty()) {
-            all.insert(address, names::function(address, offset, named));
-        }
+        let (offset, _) = elf.code_at(address).filter(|_| symbols.is_empty() || !named.is_empty())?;
+        Some((address, offset, named))
+    };
+    let entries: Vec<_> = elf.entries().into_iter().filter_map(entry).collect();
+    let (table, main) = (go::Table::find(elf), names::main_crate(entries.iter().flat_map(|(_, _, named)| named)));
+    let mut all = BTreeMap::new();
+    for (address, offset, named) in entries {
+        all.insert(address, names::function(address, offset, named, main.as_deref(), table.is_some()));
     }
-    let table = go::Table::find(elf);
-    names::find_owners(all.values_mut().collect(), table.is_some());
     table.inspect(|table| table.add_functions(&mut all));
     all.into_values().collect()
 }

@@ -1,11 +1,20 @@
 //! Makes symbols readable, and finds the owner of a function by its name.
+//!
+//! A *name* is what the author has written, so it has no generic arguments and no tags of the compiler. A *spelling*
+//! keeps them. It selects one instance of a generic function, and the plans of earlier releases have it.
+
+mod rust;
 
 use cpp_demangle::{DemangleOptions, Symbol};
 
-use crate::{Function, Language, Owner};
+use crate::{Function, Language, Owner, Role};
 
-/// The crates and namespaces of standard libraries.
-const STANDARD: [&str; 16] = [
+/// The end of the name of a function's part.
+pub const PART: &str = ".part";
+
+/// The crates of Rust's standard library, and the namespaces of that of C++.
+const NAMESPACES: [&str; 3] = ["std", "__gnu_cxx", "__cxxabiv1"];
+const CRATES: [&str; 14] = [
     "std",
     "core",
     "alloc",
@@ -20,8 +29,6 @@ const STANDARD: [&str; 16] = [
     "miniz_oxide",
     "object",
     "rustc_demangle",
-    "__gnu_cxx",
-    "__cxxabiv1",
 ];
 
 /// The names of compilers, loaders and C libraries begin like this. One `_` is not enough: PostgreSQL has `_bt_split`.
@@ -39,60 +46,123 @@ const START: [&str; 8] = [
     "rust_eh_personality",
 ];
 
-/// The name of a symbol as its source has it, without parameters and hashes. Wrappers and parts of functions have none.
-pub fn readable(symbol: &str) -> Option<(String, Language)> {
-    if let Ok(name) = rustc_demangle::try_demangle(symbol).map(|name| format!("{name:#}"))
+/// What a symbol says about its function.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Name {
+    pub name: String,
+    pub spelling: String,
+    language: Language,
+    role: Role,
+    /// The crates that may define a function of Rust: for a method, those of its type and of its trait.
+    crates: Vec<String>,
+}
+
+/// Reads a symbol. Thunks and the cold parts of functions have no name.
+pub fn readable(symbol: &str) -> Option<Name> {
+    if let Ok(text) = rustc_demangle::try_demangle(symbol).map(|name| format!("{name:#}"))
         && (symbol.starts_with("_R") || symbol.contains("17h"))
     {
-        return (!name.contains("{{vtable.shim}}") && !name.contains("{shim:")).then(|| (plain(name), Language::Rust));
+        return (!text.contains("{{vtable.shim}}") && !text.contains("{shim:")).then(|| rust::name(symbol, text));
     }
     // GCC makes copies such as `name.isra.0`, and moves parts to `name.cold` and `name.part.0`.
     let (symbol, suffix) = symbol.split_once('.').unwrap_or((symbol, ""));
-    let is_thunk = ["_ZTh", "_ZTv", "_ZTc"].iter().any(|prefix| symbol.starts_with(prefix));
-    if is_thunk || suffix.split('.').any(|word| word == "cold" || word == "part") {
+    let has_suffix = |wanted| suffix.split('.').any(|word| word == wanted);
+    if has_suffix("cold") || ["_ZTh", "_ZTv", "_ZTc"].iter().any(|thunk| symbol.starts_with(thunk)) {
         return None;
     }
     let options = DemangleOptions::new().no_params().no_return_type();
-    let name = symbol.starts_with("_Z").then(|| Symbol::new(symbol).ok()?.demangle_with_options(&options).ok());
-    Some(name.flatten().map_or_else(|| (symbol.to_owned(), Language::C), |name| (name, Language::Cpp)))
+    let of_cpp = symbol.starts_with("_Z").then(|| Symbol::new(symbol).ok()?.demangle_with_options(&options).ok());
+    let (name, spelling, language) = match of_cpp.flatten() {
+        Some(text) => (without_arguments(&without_tags(&text)), text, Language::Cpp),
+        None => (symbol.to_owned(), symbol.to_owned(), Language::C),
+    };
+    let (role, end) = match () {
+        () if has_suffix("part") => (Role::Part, PART),
+        () if has_suffix("resolver") => (Role::Wrapper, ""),
+        () => (Role::Whole, ""),
+    };
+    Some(Name { name: name + end, spelling: spelling + end, language, role, crates: Vec::new() })
 }
 
-/// `store::Log::clear` for `<store::Log>::clear`. Rust has two schemes of symbols, and one pattern must match in both.
-fn plain(name: String) -> String {
-    let parts = name.strip_prefix('<').and_then(|rest| rest.split_once(">::"));
-    let is_path = |path: &str| path.contains("::") && path.chars().all(|c| c.is_alphanumeric() || "_:".contains(c));
-    parts.filter(|(path, _)| is_path(path)).map(|(path, rest)| format!("{path}::{rest}")).unwrap_or(name)
+/// A name of C++ without `[abi:cxx11]` and `(anonymous namespace)::`.
+fn without_tags(text: &str) -> String {
+    let text = text.replace("(anonymous namespace)::", "");
+    let mut pieces = text.split("[abi:");
+    let first = pieces.next().unwrap_or_default().to_owned();
+    pieces.fold(first, |all, piece| all + piece.split_once(']').map_or(piece, |(_, rest)| rest))
 }
 
-/// The function with these readable names.
-pub fn function(address: u64, offset: usize, mut named: Vec<(String, Language)>) -> Function {
-    named.sort_by(|(one, _), (other, _)| (one.starts_with('_'), one).cmp(&(other.starts_with('_'), other)));
+/// A name without its generic arguments. The brackets of `operator<<` are none.
+pub fn without_arguments(text: &str) -> String {
+    let (mut plain, mut rest) = (String::new(), text);
+    while let Some(at) = rest.find('<') {
+        plain.push_str(&rest[..at]);
+        rest = &rest[at..];
+        let operators = ["<=>", "<<=", "<<", "<=", "<"].into_iter().filter(|_| plain.ends_with("operator"));
+        if let Some(operator) = operators.into_iter().find(|operator| rest.starts_with(operator)) {
+            plain.push_str(operator);
+            rest = &rest[operator.len()..];
+            continue;
+        }
+        let Some(end) = closing(rest) else { break };
+        plain.truncate(plain.trim_end_matches([':', ' ']).len());
+        rest = &rest[end + 1..];
+    }
+    plain + rest
+}
+
+/// The position of the `>` that closes the `<` with which a text begins.
+fn closing(text: &str) -> Option<usize> {
+    let mut depth = 0_usize;
+    let brackets = text.match_indices(['<', '>']).filter(|(at, _)| !text[..*at].ends_with('-'));
+    brackets.map(|(at, bracket)| (at, bracket == "<")).find_map(|(at, opens)| {
+        depth = if opens { depth + 1 } else { depth.saturating_sub(1) };
+        (depth == 0).then_some(at)
+    })
+}
+
+/// The crate that has the function `main` of a program in Rust.
+pub fn main_crate<'a>(all: impl Iterator<Item = &'a Name>) -> Option<String> {
+    let mains = all.filter(|it| it.language == Language::Rust).filter_map(|it| it.name.strip_suffix("::main"));
+    mains.into_iter().find(|name| !name.contains("::")).map(str::to_owned)
+}
+
+/// The function with these names, in a file that may have a [`main_crate`], or code in Go.
+pub fn function(address: u64, offset: usize, mut named: Vec<Name>, main: Option<&str>, has_go: bool) -> Function {
+    // A linker may merge a part with a whole function.
+    let role = named.iter().map(|it| it.role).min().unwrap_or(Role::Whole);
+    named.retain(|it| it.role == role);
+    named.sort_by(|one, other| {
+        (one.spelling.starts_with('_'), &one.spelling).cmp(&(other.spelling.starts_with('_'), &other.spelling))
+    });
     named.dedup();
-    let language = named.first().map_or(Language::C, |(_, language)| *language);
-    let names = named.into_iter().map(|(name, _)| name).collect();
-    Function { names, address, offset, language, owner: Owner::Program, source: None, stack_check: None }
+    let spellings = named.iter().map(|it| it.spelling.clone()).collect();
+    // If it has merged own code with that of others, the own name is the best one.
+    named.sort_by_key(|it| it.owner(main, has_go));
+    let of_unnamed = if has_go || main.is_some() { Owner::Dependency } else { Owner::Program };
+    let (language, owner) = named.first().map_or((Language::C, of_unnamed), |it| (it.language, it.owner(main, has_go)));
+    let mut names: Vec<String> = named.into_iter().map(|it| it.name).collect();
+    names.dedup();
+    Function { names, spellings, role, address, offset, language, owner, source: None, stack_check: None }
 }
 
-/// Sets the owners of all functions of a file, other than those of Go.
-pub fn find_owners(functions: Vec<&mut Function>, has_go: bool) {
-    let of_rust = functions.iter().filter(|function| function.language == Language::Rust).flat_map(|it| &it.names);
-    let main = of_rust.filter_map(|name| name.strip_suffix("::main")).find(|name| !name.contains("::"));
-    let main = main.map(str::to_owned);
-    for function in functions {
-        let name = function.names.first().map_or("", String::as_str);
-        function.owner = match function.language {
+impl Name {
+    fn owner(&self, main: Option<&str>, has_go: bool) -> Owner {
+        let name = self.name.as_str();
+        match self.language {
+            Language::Rust if self.crates.iter().any(|it| Some(it.as_str()) == main) => Owner::Program,
+            Language::Rust if self.crates.iter().all(|it| CRATES.contains(&it.as_str())) => Owner::Runtime,
+            Language::Cpp if name.split_once("::").is_some_and(|(first, _)| NAMESPACES.contains(&first)) => {
+                Owner::Runtime
+            }
             Language::C if RESERVED.iter().any(|start| name.starts_with(start)) || START.contains(&name) => {
                 Owner::Runtime
             }
             Language::C if main.is_some() && name == "main" => Owner::Runtime,
-            Language::C if has_go || main.is_some() => Owner::Dependency,
-            Language::C => Owner::Program,
-            // Methods of primitive types, such as `<str>::trim`, have no path.
-            Language::Rust if name.starts_with('<') && !path(name).contains("::") => Owner::Runtime,
-            _ if STANDARD.contains(&path(name).split("::").next().unwrap_or_default()) => Owner::Runtime,
-            _ if main.as_ref().is_some_and(|main| path(name).split("::").next() != Some(main)) => Owner::Dependency,
+            Language::C if has_go => Owner::Dependency,
+            _ if main.is_some() => Owner::Dependency,
             _ => Owner::Program,
-        };
+        }
     }
 }
 
@@ -120,22 +190,39 @@ pub fn first_word(name: &str) -> &str {
 mod tests {
     use super::*;
 
-    #[test]
-    fn names_are_those_of_the_source() {
-        let name = |symbol| readable(symbol).map(|(name, _)| name);
-        assert_eq!(name("_ZN5store3Log5clear17h0123456789abcdefE").as_deref(), Some("store::Log::clear"));
-        assert_eq!(name("_RNvMCs1234_5storeNtB2_3Log5clear").as_deref(), Some("store::Log::clear"));
-        assert_eq!(name("_ZN7rocksdb6DBImpl5FlushEi").as_deref(), Some("rocksdb::DBImpl::Flush"));
-        assert_eq!(name("merge.constprop.0.isra.0").as_deref(), Some("merge"));
-        assert_eq!([name("merge.cold"), name("merge.part.0"), name("_ZThn8_N1A1fEv")], [None, None, None]);
+    fn of(symbol: &str) -> Function {
+        function(0, 0, readable(symbol).into_iter().collect(), None, false)
     }
 
     #[test]
-    fn a_program_owns_its_functions_with_one_underscore() {
-        let names = ["_bt_split", "_start", "__libc_csu_init"];
-        let mut all = names.map(|name| function(0, 0, vec![(name.to_owned(), Language::C)]));
-        find_owners(all.iter_mut().collect(), false);
-        assert_eq!(all.map(|function| function.owner), [Owner::Program, Owner::Runtime, Owner::Runtime]);
+    fn names_are_those_of_the_source() {
+        for (symbol, name) in [
+            ("_ZN5store3Log5clear17h0123456789abcdefE", "store::Log::clear"),
+            ("_RNvMCs1234_5storeNtB2_3Log5clear", "store::Log::clear"),
+            ("_ZN7rocksdb6DBImpl5FlushEi", "rocksdb::DBImpl::Flush"),
+            ("_ZN3Log4nameB5cxx11Ev", "Log::name"),
+            ("_ZN12_GLOBAL__N_15flushEv", "flush"),
+            ("_ZN5TableIiE5eraseERKi", "Table::erase"),
+            ("_ZN5TableIiEltERKS0_", "Table::operator<"),
+            ("_ZN5TableIiEptEv", "Table::operator->"),
+            ("_ZN3LoglsIiEERS_T_", "Log::operator<<"),
+            ("merge.constprop.0.isra.0", "merge"),
+            ("merge.part.0.isra.0", "merge.part"),
+        ] {
+            assert_eq!(of(symbol).names, [name]);
+        }
+        assert_eq!(["merge.cold", "merge.part.0.cold", "_ZThn8_N1A1fEv"].map(readable), [None, None, None]);
+        assert_eq!(of("_ZN3Log4nameB5cxx11Ev").spellings, ["Log::name[abi:cxx11]"]);
+    }
+
+    #[test]
+    fn only_reserved_names_belong_to_the_runtime() {
+        for own in ["_bt_split", "_ZN5TableISsE5eraseEv", "_ZN4core4Node4stopEv", "_ZN6object3getEv"] {
+            assert_eq!(of(own).owner, Owner::Program, "{own}");
+        }
+        for other in ["_start", "__libc_csu_init", "_ZNSt6vectorI3LogSaIS0_EE5clearEv"] {
+            assert_eq!(of(other).owner, Owner::Runtime, "{other}");
+        }
     }
 
     #[test]

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use crate::{Function, Role, names::PART};
+
 /// The most suggestions, and the least similarity of one.
 const NEAR_MAX: usize = 3;
 const SIMILARITY_MIN: f64 = 0.6;
@@ -17,6 +19,38 @@ pub fn matches(pattern: &str, name: &str) -> bool {
         (rest, last) = (behind, star);
     }
     rest.ends_with(&pattern[last + 1..])
+}
+
+/// For each function of a file, the name by which a step with this pattern waits for it.
+///
+/// A plan counts entries, so its pattern must not gain functions. A pattern that is a spelling therefore selects only
+/// the functions with that spelling, and only a pattern that ends with `.part` selects a part.
+pub fn select<'a>(pattern: &str, functions: &'a [Function]) -> Vec<Option<&'a str>> {
+    let is_spelling = functions.iter().flat_map(|function| &function.spellings).any(|it| it == pattern);
+    let name = |function: &'a Function| {
+        let names = function.names.iter().filter(|_| !is_spelling && function.role != Role::Wrapper);
+        let found = names.chain(&function.spellings).find(|name| matches(pattern, name))?;
+        (function.role != Role::Part || pattern.ends_with(PART)).then_some(found.as_str())
+    };
+    functions.iter().map(name).collect()
+}
+
+/// Says how calls can pass by the entries that a pattern selects, and what to wait for instead.
+pub fn detour(pattern: &str, functions: &[Function]) -> Option<String> {
+    let whole_of = |part: &'_ String| part.strip_suffix(PART).is_some_and(|whole| matches(pattern, whole));
+    functions.iter().find_map(|function| {
+        let (name, mut all) = (function.names.first()?, function.names.iter().chain(&function.spellings));
+        match function.role {
+            Role::Part if all.any(whole_of) => Some(format!(
+                "the compiler has inlined the beginning of `{}` into its callers, so wait for the rest, `{name}`",
+                name.trim_end_matches(PART)
+            )),
+            Role::Wrapper if name != pattern && function.spellings.iter().any(|it| it == pattern) => {
+                Some(format!("`{pattern}` is only a wrapper that the compiler has made, so wait for `{name}`"))
+            }
+            _ => None,
+        }
+    })
 }
 
 /// The names that are most like a pattern. The last word counts most, because people leave out or guess the others.
@@ -39,6 +73,7 @@ pub fn near<'a>(pattern: &str, names: impl Iterator<Item = &'a str>) -> Vec<&'a 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::names;
 
     #[test]
     fn a_star_is_any_text_except_in_a_receiver() {
@@ -50,6 +85,15 @@ mod tests {
         for pattern in ["", "Range", "mvcc.(*View).Range", "*.Rang", "*Range*Range"] {
             assert!(!matches(pattern, name), "{pattern}");
         }
+    }
+
+    #[test]
+    fn a_pattern_of_an_earlier_release_gains_no_function() {
+        let symbols = ["_ZN3Log4nameEi", "_ZN3Log4nameB5cxx11Ev", "flush", "flush.part.0"];
+        let all = symbols.map(|it| names::function(0, 0, names::readable(it).into_iter().collect(), None, false));
+        let selected = |pattern| select(pattern, &all).iter().map(|it| u8::from(it.is_some())).collect::<Vec<_>>();
+        assert_eq!([selected("Log::name"), selected("Log::name[abi:cxx11]")], [[1, 0, 0, 0], [0, 1, 0, 0]]);
+        assert_eq!([selected("flush*"), selected("flush.part")], [[0, 0, 1, 0], [0, 0, 0, 1]]);
     }
 
     #[test]

@@ -78,9 +78,9 @@ pub fn code_at(file: &[u8], offset: usize) -> Code {
     let symbols = elf.and_then(|elf| Some(elf.symbols_at(elf.address_of(offset)?))).unwrap_or_default();
     // Compilers move the code that leads to `abort` to a part such as `name.cold`.
     let whole = |symbol| [".cold", ".part"].iter().fold(symbol, |it: &str, part| it.split(part).next().unwrap_or(it));
-    let mut function = names::function(0, offset, symbols.into_iter().map(whole).filter_map(names::readable).collect());
-    names::find_owners(vec![&mut function], false);
-    match function.names.into_iter().next() {
+    let named = symbols.into_iter().map(whole).filter_map(names::readable).collect();
+    let function = names::function(0, offset, named, None, false);
+    match function.spellings.into_iter().next() {
         None => Code::Unknown,
         Some(name) if function.owner == Owner::Runtime || RAISING.contains(&&name[..]) => Code::Runtime,
         Some(name) => Code::Named(name),

@@ -325,6 +325,12 @@ impl<S: System> EventRecorder<S> {
         self.runner.get().and_then(Weak::upgrade).inspect(|runner| runner.run_step(position));
     }
 
+    /// Adds advice to the reason that a report gives if the fact of a step never comes.
+    #[doc(hidden)]
+    pub fn advise_step(&self, position: usize, advice: &str) {
+        self.inner.lock().effects.steps[position].not_begun.extend(["; ", advice]);
+    }
+
     fn with_waiting<T>(&self, position: usize, change: fn(&mut WaitingStep) -> T) -> Option<T> {
         self.inner.lock().waiting.iter_mut().find(|step| step.position() == position).map(change)
     }

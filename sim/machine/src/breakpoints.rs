@@ -1,13 +1,13 @@
 //! Chooses the functions of a file that get a breakpoint: those that a pattern matches, and those that are counted.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     fs::File,
     path::{Path, PathBuf},
     sync::OnceLock,
 };
 
-use functions::{Description, Function, Owner};
+use functions::{Description, Function, Owner, Role};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
@@ -19,7 +19,8 @@ use crate::{
 /// Programs that only run the code of others, or that start servers. Digits and dots may follow these names.
 const TOOLS: &str = "sh ash dash bash busybox python pypy perl ruby node java beam.smp tini dumb-init gosu su-exec \
                      env sleep cat tee tail grep sed mawk gawk find tar ls cp mv rm mkdir chmod chown touch id seq \
-                     date dirname basename readlink uname cut tr head sort mktemp sync ln";
+                     date dirname basename readlink uname cut tr head sort mktemp sync ln getent \
+                     hostname wc xargs nproc expr";
 
 /// The directories of the libraries that all programs of a distribution share, and the libraries of the C runtime.
 const SHARED: [&str; 6] =
@@ -41,6 +42,8 @@ pub struct Lister {
     pub points: Vec<(usize, String, u64, Owner)>,
     /// The patterns that match a function, with one bit for each.
     pub matched: u64,
+    /// For some patterns: how calls pass by their functions.
+    pub detours: BTreeMap<usize, String>,
 }
 
 /// A program or a library that a process has mapped.
@@ -63,6 +66,11 @@ impl CodeFile {
     /// The last part of its path.
     pub fn name(&self) -> String {
         self.path.file_name().unwrap_or_default().to_string_lossy().into_owned()
+    }
+
+    /// Whether it is the loader, or a library of the runtime of C or C++.
+    pub fn is_runtime(&self) -> bool {
+        is_runtime(&self.name()) || self.path.starts_with(crate::SYSTEM)
     }
 
     /// The functions that can have a breakpoint, with their sources, and the inlined ones.
@@ -104,15 +112,20 @@ impl Lister {
         let (mut all, mut functions) = (Vec::new(), functions::entries(bytes));
         keep_fit(&mut functions, bytes);
         functions.sort_by_key(|function| function.offset);
-        for function in functions {
-            let (mut point, name) = (Point::default(), file.name_of(&function));
-            let mut shown = &name;
+        let selected: Vec<_> = self.patterns.iter().map(|pattern| functions::select(pattern, &functions)).collect();
+        for (watch, pattern) in self.patterns.iter().enumerate() {
+            self.detours.extend(functions::detour(pattern, &functions).map(|detour| (watch, detour)));
+        }
+        for (position, function) in functions.iter().enumerate() {
+            let (mut point, name) = (Point::default(), file.name_of(function));
+            let mut shown = name.as_str();
             for (watch, pattern) in self.patterns.iter().enumerate() {
-                if let Some(known) = function.names.iter().chain([&name]).find(|it| functions::matches(pattern, it)) {
+                let is_address = || function.names.is_empty() && functions::matches(pattern, &name);
+                if let Some(known) = selected[watch][position].or_else(|| is_address().then_some(&name)) {
                     (point.watches, shown) = (point.watches | 1 << watch, known);
                 }
             }
-            point.is_counted = file.is_counted && function.owner != Owner::Runtime;
+            point.is_counted = file.is_counted && function.owner != Owner::Runtime && function.role != Role::Wrapper;
             if point.watches == 0 && !point.is_counted {
                 continue;
             }
@@ -122,7 +135,7 @@ impl Lister {
                 point.goroutine = if check.is_in_register { Goroutine::Register } else { Goroutine::Local };
                 point.frame = check.frame;
             }
-            self.points.push((self.files.len(), shown.clone(), function.address, function.owner));
+            self.points.push((self.files.len(), shown.to_owned(), function.address, function.owner));
             all.push(point);
         }
         all
@@ -143,11 +156,14 @@ pub fn is_of_system(file: &Path, program: &Path) -> bool {
     let name = |path: &Path| path.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let stem = name(program).trim_end_matches(|c: char| c.is_ascii_digit() || c == '.').to_owned();
     let is_shared = file.parent().is_some_and(|folder| SHARED.iter().any(|shared| folder == Path::new(shared)));
-    let is_runtime = RUNTIME.iter().any(|prefix| name(file).starts_with(prefix));
     // People call their own servers `node` or `sync`, too.
     let is_installed = program.parent().is_some_and(|folder| ["bin", "sbin", ""].contains(&&name(folder)[..]));
     let is_tool = is_installed && TOOLS.split_whitespace().any(|tool| tool == stem);
-    !is_tool && !is_shared && !is_runtime && !file.starts_with(crate::SYSTEM)
+    !is_tool && !is_shared && !is_runtime(&name(file)) && !file.starts_with(crate::SYSTEM)
+}
+
+fn is_runtime(name: &str) -> bool {
+    RUNTIME.iter().any(|prefix| name.starts_with(prefix))
 }
 
 #[cfg(test)]

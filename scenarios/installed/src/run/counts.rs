@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use functions::Owner;
+use functions::{Owner, Role};
 use harness::{Plan, RunOptions, System as _, run::RUN_TIMEOUT};
 use machine::cluster::{CodeFile, Entry};
 use serde::{Deserialize, Serialize};
@@ -21,6 +21,10 @@ pub const COUNT_MAX: u8 = 32;
 pub const NO_CODE: &str =
     "the nodes run no compiled program; functions of Java, Python and shell scripts are not visible";
 
+/// The message for a system that starts only without breakpoints.
+const CHECKS_ITS_CODE: &str = "the system starts only without breakpoints, which change the code of its programs in \
+                               memory; if a program checks its own code, as a FIPS module does, build it without that check";
+
 /// A file with code: its path on its machine, and its length.
 pub type FileId = (String, u64);
 
@@ -33,6 +37,8 @@ pub struct Wish {
     pub known: BTreeSet<FileId>,
     /// Whether only the descriptions are wanted. The run then ends after the first start.
     pub is_list: bool,
+    /// Whether the run is a control without breakpoints.
+    pub is_control: bool,
 }
 
 /// Its answer.
@@ -41,11 +47,14 @@ pub struct Covered {
     pub described: Vec<(FileId, Vec<Function>)>,
     /// The addresses of the functions that were entered.
     pub reached: Vec<(FileId, Vec<u64>)>,
+    /// The paths of the other programs and libraries, except for the runtime of C.
+    pub left_out: BTreeSet<String>,
     /// Whether a checker has ended the run.
     pub has_failed: bool,
     /// The reason why the run has no verdict.
     pub problem: Option<String>,
     needs_user: bool,
+    has_started: bool,
 }
 
 /// A function of a file.
@@ -82,12 +91,21 @@ pub fn cover(plan: &Plan<Installed>, wish: &Wish) -> Covered {
     if let Err((_, problem)) = is_complete(plan, &settings) {
         return broken(problem);
     }
-    let run = |has_user| {
+    let run_as = |wish: &Wish, has_user| {
         let job = Job::new(plan, &settings, Purpose::Cover, has_user, Some(Installed::RUN_TIMEOUT));
         Job { counts: wish.clone(), ..job }.ask(plan, &RunOptions::default()).unwrap_or_else(broken)
     };
-    let as_root = run(false);
-    if as_root.needs_user { run(true) } else { as_root }
+    let run = |wish: &Wish| {
+        let as_root = run_as(wish, false);
+        if as_root.needs_user { run_as(wish, true) } else { as_root }
+    };
+    let mut covered = run(wish);
+    if let Some(problem) = covered.problem.as_mut().filter(|_| !covered.has_started)
+        && run(&Wish { is_control: true, ..Wish::default() }).has_started
+    {
+        *problem = format!("{CHECKS_ITS_CODE}; with them, {problem}");
+    }
+    covered
 }
 
 /// Does that in this isolated process.
@@ -97,12 +115,15 @@ pub fn inside(plan: &Plan<Installed>, job: &Job) -> Covered {
         Ok(world) => world,
         Err(stop) => return Covered { problem: Some(stop.to_string()), ..Covered::default() },
     };
-    world.entries.count(&mut world.core, wish.further.clone(), (u8::from(!wish.is_list), None));
-    let played = match wish.is_list {
+    if !wish.is_control {
+        world.entries.count(&mut world.core, wish.further.clone(), (u8::from(!wish.is_list), None));
+    }
+    let played = match wish.is_list || wish.is_control {
         true => script::play_faults(&mut world, job.props(&options)),
         false => script::play(&mut world, job.props(&options)).map(drop),
     };
-    let mut covered = Covered { has_failed: world.core.recorder.has_violation(), ..Covered::default() };
+    let (has_failed, has_started) = (world.core.recorder.has_violation(), world.core.phase() >= Phase::Work);
+    let mut covered = Covered { has_failed, has_started, ..Covered::default() };
     if let Err(Stop::Failed(failure)) = played {
         let failure = users::blame_root(&world, failure);
         (covered.needs_user, covered.problem) = (failure.check == users::NEEDS_USER, Some(failure.detail));
@@ -111,6 +132,8 @@ pub fn inside(plan: &Plan<Installed>, job: &Job) -> Covered {
     for entry in world.core.cluster.counted_entries() {
         reached.entry(entry.file).or_default().push(entry.address);
     }
+    let others = world.core.cluster.code_files().iter().filter(|file| !file.is_counted && !file.is_runtime());
+    covered.left_out = others.map(|file| file.path.to_string_lossy().into_owned()).collect();
     let mut known = wish.known.clone();
     for (position, file) in world.core.cluster.code_files().iter().enumerate().filter(|(_, file)| file.is_counted) {
         let id = (file.path.to_string_lossy().into_owned(), file.bytes());
@@ -133,7 +156,7 @@ fn describe(file: &CodeFile) -> Vec<Function> {
         is_of_runtime: function.owner == Owner::Runtime,
         is_inlined: function.names.iter().any(|name| description.inlined.contains(name)),
     };
-    description.functions.iter().map(function).collect()
+    description.functions.iter().filter(|function| function.role != Role::Wrapper).map(function).collect()
 }
 
 /// Makes a recording run in this isolated process. Returns the functions of the files that the first start has run,

@@ -10,6 +10,7 @@ mod chains;
 mod comebacks;
 mod command_line;
 mod commands;
+mod compilers;
 mod containers;
 mod copies;
 mod crash_points;

@@ -33,7 +33,7 @@ pub(super) struct Effects {
 pub(super) struct Effect {
     kind: &'static str,
     /// Why the step never begins, if it does not.
-    not_begun: String,
+    pub(super) not_begun: String,
     pub(super) has_begun: bool,
     pub(super) is_fault: bool,
     /// Why the step did nothing.

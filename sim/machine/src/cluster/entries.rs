@@ -67,6 +67,11 @@ impl Cluster {
         self.memory.breakpoints().1.matched >> watch & 1 != 0
     }
 
+    /// The way in which calls can pass by the functions of a watch, with a remedy.
+    pub fn detour(&mut self, watch: usize) -> Option<String> {
+        self.memory.breakpoints().1.detours.get(&watch).cloned()
+    }
+
     fn entry(&mut self, Entered { at_ns, point, host, .. }: Entered) -> Entry {
         let (table, lister) = self.memory.breakpoints();
         let (file, function, address, owner) = lister.points[point as usize].clone();

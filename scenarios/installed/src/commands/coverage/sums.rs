@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
+use super::texts;
 use crate::run::counts::{self, Covered, FileId, Function};
 
 /// The command ends if its first runs, up to this number, all have no verdict.
@@ -17,6 +18,7 @@ pub struct Sums {
     positions: BTreeMap<FileId, BTreeMap<u64, usize>>,
     /// The number of runs that have reached each such function.
     reached: BTreeMap<FileId, BTreeMap<usize, u64>>,
+    left_out: BTreeSet<String>,
     runs: u64,
     failed: Vec<String>,
     void: Vec<(String, String)>,
@@ -30,6 +32,8 @@ pub struct Report {
     pub failed: Vec<String>,
     pub void: Vec<(String, String)>,
     pub programs: Vec<Program>,
+    /// The paths of the programs and libraries that the nodes have run, and that the report does not cover.
+    pub left_out: Vec<String>,
 }
 
 /// A program or a library.
@@ -39,6 +43,13 @@ pub struct Program {
     /// The functions that are left out, because they have no name, or were inlined somewhere.
     pub unnamed: usize,
     pub inlined: usize,
+    /// Those that are left out as parts of the runtime or of the standard library.
+    pub runtime: usize,
+    /// The names of the inlined functions, and of those of the runtime, each with its package.
+    #[serde(skip)]
+    pub inlined_names: BTreeSet<(String, String)>,
+    #[serde(skip)]
+    pub runtime_names: BTreeSet<(String, String)>,
     /// Its own packages come first.
     pub packages: Vec<Package>,
 }
@@ -91,6 +102,7 @@ impl Sums {
         for (file, position) in all.collect::<BTreeSet<_>>() {
             *self.reached.entry(file.clone()).or_default().entry(position).or_default() += 1;
         }
+        self.left_out.extend(covered.left_out);
         self.failed.extend(covered.has_failed.then(|| run.to_owned()));
         self.void.extend(covered.problem.map(|problem| (run.to_owned(), problem)));
     }
@@ -108,33 +120,51 @@ impl Sums {
                 if pattern.ends_with('*') { "`ldd` shows the libraries of a program" } else { "end it with `*`" };
             return Err(format!("--library: no node has loaded a file whose name matches `{pattern}`; {remedy}"));
         }
+        let is_covered = |path: &String| self.files.keys().any(|(covered, _)| covered == path);
+        let left_out: Vec<String> = self.left_out.into_iter().filter(|path| !is_covered(path)).collect();
         if self.files.is_empty() {
-            return Err(counts::NO_CODE.to_owned());
+            let lines = [counts::NO_CODE.to_owned()].into_iter().chain(texts::left_out(&left_out));
+            return Err(lines.collect::<Vec<_>>().join("\n"));
         }
         if !self.files.values().flatten().any(|function| function.is_named && !function.is_of_runtime) {
-            return Err("no function of the programs has a name; build them without stripping".to_owned());
+            return Err(
+                "no function of the programs has a name; build them without stripping, or put the symbols of a \
+                        separate debug file back with `eu-unstrip`"
+                    .to_owned(),
+            );
         }
         let program = |(file, all): (FileId, _)| program(&self.reached.remove(&file).unwrap_or_default(), file.0, all);
         Ok(Report {
             runs: self.runs,
             failed: self.failed,
             void: self.void,
+            left_out,
             programs: self.files.into_iter().map(program).collect(),
         })
     }
 }
 
 fn program(reached: &BTreeMap<usize, u64>, path: String, all: Vec<Function>) -> Program {
-    let mut all: Vec<_> = all.into_iter().enumerate().filter(|(_, function)| !function.is_of_runtime).collect();
-    let unnamed = all.extract_if(.., |(_, function)| !function.is_named).count();
-    let inlined = all.extract_if(.., |(_, function)| function.is_inlined).count();
+    let mut all: Vec<_> = all.into_iter().enumerate().collect();
+    let mut take = |is_taken: fn(&Function) -> bool| -> Vec<(String, String)> {
+        all.extract_if(.., |(_, function)| is_taken(function)).map(|(_, it)| (it.package, it.name)).collect()
+    };
+    let (runtime, unnamed, inlined) = (take(|it| it.is_of_runtime), take(|it| !it.is_named), take(|it| it.is_inlined));
     let mut packages = BTreeMap::<(bool, String), Vec<Reached>>::new();
     for (position, Function { name, package, source, is_own, .. }) in all {
         let runs = reached.get(&position).copied().unwrap_or(0);
         packages.entry((!is_own, package)).or_default().push(Reached { name, source, runs });
     }
     let package = |((is_foreign, name), functions): ((bool, _), _)| Package { name, own: !is_foreign, functions };
-    Program { path, unnamed, inlined, packages: packages.into_iter().map(package).collect() }
+    Program {
+        path,
+        unnamed: unnamed.len(),
+        inlined: inlined.len(),
+        runtime: runtime.len(),
+        inlined_names: inlined.into_iter().collect(),
+        runtime_names: runtime.into_iter().collect(),
+        packages: packages.into_iter().map(package).collect(),
+    }
 }
 
 impl Package {
@@ -164,6 +194,7 @@ impl Program {
             (all_of_others > 0).then(|| format!("{of_others} of {all_of_others} in dependencies")),
             (self.inlined > 0).then(|| format!("{} inlined ones left out", self.inlined)),
             (self.unnamed > 0).then(|| format!("{} without a name left out", self.unnamed)),
+            (self.runtime > 0).then(|| format!("{} of the language's runtime left out", self.runtime)),
             (all > 0 && !has_sources).then(|| "without debug information, inlined calls go unseen".to_owned()),
         ];
         parts.into_iter().flatten().collect::<Vec<_>>().join("; ")

@@ -1,10 +1,14 @@
 //! The report of `coverage` for a terminal, and in the format LCOV.
 
-use std::{cmp::Reverse, collections::BTreeMap, fmt::Write as _};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    fmt::Write as _,
+};
 
 use harness::cli::output::{counted, text::inline};
 
-use super::sums::{Package, Reached, Report};
+use super::sums::{Package, Program, Reached, Report};
 
 /// The packages of a program that the terminal shows.
 const PACKAGES_MAX: usize = 12;
@@ -23,6 +27,7 @@ pub fn summary(report: &Report, pattern: Option<&str>) -> String {
                     package.missed().filter(matches).map(|it| format!("  never reached: {}\n", inline(&it.name))),
                 );
             }
+            text.push_str(&unseen(program, pattern));
             continue;
         }
         // The other crates of a workspace count as dependencies.
@@ -43,11 +48,45 @@ pub fn summary(report: &Report, pattern: Option<&str>) -> String {
         );
     }
     let packages = report.programs.iter().flat_map(|program| &program.packages);
-    let mut names = packages.flat_map(|package| package.functions.iter().map(|it| &it.name).chain([&package.name]));
+    let names = packages.flat_map(|package| package.functions.iter().map(|it| &it.name).chain([&package.name]));
+    let others = report.programs.iter().flat_map(|program| program.inlined_names.iter().chain(&program.runtime_names));
+    let mut names = names.chain(others.flat_map(|(package, name)| [package, name]));
     if let Some(pattern) = pattern.filter(|pattern| !names.any(|name| functions::matches(pattern, name))) {
         let _ = writeln!(text, "--matching: `{}` matches no function or package of the report", inline(pattern));
+        text.push_str("  A function that the compiler has inlined everywhere, or removed, is not in the report.\n");
     }
-    text + &runs(report).iter().map(|line| format!("{}\n", inline(line))).collect::<String>()
+    text.extend(left_out(&report.left_out).iter().chain(&runs(report)).map(|line| format!("{}\n", inline(line))));
+    text
+}
+
+/// The lines for the functions that match a pattern, but are left out.
+fn unseen(program: &Program, pattern: &str) -> String {
+    let matching = |all: &BTreeSet<(String, String)>| -> Vec<String> {
+        let matches =
+            |(package, name): &&(String, String)| [package, name].iter().any(|it| functions::matches(pattern, it));
+        all.iter().filter(matches).map(|(_, name)| inline(name).to_string()).collect()
+    };
+    let mut text: String = matching(&program.inlined_names)
+        .iter()
+        .map(|name| format!("  left out, because it is inlined: {name}\n"))
+        .collect();
+    if let [first, more @ ..] = &matching(&program.runtime_names)[..] {
+        let more = if more.is_empty() { String::new() } else { format!(", and {} more", more.len()) };
+        let _ = writeln!(text, "  left out as a part of the language's runtime: {first}{more}");
+    }
+    text
+}
+
+/// The sentences about the files that the report does not cover.
+pub fn left_out(paths: &[String]) -> Vec<String> {
+    let names: BTreeSet<&str> = paths.iter().filter_map(|path| path.rsplit('/').next()).collect();
+    let libraries: BTreeSet<&str> = names.iter().filter_map(|name| Some(name.split_once(".so")?.0)).collect();
+    let tools: BTreeSet<&str> = names.into_iter().filter(|name| !name.contains(".so")).collect();
+    let line = |kind: &str, names: BTreeSet<&str>| {
+        let (first, all) = (*names.first()?, Vec::from_iter(names).join(", "));
+        Some(format!("These {kind} are left out: {all}. To add one, use `--library '{first}*'`."))
+    };
+    [line("libraries", libraries), line("tools", tools)].into_iter().flatten().collect()
 }
 
 /// The sentences about the runs.
@@ -73,9 +112,12 @@ pub fn lcov(report: &Report) -> String {
     for (file, functions) in files {
         let mut lines = BTreeMap::<u32, u64>::new();
         let _ = writeln!(text, "SF:{}", inline(file));
+        let mut names = BTreeMap::<&str, usize>::new();
+        functions.keys().for_each(|(_, name)| *names.entry(name).or_default() += 1);
         for ((line, name), runs) in &functions {
-            // Viewers end a name at a comma.
-            let name = inline(name).replace(',', ";");
+            // Viewers end a name at a comma, and refuse a file that has a name twice, as overloads and closures do.
+            let place = if names[name] > 1 { format!(" (line {line})") } else { String::new() };
+            let name = inline(name).replace(',', ";") + &place;
             let _ = writeln!(text, "FN:{line},{name}\nFNDA:{runs},{name}");
             lines.entry(*line).and_modify(|known| *known = (*known).max(*runs)).or_insert(*runs);
         }

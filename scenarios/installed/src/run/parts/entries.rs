@@ -90,14 +90,24 @@ impl Entries {
 
     /// Ends a run in which a pattern has matched no function. Until its end, a program may load further code.
     pub fn demand_functions(&self, core: &mut Core<'_>) -> Result<(), Stop> {
+        self.note_detours(core);
         let mut steps = self.steps.iter().enumerate();
-        let Some((_, step)) = steps.find(|(watch, _)| !core.cluster.has_function(*watch)) else { return Ok(()) };
+        let Some((watch, step)) = steps.find(|(watch, _)| !core.cluster.has_function(*watch)) else { return Ok(()) };
         let (number, pattern) = (step.position + 1, &step.pattern);
-        let advice = advice(pattern, core.cluster.code_files());
+        let advice = core.cluster.detour(watch).unwrap_or_else(|| advice(pattern, core.cluster.code_files()));
         fail(
             "functions",
             format!("step {number} waits for `{pattern}`, but no node has a breakpoint for such a function; {advice}"),
         )
+    }
+
+    /// Gives the reason for the steps that have waited in vain at an entry which calls can pass by.
+    fn note_detours(&self, core: &mut Core<'_>) {
+        for (watch, step) in self.steps.iter().enumerate().filter(|(_, step)| step.has_begun && step.entry.is_none()) {
+            if let Some(detour) = core.cluster.detour(watch) {
+                core.recorder.advise_step(step.position, &detour);
+            }
+        }
     }
 }
 
