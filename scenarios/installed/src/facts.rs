@@ -2,11 +2,16 @@
 
 pub mod excuse;
 
-use harness::{event::Text, plan::Nanos, system::ClientEvent};
+use harness::{
+    cli::output::counted,
+    event::{Exit, SimulatorEvent, Text},
+    plan::Nanos,
+    system::ClientEvent,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use self::excuse::Excuse;
+use self::excuse::{Excuse, Span};
 use crate::{
     last_words::shown,
     spec::{
@@ -104,27 +109,66 @@ harness::facts! {
 }
 
 impl Fact {
-    /// Its sentence in reports, unless its name and its fields say enough.
-    pub fn in_words(&self) -> Option<String> {
+    /// Its sentence in reports, behind the name of its machine.
+    pub fn in_words(&self) -> String {
         match self {
-            Self::TestEnded { failure, .. } if failure.is_empty() => Some("the test passes".to_owned()),
-            Self::TestEnded { failure, .. } => Some(failure.to_string()),
+            Self::TestEnded { failure, .. } if failure.is_empty() => "the test passes".to_owned(),
+            Self::TestEnded { failure, .. } => failure.to_string(),
             Self::Delayed { thread, call, lasting_ns } => {
-                Some(format!("a thread of `{thread}` waits {:.1}ms after `{call}`", *lasting_ns as f64 / 1e6))
+                format!("a thread of `{thread}` waits {:.1}ms after `{call}`", *lasting_ns as f64 / 1e6)
             }
-            Self::Enters { function } => Some(format!("enters `{function}`")),
+            Self::Ready {} => "is ready".to_owned(),
+            Self::Silent { why, .. } => format!("cannot be used: {why}"),
+            Self::Ended { how, .. } => ended(how),
+            Self::Log { line } => format!("prints `{line}`"),
+            Self::Alarm { text, line, .. } => format!("prints a line with the alarm `{text}`: {line}"),
+            Self::PowerLost { changes, lost } => {
+                format!("loses power, and {lost} of {}", counted(*changes, "unsynced write"))
+            }
+            Self::Contents { entries, .. } => format!("returns {}", counted(entries.len() as u64, "key")),
+            Self::Differences { .. } => "the machines return different data".to_owned(),
+            Self::Checked {} => "a check between the faults passes".to_owned(),
+            Self::HistoryEnded {} => "all operations of the clients are complete".to_owned(),
+            Self::WorkloadBegan { name, .. } => format!("the workload `{name}` begins"),
+            Self::WorkloadEnded {} => "all operations of the workload are complete".to_owned(),
+            Self::Judged { objection } if objection.is_empty() => "its own checks pass".to_owned(),
+            Self::Judged { objection } => format!("its own checks fail: {objection}"),
+            Self::FirstContents { .. } => "the run notes the data that exists before the first operation".to_owned(),
+            Self::NotStopped {} => "does not stop in time, and is killed".to_owned(),
+            Self::Upgraded {} => "runs the other release".to_owned(),
+            Self::RolledBack {} => "runs the first release again".to_owned(),
+            Self::AdminBegan { name } => format!("the operator begins `{name}`"),
+            Self::AdminStep { name, step, does } => format!("`{name}` begins its step {step}, `{does}`"),
+            Self::AdminEnded { name } => format!("`{name}` has succeeded"),
+            Self::AdminFailed { name, why, .. } => format!("`{name}` fails {why}"),
+            Self::MayLose { .. } => "a procedure may lose writes".to_owned(),
+            Self::Answered { name, value, .. } => format!("answers `{value}` to the invariant `{name}`"),
+            Self::Objected { name, why, .. } => format!("the invariant `{name}` fails {why}"),
+            Self::AssertionHeld { message, .. } => format!("the assertion `{message}` holds"),
+            Self::AssertionFailed { message, .. } => format!("the assertion `{message}` fails"),
+            Self::Event { name, details } => format!("sends the event `{name}` {details}").trim_end().to_owned(),
+            Self::CommandBegan { name } => format!("begins the command `{name}`"),
+            Self::Damaged { path, offset } => format!("a step damages `{path}` at byte {offset}"),
+            Self::Lost {} => "leaves the system for good".to_owned(),
+            Self::Excused { excuse, .. } if matches!(excuse.span, Span::AfterTheEnd) => {
+                "the run skips its idle time, because no further fault is due before its end".to_owned()
+            }
+            Self::Excused { from, .. } => format!("the checkers tolerate {from}"),
+            Self::Enters { function } => format!("enters `{function}`"),
             Self::Held { function, lasting_ns, is_goroutine } => {
                 let held = if *is_goroutine { "goroutine" } else { "thread" };
-                Some(format!("this {held} waits {} in `{function}`", Nanos(*lasting_ns)))
+                format!("this {held} waits {} in `{function}`", Nanos(*lasting_ns))
             }
-            _ => None,
+            Self::Parts { .. } => "the machines return their parts of the data".to_owned(),
+            Self::ReadBack { entries } => format!("reads {} at the end", counted(entries.len() as u64, "key")),
         }
     }
 
-    /// Its line in the log of a run.
+    /// Its line in the log of a run. It mostly has the name of the fact, because people look there for what a step can
+    /// wait for.
     pub fn in_log(&self) -> String {
         match self {
-            _ if let Some(words) = self.in_words() => format!("<{words}>"),
+            Self::Enters { .. } | Self::Held { .. } => format!("<{}>", self.in_words()),
             Self::Log { line } => line.to_string(),
             Self::Contents { entries, .. } => format!("<returns {} keys>", entries.len()),
             Self::Silent { why: text, .. } | Self::Ended { how: text, .. } | Self::Alarm { line: text, .. } => {
@@ -143,6 +187,13 @@ impl Fact {
             other => format!("<{}>", other.name()),
         }
     }
+}
+
+/// The words for an end. Those for an exit begin as the simulator's do, so that a report shows only one of both.
+fn ended(how: &Text) -> String {
+    let exit = SimulatorEvent::ProcessExited { cause: Exit::Exited(how.clone()) };
+    let has_status = how.starts_with("exit status: ") || how.starts_with("signal: ");
+    exit.in_words().filter(|_| has_status).unwrap_or_else(|| how.to_string())
 }
 
 /// A key or a value as a command gets or prints it: the number 1 and the text `1` are the same.
@@ -217,6 +268,9 @@ pub enum Operation {
         answer: Answer,
         /// The result, as JSON.
         value: String,
+        /// The function, which only the words for people need. Event files do not have it.
+        #[serde(skip)]
+        function: Option<Function>,
     },
     /// A worker calls a function of the workload.
     Calls {
@@ -281,8 +335,11 @@ impl ClientEvent for Operation {
             Self::Begins { function: Function::Read, key, .. } => format!("reads {key}"),
             Self::Begins { function: Function::Write, key, value, .. } if value == "null" => format!("removes {key}"),
             Self::Begins { function, key, value, .. } => format!("{}s {value} to {key}", function.as_str()),
-            Self::Ends { answer: Answer::Ok, value, .. } if value != "null" => format!("gets the answer {value}"),
-            Self::Ends { answer: Answer::Ok, .. } => "gets an acknowledgement without a value".to_owned(),
+            Self::Ends { answer: Answer::Ok, value, function, .. } => match (function, value == "null") {
+                (Some(Function::Read), true) => "finds no such key".to_owned(),
+                (Some(Function::Read) | None, false) => format!("gets {value}"),
+                _ => "gets an acknowledgement".to_owned(),
+            },
             Self::Ends { answer: Answer::Fail, value, .. } if value == OTHER_VALUE => "finds another value".to_owned(),
             Self::Ends { answer: Answer::Fail, .. } => "gets a refusal".to_owned(),
             Self::Ends { answer: Answer::Info, .. } => "gets no answer".to_owned(),
@@ -292,7 +349,7 @@ impl ClientEvent for Operation {
             }
             // Reports put these words behind those of the call, which name the process.
             Self::Returns { number, answer, value, .. } => {
-                Self::Ends { number: *number, answer: *answer, value: shown(value) }.in_words()?
+                Self::Ends { number: *number, answer: *answer, value: shown(value), function: None }.in_words()?
             }
         })
     }

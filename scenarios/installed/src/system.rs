@@ -100,7 +100,7 @@ impl System for Installed {
     }
 
     fn fact_in_words(fact: &Fact) -> Option<String> {
-        fact.in_words()
+        Some(fact.in_words())
     }
 
     fn topic(_: &Event<Self>) {}

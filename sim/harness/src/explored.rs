@@ -15,6 +15,9 @@ use crate::{
 /// The most names in a line of the summary.
 const NAMES_MAX: usize = 4;
 
+/// The kind of the aims that are no crash points.
+const PAIR: &str = "pair";
+
 /// The limit of these figures.
 pub(crate) const NO_PROOF: &str =
     "this is no proof: each hit tests one state, and the points are only those that a recording run saw";
@@ -90,7 +93,7 @@ pub(crate) fn of(evidence: &Evidence) -> Vec<Explored> {
         situations.values_mut().for_each(|own| own.never_came.retain(|subject| !own.hit.contains_key(subject)));
         Explored { kind, situations_untried: total.saturating_sub(situations.len() as u64), situations }
     };
-    [(false, "crash point"), (true, "pair")].map(sum).into_iter().filter(|sum| !sum.situations.is_empty()).collect()
+    [(false, "crash point"), (true, PAIR)].map(sum).into_iter().filter(|sum| !sum.situations.is_empty()).collect()
 }
 
 impl Explored {
@@ -99,10 +102,20 @@ impl Explored {
         let sum = |count: &dyn Fn(&Situation) -> usize| self.situations.values().map(count).sum::<usize>() as u64;
         let (hit, ways) = (sum(&|own| own.hit.len()), sum(&|own| own.hit.values().map(BTreeMap::len).sum()));
         let total = counted(self.situations.values().map(|own| own.total).sum(), self.kind);
-        let line = format!("{hit} of {total} hit, in {}", counted(ways, "way"));
+        match self.kind {
+            PAIR => format!(
+                "the runs tried {} for {hit} of {total} of a situation and a command that begins during it",
+                counted(ways, "timing")
+            ),
+            _ => format!("the runs tried {} at {hit} of {total}", counted(ways, "fault")),
+        }
+    }
+
+    /// The situations that no run has tried, as a clause.
+    pub fn untried(&self) -> String {
         match self.situations_untried {
-            0 => line,
-            untried => format!("{line}; no run has tried those of {}", counted(untried, "further situation")),
+            0 => String::new(),
+            untried => format!("; more seeds will reach {}", counted(untried, "further situation")),
         }
     }
 }
@@ -112,14 +125,18 @@ pub(crate) fn lines(all: &[Explored]) -> Vec<String> {
     let mut lines = Vec::new();
     for explored in all {
         let shares = explored.situations.iter().map(|(name, own)| format!("{name} {}/{}", own.hit.len(), own.total));
-        lines.push(inline(&format!("{} ({})", explored.headline(), shares.collect::<Vec<_>>().join(", "))).to_string());
+        let shares = shares.collect::<Vec<_>>().join(", ");
+        lines.push(inline(&format!("{} ({shares}){}", explored.headline(), explored.untried())).to_string());
         let missed = explored.situations.iter().flat_map(|(name, own)| own.never_came.iter().map(move |it| (name, it)));
         let mut names: Vec<String> = missed.map(|(name, subject)| format!("`{subject}` in {name}")).collect();
         if names.len() > NAMES_MAX + 1 {
             let more = names.split_off(NAMES_MAX).len();
             names.push(format!("and {more} more"));
         }
-        lines.extend((!names.is_empty()).then(|| format!("never came: {}", inline(&names.join(", ")))));
+        let (kind, list) = (explored.kind, inline(&names.join(", ")));
+        let stars = if list.contains('*') { " (`*` stands for any text)" } else { "" };
+        let line = format!("runs waited in vain for these {kind}s, which is no failure: {list}{stars}");
+        lines.extend((!names.is_empty()).then_some(line));
     }
     lines.extend((!all.is_empty()).then(|| NO_PROOF.to_owned()));
     lines
@@ -141,9 +158,9 @@ mod tests {
         let (all, lines) = (of(&Evidence::of(&marks)), lines(&of(&Evidence::of(&marks))));
         assert_eq!(
             lines[0],
-            "1 of 5 crash points hit, in 2 ways; no run has tried those of 2 further situations (start 1/5)"
+            "the runs tried 2 faults at 1 of 5 crash points (start 1/5); more seeds will reach 2 further situations"
         );
-        assert!(lines[1].starts_with("never came: `b") && lines[1].lines().count() == 1 && lines[2] == NO_PROOF);
+        assert!(lines[1].contains("which is no failure: `b") && lines[1].lines().count() == 1 && lines[2] == NO_PROOF);
         assert_eq!((all.len(), all[0].situations["start"].untried()), (1, 3));
         assert!(of(&Evidence::default()).is_empty());
     }

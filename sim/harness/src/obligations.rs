@@ -124,7 +124,9 @@ pub(crate) fn lines(all: &[Obligation]) -> Vec<String> {
             lines.push(Obligation { subject, ..alike[0].clone() }.line());
         }
     }
-    lines.extend((!all.is_empty()).then(|| format!("{met} of {} met", counted(all.len() as u64, "obligation"))));
+    let asked = counted(all.len() as u64, "thing");
+    let sum = format!("the runs tested {met} of {asked} that the system file asks for, such as kinds of faults");
+    lines.extend((!all.is_empty()).then_some(sum));
     lines
 }
 
@@ -154,7 +156,8 @@ mod tests {
             ("c", lacking("later")),
             ("c", against("never")),
         ]);
-        assert_eq!(lines(&all), ["cannot be checked: c: never", "not checked: b: frequent", "1 of 3 obligations met"]);
+        let sum_line = "the runs tested 1 of 3 things that the system file asks for, such as kinds of faults";
+        assert_eq!(lines(&all), ["cannot be checked: c: never", "not checked: b: frequent", sum_line]);
         assert_eq!((impossible(&all).count(), all[2].runs_met), (1, 1));
         assert!(lines(&sum(&[])).is_empty());
     }

@@ -9,7 +9,7 @@ pub mod coverage;
 mod effects;
 pub mod halt;
 mod ring;
-mod timeline;
+pub(crate) mod timeline;
 mod waiting;
 
 use std::{
@@ -239,7 +239,11 @@ impl<S: System> EventRecorder<S> {
 
     /// Notes that a step did nothing, and why. Only the first reason is kept.
     pub fn step_did_nothing(&self, position: usize, why: impl Into<String>) {
-        self.inner.lock().effects.steps[position].idle.get_or_insert_with(|| why.into());
+        let mut inner = self.inner.lock();
+        inner.effects.steps[position].idle.get_or_insert_with(|| why.into());
+        if let Some(recording) = inner.recording() {
+            recording.idle_steps.insert(position);
+        }
     }
 
     /// Leaves a step out of the timeline. Steps that did nothing would crowd out the cause of a failure.
@@ -399,11 +403,11 @@ impl<S: System> EventRecorder<S> {
             idle_steps,
             is_idle: inner.effects.prove_nothing(),
             coverage,
-            last_events: inner.ring.lines(&inner.state),
+            last_events: inner.ring.lines(&inner.state, inner.timeline.began_ns.unwrap_or_default()),
             timeline: inner
                 .violation
                 .as_ref()
-                .map_or_else(Vec::new, |violation| inner.timeline.lines(violation, &inner.state)),
+                .map_or_else(Vec::new, |violation| inner.timeline.lines(violation, &inner.state, &inner.effects)),
             file: inner.file.take(),
             began_ns: inner.timeline.began_ns.unwrap_or_default(),
             history: inner

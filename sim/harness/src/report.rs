@@ -14,6 +14,7 @@
 
 pub(crate) mod blame;
 pub(crate) mod concerned;
+pub(crate) mod course;
 pub(crate) mod cycle;
 mod end;
 pub mod history;

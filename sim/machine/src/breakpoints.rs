@@ -162,7 +162,8 @@ pub fn is_of_system(file: &Path, program: &Path) -> bool {
     !is_tool && !is_shared && !is_runtime(&name(file)) && !file.starts_with(crate::SYSTEM)
 }
 
-fn is_runtime(name: &str) -> bool {
+/// Whether a file with this name is the loader, or a library of the runtime of C or C++.
+pub fn is_runtime(name: &str) -> bool {
     RUNTIME.iter().any(|prefix| name.starts_with(prefix))
 }
 

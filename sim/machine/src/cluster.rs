@@ -15,6 +15,7 @@ mod names;
 mod notes;
 mod pace;
 mod power;
+mod removals;
 mod roots;
 mod shares;
 mod witness;
@@ -39,6 +40,7 @@ pub use self::{
     limits::Limits,
     notes::{NOTES, Note},
     pace::{FileChange, Watched},
+    removals::{Removal, Remover},
     roots::{Content, Files, Mount, OF_MACHINE, Outside, Root},
     witness::Lineage,
 };
@@ -95,6 +97,7 @@ struct Host {
     /// The last time at which a fault of the disk let a call fail.
     disk_error_ns: Option<u64>,
     names: pace::Names,
+    removals: removals::Removals,
 }
 
 /// A program of a host.
@@ -143,6 +146,8 @@ pub struct Death {
     pub path: PathBuf,
     /// The function of the system under test in which it crashed, if that has a name.
     pub function: Option<String>,
+    /// Its stack, from the innermost frame on, without those of the runtime.
+    pub stack: Vec<String>,
 }
 
 /// A cluster.
@@ -244,8 +249,9 @@ impl Cluster {
             kept_bytes: 0,
             disk_error_ns: None,
             names: <_>::default(),
+            removals: <_>::default(),
         });
-        self.lay_out(id, Disk::new(0))?;
+        self.lay_out(id, Disk::new(0), &Remover::OtherDisk)?;
         self.wire.hosts = id + 1;
         self.name_hosts(Vec::new()).map(|()| id)
     }
@@ -271,7 +277,7 @@ impl Cluster {
     }
 
     /// Gives a host its disk, and new folders for files that do not survive.
-    fn lay_out(&mut self, id: HostId, disk: Disk) -> Result<(), MachineError> {
+    fn lay_out(&mut self, id: HostId, disk: Disk, remover: &Remover) -> Result<(), MachineError> {
         if self.hosts[id as usize].boots > 0 {
             self.own(id).remove().tried("remove the old disk")?;
             self.memory.mapped_files().close_removed();
@@ -284,8 +290,9 @@ impl Cluster {
             self.memory.users().give(user::file(inode, true), [user; 2]);
         }
         self.give_first_owners(id);
-        let host = &mut self.hosts[id as usize];
-        (host.names, host.disk, host.operations, host.kept_bytes) = (pace::Names::of(&disk), disk, Vec::new(), 0);
+        let (now_ns, names, host) = (self.now_ns(), pace::Names::of(&disk), &mut self.hosts[id as usize]);
+        host.removals.compare(&host.names, &names, now_ns, remover);
+        (host.names, host.disk, host.operations, host.kept_bytes) = (names, disk, Vec::new(), 0);
         Ok(())
     }
 
@@ -480,12 +487,14 @@ impl Cluster {
                     {
                         let (path, function) = path.split_once('\0').unwrap_or((path, ""));
                         let function = Some(function.to_owned()).filter(|name| !name.is_empty());
-                        self.deaths.push(Death { program, signal, path: path.into(), function });
+                        let stack = self.memory.take_stack(entry.process);
+                        self.deaths.push(Death { program, signal, path: path.into(), function, stack });
                     } else if let Some(program) = self.owner(entry.process) {
                         self.notes.add(program, entry.process, &note);
                     }
                 }
                 operation => {
+                    self.note_removal(host, entry.process, entry.now_ns, &operation);
                     let names = &mut self.hosts[host as usize].names;
                     let change = self.watches_files.then(|| names.change(&operation)).flatten();
                     self.file_changes.extend(change.map(|change| (host, change)));

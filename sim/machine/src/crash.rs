@@ -5,6 +5,7 @@
 //! changes with each build.
 
 use std::{
+    collections::BTreeMap,
     fs::{self, File},
     ops::Range,
     os::unix::fs::FileExt as _,
@@ -13,13 +14,19 @@ use std::{
 
 use functions::stack::{self, Code, Registers};
 
-use crate::{breakpoints::is_of_system, isolate, root};
+use crate::{
+    breakpoints::{is_of_system, is_runtime},
+    isolate, root,
+};
 
 /// The most frames that are read. A stack that has overflowed has far more.
 const FRAMES_MAX: usize = 64;
 
 /// The size of a return address.
 const WORD_BYTES: u64 = 8;
+
+/// The names of the frames of crashed processes, by the position of the process.
+pub type Stacks = BTreeMap<u32, Vec<String>>;
 
 /// A mapping of a file with code.
 struct Mapping {
@@ -32,11 +39,8 @@ struct Mapping {
 
 /// Returns the name for a process whose running thread waits with these registers.
 pub fn function(pid: u32, registers: Registers) -> Option<String> {
-    let process = root::real_folder(pid)?;
-    let program = process.join("exe").read_link().ok()?;
-    let maps = fs::read_to_string(process.join("maps")).ok()?;
-    let mappings: Vec<Mapping> = maps.lines().filter_map(|line| Mapping::parse(line, &process, &program)).collect();
-    let frames = frames(&mappings, &File::open(process.join("mem")).ok()?, registers);
+    let (program, mappings, memory) = open(pid)?;
+    let frames = frames(&mappings, &memory, registers);
     for (mapping, offset) in frames.into_iter().filter(|(mapping, _)| is_of_system(&mapping.path, &program)) {
         match isolate::with_contents(&mapping.real, |file| stack::code_at(file, offset)).ok()? {
             Code::Named(name) => return Some(name),
@@ -49,10 +53,8 @@ pub fn function(pid: u32, registers: Registers) -> Option<String> {
 
 /// Describes an address in the code of a process: its function, if that has a name, and its place in its file.
 pub fn place(pid: u32, address: u64) -> Option<String> {
-    let process = root::real_folder(pid).filter(|_| address != 0)?;
-    let (program, maps) = (process.join("exe").read_link().ok()?, fs::read_to_string(process.join("maps")).ok()?);
-    let mut mappings = maps.lines().filter_map(|line| Mapping::parse(line, &process, &program));
-    let Some(mapping) = mappings.find(|mapping| mapping.addresses.contains(&address)) else {
+    let (_, mappings, _) = open(pid).filter(|_| address != 0)?;
+    let Some(mapping) = mappings.iter().find(|mapping| mapping.addresses.contains(&address)) else {
         return Some("code that it has generated".to_owned());
     };
     let offset = (address - mapping.addresses.start + mapping.offset) as usize;
@@ -61,6 +63,29 @@ pub fn place(pid: u32, address: u64) -> Option<String> {
         Ok(Code::Named(name)) => format!("`{name}`, at {place}"),
         _ => format!("the code at {place}"),
     })
+}
+
+/// Returns the frames of such a process for a report. One without a symbol has its file and its offset in that.
+pub fn frame_names(pid: u32, registers: Registers) -> Option<Vec<String>> {
+    let (_, mappings, memory) = open(pid)?;
+    let name = |(mapping, offset): (&Mapping, usize)| {
+        let file = Some(mapping.path.file_name()?.to_string_lossy()).filter(|file| !is_runtime(file))?;
+        match isolate::with_contents(&mapping.real, |file| stack::code_at(file, offset)).ok()? {
+            Code::Named(name) => Some(name),
+            Code::Runtime => None,
+            _ => Some(format!("{file}+{offset:#x}")),
+        }
+    };
+    Some(frames(&mappings, &memory, registers).into_iter().filter_map(name).collect())
+}
+
+/// The program of a process, its mappings with code, and its memory.
+fn open(pid: u32) -> Option<(PathBuf, Vec<Mapping>, File)> {
+    let process = root::real_folder(pid)?;
+    let program = process.join("exe").read_link().ok()?;
+    let maps = fs::read_to_string(process.join("maps")).ok()?;
+    let mappings = maps.lines().filter_map(|line| Mapping::parse(line, &process, &program)).collect();
+    Some((program, mappings, File::open(process.join("mem")).ok()?))
 }
 
 /// The place of each frame in its file, from the innermost one on. Those of signal handlers are left out.

@@ -45,8 +45,8 @@ use crate::{
 };
 
 /// Memory that this process shares with the programs of the machine, the file for their transcript, the
-/// functions of their files, and the files that they have mapped.
-pub struct Memory(*mut Shared, Option<io::Result<File>>, Lister, MappedFiles);
+/// functions of their files, the files that they have mapped, and the stacks of crashed processes.
+pub struct Memory(*mut Shared, Option<io::Result<File>>, Lister, MappedFiles, crash::Stacks);
 
 // SAFETY: the pointer stays valid, and `&mut self` guards every access.
 unsafe impl Send for Memory {}
@@ -61,6 +61,7 @@ impl Memory {
             None,
             Lister::default(),
             MappedFiles::default(),
+            crash::Stacks::new(),
         ))
     }
 
@@ -243,7 +244,14 @@ impl Memory {
         // SAFETY: as for `kernel`.
         let question = unsafe { &mut (*self.0.cast::<Layout>()).crash };
         question.answer(&crash::function(pid, question.registers).unwrap_or_default());
+        let (stack, process) = (crash::frame_names(pid, question.registers), self.kernel().schedule.process());
+        self.4.insert(process, stack.unwrap_or_default());
         self.wake(slot);
+    }
+
+    /// The stack with which a process has crashed.
+    pub(crate) fn take_stack(&mut self, process: u32) -> Vec<String> {
+        self.4.remove(&process).unwrap_or_default()
     }
 
     /// The thread that has a request, and the number of its process.

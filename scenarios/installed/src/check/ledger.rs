@@ -162,7 +162,7 @@ impl Ledger {
                     .insert(*number, Open { function: *function, key, value, began: seq, latest, may_be_lost: false });
                 Ok(())
             }
-            Operation::Ends { number, answer, value } => match self.open.remove(number) {
+            Operation::Ends { number, answer, value, .. } => match self.open.remove(number) {
                 Some(read) if read.function == Function::Read && *answer == Answer::Ok => {
                     if self.keys[&read.key].appends.is_some() {
                         return Ok(());
@@ -386,7 +386,7 @@ mod tests {
             let (kind, number) = head.split_at(head.len() - 1);
             let number = number.parse().expect("a word has a number");
             let begins = |function, value| Operation::Begins { number, function, key: quoted("k"), value };
-            let ends = |answer, value| Operation::Ends { number, answer, value };
+            let ends = |answer, value| Operation::Ends { number, answer, value, function: None };
             let operation = match kind {
                 "w" => begins(Function::Write, value),
                 "a" => begins(Function::Append, value),

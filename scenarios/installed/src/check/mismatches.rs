@@ -94,7 +94,7 @@ fn by_key(events: &[(u64, Operation)]) -> BTreeMap<&str, Vec<Call>> {
                     is_mismatch: false,
                 });
             }
-            Operation::Ends { number, answer: answer @ (Answer::Ok | Answer::Fail), value } => {
+            Operation::Ends { number, answer: answer @ (Answer::Ok | Answer::Fail), value, .. } => {
                 let Some(call) = open.remove(number).and_then(|(key, at)| all.get_mut(key)?.get_mut(at)) else {
                     continue;
                 };
@@ -126,7 +126,7 @@ mod tests {
             let ((kind, number), value) = (head.split_at(head.len() - 1), Value::from(value).to_string());
             let number = number.parse().expect("a word has a number");
             let begins = |function, value| Operation::Begins { number, function, key: "\"k\"".to_owned(), value };
-            let ends = |answer, value| Operation::Ends { number, answer, value };
+            let ends = |answer, value| Operation::Ends { number, answer, value, function: None };
             match kind {
                 "w" => begins(Function::Write, value),
                 "c" => begins(Function::Cas, format!("[{value}, \"new\"]")),

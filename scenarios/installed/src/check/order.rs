@@ -106,7 +106,7 @@ impl Order {
                     written.insert((&key[..], pair[1].to_string()));
                 }
                 Operation::Begins { key, value, .. } => drop(written.insert((&key[..], value.clone()))),
-                Operation::Ends { number, answer: Answer::Ok, value } if value != "null" => {
+                Operation::Ends { number, answer: Answer::Ok, value, .. } if value != "null" => {
                     older.extend(
                         keys.get(number).map(|key| (*key, value.clone())).filter(|found| !written.contains(found)),
                     );
@@ -128,7 +128,7 @@ impl Order {
                 Operation::Begins { number, function, key, value } => {
                     begun.insert(*number, (*function, key, value.parse::<serde_json::Value>().unwrap_or_default()));
                 }
-                Operation::Ends { number, answer: answer @ (Answer::Ok | Answer::Fail), value } => {
+                Operation::Ends { number, answer: answer @ (Answer::Ok | Answer::Fail), value, .. } => {
                     match begun.remove(number).filter(|_| *answer == Answer::Ok) {
                         Some((Function::Read, key, _)) => seen.push((key, form(&value.parse().unwrap_or_default()))),
                         Some((Function::Cas, key, pair)) => seen.push((key, form(&pair[0]))),
@@ -177,9 +177,9 @@ impl Order {
         for (seq, operation) in &self.events {
             let (number, phase, value) = match operation {
                 Operation::Begins { number, value, .. } => (number, Phase::Invoke, value),
-                Operation::Ends { number, answer: Answer::Ok, value } => (number, Phase::Ok, value),
-                Operation::Ends { number, answer: Answer::Fail, value } => (number, Phase::Fail, value),
-                Operation::Ends { number, answer: Answer::Info, value } => (number, Phase::Info, value),
+                Operation::Ends { number, answer: Answer::Ok, value, .. } => (number, Phase::Ok, value),
+                Operation::Ends { number, answer: Answer::Fail, value, .. } => (number, Phase::Fail, value),
+                Operation::Ends { number, answer: Answer::Info, value, .. } => (number, Phase::Info, value),
                 Operation::Calls { .. } | Operation::Returns { .. } => continue,
             };
             let Some((_, function)) = self.processes.get(&process(*number)).filter(|_| !unseen.contains(number)) else {
@@ -272,7 +272,10 @@ mod tests {
         for (number, &(node, function, argument, answer, result)) in (1..).zip(operations) {
             let (key, value) = ("\"k1\"".to_owned(), argument.to_owned());
             bodies.push((node, Body::Client(Operation::Begins { number, function, key, value })));
-            bodies.push((node, Body::Client(Operation::Ends { number, answer, value: result.to_owned() })));
+            bodies.push((
+                node,
+                Body::Client(Operation::Ends { number, answer, value: result.to_owned(), function: None }),
+            ));
         }
         bodies.push((0, Body::Node(Fact::HistoryEnded {})));
         for (seq, (node, body)) in (1..).zip(bodies) {

@@ -35,6 +35,7 @@ pub mod invariants;
 pub mod keys;
 mod lenient;
 pub mod logs;
+pub mod missing;
 pub mod operator;
 pub mod programs;
 pub mod rounds;

@@ -11,7 +11,10 @@ use harness::{
 use super::{parts::clients::Counts, world::World};
 use crate::{
     check,
-    spec::{Description, terms},
+    spec::{
+        Description,
+        terms::{self, Relaxed},
+    },
 };
 
 /// Returns the rows of one run that the summary needs.
@@ -48,6 +51,11 @@ pub fn lines(system: &Description, coverage: &Coverage) -> Vec<String> {
     let (mut excuses, mut gaps) = (Vec::new(), Vec::new());
     for (row, count) in evidence.rows() {
         match row {
+            Row::Excuse(excuse) if *excuse == Term::from(Relaxed::EarlyEnd) => lines.push(format!(
+                "{} ended soon after the last fault, to save time; with `without = [\"early-ends\"]`, runs wait for late \
+                 failures",
+                counted(count, "run")
+            )),
             Row::Excuse(excuse) => excuses.push((words(excuse), count)),
             Row::Gap(gap) => gaps.push(words(gap)),
             _ => {}

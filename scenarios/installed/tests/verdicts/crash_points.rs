@@ -38,7 +38,7 @@ fn first_crashes(folder: &Folder) -> (i32, String) {
 fn the_first_plans_crash_a_start_where_a_file_is_missing() {
     let with = |replace: &str| first_crashes(&system(&format!("echo x > new; {replace}"), ""));
     expect(with("rm state; cp new state"), 1, &["no state"]);
-    expect(with("mv new state"), 0, &["crash points hit", "(start ", "this is no proof"]);
+    expect(with("mv new state"), 0, &["crash points (start ", "this is no proof"]);
 }
 
 #[test]
@@ -46,7 +46,7 @@ fn each_value_of_a_choice_has_its_crash_points() {
     let start = |replace| format!("[ $MODE = plain ] || {{ echo x > new; {replace}; }}");
     let choices = "[choices]\nMODE = ['plain', 'plain', 'plain', 'plain', 'plain', 'plain', 'secret']\n";
     expect(first_crashes(&system(&start("rm state; cp new state"), choices)), 1, &["no state"]);
-    expect(first_crashes(&system(&start("mv new state"), choices)), 0, &["crash points hit"]);
+    expect(first_crashes(&system(&start("mv new state"), choices)), 0, &["crash points (start "]);
 }
 
 #[test]
@@ -79,7 +79,7 @@ fn a_command_begins_while_a_thread_is_held_in_another_situation() {
         run(&system(start, &command("purge", purge)), "run system.toml purge --seed 3")
     };
     expect(with("rm -f *.tmp"), 1, &["programs-go-on"]);
-    expect(with("true"), 0, &["1 of 1 pair hit"]);
+    expect(with("true"), 0, &["for 1 of 1 pair"]);
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn shards_have_the_same_plans_and_merge_adds_their_hits() {
             .into_iter()
             .flatten()
             .filter_map(Value::as_str)
-            .find(|line| line.contains("crash points hit"))
+            .find(|line| line.contains(" crash points ("))
             .map(str::to_owned)
     };
     let whole = explored("--seeds 1..5 --corpus whole").expect("two plans aim at crash points");
@@ -118,7 +118,7 @@ fn a_point_that_does_not_come_is_not_counted() {
     let steps = "{ at = '0s', do = 'kill', node = 'db' }, \
                  { after = 1, on = { fact = 'file-removed' }, within = '2s', do = 'kill', node = 'same' }, \
                  { after = 2, do = 'count', in = 'start', subject = 'removal', way = 'kill' }";
-    for (start, text) in [("", "never came: `removal` in start"), ("touch a; rm a; ", "1 of 1 crash point hit")] {
+    for (start, text) in [("", "is no failure: `removal` in start"), ("touch a; rm a; ", "at 1 of 1 crash point")] {
         folder.write_plan(&system.replace("exec ", &format!("{start}exec ")), steps);
         let corpus = format!("corpus{}", start.len());
         expect(run(&folder, &format!("fuzz --plan plan.toml --seeds 1..1 --corpus {corpus}")), 0, &[text]);

@@ -129,9 +129,9 @@ fn the_summary_counts_the_exits_that_are_excused() {
 #[test]
 fn the_summary_counts_early_ends_and_nothing_in_a_run_without_an_excuse() {
     let system = format!("{SERVER}{CLIENT}[run]\ntime = '10s'\n");
-    expect(Folder::with_knobs("rest = '3s'").replay(&system, CLOCK), 0, &[EXCUSED, "early"]);
+    expect(Folder::with_knobs("rest = '3s'").replay(&system, CLOCK), 0, &["1 run ended soon after the last fault"]);
     let (status, text) = replay(&system, &kill("1s", "db", "100ms"));
-    assert!(status == 0 && !text.contains("excused"), "{text}");
+    assert!(status == 0 && !text.contains("ended soon"), "{text}");
 }
 
 #[test]

@@ -38,6 +38,7 @@ mod progress;
 mod promises;
 mod python;
 mod races;
+mod reports;
 mod sdk;
 mod search;
 mod sequences;

@@ -30,7 +30,7 @@ fn commands_run_at_a_time_of_the_replay_and_reach_the_peers() {
     expect(enter(&folder, &["--at", "200ms"], &lines), 0, &["passed 2"]);
     let lines = ["id -un; keeper set db k peer", ":on db", "cat log"];
     expect(enter(&folder, &["clock", "--at", "1s"], &lines), 0, &["db set k peer"]);
-    expect(enter(&folder, &["db", "--at", "2.2s"], &["true"]), 1, &["has no power now"]);
+    expect(enter(&folder, &["db", "--at", "2.2s"], &["ls"]), 0, &["it gets power for your commands", "log"]);
     expect(enter(&folder, &["db"], &["exit 3"]), 1, &["the run has passed", "[status 3]"]);
     expect(enter(&folder, &["dp"], &[]), 2, &["there are: clock, db"]);
 }

@@ -177,7 +177,7 @@ fn a_run_ends_early_but_has_its_last_steps() {
     let (early, whole) = (Folder::with_knobs("rest = '1s'"), Folder::new(""));
     let slow = system("(sleep 9; echo late) & exec /here/keeper serve log");
     early.expect(&slow, CLOCK, 0, "`acknowledged` checked");
-    early.expect(&slow, CLOCK, 0, "excused 1 time: late failures, in runs that ended early");
+    early.expect(&slow, CLOCK, 0, "1 run ended soon after the last fault");
     whole.expect(&slow, CLOCK, 1, "late");
     for step in [
         "{ at = '9s', do = 'clock', node = 'db', by = '1s' }",

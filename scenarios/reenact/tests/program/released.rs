@@ -149,8 +149,7 @@ fn a_corpus_keeps_its_crash_points_obligations_and_plans_with_holds() {
     let folder = files_of("377f2845");
     let run = |args: &[&str], status| stdout(&reenact(folder.path(), args), status);
     let merged = run(&["corpus", "merge", "redis/corpus", "--corpus", "all"], 1);
-    for line in ["11 failures, 11 of them new; 12 seeds added", "3 of 63 crash points hit", "29 of 46 obligations met"]
-    {
+    for line in ["11 failures, 11 of them new; 12 seeds added", "at 3 of 63 crash points", "tested 29 of 46 things"] {
         assert!(merged.contains(line), "{merged}");
     }
     assert_eq!(run(&["corpus", "list", "--corpus", "all"], 0).matches(" new ").count(), 11);

@@ -163,7 +163,12 @@ impl Shrunk {
         let ends = Instant::now() + PAGE_TIME_MIN.max(budget / 2);
         let ends = pool.ends.map_or(ends, |most| ends.min(most));
         let others = report::others::others(pool, &self.plan, &self.outcome, history, Some(ends))?;
-        let lack = if Instant::now() < ends { "" } else { " (`report` compares it with more runs)" };
+        let lack = match Instant::now() < ends {
+            true => "",
+            false => {
+                "\n           The time ran out before the page had all runs that show what matters. `report` adds them."
+            }
+        };
         let page = plan.with_extension("html");
         let blame = campaign::blame::find(pool, &self.plan, &self.outcome.verdict, &[])?;
         report::write(&page, plan, &self.plan, &self.outcome, history, &others, blame.as_ref())?;

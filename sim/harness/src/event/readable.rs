@@ -13,7 +13,7 @@ use serde_json::{
 use super::Body;
 use crate::{
     plan::{FactSpec, FieldKind},
-    system::{State as _, System},
+    system::{ClientEvent as _, State as _, System},
 };
 
 /// The name of an event and its fields. With `is_short`, only fields that are numbers, words or
@@ -32,6 +32,16 @@ pub fn event<S: System>(body: &Body<S>, facts: &[FactSpec], state: &S::State, is
         Body::Simulator(event) => tagged(&json(event), is_short),
         Body::Client(event) => tagged(&json(event), is_short),
     }
+}
+
+/// The same, unless the simulator or the client has a sentence for the event.
+pub(crate) fn sentence<S: System>(body: &Body<S>, facts: &[FactSpec], state: &S::State, is_short: bool) -> String {
+    let words = match body {
+        Body::Simulator(event) => event.in_words(),
+        Body::Client(event) => event.in_words(),
+        Body::Node(_) => None,
+    };
+    words.unwrap_or_else(|| event(body, facts, state, is_short))
 }
 
 /// An event whose name is in the field `event`.

@@ -190,6 +190,11 @@ impl SimulatorEvent {
             Self::ProcessExited { cause } => match cause {
                 Exit::Stopped => "stops as asked".to_owned(),
                 Exit::Killed => "is killed".to_owned(),
+                // These are the words of `ExitStatus`.
+                Exit::Exited(why) if let Some(rest) = why.strip_prefix("exit status: ") => {
+                    format!("exits with status {rest}")
+                }
+                Exit::Exited(why) if let Some(rest) = why.strip_prefix("signal: ") => format!("dies of signal {rest}"),
                 Exit::Exited(why) => format!("exits: {why}"),
                 Exit::Panicked { message, .. } => format!("panics: {message}"),
             },

@@ -36,19 +36,21 @@ impl<S: System> LogRing<S> {
         self.first = (self.first + 1) % LENGTH;
     }
 
-    pub(super) fn lines(&self, state: &S::State) -> Vec<String> {
+    /// The events as text. Like all times of a report, theirs count from the first step of the plan.
+    pub(super) fn lines(&self, state: &S::State, began_ns: u64) -> Vec<String> {
         let (newer, older) = self.events.split_at(self.first);
-        older.iter().chain(newer).map(|(step, event)| self.line(*step, event, state)).collect()
+        older.iter().chain(newer).map(|(step, event)| self.line(*step, event, state, began_ns)).collect()
     }
 
-    fn line(&self, step: u64, event: &Event<S>, state: &S::State) -> String {
+    fn line(&self, step: u64, event: &Event<S>, state: &S::State, began_ns: u64) -> String {
         let node = self.nodes.get(usize::from(event.node)).map_or("simulator", String::as_str);
-        let (secs, micros) = (event.time_ns / 1_000_000_000, event.time_ns % 1_000_000_000 / 1_000);
-        let mut text = readable::event(&event.body, &self.facts, state, false);
+        let (sign, since_ns) = (if event.time_ns < began_ns { "-" } else { "" }, event.time_ns.abs_diff(began_ns));
+        let (secs, micros) = (since_ns / 1_000_000_000, since_ns % 1_000_000_000 / 1_000);
+        let mut text = readable::sentence(&event.body, &self.facts, state, false);
         if let Some((cut, _)) = text.char_indices().nth(WIDTH) {
             text.truncate(cut);
             text.push('…');
         }
-        format!("#{step} {secs}.{micros:06}s {node}: {text}")
+        format!("#{step} {sign}{secs}.{micros:06}s {node}: {text}")
     }
 }

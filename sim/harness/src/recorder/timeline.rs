@@ -2,22 +2,46 @@
 //!
 //! The system names these facts in [`System::timeline_facts`]. The recorder keeps the entries as
 //! values, and makes text only when a checker has reported a violation. Of a long run it keeps the
-//! end.
+//! end, and from the time before it the steps, starts and exits, because the cause is among them.
 
 use std::{collections::VecDeque, sync::Arc};
 
-use super::ViolationRecord;
+use super::{ViolationRecord, effects::Effects};
 use crate::{
     event::{Body, Event, SimulatorEvent, readable},
     plan::{Action as _, FactSpec},
+    report::course::{Course, Kind, Row},
     system::System,
 };
 
-/// The number of entries that are kept.
+/// The number of last entries that are all kept, and the most earlier ones.
 const LENGTH: usize = 40;
+const EARLIER_MAX: usize = 2_000;
 
-/// The length at which a line is cut.
+/// The most lines at the end that the text has.
+const LINES_MAX: usize = 60;
+
+/// The length at which a line is cut. That of the first error has the words of a log.
 const WIDTH: usize = 150;
+const ERROR_WIDTH: usize = 400;
+
+/// The ends of the two lines with which a report begins.
+const LAST_FAULT: &str = "  <- the last fault";
+const FIRST_ERROR: &str = "  <- the first error";
+
+/// Stands for lines that are left out.
+const GAP: &str = "        …";
+
+/// Returns the last lines of a timeline, behind the earlier ones that have its cause.
+pub(crate) fn shortened(lines: &[String], last_max: usize) -> Vec<String> {
+    let is_cause = |line: &String| line.ends_with(LAST_FAULT) || line.ends_with(FIRST_ERROR);
+    // The line behind a fault has its effect, and that behind an error often has its repetitions.
+    let is_shown = |at: usize| at + last_max >= lines.len() || lines[at.saturating_sub(1)..=at].iter().any(is_cause);
+    let mut shown: Vec<String> =
+        (0..lines.len()).map(|at| if is_shown(at) { lines[at].clone() } else { GAP.to_owned() }).collect();
+    shown.dedup_by(|one, other| one == GAP && other == GAP);
+    shown
+}
 
 pub(super) struct Timeline<S: System> {
     nodes: Vec<String>,
@@ -27,18 +51,20 @@ pub(super) struct Timeline<S: System> {
     /// When the steps of the plan began. Earlier events are not kept.
     pub(super) began_ns: Option<u64>,
     entries: VecDeque<(u64, Entry<S>)>,
-    left_out: u64,
+    earlier: Vec<(u64, Entry<S>)>,
 }
 
 enum Entry<S: System> {
     Step(usize, S::Action),
     Event(Event<S>),
+    /// Events that are left out.
+    Gap,
 }
 
 impl<S: System> Timeline<S> {
     pub(super) fn new(nodes: Vec<String>, facts: Arc<[FactSpec]>) -> Self {
         let is_shown = facts.iter().map(|fact| S::timeline_facts().contains(&fact.name)).collect();
-        Self { nodes, facts, is_shown, began_ns: None, entries: VecDeque::new(), left_out: 0 }
+        Self { nodes, facts, is_shown, began_ns: None, entries: VecDeque::new(), earlier: Vec::new() }
     }
 
     /// Adds a step of the plan that takes effect.
@@ -48,7 +74,9 @@ impl<S: System> Timeline<S> {
 
     /// Takes a step out again.
     pub(super) fn forget_step(&mut self, position: usize) {
-        self.entries.retain(|(_, entry)| !matches!(entry, Entry::Step(known, _) if *known == position));
+        let is_other = |(_, entry): &(u64, Entry<S>)| !matches!(entry, Entry::Step(known, _) if *known == position);
+        self.entries.retain(is_other);
+        self.earlier.retain(is_other);
     }
 
     /// Adds an event if the timeline shows its kind, or if a step waited for it.
@@ -72,50 +100,108 @@ impl<S: System> Timeline<S> {
         if self.began_ns.is_none() {
             return;
         }
-        if self.entries.len() == LENGTH {
-            self.entries.pop_front();
-            self.left_out += 1;
-        }
         self.entries.push_back((time_ns, entry));
+        if self.entries.len() > LENGTH
+            && let Some((time_ns, oldest)) = self.entries.pop_front()
+        {
+            if self.may_be_cause(&oldest) && self.earlier.len() < EARLIER_MAX {
+                self.earlier.push((time_ns, oldest));
+            } else if !matches!(self.earlier.last(), Some((_, Entry::Gap))) {
+                self.earlier.push((time_ns, Entry::Gap));
+            }
+        }
+    }
+
+    /// Whether an entry is a step, a change of a process, or a fact about an exit.
+    fn may_be_cause(&self, entry: &Entry<S>) -> bool {
+        let Entry::Event(event @ Event { body: Body::Node(_), .. }) = entry else { return true };
+        let same_time = self.earlier.iter().rev().take_while(|(time_ns, _)| *time_ns == event.time_ns);
+        let mut rows = same_time.filter_map(|(_, entry)| entry.row(0));
+        rows.any(|row| row.kind == Kind::Exit && row.node == event.node)
     }
 
     /// The timeline as text. The last line is the violation.
-    pub(super) fn lines(&self, record: &ViolationRecord, state: &S::State) -> Vec<String> {
-        let left_out = (self.left_out > 0).then(|| format!("{} earlier lines are left out", self.left_out));
-        let entries = self.entries.iter().map(|(time_ns, entry)| self.line(*time_ns, &self.text(entry, state)));
-        let ViolationRecord { violation, time_ns, .. } = record;
-        let end = self.line(*time_ns, &format!("{}: {}", violation.check, violation.headline()));
-        left_out.into_iter().chain(entries).chain([end]).collect()
+    pub(super) fn lines(&self, record: &ViolationRecord, state: &S::State, effects: &Effects) -> Vec<String> {
+        let (ViolationRecord { violation, time_ns, .. }, began_ns) = (record, self.began_ns.unwrap_or_default());
+        let entries: Vec<_> = self.earlier.iter().chain(&self.entries).collect();
+        let rows: Vec<Row> = entries.iter().enumerate().filter_map(|(at, (_, entry))| entry.row(at)).collect();
+        let course = Course::of(&rows, violation.node, began_ns, &|at| self.words(&entries[at].1, state));
+        let is_fault = |entry: &Entry<S>| match entry {
+            Entry::Step(step, _) => effects.steps[*step].is_fault && effects.steps[*step].idle.is_none(),
+            _ => false,
+        };
+        let fault = entries[..course.first_error.unwrap_or(entries.len())].iter().rposition(|(_, it)| is_fault(it));
+        let mut lines = Vec::new();
+        for (at, (time_ns, entry)) in entries.into_iter().enumerate() {
+            let text = match (entry, course.words.get(&at)) {
+                (Entry::Gap, _) => {
+                    lines.push(GAP.to_owned());
+                    continue;
+                }
+                (_, Some(None)) => continue,
+                (_, Some(Some(words))) => self.with_subject(entry, words),
+                (_, None) => self.with_subject(entry, &self.words(entry, state)),
+            };
+            lines.push(match Some(at) {
+                at if at == course.first_error => self.line(*time_ns, &text, ERROR_WIDTH) + FIRST_ERROR,
+                at if at == fault => self.line(*time_ns, &text, WIDTH) + LAST_FAULT,
+                _ => self.line(*time_ns, &text, WIDTH),
+            });
+        }
+        let end = format!("the checker `{}` reports `{}`", violation.check, violation.rule);
+        lines.push(self.line(*time_ns, &end, WIDTH));
+        shortened(&lines, LINES_MAX)
     }
 
-    fn line(&self, time_ns: u64, text: &str) -> String {
+    fn line(&self, time_ns: u64, text: &str, width: usize) -> String {
         let millis = time_ns.saturating_sub(self.began_ns.unwrap_or_default()) / 1_000_000;
         let mut line = format!("{:>4}.{:03}s  {text}", millis / 1_000, millis % 1_000);
-        if let Some((cut, _)) = line.char_indices().nth(WIDTH) {
+        if let Some((cut, _)) = line.char_indices().nth(width) {
             line.truncate(cut);
             line.push('…');
         }
         line
     }
 
-    fn text(&self, entry: &Entry<S>, state: &S::State) -> String {
-        let event = match entry {
+    /// The words of an entry, without its process.
+    fn words(&self, entry: &Entry<S>, state: &S::State) -> String {
+        match entry {
             Entry::Step(position, action) => {
                 let mut text = format!("step {}: {}", position + 1, action.kind());
                 action.write(&mut text);
-                return text;
+                text
             }
-            Entry::Event(event) => event,
-        };
-        let node = self.nodes.get(usize::from(event.node)).map_or("simulator", String::as_str);
-        let (words, concerns_all) = match &event.body {
-            Body::Simulator(event) => (event.in_words(), event.concerns_all()),
-            _ => (None, false),
-        };
-        match words {
-            Some(words) if concerns_all => words,
-            Some(words) => format!("{node} {words}"),
-            None => format!("{node}: {}", readable::event(&event.body, &self.facts, state, true)),
+            Entry::Event(event) => readable::sentence(&event.body, &self.facts, state, true),
+            Entry::Gap => String::new(),
         }
+    }
+
+    /// Puts the process in front of the words.
+    fn with_subject(&self, entry: &Entry<S>, words: &str) -> String {
+        let Entry::Event(event) = entry else { return words.to_owned() };
+        let node = self.nodes.get(usize::from(event.node)).map_or("simulator", String::as_str);
+        match &event.body {
+            Body::Simulator(event) if event.concerns_all() => words.to_owned(),
+            Body::Simulator(event) if event.in_words().is_some() => format!("{node} {words}"),
+            _ => format!("{node}: {words}"),
+        }
+    }
+}
+
+impl<S: System> Entry<S> {
+    fn row(&self, position: usize) -> Option<Row> {
+        if let Self::Event(event) = self { Row::of(position, event) } else { None }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_short_timeline_keeps_its_cause() {
+        let fault = format!("kill{LAST_FAULT}");
+        let lines = ["a", "b", &fault, "is killed", "c", GAP, "d", "e", "end"].map(str::to_owned);
+        assert_eq!(shortened(&lines, 2), [GAP, &fault, "is killed", GAP, "e", "end"]);
     }
 }

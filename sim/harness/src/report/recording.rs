@@ -1,6 +1,9 @@
 //! Keeps the events and messages of a run in memory, for a report.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use super::{
     history::{Band, Fate, RunHistory},
@@ -67,6 +70,8 @@ pub struct Recording<S: System> {
     /// The faults that last, by the position of their step, with their positions in `bands`.
     lasting: BTreeMap<usize, usize>,
     pub(super) began_ns: u64,
+    /// The positions of the steps that did nothing. They explain no failure.
+    pub(crate) idle_steps: BTreeSet<usize>,
     last: Stamp,
 }
 
@@ -82,6 +87,7 @@ impl<S: System> Recording<S> {
             bands: Vec::new(),
             lasting: BTreeMap::new(),
             began_ns: 0,
+            idle_steps: BTreeSet::new(),
             last: Stamp::default(),
         }
     }

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     Subject,
+    course::{Course, Row},
     end::{End, names},
     history::{Fate, Kind, Lane, Message, Moment, RunHistory, Thing},
     operations,
@@ -19,7 +20,7 @@ use super::{
 use crate::{
     event::{Body, Event, SimulatorEvent, readable},
     recorder::{Stamp, ViolationRecord},
-    system::{ClientEvent as _, System},
+    system::System,
     trigger::Triggers,
 };
 
@@ -61,7 +62,8 @@ pub(super) fn history<S: System>(
     let end = End::of(&recording, &subjects, &operations, violation);
     let messages = read(&recording, &end);
     let past = Past::of(&recording, &end, &messages);
-    let mut chosen = Chosen::moments(&recording, &subjects, &end, &past, &nearest(&recording, &end, &messages));
+    let (nearest, course) = (nearest(&recording, &end, &messages), course(&recording, violation, state));
+    let mut chosen = Chosen::moments(&recording, &subjects, (&end, &course), &past, &nearest);
     let messages = messages_of(&recording, messages, &chosen, &end, &past);
     chosen.fill(recording.entries.len());
 
@@ -74,6 +76,9 @@ pub(super) fn history<S: System>(
             continue;
         }
         let (kind, mut text) = describe(&recording, &entry.what, state);
+        if let Some(Some(words)) = course.words.get(&position) {
+            text.clone_from(words);
+        }
         if let Some(question) = questions.get(&position) {
             // A long value in the question must leave room for the answer.
             text = format!("{}, and {text}", cut_at(describe(&recording, question, state).1, WIDTH / 2));
@@ -129,6 +134,18 @@ fn subjects<S: System>(what: &What<S>, state: &S::State) -> Vec<Subject> {
         What::Event(event) => S::subjects(event, state),
         What::Step(..) | What::Failpoint(..) => Vec::new(),
     }
+}
+
+/// The first error since the steps began, and its repetitions.
+fn course<S: System>(recording: &Recording<S>, violation: Option<&ViolationRecord>, state: &S::State) -> Course {
+    let entries = recording.entries.iter().enumerate().filter(|(_, entry)| entry.at.time_ns >= recording.began_ns);
+    let rows = entries.filter_map(|(position, entry)| match &entry.what {
+        What::Event(event) => Row::of(position, event),
+        _ => None,
+    });
+    let is_server = |row: &Row| recording.nodes.get(usize::from(row.node)).is_some_and(|it| !it.starts_with("client-"));
+    let (rows, failed): (Vec<Row>, _) = (rows.filter(is_server).collect(), violation.and_then(|it| it.violation.node));
+    Course::of(&rows, failed, recording.began_ns, &|at| describe(recording, &recording.entries[at].what, state).1)
 }
 
 /// A message that was read: its text, and whether it concerns the same things as the violation.
@@ -223,7 +240,7 @@ impl Chosen {
     fn moments<S: System>(
         recording: &Recording<S>,
         subjects: &[Vec<Subject>],
-        end: &End,
+        (end, course): (&End, &Course),
         past: &Past,
         nearest: &[u16],
     ) -> Self {
@@ -239,7 +256,8 @@ impl Chosen {
         let mut last = BTreeMap::<Option<u16>, usize>::new();
         for position in (0..end.position).rev() {
             let entry = &recording.entries[position];
-            if entry.at.time_ns < recording.began_ns && !end.contradicted.contains_key(&position) {
+            let is_repeated = course.words.get(&position).is_some_and(Option::is_none);
+            if (entry.at.time_ns < recording.began_ns || is_repeated) && !end.contradicted.contains_key(&position) {
                 continue;
             }
             let lane = entry.what.lane();
@@ -255,7 +273,8 @@ impl Chosen {
                 || dangerous.contains(&position)
                 || end.contradicted.contains_key(&position)
                 || match &entry.what {
-                    What::Step(..) | What::Failpoint(..) => true,
+                    What::Step(step, _) => !recording.idle_steps.contains(step),
+                    What::Failpoint(..) => true,
                     What::Event(event) => match &event.body {
                         Body::Node(fact) => explains && S::timeline_facts().contains(&S::fact_name(fact)),
                         Body::Simulator(event) => {
@@ -265,7 +284,8 @@ impl Chosen {
                         Body::Client(_) => false,
                     },
                 };
-            if matters && (matter.len() < MATTERS_MAX || end.contradicted.contains_key(&position)) {
+            let may_be_cause = matches!(entry.what, What::Step(..)) || course.first_error == Some(position);
+            if matters && (matter.len() < MATTERS_MAX || may_be_cause || end.contradicted.contains_key(&position)) {
                 matter.insert(position);
             }
         }
@@ -391,12 +411,7 @@ fn describe<S: System>(recording: &Recording<S>, what: &What<S>, state: &S::Stat
                 Body::Simulator(_) => Kind::Simulator,
                 Body::Client(_) => Kind::Client,
             };
-            let text = match &event.body {
-                Body::Simulator(event) => event.in_words(),
-                Body::Client(event) => event.in_words(),
-                Body::Node(_) => None,
-            };
-            (kind, text.unwrap_or_else(|| readable::event(&event.body, &recording.facts, state, true)))
+            (kind, readable::sentence(&event.body, &recording.facts, state, true))
         }
     }
 }

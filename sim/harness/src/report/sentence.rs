@@ -47,10 +47,15 @@ fn with_property(property: Option<&str>, [check, fingerprint, detail]: [&str; 3]
 const PARTS_MAX: usize = 3;
 
 /// The detail without the rule and the site in front, which are names of the checker.
-fn happened(check: &str, fingerprint: &str, detail: &str) -> String {
+pub(crate) fn without_headline<'a>(check: &str, fingerprint: &str, detail: &'a str) -> &'a str {
     let headline = fingerprint.strip_prefix(check).and_then(|rest| rest.strip_prefix('/')).unwrap_or_default();
-    let rest = detail.strip_prefix(&headline.replacen('/', ": ", 1)).and_then(|rest| rest.strip_prefix(": "));
-    let parts: Vec<&str> = rest.unwrap_or(detail).trim_end_matches(['.', '\n']).split("; ").collect();
+    detail.strip_prefix(&headline.replacen('/', ": ", 1)).and_then(|rest| rest.strip_prefix(": ")).unwrap_or(detail)
+}
+
+/// The first parts of that.
+fn happened(check: &str, fingerprint: &str, detail: &str) -> String {
+    let detail = without_headline(check, fingerprint, detail);
+    let parts: Vec<&str> = detail.trim_end_matches(['.', '\n']).split("; ").collect();
     match parts.get(PARTS_MAX..) {
         Some(more) if !more.is_empty() => format!("{}; and {} more", parts[..PARTS_MAX].join("; "), more.len()),
         _ => parts.join("; "),

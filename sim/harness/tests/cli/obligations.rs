@@ -9,7 +9,7 @@ const CANNOT: &str = "cannot be checked: the pattern `<b>`: it matches nothing\n
 #[test]
 fn an_unmet_obligation_is_named_and_keeps_the_status() {
     let script = Script::new("lacking");
-    let lines = "\nnot checked: the pattern `<b>`: no run drew it\n1 of 2 obligations met\n";
+    let lines = "\nnot checked: the pattern `<b>`: no run drew it\nthe runs tested 1 of 2 things";
     for command in ["run", "fuzz"] {
         assert_contains(&script.output(&format!("{command} s --seeds 1..3"), 0), &[lines]);
     }
@@ -30,7 +30,7 @@ fn an_obligation_that_cannot_be_met_gives_status_3_unless_a_run_fails() {
         let script = Script::new("lacking against@2");
         assert_contains(&script.output(&command, 3), &[CANNOT]);
         assert_contains(&script.read("j.xml"), &["errors=\"1\"", "cannot be checked: the pattern `&lt;b&gt;`"]);
-        assert_contains(&Script::new("against met@2").output(&command, 0), &["2 of 2 obligations met"]);
+        assert_contains(&Script::new("against met@2").output(&command, 0), &["tested 2 of 2 things"]);
         assert_contains(&Script::new("against loses@2").output(&command, 1), &[CANNOT]);
     }
 }
@@ -48,7 +48,7 @@ fn the_runs_of_other_shards_meet_an_obligation() {
     script.output("fuzz s --seeds 1..4 --shard 1/2 --corpus even", 0);
     script.output("fuzz s --seeds 1..4 --shard 2/2 --corpus odd", 3);
     assert_contains(&script.output("corpus merge odd --corpus all", 3), &[CANNOT]);
-    assert_contains(&script.output("corpus merge even --corpus all", 0), &["2 of 2 obligations met"]);
+    assert_contains(&script.output("corpus merge even --corpus all", 0), &["tested 2 of 2 things"]);
     script.output("fuzz s --seeds 1..4 --shard 2/2 --corpus even", 0);
 }
 

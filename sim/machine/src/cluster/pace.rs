@@ -1,13 +1,13 @@
 //! Slow disks, the changes of files as events, and changes of a disk from outside.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs,
     os::unix::fs::{FileExt as _, MetadataExt as _},
     path::Path,
 };
 
-use super::{Cluster, HostId};
+use super::{Cluster, HostId, Remover};
 use crate::{
     MachineError, Tried as _,
     disk::Disk,
@@ -67,7 +67,12 @@ impl Names {
         self.of_inodes.get(&inode).map(|name| self.path_of(name)).unwrap_or_default()
     }
 
-    fn path_of(&self, name: &Name) -> String {
+    /// The paths of all files and directories.
+    pub(super) fn paths(&self) -> BTreeSet<String> {
+        self.inodes.keys().map(|name| self.path_of(name)).collect()
+    }
+
+    pub(super) fn path_of(&self, name: &Name) -> String {
         let directory = self.path(name.directory);
         if directory.is_empty() { name.last.clone() } else { format!("{directory}/{}", name.last) }
     }
@@ -150,7 +155,7 @@ impl Cluster {
     pub fn replace_disk(&mut self, host: HostId, disk: crate::disk::Disk) -> Result<(), MachineError> {
         self.kill(host);
         self.read_record();
-        self.lay_out(host, disk)
+        self.lay_out(host, disk, &Remover::OtherDisk)
     }
 
     /// Overwrites bytes of a file on a host's disk, for good. `path` comes from [`Cluster::real_path`].

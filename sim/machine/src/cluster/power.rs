@@ -1,6 +1,6 @@
 //! Power losses, and what the disk of a host has.
 
-use super::{Cluster, Host, HostId};
+use super::{Cluster, Host, HostId, Remover};
 use crate::{
     MachineError, Tried as _,
     disk::{self, DiskModel, Image},
@@ -25,7 +25,7 @@ impl Cluster {
         let loss = disk::lose_power_as(disk.clone(), &done, self.date.for_disks(now_ns), (model, seed), wanted);
         let counts = (loss.kept.len(), loss.lost());
         let shared = self.lose_shares(host, model)?;
-        self.lay_out(host, loss.after).map(|()| (counts.0 + shared.0, counts.1 + shared.1))
+        self.lay_out(host, loss.after, &Remover::PowerLoss).map(|()| (counts.0 + shared.0, counts.1 + shared.1))
     }
 
     /// A host has power again, and its monotonic clock begins anew. Its programs have to be started.

@@ -202,7 +202,7 @@ impl Cluster {
     /// Gives a host without programs a disk with these files.
     pub fn fill(&mut self, host: HostId, files: Files) -> Result<(), MachineError> {
         self.roots.files.insert(host, files.synced());
-        self.lay_out(host, self.first_disk(host))
+        self.lay_out(host, self.first_disk(host), &super::Remover::OtherDisk)
     }
 
     /// The disk of a host before any program has run.

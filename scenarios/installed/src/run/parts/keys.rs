@@ -509,7 +509,7 @@ impl Keys {
         let Some(number) = open.number else { return Ok(None) };
         clients.count_end(clients::Function::Keys(open.function), open.is_calm, answer, error);
         let value = if is_mismatch { OTHER_VALUE.to_owned() } else { json(value, open.function, line) };
-        Ok(Some(Operation::Ends { number, answer, value }))
+        Ok(Some(Operation::Ends { number, answer, value, function: Some(open.function) }))
     }
 }
 

@@ -136,6 +136,11 @@ impl Programs {
         (self.started[&id].owner, self.started[&id].host)
     }
 
+    /// The owner of a program, unless a step has made the run forget it.
+    pub fn owner(&self, id: ProgramId) -> Option<Owner> {
+        self.started.get(&id).map(|started| started.owner)
+    }
+
     pub fn has_ended(&self, id: ProgramId) -> bool {
         self.started[&id].ended.is_some()
     }

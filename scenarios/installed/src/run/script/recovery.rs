@@ -3,6 +3,7 @@
 use harness::{
     event::{SimulatorEvent, Text},
     run::Failure,
+    verdict,
 };
 
 use super::{
@@ -24,6 +25,7 @@ use crate::{
             clients::{ANSWER_MAX, has_asked},
             commands::of_client,
             keys::judged,
+            missing,
         },
         world::World,
     },
@@ -98,6 +100,9 @@ pub fn silent<T>(world: &mut World<'_>, node: usize, why: String, words: &str) -
     let ended = world.logs.last_reason(node).filter(|_| !world.servers.runs(node));
     let ended = ended.map_or_else(|| files(words), |lines| clauses(&lines));
     let site = format!("{}: {}{ended}", world.core.kind(node), cause(words));
+    // The fingerprint has the first clause of the text, so the explanation must not become a part of that.
+    let explained = why.clone() + &missing::explanation(&world.core, &world.programs, node, &why);
+    let why = if verdict::cause(&explained) == verdict::cause(&why) { explained } else { why };
     world.core.fact(node, Fact::Silent { why: Text::from(why), site });
     Err(Stop::Violated)
 }

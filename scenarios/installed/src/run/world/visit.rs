@@ -125,7 +125,22 @@ impl Visit {
                 name.clone_into(&mut self.wish.machine);
             }
             (word, _) if word.len() > 1 && word.starts_with(':') => return Err(format!("unknown `{word}`; {ORDERS}")),
-            _ => self.state = State::Running(start(world, &self.wish.machine, line)?, world.core.after(COMMAND_MAX)),
+            _ => {
+                self.give_power(world)?;
+                self.state = State::Running(start(world, &self.wish.machine, line)?, world.core.after(COMMAND_MAX));
+            }
+        }
+        Ok(())
+    }
+
+    /// Switches on a machine that has no power, so that the user can see what its disk has kept.
+    fn give_power(&mut self, world: &mut World<'_>) -> Result<(), String> {
+        let host = host(world, &self.wish.machine)?;
+        let is_off = host < world.core.system.nodes.len() && world.servers.is_off(host);
+        if is_off && world.core.cluster.wire.down.contains(&(host as HostId)) {
+            world.core.cluster.power_on(host as HostId);
+            let machine = self.wish.machine.clone();
+            self.say(&format!("[`{machine}` had no power; it gets power for your commands, without its program]\n"));
         }
         Ok(())
     }
@@ -157,7 +172,6 @@ fn start(world: &mut World<'_>, machine: &str, line: &str) -> Result<ProgramId, 
     let (host, nodes) = (host(world, machine)?, world.core.system.nodes.len());
     let program = match host.checked_sub(nodes) {
         _ if let Some(program) = world.test.command(&world.core.machines, host, line) => program,
-        None if world.servers.is_off(host) => return Err(format!("`{machine}` has no power now; try `:wait 1s`")),
         None => world.servers.command(&world.core, host, line),
         Some(client) => {
             // A check may have left the clients standing.

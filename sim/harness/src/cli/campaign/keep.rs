@@ -40,7 +40,8 @@ pub fn keep(out: &Path, plan: &AnyPlan, done: &Done, build: &str) -> anyhow::Res
     let Done { outcome, history, blame, .. } = done;
     std::fs::create_dir_all(out).with_context(|| format!("cannot create the directory {}", out.display()))?;
     let defects: String = plan.defects.iter().chain(&plan.test_defects).map(|defect| format!("-{defect}")).collect();
-    let stem = format!("{}-{}{defects}", plan.scenario, plan.seed);
+    let name = if plan.is_recording { "recording" } else { &plan.scenario };
+    let stem = format!("{name}-{}{defects}", plan.seed);
     let file = |extension: &str| out.join(format!("{stem}.{extension}"));
     let page = history.as_ref().map(|_| file("html"));
     let state = outcome.state.as_ref().filter(|_| plan.system.typed.can_open(plan)).map(|_| file("state"));

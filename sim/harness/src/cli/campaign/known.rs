@@ -19,6 +19,9 @@ pub const KNOWN: &str = "known";
 /// Stands between the fingerprint and the cause in an entry.
 const WHEN: &str = " when ";
 
+/// The advice for a longer fingerprint says that a part of it is enough.
+const SHORT_MAX: usize = 80;
+
 /// Whether one of the entries matches the failure of a run.
 pub fn accepts(entries: &[String], plan: &AnyPlan, outcome: &Outcome) -> bool {
     let verdict = &outcome.verdict;
@@ -97,7 +100,12 @@ pub fn entry(fingerprint: &str, cause: &[String]) -> String {
 
 /// The line that says how a team accepts a failure.
 pub fn advice(fingerprint: &str, cause: &[String]) -> String {
-    format!("Accept:    add {} to `known` in `[run]` of the system file\n", quoted(&entry(fingerprint, cause)))
+    let entry = quoted(&entry(fingerprint, cause));
+    if fingerprint.len() <= SHORT_MAX {
+        return format!("Accept:    add {entry} to `known` in `[run]` of the system file\n");
+    }
+    let part = if cause.is_empty() { "a few of its words are" } else { "before `when`, a few of its words are" };
+    format!("Accept:    add this entry to `known` in `[run]` of the system file; {part} enough:\n           {entry}\n")
 }
 
 /// The same for a failure whose cause is not known yet. Its fingerprint alone would accept other bugs, too.
@@ -136,6 +144,13 @@ mod tests {
         ] {
             assert!(!is(entry), "{entry}");
         }
+    }
+
+    #[test]
+    fn the_advice_for_a_long_fingerprint_says_that_a_part_is_enough() {
+        assert!(advice("a/lost", &[]).starts_with("Accept:    add \"a/lost\" to `known`"));
+        let long = advice(&"word ".repeat(20), &["kill".to_owned()]);
+        assert!(long.contains("a few of its words are enough:\n") && long.ends_with(" when kill\"\n"), "{long}");
     }
 
     #[test]

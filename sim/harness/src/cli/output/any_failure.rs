@@ -13,7 +13,11 @@ use crate::{
         },
     },
     plan::Nanos,
-    report::blame::{self, Blame},
+    recorder::timeline,
+    report::{
+        blame::{self, Blame},
+        sentence,
+    },
     run::Outcome,
     system::Asked,
     verdict::Class,
@@ -64,10 +68,10 @@ pub fn short(system: &AnySystem, outcome: &Outcome, stderr: &str) -> String {
     let mut text = message(system, outcome);
     // A run without a timeline failed outside of the plan's steps. Its last events say more.
     let (title, lines) = match outcome.timeline.is_empty() {
-        true => ("last events", &outcome.last_events),
-        false => ("what happened since the steps began", &outcome.timeline),
+        true => ("last events", outcome.last_events[outcome.last_events.len().saturating_sub(EVENTS)..].to_vec()),
+        false => ("what happened since the steps began", timeline::shortened(&outcome.timeline, EVENTS)),
     };
-    section(&mut text, title, &lines[lines.len().saturating_sub(EVENTS)..]);
+    section(&mut text, title, &lines);
     stderr_section(&mut text, stderr);
     text.push_str(&test_output(system, outcome));
     if verdict.class.is_violation() {
@@ -143,7 +147,7 @@ pub fn details(plan: &AnyPlan, outcome: &Outcome, stderr: &str) -> String {
     if let Some(spec) = plan.system.checker(&verdict.check) {
         row("property", spec.property);
     }
-    row("detail", &verdict.detail);
+    row("detail", sentence::without_headline(&verdict.check, &verdict.fingerprint, &verdict.detail));
     row("fingerprint", &verdict.fingerprint);
     row("at", &format!("step {}, {}, trace {:016x}", verdict.step, time(outcome), verdict.trace));
     if !plan.defects.is_empty() {
@@ -157,6 +161,7 @@ pub fn details(plan: &AnyPlan, outcome: &Outcome, stderr: &str) -> String {
     }
     let faults: Vec<String> = outcome.stats.faults_fired.iter().map(|(kind, n)| format!("{kind} {n}")).collect();
     row("faults", &faults.join(", "));
+    row("help", "`list steps` and `list knobs` explain the steps and the knobs of the plan");
     section(&mut text, "what happened since the steps began", &outcome.timeline);
     section(&mut text, "last events", &outcome.last_events);
     stderr_section(&mut text, stderr);

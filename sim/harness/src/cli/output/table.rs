@@ -24,8 +24,11 @@ const CAUSES_SHOWN: usize = 5;
 /// The position of the column `operations`.
 const OPERATIONS: usize = 5;
 
-/// Explains the columns.
-const LEGEND: &str = "unarmed: the run missed the events that it tests; errors: the run has no verdict";
+/// Explains the columns `unarmed` and `errors`, if they have a run.
+const LEGEND: [&str; 2] = [
+    "An unarmed run proves nothing, because the faults or the events that it tests did not occur.\n",
+    "A run with an error has no verdict, mostly because of a mistake in its set-up.\n",
+];
 
 /// The totals by scenario. Histories follow if their runs failed or were unarmed, and with
 /// `is_verbose` always, together with the faults.
@@ -52,9 +55,10 @@ pub fn tally(tally: &Tally, is_verbose: bool) -> String {
     if let Some(column) = table.column_mut(OPERATIONS).filter(|_| scenarios.values().all(|row| row.operations == 0)) {
         column.set_constraint(ColumnConstraint::Hidden);
     }
-    let mut text = format!("{}\n{LEGEND}\n", table.trim_fmt());
+    let (mut text, total) = (format!("{}\n", table.trim_fmt()), tally.total());
+    let [.., unarmed, errors] = results(&total);
+    text.extend(LEGEND.into_iter().zip([unarmed, errors]).filter(|(_, runs)| *runs > 0).map(|(line, _)| line));
     text.push_str(&histories(tally, is_verbose));
-    let total = tally.total();
     if is_verbose && !total.faults.is_empty() {
         let faults: Vec<String> = total.faults.iter().map(|(kind, count)| format!("{kind} {count}")).collect();
         text.push_str(&format!("\nfaults that took effect: {}\n", faults.join(", ")));
@@ -151,6 +155,7 @@ mod tests {
         assert!(text.contains("events of issue-2: 1 failed, 1 unarmed\n"), "{text}");
         assert!(!text.contains("issue-1") && !text.contains("crash 8"), "{text}");
         assert!(!text.contains("did nothing"), "{text}");
+        assert_eq!(LEGEND.map(|line| text.contains(line)), [true, false]);
         assert!(text.ends_with("\n4 runs: 2 pass, 1 safety, 1 unarmed\n"), "{text}");
         let text = tally(&runs, true);
         assert!(text.contains("events of issue-1: 1 passed\n") && text.contains("took effect: crash 8\n"), "{text}");

@@ -137,7 +137,7 @@ fn aimed(explored: &Explored) -> Markup {
     let id = explored.kind.replace(' ', "-");
     html! {
         section aria-labelledby=(id) {
-            h2 #(id) { (explored.headline()) }
+            h2 #(id) { (explored.headline()) (explored.untried()) }
             p.note { "Note that " (NO_PROOF) "." }
             table {
                 thead { tr { @for name in ["situation", explored.kind, "hits"] { th scope="col" { (name) } } } }
@@ -147,7 +147,7 @@ fn aimed(explored: &Explored) -> Markup {
                             @let ways = ways.iter().map(|(way, runs)| format!("{way}: {}", counted(*runs, "run")));
                             tr { td { (name) } td { (subject) } td { (ways.collect::<Vec<_>>().join("; ")) } }
                         }
-                        @for subject in &own.never_came { tr { td { (name) } td { (subject) } td { "never came" } } }
+                        @for subject in &own.never_came { tr { td { (name) } td { (subject) } td { "awaited in vain" } } }
                         @if own.untried() > 0 { tr { td { (name) } td { (own.untried()) " more" } td { "not tried" } } }
                     }
                 }

@@ -10,8 +10,14 @@ use super::{Around, QUIET_START, Servers};
 use crate::{
     facts::{Fact, excuse::Excused},
     last_words::{self, CrashReport},
-    run::core::Core,
+    run::{
+        core::Core,
+        parts::{missing, programs::Programs},
+    },
 };
+
+/// A report has so many frames of a stack.
+const FRAMES_MAX: usize = 8;
 
 /// An exit or a crash.
 #[derive(Clone)]
@@ -21,6 +27,9 @@ pub struct End {
     pub site: String,
     /// The function in which the program crashed.
     function: Option<String>,
+    /// Clauses about its stack and about a missing file.
+    stack: String,
+    missing: String,
 }
 
 /// A crash that is reported at the end of the run.
@@ -37,7 +46,7 @@ impl End {
     pub fn new(core: &Core<'_>, node: usize, [how, kind]: [&str; 2], reason: Option<&str>) -> Self {
         let site = format!("{}: {kind}{}", core.kind(node), last_words::clauses(reason.unwrap_or_default()));
         let how = reason.map_or_else(|| how.to_owned(), |reason| format!("{how}: {}", last_words::shown(reason)));
-        Self { how, site, function: None }
+        Self { how, site, function: None, stack: String::new(), missing: String::new() }
     }
 
     /// Adds the function in which the program crashed, unless one is known.
@@ -48,6 +57,23 @@ impl End {
     /// The same for the function that a report names.
     pub fn with_report(self, report: Option<&CrashReport>) -> Self {
         self.with_function(report.and_then(|report| report.function.as_deref()))
+    }
+
+    /// Adds the stack. A single frame says no more than the function, and Go prints its stack itself.
+    pub fn with_stack(self, frames: &[String]) -> Self {
+        let names: Vec<_> =
+            frames.iter().take(FRAMES_MAX).map(|name| format!("`{}`", last_words::shown(name))).collect();
+        let more = if frames.len() > FRAMES_MAX { " and more" } else { "" };
+        if frames.len() < 2 {
+            self
+        } else {
+            Self { stack: format!(", and its stack is {}{more}", names.join(", ")), ..self }
+        }
+    }
+
+    /// Adds who has removed a file that the error calls missing.
+    pub fn with_missing(self, core: &Core<'_>, programs: &Programs, node: usize, error: Option<&str>) -> Self {
+        Self { missing: missing::explanation(core, programs, node, error.unwrap_or_default()), ..self }
     }
 
     fn words(&self) -> String {
@@ -63,7 +89,7 @@ impl Servers {
     }
 
     fn report_at(&mut self, core: &mut Core<'_>, node: usize, at_ns: u64, end: End) {
-        let fact = Fact::Ended { how: Text::from(end.words()), site: end.site };
+        let fact = Fact::Ended { how: Text::from(end.words() + &end.stack + &end.missing), site: end.site };
         if !core.is_excused(node, Excused::Ends) && !core.recorder.has_violation() {
             self.crashed_in = end.function;
         }

@@ -160,6 +160,7 @@ impl Servers {
         // Without words, only the status tells ends apart.
         let kind = if reason.is_some() { "exit".to_owned() } else { format!("silent exit, {}", spelled(status)) };
         let end = End::new(core, node, [&status.to_string(), &kind], reason.as_deref()).with_report(report.as_ref());
+        let end = end.with_missing(core, around.programs, node, reason.as_deref());
         let (policy, is_damaged) = (core.settings.nodes[node].restart, core.is_excused(node, Excused::Silence));
         let has_crashed = report.as_ref().is_some_and(|report| !report.gives_up());
         // The excuse of a damaged machine lasts.
@@ -243,6 +244,7 @@ impl Servers {
         let kind = format!("{signal} in {}", plain.trim_end_matches(['.', '-']));
         let end = End::new(around.core, node, [&format!("`{name}` dies of {signal}"), &kind], reason.as_deref());
         let end = end.with_function(death.function.as_deref()).with_report(report.as_ref());
+        let end = end.with_stack(&death.stack).with_missing(around.core, around.programs, node, reason.as_deref());
         match around.core.phase() {
             Phase::Start => self.keep_early_crash(around.core, node, end),
             _ => self.report(around.core, node, end),
