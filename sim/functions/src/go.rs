@@ -39,8 +39,8 @@ const UNIT: usize = 7;
 /// The position of the table of inlined calls among the further tables of a function.
 const INLINED_CALLS: usize = 2;
 
-/// The words of `moduledata` that may be `gofunc`, the base of those tables. It is word 38 in Go 1.18, 40 in Go 1.20 and
-/// 43 in Go 1.27, although the layout of the table is the same. So the calls of some functions decide.
+/// The words of `moduledata` that may be `gofunc`, the base of those tables. It is word 38 in Go 1.18, 40 in Go 1.20
+/// and 43 in Go 1.27, although the layout of the table is the same. So the calls of some functions decide.
 const BASES: RangeInclusive<u64> = 38..=52;
 const SAMPLES: usize = 64;
 

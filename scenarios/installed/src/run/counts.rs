@@ -23,7 +23,8 @@ pub const NO_CODE: &str =
 
 /// The message for a system that starts only without breakpoints.
 const CHECKS_ITS_CODE: &str = "the system starts only without breakpoints, which change the code of its programs in \
-                               memory; if a program checks its own code, as a FIPS module does, build it without that check";
+                               memory; if a program checks its own code, as a FIPS module does, build it \
+                               without that check";
 
 /// A file with code: its path on its machine, and its length.
 pub type FileId = (String, u64);

@@ -52,8 +52,8 @@ pub fn lines(system: &Description, coverage: &Coverage) -> Vec<String> {
     for (row, count) in evidence.rows() {
         match row {
             Row::Excuse(excuse) if *excuse == Term::from(Relaxed::EarlyEnd) => lines.push(format!(
-                "{} ended soon after the last fault, to save time; with `without = [\"early-ends\"]`, runs wait for late \
-                 failures",
+                "{} ended soon after the last fault, to save time; with `without = [\"early-ends\"]`, runs wait \
+                 for late failures",
                 counted(count, "run")
             )),
             Row::Excuse(excuse) => excuses.push((words(excuse), count)),

@@ -15,6 +15,7 @@ use anyhow::Context;
 use crate::{
     any::AnyPlan,
     cli::{campaign::pool::Done, output::any_failure, report},
+    plan::vocabulary::HAND_WRITTEN,
     report::page::Others,
 };
 
@@ -40,7 +41,7 @@ pub fn keep(out: &Path, plan: &AnyPlan, done: &Done, build: &str) -> anyhow::Res
     let Done { outcome, history, blame, .. } = done;
     std::fs::create_dir_all(out).with_context(|| format!("cannot create the directory {}", out.display()))?;
     let defects: String = plan.defects.iter().chain(&plan.test_defects).map(|defect| format!("-{defect}")).collect();
-    let name = if plan.is_recording { "recording" } else { &plan.scenario };
+    let name = if plan.is_recording && plan.scenario == HAND_WRITTEN { "recording" } else { &plan.scenario };
     let stem = format!("{name}-{}{defects}", plan.seed);
     let file = |extension: &str| out.join(format!("{stem}.{extension}"));
     let page = history.as_ref().map(|_| file("html"));
