@@ -168,7 +168,9 @@ impl Fact {
     /// wait for.
     pub fn in_log(&self) -> String {
         match self {
-            Self::Enters { .. } | Self::Held { .. } => format!("<{}>", self.in_words()),
+            Self::Enters { .. } | Self::Held { .. } | Self::Delayed { .. } | Self::TestEnded { .. } => {
+                format!("<{}>", self.in_words())
+            }
             Self::Log { line } => line.to_string(),
             Self::Contents { entries, .. } => format!("<returns {} keys>", entries.len()),
             Self::Silent { why: text, .. } | Self::Ended { how: text, .. } | Self::Alarm { line: text, .. } => {

@@ -3,6 +3,7 @@
 use harness::{
     Body, Event, Outcome, Plan,
     losses::{self, Effort},
+    plan::Ratio,
     report::Subject,
     verdict::Verdict,
 };
@@ -11,7 +12,7 @@ use machine::disk::DiskModel;
 use crate::{
     check::{ACKNOWLEDGED, PROCEDURES_END},
     facts::Operation,
-    spec::{Description, Installed, faults::disk_of, steps::Action},
+    spec::{Description, Installed, faults::disk_of, knobs, steps::Action},
 };
 
 /// The system calls that all runs of a search may make together, unless the user asks for it. Calls stand for the time,
@@ -33,6 +34,15 @@ pub fn losses_if_cheap(plan: &Plan<Installed>, outcome: &Outcome) -> Vec<String>
         Some(_) if is_long => vec![losses::LEFT_TO_SHRINK.to_owned()],
         _ => losses(plan, Effort::Calls(CALLS_MAX)),
     }
+}
+
+/// The lines about the faults of the network that no step names. They stand only for a plan without steps.
+pub fn deliveries(plan: &Plan<Installed>) -> Vec<String> {
+    let (segment, duplicates) = (plan.knobs.get(knobs::TCP_SEGMENT), plan.knobs.get(knobs::UDP_DUPLICATES));
+    let pieces = (segment.0 > 0).then(|| format!("in this plan, a write to TCP of over {segment} arrives in pieces"));
+    let twice =
+        (duplicates != Ratio::percent(0)).then(|| format!("in this plan, {duplicates} of datagrams arrive twice"));
+    pieces.into_iter().chain(twice).filter(|_| plan.steps.is_empty()).collect()
 }
 
 fn roughest_model(plan: &Plan<Installed>) -> Option<DiskModel> {

@@ -115,11 +115,12 @@ impl External<Self> for Installed {
     }
 
     fn explain(&self, plan: &Plan<Self>, asked: Asked<'_>) -> Vec<String> {
-        match asked {
+        let losses = match asked {
             Asked::No(outcome) => explain::losses_if_cheap(plan, outcome),
             Asked::Until(ends) => explain::losses(plan, Effort::Until(ends)),
             _ => explain::losses(plan, Effort::Full),
-        }
+        };
+        [explain::deliveries(plan), losses].concat()
     }
 
     fn output(&self, outcome: &Outcome) -> Vec<String> {

@@ -63,7 +63,10 @@ impl Folder {
         let mut command = Command::new(crate::tested::program());
         command.env("REENACT_CACHE", self.path("target/cache")).env_remove("REENACT_CACHE_SIZE");
         command.env("REENACT_DATE", "2026-12-01T23:00:00Z");
-        command.args(arguments).current_dir(self.root());
+        // Most tests ask what the runs have checked, which a passing `run` shows only with this option.
+        let is_brief =
+            arguments.first() == Some(&"run") && !arguments.iter().any(|it| ["-v", "--verbose"].contains(it));
+        command.args(arguments).args(is_brief.then_some("-v")).current_dir(self.root());
         command
     }
 

@@ -25,3 +25,16 @@ fn progress_names_the_phase_and_the_program_and_a_signal_ends_each_phase() {
         assert_eq!(child.wait().expect("the program was started").code(), Some(130));
     }
 }
+
+#[test]
+fn a_passing_run_prints_its_result_and_what_it_has_not_checked() {
+    let folder =
+        Folder::new("[node.db]\ncommand = 'exec sleep 1d'\n[run]\ntime = '1s'\nfaults = ['kill', 'disk-full']\n");
+    // `Folder` would add `-v` to a command that begins with `run`.
+    let (status, text) = folder.run(&["--no-cache", "run", "system.toml", "--seeds", "1..3"]);
+    let lines: Vec<&str> = text.lines().collect();
+    assert!(status == 0 && lines.len() == 4, "{text}");
+    assert!(lines[1].starts_with("3 runs: ") && lines[1].contains("`-v` shows"), "{text}");
+    assert_eq!(lines[2], "not checked: the data: the system file has no client");
+    assert_eq!(lines[3], "no run has tested the fault `disk-full`; try more seeds");
+}

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `progress` | progress bars |
 //! | `table` | the totals of `run` |
+//! | `brief` | the same in a few lines, if the runs of a system file pass |
 //! | `coverage` | the totals of a campaign |
 //! | `any_failure`, `failure` | the report of a failure, without and with the type of its system |
 //! | `text` | text of users as a part of the output |
@@ -11,6 +12,7 @@
 //! | `server`, `junit`, `github` | JUnit files, and annotations on GitHub |
 
 pub(crate) mod any_failure;
+pub(crate) mod brief;
 pub mod case;
 pub mod coverage;
 pub mod failure;

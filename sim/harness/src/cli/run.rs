@@ -24,7 +24,7 @@ use crate::{
             tally::Tally,
         },
         exit, input,
-        output::{self, any_failure, case::Case, counted, progress, server, table, text},
+        output::{self, any_failure, brief, case::Case, counted, progress, server, table, text},
         seeds::Seeds,
         test::{self, Always},
         tested::{Paths, Tested},
@@ -86,7 +86,7 @@ pub struct Args {
     /// Directory for the plans and reports of failures
     #[arg(long, value_name = "DIR", default_value = "target/reenact")]
     pub(super) out: PathBuf,
-    /// Also shows the re-enacted upstream issues, the faults that took effect, and the steps that did nothing
+    /// Also shows what the runs checked, the re-enacted upstream issues, the faults that took effect, and idle steps
     #[arg(short, long)]
     pub(super) verbose: bool,
     /// Prints one JSON object
@@ -247,7 +247,9 @@ pub(super) fn run_scenarios(
         Some(sentence) if !args.verbose => sentence,
         sentence => whole + &sentence.unwrap_or_default(),
     };
-    table += &known::lines(entries, &totals.known, totals.count(Class::Pass), totals.failed());
+    let known_lines = known::lines(entries, &totals.known, totals.count(Class::Pass), totals.failed());
+    table += &known_lines;
+    let is_brief = system.needs_file && judge.is_none() && status == exit::PASSED && !args.verbose;
     let never_held = proof.doubts.iter().filter(|doubt| matches!(doubt, Doubt::NeverHeld(_)));
     table.extend(never_held.map(|doubt| format!("{}\n", doubt.line())));
     table.extend((has_failed_setup && total > 1).then(|| format!("{SETUP_FAILED}\n")));
@@ -268,6 +270,8 @@ pub(super) fn run_scenarios(
             "status": status,
         });
         output::print(&format!("{object}\n"));
+    } else if is_brief {
+        output::print(&(brief::lines(system, &tally, &obligations) + &known_lines));
     } else {
         output::print(&format!("{}{table}", if judge.is_none() { "\n" } else { "" }));
         if proof.doubts.contains(&Doubt::Silent) && status == exit::VOID {
