@@ -41,6 +41,12 @@ pub const PROCEDURES_END: &str = "procedures-end";
 /// The name of the checker of the table `test`.
 pub const TEST_PASSES: &str = "test-passes";
 
+/// Its only rule.
+pub const FAILS: &str = "fails";
+
+/// The name under which the evidence counts the cases of that test.
+pub const TEST_CASES: &str = "test-cases";
+
 /// All checkers. Of several failures at the same time, the first one counts.
 pub const TABLE: &[Row] = &[
     row("programs-go-on", "program state", Class::Crash, "all programs keep running", || {

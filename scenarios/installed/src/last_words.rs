@@ -5,11 +5,11 @@
 //! | module | contents |
 //! |---|---|
 //! | `crash_report` | the reports of runtimes about panics and uncaught exceptions |
-//! | `failed_case` | the first case that has failed in the output of a test runner |
+//! | `cases` | the cases in the output of a test runner |
 //! | `files` | the names of files in a line |
 
+mod cases;
 mod crash_report;
-mod failed_case;
 mod files;
 
 use std::collections::VecDeque;
@@ -17,8 +17,8 @@ use std::collections::VecDeque;
 use serde_json::Value;
 
 pub use self::{
+    cases::{cases_run, failed_cases},
     crash_report::{CrashReport, CrashReports},
-    failed_case::failed_case,
     files::files,
 };
 

@@ -184,13 +184,17 @@ impl Job {
         settings: &'a Settings,
         options: &RunOptions,
     ) -> Result<World<'a>, Stop> {
-        let mut world = World::new(Machines::new(plan, settings), options)?;
+        let mut world = World::new(Machines::new(plan, settings), options, self.compiled_line())?;
         world.core.cluster.limits.deadline = self.limit.and_then(|limit| Instant::now().checked_add(limit));
         world.core.cluster.losses.wanted.clone_from(&options.losses);
         if self.has_user {
             world.core.gap(Gap::Root);
         }
         Ok(world)
+    }
+
+    fn compiled_line(&self) -> &str {
+        self.compiled.iter().flatten().next().map_or("", String::as_str)
     }
 
     fn props(&self, options: &RunOptions) -> Props<'_> {

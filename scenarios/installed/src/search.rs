@@ -91,7 +91,7 @@ pub fn knobs_left_out(settings: &Settings) -> Vec<&'static str> {
         _ if let Some(test) = settings.lone_test() => delays::is_drawn(test, name),
         _ if delays::is_own(name) => false,
         _ if name == knobs::FORKS.name() => settings.searches_with(SearchPart::Forks),
-        _ if name == knobs::NAME_SERVER.name() => true,
+        _ if [knobs::NAME_SERVER.name(), knobs::EPOLL_WAKES.name()].contains(&name) => true,
         _ if [knobs::OVERTIME.name(), knobs::FILL.name(), knobs::TCP_BREAKS.name()].contains(&name) => false,
         _ if name == knobs::WORKLOAD.name() => settings.workloads.len() > 1,
         _ if !settings.has_faults => false,

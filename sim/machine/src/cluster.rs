@@ -528,6 +528,11 @@ impl Cluster {
         self.owners.get(&first).copied()
     }
 
+    /// Lets `epoll_ctl` wake a thread in `epoll_wait`, as Linux does. Runs of earlier releases repeat only without it.
+    pub fn wake_at_epoll_ctl(&mut self) {
+        self.memory.kernel().schedule.wake_at_epoll_ctl();
+    }
+
     /// The processes of a host make no progress from now on, or go on.
     pub fn pause(&mut self, host: HostId, stands: bool) {
         self.memory.kernel().schedule.pause(host, stands);

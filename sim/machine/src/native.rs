@@ -4,6 +4,7 @@ mod alone;
 
 use std::{
     fs::{self, File},
+    os::unix::process::CommandExt as _,
     path::{Path, PathBuf},
     process::{Child, Stdio},
 };
@@ -35,7 +36,8 @@ impl RealKernel {
         let errors = output.try_clone().tried("make the output")?;
         self.0.show_named(program);
         let mut command = program.command(&folder);
-        command.stdin(Stdio::piped()).stdout(output).stderr(errors);
+        // With `kill 0`, a script would otherwise reach the group of the user's shell.
+        command.process_group(0).stdin(Stdio::piped()).stdout(output).stderr(errors);
         let mut child = command.spawn().tried("start a program")?;
         let mut input = child.stdin.take().expect("it is piped");
         // A program may end without reading its input.

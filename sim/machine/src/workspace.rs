@@ -12,7 +12,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use rustix::mount::{MountFlags, mount, mount_bind_recursive};
+use rustix::{
+    mount::{MountFlags, mount, mount_bind_recursive},
+    time::{ClockId, clock_gettime},
+};
 
 use crate::{DISK, HERE, SYSTEM, cluster::Outside, root};
 
@@ -34,6 +37,8 @@ pub struct Workspace {
     places: Vec<PathBuf>,
     in_tmp: Vec<(PathBuf, Outside)>,
     is_hidden: fn(&Path) -> bool,
+    /// The real time before which the run has made no file.
+    pub(crate) began_ns: u64,
 }
 
 /// A copy on a disk.
@@ -49,11 +54,17 @@ struct Budget {
 }
 
 impl Workspace {
+    /// An empty directory for `$HOME`.
+    pub const HOME: &str = "/disk/home";
+
     /// Programs will see the copy at those of the `places` that exist, and the paths `in_tmp` of the host, read-only.
     /// The machine hides these paths, so this comes first.
     pub fn open(places: Vec<PathBuf>, in_tmp: &[PathBuf], is_hidden: fn(&Path) -> bool) -> io::Result<Self> {
         let opened = in_tmp.iter().map(|path| Ok((path.clone(), Outside::open(path)?)));
-        Ok(Self { places, in_tmp: opened.collect::<io::Result<_>>()?, is_hidden })
+        // File systems take their times from this clock.
+        let now = clock_gettime(ClockId::RealtimeCoarse);
+        let began_ns = now.tv_sec as u64 * 1_000_000_000 + now.tv_nsec as u64;
+        Ok(Self { places, in_tmp: opened.collect::<io::Result<_>>()?, is_hidden, began_ns })
     }
 
     /// Returns the names in [`HERE`] whose contents a test gets as a copy.
@@ -63,10 +74,10 @@ impl Workspace {
         all.filter(|path| *path != target && !is_of_tool(path) && budget.take(path, is_hidden)).collect()
     }
 
-    /// Makes the copy and `/tmp` on the disk that the harness finds at `disk`.
+    /// Makes the copy, `/tmp` and [`Workspace::HOME`] on the disk that the harness finds at `disk`.
     pub(crate) fn lay_out(self, disk: &Path) -> io::Result<LaidOut> {
         let (project, tmp, is_hidden) = (disk.join("project"), disk.join("tmp"), self.is_hidden);
-        [&project, &tmp].into_iter().try_for_each(fs::create_dir)?;
+        [&project, &tmp, &disk.join("home")].into_iter().try_for_each(fs::create_dir)?;
         root::share(&tmp)?;
         let copied = Self::copied(is_hidden);
         for path in entries(Path::new(HERE), is_hidden) {
@@ -87,6 +98,10 @@ impl Workspace {
         };
         let mut places: Vec<PathBuf> = self.places.into_iter().filter(exists).chain([HERE.into()]).collect();
         places.dedup();
+        // An earlier copy of the project may lie within its directory, which the first mount hides.
+        for rest in places.iter().filter_map(|place| place.strip_prefix(&places[0]).ok()) {
+            fs::create_dir_all(project.join(rest))?;
+        }
         Ok(LaidOut { places })
     }
 }
@@ -142,6 +157,7 @@ fn copy(from: &Path, to: &Path, is_hidden: fn(&Path) -> bool) -> io::Result<()> 
         for path in entries(from, is_hidden) {
             copy(&path, &to.join(path.file_name().unwrap_or_default()), is_hidden)?;
         }
+        fs::set_permissions(to, file.permissions())?;
         // The real time changes whenever a tool writes its cache there.
         return File::open(to)?.set_modified(std::time::UNIX_EPOCH);
     } else if !file.is_file() || File::open(from).is_err() {
@@ -153,7 +169,9 @@ fn copy(from: &Path, to: &Path, is_hidden: fn(&Path) -> bool) -> io::Result<()> 
 
 fn show_each(from: &Path, to: &Path, is_hidden: fn(&Path) -> bool) -> io::Result<()> {
     fs::create_dir(to)?;
-    entries(from, is_hidden).iter().try_for_each(|path| show(path, &to.join(path.file_name().unwrap_or_default())))?;
+    for path in entries(from, is_hidden) {
+        show(&path, &to.join(path.file_name().unwrap_or_default()))?;
+    }
     File::open(to)?.set_modified(std::time::UNIX_EPOCH)
 }
 

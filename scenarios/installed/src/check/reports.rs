@@ -55,7 +55,7 @@ impl Reports {
     pub const TESTS: Self = Self::new(|fact| match fact {
         Fact::TestEnded { failure, .. } if failure.is_empty() => Some(Ok(())),
         Fact::TestEnded { failure, site } => {
-            Some(Err(Box::new(Violation { site: site.clone(), ..*Violation::new("fails", failure.to_string()) })))
+            Some(Err(Box::new(Violation { site: site.clone(), ..*Violation::new(super::FAILS, failure.to_string()) })))
         }
         _ => None,
     });

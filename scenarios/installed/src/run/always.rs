@@ -44,9 +44,16 @@ const OF_ISOLATION: [(&[&str], &str); 3] = [
     ),
     (
         &["read-only file system"],
-        "the test can write only to its project, `$HOME` and /tmp; choose one of these with a variable",
+        "it can write only to `$HOME`, new paths in /tmp, and its project, except for files of over 32 MiB",
     ),
 ];
+
+/// The status and the message of a shell that has not found a program.
+const NOT_FOUND: &str = "exits with status 127";
+const OF_SHELL: [(&[&str], &str); 1] = [(
+    &["not found", "no such file"],
+    "so it cannot start a program; correct its name, or add its directory to `PATH`",
+)];
 
 /// Messages about differences from Linux.
 const OF_KERNEL: [(&[&str], &str); 3] = [
@@ -67,11 +74,18 @@ pub fn judge(plan: &Plan<Installed>, outcome: &Outcome) -> Always {
         return Always::CanPass;
     }
     let notes = Notes::of(outcome).test.unwrap_or_default();
-    let output = notes.lines.join("\n").to_lowercase();
     let cause = |table: &[(&[&str], &str)]| {
-        let found = table.iter().find(|(messages, _)| messages.iter().any(|message| has_words(&output, message)));
-        found.map(|(_, cause)| (*cause).to_owned())
+        let of_line = |line: &String| {
+            let has_message =
+                |messages: &[&str]| messages.iter().any(|message| has_words(&line.to_lowercase(), message));
+            let (_, cause) = table.iter().find(|(messages, _)| has_message(messages))?;
+            Some(format!("it prints `{}`, and {cause}", line.trim()))
+        };
+        notes.lines.iter().rev().find_map(of_line)
     };
+    if let Some(cause) = cause(&OF_SHELL).filter(|_| outcome.verdict.detail.ends_with(NOT_FOUND)) {
+        return Always::Lacks(cause);
+    }
     if let Some(cause) = cause(&OF_ISOLATION) {
         return Always::Lacks(cause);
     }
@@ -81,9 +95,8 @@ pub fn judge(plan: &Plan<Installed>, outcome: &Outcome) -> Always {
         Ok(true) => {
             let calls = Vec::from_iter(notes.missing.iter().map(|call| format!("`{call}`"))).join(", ");
             let missing = (!calls.is_empty()).then(|| format!("the machine does not have the system call {calls}"));
-            let unknown = "computing takes no simulated time, and docs/kernel.md lists the other differences";
-            let cause = missing.or_else(|| cause(&OF_KERNEL)).unwrap_or_else(|| unknown.to_owned());
-            Always::Lacks(format!("it passes on the real kernel; {cause}"))
+            let cause = missing.or_else(|| cause(&OF_KERNEL));
+            cause.map_or(Always::OnlySimulated, |cause| Always::Lacks(format!("it passes on the real kernel; {cause}")))
         }
         Err(_) if interrupt::happened() => Always::Unknown("the command was interrupted".to_owned()),
         Err(why) => Always::Unknown(why),
@@ -101,7 +114,7 @@ pub fn on_real_kernel(plan: &Plan<Installed>, job: &Job) -> Result<bool, String>
     let settings = plan.setup.settings();
     let test = settings.lone_test().ok_or("the system file has no test")?;
     let line = job.compiled.clone().unwrap_or_else(|| Ok(test.line.clone()))?;
-    let workspace = parts::test::workspace(&plan.setup, test).map_err(|error| error.to_string())?;
+    let workspace = parts::test::workspace(&plan.setup, test, &line).map_err(|error| error.to_string())?;
     let started = RealKernel::new(&[MACHINE.to_owned()], &plan.setup.here()).and_then(|kernel| {
         let directory = kernel.add_workspace(workspace)?;
         kernel.start(MACHINE, &parts::commands::of_test(&Machines::new(plan, &settings), &directory, &line))

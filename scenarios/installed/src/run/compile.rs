@@ -9,7 +9,7 @@
 use std::{
     fs::{self, File},
     io,
-    os::unix::process::parent_id,
+    os::unix::{fs::PermissionsExt as _, process::parent_id},
     path::{Path, PathBuf},
     process::{Command, Stdio},
     time::Duration,
@@ -29,11 +29,30 @@ const DIRECTORY: &str = "reenact-tests";
 /// Older files there are removed.
 const AGE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 
+/// The name of the recorder, which the tools find in their `PATH`.
+const RECORD: &str = "reenact-record";
+
 /// Writes the directory, the arguments and the variables of a call into a new directory. Go removes its test programs
 /// afterwards, so they get a second name.
-const RECORDER: &str = r#"d=$(mktemp -d "$0/XXXXXX") && env -0 >"$d/env" && printf '%s\0' "$(pwd -P)" "$@" >"$d/call" && case $1 in *.test) ln "$1" "$d/program" 2>&- || cp "$1" "$d/program";; esac"#;
+const RECORDER: &str = r#"#!/bin/sh
+set -e
+record=$(mktemp -d "${0%/*}/calls/XXXXXX")
+env -0 >"$record/env"
+printf '%s\0' "$(pwd -P)" "$@" >"$record/call"
+case $1 in *.test) ln "$1" "$record/program" 2>&- || cp "$1" "$record/program" ;; esac
+"#;
 
-/// The options of cargo that choose targets. Without one, it would also compile the examples in comments.
+/// With these options, a tool would start no test program, or would start it on the host.
+const REFUSED: [&str; 6] = ["-c", "-exec", "-fuzz", "--exec", "--no-run", "--doc"];
+
+/// The variables that the recorder's shell sets, or that belong to the host.
+const OF_RECORDER: [&str; 5] = ["PATH", "PWD", "OLDPWD", "SHLVL", "_"];
+
+/// A runner for one of these targets counts before that for all.
+const RUNNERS: [&str; 2] =
+    ["CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_RUNNER", "CARGO_TARGET_X86_64_UNKNOWN_LINUX_MUSL_RUNNER"];
+
+/// The options of cargo that choose targets. Without one, it would also run the doctests, on the host.
 const TARGETS: [&str; 9] =
     ["--lib", "--bin", "--bins", "--test", "--tests", "--example", "--examples", "--bench", "--all-targets"];
 
@@ -48,7 +67,11 @@ enum Tool {
 
 /// Returns the line for the shell that runs the compiled programs, or `None` if the test needs no compiler.
 pub fn compiled(system: &Description, test: &Test) -> Option<Result<String, String>> {
-    let at = test.words.iter().take(3).position(|word| word == "test")?;
+    // `cargo +nightly test` names a toolchain first.
+    let at = test.words.iter().skip(1).position(|word| !word.starts_with('+'))? + 1;
+    if test.words[at] != "test" {
+        return None;
+    }
     let tool = match Path::new(&test.words[0]).file_name()?.to_str()? {
         "go" => Tool::Go,
         "cargo" => Tool::Cargo,
@@ -91,20 +114,30 @@ impl<'a> Build<'a> {
     }
 
     fn compile(&self) -> io::Result<String> {
+        let mut options = self.test.words.iter().take_while(|word| !["--", "-args"].contains(&word.as_str()));
+        if let Some(option) = options.find(|word| REFUSED.contains(&word.split('=').next().unwrap_or(word))) {
+            return Err(io::Error::other(format!("`{option}` leaves no test program for the runs; remove it")));
+        }
         let records = tempfile::tempdir_in(&self.directory)?;
-        let output = self.command(records.path()).stdin(Stdio::null()).output()?;
+        fs::create_dir(records.path().join("calls"))?;
+        fs::write(records.path().join(RECORD), RECORDER)?;
+        fs::set_permissions(records.path().join(RECORD), fs::Permissions::from_mode(0o755))?;
+        let mut command = self.command(records.path());
+        let output = command.stdin(Stdio::null()).output()?;
         if !output.status.success() {
             let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
             let lines: Vec<&str> = text.lines().collect();
             return Err(io::Error::other(lines[lines.len().saturating_sub(LINES_SHOWN)..].join("\n")));
         }
-        let calls = fs::read_dir(records.path())?.map(|record| self.call(&record?.path()));
+        let calls = fs::read_dir(records.path().join("calls"))?.map(|record| self.call(&record?.path(), &command));
         let mut calls = calls.collect::<io::Result<Vec<String>>>()?;
         if calls.is_empty() {
             return Err(io::Error::other("it has no test program; name a package that has tests"));
         }
         calls.sort();
-        Ok(calls.join(" &&\n"))
+        // A known failure of one program must not hide those of the others.
+        let calls: String = calls.iter().map(|call| format!("{call} || status=$?\n")).collect();
+        Ok(format!("status=0\n{calls}exit $status"))
     }
 
     /// Returns the user's command, with the recorder in the place of each test program.
@@ -114,30 +147,27 @@ impl<'a> Build<'a> {
         let value = |text: &String| text.replace(&format!("${PROJECT}"), &self.project.to_string_lossy());
         command.envs(self.test.env.iter().map(|(name, text)| (name, value(text))));
         command.args(&head[1..]).current_dir(&self.project);
-        let script = records.with_file_name("record");
-        let recorder = ["sh".to_owned(), "-c".to_owned(), format!(". {}", word(&script))];
-        // The tool reports a script that is missing.
-        let _ = fs::write(&script, RECORDER);
-        match self.tool {
-            Tool::Go => {
-                let words = recorder.iter().cloned().chain([records.display().to_string()]);
-                command.arg("-exec").arg(words.map(|word| format!("\"{word}\"")).collect::<Vec<_>>().join(" "))
-            }
-            Tool::Cargo => {
-                let runner = serde_json::json!([recorder[0], recorder[1], recorder[2], records]);
-                let mut options =
-                    rest.iter().take_while(|word| *word != "--").filter_map(|word| word.split('=').next());
-                let has_target = options.any(|option| TARGETS.contains(&option));
-                command.arg("--config").arg(format!("target.'cfg(all())'.runner={runner}"));
-                command.args((!has_target).then_some("--tests"))
-            }
-        };
-        command.args(rest);
+        let path = self.test.env.iter().rfind(|(name, _)| name == "PATH").map(|(_, text)| value(text));
+        let path = path.or_else(|| std::env::var("PATH").ok()).unwrap_or_default();
+        command.env("PATH", format!("{}:{path}", records.display()));
+        if self.tool == Tool::Go {
+            command.args(["-exec", RECORD]).args(rest);
+            return command;
+        }
+        // In a shared directory, the two builds that `confirm` compares would replace each other.
+        if self.test.directory.as_ref().is_some_and(|directory| self.project != Path::new(directory)) {
+            command.env("CARGO_TARGET_DIR", self.project.join(files::OUTPUT));
+        }
+        let mut options = rest.iter().take_while(|word| *word != "--").filter_map(|word| word.split('=').next());
+        let has_target = options.any(|option| TARGETS.contains(&option));
+        command.envs(RUNNERS.map(|name| (name, RECORD)));
+        command.arg("--config").arg(format!("target.'cfg(all())'.runner='{RECORD}'"));
+        command.args((!has_target).then_some("--tests")).args(rest);
         command
     }
 
-    /// Returns the recorded call as a command for the shell.
-    fn call(&self, record: &Path) -> io::Result<String> {
+    /// Returns the recorded call as a command for the shell. It has the variables that the tool has added to `given`.
+    fn call(&self, record: &Path, given: &Command) -> io::Result<String> {
         let parts = |name: &str| {
             let text = String::from_utf8_lossy(&fs::read(record.join(name))?).into_owned();
             io::Result::Ok(text.split_terminator('\0').map(str::to_owned).collect::<Vec<_>>())
@@ -147,11 +177,14 @@ impl<'a> Build<'a> {
         if self.tool == Tool::Go {
             words[0] = self.keep(&record.join("program"), &words[0])?.display().to_string();
         }
-        let is_of_cargo = |variable: &String| {
-            let names = ["CARGO_PKG_", "CARGO_MANIFEST_", "CARGO_BIN_EXE_", "CARGO=", "OUT_DIR=", "LD_LIBRARY_PATH="];
-            self.tool == Tool::Cargo && names.iter().any(|name| variable.starts_with(name))
+        let is_of_tool = |variable: &String| {
+            let (name, value) = variable.split_once('=').unwrap_or((variable, ""));
+            let is_given = given.get_envs().any(|(own, text)| own == name && text == Some(value.as_ref()));
+            // Cargo may have started this program, too, with the same values.
+            let is_inherited = std::env::var(name).is_ok_and(|own| own == value) && !name.starts_with("CARGO_PKG_");
+            !is_given && !is_inherited && !OF_RECORDER.contains(&name)
         };
-        let mut variables: Vec<String> = parts("env")?.into_iter().filter(is_of_cargo).collect();
+        let mut variables: Vec<String> = parts("env")?.into_iter().filter(is_of_tool).collect();
         variables.sort();
         Ok(format!("(cd {} && exec env {})", word(Path::new(&directory)), test::line(&[variables, words].concat())))
     }

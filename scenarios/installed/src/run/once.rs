@@ -164,7 +164,7 @@ fn make_in_image(plan: &str, node: usize, program: &Program, limit: Duration) ->
     let plan = Plan::<Installed>::parse(plan, &Vocabulary::of::<Installed>());
     let plan = plan.or_else(|error| fail("plan", error.to_string()))?;
     let settings = plan.setup.settings();
-    let mut world = World::new(Machines::new(&plan, &settings), &RunOptions::default())?;
+    let mut world = World::new(Machines::new(&plan, &settings), &RunOptions::default(), "")?;
     prepare(&mut world.core.cluster, limit)?;
     world.ask(node, program, SETUP_MAX)?.or_else(|why| fail("node-setup", why))?;
     let used = super::used::paths(&mut world).into_iter().filter(|path| path.to_str().is_some()).collect();

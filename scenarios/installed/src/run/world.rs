@@ -43,7 +43,7 @@ use super::{
         workers::{self, Workers},
     },
 };
-use crate::spec::{defects::SYNCS_DO_NOTHING, files, machines::Machines, names, operator::Command};
+use crate::spec::{defects::SYNCS_DO_NOTHING, files, knobs, machines::Machines, names, operator::Command};
 
 /// A run.
 pub struct World<'a> {
@@ -67,9 +67,11 @@ pub struct World<'a> {
 }
 
 impl<'a> World<'a> {
-    pub fn new(mut machines: Machines<'a>, options: &RunOptions) -> Result<Self, Stop> {
+    /// `compiled` is the line that runs the compiled programs of the test, or is empty.
+    pub fn new(mut machines: Machines<'a>, options: &RunOptions, compiled: &str) -> Result<Self, Stop> {
         let opened = Opened::new(machines.system, machines.settings).or_else(|problem| fail("images", problem))?;
-        let test = Test::new(&machines).or_else(|error| fail("folder", format!("cannot open the project: {error}")))?;
+        let test = Test::new(&machines, compiled)
+            .or_else(|error| fail("folder", format!("cannot open the project: {error}")))?;
         let mut cluster = cluster(&machines)?;
         let (containers, gaps) = opened
             .install(machines.names(), machines.settings, &mut cluster)
@@ -331,6 +333,9 @@ fn cluster(machines: &Machines<'_>) -> Result<Cluster, Stop> {
         ..BootOptions::default()
     };
     let mut cluster = Cluster::new(options, &here)?;
+    if plan.knobs.get(knobs::EPOLL_WAKES) || machines.settings.test.is_some() {
+        cluster.wake_at_epoll_ctl();
+    }
     cluster.set_date(machines.settings.date_ns);
     for name in machines.names() {
         cluster.host(name)?;

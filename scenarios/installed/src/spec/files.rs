@@ -38,8 +38,10 @@ pub fn beside(text: &str, folder: &Path) -> Vec<PathBuf> {
         return all.into_iter().filter(|path| path.ends_with(OUTPUT) || path.exists()).collect();
     }
     let is_named = |path: &Path| path.file_name().is_some_and(|name| text.contains(&*name.to_string_lossy()));
+    // A test may write into an empty directory of its project.
+    let has_test = text.lines().any(|line| line.trim() == "[test]");
     let is_shown = |path: &PathBuf| match path.metadata() {
-        Ok(file) if file.is_dir() => is_named(path) || !has_only_results(path, 2),
+        Ok(file) if file.is_dir() => is_named(path) || has_test && is_empty(path) || !has_only_results(path, 2),
         Ok(file) => file.is_file() && !is_result(path),
         Err(_) => false,
     };
@@ -54,9 +56,15 @@ pub fn beside(text: &str, folder: &Path) -> Vec<PathBuf> {
 pub fn is_hidden_from_test(path: &Path) -> bool {
     const CACHES: [&str; 4] = ["__pycache__", ".pytest_cache", ".mypy_cache", ".ruff_cache"];
     let is_in_output = path.parent() == Some(&Path::new(machine::HERE).join(OUTPUT));
-    let is_output =
-        || path.ends_with("reenact") || if path.is_dir() { has_only_results(path, 2) } else { is_result(path) };
+    let is_output = || {
+        path.ends_with("reenact")
+            || if path.is_dir() { !is_empty(path) && has_only_results(path, 2) } else { is_result(path) }
+    };
     CACHES.iter().any(|name| path.ends_with(name)) || is_in_output && is_output()
+}
+
+fn is_empty(folder: &Path) -> bool {
+    entries(folder).next().is_none()
 }
 
 fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> {

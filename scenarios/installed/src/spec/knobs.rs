@@ -32,6 +32,8 @@ harness::knobs! {
     FORKS "forks": bool = false, false => true;
     /// Whether machines have a name server, and commands the variables with their addresses.
     NAME_SERVER "name-server": bool = false, false => true;
+    /// Whether `epoll_ctl` wakes a thread in `epoll_wait`, as Linux does. Plans of releases up to 0.4.0 lack that.
+    EPOLL_WAKES "epoll-wakes": bool = false, false => true;
     /// While faults go on, a longer write to TCP is cut into pieces at multiples of this size. With 0, none is.
     TCP_SEGMENT "tcp-segment": Size = Size(0), Size(0) => Size::kib(64);
     /// The share of the gaps between such pieces in which a connection over a slow link breaks.

@@ -15,6 +15,7 @@ const LABEL_MAX: usize = 63;
 pub fn new_plan(scenario: &str, seed: u64, system: Description) -> Plan<Installed> {
     let mut plan = Plan::new(scenario, seed, system);
     plan.knobs.set(knobs::NAME_SERVER, true);
+    plan.knobs.set(knobs::EPOLL_WAKES, true);
     plan
 }
 

@@ -243,6 +243,8 @@ terms! {
         Guarantee "guarantee" "the earlier value of `{1}` in the workload `{0}`",
         Alarm "alarm" "the entry `{0}` of `alarms`",
         Assertion "assertion" "the assertion `{0}`",
+        TestCommand "test-line" "the test `{0}`",
+        TestCases "test-cases" "{0} cases that pass; one may be skipped or removed",
     }
 }
 

@@ -15,7 +15,7 @@ use harness::{
 use histories::workload::Kind as Workload;
 
 use crate::{
-    check::{ACKNOWLEDGED, PROCEDURES_END, parts::LOST_COPY},
+    check::{ACKNOWLEDGED, PROCEDURES_END, TEST_CASES, TEST_PASSES, parts::LOST_COPY},
     spec::{
         Installed,
         choices::{self, Of},
@@ -69,6 +69,7 @@ pub fn has_had(plan: &Plan<Installed>, evidence: &Evidence, term: &Term) -> bool
         Some(Need::Recovery) => name.parse().is_ok_and(|needed: Nanos| plan.setup.limits.recovery <= needed),
         Some(Need::Holders) => name.parse().is_ok_and(|needed| settings.holders().len() >= needed),
         Some(Need::Copies) => name.parse().is_ok_and(|needed| copies(&settings) >= needed),
+        Some(Need::TestCases) => name.parse().is_ok_and(|needed| cases(evidence) >= needed),
         Some(Need::Assertion) => evidence
             .rows()
             .any(|(row, _)| matches!(row, Row::Assertion(own, AssertionResult::Held) if own.name == name)),
@@ -96,6 +97,11 @@ pub fn can_hide(excuse: &Term, failure: &Recorded) -> bool {
 /// The time with operations and faults.
 fn time(plan: &Plan<Installed>) -> Nanos {
     plan.setup.limits.time.min(plan.knobs.get(knobs::TIME))
+}
+
+/// The number of the test's cases that have run, or zero if its output does not say it.
+fn cases(evidence: &Evidence) -> u64 {
+    evidence.count(&Row::Checked(TEST_CASES.to_owned()))
 }
 
 /// The number of machines that have all data.
@@ -142,6 +148,7 @@ fn of_file(plan: &Plan<Installed>, settings: &Settings) -> Vec<Term> {
     all.extend(variables.iter().map(|(name, hash)| Need::Variable.with(&[name, hash])));
     all.extend(settings.paths.first.iter().map(|_| Need::Release.with(&["--path"])));
     all.extend(settings.paths.upgrade.iter().map(|_| Need::Release.with(&["--upgrade-path"])));
+    all.extend(settings.test.iter().map(|test| Need::TestCommand.with(&[&test.line])));
     all.extend(system.client.has_program().then(|| Need::Keys.into()));
     all.extend((settings.are_reads_fresh || system.client.is_linearizable).then(|| Need::FreshReads.into()));
     all.extend(alarms(plan).map(|alarm| Need::Alarm.with(&[&alarm])));
@@ -167,6 +174,7 @@ fn matters(term: &Term, plan: &Plan<Installed>, failure: &Recorded) -> bool {
         Some(Need::Disk) => actions.any(|action| matches!(action, Action::PowerLoss { disk: None, .. })),
         Some(Need::Machine) => is_of_machine(name, failure),
         Some(Need::Holders | Need::Copies) => is_of_data,
+        Some(Need::TestCommand) => check == TEST_PASSES,
         Some(Need::FreshReads) => check == ACKNOWLEDGED,
         Some(Need::Guarantee) => name == check,
         Some(Need::Recovery) => check == COMES_BACK,
@@ -199,7 +207,8 @@ fn of_run(evidence: &Evidence, failure: &Recorded) -> Vec<Term> {
         Row::Met(term) if is_needed(term) => Some(term.clone()),
         _ => None,
     };
-    evidence.rows().filter_map(need).collect()
+    let cases = Some(cases(evidence)).filter(|cases| *cases > 0 && check == TEST_PASSES);
+    evidence.rows().filter_map(need).chain(cases.map(|cases| Need::TestCases.with(&[&cases.to_string()]))).collect()
 }
 
 /// Returns the excuses that a run of the plan may have. The failing one may have ended before it got to them.

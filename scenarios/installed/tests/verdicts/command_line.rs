@@ -221,7 +221,7 @@ fn commands_show_the_summary_of_the_system() {
     let line = summary("run system.toml --seed 1");
     assert_eq!(summary("fuzz system.toml --seeds 1"), line);
     folder.write("plan.toml", &folder.run("plan system.toml --seed 1", 0));
-    for arguments in ["run system.toml --seed 1", "fuzz system.toml --seeds 1", "replay plan.toml"] {
+    for arguments in ["run system.toml --seed 1 -v", "fuzz system.toml --seeds 1", "replay plan.toml"] {
         assert_contains(&folder.run(arguments, 0), &[&line]);
     }
     assert_eq!(folder.read("summary.md").matches(&line).count(), 4);

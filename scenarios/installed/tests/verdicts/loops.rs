@@ -1,4 +1,4 @@
-//! Loops that make no system call.
+//! Waits that end on Linux: loops that make no system call, and `epoll_wait`.
 
 use crate::{folder::Folder, functions::compile, image::expect};
 
@@ -21,4 +21,13 @@ fn loops_that_read_clocks_end_and_repeat() {
 fn an_endless_computation_names_its_function() {
     let found = with_program().run(&["test", "--seed", "1", "--", "./loops", "computes"]);
     expect(found, 3, &["`loops` on `test` makes no system call", "last in `count_for_ever`"]);
+}
+
+#[test]
+fn a_ready_descriptor_that_joins_an_epoll_set_ends_the_wait() {
+    let (folder, source) = (Folder::new(""), concat!(env!("CARGO_MANIFEST_DIR"), "/tests/verdicts/epoll.c"));
+    compile(&folder, "cc", &["-pthread", "-o", "epoll", source]);
+    expect(folder.run(&["test", "--seed", "1", "--", "./epoll"]), 0, &["passes"]);
+    folder.write("system.toml", "[node.a]\nsetup = '/here/epoll'\ncommand = 'exec sleep 1d'\n[run]\nfaults = []\n");
+    expect(folder.run(&["run", "system.toml", "--seed", "1"]), 0, &["1 pass"]);
 }

@@ -10,6 +10,8 @@ use crate::{
 /// It waits for a job with a sleep, so it fails on a busy host.
 const FLAKY: &str = "(cat input; cat input; echo done > result) &\nsleep 0.02\ncat result\n";
 
+const SIMULATED: &str = "[ $(uname -r) != 6.1.0-reenact ]";
+
 fn run(folder: &Folder, line: &str) -> (i32, String) {
     let (status, text) = folder.run(&line.split(' ').collect::<Vec<_>>());
     (status, one_line(&text))
@@ -62,13 +64,16 @@ fn a_test_that_always_fails_says_whether_the_simulation_is_the_cause() {
         ("", "echo '--- FAIL: TestIt (0s)'; exit 1", 1, "fingerprint: test-passes/fails/TestIt"),
         ("", "kill -SEGV $$", 1, "is ended by a signal"),
         ("--timeout 100ms", "sleep 1d", 1, "has not ended after 100ms"),
-        ("", "[ $(uname -r) != 6.1.0-reenact ]", 3, "it passes on the real kernel"),
-        ("", "echo > /usr/file", 3, "can write only to its project"),
-        ("", "no-such-program", 3, "the test cannot start a program"),
+        ("", "trap 'kill 0' EXIT; exit 1", 1, "and on the real kernel"),
+        ("", SIMULATED, 1, "more seeds show whether it is flaky"),
+        ("", "echo > /usr/file", 3, "it can write only to `$HOME`"),
+        ("", "no-such-program", 3, "it cannot start a program"),
+        ("", "echo 'test result: ok. 0 passed; 0 failed;'", 3, "has run no case"),
         ("", "", 2, "would check nothing"),
     ] {
         expect(test(&folder, &format!("--seeds 1..2 {options}"), line), status, &[text]);
     }
+    expect(test(&folder, "--seeds 1..10", SIMULATED), 3, &["fails in every simulated run, but passes on the real"]);
 }
 
 #[test]
@@ -89,6 +94,34 @@ fn a_test_sees_its_project_its_tools_and_only_the_variables_that_it_may_share() 
     expect(Folder::finish(&mut command), 0, &["passes"]);
     assert!(folder.path("input").exists() && !folder.path("new").exists());
     expect(test(&folder, "--env MISSING", "true"), 2, &["--env MISSING=VALUE"]);
+}
+
+#[test]
+fn a_large_directory_keeps_its_times_and_an_empty_one_exists() {
+    let folder = project("");
+    folder.write("large/CACHEDIR.TAG", "");
+    folder.write("large/program", "");
+    folder.write("large/source", "");
+    let built = fs::File::open(folder.path("large/program")).unwrap();
+    built.set_modified(std::time::UNIX_EPOCH + std::time::Duration::from_secs(1_750_000_000)).unwrap();
+    fs::create_dir(folder.path("logs")).unwrap();
+    let line = "[ large/source -nt large/program ] && echo > logs/run && [ -z \"$(ls ~)\" ]";
+    expect(test(&folder, "--seed 1", line), 0, &["passes"]);
+}
+
+#[test]
+fn neither_a_known_case_nor_a_removed_one_hides_a_failure() {
+    let script = "echo FAILED a.py::test_old; echo FAILED a.py::test_new; echo 2 failed, 1 passed in 0.1s; exit 1";
+    let (folder, table) = (project(script), "[test]\ncommand = 'sh check.sh'\n");
+    folder.write("system.toml", &format!("{table}[run]\nknown = ['test_old']"));
+    expect(run(&folder, "run system.toml --seed 1"), 1, &["fingerprint: test-passes/fails/a.py::test_new"]);
+    let regression = "replay target/reenact/faults-1.toml --system system.toml";
+    folder.write("check.sh", "echo 2 passed, 1 skipped in 0.1s");
+    expect(run(&folder, regression), 3, &["it lacked 3 cases that pass"]);
+    folder.write("check.sh", "echo 3 passed in 0.1s");
+    expect(run(&folder, regression), 0, &[]);
+    folder.write("system.toml", &table.replace("sh check.sh", "echo 3 passed in 0.1s"));
+    expect(run(&folder, regression), 3, &["it lacked the test `sh check.sh`"]);
 }
 
 #[test]
@@ -121,11 +154,13 @@ fn the_table_refuses_what_only_a_system_has() {
     expect(run(&folder, "fuzz system.toml --seeds 1..6 --corpus target/c"), 0, &["6 pass"]);
 }
 
-/// Tests a project whose `file` has a race that `fix` removes. `compiler` counts the calls of the tool.
+/// Tests a project whose `file` has a race that `sound` removes. A wrapper counts the calls of the tool.
 fn compiled_once(folder: &Folder, tool: &str, (file, racy, sound): (&str, &str, &str), case: &str) {
     let path = format!("{}/../../target/tools/bin:{}", env!("CARGO_MANIFEST_DIR"), std::env::var("PATH").unwrap());
-    folder
-        .write(&format!("bin/{tool}"), &format!("#!/bin/sh\necho >> target/calls\nPATH='{path}' exec {tool} \"$@\"\n"));
+    folder.write(
+        &format!("bin/{tool}"),
+        &format!("#!/bin/sh\necho >> target/calls\nPATH=${{PATH%%:*}}:'{path}' exec {tool} \"$@\"\n"),
+    );
     crate::functions::compile(folder, "chmod", &["+x", &format!("bin/{tool}")]);
     let test = || {
         let mut command = folder.command(&["test", "--seeds", "1..12", "--", &format!("bin/{tool}"), "test"]);
@@ -141,6 +176,7 @@ fn compiled_once(folder: &Folder, tool: &str, (file, racy, sound): (&str, &str, 
     expect(test(), 0, &["the test passes with 12 seeds"]);
     folder.write(file, &text.replace(racy, "a mistake"));
     expect(test(), 2, &["cannot compile the tests"]);
+    assert!(!folder.path("saved").exists());
 }
 
 #[test]
@@ -152,7 +188,9 @@ fn cargo_test_is_compiled_once() {
         "#[test]\nfn saves() {{\nlet job = std::thread::spawn(|| std::fs::write(\"saved\", \"1\"));\n{racy}\n\
          assert_eq!(std::fs::read(\"saved\").unwrap(), b\"1\");\n}}\n"
     );
-    folder.write("src/lib.rs", &source);
+    folder.write("src/lib.rs", &source.replace("fn saves() {", "fn saves() { std::env::var(\"MODE\").unwrap();"));
+    // The test gets cargo's variables, and never runs on the host.
+    folder.write(".cargo/config.toml", "[env]\nMODE = 'a'\n[target.x86_64-unknown-linux-gnu]\nrunner = 'env'\n");
     compiled_once(&folder, "cargo", ("src/lib.rs", racy, "job.join().unwrap().unwrap();"), "saves");
 }
 

@@ -26,7 +26,7 @@ use crate::{
         exit, input,
         output::{self, any_failure, brief, case::Case, counted, progress, server, table, text},
         seeds::Seeds,
-        test::{self, Always},
+        test,
         tested::{Paths, Tested},
     },
     evidence::released,
@@ -229,7 +229,7 @@ pub(super) fn run_scenarios(
 
     let proof = proof::Runs::new(system, &tally.totals).proof();
     let of_test = judge.and_then(|judge| conclude_test(judge, &tally, &failures));
-    let is_lacking = matches!(of_test, Some((_, Some(Always::Lacks(_)))));
+    let is_lacking = matches!(of_test, Some((_, true)));
     let status = match interrupt::happened() {
         _ if failures.values().any(|failure| failure.kept.is_err()) => exit::USAGE,
         true => exit::INTERRUPTED,
@@ -297,13 +297,9 @@ pub(super) fn run_scenarios(
     }
 }
 
-/// Returns the sentence about a test without a system, and the reason if no seed has passed. `None` if no run has a
-/// verdict, or if one without a verdict stands beside passes only.
-fn conclude_test(
-    judge: test::Judge<'_>,
-    tally: &Tally,
-    failures: &BTreeMap<u64, Failure>,
-) -> Option<(String, Option<Always>)> {
+/// Returns the sentence about a test without a system, and whether its failures are those of the simulation. `None` if
+/// no run has failed, and some have no verdict.
+fn conclude_test(judge: test::Judge<'_>, tally: &Tally, failures: &BTreeMap<u64, Failure>) -> Option<(String, bool)> {
     let is_new = |failure: &&Failure| failure.done.outcome.verdict.class.is_violation() && !failure.is_known();
     let (failed, passed) = (Vec::from_iter(failures.values().filter(is_new)), tally.totals.count(Class::Pass));
     if failed.is_empty() && (passed == 0 || passed < tally.total().drawn) {
@@ -316,7 +312,7 @@ fn conclude_test(
         })
     });
     let seeds: Vec<u64> = failed.iter().map(|failure| failure.plan.seed).collect();
-    Some((test::sentence(&seeds, passed, always.as_ref()), always))
+    Some((test::sentence(&seeds, passed, always.as_ref()), always.is_some_and(|always| always.is_void(seeds.len()))))
 }
 
 /// Commands to try after all scenarios have passed. A system without historic defects has none.

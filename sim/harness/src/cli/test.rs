@@ -20,6 +20,9 @@ use crate::{
 /// The most seeds that the sentence names.
 const SEEDS_SHOWN: usize = 8;
 
+/// The fewest seeds that must fail before a test counts as failing always.
+const ALWAYS_MIN: usize = 10;
+
 /// The arguments for the runs of a test.
 #[derive(clap::Args)]
 #[group(id = "runs")]
@@ -59,8 +62,17 @@ pub enum Always {
     Fails,
     /// The simulation lacks something, which the text names.
     Lacks(String),
+    /// It passes on the real kernel, and nothing shows why.
+    OnlySimulated,
     /// The run on the real kernel has no result, for this reason.
     Unknown(String),
+}
+
+impl Always {
+    /// Whether the failures of so many seeds say nothing about the test. A few may all have met one real race.
+    pub(super) fn is_void(&self, seeds: usize) -> bool {
+        matches!(self, Self::Lacks(_)) || *self == Self::OnlySimulated && seeds >= ALWAYS_MIN
+    }
 }
 
 /// Finds that reason from the first failing run.
@@ -91,7 +103,18 @@ pub(super) fn sentence(failed: &[u64], passed: u64, always: Option<&Always>) -> 
         _ if count == 0 => format!("the test passes with {}", counted(passed, "seed")),
         None => format!("the test is flaky: it fails with {count} of {} ({})", counted(all, "seed"), seeds.join(", ")),
         Some(Always::CanPass) => format!("the test is flaky: it fails with {each}, but passes in a run without delays"),
+        Some(Always::Fails) if failed.len() < ALWAYS_MIN => {
+            format!("the test fails with {each}, without delays, and on the real kernel")
+        }
         Some(Always::Fails) => format!("the test fails always: with {each}, without delays, and on the real kernel"),
+        Some(Always::OnlySimulated) if failed.len() < ALWAYS_MIN => {
+            format!("the test fails with {each}, and passes on the real kernel; more seeds show whether it is flaky")
+        }
+        Some(Always::OnlySimulated) => {
+            "no verdict: the test fails in every simulated run, but passes on the real kernel; \
+             computing takes no simulated time, and docs/kernel.md lists the other differences"
+                .to_owned()
+        }
         Some(Always::Lacks(cause)) => format!("no verdict: the test fails in every simulated run; {}", inline(cause)),
         Some(Always::Unknown(why)) => {
             format!("the test fails with {each}; the run on the real kernel has no result: {}", inline(why))

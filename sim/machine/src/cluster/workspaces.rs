@@ -19,6 +19,9 @@ impl Workspaces {
 impl Cluster {
     /// Makes the copy on a host that never loses power. Returns the directory in which programs find it.
     pub fn add_workspace(&mut self, host: HostId, workspace: Workspace) -> Result<PathBuf, MachineError> {
+        let (now_ns, began_ns) = (self.now_ns(), workspace.began_ns);
+        let changed_ns = self.memory.net().clocks[host as usize].wall_ns(now_ns);
+        self.memory.outside().show_real_times(host, began_ns, changed_ns);
         let laid_out = workspace.lay_out(&self.folder(host, "disk")).tried("copy the project")?;
         let directory = laid_out.places[0].clone();
         self.workspaces.0.insert(host, laid_out);

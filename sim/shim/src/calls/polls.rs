@@ -82,7 +82,11 @@ pub fn epoll_ctl(task: &mut Task, epoll: Fd, _operation: u32, fd: Fd) -> Result 
         schedule.pollers.share_descriptors(1 << schedule.host());
     }
     note_polled(task, fd);
-    task.forward()
+    let result = task.forward()?;
+    if task.schedule().pollers.control_wakes && real::poll(epoll, POLLIN, 0) != Ok(0) {
+        task.schedule().changed();
+    }
+    Ok(result)
 }
 
 pub fn epoll_wait(task: &mut Task, fd: Fd, events: Ptr<u8>, most: i32, timeout_ms: i32) -> Result {

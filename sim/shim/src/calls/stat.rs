@@ -64,7 +64,10 @@ fn plain(task: &mut Task, real: Stat) -> Stat {
 /// The description that programs get.
 fn steady(task: &mut Task, real: Stat) -> Stat {
     let is_on_disk = record::is_on_disk(task, &real);
-    let start = File { size: 0, modified_ns: EPOCH_NS, changed_ns: EPOCH_NS, errors: 0 };
+    let is_real = real.is(S_IFREG) && real.st_dev != task.outside.proc;
+    let shown_ns = task.outside.modified_ns(task.kernel.schedule.host(), real.st_mtime.ns()).filter(|_| is_real);
+    let start_ns = shown_ns.map_or(EPOCH_NS, |ns| ns.max(1));
+    let start = File { size: 0, modified_ns: start_ns, changed_ns: start_ns, errors: 0 };
     let known = task.files.get(real.st_ino).filter(|_| is_on_disk).unwrap_or(start);
     // The harness sets the times of the files with which the machine starts. The real kernel gives a named pipe the
     // real time at each write.

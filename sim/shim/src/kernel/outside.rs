@@ -27,12 +27,27 @@ pub struct Outside {
     pub made: u64,
     /// The soft and hard limits of each process, by position.
     pub(crate) limits: [[[usize; 2]; RLIM_NLIMITS]; PROCESSES],
+    /// For a host whose programs see the times of the real files: that host, the real time at which its run began,
+    /// and the simulated time that the files get which have changed since then.
+    real_times: [u64; 3],
     count: u64,
     /// The device, the real inode, and the number that programs see.
     inodes: [[u64; 3]; PLACES],
 }
 
 impl Outside {
+    /// Lets the programs of a host see when the real files were modified, as build tools need it. A file that changes
+    /// from the real time `began_ns` on has the time `changed_ns`.
+    pub fn show_real_times(&mut self, host: u32, began_ns: u64, changed_ns: u64) {
+        self.real_times = [host.into(), began_ns, changed_ns];
+    }
+
+    /// The time that a host sees for a real file, if it sees real times.
+    pub(crate) fn modified_ns(&self, host: u32, real_ns: u64) -> Option<u64> {
+        let [shown_to, began_ns, changed_ns] = self.real_times;
+        (began_ns != 0 && shown_to == u64::from(host)).then_some(if real_ns < began_ns { real_ns } else { changed_ns })
+    }
+
     /// The inode that programs see. When the table is half full, further files show their real ones.
     pub fn inode(&mut self, device: u64, real: u64) -> u64 {
         let mut place = (super::trace::mix(device, real) >> 8) as usize % PLACES;

@@ -32,6 +32,8 @@ pub(crate) struct Pollers {
     /// The hosts on which processes may share a set of descriptors, as bits.
     sharing_hosts: u64,
     processes: [Poller; PROCESSES],
+    /// Whether `epoll_ctl` wakes the threads that wait for its set. Plans of earlier releases have another order.
+    pub(crate) control_wakes: bool,
 }
 
 #[repr(C)]
@@ -56,6 +58,7 @@ impl Pollers {
         last_of_sockets: [0; _],
         sharing_hosts: 0,
         processes: [Poller::NEW; PROCESSES],
+        control_wakes: false,
     };
 
     /// A new process inherits the epoll instances of its parent, if it has one.
@@ -87,6 +90,11 @@ fn positions(bits: u64) -> impl Iterator<Item = usize> {
 }
 
 impl Schedule {
+    /// From now on, a descriptor that is ready when it joins an epoll set wakes the threads that wait for the set.
+    pub fn wake_at_epoll_ctl(&mut self) {
+        self.pollers.control_wakes = true;
+    }
+
     /// The running process polls the socket in a slot.
     pub(crate) fn poll_socket(&mut self, slot: u32) {
         self.pollers.processes[self.process() as usize].sockets |= 1 << (slot % SOCKET_BITS);

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use harness::plan::Nanos;
-use machine::{DISK, HERE, Program, kernel::full::DESCRIPTORS};
+use machine::{DISK, HERE, Program, Workspace, kernel::full::DESCRIPTORS};
 
 use super::bursts::Bursts;
 use crate::{
@@ -72,8 +72,12 @@ pub fn of_test(machines: &Machines<'_>, directory: &Path, text: &str) -> Program
     let threads = plan.knobs.get(knobs::TEST_THREADS).to_string();
     all.extend(THREADS.map(|name| (name.to_owned(), threads.clone())));
     all.extend(
-        [(PROJECT, directory.display().to_string()), ("PYTHONUNBUFFERED", "1".to_owned())]
-            .map(|(name, value)| (name.to_owned(), value)),
+        [
+            (PROJECT, directory.display().to_string()),
+            ("HOME", Workspace::HOME.to_owned()),
+            ("PYTHONUNBUFFERED", "1".to_owned()),
+        ]
+        .map(|(name, value)| (name.to_owned(), value)),
     );
     all.extend(test.is_alone.then(|| ("PATH".to_owned(), PATH.to_owned())));
     add(&mut all, &test.env);

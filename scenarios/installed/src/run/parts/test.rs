@@ -6,14 +6,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use harness::{Body, event::Text};
+use harness::{Body, event::Text, system::may_be_known};
 use machine::{Program, Workspace, cluster::HostId};
 use serde::{Deserialize, Serialize};
 
 use super::commands;
 use crate::{
+    check::{FAILS, TEST_PASSES},
     facts::Fact,
-    last_words::{self, LastWords, failed_case},
+    last_words::{self, LastWords, cases_run, failed_cases},
     run::core::{Core, Stop},
     spec::{Description, files, machines::Machines, test},
 };
@@ -48,9 +49,9 @@ pub struct Notes {
 }
 
 /// Prepares the copy of the project. The machines hide the real paths, so this comes before them.
-pub fn workspace(system: &Description, test: &test::Test) -> io::Result<Workspace> {
+pub fn workspace(system: &Description, test: &test::Test, compiled: &str) -> io::Result<Workspace> {
     let real = Path::new(&system.folder).canonicalize()?;
-    let texts = test.env.iter().map(|(_, value)| value).chain([&test.line]);
+    let texts = test.env.iter().map(|(_, value)| value.as_str()).chain([&test.line, compiled]);
     let words = texts.flat_map(|text| text.split([' ', ':', '=', '\'', '"']));
     // A machine has its own /tmp, but a virtual environment or a tool may lie in that of the host.
     let in_tmp = words.filter_map(|word| Some(Path::new("/tmp").join(word.strip_prefix("/tmp/")?.split('/').next()?)));
@@ -60,8 +61,9 @@ pub fn workspace(system: &Description, test: &test::Test) -> io::Result<Workspac
 }
 
 impl Test {
-    pub fn new(machines: &Machines<'_>) -> io::Result<Self> {
-        let workspace = machines.settings.test.as_ref().map(|test| workspace(machines.system, test)).transpose()?;
+    pub fn new(machines: &Machines<'_>, compiled: &str) -> io::Result<Self> {
+        let workspace =
+            machines.settings.test.as_ref().map(|test| workspace(machines.system, test, compiled)).transpose()?;
         Ok(Self { workspace, ..Self::default() })
     }
 
@@ -80,7 +82,7 @@ impl Test {
     }
 
     pub fn printed(&mut self, line: &str) {
-        self.output.extend([line, "\n"]);
+        self.output.extend([&plain(line), "\n"]);
     }
 
     /// A program on a machine has made a call that the machine does not have.
@@ -98,21 +100,24 @@ impl Test {
         }
     }
 
-    /// The reason in the output of a command that has not even started.
-    pub fn last_words(&self) -> String {
-        last_words::of_output(&self.output)
+    /// The number of cases that have run, if the output says it.
+    pub fn cases(&self) -> Option<u64> {
+        cases_run(&Vec::from_iter(self.output.lines()))
     }
 
     /// Returns the fact for a test that has failed in this way. `site` stands for that way in fingerprints.
-    pub fn failure(&mut self, how: &str, site: &str) -> Fact {
+    pub fn failure(&mut self, known: &[String], how: &str, site: &str) -> Fact {
         let lines: Vec<&str> = self.output.lines().collect();
-        let case = failed_case(&lines);
+        let cases = failed_cases(&lines);
+        // A known case must not hide a new one.
+        let is_new = |(name, _): &&(String, usize)| !may_be_known(known, &format!("{TEST_PASSES}/{FAILS}/{name}"));
+        let case = cases.iter().find(is_new).or(cases.first()).cloned();
         self.notes.lines = excerpt(&lines, case.as_ref().map(|(_, at)| *at));
         let (failure, site) = match case {
             Some((name, _)) => (format!("`{name}` fails, and the test {how}"), name),
             None => {
                 let mut words = LastWords::default();
-                lines.iter().for_each(|line| words.note(0, &plain(line)));
+                lines.iter().for_each(|line| words.note(0, line));
                 let clauses = words.error().map(|error| last_words::clauses(&error)).unwrap_or_default();
                 (format!("the test {how}"), format!("{site}{clauses}"))
             }
@@ -131,7 +136,7 @@ fn excerpt(lines: &[&str], case: Option<usize>) -> Vec<String> {
     let last = lines.len().saturating_sub(LINES_SHOWN);
     let first = case.map_or(last, |at| at.saturating_sub(LINES_BEFORE)).min(last.saturating_sub(LINES_SHOWN));
     let gap = |count: usize| (count > 0).then(|| format!("[{count} more; `replay --log info` shows all lines]"));
-    let shown = |part: &[&str]| part.iter().map(|line| last_words::shown(&plain(line))).collect::<Vec<_>>();
+    let shown = |part: &[&str]| part.iter().map(|line| last_words::shown(line)).collect::<Vec<_>>();
     let end_of_first = (first + LINES_SHOWN).min(last);
     let parts =
         [Vec::from_iter(gap(first)), shown(&lines[first..end_of_first]), Vec::from_iter(gap(last - end_of_first))];
@@ -156,7 +161,7 @@ mod tests {
 
     #[test]
     fn a_long_output_shows_its_first_failure_and_its_end() {
-        let lines: Vec<String> = (0..1000).map(|number| format!("\u{1b}[1;31m{number}\u{1b}[0m")).collect();
+        let lines: Vec<String> = (0..1000).map(|number| plain(&format!("\u{1b}[1;31m{number}\u{1b}[0m"))).collect();
         let lines: Vec<&str> = lines.iter().map(String::as_str).collect();
         let shown = excerpt(&lines, Some(500));
         assert!(shown[0].starts_with("[490 more") && shown[1] == "490" && shown[41].starts_with("[430 more"));

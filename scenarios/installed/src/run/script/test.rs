@@ -14,9 +14,6 @@ use crate::{
     spec::{knobs, obligations::Sort, test::part_of_delays},
 };
 
-/// The status of a shell that has not found a program.
-const NOT_FOUND: i32 = 127;
-
 /// The whole run of a test without a system.
 pub fn play_alone(world: &mut World<'_>, props: Props<'_>) -> Result<(), Stop> {
     let (plan, core) = (world.core.plan, &mut world.core);
@@ -60,15 +57,17 @@ fn run(world: &mut World<'_>, host: usize, props: Props<'_>) -> Result<(), Stop>
     let until_ns = world.core.after(test.timeout);
     world.go_on(until_ns, &|world| world.programs.has_ended(id))?;
     world.end_all_lines()?;
+    let known = &world.core.settings.known;
     let fact = match (world.programs.has_ended(id), world.programs.status(id)) {
-        (true, Some(0)) => Fact::TestEnded { failure: Text::from(""), site: String::new() },
-        (true, Some(NOT_FOUND)) => {
-            let remedy = "correct its name, or add its directory to `PATH`";
-            return fail("commands", format!("the test cannot start a program: {}; {remedy}", world.test.last_words()));
+        (true, Some(0)) if world.test.cases() == Some(0) => {
+            return fail("test-runs", "the test has run no case, so it proves nothing; correct its filter");
         }
-        (true, Some(status)) => world.test.failure(&format!("exits with status {status}"), "exit"),
-        (true, None) => world.test.failure("is ended by a signal", "signal"),
-        (false, _) => world.test.failure(&format!("has not ended after {} of simulated time", test.timeout), "timeout"),
+        (true, Some(0)) => Fact::TestEnded { failure: Text::from(""), site: String::new() },
+        (true, Some(status)) => world.test.failure(known, &format!("exits with status {status}"), "exit"),
+        (true, None) => world.test.failure(known, "is ended by a signal", "signal"),
+        (false, _) => {
+            world.test.failure(known, &format!("has not ended after {} of simulated time", test.timeout), "timeout")
+        }
     };
     world.core.witness.meet(Sort::OwnTest.named(""));
     world.core.fact(host, fact);
