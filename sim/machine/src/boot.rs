@@ -178,7 +178,7 @@ impl Machine {
         root::proc::boot(Path::new("/proc"), options.seed, EPOCH_NS).tried("make the files of /proc")?;
         program.start(PID, ("input", Input::Text), None)?;
         let program = Watched::new(PID).tried("watch the program")?;
-        let is_stuck = self.memory.wait([Duration::ZERO, QUIET], || program.ends_within(Duration::ZERO)).is_err();
+        let is_stuck = self.memory.wait([Duration::ZERO, QUIET], |_| program.ends_within(Duration::ZERO)).is_err();
         // The next disk uses the same inodes.
         *self.memory.mapped_files() = <_>::default();
         if is_stuck {

@@ -371,9 +371,9 @@ impl Cluster {
         let (limits, is_exceeded) = (self.limits, std::cell::Cell::new(false));
         let (now_ns, progress) = (self.memory.kernel().schedule.now_ns, &self.progress);
         progress.report_if_due(now_ns);
-        let is_over = || {
+        let is_over = |now_ns| {
             progress.report_if_due(now_ns);
-            is_exceeded.set(limits.are_far_exceeded());
+            is_exceeded.set(limits.are_far_exceeded() || limits.is_standing_still(progress));
             is_exceeded.get()
         };
         if let Err(thread) = self.memory.wait([GRACE, QUIET], is_over) {

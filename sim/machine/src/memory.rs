@@ -125,10 +125,10 @@ impl Memory {
 
     /// Waits until the harness has the turn, or `is_over`. A thread that works for the time `quiet` without a call, and
     /// for `grace` before that, is asked whether it waits in a loop. The error is the thread that makes no call for too
-    /// long.
-    pub fn wait(&mut self, [grace, quiet]: [Duration; 2], is_over: impl Fn() -> bool) -> Result<(), Option<u32>> {
+    /// long. `is_over` gets the simulated time.
+    pub fn wait(&mut self, [grace, quiet]: [Duration; 2], is_over: impl Fn(u64) -> bool) -> Result<(), Option<u32>> {
         let (mut last, mut silence) = (None, Silence::new(Duration::ZERO, quiet));
-        while !self.wait_for_turn(silence.pause()) && !is_over() {
+        while !self.wait_for_turn(silence.pause()) && !is_over(self.now_ns_so_far()) {
             let progress @ (_, pid, thread) = self.progress();
             let used = processor_time(pid);
             if last.replace(progress) != Some(progress) {
@@ -142,6 +142,12 @@ impl Memory {
             }
         }
         Ok(())
+    }
+
+    /// The simulated time while a program runs.
+    fn now_ns_so_far(&self) -> u64 {
+        // SAFETY: the place is valid and aligned, and any bits are a valid number.
+        unsafe { (&raw const (*self.0).kernel.schedule.now_ns).read_volatile() }
     }
 
     /// Lets the shim write the transcript, which goes to a file.

@@ -1,6 +1,6 @@
 //! Says what a long run is doing: its phase, its simulated time, and the program that uses the CPU.
 //!
-//! The isolated process prints these lines before its answer. They depend on real time, so nothing in a run reads them.
+//! The isolated process prints these lines before its answer. They depend on real time, so no verdict rests on them.
 
 use std::{
     cell::{Cell, RefCell},
@@ -19,6 +19,9 @@ pub const PREFIX: &str = "--- progress: ";
 /// The real time between two lines. Most runs end before the first one.
 const EVERY: Duration = Duration::from_secs(2);
 
+/// A simulated clock counts as standing still if it is so many times slower than the CPU time.
+const SLOWER_MAX: u32 = 1000;
+
 #[derive(Default)]
 pub struct Reporter {
     phase: String,
@@ -26,6 +29,10 @@ pub struct Reporter {
     due: Cell<Option<Instant>>,
     /// The CPU time of each process at the last line.
     used: RefCell<BTreeMap<String, Duration>>,
+    /// The simulated time at the last line.
+    last_ns: Cell<u64>,
+    /// The CPU time that the busiest program has used since the simulated time last made headway.
+    standstill: Cell<Duration>,
 }
 
 impl Cluster {
@@ -42,14 +49,21 @@ impl Reporter {
             return;
         }
         self.due.set(Some(Instant::now() + EVERY));
-        let busiest = self.busiest().map(|program| format!(", busiest is {program}")).unwrap_or_default();
+        let (used, busiest) =
+            self.busiest().map(|(used, name)| (used, format!(", busiest is {name}"))).unwrap_or_default();
+        let passed = Duration::from_nanos(now_ns.saturating_sub(self.last_ns.replace(now_ns)));
+        self.standstill.set(if passed < used / SLOWER_MAX { self.standstill.get() + used } else { Duration::ZERO });
         let line = format!("{} at {:.1}s of simulated time{busiest}", self.phase, now_ns as f64 / 1e9);
         // If nobody reads, the answer fails, too.
         let _ = writeln!(io::stdout(), "{PREFIX}{}", line.replace(char::is_control, " "));
     }
 
-    /// The program that has used the most CPU time since the last line, with that of its children that have ended.
-    fn busiest(&self) -> Option<String> {
+    pub fn standstill(&self) -> Duration {
+        self.standstill.get()
+    }
+
+    /// The program that has used the most CPU time since the last line, and that time. Its ended children count, too.
+    fn busiest(&self) -> Option<(Duration, String)> {
         let own = fs::read_link(Path::new(REAL_PROC).join("self")).ok()?;
         let namespace = |process: &Path| fs::read_link(process.join("ns/pid")).ok();
         let (ours, mut used) = (namespace(&Path::new(REAL_PROC).join(&own))?, self.used.borrow_mut());
@@ -64,9 +78,9 @@ impl Reporter {
             let before = used.insert(number, own + of_children).unwrap_or_default();
             most = most.max(Some(((own + of_children).saturating_sub(before), name, path)));
         }
-        let (_, name, path) = most?;
+        let (used, name, path) = most?;
         let host = fs::read_to_string(path.join("root/etc/hostname")).unwrap_or_default();
-        Some(format!("`{name}` on `{}`", host.trim()))
+        Some((used, format!("`{name}` on `{}`", host.trim())))
     }
 }
 

@@ -14,10 +14,12 @@ pub struct Busy {
     computing: u32,
     /// The reads of a clock until the next such wait, or zero.
     reads_left: usize,
+    /// The pieces by which its heap has grown since then.
+    pieces: u64,
 }
 
 impl Busy {
-    pub const NONE: Self = Self { calls: 0, computing: 0, reads_left: 0 };
+    pub const NONE: Self = Self { calls: 0, computing: 0, reads_left: 0, pieces: 0 };
 
     /// It is above the patience with one thread, whose waits end the count.
     const PATIENCE: u64 = 512;
@@ -35,6 +37,20 @@ pub fn notice_call(task: &mut Task, is_idle: bool) {
     }
 }
 
+/// The process makes a part of its reserved memory writable, as Go does when its heap grows.
+///
+/// With a large heap, a loop that allocates makes no other call for seconds. From 128 MiB on, each piece takes about
+/// the time that a real loop needs to fill it.
+pub fn notice_growth(task: &mut Task, length: usize) {
+    const PIECE_BYTES: usize = 4 << 20;
+    const PATIENCE: u64 = 32;
+    const PIECE_NS: u64 = 20_000_000;
+    task.local.busy.pieces += u64::from(length >= PIECE_BYTES);
+    if length >= PIECE_BYTES && task.local.busy.pieces > PATIENCE {
+        wait(task, PIECE_NS);
+    }
+}
+
 /// The process has rested, or has got somewhere.
 pub fn rest(task: &mut Task) {
     task.local.busy = Busy::NONE;
@@ -44,7 +60,8 @@ pub fn rest(task: &mut Task) {
 /// of zero comes here, too, and is no rest.
 pub fn notice_wait(task: &mut Task, until_ns: u64) {
     let busy = &task.local.busy;
-    if busy.calls > 0 && busy.computing == 0 && until_ns > task.now_ns() && !task.kernel.schedule.has_ready_sibling() {
+    let has_count = busy.calls > 0 || busy.pieces > 0;
+    if has_count && busy.computing == 0 && until_ns > task.now_ns() && !task.kernel.schedule.has_ready_sibling() {
         rest(task);
     }
 }
@@ -79,7 +96,11 @@ fn compute(task: &mut Task) {
     const GROWTH_NS: u64 = 8_000;
     const LONGEST_NS: u64 = 1_000_000;
     let excess = task.local.busy.calls.saturating_sub(Busy::PATIENCE);
-    let until_ns = task.now_ns() + (excess * GROWTH_NS).min(LONGEST_NS);
+    wait(task, (excess * GROWTH_NS).min(LONGEST_NS));
+}
+
+fn wait(task: &mut Task, ns: u64) {
+    let until_ns = task.now_ns() + ns;
     task.local.busy.computing += 1;
     waits::until(task, until_ns);
     task.local.busy.computing = task.local.busy.computing.saturating_sub(1);

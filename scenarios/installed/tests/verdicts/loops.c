@@ -1,4 +1,4 @@
-// Loops that make no system call. Each one ends on Linux, except for `computes`.
+// Loops that make hardly any system call. Each one ends on Linux, except for `computes` and `rarely`.
 #define _GNU_SOURCE
 #include <sched.h>
 #include <signal.h>
@@ -31,10 +31,17 @@ __attribute__((noinline)) void count_for_ever(void) {
     for (volatile unsigned long count = 0;; count++) {}
 }
 
+__attribute__((noinline)) void count_with_rare_calls(void) {
+    for (volatile unsigned long count = 0;; count++) {
+        if (count % (1 << 28) == 0) getppid();
+    }
+}
+
 int main(int count, char **words) {
     const char *loop = words[count - 1];
     if (!strcmp(loop, "calibrates")) return calibrates();
     if (!strcmp(loop, "computes")) count_for_ever();
+    if (!strcmp(loop, "rarely")) count_with_rare_calls();
     signal(SIGALRM, ring);
     alarm(1);
     for (long round = 0; !rang && round < 3000000; round++) {

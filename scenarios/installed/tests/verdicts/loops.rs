@@ -31,3 +31,12 @@ fn a_ready_descriptor_that_joins_an_epoll_set_ends_the_wait() {
     folder.write("system.toml", "[node.a]\nsetup = '/here/epoll'\ncommand = 'exec sleep 1d'\n[run]\nfaults = []\n");
     expect(folder.run(&["run", "system.toml", "--seed", "1"]), 0, &["1 pass"]);
 }
+
+#[test]
+#[ignore = "night: it computes for half a minute"]
+fn a_loop_with_rare_calls_that_stops_the_clock_is_named() {
+    let folder = with_program();
+    folder.write("system.toml", "[node.db]\ncommand = 'sleep 3; exec /here/loops rarely'\n[run]\nfaults = []\n");
+    let found = folder.run(&["run", "system.toml", "--seed", "1", "--run-timeout", "4m"]);
+    expect(found, 3, &["`loops` on `db` stops the clock", "last in `count_with_rare_calls`"]);
+}

@@ -14,6 +14,7 @@ use super::{Cluster, HostId};
 use crate::{
     CALLS, DISK, MachineError, SYSTEM, Support, crash, isolate,
     kernel::{End, call, full, outside::REAL_PROC, schedule::HARNESS},
+    progress::Reporter,
     root,
 };
 
@@ -28,6 +29,8 @@ pub struct Limits {
     pub space: Option<u64>,
     /// The real time at which the run ends.
     pub deadline: Option<Instant>,
+    /// The CPU time after which the run ends if hardly any simulated time has passed meanwhile.
+    pub standstill: Option<Duration>,
 }
 
 impl Limits {
@@ -35,6 +38,10 @@ impl Limits {
     /// [`Cluster::check_limits`], which does not depend on real time.
     pub(super) fn are_far_exceeded(&self) -> bool {
         self.is_late() || self.space.is_some_and(|space| used_bytes() > space.saturating_add(space / 4))
+    }
+
+    pub(super) fn is_standing_still(&self, progress: &Reporter) -> bool {
+        self.standstill.is_some_and(|most| progress.standstill() > most)
     }
 
     fn is_late(&self) -> bool {
@@ -89,6 +96,16 @@ impl Cluster {
     /// Stops all programs, and describes the limit that they have reached.
     pub(super) fn exceeded(&mut self) -> MachineError {
         isolate::stop_all_others();
+        if self.limits.is_standing_still(&self.progress) {
+            let place = self.place_of_loop().map(|place| format!(", last in {place}")).unwrap_or_default();
+            let problem = format!(
+                "it has computed for {} CPU seconds{place}; computing takes no simulated time, so let it sleep if this \
+                 loop waits for a timer, or raise --run-timeout if the work is needed",
+                self.progress.standstill().as_secs()
+            );
+            let source = io::Error::new(io::ErrorKind::TimedOut, problem);
+            return MachineError { action: format!("{} stops the clock", self.holder()), source };
+        }
         if self.limits.is_late() {
             let problem = format!("{}; raise --run-timeout if this work is needed", self.busiest());
             let source = io::Error::new(io::ErrorKind::TimedOut, problem);

@@ -67,6 +67,9 @@ pub fn mmap(task: &mut Task, wanted: Bytes, protection: u32, flags: u32, fd: Fd,
     const LARGE: usize = 1 << 28;
     let (length, is_shared) = (wanted.length, flags & MAP_SHARED_VALIDATE != MAP_PRIVATE);
     let file = if is_shared && flags & MAP_ANONYMOUS == 0 { real::fstat(fd).ok() } else { None };
+    if flags & MAP_FIXED != 0 && flags & MAP_ANONYMOUS != 0 && protection & PROT_WRITE != 0 {
+        crate::busy::notice_growth(task, length);
+    }
     if flags & MAP_FIXED != 0 {
         forget(task, wanted);
     }

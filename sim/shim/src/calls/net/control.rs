@@ -37,7 +37,7 @@ pub fn describe_arrival(task: &mut Task, socket: Inet, to: u128, room: Bytes) ->
     let (of_v4, of_v6) = ([interface, (local as u32).to_be_bytes(), (to as u32).to_be_bytes()], to.to_be_bytes());
     let has_v6_info = own.is_v6 && is_on((SOL_IPV6, IPV6_RECVPKTINFO));
     let (hops, class) = (HOPS.to_ne_bytes(), CLASS.to_ne_bytes());
-    let messages: [(bool, (u32, u32), [&[u8]; 2]); 6] = [
+    let messages: [(bool, _, [&[u8]; 2]); 6] = [
         (has_v6_info, (SOL_IPV6, IPV6_PKTINFO), [&of_v6, &interface]),
         (!is_v4(to) && is_on((SOL_IPV6, IPV6_RECVHOPLIMIT)), (SOL_IPV6, IPV6_HOPLIMIT), [&hops, &[]]),
         (!is_v4(to) && is_on((SOL_IPV6, IPV6_RECVTCLASS)), (SOL_IPV6, IPV6_TCLASS), [&class, &[]]),
