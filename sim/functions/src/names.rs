@@ -46,7 +46,7 @@ const START: [&str; 8] = [
     "rust_eh_personality",
 ];
 
-/// What a symbol says about its function.
+/// The facts that a symbol has about its function.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Name {
     pub name: String,

@@ -48,7 +48,7 @@ pub fn name(symbol: &str, demangled: String) -> Name {
     Name { name, spelling: spelling(demangled), language: Language::Rust, role: Role::Whole, crates }
 }
 
-/// What the beginning of a symbol of v0 says about the place of its code.
+/// The place of the code, as the beginning of a symbol of v0 has it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Origin<'a> {
     /// This crate has the function, or its `impl`.

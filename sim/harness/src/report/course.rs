@@ -10,7 +10,7 @@ use crate::{
     verdict::normal,
 };
 
-/// What an event of a process means for its course.
+/// The meaning of an event for the course of its process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Start,
