@@ -80,6 +80,10 @@ use crate::spec::{Installed, date, images, knobs, machines::Machines, secrets, s
 /// The checks that can fail because of the host's load or memory, so that the same run may pass the next time.
 const OF_THE_HOST: [&str; 4] = [RUN_TIMEOUT, "machine", "disk-space", "files"];
 
+/// A run ends if its clock stands still for this share of its real time, which is 30 CPU seconds by default.
+const STANDSTILL_SHARE: u32 = 20;
+const STANDSTILL_MIN: Duration = Duration::from_secs(12);
+
 /// Lets commands show what an isolated process does, and stop it.
 const WATCHER: Watcher = Watcher::new(activity::set, interrupt::happened);
 
@@ -186,6 +190,9 @@ impl Job {
     ) -> Result<World<'a>, Stop> {
         let mut world = World::new(Machines::new(plan, settings), options, self.compiled_line())?;
         world.core.cluster.limits.deadline = self.limit.and_then(|limit| Instant::now().checked_add(limit));
+        // A test may well compute for long, and then waits for no timer.
+        let limit = self.limit.filter(|_| settings.test.is_none());
+        world.core.cluster.limits.standstill = limit.map(|limit| (limit / STANDSTILL_SHARE).max(STANDSTILL_MIN));
         world.core.cluster.losses.wanted.clone_from(&options.losses);
         if self.has_user {
             world.core.gap(Gap::Root);
@@ -424,6 +431,7 @@ fn play_for<'a>(world: &mut World<'a>, job: &Job, observer: Observer<'a>) -> Opt
     world.core.observer = Some(observer);
     world.core.show_phase();
     world.core.cluster.limits.deadline = Instant::now().checked_add(Installed::RUN_TIMEOUT);
+    world.core.cluster.limits.standstill = Some(Installed::RUN_TIMEOUT / STANDSTILL_SHARE);
     cache::note_inputs(&mut world.core.cluster);
     let played = script::play_faults(world, job.props(&RunOptions::default()));
     let failure = match played.and_then(|()| world.pause(Nanos::secs(1))) {

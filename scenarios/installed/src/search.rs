@@ -129,6 +129,15 @@ impl Planner {
         Self { is_of_costs: true, ..self }
     }
 
+    /// Returns the position of the first of these scenarios and seeds whose plan needs no recording run.
+    pub fn first_at_hand(self, wanted: &[(&str, u64)], options: &GenerateOptions) -> Option<usize> {
+        let planner = Self { recordings: self.recordings.withheld(), ..self };
+        wanted.iter().position(|(scenario, seed)| {
+            planner.plan(scenario, *seed, options);
+            !planner.recordings.take_asked()
+        })
+    }
+
     /// The plan of a scenario and a seed, unless the set-up of a recording run that it needs has failed.
     pub fn try_plan(&self, scenario: &str, seed: u64, options: &GenerateOptions) -> OrUnplanned<Plan<Installed>> {
         self.plan_with_evidence(scenario, seed, options).map(|(plan, _)| plan)

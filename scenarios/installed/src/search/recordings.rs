@@ -8,7 +8,10 @@
 use std::{
     cell::{Cell, RefCell},
     collections::{BTreeMap, BTreeSet},
-    sync::OnceLock,
+    sync::{
+        OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use harness::{
@@ -50,7 +53,11 @@ const VALUES_MAX: usize = 8;
 /// The variants of a system. The first one has the most machines, and the first value of each choice. The others have
 /// the fewest machines, and each value of each choice.
 #[derive(Default)]
-pub struct Recordings(Vec<Variant>);
+pub struct Recordings {
+    variants: Vec<Variant>,
+    /// If no recording run may be made: whether a plan has asked for one.
+    asked: Option<AtomicBool>,
+}
 
 /// A system with one value for each choice.
 pub struct Variant {
@@ -107,7 +114,22 @@ impl Recordings {
                 all.push(Variant { system, settings, position, has_most, situations, made, counted });
             }
         }
-        Self(all)
+        Self { variants: all, asked: None }
+    }
+
+    /// The same variants, for which no run is made. Plans that ask for one are not those of their seeds.
+    pub fn withheld(self) -> Self {
+        Self { asked: Some(AtomicBool::new(false)), ..self }
+    }
+
+    /// Whether a plan has asked for a withheld run since the last call.
+    pub fn take_asked(&self) -> bool {
+        self.asked.as_ref().is_some_and(|asked| asked.swap(false, Ordering::Relaxed))
+    }
+
+    /// A plan asks for a run. Returns `None` if that is withheld.
+    fn ask(&self) -> Option<()> {
+        self.asked.as_ref().inspect(|asked| asked.store(true, Ordering::Relaxed)).is_none().then_some(())
     }
 
     pub fn reader(&self) -> Reader<'_> {
@@ -264,10 +286,11 @@ impl<'a> Reader<'a> {
 
     /// There are none if the system file leaves out aimed faults.
     pub fn variants(&self) -> &'a [Variant] {
-        &self.recordings.0
+        &self.recordings.variants
     }
 
     fn made(&self, variant: &'a Variant, own: Option<Situation>) -> Option<&'a Made> {
+        self.recordings.ask()?;
         Some(self.noted(variant.made.get(&own)?.get_or_init(|| variant.recording(own, Purpose::Recording))))
     }
 
@@ -283,6 +306,7 @@ impl<'a> Reader<'a> {
     pub fn places(&self, situation: Situation) -> Option<&'a Places> {
         let variant = self.variants().first()?;
         let own = Some(situation).filter(|situation| situation.is_final(&variant.settings));
+        self.recordings.ask()?;
         let made = variant.counted.get(&own)?.get_or_init(|| variant.recording(own, Purpose::RecordingFunctions));
         self.noted(made).places.get(&situation)
     }

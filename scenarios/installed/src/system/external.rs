@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use harness::{
-    Outcome, Plan,
+    GenerateOptions, Outcome, Plan,
     cli::input::Refused,
     evidence::{Evidence, Term},
     losses::Effort,
@@ -35,6 +35,10 @@ impl External<Self> for Installed {
     fn planner_with_evidence(&self, system: &Description, plans: PlansFor) -> Option<PlannerWithEvidence<Self>> {
         let planner = if plans == PlansFor::Costs { Planner::new(system).of_costs() } else { Planner::new(system) };
         Some(Box::new(move |scenario, seed, options| planner.plan_with_evidence(scenario, seed, options)))
+    }
+
+    fn first_at_hand(&self, system: &Description, wanted: &[(&str, u64)], options: &GenerateOptions) -> Option<usize> {
+        Planner::new(system).first_at_hand(wanted, options)
     }
 
     fn left_out(&self, system: &Description) -> Vec<LeftOut> {

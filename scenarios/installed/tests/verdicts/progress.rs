@@ -38,3 +38,14 @@ fn a_passing_run_prints_its_result_and_what_it_has_not_checked() {
     assert_eq!(lines[2], "not checked: the data: the system file has no client");
     assert_eq!(lines[3], "no run has tested the fault `disk-full`; try more seeds");
 }
+
+#[test]
+fn the_first_verdict_comes_before_the_recording_runs() {
+    // The set-up fails, so the first run is the only one, and its report says which kind of run it was.
+    let folder = Folder::new("[node.db]\ncommand = 'echo bad flag; exit 1'\n");
+    let is_recorded = |seed: &u64| folder.run(&["plan", "system.toml", "--seed", &seed.to_string()]).0 != 0;
+    let aimed = (1..20).find(is_recorded).expect("some plans need a recording run");
+    let (status, text) = folder.run(&["run", "system.toml", "--seeds", &format!("{aimed}..40")]);
+    assert!(status == 3 && text.contains("no verdict: faults seed ") && !text.contains("recording run"), "{text}");
+    assert!(folder.run(&["run", "system.toml", "--seed", &aimed.to_string()]).1.contains("recording run"));
+}

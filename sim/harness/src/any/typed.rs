@@ -59,6 +59,7 @@ pub(crate) trait Typed: Sync {
     fn programs(&self, setup: &AnyPlan) -> Vec<String>;
     fn output(&self, outcome: &Outcome) -> Vec<String>;
     fn can_open(&self, setup: &AnyPlan) -> bool;
+    fn first_at_hand(&self, setup: &AnyPlan, wanted: &[(&str, u64)], options: &GenerateOptions) -> Option<usize>;
     fn ingredients(&self, plan: &AnyPlan, outcome: &Outcome) -> Option<Vec<String>>;
     fn other_choices(&self, plan: &AnyPlan, setup: &AnyPlan) -> Vec<(String, Vec<AnyPlan>)>;
     fn renewed(&self, plan: &AnyPlan, path: Option<&Path>, upgrade: Option<&Path>) -> Result<AnyPlan, String>;
@@ -226,6 +227,10 @@ impl<S: System> Typed for PhantomData<S> {
 
     fn output(&self, outcome: &Outcome) -> Vec<String> {
         external::of::<S>().output(outcome)
+    }
+
+    fn first_at_hand(&self, setup: &AnyPlan, wanted: &[(&str, u64)], options: &GenerateOptions) -> Option<usize> {
+        external::of::<S>().first_at_hand(setup.setup::<S>(), wanted, options)
     }
 
     fn can_open(&self, setup: &AnyPlan) -> bool {

@@ -41,6 +41,9 @@ use crate::{
 /// The number of failures that are shown in full. All are kept.
 const SHOWN: usize = 3;
 
+/// The first run is one of so many jobs.
+const FIRST_AMONG: u64 = 200;
+
 /// Advice if no run tested anything.
 const SILENT: &str = "\
 no process reported a fact, and no checker had anything to check, so the runs prove nothing
@@ -220,12 +223,16 @@ pub(super) fn run_scenarios(
     }
     let generate = GenerateOptions { defects };
     // The number of a job determines its plan, so plans are made when they are needed.
-    let plan_of = |number: u64| {
-        tested.planned(scenarios[(number / seeds.count()) as usize], seeds.first + number % seeds.count(), &generate)
-    };
+    let wanted = |number: u64| (scenarios[(number / seeds.count()) as usize], seeds.first + number % seeds.count());
+    let plan_of = |number: u64| tested.planned(wanted(number).0, wanted(number).1, &generate);
     let total = seeds.count().saturating_mul(scenarios.len() as u64);
+    // `--fail-fast` names the lowest seed that fails, so it keeps the order.
+    let first = tested.setup().filter(|_| !args.fail_fast).and_then(|setup| {
+        system.typed.first_at_hand(setup, &Vec::from_iter((0..total.min(FIRST_AMONG)).map(wanted)), &generate)
+    });
+    let first = first.unwrap_or(0) as u64;
     let Results { tally, failures, mut cases, has_failed_setup } =
-        run_all(args, tested, total, &plan_of, server.wants_all())?;
+        run_all(args, tested, (first, total), &plan_of, server.wants_all())?;
 
     let proof = proof::Runs::new(system, &tally.totals).proof();
     let of_test = judge.and_then(|judge| conclude_test(judge, &tally, &failures));
@@ -236,7 +243,7 @@ pub(super) fn run_scenarios(
         false if is_lacking => exit::VOID,
         false => proof.status,
     };
-    let (setup, totals) = (plan_of(0).unwrap_or_else(|unplanned| unplanned.recording), &tally.totals);
+    let (setup, totals) = (plan_of(first).unwrap_or_else(|unplanned| unplanned.recording), &tally.totals);
     let (obligations, explored) = (totals.obligations(system), totals.explored());
     let of_system = system.typed.summary(&setup, &totals.coverage());
     let summary = [of_system, explored::lines(&explored), obligations::lines(&obligations)].concat();
@@ -333,11 +340,11 @@ fn next_steps(systems: Systems, system: &AnySystem) -> String {
     format!("\nTry next:\n{}", steps.iter().map(line).collect::<String>())
 }
 
-/// Runs `total` plans, and keeps each failure at once.
+/// Runs `total` plans, beginning with the job `first`, and keeps each failure at once.
 fn run_all(
     args: &Args,
     tested: &Tested,
-    total: u64,
+    (first, total): (u64, u64),
     plan_of: &(dyn Fn(u64) -> Planned + Sync),
     wants_cases: bool,
 ) -> anyhow::Result<Results> {
@@ -349,10 +356,14 @@ fn run_all(
     let runs = Runs { pool, options, plan_of, tries_setup: system.needs_file };
     // For each fingerprint, the first job so far, and the data of its page.
     let mut firsts = BTreeMap::new();
-    results.has_failed_setup = runs.run(&mut (0..total), &mut |plan, mut done| {
+    let mut numbers = (first..total).take(1).chain((0..total).filter(|number| *number != first));
+    results.has_failed_setup = runs.run(&mut numbers, &mut |plan, mut done| {
         let number = done.number;
         results.tally.add(&plan, &done.outcome);
         bar.inc(1);
+        if number == first && system.needs_file && results.failures.is_empty() {
+            bar.set_message(format!("{}: {}", plan.title(), any_failure::label(done.outcome.verdict.class)));
+        }
         if wants_cases {
             results.cases.insert(number, Case::any_quiet(&plan, &done.outcome));
         }

@@ -35,6 +35,12 @@ pub trait External<S: System>: Sync {
         Some(Box::new(move |scenario, seed, options| Ok((planner(scenario, seed, options)?, Vec::new()))))
     }
 
+    /// Returns the position of the first of these scenarios and seeds whose plan needs no recording run. `run` begins
+    /// with that one, so that its user soon has a verdict.
+    fn first_at_hand(&self, _setup: &S::Setup, _wanted: &[(&str, u64)], _options: &GenerateOptions) -> Option<usize> {
+        None
+    }
+
     /// Makes the plan of a scenario and a seed, for a system without a planner.
     fn plan(&self, setup: &S::Setup, scenario: &Scenario<S>, seed: u64, options: &GenerateOptions) -> Plan<S> {
         Plan { setup: setup.clone(), ..(scenario.generate)(seed, options) }
