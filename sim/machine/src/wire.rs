@@ -75,6 +75,8 @@ pub struct Wire {
     segment_bytes: u64,
     /// The share of datagrams that arrive twice, in millionths.
     duplicate_ppm: u32,
+    /// Whether the reset of a closed socket arrives after the bytes that it has sent.
+    orders_resets: bool,
     pub(crate) name_server: Option<NameServer>,
     /// Pairs of hosts whose connections break at the next turn.
     resets: Vec<(u32, u32)>,
@@ -125,6 +127,7 @@ impl Wire {
             random: Random::new(seed ^ 0x7769_7265),
             links: Links::new(),
             segment_bytes: 0,
+            orders_resets: false,
             duplicate_ppm: 0,
             name_server: None,
             resets: Vec::new(),

@@ -336,6 +336,10 @@ fn cluster(machines: &Machines<'_>) -> Result<Cluster, Stop> {
     if plan.knobs.get(knobs::EPOLL_WAKES) || machines.settings.test.is_some() {
         cluster.wake_at_epoll_ctl();
     }
+    // With faults, a reset may well lose bytes. A test would be called flaky for it.
+    if machines.settings.test.is_some() {
+        cluster.wire.order_resets();
+    }
     cluster.set_date(machines.settings.date_ns);
     for name in machines.names() {
         cluster.host(name)?;

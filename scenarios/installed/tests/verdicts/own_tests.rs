@@ -145,6 +145,22 @@ fn with_a_system_the_test_runs_after_the_faults() {
 }
 
 #[test]
+#[ignore = "slow: it needs Python"]
+fn the_last_words_of_a_server_arrive_before_its_reset() {
+    let script = "import socket\n\
+        listener = socket.create_server(('127.0.0.1', 0))\n\
+        client = socket.create_connection(listener.getsockname())\n\
+        server, _ = listener.accept()\n\
+        server.send(b'full'); server.close(); client.send(b'request')\n\
+        assert client.recv(99) == b'full'\n\
+        try:\n    while True: client.send(b'request')\n\
+        except ConnectionError: pass\n";
+    let folder = project("");
+    folder.write("refuse.py", script);
+    expect(test(&folder, "--delay 0s", "/usr/bin/python3 refuse.py"), 0, &["the test passes with 20 seeds"]);
+}
+
+#[test]
 fn the_table_refuses_what_only_a_system_has() {
     let folder = Folder::new("[test]\ncommand = 'true'\n[run]\nfaults = ['kill']\n");
     expect(run(&folder, "run system.toml"), 2, &["4:", "`faults` needs a system"]);

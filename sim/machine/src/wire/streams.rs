@@ -108,6 +108,11 @@ impl End {
         (self.heard_ns, self.probes) = (now_ns, 0);
     }
 
+    /// Whether parcels are on their way from here, and nothing holds them up.
+    fn is_sending(&self) -> bool {
+        self.again_ns == 0 && self.parcels.front().is_some_and(|(_, parcel)| !matches!(parcel, Parcel::Rest(_)))
+    }
+
     /// Copies the next bytes that the program has sent. Returns their number.
     fn next_bytes(&mut self, bytes: &mut [u8]) -> usize {
         if let Ok(read @ 1..) = self.early.read(bytes) {
@@ -139,6 +144,11 @@ enum Next {
 }
 
 impl Wire {
+    /// From now on, a write to a closed socket does not overtake the last bytes of that socket with its reset.
+    pub fn order_resets(&mut self) {
+        self.orders_resets = true;
+    }
+
     pub(super) fn add(
         &mut self,
         slot: u32,
@@ -339,25 +349,32 @@ impl Wire {
 
     /// Writes bytes to the other end.
     fn deliver(&mut self, slot: u32, times: [u64; 2], bytes: &[u8], memory: &mut Memory) -> Next {
-        let other = self.end(slot).and_then(|end| end.other);
+        let (other, orders_resets) = (self.end(slot).and_then(|end| end.other), self.orders_resets);
         let Some((other, target)) = other.and_then(|other| Some((other, self.end(other)?))) else {
             self.break_off(slot, libc::ECONNRESET, memory);
             return Next::Waits;
         };
-        let mut at = 0;
+        let (mut at, mut resets) = (0, false);
         while at < bytes.len() {
             match target.stream.real().write(&bytes[at..]) {
                 Ok(written) => at += written,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                 // The program wants to read no more, but has the socket.
                 Err(_) if !target.is_closed => at = bytes.len(),
+                Err(_) if orders_resets && target.is_sending() => {
+                    (at, resets) = (bytes.len(), !matches!(target.parcels.back(), Some((_, Parcel::Reset))));
+                }
                 Err(_) => {
                     self.break_off(slot, libc::ECONNRESET, memory);
                     return Next::Waits;
                 }
             }
         }
-        target.hear(memory.kernel().schedule.now_ns);
+        let now_ns = memory.kernel().schedule.now_ns;
+        target.hear(now_ns);
+        if resets {
+            self.post(other, now_ns, Parcel::Reset, memory);
+        }
         self.bytes += at as u64;
         let receiver = &mut memory.net().sockets[other as usize];
         self.wake(receiver);
