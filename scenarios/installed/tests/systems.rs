@@ -98,7 +98,7 @@ impl System {
     /// The command `run`. The arguments are scenarios and flags, with spaces between them.
     fn run(&self, arguments: &str) -> Command {
         let mut command = Command::new(program());
-        command.args(["run", &self.file]).args(arguments.split(' ')).current_dir(self.directory.path());
+        command.args(["run", "-v", &self.file]).args(arguments.split(' ')).current_dir(self.directory.path());
         command.env("REENACT_CACHE", self.path("target/cache"));
         command
     }

@@ -10,9 +10,10 @@ const CANNOT: &str = "cannot be checked: the pattern `<b>`: it matches nothing\n
 fn an_unmet_obligation_is_named_and_keeps_the_status() {
     let script = Script::new("lacking");
     let lines = "\nnot checked: the pattern `<b>`: no run drew it\nthe runs tested 1 of 2 things";
-    for command in ["run", "fuzz"] {
+    for command in ["run -v", "fuzz"] {
         assert_contains(&script.output(&format!("{command} s --seeds 1..3"), 0), &[lines]);
     }
+    assert_contains(&script.output("run s --seeds 1..3", 0), &["no run has tested the pattern `<b>`; try more seeds"]);
     let object: Value = serde_json::from_str(&script.output("run s --seeds 1..3 --json", 0)).expect("JSON");
     let expected = json!([
         { "subject": "the pattern `<b>`", "state": "unmet", "runs_met": 0, "why": "no run drew it" },
@@ -25,7 +26,7 @@ fn an_unmet_obligation_is_named_and_keeps_the_status() {
 
 #[test]
 fn an_obligation_that_cannot_be_met_gives_status_3_unless_a_run_fails() {
-    for command in ["run", "fuzz --no-shrink"] {
+    for command in ["run -v", "fuzz --no-shrink"] {
         let command = format!("{command} s --seeds 1..3 --junit j.xml");
         let script = Script::new("lacking against@2");
         assert_contains(&script.output(&command, 3), &[CANNOT]);
