@@ -138,6 +138,11 @@ impl Planner {
         })
     }
 
+    /// Makes the recording runs, up to the first one with a violation that is not known. Returns its plan.
+    pub fn failed_recording(&self) -> Option<Plan<Installed>> {
+        self.recordings.first_violated().cloned()
+    }
+
     /// The plan of a scenario and a seed, unless the set-up of a recording run that it needs has failed.
     pub fn try_plan(&self, scenario: &str, seed: u64, options: &GenerateOptions) -> OrUnplanned<Plan<Installed>> {
         self.plan_with_evidence(scenario, seed, options).map(|(plan, _)| plan)

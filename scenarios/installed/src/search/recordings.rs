@@ -84,6 +84,8 @@ struct Made {
     unfinished: Vec<Situation>,
     /// The failures of the recording run, and the situations that they have cut short.
     evidence: Vec<Row>,
+    /// The plan of the first of these failures that is a violation, and not known.
+    violated: Option<Plan<Installed>>,
 }
 
 /// The recording runs as one plan sees them. It must not depend on those that only other plans have needed.
@@ -130,6 +132,15 @@ impl Recordings {
     /// A plan asks for a run. Returns `None` if that is withheld.
     fn ask(&self) -> Option<()> {
         self.asked.as_ref().inspect(|asked| asked.store(true, Ordering::Relaxed)).is_none().then_some(())
+    }
+
+    /// The plan of the first recording run with a violation that is not known.
+    pub fn first_violated(&self) -> Option<&Plan<Installed>> {
+        self.variants.iter().find_map(|variant| {
+            variant.made.iter().find_map(|(own, made)| {
+                made.get_or_init(|| variant.recording(*own, Purpose::Recording)).violated.as_ref()
+            })
+        })
     }
 
     pub fn reader(&self) -> Reader<'_> {
@@ -179,10 +190,15 @@ impl Variant {
         wanted.sort_by_key(|situation| (*situation != Situation::Work, situation.is_return(), *situation));
         let mut all = self.record_all(&wanted, own.is_some(), purpose);
         let (mut observed, mut left) = (all.observed.clone(), std::mem::take(&mut all.unfinished));
+        let mut plan = all.plan.clone();
         // Normal work tells the points of the other situations from the usual ones.
         let mut usual = Vec::from_iter(wanted.first().copied().filter(|first| *first == Situation::Work));
         while let Observed::Violated(why) | Observed::Stopped(why) = &observed {
-            all.evidence.push(self.failure(&observed, why, purpose));
+            let failure = self.failure(&observed, why, purpose);
+            if matches!(failure, Row::Against(..)) {
+                all.violated.get_or_insert(plan);
+            }
+            all.evidence.push(failure);
             // The failure may be a late effect of an earlier situation, so only the first one is given up.
             let first = wanted.iter().find(|situation| !usual.contains(situation));
             if let Some(cut) = left.first().copied().filter(|cut| first == Some(cut) || usual.contains(cut)) {
@@ -201,7 +217,7 @@ impl Variant {
             }
             all.situations.extend(next.situations.into_iter().filter(|(situation, _)| wanted.contains(situation)));
             all.places.extend(next.places.into_iter().filter(|(situation, _)| wanted.contains(situation)));
-            (observed, left) = (next.observed, next.unfinished);
+            (plan, observed, left) = (next.plan, next.observed, next.unfinished);
         }
         all
     }
@@ -252,7 +268,8 @@ impl Variant {
         let unfinished = spans.iter().filter(|span| !recording.steps.contains_key(&(span.last as usize - 1)));
         let mut unfinished: Vec<Situation> = unfinished.map(|span| span.situation).collect();
         unfinished.dedup();
-        Made { plan, situations, places, can_check, observed: recording.observed, unfinished, evidence: Vec::new() }
+        let observed = recording.observed;
+        Made { plan, situations, places, can_check, observed, unfinished, evidence: Vec::new(), violated: None }
     }
 }
 

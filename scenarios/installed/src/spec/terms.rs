@@ -145,7 +145,8 @@ terms! {
         NoEffect "no-effect" "no run had such a fault take effect",
         NoFailedCall "no-failed-call" "it never let a call fail",
         RecordingFails "recording-fails"
-            "it fails with `{0}`; run more seeds to get a plan of this failure, or add it to `known`",
+            "it fails with `{0}`; replay the plan that `plan SYSTEM.toml --failed-recording` prints, or add the \
+             failure to `known`",
         RecordingCut "recording-cut" "its recording run ended early, with `{0}`",
         FewMachines "few-machines" "it needs more machines",
         NoKey "no-key" "no node has `{0}`; add it, or remove this fault",

@@ -41,6 +41,10 @@ impl External<Self> for Installed {
         Planner::new(system).first_at_hand(wanted, options)
     }
 
+    fn failed_recording(&self, system: &Description) -> Option<Plan<Self>> {
+        Planner::new(system).failed_recording()
+    }
+
     fn left_out(&self, system: &Description) -> Vec<LeftOut> {
         let reason = "the system file does not ask for it";
         let settings = system.settings();

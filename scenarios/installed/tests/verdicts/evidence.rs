@@ -169,6 +169,7 @@ fn a_recording_goes_on_after_a_failure_and_reports_it() {
     expect(run(&folder, command), 0, &[cut, "(admin compact "]);
     // The second command takes the recordings from the cache.
     expect(run(&folder, command), 0, &[cut]);
+    expect(run(&folder, "plan system.toml --failed-recording"), 2, &["no recording run has a new failure"]);
     let folder = Folder::new(&system(""));
     let is_harmless =
         |seed: &u64| !run(&folder, &format!("plan system.toml compact --seed {seed}")).1.contains("name = \"backup\"");
@@ -176,8 +177,10 @@ fn a_recording_goes_on_after_a_failure_and_reports_it() {
     expect(
         run(&folder, &format!("run system.toml compact --seed {seed}")),
         3,
-        &["cannot be checked: the recording run"],
+        &["cannot be checked: the recording run", "`plan SYSTEM.toml --failed-recording`"],
     );
+    folder.write("recording.toml", &run(&folder, "plan system.toml --failed-recording").1);
+    expect(run(&folder, "replay recording.toml"), 1, &["SIGABRT"]);
 }
 
 #[test]

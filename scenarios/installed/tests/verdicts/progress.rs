@@ -49,3 +49,18 @@ fn the_first_verdict_comes_before_the_recording_runs() {
     assert!(status == 3 && text.contains("no verdict: faults seed ") && !text.contains("recording run"), "{text}");
     assert!(folder.run(&["run", "system.toml", "--seed", &aimed.to_string()]).1.contains("recording run"));
 }
+
+#[test]
+fn an_interrupted_test_has_no_verdict() {
+    let folder = Folder::new(BUSY);
+    let mut command = folder.command(&["test", "--", "dd", "if=/dev/zero", "of=/dev/null", "bs=1M"]);
+    command.env("REENACT_PROGRESS", "200ms").stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.spawn().expect("the program starts");
+    let mut lines = BufReader::new(child.stderr.take().expect("it is a pipe")).lines().map_while(Result::ok);
+    lines.find(|line| line.contains("busiest is `dd`")).expect("a line names the program");
+    Command::new("kill").args(["-INT", &child.id().to_string()]).status().expect("the test needs `kill`");
+    lines.for_each(drop);
+    let output = child.wait_with_output().expect("the program was started");
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.code() == Some(130) && text.starts_with("no verdict yet: 0 seeds passed so far\n"), "{text}");
+}

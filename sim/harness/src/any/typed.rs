@@ -60,6 +60,7 @@ pub(crate) trait Typed: Sync {
     fn output(&self, outcome: &Outcome) -> Vec<String>;
     fn can_open(&self, setup: &AnyPlan) -> bool;
     fn first_at_hand(&self, setup: &AnyPlan, wanted: &[(&str, u64)], options: &GenerateOptions) -> Option<usize>;
+    fn failed_recording(&self, setup: &AnyPlan) -> Option<AnyPlan>;
     fn ingredients(&self, plan: &AnyPlan, outcome: &Outcome) -> Option<Vec<String>>;
     fn other_choices(&self, plan: &AnyPlan, setup: &AnyPlan) -> Vec<(String, Vec<AnyPlan>)>;
     fn renewed(&self, plan: &AnyPlan, path: Option<&Path>, upgrade: Option<&Path>) -> Result<AnyPlan, String>;
@@ -231,6 +232,10 @@ impl<S: System> Typed for PhantomData<S> {
 
     fn first_at_hand(&self, setup: &AnyPlan, wanted: &[(&str, u64)], options: &GenerateOptions) -> Option<usize> {
         external::of::<S>().first_at_hand(setup.setup::<S>(), wanted, options)
+    }
+
+    fn failed_recording(&self, setup: &AnyPlan) -> Option<AnyPlan> {
+        external::of::<S>().failed_recording(setup.setup::<S>()).as_ref().map(AnyPlan::of)
     }
 
     fn can_open(&self, setup: &AnyPlan) -> bool {

@@ -19,8 +19,11 @@ pub struct Args {
     #[arg(value_name = "SCENARIO")]
     of_file: Option<String>,
     /// The seed of the plan
-    #[arg(long, value_name = "N")]
-    seed: u64,
+    #[arg(long, value_name = "N", required_unless_present = "failed_recording")]
+    seed: Option<u64>,
+    /// Prints the plan of the system file's first recording run whose failure is not known
+    #[arg(long, conflicts_with_all = ["seed", "of_file", "defect"])]
+    failed_recording: bool,
     /// Switches on a historic defect; repeatable
     #[arg(long, value_name = "ID")]
     defect: Vec<String>,
@@ -35,8 +38,15 @@ pub fn plan(systems: Systems, args: Args) -> anyhow::Result<u8> {
     if scenarios.len() > 1 {
         return Err(input::Refused("a plan has one scenario; name only that".to_owned()).into());
     }
+    let Some(seed) = args.seed else {
+        let plan = tested.setup().and_then(|setup| tested.system.typed.failed_recording(setup));
+        let none =
+            || input::Refused("no recording run has a new failure; use --seed for the plan of a seed".to_owned());
+        output::print(&plan.ok_or_else(none)?.to_string());
+        return Ok(exit::PASSED);
+    };
     let options = GenerateOptions { defects: input::defects_of(tested.system, &args.defect)? };
     let scenario = scenarios.first().copied().unwrap_or(tested.system.swarm());
-    output::print(&tested.plan(scenario, args.seed, &options)?.to_string());
+    output::print(&tested.plan(scenario, seed, &options)?.to_string());
     Ok(exit::PASSED)
 }

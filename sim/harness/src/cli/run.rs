@@ -309,6 +309,9 @@ pub(super) fn run_scenarios(
 fn conclude_test(judge: test::Judge<'_>, tally: &Tally, failures: &BTreeMap<u64, Failure>) -> Option<(String, bool)> {
     let is_new = |failure: &&Failure| failure.done.outcome.verdict.class.is_violation() && !failure.is_known();
     let (failed, passed) = (Vec::from_iter(failures.values().filter(is_new)), tally.totals.count(Class::Pass));
+    if failed.is_empty() && interrupt::happened() {
+        return Some((format!("no verdict yet: {} passed so far", counted(passed, "seed")), false));
+    }
     if failed.is_empty() && (passed == 0 || passed < tally.total().drawn) {
         return None;
     }

@@ -41,6 +41,11 @@ pub trait External<S: System>: Sync {
         None
     }
 
+    /// Makes the recording runs, and returns the plan of the first one with a violation that is not known.
+    fn failed_recording(&self, _setup: &S::Setup) -> Option<Plan<S>> {
+        None
+    }
+
     /// Makes the plan of a scenario and a seed, for a system without a planner.
     fn plan(&self, setup: &S::Setup, scenario: &Scenario<S>, seed: u64, options: &GenerateOptions) -> Plan<S> {
         Plan { setup: setup.clone(), ..(scenario.generate)(seed, options) }
