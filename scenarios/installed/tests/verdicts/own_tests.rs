@@ -217,7 +217,8 @@ fn go_test_is_compiled_once() {
     folder.write("go.mod", "module a\ngo 1.22\n");
     let source = format!(
         "package a\nimport (\"os\"; \"testing\"; \"time\")\nvar _ = time.Now\nfunc TestSaves(t *testing.T) {{\n\
-         done := make(chan error, 1)\ngo func() {{ done <- os.WriteFile(\"saved\", nil, 0o600) }}()\n{racy}\n\
+         done := make(chan error, 1)\n\
+         go func() {{ f, _ := os.Create(\"new\"); f.Sync(); done <- os.Rename(\"new\", \"saved\") }}()\n{racy}\n\
          if _, err := os.Stat(\"saved\"); err != nil {{ t.Fatal(err) }}\n}}\n"
     );
     folder.write("a_test.go", &source);
