@@ -179,7 +179,7 @@ fn a_recording_goes_on_after_a_failure_and_reports_it() {
         3,
         &["cannot be checked: the recording run", "`plan SYSTEM.toml --failed-recording`"],
     );
-    folder.write("recording.toml", &run(&folder, "plan system.toml --failed-recording").1);
+    folder.write("recording.toml", &folder.run(&["plan", "system.toml", "--failed-recording"]).1);
     expect(run(&folder, "replay recording.toml"), 1, &["SIGABRT"]);
 }
 
