@@ -54,7 +54,7 @@ impl Reporter {
         let passed = Duration::from_nanos(now_ns.saturating_sub(self.last_ns.replace(now_ns)));
         self.standstill.set(if passed < used / SLOWER_MAX { self.standstill.get() + used } else { Duration::ZERO });
         let line = format!("{} at {:.1}s of simulated time{busiest}", self.phase, now_ns as f64 / 1e9);
-        // If nobody reads, the answer fails, too.
+        // A closed pipe needs no handling here, because writing the answer then fails, too.
         let _ = writeln!(io::stdout(), "{PREFIX}{}", line.replace(char::is_control, " "));
     }
 
