@@ -35,6 +35,8 @@ failpoints::sites! {
         REPLICA_ON_A_REMOVED_STORE: Mark = "replica-on-a-removed-store";
         /// In an unsafe recovery, only a TiFlash store has reported a region.
         COLUMNAR_STORE_REPORTS_FIRST: Mark = "columnar-store-reports-first";
+        /// In an unsafe recovery, only a learner knows of the membership change that leaves the region a majority.
+        ONLY_A_LEARNER_HAS_A_MAJORITY: Mark = "only-a-learner-knows-of-a-majority";
         /// The voters of a new force leader include one that its store has destroyed.
         REMOVED_VOTER_IS_NOT_ASKED: Mark = "removed-voter-is-not-asked";
         /// The same, and the store has a newer peer of the region.

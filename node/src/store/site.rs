@@ -84,6 +84,8 @@ failpoints::sites! {
         REMOVED_LEADER_HAS_WRITTEN: Mark = "removed-leader-has-written";
         /// A follower acknowledges entries that a removed leader must not commit.
         REMOVED_LEADER_COULD_COMMIT: Mark = "removed-leader-could-commit";
+        /// One of two voters hears of its removal from a learner, before it has applied the removal.
+        LEARNER_REPORTS_REMOVAL_FIRST: Mark = "learner-reports-a-removal-first";
         /// A peer without a range has a leader, and hears that it was removed.
         REMOVED_BEFORE_ITS_RANGE: Mark = "removed-before-its-range";
         /// The placement driver does not know the region of a peer that waits for its first snapshot.

@@ -32,8 +32,11 @@ fn leaderless_regions<'s, 'a: 's>(
     survey: &'s Survey<'a>,
 ) -> impl Iterator<Item = Result<(&'a Region, ReportedPeer<'a>), Error>> + 's {
     let regions = survey.newest.iter().map(ReportedPeer::region);
-    let without_leader =
-        regions.filter(move |region| !survey.can_elect(region, false) && survey.force_leader(region.id).is_none());
+    let without_leader = regions.filter(move |region| {
+        let (can_elect, do_voters_lag) = (survey.can_elect(region, false), survey.do_voters_lag(region));
+        mark!(survey.points, site::ONLY_A_LEARNER_HAS_A_MAJORITY, can_elect && do_voters_lag);
+        (!can_elect || do_voters_lag) && survey.force_leader(region.id).is_none()
+    });
     without_leader.map(move |region| Ok((region, survey.best_peer(region).ok_or(Error::NoPeer(region.id))?)))
 }
 

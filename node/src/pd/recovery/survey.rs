@@ -181,6 +181,17 @@ impl<'a> Survey<'a> {
         has_majority(region, |peer| self.is_lost(region.id, peer), only_incoming)
     }
 
+    /// Whether no voter knows of a membership that has a majority, although the newest one has. A learner does not
+    /// campaign, so it never tells the voters that a change is committed.
+    pub(super) fn do_voters_lag(&self, region: &Region) -> bool {
+        let can_campaign = |reported: &&ReportedPeer<'_>| {
+            let id = reported.report.peer.id;
+            region.peer(id).is_some() && reported.region().peer(id).is_some_and(|own| own.role() != Role::Learner)
+        };
+        let voters = self.peers.get(&region.id).into_iter().flatten().filter(can_campaign);
+        voters.max_by_key(|reported| reported.epoch()).is_some_and(|newest| !self.can_elect(newest.region(), false))
+    }
+
     /// Returns the member with the best log.
     pub(super) fn best_peer(&self, region: &Region) -> Option<ReportedPeer<'a>> {
         let peers = self.peers.get(&region.id)?.iter();

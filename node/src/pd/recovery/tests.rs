@@ -291,6 +291,15 @@ fn a_destroyed_learner_is_removed_even_if_its_leader_has_not_applied_it() {
 }
 
 #[test]
+fn a_majority_that_only_a_learner_knows_of_does_not_count() {
+    let old = region(1, "", "", 1, "1 2 3 4 5:learner");
+    let new = Region { epoch: Epoch { conf_ver: 2, version: 1 }, ..region(1, "", "", 1, "1 2 3 4:learner 5:learner") };
+    let peers = vec![peer(&old, 1, 5, 9), peer(&old, 2, 5, 9), peer(&new, 5, 5, 12)];
+    let stages = TestCluster::new(peers, &[3, 4], &[1, 2, 5], &[5]).run();
+    assert_eq!(stages, "collect-report tombstone-tiflash-learner force-leader demote-failed-voter finished");
+}
+
+#[test]
 fn a_removed_voter_counts_as_lost() {
     let whole = region(1, "", "", 1, "1 2 3 4");
     let mut cluster = TestCluster::new(vec![peer(&whole, 1, 5, 9)], &[2, 3], &[1, 4], &[]);

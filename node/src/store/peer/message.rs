@@ -47,6 +47,9 @@ impl Peer {
         }
         match message.extra {
             Some(ExtraMessage::PeerRemoved(_)) if self.on_removal_confirmed(ctx, &message) => {}
+            Some(ExtraMessage::PeerRemoved(_)) if self.may_still_be_needed(&message) => {
+                mark!(ctx.env.points, site::LEARNER_REPORTS_REMOVAL_FIRST);
+            }
             Some(ExtraMessage::PeerRemoved(_)) => {
                 // A peer that lags behind would send this to a new peer, too. So only a newer
                 // configuration counts.

@@ -94,6 +94,15 @@ impl Peer {
         }
     }
 
+    /// Whether the other voter of two may still need this one, although a learner has applied its removal. That voter
+    /// may not know that the removal is committed, and a learner never tells it.
+    pub(super) fn may_still_be_needed(&self, removal: &PeerMessage) -> bool {
+        let voters = || self.region.peers.iter().filter(|peer| membership::votes(peer)).map(|peer| peer.id);
+        let is_one_of_two = voters().count() == 2 && voters().any(|id| id == self.me.id);
+        let is_next_change = removal.epoch.conf_ver == self.region.epoch.conf_ver + 1;
+        is_one_of_two && is_next_change && voters().all(|id| id != removal.from.id)
+    }
+
     /// Handles the message that this peer was removed. Returns false if the peer is not a removed
     /// voter.
     pub(super) fn on_removal_confirmed(&mut self, ctx: &mut PollContext, message: &PeerMessage) -> bool {

@@ -201,7 +201,8 @@ impl Peer {
         if !self.region.is_initialized() || self.awaits_snapshot() {
             return self.refuse_force_leader(ctx, "no-log");
         }
-        if has_majority(&self.region, |peer| lost.contains(region, peer), false) {
+        // A learner may be the only peer that knows of this majority.
+        if self.raw.raft.promotable() && has_majority(&self.region, |peer| lost.contains(region, peer), false) {
             return self.refuse_force_leader(ctx, "has-majority");
         }
         // Within two election timeouts, a leader without a quorum steps down and a follower forgets
