@@ -84,6 +84,8 @@ failpoints::sites! {
         REMOVED_LEADER_HAS_WRITTEN: Mark = "removed-leader-has-written";
         /// A follower acknowledges entries that a removed leader must not commit.
         REMOVED_LEADER_COULD_COMMIT: Mark = "removed-leader-could-commit";
+        /// A leader has gone to sleep while a background job prepared a command, and now proposes that.
+        SLEEPING_LEADER_PROPOSES: Mark = "sleeping-leader-proposes";
         /// One of two voters hears of its removal from a learner, before it has applied the removal.
         LEARNER_REPORTS_REMOVAL_FIRST: Mark = "learner-reports-a-removal-first";
         /// A peer without a range has a leader, and hears that it was removed.

@@ -246,6 +246,11 @@ impl Peer {
         let (index, term) = (self.raw.raft.raft_log.last_index(), self.term());
         self.proposals.push_back(Proposal { index, term, responder });
         self.admin = Some(index);
+        // Without ticks, the leader would not repeat a lost message.
+        if self.is_hibernated() {
+            mark!(ctx.env.points, site::SLEEPING_LEADER_PROPOSES);
+            self.wake(ctx, "request");
+        }
         // Send the commit index at once when the entry is committed, so that all peers learn of the
         // region's change.
         self.raw.skip_bcast_commit(false);
