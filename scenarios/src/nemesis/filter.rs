@@ -18,12 +18,9 @@ use raft::eraftpb::{self, MessageType};
 
 use crate::{
     cluster::Cluster,
-    plan::{Action, FilterAction, MessageKind, Nanos, Node},
+    plan::{Action, FilterAction, MessageKind, Node},
     sim_env::{ProcessId, Rule, RuleAction},
 };
-
-/// How long a filter delays a message if the plan does not say.
-const DELAY: Nanos = Nanos::millis(500);
 
 /// The messages that a filter takes.
 #[derive(Clone, Copy)]
@@ -37,6 +34,9 @@ pub(super) fn rule(cluster: &Cluster, step: &Action) -> Result<Rule, String> {
     let Action::Filter { action, message, key, from, to, delay, count, .. } = step else {
         unreachable!("the step is a filter")
     };
+    if delay.is_some() && *action != FilterAction::Delay {
+        return Err(format!("`delay` needs the action `delay`, not `{action}`"));
+    }
     let region_of = |key: &crate::plan::Key| {
         let regions = cluster.recorder().with_state(|state| state.regions());
         let region = regions.iter().find(|region| region.contains(&key.bytes()));
@@ -45,7 +45,7 @@ pub(super) fn rule(cluster: &Cluster, step: &Action) -> Result<Rule, String> {
     let selection = Selection { kind: *message, region: key.as_ref().map(region_of).transpose()? };
     let action = match action {
         FilterAction::Drop => RuleAction::Drop,
-        FilterAction::Delay => RuleAction::Delay(delay.unwrap_or(DELAY).duration()),
+        FilterAction::Delay => RuleAction::Delay(delay.unwrap_or(FilterAction::DELAY).duration()),
         FilterAction::Duplicate => RuleAction::Duplicate,
         FilterAction::Hold => RuleAction::Stall,
     };

@@ -1,6 +1,7 @@
 //! Names and words that only plans of the store use.
 
 use bytes::Bytes;
+use harness::plan::Nanos;
 
 harness::checked_names! {
     /// A release that a process runs as.
@@ -208,4 +209,9 @@ impl DiskFault {
 harness::name_lists! {
     /// Keys in a list: `["k0042", "k0099"]`.
     Keys of Key, "list of keys";
+}
+
+impl FilterAction {
+    /// How long a filter delays a message if the plan does not say.
+    pub(crate) const DELAY: Nanos = Nanos::millis(500);
 }

@@ -4,6 +4,7 @@ use node::{
     cache::fact as cache,
     engine::fact as engine,
     pd::fact as placement,
+    region::{Region, Role},
     store::fact::{lifecycle, raft, region as regions, snapshot},
 };
 use scenarios::event::SimulatorEvent;
@@ -57,6 +58,31 @@ const WORK: &[(&str, Events, Events)] = &[
         },
     ),
     ("overdue/start or change of release", |run| _ = run.kill(3).start(3), |run| _ = run.kill(3)),
+    ("overdue/joint change", |run| join(run, 2, Role::IncomingVoter), |run| join(run, 3, Role::Voter)),
+    (
+        "overdue/report of a region",
+        |run| {
+            report(run, 1);
+            (1..=3).for_each(|node| _ = run.changed(node, &region(1, "", "", 2), "split", 5));
+        },
+        |run| report(run, 2),
+    ),
+    (
+        "overdue/drain of a store",
+        |run| {
+            add_store(run, "up");
+            put(run, 3, "offline");
+        },
+        |run| put(run, 3, "up"),
+    ),
+    ("overdue/tombstone of a drained store", |run| add_store(run, "offline"), |run| put(run.kill(4), 4, "tombstone")),
+    ("overdue/exit of a tombstone", |run| add_store(run, "tombstone"), |run| _ = run.kill(4)),
+    ("overdue/progress of a table", |run| table(run, 1), |run| table(run, 0)),
+    (
+        "overdue/stage of a recovery",
+        |run| _ = run.fact(0, placement::Fact::RecoveryBegun { step: 1, failed: 0, limit_ms: 600_000 }),
+        |run| _ = run.fact(0, placement::Fact::RecoveryEnded { outcome: "finished".into(), step: 2, cause: "".into() }),
+    ),
     ("overdue/shutdown", |run| _ = run.fact(3, lifecycle::Fact::Stopping { store: 3 }), |run| _ = run.kill(3)),
 ];
 
@@ -116,18 +142,43 @@ pub fn cases() -> Vec<Case> {
 fn cluster(run: &mut RunBuilder) -> &mut RunBuilder {
     run.start(0).fact(0, placement::Fact::Started { stores: 0, regions: 0 });
     for node in 1..=3 {
-        let (store, address) = (u64::from(node), format!("store-{node}").into());
-        run.fact(node, lifecycle::Fact::Identified { store });
-        run.fact(
-            0,
-            placement::Fact::StorePut { store, address, state: "up".into(), release: "8.1.0".into(), columnar: false },
-        );
+        let store = u64::from(node);
+        put(run.fact(node, lifecycle::Fact::Identified { store }), store, "up");
         run.fact(node, raft::Fact::PeerCreated { region: 1, peer: 10 + store, initialized: true });
         run.changed(node, &region(1, "", "", 1), "create", 5);
         run.fact(node, lifecycle::Fact::Started { store, release: "8.1.0".into(), peers: 1 });
     }
     role(run, 1, "leader");
     run
+}
+
+/// The placement driver records the state of a store.
+fn put(run: &mut RunBuilder, store: u64, state: &'static str) {
+    let (address, state) = (format!("store-{store}").into(), state.into());
+    run.fact(0, placement::Fact::StorePut { store, address, state, release: "8.1.0".into(), columnar: false });
+}
+
+/// A fourth store runs, without a peer.
+fn add_store(run: &mut RunBuilder, state: &'static str) {
+    put(run.start(4).fact(4, lifecycle::Fact::Identified { store: 4 }), 4, state);
+    run.fact(4, lifecycle::Fact::Started { store: 4, release: "8.1.0".into(), peers: 0 });
+}
+
+/// The third peer gets a role.
+fn join(run: &mut RunBuilder, conf_ver: u64, role: Role) {
+    let mut changed = Region::clone(&region(1, "", "", 1));
+    (changed.epoch.conf_ver, changed.peers[2].role) = (conf_ver, role as i32);
+    (1..=3).for_each(|node| _ = run.changed(node, &changed.clone().into(), "conf-change", 5));
+}
+
+/// The placement driver learns of a version of the region.
+fn report(run: &mut RunBuilder, version: u64) {
+    run.fact(0, placement::Fact::RegionKnown { region: region(1, "", "", version), leader: 11, term: 6 });
+}
+
+/// The progress of a table names this number of TiFlash stores.
+fn table(run: &mut RunBuilder, stores: u64) {
+    run.fact(0, placement::Fact::TableProgress { table: 1, count: 1, regions: 1, peers: 0, available: 0, stores });
 }
 
 /// The checker sees the cluster at the beginning and at the end.

@@ -20,7 +20,7 @@ use scenarios::event::{
 pub struct RunBuilder {
     events: Vec<Event>,
     time_ns: u64,
-    incarnations: [u32; 4],
+    incarnations: [u32; 5],
     ops: u64,
 }
 
@@ -92,7 +92,7 @@ pub fn part(start: &str, end: &str, seen: Vec<SeenVersion>) -> ScanPart {
 impl RunBuilder {
     /// A new cluster of three stores with exact clocks.
     pub fn new() -> RunBuilder {
-        let mut run = RunBuilder { events: Vec::new(), time_ns: 0, incarnations: [0; 4], ops: 0 };
+        let mut run = RunBuilder { events: Vec::new(), time_ns: 0, incarnations: [0; 5], ops: 0 };
         for node in 1..=3 {
             run.start(node);
         }
@@ -100,7 +100,7 @@ impl RunBuilder {
     }
 
     pub fn header() -> Header {
-        Header::new(["pd-1", "store-1", "store-2", "store-3"].map(str::to_owned).to_vec(), "8.1.0")
+        Header::new(["pd-1", "store-1", "store-2", "store-3", "store-4"].map(str::to_owned).to_vec(), "8.1.0")
     }
 
     pub fn events(self) -> Vec<Event> {

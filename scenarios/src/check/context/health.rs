@@ -182,8 +182,8 @@ impl Faults {
 fn delay_ns(action: &Action) -> u64 {
     match action {
         Action::SlowLink { delay, .. } => delay.0,
-        Action::DiskFault { kind: DiskFault::Stall, delay, .. }
-        | Action::Filter { action: FilterAction::Delay, delay, .. } => delay.unwrap_or(Nanos::secs(1)).0,
+        Action::DiskFault { kind: DiskFault::Stall, delay, .. } => delay.unwrap_or(Nanos::secs(1)).0,
+        Action::Filter { action: FilterAction::Delay, delay, .. } => delay.unwrap_or(FilterAction::DELAY).0,
         Action::Failpoint { action, .. } => action.as_str().split('(').skip(1).map(argument_ns).max().unwrap_or(0),
         _ => 0,
     }
