@@ -26,7 +26,7 @@ pub const PROGRAMS: [&str; 9] = [
 pub const VERDICTS: &str = "verdicts";
 
 /// The chosen tests of [`VERDICTS`].
-pub const OF_VERDICTS: [&str; 25] = [
+pub const OF_VERDICTS: [&str; 26] = [
     // The checkers of programs and of keys.
     "promises::a_program_with_a_dump_notices_every_switch",
     "promises::commands_notice_a_lost_write_and_a_stale_read",
@@ -37,6 +37,8 @@ pub const OF_VERDICTS: [&str; 25] = [
     "operator::each_property_of_an_invariant_can_fail",
     "blame::a_later_step_that_the_system_refuses_is_a_violation_also_without_a_fault",
     "assertions::only_a_false_always_and_a_reached_unreachable_fail_a_run",
+    // `survives`.
+    "survival::a_field_that_a_restart_a_rollback_or_an_admin_command_loses_is_found",
     // A power loss takes unsynced writes, and a run that has tested nothing does not pass.
     "commands::a_kept_plan_with_a_power_loss_fails_only_without_syncs",
     "obligations::a_release_whose_server_no_machine_runs_does_not_pass",

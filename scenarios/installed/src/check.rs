@@ -11,7 +11,8 @@
 //!
 //! `ledger` knows the values that each key may have, and `judge` gives the other workloads to the crate `histories`.
 //! `mismatches` helps `order` with each `cas` that finds another value. `evidence` follows the obligations of the
-//! system file. `parts` knows which machine has which key if they hold only parts.
+//! system file. `parts` knows which machine has which key if they hold only parts. `state` compares the lines of the
+//! states that survive.
 
 mod acknowledged;
 mod agree;
@@ -23,6 +24,7 @@ mod mismatches;
 mod order;
 pub mod parts;
 mod reports;
+pub mod state;
 mod workload;
 
 use harness::{check::CheckSpec, verdict::Class};
@@ -37,6 +39,9 @@ pub const ACKNOWLEDGED: &str = "acknowledged";
 
 /// The name of the checker of admin commands and procedures.
 pub const PROCEDURES_END: &str = "procedures-end";
+
+/// The name of the checker of the states that survive.
+pub const SURVIVES: &str = "survives";
 
 /// The name of the checker of the table `test`.
 pub const TEST_PASSES: &str = "test-passes";
@@ -135,6 +140,7 @@ pub const TABLE: &[Row] = &[
         || Box::new(reports::Reports::ASSERTIONS),
     ),
     row(TEST_PASSES, "test run", Class::Safety, "the test passes", || Box::new(reports::Reports::TESTS)),
+    row(SURVIVES, "state", Class::Safety, "only operations change the state", || Box::new(reports::Reports::STATES)),
 ];
 
 /// The checkers of `TABLE`, in the form that the harness needs.

@@ -118,6 +118,12 @@ harness::facts! {
     MessageSent "message-sent" { to: Text } {}
     /// A program of a node has read bytes from another machine. Only a step that waits for a message causes the event.
     MessageReceived "message-received" { from: Text } {}
+    /// The operator gives operations without a model to a machine. `first` quotes the first ones.
+    Applies "applies" { operations: Number } { first: String }
+    /// The lines of an invariant with `survives` are what they must be.
+    StateSurvived "state-survived" { name: Text, lines: Number } {}
+    /// Lines of an invariant with `survives` are wrong, in the way that `how` names.
+    StateDiffers "state-differs" { name: Text, kind: Text } { how: Change, detail: String }
 }
 
 impl Fact {
@@ -132,6 +138,9 @@ impl Fact {
             Self::FileWritten { path } => format!("writes to `{path}`"),
             Self::MessageSent { to } => format!("sends a message to {to}"),
             Self::MessageReceived { from } => format!("receives a message from {from}"),
+            Self::Applies { operations, first } => format!("gets {}: {first}", counted(*operations, "operation")),
+            Self::StateSurvived { name, lines } => format!("`{name}` is right, with {}", counted(*lines, "line")),
+            Self::StateDiffers { name, kind, .. } => format!("`{name}` differs in lines `{kind}`"),
             Self::Ready {} => "is ready".to_owned(),
             Self::Silent { why, .. } => format!("cannot be used: {why}"),
             Self::Ended { how, .. } => ended(how),
@@ -189,6 +198,7 @@ impl Fact {
             Self::Enters { .. } | Self::Held { .. } | Self::Delayed { .. } | Self::TestEnded { .. } => {
                 format!("<{}>", self.in_words())
             }
+            Self::Applies { .. } | Self::StateSurvived { .. } => format!("<{}> {}", self.name(), self.in_words()),
             Self::Log { line } => line.to_string(),
             Self::Contents { entries, .. } => format!("<returns {} keys>", entries.len()),
             Self::Silent { why: text, .. } | Self::Ended { how: text, .. } | Self::Alarm { line: text, .. } => {
@@ -226,6 +236,31 @@ pub fn text(value: &Value) -> String {
         Value::Null => String::new(),
         Value::String(text) => text.clone(),
         other => other.to_string(),
+    }
+}
+
+/// The way in which a line of a state is wrong.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Change {
+    #[default]
+    Lost,
+    /// Another line with the same first two words is in its place.
+    Changed,
+    Added,
+    /// A crash has left a part of an operation.
+    HalfDone,
+}
+
+impl Change {
+    /// The rule of the checker `survives`.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Lost => "lost",
+            Self::Changed => "changed",
+            Self::Added => "added",
+            Self::HalfDone => "half-done",
+        }
     }
 }
 

@@ -16,6 +16,8 @@
 //! | `blame` | decides by a control whether a failing command is a mistake of the system file |
 //! | `symptoms` | decides by a control whether a failure needs the steps that wait for its own message |
 //! | `sweeps` | decides by a control whether a state that has failed in a sweep shows a bug |
+//! | `foresight` | finds by a control the state after an operation that a crash interrupts |
+//! | `generator` | runs the commands that draw operations without a model |
 //! | `always` | finds out why a test fails with every seed |
 //! | `compile` | compiles `go test` and `cargo test` on the host |
 //! | `once` | prepares the disks of the key `once`, each for many runs |
@@ -32,6 +34,8 @@ mod cache;
 pub mod compile;
 mod core;
 pub mod counts;
+mod foresight;
+pub mod generator;
 mod halted;
 mod once;
 mod parts;
@@ -73,7 +77,10 @@ pub use self::{
 };
 use self::{
     core::{Doubt, Phase, Stop, fail},
-    parts::disks::Disks,
+    parts::{
+        disks::Disks,
+        survival::{Foresight, Reading},
+    },
     script::Props,
     used::{Notes, State},
     world::World,
@@ -111,6 +118,8 @@ pub enum Purpose {
     ListFiles,
     /// To learn whether a test passes on the real kernel.
     TestRealKernel,
+    /// To run the command `learn`.
+    Learn,
 }
 
 /// The request to an isolated process.
@@ -122,6 +131,8 @@ enum Work {
     Once(once::Order),
     /// The process compares the inputs of an entry of the cache with the present files.
     Compare(cache::Comparison),
+    /// The process runs the command `generate`.
+    Generate(generator::Order),
 }
 
 /// The request for a run.
@@ -143,6 +154,7 @@ pub struct Job {
     compiled: Option<Result<String, String>>,
     /// The power loss of a sweep that this run repeats as an ordinary step.
     swept: Option<sweeps::Moment>,
+    foresight: Foresight,
 }
 
 impl Job {
@@ -156,7 +168,7 @@ impl Job {
         let disks = once::disks(plan, settings, has_user, limit);
         let is_whole = !matches!(purpose, Purpose::Recording | Purpose::RecordingFunctions);
         let test = settings.test.as_ref().filter(|_| is_whole);
-        Self {
+        let job = Self {
             mask: secrets::Mask::default(),
             purpose,
             limit,
@@ -166,7 +178,16 @@ impl Job {
             counts: counts::Wish::default(),
             compiled: test.and_then(|test| compile::compiled(&plan.setup, test)),
             swept: None,
-        }
+            foresight: Foresight::default(),
+        };
+        Self { foresight: foresight::of(plan, &job), ..job }
+    }
+
+    /// Returns the job of a control that has this foresight.
+    fn control(&self, foresight: Foresight) -> Self {
+        let (mask, counts) = Default::default();
+        let (purpose, disks, compiled) = (Purpose::Test, self.disks.clone(), self.compiled.clone());
+        Self { mask, purpose, disks, visit: None, counts, compiled, swept: None, foresight, ..*self }
     }
 
     /// Lets an isolated process carry out the job, and returns its answer.
@@ -201,6 +222,7 @@ impl Job {
         let limit = self.limit.filter(|_| settings.test.is_none());
         world.core.cluster.limits.standstill = limit.map(|limit| (limit / STANDSTILL_SHARE).max(STANDSTILL_MIN));
         world.core.cluster.losses.wanted.clone_from(&options.losses);
+        world.survival.foresight().clone_from(&self.foresight);
         if self.has_user {
             world.core.gap(Gap::Root);
         }
@@ -221,6 +243,8 @@ impl Job {
 struct Open {
     doubt: Option<Doubt>,
     suspect: Option<sweeps::Moment>,
+    /// The states after the operation of a control.
+    result: Option<Reading>,
 }
 
 /// How the run of an observer has ended.
@@ -329,6 +353,7 @@ pub fn serve(other: fn(&Plan<Installed>, &Job) -> std::convert::Infallible) -> E
             Work::Run(request) => request,
             Work::Once(order) => once::answer(order),
             Work::Compare(comparison) => cache::compare(&comparison),
+            Work::Generate(order) => generator::answer(&order),
         };
         once::receive(&mut request.purpose.disks);
         let job = &request.purpose;
@@ -399,6 +424,7 @@ fn test(kept: &Plan<Installed>, options: &RunOptions, job: &Job) -> Result<Answe
     let stamp = world.core.stamp();
     world.core.recorder.finish(stamp);
     let mut recorded = world.core.recorder.recorded();
+    recorded.operations += world.survival.applied();
     let used = [used::of_run(&mut world, job), mounted].concat();
     let mut evidence = Evidence::default();
     evidence.extend(script::evidence::rows(&mut world, &releases, is_whole));
@@ -423,7 +449,8 @@ fn test(kept: &Plan<Installed>, options: &RunOptions, job: &Job) -> Result<Answe
         State { plan: kept.to_string(), disks, failed, notes }
     });
     answer.outcome.losses = std::mem::take(&mut world.core.cluster.losses.happened);
-    Ok(answer.with(Open { doubt, suspect }))
+    let result = job.foresight.wanted.and_then(|position| world.survival.foresight().results.remove(&position));
+    Ok(answer.with(Open { doubt, suspect, result }))
 }
 
 /// Runs a plan for an observer, until a second after its faults, in this isolated process.
@@ -481,5 +508,9 @@ pub fn measure(plan: &Plan<Installed>, job: &Job) -> Result<Measured, String> {
         played.map_err(|stop| stop.to_string())?;
     }
     let (seconds, recorded) = (world.core.cluster.stop().0.iter().sum(), world.core.recorder.recorded());
-    Ok(Measured { seconds, operations: recorded.operations, faults: recorded.faults.values().sum() })
+    Ok(Measured {
+        seconds,
+        operations: recorded.operations + world.survival.applied(),
+        faults: recorded.faults.values().sum(),
+    })
 }

@@ -17,6 +17,7 @@
 //! | `letters`, `covering` | the letters of the grammar, and the order in which rounds get them |
 //! | `rounds` | the steps of the grammar |
 //! | `crashes`, `rotation`, `holds`, `sweeps` | the other families |
+//! | `survival`, `operations` | the plans for the states that survive, and their operations without a model |
 //! | `delays` | the delays of threads, and the plans of a test without a system |
 
 mod chain;
@@ -28,6 +29,7 @@ mod draw;
 mod holds;
 mod letters;
 mod loads;
+mod operations;
 mod places;
 mod points;
 pub mod recording;
@@ -37,6 +39,7 @@ mod rounds;
 mod settings;
 mod single;
 mod situation;
+mod survival;
 mod sweeps;
 mod turns;
 
@@ -45,10 +48,12 @@ use harness::{GenerateOptions, Plan, Scenario, Seed, Stream, evidence::Row, plan
 use self::{
     delivery::draw_delivery,
     draw::Draw,
+    operations::Operations,
     recordings::Recordings,
     rounds::Pace,
-    settings::{draw_knobs, draw_knobs_of_admin},
+    settings::{draw_knobs, draw_knobs_of_admin, draw_knobs_of_survival},
     situation::Situation,
+    survival::Turn,
     turns::Family,
 };
 use crate::spec::{
@@ -68,8 +73,7 @@ pub const FAULTS: Scenario<Installed> = Scenario {
     histories: &[],
     generate: |seed, options| {
         let system = Description::parse(IDLE, ".").expect("the text is valid");
-        Planner { recordings: Recordings::default(), settings: system.settings(), system, is_of_costs: false }
-            .plan("faults", seed, options)
+        Planner { recordings: Recordings::default(), ..Planner::new(&system) }.plan("faults", seed, options)
     },
 };
 
@@ -88,6 +92,7 @@ pub fn knobs_left_out(system: &Description, settings: &Settings) -> Vec<&'static
     let has_admin = settings.operator.admins.iter().any(|admin| admin.is_drawn);
     let is_drawn = |name: &str| match name {
         _ if let Some(test) = settings.lone_test() => delays::is_drawn(test, name),
+        _ if system.has_only_operations(settings) => name == knobs::SETTLED.name(),
         _ if delays::is_own(name) => false,
         _ if name == knobs::FORKS.name() => settings.searches_with(SearchPart::Forks),
         _ if [knobs::NAME_SERVER.name(), knobs::EPOLL_WAKES.name()].contains(&name) => true,
@@ -124,13 +129,15 @@ pub struct Planner {
     system: Description,
     settings: Settings,
     recordings: Recordings,
+    operations: Operations,
     is_of_costs: bool,
 }
 
 impl Planner {
     pub fn new(system: &Description) -> Self {
-        let settings = system.settings();
-        Self { system: system.clone(), recordings: Recordings::of(system, &settings), settings, is_of_costs: false }
+        let (settings, operations) = (system.settings(), Operations::default());
+        let recordings = Recordings::of(system, &settings);
+        Self { system: system.clone(), recordings, settings, operations, is_of_costs: false }
     }
 
     /// Returns a planner for the measurement of costs. It draws only plans that need no recording run, without hot
@@ -141,6 +148,10 @@ impl Planner {
 
     /// Returns the position of the first of these scenarios and seeds whose plan needs no recording run.
     pub fn first_at_hand(self, wanted: &[(&str, u64)], options: &GenerateOptions) -> Option<usize> {
+        // A plan with operations needs no recording run, but it may wait for `learn`.
+        if self.settings.operator.operations.is_some() {
+            return None;
+        }
         let planner = Self { recordings: self.recordings.withheld(), ..self };
         wanted.iter().position(|(scenario, seed)| {
             planner.plan(scenario, *seed, options);
@@ -184,7 +195,13 @@ impl Planner {
         }
         let admin = self.settings.operator.admins.iter().position(|admin| admin.name == scenario);
         let subject = admin.map(Situation::Admin).or((scenario == UPGRADE).then_some(Situation::Upgrade));
-        let (family, number, batch) = self.family(&recordings, subject, seed, root);
+        let among_others = match survival::turn(&self.system, &self.settings, seed) {
+            Some((Turn::Other, number)) => number.wrapping_add(1),
+            Some((Turn::Clients, _)) if self.is_of_costs => seed,
+            Some(turn) => return self.of_survival((scenario, seed), subject, turn, options),
+            None => seed,
+        };
+        let (family, number, batch) = self.family(&recordings, subject, among_others, root);
         let choices = &mut root.split("choices").stream();
         let (system, mut settings) = match (family, &batch) {
             (_, Some(batch)) => batch.variant.drawn(&self.system, batch.is_repeated, choices),
@@ -231,14 +248,13 @@ impl Planner {
                 draw.rounds_of_grammar(subject, pace, (Seed::new(0).split(scenario), number));
             }
         }
-        let trigger = subject.map(|subject| if subject == Situation::Upgrade { "upgraded" } else { "admin-ended" });
-        plan.trigger.extend(trigger.map(str::to_owned));
+        plan.trigger.extend(subject.map(trigger));
         if settings.has_faults && (is_of_grammar || family == Family::Crashes) && !settings.operator.admins.is_empty() {
             draw_knobs_of_admin(&mut plan, &settings, &mut root.split("admin").stream(), family);
         }
         plan.knobs.set(knobs::FORKS, settings.searches_with(SearchPart::Forks));
         if let count @ 2.. = settings.workloads.len() as u64 {
-            plan.knobs.set(knobs::WORKLOAD, workload_in_turn(seed, admin, count));
+            plan.knobs.set(knobs::WORKLOAD, workload_in_turn(among_others, admin, count));
         }
         if pace == Pace::Waiting {
             plan.knobs
@@ -250,6 +266,36 @@ impl Planner {
         let evidence = draw.recordings.failure().map_or_else(|| Ok(draw.recordings.evidence()), |it| Err(Box::new(it)));
         plan.steps = draw.finish();
         (plan, evidence)
+    }
+
+    /// Draws a plan that tests the states that survive. The turn has the number of the plan among those of its kind.
+    fn of_survival(
+        &self,
+        (scenario, seed): (&str, u64),
+        subject: Option<Situation>,
+        (turn, number): (Turn, u64),
+        options: &GenerateOptions,
+    ) -> (Plan<Installed>, OrUnplanned<Vec<Row>>) {
+        let root = Seed::new(seed).split(scenario);
+        let admin = if let Some(Situation::Admin(admin)) = subject { Some(admin) } else { None };
+        let (system, settings) = self.choose(root, admin.map_or(1, |it| self.settings.operator.admins[it].machines));
+        let mut plan = names::new_plan(scenario, seed, system.clone());
+        plan.defects.clone_from(&options.defects);
+        let table = settings.operator.operations.as_ref().filter(|_| turn == Turn::Operations);
+        let operations = table.map(|table| self.operations.of(table, (&self.system, &system), (root, number)));
+        let operations = match operations.transpose() {
+            Ok(operations) => operations.unwrap_or_default(),
+            Err(why) => return (plan.clone(), Err(Box::new(Unplanned::new(plan, why)))),
+        };
+        draw_knobs_of_survival(&mut plan, &settings, &mut root.split("knobs").stream());
+        if let count @ 2.. = settings.workloads.len() as u64 {
+            plan.knobs.set(knobs::WORKLOAD, workload_in_turn(number.wrapping_add(1), admin, count));
+        }
+        let mut draw = Draw::new((&system, &settings), system.limits.time, self.recordings.reader(), root.stream());
+        draw.survival(subject, operations);
+        plan.steps = draw.finish();
+        plan.trigger.extend(subject.map(trigger));
+        (plan, Ok(Vec::new()))
     }
 
     /// Returns the family of a seed's plan, the plan's number in it, and its crashes. A family that has nothing to aim
@@ -295,6 +341,11 @@ impl Planner {
         let mut all = (0..ATTEMPTS).map(attempt);
         all.find(|(_, settings)| settings.members().count() as u64 >= machines).unwrap_or_else(|| attempt(0))
     }
+}
+
+/// The fact that shows that a run has reached the subject of its scenario.
+fn trigger(subject: Situation) -> String {
+    if subject == Situation::Upgrade { "upgraded" } else { "admin-ended" }.to_owned()
 }
 
 /// Returns the number of a plan's workload, from 1 to `count`. `admin` is the position of the scenario's admin table.

@@ -15,6 +15,7 @@ pub mod knobs;
 pub mod machines;
 pub mod names;
 pub mod obligations;
+pub mod operations;
 pub mod operator;
 mod parsed;
 pub mod paths;
@@ -178,6 +179,11 @@ impl Description {
         })
     }
 
+    /// Whether the only workload is that of operations without a model.
+    pub(crate) fn has_only_operations(&self, settings: &Settings) -> bool {
+        settings.operator.operations.is_some() && !self.client.has_program() && settings.workloads.is_empty()
+    }
+
     /// Whether a text is a system file, and not a plan. It may have errors.
     pub fn is_one(text: &str) -> bool {
         let begins =
@@ -202,8 +208,9 @@ impl Description {
         let of_client = file.spot("client").map(|spot| spot.fields("the client")).transpose()?;
         let run = file.spot("run").map(|spot| spot.fields("the table `run`")).transpose()?;
         let workloads = workloads::read(file)?;
+        let has_operations = operations::spot(file)?.is_some();
         let client = match &of_client {
-            Some(fields) => read_client(fields, !workloads.is_empty() || test.is_some())?,
+            Some(fields) => read_client(fields, !workloads.is_empty() || test.is_some() || has_operations)?,
             None if workloads.is_empty() && test.as_ref().is_none_or(|test| test.is_alone) => Client::default(),
             None => Client { count: 1, timeout: TIMEOUT, ..Client::default() },
         };
@@ -274,6 +281,19 @@ impl Description {
             1 => vec!["client".to_owned()],
             count => (1..=count).map(|number| format!("client-{number}")).collect(),
         }
+    }
+}
+
+/// Refuses a kind of step for which the system file lacks a table.
+fn demand_table(kind: &Spot<'_, '_>, operator: &operator::Operator) -> Result<(), PlanError> {
+    match kind.text("") {
+        Ok("apply" | "begin") if operator.operations.is_none() => {
+            Err(kind.wrong_value("the system file has no `[workload.operations]`"))
+        }
+        Ok("read-state" | "compare-state") if operator.states.is_empty() => {
+            Err(kind.wrong_value("the system file has no invariant with `survives`"))
+        }
+        _ => Ok(()),
     }
 }
 
@@ -443,6 +463,7 @@ impl Setup for Description {
         for step in steps {
             step.spot("node").map(|spot| spot.word("node", &targets)).transpose()?;
             let is_admin = step.spot("do").is_some_and(|spot| spot.text("") == Ok("admin"));
+            step.spot("do").map(|spot| demand_table(&spot, &operator)).transpose()?;
             step.spot("name").filter(|_| is_admin).map(|spot| spot.word("admin table", &admins)).transpose()?;
         }
         entries::check(steps)

@@ -7,8 +7,10 @@ mod functions;
 mod ingredients;
 mod moving;
 mod needs;
+mod operations;
 mod rounds;
 mod scenarios;
+mod script;
 mod shortcuts;
 mod sweeps;
 
@@ -153,6 +155,8 @@ impl System for Installed {
             "enters",
             "held",
             "delayed",
+            "applies",
+            "state-differs",
         ]
     }
 }

@@ -122,13 +122,19 @@ impl System {
     /// A plan with these steps fails, and its output has the text.
     #[track_caller]
     fn fails_after(&self, steps: &[&str], text: &str) {
+        self.replays(steps, 1, text);
+    }
+
+    /// A plan with these steps gives this status, and its output has the text.
+    #[track_caller]
+    fn replays(&self, steps: &[&str], status: i32, text: &str) {
         let system = fs::read_to_string(self.path(&self.file)).expect("the system file exists");
         let head = "reenact = 1\nscenario = 'hand-written'\nseed = '1'\nknobs = { time = '3s', settled = true }";
         let plan = format!("{head}\nsystem = '''{system}'''\nsteps = [{}]\n", steps.join(", "));
         fs::write(self.path("plan.toml"), plan).expect("the directory is writable");
         let mut replay = Command::new(program());
         replay.env("REENACT_CACHE", self.path("target/cache"));
-        expect(replay.args(["replay", "--bisect", "plan.toml"]).current_dir(self.directory.path()), 1, &[text]);
+        expect(replay.args(["replay", "--bisect", "plan.toml"]).current_dir(self.directory.path()), status, &[text]);
     }
 }
 
@@ -158,11 +164,30 @@ fn redis_without_syncs_loses_a_write() {
 }
 
 #[test]
-fn a_single_redis_must_recover_its_large_values() {
-    let broken = System::safe("redis").with("node.redis.count = 1\nchoices.REWRITE_AT = '64mb'");
-    let broken = broken.with("node.redis.command = 'sed -i s/^70000/70001/ appendonlydir/*.incr.aof; $ORIGINAL'");
-    let steps = ["{ at = '1s', do = 'admin', name = 'large-values' }", "{ at = '2s', do = 'kill', node = 'redis-1' }"];
-    broken.fails_after(&steps, "assertions/false/the keys of large_values keep their values");
+fn random_commands_pass_on_redis_and_a_changed_log_fails() {
+    let sound = System::new("redis-commands.toml").with("node.redis.count = 2\nchoices.PREAMBLE = 'no'");
+    let operations = r#"['HSET h a 1 b @900*x', 'LUA ; SADD s 70000 ; PEXPIREAT s @ms+9000', 'XADD x 1-1 f \x00']"#;
+    let apply = format!("{{ at = '0s', do = 'apply', operations = {operations} }}");
+    let steps =
+        [&apply, "{ after = 1, do = 'admin', name = 'failover' }", "{ after = 2, do = 'kill', node = 'redis-2' }"];
+    sound.replays(&steps, 0, "`survives` checked");
+    let broken = sound.with("node.redis.command = 'sed -i s/^70000/70001/ appendonlydir/*.incr.aof; $ORIGINAL'");
+    broken.replays(&[&apply, "{ after = 1, do = 'kill', node = 'redis-1' }"], 1, "survives/changed/data: set");
+}
+
+#[test]
+fn the_generator_learns_from_redis_and_its_commands_change_the_state() {
+    let system = System::new("redis-commands.toml").with("node.redis.count = 1\nrun.known = 'survives/*/data: stream'");
+    expect(&mut system.run("rewrite-log --seed 1"), 0, &["`survives` checked"]);
+}
+
+#[test]
+fn random_requests_pass_on_etcd_and_a_lost_role_fails() {
+    let sound = System::new("etcd-requests.toml").with("node.etcd.count = 1\nchoices.AUTH = 'off'");
+    expect(&mut sound.run("defragment --seed 1"), 0, &["`survives` checked"]);
+    let broken = sound.with("node.etcd.command = 'rm -rf data; $ORIGINAL'");
+    let apply = r#"{ at = '0s', do = 'apply', operations = ['auth/role/add {"name": "r"}'] }"#;
+    broken.replays(&[apply, "{ after = 1, do = 'restart', node = 'etcd-1' }"], 1, "survives/lost/data: role");
 }
 
 #[test]

@@ -91,6 +91,8 @@ pub enum Row {
     Late(usize),
     /// Passing runs have reported the fact with this name at least this often.
     Reported(String, u64),
+    /// Runs have gone on after the known failure with this fingerprint.
+    Known(String),
 }
 
 /// The way in which an operation has ended.
@@ -169,6 +171,11 @@ impl Evidence {
     /// Returns all rows with their counts.
     pub fn rows(&self) -> impl Iterator<Item = (&Row, u64)> {
         self.0.iter().map(|(row, count)| (row, *count))
+    }
+
+    /// Returns the fingerprints of the known failures after which runs have gone on.
+    pub(crate) fn known(&self) -> impl Iterator<Item = &String> {
+        self.0.keys().filter_map(|row| if let Row::Known(fingerprint) = row { Some(fingerprint) } else { None })
     }
 
     /// Returns the excuses.

@@ -123,7 +123,7 @@ fn judge(property: Property, name: &str, now: &Last, before: Option<&Last>, othe
     let (machine, value) = (&now.machine, shown(&now.value));
     let mut others = others.values();
     let (rule, other) = match property {
-        Property::Succeeds => return Ok(()),
+        Property::Succeeds | Property::Survives => return Ok(()),
         Property::NeverFalls => {
             let is_lower = |before: Number| number(&now.value).map_or(now.is_at_rest, |now| now < before);
             ("falls", before.filter(|before| number(&before.value).is_some_and(is_lower)))

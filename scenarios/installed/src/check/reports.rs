@@ -60,6 +60,16 @@ impl Reports {
         _ => None,
     });
 
+    /// The states survive. The invariant and the kind of the wrong lines tell its failures apart.
+    pub const STATES: Self = Self::new(|fact| match fact {
+        Fact::StateSurvived { .. } => Some(Ok(())),
+        Fact::StateDiffers { name, kind, how, detail } => {
+            let site = super::state::site(name, kind);
+            Some(Err(Box::new(Violation { site, ..*Violation::new(how.as_str(), detail.clone()) })))
+        }
+        _ => None,
+    });
+
     /// Each command and procedure of the operator ends.
     pub const PROCEDURES: Self = Self::new(|fact| match fact {
         Fact::AdminEnded { .. } => Some(Ok(())),

@@ -17,8 +17,24 @@ macro_rules! files {
 /// A system that comes with the program: its name, what it is, and its files. The first one is the system file.
 type Shipped = (&'static str, &'static str, &'static [(&'static str, &'static str)]);
 
-const REDIS: &[(&str, &str)] =
-    files!["redis.toml", "redis.py", "redis-admin.py", "redis-stream.py", "resp.py", "effects.py"];
+const REDIS: &[(&str, &str)] = files![
+    "redis.toml",
+    "redis.py",
+    "redis-admin.py",
+    "redis-stream.py",
+    "redis-state.py",
+    "resp.py",
+    "wire.py",
+    "effects.py"
+];
+const COMMANDS: &[(&str, &str)] = files![
+    "redis-commands.toml",
+    "redis-generate.py",
+    "redis-apply.py",
+    "redis-state.py",
+    "redis-operate.py",
+    "wire.py"
+];
 const CLUSTER: &[(&str, &str)] = files!["redis-cluster.toml", "cluster.py", "resp.py"];
 
 const SYSTEMS: &[Shipped] = &[
@@ -26,6 +42,11 @@ const SYSTEMS: &[Shipped] = &[
         "etcd",
         "etcd with three members, or one",
         files!["etcd.toml", "etcd.py", "etcd-admin.py", "etcd-workloads.py", "effects.py"],
+    ),
+    (
+        "etcd-requests",
+        "etcd with random requests for keys, leases, users and roles",
+        files!["etcd-requests.toml", "etcd-generate.py", "etcd-apply.py", "etcd-state.py", "etcd.py"],
     ),
     ("galera", "MariaDB with Galera on three machines", files!["galera.toml", "galera.py", "galera-start.py"]),
     ("memcached", "one memcached", files!["memcached.toml", "memcached.py"]),
@@ -55,6 +76,7 @@ const SYSTEMS: &[Shipped] = &[
     ("rabbitmq", "RabbitMQ with a quorum queue on three nodes", files!["rabbitmq.toml", "rabbitmq.py"]),
     ("redis", "redis with a replica, or alone", REDIS),
     ("redis-cluster", "Redis Cluster with six machines", CLUSTER),
+    ("redis-commands", "redis with random commands of all types", COMMANDS),
     ("redis-sentinel", "redis with a replica and three sentinels", files!["redis-sentinel.toml", "redis-sentinel.sh"]),
     (
         "shop",
@@ -68,6 +90,7 @@ const SYSTEMS: &[Shipped] = &[
     ),
     ("valkey", "valkey with a replica, or alone", REDIS),
     ("valkey-cluster", "a cluster of valkey with six machines", CLUSTER),
+    ("valkey-commands", "valkey with random commands of all types", COMMANDS),
     (
         "zookeeper",
         "ZooKeeper with three members, or one",
@@ -123,11 +146,12 @@ impl Args {
 fn adapted(name: &str, files: &[(&str, &str)]) -> Vec<(String, String)> {
     let module =
         files.iter().any(|(_, text)| text.contains("import reenact")).then_some(&("reenact.py", crate::run::MODULE));
-    let adapt =
-        |(file, text): &(&str, &str)| match name.starts_with("valkey") && !["resp.py", "reenact.py"].contains(file) {
-            true => (file.replace("redis", "valkey").replace("cluster.py", "valkey-cluster.py"), as_valkey(text)),
-            false => ((*file).to_owned(), (*text).to_owned()),
-        };
+    let adapt = |(file, text): &(&str, &str)| match name.starts_with("valkey")
+        && !["resp.py", "wire.py", "reenact.py"].contains(file)
+    {
+        true => (file.replace("redis", "valkey").replace("cluster.py", "valkey-cluster.py"), as_valkey(text)),
+        false => ((*file).to_owned(), (*text).to_owned()),
+    };
     files.iter().chain(module).map(adapt).collect()
 }
 

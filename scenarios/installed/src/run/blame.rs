@@ -66,7 +66,7 @@ fn alone(plan: &Plan<Installed>, (name, node): &(String, Option<String>), number
 /// step that they follow.
 pub fn without_faults(plan: &Plan<Installed>) -> Plan<Installed> {
     let kept = [Kind::Admin, Kind::Upgrade, Kind::Check, Kind::Work, Kind::Idle];
-    let is_kept = |step: &Step<Action>| kept.contains(&step.action.sort());
+    let is_kept = |step: &Step<Action>| kept.contains(&step.action.sort()) || step.action.sort().is_of_state();
     let mut plan = Plan { trigger: Vec::new(), recorded: None, ..plan.clone() };
     if plan.setup.settings().lone_test().is_some() {
         plan.knobs = Knobs::default();

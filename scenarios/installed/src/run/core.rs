@@ -426,8 +426,13 @@ impl<'a> Core<'a> {
         }
         let first = nodes.first().copied().unwrap_or(0);
         let own = &self.settings.nodes[first];
-        *self.reservations.entry(Row::Excuse(cause.term(&own.kind, own.restart))).or_default() += 1;
+        self.relax(cause.term(&own.kind, own.restart));
         self.fact(first, cause.fact(nodes, &own.kind));
+    }
+
+    /// Counts an excuse for the summary.
+    pub fn relax(&mut self, excuse: Term) {
+        *self.reservations.entry(Row::Excuse(excuse)).or_default() += 1;
     }
 
     pub fn is_excused(&self, host: usize, what: Excused) -> bool {

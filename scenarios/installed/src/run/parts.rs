@@ -21,6 +21,7 @@
 //! | `workers`, `rounds` | the other workload of the run, and the draw of its operations |
 //! | `operator` | the admin steps that wait or run |
 //! | `invariants` | the open questions of the invariants |
+//! | `survival` | the states that must survive, and the operations without a model |
 //! | `assertions`, `lenient` | the messages that programs send through the SDKs of Antithesis |
 //! | `templates` | the commands of test templates |
 
@@ -44,6 +45,7 @@ pub mod programs;
 pub mod rounds;
 pub mod servers;
 pub mod successes;
+pub mod survival;
 pub mod sweep;
 pub mod templates;
 pub mod test;

@@ -8,6 +8,8 @@
 //! | `promises` | the trial and the final reads of the workload other than keys |
 //! | `work` | third phase: lets faults and admin steps happen |
 //! | `interludes` | the steps `check`, `work` and `idle` |
+//! | `survival` | the steps that read and compare the states that survive, and that apply operations |
+//! | `states` | reads such a state until it is right, and reports the lines that stay wrong |
 //! | `aims` | says which crash points and pairs the run has hit |
 //! | `patience` | ends the faults early if a procedure is stuck |
 //! | `procedures` | carries out the steps of a procedure |
@@ -51,6 +53,8 @@ mod releases;
 mod requests;
 mod rest;
 mod start;
+mod states;
+mod survival;
 pub mod sweep;
 mod templates;
 mod test;
@@ -62,7 +66,7 @@ use harness::{plan::Nanos, run::Failure};
 
 pub use self::{
     rest::finale,
-    start::{MODULE, SETUP_MAX},
+    start::{MODULE, SETUP_MAX, start_all},
 };
 use super::{core::Stop, parts::disks::Disks, world::World};
 
@@ -86,6 +90,7 @@ pub fn play(world: &mut World<'_>, props: Props<'_>) -> Result<Option<Failure>, 
     let failure = recovery::recover(world, props)?;
     last_calls::call_the_rest(world)?;
     last_start::watch(world)?;
+    survival::report_deferred(world)?;
     Ok(failure)
 }
 
@@ -94,11 +99,12 @@ pub fn play_faults(world: &mut World<'_>, props: Props<'_>) -> Result<(), Stop> 
     if world.core.settings.lone_test().is_some() {
         return Ok(());
     }
-    start::start_all(world, props.disks)?;
+    start_all(world, props.disks)?;
     templates::begin(world)?;
     workload::each(world, workload::Workload::try_out)?;
     trial::try_roles(world)?;
     invariants::ask_at_rest(world)?;
+    states::try_out(world)?;
     work::begin(world, props.halt)?;
     let before = costs::costs(&mut world.core);
     work::work(world, props.disks)?;

@@ -38,6 +38,7 @@ use super::{
         operator::Operator,
         programs::{Owner, Programs},
         servers::{self, Servers},
+        survival::Survival,
         sweep::Sweep,
         templates::{self, Template},
         test::Test,
@@ -62,6 +63,7 @@ pub struct World<'a> {
     pub workers: Option<Workers<'a>>,
     pub operator: Operator,
     pub questions: Questions,
+    pub survival: Survival,
     pub assertions: Assertions,
     pub template: Option<Template>,
     pub test: Test,
@@ -106,6 +108,7 @@ impl<'a> World<'a> {
             workers,
             operator,
             questions,
+            survival: Survival::default(),
             assertions,
             template,
             test,
@@ -268,8 +271,9 @@ impl<'a> World<'a> {
             .try_for_each(|number| questions.ask(&mut around, number, Some(node)))
     }
 
-    /// Pauses the machines of the clients if `stand` is true, and resumes them otherwise.
+    /// Pauses the machines of the clients if `stand` is true, or if a state must survive. Resumes them otherwise.
     pub fn hold_clients(&mut self, stand: bool) {
+        let stand = stand || self.survival.holds_clients();
         let hosts = self.core.machines.client(0)..self.core.machines.operator();
         hosts.for_each(|host| self.core.cluster.pause(host as HostId, stand));
     }

@@ -59,7 +59,12 @@ impl<'d, 'a> Chain<'d, 'a> {
     /// The next step of the chain waits for an event, but at most for the event's time.
     pub fn wait_for(&mut self, on: On) {
         let began = self.then(Action::Mark {});
-        self.last = self.beside(When::On(on.after(began)), Action::Await {});
+        self.wait_after(began, on);
+    }
+
+    /// The next step of the chain waits for an event that follows the step with the number `step`.
+    pub fn wait_after(&mut self, step: u64, on: On) {
+        self.last = self.beside(When::On(on.after(step)), Action::Await {});
     }
 
     /// Whether all steps so far only order others.

@@ -5,7 +5,7 @@ use harness::{
     plan::{Nanos, Ratio, Size},
 };
 
-use super::{loads, spread, turns::Family};
+use super::{OVERTIME_MAX, OVERTIMES, loads, spread, turns::Family};
 use crate::spec::{
     Installed, knobs,
     settings::{SearchPart, Settings},
@@ -75,5 +75,25 @@ pub fn draw_knobs_of_admin(plan: &mut Plan<Installed>, settings: &Settings, stre
     let thirds = if family == Family::Crashes { 2 } else { 1 };
     if !settings.workloads.is_empty() && stream.ratio(thirds, 3) {
         plan.knobs.set(knobs::ONLY_KEYS, true);
+    }
+}
+
+/// Draws the knobs of a plan that tests the states that survive.
+pub fn draw_knobs_of_survival(plan: &mut Plan<Installed>, settings: &Settings, stream: &mut Stream) {
+    plan.knobs.set(knobs::SETTLED, true);
+    plan.knobs.set(knobs::FORKS, settings.searches_with(SearchPart::Forks));
+    // A plan may have thousands of operations with a sync each.
+    if settings.searches_with(SearchPart::SlowSyncs) {
+        plan.knobs.set(knobs::SYNC_TIME, spread(stream, Nanos(100_000), Nanos::millis(2)));
+    }
+    if plan.setup.has_only_operations(settings) {
+        return;
+    }
+    let limits = &plan.setup.limits;
+    let overtime = Nanos(limits.time.0.saturating_add(limits.recovery.0).saturating_mul(OVERTIMES));
+    plan.knobs.set(knobs::OVERTIME, overtime.min(OVERTIME_MAX));
+    plan.knobs.set(knobs::BURST, 2);
+    if settings.searches_with(SearchPart::EarlyEnds) {
+        plan.knobs.set(knobs::REST, Nanos::secs(1));
     }
 }

@@ -67,7 +67,11 @@ impl Draw<'_> {
             | Kind::Heal
             | Kind::Count
             | Kind::Await
-            | Kind::Finish => {
+            | Kind::Finish
+            | Kind::Apply
+            | Kind::Begin
+            | Kind::ReadState
+            | Kind::CompareState => {
                 unreachable!("these steps are no faults")
             }
         }

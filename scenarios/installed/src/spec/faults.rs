@@ -16,6 +16,7 @@ pub fn suitable(system: &Description, settings: &Settings) -> Vec<Kind> {
     let suits = |kind: &Kind| match *kind {
         kind if kind == Kind::Admin || kind.is_passive() => false,
         kind if is_alone && OF_LINKS.contains(&kind) => false,
+        Kind::Hold | Kind::Sweep | Kind::Damage if system.has_only_operations(settings) => false,
         Kind::Upgrade if system.nodes.iter().all(|node| node.upgrade.is_none()) => false,
         Kind::Upgrade if settings.paths.upgrade.is_some() => true,
         Kind::Isolate if system.nodes.len() < 2 => false,

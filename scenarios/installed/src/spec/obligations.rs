@@ -8,7 +8,7 @@ mod keys;
 use harness::evidence::Term;
 
 pub use super::terms::Sort;
-use super::{Description, faults, operator::Property, settings::Settings, steps::Kind, terms::Why};
+use super::{Description, faults, operations, operator::Property, settings::Settings, steps::Kind, terms::Why};
 
 /// Something that must happen in some run.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,6 +39,7 @@ impl Obligation {
     /// The reason that a run gives if it has no evidence about this obligation.
     pub fn lack(&self) -> Why {
         match self.sort {
+            Sort::Workload if self.name == operations::NAME => Why::NoChange,
             Sort::Workload => Why::NotDrawn,
             Sort::Function => Why::NoLaterSuccess,
             Sort::Exclusion => Why::NeverHeld,
@@ -50,6 +51,7 @@ impl Obligation {
             Sort::Invariant if self.of == Property::NeverFalls.as_str() => Why::NoTwoNumbers,
             Sort::Invariant if self.of == Property::EqualAtRest.as_str() => Why::NoTwoAnswers,
             Sort::Invariant if self.of == Property::AtMostOne.as_str() => Why::NoClaim,
+            Sort::Invariant if self.of == Property::Survives.as_str() => Why::NoTwoStates,
             Sort::Invariant => Why::NoAnswer,
             Sort::Role => Why::NoMachine,
             Sort::Logs => Why::NoFile,
@@ -72,6 +74,7 @@ pub fn declared(system: &Description, settings: &Settings) -> Vec<Obligation> {
     let (operator, client) = (&settings.operator, &system.client);
     let mut all: Vec<Obligation> =
         settings.workloads.iter().map(|table| Sort::Workload.named(table.kind.as_str())).collect();
+    all.extend(operator.operations.iter().map(|_| Sort::Workload.named(operations::NAME)));
     all.extend(client.dump.iter().map(|_| Sort::Dump.named("")));
     all.extend((settings.copies > 0).then(|| Sort::Copies.named(&settings.copies.to_string())));
     all.extend(client.verify.iter().map(|_| Sort::Verify.named("")));
@@ -79,7 +82,7 @@ pub fn declared(system: &Description, settings: &Settings) -> Vec<Obligation> {
     all.extend(settings.cas.iter().map(|_| Sort::Comparison.named("")));
     all.extend(operator.admins.iter().map(|admin| Sort::Admin.named(&admin.name)));
     all.extend(operator.roles.iter().map(|(name, _)| Sort::Role.named(name)));
-    for invariant in &operator.invariants {
+    for invariant in operator.all_invariants() {
         all.extend(invariant.holds.iter().map(|property| Sort::Invariant.of(&invariant.name, property.as_str())));
     }
     for (node, own) in system.nodes.iter().zip(&settings.nodes) {

@@ -4,8 +4,8 @@ use harness::plan::{Field as _, Fields, Nanos, PlanError, Problem, Spot};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Node, choices, keys,
-    settings::{NodeSettings, Variables, environment},
+    Node, choices, keys, operations,
+    settings::{NodeSettings, Variables, environment, texts},
 };
 
 /// The name of the machine on which the commands of the tables `role`, `admin` and `invariant` run. No fault reaches
@@ -31,6 +31,10 @@ pub struct Operator {
     pub admins: Vec<Admin>,
     /// The invariants.
     pub invariants: Vec<Invariant>,
+    /// The invariants whose answers survive.
+    pub states: Vec<State>,
+    /// The operations without a model, which the operator applies.
+    pub operations: Option<operations::Table>,
 }
 
 /// A command or a procedure.
@@ -50,6 +54,8 @@ pub struct Admin {
     pub is_drawn: bool,
     /// The time after which a command is killed.
     pub timeout: Nanos,
+    /// Whether the table is meant to change the states that otherwise survive.
+    pub changes_state: bool,
 }
 
 /// A step of a procedure.
@@ -106,6 +112,22 @@ pub struct Invariant {
     pub every: Nanos,
 }
 
+/// An invariant whose answer survives. Its lines are compared one by one.
+#[derive(Clone, Debug)]
+pub struct State {
+    /// The invariant, with `survives` and perhaps `equal-at-rest`.
+    pub invariant: Invariant,
+    /// The patterns of the lines that do not count.
+    pub ignore: Vec<String>,
+}
+
+impl State {
+    /// Whether all machines must print the same lines.
+    pub fn has_equal_copies(&self) -> bool {
+        self.invariant.holds.contains(&Property::EqualAtRest)
+    }
+}
+
 /// A property of the answers to an invariant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -114,13 +136,15 @@ pub enum Property {
     NeverFalls,
     EqualAtRest,
     AtMostOne,
+    Survives,
 }
 
-const PROPERTIES: [(&str, Property); 4] = [
+const PROPERTIES: [(&str, Property); 5] = [
     ("succeeds", Property::Succeeds),
     ("never-falls", Property::NeverFalls),
     ("equal-at-rest", Property::EqualAtRest),
     ("at-most-one", Property::AtMostOne),
+    ("survives", Property::Survives),
 ];
 
 impl Property {
@@ -139,13 +163,14 @@ impl Operator {
             nodes.iter().zip(settings).filter(|(node, of)| node.name != of.kind).map(|(node, _)| node.name.clone()),
         );
         for spot in named(file, "invariant", &[])? {
-            operator.invariants.push(read_invariant(&spot, &names)?);
+            operator.add_invariant(&spot, &names)?;
         }
         let taken: Vec<&str> = names.iter().map(String::as_str).chain([SAME, "others", "all"]).collect();
         for spot in named(file, "role", &taken)? {
             operator.roles.push((spot.key.to_owned(), String::read(&spot)?));
         }
         names.extend(operator.roles.iter().map(|(name, _)| name.clone()));
+        operator.operations = operations::Table::read(file, &names, !operator.states.is_empty())?;
         for spot in named(file, "admin", &["faults", UPGRADE, harness::plan::vocabulary::HAND_WRITTEN])? {
             operator.admins.push(read_admin(&spot, &names, &operator.admins)?);
         }
@@ -158,7 +183,27 @@ impl Operator {
 
     /// Whether the file has a role, an admin table or an invariant, and so needs the machine of the operator.
     pub fn is_needed(&self) -> bool {
-        !(self.roles.is_empty() && self.admins.is_empty() && self.invariants.is_empty())
+        !(self.roles.is_empty() && self.admins.is_empty() && self.invariants.is_empty() && self.states.is_empty())
+    }
+
+    /// Adds an invariant. If its answer survives, the properties that compare lines go to its state, and only the
+    /// others are asked for during the faults.
+    fn add_invariant(&mut self, spot: &Spot<'_, '_>, names: &[String]) -> Result<(), PlanError> {
+        let (invariant, ignore) = (read_invariant(spot, names)?, spot.fields("")?.spot("ignore"));
+        if !invariant.holds.contains(&Property::Survives) {
+            self.invariants.push(invariant);
+            return ignore.map_or(Ok(()), |spot| Err(spot.wrong_value("only `survives` compares lines; add it")));
+        }
+        let (of_lines, others): (Vec<_>, Vec<_>) =
+            invariant.holds.iter().partition(|it| matches!(it, Property::Survives | Property::EqualAtRest));
+        self.invariants.extend((!others.is_empty()).then(|| Invariant { holds: others, ..invariant.clone() }));
+        self.states.push(State { invariant: Invariant { holds: of_lines, ..invariant }, ignore: texts(ignore)? });
+        Ok(())
+    }
+
+    /// All invariants, with those whose answers survive.
+    pub fn all_invariants(&self) -> impl Iterator<Item = &Invariant> {
+        self.invariants.iter().chain(self.states.iter().map(|state| &state.invariant))
     }
 }
 
@@ -196,7 +241,7 @@ fn command(fields: &Fields<'_, '_>) -> Result<Command, PlanError> {
 }
 
 /// Reads a key with a time that must be at least 10 ms, because the run would otherwise stand still.
-fn period(fields: &Fields<'_, '_>, key: &str, default: Nanos) -> Result<Nanos, PlanError> {
+pub fn period(fields: &Fields<'_, '_>, key: &str, default: Nanos) -> Result<Nanos, PlanError> {
     match (fields.optional(key)?.unwrap_or(default), fields.spot(key)) {
         (time, Some(spot)) if time < Nanos::millis(10) => Err(spot.wrong_value("the least is 10ms")),
         (time, _) => Ok(time),
@@ -239,6 +284,7 @@ fn read_admin(spot: &Spot<'_, '_>, names: &[String], earlier: &[Admin]) -> Resul
         machines: fields.optional("machines")?.unwrap_or(1),
         is_drawn: fields.optional("drawn")?.unwrap_or(true),
         timeout: period(&fields, "timeout", Nanos::secs(30))?,
+        changes_state: fields.optional("changes-state")?.unwrap_or(false),
     })
 }
 

@@ -4,6 +4,8 @@ pub use harness::isolated::DiskFault;
 use harness::plan::{Action as _, Endpoint, Nanos, Ratio, Sides, SignedNanos, Size};
 use machine::disk::DiskModel;
 
+use super::operations::{Line, Lines};
+
 harness::closed_list! {
     /// A kind of damage to a file.
     Damage, "kind of damage", "bit|zeros|garbage" {
@@ -58,6 +60,10 @@ harness::closed_list! {
         Finish = "finish",
         KillProcess = "kill-process",
         Sweep = "sweep",
+        Apply = "apply",
+        Begin = "begin",
+        ReadState = "read-state",
+        CompareState = "compare-state",
     }
 }
 
@@ -65,7 +71,12 @@ impl Kind {
     /// Whether a step of this kind only orders, checks or counts the others.
     pub const fn is_passive(self) -> bool {
         use Kind::*;
-        matches!(self, Mark | Check | Ask | Work | Idle | Heal | Count | Await | Finish)
+        matches!(self, Mark | Check | Ask | Work | Idle | Heal | Count | Await | Finish) || self.is_of_state()
+    }
+
+    /// Whether a step of this kind reads the states that survive, or applies operations without a model.
+    pub const fn is_of_state(self) -> bool {
+        matches!(self, Self::Apply | Self::Begin | Self::ReadState | Self::CompareState)
     }
 
     /// Whether a step of this kind has a time for which its effect lasts.
@@ -297,9 +308,32 @@ harness::actions! {
         /// The only machine that loses power. The others are killed.
         node "node": Option<Target> = None,
     }
+    /// The operator compares the state, applies operations, and reads the state that must survive from now on.
+    Apply "apply", r#"{ at = "0s", do = "apply", operations = ["SET a 1"] }"# {
+        /// The lines for the command `apply`.
+        operations "operations": Lines,
+    }
+    /// One operation begins, and later steps do not wait for it. A crash must leave the state before it or after it.
+    Begin "begin", r#"{ after = 1, do = "begin", operation = "MSET a 1 b 2" }"# {
+        /// The line for the command `apply`.
+        operation "operation": Line,
+    }
+    /// The clients stand still, and the operator reads the state that must survive the next steps.
+    ReadState "read-state", r#"{ at = "1s", do = "read-state" }"# {}
+    /// When the faults have ended, the state must be the one that was read last. The clients then go on.
+    CompareState "compare-state", r#"{ after = 1, do = "compare-state" }"# {}
 }
 
 impl Action {
+    /// The operations without a model that the step applies.
+    pub fn operations(&self) -> &[Line] {
+        match self {
+            Self::Apply { operations } => &operations.0,
+            Self::Begin { operation } => std::slice::from_ref(operation),
+            _ => &[],
+        }
+    }
+
     /// The kind of this action.
     pub fn sort(&self) -> Kind {
         *Kind::ALL.iter().find(|kind| kind.as_str() == self.kind()).expect("each action has its kind")
@@ -325,6 +359,7 @@ impl Action {
             Admin { node, .. } | Heal { node } | Sweep { node, .. } => node.as_ref(),
             Partition { .. } | Cut { .. } | SlowLink { .. } | Reset { .. } | Forget { .. } | Hold { .. } => None,
             Mark {} | Check { .. } | Work { .. } | Idle { .. } | Count { .. } | Await {} | Finish {} => None,
+            Apply { .. } | Begin { .. } | ReadState {} | CompareState {} => None,
         }
     }
 }

@@ -117,6 +117,8 @@ terms! {
         NoAnswer "no-answer" "no machine answered after the steps began",
         NoTwoNumbers "no-two-numbers" "no machine gave two numbers",
         NoTwoAnswers "no-two-answers" "no two machines answered at rest",
+        NoTwoStates "no-two-states" "no run compared a line of it across a fault or an admin table",
+        NoChange "no-change" "no run had operations that changed the state",
         NoClaim "no-claim" "no machine printed a claim while another one answered",
         NoMachine "no-machine" "no step found its machine",
         NoFile "no-file" "no run found one",
@@ -200,6 +202,9 @@ terms! {
         SweepAfterChange "sweep-after-change" "the moments of a sweep: the members had changed by the end of the run",
         UnfinishedCheck "unfinished-check"
             "the state after some faults: a check ended before all machines gave the right answers",
+        FailedApply "failed-apply" "the state after some operations: `apply` failed, or a fault came before it was read",
+        UnknownResult "unknown-result" "the state after a crash in an operation that also fails without the crash",
+        StateOfNewDisk "state-of-new-disk" "`{0}` of a machine with a new disk: the copies had differed before",
         WorkloadAfterLoss "workload-after-loss"
             "the workload after `{0}`, in runs whose copies did not agree before the faults ended",
         WorkloadInLaterSteps "workload-in-later-steps"
@@ -227,6 +232,9 @@ terms! {
         RestartPolicy "restart" "an exit of `{0}`: `restart` allows it",
         Joining "joining" "an exit of `{0}`: a procedure started it among faults",
         KilledProcess "killed-process" "an exit of `{0}`: one of its processes had just been killed",
+        IgnoredLines "ignored-lines" "lines `{1}` of the invariant `{0}`: `ignore` names them",
+        NotAtomic "not-atomic" "the state after a crash in an operation: `not-atomic` names it",
+        ChangedState "changed-state" "the state after `{0}`: it has `changes-state`",
         EarlyEnd "early-end" "late failures, in runs that ended early: `without = [\"early-ends\"]` checks them",
     }
 

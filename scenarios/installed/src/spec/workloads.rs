@@ -5,7 +5,7 @@ use harness::{Plan, Seed, Stream};
 use histories::workload::{Kind, Level};
 use serde::{Deserialize, Serialize};
 
-use super::{Installed, knobs, settings::Settings};
+use super::{Installed, knobs, operations, settings::Settings};
 
 /// The most workers of a workload.
 const CLIENTS_MAX: u64 = 32;
@@ -119,10 +119,11 @@ mod level {
 pub fn read(file: &Fields<'_, '_>) -> Result<Vec<Workload>, PlanError> {
     let Some(table) = file.spot("workload") else { return Ok(Vec::new()) };
     let tables = table.fields("the table of workloads")?;
-    tables.only(&Kind::ALL.iter().map(|kind| kind.as_str()).collect::<Vec<_>>())?;
+    tables.only(&Kind::ALL.iter().map(|kind| kind.as_str()).chain([operations::NAME]).collect::<Vec<_>>())?;
     let all = Kind::ALL.iter().filter_map(|kind| Some(read_one(*kind, &tables.spot(kind.as_str())?)));
     let all: Vec<Workload> = all.collect::<Result<_, _>>()?;
-    if all.is_empty() { Err(table.wrong_value("name a kind, as in [workload.queue]")) } else { Ok(all) }
+    let is_empty = all.is_empty() && tables.spot(operations::NAME).is_none();
+    if is_empty { Err(table.wrong_value("name a kind, as in [workload.queue]")) } else { Ok(all) }
 }
 
 /// Returns the keys with which the table of a workload says what the system guarantees.

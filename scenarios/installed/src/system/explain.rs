@@ -11,7 +11,7 @@ use harness::{
 use machine::disk::DiskModel;
 
 use crate::{
-    check::{ACKNOWLEDGED, PROCEDURES_END},
+    check::{ACKNOWLEDGED, PROCEDURES_END, SURVIVES},
     facts::Operation,
     spec::{Description, Installed, faults::disk_of, knobs, steps::Action},
 };
@@ -66,6 +66,7 @@ pub fn advice(system: &Description, verdict: &Verdict) -> Option<String> {
         ACKNOWLEDGED if system.client.dump.is_some() => {
             "if `dump` never shows this key, it is to blame: it must print every key"
         }
+        SURVIVES => "if such lines change by themselves, give them a deadline, or name them in `ignore`",
         PROCEDURES_END => "the system refuses this step, or its command is wrong",
         _ => return None,
     };

@@ -14,7 +14,9 @@ use harness::{
     verdict::Verdict,
 };
 
-use super::{delays, explain, functions, ingredients, moving, needs, rounds, scenarios, shortcuts, sweeps};
+use super::{
+    delays, explain, functions, ingredients, moving, needs, operations, rounds, scenarios, script, shortcuts, sweeps,
+};
 use crate::{
     check,
     run::{self, summary, used},
@@ -120,7 +122,8 @@ impl External<Self> for Installed {
         if let Some(ordinary) = sweeps::ordinary(plan, outcome) {
             return vec![("one power loss in the place of the sweep".to_owned(), ordinary)];
         }
-        [rounds::smaller(plan, outcome), shortcuts::fewer_holds(plan, outcome), delays::halves(plan, outcome)].concat()
+        let all = [operations::fewer, rounds::smaller, shortcuts::fewer_holds, delays::halves];
+        all.into_iter().flat_map(|smaller| smaller(plan, outcome)).collect()
     }
 
     fn without_faults(&self, plan: &Plan<Self>) -> Option<Plan<Self>> {
@@ -138,6 +141,10 @@ impl External<Self> for Installed {
             _ => explain::losses(plan, Effort::Full),
         };
         [explain::deliveries(plan), losses].concat()
+    }
+
+    fn script(&self, plan: &Plan<Self>) -> Vec<String> {
+        script::of(plan)
     }
 
     fn output(&self, outcome: &Outcome) -> Vec<String> {

@@ -7,7 +7,7 @@ use harness::Plan;
 use crate::spec::{Description, Installed, choices, flat, knobs, workloads};
 
 /// The last parts of the keys whose values decide which plans the seeds give, and how hard their clients work.
-const OF_DRAWS: [&str; 17] = [
+const OF_DRAWS: [&str; 20] = [
     "time",
     "faults",
     "without",
@@ -25,6 +25,9 @@ const OF_DRAWS: [&str; 17] = [
     "holds",
     "damage",
     "machines",
+    "generate",
+    "learn",
+    "avoid",
 ];
 
 /// The tables in which the names of the entries decide which plans the seeds give.
@@ -62,6 +65,7 @@ pub fn draws(file: &Description) -> String {
         match parts[..] {
             ["choices", _] => Some(format!("{key} = {value}")),
             [_, last] | [_, _, last] if OF_DRAWS.contains(&last) => Some(format!("{key} = {value}")),
+            ["workload", _, "files"] => Some(format!("{key} = {value}")),
             [table, name, "upgrade"] => Some(format!("{table}.{name}.upgrade")),
             [table, name, ..] if NAMED.contains(&table) => Some(format!("{table}.{name}")),
             ["client", operation @ ("write" | "read" | "remove" | "cas" | "command")] => Some(operation.to_owned()),

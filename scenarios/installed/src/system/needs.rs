@@ -15,7 +15,7 @@ use harness::{
 use histories::workload::Kind as Workload;
 
 use crate::{
-    check::{ACKNOWLEDGED, PROCEDURES_END, TEST_CASES, TEST_PASSES, parts::LOST_COPY},
+    check::{ACKNOWLEDGED, PROCEDURES_END, SURVIVES, TEST_CASES, TEST_PASSES, parts::LOST_COPY, state},
     spec::{
         Installed,
         choices::{self, Of},
@@ -88,6 +88,10 @@ pub fn can_hide(excuse: &Term, failure: &Recorded) -> bool {
         }
         Some(Relaxed::Loss) => !is_of_programs && ![NO_ALARMS, ASSERTIONS, PROCEDURES_END].contains(&check),
         Some(Relaxed::EmptyDisk) => check == INVARIANTS,
+        Some(Relaxed::IgnoredLines) => {
+            check == SURVIVES && failure.fingerprint.ends_with(&state::site(excuse.name(0), excuse.name(1)))
+        }
+        Some(Relaxed::NotAtomic | Relaxed::ChangedState) => check == SURVIVES,
         // The plan's own knobs end the run early, with each build.
         Some(Relaxed::EarlyEnd) => false,
         Some(Relaxed::Damage) | None => true,
@@ -155,7 +159,7 @@ fn of_file(plan: &Plan<Installed>, settings: &Settings) -> Vec<Term> {
     all.extend(alarms(plan).map(|alarm| Need::Alarm.with(&[&alarm])));
     let with_ready = system.nodes.iter().zip(&settings.nodes).filter(|(node, _)| node.ready.is_some());
     all.extend(with_ready.map(|(_, own)| Need::Ready.with(&[&own.kind])));
-    for Invariant { name, holds, .. } in &settings.operator.invariants {
+    for Invariant { name, holds, .. } in settings.operator.all_invariants() {
         all.extend(holds.iter().map(|property| Need::Invariant.with(&[name, property.as_str()])));
     }
     for table in &settings.workloads {
@@ -169,7 +173,8 @@ fn of_file(plan: &Plan<Installed>, settings: &Settings) -> Vec<Term> {
 /// Whether a failure may depend on a term of [`of_file`].
 fn matters(term: &Term, plan: &Plan<Installed>, failure: &Recorded) -> bool {
     let (check, name) = (failure.check.as_str(), term.name(0));
-    let is_of_data = OF_KEYS.contains(&check) || Workload::ALL.iter().any(|kind| kind.as_str() == check);
+    let is_of_data =
+        OF_KEYS.contains(&check) || check == SURVIVES || Workload::ALL.iter().any(|kind| kind.as_str() == check);
     let mut actions = plan.steps.iter().map(|step| &step.action);
     match Need::of_term(term) {
         Some(Need::Disk) => actions.any(|action| matches!(action, Action::PowerLoss { disk: None, .. })),
@@ -180,7 +185,7 @@ fn matters(term: &Term, plan: &Plan<Installed>, failure: &Recorded) -> bool {
         Some(Need::Guarantee) => name == check,
         Some(Need::Recovery) => check == COMES_BACK,
         Some(Need::Ready) => check == COMES_BACK && is_named(name, failure),
-        Some(Need::Invariant) => check == INVARIANTS && is_named(name, failure),
+        Some(Need::Invariant) => [INVARIANTS, SURVIVES].contains(&check) && is_named(name, failure),
         Some(Need::Alarm) => {
             let is_unclear = !alarms(plan).any(|alarm| is_named(&alarm, failure));
             check == NO_ALARMS && (is_unclear || is_named(name, failure))

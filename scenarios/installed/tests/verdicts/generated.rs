@@ -102,6 +102,7 @@ fn judge(seed: u64, has_switch: bool, has_python: bool) -> (Verdict, String) {
 fn folder(system: &str) -> Folder {
     let (folder, client) = (Folder::new(system), include_str!("../programs/keeper/client.py"));
     folder.write("client.py", client);
+    folder.write("notes.txt", &(1..=12).map(|number| format!("note {number}\n")).collect::<String>());
     folder.write("cas.py", &client.replace("run(", "run(cas=lambda *words: ask('cas', *words) == '1',"));
     folder.write("workloads.py", include_str!("../programs/keeper/workloads.py"));
     folder.write("new/keeper", "#!/bin/sh\nRELEASE=new exec /here/keeper \"$@\"\n");

@@ -46,6 +46,7 @@ mod sequences;
 mod setup;
 mod shrinking;
 mod steps;
+mod survival;
 mod sweeps;
 #[path = "../programs/tested.rs"]
 mod tested;

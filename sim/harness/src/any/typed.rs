@@ -58,6 +58,7 @@ pub(crate) trait Typed: Sync {
     fn explain(&self, plan: &AnyPlan, asked: Asked<'_>) -> Vec<String>;
     fn programs(&self, setup: &AnyPlan) -> Vec<String>;
     fn output(&self, outcome: &Outcome) -> Vec<String>;
+    fn script(&self, plan: &AnyPlan) -> Vec<String>;
     fn can_open(&self, setup: &AnyPlan) -> bool;
     fn first_at_hand(&self, setup: &AnyPlan, wanted: &[(&str, u64)], options: &GenerateOptions) -> Option<usize>;
     fn failed_recording(&self, setup: &AnyPlan) -> Option<AnyPlan>;
@@ -224,6 +225,10 @@ impl<S: System> Typed for PhantomData<S> {
 
     fn explain(&self, plan: &AnyPlan, asked: Asked<'_>) -> Vec<String> {
         external::of::<S>().explain(&plan.typed(), asked)
+    }
+
+    fn script(&self, plan: &AnyPlan) -> Vec<String> {
+        external::of::<S>().script(&plan.typed())
     }
 
     fn output(&self, outcome: &Outcome) -> Vec<String> {

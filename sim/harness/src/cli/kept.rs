@@ -116,7 +116,11 @@ impl Kept {
     pub fn weigh(&self, outcome: &mut Outcome) {
         let Some((recorded, needs)) = &self.failure else { return };
         let known = &self.plan.body.known_failures;
+        let passed_over = Row::Known(recorded.fingerprint.clone()).key();
         let (detail, may_be_hidden) = match outcome.verdict.class {
+            Class::Pass if outcome.stats.coverage.points_reached.contains_key(&passed_over) => {
+                (format!("the run has its recorded failure, but `known` accepts it: {}", recorded.fingerprint), true)
+            }
             Class::Pass => {
                 let excuses = self.new_excuses(recorded, needs, outcome);
                 let lacks = [self.lacks(needs, outcome), excuses.clone()].concat().join("; ");

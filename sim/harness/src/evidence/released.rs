@@ -86,7 +86,13 @@ fn mark(system: &AnySystem, row: &Row) -> Option<String> {
             let (_, result) = RESULTS.into_iter().find(|(own, _)| own == result)?;
             format!("{PROPERTY}{result} {kind} {} {name}", if *is_needed { '!' } else { '?' })
         }
-        Row::Used(_) | Row::Needless(_) | Row::Hidden | Row::OfPlan(..) | Row::Late(_) | Row::Reported(..) => {
+        Row::Used(_)
+        | Row::Needless(_)
+        | Row::Hidden
+        | Row::OfPlan(..)
+        | Row::Late(_)
+        | Row::Reported(..)
+        | Row::Known(_) => {
             return None;
         }
     })

@@ -32,6 +32,7 @@ fn changed(row: Row, change: &dyn Fn(&str) -> String) -> Option<Row> {
         Row::Lacking(subject, why) => Some(Row::Lacking(subject, reason(why))),
         Row::Against(subject, why) => Some(Row::Against(subject, reason(why))),
         Row::Assertion(own, result) => Some(Row::Assertion(Assertion { name: change(&own.name), ..own }, result)),
+        Row::Known(fingerprint) => Some(Row::Known(change(&fingerprint))),
         _ => None,
     }
 }

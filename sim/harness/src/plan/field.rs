@@ -201,7 +201,7 @@ pub trait Field: Sized {
     /// Reads a value, or returns the error for it.
     fn read(spot: &Spot<'_, '_>) -> Result<Self, PlanError>;
 
-    /// Appends the value as TOML that `read` reads back, on one line.
+    /// Appends the value as TOML that `read` reads back. Only a long list may have several lines.
     fn write(&self, out: &mut String);
 
     /// Calls `change` if the value is a duration.

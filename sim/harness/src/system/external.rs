@@ -129,6 +129,11 @@ pub trait External<S: System>: Sync {
     /// Explains the failure of a plan, with further runs if that helps.
     fn explain(&self, plan: &Plan<S>, asked: Asked<'_>) -> Vec<String>;
 
+    /// Returns the lines of a shell script that repeats the operations of a plan on a real server, if it has any.
+    fn script(&self, _plan: &Plan<S>) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Returns the lines that the user's own test has printed, if that test has failed the run.
     fn output(&self, _outcome: &Outcome) -> Vec<String> {
         Vec::new()

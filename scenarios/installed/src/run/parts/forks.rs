@@ -40,7 +40,8 @@ pub enum Way {
 impl Forks {
     /// Lets a fork server start a program of a machine without an image, if it can.
     pub fn fork(&mut self, core: &mut Core<'_>, host: usize, program: &mut Program) -> Result<Way, Stop> {
-        let may_fork = core.plan.knobs.get(knobs::FORKS) && !core.machines.nodes().contains(&host);
+        let is_plain = program.input.is_empty() && !core.machines.nodes().contains(&host);
+        let may_fork = core.plan.knobs.get(knobs::FORKS) && is_plain;
         let command = program.arguments.get(1).and_then(|text| text.strip_prefix(&format!("cd {HERE}; ")));
         let Some((python, arguments)) = command.filter(|_| may_fork).and_then(script) else { return Ok(Way::Own) };
         let unwritten = |error: io::Error| fail("files", format!("cannot write to {FOLDER}: {error}"));

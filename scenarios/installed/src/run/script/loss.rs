@@ -133,6 +133,7 @@ impl Losses {
             promises::stop(world);
             world.for_workers().0.allow_loss(&kept.reads)?;
         }
+        world.survival.allow_loss(survivor.is_some() || self.remembered.is_some());
         self.last = Some(kept.clone());
         let others: Vec<usize> = world.core.machines.nodes().filter(|node| Some(*node) != survivor).collect();
         if world.core.system.client.is_linearizable {

@@ -154,6 +154,7 @@ fn procedure(
 ) -> Result<Losses, Stop> {
     let (admin, others) = (&world.core.settings.operator.admins[number], world.core.machines.others(node));
     let mut procedure = Procedure { disks, errand, admin, number, node, others, step: 0, is_later, losses, afterwards };
+    world.survival.note_admin(&mut world.core, admin);
     for step in &admin.moves {
         procedure.step += 1;
         if !admin.is_command {
@@ -398,6 +399,7 @@ fn wipe(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
     world.core.cluster.wipe(node as HostId)?;
     world.logs.reopen_files(&world.core, node);
     world.core.excuse(Cause::EmptyDisk, &[node]);
+    world.survival.note_empty_disk(node);
     world.core.happened(node, SimulatorEvent::DiskWiped {});
     Ok(())
 }

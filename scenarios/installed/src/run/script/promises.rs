@@ -130,7 +130,7 @@ fn use_function(world: &mut World<'_>, worker: usize, function: Function) -> Res
 
 /// Lets the workers take part in the rounds, if the run has a workload.
 pub fn resume(world: &mut World<'_>) -> Result<(), Stop> {
-    if world.workers.is_none() {
+    if world.workers.is_none() || world.survival.holds_clients() {
         return Ok(());
     }
     let (workers, mut around) = world.for_workers();

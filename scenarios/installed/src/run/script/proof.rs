@@ -2,7 +2,10 @@
 
 use harness::{run::Failure, verdict::Class};
 
-use super::workload::{self, Workload, each};
+use super::{
+    survival,
+    workload::{self, Workload, each},
+};
 use crate::{
     facts::Function,
     run::{
@@ -20,7 +23,9 @@ pub fn demand_proof(world: &mut World<'_>, of_workload: Option<Failure>) -> Resu
     }
     world.logs.demand_files(&world.core)?;
     world.entries.demand_functions(&mut world.core)?;
-    if world.core.system.client.count > 0 && !world.clients.has_talked(&world.core) {
+    survival::demand_proof(world)?;
+    let has_client = world.core.system.client.count > 0 && !world.core.system.has_only_operations(world.core.settings);
+    if has_client && !world.clients.has_talked(&world.core) {
         let words = world.keys.reason(&world.clients);
         let words = words.map(|words| format!("; it printed `{}`", crate::last_words::shown(&words)));
         let problem = "the client never talked to a machine, so the run proves nothing";
@@ -52,8 +57,9 @@ pub fn has_writes(world: &World<'_>) -> bool {
 /// Notes the guarantees that this system file gives no way to check.
 fn note_gaps(world: &mut World<'_>) {
     let alarms = &world.core.system.alarms;
+    let has_states = !world.core.settings.operator.states.is_empty();
     let gaps = [
-        (world.core.system.client.count == 0 && world.template.is_none(), Gap::NoClient),
+        (world.core.system.client.count == 0 && world.template.is_none() && !has_states, Gap::NoClient),
         (world.workers.is_none() && !world.core.settings.workloads.is_empty(), Gap::OnlyKeys),
         (world.core.plan.steps.is_empty(), Gap::NoFaults),
     ];

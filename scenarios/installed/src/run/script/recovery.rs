@@ -12,7 +12,7 @@ use super::{
     contents::dump,
     invariants::ask_at_rest,
     start::check_ready,
-    templates, test,
+    survival, templates, test,
     work::repeat_commands,
     workload::{self, Workload, each},
 };
@@ -37,6 +37,7 @@ pub fn recover(world: &mut World<'_>, props: Props<'_>) -> Result<Option<Failure
     // A task kills each program that takes too long.
     world.go_on(u64::MAX, &|world| !world.servers.is_any_stopping())?;
     lose_damaged(world, works)?;
+    survival::end(world)?;
     each(world, Workload::end_work)?;
     await_programs(world)?;
     each(world, Workload::await_clients)?;
@@ -52,6 +53,7 @@ pub fn recover(world: &mut World<'_>, props: Props<'_>) -> Result<Option<Failure
     }
     each(world, Workload::finish)?;
     ask_at_rest(world)?;
+    survival::look_at_rest(world)?;
     verify(world)?;
     test::run_after_faults(world, props)?;
     templates::end(world)?;

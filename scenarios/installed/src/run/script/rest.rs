@@ -2,6 +2,7 @@
 
 use harness::plan::Nanos;
 
+use super::states::has_clients;
 use crate::{
     facts::excuse::Cause,
     run::{core::Task, world::World},
@@ -17,17 +18,29 @@ pub fn finale(time: Nanos) -> Nanos {
     Nanos::millis(time.0 / 1_000_000 * 99 / 100)
 }
 
+/// Whether the steps of the plan have all operations of the run, so that it ends when they are done.
+pub fn is_led_by_operations(world: &World<'_>) -> bool {
+    !has_clients(world) && world.core.plan.steps.iter().any(|step| !step.action.operations().is_empty())
+}
+
 /// Brings the end forward if only the end is left. Returns the time of the next look.
 pub fn skip_idle_time(world: &mut World<'_>) -> u64 {
     let may_skip = world.takes_orders() || world.core.observer.is_some();
+    let is_led = is_led_by_operations(world);
     let World { core, servers, operator, .. } = world;
     let (rest, time, promised) = (core.plan.knobs.get(knobs::REST), core.time(), core.system.limits.time);
     if rest >= time && time == promised || !may_skip {
         return u64::MAX;
     }
     let (now_ns, finale_ns) = (core.cluster.now_ns(), core.began_ns() + finale(time).0);
+    let has_states = !core.settings.operator.states.is_empty();
     let is_end = |at_ns: u64, task: Task| matches!(task, Task::Step(_) | Task::Heal) && at_ns >= finale_ns;
-    let is_routine = |task: Task| matches!(task, Task::Ask(_) | Task::Halt);
+    let is_routine = |task: Task| match task {
+        Task::Ask(_) | Task::Halt => true,
+        // Kept plans of clients have waited for the time of each stop, although its program had ended.
+        Task::Kill(..) => has_states,
+        _ => false,
+    };
     let is_over = operator.is_idle()
         && !core.recorder.is_waiting(now_ns)
         && !servers.is_any_stopping()
@@ -36,7 +49,9 @@ pub fn skip_idle_time(world: &mut World<'_>) -> u64 {
     let promised_ns = core.began_ns() + finale(promised).0;
     let ends_ns = (now_ns + rest.0).min(promised_ns.max(now_ns));
     let skipped_ns = finale_ns.saturating_sub(ends_ns);
-    if is_over && skipped_ns > 0 {
+    if is_over && is_led && core.tasks().all(|(_, task)| !matches!(task, Task::Step(_))) {
+        core.finish();
+    } else if is_over && skipped_ns > 0 {
         if ends_ns < promised_ns {
             core.excuse(Cause::EarlyEnd, &core.machines.members());
         }

@@ -9,7 +9,8 @@ use machine::cluster::HostId;
 use super::{
     interludes,
     procedures::carry_out,
-    rest::skip_idle_time,
+    rest::{is_led_by_operations, skip_idle_time},
+    survival,
     workload::{Workload, each},
 };
 use crate::{
@@ -26,9 +27,14 @@ use crate::{
     },
 };
 
+/// The time by which a run may outlast `time` to apply all its operations.
+const OPERATIONS_MAX: Nanos = Nanos::secs(3600);
+
 /// The steps of the plan begin, and the clients get their work.
 pub fn begin(world: &mut World<'_>, halt: Option<Nanos>) -> Result<(), Stop> {
-    if world.takes_orders() || world.core.observer.is_some() {
+    if is_led_by_operations(world) {
+        world.core.extend(OPERATIONS_MAX);
+    } else if world.takes_orders() || world.core.observer.is_some() {
         world.core.extend(world.core.plan.knobs.get(knobs::OVERTIME));
     }
     let core = &mut world.core;
@@ -78,6 +84,9 @@ fn wait_for_commands(world: &mut World<'_>) -> Result<(), Stop> {
 }
 
 fn operate(world: &mut World<'_>, disks: &Disks, position: usize) -> Result<(), Stop> {
+    if world.core.plan.steps[position].action.sort().is_of_state() {
+        return survival::carry_out(world, position);
+    }
     let Action::Admin { name, node } = &world.core.plan.steps[position].action else {
         return interludes::carry_out(world, position, &|world, position| operate(world, disks, position));
     };
@@ -110,6 +119,7 @@ fn operate(world: &mut World<'_>, disks: &Disks, position: usize) -> Result<(), 
                 world.hold_clients(true);
                 world.core.at(quiet, Task::Resume);
             }
+            world.survival.note_admin(&mut world.core, admin);
             let program = world.start_command(command, node)?;
             world.operator.watch(errand, program, until_ns);
             Ok(())

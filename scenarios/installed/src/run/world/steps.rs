@@ -36,7 +36,7 @@ pub fn step(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
     if world.core.phase() != Phase::Work {
         return Ok(());
     }
-    if let Action::Admin { .. } | Action::Check { .. } | Action::Work { .. } | Action::Idle { .. } = action {
+    if matches!(action.sort(), Kind::Admin | Kind::Check | Kind::Work | Kind::Idle) || action.sort().is_of_state() {
         world.operator.queue(position);
         return Ok(());
     }
@@ -339,9 +339,14 @@ fn cause(world: &mut World<'_>, position: usize, action: &Action, node: usize) -
             }
         }
         Action::Mark {} | Action::Await {} | Action::Count { .. } => {}
-        Action::Admin { .. } | Action::Check { .. } | Action::Work { .. } | Action::Idle { .. } => {
-            unreachable!("the operator takes this step")
-        }
+        Action::Admin { .. }
+        | Action::Check { .. }
+        | Action::Work { .. }
+        | Action::Idle { .. }
+        | Action::Apply { .. }
+        | Action::Begin { .. }
+        | Action::ReadState {}
+        | Action::CompareState {} => unreachable!("the operator takes this step"),
     }
     Ok(Ok(()))
 }

@@ -16,7 +16,11 @@ const SET_UP: Proof = Proof::None("each run does it before its first step, and p
 const SETTING: Proof = Proof::None("it sets up machines, commands or limits, and promises nothing");
 const SEARCH: Proof = Proof::None("it shapes the plans, and promises nothing");
 const PROMISE: Proof = Proof::None("the checker of its workload judges it, and the summary says if it is left out");
+const EXCUSE: Proof = Proof::None("it is an excuse, which the summary counts");
 const OF_ADMIN: Proof = Proof::None("it is a part of an admin table, which is met only after its last step");
+
+const OPERATIONS: &str =
+    "[workload.operations]\napply = 'x'\nfiles = 'y'\n[invariant.a]\ncommand = 'x'\nholds = 'survives'";
 
 /// The table, its keys, and their proof.
 const ROWS: &[(&str, &[&str], Proof)] = &[
@@ -24,7 +28,7 @@ const ROWS: &[(&str, &[&str], Proof)] = &[
     ("node", &["holds", "env", "user", "entrypoint", "folder", "groups", "literal-env", "mounts"], SETTING),
     ("node", &["hostname", "aliases", "address", "srv", "stop-signal", "stdin-open"], SETTING),
     ("node", &["count", "keep-up"], SEARCH),
-    ("node", &["restart"], Proof::None("it is an excuse, which the summary counts")),
+    ("node", &["restart"], EXCUSE),
     ("node", &["upgrade"], Proof::Declared(Sort::Upgrade, "upgrade = 'new'")),
     ("node", &["logs"], Proof::Declared(Sort::Logs, "logs = '*.log'")),
     ("node", &["damage"], Proof::Declared(Sort::Pattern, "damage = 'data/*'")),
@@ -45,6 +49,10 @@ const ROWS: &[(&str, &[&str], Proof)] = &[
     ("workload", &["command"], Proof::Declared(Sort::Workload, "[workload.set]\ncommand = 'x'")),
     ("workload", &["clients", "every"], SEARCH),
     ("workload", &["isolation", "linearizable", "no-redelivery", "negative-balances", "ttl", "tokens"], PROMISE),
+    ("workload", &["apply"], Proof::Declared(Sort::Workload, OPERATIONS)),
+    ("workload", &["generate", "learn", "files", "avoid"], SEARCH),
+    ("workload", &["node", "timeout"], SETTING),
+    ("workload", &["not-atomic"], EXCUSE),
     ("test", &["command"], Proof::Declared(Sort::OwnTest, "[test]\ncommand = 'x'")),
     ("test", &["directory", "env", "timeout"], SETTING),
     ("test", &["delay"], SEARCH),
@@ -69,6 +77,8 @@ const ROWS: &[(&str, &[&str], Proof)] = &[
     ("invariant", &["command"], Proof::Declared(Sort::Invariant, "[invariant.a]\ncommand = 'x'")),
     ("invariant", &["holds"], Proof::Declared(Sort::Invariant, "[invariant.a]\ncommand = 'x'\nholds = 'at-most-one'")),
     ("invariant", &["node", "local", "every"], SETTING),
+    ("invariant", &["ignore"], EXCUSE),
+    ("admin", &["changes-state"], EXCUSE),
     ("path", &["first"], Proof::Declared(Sort::Folder, "[path]\nfirst = '/opt/a'")),
     ("path", &["upgrade"], Proof::Declared(Sort::Folder, "[path]\nupgrade = '/opt/b'")),
 ];

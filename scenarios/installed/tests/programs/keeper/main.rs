@@ -4,6 +4,7 @@
 //! keeper serve FILE [--SWITCH]   # a switch breaks one promise; see `server`
 //! keeper services FILE --SWITCH  # transactions, a log, a queue and others; see `services`
 //! keeper member                  # one of several machines, with keys and services; see `member`
+//! keeper records [SWITCH…]      # records with fields; also: apply HOST; see `records`
 //! keeper relay HOST              # a second machine, which passes all requests on
 //! keeper set HOST KEY VALUE      # also: get HOST KEY, del HOST KEY, dump HOST
 //! keeper work                    # a client that chooses its operations, and prints them
@@ -15,6 +16,7 @@
 
 mod member;
 mod network;
+mod records;
 mod server;
 mod services;
 
@@ -42,6 +44,8 @@ fn main() -> ExitCode {
         ["serve", file, switch] => server::serve(file, switch.trim_start_matches('-')),
         ["services", file, switch] => services::serve(file, switch.trim_start_matches('-')),
         ["member"] => member::serve(),
+        ["records", ref switches @ ..] => records::serve(switches),
+        ["apply", host] => records::apply(host),
         ["relay", host] => server::relay(host),
         ["send", host] => network::send(host),
         ["receive", receiver] => network::receive(receiver),

@@ -21,6 +21,7 @@
 //! | `backup`, `restore LOG`, `promote` | the log; the machine becomes the primary, with that log or with its own |
 //! | `catch-up` | copies the log of the primary |
 //! | `compact`, `checkpoint` | writes the log anew; only the primary accepts `checkpoint` |
+//! | `note TEXT`, `state` | adds a line to the state; those lines, the keys, and the name of the machine |
 //! | `leader` | the name of the primary |
 //! | `position`, `claim`, `health`, `ready` | the length of the log; `leads` on the primary; nothing; nothing |
 
@@ -50,7 +51,7 @@ use crate::{
 const LAG: Duration = Duration::from_millis(400);
 
 /// The requests that a replica answers itself.
-const READS: [&str; 6] = ["get", "dump", "follow", "elements", "sum", "balances"];
+const READS: [&str; 7] = ["get", "dump", "state", "follow", "elements", "sum", "balances"];
 
 /// An answer, or a refusal.
 type Answer = Result<String, String>;

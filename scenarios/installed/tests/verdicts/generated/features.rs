@@ -18,6 +18,10 @@ pub struct Features {
     pub has_long_lease: bool,
     pub admins: Vec<Admin>,
     pub invariants: Vec<Invariant>,
+    /// An invariant has `survives`.
+    pub has_state: bool,
+    /// The file has the workload `operations`, which needs that invariant.
+    pub has_operations: bool,
     pub restart: &'static str,
     pub upgrade: Option<Upgrade>,
     /// A scenario, a text, and whether the first plan of that scenario has this text.
@@ -87,6 +91,8 @@ impl Features {
             invariants: some(stream, &[Succeeds, NeverFalls, EqualAtRest, AtMostOne], &[0, 0, 1, 1, 1, 2]),
             restart: pick(stream, &["never", "never", "on-failure", "always"]),
             upgrade: pick(stream, &[None, None, None, None, Some(Upgrade::Key), Some(Upgrade::Path)]),
+            has_state: stream.ratio(1, 3),
+            has_operations: stream.ratio(1, 4),
             wanted_plan: has_damage.then_some(DAMAGE),
         }
     }
@@ -104,7 +110,12 @@ impl Features {
         if self.has(Admin::Promote) || self.has(Admin::Replace) {
             self.machines = self.machines.max(2);
         }
-        if self.workloads.is_empty() {
+        self.has_state |= self.has_operations;
+        if self.workloads.is_empty() && !self.has_operations {
+            self.client.get_or_insert(Client::Commands);
+        }
+        // Only plans with clients damage files.
+        if self.has_damage && self.workloads.is_empty() {
             self.client.get_or_insert(Client::Commands);
         }
         self.has_cas &= self.client != Some(Client::Program);

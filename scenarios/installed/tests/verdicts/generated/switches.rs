@@ -20,6 +20,8 @@ enum Subject {
     /// Its kind, and the request that writes.
     Workload(&'static str, &'static str),
     Invariant(Invariant),
+    /// The lines that operations without a model add to a state.
+    State,
     Program,
 }
 
@@ -56,6 +58,7 @@ const LEASE: Subject = Subject::Workload("lease", "acquire");
 /// Each defect, and the subjects in which it is sure to show. A queue may be empty when it drops its messages.
 const DEFECTS: &[(&str, When, &[Subject])] = &[
     ("drops", When::Late, &[Subject::Keys, Subject::Keys, Subject::Keys, TRANSACTIONS, LOG, SET, COUNTER]),
+    ("drops", When::Late, &[Subject::State; 5]),
     ("forgets", When::Late, &[Subject::Keys]),
     ("forgets", When::Any, &[TRANSACTIONS, LOG, QUEUE, SET, COUNTER, BANK]),
     ("invents", When::Late, &[Subject::Keys, TRANSACTIONS, LOG, QUEUE, SET, COUNTER, BANK, BANK]),
@@ -118,7 +121,14 @@ impl Switch {
     }
 
     fn add_subject(&self, features: &mut Features, stream: &mut Stream) {
+        // The clients work too little in the plans that test a state.
+        if self.subject != Subject::Program {
+            (features.has_state, features.has_operations) = (false, self.subject == Subject::State);
+        }
         match self.subject {
+            Subject::State => {
+                features.wanted_plan = Some((self.scenario().unwrap_or("faults"), "do = \"apply\"", true))
+            }
             Subject::Keys => drop(features.client.get_or_insert(Client::Commands)),
             Subject::Cas => {
                 features.client = features.client.filter(|it| *it != Client::Program).or(Some(Client::Commands));
@@ -151,6 +161,7 @@ impl Switch {
             Subject::Cas => "cas",
             Subject::Workload(_, request) => request,
             Subject::Invariant(invariant) => invariant.row().2,
+            Subject::State => "note",
             Subject::Program => "start",
         };
         let trigger = match self.trigger {
@@ -172,6 +183,7 @@ impl Switch {
             Subject::Workload("counter", _) if self.defect == "forgets" => vec!["counter", "comes-back"],
             Subject::Workload(kind, _) => vec![kind],
             Subject::Invariant(_) => vec!["invariants"],
+            Subject::State => vec!["survives"],
             // The `check` of a procedure may be the first to miss the program.
             Subject::Program if output.contains("fingerprint: invariants/check-fails/") => vec!["invariants"],
             Subject::Program => vec!["programs-go-on", "comes-back", "procedures-end"],
@@ -205,7 +217,7 @@ impl Switch {
             }
             Subject::Cas => names.push("the comparison of `cas`".to_owned()),
             Subject::Invariant(invariant) => names.push(format!("the invariant `{}`", invariant.row().0)),
-            Subject::Keys | Subject::Program => {}
+            Subject::Keys | Subject::State | Subject::Program => {}
         }
         let part = match (self.defect, self.subject) {
             ("invents", Subject::Keys) => Some("that no client has written"),
@@ -228,6 +240,11 @@ impl Switch {
             _ => format!("the writes that `{name}` must keep"),
         };
         match (self.defect, self.trigger) {
+            // Without `remember`, a restore need not keep any state.
+            ("drops", _) if self.subject == Subject::State && admin == Admin::Restore => {
+                vec![format!("lost writes: `{name}` may lose them")]
+            }
+            ("drops", _) if self.subject == Subject::State => Vec::new(),
             // A machine that has lost writes before the procedure looks like one that lags.
             ("drops", Trigger::Restart) => vec![unknown, format!("lost writes: `{name}` may lose them")],
             ("drops", Trigger::Admin(trigger)) if trigger == admin => vec![unknown],

@@ -55,6 +55,8 @@ pub fn of(features: &Features, switch: Option<&Switch>, stream: &mut Stream) -> 
     tables.extend(features.workloads.iter().map(|kind| writer.workload(kind)));
     tables.extend(features.admins.iter().map(|admin| writer.admin(*admin)));
     tables.extend(features.invariants.iter().map(|invariant| writer.invariant(invariant.row())));
+    tables.extend(features.has_state.then(|| writer.state()));
+    tables.extend(features.has_operations.then(|| writer.operations()));
     tables.push(writer.run());
     tables.concat()
 }
@@ -144,7 +146,8 @@ impl Writer<'_> {
                 let (name, is_local) = (admin.name(), self.stream.ratio(1, 3));
                 let node = only(admin == Admin::Checkpoint, &format!("node = '{}'\n", self.leader()));
                 let command = self.slow(&format!("/here/keeper {name} $NODE{breaks}"), "0.5");
-                return format!("[admin.{name}]\n{node}local = {is_local}\ncommand = '{command}'\n");
+                let changes = only(self.switch.is_none() && self.stream.ratio(1, 4), "changes-state = true\n");
+                return format!("[admin.{name}]\n{node}{changes}local = {is_local}\ncommand = '{command}'\n");
             }
             Admin::Roll => ("", self.roll()),
             Admin::Replace => (self.follower(), self.replace()),
@@ -207,6 +210,28 @@ impl Writer<'_> {
         let command = self.slow(&format!("/here/keeper {request} $NODE"), "0.4");
         let (every, is_local) = (pick(self.stream, &["1s", "2s", "5s"]), self.stream.ratio(1, 3));
         format!("[invariant.{name}]\ncommand = '{command}'\nholds = '{holds}'\nevery = '{every}'\nlocal = {is_local}\n")
+    }
+
+    fn state(&mut self) -> String {
+        let command = self.slow("/here/keeper state $NODE", "0.2");
+        let holds = pick(self.stream, &["'survives'", "['survives', 'equal-at-rest']", "['succeeds', 'survives']"]);
+        let is_local = self.stream.ratio(1, 3);
+        format!("[invariant.state]\ncommand = '{command}'\nholds = {holds}\nignore = 'machine *'\nlocal = {is_local}\n")
+    }
+
+    fn operations(&mut self) -> String {
+        let sources = [
+            "files = 'notes.txt'",
+            "generate = 'seq -f \"note $SEED-%g\" 12'",
+            "learn = './keeper ready $NODE && cat notes.txt'\ngenerate = 'cat'",
+        ];
+        let keys = [
+            format!("{}\n", pick(self.stream, &sources)),
+            only(self.stream.ratio(1, 3), "avoid = 'note *3'\n"),
+            only(self.stream.ratio(1, 3) && self.switch.is_none(), "not-atomic = 'note *2'\n"),
+            only(self.stream.ratio(1, 2), &format!("node = '{}'\n", self.leader())),
+        ];
+        format!("[workload.operations]\napply = './keeper apply $NODE'\n{}", keys.concat())
     }
 
     fn run(&mut self) -> String {

@@ -150,6 +150,7 @@ impl Totals {
         self.twice += u64::from(ran.is_twice);
         *self.classes.entry(ran.class_name().to_owned()).or_default() += 1;
         count(&mut self.known, ran.is_known.then_some(&ran.fingerprint));
+        count(&mut self.known, Evidence::of(&coverage.points_reached).known());
         self.steps += stats.steps;
         self.events += stats.events;
         self.operations += stats.operations_committed;

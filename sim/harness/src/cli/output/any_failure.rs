@@ -9,7 +9,7 @@ use crate::{
         campaign::{interrupt, keep::FailureFiles, pool::Done},
         output::{
             progress,
-            text::{BAR, continued, inline},
+            text::{BAR, continued, guarded, inline},
         },
     },
     plan::Nanos,
@@ -166,7 +166,16 @@ pub fn details(plan: &AnyPlan, outcome: &Outcome, stderr: &str) -> String {
     section(&mut text, "what happened since the steps began", &outcome.timeline);
     section(&mut text, "last events", &outcome.last_events);
     stderr_section(&mut text, stderr);
-    text + &test_output(plan.system, outcome)
+    text + &test_output(plan.system, outcome) + &script(plan, outcome)
+}
+
+/// The operations of a failing plan as a script.
+fn script(plan: &AnyPlan, outcome: &Outcome) -> String {
+    let mut text = String::new();
+    if outcome.verdict.class.is_violation() {
+        section(&mut text, "the operations as a script for a real server", &plan.system.typed.script(plan));
+    }
+    guarded(&text)
 }
 
 /// The system's own explanation of a failure. It can take many runs, so only reports that a person
@@ -181,12 +190,16 @@ pub fn explained(plan: &AnyPlan, outcome: &Outcome, asked: Asked<'_>) -> String 
         return String::new();
     }
     let lines = progress::during("searching for the smallest loss", || plan.system.typed.explain(plan, asked));
-    lines.iter().map(|line| format!("  {}\n", inline(line))).collect()
+    lines.iter().map(|line| format!("  {}\n", inline(line))).collect::<String>() + &script(plan, outcome)
 }
 
-/// Returns the system's own explanation of a failure, or an empty text if the failure also occurs without faults.
+/// Returns the system's own explanation of a failure, or only its script if the failure also occurs without faults.
 pub fn blamed_explanation(plan: &AnyPlan, done: &Done) -> String {
-    if done.blame.as_ref().is_some_and(Blame::fails_alike) { String::new() } else { explanation(plan, &done.outcome) }
+    if done.blame.as_ref().is_some_and(Blame::fails_alike) {
+        script(plan, &done.outcome)
+    } else {
+        explanation(plan, &done.outcome)
+    }
 }
 
 /// The commands that repeat the run of a plan and make the plan smaller.

@@ -78,6 +78,15 @@ impl Store {
             }
             ["cas", key, _, new] => self.execute(&format!("set\t{key}\t{new}")).map(|_| "1".to_owned())?,
             ["set", ..] if defect == "forgets" => String::new(),
+            ["state"] => {
+                let notes = self.switch.distort(&self.records).into_iter().filter(|record| record.starts_with("note "));
+                let keys = self.keys.iter().map(|(key, value)| format!("key {} {value}", key.replace(' ', "_")));
+                notes.chain(keys).chain([format!("machine {}", self.name)]).collect::<Vec<_>>().join("\n")
+            }
+            _ if name == "note" => {
+                self.append(request);
+                String::new()
+            }
             ["set" | "del" | "open", ..] => {
                 self.append(request);
                 change(&mut self.keys, request);

@@ -1,0 +1,110 @@
+//! Runs the commands `learn` and `generate` of the workload `operations`, each in an isolated process.
+//!
+//! They run on simulated machines, so that a seed always gives the same operations.
+
+use std::time::Instant;
+
+use harness::{Plan, RunOptions, System as _, plan::Vocabulary};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Computed, Job, Purpose, WATCHER, Work, cache,
+    core::{Reply, Stop, fail},
+    parts::{assertions, commands::of_client},
+    script::{self, SETUP_MAX},
+    users,
+    world::World,
+};
+use crate::spec::{Installed, images, machines::Machines, operations::Source, secrets, settings::Settings};
+
+/// The request to run `generate`.
+#[derive(Serialize, Deserialize)]
+pub struct Order {
+    /// A plan without steps, with the values of its variables. Its seed is that of the command.
+    plan: String,
+    /// The output of `learn`.
+    learned: String,
+}
+
+/// The output of `learn`, or the failed check with its message.
+type Learned = Result<String, (String, String)>;
+
+/// Returns the output of `learn` for a plan without steps, from the cache if that has it.
+pub fn learn(plan: &Plan<Installed>) -> Reply<String> {
+    let settings = plan.setup.settings();
+    images::fetch(&plan.setup, &settings)?;
+    let ask = |has_user| Job::new(plan, &settings, Purpose::Learn, has_user, None).ask_cache_first::<Learned>(plan);
+    match ask(false)? {
+        Err((check, _)) if check == users::NEEDS_USER => ask(true)?,
+        learned => learned,
+    }
+    .map_err(|(_, why)| why)
+}
+
+/// Starts the system, and runs `learn`, in this isolated process.
+pub fn learn_inside(plan: &Plan<Installed>, job: &Job) -> Computed<Learned> {
+    let (settings, options) = (users::settings(&plan.setup, job.has_user), RunOptions::default());
+    let mut world = match job.world(plan, &settings, &options) {
+        Ok(world) => world,
+        Err(stop) => return Computed { value: Err((String::new(), stop.to_string())), inputs: None },
+    };
+    cache::note_inputs(&mut world.core.cluster);
+    let (_, learn) = commands(&settings);
+    let output = script::start_all(&mut world, &job.disks).and_then(|()| run(&mut world, ("learn", learn), ""));
+    let value = output.map(|output| job.mask.hide(&output)).map_err(|stop| match stop {
+        Stop::Failed(failure) => {
+            let failure = users::blame_root(&world, failure);
+            (failure.check.to_owned(), job.mask.hide(&failure.detail))
+        }
+        _ => {
+            let violation = world.core.recorder.recorded().violation.map(|record| record.violation.detail);
+            (
+                String::new(),
+                job.mask.hide(&format!("the system fails during `learn`: {}", violation.unwrap_or_default())),
+            )
+        }
+    });
+    Computed { inputs: world.core.cluster.inputs().filter(|_| value.is_ok()), value }
+}
+
+/// Returns the output of `generate` for the seed of a plan without steps.
+pub fn generate(plan: &Plan<Installed>, learned: &str) -> Reply<String> {
+    images::fetch(&plan.setup, &plan.setup.settings())?;
+    let revealed = Plan { setup: secrets::revealed(&plan.setup)?, ..plan.clone() };
+    let work = Work::Generate(Order { plan: revealed.to_string(), learned: learned.to_owned() });
+    let (output, _): (Reply<String>, _) = machine::ask_watched(&work, &[], &[], WATCHER)?;
+    let mask = secrets::Mask::of(&plan.setup);
+    output.map(|output| mask.hide(&output)).map_err(|why| mask.hide(&why))
+}
+
+/// Runs `generate` in this isolated process, and answers with its output.
+pub fn answer(order: &Order) -> ! {
+    super::answer(&generate_inside(order).map_err(|stop| stop.to_string()))
+}
+
+fn generate_inside(order: &Order) -> Result<String, Stop> {
+    let plan = Plan::<Installed>::parse(&order.plan, &Vocabulary::of::<Installed>());
+    let plan = plan.or_else(|error| fail("plan", error.to_string()))?;
+    let settings = plan.setup.settings();
+    let mut world = World::new(Machines::new(&plan, &settings), &RunOptions::default(), "")?;
+    assertions::make_files()
+        .or_else(|error| fail("files", format!("cannot make the files for assertions: {error}")))?;
+    run(&mut world, ("generate", commands(&settings).0), &order.learned)
+}
+
+/// The commands `generate` and `learn`. A missing one is empty.
+fn commands(settings: &Settings) -> (&str, &str) {
+    match settings.operator.operations.as_ref().map(|table| &table.source) {
+        Some(Source::Generator { generate, learn }) => (generate, learn.as_deref().unwrap_or_default()),
+        Some(Source::Files(_)) | None => ("", ""),
+    }
+}
+
+/// Runs a command on the machine of the operator, and returns its output.
+fn run(world: &mut World<'_>, (key, command): (&str, &str), input: &str) -> Result<String, Stop> {
+    world.core.cluster.limits.deadline = Instant::now().checked_add(Installed::RUN_TIMEOUT);
+    let mut program = of_client(&world.core.machines, command, 0);
+    input.clone_into(&mut program.input);
+    let reply = world.ask(world.core.machines.operator(), &program, SETUP_MAX)?;
+    reply.or_else(|why| fail("operations", format!("`{key}` fails: {why}")))
+}

@@ -1,0 +1,124 @@
+//! Gets the operations of a plan from the generator of the system file, or from its files.
+
+use std::{
+    fs,
+    io::Read as _,
+    path::{Path, PathBuf},
+    sync::OnceLock,
+};
+
+use harness::{Seed, event::path_matches, plan::vocabulary::HAND_WRITTEN};
+
+use crate::{
+    run::generator,
+    spec::{
+        Description,
+        names::new_plan,
+        operations::{Line, Source, Table},
+    },
+};
+
+/// The most operations of a plan, and the most bytes of them. Each copy of the plan has them all.
+const COUNT_MAX: usize = 20_000;
+const BYTES_MAX: usize = 4 << 20;
+
+/// The source of the operations of one system file.
+#[derive(Default)]
+pub struct Operations {
+    /// The output of `learn`.
+    learned: OnceLock<Result<String, String>>,
+}
+
+impl Operations {
+    /// Returns the operations of the plan with this number. `file` is the system file, and `drawn` has the choices of
+    /// the plan. The error says why there are none.
+    pub fn of(
+        &self,
+        table: &Table,
+        (file, drawn): (&Description, &Description),
+        (root, number): (Seed, u64),
+    ) -> Result<Vec<Line>, String> {
+        let (origin, text) = match &table.source {
+            Source::Generator { learn, .. } => {
+                let learn = || match learn {
+                    Some(_) => generator::learn(&new_plan(HAND_WRITTEN, 0, file.chosen(|_| 0).0)),
+                    None => Ok(String::new()),
+                };
+                let learned = self.learned.get_or_init(learn).as_ref()?;
+                // A shell can compute with a seed of 31 bits.
+                let plan = new_plan(HAND_WRITTEN, root.split("operations").value() >> 33, drawn.clone());
+                ("the output of `generate`".to_owned(), generator::generate(&plan, learned)?)
+            }
+            Source::Files(patterns) => {
+                let all = files(Path::new(&file.folder), patterns)?;
+                let path = &all[(number % all.len() as u64) as usize];
+                (path.display().to_string(), read(path)?)
+            }
+        };
+        lines(&text, table).map_err(|problem| format!("{origin}{problem}"))
+    }
+}
+
+/// Returns the files that match the patterns. Each pattern must match one.
+fn files(folder: &Path, patterns: &[String]) -> Result<Vec<PathBuf>, String> {
+    let mut all = Vec::new();
+    for pattern in patterns {
+        let mut found = vec![folder.to_owned()];
+        for part in Path::new(pattern).iter() {
+            found = found.iter().flat_map(|parent| children(parent, &part.to_string_lossy())).collect();
+        }
+        found.retain(|path| path.is_file());
+        if found.is_empty() {
+            return Err(format!("`{pattern}` in `files` matches no file; it begins at the folder of the system file"));
+        }
+        all.extend(found);
+    }
+    all.sort();
+    all.dedup();
+    Ok(all)
+}
+
+/// The entries of a directory whose names match. As in a shell, `*` matches no hidden file.
+fn children(parent: &Path, pattern: &str) -> Vec<PathBuf> {
+    if !pattern.contains('*') {
+        return vec![parent.join(pattern)];
+    }
+    let is_meant = |name: &str| path_matches(pattern, name) && (!name.starts_with('.') || pattern.starts_with('.'));
+    let entries = fs::read_dir(parent).into_iter().flatten().flatten();
+    entries.filter(|entry| is_meant(&entry.file_name().to_string_lossy())).map(|entry| entry.path()).collect()
+}
+
+fn read(path: &Path) -> Result<String, String> {
+    let (name, mut bytes) = (path.display(), Vec::new());
+    let read = fs::File::open(path).and_then(|file| file.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes));
+    if read.map_err(|error| format!("cannot read {name}: {error}"))? > BYTES_MAX {
+        return Err(format!("{name}{}", too_many()));
+    }
+    String::from_utf8(bytes).map_err(|error| {
+        let line = 1 + error.as_bytes()[..error.utf8_error().valid_up_to()].iter().filter(|it| **it == b'\n').count();
+        format!("{name}:{line}: the file is not text in UTF-8; save it in this encoding")
+    })
+}
+
+fn too_many() -> String {
+    format!(" has more than {COUNT_MAX} operations or {} MiB; give each plan fewer", BYTES_MAX >> 20)
+}
+
+/// Returns the operations in a text, without comments and empty lines. The error follows the name of the text.
+fn lines(text: &str, table: &Table) -> Result<Vec<Line>, String> {
+    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+    let all = (1..).zip(text.split(['\n', '\r']).map(str::trim));
+    let all: Vec<(u64, &str)> = all.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')).collect();
+    if all.len() > COUNT_MAX || text.len() > BYTES_MAX {
+        return Err(too_many());
+    }
+    if let Some((number, _)) = all.iter().find(|(_, line)| line.contains('\0')) {
+        return Err(format!(":{number}: the line has a zero byte; write operations as text in UTF-8"));
+    }
+    let kept = all.iter().filter(|(_, line)| !table.is_avoided(line)).map(|(_, line)| Line((*line).to_owned()));
+    match kept.collect::<Vec<_>>() {
+        _ if all.is_empty() => Err(" has no operation; write one a line".to_owned()),
+        kept if kept.is_empty() => Err(" has only operations that `avoid` names".to_owned()),
+        kept => Ok(kept),
+    }
+}

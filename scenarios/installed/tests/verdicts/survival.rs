@@ -1,0 +1,222 @@
+//! Invariants with `survives`, and operations without a model, on the server `records` of `keeper`.
+
+use std::process::Command;
+
+use crate::folder::{Folder, one_line};
+
+const APPLY: &str = "{ at = '0s', do = 'apply', operations = ['put a colour=red size=1', 'put b size=?'] }";
+const RESTART: &str = "{ after = 1, do = 'restart', node = 'db' }";
+const ROLLBACK: &str =
+    "{ after = 1, do = 'upgrade', node = 'db' }, { after = 2, wait = '1s', do = 'upgrade', node = 'db', back = true }";
+
+/// A shell script that draws 12 operations, of which the fifth is the only one with a colour.
+const GENERATOR: &str = r#"read -r field; for n in $(seq 12); do
+    echo "put r$((SEED % 100 + n)) $field=$n weight=?$([ $n != 5 ] || echo ' colour=red')"; done"#;
+
+/// A system file with these switches of the server, and further lines for its invariant.
+fn system(switches: &str, more: &str) -> String {
+    format!(
+        "[node.db]\ncommand = '/here/keeper records {switches}'\nupgrade = 'RELEASE=new /here/keeper records {switches}'\n\
+         [admin.compact]\ncommand = './keeper compact $NODE'\n\
+         [workload.operations]\napply = './keeper apply $NODE'\ngenerate = 'sh generate.sh'\n\
+         learn = './keeper fields $NODE >&2 && echo size'\n\
+         [run]\nrecovery = '3s'\nfaults = ['kill', 'restart', 'power-loss', 'upgrade']\n\
+         [invariant.state]\ncommand = './keeper fields $NODE'\nholds = 'survives'\n{more}"
+    )
+}
+
+fn project(system: &str) -> Folder {
+    let folder = Folder::new(system);
+    folder.write("generate.sh", GENERATOR);
+    folder
+}
+
+/// The steps that begin an operation of two fields, and kill the server at an event.
+fn interrupted(event: &str) -> String {
+    format!(
+        "{APPLY}, {{ after = 1, do = 'begin', operation = 'put a size=? weight=?' }}, \
+         {{ after = 2, on = {{ {event} }}, within = '1s', do = 'await' }}, {{ after = 3, do = 'kill', node = 'db' }}"
+    )
+}
+
+#[test]
+fn a_field_that_a_restart_a_rollback_or_an_admin_command_loses_is_found() {
+    let folder = Folder::new("");
+    for (switch, steps, shown) in [
+        ("restart", RESTART, "- colour a red"),
+        ("rollback", ROLLBACK, "fingerprint: survives/lost/state: size"),
+        ("compact", "{ after = 1, do = 'admin', name = 'compact' }", "- size a 1"),
+        ("lazy", "{ after = 1, do = 'power-loss', node = 'db', disk = 'posix' }", "survives/lost/state: colour"),
+    ] {
+        folder.expect(&system(switch, ""), &format!("{APPLY}, {steps}"), 1, shown);
+        folder.expect(&system("", ""), &format!("{APPLY}, {steps}"), 0, "`survives` checked 1 state");
+    }
+}
+
+#[test]
+fn a_crash_must_leave_all_of_an_operation_or_nothing() {
+    let (folder, at_write) = (Folder::new(""), interrupted("fact = 'file-written'"));
+    folder.expect(&system("halves", ""), &at_write, 1, "fingerprint: survives/half-done/state: weight");
+    // The values are random, so only the control knows the state after the operation.
+    for event in ["fact = 'message-received'", "fact = 'file-written'", "fact = 'file-written', nth = 9"] {
+        folder.expect(&system("", ""), &interrupted(event), 0, "`survives` checked 1 state");
+    }
+    let excused = system("halves", "").replace("[run]", "not-atomic = 'put *=* *=*'\n[run]");
+    folder.expect(&excused, &at_write, 0, "`not-atomic` names it");
+    // An operation that was acknowledged before the crash must stay, whether it is atomic or not.
+    let late = interrupted("fact = 'file-written', nth = 9").replace("size=? ", "colour=blue ");
+    folder.expect(&excused.replace("halves", "restart"), &late.replace("colour=red ", ""), 1, "- colour a blue");
+}
+
+#[test]
+fn deadlines_ignored_lines_and_admin_tables_excuse_only_their_own_lines() {
+    let folder = Folder::new("");
+    let expiring = |seconds| {
+        let apply = APPLY.replace("'put b size=?'", &format!("'put b size=2', 'expire a {seconds}'"));
+        format!("{apply}, {}", RESTART.replace("do =", "wait = '2s', do ="))
+    };
+    folder.expect(&system("restart", ""), &expiring(1), 0, "`survives` checked");
+    folder.expect(&system("restart", ""), &expiring(100), 1, "survives/lost/state: colour");
+    let steps = format!("{APPLY}, {RESTART}");
+    folder.expect(&system("restart", "ignore = 'colour *'"), &steps, 0, "lines `colour` of the invariant `state`");
+    folder.expect(&system("restart", "ignore = ['colour b *', 'size *']"), &steps, 1, "- colour a red");
+    let changing = system("compact restart", "").replace("compact $NODE'", "compact $NODE'\nchanges-state = true");
+    let compact = format!("{APPLY}, {{ after = 1, do = 'admin', name = 'compact' }}");
+    folder.expect(&changing, &compact, 0, "it has `changes-state`");
+    let then = "{ after = 2, do = 'read-state' }, { after = 3, do = 'restart', node = 'db' }";
+    folder.expect(&changing, &format!("{compact}, {then}"), 1, "- colour a red");
+}
+
+#[test]
+fn a_run_goes_on_after_a_known_difference() {
+    let folder = Folder::new("");
+    let known = |switches, entry| system(switches, "").replace("[run]", &format!("[run]\nknown = '{entry}'"));
+    let steps = format!(
+        "{APPLY}, {RESTART}, {{ after = 2, do = 'compare-state' }}, {{ after = 3, do = 'admin', name = 'compact' }}"
+    );
+    for entry in ["state: colour", "state: colour when restart"] {
+        folder.expect(&known("restart compact", entry), &steps, 1, "fingerprint: survives/lost/state: size");
+    }
+    folder.expect(&known("restart", "state: colour when kill"), &steps, 1, "fingerprint: survives/lost/state: colour");
+    let (status, text) =
+        project(&known("restart", "state: colour")).run(&["run", "system.toml", "faults", "--seeds", "1..3"]);
+    assert!(status == 0 && text.contains("known failure: survives/lost/state: colour ("), "{text}");
+}
+
+#[test]
+fn operations_that_test_nothing_do_not_pass() {
+    let many = format!("{{ at = '0s', do = 'apply', operations = {:?} }}, {RESTART}", ["put a size=1"; 10]);
+    for (from, to, message) in [
+        ("./keeper apply $NODE", "true", "10 operations never changed a line"),
+        ("./keeper apply $NODE", "echo no access; false", "`apply` never succeeded: no access"),
+        ("command = './keeper fields $NODE'", "command = 'echo fixed line'", "never changed a line"),
+        ("command = './keeper fields $NODE'", "command = 'false'", "before any fault, the invariant `state`"),
+        ("holds = 'survives'", "holds = 'survives'\nignore = '*'", "never changed a line"),
+    ] {
+        Folder::new("").expect(&system("restart", "").replace(from, to), &many, 3, message);
+    }
+    let objecting = system("", "").replace("./keeper apply $NODE", "echo two answers; exit 99");
+    Folder::new("").expect(&objecting, &many, 1, "fingerprint: invariants/objection/apply: two answers");
+}
+
+#[test]
+fn the_state_of_other_clients_survives_too() {
+    let system = |switch: &str, state: &str| {
+        format!(
+            "[node.db]\ncommand = '/here/keeper serve log {switch}'\n\
+             [client]\nwrite = './keeper set db $KEY $VALUE'\nread = './keeper get db $KEY'\nevery = '50ms'\n\
+             [invariant.state]\ncommand = '{state}'\nholds = 'survives'\n[run]\ntime = '6s'\nrecovery = '3s'\n"
+        )
+    };
+    let (folder, dump) = (Folder::new(""), "./keeper dump $NODE");
+    let steps = format!("{{ at = '1s', do = 'read-state' }}, {RESTART}, {{ after = 2, do = 'compare-state' }}");
+    folder.expect(&system("", dump), &steps, 0, "`survives` checked 1 state");
+    // No client asks for the key that this server invents.
+    folder.expect(&system("--invents", dump), &steps, 1, "+ ghost ghost");
+    folder.expect(&system("", "date +now%N"), &steps, 3, "keeps changing while the clients stand still");
+}
+
+#[test]
+fn copies_are_compared_line_by_line() {
+    // The two servers know nothing of each other.
+    let two = system("", "").replace("[node.db]", "[node.db]\ncount = 2");
+    let equal = two.replace("'survives'", "['survives', 'equal-at-rest']");
+    Folder::new("").expect(&equal, APPLY, 1, "`state` of db-2 differs from the copy on db-1: - colour a red");
+    Folder::new("").expect(&two, &format!("{APPLY}, {}", RESTART.replace("db", "db-1")), 0, "checked 2 states");
+}
+
+#[test]
+fn random_plans_find_each_switch_and_pass_the_sound_server() {
+    for (switch, scenario, seeds, fingerprint) in [
+        ("restart", "faults", "1..4", "survives/lost/state: colour"),
+        ("rollback", "upgrade-rollback", "1..4", "survives/lost/state: size"),
+        ("halves", "faults", "1..40", "survives/half-done/state: "),
+    ] {
+        let arguments = ["run", "system.toml", scenario, "--seeds", seeds, "--fail-fast", "--jobs", "1"];
+        let (status, text) = project(&system(switch, "")).run(&arguments);
+        assert!(status == 1 && text.contains(&format!("fingerprint: {fingerprint}")), "{switch}: {text}");
+    }
+    let (status, text) = project(&system("", "")).run(&["run", "system.toml", "--seeds", "1..12"]);
+    assert!(status == 0 && !text.contains("not checked") && text.contains("`survives` checked"), "{text}");
+}
+
+#[test]
+fn a_failure_shrinks_to_its_operation_and_its_fix_needs_the_check() {
+    let folder = project(&system("restart", ""));
+    folder.run(&["run", "system.toml", "faults", "--seed", "1"]);
+    let (_, text) = folder.run(&["shrink", "target/reenact/faults-1.toml", "-o", "target/small.toml"]);
+    let operations: Vec<&str> = text.lines().filter(|line| line.contains("\"put ")).collect();
+    assert!(operations.len() == 1 && operations[0].contains("colour=red"), "{text}");
+    // The script is valid for a shell, and has that operation.
+    let script = text.lines().skip_while(|line| !line.contains("as a script")).skip(1);
+    let script: Vec<&str> = script.take_while(|line| line.starts_with("    ")).collect();
+    let is_valid = Command::new("sh").args(["-nc", &script.join("\n")]).status().is_ok_and(|status| status.success());
+    assert!(is_valid && script.iter().any(|line| line.contains("apply 'put r")), "{text}");
+    let known = system("restart", "").replace("[run]", "[run]\nknown = 'colour'");
+    for (file, wanted, shown) in [
+        (system("", ""), 0, "0 of 2 seeds fail"),
+        (system("restart", ""), 1, "2 of 2 seeds fail"),
+        (system("restart", "ignore = 'colour *'"), 3, "newly excused lines `colour`"),
+        (known, 3, "`known` accepts it"),
+    ] {
+        folder.write("system.toml", &file);
+        let (status, text) = folder.run(&["replay", "target/small.toml", "--system", "system.toml", "--seeds", "1..2"]);
+        assert!(status == wanted && one_line(&text).contains(shown), "{file}\n{text}");
+    }
+}
+
+#[test]
+fn files_give_the_same_operations_however_they_were_saved() {
+    let of_files = system("", "").replace("generate = 'sh generate.sh'", "files = 'ops/*.txt'\navoid = '* slow=*'");
+    let folder = Folder::new(&of_files.replace("learn =", "# learn ="));
+    let plan = |text: &[u8]| {
+        std::fs::create_dir_all(folder.path("ops"))
+            .and_then(|()| std::fs::write(folder.path("ops/a.txt"), text))
+            .expect("the folder is writable");
+        folder.run(&["plan", "system.toml", "--seed", "1"])
+    };
+    let clean = plan(b"put a size=1\nput b size=2\n");
+    assert!(clean.0 == 0 && clean.1.contains("\"put b size=2\""), "{clean:?}");
+    assert_eq!(plan("\u{feff}# Sizes\r\n\r\n put a size=1 \r\nput c slow=1\r\nput b size=2".as_bytes()), clean);
+    for (text, message) in [
+        (&b"# none\n"[..], "ops/a.txt has no operation"),
+        (b"put a\nput \xe9\n", "ops/a.txt:2: the file is not text in UTF-8"),
+        (b"p\0u\0t\0", "ops/a.txt:1: the line has a zero byte"),
+        (&b"put a\n".repeat(20_001), "more than 20000 operations"),
+    ] {
+        let (status, output) = plan(text);
+        assert!(status == 3 && output.contains(message), "{message}: {status}: {output}");
+    }
+}
+
+#[test]
+fn a_generator_that_fails_gives_no_verdict() {
+    for (from, to, message) in [
+        ("sh generate.sh", "echo no words >&2; false", "`generate` fails: no words"),
+        ("sh generate.sh", "true", "the output of `generate` has no operation"),
+        ("echo size", "echo no schema; false", "`learn` fails: no schema"),
+    ] {
+        let (status, text) = project(&system("", "").replace(from, to)).run(&["run", "system.toml", "--seeds", "1..2"]);
+        assert!(status == 3 && one_line(&text).contains(message), "{text}");
+    }
+}
