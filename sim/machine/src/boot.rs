@@ -139,7 +139,7 @@ impl Machine {
         let real_etc = root::make(here, true).tried("make the file system of the machine")?;
         let system = Path::new(SYSTEM);
         fs::write(system.join("shim"), shim::IMAGE).tried("write the shim")?;
-        for name in ["notes", "output"] {
+        for name in ["notes", "output", "errors"] {
             // Programs of every user write to them.
             let file = File::create(system.join(name)).tried("make the files of the machine")?;
             file.set_permissions(Permissions::from_mode(0o666)).tried("make the files of the machine")?;
@@ -151,6 +151,7 @@ impl Machine {
         memory.processor().features = processor::words();
         let device = |path| fs::metadata(path).map(|file| file.dev()).tried("read a file's inode");
         (memory.outside().proc, memory.outside().made) = (device(REAL_PROC)?, device(root::MADE)?);
+        memory.outside().errors = fs::metadata(system.join("errors")).tried("read a file's inode")?.ino();
         isolate::allow_descriptors().tried("raise the limit of open files")?;
         isolate::settle().tried("choose a processor")?;
         Ok(Self { memory, real_etc, owners: Vec::new() })
@@ -167,7 +168,7 @@ impl Machine {
     pub fn boot(&mut self, program: &Program, options: BootOptions) -> Result<Boot, MachineError> {
         let settings = settings(&options)?;
         const PID: u32 = 10;
-        File::create(Path::new(SYSTEM).join("output")).tried("empty the output")?;
+        File::create(Path::new(SYSTEM).join("errors")).tried("empty the output")?;
         root::clear().tried("empty the folders that lose their files")?;
         self.memory.clear_turns();
         self.memory.net().used = 0;
@@ -209,7 +210,7 @@ impl Machine {
     fn finish(&mut self, status: ExitStatus) -> Boot {
         let record = record::read(self.memory.record());
         // The shim prints there if it fails.
-        let mut output = fs::read_to_string(Path::new(SYSTEM).join("output")).unwrap_or_default();
+        let mut output = fs::read_to_string(Path::new(SYSTEM).join("errors")).unwrap_or_default();
         for entry in &record {
             if let Operation::Output { text, .. } = &entry.operation {
                 output.push_str(text);

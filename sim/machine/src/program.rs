@@ -90,7 +90,7 @@ impl Program {
         let open =
             |name| OpenOptions::new().read(true).write(true).open(system.join(name)).tried("open a standard stream");
         let mut command = self.command(Path::new(DISK));
-        command.stdin(open(input)?).stdout(open("output")?).stderr(open("output")?);
+        command.stdin(open(input)?).stdout(open("output")?).stderr(open("errors")?);
         // Docker sets no locale, and an image may lack this one.
         if view.as_ref().is_some_and(View::has_root) && self.environment.iter().all(|(name, _)| name != "LANG") {
             command.env_remove("LANG");

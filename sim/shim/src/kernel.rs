@@ -163,7 +163,7 @@ pub struct Settings {
     pub system: u64,
     /// The inode of the file whose writes become notes in the record.
     pub notes: u64,
-    /// The inode of the file that is standard output and standard error.
+    /// The inode of the file that is standard output.
     pub output: u64,
     /// The inode of `/dev/random` and `/dev/urandom`.
     pub random: u64,

@@ -151,9 +151,9 @@ pub fn make(folder: &Path, name: &str) -> io::Result<()> {
         symlink(target, folder.join(name))?;
     }
     // Scripts in containers write to the log in this way.
-    ["1/fd/1", "1/fd/2"]
+    [("1/fd/1", "output"), ("1/fd/2", "errors")]
         .into_iter()
-        .try_for_each(|name| symlink(Path::new(SYSTEM).join("output"), folder.join(name)))?;
+        .try_for_each(|(name, file)| symlink(Path::new(SYSTEM).join(file), folder.join(name)))?;
     boot(folder, 0, EPOCH_NS)
 }
 

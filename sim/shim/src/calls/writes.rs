@@ -31,14 +31,20 @@ fn write_at(task: &mut Task, fd: Fd, buffers: Buffers, offset: Option<usize>, fl
         return net::send(task, socket, buffers, 0, Bytes::ZERO);
     }
     let stat = real::fstat(fd)?;
-    for (inode, kind) in [(task.kernel.settings.notes, Kind::Note), (task.kernel.settings.output, Kind::Output)] {
-        if record::is_special(task, &stat, inode) {
-            maps::record_changes(task);
-            buffers.parts().try_for_each(|part| record::push_from(task, kind, [fd.0 as u64, 0, 0], &[part]))?;
-            // A note may be a failure, which ends the run at this moment.
-            task.kernel.pace.has_news |= kind == Kind::Note && task.kernel.settings.cluster;
-            return Ok(buffers.length());
-        }
+    // The file tells the stream, because a shell moves descriptors for `>&2` and `2>&1`.
+    let settings = &task.kernel.settings;
+    let special = match () {
+        () if stat.st_dev != settings.system => None,
+        () if stat.st_ino == settings.notes => Some((Kind::Note, fd.0 as u64)),
+        () if stat.st_ino == settings.output => Some((Kind::Output, 1)),
+        () => (stat.st_ino == task.outside.errors).then_some((Kind::Output, 2)),
+    };
+    if let Some((kind, stream)) = special {
+        maps::record_changes(task);
+        buffers.parts().try_for_each(|part| record::push_from(task, kind, [stream, 0, 0], &[part]))?;
+        // A note may be a failure, which ends the run at this moment.
+        task.kernel.pace.has_news |= kind == Kind::Note && task.kernel.settings.cluster;
+        return Ok(buffers.length());
     }
     if stat.is(S_IFSOCK) {
         return if offset.is_none() { unix::send(task, fd, buffers, 0, Msghdr::ZERO) } else { Err(ESPIPE) };

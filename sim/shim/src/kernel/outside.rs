@@ -25,6 +25,8 @@ pub struct Outside {
     pub proc: u64,
     /// The device number of the file system with `/etc`, `/proc` and `/sys`.
     pub made: u64,
+    /// The real inode of the file that is standard error.
+    pub errors: u64,
     /// The soft and hard limits of each process, by position.
     pub(crate) limits: [[[usize; 2]; RLIM_NLIMITS]; PROCESSES],
     /// For a host whose programs see the times of the real files: that host, the real time at which its run began,

@@ -47,7 +47,7 @@ pub enum Kind {
     Fault,
     /// A program wrote a note for the harness. The text.
     Note,
-    /// A program wrote to standard output or standard error. The descriptor; the text.
+    /// A program wrote to standard output or standard error. 1 or 2, for the stream; the text.
     Output,
     /// A program made a call that the machine does not have, and got an error. The number, two
     /// arguments.
