@@ -23,8 +23,9 @@ def keys() -> dict[str, Any]:
 
 
 def put() -> dict[str, Any]:
-    value = random.choice([{"value": f"v{random.randrange(99)}"}] * 6 + [{"value": "x" * 5000}, {"ignore_value": True}])
-    lease = random.choice([{}, {}, {"lease": random.choice(LEASES)}, {"ignore_lease": True}])
+    rare: list[dict[str, Any]] = [{"value": "x" * 5000}, {"ignore_value": True}]
+    value = random.choice([*[{"value": f"v{random.randrange(99)}"}] * 6, *rare])
+    lease: dict[str, Any] = random.choice([{}, {}, {"lease": random.choice(LEASES)}, {"ignore_lease": True}])
     return {"key": random.choice(KEYS), **value, **lease}
 
 
@@ -34,7 +35,12 @@ def transaction(depth: int = 0) -> dict[str, Any]:
         kinds += [("request_txn", lambda: transaction(depth + 1))] * (depth < 2)
         return [{name: draw()} for name, draw in random.choices(kinds, k=random.randrange(4))]
 
-    test = {**keys(), "target": "VERSION", "result": random.choice(["EQUAL", "GREATER"]), "version": random.randrange(3)}
+    test = {
+        **keys(),
+        "target": "VERSION",
+        "result": random.choice(["EQUAL", "GREATER"]),
+        "version": random.randrange(3),
+    }
     return {"compare": [test], "success": branch(), "failure": branch()}
 
 

@@ -23,7 +23,9 @@ for entry in ask(NODE, "kv/range", **EVERYTHING).get("kvs", []):
     name, value, lease = decode(entry["key"]), decode(entry.get("value", "")), entry.get("lease", "none")
     shown = value if len(value) < 100 else f"{len(value)} bytes, {binascii.crc32(value.encode()):08x}"
     print("key", name, json.dumps(shown), "lease", lease, deadlines.get(lease, ""))
-    print("revisions", name, entry["create_revision"], entry["mod_revision"], entry["version"], deadlines.get(lease, ""))
+    print(
+        "revisions", name, entry["create_revision"], entry["mod_revision"], entry["version"], deadlines.get(lease, "")
+    )
 
 for user in ask(NODE, "auth/user/list").get("users", []):
     print("user", user, *ask(NODE, "auth/user/get", name=user).get("roles", []))

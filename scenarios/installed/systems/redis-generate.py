@@ -27,7 +27,7 @@ NAMES = ["a", "b"]
 # Some of these make a collection leave its compact encoding, or span several blocks of a disk.
 TEXTS = [*NAMES * 3, "c", '""', "1", "-7", "0.5", "007", str(2**63 - 1), "@70*x", "@9000*y", r"\x00\xff\r\n"]
 # The description calls ranges, ids and the like a string. These are the forms that the manual uses.
-MARKS = "* $ > - + 0 0-0 1-1 2-0 3-* 5-5 9-1 (1 [a (c -inf +inf i8 u4 #1 2".split()
+MARKS = "* $ > - + 0 0-0 1-1 2-0 3-* 5-5 9-1 (1 [a (c -inf +inf i8 u4 #1 2".split()  # noqa: SIM905
 TIMES = [f"@{unit}{by * second:+}" for unit, second in (("s", 1), ("ms", 1000)) for by in (-1, 1, 2, 10**6)]
 POOLS = {
     "integer": SMALL * 2 + EXTREME,
@@ -50,7 +50,7 @@ class Word(str):
 
 
 class Dice:
-    """Draws commands for some groups of commands, such as `hash`. Each group has two keys, which begin with `prefix`."""
+    """Draws commands for some groups of commands, such as `hash`. The two keys of each begin with `prefix`."""
 
     def __init__(self, random: Random, book: Book, groups: list[str], prefix: str = "") -> None:
         self.random, self.book, self.groups, self.prefix = random, book, groups, prefix
@@ -115,7 +115,7 @@ class Dice:
 
     def of_others(self, name: str) -> list[str]:
         """The values that another command of the group has accepted for an argument with this name."""
-        return self.by_name.get((self.spec["group"], name), [])
+        return list(self.by_name.get((self.spec["group"], name), []))
 
 
 def tree(argument: list[Any]) -> Described:
@@ -197,7 +197,9 @@ def learn() -> None:
             names = [name for name in names if book[name]["group"] == group or random.random() < 0.1]
             names += [name for name in names if "write" in book[name]["flags"]] * 3
             # Later passes go to the commands that have not worked yet, and to those that make the data for them.
-            wanted = [it for it in names if "denyoom" in book[it]["flags"] or "works" not in book[it] or random.random() < 0.2]
+            wanted = [
+                it for it in names if "denyoom" in book[it]["flags"] or "works" not in book[it] or random.random() < 0.2
+            ]
             names = wanted if wanted and turn >= PASSES // 3 else names
             for name in random.choices(names, k=2 * len(names)):
                 words = Dice(random, book, [group]).command(name, is_learning=True)

@@ -114,7 +114,7 @@ def main() -> None:
     [libraries] = link.many([["FUNCTION", "LIST", "WITHCODE"]])
     for library in map(pairs, [] if isinstance(libraries, Error) else libraries):
         print("library", short(library["library_name"]), short(library["library_code"]))
-    databases = [name[2:] for name in facts if name.startswith("db")]
+    databases = [name[2:] for name in facts if name.startswith("db") and name[2:].isdigit()]
     sys.stdout.write("".join([f"{line}\n" for database in databases for line in lines(link, database)]))
 
 

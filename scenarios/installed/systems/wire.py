@@ -43,7 +43,9 @@ class Link:
         self.file = self.socket.makefile("rb", 1 << 16)
 
     def send(self, commands: Sequence[Sequence[object]]) -> None:
-        parts = [f"*{len(it)}\r\n" + "".join([f"${len(word)}\r\n{word}\r\n" for word in map(str, it)]) for it in commands]
+        parts = [
+            f"*{len(it)}\r\n" + "".join([f"${len(word)}\r\n{word}\r\n" for word in map(str, it)]) for it in commands
+        ]
         self.socket.sendall("".join(parts).encode("latin-1"))
 
     def answer(self) -> Any:

@@ -13,6 +13,9 @@ use crate::{facts::Change, last_words::shown};
 /// Stands before the deadline of a line.
 const UNTIL: &str = " until=";
 
+/// The earliest deadline, in 2001. Dumps print `-1` or `0` for lines that have none.
+const UNTIL_MIN: f64 = 1e9;
+
 /// The longest kind. A line without spaces is one word.
 const KIND_MAX: usize = 40;
 
@@ -59,6 +62,7 @@ impl Lines {
         for line in text.lines().map(|line| line.trim_end_matches('\r')).filter(|line| !line.trim().is_empty()) {
             let deadline = line.rsplit_once(UNTIL).and_then(|(text, until)| Some((text, until.parse().ok()?)));
             let (line, until) = deadline.unwrap_or((line, f64::INFINITY));
+            let until = if until >= UNTIL_MIN { until } else { f64::INFINITY };
             if ignore.iter().any(|pattern| path_matches(pattern, line)) {
                 ignored.insert(kind(line));
                 continue;
@@ -71,6 +75,11 @@ impl Lines {
 
     pub fn count(&self) -> u64 {
         self.0.values().map(|line| line.count).sum()
+    }
+
+    /// Whether a line must still be there at this time.
+    pub fn has_any_after(&self, now: f64) -> bool {
+        self.0.values().any(|line| line.until > now)
     }
 
     /// Whether both have the same lines, whatever their deadlines are.
@@ -185,11 +194,11 @@ fn key(line: &str) -> &str {
 mod tests {
     use super::*;
 
-    /// Returns the differences at the time 100, as `HOW KIND`. A comma stands for the end of a line.
+    /// Returns the differences at the time 2000000100, as `HOW KIND`. A comma stands for the end of a line.
     fn differences(allowed: &[&str], found: &str) -> String {
         let parse = |text: &str| Lines::parse(&text.replace(", ", "\r\n"), &["idle *".to_owned()]).0;
         let allowed: Vec<Lines> = allowed.iter().map(|text| parse(text)).collect();
-        let leeway = Leeway { now: 100.0, keys: &["key known".to_owned()].into() };
+        let leeway = Leeway { now: 2_000_000_100.0, keys: &["key known".to_owned()].into() };
         let all = parse(found).differences(&allowed.iter().collect::<Vec<_>>(), leeway);
         all.iter().map(|it| format!("{} {}", it.how.as_str(), it.kind)).collect::<Vec<_>>().join(", ")
     }
@@ -205,11 +214,12 @@ mod tests {
             ("k17 v", "", "lost #"),
             ("idle a 1", "idle a 2", ""),
             ("key known 1", "key known 2", ""),
-            ("key a 1 until=99.5", "", ""),
-            ("key a 1 until=101", "", "lost key"),
-            ("key a 1 until=101", "key a 1 until=300", ""),
-            ("key a 1 until=99", "key a 2", "changed key"),
+            ("key a 1 until=2000000099.5", "", ""),
+            ("key a 1 until=2000000101", "", "lost key"),
+            ("key a 1 until=2000000101", "key a 1 until=2000000300", ""),
+            ("key a 1 until=2000000099", "key a 2", "changed key"),
             ("key a until=never", "", "lost key"),
+            ("key a until=-1, key b until=0, key c until=nan", "", "lost key, lost key, lost key"),
         ] {
             assert_eq!(differences(&[before], after), wanted, "{before} -> {after}");
         }

@@ -90,7 +90,7 @@ pub fn play(world: &mut World<'_>, props: Props<'_>) -> Result<Option<Failure>, 
     let failure = recovery::recover(world, props)?;
     last_calls::call_the_rest(world)?;
     last_start::watch(world)?;
-    survival::report_deferred(world)?;
+    survival::look_last(world)?;
     Ok(failure)
 }
 

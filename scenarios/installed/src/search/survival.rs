@@ -167,6 +167,9 @@ impl Rounds<'_, '_, '_> {
         let begun = self.chain.then(action);
         kind.into_iter().for_each(|kind| self.interrupt(begun, kind));
         self.chain.work(0);
+        if self.chain.draw.settings.operator.admins[admin].changes_state {
+            self.chain.then(Action::ReadState {});
+        }
     }
 
     /// Moves machines to the other release, or back. Releases that work together may stay mixed for a round.

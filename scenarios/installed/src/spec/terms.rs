@@ -204,6 +204,9 @@ terms! {
             "the state after some faults: a check ended before all machines gave the right answers",
         FailedApply "failed-apply" "the state after some operations: `apply` failed, or a fault came before it was read",
         UnknownResult "unknown-result" "the state after a crash in an operation that also fails without the crash",
+        ExpiredLines "expired-lines"
+            "some lines of `{0}`: they were missing before their deadlines, which passed within the time of recovery",
+        NoText "no-text" "bytes of `{0}` that are not UTF-8: they all look alike, so print them in hexadecimal",
         StateOfNewDisk "state-of-new-disk" "`{0}` of a machine with a new disk: the copies had differed before",
         WorkloadAfterLoss "workload-after-loss"
             "the workload after `{0}`, in runs whose copies did not agree before the faults ended",

@@ -12,6 +12,7 @@ use harness::{
 
 use crate::spec::{
     Installed,
+    operator::State,
     steps::{Action, Kind},
 };
 
@@ -24,8 +25,7 @@ pub fn of(plan: &Plan<Installed>) -> Vec<String> {
     let count: usize = plan.steps.iter().map(|step| step.action.operations().len()).sum();
     let operator = plan.setup.settings().operator;
     let Some(table) = operator.operations.filter(|_| (1..=OPERATIONS_MAX).contains(&count)) else { return Vec::new() };
-    let states: Vec<String> =
-        operator.states.iter().map(|it| format!("sh -c {}", quoted(&it.invariant.command.text))).collect();
+    let states: Vec<String> = operator.states.iter().map(reading).collect();
     let (mut body, mut is_disturbed, mut asks) = (Vec::new(), false, false);
     for step in &plan.steps {
         if let When::At(wait) | When::After { wait, .. } = step.when
@@ -61,6 +61,20 @@ pub fn of(plan: &Plan<Installed>) -> Vec<String> {
         head.insert(0, "# In the plan, a crash interrupts an operation. This script lets each one end.".to_owned());
     }
     [head, body].concat().iter().flat_map(|lines| lines.lines().map(str::to_owned)).collect()
+}
+
+/// The command that prints a state without its deadlines, and without the lines of `ignore`.
+fn reading(state: &State) -> String {
+    let mut edits = "s/ until=[-.0-9]*$//".to_owned();
+    for pattern in &state.ignore {
+        let escaped = pattern.chars().map(|character| match character {
+            '*' => ".*".to_owned(),
+            '.' | '[' | '\\' | '^' | '$' | '/' => format!("\\{character}"),
+            _ => character.to_string(),
+        });
+        edits += &format!("; /^{}$/d", escaped.collect::<String>());
+    }
+    format!("sh -c {} | sed {}", quoted(&state.invariant.command.text), quoted(&edits))
 }
 
 /// The request to a person to carry out a step.

@@ -49,7 +49,33 @@ fn a_field_that_a_restart_a_rollback_or_an_admin_command_loses_is_found() {
         ("lazy", "{ after = 1, do = 'power-loss', node = 'db', disk = 'posix' }", "survives/lost/state: colour"),
     ] {
         folder.expect(&system(switch, ""), &format!("{APPLY}, {steps}"), 1, shown);
-        folder.expect(&system("", ""), &format!("{APPLY}, {steps}"), 0, "`survives` checked 1 state");
+        folder.expect(&system("", ""), &format!("{APPLY}, {steps}"), 0, "`survives` checked");
+    }
+}
+
+#[test]
+fn a_start_that_goes_wrong_later_or_for_ever_is_found() {
+    let steps = format!("{APPLY}, {RESTART}, {{ after = 2, do = 'compare-state' }}");
+    for (second_start, shown) in [
+        ("(sleep 1; /here/keeper compact db) &", "survives/lost/state: size"),
+        ("exit 1;", "fingerprint: comes-back/"),
+        ("exec timeout 2 /here/keeper records restart;", "survives/lost/state: colour"),
+    ] {
+        let command = format!("restart = 'always'\ncommand = 'if [ -e records ]; then {second_start} fi; exec /here/");
+        Folder::new("").expect(&system("compact", "").replace("command = '/here/", &command), &steps, 1, shown);
+    }
+}
+
+#[test]
+fn only_text_on_the_standard_output_is_a_state() {
+    let steps = format!("{APPLY}, {RESTART}");
+    for (more, status, shown) in [
+        ("echo $(date +%N) >&2; echo $(date +%N) >/dev/stderr", 0, "`survives` checked"),
+        ("ls /none$(date +%N) 2>&1 || true", 1, "survives/"),
+        ("printf \"byte \\376\"", 0, "bytes of `state` that are not UTF-8"),
+    ] {
+        let system = system("", "").replace("fields $NODE'", &format!("fields $NODE; {more}'"));
+        Folder::new("").expect(&system, &steps, status, shown);
     }
 }
 
@@ -59,8 +85,14 @@ fn a_crash_must_leave_all_of_an_operation_or_nothing() {
     folder.expect(&system("halves", ""), &at_write, 1, "fingerprint: survives/half-done/state: weight");
     // The values are random, so only the control knows the state after the operation.
     for event in ["fact = 'message-received'", "fact = 'file-written'", "fact = 'file-written', nth = 9"] {
-        folder.expect(&system("", ""), &interrupted(event), 0, "`survives` checked 1 state");
+        folder.expect(&system("", ""), &interrupted(event), 0, "`survives` checked");
     }
+    let in_two = |switches| {
+        let other = "[invariant.other]\ncommand = './keeper fields $NODE | sed /^size/d'\nholds = 'survives'";
+        system(switches, other).replace("fields $NODE'", "fields $NODE | sed /^weight/d'")
+    };
+    folder.expect(&in_two("halves"), &at_write, 1, "fingerprint: survives/half-done/other: weight");
+    folder.expect(&in_two(""), &at_write, 0, "`survives` checked");
     let excused = system("halves", "").replace("[run]", "not-atomic = 'put *=* *=*'\n[run]");
     folder.expect(&excused, &at_write, 0, "`not-atomic` names it");
     // An operation that was acknowledged before the crash must stay, whether it is atomic or not.
@@ -76,6 +108,7 @@ fn deadlines_ignored_lines_and_admin_tables_excuse_only_their_own_lines() {
         format!("{apply}, {}", RESTART.replace("do =", "wait = '2s', do ="))
     };
     folder.expect(&system("restart", ""), &expiring(1), 0, "`survives` checked");
+    folder.expect(&system("restart", ""), &expiring(4), 0, "they were missing before their deadlines");
     folder.expect(&system("restart", ""), &expiring(100), 1, "survives/lost/state: colour");
     let steps = format!("{APPLY}, {RESTART}");
     folder.expect(&system("restart", "ignore = 'colour *'"), &steps, 0, "lines `colour` of the invariant `state`");
@@ -142,7 +175,7 @@ fn copies_are_compared_line_by_line() {
     let two = system("", "").replace("[node.db]", "[node.db]\ncount = 2");
     let equal = two.replace("'survives'", "['survives', 'equal-at-rest']");
     Folder::new("").expect(&equal, APPLY, 1, "`state` of db-2 differs from the copy on db-1: - colour a red");
-    Folder::new("").expect(&two, &format!("{APPLY}, {}", RESTART.replace("db", "db-1")), 0, "checked 2 states");
+    Folder::new("").expect(&two, &format!("{APPLY}, {}", RESTART.replace("db", "db-1")), 0, "checked 4 states");
 }
 
 #[test]
@@ -156,6 +189,10 @@ fn random_plans_find_each_switch_and_pass_the_sound_server() {
         let (status, text) = project(&system(switch, "")).run(&arguments);
         assert!(status == 1 && text.contains(&format!("fingerprint: {fingerprint}")), "{switch}: {text}");
     }
+    // Only a new reading after this table can show what the next start loses.
+    let changing = system("", "").replace("compact $NODE'", "compact $NODE'\nchanges-state = true");
+    let (_, plan) = project(&changing).run(&["plan", "system.toml", "compact", "--seed", "1"]);
+    assert!(plan.contains("do = \"read-state\""), "{plan}");
     let (status, text) = project(&system("", "")).run(&["run", "system.toml", "--seeds", "1..12"]);
     assert!(status == 0 && !text.contains("not checked") && text.contains("`survives` checked"), "{text}");
 }
@@ -183,6 +220,16 @@ fn a_failure_shrinks_to_its_operation_and_its_fix_needs_the_check() {
         let (status, text) = folder.run(&["replay", "target/small.toml", "--system", "system.toml", "--seeds", "1..2"]);
         assert!(status == wanted && one_line(&text).contains(shown), "{file}\n{text}");
     }
+}
+
+#[test]
+fn the_script_compares_the_same_lines_as_the_run() {
+    let folder = project(&system("restart", "ignore = 'idle [a].*'"));
+    let (_, text) = folder.run(&["run", "system.toml", "faults", "--seed", "1"]);
+    let state = text.lines().find(|line| line.contains("state() {")).expect("the report has a script");
+    let state = state.replace("./keeper fields $NODE", "echo idle [a].1; echo idle a.2; echo key k until=1.5");
+    let output = Command::new("sh").args(["-c", &format!("{state}; state")]).output().expect("the shell starts");
+    assert_eq!(String::from_utf8_lossy(&output.stdout), "idle a.2\nkey k\n");
 }
 
 #[test]

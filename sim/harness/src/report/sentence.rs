@@ -36,7 +36,9 @@ fn with_property(property: Option<&str>, [check, fingerprint, detail]: [&str; 3]
     match property {
         Some(property) => {
             let at = at.map(|at| format!(", at {at}")).unwrap_or_default();
-            format!("Expected: {}. Instead{at}: {happened}.", property.trim_end_matches('.'))
+            // A full stop would look like a part of the last line of a listing.
+            let end = if happened.contains("\n- ") || happened.contains("\n+ ") { "" } else { "." };
+            format!("Expected: {}. Instead{at}: {happened}{end}", property.trim_end_matches('.'))
         }
         None if check.is_empty() => "The run passed: no checker reported a violation.".to_owned(),
         None => format!("{check}: {happened}."),

@@ -43,8 +43,8 @@ pub struct Survival {
     known_keys: BTreeMap<usize, BTreeSet<String>>,
     /// The fingerprints of the known differences that the run has passed over.
     known: BTreeSet<String>,
-    /// The first difference that is known only with some causes, and its node. The run reports it at its end.
-    deferred: Option<(usize, Fact)>,
+    /// The differences that are known only with some causes, and their nodes, by their fingerprints.
+    deferred: BTreeMap<String, (usize, Fact)>,
     /// The states at the first start.
     first: Vec<Copies>,
     /// Whether a state has differed from the first one after operations.
@@ -70,6 +70,8 @@ pub struct Expected {
     pub events: u64,
     /// The nodes that have lost their disks since.
     pub emptied: BTreeSet<usize>,
+    /// Whether a part of an interrupted operation has shown, so that each difference is a missing part of it.
+    pub has_part: bool,
 }
 
 impl Survival {
@@ -112,12 +114,14 @@ impl Survival {
         self.known.insert(fingerprint);
     }
 
-    pub fn defer(&mut self, node: usize, difference: Fact) {
-        self.deferred.get_or_insert((node, difference));
+    pub fn defer(&mut self, fingerprint: String, node: usize, difference: Fact) {
+        self.deferred.entry(fingerprint).or_insert((node, difference));
     }
 
-    pub fn take_deferred(&mut self) -> Option<(usize, Fact)> {
-        self.deferred.take()
+    /// A run has only one verdict. The seed picks it, so that no difference hides another one in all runs.
+    pub fn take_deferred(&mut self, seed: u64) -> Option<(usize, Fact)> {
+        let position = seed.checked_rem(self.deferred.len() as u64)?;
+        std::mem::take(&mut self.deferred).into_values().nth(position as usize)
     }
 
     /// Adds the copies of the next invariant at the first start.
@@ -192,6 +196,12 @@ impl Survival {
 }
 
 impl Expected {
+    /// The same, with only the allowed states at this position.
+    pub fn only(&self, position: usize) -> Self {
+        let (origin, emptied) = (self.origin.clone(), self.emptied.clone());
+        Self { allowed: vec![self.allowed[position].clone()], origin, emptied, ..*self }
+    }
+
     /// The allowed lines of a node for the invariant at this position. A node with a new disk must have what all copies
     /// had. If those differed, nothing is known about it.
     pub fn of(&self, state: usize, node: usize, are_equal: bool) -> Option<Vec<&Lines>> {

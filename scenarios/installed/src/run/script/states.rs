@@ -77,23 +77,36 @@ pub fn try_out(world: &mut World<'_>) -> Result<(), Stop> {
 /// they must, and if it is as `expected`. Without `expected`, it must have come to rest.
 pub fn settle(world: &mut World<'_>, number: usize, expected: Option<&Expected>) -> Result<Read, Stop> {
     let (state, recovery) = (&world.core.settings.operator.states[number], world.core.system.limits.recovery);
-    let (mut events, mut since_ns, mut pause) = (None, 0, FIRST_PAUSE);
+    let (mut seen, mut disturbed_ns, mut since_ns, mut pause) = (None, 0, 0, FIRST_PAUSE);
     let mut earlier: Option<(Read, u64)> = None;
+    let mut first_wrong_at = None;
     loop {
         await_calm(world)?;
-        if events.replace(self::events(world)) != events {
+        let last = seen.replace((disturbances(world), events(world)));
+        if last.is_none_or(|(last, _)| last != disturbances(world)) {
+            disturbed_ns = world.core.now_ns();
+        }
+        // Each start gets its time, but a program in a crash loop must not put off the verdict for ever.
+        if last != seen && world.core.now_ns() - disturbed_ns <= recovery.0 {
             (since_ns, pause, earlier) = (world.core.now_ns(), FIRST_PAUSE, None);
         }
         let (asked_ns, read) = (world.core.now_ns(), read(world, state)?);
         let waited = Nanos(asked_ns - since_ns);
-        let is_late = waited >= recovery && events == Some(self::events(world));
+        let is_late = waited >= recovery && seen.is_some_and(|(before, _)| before == disturbances(world));
         match read {
             Err((node, why)) if is_late => {
                 return give_up(world, state, (node, &why)).and_then(|()| settle(world, number, expected));
             }
             Err(_) => {}
             Ok(read) => {
-                let findings = findings(world, number, &read, expected);
+                let findings = findings(world, number, (&read.copies, read.now), expected);
+                if !findings.is_empty() {
+                    first_wrong_at.get_or_insert(read.now);
+                } else if let Some(then) = first_wrong_at.take()
+                    && !self::findings(world, number, (&read.copies, then), expected).is_empty()
+                {
+                    world.core.gap(Gap::ExpiredLines.with(&[&state.invariant.name]));
+                }
                 let is_right = findings.is_empty() || waited >= STILL && are_known(&world.core, state, &findings);
                 let changes = earlier.as_ref().map(|(earlier, _)| changes(&read, earlier));
                 let has_rested = earlier.as_ref().is_some_and(|(_, since_ns)| asked_ns >= since_ns + STILL.0);
@@ -116,7 +129,7 @@ pub fn settle(world: &mut World<'_>, number: usize, expected: Option<&Expected>)
 pub fn judge(world: &mut World<'_>, number: usize, read: &Read, expected: Option<&Expected>) -> Result<(), Stop> {
     let state = &world.core.settings.operator.states[number];
     loop {
-        let all = findings(world, number, read, expected);
+        let all = findings(world, number, (&read.copies, read.now), expected);
         if all.is_empty() {
             note_success(world, number, read, expected);
             return Ok(());
@@ -134,7 +147,24 @@ pub fn judge(world: &mut World<'_>, number: usize, read: &Read, expected: Option
 /// The number of faults, starts and admin tables so far.
 pub fn events(world: &World<'_>) -> u64 {
     let starts: u64 = world.core.machines.nodes().map(|node| u64::from(world.core.starts(node))).sum();
-    world.faults.count() + world.survival.admins() + starts
+    disturbances(world) + starts
+}
+
+/// The number of faults and admin tables so far.
+fn disturbances(world: &World<'_>) -> u64 {
+    world.faults.count() + world.survival.admins()
+}
+
+/// Whether a node has the state before an operation in one invariant, and that after it in another one.
+pub fn is_mixed(world: &World<'_>, reads: &[Read], expected: &Expected) -> bool {
+    let wrong_nodes = |at: usize| -> BTreeSet<usize> {
+        let (one, mut all) = (expected.only(at), Vec::new());
+        for (number, read) in reads.iter().enumerate() {
+            all.extend(findings(world, number, (&read.copies, read.now), Some(&one)));
+        }
+        all.iter().map(|finding| finding.node).collect()
+    };
+    reads.len() > 1 && expected.allowed.len() > 1 && !wrong_nodes(0).is_disjoint(&wrong_nodes(1))
 }
 
 /// Whether clients other than the operator change the state in this run.
@@ -148,6 +178,9 @@ pub fn parse(core: &mut Core<'_>, state: &State, answers: &Answers) -> Copies {
     for (node, text) in answers {
         let (lines, ignored) = Lines::parse(text, &state.ignore);
         ignored.iter().for_each(|kind| core.relax(Relaxed::IgnoredLines.with(&[&state.invariant.name, kind])));
+        if text.contains(char::REPLACEMENT_CHARACTER) {
+            core.gap(Gap::NoText.with(&[&state.invariant.name]));
+        }
         copies.insert(*node, lines);
     }
     copies
@@ -236,19 +269,25 @@ fn give_up(world: &mut World<'_>, state: &State, (node, why): (usize, &str)) -> 
     objects(&mut world.core, &state.invariant, node, why)
 }
 
-/// Compares each copy with what it must be, and then the copies with each other.
-fn findings(world: &World<'_>, number: usize, read: &Read, expected: Option<&Expected>) -> Vec<Finding> {
+/// Compares each copy with what it must be, and then the copies with each other. Deadlines up to `now` have passed.
+fn findings(
+    world: &World<'_>,
+    number: usize,
+    (copies, now): (&Copies, f64),
+    expected: Option<&Expected>,
+) -> Vec<Finding> {
     let (state, none) = (&world.core.settings.operator.states[number], BTreeSet::new());
-    let leeway = Leeway { now: read.now, keys: world.survival.known_keys(number).unwrap_or(&none) };
+    let leeway = Leeway { now, keys: world.survival.known_keys(number).unwrap_or(&none) };
     let mut all = Vec::new();
-    for ((node, lines), expected) in read.copies.iter().filter_map(|copy| Some((copy, expected?))) {
+    for ((node, lines), expected) in copies.iter().filter_map(|copy| Some((copy, expected?))) {
         let allowed = expected.of(number, *node, state.has_equal_copies()).unwrap_or_default();
-        let differences = lines.differences(&allowed, leeway);
+        let mut differences = lines.differences(&allowed, leeway);
+        differences.iter_mut().filter(|_| expected.has_part).for_each(|it| it.how = Change::HalfDone);
         all.push(Finding { node: *node, against: expected.origin.clone(), differences });
     }
-    let reference = world.survival.reference().and_then(|node| read.copies.get_key_value(&node));
-    if let Some((first, own)) = reference.or(read.copies.first_key_value()).filter(|_| state.has_equal_copies()) {
-        for (node, lines) in read.copies.iter().filter(|(node, _)| *node != first) {
+    let reference = world.survival.reference().and_then(|node| copies.get_key_value(&node));
+    if let Some((first, own)) = reference.or(copies.first_key_value()).filter(|_| state.has_equal_copies()) {
+        for (node, lines) in copies.iter().filter(|(node, _)| *node != first) {
             let against = format!("the copy on {}", world.core.name(*first));
             all.push(Finding { node: *node, against, differences: lines.differences(&[own], leeway) });
         }
@@ -279,7 +318,7 @@ fn report(world: &mut World<'_>, state: &State, finding: &Finding, alike: &[Diff
     if may_be_known(&without_cause, &fingerprint) {
         world.survival.note_known(fingerprint);
     } else if may_be_known(known, &fingerprint) {
-        world.survival.defer(finding.node, fact);
+        world.survival.defer(fingerprint, finding.node, fact);
     } else {
         world.core.fact(finding.node, fact);
         return Err(Stop::Violated);
@@ -298,7 +337,7 @@ fn note_success(world: &mut World<'_>, number: usize, read: &Read, expected: Opt
             world.core.gap(Gap::StateOfNewDisk.with(&[name]));
         }
         let met = [(Property::Survives, is_tested && is_known == Some(true)), (Property::EqualAtRest, has_copies)];
-        for (property, _) in met.into_iter().filter(|(_, is_met)| *is_met && lines.count() > 0) {
+        for (property, _) in met.into_iter().filter(|(_, is_met)| *is_met && lines.has_any_after(read.now)) {
             world.core.witness.meet(Sort::Invariant.of(name, property.as_str()));
         }
         if is_known == Some(true) || has_copies {

@@ -86,9 +86,15 @@ pub fn look_at_rest(world: &mut World<'_>) -> Result<(), Stop> {
     }
 }
 
-/// Reports a difference that has waited for the end of the run.
-pub fn report_deferred(world: &mut World<'_>) -> Result<(), Stop> {
-    let Some((node, fact)) = world.survival.take_deferred() else { return Ok(()) };
+/// Compares the states once more, because a program may lose lines a while after its start. Then it reports a
+/// difference that has waited for the end of the run.
+pub fn look_last(world: &mut World<'_>) -> Result<(), Stop> {
+    let has_restarted = world.core.machines.members().into_iter().any(|node| world.core.starts(node) > 1);
+    // A test has run since the last reading, and may have changed the states.
+    if has_restarted && world.core.settings.test.is_none() {
+        compare(world)?;
+    }
+    let Some((node, fact)) = world.survival.take_deferred(world.core.plan.seed) else { return Ok(()) };
     world.core.fact(node, fact);
     Err(Stop::Violated)
 }
@@ -131,12 +137,12 @@ fn release(world: &mut World<'_>) -> Result<(), Stop> {
 }
 
 /// Reads and checks all states.
-fn read_all(world: &mut World<'_>, expected: Option<&Expected>) -> Result<Vec<Copies>, Stop> {
+fn read_all(world: &mut World<'_>, expected: Option<&Expected>) -> Result<Vec<Read>, Stop> {
     let mut all = Vec::new();
     for number in 0..world.core.settings.operator.states.len() {
         let read = states::settle(world, number, expected)?;
         states::judge(world, number, &read, expected)?;
-        all.push(read.copies);
+        all.push(read);
     }
     Ok(all)
 }
@@ -144,21 +150,27 @@ fn read_all(world: &mut World<'_>, expected: Option<&Expected>) -> Result<Vec<Co
 /// Holds the clients, and reads the states that must survive from now on.
 fn read(world: &mut World<'_>) -> Result<(), Stop> {
     hold(world);
-    let states = read_all(world, None)?;
-    expect(world, states);
+    let reads = read_all(world, None)?;
+    expect(world, reads.into_iter().map(|read| read.copies).collect());
     Ok(())
 }
 
 fn expect(world: &mut World<'_>, states: Vec<Copies>) {
     let at = Nanos::millis((world.core.now_ns() - world.core.began_ns()) / 1_000_000);
     let (origin, events) = (format!("what it was at {at}"), events(world));
-    world.survival.expect(Some(Expected { allowed: vec![states], origin, events, emptied: Default::default() }));
+    let expected = Expected { allowed: vec![states], origin, events, emptied: Default::default(), has_part: false };
+    world.survival.expect(Some(expected));
 }
 
 /// Compares the states with the expected ones. Their deadlines may have moved, so the new ones take their place.
 fn compare(world: &mut World<'_>) -> Result<(), Stop> {
     let Some(expected) = world.survival.expect(None) else { return Ok(()) };
-    let states = read_all(world, Some(&expected))?;
+    let mut reads = read_all(world, Some(&expected))?;
+    if states::is_mixed(world, &reads, &expected) {
+        // The operation may have taken effect between two readings.
+        reads = read_all(world, Some(&Expected { has_part: true, ..expected.only(1) }))?;
+    }
+    let states: Vec<Copies> = reads.into_iter().map(|read| read.copies).collect();
     if expected.allowed.len() > 1 && are_alike(&states, &expected.allowed[0]) {
         // The interrupted operation may still take effect.
         world.survival.expect(Some(Expected { events: events(world), ..expected }));
@@ -221,7 +233,13 @@ fn begin(world: &mut World<'_>, position: usize, operation: &Line) -> Result<(),
         }
     };
     // These states are not those of this run, so a comparison is due even without a fault.
-    world.survival.expect(Some(Expected { allowed, origin, events: before.events - 1, emptied: before.emptied }));
+    world.survival.expect(Some(Expected {
+        allowed,
+        origin,
+        events: before.events - 1,
+        emptied: before.emptied,
+        has_part: false,
+    }));
     world.survival.note_effect(&mut world.core);
     Ok(())
 }
