@@ -1,6 +1,7 @@
 #!/bin/sh
 # Shows without the simulation that a paused primary of Redis Cluster crashes when it loses a slot with keys.
 # See FINDINGS.md. It uses the ports 7101, 7102, 17101 and 17102 of this computer.
+# The status is 1 if the primary crashes.
 set -eu
 folder=$(mktemp -d)
 servers=
@@ -23,6 +24,6 @@ done >/dev/null 2>&1
     redis-cli -p 7102 cluster bumpepoch
 } >/dev/null
 sleep 3
-grep 'is not true' "$folder/7101.log" && exit
-redis-cli -p 7101 get key | grep -q MOVED || { echo "the primary has not lost the slot, so this shows nothing"; exit 1; }
+grep 'is not true' "$folder/7101.log" && exit 1
+redis-cli -p 7101 get key | grep -q MOVED || { echo "the primary has not lost the slot, so this shows nothing"; exit 2; }
 echo "the primary has lost the slot, and goes on"

@@ -413,6 +413,21 @@ fn a_rejected_snapshot_still_removes_a_node_of_zookeeper() {
 
 #[test]
 #[ignore = "night: it replays a bug of another program"]
+fn a_script_tells_a_bug_from_a_sound_server_and_from_a_missing_command() {
+    for (name, status) in [
+        ("etcd-applies-refused-put", 1),
+        ("commands/bitfield-grows-alone", 1),
+        ("commands/consumer-not-replicated", 0),
+        ("commands/vadd-cas-never-starts", 2),
+    ] {
+        let script = crate_directory().join(format!("findings/{name}.sh"));
+        let output = Command::new(script).output().expect("the script starts");
+        assert_eq!(output.status.code(), Some(status), "{output:?}");
+    }
+}
+
+#[test]
+#[ignore = "night: it replays a bug of another program"]
 fn two_holds_still_make_a_watch_of_etcd_panic() {
     finds("etcd-watch-during-stop.toml");
 }

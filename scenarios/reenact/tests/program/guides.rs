@@ -23,7 +23,7 @@ const CARGO: &str = r#"cargo() { test "$1" = reenact && shift && CARGO_MANIFEST_
 const DATE: &str = "2026-12-01T23:00:00Z";
 
 /// The pages that a test follows.
-const PAGES: [&str; 13] = [
+const PAGES: [&str; 14] = [
     "README.md",
     "docs/campaigns.md",
     "docs/clients.md",
@@ -33,6 +33,7 @@ const PAGES: [&str; 13] = [
     "docs/functions.md",
     "docs/incident.md",
     "docs/operator.md",
+    "docs/state.md",
     "docs/store.md",
     "docs/tests.md",
     "docs/tutorial.md",
@@ -223,4 +224,10 @@ fn the_guide_for_functions_prints_what_it_shows() {
 #[ignore = "slow: it needs redis"]
 fn the_guide_for_operations_prints_what_it_shows() {
     follow("docs/operator.md");
+}
+
+#[test]
+#[ignore = "slow: it needs redis"]
+fn the_guide_for_states_prints_what_it_shows() {
+    follow("docs/state.md");
 }
