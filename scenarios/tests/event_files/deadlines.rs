@@ -90,7 +90,7 @@ pub fn cases() -> Vec<Case> {
     let late = WORK.iter().map(|(rule, begin, end)| {
         pair("work-ends-in-time", rule, |run, is_wrong| {
             begin(cluster(run));
-            wait(run, if is_wrong { 60 } else { 1 });
+            wait(run, if is_wrong { 90 } else { 1 });
             end(run);
             wait(run, 60);
         })

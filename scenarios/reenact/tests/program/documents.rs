@@ -63,6 +63,6 @@ fn the_paths_in_documents_exist() {
 fn the_readme_has_the_number_of_defects() {
     let list = stdout(&reenact(repository(), &["list", "defects", "--json"]), 0);
     let defects: Vec<Value> = serde_json::from_str(&list).expect("a JSON array");
-    let text = format!("contains {} historic bugs", defects.len());
+    let text = format!("{} switches that put historic bugs", defects.len());
     assert!(read(repository(), "README.md").contains(&text), "`{text}` is missing in README.md");
 }
