@@ -54,6 +54,15 @@ start_replica() {
         cannot_tell "the replica does not follow"
 }
 
+rewrite_has_ended() {
+    send primary info persistence | grep aof_rewrite_in_progress:0
+}
+
+rewrite_log() {
+    write bgrewriteaof
+    soon rewrite_has_ended || cannot_tell "the rewrite does not end"
+}
+
 # Stops the primary cleanly, and starts it again. If it crashes then, that is a bug.
 restart() {
     kill "${pids[primary]}"

@@ -3,7 +3,5 @@
 . "$(dirname "$0")/server.bash"
 write config set aof-use-rdb-preamble no
 write vadd v values 2 1 1 a
-write bgrewriteaof
-rewrite_has_ended() { send primary info persistence | grep aof_rewrite_in_progress:0; }
-soon rewrite_has_ended || cannot_tell "the rewrite does not end"
+rewrite_log
 ! grep -e 'crashed by' -e 'rewrite terminated' "$folder/primary.log" | grep -v 'with success'
