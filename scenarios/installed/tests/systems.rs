@@ -166,7 +166,7 @@ fn redis_without_syncs_loses_a_write() {
 #[test]
 fn random_commands_pass_on_redis_and_a_changed_log_fails() {
     let sound = System::new("redis-commands.toml").with("node.redis.count = 2\nchoices.PREAMBLE = 'no'");
-    let operations = r#"['HSET h a 1 b @900*x', 'LUA ; SADD s 70000 ; PEXPIREAT s @ms+9000', 'XADD x 1-1 f \x00']"#;
+    let operations = r#"['HSET h a 1 b @900*x', 'LUA ; SADD s 70000 ; PEXPIREAT s @ms+90000', 'XADD x 1-1 f \x00']"#;
     let apply = format!("{{ at = '0s', do = 'apply', operations = {operations} }}");
     let steps =
         [&apply, "{ after = 1, do = 'admin', name = 'failover' }", "{ after = 2, do = 'kill', node = 'redis-2' }"];
