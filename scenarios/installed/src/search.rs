@@ -60,7 +60,7 @@ use crate::spec::{
     Description, Installed,
     choices::Of,
     faults::suitable,
-    knobs, names,
+    kernel, knobs,
     operator::UPGRADE,
     settings::{SearchPart, Settings},
     steps::Kind,
@@ -95,7 +95,7 @@ pub fn knobs_left_out(system: &Description, settings: &Settings) -> Vec<&'static
         _ if system.has_only_operations(settings) => name == knobs::SETTLED.name(),
         _ if delays::is_own(name) => false,
         _ if name == knobs::FORKS.name() => settings.searches_with(SearchPart::Forks),
-        _ if [knobs::NAME_SERVER.name(), knobs::EPOLL_WAKES.name()].contains(&name) => true,
+        _ if kernel::KERNELS.former_knobs.contains(&name) => false,
         _ if [knobs::OVERTIME.name(), knobs::PATIENCE.name(), knobs::FILL.name(), knobs::TCP_BREAKS.name()]
             .contains(&name) =>
         {
@@ -217,7 +217,7 @@ impl Planner {
             }
         };
         settings.without.extend([SearchPart::HotLoads, SearchPart::Checks].into_iter().filter(|_| self.is_of_costs));
-        let mut plan = names::new_plan(scenario, seed, system.clone());
+        let mut plan = Plan::<Installed>::new(scenario, seed, system.clone());
         plan.defects.clone_from(&options.defects);
         if settings.has_faults {
             draw_knobs(&mut plan, &settings, &mut root.split("knobs").stream(), family);
@@ -279,7 +279,7 @@ impl Planner {
         let root = Seed::new(seed).split(scenario);
         let admin = if let Some(Situation::Admin(admin)) = subject { Some(admin) } else { None };
         let (system, settings) = self.choose(root, admin.map_or(1, |it| self.settings.operator.admins[it].machines));
-        let mut plan = names::new_plan(scenario, seed, system.clone());
+        let mut plan = Plan::<Installed>::new(scenario, seed, system.clone());
         plan.defects.clone_from(&options.defects);
         let table = settings.operator.operations.as_ref().filter(|_| turn == Turn::Operations);
         let operations = table.map(|table| self.operations.of(table, (&self.system, &system), (root, number)));

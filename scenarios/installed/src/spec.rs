@@ -10,6 +10,7 @@ pub mod file;
 pub mod files;
 pub mod flat;
 pub mod images;
+pub mod kernel;
 mod keys;
 pub mod knobs;
 pub mod machines;
@@ -427,6 +428,7 @@ fn read_run(fields: Option<&Fields<'_, '_>>) -> Result<(Limits, Vec<String>), Pl
 
 impl Setup for Description {
     const KEYS: &'static [&'static str] = &["folder", "system"];
+    const KERNELS: Option<harness::plan::Kernels> = Some(kernel::KERNELS);
 
     fn read(plan: &Fields<'_, '_>) -> Result<Self, PlanError> {
         let folder: String = plan.optional("folder")?.unwrap_or_else(|| ".".to_owned());

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `action` | the table of step kinds: [`actions!`](crate::actions) |
 //! | `knobs` | the table of knobs: [`knobs!`](crate::knobs) |
+//! | `kernel` | the version of the simulated kernel |
 //! | `name` | names that the parser checks: [`checked_names!`](crate::checked_names) |
 //! | `step` | when a step takes effect |
 //! | `quantity` | times, sizes and ratios |
@@ -19,6 +20,7 @@ pub mod action;
 pub mod error;
 pub mod field;
 pub(crate) mod files;
+mod kernel;
 pub mod knobs;
 pub mod name;
 mod needs;
@@ -31,8 +33,6 @@ mod spaces;
 pub mod step;
 pub mod vocabulary;
 
-#[doc(hidden)]
-pub use self::needs::Needs;
 pub use self::{
     action::{Action, Kind, KindField},
     error::{Place, PlanError, Problem},
@@ -45,9 +45,11 @@ pub use self::{
     step::{FactValue, On, Step, When},
     vocabulary::{FactSpec, FieldKind, Vocabulary, Words},
 };
+#[doc(hidden)]
+pub use self::{kernel::Kernels, needs::Needs};
 
 pub(crate) use self::{parse::text_of, print::comment};
-use crate::system::System;
+use crate::system::{Setup as _, System};
 
 /// The version of the text form.
 pub const FORMAT: i64 = 1;
@@ -90,7 +92,7 @@ impl<S: System> Plan<S> {
             defects: Vec::new(),
             test_defects: Vec::new(),
             setup,
-            knobs: Knobs::default(),
+            knobs: Knobs::default().with_kernel(S::Setup::KERNELS.map(|kernels| kernels.newest)),
             trigger: Vec::new(),
             steps: Vec::new(),
             recorded: None,

@@ -388,6 +388,10 @@ pub trait Setup: Clone + fmt::Debug + PartialEq + Eq + Send + Sync + 'static {
     /// The keys of these sections, in the order of printing.
     const KEYS: &'static [&'static str];
 
+    /// The versions of the simulated kernel, if plans name one.
+    #[doc(hidden)]
+    const KERNELS: Option<crate::plan::Kernels> = None;
+
     /// Reads the sections from the top level of a plan.
     fn read(plan: &Fields<'_, '_>) -> Result<Self, PlanError>;
 

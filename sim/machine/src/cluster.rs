@@ -538,7 +538,14 @@ impl Cluster {
         self.owners.get(&first).copied()
     }
 
-    /// Lets `epoll_ctl` wake a thread in `epoll_wait`, as Linux does. Runs of earlier releases repeat only without it.
+    /// Gives the kernel the fixes of a [version](crate::kernel::version), before any program runs. Two fixes need a
+    /// call of their own, because old plans can have them alone: [`Self::serve_names`] and [`Self::wake_at_epoll_ctl`].
+    #[doc(hidden)]
+    pub fn set_kernel_version(&mut self, version: u32) {
+        self.memory.kernel().schedule.set_version(version);
+    }
+
+    /// Lets `epoll_ctl` wake a thread in `epoll_wait`, as Linux does.
     pub fn wake_at_epoll_ctl(&mut self) {
         self.memory.kernel().schedule.wake_at_epoll_ctl();
     }

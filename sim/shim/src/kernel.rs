@@ -33,6 +33,7 @@
 //! | `user` | users, groups and the owners of files |
 //! | `costs` | what the programs of each host cost |
 //! | `random` | a random stream |
+//! | `version` | the fixes that each version of the kernel has |
 //!
 //! Files, pipes, eventfds, epoll and locks are those of the real kernel. They need no model: while
 //! one thread runs at a time, and a call that would block waits here instead, they depend on the
@@ -66,6 +67,8 @@ pub mod trace;
 pub mod transcript;
 pub mod used;
 pub mod user;
+#[doc(hidden)]
+pub mod version;
 
 use costs::Costs;
 use net::HOSTS;

@@ -17,7 +17,7 @@ use machine::{MachineError, native::RealKernel};
 use crate::{
     run::{self, Job, Measured, Purpose, commands},
     search::{FAULTS, Planner},
-    spec::{Installed, file, images, machines::Machines, names},
+    spec::{Installed, file, images, machines::Machines},
 };
 
 /// The time that servers on the real kernel get to start.
@@ -57,7 +57,7 @@ pub fn measure(file: &Path, repeat: Option<u64>) -> Result<u8, Refused> {
          operations          {operations:>7.0}\n\
          faults              {faults:>7.1}\n\n"
     ));
-    let mut plan = names::new_plan(FAULTS.name, 1, system);
+    let mut plan = Plan::<Installed>::new(FAULTS.name, 1, system);
     let times = medians(repeat, |seed| {
         plan.seed = seed;
         let real = measured(&plan, Purpose::MeasureRealKernel)?;

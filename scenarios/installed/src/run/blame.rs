@@ -4,7 +4,7 @@
 
 use harness::{
     Outcome, Plan,
-    plan::{Knobs, Nanos, Step, When},
+    plan::{Nanos, Step, When},
     verdict::{Class, Verdict},
 };
 
@@ -54,11 +54,9 @@ pub fn decide(
 /// Returns the control for an admin table: a plan in which only that table runs, right after the first start.
 fn alone(plan: &Plan<Installed>, (name, node): &(String, Option<String>), number: u64) -> Plan<Installed> {
     let action = Action::Admin { name: name.clone(), node: node.as_ref().map(Target::new) };
-    let (steps, mut knobs) = (vec![Step { when: When::At(Nanos::ZERO), action }], Knobs::default());
+    let steps = vec![Step { when: When::At(Nanos::ZERO), action }];
+    let mut knobs = plan.default_knobs();
     knobs.set(knobs::TIME, TIME);
-    if plan.knobs.get(knobs::NAME_SERVER) {
-        knobs.set(knobs::NAME_SERVER, true);
-    }
     Plan { seed: plan.seed.wrapping_add(number), steps, knobs, trigger: vec!["admin-ended".to_owned()], ..plan.clone() }
 }
 
@@ -69,7 +67,7 @@ pub fn without_faults(plan: &Plan<Installed>) -> Plan<Installed> {
     let is_kept = |step: &Step<Action>| kept.contains(&step.action.sort()) || step.action.sort().is_of_state();
     let mut plan = Plan { trigger: Vec::new(), recorded: None, ..plan.clone() };
     if plan.setup.settings().lone_test().is_some() {
-        plan.knobs = Knobs::default();
+        plan.knobs = plan.default_knobs();
     }
     let of_network = [knobs::TCP_SEGMENT.name(), knobs::TCP_BREAKS.name(), knobs::UDP_DUPLICATES.name()];
     for name in of_network.into_iter().chain([knobs::DELAY.name(), knobs::DELAY_PERCENT.name()]) {

@@ -36,7 +36,7 @@ use super::{
 use crate::{
     last_words,
     spec::{
-        Description, Installed,
+        Description, Installed, kernel,
         machines::Machines,
         secrets,
         settings::{Settings, Variables},
@@ -56,7 +56,7 @@ struct Recipe {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Machine {
     /// The only machine of a cluster, with a limit for the bytes of all files.
-    Alone { user: u32, disk_space: u64 },
+    Alone { user: u32, disk_space: u64, kernel: u32, has_epoll_wakes: bool },
     /// A node with an image. It sees the names of the other machines and shares volumes with them, so it needs the
     /// whole system, which is that of a plan without steps.
     InImage { plan: String, node: usize },
@@ -90,13 +90,20 @@ pub fn disks(plan: &Plan<Installed>, settings: &Settings, has_user: bool, limit:
     let disk = |node: usize| {
         let Program { arguments, environment, .. } = commands::once(&settings, node)?;
         let login = &settings.nodes[node].login;
+        let knobs = kernel::of_once(&plan.knobs);
         let (system, machine) = if login.container.is_some() {
             // The command gets the variables of `choices` only through its own, so all their values share a disk.
-            let plan = Plan::<Installed>::new(HAND_WRITTEN, 0, system.with_only_counts());
+            let plan = Plan { knobs, ..Plan::<Installed>::new(HAND_WRITTEN, 0, system.with_only_counts()) };
             let machine = Machine::InImage { plan: plan.to_string(), node };
             (plan.setup, machine)
         } else {
-            (system.clone(), Machine::Alone { user: login.user, disk_space: settings.disk_space.0 })
+            let machine = Machine::Alone {
+                user: login.user,
+                disk_space: settings.disk_space.0,
+                kernel: kernel::version(&knobs),
+                has_epoll_wakes: kernel::has_epoll_wakes(&knobs),
+            };
+            (system.clone(), machine)
         };
         let recipe = Recipe { arguments, environment, machine };
         Some((settings.nodes[node].kind.clone(), disk(&system, recipe, limit.unwrap_or(Installed::RUN_TIMEOUT))))
@@ -143,13 +150,19 @@ pub fn answer(order: Order) -> ! {
 fn make(Order { recipe, here, limit }: Order) -> Result<Made, Stop> {
     let Recipe { arguments, environment, machine } = recipe;
     let mut program = Program { arguments, environment, ..Program::shell("", "") };
-    let (user, disk_space) = match machine {
-        Machine::Alone { user, disk_space } => (user, disk_space),
+    let (mut cluster, user) = match machine {
+        Machine::Alone { user, disk_space, kernel, has_epoll_wakes } => {
+            let mut cluster = Cluster::new(BootOptions::default(), &here)?;
+            cluster.limits.space = Some(disk_space);
+            cluster.set_kernel_version(kernel);
+            if has_epoll_wakes {
+                cluster.wake_at_epoll_ctl();
+            }
+            (cluster, user)
+        }
         Machine::InImage { plan, node } => return make_in_image(&plan, node, &program, limit),
     };
     program.environment.splice(..0, assertions::variables());
-    let mut cluster = Cluster::new(BootOptions::default(), &here)?;
-    cluster.limits.space = Some(disk_space);
     let (host, mut notes) = (cluster.host("once")?, Vec::new());
     prepare(&mut cluster, limit)?;
     for (program, user) in [(Program::shell(&format!("chown {user}:{user} ."), ""), 0), (program, user)] {

@@ -10,7 +10,7 @@ use machine::{HERE, Workspace, disk::Image};
 use serde::{Deserialize, Serialize};
 
 use super::{Job, Purpose, parts::test, script, users, world::World};
-use crate::spec::{Description, Installed, container::Source, files, knobs, names, settings::Settings};
+use crate::spec::{Description, Installed, container::Source, files, knobs, settings::Settings};
 
 /// The disks at the end of a run that failed.
 #[derive(Serialize, Deserialize)]
@@ -61,7 +61,7 @@ impl Notes {
 /// The names of the files that the runs of a system use: those of a start without steps, and those that the system file
 /// names for later, such as the scripts of admin commands and the other release.
 pub fn of_system(system: &Description) -> Vec<String> {
-    let (mut plan, settings) = (names::new_plan(Installed::swarm().name, 0, system.clone()), system.settings());
+    let (mut plan, settings) = (Plan::<Installed>::new(Installed::swarm().name, 0, system.clone()), system.settings());
     plan.knobs.set(knobs::TIME, Nanos::millis(1));
     let list = |has_user| -> Option<Vec<String>> {
         let job = Job::new(&plan, &settings, Purpose::ListFiles, has_user, Some(Installed::RUN_TIMEOUT));

@@ -46,7 +46,7 @@ use super::{
         workers::{self, Workers},
     },
 };
-use crate::spec::{defects::SYNCS_DO_NOTHING, files, knobs, machines::Machines, names, operator::Command};
+use crate::spec::{defects::SYNCS_DO_NOTHING, files, kernel, machines::Machines, names, operator::Command};
 
 /// A run.
 pub struct World<'a> {
@@ -348,7 +348,8 @@ fn cluster(machines: &Machines<'_>) -> Result<Cluster, Stop> {
         ..BootOptions::default()
     };
     let mut cluster = Cluster::new(options, &here)?;
-    if plan.knobs.get(knobs::EPOLL_WAKES) || machines.settings.test.is_some() {
+    cluster.set_kernel_version(kernel::version(&plan.knobs));
+    if kernel::has_epoll_wakes(&plan.knobs) || machines.settings.test.is_some() {
         cluster.wake_at_epoll_ctl();
     }
     if machines.settings.lone_test().is_some() {

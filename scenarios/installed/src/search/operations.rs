@@ -7,13 +7,12 @@ use std::{
     sync::OnceLock,
 };
 
-use harness::{Seed, event::path_matches, plan::vocabulary::HAND_WRITTEN};
+use harness::{Plan, Seed, event::path_matches, plan::vocabulary::HAND_WRITTEN};
 
 use crate::{
     run::generator,
     spec::{
-        Description,
-        names::new_plan,
+        Description, Installed,
         operations::{Line, Source, Table},
     },
 };
@@ -41,12 +40,12 @@ impl Operations {
         let (origin, text) = match &table.source {
             Source::Generator { learn, .. } => {
                 let learn = || match learn {
-                    Some(_) => generator::learn(&new_plan(HAND_WRITTEN, 0, file.chosen(|_| 0).0)),
+                    Some(_) => generator::learn(&Plan::<Installed>::new(HAND_WRITTEN, 0, file.chosen(|_| 0).0)),
                     None => Ok(String::new()),
                 };
                 let learned = self.learned.get_or_init(learn).as_ref()?;
                 // A shell can compute with a seed of 31 bits.
-                let plan = new_plan(HAND_WRITTEN, root.split("operations").value() >> 33, drawn.clone());
+                let plan = Plan::<Installed>::new(HAND_WRITTEN, root.split("operations").value() >> 33, drawn.clone());
                 ("the output of `generate`".to_owned(), generator::generate(&plan, learned)?)
             }
             Source::Files(patterns) => {

@@ -34,7 +34,7 @@ use crate::{
     spec::{
         Description, Installed,
         choices::{self, Choice, Of},
-        knobs, names,
+        knobs,
         settings::{SearchPart, Settings},
         steps::Action,
         terms::{Gap, Sort, Why},
@@ -253,7 +253,7 @@ impl Variant {
             }
         }
         chain.finish();
-        let mut plan = names::new_plan(HAND_WRITTEN, 0, system.clone());
+        let mut plan = Plan::<Installed>::new(HAND_WRITTEN, 0, system.clone());
         plan.steps = draw.finish();
         plan.knobs.set(knobs::SETTLED, true);
         plan.knobs.set(knobs::FORKS, settings.searches_with(SearchPart::Forks));

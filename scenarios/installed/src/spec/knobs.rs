@@ -32,9 +32,9 @@ harness::knobs! {
     VALUE_SIZE "value-size": Size = Size(0), Size(0) => Size::kib(64);
     /// Whether the scripts of clients and of the operator start by `fork` from a Python that has their libraries.
     FORKS "forks": bool = false, false => true;
-    /// Whether machines have a name server, and commands the variables with their addresses.
+    /// Superseded by the key `kernel`. If a plan sets it, it decides whether machines have a name server.
     NAME_SERVER "name-server": bool = false, false => true;
-    /// Whether `epoll_ctl` wakes a thread in `epoll_wait`, as Linux does. Plans of releases up to 0.4.0 lack that.
+    /// Superseded by the key `kernel`. If a plan sets it, it decides whether `epoll_ctl` wakes `epoll_wait`.
     EPOLL_WAKES "epoll-wakes": bool = false, false => true;
     /// While faults go on, a longer write to TCP is cut into pieces at multiples of this size. With 0, none is.
     TCP_SEGMENT "tcp-segment": Size = Size(0), Size(0) => Size::kib(64);

@@ -5,24 +5,17 @@ use harness::{
     plan::{Field as _, Fields, PlanError, Spot},
 };
 
-use super::{Description, Installed, knobs, settings::Settings};
+use super::{Installed, kernel, settings::Settings};
 
 /// The longest name of DNS, and the longest part between its dots.
 const NAME_MAX: usize = 253;
 const LABEL_MAX: usize = 63;
 
-/// A plan without steps whose machines have a name server and their addresses, as those of random plans do.
-pub fn new_plan(scenario: &str, seed: u64, system: Description) -> Plan<Installed> {
-    let mut plan = Plan::new(scenario, seed, system);
-    plan.knobs.set(knobs::NAME_SERVER, true);
-    plan.knobs.set(knobs::EPOLL_WAKES, true);
-    plan
-}
-
-/// Whether the machines of a plan have a name server and the variables with their addresses. No released plan has the
-/// key `srv`, so that key needs no knob.
+/// Whether the machines of a plan have a name server and the variables with their addresses. The key `srv` asks for
+/// them on every kernel.
 pub fn are_served(plan: &Plan<Installed>, settings: &Settings) -> bool {
-    plan.knobs.get(knobs::NAME_SERVER) || settings.nodes.iter().any(|node| !node.services.is_empty())
+    kernel::has_name_server(&plan.knobs, settings.lone_test().is_some())
+        || settings.nodes.iter().any(|node| !node.services.is_empty())
 }
 
 /// The key `srv` of a node: the name of each record, and its port.

@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 
 use harness::{
+    Plan,
     plan::{Nanos, vocabulary::HAND_WRITTEN},
     registry::{Entry, List},
 };
 
 use crate::{
     run::counts::{self, Wish},
-    spec::{Description, knobs, names},
+    spec::{Description, Installed, knobs},
 };
 
 /// The list without a system file.
@@ -23,7 +24,7 @@ pub const LIST: List = List {
 
 /// The functions of a system, each with its file. A pattern also searches all libraries and runtimes.
 pub fn of(system: &Description, pattern: Option<&str>) -> Result<Vec<Entry>, String> {
-    let mut plan = names::new_plan(HAND_WRITTEN, 0, system.clone());
+    let mut plan = Plan::<Installed>::new(HAND_WRITTEN, 0, system.clone());
     plan.knobs.set(knobs::TIME, Nanos::millis(1));
     let further = pattern.map(|_| "*".to_owned()).into_iter().collect();
     let covered = counts::cover(&plan, &Wish { further, is_list: true, ..Wish::default() });

@@ -26,6 +26,7 @@ mod functions;
 mod generated;
 mod grammar;
 mod image;
+mod kernels;
 mod last_checks;
 mod loops;
 mod losses;

@@ -54,7 +54,7 @@ fn a_wrong_srv_record_gets_its_remedy() {
 }
 
 #[test]
-fn only_plans_with_the_knob_have_a_name_server_and_addresses() {
+fn on_the_first_kernel_only_plans_with_the_knob_have_a_name_server_and_addresses() {
     let system = with_script("echo \"$NODE <$ADDRESS> <$ADDRESSES> <$PEER_ADDRESSES>\"; /here/keeper dig db-1 1", "");
     let texts = ["db-2 <10.0.0.2> <10.0.0.1 10.0.0.2> <10.0.0.1>", "db-1: 0 [<10><0><0><1>]"];
     expect(log(&Folder::with_knobs("name-server = true"), &system, ""), 0, &texts);

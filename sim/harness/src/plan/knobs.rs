@@ -208,9 +208,24 @@ knob_types! {
 pub struct Knobs {
     /// The knobs by row, in the order of the table.
     set: BTreeMap<usize, (&'static KnobSpec, KnobValue)>,
+    /// The version of the simulated kernel, if the system has versions.
+    kernel: Option<u32>,
 }
 
 impl Knobs {
+    /// The version of the simulated kernel, if the system has versions.
+    #[doc(hidden)]
+    pub fn kernel(&self) -> Option<u32> {
+        self.kernel
+    }
+
+    /// Returns these knobs for another version of the kernel.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_kernel(self, kernel: Option<u32>) -> Self {
+        Self { kernel, ..self }
+    }
+
     /// The value that the plan sets, or the default.
     pub fn get<T: KnobType>(&self, knob: Knob<T>) -> T {
         let value = self.set.get(&knob.row).map_or(knob.spec().default, |(_, value)| *value);
@@ -253,7 +268,7 @@ impl Knobs {
             }
             set.insert(row, (spec, value));
         }
-        Ok(Self { set })
+        Ok(Self { set, kernel: None })
     }
 
     /// Draws up to five knobs of the table, each with a value in its range.
@@ -263,7 +278,7 @@ impl Knobs {
             let row = draw.stream.below(table.len() as u64) as usize;
             set.insert(row, (&table[row], table[row].draw(draw)));
         }
-        Self { set }
+        Self { set, kernel: None }
     }
 }
 

@@ -10,6 +10,7 @@ use super::{
     FORMAT, Plan, TESTS,
     error::{PlanError, Problem},
     field::{Context, Fields, Spot},
+    kernel,
     knobs::Knobs,
     old_names,
     recorded::Recorded,
@@ -60,6 +61,8 @@ impl<S: System> Plan<S> {
         let facts = vocabulary.facts.iter().map(|fact| fact.name);
         let triggers: Vec<&str> = facts.chain(vocabulary.patterns.iter().copied()).collect();
         let knobs = fields.spot("knobs").map(|spot| Knobs::read(&spot.fields("the knobs")?, S::knobs())).transpose()?;
+        let knobs = knobs.unwrap_or_default();
+        let kernel = S::Setup::KERNELS.map(|kernels| kernels.read(fields, &scenario, &knobs)).transpose()?;
         Ok(Self {
             scenario,
             history: name("history", "history", &vocabulary.histories)?.map(str::to_owned),
@@ -67,7 +70,7 @@ impl<S: System> Plan<S> {
             defects: names(fields, "defects", "defect", &vocabulary.defects)?,
             test_defects: names(fields, "test-defects", "test defect", &vocabulary.test_defects)?,
             setup,
-            knobs: knobs.unwrap_or_default(),
+            knobs: knobs.with_kernel(kernel),
             trigger: self::triggers::<S>(fields, &triggers)?,
             steps: match fields.spot("steps") {
                 Some(spot) => {
@@ -128,7 +131,8 @@ fn read_setup<S: System>(document: &Spanned<DeTable<'_>>, context: &Context<'_>)
     }
     let fields = root(document, context);
     let has_name = !S::NAME.is_empty();
-    let keys: Vec<&str> = KEYS.iter().chain(S::Setup::KEYS).copied().chain(has_name.then_some(TESTS)).collect();
+    let mut keys: Vec<&str> = KEYS.iter().chain(S::Setup::KEYS).copied().chain(has_name.then_some(TESTS)).collect();
+    keys.extend(S::Setup::KERNELS.map(|_| kernel::KEY));
     let Some(version) = fields.spot("reenact") else {
         // The most likely reason is a misspelt key.
         fields.only(&keys)?;

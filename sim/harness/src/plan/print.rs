@@ -8,6 +8,7 @@ use std::fmt;
 use super::{
     FORMAT, Plan, TESTS,
     field::{quote, write_list},
+    kernel,
 };
 use crate::system::{Setup, System};
 
@@ -16,6 +17,9 @@ impl<S: System> fmt::Display for Plan<S> {
         let mut out = format!("reenact = {FORMAT}\n");
         if !S::NAME.is_empty() {
             line(&mut out, TESTS, |out| quote(S::NAME, out));
+        }
+        if let Some(version) = self.knobs.kernel() {
+            line(&mut out, kernel::KEY, |out| out.push_str(&version.to_string()));
         }
         line(&mut out, "scenario", |out| quote(&self.scenario, out));
         if let Some(history) = &self.history {

@@ -2,7 +2,7 @@
 
 use super::Reduction;
 use crate::{
-    plan::{Knobs, Plan},
+    plan::Plan,
     system::{Setup as _, System},
 };
 
@@ -23,9 +23,9 @@ pub fn smaller_counts(now: u64, least: u64) -> impl Iterator<Item = u64> {
 }
 
 fn knobs<S: System>(plan: &Plan<S>) -> Vec<Reduction<S>> {
-    let names: Vec<&str> = plan.knobs.iter().map(|(name, _)| name).collect();
-    let mut all = vec![Reduction::new("all knobs at their defaults", Plan { knobs: Knobs::default(), ..plan.clone() })];
-    for name in names {
+    let defaults = Plan { knobs: plan.default_knobs(), ..plan.clone() };
+    let mut all = vec![Reduction::new("all knobs at their defaults", defaults)];
+    for name in plan.resettable_knobs() {
         let mut plan = plan.clone();
         plan.knobs.reset(name);
         all.push(Reduction::new(format!("`{name}` at its default"), plan));

@@ -32,7 +32,7 @@ pub(crate) struct Pollers {
     /// The hosts on which processes may share a set of descriptors, as bits.
     sharing_hosts: u64,
     processes: [Poller; PROCESSES],
-    /// Whether `epoll_ctl` wakes the threads that wait for its set. Plans of earlier releases have another order.
+    /// Whether `epoll_ctl` wakes the threads that wait for its set. An old plan can have this fix without its version.
     pub(crate) control_wakes: bool,
 }
 

@@ -254,6 +254,8 @@ pub struct Schedule {
     pub(super) processes_ns: [u64; PROCESSES],
     /// For each thread, its spins since its last call that directly followed a spin of any thread.
     pub(crate) idle_spins: [u32; THREADS],
+    /// The version of the kernel.
+    pub(super) version: u32,
 }
 
 /// Makes the stream of the schedule differ from others with the same seed.
@@ -313,6 +315,7 @@ impl Schedule {
             threads_ns: [0; THREADS],
             processes_ns: [0; PROCESSES],
             idle_spins: [0; THREADS],
+            version: super::version::FIRST,
         }
     }
 

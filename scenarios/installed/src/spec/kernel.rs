@@ -1,0 +1,51 @@
+//! The version of the simulated kernel in plans. `version` of the kernel model has the table of versions.
+//!
+//! Release 0.5.0 switched two fixes on by knobs, and its `shrink` could leave one of them alone. No version describes
+//! such a plan, so a knob that a plan sets still decides for its fix.
+
+use harness::plan::{Kernels, Knob, Knobs};
+use machine::kernel::version::{FIRST, Fix, NEWEST};
+
+use super::knobs;
+
+pub const KERNELS: Kernels = Kernels {
+    newest: NEWEST,
+    former_knobs: &["name-server", "epoll-wakes"],
+    drawn_knobs: &["throttle", "forks", "test-threads"],
+    of_release,
+};
+
+fn of_release(set: &Knobs) -> u32 {
+    if set.get(knobs::NAME_SERVER) && set.get(knobs::EPOLL_WAKES) { Fix::EpollWakes.version() } else { FIRST }
+}
+
+/// The version of a plan with these knobs.
+pub fn version(set: &Knobs) -> u32 {
+    set.kernel().unwrap_or(NEWEST)
+}
+
+/// Returns the knobs of the run of the command `once`, for a plan with the knobs `set`. Its disk is a part of that
+/// plan's run, so it has the same kernel. But release 0.5.0 did not give `once` its fixes.
+pub fn of_once(set: &Knobs) -> Knobs {
+    let version = if version(set) <= Fix::EpollWakes.version() { FIRST } else { version(set) };
+    let mut own = Knobs::default().with_kernel(Some(version));
+    // Machines share the disk, so it must not depend on their addresses.
+    own.set(knobs::NAME_SERVER, false);
+    own
+}
+
+/// Whether `epoll_ctl` wakes the threads in `epoll_wait`.
+pub fn has_epoll_wakes(set: &Knobs) -> bool {
+    chosen(set, knobs::EPOLL_WAKES).unwrap_or(version(set) >= Fix::EpollWakes.version())
+}
+
+/// Whether machines have a name server. A test without a system has no names to ask for, and must not find variables
+/// such as `ADDRESS` in its environment.
+pub fn has_name_server(set: &Knobs, is_lone_test: bool) -> bool {
+    chosen(set, knobs::NAME_SERVER).unwrap_or(version(set) >= Fix::NameServer.version() && !is_lone_test)
+}
+
+/// The value of a knob, if the plan sets it.
+fn chosen(set: &Knobs, knob: Knob<bool>) -> Option<bool> {
+    set.iter().any(|(name, _)| name == knob.name()).then(|| set.get(knob))
+}
