@@ -10,7 +10,8 @@ use crate::workspace::{File, Workspace};
 const SOURCES: &str = "scenarios/installed/src/";
 
 /// The layers from top to bottom. A file belongs to the longest one that begins its path.
-const LAYERS: [&str; 13] = [
+const LAYERS: [&str; 14] = [
+    "released",
     "commands",
     "system",
     "search",

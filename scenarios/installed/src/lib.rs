@@ -5,7 +5,7 @@
 //! from a plan.
 //!
 //! ```text
-//!  system file --Description--> plan --control process--> Cluster of the crate `machine`
+//!  system file --SystemFile---> plan --control process--> Cluster of the crate `machine`
 //!                                          |
 //!                                          +--> events --checkers--> verdict
 //! ```
@@ -14,6 +14,7 @@
 //!
 //! | layer | contents |
 //! |---|---|
+//! | `released` | the released types, which convert to the private ones and back |
 //! | `commands` | `test`, `init`, `enter`, `open`, `coverage`, `bench`, `doctor`, and the `main` functions |
 //! | `system` | the interface to the harness |
 //! | `search` | records the events of a system, and draws random plans |
@@ -31,6 +32,7 @@ mod client;
 mod commands;
 mod facts;
 mod last_words;
+mod released;
 mod run;
 mod search;
 mod spec;
@@ -38,7 +40,10 @@ mod system;
 
 /// The system file.
 pub mod description {
-    pub use crate::spec::{Client, Description, KEYS, Limits, Node};
+    pub use crate::{
+        released::description::{Client, Description, Limits, Node},
+        spec::KEYS,
+    };
 }
 
 pub use self::{
@@ -52,5 +57,5 @@ pub use self::{
         program::{alone, inside, main, system},
         test::Args as TestArgs,
     },
-    spec::Installed,
+    released::Installed,
 };

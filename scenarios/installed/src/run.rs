@@ -85,7 +85,7 @@ use self::{
     used::{Notes, State},
     world::World,
 };
-use crate::spec::{Installed, date, images, knobs, machines::Machines, secrets, settings::Settings, terms::Gap};
+use crate::spec::{Installed, date, images, knobs, machines::Machines, secrets, terms::Gap};
 
 /// The checks that can fail because of the host's load or memory, so that the same run may pass the next time.
 const OF_THE_HOST: [&str; 4] = [RUN_TIMEOUT, "machine", "disk-space", "files"];
@@ -158,16 +158,10 @@ pub struct Job {
 }
 
 impl Job {
-    pub fn new(
-        plan: &Plan<Installed>,
-        settings: &Settings,
-        purpose: Purpose,
-        has_user: bool,
-        limit: Option<Duration>,
-    ) -> Self {
-        let disks = once::disks(plan, settings, has_user, limit);
+    pub fn new(plan: &Plan<Installed>, purpose: Purpose, has_user: bool, limit: Option<Duration>) -> Self {
+        let disks = once::disks(plan, has_user, limit);
         let is_whole = !matches!(purpose, Purpose::Recording | Purpose::RecordingFunctions);
-        let test = settings.test.as_ref().filter(|_| is_whole);
+        let test = plan.setup.test.as_ref().filter(|_| is_whole);
         let job = Self {
             mask: secrets::Mask::default(),
             purpose,
@@ -210,16 +204,11 @@ impl Job {
     }
 
     /// Makes the machines of a plan, in the isolated process.
-    fn world<'a>(
-        &self,
-        plan: &'a Plan<Installed>,
-        settings: &'a Settings,
-        options: &RunOptions,
-    ) -> Result<World<'a>, Stop> {
-        let mut world = World::new(Machines::new(plan, settings), options, self.compiled_line())?;
+    fn world<'a>(&self, plan: &'a Plan<Installed>, options: &RunOptions) -> Result<World<'a>, Stop> {
+        let mut world = World::new(Machines::new(plan), options, self.compiled_line())?;
         world.core.cluster.limits.deadline = self.limit.and_then(|limit| Instant::now().checked_add(limit));
         // A test may well compute for long, and then waits for no timer.
-        let limit = self.limit.filter(|_| settings.test.is_none());
+        let limit = self.limit.filter(|_| plan.setup.test.is_none());
         world.core.cluster.limits.standstill = limit.map(|limit| (limit / STANDSTILL_SHARE).max(STANDSTILL_MIN));
         world.core.cluster.losses.wanted.clone_from(&options.losses);
         world.survival.foresight().clone_from(&self.foresight);
@@ -283,8 +272,7 @@ pub fn outside(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Durat
 }
 
 fn with_secrets(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Duration>) -> Outcome {
-    let settings = plan.setup.settings();
-    if let Err((check, problem)) = is_complete(plan, &settings) {
+    if let Err((check, problem)) = is_complete(plan) {
         return Outcome::harness(check, problem);
     }
     if let Some(stop_at_ns) = options.stop_at_ns {
@@ -292,7 +280,7 @@ fn with_secrets(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Dura
     }
     let suspect = RefCell::new(None);
     let run_as = |plan: &Plan<Installed>, options: &RunOptions, swept: Option<&sweeps::Moment>, has_user| {
-        let job = Job { swept: swept.cloned(), ..Job::new(plan, &settings, Purpose::Test, has_user, limit) };
+        let job = Job { swept: swept.cloned(), ..Job::new(plan, Purpose::Test, has_user, limit) };
         let mut answer: Answer<Open> = job.ask(plan, options).unwrap_or_else(Answer::of_broken_machine);
         let open = std::mem::take(&mut answer.more);
         suspect.replace(open.suspect);
@@ -315,7 +303,7 @@ fn with_secrets(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Dura
     };
     symptoms::discount(plan, &mut outcome, |plan| control(plan).0);
     let is_void = outcome.verdict.class == Class::Harness;
-    let hint = date::hint(&outcome.verdict.detail, settings.date_ns).filter(|_| is_void);
+    let hint = date::hint(&outcome.verdict.detail, plan.setup.date_ns).filter(|_| is_void);
     outcome.verdict.detail.extend(hint.map(|hint| format!("; {hint}")));
     outcome
 }
@@ -329,11 +317,10 @@ pub fn visit(plan: &Plan<Installed>, wish: &visit::Wish) -> Result<bool, String>
         HasFailed(bool),
         Ended(Box<Answer<Open>>),
     }
-    let settings = plan.setup.settings();
-    is_complete(plan, &settings).map_err(|(_, problem)| problem)?;
+    is_complete(plan).map_err(|(_, problem)| problem)?;
     let mut problem = String::new();
     for has_user in [false, true] {
-        let job = Job { visit: Some(wish.clone()), ..Job::new(plan, &settings, Purpose::Test, has_user, None) };
+        let job = Job { visit: Some(wish.clone()), ..Job::new(plan, Purpose::Test, has_user, None) };
         let verdict = match job.ask(plan, &RunOptions::default())? {
             Visited::HasFailed(has_failed) => return Ok(has_failed),
             Visited::Ended(answer) => answer.outcome.verdict,
@@ -362,7 +349,7 @@ pub fn serve(other: fn(&Plan<Installed>, &Job) -> std::convert::Infallible) -> E
                 Stop::Failed(failure) => Outcome::harness(failure.check, failure.detail).into(),
                 _ => unreachable!("only a run that has begun ends in another way"),
             }),
-            _ => match other(&prepared(plan), job) {},
+            _ => match other(&prepared(plan, job), job) {},
         })
     })
 }
@@ -372,34 +359,33 @@ pub fn answer(result: &impl Serialize) -> ! {
     machine::answer(&serde_json::to_string(result).expect("an answer is plain data"))
 }
 
-/// The plan with the values of its variables, and with the time of its knob in the place of that of the system file.
-/// [`is_complete`] has reported missing values.
-fn prepared(plan: &Plan<Installed>) -> Plan<Installed> {
+/// The plan with the values of its variables, the user of the job, and the time of its knob in place of that of the
+/// system file. [`is_complete`] has reported missing values.
+fn prepared(plan: &Plan<Installed>, job: &Job) -> Plan<Installed> {
     let mut plan = plan.clone();
-    plan.setup = secrets::revealed(&plan.setup).unwrap_or(plan.setup);
+    plan.setup = users::system_of_run(secrets::revealed(&plan.setup).unwrap_or(plan.setup), job.has_user);
     plan.setup.limits.time = plan.setup.limits.time.min(plan.knobs.get(knobs::TIME));
     plan
 }
 
 /// Makes sure that this host has the images and the variables of a plan. The error begins with the name of its check.
-fn is_complete(plan: &Plan<Installed>, settings: &Settings) -> Result<(), (&'static str, String)> {
+fn is_complete(plan: &Plan<Installed>) -> Result<(), (&'static str, String)> {
     secrets::revealed(&plan.setup).map_err(|problem| ("variables", problem))?;
-    images::fetch(&plan.setup, settings).map_err(|problem| ("images", problem))
+    images::fetch(&plan.setup).map_err(|problem| ("images", problem))
 }
 
 fn test(kept: &Plan<Installed>, options: &RunOptions, job: &Job) -> Result<Answer<Open>, Stop> {
-    let plan = &prepared(kept);
+    let plan = &prepared(kept, job);
     // A trace can be larger than the memory, so this process writes it, and opens it before it gets another root.
     let create = |path: &Path| {
         File::create(path).or_else(|error| fail("files", format!("cannot write {}: {error}", path.display())))
     };
     let trace = options.record.as_deref().map(create).transpose()?;
-    let settings = users::settings(&plan.setup, job.has_user);
-    let releases = script::evidence::Releases::list(&settings.paths);
+    let releases = script::evidence::Releases::list(&plan.setup.paths);
     let visit = job.visit.as_ref().map(visit::Visit::new).transpose();
     let visit = visit.or_else(|error| fail("files", format!("cannot reach the user: {error}")))?;
-    let (mounted, listing) = (used::mounted(&plan.setup, &settings), used::listing(&plan.setup));
-    let mut world = job.world(plan, &settings, options)?;
+    let (mounted, listing) = (used::mounted(&plan.setup), used::listing(&plan.setup));
+    let mut world = job.world(plan, options)?;
     world.visit = visit;
     trace.into_iter().for_each(|file| world.core.cluster.transcribe(file));
     let played = script::play(&mut world, job.props(options));
@@ -455,8 +441,8 @@ fn test(kept: &Plan<Installed>, options: &RunOptions, job: &Job) -> Result<Answe
 
 /// Runs a plan for an observer, until a second after its faults, in this isolated process.
 pub fn observe(plan: &Plan<Installed>, job: &Job, observer: Observer<'_>) -> Observed {
-    let (settings, options) = (users::settings(&plan.setup, job.has_user), RunOptions::default());
-    let mut world = match job.world(plan, &settings, &options) {
+    let options = RunOptions::default();
+    let mut world = match job.world(plan, &options) {
         Ok(world) => world,
         Err(stop) => return Observed::Broken(stop.to_string()),
     };
@@ -500,8 +486,8 @@ fn play_for<'a>(world: &mut World<'a>, job: &Job, observer: Observer<'a>) -> Opt
 
 /// Measures a plan in this isolated process, and gives no verdict.
 pub fn measure(plan: &Plan<Installed>, job: &Job) -> Result<Measured, String> {
-    let (settings, options) = (plan.setup.settings(), RunOptions::default());
-    let mut world = job.world(plan, &settings, &options).map_err(|stop| stop.to_string())?;
+    let options = RunOptions::default();
+    let mut world = job.world(plan, &options).map_err(|stop| stop.to_string())?;
     let played = script::play(&mut world, job.props(&options));
     // A campaign also pays for the runs that its faults end early.
     if !(matches!(job.purpose, Purpose::Count) && world.core.phase() >= Phase::Work) {

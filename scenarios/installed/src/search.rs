@@ -57,12 +57,7 @@ use self::{
     turns::Family,
 };
 use crate::spec::{
-    Description, Installed,
-    choices::Of,
-    faults::suitable,
-    kernel, knobs,
-    operator::UPGRADE,
-    settings::{SearchPart, Settings},
+    Installed, SystemFile, choices::Of, faults::suitable, kernel, knobs, operator::UPGRADE, settings::SearchPart,
     steps::Kind,
 };
 
@@ -72,7 +67,7 @@ pub const FAULTS: Scenario<Installed> = Scenario {
     doc: "Random faults, then time to recover, and questions to every machine.",
     histories: &[],
     generate: |seed, options| {
-        let system = Description::parse(IDLE, ".").expect("the text is valid");
+        let system = SystemFile::parse(IDLE, ".").expect("the text is valid");
         Planner { recordings: Recordings::default(), ..Planner::new(&system) }.plan("faults", seed, options)
     },
 };
@@ -88,56 +83,55 @@ const OVERTIMES: u64 = 5;
 const OVERTIME_MAX: Nanos = Nanos::secs(3600);
 
 /// The knobs that a large campaign need not reach.
-pub fn knobs_left_out(system: &Description, settings: &Settings) -> Vec<&'static str> {
-    let has_admin = settings.operator.admins.iter().any(|admin| admin.is_drawn);
+pub fn knobs_left_out(system: &SystemFile) -> Vec<&'static str> {
+    let has_admin = system.operator.admins.iter().any(|admin| admin.is_drawn);
     let is_drawn = |name: &str| match name {
-        _ if let Some(test) = settings.lone_test() => delays::is_drawn(test, name),
-        _ if system.has_only_operations(settings) => name == knobs::SETTLED.name(),
+        _ if let Some(test) = system.lone_test() => delays::is_drawn(test, name),
+        _ if system.has_only_operations() => name == knobs::SETTLED.name(),
         _ if delays::is_own(name) => false,
-        _ if name == knobs::FORKS.name() => settings.searches_with(SearchPart::Forks),
+        _ if name == knobs::FORKS.name() => system.searches_with(SearchPart::Forks),
         _ if kernel::KERNELS.former_knobs.contains(&name) => false,
         _ if [knobs::OVERTIME.name(), knobs::PATIENCE.name(), knobs::FILL.name(), knobs::TCP_BREAKS.name()]
             .contains(&name) =>
         {
             false
         }
-        _ if name == knobs::WORKLOAD.name() => settings.workloads.len() > 1,
-        _ if !settings.has_faults => false,
-        _ if delays::is_of_nodes(name) => has_delays(system, settings),
-        _ if name == knobs::SYNC_TIME.name() => settings.searches_with(SearchPart::SlowSyncs),
-        _ if name == knobs::TCP_SEGMENT.name() => settings.searches_with(SearchPart::SplitWrites),
-        _ if name == knobs::UDP_DUPLICATES.name() => settings.searches_with(SearchPart::Duplicates),
-        _ if name == knobs::REST.name() => settings.searches_with(SearchPart::EarlyEnds),
-        _ if name == knobs::VALUE_SIZE.name() => settings.value_size.0 > 0,
+        _ if name == knobs::WORKLOAD.name() => system.workload_tables.len() > 1,
+        _ if !system.has_faults => false,
+        _ if delays::is_of_nodes(name) => has_delays(system),
+        _ if name == knobs::SYNC_TIME.name() => system.searches_with(SearchPart::SlowSyncs),
+        _ if name == knobs::TCP_SEGMENT.name() => system.searches_with(SearchPart::SplitWrites),
+        _ if name == knobs::UDP_DUPLICATES.name() => system.searches_with(SearchPart::Duplicates),
+        _ if name == knobs::REST.name() => system.searches_with(SearchPart::EarlyEnds),
+        _ if name == knobs::VALUE_SIZE.name() => system.client.value_size.0 > 0,
         _ if [knobs::PACE, knobs::HOT_KEYS, knobs::CROWD].iter().any(|knob| knob.name() == name) => {
-            settings.searches_with(SearchPart::HotLoads)
+            system.searches_with(SearchPart::HotLoads)
         }
         _ if name == knobs::QUIET.name() => has_admin,
-        _ if name == knobs::ONLY_KEYS.name() => has_admin && !settings.workloads.is_empty(),
+        _ if name == knobs::ONLY_KEYS.name() => has_admin && !system.workload_tables.is_empty(),
         _ => true,
     };
     knobs::TABLE.iter().map(|knob| knob.name).filter(|name| !is_drawn(name)).collect()
 }
 
 /// Whether plans may delay the threads of nodes. A delay is a short hold.
-fn has_delays(system: &Description, settings: &Settings) -> bool {
-    settings.searches_with(SearchPart::Delays) && suitable(system, settings).contains(&Kind::Hold)
+fn has_delays(system: &SystemFile) -> bool {
+    system.searches_with(SearchPart::Delays) && suitable(system).contains(&Kind::Hold)
 }
 
 /// Makes the plans of one system file.
 pub struct Planner {
-    system: Description,
-    settings: Settings,
+    system: SystemFile,
     recordings: Recordings,
     operations: Operations,
     is_of_costs: bool,
 }
 
 impl Planner {
-    pub fn new(system: &Description) -> Self {
-        let (settings, operations) = (system.settings(), Operations::default());
-        let recordings = Recordings::of(system, &settings);
-        Self { system: system.clone(), recordings, settings, operations, is_of_costs: false }
+    pub fn new(system: &SystemFile) -> Self {
+        let operations = Operations::default();
+        let recordings = Recordings::of(system);
+        Self { system: system.clone(), recordings, operations, is_of_costs: false }
     }
 
     /// Returns a planner for the measurement of costs. It draws only plans that need no recording run, without hot
@@ -149,7 +143,7 @@ impl Planner {
     /// Returns the position of the first of these scenarios and seeds whose plan needs no recording run.
     pub fn first_at_hand(self, wanted: &[(&str, u64)], options: &GenerateOptions) -> Option<usize> {
         // A plan with operations needs no recording run, but it may wait for `learn`.
-        if self.settings.operator.operations.is_some() {
+        if self.system.operator.operations.is_some() {
             return None;
         }
         let planner = Self { recordings: self.recordings.withheld(), ..self };
@@ -188,14 +182,14 @@ impl Planner {
 
     fn draw(&self, scenario: &str, seed: u64, options: &GenerateOptions) -> (Plan<Installed>, OrUnplanned<Vec<Row>>) {
         let (root, recordings) = (Seed::new(seed).split(scenario), self.recordings.reader());
-        if let Some(test) = self.settings.lone_test() {
-            let mut plan = Plan::new(scenario, seed, self.choose(root, 1).0);
+        if let Some(test) = self.system.lone_test() {
+            let mut plan = Plan::new(scenario, seed, self.choose(root, 1));
             delays::draw(&mut plan, test, &mut root.split("delays").stream());
             return (plan, Ok(Vec::new()));
         }
-        let admin = self.settings.operator.admins.iter().position(|admin| admin.name == scenario);
+        let admin = self.system.operator.admins.iter().position(|admin| admin.name == scenario);
         let subject = admin.map(Situation::Admin).or((scenario == UPGRADE).then_some(Situation::Upgrade));
-        let among_others = match survival::turn(&self.system, &self.settings, seed) {
+        let among_others = match survival::turn(&self.system, seed) {
             Some((Turn::Other, number)) => number.wrapping_add(1),
             Some((Turn::Clients, _)) if self.is_of_costs => seed,
             Some(turn) => return self.of_survival((scenario, seed), subject, turn, options),
@@ -203,7 +197,7 @@ impl Planner {
         };
         let (family, number, batch) = self.family(&recordings, subject, among_others, root);
         let choices = &mut root.split("choices").stream();
-        let (system, mut settings) = match (family, &batch) {
+        let mut system = match (family, &batch) {
             (_, Some(batch)) => batch.variant.drawn(&self.system, batch.is_repeated, choices),
             // Other choices might start other programs, which lack the functions.
             (Family::Holds, _) => recordings.variants()[0].drawn(&self.system, false, choices),
@@ -213,25 +207,25 @@ impl Planner {
             (Family::Sweep, _) => self.with_machines(number % 3 == 2, choices),
             (Family::Damage, _) => self.with_machines(true, choices),
             (Family::Rounds | Family::Blind | Family::Crashes, _) => {
-                self.choose(root, admin.map_or(1, |admin| self.settings.operator.admins[admin].machines))
+                self.choose(root, admin.map_or(1, |admin| self.system.operator.admins[admin].machines))
             }
         };
-        settings.without.extend([SearchPart::HotLoads, SearchPart::Checks].into_iter().filter(|_| self.is_of_costs));
+        system.without.extend([SearchPart::HotLoads, SearchPart::Checks].into_iter().filter(|_| self.is_of_costs));
         let mut plan = Plan::<Installed>::new(scenario, seed, system.clone());
         plan.defects.clone_from(&options.defects);
-        if settings.has_faults {
-            draw_knobs(&mut plan, &settings, &mut root.split("knobs").stream(), family);
+        if system.has_faults {
+            draw_knobs(&mut plan, &system, &mut root.split("knobs").stream(), family);
         }
         // The other families aim at the times of a recording run, which pieces and delays would move.
         let is_of_grammar = matches!(family, Family::Rounds | Family::Blind);
-        if settings.has_faults && is_of_grammar && !self.is_of_costs {
-            draw_delivery(&mut plan, &settings, &mut root.split("delivery").stream());
-            if has_delays(&system, &settings) {
+        if system.has_faults && is_of_grammar && !self.is_of_costs {
+            draw_delivery(&mut plan, &system, &mut root.split("delivery").stream());
+            if has_delays(&system) {
                 delays::draw_for_nodes(&mut plan, &mut root.split("delays").stream());
             }
         }
         let time = system.limits.time.min(plan.knobs.get(knobs::TIME));
-        let mut draw = Draw::new((&system, &settings), time, recordings, root.stream());
+        let mut draw = Draw::new(&system, time, recordings, root.stream());
         let pace = match family {
             Family::Blind | Family::Damage => Pace::Blind,
             Family::Rounds if !draw.recordings.can_check() => Pace::Timed,
@@ -249,17 +243,17 @@ impl Planner {
             }
         }
         plan.trigger.extend(subject.map(trigger));
-        if settings.has_faults && (is_of_grammar || family == Family::Crashes) && !settings.operator.admins.is_empty() {
-            draw_knobs_of_admin(&mut plan, &settings, &mut root.split("admin").stream(), family);
+        if system.has_faults && (is_of_grammar || family == Family::Crashes) && !system.operator.admins.is_empty() {
+            draw_knobs_of_admin(&mut plan, &system, &mut root.split("admin").stream(), family);
         }
-        plan.knobs.set(knobs::FORKS, settings.searches_with(SearchPart::Forks));
-        if let count @ 2.. = settings.workloads.len() as u64 {
+        plan.knobs.set(knobs::FORKS, system.searches_with(SearchPart::Forks));
+        if let count @ 2.. = system.workload_tables.len() as u64 {
             plan.knobs.set(knobs::WORKLOAD, workload_in_turn(among_others, admin, count));
         }
         if pace == Pace::Waiting {
             plan.knobs
                 .set(knobs::OVERTIME, Nanos(time.0.saturating_mul(OVERTIMES) + draw.overtime.0).min(OVERTIME_MAX));
-            if settings.operator.admins.iter().any(|admin| !admin.is_command) {
+            if system.operator.admins.iter().any(|admin| !admin.is_command) {
                 plan.knobs.set(knobs::PATIENCE, Nanos(system.limits.recovery.0 / 2));
             }
         }
@@ -278,20 +272,20 @@ impl Planner {
     ) -> (Plan<Installed>, OrUnplanned<Vec<Row>>) {
         let root = Seed::new(seed).split(scenario);
         let admin = if let Some(Situation::Admin(admin)) = subject { Some(admin) } else { None };
-        let (system, settings) = self.choose(root, admin.map_or(1, |it| self.settings.operator.admins[it].machines));
+        let system = self.choose(root, admin.map_or(1, |it| self.system.operator.admins[it].machines));
         let mut plan = Plan::<Installed>::new(scenario, seed, system.clone());
         plan.defects.clone_from(&options.defects);
-        let table = settings.operator.operations.as_ref().filter(|_| turn == Turn::Operations);
+        let table = system.operator.operations.as_ref().filter(|_| turn == Turn::Operations);
         let operations = table.map(|table| self.operations.of(table, (&self.system, &system), (root, number)));
         let operations = match operations.transpose() {
             Ok(operations) => operations.unwrap_or_default(),
             Err(why) => return (plan.clone(), Err(Box::new(Unplanned::new(plan, why)))),
         };
-        draw_knobs_of_survival(&mut plan, &settings, &mut root.split("knobs").stream());
-        if let count @ 2.. = settings.workloads.len() as u64 {
+        draw_knobs_of_survival(&mut plan, &system, &mut root.split("knobs").stream());
+        if let count @ 2.. = system.workload_tables.len() as u64 {
             plan.knobs.set(knobs::WORKLOAD, workload_in_turn(number.wrapping_add(1), admin, count));
         }
-        let mut draw = Draw::new((&system, &settings), system.limits.time, self.recordings.reader(), root.stream());
+        let mut draw = Draw::new(&system, system.limits.time, self.recordings.reader(), root.stream());
         draw.survival(subject, operations);
         plan.steps = draw.finish();
         plan.trigger.extend(subject.map(trigger));
@@ -308,8 +302,8 @@ impl Planner {
         root: Seed,
     ) -> (Family, u64, Option<crashes::Batch<'a>>) {
         const FAR: u64 = 1 << 40;
-        let (largest, of_largest) = self.system.chosen(|choice| choice.extreme(true));
-        let draw = Draw::new((&largest, &of_largest), largest.limits.time, self.recordings.reader(), root.stream());
+        let largest = self.system.chosen(|choice| choice.extreme(true));
+        let draw = Draw::new(&largest, largest.limits.time, self.recordings.reader(), root.stream());
         let (in_turn, number) = draw.turn(subject, seed);
         let instead = (Family::Rounds, number.wrapping_add(FAR), None);
         match in_turn {
@@ -324,7 +318,7 @@ impl Planner {
     }
 
     /// Draws the choices of the system file, with its most or its fewest machines.
-    fn with_machines(&self, has_most: bool, stream: &mut Stream) -> (Description, Settings) {
+    fn with_machines(&self, has_most: bool, stream: &mut Stream) -> SystemFile {
         self.system.chosen(|choice| match choice.of {
             Of::Count => choice.extreme(has_most),
             Of::Variable | Of::Disk => stream.below(choice.values.len() as u64) as usize,
@@ -332,14 +326,14 @@ impl Planner {
     }
 
     /// Draws the choices of the system file, with at least `machines` machines if the file allows that.
-    fn choose(&self, seed: Seed, machines: u64) -> (Description, Settings) {
+    fn choose(&self, seed: Seed, machines: u64) -> SystemFile {
         const ATTEMPTS: u64 = 16;
         let attempt = |number: u64| {
             let stream = &mut seed.split("choices").split(number).stream();
             self.system.chosen(|choice| stream.below(choice.values.len() as u64) as usize)
         };
         let mut all = (0..ATTEMPTS).map(attempt);
-        all.find(|(_, settings)| settings.members().count() as u64 >= machines).unwrap_or_else(|| attempt(0))
+        all.find(|system| system.members().count() as u64 >= machines).unwrap_or_else(|| attempt(0))
     }
 }
 

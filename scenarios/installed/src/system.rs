@@ -18,23 +18,23 @@ use std::time::Duration;
 
 use failpoints::Catalog;
 use harness::{
-    GenerateOptions, Outcome, Plan, RunOptions, Scenario, System,
+    Outcome, Plan, RunOptions, Scenario, System,
     check::CheckSpec,
     event::{Event, Value},
     losses::Effort,
     plan::{FactSpec, KnobSpec},
     registry::{Entry, List},
     run::{LeftOut, Target},
-    system::{External, Planner},
+    system::External,
 };
 
 use crate::{
     check::{self, ledger::Ledger},
     facts::{Fact, Operation},
     run,
-    search::{self, FAULTS},
+    search::FAULTS,
     spec::{
-        Description, Installed, KEYS, defects, knobs,
+        Installed, KEYS, SystemFile, defects, knobs,
         steps::{Action, Kind},
     },
 };
@@ -47,7 +47,7 @@ impl System for Installed {
     const RUN_TIMEOUT: Duration = Duration::from_secs(600);
     const MANAGES_PROCESSES: bool = true;
 
-    type Setup = Description;
+    type Setup = SystemFile;
     type Action = Action;
     type Fact = Fact;
     type ClientEvent = Operation;
@@ -119,16 +119,6 @@ impl System for Installed {
 
     fn failpoints() -> Catalog {
         Catalog { sites: &[], defects: &[defects::TABLE] }
-    }
-
-    // No command calls this member or the next one. Programs of users may.
-    fn generate_for(system: &Description, _: &Scenario<Self>, seed: u64, options: &GenerateOptions) -> Plan<Self> {
-        search::Planner::new(system).plan(FAULTS.name, seed, options)
-    }
-
-    fn planner(system: &Description) -> Option<Planner<Self>> {
-        let planner = search::Planner::new(system);
-        Some(Box::new(move |scenario, seed, options| planner.plan(scenario, seed, options)))
     }
 
     fn knobs() -> &'static [KnobSpec] {

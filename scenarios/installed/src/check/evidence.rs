@@ -14,10 +14,9 @@ use super::number;
 use crate::{
     facts::{Answer, COMMAND, Fact, Function, Operation},
     spec::{
-        Description, Installed,
+        Installed, SystemFile,
         obligations::{Obligation, Sort, declared},
         operator::Property,
-        settings::Settings,
         terms::Why,
         workloads,
     },
@@ -60,9 +59,9 @@ struct Answers {
 }
 
 impl Witness {
-    pub fn new(system: &Description, settings: &Settings) -> Self {
-        let all = declared(system, settings).into_iter().map(|obligation| (obligation, None)).collect();
-        let kinds = settings.nodes.iter().map(|node| node.kind.clone()).collect();
+    pub fn new(system: &SystemFile) -> Self {
+        let all = declared(system).into_iter().map(|obligation| (obligation, None)).collect();
+        let kinds = system.nodes.iter().map(|node| node.kind.clone()).collect();
         let (workload, open, changes, answers) = Default::default();
         Self { all, kinds, is_linearizable: system.client.is_linearizable, workload, open, changes, answers }
     }

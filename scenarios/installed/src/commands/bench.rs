@@ -80,7 +80,7 @@ pub fn measure(file: &Path, repeat: Option<u64>) -> Result<u8, Refused> {
 
 /// Measures a plan in an isolated process, and gives no verdict.
 fn measured(plan: &Plan<Installed>, purpose: Purpose) -> Result<Measured, String> {
-    Job::new(plan, &plan.setup.settings(), purpose, false, None).ask(plan, &RunOptions::default())?
+    Job::new(plan, purpose, false, None).ask(plan, &RunOptions::default())?
 }
 
 /// Measures a plan in this isolated process, on simulated machines or on the real kernel.
@@ -93,11 +93,11 @@ pub fn inside(plan: &Plan<Installed>, job: &Job) -> Result<Measured, String> {
 
 fn real(plan: &Plan<Installed>) -> Result<f64, String> {
     let say = |error: MachineError| error.to_string();
-    let (system, settings) = (&plan.setup, plan.setup.settings());
-    if !images::names(&settings).is_empty() {
+    let system = &plan.setup;
+    if !images::names(system).is_empty() {
         return Err("images run only on simulated machines; name a system file of installed programs".to_owned());
     }
-    let mut machines = Machines::new(plan, &settings);
+    let mut machines = Machines::new(plan);
     machines.addresses = Some(vec![Ipv4Addr::LOCALHOST; system.nodes.len()]);
     let kernel = RealKernel::new(&system.endpoints(), &system.here()).map_err(say)?;
     let mut servers = Vec::new();

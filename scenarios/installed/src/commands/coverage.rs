@@ -31,7 +31,7 @@ use self::sums::Sums;
 use crate::{
     run::counts::{self, Wish},
     search::{FAULTS, Planner},
-    spec::{Description, file},
+    spec::{SystemFile, file},
 };
 
 /// The number of seeds if the command has neither `--seeds` nor `--budget`.
@@ -111,7 +111,7 @@ impl Args {
         Ok(if interrupt::happened() { exit::INTERRUPTED } else { exit::PASSED })
     }
 
-    fn scenarios(&self, system: &Description) -> Result<Vec<String>, Refused> {
+    fn scenarios(&self, system: &SystemFile) -> Result<Vec<String>, Refused> {
         let all: Vec<String> = [FAULTS.name.to_owned()].into_iter().chain(system.scenarios()).collect();
         match self.scenarios.iter().find(|name| !all.contains(name)) {
             Some(name) => Err(Refused(format!("there is no scenario `{name}`; there are: {}", all.join(", ")))),
@@ -121,7 +121,7 @@ impl Args {
 
     /// Runs the plans, and adds up the functions that they reach. Each scenario gets a seed before any gets the next,
     /// so that a budget leaves none out.
-    fn run(&self, system: &Description, scenarios: &[String]) -> Sums {
+    fn run(&self, system: &SystemFile, scenarios: &[String]) -> Sums {
         let (planner, began) = (Planner::new(system), Instant::now());
         let count = self.seeds.map(Seeds::count).or(self.budget.is_none().then_some(SEEDS));
         let seeds = self.seeds.map_or(1..=count.unwrap_or(u64::MAX), Seeds::iter);

@@ -53,7 +53,7 @@ impl Args {
     /// Runs the plan and the commands.
     pub fn enter(self) -> anyhow::Result<u8> {
         let plan = input::plan_file::<Installed>(&self.file, &Vocabulary::of::<Installed>())?;
-        let names = Machines::new(&plan, &plan.setup.settings()).names().to_vec();
+        let names = Machines::new(&plan).names().to_vec();
         let machine = self.machine.unwrap_or_else(|| names[0].clone());
         if !names.contains(&machine) {
             let problem = format!("there is no machine `{machine}`; there are: {}", names.join(", "));

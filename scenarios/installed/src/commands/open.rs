@@ -67,7 +67,7 @@ impl Args {
             let names: Vec<&str> = nodes.iter().map(|node| &node.name[..]).collect();
             return Err(refused(format!("there is no machine `{name}`; there are: {}", names.join(", "))));
         };
-        let has_image = plan.setup.settings().nodes[node].login.container.is_some();
+        let has_image = plan.setup.nodes[node].login.container.is_some();
         if let Some(refusal) = (!self.only_files && !has_image).then(machine::needs::refusal).flatten() {
             return Err(Refused(format!("{refusal}; --only-files needs nothing of that")));
         }
@@ -118,12 +118,12 @@ fn start(file: &Path) -> anyhow::Result<u8> {
     // This process removes the file, because Ctrl-C ends the process that has created it.
     std::fs::remove_file(file)?;
     let plan = Plan::<Installed>::parse(&job.plan, &Vocabulary::of::<Installed>())?;
-    let (system, settings) = (&plan.setup, plan.setup.settings());
-    let mut machines = Machines::new(&plan, &settings);
+    let system = &plan.setup;
+    let mut machines = Machines::new(&plan);
     let addresses = machines.nodes().map(|node| ip_of(node as u32).into());
-    machines.addresses = names::are_served(&plan, &settings).then(|| addresses.collect());
+    machines.addresses = names::are_served(&plan).then(|| addresses.collect());
     let machine = Alone::new(&system.endpoints(), job.node, &job.folder, &system.here())?;
-    let (command, user) = (system.nodes[job.node].command.trim(), settings.nodes[job.node].login.user);
+    let (command, user) = (system.nodes[job.node].command.trim(), system.nodes[job.node].login.user);
     let of_disk = (user != 0).then(|| std::fs::metadata(DISK)).transpose()?.map(|folder| (folder.ino(), user));
     machine.give(&job.owners.into_iter().chain(of_disk).collect::<Vec<_>>())?;
     let mut server = machine.command(&of_node(&machines, job.node, command), user);

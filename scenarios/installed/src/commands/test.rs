@@ -19,7 +19,7 @@ use harness::{
 
 use crate::{
     run::{always, compile},
-    spec::{Description, Installed, date, file, test::PROJECT},
+    spec::{Installed, SystemFile, date, file, test::PROJECT},
 };
 
 const HELP: &str = "\
@@ -90,22 +90,22 @@ impl Args {
             output::print(&system.text);
             return Ok(exit::PASSED);
         }
-        let test = system.settings().test.expect("the text has the table");
+        let test = system.test.clone().expect("the text has the table");
         progress::during("compiling the tests", || compile::compiled(&system, &test)).transpose().map_err(Refused)?;
         cli::test::run::<Installed>(system, self.runs, test.is_alone.then_some(always::judge))
     }
 
-    fn system(&self) -> Result<Description, Refused> {
+    fn system(&self) -> Result<SystemFile, Refused> {
         let (head, folder) = match self.system.as_deref().map(file::read).transpose().map_err(Refused)? {
-            Some(system) if system.settings().test.is_some() => {
+            Some(system) if system.test.is_some() => {
                 return Err(Refused("the system file has a table `test`; give it to `run`, or remove that".to_owned()));
             }
-            Some(system) => (system.text, system.folder),
+            Some(system) => (system.text.clone(), system.folder.clone()),
             None => (format!("[run]\ndate = {}", date::today()), ".".to_owned()),
         };
         let project = Path::new(&folder).canonicalize().map_err(|error| Refused(format!("{folder}: {error}")))?;
         let text = format!("{}\n\n{}", head.trim_end(), self.table(&project.to_string_lossy())?);
-        Description::parse(&text, &folder).map_err(|error| Refused(error.problem.to_string()))
+        SystemFile::parse(&text, &folder).map_err(|error| Refused(error.problem.to_string()))
     }
 
     fn table(&self, project: &str) -> Result<String, Refused> {

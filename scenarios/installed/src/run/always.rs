@@ -89,7 +89,7 @@ pub fn judge(plan: &Plan<Installed>, outcome: &Outcome) -> Always {
     if let Some(cause) = cause(&OF_ISOLATION) {
         return Always::Lacks(cause);
     }
-    let job = Job::new(plan, &plan.setup.settings(), Purpose::TestRealKernel, false, None);
+    let job = Job::new(plan, Purpose::TestRealKernel, false, None);
     match job.ask::<Result<bool, String>>(plan, &RunOptions::default()).flatten() {
         Ok(false) => Always::Fails,
         Ok(true) => {
@@ -111,13 +111,12 @@ fn has_words(text: &str, words: &str) -> bool {
 
 /// Runs the test on the real kernel, in this isolated process. Returns whether it passes.
 pub fn on_real_kernel(plan: &Plan<Installed>, job: &Job) -> Result<bool, String> {
-    let settings = plan.setup.settings();
-    let test = settings.lone_test().ok_or("the system file has no test")?;
+    let test = plan.setup.lone_test().ok_or("the system file has no test")?;
     let line = job.compiled.clone().unwrap_or_else(|| Ok(test.line.clone()))?;
     let workspace = parts::test::workspace(&plan.setup, test, &line).map_err(|error| error.to_string())?;
     let started = RealKernel::new(&[MACHINE.to_owned()], &plan.setup.here()).and_then(|kernel| {
         let directory = kernel.add_workspace(workspace)?;
-        kernel.start(MACHINE, &parts::commands::of_test(&Machines::new(plan, &settings), &directory, &line))
+        kernel.start(MACHINE, &parts::commands::of_test(&Machines::new(plan), &directory, &line))
     });
     let (mut child, ends) =
         (started.map_err(|error| error.to_string())?, Instant::now() + REAL_TIME_MAX.min(test.timeout.duration()));

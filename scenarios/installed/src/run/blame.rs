@@ -66,7 +66,7 @@ pub fn without_faults(plan: &Plan<Installed>) -> Plan<Installed> {
     let kept = [Kind::Admin, Kind::Upgrade, Kind::Check, Kind::Work, Kind::Idle];
     let is_kept = |step: &Step<Action>| kept.contains(&step.action.sort()) || step.action.sort().is_of_state();
     let mut plan = Plan { trigger: Vec::new(), recorded: None, ..plan.clone() };
-    if plan.setup.settings().lone_test().is_some() {
+    if plan.setup.lone_test().is_some() {
         plan.knobs = plan.default_knobs();
     }
     let of_network = [knobs::TCP_SEGMENT.name(), knobs::TCP_BREAKS.name(), knobs::UDP_DUPLICATES.name()];

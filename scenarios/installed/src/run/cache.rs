@@ -28,7 +28,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use self::store::Store;
 use super::{Work, core::Reply, parts::assertions};
-use crate::spec::{Description, container::Source, files, secrets};
+use crate::spec::{SystemFile, container::Source, files, secrets};
 
 /// The answer of an isolated process.
 #[derive(Serialize, Deserialize)]
@@ -40,7 +40,7 @@ pub struct Computed<T> {
 
 /// A request whose answer may be in the cache.
 pub(super) struct Question<'a> {
-    pub system: &'a Description,
+    pub system: &'a SystemFile,
     /// The files that programs see in `/here`.
     pub here: &'a [PathBuf],
     pub work: &'a Work,
@@ -85,8 +85,9 @@ impl Question<'_> {
 
     /// The snapshot of the host with all that machines with an image mount.
     fn snapshot(&self) -> Option<Snapshot> {
-        let (settings, folder) = (self.system.settings(), Path::new(&self.system.folder));
-        let logins = settings.nodes.iter().map(|node| &node.login).chain([&settings.client]);
+        let system = self.system;
+        let folder = Path::new(&system.folder);
+        let logins = system.nodes.iter().map(|node| &node.login).chain([&system.client.login]);
         let mut trees = Vec::new();
         for mount in logins.flat_map(|login| &login.container).flat_map(|container| &container.mounts) {
             let Source::Path(path) = &mount.source else { continue };

@@ -19,7 +19,7 @@ use harness::cli::{called::word, is_worker};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::spec::{
-    Description, files,
+    SystemFile, files,
     test::{self, PROJECT, Test},
 };
 
@@ -66,7 +66,7 @@ enum Tool {
 }
 
 /// Returns the line for the shell that runs the compiled programs, or `None` if the test needs no compiler.
-pub fn compiled(system: &Description, test: &Test) -> Option<Result<String, String>> {
+pub fn compiled(system: &SystemFile, test: &Test) -> Option<Result<String, String>> {
     // `cargo +nightly test` names a toolchain first.
     let at = test.words.iter().skip(1).position(|word| !word.starts_with('+'))? + 1;
     if test.words[at] != "test" {
@@ -91,7 +91,7 @@ struct Build<'a> {
 }
 
 impl<'a> Build<'a> {
-    fn new(system: &Description, test: &'a Test, (tool, at): (Tool, usize)) -> io::Result<Self> {
+    fn new(system: &SystemFile, test: &'a Test, (tool, at): (Tool, usize)) -> io::Result<Self> {
         let project = Path::new(&system.folder).canonicalize()?;
         let directory = project.join(files::OUTPUT).join(DIRECTORY);
         fs::create_dir_all(&directory)?;

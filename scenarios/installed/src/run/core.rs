@@ -26,7 +26,7 @@ use crate::{
         Fact, Operation,
         excuse::{Cause, Excused, Excuses},
     },
-    spec::{Description, Installed, machines::Machines, settings::Settings, steps::Action},
+    spec::{Installed, SystemFile, machines::Machines, steps::Action},
 };
 
 /// The time between two looks at things that cause no event: lines of clients, and processes in the background.
@@ -35,8 +35,7 @@ pub const LOOK: Nanos = Nanos::millis(25);
 /// The state that all parts of a run share.
 pub struct Core<'a> {
     pub plan: &'a Plan<Installed>,
-    pub system: &'a Description,
-    pub settings: &'a Settings,
+    pub system: &'a SystemFile,
     pub machines: Machines<'a>,
     pub cluster: Cluster,
     pub recorder: Arc<EventRecorder<Installed>>,
@@ -186,7 +185,7 @@ impl StepRunner for Seen {
 
 impl<'a> Core<'a> {
     pub fn new(machines: Machines<'a>, mut cluster: Cluster, options: &RunOptions) -> Result<Self, Stop> {
-        let Machines { plan, system, settings, .. } = machines;
+        let Machines { plan, system, .. } = machines;
         let recorder = EventRecorder::new(plan, &Header::new(machines.names().to_vec(), ""), options)
             .or_else(|error| fail("runner", error.to_string()))?;
         let seen = Arc::new(Seen::default());
@@ -196,11 +195,10 @@ impl<'a> Core<'a> {
         Ok(Self {
             plan,
             system,
-            settings,
             machines,
             cluster,
             recorder,
-            witness: Witness::new(system, settings),
+            witness: Witness::new(system),
             observer,
             phase: Phase::Start,
             began_ns: 0,
@@ -412,7 +410,7 @@ impl<'a> Core<'a> {
 
     /// The kind of a machine, for fingerprints. Two releases are two programs, with bugs of their own.
     pub fn kind(&self, host: usize) -> String {
-        match self.settings.nodes.get(host) {
+        match self.system.nodes.get(host) {
             Some(node) if self.is_upgraded(host) => format!("upgraded {}", node.kind),
             Some(node) => node.kind.clone(),
             None => "client".to_owned(),
@@ -421,11 +419,11 @@ impl<'a> Core<'a> {
 
     /// Relaxes the checkers for some nodes.
     pub fn excuse(&mut self, cause: Cause<'_>, nodes: &[usize]) {
-        if matches!(cause, Cause::EmptyDisk) && self.settings.operator.invariants.is_empty() {
+        if matches!(cause, Cause::EmptyDisk) && self.system.operator.invariants.is_empty() {
             return;
         }
         let first = nodes.first().copied().unwrap_or(0);
-        let own = &self.settings.nodes[first];
+        let own = &self.system.nodes[first];
         self.relax(cause.term(&own.kind, own.restart));
         self.fact(first, cause.fact(nodes, &own.kind));
     }

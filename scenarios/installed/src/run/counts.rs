@@ -88,13 +88,12 @@ pub struct Counted {
 
 /// Runs a plan in an isolated process, and returns the functions that it has reached.
 pub fn cover(plan: &Plan<Installed>, wish: &Wish) -> Covered {
-    let (settings, broken) =
-        (plan.setup.settings(), |problem| Covered { problem: Some(problem), ..Covered::default() });
-    if let Err((_, problem)) = is_complete(plan, &settings) {
+    let broken = |problem| Covered { problem: Some(problem), ..Covered::default() };
+    if let Err((_, problem)) = is_complete(plan) {
         return broken(problem);
     }
     let run_as = |wish: &Wish, has_user| {
-        let job = Job::new(plan, &settings, Purpose::Cover, has_user, Some(Installed::RUN_TIMEOUT));
+        let job = Job::new(plan, Purpose::Cover, has_user, Some(Installed::RUN_TIMEOUT));
         Job { counts: wish.clone(), ..job }.ask(plan, &RunOptions::default()).unwrap_or_else(broken)
     };
     let run = |wish: &Wish| {
@@ -112,8 +111,9 @@ pub fn cover(plan: &Plan<Installed>, wish: &Wish) -> Covered {
 
 /// Runs a plan in this isolated process, and returns the functions that it has reached.
 pub fn inside(plan: &Plan<Installed>, job: &Job) -> Covered {
-    let (settings, options, wish) = (users::settings(&plan.setup, job.has_user), RunOptions::default(), &job.counts);
-    let mut world = match job.world(plan, &settings, &options) {
+    let wish = &job.counts;
+    let options = RunOptions::default();
+    let mut world = match job.world(plan, &options) {
         Ok(world) => world,
         Err(stop) => return Covered { problem: Some(stop.to_string()), ..Covered::default() },
     };
@@ -164,8 +164,8 @@ fn describe(file: &CodeFile) -> Vec<Function> {
 /// Makes a recording run in this isolated process. Returns the functions of the files that the first start has run,
 /// because each plan has those. A program that checks its own code may not start with breakpoints, and has none.
 pub fn observe(plan: &Plan<Installed>, job: &Job, observer: Observer<'_>) -> (Observed, BTreeMap<String, Counted>) {
-    let (settings, mut all) = (users::settings(&plan.setup, job.has_user), BTreeMap::<String, Counted>::new());
-    let mut world = match job.world(plan, &settings, &RunOptions::default()) {
+    let mut all = BTreeMap::<String, Counted>::new();
+    let mut world = match job.world(plan, &RunOptions::default()) {
         Ok(world) => world,
         Err(stop) => return (Observed::Broken(stop.to_string()), all),
     };

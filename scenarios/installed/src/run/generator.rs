@@ -15,7 +15,7 @@ use super::{
     users,
     world::World,
 };
-use crate::spec::{Installed, images, machines::Machines, operations::Source, secrets, settings::Settings};
+use crate::spec::{Installed, SystemFile, images, machines::Machines, operations::Source, secrets};
 
 /// The request to run `generate`.
 #[derive(Serialize, Deserialize)]
@@ -31,9 +31,8 @@ type Learned = Result<String, (String, String)>;
 
 /// Returns the output of `learn` for a plan without steps, from the cache if that has it.
 pub fn learn(plan: &Plan<Installed>) -> Reply<String> {
-    let settings = plan.setup.settings();
-    images::fetch(&plan.setup, &settings)?;
-    let ask = |has_user| Job::new(plan, &settings, Purpose::Learn, has_user, None).ask_cache_first::<Learned>(plan);
+    images::fetch(&plan.setup)?;
+    let ask = |has_user| Job::new(plan, Purpose::Learn, has_user, None).ask_cache_first::<Learned>(plan);
     match ask(false)? {
         Err((check, _)) if check == users::NEEDS_USER => ask(true)?,
         learned => learned,
@@ -43,13 +42,13 @@ pub fn learn(plan: &Plan<Installed>) -> Reply<String> {
 
 /// Starts the system, and runs `learn`, in this isolated process.
 pub fn learn_inside(plan: &Plan<Installed>, job: &Job) -> Computed<Learned> {
-    let (settings, options) = (users::settings(&plan.setup, job.has_user), RunOptions::default());
-    let mut world = match job.world(plan, &settings, &options) {
+    let options = RunOptions::default();
+    let mut world = match job.world(plan, &options) {
         Ok(world) => world,
         Err(stop) => return Computed { value: Err((String::new(), stop.to_string())), inputs: None },
     };
     cache::note_inputs(&mut world.core.cluster);
-    let (_, learn) = commands(&settings);
+    let (_, learn) = commands(&plan.setup);
     let output = script::start_all(&mut world, &job.disks).and_then(|()| run(&mut world, ("learn", learn), ""));
     let value = output.map(|output| job.mask.hide(&output)).map_err(|stop| match stop {
         Stop::Failed(failure) => {
@@ -69,7 +68,7 @@ pub fn learn_inside(plan: &Plan<Installed>, job: &Job) -> Computed<Learned> {
 
 /// Returns the output of `generate` for the seed of a plan without steps.
 pub fn generate(plan: &Plan<Installed>, learned: &str) -> Reply<String> {
-    images::fetch(&plan.setup, &plan.setup.settings())?;
+    images::fetch(&plan.setup)?;
     let revealed = Plan { setup: secrets::revealed(&plan.setup)?, ..plan.clone() };
     let work = Work::Generate(Order { plan: revealed.to_string(), learned: learned.to_owned() });
     let (output, _): (Reply<String>, _) = machine::ask_watched(&work, &[], &[], WATCHER)?;
@@ -85,16 +84,15 @@ pub fn answer(order: &Order) -> ! {
 fn generate_inside(order: &Order) -> Result<String, Stop> {
     let plan = Plan::<Installed>::parse(&order.plan, &Vocabulary::of::<Installed>());
     let plan = plan.or_else(|error| fail("plan", error.to_string()))?;
-    let settings = plan.setup.settings();
-    let mut world = World::new(Machines::new(&plan, &settings), &RunOptions::default(), "")?;
+    let mut world = World::new(Machines::new(&plan), &RunOptions::default(), "")?;
     assertions::make_files()
         .or_else(|error| fail("files", format!("cannot make the files for assertions: {error}")))?;
-    run(&mut world, ("generate", commands(&settings).0), &order.learned)
+    run(&mut world, ("generate", commands(&plan.setup).0), &order.learned)
 }
 
 /// The commands `generate` and `learn`. A missing one is empty.
-fn commands(settings: &Settings) -> (&str, &str) {
-    match settings.operator.operations.as_ref().map(|table| &table.source) {
+fn commands(system: &SystemFile) -> (&str, &str) {
+    match system.operator.operations.as_ref().map(|table| &table.source) {
         Some(Source::Generator { generate, learn }) => (generate, learn.as_deref().unwrap_or_default()),
         Some(Source::Files(_)) | None => ("", ""),
     }

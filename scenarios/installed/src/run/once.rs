@@ -35,12 +35,7 @@ use super::{
 };
 use crate::{
     last_words,
-    spec::{
-        Description, Installed, kernel,
-        machines::Machines,
-        secrets,
-        settings::{Settings, Variables},
-    },
+    spec::{Installed, SystemFile, kernel, machines::Machines, secrets, settings::Variables},
 };
 
 /// Everything that a disk depends on, besides the files of the host. It has the values of secret variables.
@@ -81,15 +76,15 @@ type Made = (Computed<Usage>, Image);
 
 /// Returns the disks of `once` for a plan. It prepares those that neither this process nor the cache has, each within
 /// `limit`.
-pub fn disks(plan: &Plan<Installed>, settings: &Settings, has_user: bool, limit: Option<Duration>) -> Disks {
-    if settings.nodes.iter().all(|node| node.once.is_none()) {
+pub fn disks(plan: &Plan<Installed>, has_user: bool, limit: Option<Duration>) -> Disks {
+    if plan.setup.nodes.iter().all(|node| node.once.is_none()) {
         return Disks::new();
     }
     let system = secrets::revealed(&plan.setup).unwrap_or_else(|_| plan.setup.clone());
-    let settings = super::users::settings(&system, has_user);
+    let system = super::users::system_of_run(system, has_user);
     let disk = |node: usize| {
-        let Program { arguments, environment, .. } = commands::once(&settings, node)?;
-        let login = &settings.nodes[node].login;
+        let Program { arguments, environment, .. } = commands::once(&system, node)?;
+        let login = &system.nodes[node].login;
         let knobs = kernel::of_once(&plan.knobs);
         let (system, machine) = if login.container.is_some() {
             // The command gets the variables of `choices` only through its own, so all their values share a disk.
@@ -99,20 +94,20 @@ pub fn disks(plan: &Plan<Installed>, settings: &Settings, has_user: bool, limit:
         } else {
             let machine = Machine::Alone {
                 user: login.user,
-                disk_space: settings.disk_space.0,
+                disk_space: system.limits.disk_space.0,
                 kernel: kernel::version(&knobs),
                 has_epoll_wakes: kernel::has_epoll_wakes(&knobs),
             };
             (system.clone(), machine)
         };
         let recipe = Recipe { arguments, environment, machine };
-        Some((settings.nodes[node].kind.clone(), disk(&system, recipe, limit.unwrap_or(Installed::RUN_TIMEOUT))))
+        Some((system.nodes[node].kind.clone(), disk(&system, recipe, limit.unwrap_or(Installed::RUN_TIMEOUT))))
     };
-    let is_first = |node: &usize| *node == 0 || settings.nodes[*node - 1].kind != settings.nodes[*node].kind;
-    (0..settings.nodes.len()).filter(is_first).filter_map(disk).collect()
+    let is_first = |node: &usize| *node == 0 || system.nodes[*node - 1].kind != system.nodes[*node].kind;
+    (0..system.nodes.len()).filter(is_first).filter_map(disk).collect()
 }
 
-fn disk(system: &Description, recipe: Recipe, limit: Duration) -> Reply<Kept> {
+fn disk(system: &SystemFile, recipe: Recipe, limit: Duration) -> Reply<Kept> {
     static KNOWN: Mutex<BTreeMap<(Recipe, Vec<PathBuf>), Kept>> = Mutex::new(BTreeMap::new());
     let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
     let entry = match known.entry((recipe, system.here())) {
@@ -179,8 +174,7 @@ fn make(Order { recipe, here, limit }: Order) -> Result<Made, Stop> {
 fn make_in_image(plan: &str, node: usize, program: &Program, limit: Duration) -> Result<Made, Stop> {
     let plan = Plan::<Installed>::parse(plan, &Vocabulary::of::<Installed>());
     let plan = plan.or_else(|error| fail("plan", error.to_string()))?;
-    let settings = plan.setup.settings();
-    let mut world = World::new(Machines::new(&plan, &settings), &RunOptions::default(), "")?;
+    let mut world = World::new(Machines::new(&plan), &RunOptions::default(), "")?;
     prepare(&mut world.core.cluster, limit)?;
     world.ask(node, program, SETUP_MAX)?.or_else(|why| fail("node-setup", why))?;
     let used = super::used::paths(&mut world).into_iter().filter(|path| path.to_str().is_some()).collect();

@@ -83,7 +83,7 @@ pub struct Props<'a> {
 
 /// Runs all phases of a plan. Returns the failure if its workload proves too little.
 pub fn play(world: &mut World<'_>, props: Props<'_>) -> Result<Option<Failure>, Stop> {
-    if world.core.settings.lone_test().is_some() {
+    if world.core.system.lone_test().is_some() {
         return test::play_alone(world, props).map(|()| None);
     }
     play_faults(world, props)?;
@@ -96,7 +96,7 @@ pub fn play(world: &mut World<'_>, props: Props<'_>) -> Result<Option<Failure>, 
 
 /// Runs a plan up to the end of its faults and its procedures.
 pub fn play_faults(world: &mut World<'_>, props: Props<'_>) -> Result<(), Stop> {
-    if world.core.settings.lone_test().is_some() {
+    if world.core.system.lone_test().is_some() {
         return Ok(());
     }
     start_all(world, props.disks)?;

@@ -12,7 +12,7 @@ use super::{parts::clients::Counts, sweeps, world::World};
 use crate::{
     check,
     spec::{
-        Description,
+        SystemFile,
         terms::{self, Relaxed},
     },
 };
@@ -36,7 +36,7 @@ pub(super) fn rows(world: &mut World<'_>) -> Vec<(Row, u64)> {
 }
 
 /// Returns the lines for the sum of some runs.
-pub fn lines(system: &Description, coverage: &Coverage) -> Vec<String> {
+pub fn lines(system: &SystemFile, coverage: &Coverage) -> Vec<String> {
     let evidence = Evidence::of(&coverage.points_reached);
     let [succeeded, failed, unknown] =
         [Ending::Succeeded, Ending::Failed, Ending::Unknown].map(|ending| evidence.count(&Row::Operations(ending)));

@@ -10,7 +10,7 @@ use machine::{HERE, Workspace, disk::Image};
 use serde::{Deserialize, Serialize};
 
 use super::{Job, Purpose, parts::test, script, users, world::World};
-use crate::spec::{Description, Installed, container::Source, files, knobs, settings::Settings};
+use crate::spec::{Installed, SystemFile, container::Source, files, knobs};
 
 /// The disks at the end of a run that failed.
 #[derive(Serialize, Deserialize)]
@@ -60,11 +60,11 @@ impl Notes {
 
 /// The names of the files that the runs of a system use: those of a start without steps, and those that the system file
 /// names for later, such as the scripts of admin commands and the other release.
-pub fn of_system(system: &Description) -> Vec<String> {
-    let (mut plan, settings) = (Plan::<Installed>::new(Installed::swarm().name, 0, system.clone()), system.settings());
+pub fn of_system(system: &SystemFile) -> Vec<String> {
+    let mut plan = Plan::<Installed>::new(Installed::swarm().name, 0, system.clone());
     plan.knobs.set(knobs::TIME, Nanos::millis(1));
     let list = |has_user| -> Option<Vec<String>> {
-        let job = Job::new(&plan, &settings, Purpose::ListFiles, has_user, Some(Installed::RUN_TIMEOUT));
+        let job = Job::new(&plan, Purpose::ListFiles, has_user, Some(Installed::RUN_TIMEOUT));
         job.ask(&plan, &RunOptions::default()).unwrap_or_else(|_| Some(Vec::new()))
     };
     // Comments may name any file.
@@ -72,18 +72,18 @@ pub fn of_system(system: &Description) -> Vec<String> {
         system.text.lines().map(|line| line.split(" #").next().unwrap_or(line)).filter(|line| !line.starts_with('#'));
     let words: BTreeSet<&str> = lines.flat_map(|line| line.split(|c: char| " \t'\"=;|&()".contains(c))).collect();
     let here = words.iter().map(|word| Path::new(HERE).join(word.trim_start_matches("./")));
-    let released = settings.paths.all().flat_map(|folder| words.iter().map(move |word| Path::new(folder).join(word)));
+    let released = system.paths.all().flat_map(|folder| words.iter().map(move |word| Path::new(folder).join(word)));
     let named = here.chain(released).filter_map(|path| path.into_os_string().into_string().ok());
-    let is_own = |name: &String| name.starts_with(HERE) || settings.paths.all().any(|folder| name.starts_with(folder));
+    let is_own = |name: &String| name.starts_with(HERE) || system.paths.all().any(|folder| name.starts_with(folder));
     let named = named.filter(|name| is_own(name) && place(system, name).is_file());
     list(false).or_else(|| list(true)).into_iter().flatten().chain(named).collect()
 }
 
 /// Answers for [`of_system`] in the isolated process. `None` if the system refuses root.
 pub fn inside(plan: &Plan<Installed>, job: &Job) -> Option<Vec<String>> {
-    let (settings, options) = (users::settings(&plan.setup, job.has_user), RunOptions::default());
-    let mounted = mounted(&plan.setup, &settings);
-    let Ok(mut world) = job.world(plan, &settings, &options) else { return Some(mounted) };
+    let options = RunOptions::default();
+    let mounted = mounted(&plan.setup);
+    let Ok(mut world) = job.world(plan, &options) else { return Some(mounted) };
     match script::play_faults(&mut world, job.props(&options)) {
         Err(super::Stop::Failed(failure)) if users::blame_root(&world, failure.clone()).check == users::NEEDS_USER => {
             None
@@ -95,7 +95,7 @@ pub fn inside(plan: &Plan<Installed>, job: &Job) -> Option<Vec<String>> {
 /// The names of the files that a run has used so far.
 pub(super) fn of_run(world: &mut World<'_>, job: &Job) -> Vec<String> {
     let of_once = job.disks.values().flatten().flat_map(|kept| kept.used.clone());
-    let copied = world.core.settings.test.iter().flat_map(|_| Workspace::copied(files::is_hidden_from_test));
+    let copied = world.core.system.test.iter().flat_map(|_| Workspace::copied(files::is_hidden_from_test));
     // The machine notes no file of its own disk.
     let copied = copied.map(|path| if path.is_dir() { path.join("**") } else { path });
     let copied = copied.filter_map(|path| path.into_os_string().into_string().ok());
@@ -110,9 +110,9 @@ pub(super) fn paths(world: &mut World<'_>) -> Vec<PathBuf> {
 
 /// The names of the files and directories that machines with an image mount. It looks at them, so it comes before the
 /// run.
-pub(super) fn mounted(system: &Description, settings: &Settings) -> Vec<String> {
+pub(super) fn mounted(system: &SystemFile) -> Vec<String> {
     let folder = Path::new(&system.folder);
-    let logins = settings.nodes.iter().map(|node| &node.login).chain([&settings.client]);
+    let logins = system.nodes.iter().map(|node| &node.login).chain([&system.client.login]);
     let name = |source: &Source| {
         let Source::Path(path) = source else { return None };
         let (real, name) = (folder.join(path).canonicalize().ok()?, Path::new(HERE).join(path));
@@ -125,7 +125,7 @@ pub(super) fn mounted(system: &Description, settings: &Settings) -> Vec<String> 
 }
 
 /// The names that programs see in `/here`.
-pub fn listing(system: &Description) -> Vec<String> {
+pub fn listing(system: &SystemFile) -> Vec<String> {
     system.here().iter().filter_map(|path| Some(path.file_name()?.to_string_lossy().into_owned())).collect()
 }
 
@@ -158,7 +158,7 @@ fn source(path: PathBuf) -> PathBuf {
 }
 
 /// The place of a name on this host.
-pub fn place(system: &Description, name: &str) -> PathBuf {
+pub fn place(system: &SystemFile, name: &str) -> PathBuf {
     Path::new(name).strip_prefix(HERE).map_or(name.into(), |inside| Path::new(&system.folder).join(inside))
 }
 

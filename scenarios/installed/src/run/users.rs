@@ -6,7 +6,7 @@
 use harness::{Outcome, run::Failure};
 
 use super::world::World;
-use crate::spec::{Description, settings::Settings};
+use crate::spec::SystemFile;
 
 /// The name in reports if a system starts neither as root nor as the ordinary user.
 pub const NEEDS_USER: &str = "system-starts-as-root";
@@ -24,17 +24,17 @@ pub fn with_fit_user<T>(run: impl Fn(bool) -> (Outcome, T)) -> (Outcome, T) {
     second.filter(|second| !OF_START.contains(&&second.0.verdict.check[..])).unwrap_or(first)
 }
 
-/// The settings of a run, in which the programs of all nodes may have the ordinary user.
-pub fn settings(system: &Description, has_user: bool) -> Settings {
-    let mut settings = system.settings();
-    settings.nodes.iter_mut().filter(|_| has_user).for_each(|node| node.login.user = USER);
-    settings
+/// Returns the system of a run. With `has_user`, the programs of all nodes run as the ordinary user.
+pub fn system_of_run(mut system: SystemFile, has_user: bool) -> SystemFile {
+    if has_user {
+        system.nodes.iter_mut().for_each(|node| node.login.user = USER);
+    }
+    system
 }
 
 /// Marks the failure of a start whose cause may be root.
 pub fn blame_root(world: &World<'_>, failure: Failure) -> Failure {
-    let has_no_user =
-        world.core.settings.nodes.iter().all(|node| node.login.user == 0 && node.login.container.is_none());
+    let has_no_user = world.core.system.nodes.iter().all(|node| node.login.user == 0 && node.login.container.is_none());
     let is_blamed = world.logs.doubts_root() && has_no_user && OF_START.contains(&failure.check);
     if is_blamed { Failure { check: NEEDS_USER, ..failure } } else { failure }
 }

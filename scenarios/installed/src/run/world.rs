@@ -76,17 +76,17 @@ impl<'a> World<'a> {
     /// Creates the machines and the parts of a run. `compiled` is the line that runs the compiled programs of the test,
     /// or is empty.
     pub fn new(mut machines: Machines<'a>, options: &RunOptions, compiled: &str) -> Result<Self, Stop> {
-        let opened = Opened::new(machines.system, machines.settings).or_else(|problem| fail("images", problem))?;
+        let opened = Opened::new(machines.system).or_else(|problem| fail("images", problem))?;
         let test = Test::new(&machines, compiled)
             .or_else(|error| fail("folder", format!("cannot open the project: {error}")))?;
         let mut cluster = cluster(&machines)?;
         let (containers, gaps) = opened
-            .install(machines.names(), machines.settings, &mut cluster)
+            .install(machines.names(), machines.system, &mut cluster)
             .or_else(|problem| fail("images", problem))?;
-        if names::are_served(machines.plan, machines.settings) {
+        if names::are_served(machines.plan) {
             serve_names(&mut machines, &mut cluster)?;
         }
-        cluster.limits.space = Some(machines.settings.disk_space.0);
+        cluster.limits.space = Some(machines.system.limits.disk_space.0);
         let mut core = Core::new(machines, cluster, options)?;
         core.show_phase();
         gaps.into_iter().for_each(|gap| core.gap(gap));
@@ -152,10 +152,10 @@ impl<'a> World<'a> {
 
     /// Whether something may happen that causes no event.
     fn has_silent_work(&mut self) -> bool {
-        let (now_ns, settings) = (self.core.now_ns(), self.core.settings);
-        let awaits_ready =
-            self.core.recorder.is_waiting_for("ready", now_ns) || !settings.operator.invariants.is_empty();
-        settings.nodes.iter().any(|node| !node.logs.is_empty())
+        let now_ns = self.core.now_ns();
+        let system = self.core.system;
+        let awaits_ready = self.core.recorder.is_waiting_for("ready", now_ns) || !system.operator.invariants.is_empty();
+        system.nodes.iter().any(|node| !node.logs.is_empty())
             || self.faults.is_alert()
             || self.core.phase() != Phase::Work
             || self.servers.have_silent_work(awaits_ready)
@@ -172,7 +172,7 @@ impl<'a> World<'a> {
                 servers.end_stop(&mut around, node, start)?;
             }
             Task::Ask(number) => {
-                self.core.at(self.core.settings.operator.invariants[number].every, task);
+                self.core.at(self.core.system.operator.invariants[number].every, task);
                 let (questions, mut around) = self.for_questions();
                 questions.ask(&mut around, number, None)?;
             }
@@ -243,7 +243,7 @@ impl<'a> World<'a> {
     pub fn start(&mut self, node: usize) -> Result<(), Stop> {
         let (core, servers) = (&self.core, &self.servers);
         let is_outdated = |other: usize| servers.runs(other) && core.is_upgraded(other) != servers.wants_upgrade(other);
-        if !core.settings.is_rolling && !servers.runs(node) && core.machines.nodes().any(is_outdated) {
+        if !core.system.is_rolling && !servers.runs(node) && core.machines.nodes().any(is_outdated) {
             self.core.at(LOOK, Task::Start(node));
             return Ok(());
         }
@@ -267,7 +267,7 @@ impl<'a> World<'a> {
     /// Asks a node all invariants, without waiting for the answers.
     pub fn question(&mut self, node: usize) -> Result<(), Stop> {
         let (questions, mut around) = self.for_questions();
-        (0..around.core.settings.operator.invariants.len())
+        (0..around.core.system.operator.invariants.len())
             .try_for_each(|number| questions.ask(&mut around, number, Some(node)))
     }
 
@@ -340,7 +340,7 @@ fn cluster(machines: &Machines<'_>) -> Result<Cluster, Stop> {
     let seed = Seed::new(plan.seed).split("machines");
     let stream = &mut seed.split("order").stream();
     // A test is short, and other orders of its threads are all that its seeds can offer.
-    let preempts = if machines.settings.lone_test().is_some() { [0, 2, 8, 64] } else { [0, 0, 64, 512] };
+    let preempts = if machines.system.lone_test().is_some() { [0, 2, 8, 64] } else { [0, 0, 64, 512] };
     let options = BootOptions {
         seed: seed.value(),
         preempt: *stream.pick(&preempts).expect("the list is not empty"),
@@ -349,17 +349,17 @@ fn cluster(machines: &Machines<'_>) -> Result<Cluster, Stop> {
     };
     let mut cluster = Cluster::new(options, &here)?;
     cluster.set_kernel_version(kernel::version(&plan.knobs));
-    if kernel::has_epoll_wakes(&plan.knobs) || machines.settings.test.is_some() {
+    if kernel::has_epoll_wakes(&plan.knobs) || machines.system.test.is_some() {
         cluster.wake_at_epoll_ctl();
     }
-    if machines.settings.lone_test().is_some() {
+    if machines.system.lone_test().is_some() {
         cluster.preempt_goroutines();
     }
     // With faults, a reset may well lose bytes. A test would be called flaky for it.
-    if machines.settings.test.is_some() {
+    if machines.system.test.is_some() {
         cluster.wire.order_resets();
     }
-    cluster.set_date(machines.settings.date_ns);
+    cluster.set_date(machines.system.date_ns);
     for name in machines.names() {
         cluster.host(name)?;
     }
@@ -370,7 +370,7 @@ fn cluster(machines: &Machines<'_>) -> Result<Cluster, Stop> {
 /// Gives the machines their name server, and their commands the variables with addresses.
 fn serve_names(machines: &mut Machines<'_>, cluster: &mut Cluster) -> Result<(), Stop> {
     let mut services = Vec::new();
-    for (host, node) in (0..).zip(&machines.settings.nodes) {
+    for (host, node) in (0..).zip(&machines.system.nodes) {
         services.extend(node.services.iter().map(|(name, port)| (name.clone(), host, *port)));
     }
     machines.addresses = Some(machines.nodes().map(|node| cluster.address(node as HostId)).collect());

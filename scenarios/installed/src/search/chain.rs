@@ -169,13 +169,13 @@ impl Draw<'_> {
     /// Whether plans ask the invariants just before a fault of this kind, so that a `never-falls` invariant can see its
     /// number fall.
     pub fn asks_before(&self, kind: Kind) -> bool {
-        let has_number = self.settings.operator.invariants.iter().any(|it| it.holds.contains(&Property::NeverFalls));
-        has_number && [Kind::Kill, Kind::PowerLoss].contains(&kind) && self.settings.searches_with(SearchPart::Checks)
+        let has_number = self.system.operator.invariants.iter().any(|it| it.holds.contains(&Property::NeverFalls));
+        has_number && [Kind::Kill, Kind::PowerLoss].contains(&kind) && self.system.searches_with(SearchPart::Checks)
     }
 
     /// The machine that the others follow, as well as the plan can know it.
     pub fn leader(&mut self) -> Target {
-        let roles = self.settings.operator.roles.iter().map(|(name, _)| &name[..]);
+        let roles = self.system.operator.roles.iter().map(|(name, _)| &name[..]);
         let names: Vec<&str> = roles.chain([BY_TRAFFIC[0]]).collect();
         Target::new(self.pick(&names))
     }

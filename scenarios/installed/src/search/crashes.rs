@@ -84,13 +84,13 @@ pub fn batch<'a>(recordings: &Reader<'a>, only: Option<Situation>, number: u64) 
     let has_points = |situation: &Situation| {
         let has =
             |variant| recordings.recorded(variant, *situation).is_some_and(|recorded| !recorded.points.is_empty());
-        situation.is_final(&first.settings) || recordings.variants().iter().any(has)
+        situation.is_final(&first.system) || recordings.variants().iter().any(has)
     };
     let all: Vec<Situation> = first.situations().iter().copied().filter(has_points).collect();
     let wanted: Vec<Situation> = all.iter().copied().filter(|it| only.is_none_or(|only| only == *it)).collect();
     let weight = |situation: Situation| match situation {
         // A plan has only one crash in a situation that changes the system for good.
-        _ if situation.is_final(&first.settings) => 2,
+        _ if situation.is_final(&first.system) => 2,
         _ => recordings
             .variants()
             .iter()
@@ -126,7 +126,7 @@ pub fn batch<'a>(recordings: &Reader<'a>, only: Option<Situation>, number: u64) 
 /// The number of times that a situation comes in one plan.
 fn rounds(variant: &Variant, situation: Situation) -> usize {
     let most = match situation {
-        _ if situation.is_final(&variant.settings) => 1,
+        _ if situation.is_final(&variant.system) => 1,
         Situation::Rejoin => REJOINS_MAX,
         _ => ROUNDS_MAX,
     };
@@ -135,7 +135,7 @@ fn rounds(variant: &Variant, situation: Situation) -> usize {
 
 /// All crashes at some points. An early point has all its faults before a late one has its first.
 fn crashes<'a>(variant: &Variant, situation: Situation, points: impl Iterator<Item = &'a Point>) -> Vec<Crash<'a>> {
-    let (allowed, is_alone) = (suitable(&variant.system, &variant.settings), variant.settings.members().count() == 1);
+    let (allowed, is_alone) = (suitable(&variant.system), variant.system.members().count() == 1);
     let suits = |kind: Kind| allowed.contains(&kind) && (situation, kind) != (Situation::Stop, Kind::Restart);
     let ways: Vec<(Kind, bool)> = if is_alone { ENDS.map(|kind| (kind, false)).to_vec() } else { WAYS.to_vec() };
     let turns = |point: &'a Point| {
@@ -186,7 +186,7 @@ impl Chain<'_, '_> {
                     self.live();
                 }
             }
-        } else if situation.is_final(self.draw.settings) && self.draw.stream.ratio(1, 2) {
+        } else if situation.is_final(self.draw.system) && self.draw.stream.ratio(1, 2) {
             let mut others = self.draw.admins();
             others.retain(|admin| Situation::Admin(*admin) != situation);
             self.draw.stream.pick(&others).into_iter().for_each(|admin| self.admin(*admin, center));
@@ -223,7 +223,7 @@ impl Chain<'_, '_> {
             Turn::Any => self.draw.stream.range(1..=point.count),
         };
         let count = Action::Count {
-            situation: situation.name(self.draw.settings),
+            situation: situation.name(self.draw.system),
             subject: point.name.clone(),
             way: format!("{} of {}", kind.as_str(), if is_of_all { "all" } else { "one" }),
             is_pair: false,

@@ -5,26 +5,22 @@ use harness::{
     plan::{Ratio, Size},
 };
 
-use crate::spec::{
-    Installed, faults, knobs,
-    settings::{SearchPart, Settings},
-    steps::Kind,
-};
+use crate::spec::{Installed, SystemFile, faults, knobs, settings::SearchPart, steps::Kind};
 
 /// The bytes of a segment with an MTU of 1500, and those that every host must accept. Real networks hardly ever cut a
 /// shorter write, so a failure with one would be no finding.
 const SEGMENTS: [Size; 3] = [Size(1448), Size(1448), Size(536)];
 
-pub fn draw_delivery(plan: &mut Plan<Installed>, settings: &Settings, stream: &mut Stream) {
+pub fn draw_delivery(plan: &mut Plan<Installed>, system: &SystemFile, stream: &mut Stream) {
     let segment = *stream.pick(&SEGMENTS).expect("the list is not empty");
     let (has_pieces, has_breaks, has_duplicates) = (stream.ratio(1, 4), stream.ratio(2, 3), stream.ratio(1, 4));
-    if has_pieces && settings.searches_with(SearchPart::SplitWrites) {
+    if has_pieces && system.searches_with(SearchPart::SplitWrites) {
         plan.knobs.set(knobs::TCP_SEGMENT, segment);
-        if has_breaks && faults::suitable(&plan.setup, settings).contains(&Kind::Reset) {
+        if has_breaks && faults::suitable(&plan.setup).contains(&Kind::Reset) {
             plan.knobs.set(knobs::TCP_BREAKS, Ratio::percent(20));
         }
     }
-    if has_duplicates && settings.searches_with(SearchPart::Duplicates) {
+    if has_duplicates && system.searches_with(SearchPart::Duplicates) {
         plan.knobs.set(knobs::UDP_DUPLICATES, Ratio::percent(5));
     }
 }

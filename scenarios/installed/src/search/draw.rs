@@ -8,9 +8,8 @@ use harness::{
 
 use super::recordings::Reader;
 use crate::spec::{
-    Description,
+    SystemFile,
     faults::suitable,
-    settings::Settings,
     steps::{Action, Damage, Kind, Target},
 };
 
@@ -19,8 +18,7 @@ pub const ENDS: [Kind; 3] = [Kind::Kill, Kind::PowerLoss, Kind::Restart];
 
 /// The state of a plan while it is drawn.
 pub struct Draw<'a> {
-    pub system: &'a Description,
-    pub settings: &'a Settings,
+    pub system: &'a SystemFile,
     pub recordings: Reader<'a>,
     pub stream: Stream,
     pub endpoints: Vec<String>,
@@ -36,15 +34,10 @@ pub struct Draw<'a> {
 }
 
 impl<'a> Draw<'a> {
-    pub fn new(
-        (system, settings): (&'a Description, &'a Settings),
-        time: Nanos,
-        recordings: Reader<'a>,
-        mut stream: Stream,
-    ) -> Self {
-        let allowed = if settings.has_faults { suitable(system, settings) } else { Vec::new() };
+    pub fn new(system: &'a SystemFile, time: Nanos, recordings: Reader<'a>, mut stream: Stream) -> Self {
+        let allowed = if system.has_faults { suitable(system) } else { Vec::new() };
         let is_single = |kind: &Kind| {
-            ![Kind::Hold, Kind::Damage, Kind::Sweep].contains(kind) && (*kind != Kind::Upgrade || settings.has_rollback)
+            ![Kind::Hold, Kind::Damage, Kind::Sweep].contains(kind) && (*kind != Kind::Upgrade || system.has_rollback)
         };
         // Plans with few kinds of steps reach states that plans with all kinds miss.
         let mut kinds: Vec<Kind> = allowed.iter().copied().filter(is_single).collect();
@@ -54,7 +47,6 @@ impl<'a> Draw<'a> {
         }
         Self {
             system,
-            settings,
             recordings,
             stream,
             endpoints: system.endpoints(),
@@ -117,29 +109,27 @@ impl<'a> Draw<'a> {
     pub fn admin_on(&mut self, admin: usize, node: &str) -> Action {
         let names = self.nodes_of_admin(admin);
         let node = names.iter().find(|name| *name == node).or_else(|| self.stream.pick(&names));
-        Action::Admin { name: self.settings.operator.admins[admin].name.clone(), node: node.map(Target::new) }
+        Action::Admin { name: self.system.operator.admins[admin].name.clone(), node: node.map(Target::new) }
     }
 
     /// The machines that an admin table can work on. The list is empty for a table that names a role or a single
     /// machine.
     pub fn nodes_of_admin(&self, admin: usize) -> Vec<String> {
-        let admin = &self.settings.operator.admins[admin];
-        let nodes = self.system.nodes.iter().zip(&self.settings.nodes).enumerate();
-        let holders = self.settings.holders();
-        let is_meant =
-            |(position, (_, settings)): &(usize, (_, &crate::spec::settings::NodeSettings))| match &admin.node {
-                Some(name) => settings.kind == *name,
-                None => holders.contains(position) || holders.is_empty() && !settings.is_spare,
-            };
-        nodes.filter(is_meant).map(|(_, (node, _))| node.name.clone()).collect()
+        let admin = &self.system.operator.admins[admin];
+        let holders = self.system.holders();
+        let is_meant = |(position, node): &(usize, &crate::spec::Node)| match &admin.node {
+            Some(name) => node.kind == *name,
+            None => holders.contains(position) || holders.is_empty() && !node.is_spare,
+        };
+        self.system.nodes.iter().enumerate().filter(is_meant).map(|(_, node)| node.name.clone()).collect()
     }
 
     /// A file of one machine is damaged, and another one has an outage. More faults could take the other copies away.
     pub fn damage(&mut self) {
-        let has_files = |node: &usize| !self.settings.nodes[*node].damage.is_empty();
-        let nodes: Vec<usize> = self.settings.members().filter(has_files).collect();
+        let has_files = |node: &usize| !self.system.nodes[*node].damage.is_empty();
+        let nodes: Vec<usize> = self.system.members().filter(has_files).collect();
         let Some(node) = self.stream.pick(&nodes).copied() else { return };
-        let (path, kind) = (self.pick(&self.settings.nodes[node].damage.clone()), self.pick(Damage::ALL));
+        let (path, kind) = (self.pick(&self.system.nodes[node].damage.clone()), self.pick(Damage::ALL));
         let (node, place) =
             (Target::new(&self.system.nodes[node].name), Ratio::percent(self.stream.range(0..=100) as u32));
         let (at, ends) = (self.moment(), self.allowed_of(&ENDS));
@@ -165,7 +155,7 @@ impl<'a> Draw<'a> {
 
     /// The admin tables that random plans of this system can have, by position.
     pub fn admins(&self) -> Vec<usize> {
-        let (admins, machines) = (&self.settings.operator.admins, self.settings.members().count() as u64);
+        let (admins, machines) = (&self.system.operator.admins, self.system.members().count() as u64);
         (0..admins.len()).filter(|admin| admins[*admin].is_drawn && admins[*admin].machines <= machines).collect()
     }
 
@@ -175,29 +165,28 @@ impl<'a> Draw<'a> {
     }
 
     pub fn is_command(&self, admin: usize) -> bool {
-        self.settings.operator.admins[admin].is_command
+        self.system.operator.admins[admin].is_command
     }
 
     pub fn members(&self) -> Vec<String> {
-        let struck = self.settings.members().filter(|node| !self.settings.nodes[*node].is_kept_up);
+        let struck = self.system.members().filter(|node| !self.system.nodes[*node].is_kept_up);
         struck.map(|node| self.system.nodes[node].name.clone()).collect()
     }
 
     pub fn upgradable(&self) -> Vec<String> {
-        let nodes = self.system.nodes.iter().zip(&self.settings.nodes);
-        let can: Vec<_> = nodes.filter(|(node, _)| node.upgrade.is_some()).collect();
-        let has_member = can.iter().any(|(_, settings)| !settings.is_spare);
+        let can: Vec<_> = self.system.nodes.iter().filter(|node| node.upgrade.is_some()).collect();
+        let has_member = can.iter().any(|node| !node.is_spare);
         can.into_iter()
-            .filter(|(_, settings)| settings.is_spare != has_member)
-            .map(|(node, _)| node.name.clone())
+            .filter(|node| node.is_spare != has_member)
+            .map(|node| node.name.clone())
             // With `rolling = false`, the step for one machine upgrades all.
-            .take(if self.settings.is_rolling { usize::MAX } else { 1 })
+            .take(if self.system.is_rolling { usize::MAX } else { 1 })
             .collect()
     }
 
     /// Draws the target of a fault: a machine, or a role.
     pub fn victim(&mut self) -> Target {
-        let roles: Vec<String> = self.settings.operator.roles.iter().map(|(name, _)| name.clone()).collect();
+        let roles: Vec<String> = self.system.operator.roles.iter().map(|(name, _)| name.clone()).collect();
         let names = if !roles.is_empty() && self.stream.ratio(1, 4) { roles } else { self.members() };
         Target::new(self.pick(&names))
     }

@@ -38,9 +38,8 @@ impl Draw<'_> {
     pub fn holds(&mut self, subject: Option<Situation>, number: u64) {
         let members = self.members();
         let mut others = self.situations();
-        others.retain(|it| {
-            *it != Situation::Work && !it.is_final(self.settings) && self.recordings.places(*it).is_some()
-        });
+        others
+            .retain(|it| *it != Situation::Work && !it.is_final(self.system) && self.recordings.places(*it).is_some());
         let rounds = self.rounds(subject);
         let mut chain = Chain::new(self);
         chain.live();
@@ -61,7 +60,7 @@ impl Draw<'_> {
     /// other plans must fit into `time`.
     fn rounds(&self, subject: Option<Situation>) -> u64 {
         match self.recordings.places(subject.unwrap_or(Situation::Work)) {
-            _ if subject.is_some_and(|it| it.is_final(self.settings)) => 1,
+            _ if subject.is_some_and(|it| it.is_final(self.system)) => 1,
             Some(places) if !self.recordings.can_check() => {
                 (self.time.0 / (places.took.clamp(ROUND[0], ROUND[1]).0 + BETWEEN.0)).clamp(1, ROUNDS)
             }

@@ -141,19 +141,20 @@ fn possible<T>(all: impl IntoIterator<Item = (T, bool)>) -> Vec<T> {
 
 impl Alphabet {
     pub fn of(draw: &Draw<'_>) -> Self {
-        let (settings, admins) = (draw.settings, draw.admins());
+        let system = draw.system;
+        let admins = draw.admins();
         let (composes, can_end) =
-            (settings.searches_with(SearchPart::ComposedFaults), !draw.allowed_of(&ENDS).is_empty());
+            (system.searches_with(SearchPart::ComposedFaults), !draw.allowed_of(&ENDS).is_empty());
         let faults = draw.allowed.iter().copied().filter(|kind| ![Kind::Damage, Kind::Sweep].contains(kind));
         let activities = [
             (Activity::Work, true),
-            (Activity::Idle, settings.has_faults && settings.searches_with(SearchPart::Idling)),
+            (Activity::Idle, system.has_faults && system.searches_with(SearchPart::Idling)),
             (Activity::Return, can_end),
             (Activity::Upgrade, draw.allows(Kind::Upgrade)),
             (Activity::Tables, !admins.is_empty()),
             (Activity::Together, !draw.commands().is_empty()),
         ];
-        let pairs = settings.searches_with(SearchPart::Pairs);
+        let pairs = system.searches_with(SearchPart::Pairs);
         Self {
             conditions: conditions(draw),
             victims: victims(draw),
@@ -165,7 +166,7 @@ impl Alphabet {
                 (Aftermath::Work, true),
                 (Aftermath::SecondFault, composes && can_end),
                 (Aftermath::PowerLoss, composes && can_end),
-                (Aftermath::Idle, settings.searches_with(SearchPart::Idling)),
+                (Aftermath::Idle, system.searches_with(SearchPart::Idling)),
                 (Aftermath::Leave, composes),
             ]),
         }
@@ -201,7 +202,7 @@ impl Alphabet {
 }
 
 fn conditions(draw: &Draw<'_>) -> Vec<Condition> {
-    let (composes, members) = (draw.settings.searches_with(SearchPart::ComposedFaults), draw.members().len());
+    let (composes, members) = (draw.system.searches_with(SearchPart::ComposedFaults), draw.members().len());
     let (can_end, can_upgrade) = (!draw.allowed_of(&ENDS).is_empty(), draw.allows(Kind::Upgrade));
     // A hold needs an event, and isolations have letters of their own.
     let lasts = |kind: Kind| composes && kind.lasts() && ![Kind::Hold, Kind::Isolate].contains(&kind);
@@ -220,20 +221,20 @@ fn conditions(draw: &Draw<'_>) -> Vec<Condition> {
         (Condition::Series, composes && draw.can_rotate()),
         (Condition::Mixed, can_upgrade && draw.upgradable().len() > 1),
         (Condition::Upgraded, can_upgrade),
-        (Condition::RolledBack, can_upgrade && draw.settings.has_rollback),
+        (Condition::RolledBack, can_upgrade && draw.system.has_rollback),
     ];
     possible(others.into_iter().chain(faults).chain(isolations))
 }
 
 fn victims(draw: &Draw<'_>) -> Vec<Victim> {
     let (members, mut kinds) = (draw.members(), Vec::<(&str, Vec<String>)>::new());
-    for (node, own) in draw.system.nodes.iter().zip(&draw.settings.nodes).filter(|(it, _)| members.contains(&it.name)) {
-        match kinds.iter_mut().find(|(kind, _)| *kind == own.kind) {
+    for node in draw.system.nodes.iter().filter(|it| members.contains(&it.name)) {
+        match kinds.iter_mut().find(|(kind, _)| *kind == node.kind) {
             Some((_, names)) => names.push(node.name.clone()),
-            None => kinds.push((&own.kind, vec![node.name.clone()])),
+            None => kinds.push((&node.kind, vec![node.name.clone()])),
         }
     }
-    let roles = draw.settings.operator.roles.iter().map(|(name, _)| name.clone());
+    let roles = draw.system.operator.roles.iter().map(|(name, _)| name.clone());
     let roles = roles.chain((members.len() > 1).then(|| BY_TRAFFIC[0].to_owned()));
     kinds.into_iter().map(|(_, names)| Victim::Of(names)).chain(roles.map(Victim::Role)).collect()
 }
@@ -264,7 +265,7 @@ impl Activity {
     /// The name of the activity in summaries.
     pub fn name(self, draw: &Draw<'_>) -> String {
         match self {
-            Self::Admin(admin) => return format!("admin {}", draw.settings.operator.admins[admin].name),
+            Self::Admin(admin) => return format!("admin {}", draw.system.operator.admins[admin].name),
             Self::Work => "work",
             Self::Idle => "idle",
             Self::Return => "return",

@@ -29,11 +29,11 @@ impl Draw<'_> {
     /// Writes many of the longest values, so that small logs roll over, and then crashes.
     pub fn fill(&mut self, plan: &mut Plan<Installed>) {
         // A value is written several times on each machine.
-        let bytes = self.settings.disk_space.0 / 32 / self.settings.holders().len().max(1) as u64;
-        let writes = (bytes / self.settings.value_size.0.max(1)).min(FILL_MAX);
+        let bytes = self.system.limits.disk_space.0 / 32 / self.system.holders().len().max(1) as u64;
+        let writes = (bytes / self.system.client.value_size.0.max(1)).min(FILL_MAX);
         plan.knobs.set(knobs::FILL, writes);
         plan.knobs.set(knobs::ONLY_KEYS, true);
-        plan.knobs.set(knobs::VALUE_SIZE, self.settings.value_size);
+        plan.knobs.set(knobs::VALUE_SIZE, self.system.client.value_size);
         plan.knobs.set(knobs::PACE, 10);
         plan.knobs.set(knobs::BURST, 16);
         plan.knobs.set(knobs::SYNC_TIME, Nanos::ZERO);

@@ -12,7 +12,7 @@ use harness::{Plan, Seed, event::path_matches, plan::vocabulary::HAND_WRITTEN};
 use crate::{
     run::generator,
     spec::{
-        Description, Installed,
+        Installed, SystemFile,
         operations::{Line, Source, Table},
     },
 };
@@ -34,13 +34,13 @@ impl Operations {
     pub fn of(
         &self,
         table: &Table,
-        (file, drawn): (&Description, &Description),
+        (file, drawn): (&SystemFile, &SystemFile),
         (root, number): (Seed, u64),
     ) -> Result<Vec<Line>, String> {
         let (origin, text) = match &table.source {
             Source::Generator { learn, .. } => {
                 let learn = || match learn {
-                    Some(_) => generator::learn(&Plan::<Installed>::new(HAND_WRITTEN, 0, file.chosen(|_| 0).0)),
+                    Some(_) => generator::learn(&Plan::<Installed>::new(HAND_WRITTEN, 0, file.chosen(|_| 0))),
                     None => Ok(String::new()),
                 };
                 let learned = self.learned.get_or_init(learn).as_ref()?;

@@ -13,7 +13,7 @@ use super::{
     recording::{Moment, Recording, Seen},
     situation::Situation,
 };
-use crate::spec::{Description, settings::Settings, steps::Action};
+use crate::spec::{SystemFile, steps::Action};
 
 /// The mean time of a sync in a recording run. A sync that takes far less had nothing to write, and makes no new state.
 pub const SYNC_TIME: Nanos = Nanos::millis(2);
@@ -96,7 +96,7 @@ impl Recorded {
 }
 
 /// The records of the situations in a recording run.
-pub fn of(recording: &Recording, spans: &[Span], system: (&Description, &Settings)) -> BTreeMap<Situation, Recorded> {
+pub fn of(recording: &Recording, spans: &[Span], system: &SystemFile) -> BTreeMap<Situation, Recorded> {
     let mut all = BTreeMap::<Situation, Recorded>::new();
     for span in spans {
         let Some((began_ns, first)) = recording.steps.get(&(span.first as usize - 1)).copied() else { continue };
@@ -127,7 +127,7 @@ pub fn of(recording: &Recording, spans: &[Span], system: (&Description, &Setting
     for (situation, Recorded { points, .. }) in &mut all {
         let slack = match situation {
             // TCP takes some seconds to notice that a link works again, and an election needs luck.
-            _ if situation.is_return() || situation.is_final(system.1) => Nanos::secs(5),
+            _ if situation.is_return() || situation.is_final(system) => Nanos::secs(5),
             Situation::Start | Situation::Work => Nanos::secs(2),
             _ => Nanos::millis(300),
         };
@@ -154,16 +154,11 @@ pub fn of(recording: &Recording, spans: &[Span], system: (&Description, &Setting
 }
 
 /// The points among the events of a span that has begun at `began_ns`.
-fn points(
-    moments: &[Moment],
-    (events, began_ns): (&[Seen], u64),
-    center: &str,
-    (system, settings): (&Description, &Settings),
-) -> Vec<Point> {
+fn points(moments: &[Moment], (events, began_ns): (&[Seen], u64), center: &str, system: &SystemFile) -> Vec<Point> {
     // For each node and kind of event: its count, and the time of its last occurrence that has changed something.
     let (mut counts, mut last_ns) = (BTreeMap::<(usize, &Moment), (u64, Option<u64>)>::new(), BTreeMap::new());
     for Seen { at_ns, host, moment } in events {
-        let is_struck = settings.nodes.get(*host).is_some_and(|node| !node.is_kept_up);
+        let is_struck = system.nodes.get(*host).is_some_and(|node| !node.is_kept_up);
         if let Some(moment) = moment.map(|at| &moments[at]).filter(|moment| moment.is_of_file() && is_struck) {
             let waited_ns = at_ns - last_ns.insert(*host, *at_ns).unwrap_or(began_ns);
             let (count, changed_ns) = counts.entry((*host, moment)).or_default();
@@ -188,8 +183,8 @@ fn points(
     for (node, moment, changed_ns) in changes() {
         let moment =
             Some(directory(moment)).filter(|all| alike[all].len() >= LIKE_FILES).unwrap_or_else(|| moment.clone());
-        let (own, kind) = (&system.nodes[node].name, &settings.nodes[node].kind);
-        let peers = settings.members().filter(|peer| settings.nodes[*peer].kind == *kind);
+        let (own, kind) = (&system.nodes[node].name, &system.nodes[node].kind);
+        let peers = system.members().filter(|peer| system.nodes[*peer].kind == *kind);
         let peers: Vec<String> = peers.map(|peer| system.nodes[peer].name.clone()).collect();
         // Two machines of a kind are mostly a primary and its standby.
         let name = format!("{}: {} {}", if peers.len() == 2 { own } else { kind }, moment.fact, moment.pattern);

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     facts::{COMMAND, Fact},
     run::{self, Computed, Job, Observed, Observer, Purpose, counts::Counted},
-    spec::{Installed, secrets::Mask, settings::Settings},
+    spec::{Installed, secrets::Mask},
 };
 
 /// The most system calls of a recording run. A program in a loop must not hold up all plans.
@@ -61,9 +61,9 @@ impl Moment {
 
 /// Runs a plan up to the end of its steps, in an isolated process, unless the cache has its record. A run that fails
 /// has fewer kinds of events, or none.
-pub fn of(plan: &Plan<Installed>, settings: &Settings, purpose: Purpose) -> Recording {
+pub fn of(plan: &Plan<Installed>, purpose: Purpose) -> Recording {
     let look = |has_user| {
-        let answer = Job::new(plan, settings, purpose, has_user, None).ask_cache_first(plan);
+        let answer = Job::new(plan, purpose, has_user, None).ask_cache_first(plan);
         answer.unwrap_or_else(|why| Recording { observed: Observed::Broken(why), ..Recording::default() })
     };
     let as_root: Recording = look(false);

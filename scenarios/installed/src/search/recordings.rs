@@ -32,10 +32,10 @@ use super::{
 use crate::{
     run::{Observed, Purpose},
     spec::{
-        Description, Installed,
+        Installed, SystemFile,
         choices::{self, Choice, Of},
         knobs,
-        settings::{SearchPart, Settings},
+        settings::SearchPart,
         steps::Action,
         terms::{Gap, Sort, Why},
     },
@@ -61,8 +61,7 @@ pub struct Recordings {
 
 /// A system with one value for each choice.
 pub struct Variant {
-    pub system: Description,
-    pub settings: Settings,
+    pub system: SystemFile,
     /// The position of the variant's values among the distinct values of each choice.
     pub position: usize,
     has_most: bool,
@@ -98,23 +97,22 @@ pub struct Reader<'a> {
 }
 
 impl Recordings {
-    pub fn of(system: &Description, settings: &Settings) -> Self {
-        if !settings.searches_with(SearchPart::AimedFaults) {
+    pub fn of(system: &SystemFile) -> Self {
+        if !system.searches_with(SearchPart::AimedFaults) {
             return Self::default();
         }
         let variables = choices::all(&system.text).into_iter().filter(|choice| choice.of == Of::Variable);
         let values = variables.map(|choice| different(&choice).len()).max().unwrap_or(1).min(VALUES_MAX);
         let mut all: Vec<Variant> = Vec::new();
         for (has_most, position) in [(true, 0)].into_iter().chain((0..values).map(|position| (false, position))) {
-            let (system, settings) = system.chosen(|choice| value(choice, has_most, position));
+            let system = system.chosen(|choice| value(choice, has_most, position));
             if all.iter().all(|known| known.system.text != system.text) {
                 let none = Self::default();
-                let situations =
-                    Draw::new((&system, &settings), system.limits.time, none.reader(), fixed()).situations();
-                let own = situations.iter().filter(|situation| situation.is_final(&settings)).copied().map(Some);
+                let situations = Draw::new(&system, system.limits.time, none.reader(), fixed()).situations();
+                let own = situations.iter().filter(|situation| situation.is_final(&system)).copied().map(Some);
                 let [made, counted] =
                     [own.clone(), own].map(|own| own.chain([None]).map(|key| (key, OnceLock::new())).collect());
-                all.push(Variant { system, settings, position, has_most, situations, made, counted });
+                all.push(Variant { system, position, has_most, situations, made, counted });
             }
         }
         Self { variants: all, asked: None }
@@ -174,7 +172,7 @@ impl Variant {
     }
 
     /// This variant of a system for a plan, which draws its disk. With `varies`, it also draws some variables.
-    pub fn drawn(&self, system: &Description, varies: bool, stream: &mut Stream) -> (Description, Settings) {
+    pub fn drawn(&self, system: &SystemFile, varies: bool, stream: &mut Stream) -> SystemFile {
         system.chosen(|choice| match choice.of {
             Of::Disk => stream.below(choice.values.len() as u64) as usize,
             Of::Variable if varies && self.position == 0 && stream.ratio(1, 2) => {
@@ -187,7 +185,7 @@ impl Variant {
     /// Makes the recording run of a situation that has its own, or that of all others.
     fn recording(&self, own: Option<Situation>, purpose: Purpose) -> Made {
         let mut wanted = own.map_or_else(|| self.situations.clone(), |own| vec![own]);
-        wanted.retain(|situation| own.is_some() || !situation.is_final(&self.settings));
+        wanted.retain(|situation| own.is_some() || !situation.is_final(&self.system));
         // A bug ends the recording run, so the situations without faults come first.
         wanted.sort_by_key(|situation| (*situation != Situation::Work, situation.is_return(), *situation));
         let mut all = self.record_all(&wanted, own.is_some(), purpose);
@@ -204,7 +202,7 @@ impl Variant {
             // The failure may be a late effect of an earlier situation, so only the first one is given up.
             let first = wanted.iter().find(|situation| !usual.contains(situation));
             if let Some(cut) = left.first().copied().filter(|cut| first == Some(cut) || usual.contains(cut)) {
-                let situation = Sort::Situation.with(&[&cut.name(&self.settings)]);
+                let situation = Sort::Situation.with(&[&cut.name(&self.system)]);
                 all.evidence.push(Row::Lacking(situation, Why::RecordingCut.with(&[why])));
                 left.remove(0);
                 usual.retain(|situation| *situation != cut);
@@ -228,7 +226,7 @@ impl Variant {
     fn failure(&self, observed: &Observed, why: &str, purpose: Purpose) -> Row {
         // A program may notice the breakpoints that count its functions.
         let is_violation = matches!((observed, purpose), (Observed::Violated(_), Purpose::Recording));
-        if is_violation && !may_be_known(&self.settings.known, why) {
+        if is_violation && !may_be_known(&self.system.known, why) {
             return Row::Against(Sort::Recording.into(), Why::RecordingFails.with(&[why]));
         }
         Row::Gap(Gap::Recording.with(&[why]))
@@ -236,8 +234,9 @@ impl Variant {
 
     /// Makes one run with these situations. `is_own` says whether a situation has this recording run to itself.
     fn record_all(&self, situations: &[Situation], is_own: bool, purpose: Purpose) -> Made {
-        let (Self { system, settings, .. }, none) = (self, Recordings::default());
-        let mut draw = Draw::new((system, settings), system.limits.time, none.reader(), fixed());
+        let system = &self.system;
+        let none = Recordings::default();
+        let mut draw = Draw::new(system, system.limits.time, none.reader(), fixed());
         let mut chain = Chain::new(&mut draw);
         let (mut spans, mut check) = (Vec::new(), None);
         chain.work(if is_own { 10 } else { 1 });
@@ -248,7 +247,7 @@ impl Variant {
                 let (first, last) = record(&mut chain, situation, &center);
                 spans.push(Span { situation, center, first, last });
             }
-            if situation == Situation::Work && settings.searches_with(SearchPart::Checks) {
+            if situation == Situation::Work && system.searches_with(SearchPart::Checks) {
                 check = Some(chain.then(Action::Check { lasting: Some(Nanos::secs(10)) }));
             }
         }
@@ -256,7 +255,7 @@ impl Variant {
         let mut plan = Plan::<Installed>::new(HAND_WRITTEN, 0, system.clone());
         plan.steps = draw.finish();
         plan.knobs.set(knobs::SETTLED, true);
-        plan.knobs.set(knobs::FORKS, settings.searches_with(SearchPart::Forks));
+        plan.knobs.set(knobs::FORKS, system.searches_with(SearchPart::Forks));
         plan.knobs.set(knobs::THROTTLE, true);
         plan.knobs.set(knobs::IMPATIENT, true);
         plan.knobs.set(knobs::ONLY_KEYS, true);
@@ -264,9 +263,9 @@ impl Variant {
         plan.knobs.set(knobs::OVERTIME, OVERTIME);
         plan.knobs.set(knobs::REST, Nanos::ZERO);
         plan.knobs.set(knobs::BURST, 2);
-        let recording = recording::of(&plan, settings, purpose);
+        let recording = recording::of(&plan, purpose);
         let can_check = check.is_some_and(|step| recording.steps.contains_key(&(step as usize - 1)));
-        let (situations, places) = (points::of(&recording, &spans, (system, settings)), places::of(&recording, &spans));
+        let (situations, places) = (points::of(&recording, &spans, system), places::of(&recording, &spans));
         let unfinished = spans.iter().filter(|span| !recording.steps.contains_key(&(span.last as usize - 1)));
         let mut unfinished: Vec<Situation> = unfinished.map(|span| span.situation).collect();
         unfinished.dedup();
@@ -324,7 +323,7 @@ impl<'a> Reader<'a> {
     /// The functions at which threads can be held in a situation of the first variant, if it has any.
     pub fn places(&self, situation: Situation) -> Option<&'a Places> {
         let variant = self.variants().first()?;
-        let own = Some(situation).filter(|situation| situation.is_final(&variant.settings));
+        let own = Some(situation).filter(|situation| situation.is_final(&variant.system));
         self.recordings.ask()?;
         let made = variant.counted.get(&own)?.get_or_init(|| variant.recording(own, Purpose::RecordingFunctions));
         self.noted(made).places.get(&situation)
@@ -332,7 +331,7 @@ impl<'a> Reader<'a> {
 
     /// The record of a situation in a variant, if its recording run has got so far.
     pub fn recorded(&self, variant: &'a Variant, situation: Situation) -> Option<&'a Recorded> {
-        let own = Some(situation).filter(|situation| situation.is_final(&variant.settings));
+        let own = Some(situation).filter(|situation| situation.is_final(&variant.system));
         self.made(variant, own)?.situations.get(&situation)
     }
 

@@ -30,7 +30,7 @@ impl Draw<'_> {
             (1..=phases).for_each(|phase| chain.phase(phase == phases));
             chain.check();
         }
-        if number.is_multiple_of(2) && chain.draw.settings.searches_with(SearchPart::Idling) {
+        if number.is_multiple_of(2) && chain.draw.system.searches_with(SearchPart::Idling) {
             // A restart would clear the timers that this outage sets.
             chain.live();
             let node = Target::new(chain.draw.pick(&members));

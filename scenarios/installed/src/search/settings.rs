@@ -6,15 +6,12 @@ use harness::{
 };
 
 use super::{OVERTIME_MAX, OVERTIMES, loads, spread, turns::Family};
-use crate::spec::{
-    Installed, knobs,
-    settings::{SearchPart, Settings},
-};
+use crate::spec::{Installed, SystemFile, knobs, settings::SearchPart};
 
 /// The shortest time of a run that is shorter than its system file allows.
 const TIME_MIN: Nanos = Nanos::secs(8);
 
-pub fn draw_knobs(plan: &mut Plan<Installed>, settings: &Settings, stream: &mut Stream, family: Family) {
+pub fn draw_knobs(plan: &mut Plan<Installed>, system: &SystemFile, stream: &mut Stream, family: Family) {
     let time = plan.setup.limits.time;
     // Short runs have more faults for their cost, and long ones reach the timers of programs.
     let shorter = Nanos::millis((time.0 / stream.range(1..=3)).max(TIME_MIN.0) / 1_000_000);
@@ -26,7 +23,7 @@ pub fn draw_knobs(plan: &mut Plan<Installed>, settings: &Settings, stream: &mut 
     let is_free = is_random || family == Family::Rounds;
     let (least, most) = if is_free && stream.ratio(1, 4) { (20_000, 300_000) } else { (100, 20_000) };
     let sync_time = spread(stream, Nanos(least * 1000), Nanos(most * 1000));
-    if settings.searches_with(SearchPart::SlowSyncs) {
+    if system.searches_with(SearchPart::SlowSyncs) {
         plan.knobs.set(knobs::SYNC_TIME, sync_time);
     }
     // Otherwise, one bug of the first start would hide all others.
@@ -46,11 +43,11 @@ pub fn draw_knobs(plan: &mut Plan<Installed>, settings: &Settings, stream: &mut 
     if stream.ratio(1, 2) {
         plan.knobs.set(knobs::REMOVALS, Ratio::percent(40));
     }
-    if settings.value_size.0 > 0 && stream.ratio(1, 2) {
-        plan.knobs.set(knobs::VALUE_SIZE, Size(settings.value_size.0 >> (2 * stream.below(3))));
+    if system.client.value_size.0 > 0 && stream.ratio(1, 2) {
+        plan.knobs.set(knobs::VALUE_SIZE, Size(system.client.value_size.0 >> (2 * stream.below(3))));
     }
     match family {
-        _ if !settings.searches_with(SearchPart::HotLoads) => {}
+        _ if !system.searches_with(SearchPart::HotLoads) => {}
         Family::Rotation => loads::draw_pending(plan, stream),
         _ if stream.ratio(1, if is_free || family == Family::Holds { 2 } else { 4 }) => loads::draw_hot(plan, stream),
         _ => {}
@@ -60,40 +57,40 @@ pub fn draw_knobs(plan: &mut Plan<Installed>, settings: &Settings, stream: &mut 
         plan.knobs.set(knobs::IMPATIENT, true);
     }
     // Some bugs show only when a timer of the system ends, long after the fault.
-    if (!is_random || stream.ratio(3, 4)) && settings.searches_with(SearchPart::EarlyEnds) {
+    if (!is_random || stream.ratio(3, 4)) && system.searches_with(SearchPart::EarlyEnds) {
         plan.knobs.set(knobs::REST, Nanos::secs(if is_random { stream.range(2..=4) } else { 1 }));
     }
 }
 
 /// Draws the knobs for a system with admin tables. Load hides the states that an admin command leaves, and so do the
 /// writes of a workload.
-pub fn draw_knobs_of_admin(plan: &mut Plan<Installed>, settings: &Settings, stream: &mut Stream, family: Family) {
+pub fn draw_knobs_of_admin(plan: &mut Plan<Installed>, system: &SystemFile, stream: &mut Stream, family: Family) {
     if stream.ratio(2, 3) {
         plan.knobs.set(knobs::QUIET, Nanos::millis(stream.range(4..=10) * 100));
     }
     // Only keys are checked between the rounds, but each workload must meet each table.
     let thirds = if family == Family::Crashes { 2 } else { 1 };
-    if !settings.workloads.is_empty() && stream.ratio(thirds, 3) {
+    if !system.workload_tables.is_empty() && stream.ratio(thirds, 3) {
         plan.knobs.set(knobs::ONLY_KEYS, true);
     }
 }
 
 /// Draws the knobs of a plan that tests the states that survive.
-pub fn draw_knobs_of_survival(plan: &mut Plan<Installed>, settings: &Settings, stream: &mut Stream) {
+pub fn draw_knobs_of_survival(plan: &mut Plan<Installed>, system: &SystemFile, stream: &mut Stream) {
     plan.knobs.set(knobs::SETTLED, true);
-    plan.knobs.set(knobs::FORKS, settings.searches_with(SearchPart::Forks));
+    plan.knobs.set(knobs::FORKS, system.searches_with(SearchPart::Forks));
     // A plan may have thousands of operations with a sync each.
-    if settings.searches_with(SearchPart::SlowSyncs) {
+    if system.searches_with(SearchPart::SlowSyncs) {
         plan.knobs.set(knobs::SYNC_TIME, spread(stream, Nanos(100_000), Nanos::millis(2)));
     }
-    if plan.setup.has_only_operations(settings) {
+    if plan.setup.has_only_operations() {
         return;
     }
     let limits = &plan.setup.limits;
     let overtime = Nanos(limits.time.0.saturating_add(limits.recovery.0).saturating_mul(OVERTIMES));
     plan.knobs.set(knobs::OVERTIME, overtime.min(OVERTIME_MAX));
     plan.knobs.set(knobs::BURST, 2);
-    if settings.searches_with(SearchPart::EarlyEnds) {
+    if system.searches_with(SearchPart::EarlyEnds) {
         plan.knobs.set(knobs::REST, Nanos::secs(1));
     }
 }

@@ -7,7 +7,7 @@ use super::{
     draw::{Draw, ENDS},
 };
 use crate::spec::{
-    settings::Settings,
+    SystemFile,
     steps::{Action, Kind, Target},
 };
 
@@ -35,9 +35,9 @@ pub enum Situation {
 
 impl Situation {
     /// The name of the situation in summaries.
-    pub fn name(self, settings: &Settings) -> String {
+    pub fn name(self, system: &SystemFile) -> String {
         match self {
-            Self::Admin(admin) => return format!("admin {}", settings.operator.admins[admin].name),
+            Self::Admin(admin) => return format!("admin {}", system.operator.admins[admin].name),
             Self::Rejoin => "rejoin",
             Self::Start => "start",
             Self::Work => "work",
@@ -50,8 +50,8 @@ impl Situation {
 
     /// Whether the situation changes the system for good. It then comes once in a run, and has a recording run of its
     /// own.
-    pub fn is_final(self, settings: &Settings) -> bool {
-        self == Self::Upgrade || matches!(self, Self::Admin(admin) if !settings.operator.admins[admin].is_command)
+    pub fn is_final(self, system: &SystemFile) -> bool {
+        self == Self::Upgrade || matches!(self, Self::Admin(admin) if !system.operator.admins[admin].is_command)
     }
 
     /// Whether a member returns from an outage in this situation.
@@ -63,7 +63,7 @@ impl Situation {
 impl Draw<'_> {
     /// The situations that the faults of the system file can bring about.
     pub fn situations(&self) -> Vec<Situation> {
-        let (can_end, has_peers) = (!self.allowed_of(&ENDS).is_empty(), self.settings.members().count() > 1);
+        let (can_end, has_peers) = (!self.allowed_of(&ENDS).is_empty(), self.system.members().count() > 1);
         let all = [
             (Situation::Start, can_end),
             (Situation::Rejoin, has_peers && (can_end || self.allows(Kind::Isolate))),

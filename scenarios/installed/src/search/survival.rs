@@ -13,10 +13,9 @@ use super::{
 use crate::{
     facts::{FILE_WRITTEN, MESSAGE_RECEIVED, MESSAGE_SENT},
     spec::{
-        Description,
+        SystemFile,
         operations::{Line, Lines},
         operator::SAME,
-        settings::Settings,
         steps::{Action, Kind, Target},
     },
 };
@@ -45,11 +44,11 @@ pub enum Turn {
 }
 
 /// Returns the turn of a seed, and the number of earlier turns of this kind.
-pub fn turn(system: &Description, settings: &Settings, seed: u64) -> Option<(Turn, u64)> {
+pub fn turn(system: &SystemFile, seed: u64) -> Option<(Turn, u64)> {
     use Turn::*;
-    let cycle: &[Turn] = match &settings.operator {
+    let cycle: &[Turn] = match &system.operator {
         operator if operator.states.is_empty() => return None,
-        _ if system.has_only_operations(settings) => &[Operations],
+        _ if system.has_only_operations() => &[Operations],
         operator if operator.operations.is_some() => &[Operations, Other, Clients, Operations, Other],
         _ => &[Other, Other, Clients, Other],
     };
@@ -71,7 +70,7 @@ struct Rounds<'c, 'd, 'a> {
 impl Draw<'_> {
     /// Draws the rounds of a plan. If it has `operations`, the rounds share them in their order.
     pub fn survival(&mut self, subject: Option<Situation>, mut operations: Vec<Line>) {
-        let (has_operations, has_clients) = (!operations.is_empty(), !self.system.has_only_operations(self.settings));
+        let (has_operations, has_clients) = (!operations.is_empty(), !self.system.has_only_operations());
         let least = if subject == Some(Situation::Upgrade) { 2 } else { 1 };
         let count = self.stream.range(least..=ROUNDS_MAX);
         let mut chain = Chain::new(self);
@@ -134,12 +133,12 @@ impl Rounds<'_, '_, '_> {
     fn disturb(&mut self, is_last: bool) {
         let draw = &mut self.chain.draw;
         let pause = Nanos::millis(draw.pick(&PAUSES));
-        let mut admins = if draw.settings.has_faults { draw.admins() } else { Vec::new() };
+        let mut admins = if draw.system.has_faults { draw.admins() } else { Vec::new() };
         admins.retain(|admin| !self.has_procedure || draw.is_command(*admin));
-        let can_upgrade = draw.allows(Kind::Upgrade) && (draw.settings.has_rollback || self.upgraded.is_empty());
+        let can_upgrade = draw.allows(Kind::Upgrade) && (draw.system.has_rollback || self.upgraded.is_empty());
         let situation = match (self.subject, draw.stream.below(6)) {
             (Some(Situation::Admin(_)), _) => self.subject.take(),
-            (Some(Situation::Upgrade), _) if self.upgraded.is_empty() || draw.settings.has_rollback => self.subject,
+            (Some(Situation::Upgrade), _) if self.upgraded.is_empty() || draw.system.has_rollback => self.subject,
             (_, 0 | 1) => draw.stream.pick(&admins).copied().map(Situation::Admin),
             (_, 2 | 3) if can_upgrade => Some(Situation::Upgrade),
             _ => None,
@@ -167,7 +166,7 @@ impl Rounds<'_, '_, '_> {
         let begun = self.chain.then(action);
         kind.into_iter().for_each(|kind| self.interrupt(begun, kind));
         self.chain.work(0);
-        if self.chain.draw.settings.operator.admins[admin].changes_state {
+        if self.chain.draw.system.operator.admins[admin].changes_state {
             self.chain.then(Action::ReadState {});
         }
     }
@@ -175,7 +174,7 @@ impl Rounds<'_, '_, '_> {
     /// Moves machines to the other release, or back. Releases that work together may stay mixed for a round.
     fn change_release(&mut self) {
         let draw = &mut self.chain.draw;
-        let (mut nodes, may_mix) = (draw.upgradable(), draw.settings.has_rollback);
+        let (mut nodes, may_mix) = (draw.upgradable(), draw.system.has_rollback);
         let back = nodes.iter().all(|node| self.upgraded.contains(node));
         nodes.retain(|node| self.upgraded.contains(node) == back);
         draw.stream.shuffle(&mut nodes);

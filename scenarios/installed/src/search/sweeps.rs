@@ -26,14 +26,14 @@ impl Draw<'_> {
     /// The steps of the plan with this number.
     pub fn sweep(&mut self, plan: &mut Plan<Installed>, number: u64) {
         // A sweep checks only keys.
-        if self.system.client.has_program() && !self.settings.workloads.is_empty() {
+        if self.system.client.has_program() && !self.system.workload_tables.is_empty() {
             plan.knobs.set(knobs::ONLY_KEYS, true);
         }
         let (members, mut commands) = (self.members(), self.commands());
         self.stream.shuffle(&mut commands);
         // Replicas hide what a single machine has lost, but not that it cannot start.
         let node = (number % 3 == 2 && members.len() > 1).then(|| Target::new(self.pick(&members)));
-        let is_alone = [SearchPart::Rounds, SearchPart::CrashPoints].iter().all(|it| !self.settings.searches_with(*it));
+        let is_alone = [SearchPart::Rounds, SearchPart::CrashPoints].iter().all(|it| !self.system.searches_with(*it));
         let states = if is_alone { STATES_ALONE } else { STATES };
         let mut chain = Chain::new(self);
         if number % 2 == 1 && chain.draw.allows(Kind::Kill) {

@@ -103,7 +103,7 @@ impl Draw<'_> {
         }
         // Without the grammar, the other families get its time.
         let others: Vec<Family> = all.iter().copied().filter(|family| *family != Blind).collect();
-        if self.settings.searches_with(SearchPart::Rounds) || others.is_empty() { all } else { others }
+        if self.system.searches_with(SearchPart::Rounds) || others.is_empty() { all } else { others }
     }
 
     /// Whether faults can take one machine after the other away from its peers.
@@ -114,23 +114,22 @@ impl Draw<'_> {
 
     /// Whether the system file allows a family.
     fn has(&self, family: Family, subject: Option<Situation>) -> bool {
-        let (settings, can_end) = (self.settings, !self.allowed_of(&ENDS).is_empty());
+        let system = self.system;
+        let can_end = !self.allowed_of(&ENDS).is_empty();
         let can_aim =
             !self.recordings.variants().is_empty() && subject.is_none_or(|it| self.situations().contains(&it));
         match family {
             Family::Blind => true,
-            _ if !settings.has_faults => false,
-            Family::Crashes => can_aim && can_end && settings.searches_with(SearchPart::CrashPoints),
-            Family::Rounds => can_aim && settings.searches_with(SearchPart::Rounds),
-            Family::Rotation => self.can_rotate() && settings.searches_with(SearchPart::Rotations),
+            _ if !system.has_faults => false,
+            Family::Crashes => can_aim && can_end && system.searches_with(SearchPart::CrashPoints),
+            Family::Rounds => can_aim && system.searches_with(SearchPart::Rounds),
+            Family::Rotation => self.can_rotate() && system.searches_with(SearchPart::Rotations),
             Family::Damage => subject.is_none() && self.allows(Kind::Damage),
-            Family::Sweep => {
-                subject.is_none() && self.allows(Kind::Sweep) && settings.searches_with(SearchPart::Sweeps)
-            }
-            Family::Holds => can_aim && self.allows(Kind::Hold) && settings.searches_with(SearchPart::Holds),
+            Family::Sweep => subject.is_none() && self.allows(Kind::Sweep) && system.searches_with(SearchPart::Sweeps),
+            Family::Holds => can_aim && self.allows(Kind::Hold) && system.searches_with(SearchPart::Holds),
             Family::Fill => {
                 let has_keys = self.system.client.has_program();
-                subject.is_none() && can_end && has_keys && settings.searches_with(SearchPart::HotLoads)
+                subject.is_none() && can_end && has_keys && system.searches_with(SearchPart::HotLoads)
             }
         }
     }

@@ -8,8 +8,8 @@ use std::{collections::BTreeSet, ops::Range};
 use harness::plan::{Fields, PlanError, Spot, Vocabulary, read_file};
 
 use super::{
-    Description,
-    settings::{Settings, variable, word},
+    SystemFile,
+    settings::{variable, word},
 };
 
 /// A key that may have a list.
@@ -111,14 +111,14 @@ fn replaced(text: &str, mut value: impl FnMut(&Choice) -> String) -> String {
 }
 
 /// For each choice of a plan's system: its ingredient, and that system with each other value of the system file.
-pub fn others(file: &Description, drawn: &Description) -> Vec<(String, Vec<Description>)> {
+pub fn others(file: &SystemFile, drawn: &SystemFile) -> Vec<(String, Vec<SystemFile>)> {
     let lists = all(&file.text);
     let of = |choice: Choice| {
         let list = lists.iter().filter(|list| (&list.key, list.of) == (&choice.key, choice.of));
         let values: BTreeSet<_> = list.flat_map(|list| &list.values).filter(|it| **it != choice.values[0]).collect();
         let with = |value: &String| {
             let text = [&drawn.text[..choice.place.start], value, &drawn.text[choice.place.end..]].concat();
-            Description::read_text(&text, &drawn.folder, false).ok().map(|(system, _)| system)
+            SystemFile::read_text(&text, &drawn.folder, false).ok()
         };
         (choice.ingredient(), values.into_iter().filter_map(with).collect())
     };
@@ -127,7 +127,7 @@ pub fn others(file: &Description, drawn: &Description) -> Vec<(String, Vec<Descr
 
 /// Returns the system file with the values that a plan has drawn, and a sentence for each value that the file does not
 /// offer.
-pub fn of_plan(file: &Description, drawn: &Description) -> (Description, Vec<String>) {
+pub fn of_plan(file: &SystemFile, drawn: &SystemFile) -> (SystemFile, Vec<String>) {
     let (made, mut differences) = (all(&drawn.text), Vec::new());
     let choose = |choice: &Choice| {
         let Some(made) = made.iter().find(|made| (&made.key, made.of) == (&choice.key, choice.of)) else { return 0 };
@@ -137,26 +137,26 @@ pub fn of_plan(file: &Description, drawn: &Description) -> (Description, Vec<Str
             0
         })
     };
-    (file.chosen(choose).0, differences)
+    (file.chosen(choose), differences)
 }
 
-impl Description {
+impl SystemFile {
     /// Returns this system with its numbers of machines, but with empty variables and the usual disk in place of the
     /// other choices.
-    pub(crate) fn with_only_counts(&self) -> Self {
+    pub fn with_only_counts(&self) -> Self {
         let text = replaced(&self.text, |choice| match choice.of {
             Of::Count => choice.values[0].clone(),
             Of::Variable => "''".to_owned(),
             Of::Disk => "'ext4'".to_owned(),
         });
-        Self::read_text(&text, &self.folder, false).expect("no other key depends on these values").0
+        Self::read_text(&text, &self.folder, false).expect("no other key depends on these values")
     }
 
     /// The system with one value for each choice. `choose` returns its position.
-    pub(crate) fn chosen(&self, choose: impl FnMut(&Choice) -> usize) -> (Self, Settings) {
+    pub fn chosen(&self, choose: impl FnMut(&Choice) -> usize) -> Self {
         let text = made(&self.text, choose);
         if text == self.text {
-            return (self.clone(), self.settings());
+            return self.clone();
         }
         Self::read_text(&text, &self.folder, false).expect("the parser has tried the fewest and most machines")
     }

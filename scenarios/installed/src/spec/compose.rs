@@ -13,7 +13,7 @@ use harness::{
 use images::{Image, Store};
 
 use super::{
-    Description,
+    SystemFile,
     container::NUMBER,
     images::{TEMPLATES, explained},
     secrets,
@@ -30,12 +30,12 @@ pub fn is_named(path: &Path) -> bool {
 }
 
 /// The system of a compose file in `folder`.
-pub fn of_compose_file(path: &Path, folder: &Path) -> Result<Description, String> {
+pub fn of_compose_file(path: &Path, folder: &Path) -> Result<SystemFile, String> {
     translate(path, folder, Path::new(""), None)
 }
 
 /// The system of a system file with the key `compose`. `None` if it has no such key.
-pub fn of_system_file(path: &Path, text: &str, folder: &Path) -> Option<Result<Description, String>> {
+pub fn of_system_file(path: &Path, text: &str, folder: &Path) -> Option<Result<SystemFile, String>> {
     let read = |file: &harness::plan::Fields<'_, '_>| {
         let Some(name) = file.optional::<String>("compose")? else { return Ok(None) };
         let own = file
@@ -64,7 +64,7 @@ fn of_toml(spot: &Spot<'_, '_>, path: &Path) -> Node {
 
 /// Translates a compose file into a system. `inner` leads from the directory of the system to that of the compose file.
 /// The keys of `own` override all others.
-fn translate(path: &Path, folder: &Path, inner: &Path, own: Option<Node>) -> Result<Description, String> {
+fn translate(path: &Path, folder: &Path, inner: &Path, own: Option<Node>) -> Result<SystemFile, String> {
     let environment = secrets::environment();
     let mut project = compose::read(path, &environment).map_err(|error| error.to_string())?;
     // Mistakes in the file come before missing images, which take long to get.
@@ -311,12 +311,12 @@ fn merge(node: &mut Node, more: &Node) {
 }
 
 /// Reads the text of a file, and reports an error at the place of its key.
-fn parse(file: &Node, folder: &Path) -> Result<Description, String> {
+fn parse(file: &Node, folder: &Path) -> Result<SystemFile, String> {
     let mut lines = Vec::new();
     let wrong = |_| file.place.error(format!("`{EXTENSION}` must have lines of the form `key: value`")).to_string();
     write_table(file.map().map_err(wrong)?, "", &mut lines);
     let text: String = lines.iter().flat_map(|(line, _)| [line, "\n"]).collect();
-    Description::parse(text.trim_start(), &folder.to_string_lossy()).map_err(|error| {
+    SystemFile::parse(text.trim_start(), &folder.to_string_lossy()).map_err(|error| {
         let skipped = lines.iter().take_while(|(line, _)| line.is_empty()).count();
         let place = lines.get(skipped + error.place.line - 1).map_or(&file.place, |(_, place)| place);
         place.error(error.problem.to_string()).to_string()

@@ -14,7 +14,7 @@ use harness::{
     plan::is_plan,
 };
 
-use crate::spec::{Description, Installed, compose, images, settings::Variables};
+use crate::spec::{Installed, SystemFile, compose, images, settings::Variables};
 
 /// The longest system file, in bytes. Each plan contains it.
 const BYTES_MAX: u64 = 1 << 20;
@@ -28,7 +28,7 @@ pub fn is_named(name: &Path) -> bool {
 }
 
 /// Reads a system file.
-pub fn read(path: &Path) -> Result<Description, String> {
+pub fn read(path: &Path) -> Result<SystemFile, String> {
     let name = path.display().to_string();
     if path.is_dir() {
         return Err(format!("{name} is a directory; name a system file in it"));
@@ -55,7 +55,7 @@ pub fn read(path: &Path) -> Result<Description, String> {
         return Err(format!("{name} is a plan; name the system file that it was made from, or run `{replay}`"));
     }
     let folder = folder_of(path);
-    let plain = || Description::parse(&text, &folder.to_string_lossy()).map_err(|error| error.render(&name, &text));
+    let plain = || SystemFile::parse(&text, &folder.to_string_lossy()).map_err(|error| error.render(&name, &text));
     let system = match compose::is_named(path) {
         // Compose reads the files beside a link, not those beside its target.
         true => {
@@ -69,13 +69,13 @@ pub fn read(path: &Path) -> Result<Description, String> {
 
 /// Prints a hint for each choice that the command `once` uses, but `env` lacks. `once` gets only the variables of
 /// `env`, so the choice is empty there.
-fn hint_at_empty_choices(system: &Description) {
-    let (settings, mut empty) = (system.settings(), BTreeSet::new());
-    for node in &settings.nodes {
+fn hint_at_empty_choices(system: &SystemFile) {
+    let mut empty = BTreeSet::new();
+    for node in &system.nodes {
         let used = node.once.iter().flat_map(|text| text.split('$').skip(1)).map(|rest| rest.trim_start_matches('{'));
         let used = used.filter_map(|rest| rest.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').next());
         let has = |all: &Variables, name: &str| all.iter().any(|(own, _)| own == name);
-        let used = used.filter(|name| has(&settings.choices, name) && !has(&node.login.env, name));
+        let used = used.filter(|name| has(&system.choices, name) && !has(&node.login.env, name));
         empty.extend(used.map(|name| (&node.kind, name)));
     }
     for (kind, name) in empty {

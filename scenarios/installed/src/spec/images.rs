@@ -5,39 +5,39 @@ use std::{collections::BTreeSet, fmt::Write as _, path::Path};
 use harness::{cli::called::word, plan::field::quote};
 use images::Store;
 
-use crate::spec::{Description, settings::Settings};
+use crate::spec::SystemFile;
 
 /// The directory of test templates.
 pub const TEMPLATES: &str = "/opt/antithesis/test/v1";
 
 /// The names of all images of a system.
-pub fn names(settings: &Settings) -> BTreeSet<&str> {
-    let logins = settings.nodes.iter().map(|node| &node.login).chain([&settings.client]);
+pub fn names(system: &SystemFile) -> BTreeSet<&str> {
+    let logins = system.nodes.iter().map(|node| &node.login).chain([&system.client.login]);
     logins.flat_map(|login| &login.container).flat_map(|container| &container.images).map(String::as_str).collect()
 }
 
 /// The system with the present digest of each image in its text, which plans contain.
-pub fn pinned(system: Description) -> Result<Description, String> {
-    let (settings, mut lines) = (system.settings(), String::new());
-    for name in names(&settings).into_iter().filter(|name| !settings.digests.contains_key(*name)) {
+pub fn pinned(system: SystemFile) -> Result<SystemFile, String> {
+    let mut lines = String::new();
+    for name in names(&system).into_iter().filter(|name| !system.digests.contains_key(*name)) {
         let image = Store::of_user().find(name, Path::new(&system.folder)).map_err(|error| explained(&error, None))?;
         quote(name, &mut lines);
         writeln!(lines, " = \"{}\"", image.digest).expect("a String takes every write");
     }
     if lines.is_empty() {
-        return fetch(&system, &settings).map(|()| system);
+        return fetch(&system).map(|()| system);
     }
-    if !settings.digests.is_empty() {
+    if !system.digests.is_empty() {
         return Err(format!("the table `images` lacks some images; add these lines, or remove it:\n{lines}"));
     }
     let text = format!("{}\n\n[images]\n{lines}", system.text.trim_end());
-    Description::parse(&text, &system.folder).map_err(|error| error.to_string())
+    SystemFile::parse(&text, &system.folder).map_err(|error| error.to_string())
 }
 
 /// Makes sure that the cache has each image of a system, undamaged.
-pub fn fetch(system: &Description, settings: &Settings) -> Result<(), String> {
-    for name in names(settings) {
-        let digest = settings.digests.get(name);
+pub fn fetch(system: &SystemFile) -> Result<(), String> {
+    for name in names(system) {
+        let digest = system.digests.get(name);
         let digest =
             digest.ok_or_else(|| format!("the table `images` lacks `{name}`; make the plan from its system file"))?;
         Store::of_user().pinned(name, Path::new(&system.folder), digest).map_err(|error| explained(&error, None))?;

@@ -7,18 +7,12 @@ use std::net::Ipv4Addr;
 
 use harness::{Plan, system::Setup as _};
 
-use super::{
-    Description, Installed,
-    operator::MACHINE,
-    settings::{Holds, Settings},
-    steps::has_check,
-};
+use super::{Installed, SystemFile, operator::MACHINE, settings::Holds, steps::has_check};
 
 /// The machines of a plan. Procedures add members, and take them away.
 pub struct Machines<'a> {
     pub plan: &'a Plan<Installed>,
-    pub system: &'a Description,
-    pub settings: &'a Settings,
+    pub system: &'a SystemFile,
     names: Vec<String>,
     /// The addresses of the nodes, if commands get them as variables.
     pub addresses: Option<Vec<Ipv4Addr>>,
@@ -27,12 +21,13 @@ pub struct Machines<'a> {
 }
 
 impl<'a> Machines<'a> {
-    pub fn new(plan: &'a Plan<Installed>, settings: &'a Settings) -> Self {
-        let is_free = plan.setup.nodes.iter().all(|node| node.name != MACHINE);
-        let operator = (settings.operator.is_needed() || has_check(plan) && is_free).then(|| MACHINE.to_owned());
-        let names = plan.setup.endpoints().into_iter().chain(operator).collect();
-        let absent = settings.nodes.iter().map(|node| node.is_spare).collect();
-        Self { plan, system: &plan.setup, settings, names, addresses: None, absent }
+    pub fn new(plan: &'a Plan<Installed>) -> Self {
+        let system = &plan.setup;
+        let is_free = system.nodes.iter().all(|node| node.name != MACHINE);
+        let operator = (system.operator.is_needed() || has_check(plan) && is_free).then(|| MACHINE.to_owned());
+        let names = system.endpoints().into_iter().chain(operator).collect();
+        let absent = system.nodes.iter().map(|node| node.is_spare).collect();
+        Self { plan, system, names, addresses: None, absent }
     }
 
     pub fn names(&self) -> &[String] {
@@ -77,7 +72,7 @@ impl<'a> Machines<'a> {
 
     /// The members that have data.
     pub fn holders(&self) -> Vec<usize> {
-        self.members().into_iter().filter(|node| self.settings.nodes[*node].holds != Holds::Nothing).collect()
+        self.members().into_iter().filter(|node| self.system.nodes[*node].holds != Holds::Nothing).collect()
     }
 
     pub fn names_of(&self, hosts: Vec<usize>) -> Vec<String> {
@@ -86,7 +81,7 @@ impl<'a> Machines<'a> {
 
     /// The other members that are of the same kind as `node`.
     pub fn others(&self, node: usize) -> Vec<usize> {
-        let nodes = &self.settings.nodes;
+        let nodes = &self.system.nodes;
         self.members().into_iter().filter(|other| *other != node && nodes[*other].kind == nodes[node].kind).collect()
     }
 
@@ -94,7 +89,7 @@ impl<'a> Machines<'a> {
     pub fn called(&self, name: &str) -> Vec<usize> {
         match self.nodes().find(|node| self.names[*node] == name) {
             Some(node) => vec![node],
-            None => self.nodes().filter(|node| self.settings.nodes[*node].kind == name).collect(),
+            None => self.nodes().filter(|node| self.system.nodes[*node].kind == name).collect(),
         }
     }
 }

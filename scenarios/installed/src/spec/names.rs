@@ -5,7 +5,7 @@ use harness::{
     plan::{Field as _, Fields, PlanError, Spot},
 };
 
-use super::{Installed, kernel, settings::Settings};
+use super::{Installed, kernel};
 
 /// The longest name of DNS, and the longest part between its dots.
 const NAME_MAX: usize = 253;
@@ -13,9 +13,9 @@ const LABEL_MAX: usize = 63;
 
 /// Whether the machines of a plan have a name server and the variables with their addresses. The key `srv` asks for
 /// them on every kernel.
-pub fn are_served(plan: &Plan<Installed>, settings: &Settings) -> bool {
-    kernel::has_name_server(&plan.knobs, settings.lone_test().is_some())
-        || settings.nodes.iter().any(|node| !node.services.is_empty())
+pub fn are_served(plan: &Plan<Installed>) -> bool {
+    kernel::has_name_server(&plan.knobs, plan.setup.lone_test().is_some())
+        || plan.setup.nodes.iter().any(|node| !node.services.is_empty())
 }
 
 /// The key `srv` of a node: the name of each record, and its port.

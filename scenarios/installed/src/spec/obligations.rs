@@ -8,7 +8,7 @@ mod keys;
 use harness::evidence::Term;
 
 pub use super::terms::Sort;
-use super::{Description, faults, operations, operator::Property, settings::Settings, steps::Kind, terms::Why};
+use super::{SystemFile, faults, operations, operator::Property, steps::Kind, terms::Why};
 
 /// Something that must happen in some run.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -70,32 +70,32 @@ impl Obligation {
 
 /// The obligations that the text of a system file shows. A run adds those that only its programs show: the functions of
 /// clients, the commands of templates, and the pairs of what has happened with each workload.
-pub fn declared(system: &Description, settings: &Settings) -> Vec<Obligation> {
-    let (operator, client) = (&settings.operator, &system.client);
+pub fn declared(system: &SystemFile) -> Vec<Obligation> {
+    let (operator, client) = (&system.operator, &system.client);
     let mut all: Vec<Obligation> =
-        settings.workloads.iter().map(|table| Sort::Workload.named(table.kind.as_str())).collect();
+        system.workload_tables.iter().map(|table| Sort::Workload.named(table.kind.as_str())).collect();
     all.extend(operator.operations.iter().map(|_| Sort::Workload.named(operations::NAME)));
     all.extend(client.dump.iter().map(|_| Sort::Dump.named("")));
-    all.extend((settings.copies > 0).then(|| Sort::Copies.named(&settings.copies.to_string())));
+    all.extend((client.copies > 0).then(|| Sort::Copies.named(&client.copies.to_string())));
     all.extend(client.verify.iter().map(|_| Sort::Verify.named("")));
-    all.extend(settings.test.iter().map(|_| Sort::OwnTest.named("")));
-    all.extend(settings.cas.iter().map(|_| Sort::Comparison.named("")));
+    all.extend(system.test.iter().map(|_| Sort::OwnTest.named("")));
+    all.extend(client.cas.iter().map(|_| Sort::Comparison.named("")));
     all.extend(operator.admins.iter().map(|admin| Sort::Admin.named(&admin.name)));
     all.extend(operator.roles.iter().map(|(name, _)| Sort::Role.named(name)));
     for invariant in operator.all_invariants() {
         all.extend(invariant.holds.iter().map(|property| Sort::Invariant.of(&invariant.name, property.as_str())));
     }
-    for (node, own) in system.nodes.iter().zip(&settings.nodes) {
+    for own in &system.nodes {
         all.extend(own.logs.iter().map(|pattern| Sort::Logs.of(pattern, &own.kind)));
         all.extend(
             own.damage.iter().flat_map(|pattern| [Sort::Pattern, Sort::Damage].map(|sort| sort.of(pattern, &own.kind))),
         );
         all.extend(own.is_spare.then(|| Sort::Spare.named(&own.kind)));
-        let releases = [Sort::Upgrade].into_iter().chain(settings.has_rollback.then_some(Sort::Rollback));
-        all.extend(releases.filter(|_| node.upgrade.is_some() && !own.is_spare).map(|sort| sort.named(&own.kind)));
+        let releases = [Sort::Upgrade].into_iter().chain(system.has_rollback.then_some(Sort::Rollback));
+        all.extend(releases.filter(|_| own.upgrade.is_some() && !own.is_spare).map(|sort| sort.named(&own.kind)));
     }
-    all.extend(settings.paths.all().map(|folder| Sort::Folder.named(folder)));
-    let drawn = faults::drawn(system, settings);
+    all.extend(system.paths.all().map(|folder| Sort::Folder.named(folder)));
+    let drawn = faults::drawn(system);
     // Admin steps and upgrades have obligations of their own, and so has damage that a pattern names.
     let has_own = |kind: &Kind| {
         drawn.contains(kind) && matches!(kind, Kind::Upgrade | Kind::Damage)

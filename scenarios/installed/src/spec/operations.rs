@@ -158,7 +158,7 @@ impl Field for Lines {
 
 #[cfg(test)]
 mod tests {
-    use crate::spec::Description;
+    use crate::spec::SystemFile;
 
     #[test]
     fn a_table_that_could_not_work_is_refused() {
@@ -174,7 +174,7 @@ mod tests {
             ("apply = 'sh'\nfiles = 'a'", "[invariant.a]\ncommand = 'x'\nignore = 'a*'", "only `survives` compares"),
         ] {
             let text = format!("[node.db]\ncommand = 'x'\n[workload.operations]\n{keys}\n{invariant}");
-            let error = Description::parse(&text, ".").expect_err("the file has an error").to_string();
+            let error = SystemFile::parse(&text, ".").expect_err("the file has an error").to_string();
             assert!(error.contains(message), "{keys}: {error}");
         }
     }

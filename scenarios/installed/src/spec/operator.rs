@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Node, choices, keys, operations,
-    settings::{NodeSettings, Variables, environment, texts},
+    settings::{Variables, environment, texts},
 };
 
 /// The name of the machine on which the commands of the tables `role`, `admin` and `invariant` run. No fault reaches
@@ -155,13 +155,11 @@ impl Property {
 
 impl Operator {
     /// Reads the tables of a file with these machines.
-    pub fn read(file: &Fields<'_, '_>, nodes: &[Node], settings: &[NodeSettings]) -> Result<Self, PlanError> {
+    pub fn read(file: &Fields<'_, '_>, nodes: &[Node]) -> Result<Self, PlanError> {
         let mut operator = Self::default();
-        let mut names: Vec<String> = settings.iter().map(|node| node.kind.clone()).collect();
+        let mut names: Vec<String> = nodes.iter().map(|node| node.kind.clone()).collect();
         names.dedup();
-        names.extend(
-            nodes.iter().zip(settings).filter(|(node, of)| node.name != of.kind).map(|(node, _)| node.name.clone()),
-        );
+        names.extend(nodes.iter().filter(|node| node.name != node.kind).map(|node| node.name.clone()));
         for spot in named(file, "invariant", &[])? {
             operator.add_invariant(&spot, &names)?;
         }

@@ -9,7 +9,7 @@ use std::{
 
 use harness::plan::{Fields, PlanError, field::quote};
 
-use super::{Description, keys};
+use super::{SystemFile, keys};
 
 /// The most bytes of a file that counts as a script.
 const SCRIPT_MAX: u64 = 1 << 20;
@@ -45,8 +45,8 @@ impl Paths {
 }
 
 /// The system with the directories of the command line.
-pub fn add(system: &Description, path: Option<&Path>, upgrade: Option<&Path>) -> Result<Description, String> {
-    if system.settings().paths != Paths::default() {
+pub fn add(system: &SystemFile, path: Option<&Path>, upgrade: Option<&Path>) -> Result<SystemFile, String> {
+    if system.paths != Paths::default() {
         return Err("the system file has a table `path`; remove it, or name the directories there".to_owned());
     }
     let mut text = format!("{}\n\n[path]\n", system.text.trim_end());
@@ -57,12 +57,12 @@ pub fn add(system: &Description, path: Option<&Path>, upgrade: Option<&Path>) ->
         quote(&found.to_string_lossy(), &mut text);
         text.push('\n');
     }
-    Description::parse(&text, &system.folder).map_err(|error| error.problem.to_string())
+    SystemFile::parse(&text, &system.folder).map_err(|error| error.problem.to_string())
 }
 
 /// The directory, or its `bin`, if it has a program that the system uses. Otherwise, runs would pass for another
 /// release.
-pub(super) fn programs_of(system: &Description, folder: &Path) -> Result<PathBuf, String> {
+pub(super) fn programs_of(system: &SystemFile, folder: &Path) -> Result<PathBuf, String> {
     let folder = fs::canonicalize(folder).map_err(|error| format!("cannot find the directory: {error}"))?;
     if !folder.is_dir() {
         return Err("this is not a directory; name the one that contains the program".to_owned());

@@ -5,16 +5,16 @@ use std::{ops::Range, path::Path};
 use harness::plan::{Fields, Vocabulary, field::quote, read_file};
 use images::Store;
 
-use super::{Description, images::explained, paths};
+use super::{SystemFile, images::explained, paths};
 
 /// A sentence for each image whose name now stands for another one.
-pub fn moved_images(system: &Description) -> Vec<String> {
+pub fn moved_images(system: &SystemFile) -> Vec<String> {
     let moved = |(name, pinned): (&String, &String)| {
         let now = Store::of_user().find(name, Path::new(&system.folder)).ok().filter(|now| now.digest != *pinned)?;
         let (pinned, now) = (short(pinned), short(&now.digest));
         Some(format!("the image `{name}` is now {now}, but the plan has run {pinned}; --present runs the new one"))
     };
-    system.settings().digests.iter().filter_map(moved).collect()
+    system.digests.iter().filter_map(moved).collect()
 }
 
 /// A digest as Docker lists it.
@@ -23,13 +23,13 @@ fn short(digest: &str) -> String {
 }
 
 /// The system with the present images, and with these directories in place of its own.
-pub fn renewed(system: &Description, path: Option<&Path>, upgrade: Option<&Path>) -> Result<Description, String> {
-    let (settings, mut text) = (system.settings(), system.text.clone());
-    for name in settings.digests.keys() {
+pub fn renewed(system: &SystemFile, path: Option<&Path>, upgrade: Option<&Path>) -> Result<SystemFile, String> {
+    let mut text = system.text.clone();
+    for name in system.digests.keys() {
         let image = Store::of_user().find(name, Path::new(&system.folder)).map_err(|error| explained(&error, None))?;
         replace(&mut text, ["images", name], &image.digest);
     }
-    let has_paths = settings.paths.all().next().is_some();
+    let has_paths = system.paths.all().next().is_some();
     for (flag, key, folder) in [("--path", "first", path), ("--upgrade-path", "upgrade", upgrade)] {
         let Some(folder) = folder.filter(|_| has_paths) else { continue };
         let found = paths::programs_of(system, folder).map_err(|why| format!("{flag} {}: {why}", folder.display()))?;
@@ -39,7 +39,7 @@ pub fn renewed(system: &Description, path: Option<&Path>, upgrade: Option<&Path>
             ));
         }
     }
-    let system = Description::read_text(&text, &system.folder, false).map_err(|error| error.problem.to_string())?.0;
+    let system = SystemFile::read_text(&text, &system.folder, false).map_err(|error| error.problem.to_string())?;
     if has_paths || path.or(upgrade).is_none() { Ok(system) } else { paths::add(&system, path, upgrade) }
 }
 

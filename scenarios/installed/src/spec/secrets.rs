@@ -10,7 +10,7 @@ use compose::{Reference, Variables};
 use harness::plan::field::quote;
 
 pub use self::mask::Mask;
-use super::Description;
+use super::SystemFile;
 
 /// The variables of this process.
 pub fn environment() -> Variables {
@@ -36,12 +36,12 @@ fn missing(Reference { name, file, is_of_environment, .. }: &Reference) -> Strin
 }
 
 /// The system as a run needs it.
-pub fn revealed(system: &Description) -> Result<Description, String> {
+pub fn revealed(system: &SystemFile) -> Result<SystemFile, String> {
     let text = with_values(&system.text, Path::new(&system.folder))?;
     if text == system.text {
         return Ok(system.clone());
     }
-    let read = Description::read_text(&text, &system.folder, false).map(|(system, _)| system);
+    let read = SystemFile::read_text(&text, &system.folder, false);
     read.map_err(|error| format!("with the present values of its variables, {}", error.problem))
 }
 
@@ -59,7 +59,7 @@ pub fn hashes(text: &str, folder: &Path) -> Vec<(String, String)> {
 }
 
 /// A sentence for each variable that has another value than when the plan was made.
-pub fn changes(system: &Description) -> Vec<String> {
+pub fn changes(system: &SystemFile) -> Vec<String> {
     let changed = references(&system.text, Path::new(&system.folder)).into_iter().filter(|it| it.has_changed);
     let mut names: Vec<String> = changed.map(|reference| reference.name).collect();
     names.sort();

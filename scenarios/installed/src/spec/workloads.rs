@@ -5,7 +5,7 @@ use harness::{Plan, Seed, Stream};
 use histories::workload::{Kind, Level};
 use serde::{Deserialize, Serialize};
 
-use super::{Installed, knobs, operations, settings::Settings};
+use super::{Installed, knobs, operations};
 
 /// The most workers of a workload.
 const CLIENTS_MAX: u64 = 32;
@@ -16,7 +16,7 @@ const ONCE: &str = "once";
 
 /// The table of a workload.
 #[derive(Clone, Debug)]
-pub struct Workload {
+pub struct Table {
     pub kind: Kind,
     /// The program that has all functions, if they are no commands.
     pub command: Option<String>,
@@ -116,12 +116,12 @@ mod level {
 }
 
 /// Reads all tables.
-pub fn read(file: &Fields<'_, '_>) -> Result<Vec<Workload>, PlanError> {
+pub fn read(file: &Fields<'_, '_>) -> Result<Vec<Table>, PlanError> {
     let Some(table) = file.spot("workload") else { return Ok(Vec::new()) };
     let tables = table.fields("the table of workloads")?;
     tables.only(&Kind::ALL.iter().map(|kind| kind.as_str()).chain([operations::NAME]).collect::<Vec<_>>())?;
     let all = Kind::ALL.iter().filter_map(|kind| Some(read_one(*kind, &tables.spot(kind.as_str())?)));
-    let all: Vec<Workload> = all.collect::<Result<_, _>>()?;
+    let all: Vec<Table> = all.collect::<Result<_, _>>()?;
     let is_empty = all.is_empty() && tables.spot(operations::NAME).is_none();
     if is_empty { Err(table.wrong_value("name a kind, as in [workload.queue]")) } else { Ok(all) }
 }
@@ -139,8 +139,8 @@ pub fn guarantees(kind: Kind) -> &'static [&'static str] {
 }
 
 /// Returns the workload of a run, if it has one beside the operations on keys.
-pub fn drawn<'a>(plan: &Plan<Installed>, settings: &'a Settings) -> Option<&'a Workload> {
-    draw(plan, settings, &mut stream(plan))
+pub fn drawn(plan: &Plan<Installed>) -> Option<&Table> {
+    draw(plan, &mut stream(plan))
 }
 
 /// Returns the random numbers of the workload of a run. The first one chooses it.
@@ -149,14 +149,15 @@ pub fn stream(plan: &Plan<Installed>) -> Stream {
 }
 
 /// Chooses the workload of a run with the random numbers of `stream`, unless a knob names it.
-pub fn draw<'a>(plan: &Plan<Installed>, settings: &'a Settings, stream: &mut Stream) -> Option<&'a Workload> {
-    let by_seed = stream.pick(&settings.workloads);
-    let by_knob = plan.knobs.get(knobs::WORKLOAD).checked_sub(1).and_then(|at| settings.workloads.get(at as usize));
+pub fn draw<'a>(plan: &'a Plan<Installed>, stream: &mut Stream) -> Option<&'a Table> {
+    let by_seed = stream.pick(&plan.setup.workload_tables);
+    let by_knob =
+        plan.knobs.get(knobs::WORKLOAD).checked_sub(1).and_then(|at| plan.setup.workload_tables.get(at as usize));
     let is_left_out = plan.knobs.get(knobs::ONLY_KEYS) && plan.setup.client.has_program();
     by_knob.or(by_seed).filter(|_| !is_left_out)
 }
 
-fn read_one(kind: Kind, spot: &Spot<'_, '_>) -> Result<Workload, PlanError> {
+fn read_one(kind: Kind, spot: &Spot<'_, '_>) -> Result<Table, PlanError> {
     let fields = spot.fields(format!("the workload `{}`", kind.as_str()))?;
     let functions = Function::of(kind).iter().map(|function| function.as_str());
     let mut keys: Vec<&str> = vec!["command", "clients", "every"];
@@ -197,7 +198,7 @@ fn read_one(kind: Kind, spot: &Spot<'_, '_>) -> Result<Workload, PlanError> {
     if let Some(spot) = fields.spot("clients").filter(|_| !(1..=CLIENTS_MAX).contains(&clients)) {
         return Err(spot.wrong_value(format!("a workload has 1 to {CLIENTS_MAX} clients")));
     }
-    Ok(Workload { kind, command, commands, clients, every, promise })
+    Ok(Table { kind, command, commands, clients, every, promise })
 }
 
 fn read_promise(kind: Kind, fields: &Fields<'_, '_>) -> Result<Promise, PlanError> {
@@ -222,13 +223,13 @@ fn read_promise(kind: Kind, fields: &Fields<'_, '_>) -> Result<Promise, PlanErro
 
 #[cfg(test)]
 mod tests {
-    use crate::spec::Description;
+    use crate::spec::SystemFile;
 
     #[test]
     fn a_queue_takes_no_redelivery_or_its_alias() {
         let is_set = |lines: &str| {
             let text = format!("[node.db]\ncommand = 'x'\n[workload.queue]\ncommand = 'y'\n{lines}\n");
-            Description::parse(&text, ".").ok().map(|system| system.settings().workloads[0].promise.is_once)
+            SystemFile::parse(&text, ".").ok().map(|system| system.workload_tables[0].promise.is_once)
         };
         assert_eq!(is_set(""), Some(false));
         assert_eq!(is_set("no-redelivery = false"), Some(false));

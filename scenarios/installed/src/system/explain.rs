@@ -13,7 +13,7 @@ use machine::disk::DiskModel;
 use crate::{
     check::{ACKNOWLEDGED, PROCEDURES_END, SURVIVES},
     facts::Operation,
-    spec::{Description, Installed, faults::disk_of, knobs, steps::Action},
+    spec::{Installed, SystemFile, faults::disk_of, knobs, steps::Action},
 };
 
 /// The most system calls that all runs of a search for lost writes may make together, unless the user asks for the
@@ -61,7 +61,7 @@ fn roughest_model(plan: &Plan<Installed>) -> Option<DiskModel> {
 }
 
 /// The command that may be to blame for a failure that needs no fault.
-pub fn advice(system: &Description, verdict: &Verdict) -> Option<String> {
+pub fn advice(system: &SystemFile, verdict: &Verdict) -> Option<String> {
     let advice = match &verdict.check[..] {
         ACKNOWLEDGED if system.client.dump.is_some() => {
             "if `dump` never shows this key, it is to blame: it must print every key"

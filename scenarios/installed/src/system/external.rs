@@ -21,48 +21,44 @@ use crate::{
     check,
     run::{self, summary, used},
     search::{self, Planner},
-    spec::{Description, Installed, faults, file, terms},
+    spec::{Installed, SystemFile, faults, file, terms},
 };
 
 impl External<Self> for Installed {
-    fn read(&self, name: &Path) -> Option<Result<Description, Refused>> {
+    fn read(&self, name: &Path) -> Option<Result<SystemFile, Refused>> {
         file::is_named(name).then(|| file::read(name).map_err(Refused))
     }
 
-    fn planner(&self, system: &Description, plans: PlansFor) -> Option<FalliblePlanner<Self>> {
+    fn planner(&self, system: &SystemFile, plans: PlansFor) -> Option<FalliblePlanner<Self>> {
         let planner = self.planner_with_evidence(system, plans)?;
         Some(Box::new(move |scenario, seed, options| planner(scenario, seed, options).map(|(plan, _)| plan)))
     }
 
-    fn planner_with_evidence(&self, system: &Description, plans: PlansFor) -> Option<PlannerWithEvidence<Self>> {
+    fn planner_with_evidence(&self, system: &SystemFile, plans: PlansFor) -> Option<PlannerWithEvidence<Self>> {
         let planner = if plans == PlansFor::Costs { Planner::new(system).of_costs() } else { Planner::new(system) };
         Some(Box::new(move |scenario, seed, options| planner.plan_with_evidence(scenario, seed, options)))
     }
 
-    fn first_at_hand(&self, system: &Description, wanted: &[(&str, u64)], options: &GenerateOptions) -> Option<usize> {
+    fn first_at_hand(&self, system: &SystemFile, wanted: &[(&str, u64)], options: &GenerateOptions) -> Option<usize> {
         Planner::new(system).first_at_hand(wanted, options)
     }
 
-    fn failed_recording(&self, system: &Description) -> Option<Plan<Self>> {
+    fn failed_recording(&self, system: &SystemFile) -> Option<Plan<Self>> {
         Planner::new(system).failed_recording()
     }
 
-    fn left_out(&self, system: &Description) -> Vec<LeftOut> {
+    fn left_out(&self, system: &SystemFile) -> Vec<LeftOut> {
         let reason = "the system file does not ask for it";
-        let settings = system.settings();
-        let knobs = search::knobs_left_out(system, &settings).into_iter().map(|name| LeftOut {
-            target: Target::Knob,
-            name,
-            reason,
-        });
-        super::left_out(&faults::drawn(system, &settings)).into_iter().chain(knobs).collect()
+        let knobs =
+            search::knobs_left_out(system).into_iter().map(|name| LeftOut { target: Target::Knob, name, reason });
+        super::left_out(&faults::drawn(system)).into_iter().chain(knobs).collect()
     }
 
-    fn draws(&self, system: &Description) -> String {
+    fn draws(&self, system: &SystemFile) -> String {
         moving::draws(system)
     }
 
-    fn list(&self, system: &Description, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>> {
+    fn list(&self, system: &SystemFile, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>> {
         match list {
             "scenarios" => Some(Ok(scenarios::of(system, pattern))),
             _ => (list == functions::LIST.name).then(|| functions::of(system, pattern)),
@@ -73,7 +69,7 @@ impl External<Self> for Installed {
         terms::words(term)
     }
 
-    fn summary(&self, system: &Description, coverage: &Coverage) -> Vec<String> {
+    fn summary(&self, system: &SystemFile, coverage: &Coverage) -> Vec<String> {
         summary::lines(system, coverage)
     }
 
@@ -81,24 +77,24 @@ impl External<Self> for Installed {
         used::Notes::of(outcome).used
     }
 
-    fn programs(&self, system: &Description) -> Vec<String> {
+    fn programs(&self, system: &SystemFile) -> Vec<String> {
         used::of_system(system)
     }
 
-    fn place_of_file(&self, system: &Description, name: &str) -> PathBuf {
+    fn place_of_file(&self, system: &SystemFile, name: &str) -> PathBuf {
         used::place(system, name)
     }
 
-    fn listing(&self, system: &Description, outcome: Option<&Outcome>) -> Vec<String> {
+    fn listing(&self, system: &SystemFile, outcome: Option<&Outcome>) -> Vec<String> {
         outcome.map_or_else(|| used::listing(system), |outcome| used::Notes::of(outcome).listing)
     }
 
-    fn releases(&self, system: &Description) -> [Option<PathBuf>; 2] {
-        let paths = system.settings().paths;
+    fn releases(&self, system: &SystemFile) -> [Option<PathBuf>; 2] {
+        let paths = system.paths.clone();
         [paths.first, paths.upgrade].map(|directory| directory.map(Into::into))
     }
 
-    fn moved(&self, plan: &Plan<Self>, system: &Description) -> (Plan<Self>, Vec<String>) {
+    fn moved(&self, plan: &Plan<Self>, system: &SystemFile) -> (Plan<Self>, Vec<String>) {
         moving::moved(plan, system)
     }
 
@@ -130,7 +126,7 @@ impl External<Self> for Installed {
         Some(run::without_faults(plan))
     }
 
-    fn advice_without_faults(&self, system: &Description, verdict: &Verdict) -> Option<String> {
+    fn advice_without_faults(&self, system: &SystemFile, verdict: &Verdict) -> Option<String> {
         explain::advice(system, verdict)
     }
 
@@ -152,8 +148,8 @@ impl External<Self> for Installed {
         is_of_test.then(|| used::Notes::of(outcome).test).flatten().unwrap_or_default().lines
     }
 
-    fn can_open(&self, system: &Description) -> bool {
-        system.settings().lone_test().is_none()
+    fn can_open(&self, system: &SystemFile) -> bool {
+        system.lone_test().is_none()
     }
 
     fn can_enter(&self) -> bool {

@@ -10,7 +10,7 @@ use harness::{
 
 use crate::{
     run::counts::{self, Wish},
-    spec::{Description, Installed, knobs},
+    spec::{Installed, SystemFile, knobs},
 };
 
 /// The list without a system file.
@@ -23,7 +23,7 @@ pub const LIST: List = List {
 };
 
 /// The functions of a system, each with its file. A pattern also searches all libraries and runtimes.
-pub fn of(system: &Description, pattern: Option<&str>) -> Result<Vec<Entry>, String> {
+pub fn of(system: &SystemFile, pattern: Option<&str>) -> Result<Vec<Entry>, String> {
     let mut plan = Plan::<Installed>::new(HAND_WRITTEN, 0, system.clone());
     plan.knobs.set(knobs::TIME, Nanos::millis(1));
     let further = pattern.map(|_| "*".to_owned()).into_iter().collect();

@@ -4,7 +4,7 @@
 
 use harness::Plan;
 
-use crate::spec::{Description, Installed, choices, flat, knobs, workloads};
+use crate::spec::{Installed, SystemFile, choices, flat, knobs, workloads};
 
 /// The last parts of the keys whose values decide which plans the seeds give, and how hard their clients work.
 const OF_DRAWS: [&str; 20] = [
@@ -34,7 +34,7 @@ const OF_DRAWS: [&str; 20] = [
 const NAMED: [&str; 4] = ["node", "admin", "workload", "role"];
 
 /// Returns the plan with the system file, and a sentence for each difference.
-pub fn moved(plan: &Plan<Installed>, file: &Description) -> (Plan<Installed>, Vec<String>) {
+pub fn moved(plan: &Plan<Installed>, file: &SystemFile) -> (Plan<Installed>, Vec<String>) {
     let (setup, mut differences) = choices::of_plan(file, &plan.setup);
     let (old, new) = (flat::of(&plan.setup.text), flat::of(&setup.text));
     for (key, value) in &old {
@@ -47,19 +47,19 @@ pub fn moved(plan: &Plan<Installed>, file: &Description) -> (Plan<Installed>, Ve
     differences.extend(new.keys().filter(|key| !old.contains_key(*key)).map(|key| format!("`{key}` is new")));
     let mut moved = Plan { setup, ..plan.clone() };
     // The knob has the position of the workload, which another workload may now have.
-    let (before, after) = (plan.setup.settings(), moved.setup.settings());
-    let drawn = workloads::drawn(plan, &before).map(|table| table.kind);
-    let position = after.workloads.iter().position(|table| Some(table.kind) == drawn);
+    let after = moved.setup.clone();
+    let drawn = workloads::drawn(plan).map(|table| table.kind);
+    let position = after.workload_tables.iter().position(|table| Some(table.kind) == drawn);
     match position {
-        Some(position) if after.workloads.len() > 1 => moved.knobs.set(knobs::WORKLOAD, position as u64 + 1),
-        None if drawn.is_none() && !after.workloads.is_empty() => moved.knobs.set(knobs::ONLY_KEYS, true),
+        Some(position) if after.workload_tables.len() > 1 => moved.knobs.set(knobs::WORKLOAD, position as u64 + 1),
+        None if drawn.is_none() && !after.workload_tables.is_empty() => moved.knobs.set(knobs::ONLY_KEYS, true),
         _ => {}
     }
     (moved, differences)
 }
 
 /// Returns the parts of a system file that decide which plans the seeds give, as text.
-pub fn draws(file: &Description) -> String {
+pub fn draws(file: &SystemFile) -> String {
     let line = |(key, value): (String, String)| {
         let parts: Vec<&str> = key.split('.').collect();
         match parts[..] {
@@ -84,8 +84,8 @@ mod tests {
     const COUNTER: &str = "[workload.counter]\ncommand = 'c'\n";
     const SET: &str = "[workload.set]\ncommand = 's'\n";
 
-    fn system(text: &str) -> Description {
-        Description::parse(text, ".").expect("the file is valid")
+    fn system(text: &str) -> SystemFile {
+        SystemFile::parse(text, ".").expect("the file is valid")
     }
 
     #[test]
@@ -108,11 +108,11 @@ mod tests {
     fn a_plan_keeps_its_workload_if_the_file_gets_another() {
         for kept in [COUNTER, SET] {
             let before = system(&format!("{FILE}{kept}"));
-            let kind = before.settings().workloads[0].kind;
+            let kind = before.workload_tables[0].kind;
             for seed in 1..=8 {
                 let plan = Plan::<Installed>::new("faults", seed, before.clone());
                 let (plan, _) = moved(&plan, &system(&format!("{FILE}{COUNTER}{SET}")));
-                assert_eq!(workloads::drawn(&plan, &plan.setup.settings()).map(|table| table.kind), Some(kind));
+                assert_eq!(workloads::drawn(&plan).map(|table| table.kind), Some(kind));
             }
         }
     }

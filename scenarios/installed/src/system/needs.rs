@@ -17,12 +17,12 @@ use histories::workload::Kind as Workload;
 use crate::{
     check::{ACKNOWLEDGED, PROCEDURES_END, SURVIVES, TEST_CASES, TEST_PASSES, parts::LOST_COPY, state},
     spec::{
-        Installed,
+        Installed, SystemFile,
         choices::{self, Of},
         flat, knobs,
         operator::{Do, Invariant},
         secrets,
-        settings::{Holds, Restart, Settings},
+        settings::{Holds, Restart},
         steps::{Action, Kind},
         terms::{Need, Relaxed, Sort},
         workloads,
@@ -41,39 +41,40 @@ const OF_KEYS: [&str; 3] = [ACKNOWLEDGED, "machines-agree", "linearizable"];
 
 /// Adds the needs of a failure.
 pub fn add(plan: &Plan<Installed>, failure: &Recorded, evidence: &Evidence, needs: &mut Needs) {
-    let settings = plan.setup.settings();
+    let system = &plan.setup;
     let is_of_operator = [INVARIANTS, PROCEDURES_END].contains(&failure.check.as_str());
-    let admins = settings.operator.admins.iter().filter(|admin| is_of_operator && is_named(&admin.name, failure));
+    let admins = system.operator.admins.iter().filter(|admin| is_of_operator && is_named(&admin.name, failure));
     let is_in_plan = |name: &str| plan.steps.iter().any(|step| is_admin(&step.action, name));
     needs.had.extend(admins.filter(|admin| is_in_plan(&admin.name)).map(|admin| Sort::Admin.with(&[&admin.name])));
     // A sound program prints no alarm, and never reaches an assertion `unreachable`. The checks of procedures fail in
     // the name of the checker of invariants, although a file may have none.
     let may_be_idle = |check: &str| match check {
-        INVARIANTS => settings.operator.invariants.is_empty(),
+        INVARIANTS => system.operator.invariants.is_empty(),
         _ => [NO_ALARMS, ASSERTIONS].contains(&check),
     };
     needs.check.take_if(|check| may_be_idle(check));
-    needs.had.extend(of_file(plan, &settings).into_iter().filter(|term| matters(term, plan, failure)));
+    needs.had.extend(of_file(plan).into_iter().filter(|term| matters(term, plan, failure)));
     needs.had.extend(of_run(evidence, failure));
-    needs.had.extend(workloads::drawn(plan, &settings).map(|table| Sort::Workload.with(&[table.kind.as_str()])));
-    let allowed = allowed_excuses(plan, &settings, needs);
+    needs.had.extend(workloads::drawn(plan).map(|table| Sort::Workload.with(&[table.kind.as_str()])));
+    let allowed = allowed_excuses(plan, needs);
     needs.excused.extend(allowed);
     needs.excused.retain(|excuse| can_hide(excuse, failure));
 }
 
 /// Whether a run has had a need.
 pub fn has_had(plan: &Plan<Installed>, evidence: &Evidence, term: &Term) -> bool {
-    let (settings, name) = (plan.setup.settings(), term.name(0));
+    let system = &plan.setup;
+    let name = term.name(0);
     match Need::of_term(term) {
         Some(Need::Time) => name.parse().is_ok_and(|needed: Nanos| time(plan) >= needed),
         Some(Need::Recovery) => name.parse().is_ok_and(|needed: Nanos| plan.setup.limits.recovery <= needed),
-        Some(Need::Holders) => name.parse().is_ok_and(|needed| settings.holders().len() >= needed),
-        Some(Need::Copies) => name.parse().is_ok_and(|needed| copies(&settings) >= needed),
+        Some(Need::Holders) => name.parse().is_ok_and(|needed| system.holders().len() >= needed),
+        Some(Need::Copies) => name.parse().is_ok_and(|needed| copies(system) >= needed),
         Some(Need::TestCases) => name.parse().is_ok_and(|needed| cases(evidence) >= needed),
         Some(Need::Assertion) => evidence
             .rows()
             .any(|(row, _)| matches!(row, Row::Assertion(own, AssertionResult::Held) if own.name == name)),
-        Some(_) => of_file(plan, &settings).contains(term),
+        Some(_) => of_file(plan).contains(term),
         None => evidence.count(&Row::Met(term.clone())) > 0,
     }
 }
@@ -109,8 +110,8 @@ fn cases(evidence: &Evidence) -> u64 {
 }
 
 /// The number of machines that have all data.
-fn copies(settings: &Settings) -> usize {
-    settings.members().filter(|node| settings.nodes[*node].holds == Holds::All).count()
+fn copies(system: &SystemFile) -> usize {
+    system.members().filter(|node| system.nodes[*node].holds == Holds::All).count()
 }
 
 fn alarms(plan: &Plan<Installed>) -> impl Iterator<Item = String> {
@@ -135,7 +136,7 @@ fn is_named(name: &str, failure: &Recorded) -> bool {
 }
 
 /// Returns the needs that the text of a plan can meet.
-fn of_file(plan: &Plan<Installed>, settings: &Settings) -> Vec<Term> {
+fn of_file(plan: &Plan<Installed>) -> Vec<Term> {
     let (system, keys) = (&plan.setup, flat::of(&plan.setup.text));
     let choice = |choice: choices::Choice| match choice.of {
         Of::Variable => Some(Need::Choice.with(&[&choice.key, &choice.first_value()])),
@@ -143,26 +144,26 @@ fn of_file(plan: &Plan<Installed>, settings: &Settings) -> Vec<Term> {
         Of::Disk => None,
     };
     let mut all: Vec<Term> = choices::all(&system.text).into_iter().filter_map(choice).collect();
-    all.extend(settings.members().map(|node| Need::Machine.with(&[&settings.nodes[node].kind])));
+    all.extend(system.members().map(|node| Need::Machine.with(&[&system.nodes[node].kind])));
     all.push(Need::Time.with(&[&time(plan).to_string()]));
     all.push(Need::Recovery.with(&[&system.limits.recovery.to_string()]));
     all.push(Need::Disk.with(&[&system.limits.disk.to_string()]));
-    all.push(Need::Holders.with(&[&settings.holders().len().to_string()]));
-    all.push(Need::Copies.with(&[&copies(settings).to_string()]));
+    all.push(Need::Holders.with(&[&system.holders().len().to_string()]));
+    all.push(Need::Copies.with(&[&copies(system).to_string()]));
     let variables = secrets::hashes(&system.text, Path::new(&system.folder));
     all.extend(variables.iter().map(|(name, hash)| Need::Variable.with(&[name, hash])));
-    all.extend(settings.paths.first.iter().map(|_| Need::Release.with(&["--path"])));
-    all.extend(settings.paths.upgrade.iter().map(|_| Need::Release.with(&["--upgrade-path"])));
-    all.extend(settings.test.iter().map(|test| Need::TestCommand.with(&[&test.line])));
+    all.extend(system.paths.first.iter().map(|_| Need::Release.with(&["--path"])));
+    all.extend(system.paths.upgrade.iter().map(|_| Need::Release.with(&["--upgrade-path"])));
+    all.extend(system.test.iter().map(|test| Need::TestCommand.with(&[&test.line])));
     all.extend(system.client.has_program().then(|| Need::Keys.into()));
-    all.extend((settings.are_reads_fresh || system.client.is_linearizable).then(|| Need::FreshReads.into()));
+    all.extend((system.client.are_reads_fresh || system.client.is_linearizable).then(|| Need::FreshReads.into()));
     all.extend(alarms(plan).map(|alarm| Need::Alarm.with(&[&alarm])));
-    let with_ready = system.nodes.iter().zip(&settings.nodes).filter(|(node, _)| node.ready.is_some());
-    all.extend(with_ready.map(|(_, own)| Need::Ready.with(&[&own.kind])));
-    for Invariant { name, holds, .. } in settings.operator.all_invariants() {
+    let with_ready = system.nodes.iter().filter(|node| node.ready.is_some());
+    all.extend(with_ready.map(|node| Need::Ready.with(&[&node.kind])));
+    for Invariant { name, holds, .. } in system.operator.all_invariants() {
         all.extend(holds.iter().map(|property| Need::Invariant.with(&[name, property.as_str()])));
     }
-    for table in &settings.workloads {
+    for table in &system.workload_tables {
         let kind = table.kind.as_str();
         let value = |key| keys.get(&format!("workload.{kind}.{key}")).map_or("default", String::as_str);
         all.extend(workloads::guarantees(table.kind).iter().map(|key| Need::Guarantee.with(&[kind, key, value(key)])));
@@ -218,9 +219,10 @@ fn of_run(evidence: &Evidence, failure: &Recorded) -> Vec<Term> {
 }
 
 /// Returns the excuses that a run of the plan may have. The failing one may have ended before it got to them.
-fn allowed_excuses(plan: &Plan<Installed>, settings: &Settings, needs: &Needs) -> Vec<Term> {
+fn allowed_excuses(plan: &Plan<Installed>, needs: &Needs) -> Vec<Term> {
+    let system = &plan.setup;
     let has = |kind: Kind| plan.steps.iter().any(|step| step.action.sort() == kind);
-    let admins = || settings.operator.admins.iter().filter(|_| has(Kind::Admin));
+    let admins = || system.operator.admins.iter().filter(|_| has(Kind::Admin));
     let has_move = |is_it: fn(&Do) -> bool| admins().flat_map(|admin| &admin.moves).any(|it| is_it(&it.action));
     let starts = has_move(|action| matches!(action, Do::Start(_) | Do::Restart(_)));
     let empties = has(Kind::Damage) || has_move(|action| matches!(action, Do::Lose { .. } | Do::Wipe { .. }));
@@ -231,7 +233,7 @@ fn allowed_excuses(plan: &Plan<Installed>, settings: &Settings, needs: &Needs) -
         (Relaxed::EmptyDisk, empties),
     ];
     let mut all = Vec::new();
-    for node in &settings.nodes {
+    for node in &system.nodes {
         all.extend(of_steps.iter().filter(|(_, is_allowed)| *is_allowed).map(|(it, _)| it.with(&[&node.kind])));
         let policies = Restart::ALL.iter().filter(|policy| **policy != Restart::Never && **policy <= node.restart);
         all.extend(policies.map(|policy| Relaxed::RestartPolicy.with(&[&node.kind, policy.as_str()])));

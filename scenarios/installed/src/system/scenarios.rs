@@ -4,11 +4,11 @@ use harness::{System as _, event::path_matches, registry::Entry, system::Setup a
 
 use crate::{
     search::FAULTS,
-    spec::{Description, Installed, operator::UPGRADE},
+    spec::{Installed, SystemFile, operator::UPGRADE},
 };
 
 /// Returns the rows whose names match the pattern.
-pub fn of(system: &Description, pattern: Option<&str>) -> Vec<Entry> {
+pub fn of(system: &SystemFile, pattern: Option<&str>) -> Vec<Entry> {
     let entry = |name: String| {
         let doc = match &name[..] {
             _ if name == FAULTS.name => FAULTS.doc,

@@ -23,8 +23,10 @@ const OPERATIONS_MAX: usize = 20;
 /// a state differs.
 pub fn of(plan: &Plan<Installed>) -> Vec<String> {
     let count: usize = plan.steps.iter().map(|step| step.action.operations().len()).sum();
-    let operator = plan.setup.settings().operator;
-    let Some(table) = operator.operations.filter(|_| (1..=OPERATIONS_MAX).contains(&count)) else { return Vec::new() };
+    let operator = &plan.setup.operator;
+    let Some(table) = operator.operations.as_ref().filter(|_| (1..=OPERATIONS_MAX).contains(&count)) else {
+        return Vec::new();
+    };
     let states: Vec<String> = operator.states.iter().map(reading).collect();
     let (mut body, mut is_disturbed, mut asks) = (Vec::new(), false, false);
     for step in &plan.steps {

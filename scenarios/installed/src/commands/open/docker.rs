@@ -5,13 +5,13 @@ use std::{collections::BTreeMap, path::Path};
 use harness::cli::called::word;
 use images::Store;
 
-use crate::spec::{Description, container::Source};
+use crate::spec::{SystemFile, container::Source};
 
 /// The command for a node whose disk is in `disk`.
-pub fn command(system: &Description, node: usize, disk: &Path) -> String {
-    let (settings, own) = (system.settings(), &system.nodes[node]);
-    let container = settings.nodes[node].login.container.as_ref().expect("the node has an image");
-    let digest = settings.digests.get(&container.images[0]).unwrap_or(&container.images[0]);
+pub fn command(system: &SystemFile, node: usize, disk: &Path) -> String {
+    let own = &system.nodes[node];
+    let container = own.login.container.as_ref().expect("the node has an image");
+    let digest = system.digests.get(&container.images[0]).unwrap_or(&container.images[0]);
     let image = Store::of_user().cached(digest);
     let of_image = image.iter().flat_map(|image| image.config.volumes.iter().flat_map(BTreeMap::keys));
     let mut mounts: BTreeMap<&String, Option<&Source>> = of_image.map(|target| (target, None)).collect();

@@ -64,7 +64,7 @@ fn seconds(ns: u64) -> f64 {
 
 /// The wall-clock time in seconds, `passed_ns` after the beginning of the work.
 fn wall(machines: &Machines<'_>, began_ns: u64, passed_ns: u64) -> f64 {
-    seconds(machines.settings.date_ns) + seconds(began_ns) + seconds(passed_ns)
+    seconds(machines.system.date_ns) + seconds(began_ns) + seconds(passed_ns)
 }
 
 /// The name of a key.
@@ -216,7 +216,7 @@ impl Bursts {
         // A procedure may lose all machines before it starts new ones.
         let holders = Some(machines.holders()).filter(|holders| !holders.is_empty());
         let (mut requests, nodes) =
-            (Vec::new(), machines.names_of(holders.unwrap_or_else(|| machines.settings.holders())));
+            (Vec::new(), machines.names_of(holders.unwrap_or_else(|| machines.system.holders())));
         while requests.is_empty() || !self.stream.ratio(1, self.burst) {
             let kind = *self.stream.pick(&kinds).expect("the client has an operation");
             let is_once = kind == Kind::Write && self.used_keys <= allowed && self.stream.ratio(1, 2);

@@ -12,9 +12,9 @@ use crate::{
         orders::{Kind, Order},
     },
     spec::{
-        knobs,
+        SystemFile, knobs,
         machines::Machines,
-        settings::{Login, Settings, Variables},
+        settings::{Login, Variables},
         test::PROJECT,
         workloads,
     },
@@ -33,7 +33,7 @@ const THREADS: [&str; 3] = ["GOMAXPROCS", "RUST_TEST_THREADS", "TOKIO_WORKER_THR
 pub fn of_node(machines: &Machines<'_>, node: usize, text: &str) -> Program {
     // Python would keep its log in a buffer, where no alarm is seen.
     let own = [("NODE", machines.name(node)), ("PYTHONUNBUFFERED", "1".to_owned())];
-    let login = &machines.settings.nodes[node].login;
+    let login = &machines.system.nodes[node].login;
     let addresses = [("ADDRESS", vec![node]), ("PEER_ADDRESSES", machines.others(node))];
     let addresses = addresses.into_iter().filter_map(|(name, nodes)| with_addresses(machines, login, name, nodes));
     let environment = variables(machines, login, own.into_iter().chain(addresses));
@@ -41,12 +41,12 @@ pub fn of_node(machines: &Machines<'_>, node: usize, text: &str) -> Program {
 }
 
 /// The command `once` of a machine. It gets only the variables that its table names.
-pub fn once(settings: &Settings, node: usize) -> Option<Program> {
-    let node = &settings.nodes[node];
-    let mut environment = [&settings.choices[..], &[("PATH".to_owned(), PATH.to_owned())]].concat();
+pub fn once(system: &SystemFile, node: usize) -> Option<Program> {
+    let node = &system.nodes[node];
+    let mut environment = [&system.choices[..], &[("PATH".to_owned(), PATH.to_owned())]].concat();
     add(&mut environment, &node.login.env);
-    put_first(&mut environment, settings.paths.first.as_ref());
-    environment.drain(..settings.choices.len());
+    put_first(&mut environment, system.paths.first.as_ref());
+    environment.drain(..system.choices.len());
     Some(Program { environment, ..Program::shell(node.once.as_ref()?, "") })
 }
 
@@ -54,7 +54,7 @@ pub fn once(settings: &Settings, node: usize) -> Option<Program> {
 pub fn of_release(machines: &Machines<'_>, node: usize, text: &str, more: &Variables, is_upgraded: bool) -> Program {
     let mut program = of_node(machines, node, text);
     add(&mut program.environment, more);
-    put_first(&mut program.environment, machines.settings.paths.upgrade.as_ref().filter(|_| is_upgraded));
+    put_first(&mut program.environment, machines.system.paths.upgrade.as_ref().filter(|_| is_upgraded));
     program
 }
 
@@ -65,10 +65,10 @@ pub fn of_client(machines: &Machines<'_>, text: &str, number: usize) -> Program 
 
 /// A command of the test. It runs in the copy of the project, which is at `directory`.
 pub fn of_test(machines: &Machines<'_>, directory: &Path, text: &str) -> Program {
-    let Machines { plan, settings, .. } = machines;
-    let test = settings.test.as_ref().expect("the system file has a test");
+    let Machines { plan, system, .. } = machines;
+    let test = system.test.as_ref().expect("the system file has a test");
     // Some tools give `NODE` another meaning, so a test without a system does not get it.
-    let mut all = if test.is_alone { settings.choices.clone() } else { client_variables(machines, 0) };
+    let mut all = if test.is_alone { system.choices.clone() } else { client_variables(machines, 0) };
     let threads = plan.knobs.get(knobs::TEST_THREADS).to_string();
     all.extend(THREADS.map(|name| (name.to_owned(), threads.clone())));
     all.extend(
@@ -81,7 +81,7 @@ pub fn of_test(machines: &Machines<'_>, directory: &Path, text: &str) -> Program
     );
     all.extend(test.is_alone.then(|| ("PATH".to_owned(), PATH.to_owned())));
     add(&mut all, &test.env);
-    put_first(&mut all, settings.paths.first.as_ref());
+    put_first(&mut all, system.paths.first.as_ref());
     // A test may open files until it meets the hard limit, so it sees the one that the machine really has.
     let line = format!("ulimit -n {DESCRIPTORS} 2>&-; cd \"${PROJECT}\" || exit; {text}");
     Program { environment: all, ..Program::shell(&line, "") }
@@ -110,7 +110,7 @@ pub fn with_commands(machines: &Machines<'_>, number: usize, orders: Vec<Order>)
 }
 
 /// The program of the worker with this number.
-pub fn worker(machines: &Machines<'_>, table: &workloads::Workload, number: usize) -> Program {
+pub fn worker(machines: &Machines<'_>, table: &workloads::Table, number: usize) -> Program {
     match &table.command {
         Some(command) => of_client(machines, command, number),
         None => own_client(machines, number, Commands::Workload(table.commands.clone()), None),
@@ -127,18 +127,19 @@ fn own_client(machines: &Machines<'_>, number: usize, commands: Commands, orders
 }
 
 fn commands(machines: &Machines<'_>) -> Vec<(Kind, String)> {
-    let (client, settings) = (&machines.system.client, machines.settings);
+    let system = machines.system;
+    let client = &system.client;
     let all = [
         (Kind::Write, &client.write),
         (Kind::Read, &client.read),
         (Kind::Remove, &client.remove),
-        (Kind::Cas, &settings.cas),
+        (Kind::Cas, &system.client.cas),
     ];
     all.into_iter().filter_map(|(kind, command)| Some((kind, command.clone()?))).collect()
 }
 
 fn client_variables(machines: &Machines<'_>, number: usize) -> Variables {
-    let Machines { plan, system, settings, .. } = machines;
+    let Machines { plan, system, .. } = machines;
     let seconds = |time: Nanos| time.duration().as_secs_f64().to_string();
     let own = [
         ("NODE", machines.name(machines.holders().first().copied().unwrap_or(0))),
@@ -148,7 +149,7 @@ fn client_variables(machines: &Machines<'_>, number: usize) -> Variables {
         ("KEYS", system.client.keys.to_string()),
         ("EVERY", seconds(system.client.every)),
     ];
-    let mut all = variables(machines, &settings.client, own);
+    let mut all = variables(machines, &system.client.login, own);
     all.extend(plan.knobs.get(knobs::IMPATIENT).then(|| ("REENACT_IMPATIENT".to_owned(), "yes".to_owned())));
     let of_user = value(&all, "PYTHONPATH").map(|folders| format!("{folders}:")).unwrap_or_default();
     all.push(("PYTHONPATH".to_owned(), of_user + PYTHON));
@@ -162,13 +163,13 @@ fn variables<'a>(
     own: impl IntoIterator<Item = (&'a str, String)>,
 ) -> Variables {
     let (nodes, members) = (machines.names_of(machines.nodes().collect()), machines.names_of(machines.members()));
-    let settings = machines.settings;
+    let system = machines.system;
     let shared = [("PATH", PATH.to_owned()), ("NODES", nodes.join(" ")), ("MEMBERS", members.join(" "))];
     let shared = shared.into_iter().chain(with_addresses(machines, login, "ADDRESSES", machines.nodes().collect()));
     let mut all: Variables = shared.chain(own).map(|(name, value)| (name.to_owned(), value)).collect();
-    add(&mut all, &settings.choices);
+    add(&mut all, &system.choices);
     add(&mut all, &login.env);
-    put_first(&mut all, settings.paths.first.as_ref());
+    put_first(&mut all, system.paths.first.as_ref());
     all
 }
 

@@ -22,10 +22,10 @@ use crate::spec::terms::Gap;
 use crate::{
     run::core::{Core, Stop, fail},
     spec::{
-        Description,
+        SystemFile,
         container::{self, Container, Source},
         images::names,
-        settings::{Settings, Variables},
+        settings::Variables,
     },
 };
 
@@ -79,24 +79,24 @@ pub struct Opened {
 }
 
 /// The containers of the first `machines` machines, by position. The clients and the operator come after the nodes.
-fn all(settings: &Settings, machines: usize) -> Vec<(usize, &Container)> {
-    let logins = settings.nodes.iter().map(|node| &node.login).chain(std::iter::repeat(&settings.client));
+fn all(system: &SystemFile, machines: usize) -> Vec<(usize, &Container)> {
+    let logins = system.nodes.iter().map(|node| &node.login).chain(std::iter::repeat(&system.client.login));
     logins.take(machines).enumerate().filter_map(|(host, login)| Some((host, login.container.as_deref()?))).collect()
 }
 
 impl Opened {
-    pub fn new(system: &Description, settings: &Settings) -> Result<Self, String> {
+    pub fn new(system: &SystemFile) -> Result<Self, String> {
         let open =
             |path: &Path| Outside::open(path).map_err(|error| format!("cannot mount {}: {error}", path.display()));
         let mut opened = Self { images: Vec::new(), paths: Vec::new(), around: BTreeSet::new() };
-        for name in names(settings) {
-            let image = settings.digests.get(name).and_then(|digest| Store::of_user().cached(digest));
+        for name in names(system) {
+            let image = system.digests.get(name).and_then(|digest| Store::of_user().cached(digest));
             let image = image.ok_or_else(|| format!("the cache has lost the image `{name}`; run the command again"))?;
             let outside = open(&image.folder)?;
             opened.images.push((name.to_owned(), image, outside));
         }
         let sources =
-            all(settings, settings.nodes.len()).into_iter().flat_map(|(_, own)| &own.mounts).map(|mount| &mount.source);
+            all(system, system.nodes.len()).into_iter().flat_map(|(_, own)| &own.mounts).map(|mount| &mount.source);
         let folder = Path::new(&system.folder);
         for source in sources.collect::<BTreeSet<_>>() {
             let Source::Path(path) = source else { continue };
@@ -113,10 +113,10 @@ impl Opened {
     pub fn install(
         self,
         names: &[String],
-        settings: &Settings,
+        system: &SystemFile,
         cluster: &mut Cluster,
     ) -> Result<(Containers, BTreeSet<Term>), String> {
-        let containers = all(settings, names.len());
+        let containers = all(system, names.len());
         let mut maker = Maker { cluster, paths: BTreeMap::new(), shared: BTreeMap::new(), gaps: BTreeSet::new() };
         let mut images = BTreeMap::new();
         for (name, mut image, outside) in self.images {
@@ -150,7 +150,7 @@ impl Opened {
         let gaps = maker.gaps;
         projects.iter().try_for_each(|it| cluster.watch_directory(&it.target)).map_err(|error| error.to_string())?;
         let further = |(host, own): &(usize, &Container)| {
-            let kind = settings.nodes.get(*host).map_or("client", |node| &node.kind);
+            let kind = system.nodes.get(*host).map_or("client", |node| &node.kind);
             let number = names[*host].strip_prefix(kind).and_then(|rest| rest.strip_prefix('-')).unwrap_or("1");
             let all = own.hostname.iter().chain(&own.aliases).map(|name| name.replace(container::NUMBER, number));
             (*host as HostId, own.address, all.collect())

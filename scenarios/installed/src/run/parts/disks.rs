@@ -28,7 +28,7 @@ pub type Disks = BTreeMap<String, Reply<Kept>>;
 
 /// Gives a node the files of `once`, if it has the key. Returns the lines that the command has sent through an SDK.
 pub fn copy<'d>(core: &mut Core<'_>, disks: &'d Disks, node: usize) -> Result<&'d [String], Stop> {
-    let kind = &core.settings.nodes[node].kind;
+    let kind = &core.system.nodes[node].kind;
     let kept = match disks.get(kind) {
         Some(Ok(kept)) => kept,
         Some(Err(why)) => return fail("node-setup", format!("`once` of `{kind}` fails: {why}")),

@@ -63,7 +63,7 @@ impl Questions {
         number: usize,
         only: Option<usize>,
     ) -> Result<(), Stop> {
-        let invariant = &core.settings.operator.invariants[number];
+        let invariant = &core.system.operator.invariants[number];
         if invariant.holds == [Property::EqualAtRest] || self.are_paused {
             return Ok(());
         }
@@ -86,7 +86,7 @@ impl Questions {
             let Some(reply) = around.programs.reply(around.core, program, asked_ns + ANSWER_MAX.0)? else { continue };
             self.open.remove(&(number, node));
             let (invariant, status) =
-                (&around.core.settings.operator.invariants[number], around.programs.status(program));
+                (&around.core.system.operator.invariants[number], around.programs.status(program));
             let value = match reply {
                 Err(why) if status == Some(OBJECTION) => return objects(around.core, invariant, node, &why),
                 Err(_) => String::new(),

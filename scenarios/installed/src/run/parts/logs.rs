@@ -177,7 +177,7 @@ impl Logs {
 
     /// Ends the run if the logs are too large, together with the `unfinished` bytes of a machine.
     pub fn check_space(&self, core: &Core<'_>, host: usize, unfinished: usize) -> Result<(), Stop> {
-        let (all, space) = (&self.bytes, core.settings.log_space);
+        let (all, space) = (&self.bytes, core.system.limits.log_space);
         if (all.values().sum::<usize>() + unfinished) as u64 <= space.0 {
             return Ok(());
         }
@@ -201,7 +201,7 @@ impl Logs {
     pub fn read_files(&mut self, core: &mut Core<'_>, node: usize, is_end: bool) -> Result<(), Stop> {
         self.open_files(core, node);
         let mut lines = Vec::new();
-        let most = core.settings.log_space.0.saturating_add(1);
+        let most = core.system.limits.log_space.0.saturating_add(1);
         for (_, log) in self.files.range_mut((node, 0)..(node + 1, 0)) {
             log.read(most);
             let new = &log.seen[log.taken..];
@@ -220,13 +220,13 @@ impl Logs {
         self.files.retain(|(known, _), _| *known != node);
         self.open_files(core, node);
         for (_, followed) in self.files.range_mut((node, 0)..(node + 1, 0)) {
-            followed.read(core.settings.log_space.0);
+            followed.read(core.system.limits.log_space.0);
             followed.taken = followed.seen.len();
         }
     }
 
     fn open_files(&mut self, core: &Core<'_>, node: usize) {
-        for pattern in &core.settings.nodes[node].logs {
+        for pattern in &core.system.nodes[node].logs {
             let real = core.cluster.real_path(node as HostId, Path::new(pattern.trim_start_matches("~/")));
             for path in real.map(|pattern| matching(&pattern)).unwrap_or_default() {
                 let Some(inode) = path.metadata().ok().filter(fs::Metadata::is_file).map(|file| file.ino()) else {
@@ -245,10 +245,8 @@ impl Logs {
     /// Ends the run if a log file of the system file never existed. Its name is probably misspelt, and then its alarms
     /// were not seen.
     pub fn demand_files(&self, core: &Core<'_>) -> Result<(), Stop> {
-        for (node, settings) in
-            core.settings.nodes.iter().enumerate().filter(|(node, _)| !core.machines.is_absent(*node))
-        {
-            if let Some(pattern) = settings.logs.iter().find(|log| !self.found.contains(&(node, (*log).clone()))) {
+        for (node, own) in core.system.nodes.iter().enumerate().filter(|(node, _)| !core.machines.is_absent(*node)) {
+            if let Some(pattern) = own.logs.iter().find(|log| !self.found.contains(&(node, (*log).clone()))) {
                 let remedy = "correct `logs`, or create the file in `setup`; it must be below /disk, /tmp or /run";
                 return fail("log-files", format!("`{}` never had the file `{pattern}`; {remedy}", core.name(node)));
             }

@@ -128,7 +128,7 @@ impl Operator {
                 continue;
             };
             let Errand { admin, node, .. } = running.errand;
-            let name = Text::from(&core.settings.operator.admins[admin].name[..]);
+            let name = Text::from(&core.system.operator.admins[admin].name[..]);
             match reply {
                 Ok(_) => {
                     self.failed.remove(&(admin, node));

@@ -97,7 +97,7 @@ impl Programs {
         owner: Owner,
         program: &Program,
     ) -> Result<ProgramId, Stop> {
-        let user = core.settings.nodes.get(host).map_or(&core.settings.client, |node| &node.login).user;
+        let user = core.system.nodes.get(host).map_or(&core.system.client.login, |node| &node.login).user;
         self.run_as(core, (host, user), owner, program)
     }
 

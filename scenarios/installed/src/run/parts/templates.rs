@@ -87,7 +87,7 @@ impl Template {
     /// Draws one of the templates of the machines, if they have any.
     pub fn choose(around: &mut Around<'_, '_>) -> Result<Option<Self>, Stop> {
         let mut all = templates(around)?;
-        if let Some(wanted) = &around.core.settings.template {
+        if let Some(wanted) = &around.core.system.template {
             let names: Vec<&str> = all.keys().map(String::as_str).collect();
             if !all.contains_key(wanted) {
                 return fail(

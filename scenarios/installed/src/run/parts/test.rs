@@ -16,7 +16,7 @@ use crate::{
     facts::Fact,
     last_words::{self, LastWords, cases_run, failed_cases},
     run::core::{Core, Stop},
-    spec::{Description, files, machines::Machines, test},
+    spec::{SystemFile, files, machines::Machines, test},
 };
 
 /// The number of lines that a report shows at the first failed case, and again at the end of the output.
@@ -48,7 +48,7 @@ pub struct Notes {
 }
 
 /// Prepares the copy of the project. The machines hide the real paths, so this comes before them.
-pub fn workspace(system: &Description, test: &test::Test, compiled: &str) -> io::Result<Workspace> {
+pub fn workspace(system: &SystemFile, test: &test::Test, compiled: &str) -> io::Result<Workspace> {
     let real = Path::new(&system.folder).canonicalize()?;
     let texts = test.env.iter().map(|(_, value)| value.as_str()).chain([&test.line, compiled]);
     let words = texts.flat_map(|text| text.split([' ', ':', '=', '\'', '"']));
@@ -62,7 +62,7 @@ pub fn workspace(system: &Description, test: &test::Test, compiled: &str) -> io:
 impl Test {
     pub fn new(machines: &Machines<'_>, compiled: &str) -> io::Result<Self> {
         let workspace =
-            machines.settings.test.as_ref().map(|test| workspace(machines.system, test, compiled)).transpose()?;
+            machines.system.test.as_ref().map(|test| workspace(machines.system, test, compiled)).transpose()?;
         Ok(Self { workspace, ..Self::default() })
     }
 

@@ -29,7 +29,7 @@ use crate::{
     spec::{
         knobs,
         obligations::Sort,
-        workloads::{self, Function, Workload},
+        workloads::{self, Function, Table},
     },
 };
 
@@ -41,7 +41,7 @@ const FIRST_NUMBER: u64 = 1_000_000;
 
 /// The workload of a run.
 pub struct Workers<'a> {
-    table: &'a Workload,
+    table: &'a Table,
     rounds: Rounds,
     /// The number of workers that take part in the rounds.
     seats: u64,
@@ -99,9 +99,9 @@ pub struct Around<'w, 'a> {
 
 impl<'a> Workers<'a> {
     /// Draws one of the workloads of the system file, if it has any.
-    pub fn new(&Core { plan, settings, .. }: &Core<'a>) -> Option<Self> {
+    pub fn new(&Core { plan, .. }: &Core<'a>) -> Option<Self> {
         let mut stream = workloads::stream(plan);
-        let table = workloads::draw(plan, settings, &mut stream)?;
+        let table = workloads::draw(plan, &mut stream)?;
         // The holder of a lease must renew it in time.
         let (is_lease, pace) = (table.kind == Kind::Lease, plan.knobs.get(knobs::PACE).max(1));
         let crowd =
@@ -123,7 +123,7 @@ impl<'a> Workers<'a> {
         })
     }
 
-    pub fn table(&self) -> &'a Workload {
+    pub fn table(&self) -> &'a Table {
         self.table
     }
 
@@ -206,7 +206,7 @@ impl<'a> Workers<'a> {
     ) -> Result<usize, Stop> {
         let (number, host) = match seat {
             Seat::Client(number) => (number, core.machines.client(number % core.system.client.count as usize)),
-            Seat::Reader(_) | Seat::Probe if core.settings.operator.is_needed() => (0, core.machines.operator()),
+            Seat::Reader(_) | Seat::Probe if core.system.operator.is_needed() => (0, core.machines.operator()),
             Seat::Reader(_) | Seat::Probe => (0, core.machines.client(0)),
         };
         let (position, program) = (self.all.len(), commands::worker(&core.machines, self.table, number));
@@ -250,7 +250,7 @@ impl<'a> Workers<'a> {
             _ => traffic::reached(core, clients.get(id).host()),
         };
         let (passed_ns, nodes) = (core.now_ns() - began_ns, core.machines.names_of(nodes));
-        let date_ns = core.settings.date_ns;
+        let date_ns = core.system.date_ns;
         let wall = |ns: u64| date_ns as f64 / 1e9 + began_ns.saturating_add(ns) as f64 / 1e9;
         let (worker, rounds) = (&mut self.all[position], &mut self.rounds);
         while core.phase() == Phase::Work && self.is_working && matches!(worker.seat, Seat::Client(_)) {

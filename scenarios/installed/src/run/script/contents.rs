@@ -123,7 +123,7 @@ impl Readings {
     /// Compares the copies with each other and with the operations, and notes the keys to read again.
     pub fn compare(&mut self, world: &World<'_>, question: &Question) -> (Copies, Found) {
         let is_linearizable = world.core.system.client.is_linearizable && matches!(question, Question::Read(_));
-        let may_lag = !world.core.settings.are_reads_fresh && !is_linearizable;
+        let may_lag = !world.core.system.client.are_reads_fresh && !is_linearizable;
         let (copies, mut again) = (copies(world, &self.0), BTreeSet::new());
         for (position, (node, copy)) in copies.iter().enumerate() {
             // A client that stands still may be half-way through a write.
@@ -155,21 +155,21 @@ impl Readings {
     pub fn tell_parts(&self, world: &mut World<'_>) {
         let Some(fact) = self.parts(world) else { return };
         if let Fact::Parts { copies: 1.., .. } = fact {
-            world.core.witness.meet(Sort::Copies.named(&world.core.settings.copies.to_string()));
+            world.core.witness.meet(Sort::Copies.named(&world.core.system.client.copies.to_string()));
         }
         world.core.fact(0, fact);
     }
 
     fn parts(&self, World { core, keys, .. }: &World<'_>) -> Option<Fact> {
         let of = |holds: Holds| -> Vec<_> {
-            let all = self.0.iter().filter(|(node, _)| core.settings.nodes[**node].holds == holds);
+            let all = self.0.iter().filter(|(node, _)| core.system.nodes[**node].holds == holds);
             all.map(|(node, reading)| (core.name(*node), entries(&reading.contents))).collect()
         };
         let parts = Some(of(Holds::Part)).filter(|parts| !parts.is_empty())?;
         // Copies count only at the end. A machine that a step has taken away for good had one of them.
-        let lost = core.settings.holders().len().saturating_sub(self.0.len()) as u64;
+        let lost = core.system.holders().len().saturating_sub(self.0.len()) as u64;
         let are_counted = core.phase() == Phase::Healed && keys.has_history();
-        let copies = if are_counted { core.settings.copies.saturating_sub(lost) } else { 0 };
+        let copies = if are_counted { core.system.client.copies.saturating_sub(lost) } else { 0 };
         Some(Fact::Parts { parts, whole: of(Holds::All), copies })
     }
 }
@@ -193,7 +193,7 @@ pub fn tell_differences(world: &mut World<'_>, copies: &Copies) {
 }
 
 fn copies(world: &World<'_>, all: &BTreeMap<usize, Reading>) -> Copies {
-    let is_part = |node: usize| world.core.settings.nodes[node].holds == Holds::Part;
+    let is_part = |node: usize| world.core.system.nodes[node].holds == Holds::Part;
     let parts = all.iter().filter(|(node, _)| is_part(**node)).flat_map(|(_, reading)| reading.contents.clone());
     let parts: Contents = parts.collect();
     let copy = |(node, reading): (&usize, &Reading)| {

@@ -45,7 +45,7 @@ fn gather(world: &mut World<'_>, releases: &Releases, is_whole: bool) {
         core.witness.show(Sort::Workload.named(workers.table().kind.as_str()), evidence);
     }
     let judged = workers.as_ref().map(|workers| workers.table().kind.as_str());
-    for (number, admin) in core.settings.operator.admins.iter().enumerate() {
+    for (number, admin) in core.system.operator.admins.iter().enumerate() {
         if operator.has_worked(number, admin.moves.len() as u64, None) {
             core.witness.meet(Sort::Admin.named(&admin.name));
             pair(core, &admin.name, judged);
@@ -55,7 +55,7 @@ fn gather(world: &mut World<'_>, releases: &Releases, is_whole: bool) {
         pair(core, steps::Kind::Upgrade.as_str(), judged);
     }
     for (node, pattern) in logs.found() {
-        core.witness.meet(Sort::Logs.of(pattern, &core.settings.nodes[*node].kind));
+        core.witness.meet(Sort::Logs.of(pattern, &core.system.nodes[*node].kind));
     }
     if is_whole && template.is_some() {
         core.witness.show(Sort::Template.named(""), Against(Why::NoEndInTime.into()));
@@ -82,16 +82,16 @@ fn own_test(World { core, keys, workers, template, faults, .. }: &mut World<'_>)
 /// `judged`. A run has only one workload, so an operation that has passed with it may still destroy the data of
 /// another.
 fn pair(core: &mut Core<'_>, operation: &str, judged: Option<&str>) {
-    for table in &core.settings.workloads {
+    for table in &core.system.workload_tables {
         core.witness.declare(Sort::Pair.of(table.kind.as_str(), operation));
     }
     judged.into_iter().for_each(|workload| core.witness.meet(Sort::Pair.of(workload, operation)));
 }
 
 fn kinds_of_faults(core: &mut Core<'_>, of_run: &Faults) {
-    let (system, settings) = (core.system, core.settings);
-    let suitable = faults::suitable(system, settings);
-    let has_patterns = settings.nodes.iter().any(|node| !node.damage.is_empty());
+    let system = core.system;
+    let suitable = faults::suitable(system);
+    let has_patterns = system.nodes.iter().any(|node| !node.damage.is_empty());
     for kind in steps::Kind::ALL.iter().filter(|kind| !suitable.contains(kind)) {
         let evidence = match kind {
             steps::Kind::Upgrade => Against(Why::NoKey.with(&["upgrade"])),
@@ -112,12 +112,12 @@ fn kinds_of_faults(core: &mut Core<'_>, of_run: &Faults) {
 /// Adds the evidence for the patterns of `damage`. A pattern that matches nothing is probably misspelt.
 fn patterns(core: &mut Core<'_>) {
     for node in core.machines.members() {
-        let own = &core.settings.nodes[node];
+        let own = &core.system.nodes[node];
         for pattern in &own.damage {
             let evidence =
                 if damage::files(core, node, pattern).is_empty() { Against(Why::NoMatch.into()) } else { Met };
             core.witness.show(Sort::Pattern.of(pattern, &own.kind), evidence);
-            if core.settings.holders().len() <= 2 {
+            if core.system.holders().len() <= 2 {
                 core.witness.show(Sort::Damage.of(pattern, &own.kind), Lacking(Why::FewCopies.into()));
             }
         }

@@ -164,7 +164,7 @@ fn obstacle(world: &mut World<'_>) -> Option<&'static str> {
         (!takes_orders || !core.machines.has_operator(), "the run cannot hold these clients"),
         (faults.lasts() || is_down, "a fault lasted"),
         (is_damaged, "a machine was damaged"),
-        (is_mixed && !core.settings.has_rollback, "the two releases need not work together"),
+        (is_mixed && !core.system.has_rollback, "the two releases need not work together"),
     ];
     all.into_iter().find(|(applies, _)| *applies).map(|(_, why)| why)
 }
@@ -191,7 +191,7 @@ fn insist(world: &mut World<'_>, until_ns: u64) -> Result<Reply<()>, Stop> {
     wait(world, until_ns, &|world| !is_calm(world) || are_up(world))?;
     let late_ns = world.core.after(Nanos(world.core.system.limits.recovery.0 / 2));
     let mut data = question(world).map(|question| (Readings::new(&question, asked(&world.core, &question)), question));
-    let has_subject = data.is_some() || !world.core.settings.operator.invariants.is_empty();
+    let has_subject = data.is_some() || !world.core.system.operator.invariants.is_empty();
     while is_calm(world) && world.core.now_ns() < until_ns {
         match round(world, &mut data, &is_calm)? {
             Round::Right if is_calm(world) => {
@@ -232,8 +232,7 @@ fn question(world: &World<'_>) -> Option<Question> {
 /// The nodes that a step `check` asks. A read of each key costs too much for all copies, so the copies take turns.
 fn asked(core: &Core<'_>, question: &Question) -> Vec<usize> {
     let holders = core.machines.holders();
-    if matches!(question, Question::Dump) || holders.iter().any(|node| core.settings.nodes[*node].holds == Holds::Part)
-    {
+    if matches!(question, Question::Dump) || holders.iter().any(|node| core.system.nodes[*node].holds == Holds::Part) {
         return holders;
     }
     let starts: u32 = holders.iter().map(|node| core.starts(*node)).sum();
@@ -275,7 +274,7 @@ fn round(
     world.questions.pause(true);
     world.go_on(u64::MAX, &|world| !world.questions.are_open())?;
     let mut all_hold = true;
-    for invariant in &world.core.settings.operator.invariants {
+    for invariant in &world.core.system.operator.invariants {
         all_hold = all_hold && is_calm(world) && hold_now(world, invariant)?;
     }
     world.questions.pause(false);

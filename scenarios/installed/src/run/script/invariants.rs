@@ -20,7 +20,7 @@ type Round = Result<Vec<Answer>, (usize, String)>;
 /// Asks all nodes until all answer, and agree if they have to.
 pub fn ask_at_rest(world: &mut World<'_>) -> Result<(), Stop> {
     world.go_on(u64::MAX, &|world| !world.questions.are_open())?;
-    world.core.settings.operator.invariants.iter().try_for_each(|invariant| settle(world, invariant))?;
+    world.core.system.operator.invariants.iter().try_for_each(|invariant| settle(world, invariant))?;
     world.pause(Nanos::ZERO)
 }
 

@@ -63,7 +63,7 @@ impl Losses {
         let copies = machines.holders().into_iter().filter(|node| !self.emptied.contains(node));
         let (lost, left): (Vec<usize>, Vec<usize>) = copies.partition(|node| lost.contains(node));
         // The other parts are no copies of a lost one, but a backup of all is.
-        let has_part = lost.iter().any(|node| machines.settings.nodes[*node].holds == Holds::Part);
+        let has_part = lost.iter().any(|node| machines.system.nodes[*node].holds == Holds::Part);
         let by_default = if has_part { self.has_whole_backup } else { !lost.is_empty() && left.len() <= lost.len() };
         may_lose.unwrap_or(by_default).then_some(left)
     }

@@ -78,7 +78,7 @@ fn first_of(world: &World<'_>, steps: &[Move], own: (usize, &[usize])) -> Option
 
 /// The first loss or start in a table that runs for each of `nodes`, including its nested tables.
 fn first_of_table(world: &World<'_>, table: usize, nodes: &[usize]) -> Option<Next> {
-    let steps = &world.core.settings.operator.admins[table].moves;
+    let steps = &world.core.system.operator.admins[table].moves;
     nodes.iter().find_map(|node| first_of(world, steps, (*node, &world.core.machines.others(*node))))
 }
 
@@ -122,7 +122,7 @@ impl<'a> Procedure<'a> {
     fn role(&self, world: &World<'_>) -> Option<&'a str> {
         let is_of_table = self.admin.is_command && self.number == self.errand.admin && self.errand.is_chosen;
         let name = if is_of_table { self.admin.node.as_deref()? } else { &self.present().node };
-        world.core.settings.operator.roles.iter().any(|(role, _)| role == name).then_some(name)
+        world.core.system.operator.roles.iter().any(|(role, _)| role == name).then_some(name)
     }
 }
 
@@ -138,9 +138,9 @@ pub fn carry_out(world: &mut World<'_>, disks: &Disks, errand: Errand) -> Result
         }
     }
     last_holder.map_or(Ok(()), |node| demand_data(&world.core, node))?;
-    losses.settle(world, &world.core.settings.operator.admins[errand.admin].name)?;
+    losses.settle(world, &world.core.system.operator.admins[errand.admin].name)?;
     world.operator.set_busy(false);
-    let name = Text::from(&world.core.settings.operator.admins[errand.admin].name[..]);
+    let name = Text::from(&world.core.system.operator.admins[errand.admin].name[..]);
     world.core.fact(errand.node, Fact::AdminEnded { name });
     promises::resume(world)
 }
@@ -152,7 +152,7 @@ fn procedure(
     (number, node): (usize, usize),
     (losses, is_later, afterwards): (Losses, bool, Option<Next>),
 ) -> Result<Losses, Stop> {
-    let (admin, others) = (&world.core.settings.operator.admins[number], world.core.machines.others(node));
+    let (admin, others) = (&world.core.system.operator.admins[number], world.core.machines.others(node));
     let mut procedure = Procedure { disks, errand, admin, number, node, others, step: 0, is_later, losses, afterwards };
     world.survival.note_admin(&mut world.core, admin);
     for step in &admin.moves {
@@ -311,7 +311,7 @@ fn give_up(world: &mut World<'_>, procedure: &Procedure<'_>, node: usize, why: &
         return Stop::Violated;
     }
     let table = (
-        world.core.settings.operator.admins[errand.admin].name.clone(),
+        world.core.system.operator.admins[errand.admin].name.clone(),
         (!errand.is_chosen).then(|| world.core.name(errand.node)),
     );
     let mistake = format!("`{name}` fails for `{machine}`, although no fault is the cause: {words}{why}");

@@ -18,13 +18,13 @@ use crate::{
 
 /// Ends a run that has tested too little.
 pub fn demand_proof(world: &mut World<'_>, of_workload: Option<Failure>) -> Result<(), Stop> {
-    if world.core.settings.lone_test().is_some() {
+    if world.core.system.lone_test().is_some() {
         return Ok(());
     }
     world.logs.demand_files(&world.core)?;
     world.entries.demand_functions(&mut world.core)?;
     survival::demand_proof(world)?;
-    let has_client = world.core.system.client.count > 0 && !world.core.system.has_only_operations(world.core.settings);
+    let has_client = world.core.system.client.count > 0 && !world.core.system.has_only_operations();
     if has_client && !world.clients.has_talked(&world.core) {
         let words = world.keys.reason(&world.clients);
         let words = words.map(|words| format!("; it printed `{}`", crate::last_words::shown(&words)));
@@ -57,10 +57,10 @@ pub fn has_writes(world: &World<'_>) -> bool {
 /// Notes the guarantees that this system file gives no way to check.
 fn note_gaps(world: &mut World<'_>) {
     let alarms = &world.core.system.alarms;
-    let has_states = !world.core.settings.operator.states.is_empty();
+    let has_states = !world.core.system.operator.states.is_empty();
     let gaps = [
         (world.core.system.client.count == 0 && world.template.is_none() && !has_states, Gap::NoClient),
-        (world.workers.is_none() && !world.core.settings.workloads.is_empty(), Gap::OnlyKeys),
+        (world.workers.is_none() && !world.core.system.workload_tables.is_empty(), Gap::OnlyKeys),
         (world.core.plan.steps.is_empty(), Gap::NoFaults),
     ];
     let of_workloads: Vec<_> = workload::all(world).iter().flat_map(|workload| workload.gaps(world)).collect();

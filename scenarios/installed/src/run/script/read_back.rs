@@ -21,7 +21,7 @@ use crate::{
 
 /// Lets the checkers see each key that the client still reads wrongly after the time of recovery.
 pub fn read_back(world: &mut World<'_>) -> Result<(), Stop> {
-    let is_part = |node: &usize| world.core.settings.nodes[*node].holds == Holds::Part;
+    let is_part = |node: &usize| world.core.system.nodes[*node].holds == Holds::Part;
     let parts: Vec<usize> = world.core.machines.holders().into_iter().filter(is_part).collect();
     // Without `dump`, the recovery has read all keys.
     if parts.is_empty() || world.core.system.client.dump.is_none() || !world.keys.has_history() {

@@ -67,15 +67,15 @@ impl Releases {
 
     /// Gives the evidence for the directories, and refutes an upgrade to the same release.
     pub(super) fn show(&self, core: &mut Core<'_>, is_whole: bool) {
-        let (system, settings) = (core.system, core.settings);
+        let system = core.system;
         let upgradable = || core.machines.nodes().filter(|node| system.nodes[*node].upgrade.is_some());
-        if settings.paths.first.is_none() && upgradable().next().is_none() {
+        if system.paths.first.is_none() && upgradable().next().is_none() {
             return;
         }
         let (same, changed): (Vec<usize>, Vec<usize>) = upgradable().partition(|node| starts_the_same(core, *node));
         let usages = [false, true].map(|is_upgraded| Usage::of(core, is_upgraded));
         let has_same_files = !same.is_empty() && !usages[1].living.is_empty() && !usages[1].differs_from(&usages[0]);
-        for (position, folder) in [&settings.paths.first, &settings.paths.upgrade].into_iter().enumerate() {
+        for (position, folder) in [&system.paths.first, &system.paths.upgrade].into_iter().enumerate() {
             let (Some(folder), is_first) = (folder, position == 0) else { continue };
             let evidence = match self.0[position].evidence(core, &usages[position], is_first, is_whole) {
                 Some(Met) if !is_first && has_same_files && changed.is_empty() => Against(Why::SameRelease.into()),
@@ -85,9 +85,9 @@ impl Releases {
             core.witness.show(Sort::Folder.named(folder), evidence);
         }
         // With `--upgrade-path`, all nodes restart, although the release may change only some kinds.
-        for node in same.into_iter().filter(|_| settings.paths.upgrade.is_none()) {
+        for node in same.into_iter().filter(|_| system.paths.upgrade.is_none()) {
             if has_same_files || system.nodes[node].upgrade.as_ref() == Some(&system.nodes[node].command) {
-                core.witness.refute(Sort::Upgrade.named(&settings.nodes[node].kind), Why::SameRelease.into());
+                core.witness.refute(Sort::Upgrade.named(&system.nodes[node].kind), Why::SameRelease.into());
             }
         }
     }
@@ -170,14 +170,15 @@ fn is_interpreter(program: &Path) -> bool {
 
 /// Whether both releases of a node have the same image and the same command, but for the names of equal programs.
 fn starts_the_same(core: &Core<'_>, node: usize) -> bool {
-    let (own, settings) = (&core.system.nodes[node], core.settings);
+    let system = core.system;
+    let own = &system.nodes[node];
     let upgrade = own.upgrade.as_ref().unwrap_or(&own.command);
-    if let Some(container) = &settings.nodes[node].login.container {
-        let digests: BTreeSet<_> = container.images.iter().map(|name| settings.digests.get(name)).collect();
+    if let Some(container) = &system.nodes[node].login.container {
+        let digests: BTreeSet<_> = container.images.iter().map(|name| system.digests.get(name)).collect();
         return digests.len() == 1 && *upgrade == own.command;
     }
     // A word that is an absolute path replaces the directory.
-    let directories = || settings.paths.all().map(String::as_str).chain(PATH.split(':'));
+    let directories = || system.paths.all().map(String::as_str).chain(PATH.split(':'));
     let program = |word: &str| directories().map(|it| Path::new(it).join(word)).find(|path| path.is_file());
     let is_same = |(one, other): (&&str, &&str)| {
         one == other || program(one).zip(program(other)).is_some_and(|(one, other)| are_equal(&one, &other))

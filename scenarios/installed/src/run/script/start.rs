@@ -69,7 +69,7 @@ pub fn start_all(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
         world.servers.report_early_crash(&mut world.core, node);
     }
     for number in 0..world.core.system.client.count as usize + usize::from(world.core.machines.has_operator()) {
-        give_disk(world, world.core.machines.client(number), world.core.settings.client.user)?
+        give_disk(world, world.core.machines.client(number), world.core.system.client.login.user)?
             .or_else(|why| fail("files", why))?;
     }
     set_up_client(world)
@@ -135,7 +135,7 @@ fn start_in_order(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
 
 /// Returns a machine that `node` still waits for, and the reason. The reason is empty if that machine waits, too.
 fn obstacle(world: &mut World<'_>, node: usize) -> Result<Option<(usize, String)>, Stop> {
-    for (other, state) in world.core.settings.after[node].clone() {
+    for (other, state) in world.core.system.after[node].clone() {
         let why = match state {
             _ if world.core.machines.is_absent(other) => continue,
             _ if world.core.starts(other) == 0 => Some(String::new()),
@@ -171,7 +171,7 @@ fn wait_for_more_ports(world: &mut World<'_>) -> Result<bool, Stop> {
 /// Makes sure that machines see the directories of the releases. Otherwise, they would run the programs of other
 /// directories.
 fn find_paths(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
-    for folder in world.core.settings.paths.all() {
+    for folder in world.core.system.paths.all() {
         let environment = vec![("FOLDER".to_owned(), folder.clone())];
         if world.ask(node, &Program { environment, ..Program::shell(r#"test -x "$FOLDER""#, "") }, SETUP_MAX)?.is_err()
         {
@@ -207,7 +207,7 @@ fn blame_crash(world: &mut World<'_>) -> Result<(), Stop> {
 /// Writes the files of a machine, and runs its set-up.
 pub fn prepare(world: &mut World<'_>, disks: &Disks, node: usize) -> Result<Reply<()>, Stop> {
     disks::copy(&mut world.core, disks, node)?.iter().try_for_each(|line| world.noted(node, line))?;
-    if let Err(why) = give_disk(world, node, world.core.settings.nodes[node].login.user)? {
+    if let Err(why) = give_disk(world, node, world.core.system.nodes[node].login.user)? {
         return Ok(Err(why));
     }
     let description = &world.core.system.nodes[node];

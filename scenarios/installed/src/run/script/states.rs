@@ -60,7 +60,7 @@ struct Finding {
 
 /// Reads each state before the first fault, to see whether its command works.
 pub fn try_out(world: &mut World<'_>) -> Result<(), Stop> {
-    for state in &world.core.settings.operator.states {
+    for state in &world.core.system.operator.states {
         match world.persist(|world, _| read(world, state))? {
             Ok(read) => world.survival.note_first(read.copies),
             Err((node, why)) => {
@@ -76,7 +76,7 @@ pub fn try_out(world: &mut World<'_>) -> Result<(), Stop> {
 /// Reads the state at this position until it is right, or until the time is over. It is right if its copies agree where
 /// they must, and if it is as `expected`. Without `expected`, it must have come to rest.
 pub fn settle(world: &mut World<'_>, number: usize, expected: Option<&Expected>) -> Result<Read, Stop> {
-    let (state, recovery) = (&world.core.settings.operator.states[number], world.core.system.limits.recovery);
+    let (state, recovery) = (&world.core.system.operator.states[number], world.core.system.limits.recovery);
     let (mut seen, mut disturbed_ns, mut since_ns, mut pause) = (None, 0, 0, FIRST_PAUSE);
     let mut earlier: Option<(Read, u64)> = None;
     let mut first_wrong_at = None;
@@ -127,7 +127,7 @@ pub fn settle(world: &mut World<'_>, number: usize, expected: Option<&Expected>)
 
 /// Reports the wrong lines in the result of [`settle`]. The run goes on if all differences are known.
 pub fn judge(world: &mut World<'_>, number: usize, read: &Read, expected: Option<&Expected>) -> Result<(), Stop> {
-    let state = &world.core.settings.operator.states[number];
+    let state = &world.core.system.operator.states[number];
     loop {
         let all = findings(world, number, (&read.copies, read.now), expected);
         if all.is_empty() {
@@ -236,7 +236,7 @@ fn latest_clock(core: &mut Core<'_>) -> f64 {
             ahead_ns += by.0.max(0) as f64 + now_ns as f64 * (*drift).max(0) as f64 / 1e6;
         }
     }
-    (core.settings.date_ns as f64 + now_ns as f64 + ahead_ns) / 1e9
+    (core.system.date_ns as f64 + now_ns as f64 + ahead_ns) / 1e9
 }
 
 /// Whether a request of a client may be under way, or a copy may lag without that being a difference.
@@ -276,7 +276,7 @@ fn findings(
     (copies, now): (&Copies, f64),
     expected: Option<&Expected>,
 ) -> Vec<Finding> {
-    let (state, none) = (&world.core.settings.operator.states[number], BTreeSet::new());
+    let (state, none) = (&world.core.system.operator.states[number], BTreeSet::new());
     let leeway = Leeway { now, keys: world.survival.known_keys(number).unwrap_or(&none) };
     let mut all = Vec::new();
     for ((node, lines), expected) in copies.iter().filter_map(|copy| Some((copy, expected?))) {
@@ -299,14 +299,14 @@ fn findings(
 fn are_known(core: &Core<'_>, state: &State, findings: &[Finding]) -> bool {
     let all = findings.iter().flat_map(|finding| &finding.differences);
     let fingerprints: BTreeSet<String> = all.map(|it| it.fingerprint(&state.invariant.name)).collect();
-    fingerprints.iter().all(|fingerprint| may_be_known(&core.settings.known, fingerprint))
+    fingerprints.iter().all(|fingerprint| may_be_known(&core.system.known, fingerprint))
 }
 
 /// Ends the run with differences that have one fingerprint, unless that is known. Only the whole run shows whether an
 /// entry with a cause matches, so such a difference waits for the end.
 fn report(world: &mut World<'_>, state: &State, finding: &Finding, alike: &[Difference]) -> Result<(), Stop> {
     let (name, Difference { kind, how, .. }) = (&state.invariant.name, &alike[0]);
-    let (fingerprint, known) = (alike[0].fingerprint(name), &world.core.settings.known);
+    let (fingerprint, known) = (alike[0].fingerprint(name), &world.core.system.known);
     let (machine, against) = (world.core.name(finding.node), &finding.against);
     let detail = match how {
         Change::HalfDone => format!("`{name}` of {machine} has only a part of an operation; compared with {against}"),
@@ -328,7 +328,7 @@ fn report(world: &mut World<'_>, state: &State, finding: &Finding, alike: &[Diff
 
 /// Records the comparisons that have succeeded. One of empty states meets no obligation.
 fn note_success(world: &mut World<'_>, number: usize, read: &Read, expected: Option<&Expected>) {
-    let state = &world.core.settings.operator.states[number];
+    let state = &world.core.system.operator.states[number];
     let (name, has_copies) = (&state.invariant.name, state.has_equal_copies() && read.copies.len() > 1);
     let is_tested = expected.is_some_and(|expected| expected.events != events(world));
     for (node, lines) in &read.copies {

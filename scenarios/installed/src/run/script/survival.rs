@@ -91,7 +91,7 @@ pub fn look_at_rest(world: &mut World<'_>) -> Result<(), Stop> {
 pub fn look_last(world: &mut World<'_>) -> Result<(), Stop> {
     let has_restarted = world.core.machines.members().into_iter().any(|node| world.core.starts(node) > 1);
     // A test has run since the last reading, and may have changed the states.
-    if has_restarted && world.core.settings.test.is_none() {
+    if has_restarted && world.core.system.test.is_none() {
         compare(world)?;
     }
     let Some((node, fact)) = world.survival.take_deferred(world.core.plan.seed) else { return Ok(()) };
@@ -139,7 +139,7 @@ fn release(world: &mut World<'_>) -> Result<(), Stop> {
 /// Reads and checks all states.
 fn read_all(world: &mut World<'_>, expected: Option<&Expected>) -> Result<Vec<Read>, Stop> {
     let mut all = Vec::new();
-    for number in 0..world.core.settings.operator.states.len() {
+    for number in 0..world.core.system.operator.states.len() {
         let read = states::settle(world, number, expected)?;
         states::judge(world, number, &read, expected)?;
         all.push(read);
@@ -181,7 +181,7 @@ fn compare(world: &mut World<'_>) -> Result<(), Stop> {
 }
 
 fn table<'a>(world: &World<'a>) -> &'a Table {
-    world.core.settings.operator.operations.as_ref().expect("the parser demands the table")
+    world.core.system.operator.operations.as_ref().expect("the parser demands the table")
 }
 
 /// Applies operations, and reads the states after them.
@@ -221,7 +221,7 @@ fn begin(world: &mut World<'_>, position: usize, operation: &Line) -> Result<(),
         world.core.gap(Gap::UnknownResult);
         return Ok(());
     };
-    let states = world.core.settings.operator.states.iter().zip(&result);
+    let states = world.core.system.operator.states.iter().zip(&result);
     let after: Vec<Copies> = states.map(|(state, answers)| states::parse(&mut world.core, state, answers)).collect();
     let origin = format!("the state after `{}`", shown(&operation.0));
     let allowed = match reply {
@@ -247,7 +247,7 @@ fn begin(world: &mut World<'_>, position: usize, operation: &Line) -> Result<(),
 /// Ends a control with the states after its operation. The run itself reports their differences.
 fn foresee(world: &mut World<'_>, position: usize, has_succeeded: bool) -> Result<(), Stop> {
     if has_succeeded {
-        let numbers = 0..world.core.settings.operator.states.len();
+        let numbers = 0..world.core.system.operator.states.len();
         let result = numbers.map(|number| states::settle(world, number, None).map(|read: Read| read.answers));
         let result = result.collect::<Result<_, _>>()?;
         world.survival.foresight().results.insert(position, result);

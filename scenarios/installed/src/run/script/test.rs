@@ -27,7 +27,7 @@ pub fn play_alone(world: &mut World<'_>, props: Props<'_>) -> Result<(), Stop> {
 /// Runs the test of a system whose faults have ended, if it has one.
 pub fn run_after_faults(world: &mut World<'_>, props: Props<'_>) -> Result<(), Stop> {
     let host = world.core.machines.client(0);
-    if world.core.settings.test.is_none() {
+    if world.core.system.test.is_none() {
         return Ok(());
     }
     // A check may have left the clients standing.
@@ -44,7 +44,7 @@ pub fn run_after_faults(world: &mut World<'_>, props: Props<'_>) -> Result<(), S
 }
 
 fn run(world: &mut World<'_>, host: usize, props: Props<'_>) -> Result<(), Stop> {
-    let test = world.core.settings.test.as_ref().expect("the system file has a test");
+    let test = world.core.system.test.as_ref().expect("the system file has a test");
     let line = match props.compiled {
         Some(Ok(line)) => line,
         Some(Err(why)) => return fail("test-compiles", why.clone()),
@@ -57,7 +57,7 @@ fn run(world: &mut World<'_>, host: usize, props: Props<'_>) -> Result<(), Stop>
     let until_ns = world.core.after(test.timeout);
     world.go_on(until_ns, &|world| world.programs.has_ended(id))?;
     world.end_all_lines()?;
-    let known = &world.core.settings.known;
+    let known = &world.core.system.known;
     let fact = match (world.programs.has_ended(id), world.programs.status(id)) {
         (true, Some(0)) if world.test.cases() == Some(0) => {
             return fail("test-runs", "the test has run no case, so it proves nothing; correct its filter");

@@ -71,7 +71,7 @@ pub fn try_clients(world: &mut World<'_>) -> Result<(), Stop> {
 }
 
 fn note_first_contents(world: &mut World<'_>, contents: Option<&Contents>) {
-    let (entries, are_reads_fresh) = (contents.map(ledger::entries), world.core.settings.are_reads_fresh);
+    let (entries, are_reads_fresh) = (contents.map(ledger::entries), world.core.system.client.are_reads_fresh);
     world.core.fact(0, Fact::FirstContents { entries, are_reads_fresh });
 }
 
@@ -209,7 +209,7 @@ fn try_dump(world: &mut World<'_>, key: &str, value: &str) -> Result<(), Stop> {
         let (key, value, output) = (quoted(key), quoted(value), shown(&quoted(output.trim())));
         return fail("client-works", format!("after a write of {value} to {key}, `dump` prints {output}; {remedy}"));
     }
-    let is_whole = world.core.settings.nodes[world.core.machines.holders()[0]].holds == Holds::All;
+    let is_whole = world.core.system.nodes[world.core.machines.holders()[0]].holds == Holds::All;
     if is_whole && !found.contains_key(key) { demand_key_in_dump(world, key) } else { Ok(()) }
 }
 
@@ -284,7 +284,7 @@ pub fn demand_final_read(world: &World<'_>, has_writes: bool) -> Result<(), Stop
 
 /// Each role must have a machine before the first fault. Otherwise, steps that name it would test nothing.
 pub fn try_roles(world: &mut World<'_>) -> Result<(), Stop> {
-    for (name, _) in &world.core.settings.operator.roles {
+    for (name, _) in &world.core.system.operator.roles {
         if let Err(why) = world.persist(|world, _| role(world, name))? {
             return fail("role-works", format!("although no fault occurred, {why}"));
         }

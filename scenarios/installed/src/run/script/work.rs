@@ -55,7 +55,7 @@ pub fn begin(world: &mut World<'_>, halt: Option<Nanos>) -> Result<(), Stop> {
         }
     }
     core.at(core.time(), Task::Heal);
-    for (number, invariant) in core.settings.operator.invariants.iter().enumerate() {
+    for (number, invariant) in core.system.operator.invariants.iter().enumerate() {
         core.at(invariant.every, Task::Ask(number));
     }
     if world.template.is_some() {
@@ -90,7 +90,7 @@ fn operate(world: &mut World<'_>, disks: &Disks, position: usize) -> Result<(), 
     let Action::Admin { name, node } = &world.core.plan.steps[position].action else {
         return interludes::carry_out(world, position, &|world, position| operate(world, disks, position));
     };
-    let tables = &world.core.settings.operator;
+    let tables = &world.core.system.operator;
     let number = tables.admins.iter().position(|admin| admin.name == *name).expect("the parser knows the name");
     let admin = &tables.admins[number];
     if !admin.is_command {
@@ -129,7 +129,7 @@ fn operate(world: &mut World<'_>, disks: &Disks, position: usize) -> Result<(), 
 }
 
 fn may_work_on(core: &Core<'_>, admin: &Admin, node: usize) -> Reply<usize> {
-    if core.machines.is_absent(node) && !core.settings.nodes[node].is_spare {
+    if core.machines.is_absent(node) && !core.system.nodes[node].is_spare {
         return Err(format!("{} was lost", core.name(node)));
     }
     let has_enough = core.machines.members().len() as u64 >= admin.machines;
@@ -140,7 +140,7 @@ fn may_work_on(core: &Core<'_>, admin: &Admin, node: usize) -> Reply<usize> {
 pub fn repeat_commands(world: &mut World<'_>, disks: &Disks) -> Result<bool, Stop> {
     let failed = world.operator.take_failed();
     for errand in failed.iter().copied() {
-        if may_work_on(&world.core, &world.core.settings.operator.admins[errand.admin], errand.node).is_ok() {
+        if may_work_on(&world.core, &world.core.system.operator.admins[errand.admin], errand.node).is_ok() {
             carry_out(world, disks, errand)?;
         }
     }

@@ -66,8 +66,8 @@ pub fn damage(
     }
     world.core.cluster.overwrite(node as HostId, path, offset as u64, &new)?;
     world.core.excuse(Cause::Damage, &[node]);
-    world.core.witness.meet(Sort::Damage.of(pattern, &world.core.settings.nodes[node].kind));
-    world.core.witness.meet(Sort::Pattern.of(pattern, &world.core.settings.nodes[node].kind));
+    world.core.witness.meet(Sort::Damage.of(pattern, &world.core.system.nodes[node].kind));
+    world.core.witness.meet(Sort::Pattern.of(pattern, &world.core.system.nodes[node].kind));
     let disk = world.core.cluster.real_path(node as HostId, Path::new("")).expect("a machine has a disk");
     let path = Text::from(&*path.strip_prefix(&disk).unwrap_or(path).to_string_lossy());
     world.core.fact(node, Fact::Damaged { path, offset: offset as u64 });

@@ -84,7 +84,7 @@ pub fn give_up(core: &Core<'_>, position: usize) {
 fn end_wait(core: &mut Core<'_>, position: usize) -> Option<usize> {
     core.cancel(|task| task == Task::GiveUp(position));
     let mut members = core.machines.members();
-    members.retain(|node| !core.settings.nodes[*node].is_kept_up);
+    members.retain(|node| !core.system.nodes[*node].is_kept_up);
     let named = match &core.plan.steps[position].when {
         When::On(On { node: Some(name), .. }) => core.machines.called(name.as_str()).first().copied(),
         _ => None,
@@ -115,7 +115,7 @@ pub fn heal(world: &mut World<'_>) -> Result<(), Stop> {
     world.faults.end_all(&mut world.core);
     let (system, nodes) = (world.core.system, world.core.machines.nodes());
     // Releases without a way back need not work together for ever.
-    if !world.core.settings.has_rollback && nodes.clone().any(|node| world.servers.wants_upgrade(node)) {
+    if !world.core.system.has_rollback && nodes.clone().any(|node| world.servers.wants_upgrade(node)) {
         for node in nodes.clone() {
             if system.nodes[node].upgrade.is_some() && !world.servers.wants_upgrade(node) {
                 world.servers.choose_release(node, true);
@@ -220,7 +220,7 @@ fn cause(world: &mut World<'_>, position: usize, action: &Action, node: usize) -
             if world.servers.wants_upgrade(node) != *back {
                 return Ok(Err(format!("{name} already runs this release")));
             }
-            let (system, is_rolling) = (world.core.system, world.core.settings.is_rolling);
+            let (system, is_rolling) = (world.core.system, world.core.system.is_rolling);
             let changes = |other: &usize| *other == node || !is_rolling && system.nodes[*other].upgrade.is_some();
             for node in world.core.machines.nodes().filter(changes) {
                 // A program that is down changes its release with its next start.

@@ -24,10 +24,10 @@ pub fn target(world: &mut World<'_>, position: usize, name: &str) -> Result<Repl
     if let Some(node) = world.core.machines.called(name).first() {
         return Ok(Ok(successor(&world.core, position, *node).unwrap_or(*node)));
     }
-    let is_role = world.core.settings.operator.roles.iter().any(|(role, _)| role == name);
+    let is_role = world.core.system.operator.roles.iter().any(|(role, _)| role == name);
     if let Some(place) = BY_TRAFFIC.iter().position(|known| *known == name && !is_role) {
         let mut nodes = world.core.machines.members();
-        nodes.retain(|node| world.servers.runs(*node) && !world.core.settings.nodes[*node].is_kept_up);
+        nodes.retain(|node| world.servers.runs(*node) && !world.core.system.nodes[*node].is_kept_up);
         return Ok(world
             .traffic
             .ranked(&world.core, nodes)
@@ -38,14 +38,14 @@ pub fn target(world: &mut World<'_>, position: usize, name: &str) -> Result<Repl
     if name != SAME {
         return role(world, name);
     }
-    let subject = world.core.subject(position).filter(|node| !world.core.settings.nodes[*node].is_kept_up);
+    let subject = world.core.subject(position).filter(|node| !world.core.system.nodes[*node].is_kept_up);
     Ok(subject.ok_or_else(|| "no fact or step before it names a machine that faults may strike".to_owned()))
 }
 
 /// The spare machine that gets a fault in the place of a lost node, once all data has moved to spare machines. Random
 /// plans name only the first members, so no fault would test the data after a restore.
 fn successor(core: &Core<'_>, position: usize, node: usize) -> Option<usize> {
-    let (kind, nodes) = (core.plan.steps[position].action.sort(), &core.settings.nodes);
+    let (kind, nodes) = (core.plan.steps[position].action.sort(), &core.system.nodes);
     // These steps need a table, a release or files of the named machine.
     let is_bound = kind.is_passive() || [Kind::Admin, Kind::Upgrade, Kind::Damage].contains(&kind);
     let mut holders = core.machines.holders();
@@ -53,13 +53,13 @@ fn successor(core: &Core<'_>, position: usize, node: usize) -> Option<usize> {
         return None;
     }
     holders.retain(|holder| !nodes[*holder].is_kept_up);
-    let place = core.settings.holders().iter().position(|first| *first == node)?;
+    let place = core.system.holders().iter().position(|first| *first == node)?;
     holders.into_iter().cycle().nth(place)
 }
 
 /// Asks which machine has a role.
 pub fn role(world: &mut World<'_>, name: &str) -> Result<Reply<usize>, Stop> {
-    let (_, command) = world.core.settings.operator.roles.iter().find(|(known, _)| known == name).expect("a role");
+    let (_, command) = world.core.system.operator.roles.iter().find(|(known, _)| known == name).expect("a role");
     let program = of_client(&world.core.machines, command, 0);
     let printed = world.ask(world.core.machines.operator(), &program, ROLE_MAX)?;
     let node = printed.map_err(|why| format!("the command of `{name}` fails: {why}")).and_then(|printed| {

@@ -115,7 +115,7 @@ impl Rounds<'_, '_> {
         let all = self.chain.draw.upgradable();
         let node = if all.iter().any(|it| it == node) { node.to_owned() } else { self.chain.draw.pick(&all) };
         let back = self.upgraded.contains(&node);
-        if back && !self.chain.draw.settings.has_rollback {
+        if back && !self.chain.draw.system.has_rollback {
             return Action::Mark {};
         }
         if !self.upgraded.remove(&node) {

@@ -196,8 +196,8 @@ impl Rounds<'_, '_> {
     /// which would need a further recording run.
     fn function(&mut self, situation: Option<Situation>, within: Nanos) -> Option<(On, u64)> {
         let draw = &mut *self.chain.draw;
-        let has_holds = draw.allows(Kind::Hold) && draw.settings.searches_with(SearchPart::Holds);
-        let places = draw.recordings.places(situation.filter(|it| has_holds && !it.is_final(draw.settings))?)?;
+        let has_holds = draw.allows(Kind::Hold) && draw.system.searches_with(SearchPart::Holds);
+        let places = draw.recordings.places(situation.filter(|it| has_holds && !it.is_final(draw.system))?)?;
         let (function, nth) = draw.place(places);
         Some((On::new(ENTERS, within).with(FUNCTION, &function[..]), nth))
     }

@@ -1,7 +1,7 @@
 //! The obligation of each key of the reference, or the reason why it has none. A new key needs a row here.
 
 use super::{Sort, declared};
-use crate::spec::{Description, KEYS};
+use crate::spec::{KEYS, SystemFile};
 
 enum Proof {
     /// With these lines, a system file has an obligation of this sort that it lacks without them.
@@ -96,8 +96,8 @@ fn each_key_has_an_obligation_or_a_reason() {
 #[test]
 fn the_keys_declare_their_obligations() {
     let of = |lines: &str| {
-        let system = Description::parse(&format!("[node.db]\ncommand = 'x'\n{lines}"), ".").expect("the file is valid");
-        declared(&system, &system.settings())
+        let system = SystemFile::parse(&format!("[node.db]\ncommand = 'x'\n{lines}"), ".").expect("the file is valid");
+        declared(&system)
     };
     for (table, keys, proof) in ROWS {
         match proof {

@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, fs, path::Path};
 use harness::verdict::normal;
 use serde::{Deserialize, Serialize};
 
-use crate::spec::{Description, container::Source};
+use crate::spec::{SystemFile, container::Source};
 
 /// Stands for a secret. In the pattern of a step and in an entry of `known`, it matches any text.
 const HIDDEN: &str = "*";
@@ -33,7 +33,7 @@ pub struct Mask(Vec<String>);
 
 impl Mask {
     /// The mask for the present values of the variables and the secret files of a system.
-    pub fn of(system: &Description) -> Self {
+    pub fn of(system: &SystemFile) -> Self {
         let folder = Path::new(&system.folder);
         let of_variable = |reference: compose::Reference| {
             let value = reference.value.unwrap_or_default();
@@ -80,12 +80,11 @@ impl Mask {
     }
 }
 
-fn secret_files(system: &Description) -> Vec<String> {
+fn secret_files(system: &SystemFile) -> Vec<String> {
     if !system.text.contains(SECRETS) {
         return Vec::new();
     }
-    let settings = system.settings();
-    let containers = settings.nodes.iter().filter_map(|node| node.login.container.as_ref());
+    let containers = system.nodes.iter().filter_map(|node| node.login.container.as_ref());
     let mounts = containers.flat_map(|container| &container.mounts).filter(|mount| mount.target.starts_with(SECRETS));
     let read = |source: &Source| {
         let Source::Path(path) = source else { return None };

@@ -74,7 +74,7 @@ impl Servers {
         }
         let (server, core) = (&mut self.all[node], &mut *around.core);
         let (is_first, is_stopping) =
-            (core.settings.nodes[node].is_spare && core.starts(node) == 1, server.stopping.is_some());
+            (core.system.nodes[node].is_spare && core.starts(node) == 1, server.stopping.is_some());
         // A daemon goes to the background at each start. Another program has ended, whatever helpers it leaves.
         server.is_daemon |= !is_stopping && (core.phase() == Phase::Start || core.is_upgraded(node) || is_first);
         let is_serving =
@@ -99,9 +99,9 @@ impl Servers {
         if let Some((_, line)) = logs.refused_write(node).filter(is_cause).filter(|_| !status.success()) {
             refuse_read_only(core, programs, node, line)?;
         }
-        let is_awaited = core.settings.after.iter().flatten().any(|awaited| *awaited == (node, State::Done));
+        let is_awaited = core.system.after.iter().flatten().any(|awaited| *awaited == (node, State::Done));
         let is_job =
-            programs.has_image(node) && !self.has_ports(node) && core.settings.nodes[node].restart != Restart::Always;
+            programs.has_image(node) && !self.has_ports(node) && core.system.nodes[node].restart != Restart::Always;
         let has_crashed = logs.crash_report(node, now_ns, status).is_some();
         if !status.success() || has_crashed || !self.is_up(node) || !(is_job || is_awaited && is_start) {
             return Ok(false);
@@ -165,7 +165,7 @@ impl Servers {
         let end = End::new(core, node, [&status.to_string(), &kind], reason.as_deref()).with_report(report.as_ref());
         let end = end.with_missing(core, around.programs, node, reason.as_deref());
         let end = end.with_earlier_error(around.logs.earlier_fatal(node, core.now_ns()));
-        let (policy, is_damaged) = (core.settings.nodes[node].restart, core.is_excused(node, Excused::Silence));
+        let (policy, is_damaged) = (core.system.nodes[node].restart, core.is_excused(node, Excused::Silence));
         let has_crashed = report.as_ref().is_some_and(|report| !report.gives_up());
         // The excuse of a damaged machine lasts.
         if !is_damaged {
@@ -199,7 +199,7 @@ impl Servers {
     /// Excuses an exit if `restart`, a procedure, a killed process or a fault of the disk allows it. `words` is its
     /// reason from the log.
     fn excuse_exit(&self, around: &mut Around<'_, '_>, node: usize, status: ExitStatus, words: &str) {
-        let (policy, now_ns) = (around.core.settings.nodes[node].restart, around.core.now_ns());
+        let (policy, now_ns) = (around.core.system.nodes[node].restart, around.core.now_ns());
         let is_recent = |at_ns: u64| at_ns >= self.all[node].started_ns && now_ns - at_ns <= STOP_MAX.0;
         if policy == Restart::Always || policy == Restart::OnFailure && !status.success() {
             around.core.excuse(Cause::RestartPolicy, &[node]);

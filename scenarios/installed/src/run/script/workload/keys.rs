@@ -90,12 +90,12 @@ impl Workload for Keys {
         let has_reads = has(Function::Read) || world.keys.can(Kind::Read);
         let has_failed_cas =
             world.clients.counts_of_keys().any(|(it, counts)| it == Function::Cas && counts.failed > 0);
-        let has_only_verify = file.verify.is_some() && world.core.settings.workloads.is_empty();
+        let has_only_verify = file.verify.is_some() && world.core.system.workload_tables.is_empty();
         vec![
             ((file.has_program() || has_only_verify) && !has_operations, Gap::NoOperations),
             (has_operations && !has_writes(world), Gap::NoWrites),
             (has_operations && file.dump.is_none(), Gap::UnknownKeys),
-            (has_reads && !file.is_linearizable && !world.core.settings.are_reads_fresh, Gap::StaleReads),
+            (has_reads && !file.is_linearizable && !world.core.system.client.are_reads_fresh, Gap::StaleReads),
             (file.command.is_some() && (file.write.is_some() || file.remove.is_some()), Gap::ReplacedCommands),
             (has_failed_cas && file.is_linearizable && !world.keys.has_mismatch(), Gap::FailedCas),
             (has(Function::Append) && !file.is_linearizable, Gap::Appends),

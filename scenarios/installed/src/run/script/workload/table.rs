@@ -46,7 +46,7 @@ impl Workload for Table {
 }
 
 /// The guarantees that the table of a workload may leave out, each with whether it does.
-fn gaps_of_workload(workloads::Workload { kind, clients, promise, .. }: &workloads::Workload) -> [(bool, Gap); 4] {
+fn gaps_of_workload(workloads::Table { kind, clients, promise, .. }: &workloads::Table) -> [(bool, Gap); 4] {
     [
         (*clients == 1, Gap::OneClient),
         (
