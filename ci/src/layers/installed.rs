@@ -10,12 +10,13 @@ use crate::workspace::{File, Workspace};
 const SOURCES: &str = "scenarios/installed/src/";
 
 /// The layers from top to bottom. A file belongs to the longest one that begins its path.
-const LAYERS: [&str; 14] = [
+const LAYERS: [&str; 15] = [
     "released",
     "commands",
     "system",
     "search",
     "run",
+    "run/workloads",
     "run/script",
     "run/world",
     "run/parts",

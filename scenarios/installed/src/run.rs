@@ -4,6 +4,7 @@
 //!
 //! | layer | contents |
 //! |---|---|
+//! | `workloads` | each workload, with its state and its part in each stage |
 //! | `script` | the course of a run: its phases, with their requests and waits |
 //! | `world` | the core with its parts, and the loop that lets time go on |
 //! | `parts` | servers, clients, operator, invariants, logs and others; each owns its state |
@@ -13,12 +14,8 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `blame` | decides by a control whether a failing command is a mistake of the system file |
-//! | `symptoms` | decides by a control whether a failure needs the steps that wait for its own message |
-//! | `sweeps` | decides by a control whether a state that has failed in a sweep shows a bug |
-//! | `foresight` | finds by a control the state after an operation that a crash interrupts |
+//! | `controls` | further runs that answer a question about a run |
 //! | `generator` | runs the commands that draw operations without a model |
-//! | `always` | finds out why a test fails with every seed |
 //! | `compile` | compiles `go test` and `cargo test` on the host |
 //! | `once` | prepares the disks of the key `once`, each for many runs |
 //! | `cache` | keeps the disks of `once` and recording runs between commands |
@@ -28,23 +25,20 @@
 //! | `counts` | runs that count the entries of functions |
 //! | `halted` | names the processes of a run that a debugger can look at |
 
-pub mod always;
-mod blame;
 mod cache;
 pub mod compile;
+pub mod controls;
 mod core;
 pub mod counts;
-mod foresight;
 pub mod generator;
 mod halted;
 mod once;
 mod parts;
 mod script;
 pub mod summary;
-pub mod sweeps;
-mod symptoms;
 pub mod used;
 mod users;
+pub mod workloads;
 mod world;
 
 use std::{
@@ -67,25 +61,25 @@ use harness::{
 use machine::{Watcher, cluster::HostId};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
+use self::{
+    controls::{blame, foresight, sweeps, symptoms},
+    core::{Doubt, Phase, Stop, fail},
+    parts::disks::Disks,
+    script::Props,
+    used::{Notes, State},
+    workloads::operations::{Foresight, Reading},
+    world::{World, workload::States},
+};
+use crate::spec::{Installed, date, images, knobs, machines::Machines, secrets, terms::Gap};
+
 pub use self::{
-    blame::without_faults,
     cache::Computed,
+    controls::blame::without_faults,
     core::Observer,
     parts::commands,
     script::{MODULE, finale},
     world::visit,
 };
-use self::{
-    core::{Doubt, Phase, Stop, fail},
-    parts::{
-        disks::Disks,
-        survival::{Foresight, Reading},
-    },
-    script::Props,
-    used::{Notes, State},
-    world::World,
-};
-use crate::spec::{Installed, date, images, knobs, machines::Machines, secrets, terms::Gap};
 
 /// The checks that can fail because of the host's load or memory, so that the same run may pass the next time.
 const OF_THE_HOST: [&str; 4] = [RUN_TIMEOUT, "machine", "disk-space", "files"];
@@ -205,25 +199,23 @@ impl Job {
 
     /// Makes the machines of a plan, in the isolated process.
     fn world<'a>(&self, plan: &'a Plan<Installed>, options: &RunOptions) -> Result<World<'a>, Stop> {
-        let mut world = World::new(Machines::new(plan), options, self.compiled_line())?;
+        let mut given = States::default();
+        given.add(self.foresight.clone());
+        self.compiled.iter().for_each(|line| given.add(workloads::test::Compiled(line.clone())));
+        let mut world = World::new(Machines::new(plan), options, given)?;
         world.core.cluster.limits.deadline = self.limit.and_then(|limit| Instant::now().checked_add(limit));
         // A test may well compute for long, and then waits for no timer.
         let limit = self.limit.filter(|_| plan.setup.test.is_none());
         world.core.cluster.limits.standstill = limit.map(|limit| (limit / STANDSTILL_SHARE).max(STANDSTILL_MIN));
         world.core.cluster.losses.wanted.clone_from(&options.losses);
-        world.survival.foresight().clone_from(&self.foresight);
         if self.has_user {
             world.core.gap(Gap::Root);
         }
         Ok(world)
     }
 
-    fn compiled_line(&self) -> &str {
-        self.compiled.iter().flatten().next().map_or("", String::as_str)
-    }
-
     fn props(&self, options: &RunOptions) -> Props<'_> {
-        Props { disks: &self.disks, compiled: self.compiled.as_ref(), halt: options.stop_at_ns.map(Nanos) }
+        Props { disks: &self.disks, halt: options.stop_at_ns.map(Nanos) }
     }
 }
 
@@ -390,7 +382,7 @@ fn test(kept: &Plan<Installed>, options: &RunOptions, job: &Job) -> Result<Answe
     trace.into_iter().for_each(|file| world.core.cluster.transcribe(file));
     let played = script::play(&mut world, job.props(options));
     let is_whole = played.is_ok();
-    let proved = played.and_then(|failure| script::proof::demand_proof(&mut world, failure));
+    let proved = played.and_then(|()| script::proof::demand_proof(&mut world));
     let swept = proved.and_then(|()| script::sweep::check_all(&mut world));
     let suspect = swept.as_ref().ok().cloned().flatten();
     let (failure, doubt) = match swept {
@@ -410,7 +402,7 @@ fn test(kept: &Plan<Installed>, options: &RunOptions, job: &Job) -> Result<Answe
     let stamp = world.core.stamp();
     world.core.recorder.finish(stamp);
     let mut recorded = world.core.recorder.recorded();
-    recorded.operations += world.survival.applied();
+    recorded.operations += world.unrecorded_operations();
     let used = [used::of_run(&mut world, job), mounted].concat();
     let mut evidence = Evidence::default();
     evidence.extend(script::evidence::rows(&mut world, &releases, is_whole));
@@ -430,12 +422,12 @@ fn test(kept: &Plan<Installed>, options: &RunOptions, job: &Job) -> Result<Answe
         let effective = (0..plan.steps.len()).filter(|position| world.core.has_had_effect(*position)).collect();
         let targets = (0..plan.steps.len()).filter_map(|at| Some((at, world.core.target(at)?))).collect();
         let function = world.servers.crashed_in().map(str::to_owned);
-        let (delays, swept, test) = (world.delays.count(), job.swept.clone(), world.test.notes());
+        let (delays, swept, test) = (world.delays.count(), job.swept.clone(), workloads::test::notes(&world));
         let notes = Notes { used, listing, effective, targets, function, delays, swept, test };
         State { plan: kept.to_string(), disks, failed, notes }
     });
     answer.outcome.losses = std::mem::take(&mut world.core.cluster.losses.happened);
-    let result = job.foresight.wanted.and_then(|position| world.survival.foresight().results.remove(&position));
+    let result = workloads::operations::foreseen(&mut world);
     Ok(answer.with(Open { doubt, suspect, result }))
 }
 
@@ -496,7 +488,7 @@ pub fn measure(plan: &Plan<Installed>, job: &Job) -> Result<Measured, String> {
     let (seconds, recorded) = (world.core.cluster.stop().0.iter().sum(), world.core.recorder.recorded());
     Ok(Measured {
         seconds,
-        operations: recorded.operations + world.survival.applied(),
+        operations: recorded.operations + world.unrecorded_operations(),
         faults: recorded.faults.values().sum(),
     })
 }

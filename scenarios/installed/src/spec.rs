@@ -8,6 +8,7 @@ mod client;
 mod compose;
 pub mod container;
 pub mod date;
+pub mod declared;
 pub mod entries;
 pub mod faults;
 pub mod file;
@@ -44,14 +45,16 @@ use std::{
 use harness::plan::{Nanos, Size};
 use machine::disk::DiskModel;
 
-pub use self::{client::Client, keys::KEYS, node::Node};
 use self::{
     container::State,
+    declared::Registry,
     operator::Operator,
     paths::Paths,
     settings::{Holds, SearchPart, Variables},
     test::Test,
 };
+
+pub use self::{client::Client, keys::KEYS, node::Node};
 pub use harness::isolated::defects;
 
 /// The most machines of a system, with those of the clients.
@@ -79,6 +82,8 @@ pub struct Parsed {
     pub client: Client,
     /// The roles, procedures and invariants.
     pub operator: Operator,
+    /// All workloads, whichever keys define them. Runs see the clients only through this list.
+    pub workloads: Vec<Arc<<Installed as Registry>::Workload>>,
     /// The tables `[workload.KIND]`, of which each run draws one.
     pub workload_tables: Vec<workloads::Table>,
     /// The table `test`.
@@ -151,12 +156,17 @@ impl Eq for SystemFile {}
 impl Parsed {
     /// Whether the only workload is that of operations without a model.
     pub fn has_only_operations(&self) -> bool {
-        self.operator.operations.is_some() && !self.client.has_program() && self.workload_tables.is_empty()
+        self.operator.operations.is_some() && !self.workloads.iter().any(|workload| workload.has_clients())
     }
 
     /// Whether random plans have a part of the search.
     pub fn searches_with(&self, part: SearchPart) -> bool {
         !self.without.contains(&part)
+    }
+
+    /// Whether the file has a system to start. Otherwise its only workload runs alone.
+    pub fn has_servers(&self) -> bool {
+        self.lone_test().is_none()
     }
 
     /// The test, if the file has nothing else.

@@ -15,7 +15,7 @@ use harness::{
 use machine::{MachineError, native::RealKernel};
 
 use crate::{
-    run::{self, Job, Measured, Purpose, commands},
+    run::{self, Job, Measured, Purpose, commands, workloads::keys},
     search::{FAULTS, Planner},
     spec::{Installed, file, images, machines::Machines},
 };
@@ -107,7 +107,7 @@ fn real(plan: &Plan<Installed>) -> Result<f64, String> {
     thread::sleep(START);
     let mut clients = Vec::new();
     for (number, name) in system.clients().iter().enumerate() {
-        clients.push(kernel.start(name, &commands::operations_without_a_run(&machines, number)).map_err(say)?);
+        clients.push(kernel.start(name, &keys::programs::operations_without_a_run(&machines, number)).map_err(say)?);
     }
     for client in &mut clients {
         let status = client.wait().map_err(|error| error.to_string())?;

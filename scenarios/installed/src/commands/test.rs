@@ -18,7 +18,7 @@ use harness::{
 };
 
 use crate::{
-    run::{always, compile},
+    run::{compile, controls::always},
     spec::{Installed, SystemFile, date, file, test::PROJECT},
 };
 

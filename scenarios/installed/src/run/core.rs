@@ -110,12 +110,10 @@ pub enum Task {
     Ask(usize),
     /// The clients go on after the pause that they make when an admin command begins.
     Resume,
-    /// The workers that are missing start.
-    StartWorkers,
+    /// The workload with this name has something to do.
+    Workload(&'static str),
     /// The time of faults is over.
     Heal,
-    /// Commands of the test template start.
-    Drive,
     /// A debugger wants to look at the machines.
     Halt,
 }

@@ -13,7 +13,7 @@ use super::{
     parts::{assertions, commands::of_client},
     script::{self, SETUP_MAX},
     users,
-    world::World,
+    world::{World, workload::States},
 };
 use crate::spec::{Installed, SystemFile, images, machines::Machines, operations::Source, secrets};
 
@@ -84,7 +84,7 @@ pub fn answer(order: &Order) -> ! {
 fn generate_inside(order: &Order) -> Result<String, Stop> {
     let plan = Plan::<Installed>::parse(&order.plan, &Vocabulary::of::<Installed>());
     let plan = plan.or_else(|error| fail("plan", error.to_string()))?;
-    let mut world = World::new(Machines::new(&plan), &RunOptions::default(), "")?;
+    let mut world = World::new(Machines::new(&plan), &RunOptions::default(), States::default())?;
     assertions::make_files()
         .or_else(|error| fail("files", format!("cannot make the files for assertions: {error}")))?;
     run(&mut world, ("generate", commands(&plan.setup).0), &order.learned)

@@ -31,7 +31,7 @@ use super::{
         disks::{Disks, Kept},
     },
     script::SETUP_MAX,
-    world::World,
+    world::{World, workload::States},
 };
 use crate::{
     last_words,
@@ -174,7 +174,7 @@ fn make(Order { recipe, here, limit }: Order) -> Result<Made, Stop> {
 fn make_in_image(plan: &str, node: usize, program: &Program, limit: Duration) -> Result<Made, Stop> {
     let plan = Plan::<Installed>::parse(plan, &Vocabulary::of::<Installed>());
     let plan = plan.or_else(|error| fail("plan", error.to_string()))?;
-    let mut world = World::new(Machines::new(&plan), &RunOptions::default(), "")?;
+    let mut world = World::new(Machines::new(&plan), &RunOptions::default(), States::default())?;
     prepare(&mut world.core.cluster, limit)?;
     world.ask(node, program, SETUP_MAX)?.or_else(|why| fail("node-setup", why))?;
     let used = super::used::paths(&mut world).into_iter().filter(|path| path.to_str().is_some()).collect();

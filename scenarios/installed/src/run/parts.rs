@@ -17,16 +17,11 @@
 //! | `servers` | the programs of the system: their starts, and every way in which they exit or crash |
 //! | `clients` | the programs of all workloads, their orders and their counts |
 //! | `successes` | how each function of the clients has fared after the trial |
-//! | `keys`, `bursts` | the workload of keys, and the draw of its operations |
-//! | `workers`, `rounds` | the other workload of the run, and the draw of its operations |
 //! | `operator` | the admin steps that wait or run |
 //! | `invariants` | the open questions of the invariants |
-//! | `survival` | the states that must survive, and the operations without a model |
-//! | `assertions`, `lenient` | the messages that programs send through the SDKs of Antithesis |
-//! | `templates` | the commands of test templates |
+//! | `assertions` | the messages that programs send through the SDKs of Antithesis |
 
 pub mod assertions;
-pub mod bursts;
 pub mod clients;
 pub mod commands;
 pub mod containers;
@@ -36,19 +31,12 @@ pub mod entries;
 pub mod faults;
 mod forks;
 pub mod invariants;
-pub mod keys;
-mod lenient;
 pub mod logs;
 pub mod missing;
 pub mod operator;
 pub mod programs;
-pub mod rounds;
 pub mod servers;
 pub mod successes;
-pub mod survival;
 pub mod sweep;
-pub mod templates;
-pub mod test;
 mod throttle;
 pub mod traffic;
-pub mod workers;

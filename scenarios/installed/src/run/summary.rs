@@ -8,7 +8,7 @@ use harness::{
     run::Coverage,
 };
 
-use super::{parts::clients::Counts, sweeps, world::World};
+use super::{controls::sweeps, parts::clients::Counts, world::World};
 use crate::{
     check,
     spec::{
@@ -29,8 +29,6 @@ pub(super) fn rows(world: &mut World<'_>) -> Vec<(Row, u64)> {
     rows.extend(tallies.into_iter().map(|tally| (Row::Checked(tally.check.to_string()), tally.reached)));
     rows.extend(world.core.reservations().iter().map(|(row, count)| (row.clone(), *count)));
     rows.extend(world.assertions.rows());
-    rows.extend(world.survival.rows());
-    rows.extend(world.test.cases().map(|cases| (Row::Checked(check::TEST_CASES.to_owned()), cases)));
     rows.extend((world.sweep.passed() > 0).then(|| (Row::Checked(sweeps::STATES.to_owned()), world.sweep.passed())));
     rows
 }

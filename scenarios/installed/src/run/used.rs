@@ -6,11 +6,15 @@ use std::{
 };
 
 use harness::{Outcome, Plan, RunOptions, System as _, plan::Nanos};
-use machine::{HERE, Workspace, disk::Image};
+use machine::{HERE, disk::Image};
 use serde::{Deserialize, Serialize};
 
-use super::{Job, Purpose, parts::test, script, users, world::World};
-use crate::spec::{Installed, SystemFile, container::Source, files, knobs};
+use super::{
+    Job, Purpose, script, users,
+    workloads::test,
+    world::{World, workload::Workload},
+};
+use crate::spec::{Installed, SystemFile, container::Source, knobs};
 
 /// The disks at the end of a run that failed.
 #[derive(Serialize, Deserialize)]
@@ -46,10 +50,10 @@ pub struct Notes {
     pub delays: u64,
     /// The power loss of a sweep that this run has repeated as an ordinary step.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub swept: Option<super::sweeps::Moment>,
+    pub swept: Option<super::controls::sweeps::Moment>,
     /// The output of the test, if the system file has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub test: Option<test::Notes>,
+    pub test: Option<test::state::Notes>,
 }
 
 impl Notes {
@@ -95,10 +99,7 @@ pub fn inside(plan: &Plan<Installed>, job: &Job) -> Option<Vec<String>> {
 /// The names of the files that a run has used so far.
 pub(super) fn of_run(world: &mut World<'_>, job: &Job) -> Vec<String> {
     let of_once = job.disks.values().flatten().flat_map(|kept| kept.used.clone());
-    let copied = world.core.system.test.iter().flat_map(|_| Workspace::copied(files::is_hidden_from_test));
-    // The machine notes no file of its own disk.
-    let copied = copied.map(|path| if path.is_dir() { path.join("**") } else { path });
-    let copied = copied.filter_map(|path| path.into_os_string().into_string().ok());
+    let copied = world.workloads().flat_map(Workload::used_files);
     names(paths(world).into_iter().chain(of_once).collect()).into_iter().chain(copied).collect()
 }
 

@@ -2,6 +2,8 @@
 //!
 //! | module | contents |
 //! |---|---|
+//! | `workload` | the trait through which a workload takes part in a run |
+//! | `data` | the ways to read the data of a workload before the end |
 //! | `news` | passes what programs have done to the parts that it concerns |
 //! | `steps` | carries out the steps of the plan |
 //! | `targets` | finds the machines that steps name |
@@ -9,10 +11,12 @@
 //! | `visit` | runs the commands of a user |
 
 pub mod damage;
+pub mod data;
 mod news;
 pub mod steps;
 pub mod targets;
 pub mod visit;
+pub mod workload;
 
 use std::path::Path;
 
@@ -22,7 +26,7 @@ use machine::{
     cluster::{Cluster, HostId, ProgramId},
 };
 
-use self::news::News;
+use self::{news::News, workload::States};
 use super::{
     core::{Core, LOOK, Phase, Reply, Stop, Task, fail},
     parts::{
@@ -33,17 +37,12 @@ use super::{
         entries::Entries,
         faults::Faults,
         invariants::{self, Questions},
-        keys::Keys,
         logs::Logs,
         operator::Operator,
         programs::{Owner, Programs},
         servers::{self, Servers},
-        survival::Survival,
         sweep::Sweep,
-        templates::{self, Template},
-        test::Test,
         traffic::Traffic,
-        workers::{self, Workers},
     },
 };
 use crate::spec::{defects::SYNCS_DO_NOTHING, files, kernel, machines::Machines, names, operator::Command};
@@ -59,26 +58,20 @@ pub struct World<'a> {
     pub entries: Entries,
     pub servers: Servers,
     pub clients: Clients,
-    pub keys: Keys,
-    pub workers: Option<Workers<'a>>,
     pub operator: Operator,
     pub questions: Questions,
-    pub survival: Survival,
     pub assertions: Assertions,
-    pub template: Option<Template>,
-    pub test: Test,
     pub traffic: Traffic,
     pub visit: Option<visit::Visit>,
     news: News,
+    states: States,
 }
 
 impl<'a> World<'a> {
-    /// Creates the machines and the parts of a run. `compiled` is the line that runs the compiled programs of the test,
-    /// or is empty.
-    pub fn new(mut machines: Machines<'a>, options: &RunOptions, compiled: &str) -> Result<Self, Stop> {
+    /// Creates the machines and the parts of a run. `states` has what the workloads were given from outside.
+    pub fn new(mut machines: Machines<'a>, options: &RunOptions, mut states: States) -> Result<Self, Stop> {
         let opened = Opened::new(machines.system).or_else(|problem| fail("images", problem))?;
-        let test = Test::new(&machines, compiled)
-            .or_else(|error| fail("folder", format!("cannot open the project: {error}")))?;
+        machines.system.workloads.iter().try_for_each(|workload| workload.prepare(machines.plan, &mut states))?;
         let mut cluster = cluster(&machines)?;
         let (containers, gaps) = opened
             .install(machines.names(), machines.system, &mut cluster)
@@ -90,31 +83,23 @@ impl<'a> World<'a> {
         let mut core = Core::new(machines, cluster, options)?;
         core.show_phase();
         gaps.into_iter().for_each(|gap| core.gap(gap));
-        let (programs, servers) = (Programs::new(containers), Servers::new(core.system.nodes.len()));
-        let (entries, keys, workers) = (Entries::new(&mut core), Keys::new(&core), Workers::new(&core));
-        let (delays, sweep) = (Delays::new(&mut core), Sweep::new(&core));
-        let (logs, faults, clients, operator, questions, assertions, template, traffic, news) = Default::default();
         Ok(Self {
-            core,
-            programs,
-            logs,
-            faults,
-            delays,
-            sweep,
-            entries,
-            servers,
-            clients,
-            keys,
-            workers,
-            operator,
-            questions,
-            survival: Survival::default(),
-            assertions,
-            template,
-            test,
-            traffic,
+            programs: Programs::new(containers),
+            servers: Servers::new(core.system.nodes.len()),
+            entries: Entries::new(&mut core),
+            delays: Delays::new(&mut core),
+            sweep: Sweep::new(&core),
+            logs: Logs::default(),
+            faults: Faults::default(),
+            clients: Clients::default(),
+            operator: Operator::default(),
+            questions: Questions::default(),
+            assertions: Assertions::default(),
+            traffic: Traffic::default(),
+            news: News::default(),
             visit: None,
-            news,
+            states,
+            core,
         })
     }
 
@@ -177,15 +162,8 @@ impl<'a> World<'a> {
                 questions.ask(&mut around, number, None)?;
             }
             Task::Resume => self.hold_clients(self.operator.holds_clients()),
-            Task::StartWorkers => {
-                let (workers, mut around) = self.for_workers();
-                workers.fill_seats(&mut around)?;
-            }
+            Task::Workload(name) => self.workload(name).wake(self)?,
             Task::Heal => steps::heal(self)?,
-            Task::Drive => {
-                let (template, mut around) = self.for_template();
-                template.map_or(Ok(()), |template| template.drive(&mut around))?;
-            }
             Task::Halt => halt(self.core.now_ns() - self.core.began_ns()),
         }
         Ok(())
@@ -271,9 +249,9 @@ impl<'a> World<'a> {
             .try_for_each(|number| questions.ask(&mut around, number, Some(node)))
     }
 
-    /// Pauses the machines of the clients if `stand` is true, or if a state must survive. Resumes them otherwise.
+    /// Pauses the machines of the clients if `stand` is true, or if a workload needs that. Resumes them otherwise.
     pub fn hold_clients(&mut self, stand: bool) {
-        let stand = stand || self.survival.holds_clients();
+        let stand = stand || self.must_hold_clients();
         let hosts = self.core.machines.client(0)..self.core.machines.operator();
         hosts.for_each(|host| self.core.cluster.pause(host as HostId, stand));
     }
@@ -287,11 +265,6 @@ impl<'a> World<'a> {
     pub fn end_all_lines(&mut self) -> Result<(), Stop> {
         self.programs.all().into_iter().try_for_each(|program| news::end_lines(self, program))?;
         self.logs.follow_files(&mut self.core, true)
-    }
-
-    /// Whether the run decides when the clients work. Other programs work for the time that they were told.
-    pub fn takes_orders(&self) -> bool {
-        self.template.is_none() && self.keys.judges().all(|client| self.keys.takes_orders(client))
     }
 
     /// Whether no fault lasts, no procedure runs, and all programs serve.
@@ -308,18 +281,6 @@ impl<'a> World<'a> {
     fn for_questions(&mut self) -> (&mut Questions, invariants::Around<'_, 'a>) {
         let Self { core, programs, servers, operator, questions, .. } = self;
         (questions, invariants::Around { core, programs, servers, operator })
-    }
-
-    pub fn for_template(&mut self) -> (Option<&mut Template>, templates::Around<'_, 'a>) {
-        let Self { core, programs, servers, assertions, template, .. } = self;
-        (template.as_mut(), templates::Around { core, programs, servers, assertions })
-    }
-
-    /// Returns the workers, and the parts that they borrow. Only runs that have a workload other than keys may call
-    /// this.
-    pub fn for_workers(&mut self) -> (&mut Workers<'a>, workers::Around<'_, 'a>) {
-        let Self { core, programs, clients, workers, .. } = self;
-        (workers.as_mut().expect("the run has a workload"), workers::Around { core, programs, clients })
     }
 }
 
@@ -340,7 +301,7 @@ fn cluster(machines: &Machines<'_>) -> Result<Cluster, Stop> {
     let seed = Seed::new(plan.seed).split("machines");
     let stream = &mut seed.split("order").stream();
     // A test is short, and other orders of its threads are all that its seeds can offer.
-    let preempts = if machines.system.lone_test().is_some() { [0, 2, 8, 64] } else { [0, 0, 64, 512] };
+    let preempts = if !machines.system.has_servers() { [0, 2, 8, 64] } else { [0, 0, 64, 512] };
     let options = BootOptions {
         seed: seed.value(),
         preempt: *stream.pick(&preempts).expect("the list is not empty"),
@@ -352,7 +313,7 @@ fn cluster(machines: &Machines<'_>) -> Result<Cluster, Stop> {
     if kernel::has_epoll_wakes(&plan.knobs) || machines.system.test.is_some() {
         cluster.wake_at_epoll_ctl();
     }
-    if machines.system.lone_test().is_some() {
+    if !machines.system.has_servers() {
         cluster.preempt_goroutines();
     }
     // With faults, a reset may well lose bytes. A test would be called flaky for it.

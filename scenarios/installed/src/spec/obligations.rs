@@ -7,8 +7,9 @@ mod keys;
 
 use harness::evidence::Term;
 
-pub use super::terms::Sort;
 use super::{SystemFile, faults, operations, operator::Property, steps::Kind, terms::Why};
+
+pub use super::terms::Sort;
 
 /// Something that must happen in some run.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -71,15 +72,8 @@ impl Obligation {
 /// The obligations that the text of a system file shows. A run adds those that only its programs show: the functions of
 /// clients, the commands of templates, and the pairs of what has happened with each workload.
 pub fn declared(system: &SystemFile) -> Vec<Obligation> {
-    let (operator, client) = (&system.operator, &system.client);
-    let mut all: Vec<Obligation> =
-        system.workload_tables.iter().map(|table| Sort::Workload.named(table.kind.as_str())).collect();
-    all.extend(operator.operations.iter().map(|_| Sort::Workload.named(operations::NAME)));
-    all.extend(client.dump.iter().map(|_| Sort::Dump.named("")));
-    all.extend((client.copies > 0).then(|| Sort::Copies.named(&client.copies.to_string())));
-    all.extend(client.verify.iter().map(|_| Sort::Verify.named("")));
-    all.extend(system.test.iter().map(|_| Sort::OwnTest.named("")));
-    all.extend(client.cas.iter().map(|_| Sort::Comparison.named("")));
+    let operator = &system.operator;
+    let mut all: Vec<Obligation> = system.workloads.iter().flat_map(|workload| workload.obligations(system)).collect();
     all.extend(operator.admins.iter().map(|admin| Sort::Admin.named(&admin.name)));
     all.extend(operator.roles.iter().map(|(name, _)| Sort::Role.named(name)));
     for invariant in operator.all_invariants() {

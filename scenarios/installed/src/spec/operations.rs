@@ -5,7 +5,7 @@ use harness::{
     plan::{Field, Fields, Nanos, PlanError, Problem, Spot, field::quote, vocabulary::Draw},
 };
 
-use super::settings::texts;
+use super::{settings::texts, workloads};
 
 /// The name of the workload.
 pub const NAME: &str = "operations";
@@ -47,7 +47,7 @@ pub enum Source {
 impl Table {
     /// Reads the table, if the file has it. `names` are the machines, their kinds and the roles.
     pub fn read(file: &Fields<'_, '_>, names: &[String], has_state: bool) -> Result<Option<Self>, PlanError> {
-        let Some(spot) = spot(file)? else { return Ok(None) };
+        let Some(spot) = workloads::spot(file, NAME)? else { return Ok(None) };
         let fields = spot.fields("the workload `operations`")?;
         fields.only(&KEYS)?;
         let conflict = |problem: &str| Err(fields.error(Problem::Conflict(problem.to_owned())));
@@ -80,12 +80,6 @@ impl Table {
     pub fn is_avoided(&self, operation: &str) -> bool {
         self.avoid.iter().any(|pattern| path_matches(pattern, operation))
     }
-}
-
-/// The place of the table in a system file.
-pub fn spot<'a, 'i>(file: &Fields<'a, 'i>) -> Result<Option<Spot<'a, 'i>>, PlanError> {
-    let tables = file.spot("workload").map(|spot| spot.fields("the table of workloads")).transpose()?;
-    Ok(tables.and_then(|tables| tables.spot(NAME)))
 }
 
 /// One operation, which is one line.

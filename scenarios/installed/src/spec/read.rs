@@ -6,7 +6,9 @@ use harness::plan::{Field, Fields, Nanos, PlanError, Problem, Size, Spot, Vocabu
 use machine::disk::DiskModel;
 
 use super::{
-    Client, Limits, MACHINES_MAX, Parsed, SystemFile, choices, client, container, date, faults, keys, node, operations,
+    Client, Installed, Limits, MACHINES_MAX, Parsed, SystemFile, choices, client, container, date,
+    declared::Registry,
+    faults, keys, node, operations,
     operator::Operator,
     paths::Paths,
     settings::{SearchPart, list, texts},
@@ -87,10 +89,12 @@ fn read_tables(text: &str, folder: &str, file: &Fields<'_, '_>) -> Result<Parsed
     let of_client = file.spot("client").map(|spot| spot.fields("the client")).transpose()?;
     let run = file.spot("run").map(|spot| spot.fields("the table `run`")).transpose()?;
     let of_run = |key| run.as_ref().and_then(|run| run.spot(key));
-    let workloads = workloads::read(file)?;
-    let has_workloads = !workloads.is_empty() || test.is_some() && !is_lone_test;
+    let workload_tables = workloads::read(file)?;
+    // The operator applies the operations, so they need no machine of a client.
+    let has_workloads =
+        workloads::names(file)?.iter().any(|name| name != operations::NAME) || test.is_some() && !is_lone_test;
     let client = match &of_client {
-        Some(fields) => client::read(fields, &nodes, has_workloads || operations::spot(file)?.is_some())?,
+        Some(fields) => client::read(fields, &nodes, has_workloads || file.spot("workload").is_some())?,
         None if has_workloads => Client::implied(),
         None => Client::default(),
     };
@@ -113,7 +117,8 @@ fn read_tables(text: &str, folder: &str, file: &Fields<'_, '_>) -> Result<Parsed
         date_ns: date::read(of_run("date"))?,
         nodes,
         client,
-        workload_tables: workloads,
+        workloads: Vec::new(),
+        workload_tables,
         test,
     };
     for node in system.nodes.iter_mut().filter(|_| system.paths.upgrade.is_some()) {
@@ -127,6 +132,7 @@ fn read_tables(text: &str, folder: &str, file: &Fields<'_, '_>) -> Result<Parsed
         let problem = "the client has no machine to ask: all have `holds = \"nothing\"`";
         return Err(of_client.as_ref().unwrap_or(file).error(Problem::Conflict(problem.to_owned())));
     }
+    system.workloads = <Installed as Registry>::read(&system, file)?;
     Ok(system)
 }
 

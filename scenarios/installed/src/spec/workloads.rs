@@ -1,11 +1,13 @@
 //! The tables `[workload.KIND]` of the system file.
 
-use harness::plan::{Fields, Nanos, PlanError, Problem, Spot};
-use harness::{Plan, Seed, Stream};
+use harness::{
+    Plan, Seed, Stream,
+    plan::{Fields, Nanos, PlanError, Problem, Spot},
+};
 use histories::workload::{Kind, Level};
 use serde::{Deserialize, Serialize};
 
-use super::{Installed, knobs, operations};
+use super::{Installed, declared::Registry as _, knobs};
 
 /// The most workers of a workload.
 const CLIENTS_MAX: u64 = 32;
@@ -119,11 +121,28 @@ mod level {
 pub fn read(file: &Fields<'_, '_>) -> Result<Vec<Table>, PlanError> {
     let Some(table) = file.spot("workload") else { return Ok(Vec::new()) };
     let tables = table.fields("the table of workloads")?;
-    tables.only(&Kind::ALL.iter().map(|kind| kind.as_str()).chain([operations::NAME]).collect::<Vec<_>>())?;
+    tables.only(&Kind::ALL.iter().map(|kind| kind.as_str()).chain(Installed::tables()).collect::<Vec<_>>())?;
     let all = Kind::ALL.iter().filter_map(|kind| Some(read_one(*kind, &tables.spot(kind.as_str())?)));
     let all: Vec<Table> = all.collect::<Result<_, _>>()?;
-    let is_empty = all.is_empty() && tables.spot(operations::NAME).is_none();
-    if is_empty { Err(table.wrong_value("name a kind, as in [workload.queue]")) } else { Ok(all) }
+    if tables.spots().next().is_none() {
+        Err(table.wrong_value("name a kind, as in [workload.queue]"))
+    } else {
+        Ok(all)
+    }
+}
+
+/// The names of all tables below `workload`.
+pub fn names(file: &Fields<'_, '_>) -> Result<Vec<String>, PlanError> {
+    Ok(all_tables(file)?.iter().flat_map(Fields::spots).map(|(_, spot)| spot.key.to_owned()).collect())
+}
+
+/// The place of the table `[workload.NAME]`, if the file has it.
+pub fn spot<'a, 'i>(file: &Fields<'a, 'i>, name: &str) -> Result<Option<Spot<'a, 'i>>, PlanError> {
+    Ok(all_tables(file)?.and_then(|tables| tables.spot(name)))
+}
+
+fn all_tables<'a, 'i>(file: &Fields<'a, 'i>) -> Result<Option<Fields<'a, 'i>>, PlanError> {
+    file.spot("workload").map(|spot| spot.fields("the table of workloads")).transpose()
 }
 
 /// Returns the keys with which the table of a workload says what the system guarantees.

@@ -3,6 +3,8 @@
 //! An SDK sends each message as a line of JSON: through a library, or else to a file that a variable names. All ways
 //! end in the notes of the machine.
 
+mod json;
+
 use std::{
     collections::BTreeMap,
     fs::{self, Permissions},
@@ -110,7 +112,7 @@ impl Assertions {
     ) -> Result<(), Stop> {
         self.bytes += line.len();
         logs.check_space(core, host, self.bytes)?;
-        let repaired = super::lenient::quote_non_finite(line);
+        let repaired = json::quote_non_finite(line);
         // A shell script may send any number of messages in one line.
         for message in serde_json::Deserializer::from_str(&repaired).into_iter::<BTreeMap<String, Value>>() {
             let message = message.map_err(|error| unreadable(core, host, line, &error))?;

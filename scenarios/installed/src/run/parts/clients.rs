@@ -1,5 +1,5 @@
 //! The programs of all workloads: their starts, their [orders](crate::client::orders), their exits, and the counts of
-//! their operations. `keys` and `workers` say what the orders and the lines mean.
+//! their operations. Each workload says what the orders and the lines mean.
 
 use std::{
     collections::BTreeMap,
@@ -8,7 +8,7 @@ use std::{
     process::ExitStatus,
 };
 
-use harness::plan::Nanos;
+use harness::{event::Text, plan::Nanos};
 use machine::{
     Program,
     cluster::{HostId, ProgramId},
@@ -21,11 +21,10 @@ use super::{
 };
 use crate::{
     client::orders::{self, Notice, Order, Request, Start},
-    facts::{self, Answer},
-    last_words::{LastWords, shown},
-    run::core::{Core, Reply, Stop, fail},
+    facts::{Answer, Fact},
+    last_words::{LastWords, names_a_mistake, shown},
+    run::core::{Core, Doubt, Reply, Stop, fail},
     spec::obligations::Obligation,
-    spec::workloads,
 };
 
 /// The directory of the files with orders.
@@ -33,6 +32,12 @@ const ORDERS: &str = "/machine/orders";
 
 /// The time that a client may take to answer a request of the run itself, such as a final read.
 pub const ANSWER_MAX: Nanos = Nanos::secs(60);
+
+/// The run sees the lines of a client up to a second late, so a client has the orders for this time ahead.
+pub const AHEAD: Nanos = Nanos::millis(1500);
+
+/// A client that is late by this time drops the rest of a round.
+pub const ROUND_MAX: Nanos = Nanos::secs(1);
 
 /// The clients of a run.
 #[derive(Default)]
@@ -45,7 +50,8 @@ pub struct Clients {
 
 /// The program of a client.
 pub struct Client {
-    id: ClientId,
+    /// Whether the client calls the functions of a table, in the form of orders that those have.
+    is_worker: bool,
     host: usize,
     program: ProgramId,
     orders: File,
@@ -68,9 +74,15 @@ enum End {
 
 /// A function of any workload.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Function {
-    Keys(facts::Function),
-    Other(workloads::Function),
+pub struct Function {
+    pub workload: &'static str,
+    /// The position among the functions of the workload. Messages name the first one that fails.
+    pub position: u8,
+    pub name: &'static str,
+    /// Whether a success changes the data.
+    pub is_write: bool,
+    /// Whether a refusal is a valid answer, as for a `cas` that finds another value.
+    pub may_refuse: bool,
 }
 
 /// The operations of one function.
@@ -87,24 +99,19 @@ pub struct Counts {
 }
 
 impl Function {
-    /// Whether a call of this function with this answer shows that the function works. That includes a `cas` that finds
-    /// another value, and a transfer that finds too little money.
+    /// Whether a call of this function with this answer shows that the function works.
     pub fn has_worked(self, answer: Answer) -> bool {
-        let may_fail = matches!(self, Self::Keys(facts::Function::Cas) | Self::Other(workloads::Function::Transfer));
-        answer == Answer::Ok || answer == Answer::Fail && may_fail
-    }
-
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Keys(function) => function.as_str(),
-            Self::Other(function) => function.as_str(),
-        }
+        answer == Answer::Ok || answer == Answer::Fail && self.may_refuse
     }
 }
 
 impl Client {
     pub fn host(&self) -> usize {
         self.host
+    }
+
+    pub fn is_worker(&self) -> bool {
+        self.is_worker
     }
 
     /// Whether the client has imported the module for Python.
@@ -141,7 +148,7 @@ impl Client {
     /// Says why the client does not work.
     pub fn trouble(&self) -> String {
         // Fingerprints have these words.
-        let it = if matches!(self.id, ClientId::Keys(_)) { "the client" } else { "the program" };
+        let it = if self.is_worker { "the program" } else { "the client" };
         let end = match self.end {
             None => format!("{it} does not answer"),
             Some(End::Exited(status)) => format!("{it} ended with {status}"),
@@ -170,29 +177,35 @@ impl Clients {
         self.all.get_mut(&id).expect("the client was started")
     }
 
-    /// Starts a program with a file of orders. `workload` is the name of the one that it serves, unless that is keys.
+    /// Starts a program with a file of orders. A worker gets the name of the `table` whose functions it calls.
     pub fn start(
         &mut self,
         core: &mut Core<'_>,
         programs: &mut Programs,
         (id, host): (ClientId, usize),
         mut program: Program,
-        workload: Option<&str>,
+        table: Option<&str>,
     ) -> Result<(), Stop> {
-        let path = match id {
-            ClientId::Keys(position) => format!("{ORDERS}/{position}"),
-            ClientId::Worker(position) => format!("{ORDERS}/worker-{position}"),
-        };
+        let is_worker = table.is_some();
+        let path = format!("{ORDERS}/{}{}", if is_worker { "worker-" } else { "" }, id.position);
         let orders = fs::create_dir_all(ORDERS).and_then(|()| File::create(&path));
         let orders = orders.or_else(|error| fail("files", format!("cannot create {path}: {error}")))?;
         program.environment.push((orders::VARIABLE.to_owned(), path));
-        program.environment.extend(workload.map(|name| (orders::WORKLOAD.to_owned(), name.to_owned())));
+        program.environment.extend(table.map(|name| (orders::WORKLOAD.to_owned(), name.to_owned())));
         let program = programs.run(core, host, Owner::Client(id), &program)?;
-        let (has_imported, takes_orders, unfinished, replies, words, end) = Default::default();
-        self.all.insert(
-            id,
-            Client { id, host, program, orders, has_imported, takes_orders, unfinished, replies, words, end },
-        );
+        let client = Client {
+            is_worker,
+            host,
+            program,
+            orders,
+            has_imported: false,
+            takes_orders: false,
+            unfinished: 0,
+            replies: Vec::new(),
+            words: LastWords::default(),
+            end: None,
+        };
+        self.all.insert(id, client);
         Ok(())
     }
 
@@ -210,10 +223,8 @@ impl Clients {
     /// Gives a client requests of the run itself, such as final reads. The order has no pause and no deadline.
     pub fn ask(&mut self, id: ClientId, requests: Vec<Request>) -> Result<(), Stop> {
         self.own(id).replies.clear();
-        let (start, until) = match id {
-            ClientId::Keys(_) => (Start::Pause(0.0), None),
-            ClientId::Worker(_) => (Start::At(0.0), Some(f64::MAX)),
-        };
+        let (start, until) =
+            if self.get(id).is_worker { (Start::At(0.0), Some(f64::MAX)) } else { (Start::Pause(0.0), None) };
         self.order(id, Some(&Order { start, until, requests }))
     }
 
@@ -271,14 +282,6 @@ impl Clients {
         &self.counts
     }
 
-    /// The counts of each function on keys that has begun.
-    pub fn counts_of_keys(&self) -> impl Iterator<Item = (facts::Function, &Counts)> {
-        self.counts.iter().filter_map(|(function, counts)| match function {
-            Function::Keys(function) => Some((*function, counts)),
-            Function::Other(_) => None,
-        })
-    }
-
     /// Whether a client has ever exchanged bytes with a node. The run's own questions do not count.
     pub fn has_talked(&mut self, core: &Core<'_>) -> bool {
         self.has_talked = self.has_talked || core.machines.nodes().any(|node| has_asked(core, node));
@@ -290,4 +293,14 @@ impl Clients {
 pub fn has_asked(core: &Core<'_>, node: usize) -> bool {
     (core.machines.client(0)..core.machines.operator())
         .any(|host| core.cluster.wire.have_talked(host as HostId, node as HostId))
+}
+
+/// Records the verdict of a client, or of `verify`. An objection that looks like a mistake of the set-up, such as a
+/// syntax error, needs a control.
+pub fn judged(core: &mut Core<'_>, host: usize, objection: String) -> Result<(), Stop> {
+    core.fact(host, Fact::Judged { objection: Text::from(&objection[..]) });
+    match names_a_mistake(&objection) && core.recorder.has_violation() {
+        true => Err(Stop::Doubted(Doubt { table: None, mistake: objection })),
+        false => Ok(()),
+    }
 }

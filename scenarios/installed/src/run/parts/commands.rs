@@ -5,18 +5,13 @@ use std::path::Path;
 use harness::plan::Nanos;
 use machine::{DISK, HERE, Program, Workspace, kernel::full::DESCRIPTORS};
 
-use super::bursts::Bursts;
 use crate::{
-    client::{
-        Commands, Job,
-        orders::{Kind, Order},
-    },
+    client::{Commands, Job, orders::Order},
     spec::{
         SystemFile, knobs,
         machines::Machines,
         settings::{Login, Variables},
         test::PROJECT,
-        workloads,
     },
 };
 
@@ -87,55 +82,14 @@ pub fn of_test(machines: &Machines<'_>, directory: &Path, text: &str) -> Program
     Program { environment: all, ..Program::shell(&line, "") }
 }
 
-/// The program that makes the operations on keys of a client.
-pub fn operations(machines: &Machines<'_>, number: usize) -> Program {
-    match &machines.system.client.command {
-        Some(command) => of_client(machines, command, number),
-        None => with_commands(machines, number, Vec::new()),
-    }
-}
-
-/// The program that makes the operations on keys of a client on the real kernel, where no run gives orders.
-pub fn operations_without_a_run(machines: &Machines<'_>, number: usize) -> Program {
-    if machines.system.client.command.is_some() {
-        return operations(machines, number);
-    }
-    let kinds: Vec<Kind> = commands(machines).into_iter().map(|(kind, _)| kind).collect();
-    with_commands(machines, number, Bursts::new(machines.plan).whole(machines, number, &kinds))
-}
-
-/// The client that runs the commands `write`, `read`, `remove` and `cas`.
-pub fn with_commands(machines: &Machines<'_>, number: usize, orders: Vec<Order>) -> Program {
-    own_client(machines, number, Commands::Keys(commands(machines)), Some(orders))
-}
-
-/// The program of the worker with this number.
-pub fn worker(machines: &Machines<'_>, table: &workloads::Table, number: usize) -> Program {
-    match &table.command {
-        Some(command) => of_client(machines, command, number),
-        None => own_client(machines, number, Commands::Workload(table.commands.clone()), None),
-    }
-}
-
-fn own_client(machines: &Machines<'_>, number: usize, commands: Commands, orders: Option<Vec<Order>>) -> Program {
+/// The client that Reenact brings, which runs these commands.
+pub fn own_client(machines: &Machines<'_>, number: usize, commands: Commands, orders: Option<Vec<Order>>) -> Program {
     let job = Job { commands, timeout: machines.system.client.timeout.duration(), orders };
     let mut program = Program::own(serde_json::to_string(&job).expect("a job is plain data"));
     // A run must be the same with and without the cache.
     program.environment.retain(|(name, _)| name != harness::cli::cache::SIZE);
     program.environment.extend(client_variables(machines, number));
     program
-}
-
-fn commands(machines: &Machines<'_>) -> Vec<(Kind, String)> {
-    let system = machines.system;
-    let client = &system.client;
-    let all = [
-        (Kind::Write, &client.write),
-        (Kind::Read, &client.read),
-        (Kind::Remove, &client.remove),
-        (Kind::Cas, &system.client.cas),
-    ];
-    all.into_iter().filter_map(|(kind, command)| Some((kind, command.clone()?))).collect()
 }
 
 fn client_variables(machines: &Machines<'_>, number: usize) -> Variables {

@@ -17,7 +17,7 @@ impl Delays {
     /// Prepares the delays of a run. Call it before the first program starts. In a system, only the threads of nodes
     /// are disturbed.
     pub fn new(core: &mut Core<'_>) -> Self {
-        if core.system.lone_test().is_none() {
+        if core.system.has_servers() {
             core.cluster.disturb_only(core.system.nodes.len(), core.plan.knobs.get(knobs::SWITCHES));
         }
         Self::default()

@@ -24,20 +24,19 @@ use crate::{
 pub enum Owner {
     /// A node.
     Server(usize),
+    /// A client that may take orders.
     Client(ClientId),
-    /// The test template.
-    Template,
-    /// The table `test`.
-    Test,
+    /// Another program of the workload with this name.
+    Workload(&'static str),
     /// The harness, which waits for the result.
     Harness,
 }
 
 /// A client, by its workload and its position in that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum ClientId {
-    Keys(usize),
-    Worker(usize),
+pub struct ClientId {
+    pub workload: &'static str,
+    pub position: usize,
 }
 
 /// All programs.
@@ -139,6 +138,14 @@ impl Programs {
     /// The owner of a program, unless a step has made the run forget it.
     pub fn owner(&self, id: ProgramId) -> Option<Owner> {
         self.started.get(&id).map(|started| started.owner)
+    }
+
+    /// The position of the client whose program this is, among those of its workload.
+    pub fn client(&self, id: ProgramId) -> usize {
+        match self.started[&id].owner {
+            Owner::Client(client) => client.position,
+            _ => unreachable!("the workload starts only clients"),
+        }
     }
 
     pub fn has_ended(&self, id: ProgramId) -> bool {

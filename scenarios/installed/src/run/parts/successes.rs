@@ -75,13 +75,11 @@ impl Successes {
         calls.last_failures = if call.has_worked { 0 } else { calls.last_failures + u64::from(call.is_calm) };
     }
 
-    /// The evidence for each function that was called. `needed_restart` says whether the program of a client has worked
-    /// only after a new start.
-    pub fn evidence(&self, needed_restart: bool) -> impl Iterator<Item = (Obligation, Evidence)> {
-        let evidence = move |Calls { among_faults, calm, healed, .. }: &Calls| {
+    /// The evidence for each function that was called.
+    pub fn evidence(&self) -> impl Iterator<Item = (Obligation, Evidence)> {
+        let evidence = |Calls { among_faults, calm, healed, .. }: &Calls| {
             if among_faults.is_small() {
-                let has_no_excuse =
-                    calm.all >= CALM_MIN && calm.is_small() || needed_restart && among_faults.worked == 0;
+                let has_no_excuse = calm.all >= CALM_MIN && calm.is_small();
                 if has_no_excuse { Against(Why::FailsAfterTrial.into()) } else { Lacking(Why::FewSuccesses.into()) }
             } else if among_faults.worked + healed.worked > 0 {
                 Met

@@ -3,89 +3,66 @@
 use harness::evidence::Row;
 use machine::cluster::HostId;
 
-pub use super::releases::Releases;
 use crate::{
     check::evidence::Evidence::{Against, Lacking, Met},
-    client::orders::Kind,
     run::{
         core::{Core, Phase},
-        parts::{faults::Faults, templates::Template},
+        parts::faults::Faults,
         world::{World, damage},
     },
     spec::{faults, obligations::Sort, steps, terms::Why},
 };
 
+pub use super::releases::Releases;
+
 /// The rows of all obligations, at the end of a run. `is_whole` says whether it has got through all phases.
 pub fn rows(world: &mut World<'_>, releases: &Releases, is_whole: bool) -> Vec<(Row, u64)> {
-    if world.core.phase() >= Phase::Work {
+    // The failure of the set-up says enough.
+    let has_begun = world.core.phase() >= Phase::Work;
+    if has_begun {
         gather(world, releases, is_whole);
-        return world.core.witness.rows().collect();
     }
-    // The failure of the set-up says enough. But other runs must not claim that none drew this workload.
-    let Some(workers) = world.workers.as_ref().filter(|workers| workers.is_in_trial()) else { return Vec::new() };
-    vec![(Row::Against(Sort::Workload.with(&[workers.table().kind.as_str()]), Why::FailsEarly.into()), 1)]
+    let mut rows: Vec<_> = world.workloads().flat_map(|workload| workload.evidence(world, is_whole)).collect();
+    rows.extend(world.core.witness.rows().filter(|_| has_begun));
+    rows
 }
 
 /// Adds the evidence that no event has. `is_whole` says whether the run has got through all phases, because only such a
 /// run shows that an obligation cannot be met.
 fn gather(world: &mut World<'_>, releases: &Releases, is_whole: bool) {
-    let World { core, keys, clients, workers, operator, logs, template, faults: of_run, .. } = world;
-    for kind in [Kind::Write, Kind::Read, Kind::Remove, Kind::Cas].into_iter().filter(|kind| keys.can(*kind)) {
-        core.witness.declare_operation(kind.as_str());
-    }
-    for (function, evidence) in clients.successes().evidence(keys.needed_restart()) {
-        // A failure of the system may have ended the run, and the operations before it.
-        if is_whole || evidence == Met {
-            core.witness.show(function, evidence);
-        }
-    }
-    if let Some(workers) = workers {
-        let is_judged = workers.judge().is_some_and(|judge| judge.judged() > 0);
-        let evidence = if is_judged { Met } else { Lacking(Why::NoResult.into()) };
-        core.witness.show(Sort::Workload.named(workers.table().kind.as_str()), evidence);
-    }
-    let judged = workers.as_ref().map(|workers| workers.table().kind.as_str());
+    let World { core, operator, logs, faults: of_run, .. } = world;
     for (number, admin) in core.system.operator.admins.iter().enumerate() {
         if operator.has_worked(number, admin.moves.len() as u64, None) {
             core.witness.meet(Sort::Admin.named(&admin.name));
-            pair(core, &admin.name, judged);
         }
-    }
-    if of_run.kinds().any(|kind| kind == steps::Kind::Upgrade.as_str()) {
-        pair(core, steps::Kind::Upgrade.as_str(), judged);
     }
     for (node, pattern) in logs.found() {
         core.witness.meet(Sort::Logs.of(pattern, &core.system.nodes[*node].kind));
-    }
-    if is_whole && template.is_some() {
-        core.witness.show(Sort::Template.named(""), Against(Why::NoEndInTime.into()));
     }
     releases.show(core, is_whole);
     kinds_of_faults(core, of_run);
     if is_whole {
         patterns(core);
-        own_test(world);
     }
 }
 
-/// Adds the obligation that a test of the user goes on after a fault, if only that test checks the system.
-fn own_test(World { core, keys, workers, template, faults, .. }: &mut World<'_>) {
-    let has_test = template.as_ref().map_or(core.system.client.has_program(), Template::is_one_test);
-    if has_test && faults.has_faulted() && !keys.has_history() && workers.is_none() {
-        let why = if template.is_some() { Why::DriverEndsEarly } else { Why::TestEndsEarly };
-        core.witness.declare(Sort::Test.named(""));
-        core.witness.show(Sort::Test.named(""), if faults.has_met_test() { Met } else { Against(why.into()) });
+/// Adds the evidence for the functions of the clients of the workload `of`.
+pub fn functions(world: &mut World<'_>, of: &str, is_whole: bool) {
+    let all: Vec<_> = world.clients.successes().evidence().filter(|(it, _)| it.of == of).collect();
+    // A failure of the system may have ended the run, and the operations before it.
+    for (function, evidence) in all.into_iter().filter(|(_, evidence)| is_whole || *evidence == Met) {
+        world.core.witness.show(function, evidence);
     }
 }
 
-/// Declares that an admin table or an upgrade must meet each workload, and meets that obligation for the workload
-/// `judged`. A run has only one workload, so an operation that has passed with it may still destroy the data of
-/// another.
-fn pair(core: &mut Core<'_>, operation: &str, judged: Option<&str>) {
-    for table in &core.system.workload_tables {
-        core.witness.declare(Sort::Pair.of(table.kind.as_str(), operation));
+/// Adds the obligation that a test of the user goes on after a fault, if no history checks the system. `why` is the
+/// reason against it.
+pub fn own_test(world: &mut World<'_>, why: Why) {
+    if world.faults.has_faulted() && !world.statuses().any(|status| status.has_history) {
+        let evidence = if world.faults.has_met_test() { Met } else { Against(why.into()) };
+        world.core.witness.declare(Sort::Test.named(""));
+        world.core.witness.show(Sort::Test.named(""), evidence);
     }
-    judged.into_iter().for_each(|workload| core.witness.meet(Sort::Pair.of(workload, operation)));
 }
 
 fn kinds_of_faults(core: &mut Core<'_>, of_run: &Faults) {

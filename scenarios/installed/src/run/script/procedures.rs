@@ -9,10 +9,8 @@ use harness::{
 use machine::cluster::HostId;
 
 use super::{
-    contents::{dump_from, parse_dump},
     loss::{self, Losses},
     patience::Patience,
-    promises,
     start::{check_ready, prepare},
 };
 use crate::{
@@ -25,7 +23,11 @@ use crate::{
     run::{
         core::{Doubt, Phase, Reply, Stop},
         parts::{disks::Disks, operator::Errand, servers::demand_data},
-        world::{World, targets::role},
+        world::{
+            World,
+            targets::role,
+            workload::{Happening, Stage},
+        },
     },
     spec::{
         operator::{Admin, Command, Do, Move, SAME},
@@ -142,7 +144,7 @@ pub fn carry_out(world: &mut World<'_>, disks: &Disks, errand: Errand) -> Result
     world.operator.set_busy(false);
     let name = Text::from(&world.core.system.operator.admins[errand.admin].name[..]);
     world.core.fact(errand.node, Fact::AdminEnded { name });
-    promises::resume(world)
+    world.play(Stage::Resume)
 }
 
 /// Carries out the table at a position for a node. Returns the losses so far.
@@ -154,7 +156,7 @@ fn procedure(
 ) -> Result<Losses, Stop> {
     let (admin, others) = (&world.core.system.operator.admins[number], world.core.machines.others(node));
     let mut procedure = Procedure { disks, errand, admin, number, node, others, step: 0, is_later, losses, afterwards };
-    world.survival.note_admin(&mut world.core, admin);
+    world.tell(Happening::Admin(admin));
     for step in &admin.moves {
         procedure.step += 1;
         if !admin.is_command {
@@ -186,19 +188,19 @@ fn make(world: &mut World<'_>, procedure: &mut Procedure<'_>, step: &Move) -> Re
     if matches!(step.action, Do::Start(_) | Do::Restart(_)) {
         procedure.losses.emptied.retain(|node| !nodes.contains(node));
     }
-    let is_stop = matches!(step.action, Do::Stop | Do::Kill) && world.workers.is_some();
+    let is_stop = matches!(step.action, Do::Stop | Do::Kill);
     let left = is_stop.then(|| procedure.later_survivors(world, &nodes)).flatten();
     if left.is_some() {
-        // After a failover, the workers would see the loss before its excuse.
-        promises::stop(world);
+        // After a failover, clients would see the loss before its excuse.
+        world.play(Stage::Interrupt)?;
     }
     act(world, procedure, step, nodes)?;
     // The failover itself must not destroy what the survivor has now.
     if let Some(survivor) =
         left.and_then(|left| procedure.survivor(&left)).filter(|_| procedure.losses.remembered.is_none())
     {
-        let read = loss::read_workload(world, &procedure.admin.name, &[survivor])?;
-        procedure.losses.early.extend(read.map(|read| (survivor, read)));
+        let reads = loss::read(world, &procedure.admin.name, &[survivor])?;
+        procedure.losses.early.extend(reads.into_iter().map(|read| (survivor, read)));
     }
     Ok(())
 }
@@ -233,7 +235,7 @@ fn act(world: &mut World<'_>, procedure: &mut Procedure<'_>, step: &Move, nodes:
         }
         Do::Remember => {
             let keys = keys_of(world, procedure, &nodes)?;
-            let reads = loss::read_workload(world, &procedure.admin.name, &nodes)?.into_iter().collect();
+            let reads = loss::read(world, &procedure.admin.name, &nodes)?;
             procedure.losses.has_whole_backup = world.core.machines.holders().iter().all(|node| nodes.contains(node));
             procedure.losses.remembered = Some(Kept { keys, reads, adds_keys: false });
             Ok(())
@@ -399,7 +401,7 @@ fn wipe(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
     world.core.cluster.wipe(node as HostId)?;
     world.logs.reopen_files(&world.core, node);
     world.core.excuse(Cause::EmptyDisk, &[node]);
-    world.survival.note_empty_disk(node);
+    world.tell(Happening::EmptyDisk(node));
     world.core.happened(node, SimulatorEvent::DiskWiped {});
     Ok(())
 }
@@ -421,13 +423,13 @@ fn allow_loss(
         (None, None) => (Kept::default(), None),
         (None, Some(survivor)) => {
             let mut kept = Kept { keys: keys_of(world, procedure, &[*survivor])?, ..Kept::default() };
-            if loss::readable(world).is_some() && procedure.survivor(&left).is_some() {
+            if world.data().any(|data| data.has_reads(world)) && procedure.survivor(&left).is_some() {
                 // Unlike `dump`, a read of the survivor may get its answer from the others.
-                promises::stop(world);
-                // The clients of keys must not see a failover before its excuse.
+                world.play(Stage::Interrupt)?;
+                // The other clients must not see a failover before its excuse.
                 world.hold_clients(true);
                 lost.iter().for_each(|node| hold_down(world, *node));
-                kept.reads.extend(loss::read_workload(world, &procedure.admin.name, &[*survivor])?);
+                kept.reads.extend(loss::read(world, &procedure.admin.name, &[*survivor])?);
                 world.hold_clients(false);
             }
             (kept, Some(*survivor))
@@ -437,15 +439,12 @@ fn allow_loss(
     procedure.losses.excuse(world, (&procedure.admin.name, procedure.node), kept, survivor)
 }
 
-/// All keys that these nodes have, if the system file has `dump`.
+/// All keys that these nodes have, if a workload can dump them.
 fn keys_of(world: &mut World<'_>, procedure: &Procedure<'_>, nodes: &[usize]) -> Result<Option<Entries>, Stop> {
-    if world.core.system.client.dump.is_none() {
-        return Ok(None);
-    }
+    let Some(data) = world.data().find(|data| data.has_dump(world)) else { return Ok(None) };
     let mut keys = ledger::Contents::new();
     for node in nodes {
-        let output = insist(world, procedure, *node, |world| dump_from(world, world.core.machines.operator(), *node))?;
-        keys.extend(parse_dump(world, &output)?);
+        keys.extend(insist(world, procedure, *node, |world| data.dump(world, *node))?);
     }
     Ok(Some(ledger::entries(&keys)))
 }

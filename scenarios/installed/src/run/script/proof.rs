@@ -2,40 +2,30 @@
 
 use harness::{run::Failure, verdict::Class};
 
-use super::{
-    survival,
-    workload::{self, Workload, each},
-};
 use crate::{
-    facts::Function,
     run::{
-        core::{Stop, fail},
-        parts::successes::{CALM_MIN, CALM_SHARE},
-        world::World,
+        core::Stop,
+        parts::{
+            clients::Counts,
+            successes::{CALM_MIN, CALM_SHARE},
+        },
+        world::{World, workload::Stage},
     },
     spec::terms::Gap,
 };
 
 /// Ends a run that has tested too little.
-pub fn demand_proof(world: &mut World<'_>, of_workload: Option<Failure>) -> Result<(), Stop> {
-    if world.core.system.lone_test().is_some() {
+pub fn demand_proof(world: &mut World<'_>) -> Result<(), Stop> {
+    if !world.core.system.has_servers() {
         return Ok(());
     }
     world.logs.demand_files(&world.core)?;
     world.entries.demand_functions(&mut world.core)?;
-    survival::demand_proof(world)?;
-    let has_client = world.core.system.client.count > 0 && !world.core.system.has_only_operations();
-    if has_client && !world.clients.has_talked(&world.core) {
-        let words = world.keys.reason(&world.clients);
-        let words = words.map(|words| format!("; it printed `{}`", crate::last_words::shown(&words)));
-        let problem = "the client never talked to a machine, so the run proves nothing";
-        return fail("client-works", format!("{problem}{}", words.unwrap_or_default()));
-    }
-    each(world, Workload::demand_proof)?;
-    of_workload.map_or(Ok(()), |failure| Err(Stop::Failed(failure)))?;
+    world.play(Stage::Proof)?;
     for (function, counts) in world.clients.counts() {
         if counts.calm >= CALM_MIN && counts.calm_succeeded * CALM_SHARE < counts.calm {
-            let (succeeded, all, function) = (counts.calm_succeeded, counts.calm, function.as_str());
+            let Counts { calm: all, calm_succeeded: succeeded, .. } = counts;
+            let function = function.name;
             let error = counts.error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
             return unarmed(format!("while no fault lasted, only {succeeded} of {all} {function}s succeeded{error}"));
         }
@@ -49,22 +39,15 @@ pub fn unarmed(detail: String) -> Result<(), Stop> {
     Err(Stop::Failed(Failure { class: Class::Unarmed, check: "operations-succeed", detail }))
 }
 
-/// Whether a write of a key has succeeded.
-pub fn has_writes(world: &World<'_>) -> bool {
-    world.clients.counts_of_keys().any(|(function, counts)| function != Function::Read && counts.succeeded > 0)
-}
-
 /// Notes the guarantees that this system file gives no way to check.
 fn note_gaps(world: &mut World<'_>) {
     let alarms = &world.core.system.alarms;
-    let has_states = !world.core.system.operator.states.is_empty();
-    let gaps = [
-        (world.core.system.client.count == 0 && world.template.is_none() && !has_states, Gap::NoClient),
-        (world.workers.is_none() && !world.core.system.workload_tables.is_empty(), Gap::OnlyKeys),
-        (world.core.plan.steps.is_empty(), Gap::NoFaults),
-    ];
-    let of_workloads: Vec<_> = workload::all(world).iter().flat_map(|workload| workload.gaps(world)).collect();
-    gaps.into_iter().chain(of_workloads).filter(|(applies, _)| *applies).for_each(|(_, gap)| world.core.gap(gap));
+    if !world.statuses().any(|status| status.has_checks) {
+        world.core.gap(Gap::NoClient);
+    }
+    if world.core.plan.steps.is_empty() {
+        world.core.gap(Gap::NoFaults);
+    }
     // The last calls have covered the functions of clients that take orders.
     for function in world.clients.successes().stuck() {
         world.core.gap(Gap::AfterFaults.with(&[&function.name]));

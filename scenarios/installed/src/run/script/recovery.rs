@@ -2,64 +2,48 @@
 
 use harness::{
     event::{SimulatorEvent, Text},
-    run::Failure,
     verdict,
 };
 
-use super::{
-    Props,
-    comeback::await_programs,
-    contents::dump,
-    invariants::ask_at_rest,
-    start::check_ready,
-    survival, templates, test,
-    work::repeat_commands,
-    workload::{self, Workload, each},
-};
+use super::{comeback::await_programs, invariants::ask_at_rest, start::check_ready, work::repeat_commands};
 use crate::{
     facts::{Fact, excuse::Excused},
     last_words::{cause, clauses, files},
     run::{
         core::{Reply, Stop},
-        parts::{
-            clients::{ANSWER_MAX, has_asked},
-            commands::of_client,
-            keys::judged,
-            missing,
-        },
-        world::World,
+        parts::{disks::Disks, missing},
+        world::{World, workload::Stage},
     },
-    spec::{obligations::Sort, terms::Gap},
+    spec::terms::Gap,
 };
 
-/// Lets the checkers see whether the system has recovered. Returns the failure if the workload proves too little.
-pub fn recover(world: &mut World<'_>, props: Props<'_>) -> Result<Option<Failure>, Stop> {
+/// Lets the checkers see whether the system has recovered.
+pub fn recover(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
     // A task kills each program that takes too long.
     world.go_on(u64::MAX, &|world| !world.servers.is_any_stopping())?;
     lose_damaged(world, works)?;
-    survival::end(world)?;
-    each(world, Workload::end_work)?;
+    world.play(Stage::Healed)?;
     await_programs(world)?;
-    each(world, Workload::await_clients)?;
+    world.play(Stage::Ready)?;
     world.clients.has_talked(&world.core);
-    each(world, Workload::look)?;
+    world.play(Stage::Look)?;
     // A command that succeeds only now may also destroy data only now.
-    if repeat_commands(world, props.disks)? {
-        each(world, Workload::look)?;
+    if repeat_commands(world, disks)? {
+        world.play(Stage::Look)?;
     }
-    let mut failure = None;
-    for workload in workload::all(world) {
-        failure = failure.or(workload.final_reads(world)?);
-    }
-    each(world, Workload::finish)?;
+    world.play(Stage::FinalReads)?;
+    world.play(Stage::Finish)?;
     ask_at_rest(world)?;
-    survival::look_at_rest(world)?;
-    verify(world)?;
-    test::run_after_faults(world, props)?;
-    templates::end(world)?;
+    world.play(Stage::AtRest)?;
     world.end_all_lines()?;
     world.core.happened(0, SimulatorEvent::AtRest {});
-    Ok(failure)
+    if !world.core.recorder.has_violation() {
+        world.clients.has_talked(&world.core);
+        world.play(Stage::LastCalls)?;
+        // The bytes of the run's own questions do not count as talk.
+        world.core.cluster.wire.forget_contacts();
+    }
+    Ok(())
 }
 
 /// Takes the damaged machines out of the system that do not pass `probe` in time.
@@ -77,12 +61,12 @@ pub fn lose_damaged(
 
 /// Whether a damaged node is ready and gives its data, unless it is lost already.
 fn works(world: &mut World<'_>, node: usize) -> Result<Reply<()>, Stop> {
-    let reply = match check_ready(world, node)? {
-        Ok(()) if world.core.system.client.dump.is_some() && !world.core.machines.is_absent(node) => {
-            dump(world, node)?.map(drop)
+    let mut reply = check_ready(world, node)?;
+    for data in world.data() {
+        if reply.is_ok() && !world.core.machines.is_absent(node) {
+            reply = data.probe(world, node)?;
         }
-        reply => reply,
-    };
+    }
     Ok(if world.core.machines.is_absent(node) { Ok(()) } else { reply })
 }
 
@@ -107,16 +91,4 @@ pub fn silent<T>(world: &mut World<'_>, node: usize, why: String, words: &str) -
     let why = if verdict::cause(&explained) == verdict::cause(&why) { explained } else { why };
     world.core.fact(node, Fact::Silent { why: Text::from(why), site });
     Err(Stop::Violated)
-}
-
-/// Runs the command `verify`, and records its verdict.
-fn verify(world: &mut World<'_>) -> Result<(), Stop> {
-    let Some(verify) = &world.core.system.client.verify else { return Ok(()) };
-    let program = of_client(&world.core.machines, verify, 0);
-    let verdict = world.ask(world.core.machines.client(0), &program, ANSWER_MAX)?;
-    let objection = verdict.err().map(|why| format!("`verify` fails: {why}")).unwrap_or_default();
-    world.core.witness.meet(Sort::Verify.named(""));
-    world.faults.note_test(world.core.machines.nodes().any(|node| has_asked(&world.core, node)));
-    let host = world.core.machines.client(0);
-    judged(&mut world.core, host, objection)
 }

@@ -2,7 +2,6 @@
 
 use harness::plan::Nanos;
 
-use super::states::has_clients;
 use crate::{
     facts::excuse::Cause,
     run::{core::Task, world::World},
@@ -20,7 +19,7 @@ pub fn finale(time: Nanos) -> Nanos {
 
 /// Whether the steps of the plan have all operations of the run, so that it ends when they are done.
 pub fn is_led_by_operations(world: &World<'_>) -> bool {
-    !has_clients(world) && world.core.plan.steps.iter().any(|step| !step.action.operations().is_empty())
+    !world.has_clients() && world.core.plan.steps.iter().any(|step| !step.action.operations().is_empty())
 }
 
 /// Brings the end forward if only the end is left. Returns the time of the next look.

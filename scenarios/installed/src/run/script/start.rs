@@ -16,7 +16,7 @@ use crate::{
             programs::Owner,
             servers::QUIET_START,
         },
-        world::World,
+        world::{World, targets::role},
     },
     spec::container::State,
 };
@@ -267,4 +267,14 @@ pub fn check_ready(world: &mut World<'_>, node: usize) -> Result<Reply<()>, Stop
     };
     let reply = world.ask(node, &world.servers.command(&world.core, node, ready), ANSWER_MAX)?;
     Ok(reply.map(drop).map_err(|why| format!("`{}` fails: {why}", shown(ready))))
+}
+
+/// Each role must have a machine before the first fault. Otherwise, steps that name it would test nothing.
+pub fn try_roles(world: &mut World<'_>) -> Result<(), Stop> {
+    for (name, _) in &world.core.system.operator.roles {
+        if let Err(why) = world.persist(|world, _| role(world, name))? {
+            return fail("role-works", format!("although no fault occurred, {why}"));
+        }
+    }
+    Ok(())
 }

@@ -3,21 +3,20 @@
 //! The run has kept all operations of its disks and its clients. For each chosen time, all machines get the disks that
 //! a power loss then might have left. They must start, and have each key that was acknowledged until then.
 //!
-//! Clocks and clients are not turned back, so a state that fails here is only a suspect. `run/sweeps` decides.
+//! Clocks and clients are not turned back, so a state that fails here is only a suspect. `run/controls/sweeps` decides.
 
 use harness::plan::Nanos;
 use machine::{cluster::HostId, disk::DiskModel};
 
-use super::{
-    contents::{Asker, Found, Question, Readings},
-    start::check_ready,
-};
+use super::start::check_ready;
 use crate::{
-    client::orders::Kind,
     run::{
         core::{Stop, Task},
         parts::sweep::{Kept, Moment},
-        world::World,
+        world::{
+            World,
+            data::{Agreement, Comparisons, Occasion},
+        },
     },
     spec::terms::Gap,
 };
@@ -77,19 +76,18 @@ fn passes(world: &mut World<'_>, kept: &Kept, at_ns: u64, draw: u64) -> Result<b
 /// Whether all machines get ready in time, and return the keys of the ledger.
 fn recovers(world: &mut World<'_>) -> Result<bool, Stop> {
     let (until_ns, mut pause) = (world.core.after(world.core.system.limits.recovery), LOOKS[0]);
-    let mut data = question(world).map(|question| (Readings::new(&question, world.core.machines.holders()), question));
+    let mut data = Comparisons::begin(world, Occasion::Sweep);
     while world.core.now_ns() < until_ns {
         world.pause(pause)?;
         pause = LOOKS[1].min(Nanos(2 * pause.0));
         if !are_ready(world)? {
             continue;
         }
-        let Some((readings, question)) = &mut data else { return Ok(true) };
-        if readings.ask(world, question, Asker::Client { is_late: true })?.is_ok() {
-            match readings.compare(world, question).1 {
-                Found::Right => return Ok(true),
-                Found::Wrong(_) => return Ok(false),
-                Found::Lagging => {}
+        if data.ask(world)? {
+            match data.compare(world)? {
+                Agreement::Right => return Ok(true),
+                Agreement::Wrong => return Ok(false),
+                Agreement::Lagging => {}
             }
         }
     }
@@ -103,15 +101,4 @@ fn are_ready(world: &mut World<'_>) -> Result<bool, Stop> {
         }
     }
     Ok(true)
-}
-
-/// The question for the keys, if the run has any.
-fn question(world: &World<'_>) -> Option<Question> {
-    let keys = || world.core.recorder.with_state(|ledger| ledger.keys().into_iter().map(str::to_owned).collect());
-    let client = &world.core.system.client;
-    match client.dump {
-        _ if !world.keys.has_history() => None,
-        Some(_) => Some(Question::Dump),
-        None => (world.keys.can(Kind::Read) || client.read.is_some()).then(|| Question::Read(keys())),
-    }
 }

@@ -7,18 +7,21 @@ use harness::{
 use machine::cluster::HostId;
 
 use super::{
-    interludes,
     procedures::carry_out,
     rest::{is_led_by_operations, skip_idle_time},
-    survival,
-    workload::{Workload, each},
+    waits,
 };
 use crate::{
     facts::Fact,
     run::{
         core::{Core, Phase, Reply, Stop, Task},
         parts::{delays, disks::Disks, operator::Errand},
-        world::{World, steps::begin_step, targets::target},
+        world::{
+            World,
+            steps::begin_step,
+            targets::target,
+            workload::{Happening, Stage},
+        },
     },
     spec::{
         knobs,
@@ -58,11 +61,16 @@ pub fn begin(world: &mut World<'_>, halt: Option<Nanos>) -> Result<(), Stop> {
     for (number, invariant) in core.system.operator.invariants.iter().enumerate() {
         core.at(invariant.every, Task::Ask(number));
     }
-    if world.template.is_some() {
-        core.at(Nanos::ZERO, Task::Drive);
-    }
     halt.into_iter().for_each(|at| core.at(at, Task::Halt));
-    each(world, Workload::begin_work)
+    world.play(Stage::Work)
+}
+
+/// Begins the only phase of a file without servers.
+pub fn begin_alone(core: &mut Core<'_>, halt: Option<Nanos>) {
+    core.enter(Phase::Work);
+    core.cluster.set_sync_time(core.plan.knobs.get(knobs::SYNC_TIME).0);
+    delays::begin(core);
+    halt.into_iter().for_each(|at| core.at(at, Task::Halt));
 }
 
 /// Lets the time of operations and faults pass, and carries out the admin steps meanwhile.
@@ -84,11 +92,13 @@ fn wait_for_commands(world: &mut World<'_>) -> Result<(), Stop> {
 }
 
 fn operate(world: &mut World<'_>, disks: &Disks, position: usize) -> Result<(), Stop> {
-    if world.core.plan.steps[position].action.sort().is_of_state() {
-        return survival::carry_out(world, position);
+    for workload in world.workloads() {
+        if workload.carry_out(world, position)? {
+            return Ok(());
+        }
     }
     let Action::Admin { name, node } = &world.core.plan.steps[position].action else {
-        return interludes::carry_out(world, position, &|world, position| operate(world, disks, position));
+        return waits::carry_out(world, position, &|world, position| operate(world, disks, position));
     };
     let tables = &world.core.system.operator;
     let number = tables.admins.iter().position(|admin| admin.name == *name).expect("the parser knows the name");
@@ -119,7 +129,7 @@ fn operate(world: &mut World<'_>, disks: &Disks, position: usize) -> Result<(), 
                 world.hold_clients(true);
                 world.core.at(quiet, Task::Resume);
             }
-            world.survival.note_admin(&mut world.core, admin);
+            world.tell(Happening::Admin(admin));
             let program = world.start_command(command, node)?;
             world.operator.watch(errand, program, until_ns);
             Ok(())

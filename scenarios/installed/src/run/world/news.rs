@@ -13,7 +13,10 @@ use machine::{
     wire::Carried,
 };
 
-use super::World;
+use super::{
+    World,
+    workload::{Happening, Printed},
+};
 use crate::{
     facts::{FILE_WRITTEN, Fact, MESSAGE_RECEIVED, MESSAGE_SENT},
     run::{
@@ -133,7 +136,7 @@ fn take_events(world: &mut World<'_>) -> Result<(), Stop> {
             Happened::Printed(text) => printed(world, program, 0, &text, at_ns)?,
             Happened::Complained(text) => printed(world, program, 1, &text, at_ns)?,
             Happened::Missed(call) if world.programs.misses(&call) => {
-                world.test.misses(world.programs.place(program).1, &call);
+                world.tell(Happening::MissingCall { host: world.programs.place(program).1, call: &call });
                 let line = format!("(the simulated machine does not know the call `{call}`)");
                 world.logs.line(&mut world.core, world.programs.place(program).1, &line, at_ns)?;
             }
@@ -160,23 +163,14 @@ fn ended(world: &mut World<'_>, program: ProgramId, status: ExitStatus) -> Resul
     end_lines(world, program)?;
     world.programs.ended(program, status);
     match world.programs.place(program).0 {
-        Owner::Harness | Owner::Test => Ok(()),
+        Owner::Harness => Ok(()),
         Owner::Server(node) => {
             let (servers, mut around) = world.for_servers();
             servers.ended(&mut around, node, program, status)
         }
-        Owner::Template => {
-            let (template, mut around) = world.for_template();
-            template.map_or(Ok(()), |template| template.ended(&mut around, program, status))
-        }
         Owner::Client(id) if !world.clients.ended(id, status) => Ok(()),
-        Owner::Client(ClientId::Keys(client)) => {
-            world.faults.note_test(world.faults.have_clients_talked(&world.core));
-            world.keys.ended(&mut world.core, &mut world.clients, client, status)
-        }
-        Owner::Client(ClientId::Worker(worker)) => {
-            let (workers, mut around) = world.for_workers();
-            workers.ended(&mut around, worker, status)
+        Owner::Client(ClientId { workload, .. }) | Owner::Workload(workload) => {
+            world.workload(workload).ended(world, program, status)
         }
     }
 }
@@ -191,20 +185,8 @@ fn printed(world: &mut World<'_>, program: ProgramId, stream: usize, text: &str,
     let is_calm = matches!(owner, Owner::Client(_)) && world.is_calm();
     for line in lines.split('\n').map(|line| line.trim_end_matches('\r')) {
         let is_taken = match owner {
-            Owner::Client(ClientId::Keys(client)) => {
-                world.keys.printed(&mut world.core, &mut world.clients, client, (line, at_ns), is_calm)?
-            }
-            Owner::Client(ClientId::Worker(worker)) => {
-                let (workers, mut around) = world.for_workers();
-                workers.printed(&mut around, worker, (line, at_ns), is_calm)?
-            }
-            Owner::Template => {
-                world.template.iter_mut().for_each(|template| template.printed(program, line, at_ns));
-                false
-            }
-            Owner::Test => {
-                world.test.printed(line);
-                false
+            Owner::Client(ClientId { workload, .. }) | Owner::Workload(workload) => {
+                world.workload(workload).printed(world, &Printed { program, line, at_ns, is_calm })?
             }
             Owner::Server(_) | Owner::Harness => false,
         };

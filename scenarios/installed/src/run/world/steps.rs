@@ -10,8 +10,7 @@ use machine::{
     kernel::fault::{Effect, Fault},
 };
 
-use super::{World, damage::damage, targets::target};
-use crate::spec::terms::Gap;
+use super::{World, damage::damage, targets::target, workload::Happening};
 use crate::{
     facts::Fact,
     run::{
@@ -60,7 +59,7 @@ pub fn step(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
     };
     if done.is_ok() && !action.sort().is_passive() {
         world.faults.note_fault(&mut world.core, action.kind());
-        world.faults.note_test(world.template.as_ref().is_some_and(|template| !template.is_over()));
+        world.tell(Happening::Fault);
     }
     let only_waits = action.sort() == Kind::Mark && !matches!(world.core.plan.steps[position].when, When::On(_));
     if only_waits || matches!(action, Action::Count { .. } | Action::Ask { .. } | Action::Await {}) {
@@ -94,12 +93,13 @@ fn end_wait(core: &mut Core<'_>, position: usize) -> Option<usize> {
 }
 
 /// Notes that a step begins.
-pub fn begin_step(World { core, faults, keys, clients, .. }: &mut World<'_>, position: usize) {
-    // A client with its own checks may have given its verdict before the first step.
-    if faults.note_step() && keys.have_ended_silently(clients) && core.system.client.verify.is_none() {
-        core.gap(Gap::ClientEndedEarly);
+pub fn begin_step(world: &mut World<'_>, position: usize) {
+    if world.faults.note_step() {
+        world.tell(Happening::FirstStep);
     }
-    let (action, now_ns) = (&core.plan.steps[position].action, core.now_ns());
+    let core = &mut world.core;
+    let action = &core.plan.steps[position].action;
+    let now_ns = core.now_ns();
     core.recorder.step_done(position, action, now_ns);
     core.log(None, || format!("step {}: {}", position + 1, action.kind()));
 }

@@ -171,7 +171,7 @@ fn host(world: &World<'_>, name: &str) -> Result<usize, String> {
 fn start(world: &mut World<'_>, machine: &str, line: &str) -> Result<ProgramId, String> {
     let (host, nodes) = (host(world, machine)?, world.core.system.nodes.len());
     let program = match host.checked_sub(nodes) {
-        _ if let Some(program) = world.test.command(&world.core.machines, host, line) => program,
+        _ if let Some(program) = world.workloads().find_map(|workload| workload.shell(world, host, line)) => program,
         None => world.servers.command(&world.core, host, line),
         Some(client) => {
             // A check may have left the clients standing.

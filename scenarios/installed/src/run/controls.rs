@@ -1,0 +1,15 @@
+//! Control runs: further runs of a plan, or of a variant of it, that answer a question about its own run.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `blame` | decides by a control whether a failing command is a mistake of the system file |
+//! | `symptoms` | decides by a control whether a failure needs the steps that wait for its own message |
+//! | `sweeps` | decides by a control whether a state that has failed in a sweep shows a bug |
+//! | `foresight` | finds by a control the state after an operation that a crash interrupts |
+//! | `always` | finds out why a test fails with every seed |
+
+pub mod always;
+pub mod blame;
+pub mod foresight;
+pub mod sweeps;
+pub mod symptoms;

@@ -1,0 +1,238 @@
+//! The steps in which the operator waits: `check`, `work` and `idle`. The steps after them count from their end.
+//!
+//! A check reports only data that no lag explains. If the machines do not agree, it holds the clients, whose writes
+//! would hide that. The last checks then decide, so a check adds no rule of its own.
+
+use harness::plan::{Nanos, When};
+
+use super::{invariants::hold_now, start::check_ready};
+use crate::{
+    facts::{Fact, excuse::Excused},
+    run::{
+        core::{Core, Phase, Reply, Stop, Task},
+        world::{
+            World,
+            data::{Agreement, Comparisons, Occasion},
+            steps::begin_step,
+            workload::Stage,
+        },
+    },
+    spec::{knobs, steps::Action, terms::Gap},
+};
+
+/// The time between two looks at the clients and the programs.
+const LOOK: Nanos = Nanos::millis(100);
+
+/// The longest pause between two rounds of a check.
+const PAUSE_MAX: Nanos = Nanos::secs(10);
+
+/// A check waits for a machine that starts within this time.
+const DOWN_MAX: Nanos = Nanos::secs(1);
+
+/// The time of the step `work` for a system in which no operation has succeeded.
+const WITHOUT_OPERATIONS: Nanos = Nanos::secs(2);
+
+/// Begins the admin step at a position.
+type Operate<'f> = &'f dyn Fn(&mut World<'_>, usize) -> Result<(), Stop>;
+
+/// Carries out the step at a position.
+pub fn carry_out(world: &mut World<'_>, position: usize, operate: Operate<'_>) -> Result<(), Stop> {
+    begin_step(world, position);
+    let done = match world.core.plan.steps[position].action {
+        Action::Check { lasting } => check(world, lasting)?,
+        Action::Work { writes, lasting } => {
+            world.core.recorder.hide_step(position);
+            work(world, (writes, lasting), operate).map(Ok)?
+        }
+        Action::Idle { lasting } => idle(world, lasting).map(Ok)?,
+        _ => unreachable!("no other step waits for the operator"),
+    };
+    world.core.end_step(position, done.map(|()| None));
+    Ok(())
+}
+
+/// Lets time pass until something holds, a time has come, or the faults end.
+fn wait(world: &mut World<'_>, until_ns: u64, holds: &dyn Fn(&mut World<'_>) -> bool) -> Result<(), Stop> {
+    while world.core.phase() == Phase::Work && world.core.now_ns() < until_ns && !holds(world) {
+        world.pause(LOOK)?;
+    }
+    Ok(())
+}
+
+fn work(world: &mut World<'_>, (writes, lasting): (u64, Nanos), operate: Operate<'_>) -> Result<(), Stop> {
+    serve(world, u64::MAX, operate, &|World { core, operator, .. }| {
+        let now_ns = core.now_ns();
+        let follows =
+            |task| matches!(task, Task::Step(next) if matches!(core.plan.steps[next].when, When::After { .. }));
+        !operator.has_commands() && !core.recorder.is_waiting(now_ns) && !core.tasks().any(|(_, task)| follows(task))
+    })?;
+    // In a drawn plan, one step must not take the time of all others.
+    let is_drawn = world.core.plan.knobs.get(knobs::OVERTIME) > Nanos::ZERO;
+    let (before, lasting) =
+        (written(world), if is_drawn { lasting.min(Nanos(world.core.time().0 / 8)) } else { lasting });
+    let until_ns = world.core.after(if before == 0 { lasting.min(WITHOUT_OPERATIONS) } else { lasting });
+    serve(world, until_ns, operate, &|world| written(world) >= before + writes)
+}
+
+/// Waits like [`wait`], and begins each admin step at its time.
+fn serve(
+    world: &mut World<'_>,
+    until_ns: u64,
+    operate: Operate<'_>,
+    holds: &dyn Fn(&mut World<'_>) -> bool,
+) -> Result<(), Stop> {
+    let steps = &world.core.plan.steps;
+    let admin =
+        |world: &World<'_>| world.operator.queued().find(|at| matches!(steps[*at].action, Action::Admin { .. }));
+    while world.core.phase() == Phase::Work && world.core.now_ns() < until_ns {
+        if let Some(position) = admin(world) {
+            world.operator.dequeue(position);
+            operate(world, position)?;
+        } else if holds(world) {
+            break;
+        } else {
+            let look_ns = world.core.after(LOOK);
+            world.go_on(look_ns, &|world| admin(world).is_some())?;
+        }
+    }
+    Ok(())
+}
+
+/// The number of operations other than reads that have succeeded. A machine may answer reads before the system has
+/// recovered.
+fn written(world: &World<'_>) -> u64 {
+    world.clients.counts().iter().filter(|(function, _)| function.is_write).map(|(_, counts)| counts.succeeded).sum()
+}
+
+fn idle(world: &mut World<'_>, lasting: Nanos) -> Result<(), Stop> {
+    world.play(Stage::Interrupt)?;
+    hold(world, world.takes_orders());
+    world.questions.pause(true);
+    let until_ns = world.core.after(lasting);
+    world.go_on(until_ns, &|world| world.core.phase() != Phase::Work)?;
+    world.questions.pause(false);
+    hold(world, false);
+    world.play(Stage::Resume)
+}
+
+fn hold(world: &mut World<'_>, stand: bool) {
+    world.operator.set_holds_clients(stand);
+    world.hold_clients(stand);
+}
+
+fn check(world: &mut World<'_>, lasting: Option<Nanos>) -> Result<Reply<()>, Stop> {
+    wait(world, u64::MAX, &|world| !world.operator.has_commands())?;
+    if let Some(why) = obstacle(world) {
+        return Ok(Err(why.to_owned()));
+    }
+    hold(world, true);
+    // As at the end, syncs take no time.
+    world.core.cluster.set_sync_time(0);
+    let until_ns = lasting.map_or(u64::MAX, |lasting| world.core.after(lasting));
+    let checked = insist(world, until_ns)?;
+    if world.core.phase() == Phase::Work {
+        world.core.cluster.set_sync_time(world.core.plan.knobs.get(knobs::SYNC_TIME).0);
+    }
+    hold(world, false);
+    if checked.is_err() {
+        world.core.gap(Gap::UnfinishedCheck);
+    }
+    Ok(checked)
+}
+
+/// The reason why the machines need not agree now.
+fn obstacle(world: &mut World<'_>) -> Option<&'static str> {
+    let (soon_ns, takes_orders) = (world.core.after(DOWN_MAX), world.takes_orders());
+    let World { core, faults, servers, .. } = world;
+    let is_down = core.tasks().any(|(at_ns, task)| matches!(task, Task::Start(_)) && at_ns > soon_ns);
+    let is_damaged = core.machines.members().into_iter().any(|node| core.is_excused(node, Excused::Silence));
+    let upgradable = || core.machines.members().into_iter().filter(|node| core.system.nodes[*node].upgrade.is_some());
+    let is_mixed =
+        upgradable().any(|node| servers.wants_upgrade(node)) && !upgradable().all(|node| servers.wants_upgrade(node));
+    let all = [
+        (core.phase() != Phase::Work, "the faults had ended"),
+        (!takes_orders || !core.machines.has_operator(), "the run cannot hold these clients"),
+        (faults.lasts() || is_down, "a fault lasted"),
+        (is_damaged, "a machine was damaged"),
+        (is_mixed && !core.system.has_rollback, "the two releases need not work together"),
+    ];
+    all.into_iter().find(|(applies, _)| *applies).map(|(_, why)| why)
+}
+
+/// The result of a round of a check.
+enum Round {
+    Right,
+    /// The data or the answers to an invariant are not right yet.
+    Different,
+    Silent,
+}
+
+/// Makes rounds until one finds everything right, or until a fault makes them worthless.
+fn insist(world: &mut World<'_>, until_ns: u64) -> Result<Reply<()>, Stop> {
+    let (faults, mut pause) = (world.faults.count(), LOOK);
+    let is_calm = |world: &World<'_>| world.faults.count() == faults && world.core.phase() == Phase::Work;
+    let are_up = |world: &mut World<'_>| {
+        let is_up = |world: &mut World<'_>, node| {
+            world.servers.is_done(node)
+                || world.servers.is_up(node) && world.servers.is_listening(&mut world.core, node).is_ok()
+        };
+        world.core.machines.members().into_iter().all(|node| is_up(world, node))
+    };
+    wait(world, until_ns, &|world| !is_calm(world) || are_up(world))?;
+    let late_ns = world.core.after(Nanos(world.core.system.limits.recovery.0 / 2));
+    let mut data = Comparisons::begin(world, Occasion::Check);
+    let has_subject = !data.are_done() || !world.core.system.operator.invariants.is_empty();
+    while is_calm(world) && world.core.now_ns() < until_ns {
+        match round(world, &mut data, &is_calm)? {
+            Round::Right if is_calm(world) => {
+                if has_subject {
+                    world.core.fact(0, Fact::Checked {});
+                }
+                return Ok(Ok(()));
+            }
+            // The reader itself may be to blame, and no write hides that a machine is silent.
+            Round::Silent if world.core.now_ns() >= late_ns => return Ok(Err("a machine gave no data".to_owned())),
+            Round::Different if world.core.now_ns() >= late_ns && until_ns == u64::MAX => end_overtime(&mut world.core),
+            Round::Right | Round::Different | Round::Silent => {}
+        }
+        let next_ns = world.core.after(pause);
+        world.go_on(next_ns, &|world| !is_calm(world))?;
+        pause = PAUSE_MAX.min(Nanos(pause.0 * 2));
+    }
+    Ok(Err("the machines had not agreed when it had to end".to_owned()))
+}
+
+/// Ends the faults now if the plan has overtime. Minutes of waiting would only cost time.
+fn end_overtime(core: &mut Core<'_>) {
+    if core.time() > core.system.limits.time && core.phase() == Phase::Work {
+        core.finish();
+    }
+}
+
+/// Asks whether all machines are ready, return the right data, and answer the invariants.
+fn round(world: &mut World<'_>, data: &mut Comparisons, is_calm: &dyn Fn(&World<'_>) -> bool) -> Result<Round, Stop> {
+    if !data.are_done() {
+        for node in world.core.machines.members() {
+            if check_ready(world, node)?.is_err() {
+                return Ok(Round::Silent);
+            }
+        }
+        let starts = |world: &World<'_>| world.core.machines.nodes().map(|node| world.core.starts(node)).sum::<u32>();
+        let before = starts(world);
+        if !data.ask(world)? || !is_calm(world) || starts(world) != before {
+            return Ok(Round::Silent);
+        }
+        if data.compare(world)? != Agreement::Right {
+            return Ok(Round::Different);
+        }
+    }
+    // An answer must not overtake an older one.
+    world.questions.pause(true);
+    world.go_on(u64::MAX, &|world| !world.questions.are_open())?;
+    let mut all_hold = true;
+    for invariant in &world.core.system.operator.invariants {
+        all_hold = all_hold && is_calm(world) && hold_now(world, invariant)?;
+    }
+    world.questions.pause(false);
+    Ok(if all_hold { Round::Right } else { Round::Different })
+}

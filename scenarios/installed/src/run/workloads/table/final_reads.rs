@@ -1,0 +1,215 @@
+//! The end of the workload. A write must succeed after the last fault. Then each machine with data returns all that it
+//! has, until no copy lags or the time of recovery is over.
+
+use harness::{plan::Nanos, run::Failure, verdict::Class};
+use histories::workload::Kind;
+
+use super::{
+    requests::{note_accounts, read_copy, start_worker, stop, use_function, wait_for_worker},
+    state::{Seat, Workers},
+    worker_id, workers,
+};
+use crate::{
+    check::judge::Judge,
+    run::{
+        core::{Reply, Stop, fail},
+        parts::clients::has_asked,
+        script::{
+            recovery::{lose_if_damaged, silent},
+            requests::{dismiss, request_one},
+        },
+        world::World,
+    },
+    spec::{terms::Gap, workloads::Function},
+};
+
+/// Waits for the last operations of the workers, and ends them. That frees their leases and their messages.
+pub fn end_rounds(world: &mut World<'_>) -> Result<(), Stop> {
+    let until_ns = world.core.after(world.core.system.client.timeout);
+    world.go_on(until_ns, &|world| world.state::<Workers>().open_function().is_none())?;
+    if let Some(function) = workers(world).open_function() {
+        world.core.gap(Gap::OpenCall.with(&[function.as_str()]));
+    }
+    stop(world);
+    Ok(())
+}
+
+/// Makes a write and the final reads with a new worker, and gives the whole history to the checker. Returns the failure
+/// of a run whose history proves too little.
+pub fn judge_workload(world: &mut World<'_>) -> Result<Option<Failure>, Stop> {
+    let table = workers(world).table();
+    if table.kind == Kind::Counter && workers(world).has_lost() {
+        demand_rise(world)?;
+    }
+    write_and_read_at_last(world)?;
+    // A message whose acknowledgement had no effect may come again long after the queue was empty.
+    if table.kind == Kind::Queue && table.promise.is_once {
+        stop(world);
+        world.pause(world.core.system.limits.recovery)?;
+        write_and_read_at_last(world)?;
+    }
+    if table.kind == Kind::Lease {
+        contend(world)?;
+    }
+    stop(world);
+    let (workers, around) = world.lend::<Workers>();
+    let report = workers.conclude(around.core)?;
+    report.gaps.iter().for_each(|gap| world.core.gap(harness::evidence::Term::of_words(gap)));
+    if world.core.recorder.has_violation() {
+        return Err(Stop::Violated);
+    }
+    if report.judged == 0 {
+        return Ok(Some(Failure::harness(
+            "data-judged",
+            format!("the workload `{}` has no result to judge", table.kind.as_str()),
+        )));
+    }
+    let (gap, count) = (histories::workload::EXCUSED, report.excused_messages);
+    let detail = format!("there are {gap} ({count}); add `acknowledge`, or refuse a `take` that has sent nothing");
+    Ok((count > 0).then_some(Failure { class: Class::Unarmed, check: "data-judged", detail }))
+}
+
+/// Demands that an `add` raises the sum of the counter. After a loss, excused additions that have survived can stand in
+/// for later ones that are lost, so the checker would miss those. The final reads report a system that does not answer.
+fn demand_rise(world: &mut World<'_>) -> Result<(), Stop> {
+    let added = world.persist(|world, _| {
+        let worker = start_worker(world, Seat::Client(0))?;
+        if wait_for_worker(world, worker)?.is_ok()
+            && let Some(before) = highest_sum(world, worker)?
+            && use_function(world, worker, Function::Add)?.is_ok()
+        {
+            return Ok(Ok((worker, before)));
+        }
+        dismiss(world, worker_id(worker));
+        Ok(Err(()))
+    })?;
+    let (mut has_risen, mut was_read) = (false, false);
+    if let Ok((worker, before)) = added {
+        let rise = world.persist(|world, _| {
+            let sum = highest_sum(world, worker)?;
+            was_read = sum.is_some();
+            Ok(if sum > Some(before) { Ok(()) } else { Err(()) })
+        })?;
+        has_risen = rise.is_ok();
+    }
+    if !was_read {
+        world.core.gap(Gap::CounterAfterLoss);
+    } else if !has_risen {
+        let (first, why) = (world.core.machines.holders()[0], "an `add` was confirmed, but the sum does not rise");
+        return silent(world, first, format!("although all faults have ended, {why}"), why);
+    }
+    Ok(())
+}
+
+/// The highest sum of the counter on any machine with data, if all of them answer.
+fn highest_sum(world: &mut World<'_>, worker: usize) -> Result<Option<i64>, Stop> {
+    let mut highest = None;
+    for node in world.core.machines.holders() {
+        let read = workers(world).rounds().read();
+        let Ok(sum) = request_one(world, worker_id(worker), read, node)? else { return Ok(None) };
+        highest = highest.max(Some(sum.as_i64().unwrap_or(0)));
+    }
+    Ok(highest)
+}
+
+/// Reads the whole log of a damaged node, outside of the history. Final reads that break off would lack entries.
+pub fn probe_log(world: &mut World<'_>, node: usize) -> Result<Reply<()>, Stop> {
+    if workers(world).table().kind != Kind::Log || !world.core.machines.holders().contains(&node) {
+        return Ok(Ok(()));
+    }
+    let probe = start_worker(world, Seat::Probe)?;
+    let reply = if wait_for_worker(world, probe)?.is_ok() { read_copy(world, probe, node)?.map(drop) } else { Ok(()) };
+    dismiss(world, worker_id(probe));
+    Ok(reply)
+}
+
+/// Lets a second worker ask for the lease that the last worker holds. That may never have happened in the rounds.
+fn contend(world: &mut World<'_>) -> Result<(), Stop> {
+    let holder = workers(world).all().end - 1;
+    let rival = start_worker(world, Seat::Client(0))?;
+    if wait_for_worker(world, rival)?.is_ok() && use_function(world, holder, Function::Renew)?.is_ok() {
+        // The answer goes into the history, where the checker sees it.
+        drop(use_function(world, rival, Function::Acquire)?);
+    }
+    Ok(())
+}
+
+fn write_and_read_at_last(world: &mut World<'_>) -> Result<(), Stop> {
+    let (table, mut has_written, mut unread) = (workers(world).table(), false, None);
+    // The run has killed the holder of the lease.
+    let time = Nanos(world.core.system.limits.recovery.0.saturating_add(table.promise.ttl_ns));
+    // The inner error says that the reads work, but lack something.
+    let last = world.persist_for(time, |world, is_late| {
+        let worker = workers(world).all().end - 1;
+        let worker =
+            if world.clients.get(worker_id(worker)).is_gone() { start_worker(world, Seat::Client(0))? } else { worker };
+        let mut reply = wait_for_worker(world, worker)?.map_err(|why| format!("the workload does not begin: {why}"));
+        unread = None;
+        if reply.is_ok() && !has_written {
+            reply = write_at_last(world, worker)?;
+            has_written = reply.is_ok();
+        }
+        if reply.is_ok() {
+            reply = read_at_last(world, worker)?.map_err(|(node, why)| {
+                unread = Some(node);
+                why
+            });
+        }
+        // The worker's connections may be dead. An attempt without an answer may also have left it the lease.
+        if reply.is_err() && (is_late || table.kind == Kind::Lease) {
+            dismiss(world, worker_id(worker));
+        }
+        let lacks_something = workers(world).judge().is_some_and(Judge::lacks_something);
+        Ok(reply.map_err(Some).and(if lacks_something { Err(None) } else { Ok(()) }))
+    })?;
+    match (last, unread) {
+        (Err(Some(_)), Some(node)) if lose_if_damaged(world, node)? => write_and_read_at_last(world),
+        (Err(Some(why)), _) => {
+            silent(world, world.core.machines.holders()[0], format!("although all faults have ended, {why}"), &why)
+        }
+        _ => Ok(()),
+    }
+}
+
+fn write_at_last(world: &mut World<'_>, worker: usize) -> Result<Reply<()>, Stop> {
+    let kind = workers(world).table().kind;
+    if kind == Kind::Bank
+        && let Ok(balances) = use_function(world, worker, Function::Read)?
+        && !note_accounts(world, &balances)
+    {
+        return Ok(Err("the accounts have no money".to_owned()));
+    }
+    let function = Function::of(kind)[0];
+    world.core.cluster.wire.forget_contacts();
+    let (reply, name) = (use_function(world, worker, function)?, function.as_str());
+    if reply.is_ok() && !world.core.machines.nodes().any(|node| has_asked(&world.core, node)) {
+        return fail("client-works", format!("`{name}` succeeds, although it talks to no machine"));
+    }
+    Ok(reply.map(drop).map_err(|why| format!("no `{name}` works: {why}")))
+}
+
+/// Makes the final reads on each machine with data. An error names the node that gives no data.
+fn read_at_last(world: &mut World<'_>, worker: usize) -> Result<Result<(), (usize, String)>, Stop> {
+    let (kind, mut replies) = (workers(world).table().kind, Vec::new());
+    for node in world.core.machines.holders() {
+        // A queue has no copies that a client could read: one machine that empties it is enough.
+        let copy = if kind == Kind::Queue { String::new() } else { world.core.name(node) };
+        workers(world).read_copy(worker, copy);
+        world.core.cluster.wire.forget_contacts();
+        let hint = if kind == Kind::Queue { " (for an empty queue, `take` must return nothing)" } else { "" };
+        let reply = read_copy(world, worker, node)?.map(drop);
+        let reply = reply.map_err(|why| (node, format!("`{}` gives no data{hint}: {why}", world.core.name(node))));
+        if reply.is_err() && kind != Kind::Queue {
+            return Ok(reply);
+        }
+        if reply.is_err() {
+            world.core.gap(Gap::CopyWithoutTake.with(&[&world.core.name(node)]));
+        }
+        if reply.is_ok() && kind != Kind::Lease && !has_asked(&world.core, node) {
+            let (name, machine) = (kind.as_str(), world.core.name(node));
+            world.core.gap(Gap::CopyWithoutWorkload.with(&[&machine, name]));
+        }
+        replies.push(reply);
+    }
+    Ok(replies.into_iter().reduce(|first, next| next.or(first)).unwrap_or(Ok(())))
+}
