@@ -120,6 +120,11 @@ impl Contents {
         bytes
     }
 
+    /// Whether the file is longer than the bytes that are stored.
+    pub(super) fn has_implied_zeros(&self) -> bool {
+        self.length > self.bytes.len() as u64
+    }
+
     /// Whether the file contains these bytes.
     pub(super) fn is(&self, found: &[u8]) -> bool {
         let (known, zeroes) = found.split_at(self.bytes.len().min(found.len()));

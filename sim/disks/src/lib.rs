@@ -167,6 +167,14 @@ impl Disk {
         self.nodes.iter().map(|(inode, node)| (*inode, node.mode >> 16)).filter(|(_, user)| *user != 0)
     }
 
+    /// The files whose end [`Disk::lay_out`] leaves as a hole, and their lengths. The model does not know whether a
+    /// program has written the zeros there.
+    #[doc(hidden)]
+    pub fn ending_in_zeros(&self) -> impl Iterator<Item = (Inode, u64)> {
+        let all = self.nodes.iter().filter(|(_, node)| node.durable.has_implied_zeros());
+        all.map(|(inode, node)| (*inode, node.durable.length()))
+    }
+
     /// The files with extended attributes.
     pub fn attributes(&self) -> impl Iterator<Item = (Inode, &[u8])> {
         self.nodes.iter().map(|(inode, node)| (*inode, &node.attributes[..])).filter(|(_, all)| !all.is_empty())

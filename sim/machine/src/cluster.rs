@@ -285,6 +285,7 @@ impl Cluster {
         self.own(id).make(self.here_in_tmp.as_deref()).tried("make the folders of a host")?;
         self.begin_boot(id)?;
         let disk = attributes::lay_out(disk, &self.folder(id, "disk")).tried("lay out the disk")?;
+        self.memory.allocate(&disk).tried("lay out the disk")?;
         for (inode, user) in disk.owners() {
             self.memory.users().give(user::file(inode, true), [user; 2]);
         }
@@ -466,12 +467,23 @@ impl Cluster {
     /// Sends a signal to all processes of a host. Returns how many there are.
     pub fn signal(&mut self, host: HostId, signal: i32) -> usize {
         let alive = self.alive(host);
-        for process in &alive {
-            let schedule = &mut self.memory.kernel().schedule;
-            isolate::kill(schedule.processes[*process as usize].pid, signal);
-            schedule.post(*process, None, signal as u32);
-        }
+        alive.iter().for_each(|process| self.signal_process(*process, signal));
         alive.len()
+    }
+
+    /// Sends a signal to the first process of a program. Returns false if that process has ended.
+    #[doc(hidden)]
+    pub fn signal_first(&mut self, program: ProgramId, signal: i32) -> bool {
+        let (processes, pid) = (self.processes(program), self.programs[program].pid);
+        let all = &self.memory.kernel().schedule.processes;
+        let first = processes.into_iter().find(|process| all[*process as usize].pid == pid);
+        first.inspect(|process| self.signal_process(*process, signal)).is_some()
+    }
+
+    fn signal_process(&mut self, process: u32, signal: i32) {
+        let schedule = &mut self.memory.kernel().schedule;
+        isolate::kill(schedule.processes[process as usize].pid, signal);
+        schedule.post(process, None, signal as u32);
     }
 
     /// The processes of a host, as positions.

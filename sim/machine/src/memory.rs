@@ -311,6 +311,20 @@ impl Memory {
         unsafe { &mut (*self.0.cast::<Layout>()).delays }
     }
 
+    /// Gives the files of a disk that was just laid out all blocks up to their lengths. A log that a program has filled
+    /// with zeros must not lose them.
+    pub(crate) fn allocate(&mut self, disk: &crate::disk::Disk) -> std::io::Result<()> {
+        if !self.kernel().schedule.has(crate::kernel::version::Fix::AllocatedBlocks) {
+            return Ok(());
+        }
+        // SAFETY: as for `kernel`.
+        let extents = unsafe { &mut (*self.0.cast::<Layout>()).extents };
+        match disk.ending_in_zeros().all(|(inode, length)| extents.set(inode, 0..length, true)) {
+            true => Ok(()),
+            false => Err(crate::cluster::reached(crate::kernel::full::Table::Extents as u64)),
+        }
+    }
+
     /// The lookups of programs. No program of the machine may run.
     pub fn lookups(&mut self) -> &mut Lookups {
         // SAFETY: as for `kernel`.

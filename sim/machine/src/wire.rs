@@ -16,6 +16,7 @@
 //! | `timeouts` | TCP: when a host gives up a connection that gets no answers |
 //! | `datagrams` | UDP |
 //! | `name_server` | DNS |
+//! | `name_sessions` | DNS over TCP |
 //! | `interfaces` | answers programs that ask for the interfaces of their host |
 
 mod buffers;
@@ -24,6 +25,7 @@ mod datagrams;
 mod interfaces;
 mod link;
 pub(crate) mod name_server;
+mod name_sessions;
 mod pieces;
 mod sockets;
 mod streams;
@@ -78,6 +80,7 @@ pub struct Wire {
     /// Whether the reset of a closed socket arrives after the bytes that it has sent.
     orders_resets: bool,
     pub(crate) name_server: Option<NameServer>,
+    sessions: Vec<name_sessions::Session>,
     /// Pairs of hosts whose connections break at the next turn.
     resets: Vec<(u32, u32)>,
     /// The next keepalive probes of silent connections: the time and the socket.
@@ -130,6 +133,7 @@ impl Wire {
             orders_resets: false,
             duplicate_ppm: 0,
             name_server: None,
+            sessions: Vec::new(),
             resets: Vec::new(),
             probes: BTreeSet::new(),
             has_changed: false,
@@ -182,14 +186,15 @@ impl Wire {
                 self.deliver_letter(memory);
                 continue;
             }
-            match self.due.first() {
-                Some(&(at_ns, slot)) if at_ns <= now_ns + TOGETHER_NS => {
+            match self.due.first().copied() {
+                Some((at_ns, slot)) if at_ns <= now_ns + TOGETHER_NS => {
                     self.due.pop_first();
                     self.advance(slot, memory)?;
                     self.take_early(slot, memory);
                     self.drop_padding(slot, memory);
                 }
-                Some(&(at_ns, _)) => break at_ns.min(letter_ns),
+                _ if self.serve_sessions(memory) => {}
+                Some((at_ns, _)) => break at_ns.min(letter_ns),
                 None => break letter_ns,
             }
         };

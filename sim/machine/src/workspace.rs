@@ -5,10 +5,11 @@
 //! gets an overlay, or is read-only if the host allows none.
 
 use std::{
+    collections::BTreeMap,
     ffi::CString,
     fs::{self, File},
     io,
-    os::unix::fs::symlink,
+    os::unix::fs::{MetadataExt as _, symlink},
     path::{Path, PathBuf},
 };
 
@@ -39,7 +40,12 @@ pub struct Workspace {
     is_hidden: fn(&Path) -> bool,
     /// The real time before which the run has made no file.
     pub(crate) began_ns: u64,
+    /// `None` if each name of a file gets a copy of its own, as on earlier versions of the kernel.
+    pub(crate) links: Option<Links>,
 }
+
+/// The first copy of each file with several names, by its device and inode.
+type Links = BTreeMap<(u64, u64), PathBuf>;
 
 /// A copy on a disk.
 pub(crate) struct LaidOut {
@@ -64,7 +70,7 @@ impl Workspace {
         // File systems take their times from this clock.
         let now = clock_gettime(ClockId::RealtimeCoarse);
         let began_ns = now.tv_sec as u64 * 1_000_000_000 + now.tv_nsec as u64;
-        Ok(Self { places, in_tmp: opened.collect::<io::Result<_>>()?, is_hidden, began_ns })
+        Ok(Self { places, in_tmp: opened.collect::<io::Result<_>>()?, is_hidden, began_ns, links: Some(Links::new()) })
     }
 
     /// Returns the names in [`HERE`] whose contents a test gets as a copy.
@@ -75,7 +81,7 @@ impl Workspace {
     }
 
     /// Makes the copy, `/tmp` and [`Workspace::HOME`] on the disk that the harness finds at `disk`.
-    pub(crate) fn lay_out(self, disk: &Path) -> io::Result<LaidOut> {
+    pub(crate) fn lay_out(mut self, disk: &Path) -> io::Result<LaidOut> {
         let (project, tmp, is_hidden) = (disk.join("project"), disk.join("tmp"), self.is_hidden);
         [&project, &tmp, &disk.join("home")].into_iter().try_for_each(fs::create_dir)?;
         root::share(&tmp)?;
@@ -83,7 +89,7 @@ impl Workspace {
         for path in entries(Path::new(HERE), is_hidden) {
             let to = project.join(path.file_name().unwrap_or_default());
             match copied.contains(&path) {
-                true => copy(&path, &to, is_hidden)?,
+                true => copy(&path, &to, is_hidden, &mut self.links)?,
                 false if path.ends_with(TARGET) => show_each(&path, &to, is_hidden)?,
                 false => show(&path, &to)?,
             }
@@ -145,8 +151,8 @@ fn is_of_tool(path: &Path) -> bool {
     !path.is_symlink() && path.is_dir() && is_marked()
 }
 
-/// Copies with modes and times. Sockets and pipes stay away, and so do files that the user cannot read.
-fn copy(from: &Path, to: &Path, is_hidden: fn(&Path) -> bool) -> io::Result<()> {
+/// Copies with modes, times and hard links. Sockets and pipes stay away, and so do files that the user cannot read.
+fn copy(from: &Path, to: &Path, is_hidden: fn(&Path) -> bool, links: &mut Option<Links>) -> io::Result<()> {
     let file = from.symlink_metadata()?;
     if file.is_symlink() {
         return symlink(fs::read_link(from)?, to);
@@ -155,13 +161,19 @@ fn copy(from: &Path, to: &Path, is_hidden: fn(&Path) -> bool) -> io::Result<()> 
     } else if file.is_dir() {
         fs::create_dir(to)?;
         for path in entries(from, is_hidden) {
-            copy(&path, &to.join(path.file_name().unwrap_or_default()), is_hidden)?;
+            copy(&path, &to.join(path.file_name().unwrap_or_default()), is_hidden, links)?;
         }
         fs::set_permissions(to, file.permissions())?;
         // The real time changes whenever a tool writes its cache there.
         return File::open(to)?.set_modified(std::time::UNIX_EPOCH);
     } else if !file.is_file() || File::open(from).is_err() {
         return Ok(());
+    }
+    if let Some(links) = links.as_mut().filter(|_| file.nlink() > 1) {
+        let first = links.entry((file.dev(), file.ino())).or_insert_with(|| to.to_owned());
+        if first != to {
+            return fs::hard_link(first, to);
+        }
     }
     fs::copy(from, to)?;
     File::open(to)?.set_modified(file.modified()?)

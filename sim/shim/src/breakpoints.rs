@@ -9,6 +9,7 @@ mod goroutines;
 
 use self::goroutines::Parked;
 use crate::{
+    calls::limits::exempt,
     kernel::{
         breakpoints::{Entered, MAPPED},
         processor::Key,
@@ -20,6 +21,7 @@ use crate::{
 };
 
 const INT3: u8 = 0xcc;
+const PUSHF: u8 = 0x9c;
 
 /// A mapping of a file with breakpoints.
 #[derive(Clone, Copy)]
@@ -86,7 +88,7 @@ impl Code {
         let mut addresses = needed.filter_map(|point| self.address_of(task, point)).peekable();
         if addresses.peek().is_some() {
             // SAFETY: the mapping belongs to the program.
-            let _ = unsafe { sys!(__NR_mprotect, self.at, self.length, self.protection | PROT_WRITE) };
+            let _ = exempt(|| unsafe { sys!(__NR_mprotect, self.at, self.length, self.protection | PROT_WRITE) });
             addresses.for_each(|address| put(address, INT3));
         }
     }
@@ -198,9 +200,20 @@ fn enter(task: &mut Task, point: usize) {
 /// The first instruction of a function is done, or has caused a fault. Returns true if a single step was only for this.
 pub fn end_step(task: &mut Task) -> bool {
     let Some((address, had_steps)) = task.local.armed.stepping.take() else { return false };
-    put(address, INT3);
     if !had_steps {
         task.program().registers.eflags &= !TRAP;
+        hide_pushed_trap(task, address);
     }
+    put(address, INT3);
     !had_steps
+}
+
+/// If the instruction at `address` was `pushf`, clears the trap flag in its result. `popf` would begin single steps.
+fn hide_pushed_trap(task: &mut Task, address: usize) {
+    let Registers { rip, rsp, .. } = task.program().registers;
+    // SAFETY: both addresses are the program's: its last instruction, and the top of its stack.
+    let (code, pushed) = unsafe { (Ptr::<u8>::at(address), Ptr::<usize>::at(rsp)) };
+    if rip == address + 1 && code.load() == Ok(PUSHF) && task.has(Fix::BreakpointInstructions) {
+        let _ = pushed.load().and_then(|flags| pushed.store(flags & !TRAP));
+    }
 }

@@ -4,7 +4,7 @@
 //! each file of a run; see `scan` of the crate `machine`. Code that a program generates stays as it is, except for that
 //! of Java's HotSpot.
 
-use crate::{breakpoints, kernel::schedule::SCANS, prelude::*};
+use crate::{breakpoints, calls::limits::exempt, kernel::schedule::SCANS, prelude::*};
 
 /// Changes a new private mapping of a file.
 #[inline(never)]
@@ -20,7 +20,7 @@ pub fn patch(task: &mut Task, fd: Fd, mapping: Bytes, offset: usize, protection:
     let mut changes = changes.filter(|(at, _)| *at < mapping.length).peekable();
     // The whole mapping changes its rights, so it stays one mapping.
     // SAFETY: the mapping belongs to the program.
-    let protect = |protection| unsafe { sys!(__NR_mprotect, mapping.at, mapping.length, protection) };
+    let protect = |protection| exempt(|| unsafe { sys!(__NR_mprotect, mapping.at, mapping.length, protection) });
     if changes.peek().is_some() && protect(protection | PROT_WRITE).is_ok() {
         changes.for_each(|(at, byte)| _ = mapping.at.element(at).store(byte));
         let _ = protect(protection);

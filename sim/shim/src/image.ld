@@ -18,5 +18,6 @@ SECTIONS {
     /* Behind the zeros, so the linker writes them into the file. */
     QUAD(0)
   }
+  reenact_end = .;
   /DISCARD/ : { *(.comment) *(.note*) *(.eh_frame*) *(.gcc_except_table*) *(.debug*) }
 }

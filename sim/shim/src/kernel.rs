@@ -14,6 +14,7 @@
 //! | `signal` | which thread gets a signal, and when |
 //! | `timer` | timers that send signals |
 //! | `fault` | faults of the disk |
+//! | `extents` | the ranges of files that are allocated, but not written |
 //! | `delays` | the delays of a busy host |
 //! | `full` | the tables that can be full |
 //! | `clock` | the clocks of the hosts |
@@ -45,6 +46,8 @@ pub mod clock;
 pub mod costs;
 pub mod crash;
 pub mod delays;
+#[doc(hidden)]
+pub mod extents;
 pub mod fault;
 pub mod full;
 pub mod futex;
@@ -115,6 +118,9 @@ pub struct Layout {
     pub crash: crash::Crash,
     /// The delays of a busy host.
     pub delays: delays::Delays,
+    /// The allocated ranges of files.
+    #[doc(hidden)]
+    pub extents: extents::Extents,
 }
 
 /// The released part of the [`Layout`]. It cannot get further fields.

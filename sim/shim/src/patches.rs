@@ -230,7 +230,7 @@ pub fn overwrite(site: Ptr<u8>, code: &[u8]) -> Option<()> {
     let protect = |more| {
         // SAFETY: the page has code of the program.
         let one = |byte| unsafe { sys!(__NR_mprotect, page_of(byte), PAGE_SIZE, PROT_READ | PROT_EXEC | more) };
-        read_only.into_iter().flatten().try_for_each(|byte| one(byte).map(drop))
+        read_only.into_iter().flatten().try_for_each(|byte| calls::limits::exempt(|| one(byte)).map(drop))
     };
     let written = protect(PROT_WRITE).and_then(|()| site.write(code));
     protect(0).and(written).ok()

@@ -12,6 +12,7 @@ pub(crate) use crate::{
         full::{DESCRIPTORS, Table},
         schedule::NEVER,
         signal::bit,
+        version::Fix,
     },
     real::{self, lend, lend_bytes, sys},
     record,

@@ -29,14 +29,16 @@ pub fn hide() {
     }
 }
 
-/// Answers in place of the processor. Returns false if the instruction is another one.
-pub fn answer(task: &mut Task) -> bool {
-    let Registers { rip, rax, rcx, .. } = task.program().registers;
+/// The next instruction of the program, if it is one that the shim emulates.
+pub fn instruction(task: &mut Task) -> Option<&'static [u8]> {
     // SAFETY: the address is the program's instruction pointer.
-    let code = unsafe { Ptr::<[u8; 3]>::at(rip) }.load().unwrap_or_default();
-    let Some(instruction) = [RDTSC, RDTSCP, CPUID, PATCHED].into_iter().find(|known| code.starts_with(known)) else {
-        return false;
-    };
+    let code = unsafe { Ptr::<[u8; 3]>::at(task.program().registers.rip) }.load().unwrap_or_default();
+    [RDTSC, RDTSCP, CPUID, PATCHED].into_iter().find(|known| code.starts_with(known))
+}
+
+/// Does such an instruction in place of the processor.
+pub fn answer(task: &mut Task, instruction: &[u8]) {
+    let Registers { rax, rcx, .. } = task.program().registers;
     if [CPUID, PATCHED].contains(&instruction) {
         let (answer, registers) = (task.processor.describe(rax as u32, rcx as u32), &mut task.program().registers);
         [registers.rax, registers.rbx, registers.rcx, registers.rdx] = answer.map(|word| word as usize);
@@ -50,7 +52,6 @@ pub fn answer(task: &mut Task) -> bool {
     if [RDTSC, RDTSCP].contains(&instruction) {
         notice_count(task);
     }
-    true
 }
 
 /// In a long row without a call, each read of the counter takes a nanosecond more than the last. Others may run, and

@@ -115,8 +115,13 @@ pub fn ask_for_hold(task: &mut Task) -> u64 {
 
 /// A fault may affect a call on a file of the simulated disk.
 pub fn meet_faults(task: &mut Task, inode: u64, call: Affected) -> Result<()> {
+    meet_faults_among(task, inode, |effect| effect.affects() == call)
+}
+
+/// A fault with one of some effects may affect a call on a file of the simulated disk.
+pub fn meet_faults_among(task: &mut Task, inode: u64, is_possible: impl Fn(Effect) -> bool) -> Result<()> {
     const STALL_NS: u64 = 200_000_000;
-    let Some(effect) = task.kernel.disk_fault(call) else { return Ok(()) };
+    let Some(effect) = task.kernel.disk_fault_among(is_possible) else { return Ok(()) };
     push(task, Kind::Fault, [inode, effect as u64, 0], &[]);
     match effect {
         Effect::WriteFails | Effect::SyncFails => return Err(EIO),

@@ -100,6 +100,7 @@ fn begin_program(task: &mut Task) {
     // `execve` has closed descriptors.
     task.schedule().changed();
     calls::net::closed(task);
+    calls::net::closes_many(task);
 }
 
 /// Changes the values with which the kernel describes itself. They follow the arguments and the environment. Returns
@@ -142,6 +143,20 @@ pub fn is_reserved(address: usize) -> bool {
 /// Whether an address is in the shim's code.
 pub fn is_own(address: usize) -> bool {
     address.wrapping_sub(SHIM) < own_bytes()
+}
+
+/// The bytes with which the image, the stacks and the model count towards a limit of the process.
+pub fn mapped_bytes(resource: u32) -> usize {
+    unsafe extern "C" {
+        /// `image.ld` defines it.
+        static reenact_end: u8;
+    }
+    let private = (&raw const reenact_end as usize - SHIM).next_multiple_of(PAGE_SIZE) + THREADS * STACK_BYTES;
+    match resource {
+        RLIMIT_DATA => private,
+        RLIMIT_AS => private + size_of::<Layout>().next_multiple_of(PAGE_SIZE),
+        _ => 0,
+    }
 }
 
 /// The length of the shim's code. The kernel does not send back calls from there.

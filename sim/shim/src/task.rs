@@ -30,6 +30,7 @@ use crate::{
         clock::Clock,
         crash::Crash,
         delays::Delays,
+        extents::Extents,
         lookups::Lookups,
         nameless::Nameless,
         net::Net,
@@ -68,6 +69,7 @@ pub struct Task<'a> {
     pub pages: Part<Pages, { offset_of!(Layout, pages) }>,
     pub crash: Part<Crash, { offset_of!(Layout, crash) }>,
     pub delays: Part<Delays, { offset_of!(Layout, delays) }>,
+    pub extents: Part<Extents, { offset_of!(Layout, extents) }>,
     pub local: Private,
     /// The call, as the program made it.
     number: usize,
@@ -140,6 +142,7 @@ impl<'a> Task<'a> {
             pages: Part::NEW,
             crash: Part::NEW,
             delays: Part::NEW,
+            extents: Part::NEW,
             local,
             number,
             arguments,
@@ -185,6 +188,11 @@ impl<'a> Task<'a> {
 
     pub fn schedule(&mut self) -> &mut Schedule {
         &mut self.kernel.schedule
+    }
+
+    /// Whether the version of the kernel has a fix.
+    pub fn has(&self, fix: Fix) -> bool {
+        self.kernel.schedule.has(fix)
     }
 
     pub fn now_ns(&self) -> u64 {

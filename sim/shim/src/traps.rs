@@ -64,10 +64,17 @@ unsafe extern "C" fn on_fault(signal: u32, info: &Siginfo, context: &mut Context
     if is_own {
         delivery::die(task, signal);
     }
-    breakpoints::end_step(task);
     // The kernel gives this reason for forbidden instructions.
-    if info.si_code != SI_KERNEL || !(processor::answer(task) || unlocks::answer(task) || computing::answer(task)) {
-        delivery::on_fault(task, signal, info);
+    let is_forbidden = info.si_code == SI_KERNEL;
+    // The end of a single step puts the breakpoint back over the instruction. It cannot wait until the instruction is
+    // emulated, because other threads may run by then.
+    let is_visible = task.has(Fix::BreakpointInstructions) || !task.local.armed.is_stepping();
+    let emulated = if is_forbidden && is_visible { processor::instruction(task) } else { None };
+    breakpoints::end_step(task);
+    match emulated {
+        Some(instruction) => processor::answer(task, instruction),
+        None if is_forbidden && (unlocks::answer(task) || computing::answer(task)) => {}
+        None => delivery::on_fault(task, signal, info),
     }
 }
 

@@ -6,7 +6,7 @@ use harness::{Plan, plan::Vocabulary};
 use installed::Installed;
 use machine::kernel::version::NEWEST;
 
-use crate::folder::Folder;
+use crate::{folder::Folder, functions::compile};
 
 /// The node logs whether its kernel has a name server.
 const SYSTEM: &str = r#"
@@ -77,4 +77,41 @@ fn shrink_resets_the_knobs_and_keeps_the_kernel() {
         assert_eq!(small.knobs.kernel(), Some(version));
         assert_eq!(small.knobs.iter().map(|(name, _)| name).collect::<Vec<_>>(), kept);
     }
+}
+
+/// Each function begins with an instruction that a single step disturbs. The program fails if it sees the trap flag.
+const ENTRIES: &str = r#"
+#include <unistd.h>
+#define FUNCTION(name, code) long name(void); \
+    __asm__(".text; .type " #name ", @function; " #name ": " code "; ret; .size " #name ", . - " #name);
+FUNCTION(read_cycles, "rdtsc")
+FUNCTION(read_ordered, "rdtscp")
+FUNCTION(read_flags, "pushf; pop %rax")
+int main(void) {
+    while (read_cycles(), read_ordered(), !(read_flags() & 256)) usleep(10000);
+    return 1;
+}
+"#;
+
+#[test]
+fn a_breakpoint_leaves_the_first_instruction_of_a_function_intact() {
+    let folder = Folder::new("");
+    folder.write("entries.c", ENTRIES);
+    compile(&folder, "cc", &["-o", "entries", "entries.c"]);
+    let step = "{ on = { fact = 'enters', function = 'read_*', nth = 9 }, within = '1s', do = 'hold', for = '1ms' }";
+    for (version, status) in [(NEWEST, 0), (2, 1)] {
+        let plan = text(&format!("{HAND_WRITTEN}kernel = {version}\nsteps = [{step}]\n"), "");
+        folder.write("plan.toml", &plan.replace("exec sleep 100", "exec /here/entries"));
+        let (found, output) = folder.run(&["replay", "plan.toml"]);
+        assert_eq!(found, status, "{output}");
+    }
+}
+
+#[test]
+fn the_copy_of_a_project_keeps_hard_links() {
+    let folder = Folder::new("");
+    folder.write("one/file", "");
+    fs::hard_link(folder.path("one/file"), folder.path("other")).expect("the folder is writable");
+    let (status, output) = folder.run(&["test", "--seed", "1", "--", "test one/file -ef other"]);
+    assert_eq!(status, 0, "{output}");
 }

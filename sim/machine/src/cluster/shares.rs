@@ -40,6 +40,7 @@ impl Cluster {
     ) -> io::Result<Share> {
         fs::create_dir(path)?;
         let disk = attributes::lay_out(disk, path)?;
+        self.memory.allocate(&disk)?;
         for (inode, user) in disk.owners() {
             self.memory.users().give(user::file(inode, true), [user; 2]);
         }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, path::PathBuf};
 
 use super::{Cluster, HostId};
-use crate::{MachineError, Tried as _, Workspace, isolate::View, workspace::LaidOut};
+use crate::{MachineError, Tried as _, Workspace, isolate::View, kernel::version::Fix, workspace::LaidOut};
 
 /// The copy of each such host.
 #[derive(Default)]
@@ -18,7 +18,10 @@ impl Workspaces {
 
 impl Cluster {
     /// Makes the copy on a host that never loses power. Returns the directory in which programs find it.
-    pub fn add_workspace(&mut self, host: HostId, workspace: Workspace) -> Result<PathBuf, MachineError> {
+    pub fn add_workspace(&mut self, host: HostId, mut workspace: Workspace) -> Result<PathBuf, MachineError> {
+        if !self.memory.kernel().schedule.has(Fix::CopiedHardLinks) {
+            workspace.links = None;
+        }
         let (now_ns, began_ns) = (self.now_ns(), workspace.began_ns);
         let changed_ns = self.memory.net().clocks[host as usize].wall_ns(now_ns);
         self.memory.outside().show_real_times(host, began_ns, changed_ns);

@@ -2,12 +2,9 @@
 
 use std::{
     collections::BTreeSet,
-    fs::{self, File},
+    fs,
     io::{self, Write as _},
-    os::{
-        fd::OwnedFd,
-        unix::{fs::MetadataExt as _, net::UnixStream},
-    },
+    os::unix::net::UnixStream,
 };
 
 use events::MessageEnd;
@@ -29,12 +26,34 @@ use crate::{
 /// The most sockets without a wire that programs may have left over when they closed them.
 pub const UNSEEN_MAX: usize = 512;
 
+/// The real sockets for the server's side of a new connection.
+pub(super) struct Pair {
+    pub program: UnixStream,
+    pub wire: UnixStream,
+    /// The inode of the program's end.
+    pub inode: u64,
+}
+
+impl Pair {
+    pub fn new() -> io::Result<Self> {
+        let (mut program, wire) = UnixStream::pair()?;
+        buffers::set_size(&program, usize::MAX)?;
+        // The byte that the wire keeps.
+        program.write_all(&[0])?;
+        sockets::peek_behind_first(&wire)?;
+        Ok(Self { inode: rustix::fs::fstat(&program)?.st_ino, program, wire })
+    }
+}
+
 impl Wire {
     /// A request for a connection has arrived at a host.
     pub(super) fn connect(&mut self, slot: u32, sent_ns: u64, memory: &mut Memory) -> io::Result<()> {
         let now_ns = memory.kernel().schedule.now_ns;
+        let Socket { local: from, peer: wanted, .. } = memory.net().sockets[slot as usize];
+        if self.is_name_server(wanted, memory) {
+            return self.begin_session(slot, memory);
+        }
         let net = memory.net();
-        let Socket { local: from, peer: wanted, .. } = net.sockets[slot as usize];
         let host = net.sockets[slot as usize].other_host().unwrap_or(0);
         let choose = |count| self.random.below(count);
         let Some(listener) = net.receiver(host, Protocol::Stream, from, wanted, choose) else {
@@ -46,13 +65,7 @@ impl Wire {
             self.send_again(slot, sent_ns, Parcel::Connect, false, memory);
             return Ok(());
         }
-        let (mut program, wire) = UnixStream::pair()?;
-        buffers::set_size(&program, usize::MAX)?;
-        // The byte that the wire keeps.
-        program.write_all(&[0])?;
-        sockets::peek_behind_first(&wire)?;
-        let program = File::from(OwnedFd::from(program));
-        let inode = program.metadata()?.ino();
+        let Pair { program, wire, inode } = Pair::new()?;
         let new = net.add_connected(listener, inode, wanted, from);
         let new = new.ok_or_else(|| cluster::reached(Table::Sockets as u64))?;
         let Some(end) = self.end(listener) else { return Ok(()) };
@@ -63,12 +76,18 @@ impl Wire {
             return Ok(());
         }
         net.sockets[listener as usize].queued += 1;
-        self.add(new, wire, Some(slot), memory)?;
-        if let Some(end) = self.end(slot) {
-            (end.other, end.again_ns) = (Some(new), 0);
-        }
         self.wake(&socket);
-        self.post(new, now_ns, Parcel::Welcome, memory);
+        self.join(slot, new, wire, memory)
+    }
+
+    /// Connects a client's socket with the new one of its server, whose wire's end is `wire`.
+    pub(super) fn join(&mut self, client: u32, server: u32, wire: UnixStream, memory: &mut Memory) -> io::Result<()> {
+        self.add(server, wire, Some(client), memory)?;
+        if let Some(end) = self.end(client) {
+            (end.other, end.again_ns) = (Some(server), 0);
+        }
+        let now_ns = memory.kernel().schedule.now_ns;
+        self.post(server, now_ns, Parcel::Welcome, memory);
         Ok(())
     }
 

@@ -7,15 +7,18 @@ use events::MessageEnd;
 use super::{
     Carried, Wire,
     link::{happens, printable},
-    name_server,
+    name_server::{self, Transport},
 };
 use crate::{
-    kernel::net::{
-        LOCAL_DELAY_NS, Protocol, State,
-        address::{
-            ANY, ANY_V4, Address, HEAD, LOOPBACK, LOOPBACK_V4, host_of, is_broadcast, is_loopback, is_multicast, is_v4,
-            own_ip,
+    kernel::{
+        net::{
+            LOCAL_DELAY_NS, Protocol, State,
+            address::{
+                ANY, ANY_V4, Address, HEAD, LOOPBACK, LOOPBACK_V4, host_of, is_broadcast, is_loopback, is_multicast,
+                is_v4, own_ip,
+            },
         },
+        version::Fix,
     },
     memory::Memory,
 };
@@ -118,7 +121,10 @@ impl Wire {
             return;
         }
         if let Some(server) = self.name_server.as_ref().filter(|_| to == name_server::ADDRESS) {
-            if let Some(bytes) = server.answer(&bytes) {
+            let is_limited = memory.kernel().schedule.has(Fix::LongDnsAnswers);
+            if let Some(bytes) =
+                server.answer(&bytes, if is_limited { Transport::Udp } else { Transport::UnlimitedUdp })
+            {
                 let answer = Letter { sent_ns: due_ns, from_host, to_host, from: to, to: from, is_local, bytes };
                 self.send_letter(due_ns + LOCAL_DELAY_NS, answer);
             }

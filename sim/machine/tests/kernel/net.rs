@@ -2,6 +2,8 @@
 //! interface, and on a host of a simulated cluster.
 
 mod details;
+mod files;
+mod loopback;
 mod servers;
 
 use std::{
@@ -40,6 +42,13 @@ const PROGRAMS: &[Row] = &[
     ("net-groups", servers::groups),
     ("net-lists", servers::lists),
     ("net-tokio", tasks),
+    ("net-loopback", loopback::arrivals),
+    ("net-reconnect", loopback::reconnect),
+    ("net-low-water", loopback::low_water),
+    ("net-udp-shutdown", loopback::udp_shutdown),
+    // Only a cluster has the newest version of the kernel.
+    ("net-early-times", files::early_times),
+    ("net-memory-limits", files::memory_limits),
     // Only the hosts of a cluster have them.
     ("net-attributes", crate::programs::attributes),
 ];
@@ -99,7 +108,8 @@ impl Stage {
     pub fn new(seed: u64) -> Self {
         let preempt = [0, 2, 16][seed as usize % 3];
         let options = BootOptions { seed, preempt, starve: seed % 2 == 1, ..BootOptions::default() };
-        let cluster = Cluster::new(options, &[]).expect("the test can make a cluster");
+        let mut cluster = Cluster::new(options, &[]).expect("the test can make a cluster");
+        cluster.set_kernel_version(machine::kernel::version::NEWEST);
         Self { cluster, programs: Vec::new() }
     }
 

@@ -2,8 +2,10 @@
 
 mod abandoned;
 mod large;
+mod names;
 mod pollers;
 mod reports;
+mod space;
 mod timeouts;
 
 use std::{
@@ -31,13 +33,29 @@ const CHECKS: &[Row] = &[
     ("wire-clocks", each_host_has_a_clock_of_its_own),
 ];
 
-/// The seeds of a check. Those with thousands of threads or files take seconds.
+/// The seeds of a check. Those with thousands of threads or files take seconds. One thread on one host leaves a
+/// seed nothing to decide.
 fn seeds(name: &str) -> u64 {
-    if name.starts_with("large-") || name == "cluster-full" { 2 } else { 3 }
+    match name {
+        "wire-long-answers" | "disk-full" => 1,
+        _ if name.starts_with("large-") || name == "cluster-full" => 2,
+        _ => 3,
+    }
 }
 
 fn checks() -> impl Iterator<Item = &'static Row> {
-    [CHECKS, abandoned::CHECKS, large::CHECKS, pollers::CHECKS, reports::CHECKS, timeouts::CHECKS].into_iter().flatten()
+    [
+        CHECKS,
+        abandoned::CHECKS,
+        large::CHECKS,
+        names::CHECKS,
+        pollers::CHECKS,
+        reports::CHECKS,
+        space::CHECKS,
+        timeouts::CHECKS,
+    ]
+    .into_iter()
+    .flatten()
 }
 
 pub fn names() -> impl Iterator<Item = &'static str> {
@@ -59,7 +77,7 @@ pub fn check(name: &str) -> Option<String> {
         }
     }
     hashes.dedup();
-    (hashes.len() == 1).then(|| "all seeds have the same trace".to_owned())
+    (hashes.len() == 1 && seeds(name) > 1).then(|| "all seeds have the same trace".to_owned())
 }
 
 /// Runs a check in an isolated process. The answer is the hash of the trace.
@@ -92,6 +110,8 @@ pub fn run(name: &str) -> bool {
         .iter()
         .chain(abandoned::PROGRAMS)
         .chain(large::PROGRAMS)
+        .chain(names::PROGRAMS)
+        .chain(space::PROGRAMS)
         .chain(pollers::PROGRAMS)
         .chain(reports::PROGRAMS)
         .chain(timeouts::PROGRAMS)

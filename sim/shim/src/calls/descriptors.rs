@@ -9,6 +9,7 @@ use crate::{
 pub fn close(task: &mut Task, fd: Fd) -> Result {
     forget(task, fd);
     if real::fstat(fd).is_ok_and(|stat| stat.is(S_IFIFO) || stat.is(S_IFSOCK)) {
+        net::closes(task, fd);
         return release(task);
     }
     task.schedule().changed_without_readiness();
@@ -17,6 +18,7 @@ pub fn close(task: &mut Task, fd: Fd) -> Result {
 }
 
 pub fn close_range(task: &mut Task, first: u32, last: u32, flags: u32) -> Result {
+    net::closes_many(task);
     let result = release(task)?;
     if flags & CLOSE_RANGE_CLOEXEC == 0 {
         (first..=last.min(DESCRIPTORS as u32)).for_each(|fd| forget(task, Fd(fd as i32)));
@@ -30,6 +32,7 @@ pub fn dup(task: &mut Task, from: Fd) -> Result {
 }
 
 pub fn dup2(task: &mut Task, from: Fd, to: Fd) -> Result {
+    net::closes(task, to);
     net::forget(task, to);
     polls::forget(task, to);
     release(task).inspect(|_| timers::replace(task, to, Some(from)))

@@ -1,6 +1,6 @@
 //! Calls that change the length, the mode and the times of files.
 
-use super::rights;
+use super::{rights, space};
 use crate::prelude::*;
 
 pub fn truncate(task: &mut Task, path: Ptr<u8>, length: u64) -> Result<()> {
@@ -16,7 +16,7 @@ pub fn ftruncate(task: &mut Task, fd: Fd, length: u64) -> Result<()> {
     real::ftruncate(fd, length)?;
     if let Some(stat) = before {
         record::touch(task, stat.st_ino, true);
-        task.files.reserve_at_most(stat.st_ino, length);
+        space::cut(task, stat.st_ino, length);
         if stat.st_size != length {
             record::resize(task, stat.st_ino, length);
         }
@@ -76,10 +76,38 @@ fn record_times(task: &mut Task, stat: Result<Stat>, times: Option<[Timespec; 2]
         let [accessed, modified] = [0, 1].map(|at| times.map(|both| both[at]).filter(|time| time.tv_nsec != UTIME_NOW));
         record::touch(task, stat.st_ino, modified.is_none());
         if accessed.is_none_or(|time| time.tv_nsec != UTIME_OMIT) {
-            task.files.set_accessed_ns(stat.st_ino, accessed.map_or(0, Timespec::ns));
+            let accessed_ns = accessed.map_or(0, |time| stored_time(task, time));
+            task.files.set_accessed_ns(stat.st_ino, accessed_ns);
         }
         if let Some(modified) = modified.filter(|time| time.tv_nsec != UTIME_OMIT) {
-            record::file(task, stat.st_ino).modified_ns = modified.ns();
+            record::file(task, stat.st_ino).modified_ns = stored_time(task, modified);
         }
+    }
+}
+
+/// The seconds that ext4 can store: from the year 1901 to 2446.
+const SECONDS: core::ops::RangeInclusive<i64> = -(1 << 31)..=(1 << 34) - (1 << 31) - 1;
+
+/// The model's times are unsigned, and zero means that a file has none. So it stores the earliest time of ext4 as this
+/// number, which lies behind the latest one, and the times up to 1970 after it.
+const EARLY_NS: u64 = 0xe000_0000_0000_0000;
+
+/// Returns the model's form of a time that a program gives to a file.
+fn stored_time(task: &Task, time: Timespec) -> u64 {
+    if !task.has(Fix::EarlyFileTimes) {
+        return time.ns();
+    }
+    let time = Timespec { tv_sec: time.tv_sec.clamp(*SECONDS.start(), *SECONDS.end()), ..time };
+    if time.tv_sec >= 0 && time.ns() > 0 {
+        return time.ns();
+    }
+    EARLY_NS + Timespec { tv_sec: time.tv_sec - SECONDS.start(), ..time }.ns()
+}
+
+/// Returns the time that a number of the model stands for.
+pub fn shown_time(task: &Task, stored_ns: u64) -> Timespec {
+    match stored_ns.checked_sub(EARLY_NS).filter(|_| task.has(Fix::EarlyFileTimes)).map(Timespec::of) {
+        Some(time) => Timespec { tv_sec: time.tv_sec + SECONDS.start(), ..time },
+        None => Timespec::of(stored_ns),
     }
 }

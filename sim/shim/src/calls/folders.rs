@@ -3,8 +3,9 @@
 use core::{iter::successors, slice};
 
 use super::{
+    limits,
     proc::{self, Listing},
-    rights,
+    rights, space,
     users::EFFECTIVE,
 };
 use crate::{
@@ -111,7 +112,17 @@ pub fn mkdir(task: &mut Task, path: Ptr<u8>) -> Result {
     mkdirat(task, Path::cwd(path))
 }
 
+/// Fails if the disk is full, and the call would otherwise make a file that needs a block at once.
+fn need_block(task: &mut Task, path: Path) -> Result<()> {
+    let is_refused = space::is_full(task) && matches!(path.stat(AT_SYMLINK_NOFOLLOW), Err(ENOENT));
+    match is_refused.then(|| Name::of(task, path)).flatten() {
+        Some(name) => rights::need_name(task, path).and_then(|()| space::admit_block(task, name.directory)),
+        None => Ok(()),
+    }
+}
+
 pub fn mkdirat(task: &mut Task, path: Path) -> Result {
+    need_block(task, path)?;
     make(task, path, Name::create)
 }
 
@@ -132,8 +143,13 @@ pub fn symlink(task: &mut Task, target: Ptr<u8>, path: Ptr<u8>) -> Result {
 }
 
 pub fn symlinkat(task: &mut Task, target: Ptr<u8>, path: Path) -> Result {
+    /// ext4 keeps a shorter target in the inode.
+    const LONG_BYTES: usize = 60;
     let mut copy = [0; PATH_MAX];
     let target = target.text(&mut copy)?;
+    if target.len() >= LONG_BYTES {
+        need_block(task, path)?;
+    }
     make(task, path, |name, task, stat| name.push(task, Kind::Symlink, stat.st_ino, name.length as u64, target))
 }
 
@@ -172,9 +188,8 @@ pub fn getdents64(task: &mut Task, fd: Fd, at: Ptr<u8>, length: u32) -> Result {
         Some(Listing::Process) => real::open(AT_FDCWD, c"/proc/1", O_DIRECTORY, 0)?,
         _ => real::open(fd, c".", O_DIRECTORY, 0)?,
     };
-    let Ok(memory) = real::map_anonymous(0, BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_NORESERVE) else {
-        turn::full(task, Table::Names)
-    };
+    let map = || real::map_anonymous(0, BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_NORESERVE);
+    let Ok(memory) = limits::exempt(map) else { turn::full(task, Table::Names) };
     // SAFETY: the memory is new, and the slices are not used after it is unmapped.
     let (entries, order) = unsafe {
         let entries = slice::from_raw_parts_mut(memory as *mut u8, ENTRIES_BYTES);

@@ -5,7 +5,7 @@
 //! of descriptors.
 
 use super::{open_files, proc};
-use crate::prelude::*;
+use crate::{prelude::*, start};
 
 const NONE: usize = usize::MAX;
 
@@ -57,7 +57,8 @@ pub fn prlimit64(task: &mut Task, pid: u32, resource: u32, new: Ptr<Rlimit>, old
         }
         if [RLIMIT_AS, RLIMIT_DATA, RLIMIT_FSIZE, RLIMIT_NOFILE, RLIMIT_STACK].contains(&resource) {
             let most = real_limit(resource)?.rlim_max;
-            let real = Rlimit { rlim_cur: new.rlim_cur.min(most), rlim_max: most };
+            let of_shim = if task.has(Fix::MemoryLimits) { start::mapped_bytes(resource) } else { 0 };
+            let real = Rlimit { rlim_cur: new.rlim_cur.saturating_add(of_shim).min(most), rlim_max: most };
             // SAFETY: the call only reads the structure.
             unsafe { sys!(__NR_prlimit64, pid, resource, lend(&real), 0) }?;
         }
@@ -79,6 +80,29 @@ fn of(task: &mut Task, process: u32, resource: u32) -> Option<[usize; 2]> {
 pub fn real_limit(resource: u32) -> Result<Rlimit> {
     // SAFETY: the call writes a `struct rlimit`.
     unsafe { real::fetch(|limit| sys!(__NR_getrlimit, resource, limit)) }
+}
+
+/// Whether the program has limited its own data. The real limit is then the program's, and not that of the machine.
+pub fn has_data_limit(task: &mut Task) -> bool {
+    let process = task.schedule().process();
+    task.has(Fix::MemoryLimits) && of(task, process, RLIMIT_DATA).is_some_and(|[soft, _]| soft != NONE)
+}
+
+/// Makes a real call that gives the shim memory, or makes code writable. The limits of the program do not stop it.
+pub fn exempt(call: impl Fn() -> Result) -> Result {
+    let result = call();
+    if result != Err(ENOMEM) {
+        return result;
+    }
+    let set = |resource: u32, limit: Rlimit| {
+        // SAFETY: the call only reads the structure.
+        let _ = unsafe { sys!(__NR_setrlimit, resource, lend(&limit)) };
+    };
+    let limits = [(RLIMIT_AS, real_limit(RLIMIT_AS)?), (RLIMIT_DATA, real_limit(RLIMIT_DATA)?)];
+    limits.into_iter().for_each(|(resource, limit)| set(resource, Rlimit { rlim_cur: limit.rlim_max, ..limit }));
+    let result = call();
+    limits.into_iter().for_each(|(resource, limit)| set(resource, limit));
+    result
 }
 
 /// Writes the file `limits` of the process at a position.

@@ -73,7 +73,8 @@ pub fn mmap(task: &mut Task, wanted: Bytes, protection: u32, flags: u32, fd: Fd,
     if flags & MAP_FIXED != 0 {
         forget(task, wanted);
     }
-    if flags & MAP_NORESERVE != 0 && length >= LARGE || flags & MAP_STACK != 0 {
+    if (flags & MAP_NORESERVE != 0 && length >= LARGE || flags & MAP_STACK != 0) && !super::limits::has_data_limit(task)
+    {
         // The limit of memory counts what a program only reserves, such as the stacks of its threads.
         // SAFETY: the first call writes a `struct rlimit`, and the second reads one.
         let _ = unsafe {
@@ -106,7 +107,8 @@ pub fn mmap(task: &mut Task, wanted: Bytes, protection: u32, flags: u32, fd: Fd,
 /// Gives a mapping a copy of what its file contains now. `fd` is the file if the program is mapping it.
 fn with_copy(task: &mut Task, mapping: Mapping, fd: Option<Fd>) -> Result<Mapping> {
     // Processes that share the mapping share the copy, too, and such memory has no limit.
-    let copy = real::map_anonymous(0, mapping.length, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_NORESERVE)?;
+    let map = || real::map_anonymous(0, mapping.length, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_NORESERVE);
+    let copy = super::limits::exempt(map)?;
     let mut mapping = Mapping { copy, ..mapping };
     mapping.watch = announce(task, mapping, fd);
     each_page(task, mapping, |_, at, copy| match fd {

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `names` | addresses in the form that programs use, `bind` and names |
 //! | `connect` | `connect`, `listen`, `accept` and `shutdown` |
+//! | `renewal` | replaces the real socket of a refused connection |
 //! | `streams` | TCP: bytes |
 //! | `datagrams` | UDP and Netlink: datagrams |
 //! | `options` | options of sockets |
@@ -21,6 +22,7 @@ pub mod lists;
 mod messages;
 pub mod names;
 pub mod options;
+mod renewal;
 mod streams;
 
 use super::users::EFFECTIVE;
@@ -219,5 +221,25 @@ pub fn closed(task: &mut Task) {
         task.net.has_closed = true;
         let schedule = task.schedule();
         schedule.harness_ns = schedule.harness_ns.min(schedule.now_ns + LOCAL_DELAY_NS);
+    }
+}
+
+/// The call closes a descriptor, or shuts it down. The other end of a connection within the host sees that at once.
+pub fn closes(task: &mut Task, fd: Fd) {
+    if !task.has(Fix::InstantLoopback) {
+        return;
+    }
+    let slot = real::fstat(fd).ok().filter(|stat| stat.is(S_IFSOCK)).and_then(|stat| task.net.find(stat.st_ino));
+    // A socket that listens has no peer, but its queue may have such connections.
+    let is_local = |socket: &Socket| socket.protocol == Protocol::Stream && socket.other_host() == Some(socket.host);
+    if slot.is_some_and(|slot| is_local(&task.net.sockets[slot as usize])) {
+        task.schedule().deliver_locally();
+    }
+}
+
+/// The call closes any number of descriptors, among which may be the end of a connection within the host.
+pub fn closes_many(task: &mut Task) {
+    if task.net.used > 0 {
+        task.schedule().deliver_locally();
     }
 }

@@ -1,6 +1,6 @@
 //! Calls that open files. Files are those of the real file system, which belongs to this machine alone.
 
-use super::{folders::Name, net, proc, rights, syncs};
+use super::{folders::Name, net, proc, rights, space, syncs};
 use crate::prelude::*;
 
 pub fn open(task: &mut Task, path: Ptr<u8>, flags: u32, mode: u32) -> Result<Fd> {
@@ -81,7 +81,7 @@ fn record_open(task: &mut Task, path: Path, flags: u32, before: Option<Stat>, no
         }
         Some(before) if flags & O_TRUNC != 0 && now.is(S_IFREG) => {
             record::touch(task, now.st_ino, true);
-            task.files.reserve_at_most(now.st_ino, 0);
+            space::cut(task, now.st_ino, 0);
             if before.st_size > 0 {
                 record::resize(task, now.st_ino, 0);
             }

@@ -1,7 +1,7 @@
 //! Calls that describe files. The real answers contain times of the real clock and numbers that differ from run to
 //! run, or from one file system to the next.
 
-use super::{proc, rights, space};
+use super::{files, proc, rights, space};
 use crate::{
     kernel::{EPOCH_NS, File},
     prelude::*,
@@ -72,13 +72,13 @@ fn steady(task: &mut Task, real: Stat) -> Stat {
     // The harness sets the times of the files with which the machine starts. The real kernel gives a named pipe the
     // real time at each write.
     let first_ns = if real.is(S_IFIFO) { EPOCH_NS } else { real.st_mtime.ns().max(EPOCH_NS) };
-    let time = |ns: u64| Timespec::of(if ns == 0 { first_ns } else { ns });
-    let (st_mtime, st_ctime, [st_uid, st_gid]) =
-        (time(known.modified_ns), time(known.changed_ns), rights::owner_of(task, &real));
+    let [st_uid, st_gid] = rights::owner_of(task, &real);
+    let time = |ns: u64| files::shown_time(task, if ns == 0 { first_ns } else { ns });
+    let (st_mtime, st_ctime) = (time(known.modified_ns), time(known.changed_ns));
     let is_random = record::is_special(task, &real, task.kernel.settings.random);
     let st_mode = if is_random { real.st_mode & !S_IFMT | S_IFCHR } else { real.st_mode };
     let st_dev = if is_on_disk { DISK } else { OTHERS };
-    let st_atime = task.files.accessed_ns(real.st_ino).filter(|_| is_on_disk).map_or(st_mtime, Timespec::of);
+    let st_atime = task.files.accessed_ns(real.st_ino).filter(|_| is_on_disk).map_or(st_mtime, time);
     Stat { st_dev, st_mode, st_uid, st_gid, st_atime, st_mtime, st_ctime, ..plain(task, real) }
 }
 

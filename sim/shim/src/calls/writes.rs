@@ -2,7 +2,7 @@
 
 use core::ops::Range;
 
-use super::{maps, net, reads, unix};
+use super::{maps, net, reads, space, unix};
 use crate::{kernel::record::Kind, prelude::*};
 
 pub fn write(task: &mut Task, fd: Fd, bytes: Bytes) -> Result {
@@ -53,11 +53,10 @@ fn write_at(task: &mut Task, fd: Fd, buffers: Buffers, offset: Option<usize>, fl
         return write_in_turns(task, fd, buffers, offset.is_some());
     }
     let is_on_disk = record::is_on_disk(task, &stat);
-    if is_on_disk {
-        record::meet_faults(task, stat.st_ino, Affected::Write)?;
-    }
-    reads::check_alignment(task, fd, offset, buffers.length())?;
-    let count = task.forward()?;
+    let length = buffers.length();
+    let fitting = if is_on_disk { space::admit_write(task, (fd, &stat), offset, length, flags)? } else { length };
+    reads::check_alignment(task, fd, offset, length)?;
+    let count = if fitting < length { write_short(fd, buffers, fitting, offset, flags) } else { task.forward() }?;
     if count > 0 && is_on_disk {
         let status = real::status(fd)?;
         let end = match offset {
@@ -74,6 +73,13 @@ fn write_at(task: &mut Task, fd: Fd, buffers: Buffers, offset: Option<usize>, fl
         }
     }
     Ok(count)
+}
+
+/// Writes at most `most` bytes of the first buffer that has any, because the disk has no blocks for more.
+fn write_short(fd: Fd, buffers: Buffers, most: usize, offset: Option<usize>, flags: u32) -> Result {
+    let part = buffers.parts().find(|part| part.length > 0).ok_or(EFAULT)?.split(most).0;
+    // SAFETY: the call only reads the range and the program's bytes. The offset -1 stands for the position.
+    unsafe { sys!(__NR_pwritev2, fd, lend(&part), 1, offset.unwrap_or(usize::MAX), 0, flags) }
 }
 
 /// Writes down a write. The real kernel writes page after page, and a power loss can come between two of them.

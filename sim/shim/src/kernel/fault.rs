@@ -64,10 +64,15 @@ impl Kernel {
 
     /// Whether a fault affects this call, and how.
     pub fn disk_fault(&mut self, call: Affected) -> Option<Effect> {
+        self.disk_fault_among(|effect| effect.affects() == call)
+    }
+
+    /// Whether a fault with one of some effects affects this call, and how.
+    pub(crate) fn disk_fault_among(&mut self, is_possible: impl Fn(Effect) -> bool) -> Option<Effect> {
         let (now_ns, host) = (self.schedule.now_ns, self.schedule.host());
         let faults = self.settings.faults.iter_mut().zip(self.fault_hosts);
         let faults = faults.filter(|(_, affected)| *affected == host).filter_map(|(fault, _)| fault.as_mut());
-        let mut current = faults.filter(|fault| fault.effect.affects() == call && fault.from_ns <= now_ns);
+        let mut current = faults.filter(|fault| is_possible(fault.effect) && fault.from_ns <= now_ns);
         let fault = current.find(|fault| fault.count > 0)?;
         if fault.skip > 0 {
             fault.skip -= 1;

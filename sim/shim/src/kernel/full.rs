@@ -3,6 +3,7 @@
 use super::{
     INODES, RECORD_BYTES,
     breakpoints::{MAPPED, POINTS},
+    extents::EXTENTS,
     net::SOCKETS,
     schedule::HARNESS,
     timer::ALARMS,
@@ -19,12 +20,12 @@ pub(crate) const REGIONS: usize = 8192;
 pub(crate) const NAMES: usize = 1 << 20;
 
 macro_rules! tables {
-    ($($name:ident => $most:expr, $contents:literal;)*) => {
+    ($($(#[$attribute:meta])? $name:ident => $most:expr, $contents:literal;)*) => {
         /// A table, by its contents.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         #[non_exhaustive]
         pub enum Table {
-            $(#[doc = $contents] $name,)*
+            $(#[doc = $contents] $(#[$attribute])? $name,)*
         }
 
         /// The size and the contents of each table, by its number.
@@ -44,6 +45,8 @@ tables! {
     Descriptors => DESCRIPTORS, "open files in one process";
     Breakpoints => POINTS, "functions with a breakpoint, in up to 4096 files";
     Libraries => MAPPED, "files with breakpoints in one process";
+    #[doc(hidden)]
+    Extents => EXTENTS, "ranges of `fallocate` in one run";
 }
 
 #[cfg(test)]

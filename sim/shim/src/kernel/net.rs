@@ -24,7 +24,7 @@ use self::{
     groups::Groups,
     table::Table,
 };
-use super::{clock::Clock, schedule::Schedule};
+use super::{clock::Clock, schedule::Schedule, version::Fix};
 use crate::abi::{SO_RCVBUF, SO_SNDBUF, SOL_SOCKET};
 
 /// The most sockets at a time. The harness needs a descriptor for each.
@@ -151,8 +151,19 @@ pub struct Net {
 /// The shortest time from host to host. The harness gets the turn so long after a program has sent.
 pub const DELAY_MIN_NS: u64 = 100_000;
 
-/// The time within a host.
+/// The time within a host. The wire delivers at once what is due so soon, so programs see this delay only if the
+/// harness gets its turn late; see `Schedule::deliver_locally`.
 pub const LOCAL_DELAY_NS: u64 = 10_000;
+
+impl Schedule {
+    /// The running call has sent something within its host. Linux delivers that before the call returns, so the harness
+    /// gets the turn at the end of the call.
+    pub(crate) fn deliver_locally(&mut self) {
+        if self.has(Fix::InstantLoopback) {
+            self.harness_ns = self.harness_ns.min(self.now_ns);
+        }
+    }
+}
 
 fn port_key(host: u32, protocol: Protocol, port: u16) -> u64 {
     u64::from(host) << 32 | (protocol as u64) << 16 | u64::from(port)
@@ -383,6 +394,10 @@ impl Net {
             let is_local = socket.other_host() == Some(socket.host);
             let delay_ns = if is_local { LOCAL_DELAY_NS } else { DELAY_MIN_NS };
             schedule.harness_ns = schedule.harness_ns.min(at_ns + delay_ns);
+            // Each datagram has a receiver of its own, so its sender decides.
+            if is_local && socket.protocol == Protocol::Stream && kind != Kind::HasOptions {
+                schedule.deliver_locally();
+            }
         }
         // The harness has to take new sockets before the real queue for them is full.
         if self.noted as usize > NOTES - 16 || kind == Kind::Made && self.noted > 1000 {

@@ -25,6 +25,26 @@ fixes! {
     NameServer => 2;
     /// A descriptor that is ready when it joins an epoll set wakes the threads that wait for the set.
     EpollWakes => 2;
+    /// What a call sends within its host has arrived when the call returns.
+    InstantLoopback => 3;
+    /// A socket that connects again after a refusal keeps its copies, and its places in epoll sets.
+    ReconnectKeepsSocket => 3;
+    /// A blocking read of a stream waits for the bytes that `SO_RCVLOWAT` asks for.
+    LowWaterMark => 3;
+    /// `shutdown` has an effect on a UDP socket.
+    UdpShutdown => 3;
+    /// The name server truncates long answers, and knows TCP, EDNS and names that only have names below them.
+    LongDnsAnswers => 3;
+    /// A full disk refuses only the calls that need new blocks.
+    AllocatedBlocks => 3;
+    /// A file can get a time up to the year 1970.
+    EarlyFileTimes => 3;
+    /// The copy of a project keeps hard links.
+    CopiedHardLinks => 3;
+    /// The memory of the shim does not count towards a limit that a program sets.
+    MemoryLimits => 3;
+    /// A function with a breakpoint may begin with an instruction that the shim emulates, or with `pushf`.
+    BreakpointInstructions => 3;
 }
 
 /// The version of releases up to 0.4.0. A machine has it until its harness sets another one.

@@ -30,6 +30,7 @@ typed!(unsafe {
     __NR_lseek: fn lseek(fd: Fd, offset: usize, whence: u32);
     __NR_pause: fn pause();
     __NR_pidfd_open: fn pidfd_open(pid: u32, flags: u32);
+    __NR_shutdown: fn shutdown(fd: Fd, how: u32);
     __NR_socket: fn socket(family: u16, kind: u32, protocol: u32);
     __NR_tgkill: fn tgkill(pid: i32, tid: i32, signal: u32);
 });

@@ -1,6 +1,6 @@
 //! Connections begin and end.
 
-use super::{Inet, QUIETLY, catch_up, closed, forget, make_real, names};
+use super::{Inet, QUIETLY, catch_up, closed, closes, datagrams, forget, names, renewal::renew};
 use crate::{
     kernel::net::{
         FILL_BYTES, Kind, Protocol, State,
@@ -80,20 +80,6 @@ fn finish(task: &mut Task, socket: Inet) -> Result<()> {
     if socket.get(task).state == State::Connected { Ok(()) } else { socket.take_error(task).and(Err(ECONNABORTED)) }
 }
 
-/// Gives a socket whose connection failed a new wire. Copies of the descriptor keep the old one.
-fn renew(task: &mut Task, socket: Inet) -> Result<()> {
-    // SAFETY: this command takes numbers, and touches no memory.
-    let flags = unsafe { sys!(__NR_fcntl, socket.fd, F_GETFD) }? as u32;
-    let closes = if flags & FD_CLOEXEC != 0 { O_CLOEXEC } else { 0 };
-    let new = make_real(task, Protocol::Stream, real::status(socket.fd)? & O_NONBLOCK)?;
-    let _ = real::dup3(new, socket.fd, closes);
-    real::close(new);
-    task.net.set_inode(socket.slot, real::fstat(socket.fd)?.st_ino);
-    forget(task, socket.fd);
-    socket.note(task, Kind::Made, 0);
-    Ok(())
-}
-
 pub fn listen(task: &mut Task, socket: Inet, backlog: u32) -> Result<()> {
     let state = match (socket.get(task).protocol, socket.get(task).state) {
         (Protocol::Stream, state @ (State::Fresh | State::Listening)) => state,
@@ -148,6 +134,9 @@ pub fn accept(task: &mut Task, socket: Inet, peer: Room, flags: u32) -> Result {
 }
 
 pub fn shut_down(task: &mut Task, socket: Inet, how: u32) -> Result<()> {
+    if how <= SHUT_RDWR && socket.get(task).protocol == Protocol::Datagram && task.has(Fix::UdpShutdown) {
+        return datagrams::shut_down(task, socket, how);
+    }
     let own = socket.get(task);
     match own.state {
         _ if how > SHUT_RDWR => return Err(EINVAL),
@@ -162,6 +151,7 @@ pub fn shut_down(task: &mut Task, socket: Inet, how: u32) -> Result<()> {
         _ => return Err(ENOTCONN),
     }
     closed(task);
+    closes(task, socket.fd);
     let inode = socket.get(task).inode;
     task.schedule().socket_changed(inode);
     task.schedule().changed();

@@ -9,7 +9,7 @@ use super::{
 use crate::{
     kernel::net::{
         Kind, Protocol, State,
-        address::{Address, HEAD, is_broadcast, is_multicast},
+        address::{ANY, Address, HEAD, host_of, is_broadcast, is_multicast},
     },
     prelude::*,
 };
@@ -45,6 +45,11 @@ pub fn receive(task: &mut Task, socket: Inet, buffers: Buffers, flags: u32) -> R
                 waits::until(task, until_ns);
             }
             Err(EAGAIN) => socket.wait_again(task, POLLIN, flags)?,
+            // Each datagram has a head, so the program has shut the socket down. Only a blocking call returns nothing.
+            Ok((0, _)) if task.has(Fix::UdpShutdown) => {
+                let blocks = flags & MSG_DONTWAIT == 0 && real::blocks(socket.fd);
+                return if blocks { Ok(Received { count: 0, sender: None, to: ANY, flags: 0 }) } else { Err(EAGAIN) };
+            }
             other => {
                 let ((count, flags), sender) = (other?, Address::from_bytes(&head[0]));
                 // Without a port, the harness woke the program because of an error, which it has seen by now.
@@ -78,8 +83,12 @@ fn receiver(task: &mut Task, socket: Inet, given: Bytes) -> Result<Address> {
 
 pub fn send(task: &mut Task, socket: Inet, buffers: Buffers, flags: u32, to: Bytes) -> Result {
     socket.take_error(task)?;
-    let head = receiver(task, socket, to)?.to_bytes();
+    let to = receiver(task, socket, to)?;
+    let head = to.to_bytes();
     names::ensure_port(task, socket)?;
+    if socket.get(task).sends_no_more {
+        return Err(EPIPE);
+    }
     if buffers.length() > BYTES_MAX {
         return Err(EMSGSIZE);
     }
@@ -94,6 +103,23 @@ pub fn send(task: &mut Task, socket: Inet, buffers: Buffers, flags: u32, to: Byt
     }
     socket.get(task).wants_space = false;
     socket.note(task, Kind::Sent, 1);
-    messages::note(task, messages::Way::Sent, Address::from_bytes(&head).ip);
+    let host = task.schedule().host();
+    if host_of(to.ip, host) == Some(host) || is_broadcast(to.ip) || is_multicast(to.ip) {
+        task.schedule().deliver_locally();
+    }
+    messages::note(task, messages::Way::Sent, to.ip);
     Ok(buffers.length())
+}
+
+/// Answers `shutdown`. As on Linux, it takes effect even if it fails because the socket has no peer.
+pub fn shut_down(task: &mut Task, socket: Inet, how: u32) -> Result<()> {
+    socket.get(task).sends_no_more |= how != SHUT_RD;
+    if how != SHUT_WR {
+        // The wire would take the end of the other direction for that of the socket.
+        real::shutdown(socket.fd, SHUT_RD)?;
+        let inode = socket.get(task).inode;
+        task.schedule().socket_changed(inode);
+        task.schedule().changed();
+    }
+    if socket.get(task).state == State::Connected { Ok(()) } else { Err(ENOTCONN) }
 }

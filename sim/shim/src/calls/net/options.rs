@@ -175,6 +175,7 @@ pub fn get(task: &mut Task, socket: Inet, name: Name, out: Room) -> Result<()> {
 /// The state of a socket, as Linux numbers it.
 pub fn state(socket: &Socket) -> u8 {
     match socket.state {
+        State::Connected if socket.protocol != Protocol::Stream => TCP_ESTABLISHED,
         State::Connected if socket.is_at_end && socket.sends_no_more => TCP_LAST_ACK,
         State::Connected if socket.is_at_end => TCP_CLOSE_WAIT,
         State::Connected if socket.sends_no_more => TCP_FIN_WAIT2,

@@ -1,9 +1,12 @@
 //! TCP: bytes.
 
-use super::{Inet, QUIETLY, connect::fill};
+use super::{Inet, QUIETLY, connect::fill, options};
 use crate::{
     calls::writes::partial,
-    kernel::net::{Kind, REAL_BUFFER_BYTES, SEND_BUFFER, State},
+    kernel::{
+        net::{Kind, REAL_BUFFER_BYTES, SEND_BUFFER, State},
+        schedule::Key,
+    },
     prelude::*,
 };
 
@@ -29,6 +32,7 @@ fn receive_some(task: &mut Task, socket: Inet, buffers: Buffers, flags: u32) -> 
     if matches!(socket.get(task).state, State::Fresh | State::Listening) {
         return Err(ENOTCONN);
     }
+    wait_for_low_water(task, socket, buffers.length(), flags)?;
     loop {
         match real::receive_into(socket.fd, buffers, flags & MSG_PEEK | MSG_DONTWAIT) {
             Ok(count @ 1..) => {
@@ -44,6 +48,30 @@ fn receive_some(task: &mut Task, socket: Inet, buffers: Buffers, flags: u32) -> 
             _ => return socket.take_error(task).map(|()| 0),
         }
     }
+}
+
+/// Lets a blocking read of `length` bytes wait for as many as `SO_RCVLOWAT` asks for, while more can come.
+fn wait_for_low_water(task: &mut Task, socket: Inet, length: usize, flags: u32) -> Result<()> {
+    // Linux takes a negative mark for the highest one.
+    let mark = options::number(socket.get(task), (SOL_SOCKET, SO_RCVLOWAT)).map_or(1, |mark| mark as u32 as usize);
+    let wanted = mark.min(length);
+    if wanted <= 1 || !task.has(Fix::LowWaterMark) || flags & MSG_DONTWAIT != 0 || !real::blocks(socket.fd) {
+        return Ok(());
+    }
+    let until_ns = match socket.get(task).timeouts_ns[0] {
+        0 => NEVER,
+        ns => waits::after(task, ns),
+    };
+    // SAFETY: the call writes an `int`.
+    let queued = || unsafe { real::fetch::<u32>(|count| sys!(__NR_ioctl, socket.fd, FIONREAD, count)) }.unwrap_or(0);
+    while (queued() as usize) < wanted && !socket.get(task).is_full && real::poll(socket.fd, POLLRDHUP, 0) == Ok(0) {
+        let key = Key::of_socket(socket.get(task).inode);
+        if let Err(error) = waits::change_of(task, key, until_ns, Signals::with_limit(until_ns)) {
+            // After a timeout or a signal, the call returns the bytes that it has.
+            return if queued() == 0 { Err(error) } else { Ok(()) };
+        }
+    }
+    Ok(())
 }
 
 /// Receives bytes that the program does not want to see.
