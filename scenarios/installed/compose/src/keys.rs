@@ -20,7 +20,7 @@ pub const KEYS: &[(&str, Use)] = &[
     (
         "build command configs container_name depends_on deploy domainname entrypoint env_file environment expose \
          extends extra_hosts group_add healthcheck hostname image links network_mode networks profiles restart scale \
-         secrets stdin_open stop_signal tmpfs tty user volumes working_dir",
+         secrets stdin_open stop_grace_period stop_signal tmpfs tty user volumes working_dir",
         Use::Read,
     ),
     (
@@ -28,7 +28,7 @@ pub const KEYS: &[(&str, Use)] = &[
          cpu_quota cpu_rt_period cpu_rt_runtime cpu_shares cpus cpuset credential_spec develop device_cgroup_rules dns \
          dns_opt dns_search init ipc isolation label_file labels logging mac_address mem_limit mem_reservation \
          mem_swappiness memswap_limit oom_kill_disable oom_score_adj pid pids_limit platform ports privileged \
-         pull_policy pull_refresh_after read_only runtime security_opt shm_size stop_grace_period \
+         pull_policy pull_refresh_after read_only runtime security_opt shm_size \
          storage_opt sysctls ulimits userns_mode uts",
         Use::Ignored,
     ),

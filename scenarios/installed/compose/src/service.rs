@@ -4,6 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     net::Ipv4Addr,
     path::Path,
+    time::Duration,
 };
 
 use crate::{
@@ -44,6 +45,9 @@ pub struct Service {
     pub restart: Option<String>,
     /// The signal that asks it to stop.
     pub stop_signal: Option<String>,
+    /// The time that it then has to stop.
+    #[doc(hidden)]
+    pub stop_grace: Option<Duration>,
     /// Whether its standard input stays open. That of a terminal does, also without `stdin_open`.
     pub is_stdin_open: bool,
     /// The name that it sees for itself.
@@ -98,6 +102,7 @@ impl Service {
             depends_on: BTreeMap::new(),
             restart: node.get("restart").map(restart).transpose()?,
             stop_signal: node.text_of("stop_signal")?,
+            stop_grace: node.get("stop_grace_period").map(duration).transpose()?,
             is_stdin_open: node.flag("stdin_open")? == Some(true) || has_terminal,
             hostname: node.text_of("hostname")?.filter(|name| !name.is_empty()),
             aliases: node.text_of("container_name")?.into_iter().collect(),
@@ -286,6 +291,32 @@ fn restart(node: &Node) -> Result<String, Error> {
         "" | "false" => Ok("no".to_owned()),
         _ => Err(node.error("expected `no`, `always`, `unless-stopped` or `on-failure`")),
     }
+}
+
+/// Reads a duration as Go writes it: numbers with units, such as `1m30s`. Compose adds days and weeks.
+fn duration(node: &Node) -> Result<Duration, Error> {
+    const UNIT_SECONDS: [(&str, f64); 9] = [
+        ("ns", 1e-9),
+        ("us", 1e-6),
+        ("µs", 1e-6),
+        ("ms", 1e-3),
+        ("s", 1.),
+        ("m", 60.),
+        ("h", 3600.),
+        ("d", 86_400.),
+        ("w", 604_800.),
+    ];
+    let text = node.text()?;
+    let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
+    let numbers: Vec<&str> = text.split(|c| !is_numeric(c)).filter(|number| !number.is_empty()).collect();
+    let units: Vec<&str> = text.split(is_numeric).filter(|unit| !unit.is_empty()).collect();
+    let part = |(number, unit): (&&str, &&str)| {
+        Some(number.parse::<f64>().ok()? * UNIT_SECONDS.iter().find(|(name, _)| name == unit)?.1)
+    };
+    let is_well_formed = text == "0" || text.starts_with(is_numeric) && numbers.len() == units.len();
+    let seconds = numbers.iter().zip(&units).map(part).sum::<Option<f64>>().filter(|_| is_well_formed);
+    let time = seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+    time.ok_or_else(|| node.error("expected a duration such as `1m30s`"))
 }
 
 /// Checks what services say about each other. All machines know the same names, so a name that one service has for

@@ -181,3 +181,15 @@ fn references_stand_for_variables_whatever_the_names_around_them() {
     assert_eq!(values(&service.environment["KEY"]), [Some("sesame".to_owned())]);
     assert_eq!(values("${env:P:-localhost:80} ${env:P}"), []);
 }
+
+#[test]
+fn a_grace_period_is_a_duration_of_go() {
+    let grace_ms = |value: &str| {
+        let text = format!("services:\n  a: {{image: a, stop_grace_period: '{value}'}}");
+        read(&[("compose.yaml", text.as_bytes())])
+            .ok()
+            .map(|project| project.services[0].stop_grace.unwrap().as_millis())
+    };
+    assert_eq!(["1m30s", "1.5s", "250ms", "0"].map(grace_ms), [90_000, 1500, 250, 0].map(Some));
+    assert_eq!(["10", "s1", "1x", "-1s", "1.2.3s"].map(grace_ms), [None; 5]);
+}

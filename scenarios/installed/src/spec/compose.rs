@@ -252,6 +252,11 @@ fn node(service: &Service, project: &Project, inner: &Path) -> Table {
         ("folder", "working_dir", service.working_dir.as_ref().map(text)),
         ("restart", "restart", restart.map(|policy| Value::Text(policy.to_owned()))),
         ("stop-signal", "stop_signal", service.stop_signal.as_ref().map(text)),
+        (
+            "stop-grace",
+            "stop_grace_period",
+            service.stop_grace.map(|time| Value::Text(format!("{}ms", time.as_millis()))),
+        ),
         ("stdin-open", "stdin_open", service.is_stdin_open.then(|| Value::Literal("true".to_owned()))),
         ("hostname", "hostname", service.hostname.as_ref().map(text)),
         ("aliases", "networks", some("networks", &aliases)),

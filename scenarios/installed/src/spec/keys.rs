@@ -19,6 +19,7 @@ pub const KEYS: &[(&str, &str, &str, &str)] = &[
     ("node", "spare", "`false`", "`true`: the machine has no power until a procedure starts it"),
     ("node", "damage", "", "files that plans may damage on one machine; `*` stands for any text in a name"),
     ("node", "after", "", "the nodes that must be `started`, `ready` or `done` before its first start: `after = { db = \"ready\" }`"),
+    ("node", "stop-grace", "", "a clean stop signals only the first process, as in Docker, and kills the rest when that ends or after this time; without the key, all processes get the signal and 30s"),
     ("node", "keep-up", "`false`", "`true`: random plans aim only faults of links at it"),
     ("node", "image", "", "its root: a name in Docker, a file of `docker save`, or an OCI directory; `command` and `ready` can then be lists, and `upgrade` a table with `image`"),
     ("node", "entrypoint", "that of the image", "the program and its first arguments; a list in `command` follows them"),

@@ -1,6 +1,6 @@
 //! The tables `[node.NAME]`: the machines with a program.
 
-use harness::plan::{Field as _, Fields, PlanError, Problem, Spot};
+use harness::plan::{Field as _, Fields, Nanos, PlanError, Problem, Spot};
 
 use super::{
     MACHINES_MAX, choices, container, keys, names,
@@ -37,6 +37,8 @@ pub struct Node {
     pub is_spare: bool,
     /// Whether random plans aim only faults of links at the node.
     pub is_kept_up: bool,
+    /// The grace period of a node that stops as a container does.
+    pub stop_grace: Option<Nanos>,
     /// The patterns of the files that plans may damage.
     pub damage: Vec<String>,
     /// The command that creates the node's first files, for all runs.
@@ -125,6 +127,7 @@ impl Node {
             login: Login::read(table)?,
             logs: texts(table.spot("logs"))?,
             restart: table.optional("restart")?.unwrap_or(Restart::Never),
+            stop_grace: table.optional("stop-grace")?,
             is_kept_up: table.optional("keep-up")?.unwrap_or(false),
             damage: texts(table.spot("damage"))?,
             once: table.optional("once")?,

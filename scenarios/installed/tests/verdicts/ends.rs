@@ -161,3 +161,26 @@ fn a_crash_loop_gets_one_last_start_at_the_end_of_the_recovery() {
     let (_, log) = folder.run(&["replay", "plan.toml", "--log", "info"]);
     assert_eq!(log.matches(" db: error: locked\n").count(), 4, "{log}");
 }
+
+#[test]
+fn a_node_with_a_grace_period_stops_as_a_container_does() {
+    let folder = Folder::new("");
+    // The first process finishes its job of two seconds. Its helper must get no signal, and must not outlive it.
+    let worker = "trap 'stop=1' TERM
+        (trap '' TERM; until [ -e stopped ]; do sleep 1; done; sleep 0.5; echo OUTLIVED) &
+        while [ -z $stop ]; do sleep 2 || echo ABORTED; done; sleep 1.5; echo FINISHED; touch stopped";
+    folder.write("server.sh", &format!("[ -e stopped ] && exec sleep 100\n{worker}"));
+    let restart = "{ at = '0.5s', do = 'restart', node = 'db' }";
+    for (key, alarm, status) in [
+        ("", "ABORTED", 1),
+        ("stop-grace = '4s'", "ABORTED", 0),
+        ("stop-grace = '4s'", "OUTLIVED", 0),
+        ("stop-grace = '4s'", "FINISHED", 1),
+        ("stop-grace = '1s'", "FINISHED", 0),
+    ] {
+        let system =
+            format!("[node.db]\ncommand = 'exec sh /here/server.sh'\nready = 'true'\n{key}\n{RUN}alarms = ['{alarm}']");
+        let (found, output) = folder.replay(&system, restart);
+        assert_eq!(found, status, "{key} {alarm}: {output}");
+    }
+}

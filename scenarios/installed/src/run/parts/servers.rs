@@ -241,8 +241,14 @@ impl Servers {
         }
         self.note_ports(core, node);
         self.all[node].stopping = Some(down);
-        core.cluster.signal(node as HostId, programs.containers().stop_signal(node));
-        core.at(STOP_MAX, Task::Kill(node, core.starts(node)));
+        let signal = programs.containers().stop_signal(node);
+        let grace = core.system.nodes[node].stop_grace;
+        let program = self.all[node].program.filter(|_| grace.is_some());
+        // A daemon has no first process any more.
+        if !program.is_some_and(|program| core.cluster.signal_first(program, signal)) {
+            core.cluster.signal(node as HostId, signal);
+        }
+        core.at(grace.unwrap_or(STOP_MAX), Task::Kill(node, core.starts(node)));
         true
     }
 

@@ -26,7 +26,7 @@ const OPERATIONS: &str =
 const ROWS: &[(&str, &[&str], Proof)] = &[
     ("node", &["command", "setup", "once", "ready", "files", "after", "image"], SET_UP),
     ("node", &["holds", "env", "user", "entrypoint", "folder", "groups", "literal-env", "mounts"], SETTING),
-    ("node", &["hostname", "aliases", "address", "srv", "stop-signal", "stdin-open"], SETTING),
+    ("node", &["hostname", "aliases", "address", "srv", "stop-signal", "stop-grace", "stdin-open"], SETTING),
     ("node", &["count", "keep-up"], SEARCH),
     ("node", &["restart"], EXCUSE),
     ("node", &["upgrade"], Proof::Declared(Sort::Upgrade, "upgrade = 'new'")),

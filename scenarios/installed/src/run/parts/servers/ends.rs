@@ -86,6 +86,10 @@ impl Servers {
             return self.exited(around, node, status);
         }
         server.status = Some(status);
+        // The other processes got no signal, so they are killed now, as in a container.
+        if is_stopping && core.system.nodes[node].stop_grace.is_some() {
+            return self.stopped(around, node, Exit::Stopped);
+        }
         self.watch_background(around)
     }
 
