@@ -34,6 +34,30 @@ pub use self::invariants::number;
 use self::workload::Workload;
 use crate::spec::Installed;
 
+/// The name of the checker of exits and crashes.
+pub const PROGRAMS_GO_ON: &str = "programs-go-on";
+
+/// The name of the checker of the lines of logs.
+pub const NO_ALARMS: &str = "no-alarms";
+
+/// The name of the checker of the recovery of programs.
+pub const COMES_BACK: &str = "comes-back";
+
+/// The name of the checker of the copies of keys.
+pub const MACHINES_AGREE: &str = "machines-agree";
+
+/// The name of the checker of the order of operations on keys.
+pub const LINEARIZABLE: &str = "linearizable";
+
+/// The name of the checker of the verdicts of clients.
+pub const CLIENT_AGREES: &str = "client-agrees";
+
+/// The name of the checker of invariants.
+pub const INVARIANTS: &str = "invariants";
+
+/// The name of the checker of the assertions inside of programs.
+pub const ASSERTIONS: &str = "assertions";
+
 /// The name of the checker of keys.
 pub const ACKNOWLEDGED: &str = "acknowledged";
 
@@ -54,14 +78,14 @@ pub const TEST_CASES: &str = "test-cases";
 
 /// All checkers. Of several failures at the same time, the first one counts.
 pub const TABLE: &[Row] = &[
-    row("programs-go-on", "program state", Class::Crash, "all programs keep running", || {
+    row(PROGRAMS_GO_ON, "program state", Class::Crash, "all programs keep running", || {
         Box::new(reports::Reports::ENDS)
     }),
-    row("no-alarms", "log line", Class::Crash, "no log has a line that the system file calls a failure", || {
+    row(NO_ALARMS, "log line", Class::Crash, "no log has a line that the system file calls a failure", || {
         Box::new(reports::Reports::ALARMS)
     }),
     row(
-        "comes-back",
+        COMES_BACK,
         "answer",
         Class::Liveness,
         "once all faults have ended, each program can soon be used again",
@@ -71,19 +95,15 @@ pub const TABLE: &[Row] = &[
         Box::new(acknowledged::Acknowledged::default())
     }),
     row(
-        "machines-agree",
+        MACHINES_AGREE,
         "comparison",
         Class::Safety,
         "once all faults have ended, all machines return the same",
         || Box::new(agree::Agree::default()),
     ),
-    row(
-        "linearizable",
-        "operation",
-        Class::Safety,
-        "all operations have one order that explains their results",
-        || Box::new(order::Order::default()),
-    ),
+    row(LINEARIZABLE, "operation", Class::Safety, "all operations have one order that explains their results", || {
+        Box::new(order::Order::default())
+    }),
     row(
         "transactions",
         "read",
@@ -115,11 +135,11 @@ pub const TABLE: &[Row] = &[
     row("lease", "answer", Class::Safety, "the lease has one holder at a time, for its whole time to live", || {
         Workload::of(Kind::Lease)
     }),
-    row("client-agrees", "verdict", Class::Safety, "the client has no objection", || {
+    row(CLIENT_AGREES, "verdict", Class::Safety, "the client has no objection", || {
         Box::new(reports::Reports::VERDICTS)
     }),
     row(
-        "invariants",
+        INVARIANTS,
         "answer",
         Class::Safety,
         "the invariants of the system file and the checks of its procedures hold",
@@ -133,7 +153,7 @@ pub const TABLE: &[Row] = &[
         || Box::new(reports::Reports::PROCEDURES),
     ),
     row(
-        "assertions",
+        ASSERTIONS,
         "assertion",
         Class::Safety,
         "the assertions inside of programs hold, and test commands succeed",

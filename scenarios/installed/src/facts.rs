@@ -2,6 +2,8 @@
 
 pub mod excuse;
 
+use std::{os::unix::process::ExitStatusExt as _, process::ExitStatus};
+
 use harness::{
     cli::output::counted,
     event::{Exit, SimulatorEvent, Text},
@@ -40,9 +42,9 @@ harness::facts! {
     /// A program can be used.
     Ready "ready" {} {}
     /// A program could not be used in time, although everything was healed.
-    Silent "silent" { why: Text } { site: String }
+    Silent "silent" { why: Text } { site: String, missing_file: Option<String> }
     /// A program, or one of its processes, exited or crashed.
-    Ended "ended" { how: Text } { site: String }
+    Ended "ended" { how: Text } { site: String, status: Status, missing_file: Option<String> }
     /// A program printed a line.
     Log "log" { line: Text } {}
     /// A line of a log has a text that means a failure.
@@ -109,7 +111,7 @@ harness::facts! {
     /// The client has read these keys at the end. An empty value is a key that does not exist.
     ReadBack "read-back" {} { entries: Entries }
     /// The test has ended. `failure` is empty if it has passed.
-    TestEnded "test-ended" { failure: Text } { site: String }
+    TestEnded "test-ended" { failure: Text } { site: String, status: Status, cases: Vec<String> }
     /// A thread stays in a call that has ended, as on a busy host.
     Delayed "delayed" { thread: Text, call: Text } { lasting_ns: u64 }
     /// A program of a node has written to a file on its disk. Only a step that waits for this causes the event.
@@ -123,7 +125,7 @@ harness::facts! {
     /// The lines of an invariant with `survives` are what they must be.
     StateSurvived "state-survived" { name: Text, lines: Number } {}
     /// Lines of an invariant with `survives` are wrong, in the way that `how` names.
-    StateDiffers "state-differs" { name: Text, kind: Text } { how: Change, detail: String }
+    StateDiffers "state-differs" { name: Text, kind: Text } { how: Change, detail: String, lines: String, others: Vec<WrongLines> }
 }
 
 impl Fact {
@@ -237,6 +239,28 @@ pub fn text(value: &Value) -> String {
         Value::String(text) => text.clone(),
         other => other.to_string(),
     }
+}
+
+/// The way in which a process ended. Both fields are `None` if it has not ended, or if only its log shows a crash.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Status {
+    pub code: Option<i32>,
+    pub signal: Option<i32>,
+}
+
+impl From<ExitStatus> for Status {
+    fn from(status: ExitStatus) -> Self {
+        Self { code: status.code(), signal: status.signal() }
+    }
+}
+
+/// Lines of one kind that are wrong in the same way.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WrongLines {
+    pub kind: String,
+    pub how: Change,
+    /// The first differences, as `diff` shows them.
+    pub listing: String,
 }
 
 /// The way in which a line of a state is wrong.

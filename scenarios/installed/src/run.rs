@@ -20,6 +20,7 @@
 //! | `once` | prepares the disks of the key `once`, each for many runs |
 //! | `cache` | keeps the disks of `once` and recording runs between commands |
 //! | `users` | an ordinary user for programs that refuse root |
+//! | `failures` | adds the kind of machine and the step to the failures of a run |
 //! | `summary` | says what runs have checked and excused |
 //! | `used` | the state of a failing run, and the files that runs use |
 //! | `counts` | runs that count the entries of functions |
@@ -30,6 +31,7 @@ pub mod compile;
 pub mod controls;
 mod core;
 pub mod counts;
+mod failures;
 pub mod generator;
 mod halted;
 mod once;
@@ -50,12 +52,13 @@ use std::{
 };
 
 use harness::{
-    Outcome, Plan, RunOptions, System as _,
+    Plan, RunOptions, System as _,
     cli::{activity, interrupt},
-    evidence::{Evidence, Row},
-    isolated::{Answer, Request},
+    evidence::Row,
+    isolated::Request,
     plan::Nanos,
-    run::{Ended, Failure, RUN_TIMEOUT},
+    result::{self, RunResult},
+    run::{DISK_SPACE, Ended, Failure, RUN_TIMEOUT},
     verdict::Class,
 };
 use machine::{Watcher, cluster::HostId};
@@ -82,7 +85,7 @@ pub use self::{
 };
 
 /// The checks that can fail because of the host's load or memory, so that the same run may pass the next time.
-const OF_THE_HOST: [&str; 4] = [RUN_TIMEOUT, "machine", "disk-space", "files"];
+const OF_THE_HOST: [&str; 4] = [RUN_TIMEOUT, "machine", DISK_SPACE, "files"];
 
 /// A run ends if its clock stands still for this share of its real time, which is 30 CPU seconds by default.
 const STANDSTILL_SHARE: u32 = 20;
@@ -219,6 +222,31 @@ impl Job {
     }
 }
 
+/// The answer of an isolated process to a job with [`Purpose::Test`].
+#[derive(Serialize, Deserialize)]
+struct Finished {
+    result: RunResult,
+    /// The contents of the event file, if the options ask for one. The isolated process cannot write the user's files.
+    events: Option<Vec<u8>>,
+    open: Open,
+}
+
+impl Finished {
+    /// The answer for a run that never began.
+    fn without_verdict(check: &str, detail: String) -> Self {
+        Self { result: RunResult::harness(check, detail), events: None, open: Open::default() }
+    }
+
+    /// Writes the event file. If that fails, the run has no verdict.
+    fn write_events(&mut self, options: &RunOptions) {
+        if let Some((path, events)) = options.events.as_ref().zip(self.events.take())
+            && let Err(error) = std::fs::write(path, events)
+        {
+            self.result = RunResult::harness("files", format!("cannot write {}: {error}", path.display()));
+        }
+    }
+}
+
 /// The questions of a run that only a control can answer.
 #[derive(Default, Serialize, Deserialize)]
 struct Open {
@@ -255,17 +283,18 @@ pub struct Measured {
 }
 
 /// Runs a plan in an isolated process.
-pub fn outside(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Duration>) -> Outcome {
-    let (mut outcome, mask) = (with_secrets(plan, options, limit), secrets::Mask::of(&plan.setup));
+pub fn outside(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Duration>) -> RunResult {
+    let mut outcome = with_secrets(plan, options, limit);
+    let mask = secrets::Mask::of(&plan.setup);
     if !mask.is_empty() {
-        harness::evidence::change_texts(&mut outcome, &|text| mask.hide(text));
+        outcome.change_texts(&|text| mask.hide(text));
     }
     outcome
 }
 
-fn with_secrets(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Duration>) -> Outcome {
+fn with_secrets(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Duration>) -> RunResult {
     if let Err((check, problem)) = is_complete(plan) {
-        return Outcome::harness(check, problem);
+        return RunResult::harness(check, problem);
     }
     if let Some(stop_at_ns) = options.stop_at_ns {
         std::thread::spawn(move || halted::name_processes(Nanos(stop_at_ns)));
@@ -273,10 +302,10 @@ fn with_secrets(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Dura
     let suspect = RefCell::new(None);
     let run_as = |plan: &Plan<Installed>, options: &RunOptions, swept: Option<&sweeps::Moment>, has_user| {
         let job = Job { swept: swept.cloned(), ..Job::new(plan, Purpose::Test, has_user, limit) };
-        let mut answer: Answer<Open> = job.ask(plan, options).unwrap_or_else(Answer::of_broken_machine);
-        let open = std::mem::take(&mut answer.more);
-        suspect.replace(open.suspect);
-        (answer.write_files(&RunOptions { record: None, ..options.clone() }), open.doubt)
+        let mut finished = job.ask(plan, options).unwrap_or_else(|error| Finished::without_verdict("machine", error));
+        finished.write_events(options);
+        suspect.replace(finished.open.suspect);
+        (finished.result, finished.open.doubt)
     };
     let run = |plan: &Plan<Installed>, options: &RunOptions, swept: Option<&sweeps::Moment>| {
         users::with_fit_user(|user| run_as(plan, options, swept, user))
@@ -286,7 +315,7 @@ fn with_secrets(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Dura
         return sweeps::decide(&suspect, |moment| run(&moment.ordinary(plan), options, Some(moment)).0);
     }
     if let Some(refusal) = (outcome.verdict.class == Class::Harness).then(machine::needs::refusal).flatten() {
-        return Outcome::harness("computer", refusal);
+        return RunResult::harness("computer", refusal);
     }
     let control = |control: &Plan<Installed>| run(control, &RunOptions::default(), None);
     let mut outcome = match doubt {
@@ -296,7 +325,7 @@ fn with_secrets(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Dura
     symptoms::discount(plan, &mut outcome, |plan| control(plan).0);
     let is_void = outcome.verdict.class == Class::Harness;
     let hint = date::hint(&outcome.verdict.detail, plan.setup.date_ns).filter(|_| is_void);
-    outcome.verdict.detail.extend(hint.map(|hint| format!("; {hint}")));
+    hint.inspect(|hint| outcome.add_clause(hint));
     outcome
 }
 
@@ -307,7 +336,7 @@ pub fn visit(plan: &Plan<Installed>, wish: &visit::Wish) -> Result<bool, String>
     #[serde(untagged)]
     enum Visited {
         HasFailed(bool),
-        Ended(Box<Answer<Open>>),
+        Ended(Box<Finished>),
     }
     is_complete(plan).map_err(|(_, problem)| problem)?;
     let mut problem = String::new();
@@ -315,7 +344,7 @@ pub fn visit(plan: &Plan<Installed>, wish: &visit::Wish) -> Result<bool, String>
         let job = Job { visit: Some(wish.clone()), ..Job::new(plan, Purpose::Test, has_user, None) };
         let verdict = match job.ask(plan, &RunOptions::default())? {
             Visited::HasFailed(has_failed) => return Ok(has_failed),
-            Visited::Ended(answer) => answer.outcome.verdict,
+            Visited::Ended(answer) => answer.result.verdict,
         };
         problem = verdict.detail;
         if verdict.check != users::NEEDS_USER {
@@ -336,13 +365,17 @@ pub fn serve(other: fn(&Plan<Installed>, &Job) -> std::convert::Infallible) -> E
         };
         once::receive(&mut request.purpose.disks);
         let job = &request.purpose;
-        request.answer(|plan| match job.purpose {
-            Purpose::Test => test(plan, &request.options, job).unwrap_or_else(|stop| match stop {
-                Stop::Failed(failure) => Outcome::harness(failure.check, failure.detail).into(),
+        let plan = match request.plan() {
+            Ok(plan) => plan,
+            Err(error) => return Finished::without_verdict("plan", error.to_string()),
+        };
+        match job.purpose {
+            Purpose::Test => test(&plan, &request.options, job).unwrap_or_else(|stop| match stop {
+                Stop::Failed(failure) => Finished::without_verdict(failure.check, failure.detail),
                 _ => unreachable!("only a run that has begun ends in another way"),
             }),
-            _ => match other(&prepared(plan, job), job) {},
-        })
+            _ => match other(&prepared(&plan, job), job) {},
+        }
     })
 }
 
@@ -366,7 +399,7 @@ fn is_complete(plan: &Plan<Installed>) -> Result<(), (&'static str, String)> {
     images::fetch(&plan.setup).map_err(|problem| ("images", problem))
 }
 
-fn test(kept: &Plan<Installed>, options: &RunOptions, job: &Job) -> Result<Answer<Open>, Stop> {
+fn test(kept: &Plan<Installed>, options: &RunOptions, job: &Job) -> Result<Finished, Stop> {
     let plan = &prepared(kept, job);
     // A trace can be larger than the memory, so this process writes it, and opens it before it gets another root.
     let create = |path: &Path| {
@@ -401,22 +434,24 @@ fn test(kept: &Plan<Installed>, options: &RunOptions, job: &Job) -> Result<Answe
     }
     let stamp = world.core.stamp();
     world.core.recorder.finish(stamp);
-    let mut recorded = world.core.recorder.recorded();
-    recorded.operations += world.unrecorded_operations();
+    let mut record = world.core.recorder.take_record();
+    failures::complete(&world.core, &mut record);
+    record.run.operations += world.unrecorded_operations();
     let used = [used::of_run(&mut world, job), mounted].concat();
-    let mut evidence = Evidence::default();
+    let evidence = &mut record.evidence;
     evidence.extend(script::evidence::rows(&mut world, &releases, is_whole));
     evidence.extend(script::aims::rows(&world.core));
     evidence.extend(summary::rows(&mut world));
     evidence.extend(used.iter().map(|name| (Row::Used(name.clone()), 1)));
-    evidence.write(&mut recorded.coverage.points_reached);
     let cluster = &mut world.core.cluster;
     cluster.end_transcript().or_else(|error| fail("files", error.to_string()))?;
     let ended = Ended { steps: stamp.step, trace_hash: cluster.trace().0.hash, simulated_ns: stamp.time_ns, failure };
     let failed =
-        recorded.violation.as_ref().and_then(|record| plan.setup.nodes.get(usize::from(record.violation.node?)));
+        record.run.violation.as_ref().and_then(|record| plan.setup.nodes.get(usize::from(record.violation.node?)));
     let failed = failed.map(|node| node.name.clone());
-    let mut answer = Answer::new(kept, ended, recorded, String::new(), || {
+    let events = record.run.file.take();
+    let mut outcome = RunResult::new(kept, ended, record);
+    if outcome.verdict.class.is_violation() {
         let names = plan.setup.nodes.iter().map(|node| node.name.clone());
         let disks = names.enumerate().map(|(node, name)| (name, world.core.cluster.image(node as HostId))).collect();
         let effective = (0..plan.steps.len()).filter(|position| world.core.has_had_effect(*position)).collect();
@@ -424,11 +459,12 @@ fn test(kept: &Plan<Installed>, options: &RunOptions, job: &Job) -> Result<Answe
         let function = world.servers.crashed_in().map(str::to_owned);
         let (delays, swept, test) = (world.delays.count(), job.swept.clone(), workloads::test::notes(&world));
         let notes = Notes { used, listing, effective, targets, function, delays, swept, test };
-        State { plan: kept.to_string(), disks, failed, notes }
-    });
-    answer.outcome.losses = std::mem::take(&mut world.core.cluster.losses.happened);
+        outcome.notes = result::Notes::new(&notes);
+        outcome.keep_state(&State { plan: kept.to_string(), disks, failed, notes });
+    }
+    outcome.losses = std::mem::take(&mut world.core.cluster.losses.happened);
     let result = workloads::operations::foreseen(&mut world);
-    Ok(answer.with(Open { doubt, suspect, result }))
+    Ok(Finished { result: outcome, events, open: Open { doubt, suspect, result } })
 }
 
 /// Runs a plan for an observer, until a second after its faults, in this isolated process.

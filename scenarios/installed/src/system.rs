@@ -1,40 +1,45 @@
 //! Installed programs as a system for the harness.
 
+mod backend;
 mod delays;
-mod explain;
-mod external;
+pub mod explain;
 mod functions;
-mod ingredients;
-mod moving;
-mod needs;
+pub mod ingredients;
+pub mod moving;
+pub mod needs;
 mod operations;
 mod rounds;
 mod scenarios;
-mod script;
-mod shortcuts;
+pub mod script;
+pub mod shortcuts;
 mod sweeps;
 
-use std::time::Duration;
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use failpoints::Catalog;
 use harness::{
     Outcome, Plan, RunOptions, Scenario, System,
+    any::Backend,
     check::CheckSpec,
+    cli::input::Refused,
     event::{Event, Value},
     losses::Effort,
     plan::{FactSpec, KnobSpec},
     registry::{Entry, List},
     run::{LeftOut, Target},
-    system::External,
+    system::{PlannerWithEvidence, PlansFor},
 };
 
 use crate::{
     check::{self, ledger::Ledger},
     facts::{Fact, Operation},
     run,
-    search::FAULTS,
+    search::{self, FAULTS, Planner},
     spec::{
-        Installed, KEYS, SystemFile, defects, knobs,
+        Installed, KEYS, SystemFile, defects, faults, file, knobs,
         steps::{Action, Kind},
     },
 };
@@ -56,14 +61,14 @@ impl System for Installed {
     type State = Ledger;
 
     fn run(plan: &Plan<Self>, options: &RunOptions) -> Outcome {
-        run::outside(plan, options, None)
+        run::outside(plan, options, None).into()
     }
 
     fn run_within(plan: &Plan<Self>, options: &RunOptions, limit: Duration) -> Outcome {
-        run::outside(plan, options, Some(limit))
+        run::outside(plan, options, Some(limit)).into()
     }
 
-    fn external() -> Option<&'static dyn External<Self>> {
+    fn backend() -> Option<&'static dyn Backend> {
         Some(&Self)
     }
 
@@ -149,6 +154,37 @@ impl System for Installed {
             "state-differs",
         ]
     }
+}
+
+/// Reads a system file. Returns `None` if a name on the command line is not that of such a file.
+pub fn read(name: &Path) -> Option<Result<SystemFile, Refused>> {
+    file::is_named(name).then(|| file::read(name).map_err(Refused))
+}
+
+/// Returns the function that makes the plans of a system file.
+pub fn planner(system: &SystemFile, plans: PlansFor) -> PlannerWithEvidence<Installed> {
+    let planner = if plans == PlansFor::Costs { Planner::new(system).of_costs() } else { Planner::new(system) };
+    Box::new(move |scenario, seed, options| planner.plan_with_evidence(scenario, seed, options))
+}
+
+/// Returns the rows of a list that depend on the system file.
+pub fn list(system: &SystemFile, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>> {
+    match list {
+        "scenarios" => Some(Ok(scenarios::of(system, pattern))),
+        _ => (list == functions::LIST.name).then(|| functions::of(system, pattern)),
+    }
+}
+
+/// Returns the directories of the first release and of the other one.
+pub fn releases(system: &SystemFile) -> [Option<PathBuf>; 2] {
+    [&system.paths.first, &system.paths.upgrade].map(|directory| directory.as_ref().map(Into::into))
+}
+
+/// Returns the steps and the knobs that the random plans of a system file leave out.
+pub fn left_out_by(system: &SystemFile) -> Vec<LeftOut> {
+    let reason = "the system file does not ask for it";
+    let knobs = search::knobs_left_out(system).into_iter().map(|name| LeftOut { target: Target::Knob, name, reason });
+    left_out(&faults::drawn(system)).into_iter().chain(knobs).collect()
 }
 
 /// The keys of the system file.

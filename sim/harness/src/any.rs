@@ -1,31 +1,36 @@
 //! Systems and plans without their types.
 //!
 //! The command line works with [`AnySystem`] and [`AnyPlan`]. So one program serves several systems, and the commands
-//! are compiled only once. Only `typed` is generic.
+//! are compiled only once. Only `typed` and `released` are generic.
 //!
 //! | module | contents |
 //! |---|---|
 //! | `plan` | a plan of any system |
 //! | `systems` | the systems of a program, and the one to which a plan belongs |
-//! | `typed` | the object-safe trait that leads back to the types |
+//! | `backend` | the interface through which commands run plans, and ask about a system file |
+//! | `released` | the backend of a system that implements only the released traits |
+//! | `typed` | parses, prints and shrinks plans and events, which needs their types |
 
+mod backend;
 mod plan;
+mod released;
 mod systems;
 mod typed;
 
 use std::{marker::PhantomData, time::Duration};
 
-use self::typed::Typed;
-pub(crate) use self::{
+pub(crate) use self::systems::Systems;
+#[doc(hidden)]
+pub use self::{
+    backend::{AnyPlanner, Backend, Depth},
     plan::{AnyPlan, AnyUnplanned, Planned},
-    systems::Systems,
-    typed::AnyPlanner,
 };
+use self::{released::Adapter, typed::Typed};
 use crate::{
     evidence::Term,
     plan::{Action as _, Kind, KnobSpec, Vocabulary, vocabulary},
     scenario::{self, History},
-    system::{Setup as _, System, external},
+    system::{Setup as _, System},
 };
 
 /// A system under test, as the command line sees it.
@@ -34,12 +39,8 @@ pub struct AnySystem {
     pub(crate) name: &'static str,
     /// See [`System::NEEDS_SYSTEM_FILE`].
     pub(crate) needs_file: bool,
-    /// See [`External::can_enter`](external::External::can_enter).
-    pub(crate) can_enter: bool,
     /// See [`System::RUN_TIMEOUT`].
     pub(crate) run_timeout: Duration,
-    /// See [`External::earlier_worker_variables`](external::External::earlier_worker_variables).
-    pub(crate) earlier_worker_variables: &'static [&'static str],
     /// See [`System::command`].
     pub(crate) command: String,
     /// The keys of plans that only this system has.
@@ -54,7 +55,9 @@ pub struct AnySystem {
     pub(crate) sites: Vec<&'static failpoints::Site>,
     pub(crate) faults: &'static [&'static str],
     pub(crate) canary: Option<&'static str>,
-    /// Everything that needs the types of the system.
+    /// Runs the plans, and knows the system file.
+    pub(crate) backend: &'static dyn Backend,
+    /// Everything else that needs the types of the system.
     pub(crate) typed: &'static dyn Typed,
 }
 
@@ -72,9 +75,7 @@ impl AnySystem {
         Box::leak(Box::new(Self {
             name: S::NAME,
             needs_file: S::NEEDS_SYSTEM_FILE,
-            can_enter: external::of::<S>().can_enter(),
             run_timeout: S::RUN_TIMEOUT,
-            earlier_worker_variables: external::of::<S>().earlier_worker_variables(),
             command: S::command(),
             keys: S::Setup::KEYS,
             vocabulary: Vocabulary::of::<S>(),
@@ -88,6 +89,7 @@ impl AnySystem {
             sites: vocabulary::sites::<S>().collect(),
             faults: S::faults(),
             canary: S::canary(),
+            backend: S::backend().unwrap_or(&Adapter::<S>(PhantomData)),
             typed: &PhantomData::<S>,
         }))
     }
@@ -111,7 +113,7 @@ impl AnySystem {
 
     /// Returns the text that commands print for a term of this system's evidence.
     pub(crate) fn words(&self, term: &Term) -> String {
-        self.typed.words(term).unwrap_or_else(|| term.plain_words())
+        self.backend.words(term).unwrap_or_else(|| term.plain_words())
     }
 
     pub(crate) fn checker(&self, name: &str) -> Option<&Checker> {

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     event::{Event, Header, NodeId},
+    failure::Failure,
     plan::Plan,
     system::{Context as _, System, Topic as _},
     verdict::{self, Class},
@@ -40,6 +41,14 @@ pub trait Check<S: System>: Send {
 
     /// Returns how often the run has tested the property of this checker.
     fn reached(&self) -> u64;
+
+    /// Describes the violation that the checker has just returned, at `event` or at the end of the run. The list begins
+    /// with `reported`, completed by what the checker knows, and goes on with all else that it found wrong there.
+    #[doc(hidden)]
+    fn failures(&mut self, reported: Failure, event: Option<&Event<S>>) -> Vec<Failure> {
+        let _ = event;
+        vec![reported]
+    }
 }
 
 /// One row of the table of checkers.
@@ -172,6 +181,10 @@ pub struct Checks<S: System> {
     /// Positions in `checks`, by topic.
     subscribers: Vec<Vec<u16>>,
     violations: Vec<Violation>,
+    /// The same violations as data, each with the further failures that its checker found.
+    failures: Vec<Failure>,
+    /// The names of the processes.
+    nodes: Vec<String>,
     finished: bool,
 }
 
@@ -243,7 +256,8 @@ impl<S: System> Checks<S> {
             Running { spec, check, has_reported: false, events: 0 }
         };
         let checks = specs.into_iter().map(running).collect();
-        Self { context, checks, subscribers, violations: Vec::new(), finished: false }
+        let nodes = header.nodes.clone();
+        Self { context, checks, subscribers, violations: Vec::new(), failures: Vec::new(), nodes, finished: false }
     }
 
     /// Lets the checkers compare the events with the settings of their plan.
@@ -266,7 +280,10 @@ impl<S: System> Checks<S> {
             running.events += 1;
             if let Err(violation) = running.check.on(event, &self.context) {
                 running.has_reported = true;
-                self.violations.push(complete(*violation, running.spec, Some(event)));
+                let violation = complete(*violation, running.spec, Some(event));
+                let machine = self.nodes.get(usize::from(event.node)).cloned();
+                self.failures.extend(running.check.failures(Failure::of_violation(&violation, machine), Some(event)));
+                self.violations.push(violation);
             }
         }
         self.violations.get(before)
@@ -277,13 +294,17 @@ impl<S: System> Checks<S> {
     pub fn finish(&mut self) -> Option<&Violation> {
         let before = self.violations.len();
         if !std::mem::replace(&mut self.finished, true) {
+            let failures_before = self.failures.len();
             for running in self.checks.iter_mut().filter(|running| !running.has_reported) {
                 if let Err(violation) = running.check.finish(&self.context) {
                     running.has_reported = true;
-                    self.violations.push(complete(*violation, running.spec, None));
+                    let violation = complete(*violation, running.spec, None);
+                    self.failures.extend(running.check.failures(Failure::of_violation(&violation, None), None));
+                    self.violations.push(violation);
                 }
             }
             self.violations[before..].sort_by_key(|violation| violation.class == Class::Inconclusive);
+            self.failures[failures_before..].sort_by_key(|failure| failure.class == Class::Inconclusive);
         }
         self.violations.get(before)
     }
@@ -291,6 +312,11 @@ impl<S: System> Checks<S> {
     /// All violations so far, in the order in which they were reported.
     pub fn violations(&self) -> &[Violation] {
         &self.violations
+    }
+
+    /// All failures so far. The first one is that of the first violation.
+    pub(crate) fn failures(&self) -> &[Failure] {
+        &self.failures
     }
 
     /// Returns the statistics of each checker.

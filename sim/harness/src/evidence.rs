@@ -3,21 +3,18 @@
 //! A run adds typed [`Row`]s, each with a count, and the rows of many runs add up over shards and merges. No row has a
 //! sentence. A system names its things with [`Term`]s, and gives the words for a term only when a command prints it.
 //!
-//! The released type [`Coverage`](crate::run::Coverage) cannot get another field. So the rows travel in its map of
-//! counts, each as JSON behind a prefix. The module `released` reads the keys that earlier releases have put there.
+//! Released functions and the corpora of earlier releases have the rows among the counts of failpoints. The module
+//! `released` converts from and to that form.
 
 pub(crate) mod released;
 mod texts;
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub use self::texts::change_texts;
 use crate::explored::Aim;
-
-/// The beginning of the key of a row.
-const PREFIX: &str = "evidence ";
 
 /// The kind of a term that is only a sentence: one of an earlier release, or of a library that has no terms.
 const WORDS: &str = "words";
@@ -30,6 +27,9 @@ const WORDS: &str = "words";
 pub struct Term(pub(crate) Vec<String>);
 
 impl Term {
+    /// The kind of the obligation that a kind of fault has an effect. Its name is that kind.
+    pub const FAULT: &str = "fault";
+
     /// The thing of this kind with these names.
     pub fn new(kind: &str, names: &[&str]) -> Self {
         Self([kind].iter().chain(names).map(|part| (*part).to_owned()).collect())
@@ -133,39 +133,37 @@ pub enum AssertionResult {
     Failed,
 }
 
-impl Row {
-    /// Returns the key of the row in `Coverage::points_reached`.
-    pub fn key(&self) -> String {
-        format!("{PREFIX}{}", serde_json::to_string(self).expect("a row is plain data"))
-    }
-
-    /// Reads a key. Returns `None` for the name of a failpoint or of a coverage mark.
-    pub(crate) fn of_key(key: &str) -> Option<Self> {
-        key.strip_prefix(PREFIX).map_or_else(|| released::read(key), |row| serde_json::from_str(row).ok())
-    }
-}
-
 /// The rows of some runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Evidence(BTreeMap<Row, u64>);
 
 impl Evidence {
-    /// Reads the rows among the counts of some runs, which are those of `Coverage::points_reached`.
-    pub fn of(counts: &BTreeMap<String, u64>) -> Self {
-        let mut evidence = Self::default();
-        evidence.extend(counts.iter().filter_map(|(key, count)| Some((Row::of_key(key)?, *count))));
-        evidence
-    }
-
-    /// Adds the rows to the counts of a run.
-    pub fn write(&self, counts: &mut BTreeMap<String, u64>) {
-        counts.extend(self.0.iter().map(|(row, count)| (row.key(), *count)));
-    }
-
     /// Returns the count of a row.
     pub fn count(&self, row: &Row) -> u64 {
         self.0.get(row).copied().unwrap_or(0)
+    }
+
+    /// Replaces the count of a row. Zero removes the row.
+    pub fn set(&mut self, row: Row, count: u64) {
+        self.0.remove(&row);
+        self.extend([(row, count)]);
+    }
+
+    /// Adds the rows of other runs.
+    pub(crate) fn add(&mut self, other: &Self) {
+        self.extend(other.rows().map(|(row, count)| (row.clone(), count)));
+    }
+
+    /// Removes the names of the used files, and returns them. They are many, and most runs have the same ones.
+    pub(crate) fn take_used_files(&mut self) -> Vec<String> {
+        let mut names = Vec::new();
+        self.0.retain(|row, _| {
+            let Row::Used(name) = row else { return true };
+            names.push(name.clone());
+            false
+        });
+        names
     }
 
     /// Returns all rows with their counts.
@@ -192,15 +190,19 @@ impl Extend<(Row, u64)> for Evidence {
     }
 }
 
-/// Takes the names of the used files out of the counts of a run. They are many, and most runs have the same ones.
-pub(crate) fn take_used_files(counts: &mut BTreeMap<String, u64>) -> Vec<String> {
-    let mut names = Vec::new();
-    counts.retain(|key, _| {
-        let Some(Row::Used(name)) = Row::of_key(key) else { return true };
-        names.push(name);
-        false
-    });
-    names
+// The keys of a JSON object are texts, so the rows are a list of pairs.
+impl Serialize for Evidence {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        to.collect_seq(&self.0)
+    }
+}
+
+impl<'de> Deserialize<'de> for Evidence {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let mut evidence = Self::default();
+        evidence.extend(Vec::<(Row, u64)>::deserialize(from)?);
+        Ok(evidence)
+    }
 }
 
 #[cfg(test)]
@@ -215,7 +217,10 @@ mod tests {
         let mut counts = BTreeMap::from([("evidence of a failpoint".to_owned(), 7)]);
         evidence.write(&mut counts);
         assert_eq!(Evidence::of(&counts), evidence);
-        assert_eq!(take_used_files(&mut counts), ["/bin/sh"]);
-        assert_eq!((counts.len(), Evidence::of(&counts).count(&Row::Met(odd))), (2, 3));
+        assert_eq!(Evidence::take(&mut counts), evidence);
+        assert_eq!(counts.len(), 1);
+        assert_eq!(serde_json::from_value(serde_json::json!(evidence)).ok().as_ref(), Some(&evidence));
+        assert_eq!(evidence.take_used_files(), ["/bin/sh"]);
+        assert_eq!(Vec::from_iter(evidence.rows()), [(&Row::Met(odd), 3)]);
     }
 }

@@ -5,7 +5,12 @@ use std::fmt::Display;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Outcome, Plan, RunOptions, System, plan::Vocabulary, recorder::RecordedRun, run::Ended};
+use crate::{
+    Outcome, Plan, RunOptions, System,
+    plan::{PlanError, Vocabulary},
+    recorder::RecordedRun,
+    run::Ended,
+};
 
 failpoints::defects! {
     /// Defects of the machine, which show that a test would notice them.
@@ -46,9 +51,15 @@ impl<P> Request<P> {
         Self { plan: plan.to_string(), options: options.clone(), purpose }
     }
 
+    /// Parses the plan of the request.
+    #[doc(hidden)]
+    pub fn plan<S: System>(&self) -> Result<Plan<S>, PlanError> {
+        Plan::parse(&self.plan, &Vocabulary::of::<S>())
+    }
+
     /// Parses the plan of the request and passes it to `run`. If the plan cannot be parsed, the answer has no verdict.
     pub fn answer<S: System, M: Default>(&self, run: impl FnOnce(&Plan<S>) -> Answer<M>) -> Answer<M> {
-        match Plan::parse(&self.plan, &Vocabulary::of::<S>()) {
+        match self.plan() {
             Ok(plan) => run(&plan),
             Err(error) => Outcome::harness("plan", error.to_string()).into(),
         }

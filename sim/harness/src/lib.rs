@@ -23,7 +23,9 @@
 //! | [`explored`] | the crash points and the pairs that runs have hit |
 //! | [`obligations`] | the declarations of a system file, and the evidence of runs for them |
 //! | [`report`] | the page that explains a run |
-//! | [`run`] | options and outcome of a run |
+//! | [`run`] | the options of a run, and its outcome as a system returns it |
+//! | [`result`] | the result of a run, as workers send it and commands use it |
+//! | [`failure`] | a failure as data: its subject, machine, exit status and step |
 //! | [`verdict`] | classes and fingerprints of outcomes |
 //! | [`registry`] | the tables of a system as `list` shows them |
 //! | [`renamed`] | old names, which plans and event files may still have |
@@ -54,6 +56,8 @@ pub mod explored;
 #[doc(hidden)]
 pub mod fact_shares;
 #[doc(hidden)]
+pub mod failure;
+#[doc(hidden)]
 pub mod generate;
 #[doc(hidden)]
 pub mod isolated;
@@ -68,6 +72,8 @@ pub mod recorder;
 pub mod registry;
 pub mod renamed;
 pub mod report;
+#[doc(hidden)]
+pub mod result;
 pub mod run;
 pub mod scenario;
 #[doc(hidden)]

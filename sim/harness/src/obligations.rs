@@ -40,7 +40,10 @@ pub fn marks(subject: &str, evidence: &Evidence) -> impl Iterator<Item = (String
 /// An obligation, and its state after some runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Obligation {
+    /// The obligation in words.
     pub subject: String,
+    /// The obligation as data.
+    pub term: Term,
     pub state: State,
     /// The number of runs that have met the obligation.
     pub runs_met: u64,
@@ -83,23 +86,23 @@ impl Obligation {
 /// The obligations in the evidence of some runs, in words. Those that no run has met come first.
 pub(crate) fn of(system: &AnySystem, evidence: &evidence::Evidence) -> Vec<Obligation> {
     // The strongest evidence for each subject: that of a stronger kind, or else that of more runs.
-    let mut strongest: BTreeMap<String, (u8, u64, State, String)> = BTreeMap::new();
+    let mut strongest: BTreeMap<String, (u8, u64, State, String, &Term)> = BTreeMap::new();
     for (row, runs) in evidence.rows() {
-        let (strength, state, subject, why) = match row {
+        let (strength, state, term, why) = match row {
             Row::Met(subject) => (2, State::Met, subject, String::new()),
             Row::Against(subject, why) => (1, State::CannotBeMet, subject, system.words(why)),
             Row::Lacking(subject, why) => (0, State::Unmet, subject, system.words(why)),
             _ => continue,
         };
-        let subject = system.words(subject);
-        let evidence = (strength, runs, state, why);
+        let subject = system.words(term);
+        let evidence = (strength, runs, state, why, term);
         if strongest.get(&subject).is_none_or(|known| *known < evidence) {
             strongest.insert(subject, evidence);
         }
     }
-    let obligation = |(subject, (_, runs, state, why))| match state {
-        State::Met => Obligation { subject, state, runs_met: runs, why: None },
-        _ => Obligation { subject, state, runs_met: 0, why: Some(why) },
+    let obligation = |(subject, (_, runs, state, why, term))| match state {
+        State::Met => Obligation { subject, term: Term::clone(term), state, runs_met: runs, why: None },
+        _ => Obligation { subject, term: Term::clone(term), state, runs_met: 0, why: Some(why) },
     };
     let mut all: Vec<Obligation> = strongest.into_iter().map(obligation).collect();
     all.sort_by_key(|obligation| obligation.state);

@@ -16,6 +16,7 @@
 //! | `field`, `parse`, `print`, `error` | the text form |
 //! | `old_names` | reads the names of earlier versions |
 
+mod about;
 pub mod action;
 pub mod error;
 pub mod field;
@@ -33,6 +34,8 @@ mod spaces;
 pub mod step;
 pub mod vocabulary;
 
+#[doc(hidden)]
+pub use self::about::RecordedFailure;
 pub use self::{
     action::{Action, Kind, KindField},
     error::{Place, PlanError, Problem},

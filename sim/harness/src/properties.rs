@@ -67,7 +67,12 @@ impl Property {
 /// Returns the properties in the summed `Coverage::points_reached` of some runs. Those that failed or were missed come
 /// first.
 pub fn of(marks: &BTreeMap<String, u64>) -> Vec<Property> {
-    let (evidence, mut all) = (Evidence::of(marks), BTreeMap::new());
+    of_evidence(&Evidence::of(marks))
+}
+
+/// Returns the properties in the evidence of some runs. Those that failed or were missed come first.
+pub(crate) fn of_evidence(evidence: &Evidence) -> Vec<Property> {
+    let mut all = BTreeMap::new();
     for (row, count) in evidence.rows() {
         let Row::Assertion(Assertion { name, kind, is_needed }, result) = row else { continue };
         let property = all.entry((name, kind)).or_insert_with(|| Property::new(kind, name, *is_needed));
@@ -84,8 +89,14 @@ pub fn of(marks: &BTreeMap<String, u64>) -> Vec<Property> {
 
 /// Lines for the summary of some runs: all properties that failed or were missed, and the first others.
 pub fn lines(marks: &BTreeMap<String, u64>) -> Vec<String> {
+    lines_of_evidence(&Evidence::of(marks))
+}
+
+/// Returns the lines of [`lines`] for the evidence of some runs.
+#[doc(hidden)]
+pub fn lines_of_evidence(evidence: &Evidence) -> Vec<String> {
     const OTHERS_MAX: usize = 20;
-    let all = of(marks);
+    let all = of_evidence(evidence);
     let shown = all.partition_point(|property| property.failed > 0 || property.is_missed()) + OTHERS_MAX;
     let line = |property: &Property| format!("{} `{}` {}", property.kind, property.name, property.result());
     let rest = (all.len() > shown)

@@ -31,7 +31,8 @@ use crate::{
     check::{Checks, Tally, UnknownCheck, Violation},
     costs::Costs,
     event::{Body, Event, Header, NodeId, SimulatorEvent, file},
-    evidence::Row,
+    evidence::{Evidence, Row},
+    failure::Failure,
     plan::{Action as _, FactSpec, Plan},
     report::{
         MessageEnd, RunHistory,
@@ -129,6 +130,18 @@ pub struct RecordedRun {
     pub began_ns: u64,
     /// The data of a report, if the options asked for it.
     pub history: Option<Box<RunHistory>>,
+}
+
+/// The record of a finished run, from which [`RunResult::new`](crate::result::RunResult::new) makes its result.
+#[doc(hidden)]
+#[non_exhaustive]
+pub struct Record {
+    /// The violation, the statistics and the timeline. Its coverage contains no evidence.
+    pub run: RecordedRun,
+    /// What the run did and checked. The system adds its own rows.
+    pub evidence: Evidence,
+    /// The failures that the checkers found.
+    pub failures: Vec<Failure>,
 }
 
 impl<S: System> Inner<S> {
@@ -414,17 +427,26 @@ impl<S: System> EventRecorder<S> {
 
     /// The record of the run.
     pub fn recorded(&self) -> RecordedRun {
+        let Record { mut run, evidence, .. } = self.take_record();
+        evidence.write(&mut run.coverage.points_reached);
+        run
+    }
+
+    /// The record of the run, with its evidence and its failures as data.
+    #[doc(hidden)]
+    pub fn take_record(&self) -> Record {
         let mut inner = self.inner.lock();
         let inner = &mut *inner;
-        let mut coverage = inner.counters.finish(inner.state.take_abstract_states());
-        coverage.points_reached.extend(inner.effects.late().map(|(row, late_ms)| (row.key(), late_ms)));
+        let coverage = inner.counters.finish(inner.state.take_abstract_states());
+        let mut evidence = Evidence::default();
+        evidence.extend(inner.effects.late());
         let mut idle_steps = inner.effects.idle();
         // A violation ends the run early, so reports do not blame the plan for the steps that did nothing.
         if inner.violation.is_some() {
-            coverage.points_reached.extend(idle_steps.drain(..).map(|idle| (Row::Needless(idle.step).key(), 1)));
+            evidence.extend(idle_steps.drain(..).map(|idle| (Row::Needless(idle.step), 1)));
         }
         let reached = inner.checks.tallies().into_iter().filter(|tally| tally.reached > 0);
-        RecordedRun {
+        let run = RecordedRun {
             violation: inner.violation.clone(),
             triggers: inner.triggers.counts(&coverage.points_reached),
             events: inner.seq,
@@ -447,7 +469,8 @@ impl<S: System> EventRecorder<S> {
                 .recording
                 .take()
                 .map(|recording| Box::new(recording.history(inner.violation.as_ref(), &inner.state))),
-        }
+        };
+        Record { run, evidence, failures: inner.checks.failures().to_vec() }
     }
 
     /// Records an event that the simulator reports.

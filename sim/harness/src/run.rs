@@ -1,7 +1,7 @@
 //! The options and the outcome of a run.
 //!
-//! Worker processes send outcomes as JSON. An outcome contains no real time and no path, so that
-//! two runs of one plan have equal outcomes.
+//! An outcome is what [`System::run`] returns. It contains no real time and no path, so that two runs of one plan have
+//! equal outcomes. Workers and commands use a [`RunResult`](crate::result::RunResult) instead.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,6 +31,10 @@ pub const WORKER_DEFECTS: &[&str] =
 /// The name that reports show instead of a checker if a run has used up its real time. Where such a run stops depends
 /// on the host, so two of them count as equal.
 pub const RUN_TIMEOUT: &str = "run-timeout";
+
+/// The name that reports show instead of a checker if the files of a run have used up their space on the host.
+#[doc(hidden)]
+pub const DISK_SPACE: &str = "disk-space";
 
 /// The name that reports show instead of a checker if no fault of a plan did anything.
 pub(crate) const FAULTS_TOOK_EFFECT: &str = "faults-took-effect";

@@ -23,6 +23,7 @@ pub use named::Named;
 pub use planners::{FalliblePlanner, Planner, Unplanned};
 
 use crate::{
+    any::Backend,
     check::CheckSpec,
     cli::{
         called,
@@ -233,6 +234,12 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
     #[doc(hidden)]
     fn leak_entropy() {}
 
+    /// The system's own interface to the commands. Without one, they call the members of this trait and of `External`.
+    #[doc(hidden)]
+    fn backend() -> Option<&'static dyn Backend> {
+        None
+    }
+
     /// The interface of a system whose programs a system file describes.
     #[doc(hidden)]
     fn external() -> Option<&'static dyn External<Self>> {
@@ -243,24 +250,24 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
 
     /// See [`External::earlier_worker_variables`].
     #[doc(hidden)]
-    #[deprecated(note = "a system with a system file implements `External`")]
+    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     const EARLIER_WORKER_VARIABLES: &'static [&'static str] = &[];
 
     /// See [`External::can_enter`].
     #[doc(hidden)]
-    #[deprecated(note = "a system with a system file implements `External`")]
+    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     const CAN_ENTER: bool = false;
 
     /// See [`External::read`].
     #[doc(hidden)]
-    #[deprecated(note = "a system with a system file implements `External`")]
+    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn read_setup(name: &Path) -> Option<Result<Self::Setup, input::Refused>> {
         Self::external()?.read(name)
     }
 
     /// See [`External::plan`].
     #[doc(hidden)]
-    #[deprecated(note = "a system with a system file implements `External`")]
+    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn generate_for(
         setup: &Self::Setup,
         scenario: &Scenario<Self>,
@@ -272,7 +279,7 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
 
     /// Returns a planner that cannot fail.
     #[doc(hidden)]
-    #[deprecated(note = "a system with a system file implements `External`")]
+    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn planner(setup: &Self::Setup) -> Option<Planner<Self>> {
         let _ = setup;
         None
@@ -280,7 +287,7 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
 
     /// See [`External::planner`].
     #[doc(hidden)]
-    #[deprecated(note = "a system with a system file implements `External`")]
+    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     #[allow(deprecated, reason = "the default is released")]
     fn fallible_planner(setup: &Self::Setup) -> Option<FalliblePlanner<Self>> {
         if let Some(external) = Self::external() {
@@ -292,7 +299,7 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
 
     /// See [`PlansFor::Costs`].
     #[doc(hidden)]
-    #[deprecated(note = "a system with a system file implements `External`")]
+    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     #[allow(deprecated, reason = "the default is released")]
     fn planner_of_costs(setup: &Self::Setup) -> Option<FalliblePlanner<Self>> {
         Self::external().map_or_else(|| Self::fallible_planner(setup), |it| it.planner(setup, PlansFor::Costs))
@@ -300,84 +307,84 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
 
     /// See [`External::left_out`].
     #[doc(hidden)]
-    #[deprecated(note = "a system with a system file implements `External`")]
+    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn left_out_for(setup: &Self::Setup) -> Vec<LeftOut> {
         Self::external().map_or_else(Self::left_out, |it| it.left_out(setup))
     }
 
     /// See [`External::list`].
     #[doc(hidden)]
-    #[deprecated(note = "a system with a system file implements `External`")]
+    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn list_of(setup: &Self::Setup, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>> {
         Self::external()?.list(setup, list, pattern)
     }
 
     /// See [`External::summary`].
     #[doc(hidden)]
-    #[deprecated(note = "a system with a system file implements `External`")]
+    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn summary(setup: &Self::Setup, coverage: &Coverage) -> Vec<String> {
         Self::external().map_or_else(Vec::new, |it| it.summary(setup, coverage))
     }
 
     /// See [`External::used_files`].
     #[doc(hidden)]
-    #[deprecated(note = "a system with a system file implements `External`")]
+    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn used_files(outcome: &Outcome) -> Vec<String> {
         Self::external().map_or_else(Vec::new, |it| it.used_files(outcome))
     }
 
     /// See [`External::programs`].
     #[doc(hidden)]
-    #[deprecated(note = "a system with a system file implements `External`")]
+    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn programs(setup: &Self::Setup) -> Vec<String> {
         Self::external().map_or_else(Vec::new, |it| it.programs(setup))
     }
 
     /// See [`External::place_of_file`].
     #[doc(hidden)]
-    #[deprecated(note = "a system with a system file implements `External`")]
+    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn place_of_file(setup: &Self::Setup, name: &str) -> PathBuf {
         Self::external().map_or_else(|| name.into(), |it| it.place_of_file(setup, name))
     }
 
     /// See [`External::listing`].
     #[doc(hidden)]
-    #[deprecated(note = "a system with a system file implements `External`")]
+    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn listing(setup: &Self::Setup, outcome: Option<&Outcome>) -> Vec<String> {
         Self::external().map_or_else(Vec::new, |it| it.listing(setup, outcome))
     }
 
     /// See [`External::ingredients`].
     #[doc(hidden)]
-    #[deprecated(note = "a system with a system file implements `External`")]
+    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn ingredients(plan: &Plan<Self>, outcome: &Outcome) -> Option<Vec<String>> {
         Self::external()?.ingredients(plan, outcome)
     }
 
     /// See [`External::shortcuts`].
     #[doc(hidden)]
-    #[deprecated(note = "a system with a system file implements `External`")]
+    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn shortcuts(plan: &Plan<Self>, outcome: &Outcome) -> Vec<(String, Plan<Self>)> {
         Self::external().map_or_else(Vec::new, |it| it.shortcuts(plan, outcome))
     }
 
     /// See [`External::without_faults`].
     #[doc(hidden)]
-    #[deprecated(note = "a system with a system file implements `External`")]
+    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn without_faults(plan: &Plan<Self>) -> Option<Plan<Self>> {
         Self::external()?.without_faults(plan)
     }
 
     /// See [`External::advice_without_faults`].
     #[doc(hidden)]
-    #[deprecated(note = "a system with a system file implements `External`")]
+    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn advice_without_faults(setup: &Self::Setup, verdict: &Verdict) -> Option<String> {
         Self::external()?.advice_without_faults(setup, verdict)
     }
 
     /// See [`Asked::Fully`].
     #[doc(hidden)]
-    #[deprecated(note = "a system with a system file implements `External`")]
+    #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn explain_fully(plan: &Plan<Self>) -> Vec<String> {
         Self::external().map_or_else(|| Self::explain(plan), |it| it.explain(plan, Asked::Fully))
     }

@@ -2,16 +2,17 @@
 
 use harness::{
     Event,
-    check::{Check, Judged},
+    check::{Check, Judged, Violation},
     event::Body,
+    failure::{Failure, Subject, SubjectKind},
 };
 
 use crate::{
     check::{
-        ledger::{Contents, Ledger, contents, short},
-        parts::Parts,
+        ledger::{Contents, LOST_WRITE, Ledger, contents, short},
+        parts::{ALL_PARTS, Parts},
     },
-    facts::Fact,
+    facts::{Fact, Operation},
     spec::Installed,
 };
 
@@ -23,6 +24,12 @@ pub struct Acknowledged {
     /// The keys that the machines have last returned differently, for each machine.
     differences: Vec<(String, Contents)>,
     parts: Parts,
+    /// The key of the latest event, or of the violation.
+    key: Option<String>,
+    /// The machine that returned the wrong value, if it holds only a part of the keys.
+    holder: Option<String>,
+    /// The first wrong key for each other rule that the same contents break.
+    further: Vec<(String, Box<Violation>)>,
 }
 
 /// The place in reports of a value that the client has read at the end.
@@ -36,10 +43,20 @@ impl Acknowledged {
         self.keys += judged.len() as u64;
         // A system that loses writes mostly loses removals, too. One rule for both keeps its runs in one group.
         let violations = judged.into_iter().filter_map(|(key, judged)| Some((key, judged.err()?)));
-        let Some((key, mut violation)) = violations.min_by_key(|(_, violation)| violation.rule != "lost-write") else {
+        let mut firsts: Vec<(String, Box<Violation>)> = Vec::new();
+        for (key, violation) in violations {
+            if firsts.iter().all(|(_, first)| first.rule != violation.rule) {
+                firsts.push((key, violation));
+            }
+        }
+        if firsts.is_empty() {
             return Ok(());
-        };
+        }
+        let (key, mut violation) = firsts.remove(firsts.iter().position(|(_, it)| it.rule == LOST_WRITE).unwrap_or(0));
+        self.further = firsts;
+        self.key = Some(key.clone());
         let place = self.parts.place(machine, &key);
+        self.holder = (place != machine).then(|| place.to_owned());
         // The detail begins with the place.
         violation.detail = violation.detail.replacen(&format!("on {machine}"), &format!("on {place}"), 1);
         violation.detail += &self.of_others(&key, place);
@@ -76,10 +93,26 @@ impl Check<Installed> for Acknowledged {
             }
             Body::Node(fact) if let Some(parts) = Parts::of(fact) => {
                 self.parts = parts;
-                self.parts.judge_copies(&self.ledger)
+                self.key = self.parts.scarce_keys(&self.ledger).next().map(str::to_owned);
+                self.parts.judge_copies(&self.ledger).inspect_err(|_| self.holder = Some(ALL_PARTS.to_owned()))
+            }
+            Body::Client(Operation::Ends { number, .. }) => {
+                self.key = self.ledger.key_of(*number).map(str::to_owned);
+                self.ledger.follow(event)
             }
             _ => self.ledger.follow(event),
         }
+    }
+
+    fn failures(&mut self, reported: Failure, _: Option<&Event<Installed>>) -> Vec<Failure> {
+        let subject = |key: &str| Subject::new(SubjectKind::Key, key);
+        let further =
+            self.further.iter().map(|(key, violation)| reported.further(violation).with_subject(subject(key)));
+        let mut first = reported.clone().with_subject(self.key.as_deref().map(subject));
+        if let Some(holder) = self.holder.take() {
+            first.about.machine = Some(holder).filter(|holder| holder != ALL_PARTS);
+        }
+        [first].into_iter().chain(further).collect()
     }
 
     fn reached(&self) -> u64 {

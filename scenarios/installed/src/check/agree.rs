@@ -6,6 +6,7 @@ use harness::{
     Event,
     check::{Check, Judged, Violation},
     event::{Body, Text},
+    failure::{Failure, Subject, SubjectKind},
 };
 
 use super::parts::Parts;
@@ -20,6 +21,8 @@ pub struct Agree {
     first: Option<(u64, String, BTreeMap<Text, Text>)>,
     parts: Parts,
     reached: u64,
+    /// The key of the violation.
+    wrong_key: Option<Subject>,
 }
 
 impl Check<Installed> for Agree {
@@ -43,9 +46,14 @@ impl Check<Installed> for Agree {
         let value = |all: &BTreeMap<Text, Text>| all.get(*key).map_or("missing".to_owned(), ToString::to_string);
         let (here, there, more) = (value(&found), value(first), differs.len() - 1);
         let name = text(&key.parse().unwrap_or_default());
+        self.wrong_key = Some(Subject::new(SubjectKind::Key, &name));
         let (machine, other) = (self.parts.place(machine, &name), self.parts.place(other, &name));
         let detail = format!("{key} is {here} on {machine}, and {there} on {other}; {more} other keys differ, too");
         Err(Violation::new("copies-differ", detail).against(*seq, "this machine returns something else"))
+    }
+
+    fn failures(&mut self, reported: Failure, _: Option<&Event<Installed>>) -> Vec<Failure> {
+        vec![reported.with_subject(self.wrong_key.take())]
     }
 
     fn reached(&self) -> u64 {

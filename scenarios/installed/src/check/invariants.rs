@@ -6,6 +6,7 @@ use harness::{
     Event,
     check::{Check, Judged, Violation},
     event::{Body, NodeId, SimulatorEvent, Text},
+    failure::Failure,
 };
 
 use crate::{
@@ -111,6 +112,13 @@ impl Check<Installed> for Invariants {
                 broken("check-fails", site, format!("`{name}` fails {why}"), None)
             }
             _ => Ok(()),
+        }
+    }
+
+    fn failures(&mut self, reported: Failure, event: Option<&Event<Installed>>) -> Vec<Failure> {
+        match event.map(|event| &event.body) {
+            Some(Body::Node(fact)) => super::reports::failures(reported, fact),
+            _ => vec![reported],
         }
     }
 

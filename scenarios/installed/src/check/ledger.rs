@@ -28,6 +28,9 @@ pub type Contents = BTreeMap<String, String>;
 /// The rule that a value breaks if no client has written it.
 pub const INVENTED: &str = "invented";
 
+/// The rule that an acknowledged write stays in effect.
+pub const LOST_WRITE: &str = "lost-write";
+
 /// The writes of all keys.
 #[derive(Default)]
 pub struct Ledger {
@@ -227,6 +230,11 @@ impl Ledger {
         self.keys.keys().chain(self.first.iter().flat_map(Contents::keys)).map(String::as_str).collect()
     }
 
+    /// The key of the operation with this number, until it ends.
+    pub fn key_of(&self, operation: u64) -> Option<&str> {
+        self.open.get(&operation).map(|open| open.key.as_str())
+    }
+
     /// Whether a change of this key has begun, and not ended.
     pub fn is_open(&self, key: &str) -> bool {
         self.open.values().any(|open| open.function != Function::Read && open.key == key)
@@ -286,7 +294,7 @@ impl Ledger {
             return Ok(());
         };
         let (name, first) = (quoted(name), quoted(first));
-        Err(Violation::new("lost-write", format!("{place}, {name} does not exist, although it was {first} at first")))
+        Err(Violation::new(LOST_WRITE, format!("{place}, {name} does not exist, although it was {first} at first")))
     }
 
     /// Checks a value of a key. It must not be older than `latest`.
@@ -304,8 +312,8 @@ impl Ledger {
         let Some(lost) = latest.filter(|latest| latest.began > until) else { return Ok(()) };
         let (rule, detail) = match (short(&lost.value), lost.value.is_empty(), found.is_empty()) {
             (_, true, _) => ("lost-removal", format!("is {value}, although its removal was acknowledged")),
-            (lost, _, true) => ("lost-write", format!("does not exist, although {lost} was acknowledged")),
-            (lost, ..) => ("lost-write", format!("is {value}, although the later value {lost} was acknowledged")),
+            (lost, _, true) => (LOST_WRITE, format!("does not exist, although {lost} was acknowledged")),
+            (lost, ..) => (LOST_WRITE, format!("is {value}, although the later value {lost} was acknowledged")),
         };
         Err(Violation::new(rule, format!("{place}, {name} {detail}")).against(lost.ended, "this is what is lost"))
     }
@@ -332,7 +340,7 @@ impl Key {
                     "{place}, {name} lacks an append that was acknowledged, at or before {}",
                     quoted(&append.value)
                 );
-                return Err(Violation::new("lost-write", detail).against(append.ended, "this is what is lost"));
+                return Err(Violation::new(LOST_WRITE, detail).against(append.ended, "this is what is lost"));
             }
         }
         let given = self.possible_appends.iter().chain(self.values.keys()).map(String::as_str);

@@ -6,6 +6,7 @@ use harness::{
     Event,
     check::{Check, Judged, Violation},
     event::{Body, Header, NodeId},
+    failure::{Failure, Subject, SubjectKind},
     system::State,
 };
 use histories::{
@@ -44,6 +45,8 @@ pub struct Order {
     nodes: Vec<String>,
     /// The keys that a write from before the last loss of data may still remove. `None` without such a loss.
     lost: Option<BTreeSet<String>>,
+    /// The key of the violation, and the client whose answer has no place in an order.
+    wrong: Option<(String, Option<String>)>,
     reached: u64,
 }
 
@@ -69,6 +72,13 @@ impl Check<Installed> for Order {
             }
             _ => Ok(()),
         }
+    }
+
+    fn failures(&mut self, reported: Failure, _: Option<&Event<Installed>>) -> Vec<Failure> {
+        let Some((key, client)) = self.wrong.take() else { return vec![reported.without_machine()] };
+        let mut failure = reported.with_subject(Subject::new(SubjectKind::Key, &key));
+        failure.about.machine = client;
+        vec![failure]
     }
 
     fn reached(&self) -> u64 {
@@ -201,11 +211,12 @@ impl Order {
         Ok(history)
     }
 
-    fn judge_mismatches(&self) -> Judged {
+    fn judge_mismatches(&mut self) -> Judged {
         let wrong = mismatches::find(&self.events, &self.ledger, self.lost.is_some());
         let Some(WrongNo { number, ended, key, expected, shown }) = wrong else { return Ok(()) };
         let (client, expected) =
             (&self.nodes[usize::from(self.processes[&process(number)].0)], ledger::short(&expected));
+        self.wrong = Some((crate::facts::text(&key.parse().unwrap_or_default()), Some(client.clone())));
         let detail = format!("a `cas` of {client} on key {key} says no, although the key had {expected} all that time");
         let violation = Violation::new("no-order", detail).against(shown, "the key has had the value since then");
         Err(violation.against(ended, "no order explains this answer"))
@@ -223,6 +234,10 @@ impl Order {
         };
         self.reached += self.processes.len() as u64;
         let Some(violation) = violation else { return Ok(()) };
+        let operation = &history.operations[violation.operation];
+        let node = self.processes.get(&history.processes[operation.process]).map(|(node, _)| usize::from(*node));
+        let key = history.keys[operation.key].as_ref().map(super::workload::name_of);
+        self.wrong = key.map(|key| (key, node.map(|node| self.nodes[node].clone())));
         let client = |process: &Value| {
             self.processes
                 .get(process)

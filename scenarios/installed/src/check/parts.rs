@@ -12,7 +12,7 @@ use crate::facts::{Entries, Fact};
 pub const LOST_COPY: &str = "lost-copy";
 
 /// The name in reports for a key that no part has.
-const ALL_PARTS: &str = "all parts together";
+pub const ALL_PARTS: &str = "all parts together";
 
 /// The machines with their own keys.
 #[derive(Default)]

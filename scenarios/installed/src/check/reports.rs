@@ -4,11 +4,12 @@ use harness::{
     Event,
     check::{Check, Judged, Violation},
     event::Body,
+    failure::{Failure, Subject, SubjectKind},
     verdict::cause,
 };
 
 use crate::{
-    facts::{COMMAND, Fact, excuse::Excuses},
+    facts::{COMMAND, Fact, Status, WrongLines, excuse::Excuses},
     spec::Installed,
 };
 
@@ -26,7 +27,7 @@ impl Reports {
     /// No program exits or crashes by itself.
     pub const ENDS: Self = Self::new(|fact| match fact {
         Fact::Ready {} => Some(Ok(())),
-        Fact::Ended { how, site } => broken("ended", format!("the program ended by itself: {how}"), site),
+        Fact::Ended { how, site, .. } => broken("ended", format!("the program ended by itself: {how}"), site),
         _ => None,
     });
     /// No log has an alarm.
@@ -38,7 +39,7 @@ impl Reports {
     /// Each program comes back.
     pub const SILENCE: Self = Self::new(|fact| match fact {
         Fact::Ready {} => Some(Ok(())),
-        Fact::Silent { why, site } => broken("silent", why.to_string(), site),
+        Fact::Silent { why, site, .. } => broken("silent", why.to_string(), site),
         _ => None,
     });
     /// The client has no objection.
@@ -54,7 +55,7 @@ impl Reports {
     /// The test of the table `test` passes. The name of the failed case tells its failures apart.
     pub const TESTS: Self = Self::new(|fact| match fact {
         Fact::TestEnded { failure, .. } if failure.is_empty() => Some(Ok(())),
-        Fact::TestEnded { failure, site } => {
+        Fact::TestEnded { failure, site, .. } => {
             Some(Err(Box::new(Violation { site: site.clone(), ..*Violation::new(super::FAILS, failure.to_string()) })))
         }
         _ => None,
@@ -63,7 +64,7 @@ impl Reports {
     /// The states survive. The invariant and the kind of the wrong lines tell its failures apart.
     pub const STATES: Self = Self::new(|fact| match fact {
         Fact::StateSurvived { .. } => Some(Ok(())),
-        Fact::StateDiffers { name, kind, how, detail } => {
+        Fact::StateDiffers { name, kind, how, detail, .. } => {
             let site = super::state::site(name, kind);
             Some(Err(Box::new(Violation { site, ..*Violation::new(how.as_str(), detail.clone()) })))
         }
@@ -117,4 +118,65 @@ impl Check<Installed> for Reports {
     fn reached(&self) -> u64 {
         self.reached
     }
+
+    fn failures(&mut self, reported: Failure, event: Option<&Event<Installed>>) -> Vec<Failure> {
+        match event.map(|event| &event.body) {
+            Some(Body::Node(fact)) => failures(reported, fact),
+            _ => vec![reported],
+        }
+    }
+}
+
+/// Completes a failure from the fact that shows it, and adds the further failures of that fact.
+pub(super) fn failures(reported: Failure, fact: &Fact) -> Vec<Failure> {
+    let file = |path: &Option<String>| path.as_deref().map(|path| Subject::new(SubjectKind::File, path));
+    vec![match fact {
+        Fact::Ended { how, status, missing_file, .. } => {
+            with_status(reported, *status).with_subject(file(missing_file)).quoting(how)
+        }
+        Fact::Silent { why, missing_file, .. } => reported.with_subject(file(missing_file)).quoting(why),
+        Fact::Alarm { text, line, .. } => reported.with_subject(Subject::new(SubjectKind::Alarm, text)).quoting(line),
+        Fact::Judged { objection } => reported.quoting(objection),
+        Fact::AdminFailed { name, why, .. } => {
+            reported.with_subject(Subject::new(SubjectKind::Admin, name)).quoting(why)
+        }
+        Fact::Answered { name, value: text, .. } | Fact::Objected { name, why: text, .. } => {
+            reported.with_subject(Subject::new(SubjectKind::Invariant, name)).quoting(text)
+        }
+        Fact::AssertionFailed { message, details, .. } => {
+            reported.with_subject(Subject::new(SubjectKind::Assertion, message)).quoting(details)
+        }
+        Fact::TestEnded { status, cases, .. } => return of_test(reported, *status, cases),
+        Fact::StateDiffers { name, kind, lines, others, .. } => {
+            return of_state(reported.with_subject(Subject::line(name, kind)).quoting(lines), name, others);
+        }
+        _ => reported,
+    }]
+}
+
+fn with_status(mut failure: Failure, status: Status) -> Failure {
+    failure.about.exit_status = status.code;
+    failure.about.signal = status.signal;
+    failure
+}
+
+/// Returns a failure for each case of a test. `reported` is that of the first case, if the output names any.
+fn of_test(reported: Failure, status: Status, cases: &[String]) -> Vec<Failure> {
+    let subject = |name: &String| Subject::new(SubjectKind::TestCase, name);
+    let further = |name: &String| {
+        let violation = Violation { site: name.clone(), ..*Violation::new(super::FAILS, format!("`{name}` fails")) };
+        reported.further(&violation).with_subject(subject(name))
+    };
+    let first = reported.clone().with_subject(cases.first().map(subject));
+    [first].into_iter().chain(cases.iter().skip(1).map(further)).map(|failure| with_status(failure, status)).collect()
+}
+
+/// Returns `first`, and a failure for each other kind of wrong lines in the answer to the invariant `name`.
+fn of_state(first: Failure, name: &str, others: &[WrongLines]) -> Vec<Failure> {
+    let further = |WrongLines { kind, how, listing }: &WrongLines| {
+        let violation = Violation::new(how.as_str(), format!("`{name}` differs in lines `{kind}`:{listing}"));
+        let violation = Violation { site: super::state::site(name, kind), ..*violation };
+        first.further(&violation).with_subject(Subject::line(name, kind)).quoting(listing)
+    };
+    [first.clone()].into_iter().chain(others.iter().map(further)).collect()
 }

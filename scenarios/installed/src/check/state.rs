@@ -8,7 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use harness::{cli::output::counted, event::path_matches, verdict::normal};
 
 use super::SURVIVES;
-use crate::{facts::Change, last_words::shown};
+use crate::{
+    facts::{Change, WrongLines},
+    last_words::shown,
+};
 
 /// Stands before the deadline of a line.
 const UNTIL: &str = " until=";
@@ -160,6 +163,13 @@ impl Difference {
 /// The end of the fingerprints of lines of this kind in the invariant `name`.
 pub fn site(name: &str, kind: &str) -> String {
     format!("{name}: {kind}")
+}
+
+/// Groups sorted differences by their kind of line and their change, and returns all groups except that of `first`.
+pub fn other_groups(differences: &[Difference], first: &Difference) -> Vec<WrongLines> {
+    let is_alike = |one: &Difference, other: &Difference| one.kind == other.kind && one.how == other.how;
+    let others = differences.chunk_by(is_alike).filter(|group| !is_alike(&group[0], first));
+    others.map(|group| WrongLines { kind: group[0].kind.clone(), how: group[0].how, listing: listing(group) }).collect()
 }
 
 /// Shows differences as `diff` does: the expected lines behind `-`, and those that were found behind `+`.

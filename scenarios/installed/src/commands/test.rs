@@ -9,6 +9,7 @@ use std::{
 };
 
 use harness::{
+    any::{AnyPlan, AnySystem},
     cli::{
         self, exit,
         input::Refused,
@@ -92,7 +93,9 @@ impl Args {
         }
         let test = system.test.clone().expect("the text has the table");
         progress::during("compiling the tests", || compile::compiled(&system, &test)).transpose().map_err(Refused)?;
-        cli::test::run::<Installed>(system, self.runs, test.is_alone.then_some(always::judge))
+        let diagnosis = test.is_alone.then_some(&always::diagnose as cli::test::Diagnosis<'_>);
+        let setup = AnyPlan::of_setup::<Installed>(AnySystem::of::<Installed>(), system);
+        cli::test::run_setup(setup, self.runs, diagnosis)
     }
 
     fn system(&self) -> Result<SystemFile, Refused> {

@@ -187,7 +187,8 @@ mod tests {
 
     #[test]
     fn an_excuse_covers_only_its_machine_and_its_span() {
-        let ended = Body::Node(Fact::Ended { how: "".into(), site: String::new() });
+        let ended =
+            Body::Node(Fact::Ended { how: "".into(), site: String::new(), status: <_>::default(), missing_file: None });
         let alarm = Body::Node(Fact::Alarm { text: "".into(), line: "".into(), site: String::new() });
         let mut excuses = Excuses::new();
         excuses.on(0, &Body::Node(Cause::RestartPolicy.fact(&[0], "db")));

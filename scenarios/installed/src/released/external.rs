@@ -1,24 +1,44 @@
-//! The released `Installed` as an `External`.
+//! The released `Installed` as an `External`. Its functions get an `Outcome`, from which [`result`] recovers what the
+//! private ones need.
 
 use std::path::{Path, PathBuf};
 
 use harness::{
     GenerateOptions, Outcome, Plan,
+    any::{Backend as _, Depth},
     cli::input::Refused,
     evidence::{Evidence, Term},
     plan::{Needs, Recorded},
     registry::Entry,
+    result::{Notes, RunResult},
     run::{Coverage, LeftOut},
     system::{Asked, External, FalliblePlanner, PlannerWithEvidence, PlansFor, Unplanned},
     verdict::Verdict,
 };
 
 use super::{Description, Installed, private, released, view};
-use crate::spec::Installed as Private;
+use crate::{
+    run::{self, summary, used},
+    search::Planner,
+    spec::Installed as Private,
+    system::{self, explain, ingredients, moving, needs, script, shortcuts},
+};
+
+/// Returns the result of an outcome. The state has a copy of the notes, and the message quotes the programs below its
+/// first line.
+fn result(outcome: &Outcome) -> RunResult {
+    let notes: Option<used::Notes> = outcome.state.as_deref().and_then(|state| serde_json::from_str(state).ok());
+    let detail = &outcome.verdict.detail;
+    let quoted = detail.split_once('\n').map_or(&detail[..], |(_, lines)| lines);
+    let mut result = RunResult::from(outcome.clone());
+    result.notes = Notes::new(&notes);
+    result.failures.iter_mut().for_each(|failure| failure.quoted = quoted.to_owned());
+    result
+}
 
 impl External<Self> for Installed {
     fn read(&self, name: &Path) -> Option<Result<Description, Refused>> {
-        Some(Private.read(name)?.map(view))
+        Some(system::read(name)?.map(view))
     }
 
     fn planner(&self, system: &Description, plans: PlansFor) -> Option<FalliblePlanner<Self>> {
@@ -27,31 +47,31 @@ impl External<Self> for Installed {
     }
 
     fn planner_with_evidence(&self, system: &Description, plans: PlansFor) -> Option<PlannerWithEvidence<Self>> {
-        let planner = Private.planner_with_evidence(&system.file(), plans)?;
+        let planner = system::planner(&system.file(), plans);
         Some(Box::new(move |scenario, seed, options| match planner(scenario, seed, options) {
-            Ok((plan, evidence)) => Ok((released(plan), evidence)),
-            Err(failed) => Err(Box::new(Unplanned::new(released(failed.plan), failed.why))),
+            Ok((plan, rows)) => Ok((released(plan), rows)),
+            Err(unplanned) => Err(Box::new(Unplanned::new(released(unplanned.plan), unplanned.why))),
         }))
     }
 
     fn first_at_hand(&self, system: &Description, wanted: &[(&str, u64)], options: &GenerateOptions) -> Option<usize> {
-        Private.first_at_hand(&system.file(), wanted, options)
+        Planner::new(&system.file()).first_at_hand(wanted, options)
     }
 
     fn failed_recording(&self, system: &Description) -> Option<Plan<Self>> {
-        Private.failed_recording(&system.file()).map(released)
+        Planner::new(&system.file()).failed_recording().map(released)
     }
 
     fn left_out(&self, system: &Description) -> Vec<LeftOut> {
-        Private.left_out(&system.file())
+        system::left_out_by(&system.file())
     }
 
     fn draws(&self, system: &Description) -> String {
-        Private.draws(&system.file())
+        moving::draws(&system.file())
     }
 
     fn list(&self, system: &Description, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>> {
-        Private.list(&system.file(), list, pattern)
+        system::list(&system.file(), list, pattern)
     }
 
     fn words(&self, term: &Term) -> Option<String> {
@@ -59,76 +79,81 @@ impl External<Self> for Installed {
     }
 
     fn summary(&self, system: &Description, coverage: &Coverage) -> Vec<String> {
-        Private.summary(&system.file(), coverage)
+        summary::lines(&system.file(), coverage, &Evidence::of(&coverage.points_reached))
     }
 
     fn used_files(&self, outcome: &Outcome) -> Vec<String> {
-        Private.used_files(outcome)
+        Private.used_files(&result(outcome))
     }
 
     fn programs(&self, system: &Description) -> Vec<String> {
-        Private.programs(&system.file())
+        used::of_system(&system.file())
     }
 
     fn place_of_file(&self, system: &Description, name: &str) -> PathBuf {
-        Private.place_of_file(&system.file(), name)
+        used::place(&system.file(), name)
     }
 
     fn listing(&self, system: &Description, outcome: Option<&Outcome>) -> Vec<String> {
-        Private.listing(&system.file(), outcome)
+        outcome.map_or_else(|| used::listing(&system.file()), |outcome| used::Notes::of(&result(outcome)).listing)
     }
 
     fn releases(&self, system: &Description) -> [Option<PathBuf>; 2] {
-        Private.releases(&system.file())
+        system::releases(&system.file())
     }
 
     fn moved(&self, plan: &Plan<Self>, system: &Description) -> (Plan<Self>, Vec<String>) {
-        let (moved, differences) = Private.moved(&private(plan), &system.file());
+        let (moved, differences) = moving::moved(&private(plan), &system.file());
         (released(moved), differences)
     }
 
     fn add_needs(&self, plan: &Plan<Self>, failure: &Recorded, evidence: &Evidence, needs: &mut Needs) {
-        Private.add_needs(&private(plan), failure, evidence, needs);
+        needs::add(&private(plan), &failure.clone().into(), evidence, needs);
     }
 
     fn has_had(&self, plan: &Plan<Self>, evidence: &Evidence, term: &Term) -> bool {
-        Private.has_had(&private(plan), evidence, term)
+        needs::has_had(&private(plan), evidence, term)
     }
 
     fn can_hide(&self, excuse: &Term, failure: &Recorded) -> bool {
-        Private.can_hide(excuse, failure)
+        needs::can_hide(excuse, &failure.clone().into())
     }
 
     fn ingredients(&self, plan: &Plan<Self>, outcome: &Outcome) -> Option<Vec<String>> {
-        Private.ingredients(&private(plan), outcome)
+        Some(ingredients::of(&private(plan), &result(outcome)))
     }
 
     fn shortcuts(&self, plan: &Plan<Self>, outcome: &Outcome) -> Vec<(String, Plan<Self>)> {
-        Private.shortcuts(&private(plan), outcome).into_iter().map(|(what, plan)| (what, released(plan))).collect()
+        let all = shortcuts::all(&private(plan), &result(outcome)).into_iter();
+        all.map(|(what, smaller)| (what, released(smaller))).collect()
     }
 
     fn without_faults(&self, plan: &Plan<Self>) -> Option<Plan<Self>> {
-        Private.without_faults(&private(plan)).map(released)
+        Some(released(run::without_faults(&private(plan))))
     }
 
     fn advice_without_faults(&self, system: &Description, verdict: &Verdict) -> Option<String> {
-        Private.advice_without_faults(&system.file(), verdict)
+        explain::advice(&system.file(), verdict)
     }
 
     fn explain(&self, plan: &Plan<Self>, asked: Asked<'_>) -> Vec<String> {
-        Private.explain(&private(plan), asked)
+        match asked {
+            Asked::No(outcome) => explain::lines(&private(plan), outcome.verdict.step, Depth::IfCheap),
+            Asked::Until(ends) => explain::lines(&private(plan), 0, Depth::Until(ends)),
+            _ => explain::lines(&private(plan), 0, Depth::Full),
+        }
     }
 
     fn script(&self, plan: &Plan<Self>) -> Vec<String> {
-        Private.script(&private(plan))
+        script::of(&private(plan))
     }
 
     fn output(&self, outcome: &Outcome) -> Vec<String> {
-        Private.output(outcome)
+        Private.output(&result(outcome))
     }
 
     fn can_open(&self, system: &Description) -> bool {
-        Private.can_open(&system.file())
+        system.file().lone_test().is_none()
     }
 
     fn can_enter(&self) -> bool {

@@ -13,7 +13,7 @@ use harness::{
     evidence::{Row, Term},
     plan::{Nanos, On, When},
     recorder::{EventRecorder, Stamp, StepRunner},
-    run::Failure,
+    run::{DISK_SPACE, Failure, RUN_TIMEOUT},
 };
 use machine::{
     MachineError,
@@ -54,8 +54,8 @@ pub struct Core<'a> {
     seen: Arc<Seen>,
     /// The machine of each step that has seen its fact or taken effect, by position.
     subjects: BTreeMap<usize, usize>,
-    /// The steps that have had an effect.
-    effective: BTreeSet<usize>,
+    /// The steps that have had an effect, in that order, each with its time.
+    effective: Vec<(usize, u64)>,
     /// The number of starts of each node, and whether the last one was of the other release.
     starts: Vec<(u32, bool)>,
     /// The processes that nodes had when they were ready, in the first release and in the other one.
@@ -163,9 +163,9 @@ impl From<MachineError> for Stop {
     fn from(error: MachineError) -> Self {
         Self::Failed(match error.kind() {
             ErrorKind::StorageFull => {
-                Failure::harness("disk-space", format!("{error}; let it write less, or raise `disk-space` in [run]"))
+                Failure::harness(DISK_SPACE, format!("{error}; let it write less, or raise `disk-space` in [run]"))
             }
-            ErrorKind::TimedOut => Failure::harness("run-timeout", error.to_string()),
+            ErrorKind::TimedOut => Failure::harness(RUN_TIMEOUT, error.to_string()),
             _ => Failure::harness("machine", error.to_string()),
         })
     }
@@ -206,7 +206,7 @@ impl<'a> Core<'a> {
             noted: 0,
             seen,
             subjects,
-            effective: BTreeSet::new(),
+            effective: Vec::new(),
             starts: vec![(0, false); system.nodes.len()],
             lineages: Default::default(),
             excuses,
@@ -347,7 +347,12 @@ impl<'a> Core<'a> {
     }
 
     pub fn has_had_effect(&self, position: usize) -> bool {
-        self.effective.contains(&position)
+        self.effective.iter().any(|(own, _)| *own == position)
+    }
+
+    /// The positions of the steps that had an effect up to a time, in that order.
+    pub fn effective_until(&self, time_ns: u64) -> impl Iterator<Item = usize> {
+        self.effective.iter().filter(move |(_, at_ns)| *at_ns <= time_ns).map(|(position, _)| *position)
     }
 
     /// Notes the machine of a step, or why it did nothing. The steps after it begin to wait.
@@ -356,7 +361,7 @@ impl<'a> Core<'a> {
         match done {
             Ok(node) => {
                 self.subjects.extend(node.map(|node| (position, node)));
-                self.effective.insert(position);
+                self.effective.push((position, now_ns));
                 self.observer.iter_mut().for_each(|observer| (observer.on_step)(position, now_ns - self.began_ns));
             }
             Err(why) => {

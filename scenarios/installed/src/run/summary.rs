@@ -34,12 +34,11 @@ pub(super) fn rows(world: &mut World<'_>) -> Vec<(Row, u64)> {
 }
 
 /// Returns the lines for the sum of some runs.
-pub fn lines(system: &SystemFile, coverage: &Coverage) -> Vec<String> {
-    let evidence = Evidence::of(&coverage.points_reached);
+pub fn lines(system: &SystemFile, coverage: &Coverage, evidence: &Evidence) -> Vec<String> {
     let [succeeded, failed, unknown] =
         [Ending::Succeeded, Ending::Failed, Ending::Unknown].map(|ending| evidence.count(&Row::Operations(ending)));
     let mut lines = vec![format!("operations: {succeeded} succeeded, {failed} failed, {unknown} stayed unknown")];
-    let has_work = |name: &str| name != "no-alarms" || !system.alarms.is_empty();
+    let has_work = |name: &str| name != check::NO_ALARMS || !system.alarms.is_empty();
     for row in check::TABLE.iter().filter(|row| has_work(row.name)) {
         let checked = evidence.count(&Row::Checked(row.name.to_owned()));
         lines.extend((checked > 0).then(|| format!("`{}` checked {}", row.name, counted(checked, row.thing))));
@@ -53,7 +52,7 @@ pub fn lines(system: &SystemFile, coverage: &Coverage) -> Vec<String> {
     if let states @ 1.. = evidence.count(&Row::Checked(sweeps::STATES.to_owned())) {
         lines.push(format!("sweeps checked {} after a power loss", counted(states, "state")));
     }
-    lines.extend(harness::properties::lines(&coverage.points_reached));
+    lines.extend(harness::properties::lines_of_evidence(evidence));
     let words = |term: &Term| terms::words(term).unwrap_or_else(|| term.plain_words());
     let (mut excuses, mut gaps) = (Vec::new(), Vec::new());
     for (row, count) in evidence.rows() {

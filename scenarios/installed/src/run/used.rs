@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use harness::{Outcome, Plan, RunOptions, System as _, plan::Nanos};
+use harness::{Plan, RunOptions, System as _, plan::Nanos, result::RunResult};
 use machine::{HERE, disk::Image};
 use serde::{Deserialize, Serialize};
 
@@ -26,7 +26,7 @@ pub struct State {
     /// The node whose event has shown the violation. The event of a client names none.
     #[serde(default)]
     pub failed: Option<String>,
-    /// The files and the steps of the run, which can be read without the disks.
+    /// A copy of the notes, for the released functions that get only an `Outcome`.
     #[serde(flatten, skip_deserializing)]
     pub notes: Notes,
 }
@@ -57,8 +57,8 @@ pub struct Notes {
 }
 
 impl Notes {
-    pub fn of(outcome: &Outcome) -> Self {
-        outcome.state.as_deref().and_then(|state| serde_json::from_str(state).ok()).unwrap_or_default()
+    pub fn of(result: &RunResult) -> Self {
+        result.notes.typed()
     }
 }
 

@@ -3,7 +3,7 @@
 //! Programs run as root unless the system file names a user. PostgreSQL, Galera and others then fail to start, as on a
 //! real machine. If their log says so, the run begins anew with an ordinary user. The same plan always does the same.
 
-use harness::{Outcome, run::Failure};
+use harness::{result::RunResult, run::Failure};
 
 use super::world::World;
 use crate::spec::SystemFile;
@@ -18,7 +18,7 @@ const OF_START: [&str; 2] = ["system-starts", "client-setup"];
 pub const USER: u32 = 1000;
 
 /// Makes a run as root, and again as the ordinary user if it needs one.
-pub fn with_fit_user<T>(run: impl Fn(bool) -> (Outcome, T)) -> (Outcome, T) {
+pub fn with_fit_user<T>(run: impl Fn(bool) -> (RunResult, T)) -> (RunResult, T) {
     let first = run(false);
     let second = (first.0.verdict.check == NEEDS_USER).then(|| run(true));
     second.filter(|second| !OF_START.contains(&&second.0.verdict.check[..])).unwrap_or(first)

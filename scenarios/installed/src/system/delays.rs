@@ -1,6 +1,6 @@
 //! Shrinks the delays of threads, by keeping one half of them after the other.
 
-use harness::{Outcome, Plan};
+use harness::{Plan, result::RunResult};
 
 use crate::{
     run::used,
@@ -12,8 +12,8 @@ use crate::{
 const PART_MAX: u64 = 1 << 31;
 
 /// Returns the plans with one half of the delays of a failing run, and those with a quarter.
-pub fn halves(plan: &Plan<Installed>, outcome: &Outcome) -> Vec<(String, Plan<Installed>)> {
-    let (count, part) = (used::Notes::of(outcome).delays, part_of_delays(plan));
+pub fn halves(plan: &Plan<Installed>, result: &RunResult) -> Vec<(String, Plan<Installed>)> {
+    let (count, part) = (used::Notes::of(result).delays, part_of_delays(plan));
     if count < 2 || part >= PART_MAX / 2 || plan.seed > 1 << 62 {
         return Vec::new();
     }

@@ -2,17 +2,20 @@
 //! about.
 
 use harness::{
-    Body, Event, Outcome, Plan,
+    Body, Event, Plan,
+    any::Depth,
     losses::{self, Effort},
     plan::Ratio,
     report::Subject,
+    result::RunResult,
     verdict::Verdict,
 };
 use machine::disk::DiskModel;
 
 use crate::{
-    check::{ACKNOWLEDGED, PROCEDURES_END, SURVIVES},
+    check::{ACKNOWLEDGED, PROCEDURES_END, SURVIVES, TEST_PASSES},
     facts::Operation,
+    run::used,
     spec::{Installed, SystemFile, faults::disk_of, knobs, steps::Action},
 };
 
@@ -22,6 +25,22 @@ pub const CALLS_MAX: u64 = 1_000_000;
 
 /// A search for lost writes needs about this many runs, even if a power loss has lost only a few writes.
 const RUNS_MIN: u64 = 20;
+
+/// Explains the failure of a plan whose run made this number of system calls.
+pub fn lines(plan: &Plan<Installed>, calls: u64, depth: Depth) -> Vec<String> {
+    let losses = match depth {
+        Depth::IfCheap => losses_if_cheap(plan, calls),
+        Depth::Until(ends) => losses(plan, Effort::Until(ends)),
+        Depth::Full => losses(plan, Effort::Full),
+    };
+    [deliveries(plan), losses].concat()
+}
+
+/// Returns the lines that the user's own test printed, if that test failed the run.
+pub fn test_output(result: &RunResult) -> Vec<String> {
+    let is_of_test = result.verdict.check == TEST_PASSES;
+    is_of_test.then(|| used::Notes::of(result).test).flatten().unwrap_or_default().lines
+}
 
 /// Returns the lines that name the unsynced writes whose loss reproduces the failure. A plan without a power loss has
 /// none, and costs no run.
@@ -35,8 +54,8 @@ pub fn losses(plan: &Plan<Installed>, effort: Effort) -> Vec<String> {
 
 /// Returns the lines that name the unsynced writes whose loss reproduces the failure, if the failing run was short.
 /// Otherwise, the lines name the commands that search for those writes.
-pub fn losses_if_cheap(plan: &Plan<Installed>, outcome: &Outcome) -> Vec<String> {
-    let is_long = outcome.verdict.step > CALLS_MAX / RUNS_MIN;
+fn losses_if_cheap(plan: &Plan<Installed>, calls: u64) -> Vec<String> {
+    let is_long = calls > CALLS_MAX / RUNS_MIN;
     match roughest_model(plan) {
         Some(_) if is_long => vec![losses::LEFT_TO_SHRINK.to_owned()],
         _ => losses(plan, Effort::Calls(CALLS_MAX)),
@@ -44,7 +63,7 @@ pub fn losses_if_cheap(plan: &Plan<Installed>, outcome: &Outcome) -> Vec<String>
 }
 
 /// The lines about the faults of the network that no step names. They stand only for a plan without steps.
-pub fn deliveries(plan: &Plan<Installed>) -> Vec<String> {
+fn deliveries(plan: &Plan<Installed>) -> Vec<String> {
     let (segment, duplicates) = (plan.knobs.get(knobs::TCP_SEGMENT), plan.knobs.get(knobs::UDP_DUPLICATES));
     let pieces = (segment.0 > 0).then(|| format!("in this plan, a write to TCP of over {segment} arrives in pieces"));
     let twice =

@@ -3,8 +3,9 @@
 //! Entries of `known` name them, so their words must not change.
 
 use harness::{
-    Outcome, Plan,
+    Plan,
     plan::{FactValue, Step, When},
+    result::RunResult,
 };
 
 use crate::{
@@ -14,8 +15,11 @@ use crate::{
 
 /// The kinds of the steps that have had an effect, the events for which they have waited, the function in which a
 /// program has crashed, and the choices.
-pub fn of(plan: &Plan<Installed>, outcome: &Outcome) -> Vec<String> {
-    let (notes, nodes) = (used::Notes::of(outcome), &plan.setup.nodes);
+pub fn of(plan: &Plan<Installed>, result: &RunResult) -> Vec<String> {
+    let ordinary = super::sweeps::ordinary(plan, result);
+    let plan = ordinary.as_ref().unwrap_or(plan);
+    let notes = used::Notes::of(result);
+    let nodes = &plan.setup.nodes;
     let has_kinds = nodes.iter().any(|node| node.kind != nodes[0].kind);
     let target = |position| Some(&nodes.get(*notes.targets.get(position)?).filter(|_| has_kinds)?.kind[..]);
     let steps = || notes.effective.iter().filter_map(|position| Some((position, plan.steps.get(*position)?)));

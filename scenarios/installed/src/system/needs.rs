@@ -4,18 +4,23 @@
 //! choice, or a key that the failed check depends on. Only those that can matter for that check count, so that a
 //! harmless edit leaves a regression test green.
 
+mod released;
+
 use std::path::Path;
 
 use harness::{
     Plan,
     evidence::{AssertionResult, Evidence, Row, Term},
-    plan::{Nanos, Needs, Recorded},
-    verdict::normal,
+    failure::{Subject, SubjectKind},
+    plan::{Nanos, Needs, RecordedFailure},
 };
 use histories::workload::Kind as Workload;
 
 use crate::{
-    check::{ACKNOWLEDGED, PROCEDURES_END, SURVIVES, TEST_CASES, TEST_PASSES, parts::LOST_COPY, state},
+    check::{
+        ACKNOWLEDGED, ASSERTIONS, CLIENT_AGREES, COMES_BACK, INVARIANTS, LINEARIZABLE, MACHINES_AGREE, NO_ALARMS,
+        PROCEDURES_END, PROGRAMS_GO_ON, SURVIVES, TEST_CASES, TEST_PASSES, parts::LOST_COPY,
+    },
     spec::{
         Installed, SystemFile,
         choices::{self, Of},
@@ -29,21 +34,18 @@ use crate::{
     },
 };
 
-const PROGRAMS_GO_ON: &str = "programs-go-on";
-const NO_ALARMS: &str = "no-alarms";
-const COMES_BACK: &str = "comes-back";
-const INVARIANTS: &str = "invariants";
-const ASSERTIONS: &str = "assertions";
-const CLIENT_AGREES: &str = "client-agrees";
-
 /// The checkers of the operations on keys.
-const OF_KEYS: [&str; 3] = [ACKNOWLEDGED, "machines-agree", "linearizable"];
+const OF_KEYS: [&str; 3] = [ACKNOWLEDGED, MACHINES_AGREE, LINEARIZABLE];
 
 /// Adds the needs of a failure.
-pub fn add(plan: &Plan<Installed>, failure: &Recorded, evidence: &Evidence, needs: &mut Needs) {
+pub fn add(plan: &Plan<Installed>, failure: &RecordedFailure, evidence: &Evidence, needs: &mut Needs) {
     let system = &plan.setup;
-    let is_of_operator = [INVARIANTS, PROCEDURES_END].contains(&failure.check.as_str());
-    let admins = system.operator.admins.iter().filter(|admin| is_of_operator && is_named(&admin.name, failure));
+    let is_of_operator = [INVARIANTS, PROCEDURES_END].contains(&failure.verdict.check.as_str());
+    let admins = system
+        .operator
+        .admins
+        .iter()
+        .filter(|admin| is_of_operator && is_about(SubjectKind::Admin, &admin.name, failure));
     let is_in_plan = |name: &str| plan.steps.iter().any(|step| is_admin(&step.action, name));
     needs.had.extend(admins.filter(|admin| is_in_plan(&admin.name)).map(|admin| Sort::Admin.with(&[&admin.name])));
     // A sound program prints no alarm, and never reaches an assertion `unreachable`. The checks of procedures fail in
@@ -80,8 +82,8 @@ pub fn has_had(plan: &Plan<Installed>, evidence: &Evidence, term: &Term) -> bool
 }
 
 /// Whether an excuse can hide a failure.
-pub fn can_hide(excuse: &Term, failure: &Recorded) -> bool {
-    let check = failure.check.as_str();
+pub fn can_hide(excuse: &Term, failure: &RecordedFailure) -> bool {
+    let check = failure.verdict.check.as_str();
     let is_of_programs = [PROGRAMS_GO_ON, COMES_BACK].contains(&check);
     match Relaxed::of_term(excuse) {
         Some(Relaxed::RestartPolicy | Relaxed::DiskError | Relaxed::Joining | Relaxed::KilledProcess) => {
@@ -89,9 +91,7 @@ pub fn can_hide(excuse: &Term, failure: &Recorded) -> bool {
         }
         Some(Relaxed::Loss) => !is_of_programs && ![NO_ALARMS, ASSERTIONS, PROCEDURES_END].contains(&check),
         Some(Relaxed::EmptyDisk) => check == INVARIANTS,
-        Some(Relaxed::IgnoredLines) => {
-            check == SURVIVES && failure.fingerprint.ends_with(&state::site(excuse.name(0), excuse.name(1)))
-        }
+        Some(Relaxed::IgnoredLines) => check == SURVIVES && is_of_lines(excuse.name(0), excuse.name(1), failure),
         Some(Relaxed::NotAtomic | Relaxed::ChangedState) => check == SURVIVES,
         // The plan's own knobs end the run early, with each build.
         Some(Relaxed::EarlyEnd) => false,
@@ -122,17 +122,37 @@ fn is_admin(action: &Action, table: &str) -> bool {
     matches!(action, Action::Admin { name, .. } if name == table)
 }
 
-/// Whether the fingerprint of a failure names this kind of machine.
-fn is_of_machine(kind: &str, failure: &Recorded) -> bool {
-    [' ', '/'].iter().any(|before| failure.fingerprint.contains(&format!("{before}{}:", normal(kind))))
+/// Whether a failure is that of a program on this kind of machine. Wrong data on a machine may come from any other.
+fn is_of_machine(kind: &str, RecordedFailure { verdict, about, .. }: &RecordedFailure) -> bool {
+    let Some(about) = about else { return released::is_of_machine(kind, &verdict.fingerprint) };
+    [PROGRAMS_GO_ON, NO_ALARMS, COMES_BACK].contains(&&verdict.check[..]) && about.machine_kind.as_deref() == Some(kind)
 }
 
-/// Whether the fingerprint of a failure has the letters of a name. A fingerprint has no numbers, and lacks some
-/// punctuation.
-fn is_named(name: &str, failure: &Recorded) -> bool {
-    let letters = |text: &str| text.chars().filter(|c| c.is_alphabetic()).collect::<String>();
-    let site = failure.fingerprint.splitn(3, '/').nth(2).unwrap_or_default();
-    name.split('*').all(|part| letters(site).contains(&letters(part)))
+/// Whether the command `ready` of this kind of machine may have reported a failure of `comes-back`.
+fn is_ready_of(kind: &str, failure: &RecordedFailure) -> bool {
+    match failure.about {
+        Some(_) => is_of_machine(kind, failure),
+        None => released::is_named(kind, &failure.verdict.fingerprint),
+    }
+}
+
+/// Whether a failure is about the thing of this kind with this name. Lines count for their invariant, too.
+fn is_about(kind: SubjectKind, name: &str, RecordedFailure { verdict, about, .. }: &RecordedFailure) -> bool {
+    let Some(about) = about else { return released::is_named(name, &verdict.fingerprint) };
+    about.subject.as_ref().is_some_and(|subject| match &subject.invariant {
+        Some(invariant) => kind == SubjectKind::Invariant && invariant == name,
+        None => subject.kind == kind && subject.name == name,
+    })
+}
+
+fn is_of_lines(invariant: &str, kind: &str, RecordedFailure { verdict, about, .. }: &RecordedFailure) -> bool {
+    let Some(about) = about else { return released::is_of_lines(invariant, kind, &verdict.fingerprint) };
+    about.subject == Some(Subject::line(invariant, kind))
+}
+
+fn is_lost_copy(RecordedFailure { verdict, about, .. }: &RecordedFailure) -> bool {
+    let Some(about) = about else { return released::is_lost_copy(&verdict.fingerprint) };
+    about.rule.as_deref() == Some(LOST_COPY)
 }
 
 /// Returns the needs that the text of a plan can meet.
@@ -172,8 +192,9 @@ fn of_file(plan: &Plan<Installed>) -> Vec<Term> {
 }
 
 /// Whether a failure may depend on a term of [`of_file`].
-fn matters(term: &Term, plan: &Plan<Installed>, failure: &Recorded) -> bool {
-    let (check, name) = (failure.check.as_str(), term.name(0));
+fn matters(term: &Term, plan: &Plan<Installed>, failure: &RecordedFailure) -> bool {
+    let check = failure.verdict.check.as_str();
+    let name = term.name(0);
     let is_of_data =
         OF_KEYS.contains(&check) || check == SURVIVES || Workload::ALL.iter().any(|kind| kind.as_str() == check);
     let mut actions = plan.steps.iter().map(|step| &step.action);
@@ -185,24 +206,26 @@ fn matters(term: &Term, plan: &Plan<Installed>, failure: &Recorded) -> bool {
         Some(Need::FreshReads) => check == ACKNOWLEDGED,
         Some(Need::Guarantee) => name == check,
         Some(Need::Recovery) => check == COMES_BACK,
-        Some(Need::Ready) => check == COMES_BACK && is_named(name, failure),
-        Some(Need::Invariant) => [INVARIANTS, SURVIVES].contains(&check) && is_named(name, failure),
+        Some(Need::Ready) => check == COMES_BACK && is_ready_of(name, failure),
+        Some(Need::Invariant) => {
+            [INVARIANTS, SURVIVES].contains(&check) && is_about(SubjectKind::Invariant, name, failure)
+        }
         Some(Need::Alarm) => {
-            let is_unclear = !alarms(plan).any(|alarm| is_named(&alarm, failure));
-            check == NO_ALARMS && (is_unclear || is_named(name, failure))
+            let is_unclear = !alarms(plan).any(|alarm| is_about(SubjectKind::Alarm, &alarm, failure));
+            check == NO_ALARMS && (is_unclear || is_about(SubjectKind::Alarm, name, failure))
         }
         _ => true,
     }
 }
 
 /// Returns the needs that only the evidence of the failing run shows.
-fn of_run(evidence: &Evidence, failure: &Recorded) -> Vec<Term> {
-    let check = failure.check.as_str();
+fn of_run(evidence: &Evidence, failure: &RecordedFailure) -> Vec<Term> {
+    let check = failure.verdict.check.as_str();
     let is_needed = |met: &Term| match Sort::of_term(met) {
         Some(Sort::Upgrade | Sort::Rollback) => true,
         Some(Sort::Fault) => [Kind::DiskFault, Kind::DiskFull].iter().any(|kind| kind.as_str() == met.name(0)),
         Some(Sort::Dump) => OF_KEYS.contains(&check),
-        Some(Sort::Copies) => failure.fingerprint.contains(LOST_COPY),
+        Some(Sort::Copies) => is_lost_copy(failure),
         Some(Sort::Verify) => check == CLIENT_AGREES,
         Some(Sort::Logs) => check == NO_ALARMS,
         _ => false,

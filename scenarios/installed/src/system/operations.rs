@@ -2,7 +2,7 @@
 //!
 //! The steps share the operations of a plan, so a part may lie in several of them.
 
-use harness::{Outcome, Plan, shrink::without_step};
+use harness::{Plan, result::RunResult, shrink::without_step};
 
 use crate::{
     run::used,
@@ -24,13 +24,13 @@ const WORDS_MAX: usize = 40;
 const SELECTIONS_MAX: usize = 3;
 
 /// Returns plans with fewer operations than a failing one, the smallest first.
-pub fn fewer(plan: &Plan<Installed>, outcome: &Outcome) -> Vec<(String, Plan<Installed>)> {
+pub fn fewer(plan: &Plan<Installed>, result: &RunResult) -> Vec<(String, Plan<Installed>)> {
     let count: usize = plan.steps.iter().map(|step| step.action.operations().len()).sum();
     if count == 0 {
         return Vec::new();
     }
-    let mut all = about_the_failure(plan, outcome);
-    all.extend(until_the_failure(plan, outcome));
+    let mut all = about_the_failure(plan, result);
+    all.extend(until_the_failure(plan, result));
     // Each step `begin` costs a control, and most failures need none.
     for (position, step) in plan.steps.iter().enumerate().filter(|(_, step)| step.action.sort() == Kind::Begin) {
         let mut whole = plan.clone();
@@ -48,16 +48,14 @@ pub fn fewer(plan: &Plan<Installed>, outcome: &Outcome) -> Vec<(String, Plan<Ins
     all
 }
 
-/// Returns plans with only the operations that share a rare word with the message of the failure, such as the name of a
+/// Returns plans with only the operations that share a rare word with what the failure quotes, such as the name of a
 /// key. That often saves dozens of runs.
-fn about_the_failure(plan: &Plan<Installed>, outcome: &Outcome) -> Vec<(String, Plan<Installed>)> {
+fn about_the_failure(plan: &Plan<Installed>, result: &RunResult) -> Vec<(String, Plan<Installed>)> {
     let words = |text| str::split(text, |c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty());
     let operations: Vec<&str> =
         plan.steps.iter().flat_map(|step| step.action.operations()).map(|it| &it.0[..]).collect();
     let mut selections: Vec<(&str, Vec<bool>)> = Vec::new();
-    // The first line of a difference is a sentence of Reenact.
-    let detail = &outcome.verdict.detail;
-    for word in words(detail.split_once('\n').map_or(&detail[..], |(_, lines)| lines)).take(WORDS_MAX) {
+    for word in words(result.quoted()).take(WORDS_MAX) {
         let selected: Vec<bool> = operations.iter().map(|line| words(line).any(|own| own == word)).collect();
         let is_rare = (1..=operations.len() / RARE).contains(&selected.iter().filter(|is| **is).count());
         selections
@@ -70,8 +68,8 @@ fn about_the_failure(plan: &Plan<Installed>, outcome: &Outcome) -> Vec<(String, 
 }
 
 /// Returns the plan without the steps that its failure has prevented. The step in which it has failed stays.
-fn until_the_failure(plan: &Plan<Installed>, outcome: &Outcome) -> Option<(String, Plan<Installed>)> {
-    let kept = used::Notes::of(outcome).effective.into_iter().max().map_or(1, |last| last + 2);
+fn until_the_failure(plan: &Plan<Installed>, result: &RunResult) -> Option<(String, Plan<Installed>)> {
+    let kept = used::Notes::of(result).effective.into_iter().max().map_or(1, |last| last + 2);
     let steps = plan.steps.get(..kept).filter(|steps| steps.len() < plan.steps.len())?.to_vec();
     Some(("without the steps after the failure".to_owned(), Plan { steps, ..plan.clone() }))
 }

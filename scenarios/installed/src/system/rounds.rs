@@ -3,7 +3,7 @@
 //! The data was right at the last check before the failure, so the round after it is often enough. Removing halves and
 //! quarters of the steps would cut through that round.
 
-use harness::{Outcome, Plan, shrink::without_step};
+use harness::{Plan, result::RunResult, shrink::without_step};
 
 use crate::{
     run::used,
@@ -15,14 +15,14 @@ use crate::{
 const OTHER_SEEDS: usize = 2;
 
 /// Returns the last round of a failing plan alone, and then the plan without the steps that only count.
-pub fn smaller(plan: &Plan<Installed>, outcome: &Outcome) -> Vec<(String, Plan<Installed>)> {
+pub fn smaller(plan: &Plan<Installed>, result: &RunResult) -> Vec<(String, Plan<Installed>)> {
     let kinds: Vec<Kind> = plan.steps.iter().map(|step| step.action.sort()).collect();
     let only = |kept: &dyn Fn(usize) -> bool| {
         let gone = (0..kinds.len()).rev().filter(|at| kinds[*at] == Kind::Count || !kept(*at));
         gone.fold(plan.clone(), |plan, at| without_step(&plan, at))
     };
     let mut all = Vec::new();
-    if let Some(round) = last_round(&kinds, &used::Notes::of(outcome).effective) {
+    if let Some(round) = last_round(&kinds, &used::Notes::of(result).effective) {
         let alone = only(&|at| round.contains(&at));
         let seeds = [plan.seed].into_iter().chain((1..).filter(|seed| *seed != plan.seed).take(OTHER_SEEDS));
         all.extend(seeds.map(|seed| ("the last round alone".to_owned(), Plan { seed, ..alone.clone() })));

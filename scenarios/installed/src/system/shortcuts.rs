@@ -3,8 +3,9 @@
 //! Each hold moves all later events, so a plan often stops failing if an unrelated hold is removed.
 //! But a race mostly needs one hold, and comes again with other seeds. So these plans try to keep one, not to drop one.
 
-use harness::{Outcome, Plan, plan::Nanos, shrink::without_step};
+use harness::{Plan, plan::Nanos, result::RunResult, shrink::without_step};
 
+use super::{delays, operations, rounds, sweeps};
 use crate::{
     run::used,
     spec::{
@@ -17,14 +18,23 @@ use crate::{
 /// The seeds that each choice of holds gets, beside that of the plan.
 const OTHER_SEEDS: u64 = 4;
 
+/// Returns all plans that shrinking tries first, each with its simplification in words.
+pub fn all(plan: &Plan<Installed>, result: &RunResult) -> Vec<(String, Plan<Installed>)> {
+    if let Some(ordinary) = sweeps::ordinary(plan, result) {
+        return vec![("one power loss in the place of the sweep".to_owned(), ordinary)];
+    }
+    let all = [operations::fewer, rounds::smaller, fewer_holds, delays::halves];
+    all.into_iter().flat_map(|smaller| smaller(plan, result)).collect()
+}
+
 /// Plans with fewer holds at functions than a failing one, the most promising first.
-pub fn fewer_holds(plan: &Plan<Installed>, outcome: &Outcome) -> Vec<(String, Plan<Installed>)> {
+fn fewer_holds(plan: &Plan<Installed>, result: &RunResult) -> Vec<(String, Plan<Installed>)> {
     let is_hold = |at: &usize| plan.steps[*at].action.sort() == Kind::Hold && awaited(&plan.steps[*at]).is_some();
     let holds: Vec<usize> = (0..plan.steps.len()).filter(is_hold).collect();
     if holds.len() < 2 {
         return Vec::new();
     }
-    let effective = used::Notes::of(outcome).effective;
+    let effective = used::Notes::of(result).effective;
     let fired: Vec<usize> = holds.iter().copied().filter(|at| effective.contains(at)).collect();
     let (early, late) = fired.split_at(fired.len() / 2);
     // The last holds are nearest to the failure.

@@ -20,6 +20,7 @@ mod ends;
 mod evidence;
 mod excuses;
 mod explanations;
+mod failures;
 mod fixes;
 mod folder;
 mod functions;

@@ -1,31 +1,23 @@
-//! The object-safe trait that leads back to the types of a system.
+//! The object-safe trait that leads back to the types of a system: its plans, its setup and its events.
 //!
 //! This file is compiled again for each system, so its methods only pass calls on.
 
-use std::{
-    marker::PhantomData,
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
+use std::{marker::PhantomData, path::Path};
 
-use super::{AnyPlan, AnySystem, AnyUnplanned, Planned};
+use super::{AnyPlan, AnySystem};
 use crate::{
     cli::{
         self,
         defects::{Ended, Mutations, Tried},
-        input::Refused,
     },
     event::{Event, Header, readable},
-    evidence::{Evidence, Term},
-    plan::{Needs, Place, Plan, PlanError, Recorded},
-    registry::{self, Entry, List},
+    plan::{Place, Plan, PlanError},
+    registry::{self, List},
     renamed::Renamed,
-    run::{Coverage, LeftOut, Outcome, RunOptions},
+    run::LeftOut,
     scenario::{self, GenerateOptions},
     shrink::{self, Attempt, Search},
-    system::{Asked, PlansFor, Setup as _, State, System, external},
-    verdict::Verdict,
+    system::{Setup as _, State, System, external},
 };
 
 /// The functions of a [`System`] and of its plans. `system` is always the owner of this value. A plan stands for
@@ -39,57 +31,27 @@ pub(crate) trait Typed: Sync {
     /// See [`Setup::identity`](crate::system::Setup::identity).
     fn identity(&self, setup: &AnyPlan) -> String;
     fn without_step(&self, plan: &AnyPlan, position: usize) -> AnyPlan;
-    fn without_faults(&self, plan: &AnyPlan) -> Option<AnyPlan>;
-    fn advice_without_faults(&self, setup: &AnyPlan, verdict: &Verdict) -> Option<String>;
-    fn moved(&self, plan: &AnyPlan, setup: &AnyPlan) -> (AnyPlan, Vec<String>);
-    fn draws(&self, setup: &AnyPlan) -> String;
-    fn words(&self, term: &Term) -> Option<String>;
-    fn add_needs(&self, plan: &AnyPlan, failure: &Recorded, evidence: &Evidence, needs: &mut Needs);
-    /// Returns the terms of `needs.had` that the run with this evidence has not had.
-    fn not_had(&self, plan: &AnyPlan, evidence: &Evidence, needs: &Needs) -> Vec<Term>;
-    fn can_hide(&self, excuse: &Term, failure: &Recorded) -> bool;
-    /// A plan without steps that has the setup of a system file.
-    fn read_setup(&self, system: &'static AnySystem, file: &Path) -> Option<Result<AnyPlan, Refused>>;
     fn generate(&self, system: &'static AnySystem, wanted: Wanted<'_>, options: &GenerateOptions) -> AnyPlan;
     fn with_paths(&self, setup: &AnyPlan, path: Option<&Path>, upgrade: Option<&Path>) -> Result<AnyPlan, String>;
-    /// Returns the scenarios that only this setup has, and its planner for the purpose `plans`.
-    fn planner(&self, setup: &AnyPlan, plans: PlansFor) -> (Vec<String>, Option<AnyPlanner>);
-    fn run(&self, plan: &AnyPlan, options: &RunOptions, limit: Option<Duration>) -> Outcome;
-    fn explain(&self, plan: &AnyPlan, asked: Asked<'_>) -> Vec<String>;
-    fn programs(&self, setup: &AnyPlan) -> Vec<String>;
-    fn output(&self, outcome: &Outcome) -> Vec<String>;
-    fn script(&self, plan: &AnyPlan) -> Vec<String>;
-    fn can_open(&self, setup: &AnyPlan) -> bool;
-    fn first_at_hand(&self, setup: &AnyPlan, wanted: &[(&str, u64)], options: &GenerateOptions) -> Option<usize>;
-    fn failed_recording(&self, setup: &AnyPlan) -> Option<AnyPlan>;
-    fn ingredients(&self, plan: &AnyPlan, outcome: &Outcome) -> Option<Vec<String>>;
     fn other_choices(&self, plan: &AnyPlan, setup: &AnyPlan) -> Vec<(String, Vec<AnyPlan>)>;
     fn renewed(&self, plan: &AnyPlan, path: Option<&Path>, upgrade: Option<&Path>) -> Result<AnyPlan, String>;
     fn outdated(&self, plan: &AnyPlan) -> Vec<String>;
-    fn releases(&self, plan: &AnyPlan) -> [Option<PathBuf>; 2];
     fn in_folder(&self, plan: &AnyPlan, folder: &Path) -> Option<AnyPlan>;
     fn surroundings(&self, setup: &AnyPlan) -> Option<(&'static str, String)>;
-    fn used_files(&self, outcome: &Outcome) -> Vec<String>;
-    fn listing(&self, plan: &AnyPlan, outcome: Option<&Outcome>) -> Vec<String>;
-    fn place_of_file(&self, plan: &AnyPlan, name: &str) -> PathBuf;
-    fn summary(&self, setup: &AnyPlan, coverage: &Coverage) -> Vec<String>;
-    fn left_out(&self, setup: Option<&AnyPlan>) -> Vec<LeftOut>;
     fn search(&self, plan: &AnyPlan) -> Box<dyn AnySearch>;
     fn narrator<'a>(&self, header: &'a Header) -> Narrator<'a>;
     fn try_defects(&self, plan: &AnyPlan, defects: &[String]) -> Option<Vec<Tried>>;
     fn mutations(&self, wanted: &Mutations) -> Ended;
     fn check(&self, args: cli::check::Args) -> Ended;
     fn lists(&self) -> Vec<List>;
-    fn list_of(&self, setup: &AnyPlan, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>>;
-    fn shortcuts(&self, plan: &AnyPlan, outcome: &Outcome) -> Vec<(String, AnyPlan)>;
+    /// The scenarios that only this setup has.
+    fn scenarios(&self, setup: &AnyPlan) -> Vec<String>;
+    fn left_out(&self) -> Vec<LeftOut>;
     fn leak_entropy(&self);
 }
 
 /// The scenario, the setup if a system file gives it, and the seed of a plan.
 pub(crate) type Wanted<'a> = (&'a str, Option<&'a AnyPlan>, u64);
-
-/// A [`FalliblePlanner`](crate::system::FalliblePlanner) of any system.
-pub(crate) type AnyPlanner = Arc<dyn Fn(&str, u64, &GenerateOptions) -> Planned + Send + Sync>;
 
 /// Turns the lines of an event file into text. If the flag is `true`, the function applies the event to its state and
 /// returns `None`. If it is `false`, the function returns the time and the text of the event, and keeps its state.
@@ -130,64 +92,9 @@ impl<S: System> Typed for PhantomData<S> {
         AnyPlan::new(plan.system, shrink::without_step(&plan.typed::<S>(), position))
     }
 
-    fn without_faults(&self, plan: &AnyPlan) -> Option<AnyPlan> {
-        Some(AnyPlan::new(plan.system, external::of::<S>().without_faults(&plan.typed())?))
-    }
-
-    fn advice_without_faults(&self, setup: &AnyPlan, verdict: &Verdict) -> Option<String> {
-        external::of::<S>().advice_without_faults(setup.setup::<S>(), verdict)
-    }
-
-    fn moved(&self, plan: &AnyPlan, setup: &AnyPlan) -> (AnyPlan, Vec<String>) {
-        let (moved, differences) = external::of::<S>().moved(&plan.typed(), setup.setup::<S>());
-        (AnyPlan::new(plan.system, moved), differences)
-    }
-
-    fn draws(&self, setup: &AnyPlan) -> String {
-        external::of::<S>().draws(setup.setup::<S>())
-    }
-
-    fn words(&self, term: &Term) -> Option<String> {
-        external::of::<S>().words(term)
-    }
-
-    fn add_needs(&self, plan: &AnyPlan, failure: &Recorded, evidence: &Evidence, needs: &mut Needs) {
-        external::of::<S>().add_needs(&plan.typed(), failure, evidence, needs);
-    }
-
-    fn not_had(&self, plan: &AnyPlan, evidence: &Evidence, needs: &Needs) -> Vec<Term> {
-        let plan = plan.typed();
-        needs.had.iter().filter(|term| !external::of::<S>().has_had(&plan, evidence, term)).cloned().collect()
-    }
-
-    fn can_hide(&self, excuse: &Term, failure: &Recorded) -> bool {
-        external::of::<S>().can_hide(excuse, failure)
-    }
-
     fn with_paths(&self, setup: &AnyPlan, path: Option<&Path>, upgrade: Option<&Path>) -> Result<AnyPlan, String> {
         let typed = setup.typed::<S>();
         Ok(AnyPlan::new(setup.system, Plan { setup: typed.setup.with_paths(path, upgrade)?, ..typed }))
-    }
-
-    fn planner(&self, setup: &AnyPlan, plans: PlansFor) -> (Vec<String>, Option<AnyPlanner>) {
-        let (system, setup) = (setup.system, setup.typed::<S>().setup);
-        let planner = external::of::<S>().planner_with_evidence(&setup, plans);
-        let planner = planner.map(|plan| -> AnyPlanner {
-            Arc::new(move |scenario, seed, options| match plan(scenario, seed, options) {
-                Ok((plan, of_planner)) => Ok(AnyPlan { of_planner, ..AnyPlan::new(system, plan) }),
-                Err(failed) => {
-                    let recording = AnyPlan { is_recording: true, ..AnyPlan::new(system, failed.plan) };
-                    Err(Box::new(AnyUnplanned { recording, why: failed.why }))
-                }
-            })
-        });
-        (setup.scenarios(), planner)
-    }
-
-    fn read_setup(&self, system: &'static AnySystem, file: &Path) -> Option<Result<AnyPlan, Refused>> {
-        Some(
-            external::of::<S>().read(file)?.map(|setup| AnyPlan::new(system, Plan::<S>::new(system.swarm(), 0, setup))),
-        )
     }
 
     fn generate(
@@ -204,57 +111,6 @@ impl<S: System> Typed for PhantomData<S> {
         AnyPlan::new(system, plan)
     }
 
-    fn run(&self, plan: &AnyPlan, options: &RunOptions, limit: Option<Duration>) -> Outcome {
-        match limit {
-            Some(limit) => S::run_within(&plan.typed(), options, limit),
-            None => S::run(&plan.typed(), options),
-        }
-    }
-
-    fn used_files(&self, outcome: &Outcome) -> Vec<String> {
-        external::of::<S>().used_files(outcome)
-    }
-
-    fn listing(&self, plan: &AnyPlan, outcome: Option<&Outcome>) -> Vec<String> {
-        external::of::<S>().listing(plan.setup::<S>(), outcome)
-    }
-
-    fn place_of_file(&self, plan: &AnyPlan, name: &str) -> PathBuf {
-        external::of::<S>().place_of_file(plan.setup::<S>(), name)
-    }
-
-    fn explain(&self, plan: &AnyPlan, asked: Asked<'_>) -> Vec<String> {
-        external::of::<S>().explain(&plan.typed(), asked)
-    }
-
-    fn script(&self, plan: &AnyPlan) -> Vec<String> {
-        external::of::<S>().script(&plan.typed())
-    }
-
-    fn output(&self, outcome: &Outcome) -> Vec<String> {
-        external::of::<S>().output(outcome)
-    }
-
-    fn first_at_hand(&self, setup: &AnyPlan, wanted: &[(&str, u64)], options: &GenerateOptions) -> Option<usize> {
-        external::of::<S>().first_at_hand(setup.setup::<S>(), wanted, options)
-    }
-
-    fn failed_recording(&self, setup: &AnyPlan) -> Option<AnyPlan> {
-        external::of::<S>().failed_recording(setup.setup::<S>()).as_ref().map(AnyPlan::of)
-    }
-
-    fn can_open(&self, setup: &AnyPlan) -> bool {
-        external::of::<S>().can_open(setup.setup::<S>())
-    }
-
-    fn programs(&self, setup: &AnyPlan) -> Vec<String> {
-        external::of::<S>().programs(setup.setup::<S>())
-    }
-
-    fn ingredients(&self, plan: &AnyPlan, outcome: &Outcome) -> Option<Vec<String>> {
-        external::of::<S>().ingredients(&plan.typed(), outcome)
-    }
-
     fn other_choices(&self, plan: &AnyPlan, setup: &AnyPlan) -> Vec<(String, Vec<AnyPlan>)> {
         let plans = |setups: Vec<S::Setup>| setups.into_iter().map(|setup| plan.with::<S>(setup)).collect();
         let choices = setup.setup::<S>().other_choices(plan.setup::<S>());
@@ -269,24 +125,12 @@ impl<S: System> Typed for PhantomData<S> {
         plan.setup::<S>().outdated()
     }
 
-    fn releases(&self, plan: &AnyPlan) -> [Option<PathBuf>; 2] {
-        external::of::<S>().releases(plan.setup::<S>())
-    }
-
     fn in_folder(&self, plan: &AnyPlan, folder: &Path) -> Option<AnyPlan> {
         Some(plan.with::<S>(plan.setup::<S>().in_folder(folder)?))
     }
 
     fn surroundings(&self, setup: &AnyPlan) -> Option<(&'static str, String)> {
         setup.setup::<S>().surroundings()
-    }
-
-    fn summary(&self, setup: &AnyPlan, coverage: &Coverage) -> Vec<String> {
-        external::of::<S>().summary(&setup.typed::<S>().setup, coverage)
-    }
-
-    fn left_out(&self, setup: Option<&AnyPlan>) -> Vec<LeftOut> {
-        setup.map_or_else(S::left_out, |setup| external::of::<S>().left_out(&setup.typed::<S>().setup))
     }
 
     fn search(&self, plan: &AnyPlan) -> Box<dyn AnySearch> {
@@ -323,13 +167,12 @@ impl<S: System> Typed for PhantomData<S> {
         registry::lists::<S>()
     }
 
-    fn list_of(&self, setup: &AnyPlan, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>> {
-        external::of::<S>().list(setup.setup::<S>(), list, pattern)
+    fn scenarios(&self, setup: &AnyPlan) -> Vec<String> {
+        setup.setup::<S>().scenarios()
     }
 
-    fn shortcuts(&self, plan: &AnyPlan, outcome: &Outcome) -> Vec<(String, AnyPlan)> {
-        let all = external::of::<S>().shortcuts(&plan.typed(), outcome).into_iter();
-        all.map(|(what, smaller)| (what, AnyPlan::new(plan.system, smaller))).collect()
+    fn left_out(&self) -> Vec<LeftOut> {
+        S::left_out()
     }
 
     fn leak_entropy(&self) {

@@ -22,7 +22,7 @@ use crate::{
         worker::Job,
     },
     costs::{Change, Comparison, RUNS_MIN, TIME, WAITING},
-    run::Outcome,
+    result::RunResult,
     scenario::GenerateOptions,
     verdict::Class,
 };
@@ -76,7 +76,7 @@ pub fn compare(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let latest = now.run(&plans, args.pool.pool(tested.system, false), &bar)?;
     bar.finish_and_clear();
 
-    let passes = |outcome: &Outcome| matches!(outcome.verdict.class, Class::Pass | Class::Unarmed);
+    let passes = |result: &RunResult| matches!(result.verdict.class, Class::Pass | Class::Unarmed);
     let mut comparison = Comparison::per(args.per);
     let (mut left_out, mut failing, mut passing, mut without_costs) = (0, 0, 0, 0);
     for (before, now) in earlier.iter().zip(&latest) {
@@ -138,24 +138,24 @@ struct Side {
 
 impl Side {
     /// Runs all plans. Returns an error if none of them can run.
-    fn run(&self, plans: &[AnyPlan], pool: Pool, bar: &ProgressBar) -> anyhow::Result<Vec<Outcome>> {
+    fn run(&self, plans: &[AnyPlan], pool: Pool, bar: &ProgressBar) -> anyhow::Result<Vec<RunResult>> {
         let mut outcomes = BTreeMap::new();
         let jobs = (0..).zip(plans).map(|(number, plan)| match &self.setup {
-            Some(setup) => Job::new(number, &plan.system.typed.moved(plan, setup).0),
+            Some(setup) => Job::new(number, &plan.system.backend.moved(plan, setup).0),
             None => Job::new(number, plan),
         });
         let done = Pool { program: self.program, ..pool }.run(jobs, |done| {
-            outcomes.insert(done.number, done.outcome);
+            outcomes.insert(done.number, done.result);
             bar.inc(1);
             ControlFlow::Continue(())
         });
         let mut ran = outcomes.values();
         let why = match done {
             Err(error) => error.to_string(),
-            Ok(()) if ran.clone().any(|outcome| outcome.verdict.class != Class::Harness) => {
+            Ok(()) if ran.clone().any(|result| result.verdict.class != Class::Harness) => {
                 return Ok(outcomes.into_values().collect());
             }
-            Ok(()) => ran.next().map_or_else(|| "it does not run".to_owned(), |outcome| outcome.verdict.detail.clone()),
+            Ok(()) => ran.next().map_or_else(|| "it does not run".to_owned(), |result| result.verdict.detail.clone()),
         };
         let why = why.lines().next().unwrap_or_default();
         Err(match self.program {

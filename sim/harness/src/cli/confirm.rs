@@ -202,17 +202,17 @@ impl Answer {
 
     /// Whether no number of passes could confirm a fix.
     fn is_decided(&self) -> bool {
-        self.failure.is_some() || self.totals.evidence().count(&Row::Hidden) > 0
+        self.failure.is_some() || self.totals.evidence.count(&Row::Hidden) > 0
     }
 
     fn of_old(&mut self, plan: &AnyPlan, done: Done) -> ControlFlow<()> {
         self.sightings.seeds += 1;
-        if self.kept.is_repeated_by(&done.outcome.verdict) {
+        if self.kept.is_repeated_by(&done.result.verdict) {
             self.sightings.failures += 1;
-            let needs = AnyPlan { seed: done.number, ..plan.clone() }.needs_of_run(&done.outcome);
+            let needs = AnyPlan { seed: done.number, ..plan.clone() }.needs_of_run(&done.result);
             self.kept.narrow(needs, self.sightings.failures == 1);
         }
-        if done.outcome.verdict.class == Class::Harness {
+        if done.result.verdict.class == Class::Harness {
             self.void.entry("old").or_insert((0, done)).0 += 1;
             // A build that cannot run its first seed mostly runs none.
             if self.sightings.seeds == 1 {
@@ -225,12 +225,12 @@ impl Answer {
     fn of_new(&mut self, mut done: Done) -> ControlFlow<()> {
         // Teams list a failure in `known` until it is fixed, so no entry may accept the recorded failure here. `weigh`
         // makes a run with any other known failure unarmed.
-        self.kept.weigh(&mut done.outcome);
-        self.totals.add(&Ran::new(&self.kept.plan, &done.outcome, false, &[]));
-        match done.outcome.verdict.class {
+        self.kept.weigh(&mut done.result);
+        self.totals.add(&Ran::new(&self.kept.plan, &done.result, false, &[]));
+        match done.result.verdict.class {
             Class::Pass => self.sightings.passes += 1,
             class if class.is_violation() => self.failure = Some(done),
-            _ if may_hide_failure(&done.outcome) => {
+            _ if may_hide_failure(&done.result) => {
                 let earlier = self.void.remove("new").map_or(0, |(count, _)| count);
                 self.void.insert("new", (earlier + 1, done));
             }
@@ -243,7 +243,7 @@ impl Answer {
     /// Lines about the runs that prove nothing.
     fn reservations(&self) -> String {
         let lines = |(build, (count, first)): (&&str, &(u64, Done))| {
-            let (runs, message) = (counted(*count, "run"), any_failure::message(self.kept.plan.system, &first.outcome));
+            let (runs, message) = (counted(*count, "run"), any_failure::message(self.kept.plan.system, &first.result));
             format!("not counted: {runs} of the {build} build, such as this one:\n{message}")
         };
         self.void.iter().map(lines).collect()
@@ -281,8 +281,8 @@ impl Answer {
 
 /// Keeps and prints a failure of the new build.
 fn report_failure(plan: &AnyPlan, done: &Done, recorded: &Recorded, out: &Path) -> anyhow::Result<u8> {
-    let (plan, verdict) = (AnyPlan { seed: done.number, ..plan.clone() }, &done.outcome.verdict);
-    output::print(&(any_failure::summary(&plan, &done.outcome, &done.stderr) + &any_failure::concerned(done)));
+    let (plan, verdict) = (AnyPlan { seed: done.number, ..plan.clone() }, &done.result.verdict);
+    output::print(&(any_failure::summary(&plan, &done.result, &done.stderr) + &any_failure::concerned(done)));
     let kept = keep::keep(out, &plan, done, &campaign::build()).map_err(input::not_kept)?;
     output::print(&any_failure::commands(plan.system, verdict.class, &kept));
     output::print(&match recorded.is_failure_of(verdict) {

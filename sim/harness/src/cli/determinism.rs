@@ -26,7 +26,8 @@ use crate::{
         tested::{Paths, Tested},
         worker::Job,
     },
-    run::{Outcome, RunOptions},
+    result::RunResult,
+    run::RunOptions,
     scenario::GenerateOptions,
     verdict::Class,
 };
@@ -78,11 +79,11 @@ pub fn determinism(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let generate = GenerateOptions { defects: input::defects_of(tested.system, &args.defect)? };
     let plans = tested.plans(scenarios, args.seeds, &generate)?;
     let bar = progress::bar(2 * plans.len() as u64);
-    let run = |order: Vec<usize>, is_first| -> std::io::Result<BTreeMap<u64, Outcome>> {
+    let run = |order: Vec<usize>, is_first| -> std::io::Result<BTreeMap<u64, RunResult>> {
         let mut outcomes = BTreeMap::new();
         let job = |i: usize| Job::new(i as u64, &plans[i]);
         args.pool(tested.system, is_first).run(order.into_iter().map(job), |done| {
-            outcomes.insert(done.number, done.outcome);
+            outcomes.insert(done.number, done.result);
             bar.inc(1);
             ControlFlow::Continue(())
         })?;
@@ -108,8 +109,8 @@ pub fn determinism(systems: Systems, args: Args) -> anyhow::Result<u8> {
             continue;
         }
         differing += 1;
-        let describe = |outcome: &Outcome| {
-            format!("{} at step {}, trace {:016x}", outcome.verdict.class, outcome.verdict.step, outcome.trace_hash)
+        let describe = |result: &RunResult| {
+            format!("{} at step {}, trace {:016x}", result.verdict.class, result.verdict.step, result.trace_hash)
         };
         output::print_guarded(&format!(
             "differs: scenario = \"{}\", seed = \"{}\"\n  first:  {}\n  second: {}\n{}",

@@ -19,7 +19,8 @@ use crate::{
         worker::Job,
     },
     report::{RunHistory, page::Share},
-    run::{Outcome, Redraw, RunOptions},
+    result::RunResult,
+    run::{Redraw, RunOptions},
 };
 
 /// The most points in time from which the command tries other random numbers.
@@ -56,24 +57,24 @@ pub fn explain(systems: Systems, args: Args) -> anyhow::Result<u8> {
     input::out_file("--out", &out)?;
     interrupt::listen()?;
     let pool = args.pool.pool(plan.system, false);
-    let Some((outcome, history)) = others::run(&pool, &plan)? else { return Ok(exit::INTERRUPTED) };
-    if !outcome.verdict.class.is_violation() {
+    let Some((result, history)) = others::run(&pool, &plan)? else { return Ok(exit::INTERRUPTED) };
+    if !result.verdict.class.is_violation() {
         output::print(&format!(
             "{}: {}\nOnly a plan that fails can be explained.\n",
-            outcome.verdict.class,
+            result.verdict.class,
             args.file.display()
         ));
         return Ok(exit::VOID);
     }
-    let curve = curve(&pool, &plan, &outcome, &history, args.runs)?;
-    let mut others = others::others(&pool, &plan, &outcome, &history, None)?;
+    let curve = curve(&pool, &plan, &result, &history, args.runs)?;
+    let mut others = others::others(&pool, &plan, &result, &history, None)?;
     if interrupt::happened() {
         return Ok(exit::INTERRUPTED);
     }
-    output::print(&format!("{}\n\n{}", continued(&plan.system.sentence(&outcome), ""), text(&curve, &history)));
+    output::print(&format!("{}\n\n{}", continued(&plan.system.sentence(&result), ""), text(&curve, &history)));
     others.curve = curve;
-    let blame = blame::find(&pool, &plan, &outcome.verdict, &[])?;
-    report::write(&out, &args.file, &plan, &outcome, &history, &others, blame.as_ref())?;
+    let blame = blame::find(&pool, &plan, &result.verdict, &[])?;
+    report::write(&out, &args.file, &plan, &result, &history, &others, blame.as_ref())?;
     output::print(&format!("Page: {}\n", out.display()));
     Ok(exit::PASSED)
 }
@@ -83,7 +84,7 @@ pub fn explain(systems: Systems, args: Args) -> anyhow::Result<u8> {
 fn curve(
     pool: &Pool,
     plan: &AnyPlan,
-    failing: &Outcome,
+    failing: &RunResult,
     history: &RunHistory,
     runs: u64,
 ) -> anyhow::Result<Vec<Share>> {
@@ -98,7 +99,7 @@ fn curve(
     pool.run(jobs, |done| {
         let share = shares.get_mut(&times[(done.number / runs) as usize]).expect("every time has a share");
         share.runs += 1;
-        share.failed += u64::from(done.outcome.verdict.fingerprint == failing.verdict.fingerprint);
+        share.failed += u64::from(done.result.verdict.fingerprint == failing.verdict.fingerprint);
         bar.inc(1);
         ControlFlow::Continue(())
     })?;

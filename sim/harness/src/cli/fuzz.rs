@@ -237,7 +237,7 @@ impl Campaign {
         let mut fails = false;
         let jobs = (1..=CANARY_SEEDS).map(|seed| Job::new(seed, &AnyPlan { seed, ..plan.clone() }));
         Pool { jobs: 1, repeat_one_of: 0, ..self.pool }.run(jobs, |done| {
-            fails |= done.outcome.verdict.class.is_violation();
+            fails |= done.result.verdict.class.is_violation();
             if fails { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
         Ok(fails)
@@ -332,7 +332,7 @@ impl Campaign {
             .proof();
         let status = if interrupt::happened() { exit::INTERRUPTED } else { proof.status };
         let setup = self.source.plan(0).unwrap_or_else(|unplanned| unplanned.recording);
-        let summary = tested.system.typed.summary(&setup, &totals.coverage());
+        let summary = tested.system.backend.summary(&setup, &totals.coverage(), &totals.evidence);
         let summary = &[summary, crate::explored::lines(&totals.explored()), obligations::lines(obligations)].concat();
         let known = &self.header.identity.known;
         let conclusion = Conclusion {
@@ -372,21 +372,21 @@ struct Results<'a> {
 impl Results<'_> {
     /// Writes a finished run to the disk, and reports it.
     fn add(&mut self, plan: &AnyPlan, mut done: Done) -> anyhow::Result<Option<SavedFailure>> {
-        self.source.weigh(done.number, &mut done.outcome);
-        let used = self.source.take_used_files(plan, &mut done.outcome);
+        self.source.weigh(done.number, &mut done.result);
+        let used = self.source.take_used_files(plan, &mut done.result);
         // The run must not count before the corpus knows its files.
         if self.writer.state.used.add(used, &|name| self.source.place(name)) {
             self.writer.checkpoint()?;
         }
-        let is_failure = coverage::is_kept(done.outcome.verdict.class);
+        let is_failure = coverage::is_kept(done.result.verdict.class);
         let is_twice = !is_failure && !done.is_unconfirmed && self.pool.is_repeated(done.number);
         // A recording run has a seed of its own.
-        let ran = Ran { seed: done.number, ..Ran::new(plan, &done.outcome, is_twice, &self.header.identity.known) };
+        let ran = Ran { seed: done.number, ..Ran::new(plan, &done.result, is_twice, &self.header.identity.known) };
         // The result without faults belongs to one plan, so a run that replaces the kept one needs its own. An error is
         // ignored here, because `keep` reports a corpus that cannot be read.
         let is_wanted = || self.folder.wants(plan, &done, self.header).unwrap_or(false);
         if ran.class.is_violation() && !ran.is_known && is_wanted() {
-            done.blame = blame::find(&self.pool, plan, &done.outcome.verdict, &[])?;
+            done.blame = blame::find(&self.pool, plan, &done.result.verdict, &[])?;
         }
         let done = &done;
         let kept = match is_failure {

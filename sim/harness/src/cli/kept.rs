@@ -7,9 +7,9 @@
 use crate::{
     any::AnyPlan,
     cli::{campaign::known, input::Refused, output::text::inline, tested::Paths},
-    evidence::{Evidence, Row},
-    plan::{Needs, Recorded},
-    run::Outcome,
+    evidence::Row,
+    plan::{Needs, RecordedFailure},
+    result::RunResult,
     verdict::{Class, Verdict},
 };
 
@@ -26,8 +26,8 @@ const REMEDY: &str =
 
 /// Whether `Kept::weigh` has found that a run may have had the failure of its plan, hidden by a new excuse or by an
 /// entry of `known`.
-pub fn may_hide_failure(outcome: &Outcome) -> bool {
-    outcome.stats.coverage.points_reached.contains_key(&Row::Hidden.key())
+pub fn may_hide_failure(result: &RunResult) -> bool {
+    result.evidence.count(&Row::Hidden) > 0
 }
 
 /// A plan with the build to test, and the knowledge about its failure.
@@ -36,7 +36,7 @@ pub struct Kept {
     /// The plan, without its recorded outcome.
     pub plan: AnyPlan,
     /// The recorded outcome if that is a violation, with what it needed.
-    pub failure: Option<(Recorded, Needs)>,
+    pub failure: Option<(RecordedFailure, Needs)>,
     /// A sentence for each difference between the kept plan and this one.
     pub differences: Vec<String>,
 }
@@ -44,15 +44,15 @@ pub struct Kept {
 impl Kept {
     /// Prepares a plan to run with the build that it pins.
     pub fn pinned(plan: &AnyPlan) -> Self {
-        let failure = plan.recorded.clone().filter(|recorded| recorded.class.is_violation());
-        let failure = failure.map(|recorded| (recorded.clone(), plan.needs_of(&recorded)));
+        let failure = Some(plan.failure()).filter(|failure| failure.verdict.class.is_violation());
+        let failure = failure.map(|failure| (failure, plan.recorded_needs()));
         Self { plan: AnyPlan { recorded: None, ..plan.clone() }, failure, differences: Vec::new() }
     }
 
     /// Prepares a plan as a regression test for another build. Unlike `pinned`, it also gives needs to a plan without a
     /// recorded outcome: those that the text of the plan shows.
     fn of_regression(plan: &AnyPlan) -> Self {
-        let unrecorded = plan.recorded.is_none().then(|| (plan.failure(), plan.needs_of(&plan.failure())));
+        let unrecorded = plan.recorded.is_none().then(|| (plan.failure(), plan.recorded_needs()));
         let kept = Self::pinned(plan);
         Self { failure: kept.failure.or(unrecorded), ..kept }
     }
@@ -70,7 +70,7 @@ impl Kept {
         if !setup.system.is(system) {
             return Err("it tests another kind of system".to_owned());
         }
-        let (moved, differences) = system.typed.moved(&kept.plan, setup);
+        let (moved, differences) = system.backend.moved(&kept.plan, setup);
         let plan = system.typed.parse(system, &moved.to_string()).map_err(|error| error.problem.to_string())?;
         Ok(Self { plan, differences, ..kept })
     }
@@ -102,28 +102,29 @@ impl Kept {
 
     /// Whether a run has the recorded failure.
     pub fn is_repeated_by(&self, verdict: &Verdict) -> bool {
-        self.failure.as_ref().is_some_and(|(recorded, _)| recorded.is_failure_of(verdict))
+        self.failure.as_ref().is_some_and(|(failure, _)| failure.verdict.is_failure_of(verdict))
     }
 
     /// Whether a run is unarmed and a step that the failure needed did nothing, so that another seed may do better.
     /// Call `weigh` on the outcome first.
-    pub fn has_missed_a_step(&self, outcome: &Outcome) -> bool {
+    pub fn has_missed_a_step(&self, result: &RunResult) -> bool {
         let is_needed = |step: &usize| self.failure.as_ref().is_some_and(|(_, needs)| needs.steps.contains(step));
-        outcome.verdict.class == Class::Unarmed && outcome.stats.idle_steps.iter().any(|idle| is_needed(&idle.step))
+        result.verdict.class == Class::Unarmed && result.stats.idle_steps.iter().any(|idle| is_needed(&idle.step))
     }
 
     /// Makes a run unarmed if it says nothing about the recorded failure. The detail then says what it lacked.
-    pub fn weigh(&self, outcome: &mut Outcome) {
-        let Some((recorded, needs)) = &self.failure else { return };
+    pub fn weigh(&self, result: &mut RunResult) {
+        let Some((failure, needs)) = &self.failure else { return };
+        let recorded = &failure.verdict;
         let known = &self.plan.body.known_failures;
-        let passed_over = Row::Known(recorded.fingerprint.clone()).key();
-        let (detail, may_be_hidden) = match outcome.verdict.class {
-            Class::Pass if outcome.stats.coverage.points_reached.contains_key(&passed_over) => {
+        let passed_over = Row::Known(recorded.fingerprint.clone());
+        let (detail, may_be_hidden) = match result.verdict.class {
+            Class::Pass if result.evidence.count(&passed_over) > 0 => {
                 (format!("the run has its recorded failure, but `known` accepts it: {}", recorded.fingerprint), true)
             }
             Class::Pass => {
-                let excuses = self.new_excuses(recorded, needs, outcome);
-                let lacks = [self.lacks(needs, outcome), excuses.clone()].concat().join("; ");
+                let excuses = self.new_excuses(failure, needs, result);
+                let lacks = [self.lacks(needs, result), excuses.clone()].concat().join("; ");
                 if lacks.is_empty() {
                     return;
                 }
@@ -131,9 +132,9 @@ impl Kept {
                     format!("the run passes, but proves nothing about the failure of its plan: {lacks}; {REMEDY}");
                 (detail, !excuses.is_empty())
             }
-            _ if self.is_repeated_by(&outcome.verdict) => return,
-            _ if known::accepts(known, &self.plan, outcome) => {
-                let fingerprint = &outcome.verdict.fingerprint;
+            _ if self.is_repeated_by(&result.verdict) => return,
+            _ if known::accepts(known, &self.plan, result) => {
+                let fingerprint = &result.verdict.fingerprint;
                 let detail = format!("a known failure has ended the run, and may hide the recorded one: {fingerprint}");
                 (detail, known::share_an_entry(known, &recorded.fingerprint, fingerprint))
             }
@@ -142,25 +143,25 @@ impl Kept {
         // A run that misses a step is only a lost chance. But a run with a hidden failure may be the very one that has
         // the bug, so the passes of other seeds do not make up for it.
         if may_be_hidden {
-            outcome.stats.coverage.points_reached.insert(Row::Hidden.key(), 1);
+            result.evidence.set(Row::Hidden, 1);
         }
-        let Verdict { step, time_ns, trace, .. } = outcome.verdict;
-        outcome.verdict = Verdict::new(Class::Unarmed, NEEDS_MET, detail, step, time_ns, trace);
+        let Verdict { step, time_ns, trace, .. } = result.verdict;
+        result.set_verdict(Verdict::new(Class::Unarmed, NEEDS_MET, detail, step, time_ns, trace));
     }
 
     /// Returns a clause for each excuse that a run has, that the recorded failure did not have, and that could hide
     /// that failure.
-    fn new_excuses(&self, recorded: &Recorded, needs: &Needs, outcome: &Outcome) -> Vec<String> {
-        let (system, evidence) = (self.plan.system, Evidence::of(&outcome.stats.coverage.points_reached));
-        let new = evidence.excuses().filter(|excuse| !needs.excused.contains(excuse));
-        let hiding = new.filter(|excuse| system.typed.can_hide(excuse, recorded));
+    fn new_excuses(&self, failure: &RecordedFailure, needs: &Needs, result: &RunResult) -> Vec<String> {
+        let system = self.plan.system;
+        let new = result.evidence.excuses().filter(|excuse| !needs.excused.contains(excuse));
+        let hiding = new.filter(|excuse| system.backend.can_hide(excuse, failure));
         hiding.map(|excuse| format!("it newly excused {}", system.words(excuse))).collect()
     }
 
     /// Returns a clause for each thing that a passing run lacks.
-    fn lacks(&self, needs: &Needs, outcome: &Outcome) -> Vec<String> {
-        let (system, stats) = (self.plan.system, &outcome.stats);
-        let evidence = Evidence::of(&stats.coverage.points_reached);
+    fn lacks(&self, needs: &Needs, result: &RunResult) -> Vec<String> {
+        let system = self.plan.system;
+        let stats = &result.stats;
         let idle = stats.idle_steps.iter().filter(|idle| needs.steps.contains(&idle.step));
         let mut lacks: Vec<String> =
             idle.map(|idle| format!("step {} (`{}`) did nothing: {}", idle.step, idle.kind, idle.why)).collect();
@@ -168,7 +169,7 @@ impl Kept {
         lacks.extend(missing.map(|step| format!("the plan has no step {step}")));
         let unreached = needs.check.iter().filter(|check| !stats.checks_reached.contains(check));
         lacks.extend(unreached.map(|check| format!("`{check}` checked nothing")));
-        let not_had = system.typed.not_had(&self.plan, &evidence, needs);
+        let not_had = system.backend.unmet_needs(&self.plan, &result.evidence, needs);
         lacks.extend(not_had.iter().map(|term| format!("it lacked {}", system.words(term))));
         lacks
     }

@@ -65,7 +65,7 @@ pub fn list(systems: Systems, args: Args) -> anyhow::Result<u8> {
         return Err(Refused(format!("the system of this file has no list `{}`; leave out the file", args.what)).into());
     }
     let pattern = args.matching.as_deref();
-    match setup.and_then(|setup| setup.system.typed.list_of(&setup, &args.what, pattern)) {
+    match setup.and_then(|setup| setup.system.backend.list(&setup, &args.what, pattern)) {
         Some(entries) => lists[0].1 = entries.map_err(anyhow::Error::msg)?,
         None => lists.iter_mut().for_each(|(_, entries)| {
             entries.retain(|entry| pattern.is_none_or(|pattern| path_matches(pattern, &entry.name)));

@@ -7,6 +7,7 @@
 //! | `brief` | the totals in a few lines, if the runs of a system file pass |
 //! | `coverage` | the totals of a campaign |
 //! | `any_failure`, `failure` | the report of a failure, without and with the type of its system |
+//! | `json` | failures and evidence in `--json` |
 //! | `text` | text of users as a part of the output |
 //! | `case` | a result as CI servers show it |
 //! | `server`, `junit`, `github` | JUnit files, and annotations on GitHub |
@@ -17,6 +18,7 @@ pub mod case;
 pub mod coverage;
 pub mod failure;
 mod github;
+pub(crate) mod json;
 mod junit;
 pub mod progress;
 pub mod server;

@@ -39,7 +39,7 @@ pub fn plan(systems: Systems, args: Args) -> anyhow::Result<u8> {
         return Err(input::Refused("a plan has one scenario; name only that".to_owned()).into());
     }
     let Some(seed) = args.seed else {
-        let plan = tested.setup().and_then(|setup| tested.system.typed.failed_recording(setup));
+        let plan = tested.setup().and_then(|setup| tested.system.backend.failed_recording(setup));
         let none =
             || input::Refused("no recording run has a new failure; use --seed for the plan of a seed".to_owned());
         output::print(&plan.ok_or_else(none)?.to_string());

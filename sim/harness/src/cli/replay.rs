@@ -1,30 +1,34 @@
 //! `replay`: runs plans from files, and compares the outcomes with the recorded ones.
 
 mod filter;
+mod print;
 mod seeds;
 mod steps;
 
-use std::{cell::LazyCell, ops::ControlFlow, path::PathBuf, time::Duration};
+use std::{
+    cell::LazyCell,
+    ops::ControlFlow,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use serde_json::{Value, json};
 
 pub use self::filter::LogFilter;
-use self::seeds::Trial;
+use self::{print::Replayed, seeds::Trial};
 use crate::{
     any::{AnyPlan, AnySystem, Systems},
     cli::{
-        called,
-        campaign::{self, interrupt, known, pool::Pool, proof::Proof},
+        campaign::{self, interrupt, pool::Pool, proof::Proof},
         exit, input,
         kept::Kept,
-        output::{self, any_failure, progress, text::inline},
+        output::{self, progress, text::inline},
         present::Present,
         run::PoolArgs,
         seeds::Seeds,
         worker::Job,
     },
-    evidence::Evidence,
-    obligations::{self, Obligation},
     plan::Nanos,
-    report::blame,
     run::RunOptions,
     verdict::Class,
 };
@@ -52,9 +56,6 @@ After an interruption, the status is 130.";
 
 /// The time-out of a run that waits for a debugger: a year.
 const NEVER: Duration = Duration::from_secs(365 * 24 * 3600);
-
-/// The most changed files that are named. Another version of the operating system changes all.
-const CHANGES_SHOWN: usize = 20;
 
 /// Exit statuses from the least to the most important. The command returns the most important one.
 const PRECEDENCE: [u8; 6] =
@@ -102,6 +103,9 @@ pub struct Args {
     /// Stops at the first failure
     #[arg(long, requires = "seeds")]
     fail_fast: bool,
+    /// Prints one JSON object
+    #[arg(long, conflicts_with_all = ["timeline", "smallest_loss", "stop_at"])]
+    json: bool,
     #[command(flatten)]
     pool: PoolArgs,
 }
@@ -143,7 +147,7 @@ pub fn replay(systems: Systems, mut args: Args) -> anyhow::Result<u8> {
     interrupt::listen()?;
     let system =
         plans.iter().map(|plan| plan.system).max_by_key(|system| system.run_timeout).unwrap_or(systems.first());
-    let status = match args.seeds {
+    let (status, entries) = match args.seeds {
         Some(seeds) if seeds.count() > 1 || args.present && !args.is_for_one_run() => {
             run_seeds(&args, system, &plans, &kept, seeds)?
         }
@@ -157,43 +161,64 @@ pub fn replay(systems: Systems, mut args: Args) -> anyhow::Result<u8> {
         }
         None => run_once(&args, system, &kept, Some(&plans[..]).filter(|_| !args.present))?,
     };
-    if interrupt::happened() {
+    let status = if interrupt::happened() { exit::INTERRUPTED } else { status };
+    if args.json {
+        output::print(&format!("{}\n", json!({ "plans": entries, "status": status })));
+    } else if status == exit::INTERRUPTED {
         output::print("interrupted\n");
-        return Ok(exit::INTERRUPTED);
     }
     Ok(status)
 }
 
-/// Runs each plan with several seeds. `plans` are the same plans as their files have them.
+/// Returns the entry of one plan for `--json`. `differences` are those from its recorded outcome, if that was compared.
+fn entry(file: &Path, differences: Option<&[String]>, runs: Vec<Value>, status: u8) -> Value {
+    json!({
+        "file": file.to_string_lossy(),
+        "as_recorded": differences.map(<[String]>::is_empty),
+        "differences": differences.unwrap_or_default(),
+        "runs": runs,
+        "status": status,
+    })
+}
+
+/// Runs each plan with several seeds. `plans` are the same plans as their files have them. Returns the exit
+/// status, and the entries for `--json`.
 fn run_seeds(
     args: &Args,
     system: &'static AnySystem,
     plans: &[AnyPlan],
     kept: &[Kept],
     seeds: Seeds,
-) -> anyhow::Result<u8> {
+) -> anyhow::Result<(u8, Vec<Value>)> {
+    let mut entries = Vec::new();
     let mut proofs = Vec::new();
     for ((file, plan), kept) in args.files.iter().zip(plans).zip(kept).take_while(|_| !interrupt::happened()) {
         let mut text = if plans.len() > 1 { format!("{}:\n", inline(&file.to_string_lossy())) } else { String::new() };
         let outdated = system.typed.outdated(if args.present { &kept.plan } else { plan });
         text.extend(outdated.iter().map(|sentence| format!("  {}\n", inline(sentence))));
-        output::print(&(text + &kept.lines()));
-        let mut trial = Trial::new(kept, args.pool.pool(system, true).around(&kept.plan));
+        if !args.json {
+            output::print(&(text + &kept.lines()));
+        }
+        let mut trial = Trial::new(kept, args.pool.pool(system, true).around(&kept.plan), args.json);
         trial.run_seeds(seeds, args.present || kept.failure.is_some(), args.fail_fast)?;
         trial.insist()?;
-        trial.report(true)?;
+        match args.json {
+            true => entries.push(entry(file, None, trial.take_json(), trial.proof().status)),
+            false => trial.report(true)?,
+        }
         proofs.push(trial.proof());
     }
-    Ok(Proof::together(&proofs))
+    Ok((Proof::together(&proofs), entries))
 }
 
-/// Runs each plan once. With `as_in_files`, it compares the outcomes with those that these plans record.
+/// Runs each plan once. With `as_in_files`, it compares the outcomes with those that these plans record. Returns the
+/// exit status, and the entries for `--json`.
 fn run_once(
     args: &Args,
     system: &'static AnySystem,
     kept: &[Kept],
     as_in_files: Option<&[AnyPlan]>,
-) -> anyhow::Result<u8> {
+) -> anyhow::Result<(u8, Vec<Value>)> {
     let plans = as_in_files.map_or_else(|| kept.iter().map(|kept| kept.plan.clone()).collect(), <[_]>::to_vec);
     let record = args.record.as_ref().map(std::path::absolute).transpose()?;
     let stop_at_ns = args.stop_at.map(|time| time.0);
@@ -202,9 +227,9 @@ fn run_once(
     let mut results: Vec<_> = plans.iter().map(|_| None).collect();
     // A confirmation would write the same log a second time.
     let is_watched = args.log.is_some() || args.stop_at.is_some();
-    let (log_filter, report) = (Some(&*Box::leak(Box::new(args.filter.clone()))), system.needs_file);
+    let log_filter = Some(&*Box::leak(Box::new(args.filter.clone())));
     let pool = args.pool.pool(system, !is_watched).around(&plans[0]);
-    let mut pool = Pool { forward_stderr: is_watched, log_filter, report, ..pool };
+    let mut pool = Pool { forward_stderr: is_watched, log_filter, report: system.needs_file, ..pool };
     if args.stop_at.is_some() {
         pool.run_timeout = NEVER;
     }
@@ -217,21 +242,21 @@ fn run_once(
     })?;
     bar.iter().for_each(|bar| bar.finish_and_clear());
     let build = LazyCell::new(campaign::build);
-    let (mut worst, mut proofs) = (exit::PASSED, Vec::new());
+    let mut worst = exit::PASSED;
+    let mut proofs = Vec::new();
+    let mut entries = Vec::new();
     for (((file, plan), kept), done) in args.files.iter().zip(&plans).zip(kept).zip(results) {
         // An interruption leaves some plans without a result.
         let Some(mut done) = done else { continue };
         if plan.recorded.is_none() {
-            kept.weigh(&mut done.outcome);
+            kept.weigh(&mut done.result);
         }
-        let verdict = &done.outcome.verdict;
+        let verdict = &done.result.verdict;
         let differences = plan.recorded.as_ref().map(|recorded| recorded.differences(verdict, &build));
-        let comparison = match differences.as_deref() {
-            None => "",
-            Some([]) => ", as recorded",
-            Some(_) => ", not as recorded",
-        };
-        output::print(&format!("{}{comparison}: {}\n", verdict.class, inline(&file.to_string_lossy())));
+        let ran = Replayed { file, plan, kept, differences: differences.as_deref() };
+        if !args.json {
+            ran.print_headline(&done);
+        }
         if !args.bisect {
             let calm = Pool { log_filter: None, run_timeout: args.pool.pool(system, false).run_timeout, ..pool };
             let find = || campaign::blame::find(&calm, plan, verdict, &[]);
@@ -240,72 +265,32 @@ fn run_once(
         if args.timeline {
             output::print(&steps::timeline(pool, plan, &args.filter, &args.region)?);
         }
-        let mut text = blame::lines(done.blame.as_ref()) + &kept.lines();
-        for difference in differences.iter().flatten() {
-            text.push_str(&format!("  {}\n", inline(difference)));
+        if !args.json {
+            ran.print_details(args, &done);
         }
-        let (changed, outdated) = (plan.changed_files(), plan.system.typed.outdated(plan));
-        text.extend(outdated.iter().map(|sentence| format!("  {}\n", inline(sentence))));
-        for change in changed.iter().take(CHANGES_SHOWN) {
-            text.push_str(&format!("  {}\n", inline(change)));
-        }
-        if changed.len() > CHANGES_SHOWN {
-            text.push_str(&format!("  … and {} more files of `[recorded.files]`\n", changed.len() - CHANGES_SHOWN));
-        }
-        if differences.as_ref().is_some_and(|all| !all.is_empty()) {
-            text.extend(plan.changed_listing().iter().take(CHANGES_SHOWN).map(|it| format!("  {}\n", inline(it))));
-        }
-        if plan.recorded.as_ref().is_some_and(|it| it.class.is_violation()) && changed.len() + outdated.len() > 0 {
-            text.push_str(&format!("  is it fixed? {} confirm {}\n", plan.system.command, inline(&called::word(file))));
-            text.extend(
-                outdated.is_empty().then_some("  for a sure answer, add --old with a copy of the earlier files\n"),
-            );
-        }
-        text.push_str(&format!("  {:<12} {}, seed {}\n", "scenario:", plan.scenario, plan.seed));
-        text.push_str(&match verdict.class {
-            Class::Pass => format!("  {:<12} event {}, trace {:016x}\n", "at:", verdict.step, verdict.trace),
-            // With `--log`, the user has already seen the standard error of the worker.
-            _ => any_failure::short(plan.system, &done.outcome, if args.log.is_some() { "" } else { &done.stderr }),
-        });
-        text.push_str(&any_failure::concerned(&done));
-        // The explanation can take many runs, so the failure comes first. These flags ask for one run only.
-        if !args.bisect && args.log.is_none() && args.record.is_none() {
-            output::print(&std::mem::take(&mut text));
-            text = match args.smallest_loss {
-                true => any_failure::explained(plan, &done.outcome, crate::system::Asked::Fully),
-                false => any_failure::blamed_explanation(plan, &done),
-            };
-        }
-        text.push_str(&steps::late_or_idle(plan, &done.outcome.stats));
-        let coverage = &done.outcome.stats.coverage;
-        let mut summary = plan.system.typed.summary(plan, coverage);
-        // A single plan leaves most obligations unmet, so only those that cannot be met are shown.
-        summary.extend(
-            obligations::impossible(&obligations::of(plan.system, &Evidence::of(&coverage.points_reached)))
-                .map(Obligation::line),
-        );
-        text.push_str(&any_failure::summed_up(&summary, "  "));
-        if known::accepts(&plan.body.known_failures, plan, &done.outcome) {
-            text.push_str("  this is a known failure, so no command fails because of it\n");
-        }
-        output::print(&text);
-        if let Some(differences) = differences.filter(|_| !args.bisect) {
-            worst = exit::worse(&PRECEDENCE, worst, status_of_comparison(verdict.class, &differences));
+        if let Some(differences) = ran.differences.filter(|_| !args.bisect) {
+            let status = status_of_comparison(verdict.class, differences);
+            worst = exit::worse(&PRECEDENCE, worst, status);
+            entries
+                .extend(args.json.then(|| entry(file, Some(differences), vec![seeds::as_json(plan, &done)], status)));
             continue;
         }
         let is_violation = verdict.class.is_violation();
-        let mut trial = Trial::new(kept, args.pool.pool(system, true).around(plan));
+        let mut trial = Trial::new(kept, args.pool.pool(system, true).around(plan), args.json);
         done.number = plan.seed;
         trial.add(done);
-        if plan.recorded.is_none() && !args.is_for_one_run() && trial.insist()? {
+        if plan.recorded.is_none() && !args.is_for_one_run() && trial.insist()? && !args.json {
             trial.report(false)?;
         }
+        let proof = trial.proof();
+        let status = if args.bisect { status_for_bisect(is_violation, &proof) } else { proof.status };
+        entries.extend(args.json.then(|| entry(file, ran.differences, trial.take_json(), status)));
         match args.bisect {
-            true => worst = exit::worse(&PRECEDENCE, worst, status_for_bisect(is_violation, &trial.proof())),
-            false => proofs.push(trial.proof()),
+            true => worst = exit::worse(&PRECEDENCE, worst, status),
+            false => proofs.push(proof),
         }
     }
-    Ok(exit::worse(&PRECEDENCE, worst, Proof::together(&proofs)))
+    Ok((exit::worse(&PRECEDENCE, worst, Proof::together(&proofs)), entries))
 }
 
 /// Refuses several plans or seeds with an option that is for one.

@@ -23,7 +23,7 @@ use crate::{
         blame::Blame,
         page::{AnyPage, Others},
     },
-    run::Outcome,
+    result::RunResult,
 };
 
 const HELP: &str = "\
@@ -62,14 +62,14 @@ pub fn report(systems: Systems, args: Args) -> anyhow::Result<u8> {
     input::out_file("--out", &out)?;
     interrupt::listen()?;
     let pool = args.pool.pool(plan.system, false);
-    let Some((outcome, history)) = others::run(&pool, &plan)? else { return Ok(exit::INTERRUPTED) };
-    let others = others::others(&pool, &plan, &outcome, &history, None)?;
-    let blame = blame::find(&pool, &plan, &outcome.verdict, &[])?;
+    let Some((result, history)) = others::run(&pool, &plan)? else { return Ok(exit::INTERRUPTED) };
+    let others = others::others(&pool, &plan, &result, &history, None)?;
+    let blame = blame::find(&pool, &plan, &result.verdict, &[])?;
     if interrupt::happened() {
         return Ok(exit::INTERRUPTED);
     }
-    write(&out, &args.file, &plan, &outcome, &history, &others, blame.as_ref())?;
-    output::print(&format!("{}\nPage: {}\n", text::continued(&plan.system.sentence(&outcome), ""), out.display()));
+    write(&out, &args.file, &plan, &result, &history, &others, blame.as_ref())?;
+    output::print(&format!("{}\nPage: {}\n", text::continued(&plan.system.sentence(&result), ""), out.display()));
     Ok(exit::PASSED)
 }
 
@@ -78,12 +78,12 @@ pub fn write(
     out: &Path,
     file: &Path,
     plan: &AnyPlan,
-    outcome: &Outcome,
+    result: &RunResult,
     history: &RunHistory,
     others: &Others,
     blame: Option<&Blame>,
 ) -> anyhow::Result<()> {
     let commands = any_failure::to_repeat(plan.system, file);
-    let page = AnyPage { plan, outcome, history, build: &campaign::build(), commands: &commands, others, blame };
+    let page = AnyPage { plan, result, history, build: &campaign::build(), commands: &commands, others, blame };
     keep::write(out, &page.html())
 }

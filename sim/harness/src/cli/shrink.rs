@@ -17,7 +17,7 @@ use std::{
 use indicatif::ProgressBar;
 
 use crate::{
-    any::{AnyPlan, AnySystem, Systems},
+    any::{AnyPlan, AnySystem, Depth, Systems},
     cli::{
         called,
         campaign::{
@@ -32,8 +32,7 @@ use crate::{
     },
     plan::{Nanos, comment},
     report::RunHistory,
-    run::Outcome,
-    system::Asked,
+    result::RunResult,
     verdict::Class,
 };
 
@@ -100,11 +99,11 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let shrunk = runner.search(&plan, first, |best| keep::write(&out, &best.text()).map_err(input::not_kept))?;
     keep::write(&out, &shrunk.text()).map_err(input::not_kept)?;
     let page = progress::during("writing the page", || shrunk.write_page(&runner.pool, &out, args.budget.duration()))?;
-    let Shrunk { plan: small, outcome, attempts, is_done, .. } = &shrunk;
+    let Shrunk { plan: small, result, attempts, is_done, .. } = &shrunk;
     let (before, after) = (plan.body.steps.len(), small.body.steps.len());
     let attempts = counted(*attempts, "attempt");
     let left = format!("{after} of {} left after {attempts}", counted(before as u64, "step"));
-    let result = match (interrupt::happened(), *is_done) {
+    let progress = match (interrupt::happened(), *is_done) {
         (true, _) => format!("{left}; interrupted, so a smaller plan may exist"),
         (false, false) if after == before => {
             format!("the time ran out after {attempts}, and no step was removed; --budget gives more time")
@@ -112,23 +111,23 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
         (false, false) => format!("{left}; the time ran out, so a smaller plan may exist"),
         (false, true) => left,
     };
-    let losses = any_failure::explained(small, outcome, Asked::Until(ends));
+    let losses = any_failure::explained(small, result, Depth::Until(ends));
     output::print_guarded(&format!(
-        "{small}\n{}: {}\n{losses}{result}\nReproduce: {} replay {}\n{page}",
-        outcome.verdict.class,
-        text::continued(&plan.system.sentence(outcome), ""),
+        "{small}\n{}: {}\n{losses}{progress}\nReproduce: {} replay {}\n{page}",
+        result.verdict.class,
+        text::continued(&plan.system.sentence(result), ""),
         plan.system.command,
         called::word(&out)
     ));
     if plan.system.needs_file {
-        output::print(&known::advice(&outcome.verdict.fingerprint, &small.ingredients(outcome).unwrap_or_default()));
+        output::print(&known::advice(&result.verdict.fingerprint, &small.ingredients(result).unwrap_or_default()));
     }
     Ok(if interrupt::happened() { exit::INTERRUPTED } else { exit::PASSED })
 }
 
 /// Why a plan with this outcome cannot be shrunk.
-fn why_not(system: &AnySystem, outcome: &Outcome) -> String {
-    let verdict = &outcome.verdict;
+fn why_not(system: &AnySystem, result: &RunResult) -> String {
+    let verdict = &result.verdict;
     match verdict.class {
         Class::Harness if verdict.check == pool::NOT_REPEATABLE => format!(
             "The plan gives different outcomes, so it cannot be shrunk. `{} determinism` finds the cause.\n{}\n",
@@ -136,7 +135,7 @@ fn why_not(system: &AnySystem, outcome: &Outcome) -> String {
             text::continued(&verdict.detail, "")
         ),
         Class::Harness => {
-            format!("The run has no verdict, so the plan cannot be shrunk.\n{}", any_failure::message(system, outcome))
+            format!("The run has no verdict, so the plan cannot be shrunk.\n{}", any_failure::message(system, result))
         }
         _ => "Only a plan that fails can be shrunk.\n".to_owned(),
     }
@@ -147,7 +146,7 @@ pub struct Shrunk {
     /// The plan, without `[recorded]`.
     pub plan: AnyPlan,
     /// The outcome of its run.
-    pub outcome: Outcome,
+    pub result: RunResult,
     /// The data of its report, once the search has ended.
     pub history: Option<Box<RunHistory>>,
     /// The number of plans that the search ran.
@@ -162,7 +161,7 @@ impl Shrunk {
         let Some(history) = &self.history else { return Ok(String::new()) };
         let ends = Instant::now() + PAGE_TIME_MIN.max(budget / 2);
         let ends = pool.ends.map_or(ends, |most| ends.min(most));
-        let others = report::others::others(pool, &self.plan, &self.outcome, history, Some(ends))?;
+        let others = report::others::others(pool, &self.plan, &self.result, history, Some(ends))?;
         let lack = match Instant::now() < ends {
             true => "",
             false => {
@@ -170,21 +169,21 @@ impl Shrunk {
             }
         };
         let page = plan.with_extension("html");
-        let blame = campaign::blame::find(pool, &self.plan, &self.outcome.verdict, &[])?;
-        report::write(&page, plan, &self.plan, &self.outcome, history, &others, blame.as_ref())?;
+        let blame = campaign::blame::find(pool, &self.plan, &self.result.verdict, &[])?;
+        report::write(&page, plan, &self.plan, &self.result, history, &others, blame.as_ref())?;
         Ok(format!("Report:    {}{lack}\n", page.display()))
     }
 
     /// The text of the file: a comment that describes the failure, the plan, and the recorded
     /// outcome.
     pub fn text(&self) -> String {
-        let plan = self.plan.kept(&self.outcome, &campaign::build());
+        let plan = self.plan.kept(&self.result, &campaign::build());
         format!("{}\n{plan}", comment(&self.description()))
     }
 
     /// The property, the violation, the defects, and the timeline.
     fn description(&self) -> String {
-        let verdict = &self.outcome.verdict;
+        let verdict = &self.result.verdict;
         let mut text = format!("{}: {}\n", verdict.class, verdict.check);
         if let Some(spec) = self.plan.system.checker(&verdict.check) {
             text.push_str(&format!("property: {} ({})\n", spec.property, spec.source));
@@ -195,8 +194,8 @@ impl Shrunk {
         {
             text.push_str(&format!("defect {}: {}\n", defect.id(), defect.doc().trim()));
         }
-        if !self.outcome.timeline.is_empty() {
-            text.push_str(&format!("\nWhat happened since the steps began:\n{}\n", self.outcome.timeline.join("\n")));
+        if !self.result.timeline.is_empty() {
+            text.push_str(&format!("\nWhat happened since the steps began:\n{}\n", self.result.timeline.join("\n")));
         }
         text
     }
@@ -214,28 +213,28 @@ pub struct Runner {
 impl Runner {
     /// Runs a plan in two processes. If the outcomes differ, or if an interruption prevents the
     /// run, the class is `harness`.
-    pub fn run_confirmed(&self, plan: &AnyPlan) -> anyhow::Result<(Outcome, Option<Box<RunHistory>>)> {
-        let mut result = None;
+    pub fn run_confirmed(&self, plan: &AnyPlan) -> anyhow::Result<(RunResult, Option<Box<RunHistory>>)> {
+        let mut confirmed = None;
         let pool = Pool { confirm: true, report: true, jobs: 1, ..self.pool };
         // An outcome may contain its plan, and the plans of the search have no record.
         let plan = AnyPlan { recorded: None, ..plan.clone() };
         pool.run(std::iter::once(Job::new(0, &plan)), |done| {
-            result = Some((done.outcome, done.history));
+            confirmed = Some((done.result, done.history));
             ControlFlow::Continue(())
         })?;
-        Ok(result.unwrap_or_else(|| (Outcome::harness(STOPPED, "the run was interrupted"), None)))
+        Ok(confirmed.unwrap_or_else(|| (RunResult::harness(STOPPED, "the run was interrupted"), None)))
     }
 
     /// Searches from a plan whose outcome is `first`. `on_better` receives each improvement.
     pub fn search(
         &self,
         plan: &AnyPlan,
-        first: Outcome,
+        first: RunResult,
         mut on_better: impl FnMut(&Shrunk) -> anyhow::Result<()>,
     ) -> anyhow::Result<Shrunk> {
         let mut best = Shrunk {
             plan: AnyPlan { recorded: None, ..plan.clone() },
-            outcome: first,
+            result: first,
             history: None,
             attempts: 0,
             is_done: false,
@@ -243,38 +242,38 @@ impl Runner {
         let bar = progress::spinner();
         bar.set_message(format!("{} steps", plan.body.steps.len()));
         loop {
-            let mut shortcuts = plan.system.typed.shortcuts(&best.plan, &best.outcome);
+            let mut shortcuts = plan.system.backend.shortcuts(&best.plan, &best.result);
             if shortcuts.is_empty() {
                 break;
             }
-            let (found, tried) = self.first_that_fails(&shortcuts, &best.outcome, &bar)?;
+            let (found, tried) = self.first_that_fails(&shortcuts, &best.result, &bar)?;
             best.attempts += tried;
-            let Some((position, outcome)) = found else { break };
+            let Some((position, result)) = found else { break };
             let (what, plan) = shortcuts.swap_remove(position);
             bar.set_message(format!("{} steps: {what}", plan.body.steps.len()));
-            (best.plan, best.outcome) = (plan, outcome);
+            (best.plan, best.result) = (plan, result);
             on_better(&best)?;
         }
         let mut search = plan.system.typed.search(&best.plan);
         // The first plan that had as few steps as the best one.
-        let mut untidy = (best.plan.clone(), best.outcome.clone());
+        let mut untidy = (best.plan.clone(), best.result.clone());
         loop {
             let attempts = search.attempts();
             if attempts.is_empty() {
                 best.is_done = true;
                 break;
             }
-            let (found, tried) = self.first_that_fails(&attempts, &best.outcome, &bar)?;
+            let (found, tried) = self.first_that_fails(&attempts, &best.result, &bar)?;
             best.attempts += tried;
             match found {
-                Some((position, outcome)) => {
+                Some((position, result)) => {
                     let (what, plan) = attempts.into_iter().nth(position).expect("the position is below the length");
                     bar.set_message(format!("{} steps: {what}", plan.body.steps.len()));
                     search.answer(Some(position));
                     if plan.body.steps.len() < best.plan.body.steps.len() {
-                        untidy = (plan.clone(), outcome.clone());
+                        untidy = (plan.clone(), result.clone());
                     }
-                    (best.plan, best.outcome) = (plan, outcome);
+                    (best.plan, best.result) = (plan, result);
                     on_better(&best)?;
                 }
                 None if Instant::now() >= self.ends || interrupt::happened() => break,
@@ -284,8 +283,8 @@ impl Runner {
         bar.set_message("comparing the rates of failure");
         // Without a system file, seeds are cheap for `confirm`, so the rate of failure does not matter.
         let has_choice = plan.system.needs_file && untidy.0.to_string() != best.plan.to_string();
-        if has_choice && self.fails_more_often(&untidy.0, &best.plan, &best.outcome)? {
-            (best.plan, best.outcome) = untidy;
+        if has_choice && self.fails_more_often(&untidy.0, &best.plan, &best.result)? {
+            (best.plan, best.result) = untidy;
         }
         bar.finish_and_clear();
         if interrupt::happened() {
@@ -295,7 +294,7 @@ impl Runner {
         // Every attempt ran once, in a worker that had run others before. The result must repeat in
         // a fresh process.
         match progress::during("repeating the smallest plan", || self.run_confirmed(&best.plan))? {
-            (outcome, history) if outcome == best.outcome => Ok(Shrunk { history, ..best }),
+            (result, history) if result == best.result => Ok(Shrunk { history, ..best }),
             _ if self.pool.is_over() => Ok(Shrunk { is_done: false, ..best }),
             _ => anyhow::bail!("the shrunk plan gives another trace in a fresh process:\n{}", best.plan),
         }
@@ -306,9 +305,9 @@ impl Runner {
     fn first_that_fails(
         &self,
         attempts: &[(String, AnyPlan)],
-        wanted: &Outcome,
+        wanted: &RunResult,
         bar: &ProgressBar,
-    ) -> anyhow::Result<(Option<(usize, Outcome)>, u64)> {
+    ) -> anyhow::Result<(Option<(usize, RunResult)>, u64)> {
         // After one attempt has failed, only those before it are of interest.
         let limit = AtomicU64::new(attempts.len() as u64);
         let jobs = (0..).zip(attempts).map_while(|(number, (_, plan))| {
@@ -319,9 +318,9 @@ impl Runner {
         Pool { ends: self.pool.ends.map(|_| self.ends), ..self.pool }.run(jobs, |done| {
             tried += 1;
             bar.inc(1);
-            if is_same_failure(&done.outcome, wanted) && done.number < limit.load(Ordering::Relaxed) {
+            if is_same_failure(&done.result, wanted) && done.number < limit.load(Ordering::Relaxed) {
                 limit.store(done.number, Ordering::Relaxed);
-                found = Some((done.number as usize, done.outcome));
+                found = Some((done.number as usize, done.result));
             }
             ControlFlow::Continue(())
         })?;
@@ -332,7 +331,7 @@ impl Runner {
 
 /// Whether a run fails like the wanted one. It must also reach every trigger if the wanted one
 /// does, because otherwise a regression test would prove nothing after the bug is fixed.
-fn is_same_failure(outcome: &Outcome, wanted: &Outcome) -> bool {
-    (outcome.verdict.class, &outcome.verdict.fingerprint) == (wanted.verdict.class, &wanted.verdict.fingerprint)
-        && (outcome.is_armed() || !wanted.is_armed())
+fn is_same_failure(result: &RunResult, wanted: &RunResult) -> bool {
+    (result.verdict.class, &result.verdict.fingerprint) == (wanted.verdict.class, &wanted.verdict.fingerprint)
+        && (result.is_armed() || !wanted.is_armed())
 }

@@ -5,14 +5,15 @@
 use std::path::PathBuf;
 
 use crate::{
-    any::AnyPlan,
+    any::{AnyPlan, AnySystem},
     cli::{
         output::{counted, server, text::inline},
-        run::{self, PoolArgs},
+        run::{self, Jobs, PoolArgs, Target},
         seeds::Seeds,
         tested::{Paths, Tested},
     },
     plan::Plan,
+    result::RunResult,
     run::Outcome,
     system::System,
 };
@@ -68,36 +69,93 @@ pub enum Always {
     Unknown(String),
 }
 
-impl Always {
-    /// Whether the failures say nothing about the test, because the simulation has caused them. `seeds` is the number
-    /// of failing seeds. If they are few, they may all have met one real race.
-    pub(super) fn is_void(&self, seeds: usize) -> bool {
-        matches!(self, Self::Lacks(_)) || *self == Self::OnlySimulated && seeds >= ALWAYS_MIN
-    }
-}
-
 /// A function that finds out, from the first failing run, why a test has failed with every seed.
-pub(super) type Judge<'a> = &'a dyn Fn(&AnyPlan, &Outcome) -> Always;
+#[doc(hidden)]
+pub type Diagnosis<'a> = &'a (dyn Fn(&AnyPlan, &RunResult) -> Always + Sync);
 
-/// Runs the plans of a setup, and prints the results. A test without a system has a `judge`.
+/// Runs the plans of a setup, and prints the results. A test without a system has a function `judge`, which finds out
+/// why it fails with every seed.
 pub fn run<S: System>(
     setup: S::Setup,
     args: Args,
     judge: Option<fn(&Plan<S>, &Outcome) -> Always>,
 ) -> anyhow::Result<u8> {
-    let Args { seed, seeds, pool, fail_fast, out, verbose, json, server } = args;
-    let (scenarios, defect, without_check, paths) = (Vec::new(), Vec::new(), Vec::new(), Paths::default());
-    let args =
-        run::Args { scenarios, seed, seeds, defect, without_check, paths, pool, fail_fast, out, verbose, json, server };
-    let tested = Tested::of_setup(AnyPlan::of(&Plan::<S>::new(S::swarm().name, 0, setup)));
-    let judge = judge.map(|judge| move |plan: &AnyPlan, outcome: &Outcome| judge(&plan.typed(), outcome));
-    run::run_scenarios(&tested, Vec::new(), &args, judge.as_ref().map(|judge| judge as Judge<'_>))
+    let judge = judge.map(|it| move |plan: &AnyPlan, result: &RunResult| it(&plan.typed(), &result.clone().into()));
+    let setup = AnyPlan::of_setup::<S>(AnySystem::of::<S>(), setup);
+    run_setup(setup, args, judge.as_ref().map(|judge| judge as Diagnosis<'_>))
 }
 
-/// Returns the sentence about a test. `failed` are the seeds with which it has failed, and `passed` is the number of
-/// seeds with which it has passed.
-pub(super) fn sentence(failed: &[u64], passed: u64, always: Option<&Always>) -> String {
-    let (count, all) = (failed.len() as u64, failed.len() as u64 + passed);
+/// Runs the plans of a setup, and prints the results. Only a test without a system has a `diagnosis`.
+#[doc(hidden)]
+pub fn run_setup(setup: AnyPlan, args: Args, diagnosis: Option<Diagnosis<'_>>) -> anyhow::Result<u8> {
+    let Args { seed, seeds, pool, fail_fast, out, verbose, json, server } = args;
+    let args = run::Args {
+        scenarios: Vec::new(),
+        defect: Vec::new(),
+        without_check: Vec::new(),
+        paths: Paths::default(),
+        seed,
+        seeds,
+        pool,
+        fail_fast,
+        out,
+        verbose,
+        json,
+        server,
+    };
+    let tested = Tested::of_setup(setup);
+    let jobs = Jobs::new(&tested, Vec::new(), &args, diagnosis.map_or(Target::System, Target::LoneTest))?;
+    jobs.announce();
+    run::report(&jobs, run::run_scenarios(&jobs)?)
+}
+
+/// What the runs of a test without a system have shown.
+pub(super) struct Conclusion {
+    /// The seeds with which the test failed.
+    pub failed: Vec<u64>,
+    /// The number of seeds with which it passed.
+    pub passed: u64,
+    /// Why it failed with every seed, if it did.
+    pub always: Option<Always>,
+    pub is_interrupted: bool,
+}
+
+impl Conclusion {
+    /// Whether the failures say nothing about the test, because the simulation caused them. If only a few seeds ran,
+    /// they may all have met one real race.
+    pub fn blames_simulation(&self) -> bool {
+        match self.always {
+            Some(Always::Lacks(_)) => true,
+            Some(Always::OnlySimulated) => self.failed.len() >= ALWAYS_MIN,
+            _ => false,
+        }
+    }
+
+    /// The conclusion as a word for `--json`.
+    pub fn verdict(&self) -> &'static str {
+        match self.always {
+            _ if self.failed.is_empty() && self.is_interrupted => "interrupted",
+            _ if self.failed.is_empty() => "passes",
+            None | Some(Always::CanPass) => "flaky",
+            Some(Always::Fails) => "fails",
+            Some(Always::OnlySimulated) => "fails-only-simulated",
+            Some(Always::Lacks(_)) => "simulation-lacks",
+            Some(Always::Unknown(_)) => "fails-for-unknown-reason",
+        }
+    }
+
+    /// The conclusion for people.
+    pub fn sentence(&self) -> String {
+        if self.failed.is_empty() && self.is_interrupted {
+            return format!("no verdict yet: {} passed so far", counted(self.passed, "seed"));
+        }
+        sentence(&self.failed, self.passed, self.always.as_ref())
+    }
+}
+
+fn sentence(failed: &[u64], passed: u64, always: Option<&Always>) -> String {
+    let count = failed.len() as u64;
+    let all = count + passed;
     let mut seeds: Vec<String> = failed.iter().take(SEEDS_SHOWN).map(u64::to_string).collect();
     seeds.extend((failed.len() > SEEDS_SHOWN).then(|| "…".to_owned()));
     let each = if count == 1 { format!("seed {}", failed[0]) } else { format!("all {count} seeds") };

@@ -34,7 +34,7 @@ impl Paths {
     /// Completes these directories with those of a plan, unless the system file `setup` names its own. Without them,
     /// the plan would test another release.
     pub(crate) fn or_those_of(&self, plan: &AnyPlan, setup: Option<&AnyPlan>) -> Self {
-        let releases = |plan: &AnyPlan| plan.system.typed.releases(plan);
+        let releases = |plan: &AnyPlan| plan.system.backend.releases(plan);
         let has_own = setup.is_some_and(|setup| releases(setup) != [None, None]);
         let [path, upgrade_path] = if has_own { [None, None] } else { releases(plan) };
         Self { path: self.path.clone().or(path), upgrade_path: self.upgrade_path.clone().or(upgrade_path) }
@@ -73,15 +73,15 @@ impl Tested {
     }
 
     pub(super) fn of_setup(setup: AnyPlan) -> Self {
-        let (own, planner) = setup.system.typed.planner(&setup, PlansFor::Failures);
+        let planner = setup.system.backend.planner(&setup, PlansFor::Failures);
         // A command reads few files, and the names of other scenarios last as long as the program, too.
-        let own = own.into_iter().map(|name| &*name.leak()).collect();
+        let own = setup.system.typed.scenarios(&setup).into_iter().map(|name| &*name.leak()).collect();
         Self { system: setup.system, setup: Some(setup), own, planner }
     }
 
     /// Switches to the planner for `compare`, which makes plans whose costs can be compared.
     pub(crate) fn for_costs(self) -> Self {
-        Self { planner: self.setup().and_then(|setup| self.system.typed.planner(setup, PlansFor::Costs).1), ..self }
+        Self { planner: self.setup().and_then(|setup| self.system.backend.planner(setup, PlansFor::Costs)), ..self }
     }
 
     /// Applies `--path` and `--upgrade-path`, so that plans test the releases in these directories.
@@ -97,7 +97,7 @@ impl Tested {
 
     /// Reads a system file. Returns `None` if no system recognises `name` as the name of a system file.
     pub fn read(systems: Systems, name: &Path) -> Result<Option<Self>, Refused> {
-        let setup = systems.iter().find_map(|system| system.typed.read_setup(system, name)).transpose()?;
+        let setup = systems.iter().find_map(|system| system.backend.read(system, name)).transpose()?;
         Ok(setup.map(Self::of_setup))
     }
 

@@ -20,7 +20,8 @@ use crate::{
     any::{AnyPlan, Systems},
     cli::exit,
     isolated::json_with_disks,
-    run::{Outcome, RunOptions},
+    result::RunResult,
+    run::RunOptions,
 };
 
 /// The time between two checks that the parent still exists.
@@ -55,8 +56,9 @@ impl Job {
 pub struct Reply {
     /// The number of the job.
     pub number: u64,
-    /// The outcome of the run.
-    pub outcome: Outcome,
+    /// The result of the run. The key is the one that the workers of all releases use, because `compare` starts them.
+    #[serde(rename = "outcome")]
+    pub result: RunResult,
     /// The memory that the worker holds after the run, in bytes.
     pub resident_bytes: u64,
     /// Whether the run panicked outside of any simulated process. The worker then ends.
@@ -85,20 +87,20 @@ pub fn serve(systems: Systems, args: Args) -> anyhow::Result<u8> {
     set_limit(Resource::Core, 0);
     for line in std::io::stdin().lock().lines() {
         let job: Job = serde_json::from_str(&line?)?;
-        let result = catch_unwind(AssertUnwindSafe(|| match systems.parse(&job.plan) {
+        let caught = catch_unwind(AssertUnwindSafe(|| match systems.parse(&job.plan) {
             Ok(plan) => {
                 misbehave(&plan.test_defects);
-                plan.system.typed.run(&plan, &job.options, job.limit)
+                plan.system.backend.run(&plan, &job.options, job.limit)
             }
-            Err(error) => Outcome::harness("plan", format!("the worker cannot read the plan: {error}")),
+            Err(error) => RunResult::harness("plan", format!("the worker cannot read the plan: {error}")),
         }));
-        let panicked = result.is_err();
-        let outcome = result.unwrap_or_else(|panic| {
-            Outcome::harness("run-panics", format!("the run panicked outside of any process: {}", message(&*panic)))
+        let panicked = caught.is_err();
+        let result = caught.unwrap_or_else(|panic| {
+            RunResult::harness("run-panics", format!("the run panicked outside of any process: {}", message(&*panic)))
         });
-        let reply = Reply { number: job.number, outcome, resident_bytes: resident_bytes(), panicked };
+        let reply = Reply { number: job.number, result, resident_bytes: resident_bytes(), panicked };
         let mut out = std::io::stdout().lock();
-        let line = if reply.outcome.state.is_some() { json_with_disks(&reply) } else { serde_json::to_string(&reply)? };
+        let line = if reply.result.state.is_some() { json_with_disks(&reply) } else { serde_json::to_string(&reply)? };
         writeln!(out, "{line}")?;
         out.flush()?;
         if panicked {

@@ -1,14 +1,16 @@
-//! The *marks* of releases up to 0.4.0: keys of `Coverage::points_reached` that state evidence as English sentences.
+//! Evidence in its released forms, as keys of `Coverage::points_reached`. No other file knows these keys.
 //!
-//! Their corpora have these keys, and `--json` goes on printing them. No other file knows them.
+//! In an `Outcome` and in the corpora of 0.5.0, a key is a row as JSON behind a prefix. Releases up to 0.4.0 have
+//! *marks*, which are English sentences. `--json` goes on printing those.
 
 use std::collections::BTreeMap;
 
 use serde_json::json;
 
-use super::{Assertion, AssertionResult, Ending, Row, Term};
+use super::{Assertion, AssertionResult, Ending, Evidence, Row, Term};
 use crate::any::AnySystem;
 
+const PREFIX: &str = "evidence ";
 const OBLIGATION: &str = "obligation ";
 const AIM: &str = "aim ";
 const PROPERTY: &str = "property ";
@@ -28,8 +30,43 @@ const RESULTS: [(AssertionResult, &str); 3] =
 /// Phrases in the keys of earlier releases, each with the wording that the manual has for it.
 const REWORDED: [(&str, &str); 2] = [("`once = true`", "`no-redelivery = true`"), ("` judges th", "` checks th")];
 
-/// Converts a key of an earlier release to a row. Returns `None` if the key is no evidence.
-pub(super) fn read(mark: &str) -> Option<Row> {
+impl Row {
+    /// Returns the key of the row in `Coverage::points_reached`.
+    pub fn key(&self) -> String {
+        format!("{PREFIX}{}", serde_json::to_string(self).expect("a row is plain data"))
+    }
+
+    /// Reads a key. Returns `None` for the name of a failpoint or of a coverage mark.
+    fn of_key(key: &str) -> Option<Self> {
+        key.strip_prefix(PREFIX).map_or_else(|| read(key), |row| serde_json::from_str(row).ok())
+    }
+}
+
+impl Evidence {
+    /// Reads the rows among the counts of some runs, which are those of `Coverage::points_reached`.
+    pub fn of(counts: &BTreeMap<String, u64>) -> Self {
+        Self::take(&mut counts.clone())
+    }
+
+    /// Moves the rows out of such counts, so that only failpoints and coverage marks stay.
+    pub(crate) fn take(counts: &mut BTreeMap<String, u64>) -> Self {
+        let mut evidence = Self::default();
+        counts.retain(|key, count| {
+            let Some(row) = Row::of_key(key) else { return true };
+            evidence.extend([(row, *count)]);
+            false
+        });
+        evidence
+    }
+
+    /// Adds the rows to the counts of a run.
+    pub fn write(&self, counts: &mut BTreeMap<String, u64>) {
+        counts.extend(self.rows().map(|(row, count)| (row.key(), count)));
+    }
+}
+
+/// Converts a mark to a row. Returns `None` if the key is no evidence.
+fn read(mark: &str) -> Option<Row> {
     let term =
         |words: &str| Term::of_words(&REWORDED.iter().fold(words.to_owned(), |it, (old, new)| it.replace(old, new)));
     if let Some(fields) = mark.strip_prefix(OBLIGATION) {
@@ -55,18 +92,10 @@ pub(super) fn read(mark: &str) -> Option<Row> {
         .or_else(|| mark.strip_prefix(EXCUSE).map(|words| Row::Excuse(term(words))))
 }
 
-/// Returns the counts of some runs with the keys of earlier releases, for `--json`. It has only the rows that
-/// `is_shown` accepts.
-pub(crate) fn marks(
-    system: &AnySystem,
-    counts: &BTreeMap<String, u64>,
-    is_shown: fn(&Row) -> bool,
-) -> BTreeMap<String, u64> {
-    let mark = |(key, count): (&String, &u64)| match Row::of_key(key) {
-        Some(row) => Some((mark(system, &row).filter(|_| is_shown(&row))?, *count)),
-        None => Some((key.clone(), *count)),
-    };
-    counts.iter().filter_map(mark).collect()
+/// Returns the rows that `is_shown` accepts as marks, for `points_reached` in `--json`.
+pub(crate) fn marks(system: &AnySystem, evidence: &Evidence, is_shown: fn(&Row) -> bool) -> BTreeMap<String, u64> {
+    let shown = evidence.rows().filter(|(row, _)| is_shown(row));
+    shown.filter_map(|(row, count)| Some((mark(system, row)?, count))).collect()
 }
 
 fn mark(system: &AnySystem, row: &Row) -> Option<String> {
@@ -101,7 +130,7 @@ fn mark(system: &AnySystem, row: &Row) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{counter::Counter, evidence::Evidence};
+    use crate::counter::Counter;
 
     #[test]
     fn each_released_mark_is_a_row_and_prints_as_before() {
@@ -121,8 +150,7 @@ mod tests {
         let evidence = Evidence::of(&old);
         let reworded = Term::of_words("messages that come again: `no-redelivery = true` checks that");
         assert_eq!((evidence.rows().count(), evidence.count(&Row::Gap(reworded))), (keys.len(), 2));
-        let mut new = BTreeMap::from([("a-failpoint".to_owned(), 1)]);
-        evidence.write(&mut new);
-        assert_eq!(marks(AnySystem::of::<Counter>(), &new, |_| true), old);
+        old.remove("a-failpoint");
+        assert_eq!(marks(AnySystem::of::<Counter>(), &evidence, |_| true), old);
     }
 }

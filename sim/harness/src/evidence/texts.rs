@@ -1,38 +1,58 @@
-//! Changes the texts of an outcome that programs have written, for a system that must keep secrets out of them.
+//! Changes the texts of a result that programs have written, for a system that must keep secrets out of them.
 
 use super::{Assertion, Row, Term};
-use crate::run::Outcome;
+use crate::{failure::SubjectKind, result::RunResult, run::Outcome};
 
 /// Passes each text of an outcome that a program may have written through `change`. The data of a report and the state
 /// stay as they are.
 pub fn change_texts(outcome: &mut Outcome, change: &dyn Fn(&str) -> String) {
-    let Outcome { verdict, last_events, timeline, stats, .. } = outcome;
-    let whys = stats.idle_steps.iter_mut().map(|idle| &mut idle.why);
-    for text in last_events.iter_mut().chain(timeline).chain(whys).chain([&mut verdict.detail]) {
-        *text = change(text);
-    }
-    // The name of the checker comes from Reenact, so it has no secret.
-    if let Some(rest) = verdict.fingerprint.strip_prefix(&verdict.check) {
-        verdict.fingerprint = format!("{}{}", verdict.check, change(rest));
-    }
-    let counts = &mut stats.coverage.points_reached;
-    for (key, count) in std::mem::take(counts) {
-        let changed = Row::of_key(&key).and_then(|row| changed(row, change)).map_or(key, |row| row.key());
-        *counts.entry(changed).or_default() += count;
+    let mut result = RunResult::from(outcome.clone());
+    result.change_texts(change);
+    *outcome = result.into();
+}
+
+impl RunResult {
+    /// Passes each text that a program may have written through `change`. The data of a report, the state and the notes
+    /// stay as they are.
+    pub fn change_texts(&mut self, change: &dyn Fn(&str) -> String) {
+        let Self { verdict, failures, evidence, last_events, timeline, stats, .. } = self;
+        let whys = stats.idle_steps.iter_mut().map(|idle| &mut idle.why);
+        for text in last_events.iter_mut().chain(timeline).chain(whys).chain([&mut verdict.detail]) {
+            *text = change(text);
+        }
+        change_fingerprint(&mut verdict.fingerprint, &verdict.check, change);
+        for failure in failures {
+            change_fingerprint(&mut failure.fingerprint, &failure.check, change);
+            // The names of tables come from the system file, which the plan contains anyway.
+            let is_table = |kind| matches!(kind, SubjectKind::Admin | SubjectKind::Invariant);
+            let subject = failure.about.subject.iter_mut().filter(|subject| !is_table(subject.kind));
+            for text in subject.map(|subject| &mut subject.name).chain([&mut failure.message, &mut failure.quoted]) {
+                *text = change(text);
+            }
+        }
+        let rows = std::mem::take(&mut evidence.0);
+        evidence.extend(rows.into_iter().map(|(row, count)| (changed(row, change), count)));
     }
 }
 
-/// Returns a row with changed texts, or `None` if the row has no text that a program has written.
-fn changed(row: Row, change: &dyn Fn(&str) -> String) -> Option<Row> {
+fn change_fingerprint(fingerprint: &mut String, check: &str, change: &dyn Fn(&str) -> String) {
+    // The name of the checker comes from Reenact, so it has no secret.
+    if let Some(rest) = fingerprint.strip_prefix(check) {
+        *fingerprint = format!("{check}{}", change(rest));
+    }
+}
+
+/// Returns a row with changed texts.
+fn changed(row: Row, change: &dyn Fn(&str) -> String) -> Row {
     let reason = |mut why: Term| {
         why.0.iter_mut().skip(1).for_each(|name| *name = change(name));
         why
     };
     match row {
-        Row::Lacking(subject, why) => Some(Row::Lacking(subject, reason(why))),
-        Row::Against(subject, why) => Some(Row::Against(subject, reason(why))),
-        Row::Assertion(own, result) => Some(Row::Assertion(Assertion { name: change(&own.name), ..own }, result)),
-        Row::Known(fingerprint) => Some(Row::Known(change(&fingerprint))),
-        _ => None,
+        Row::Lacking(subject, why) => Row::Lacking(subject, reason(why)),
+        Row::Against(subject, why) => Row::Against(subject, reason(why)),
+        Row::Assertion(own, result) => Row::Assertion(Assertion { name: change(&own.name), ..own }, result),
+        Row::Known(fingerprint) => Row::Known(change(&fingerprint)),
+        other => other,
     }
 }

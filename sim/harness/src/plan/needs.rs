@@ -7,8 +7,9 @@ use std::collections::BTreeSet;
 
 use super::{
     Vocabulary,
+    about::quoted,
     error::PlanError,
-    field::{Field as _, Fields, Spot, quote},
+    field::{Field as _, Fields, Spot},
     parse::read_file,
 };
 use crate::evidence::Term;
@@ -85,12 +86,6 @@ fn list<T: Ord>(
     item: impl Fn(Spot<'_, '_>) -> Result<T, PlanError>,
 ) -> Result<BTreeSet<T>, PlanError> {
     table.spot(key).map_or(Ok(BTreeSet::new()), |spot| spot.items("a list")?.map(item).collect())
-}
-
-fn quoted(text: &str) -> String {
-    let mut out = String::new();
-    quote(text, &mut out);
-    out
 }
 
 #[cfg(test)]

@@ -9,7 +9,10 @@ use super::{
     files::UsedFiles,
     needs::Needs,
 };
-use crate::verdict::{Class, Verdict};
+use crate::{
+    failure::About,
+    verdict::{Class, Verdict},
+};
 
 /// The outcome of a run, as a plan keeps it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,7 +76,8 @@ impl Recorded {
 
     pub(super) fn read(spot: &Spot<'_, '_>) -> Result<Self, PlanError> {
         let fields = spot.fields("[recorded]")?;
-        fields.only(&["class", "check", "fingerprint", "step", "trace", "build", "needs", "files"])?;
+        fields.only(&["class", "check", "fingerprint", "step", "trace", "build", "failure", "needs", "files"])?;
+        About::read(&fields)?;
         Needs::read(&fields)?;
         UsedFiles::read(&fields)?;
         let class = fields.spot("class");

@@ -32,8 +32,8 @@ pub struct Asked {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Coverage {
-    /// How often the run passed each coverage mark, and each failpoint, active or not. The rows of the run's evidence
-    /// are in this map, too.
+    /// How often the run passed each coverage mark, and each failpoint, active or not. In an `Outcome`, the rows of
+    /// the run's evidence are in this map, too.
     pub points_reached: BTreeMap<String, u64>,
     /// How often each failpoint fired.
     pub points_fired: BTreeMap<String, u64>,

@@ -11,10 +11,12 @@ use serde::{Deserialize, Serialize};
 use super::{
     blame::Blame,
     history::{Kind, Moment, RunHistory},
+    sentence::Sentence,
 };
 use crate::{
     any::AnyPlan,
     plan::{Nanos, Plan},
+    result::RunResult,
     run::Outcome,
     system::System,
 };
@@ -50,14 +52,14 @@ impl<S: System> Page<'_, S> {
     pub fn html(&self) -> String {
         let Self { plan, outcome, history, build, commands, others } = *self;
         let plan = &AnyPlan::of(plan);
-        AnyPage { plan, outcome, history, build, commands, others, blame: None }.html()
+        AnyPage { plan, result: &outcome.clone().into(), history, build, commands, others, blame: None }.html()
     }
 }
 
 /// The [`Page`] of any system.
 pub(crate) struct AnyPage<'a> {
     pub plan: &'a AnyPlan,
-    pub outcome: &'a Outcome,
+    pub result: &'a RunResult,
     pub history: &'a RunHistory,
     pub build: &'a str,
     pub commands: &'a str,
@@ -126,13 +128,11 @@ pub struct Share {
 }
 
 /// Returns the sentence about a failure as a heading. The part that states the expected property has less weight.
-fn headline(sentence: &str) -> Markup {
+fn headline(sentence: &Sentence) -> Markup {
     html! {
         h1 {
-            @match sentence.split_once(" Instead") {
-                Some((promise, instead)) => { span.promise { (promise) } " Instead" (instead) }
-                None => (sentence),
-            }
+            @if let Some(expected) = &sentence.expected { span.promise { (expected) } " " }
+            (sentence.happened)
         }
     }
 }
@@ -167,7 +167,7 @@ pub fn document(title: &str, body: &Markup) -> Markup {
 impl AnyPage<'_> {
     /// The page as HTML.
     pub fn html(&self) -> String {
-        let verdict = &self.outcome.verdict;
+        let verdict = &self.result.verdict;
         let title = format!("{}: {}", verdict.class, self.plan.title());
         let page = html! {
             header {
@@ -176,7 +176,7 @@ impl AnyPage<'_> {
                     span.class.(verdict.class.as_str()) { (verdict.class) }
                     " " (verdict.check) " · " (self.plan.scenario) ", seed " (self.plan.seed)
                 }
-                (headline(&self.plan.system.sentence(self.outcome)))
+                (headline(&self.plan.system.sentence_parts(self.result)))
                 @if let Some(blame) = self.blame.filter(|blame| !blame.fails_too()) { (without_faults(blame)) }
                 (self.defects())
             }
@@ -228,7 +228,7 @@ impl AnyPage<'_> {
             steps += usize::from(is_step);
             lines.push((line, is_step.then_some(steps)));
         }
-        let idle = |step| self.outcome.stats.idle_steps.iter().find(|idle| idle.step == step);
+        let idle = |step| self.result.stats.idle_steps.iter().find(|idle| idle.step == step);
         let mark = |step: usize| -> Option<Cow<'_, str>> {
             match self.others.without_step.get(step - 1) {
                 Some(without) => Some(without.in_words().into()),
@@ -248,7 +248,7 @@ impl AnyPage<'_> {
                         "\n"
                     }
                 }
-                @if steps > 0 && self.outcome.verdict.class.is_violation() && self.others.without_step.is_empty() {
+                @if steps > 0 && self.result.verdict.class.is_violation() && self.others.without_step.is_empty() {
                     p { "To see what happens without each step, shrink the plan." }
                 }
                 h2 { "Repeat it" }
@@ -264,7 +264,7 @@ impl AnyPage<'_> {
         matter.sort_by_key(|moment| (moment.kind == Kind::Violation, moment.time_ns));
         let last = &matter[matter.len().saturating_sub(LAST)..];
         // A run that was lost has no data for the diagram.
-        let others = if last.is_empty() { &self.outcome.last_events[..] } else { &[] };
+        let others = if last.is_empty() { &self.result.last_events[..] } else { &[] };
         html! {
             section.last aria-labelledby="last" {
                 h2 #last { "The last events that matter" }
@@ -300,7 +300,7 @@ impl AnyPage<'_> {
     fn argument(&self) -> Markup {
         let contradicted: Vec<_> =
             self.history.moments.iter().filter_map(|moment| Some((moment, moment.contradicted.as_ref()?))).collect();
-        let spec = self.plan.system.checker(&self.outcome.verdict.check);
+        let spec = self.plan.system.checker(&self.result.verdict.check);
         html! {
             @if let Some(spec) = spec {
                 section aria-labelledby="argument" {
@@ -311,7 +311,7 @@ impl AnyPage<'_> {
                         p { "The end of the run contradicts earlier events:" }
                         ol { @for (moment, why) in contradicted { (self.moment(moment)) p.note { (why) } } }
                     }
-                    @if self.outcome.verdict.fingerprint.ends_with(&format!("/{}", crate::check::CYCLE)) {
+                    @if self.result.failures.first().is_some_and(|failure| failure.is_cycle) {
                         (super::cycle::drawing(&self.history.order))
                     } @else if !self.history.order.is_empty() {
                         p {
@@ -345,7 +345,7 @@ impl AnyPage<'_> {
 
     /// Steps, checkers and faults that had no part in the run.
     fn untested(&self) -> Markup {
-        let stats = &self.outcome.stats;
+        let stats = &self.result.stats;
         let idle: Vec<&str> = self
             .plan
             .system

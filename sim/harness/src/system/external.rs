@@ -1,7 +1,7 @@
-//! The interface of a system whose programs a system file describes.
+//! The released interface of a system whose programs a system file describes.
 //!
-//! Such a system has more to tell the commands than one in Rust: how to read the file, which files of the host a run
-//! has used, and what a failure has needed. [`System::external`] leads to it.
+//! It stays as it is, for the programs that were written against it. Commands reach it only through the adapter
+//! `any/released`, and new hooks belong in [`Backend`](crate::any::Backend).
 
 use std::{
     marker::PhantomData,

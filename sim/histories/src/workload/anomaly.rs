@@ -40,6 +40,9 @@ pub struct Anomaly {
     pub cycle: Vec<Dependency>,
     /// How often the checker has met this kind. It looks for only one cycle, and only one loss.
     pub count: u64,
+    /// The element, message or entry that is wrong, or the key of a transaction. `None` if there is no single one.
+    #[doc(hidden)]
+    pub subject: Option<Value>,
 }
 
 /// An operation in an explanation.
@@ -91,11 +94,17 @@ pub(super) struct Draft {
     pub sentence: String,
     pub operations: Vec<(usize, String)>,
     pub cycle: Vec<Dependency>,
+    pub subject: Option<Value>,
 }
 
 impl Draft {
     pub fn new(sentence: String, operations: impl IntoIterator<Item = (usize, String)>) -> Self {
-        Self { sentence, operations: operations.into_iter().collect(), cycle: Vec::new() }
+        Self { sentence, operations: operations.into_iter().collect(), cycle: Vec::new(), subject: None }
+    }
+
+    /// Names the element, message, entry or key that is wrong.
+    pub fn about(self, subject: &Value) -> Self {
+        Self { subject: Some(subject.clone()), ..self }
     }
 }
 
@@ -146,13 +155,13 @@ impl Findings {
             known.count += 1;
             return;
         }
-        let Draft { sentence, operations, cycle } = draft();
+        let Draft { sentence, operations, cycle, subject } = draft();
         let cited = |(id, words): (usize, String)| {
             let Span { process, invoked, ended } = self.spans[id];
             Cited { process: self.processes[process].clone(), words, invoked, ended }
         };
         let operations = operations.into_iter().map(cited).collect();
-        self.report.anomalies.push(Anomaly { name, sentence, operations, cycle, count: 1 });
+        self.report.anomalies.push(Anomaly { name, sentence, operations, cycle, count: 1, subject });
     }
 
     pub fn gap(&mut self, gap: &str) {

@@ -61,7 +61,7 @@ impl Seen {
 
     fn skipped(&self, follow: usize, next: &Seen) -> Draft {
         let operations = [self.cited(), (follow, format!("gets {}, but not the entry before it", next.words()))];
-        Draft::new(format!("a follower skips the entry {}", self.words()), operations)
+        Draft::new(format!("a follower skips the entry {}", self.words()), operations).about(&self.value)
     }
 }
 
@@ -121,7 +121,8 @@ impl Log {
         if let Some(former) = take_former(&seen.value) {
             if former.at != *at {
                 let sentence = || format!("the entry {} has another position after a loss", shortened(&seen.value));
-                findings.add("doubled", || Draft::new(sentence(), [former.seen.cited(), seen.cited()]));
+                findings
+                    .add("doubled", || Draft::new(sentence(), [former.seen.cited(), seen.cited()]).about(&seen.value));
                 return false;
             }
             let survivors = std::iter::successors(Some(former), |later| take_former(later.previous.as_ref()?));
@@ -136,20 +137,23 @@ impl Log {
         let value = || shortened(&seen.value);
         let Some(append) = self.appends.get_mut(&seen.value) else {
             let sentence = || format!("a follower gets the entry {}, which no client has appended", value());
-            findings.add("invented", || Draft::new(sentence(), [seen.cited()]));
+            findings.add("invented", || Draft::new(sentence(), [seen.cited()]).about(&seen.value));
             return false;
         };
         if let Some(known) = self.entries.get(at) {
             if known.value != seen.value {
                 let (position, other) = (shortened(&seen.position), shortened(&known.value));
                 let sentence = || format!("position {position} has the entry {other}, and then {}", value());
-                findings.add("disagreement", || Draft::new(sentence(), [known.cited(), seen.cited()]));
+                findings
+                    .add("disagreement", || Draft::new(sentence(), [known.cited(), seen.cited()]).about(&seen.value));
             }
             return known.value == seen.value;
         }
         if let Some(other) = &append.position {
             let sentence = || format!("the entry {} was appended once, but has two positions", value());
-            findings.add("doubled", || Draft::new(sentence(), [self.entries[other].cited(), seen.cited()]));
+            findings.add("doubled", || {
+                Draft::new(sentence(), [self.entries[other].cited(), seen.cited()]).about(&seen.value)
+            });
             return false;
         }
         append.position = Some(at.clone());
@@ -173,7 +177,7 @@ impl Log {
                     format!("{first} was acknowledged before {second} was appended, but has a later position");
                 let operations =
                     [(append.id, format!("appends {}", seen.words())), (other, format!("appends {}", before.words()))];
-                findings.add("reordered", || Draft::new(sentence, operations));
+                findings.add("reordered", || Draft::new(sentence, operations).about(&seen.value));
             }
             latest = latest.filter(|(other, _)| *other > append.id).or(Some((append.id, seen)));
         }
@@ -186,7 +190,7 @@ impl Append {
             let value = shortened(&seen.value);
             let operations = [(self.id, format!("appends {value}, which is refused")), seen.cited()];
             findings.add("refused-write", || {
-                Draft::new(format!("the log has {value}, although it has refused it"), operations)
+                Draft::new(format!("the log has {value}, although it has refused it"), operations).about(&seen.value)
             });
         }
     }
@@ -234,7 +238,7 @@ impl Model for Log {
                 .map_or("no entry".to_owned(), |last| format!("nothing after {}", last.words()));
             let sentence =
                 format!("the entry {} was in the log, but the final follower does not get it", shortened(value));
-            Some(Draft::new(sentence, [cited, (*read, format!("gets {end}"))]))
+            Some(Draft::new(sentence, [cited, (*read, format!("gets {end}"))]).about(value))
         })
     }
 

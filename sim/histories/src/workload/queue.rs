@@ -49,7 +49,7 @@ impl Queue {
         let taken = |id| (id, format!("takes {}", shortened(value)));
         let Some(message) = self.messages.get_mut(value) else {
             let sentence = || format!("the queue delivers {}, which no client has put", shortened(value));
-            return findings.add("invented", || Draft::new(sentence(), [taken(take)]));
+            return findings.add("invented", || Draft::new(sentence(), [taken(take)]).about(value));
         };
         message.takes.push(take);
         // The message has survived the loss, so the queue owes it again.
@@ -62,11 +62,11 @@ impl Queue {
         let Some(&last) = last.filter(|last| self.promise.delivers_once && **last != take) else { return };
         if !self.promise.has_acknowledgements {
             let sentence = || format!("the queue delivers {} more often than it was put", shortened(value));
-            findings.add("doubled", || Draft::new(sentence(), [taken(last), taken(take)]));
+            findings.add("doubled", || Draft::new(sentence(), [taken(last), taken(take)]).about(value));
         } else if findings.precedes(last, take) {
             let sentence = || format!("the queue delivers {} after its acknowledgement", shortened(value));
             let acknowledged = || (last, format!("acknowledges {}", shortened(value)));
-            findings.add("redelivered", || Draft::new(sentence(), [acknowledged(), taken(take)]));
+            findings.add("redelivered", || Draft::new(sentence(), [acknowledged(), taken(take)]).about(value));
         }
     }
 
@@ -84,10 +84,11 @@ impl Message {
     fn judge_refusal(&self, value: &Value, findings: &mut Findings) {
         if let (0, Some(refusal), Some(take)) = (self.possible, self.refusal, self.takes.first()) {
             findings.add("refused-write", || {
+                let subject = value;
                 let value = shortened(value);
                 let operations =
                     [(refusal, format!("puts {value}, which is refused")), (*take, format!("takes {value}"))];
-                Draft::new(format!("the queue delivers {value}, although it has refused it"), operations)
+                Draft::new(format!("the queue delivers {value}, although it has refused it"), operations).about(subject)
             });
         }
     }
@@ -134,9 +135,10 @@ impl Model for Queue {
     fn lost(&self, findings: &Findings) -> Option<Draft> {
         let emptied = self.emptied?;
         let lost: Vec<_> = self.owed().filter(|(.., put)| findings.precedes(*put, emptied)).collect();
-        let (value, message, put) =
+        let (subject, message, put) =
             lost.iter().min_by_key(|(.., put)| *put).filter(|_| lost.len() > self.unknown_takes)?;
-        let (value, take) = (shortened(value), message.takes.last());
+        let value = shortened(subject);
+        let take = message.takes.last();
         let fate = if take.is_some() { "never acknowledged, but it does not come again" } else { "never delivered" };
         let others = match (lost.len(), self.unknown_takes) {
             (1, _) => String::new(),
@@ -146,7 +148,7 @@ impl Model for Queue {
         let mut operations = vec![(*put, format!("puts {value}"))];
         operations.extend(take.map(|take| (*take, format!("takes {value}"))));
         operations.push((emptied, "finds the queue empty".to_owned()));
-        Some(Draft::new(format!("the message {value} was acknowledged and {fate}{others}"), operations))
+        Some(Draft::new(format!("the message {value} was acknowledged and {fate}{others}"), operations).about(subject))
     }
 
     fn allow_loss(&mut self, _: &mut Findings) -> u64 {

@@ -60,11 +60,11 @@ impl Set {
             let read = || [(call.id, format!("reads a set with {}", shortened(element)))];
             if !found.insert(element.clone()) {
                 let sentence = || format!("a read has the element {} twice", shortened(element));
-                findings.add("doubled", || Draft::new(sentence(), read()));
+                findings.add("doubled", || Draft::new(sentence(), read()).about(element));
             }
             let Some(state) = self.elements.get_mut(element) else {
                 let sentence = || format!("a read has the element {}, which no client has added", shortened(element));
-                findings.add("invented", || Draft::new(sentence(), read()));
+                findings.add("invented", || Draft::new(sentence(), read()).about(element));
                 continue;
             };
             state.read.get_or_insert(call.id);
@@ -122,12 +122,14 @@ impl Element {
     fn judge(&self, element: &Value, findings: &mut Findings) {
         if let (0, Some(refusal), Some(read)) = (self.possible, self.refusal, self.read) {
             findings.add("refused-write", || {
+                let subject = element;
                 let element = shortened(element);
                 let operations = [
                     (refusal, format!("adds {element}, which is refused")),
                     (read, format!("reads a set with {element}")),
                 ];
                 Draft::new(format!("a read has the element {element}, although its addition was refused"), operations)
+                    .about(subject)
             });
         }
     }
@@ -141,7 +143,7 @@ impl Known {
             _ => ("read", format!("reads a set with {element}")),
         };
         let operations = [(self.by.0, words), (read, format!("reads a set without {element}"))];
-        Draft::new(format!("the element {element} was {how}, but {which} lacks it"), operations)
+        Draft::new(format!("the element {element} was {how}, but {which} lacks it"), operations).about(&self.element)
     }
 }
 

@@ -253,13 +253,14 @@ impl Model for Transactions {
             let mut readers = self.final_reads(step.key).filter(lacks).map(|read| table.step(read).transaction);
             let reader = readers.find(|reader| findings.precedes(since as usize, *reader as usize))?;
             let change = table.change(write);
-            Some(if witness == step.transaction || witness == reader {
+            let draft = if witness == step.transaction || witness == reader {
                 let sentence = format!("T1 committed, but the final read T2 lacks its {change}");
                 Draft::new(sentence, table.cited([step.transaction, reader]))
             } else {
                 let sentence = format!("T2 saw a write of T1, but the final read T3 lacks T1's {change}");
                 Draft::new(sentence, table.cited([step.transaction, witness, reader]))
-            })
+            };
+            Some(draft.about(&table.key_value(step.key)))
         })
     }
 

@@ -9,8 +9,10 @@ use std::{
 };
 
 use harness::{
-    Outcome, Plan, RunOptions,
+    Plan, RunOptions,
+    any::AnyPlan,
     cli::{interrupt, test::Always},
+    result::RunResult,
     verdict::Class,
 };
 use machine::native::RealKernel;
@@ -52,7 +54,7 @@ const OF_ISOLATION: [(&[&str], &str); 3] = [
 ];
 
 /// The status and the message of a shell that has not found a program.
-const NOT_FOUND: &str = "exits with status 127";
+const NOT_FOUND: i32 = 127;
 const OF_SHELL: [(&[&str], &str); 1] = [(
     &["not found", "no such file"],
     "so it cannot start a program; correct its name, or add its directory to `PATH`",
@@ -68,15 +70,16 @@ const OF_KERNEL: [(&[&str], &str); 3] = [
     ),
 ];
 
-/// Finds out why a test without a system has failed with every seed. `plan` and `outcome` are those of one failing run.
-pub fn judge(plan: &Plan<Installed>, outcome: &Outcome) -> Always {
+/// Finds out why a test without a system has failed with every seed. `plan` and `result` are those of one failing run.
+pub fn diagnose(plan: &AnyPlan, result: &RunResult) -> Always {
+    let plan: &Plan<Installed> = &plan.typed();
     let calm = |number: u64| Plan { seed: plan.seed.wrapping_add(number), ..without_faults(plan) };
     let passes =
         |plan: Plan<Installed>| crate::run::outside(&plan, &RunOptions::default(), None).verdict.class == Class::Pass;
     if (0..CALM_SEEDS).map(calm).any(passes) {
         return Always::CanPass;
     }
-    let notes = Notes::of(outcome).test.unwrap_or_default();
+    let notes = Notes::of(result).test.unwrap_or_default();
     let cause = |table: &[(&[&str], &str)]| {
         let of_line = |line: &String| {
             let has_message =
@@ -86,7 +89,8 @@ pub fn judge(plan: &Plan<Installed>, outcome: &Outcome) -> Always {
         };
         notes.lines.iter().rev().find_map(of_line)
     };
-    if let Some(cause) = cause(&OF_SHELL).filter(|_| outcome.verdict.detail.ends_with(NOT_FOUND)) {
+    let exit_status = result.about().and_then(|about| about.exit_status);
+    if let Some(cause) = cause(&OF_SHELL).filter(|_| exit_status == Some(NOT_FOUND)) {
         return Always::Lacks(cause);
     }
     if let Some(cause) = cause(&OF_ISOLATION) {

@@ -3,8 +3,9 @@
 //! The experiment is a *control*: another run without faults. If the command works there, the system is to blame.
 
 use harness::{
-    Outcome, Plan,
+    Plan,
     plan::{Nanos, Step, When},
+    result::{Notes, RunResult},
     verdict::{Class, Verdict},
 };
 
@@ -26,22 +27,22 @@ const TIME: Nanos = Nanos::secs(6);
 /// decides. `run` runs a control, and returns a `Doubt` too if that control fails in such a command.
 pub fn decide(
     plan: &Plan<Installed>,
-    (outcome, doubt): (Outcome, Doubt),
-    run: impl Fn(&Plan<Installed>) -> (Outcome, Option<Doubt>),
-) -> Outcome {
+    (result, doubt): (RunResult, Doubt),
+    run: impl Fn(&Plan<Installed>) -> (RunResult, Option<Doubt>),
+) -> RunResult {
     let (check, controls) = match &doubt.table {
         Some(table) => (ADMIN_WORKS, (0..SEEDS).map(|number| alone(plan, table, number)).collect()),
         None => ("client-works", vec![without_faults(plan)]),
     };
     let mut first = None;
     for control in controls {
-        match if control == *plan { (outcome.clone(), Some(doubt.clone())) } else { run(&control) } {
-            (outcome, Some(again)) if again.table == doubt.table => drop(first.get_or_insert((outcome, again.mistake))),
+        match if control == *plan { (result.clone(), Some(doubt.clone())) } else { run(&control) } {
+            (result, Some(again)) if again.table == doubt.table => drop(first.get_or_insert((result, again.mistake))),
             (control, _) if control.verdict.class.is_void() => {}
-            _ => return outcome,
+            _ => return result,
         }
     }
-    let Some((control, mistake)) = first else { return outcome };
+    let Some((mut control, mistake)) = first else { return result };
     let verdict = Verdict::new(
         Class::Harness,
         check,
@@ -50,7 +51,11 @@ pub fn decide(
         control.stats.simulated_ns,
         control.trace_hash,
     );
-    Outcome { verdict, state: None, timeline: Vec::new(), ..control }
+    control.set_verdict(verdict);
+    control.state = None;
+    control.notes = Notes::default();
+    control.timeline.clear();
+    control
 }
 
 /// Returns the control for an admin table: a plan in which only that table runs, right after the first start.

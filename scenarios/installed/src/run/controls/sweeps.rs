@@ -4,9 +4,10 @@
 //! run takes the place of the sweep. So a sweep adds no rule of its own, and its failures have the usual fingerprints.
 
 use harness::{
-    Outcome, Plan,
+    Plan,
     evidence::Row,
     plan::{Nanos, Step, When},
+    result::RunResult,
 };
 
 use crate::spec::{
@@ -38,18 +39,18 @@ impl Moment {
 }
 
 /// The outcome of a plan whose sweep has failed at the power loss `suspect`. `run` runs the control for a power loss.
-pub fn decide(suspect: &Moment, run: impl Fn(&Moment) -> Outcome) -> Outcome {
+pub fn decide(suspect: &Moment, run: impl Fn(&Moment) -> RunResult) -> RunResult {
     // If a timer has woken the thread at this very time, a step comes before its operation.
     let later = Moment { at_ns: suspect.at_ns + 1, ..suspect.clone() };
     let first = run(suspect);
-    let (moment, mut outcome) =
+    let (moment, mut result) =
         if first.verdict.class.is_violation() { (suspect, first) } else { (&later, run(&later)) };
-    if outcome.verdict.class.is_violation() {
+    if result.verdict.class.is_violation() {
         let (whom, at) = (moment.only.as_deref().unwrap_or("every machine"), Nanos(moment.at_ns));
-        outcome.verdict.detail += &format!("; the sweep has found this with a power loss of {whom} at {at}");
+        result.add_clause(&format!("the sweep has found this with a power loss of {whom} at {at}"));
     } else {
-        outcome.stats.idle_steps.clear();
-        outcome.stats.coverage.points_reached.insert(Row::Gap(Gap::UnfinishedSweep.into()).key(), 1);
+        result.stats.idle_steps.clear();
+        result.evidence.set(Row::Gap(Gap::UnfinishedSweep.into()), 1);
     }
-    outcome
+    result
 }

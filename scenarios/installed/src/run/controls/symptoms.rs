@@ -5,9 +5,10 @@
 //! that a needed step waits for. So a control runs in which the line never comes.
 
 use harness::{
-    Outcome, Plan,
-    evidence::{Evidence, Row},
+    Plan,
+    evidence::Row,
     plan::{FactValue, Step, When},
+    result::RunResult,
 };
 
 use crate::spec::{Installed, steps::Action};
@@ -18,35 +19,29 @@ const LINE: &str = "line";
 /// No line matches this pattern, because facts have no control characters.
 const NEVER: &str = "\u{1}";
 
-/// Runs a control if steps wait for a log line that the failure quotes. If the control fails in the same way, `outcome`
+/// Runs a control if steps wait for a log line that the failure quotes. If the control fails in the same way, `result`
 /// names as needless the steps that have done nothing in the control.
-pub fn discount(plan: &Plan<Installed>, outcome: &mut Outcome, run: impl FnOnce(&Plan<Installed>) -> Outcome) {
-    let Some(control) = control(plan, outcome).map(|control| run(&control)) else { return };
-    if control.verdict.fingerprint != outcome.verdict.fingerprint {
+pub fn discount(plan: &Plan<Installed>, result: &mut RunResult, run: impl FnOnce(&Plan<Installed>) -> RunResult) {
+    let Some(control) = control(plan, result).map(|control| run(&control)) else { return };
+    if control.verdict.fingerprint != result.verdict.fingerprint {
         return;
     }
-    let of_control = Evidence::of(&control.stats.coverage.points_reached);
-    let counts = &mut outcome.stats.coverage.points_reached;
     for row in (1..=plan.steps.len()).map(Row::Needless) {
-        match of_control.count(&row) {
-            0 => counts.remove(&row.key()),
-            count => counts.insert(row.key(), count),
-        };
+        result.evidence.set(row.clone(), control.evidence.count(&row));
     }
 }
 
 /// Returns the plan whose steps never see the lines that the failure quotes, if such a step has taken effect.
-fn control(plan: &Plan<Installed>, outcome: &Outcome) -> Option<Plan<Installed>> {
-    if !outcome.verdict.class.is_violation() {
+fn control(plan: &Plan<Installed>, result: &RunResult) -> Option<Plan<Installed>> {
+    if !result.verdict.class.is_violation() {
         return None;
     }
-    let evidence = Evidence::of(&outcome.stats.coverage.points_reached);
-    let is_quoted = |pattern: &str| pattern.split('*').all(|part| outcome.verdict.detail.contains(part.trim()));
+    let is_quoted = |pattern: &str| pattern.split('*').all(|part| result.quoted().contains(part.trim()));
     let (mut control, mut has_effect) = (plan.clone(), false);
     for (number, step) in (1..).zip(&mut control.steps) {
         if let Some(pattern) = awaited_line(step).filter(|pattern| is_quoted(pattern)) {
             NEVER.clone_into(pattern);
-            has_effect |= evidence.count(&Row::Needless(number)) == 0;
+            has_effect |= result.evidence.count(&Row::Needless(number)) == 0;
         }
     }
     has_effect.then_some(control)

@@ -11,14 +11,7 @@ const MISSING: [&str; 8] =
 
 /// Returns a clause such as ``; `state` is missing because …`` for the error of a node, or else an empty text.
 pub fn explanation(core: &Core<'_>, programs: &Programs, node: usize, error: &str) -> String {
-    let lower = error.to_lowercase();
-    if node >= core.system.nodes.len() || !MISSING.iter().any(|words| lower.contains(words)) {
-        return String::new();
-    }
-    let removals = core.cluster.removals(node as HostId);
-    let Some(Removal { path, at_ns, by, .. }) = removals.iter().find(|removal| names(error, &removal.path)) else {
-        return String::new();
-    };
+    let Some(Removal { path, at_ns, by, .. }) = removal(core, node, error) else { return String::new() };
     let time = match at_ns.checked_sub(core.began_ns()).filter(|_| core.began_ns() > 0) {
         Some(since_ns) => format!("at {}.{:03}s", since_ns / 1_000_000_000, since_ns / 1_000_000 % 1_000),
         None => "during the set-up".to_owned(),
@@ -35,7 +28,16 @@ pub fn explanation(core: &Core<'_>, programs: &Programs, node: usize, error: &st
         Remover::PowerLoss => format!("its name was not synced before the power loss {time}"),
         _ => format!("`{}` got another disk {time}", core.name(node)),
     };
-    format!("; `{}` is missing because {cause}", shown(path))
+    format!("; `{}` is missing because {cause}", shown(&path))
+}
+
+/// Returns the removal of the file that the error of a node calls missing, if it has such words and names one.
+pub fn removal(core: &Core<'_>, node: usize, error: &str) -> Option<Removal> {
+    let lower = error.to_lowercase();
+    if node >= core.system.nodes.len() || !MISSING.iter().any(|words| lower.contains(words)) {
+        return None;
+    }
+    core.cluster.removals(node as HostId).into_iter().find(|removal| names(error, &removal.path))
 }
 
 /// Whether an error names a file. Its path may begin elsewhere, so only the last directory must be the same.

@@ -152,6 +152,11 @@ impl Programs {
         self.started[&id].ended.is_some()
     }
 
+    /// The way in which a program ended, if it has.
+    pub fn exit_status(&self, id: ProgramId) -> Option<ExitStatus> {
+        self.started[&id].ended
+    }
+
     /// The exit status of a program, if it has one.
     pub fn status(&self, id: ProgramId) -> Option<i32> {
         self.started[&id].ended?.code()

@@ -88,7 +88,8 @@ pub fn silent<T>(world: &mut World<'_>, node: usize, why: String, words: &str) -
     let site = format!("{}: {}{ended}", world.core.kind(node), cause(words));
     // The fingerprint has the first clause of the text, so the explanation must not become a part of that.
     let explained = why.clone() + &missing::explanation(&world.core, &world.programs, node, &why);
+    let missing_file = missing::removal(&world.core, node, &why).map(|removal| removal.path);
     let why = if verdict::cause(&explained) == verdict::cause(&why) { explained } else { why };
-    world.core.fact(node, Fact::Silent { why: Text::from(why), site });
+    world.core.fact(node, Fact::Silent { why: Text::from(why), site, missing_file });
     Err(Stop::Violated)
 }

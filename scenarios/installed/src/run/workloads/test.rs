@@ -9,7 +9,7 @@ use self::state::Test;
 use super::found_if;
 use crate::{
     check::TEST_CASES,
-    facts::Fact,
+    facts::{Fact, Status},
     run::{
         core::{Stop, fail},
         parts::{clients::has_asked, programs::Owner},
@@ -132,17 +132,21 @@ fn run(world: &mut World<'_>, host: usize) -> Result<(), Stop> {
     world.go_on(until_ns, &|world| world.programs.has_ended(id))?;
     world.end_all_lines()?;
     let known = &world.core.system.known;
-    let fact = match (world.programs.has_ended(id), world.programs.status(id)) {
+    let ended = world.programs.exit_status(id).map(Status::from).unwrap_or_default();
+    let fact = match (world.programs.has_ended(id), ended.code) {
         (true, Some(0)) if world.state_mut::<Test>().cases() == Some(0) => {
             return fail("test-runs", "the test has run no case, so it proves nothing; correct its filter");
         }
-        (true, Some(0)) => Fact::TestEnded { failure: Text::from(""), site: String::new() },
-        (true, Some(status)) => {
-            world.state_mut::<Test>().failure(known, &format!("exits with status {status}"), "exit")
+        (true, Some(0)) => {
+            Fact::TestEnded { failure: Text::from(""), site: String::new(), status: ended, cases: Vec::new() }
         }
-        (true, None) => world.state_mut::<Test>().failure(known, "is ended by a signal", "signal"),
+        (true, Some(status)) => {
+            world.state_mut::<Test>().failure(known, ended, &format!("exits with status {status}"), "exit")
+        }
+        (true, None) => world.state_mut::<Test>().failure(known, ended, "is ended by a signal", "signal"),
         (false, _) => world.state_mut::<Test>().failure(
             known,
+            ended,
             &format!("has not ended after {} of simulated time", test.timeout),
             "timeout",
         ),

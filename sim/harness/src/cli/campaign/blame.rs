@@ -22,8 +22,8 @@ pub fn find(
     verdict: &Verdict,
     without_checks: &[String],
 ) -> std::io::Result<Option<Blame>> {
-    let typed = plan.system.typed;
-    let Some(calm) = verdict.class.is_violation().then(|| typed.without_faults(plan)).flatten() else {
+    let backend = plan.system.backend;
+    let Some(calm) = verdict.class.is_violation().then(|| backend.without_faults(plan)).flatten() else {
         return Ok(None);
     };
     let text = |plan: &AnyPlan| AnyPlan { recorded: None, ..plan.clone() }.to_string();
@@ -32,10 +32,10 @@ pub fn find(
         let options = RunOptions { without_checks: without_checks.to_vec(), ..RunOptions::default() };
         let pool = Pool { jobs: 1, confirm: false, repeat_one_of: 0, forward_stderr: false, ..*pool };
         pool.run(std::iter::once(Job { options, ..Job::new(0, &calm) }), |done| {
-            other = Some(done.outcome.verdict);
+            other = Some(done.result.verdict);
             ControlFlow::Continue(())
         })?;
     }
-    let advice = |other: &Verdict| other.class.is_violation().then(|| typed.advice_without_faults(plan, other));
+    let advice = |other: &Verdict| other.class.is_violation().then(|| backend.advice_without_faults(plan, other));
     Ok(other.map(|other| Blame::new(verdict, &other, advice(&other).flatten())))
 }

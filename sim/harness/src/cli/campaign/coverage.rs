@@ -4,8 +4,10 @@
 //! |---|---|
 //! | `states` | the distinct abstract states, and an estimate of how many are still unseen |
 //! | `gaps` | what the campaign never reached |
+//! | `released` | reads the runs and the totals in the corpora of earlier releases |
 
 pub mod gaps;
+mod released;
 pub mod states;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,10 +21,11 @@ use crate::{
         campaign::known::{self, KNOWN},
         kept::NEEDS_MET,
     },
-    evidence::{self, Evidence},
+    evidence::Evidence,
     fact_shares,
     obligations::{self, Obligation},
-    run::{Asked, Coverage, Outcome, RunStats},
+    result::RunResult,
+    run::{Asked, Coverage, RunStats},
     verdict::Class,
 };
 
@@ -32,6 +35,7 @@ pub const LACKING: &str = "lacking";
 
 /// One run of a campaign, as the journal keeps it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub struct Ran {
     /// The seed of the plan.
     pub seed: u64,
@@ -57,24 +61,29 @@ pub struct Ran {
     pub steps: BTreeSet<String>,
     /// The statistics of the run.
     pub stats: RunStats,
+    /// What the run did and checked, without the files that it used.
+    #[serde(default)]
+    pub(crate) evidence: Evidence,
 }
 
 impl Ran {
     /// The run of a plan.
-    pub(crate) fn new(plan: &AnyPlan, outcome: &Outcome, is_twice: bool, known: &[String]) -> Self {
-        let (verdict, mut stats) = (&outcome.verdict, outcome.stats.clone());
-        evidence::take_used_files(&mut stats.coverage.points_reached);
+    pub(crate) fn new(plan: &AnyPlan, result: &RunResult, is_twice: bool, known: &[String]) -> Self {
+        let verdict = &result.verdict;
+        let mut evidence = result.evidence.clone();
+        evidence.take_used_files();
         Self {
             seed: plan.seed,
             class: verdict.class,
             fingerprint: verdict.fingerprint.clone(),
             drawn_for: (plan.scenario.clone(), plan.history.clone().unwrap_or_default()),
             is_twice,
-            is_known: known::accepts(known, plan, outcome),
+            is_known: known::accepts(known, plan, result),
             is_lacking: verdict.check == NEEDS_MET,
-            ingredients: plan.ingredients(outcome),
+            ingredients: plan.ingredients(result),
             steps: plan.body.steps.iter().map(|kind| (*kind).to_owned()).collect(),
-            stats,
+            stats: result.stats.clone(),
+            evidence,
         }
     }
 
@@ -100,7 +109,7 @@ pub fn is_kept(class: Class) -> bool {
 
 /// The totals of many runs.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(default, remote = "Self")]
 pub struct Totals {
     /// The number of runs.
     pub runs: u64,
@@ -124,7 +133,9 @@ pub struct Totals {
     pub steps_planned: BTreeMap<String, u64>,
     /// How many steps of each kind took effect.
     pub steps_done: BTreeMap<String, u64>,
-    /// How often runs passed each failpoint, and the counts of their [evidence](Totals::evidence).
+    /// What the runs did and checked.
+    pub(crate) evidence: Evidence,
+    /// How often runs passed each failpoint and each coverage mark.
     pub points_reached: BTreeMap<String, u64>,
     /// How often each failpoint fired.
     pub points_fired: BTreeMap<String, u64>,
@@ -150,7 +161,7 @@ impl Totals {
         self.twice += u64::from(ran.is_twice);
         *self.classes.entry(ran.class_name().to_owned()).or_default() += 1;
         count(&mut self.known, ran.is_known.then_some(&ran.fingerprint));
-        count(&mut self.known, Evidence::of(&coverage.points_reached).known());
+        count(&mut self.known, ran.evidence.known());
         self.steps += stats.steps;
         self.events += stats.events;
         self.operations += stats.operations_committed;
@@ -160,9 +171,8 @@ impl Totals {
         count(&mut self.knobs, &stats.knobs_set);
         sum(&mut self.steps_done, &coverage.steps_done);
         sum(&mut self.points_reached, &coverage.points_reached);
-        for row in fact_shares::rows(coverage).filter(|_| ran.class == Class::Pass) {
-            *self.points_reached.entry(row.key()).or_default() += 1;
-        }
+        self.evidence.add(&ran.evidence);
+        self.evidence.extend(fact_shares::rows(coverage).filter(|_| ran.class == Class::Pass).map(|row| (row, 1)));
         sum(&mut self.points_fired, &coverage.points_fired);
         sum(&mut self.facts, &coverage.facts);
         sum_asked(&mut self.operations_by_kind, &coverage.operations_by_kind);
@@ -189,6 +199,7 @@ impl Totals {
         sum(&mut self.steps_planned, &other.steps_planned);
         sum(&mut self.steps_done, &other.steps_done);
         sum(&mut self.points_reached, &other.points_reached);
+        self.evidence.add(&other.evidence);
         sum(&mut self.points_fired, &other.points_fired);
         sum(&mut self.facts, &other.facts);
         sum_asked(&mut self.operations_by_kind, &other.operations_by_kind);
@@ -211,25 +222,20 @@ impl Totals {
         Class::ALL.iter().filter(|class| class.is_violation()).map(|class| self.count(*class)).sum()
     }
 
-    /// The record of what the runs have done and checked.
-    pub(crate) fn evidence(&self) -> Evidence {
-        Evidence::of(&self.points_reached)
-    }
-
     /// The properties that must hold in some run, and that no run has reached.
     pub fn missed_properties(&self) -> Vec<crate::properties::Property> {
-        let all = crate::properties::of(&self.points_reached).into_iter();
+        let all = crate::properties::of_evidence(&self.evidence).into_iter();
         all.filter(|property| property.is_missed()).collect()
     }
 
     /// The obligations that the runs have reported.
     pub(crate) fn obligations(&self, system: &AnySystem) -> Vec<Obligation> {
-        obligations::of(system, &self.evidence())
+        obligations::of(system, &self.evidence)
     }
 
     /// Returns the crash points that the runs have aimed at, and the pairs of a cluster condition and an activity.
     pub(crate) fn explored(&self) -> Vec<crate::explored::Explored> {
-        crate::explored::of(&self.evidence())
+        crate::explored::of(&self.evidence)
     }
 
     /// The sum of what the runs reached, without their states.
@@ -295,6 +301,7 @@ mod tests {
             ingredients: None,
             steps: BTreeSet::new(),
             stats,
+            evidence: Evidence::default(),
         }
     }
 

@@ -38,21 +38,21 @@ pub struct FailureFiles {
 /// Writes the files of a failure to a directory, and creates the directory if necessary. Files of the same plan are
 /// replaced.
 pub fn keep(out: &Path, plan: &AnyPlan, done: &Done, build: &str) -> anyhow::Result<FailureFiles> {
-    let Done { outcome, history, blame, .. } = done;
+    let Done { result, history, blame, .. } = done;
     std::fs::create_dir_all(out).with_context(|| format!("cannot create the directory {}", out.display()))?;
     let defects: String = plan.defects.iter().chain(&plan.test_defects).map(|defect| format!("-{defect}")).collect();
     let name = if plan.is_recording && plan.scenario == HAND_WRITTEN { "recording" } else { &plan.scenario };
     let stem = format!("{name}-{}{defects}", plan.seed);
     let file = |extension: &str| out.join(format!("{stem}.{extension}"));
     let page = history.as_ref().map(|_| file("html"));
-    let state = outcome.state.as_ref().filter(|_| plan.system.typed.can_open(plan)).map(|_| file("state"));
+    let state = result.state.as_ref().filter(|_| plan.system.backend.can_open(plan)).map(|_| file("state"));
     let kept = FailureFiles { plan: file("toml"), report: file("txt"), page, state };
-    write(&kept.plan, &plan.kept(outcome, build))?;
+    write(&kept.plan, &plan.kept(result, build))?;
     write(&kept.report, &any_failure::blamed_report(plan, done))?;
     if let (Some(page), Some(history)) = (&kept.page, history) {
-        report::write(page, &kept.plan, plan, outcome, history, &Others::default(), blame.as_ref())?;
+        report::write(page, &kept.plan, plan, result, history, &Others::default(), blame.as_ref())?;
     }
-    if let (Some(path), Some(state)) = (&kept.state, &outcome.state) {
+    if let (Some(path), Some(state)) = (&kept.state, &result.state) {
         write(path, state)?;
     }
     Ok(kept)

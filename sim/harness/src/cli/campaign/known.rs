@@ -10,7 +10,7 @@ use crate::{
     any::AnyPlan,
     cli::output::{counted, text::inline},
     plan::field::quote,
-    run::Outcome,
+    result::RunResult,
     verdict::Class,
 };
 
@@ -24,10 +24,10 @@ const WHEN: &str = " when ";
 const SHORT_MAX: usize = 80;
 
 /// Whether one of the entries matches the failure of a run.
-pub fn accepts(entries: &[String], plan: &AnyPlan, outcome: &Outcome) -> bool {
-    let verdict = &outcome.verdict;
+pub fn accepts(entries: &[String], plan: &AnyPlan, result: &RunResult) -> bool {
+    let verdict = &result.verdict;
     let are_needed = verdict.class.is_violation() && entries.iter().any(|entry| entry.contains(WHEN));
-    let ingredients = are_needed.then(|| plan.ingredients(outcome)).flatten().unwrap_or_default();
+    let ingredients = are_needed.then(|| plan.ingredients(result)).flatten().unwrap_or_default();
     is_known(entries, verdict.class, &verdict.fingerprint, &ingredients)
 }
 

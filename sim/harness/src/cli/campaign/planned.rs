@@ -17,7 +17,8 @@ use crate::{
         campaign::pool::{Done, NOT_REPEATABLE, Pool, WORKER_LOST},
         worker::Job,
     },
-    run::{Outcome, RUN_TIMEOUT, RunOptions},
+    result::RunResult,
+    run::{RUN_TIMEOUT, RunOptions},
     verdict::Class,
 };
 
@@ -54,12 +55,12 @@ impl Runs<'_> {
         let (mut waiting, mut has_failed) = (Vec::new(), false);
         self.pool.run(jobs, |done| {
             let planned = running.lock().remove(&done.number).expect("each job has a plan");
-            let (plan, done) = result(planned, done);
+            let (plan, done) = finished(planned, done);
             if awaited.is_some_and(|first| first != done.number) {
                 waiting.push((plan, done));
                 return ControlFlow::Continue(());
             }
-            has_failed = awaited.take().is_some() && is_failed_setup(&done.outcome);
+            has_failed = awaited.take().is_some() && is_failed_setup(&done.result);
             let mut others = std::mem::take(&mut waiting).into_iter();
             on_done(plan, done)?;
             if has_failed { ControlFlow::Break(()) } else { others.try_for_each(|(plan, done)| on_done(plan, done)) }
@@ -72,18 +73,18 @@ impl Runs<'_> {
 
 /// Returns the plan that has run, and its result. If a recording run took the place of the plan, the class of the
 /// result is always `harness`.
-fn result(planned: Planned, mut done: Done) -> (AnyPlan, Done) {
+fn finished(planned: Planned, mut done: Done) -> (AnyPlan, Done) {
     let plan = planned.unwrap_or_else(|unplanned| {
-        if done.outcome.verdict.class != Class::Harness {
-            (done.outcome, done.history) = (Outcome::harness("survey", unplanned.why), None);
+        if done.result.verdict.class != Class::Harness {
+            (done.result, done.history) = (RunResult::harness("survey", unplanned.why), None);
         }
         unplanned.recording
     });
-    done.outcome.stats.coverage.points_reached.extend(plan.of_planner.iter().map(|row| (row.key(), 1)));
+    plan.of_planner.iter().for_each(|row| done.result.evidence.set(row.clone(), 1));
     (plan, done)
 }
 
-fn is_failed_setup(Outcome { verdict, stats, .. }: &Outcome) -> bool {
+fn is_failed_setup(RunResult { verdict, stats, .. }: &RunResult) -> bool {
     // These outcomes come from the pool, which does not know how far the run came.
     let is_unknown = stats.steps == 0 && [NOT_REPEATABLE, RUN_TIMEOUT, WORKER_LOST].contains(&verdict.check.as_str());
     verdict.class == Class::Harness && stats.began_ns == 0 && !is_unknown

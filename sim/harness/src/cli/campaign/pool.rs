@@ -42,7 +42,8 @@ use crate::{
     },
     plan::TESTS,
     report::{RunHistory, blame::Blame, concerned},
-    run::{Outcome, RUN_TIMEOUT},
+    result::RunResult,
+    run::{DISK_SPACE, RUN_TIMEOUT},
     verdict::Class,
 };
 
@@ -67,7 +68,7 @@ pub const WORKER_LOST: &str = "worker-lost";
 
 /// The limits that are watched in real time. Two runs that reach one of them have no verdict, and stop at different
 /// steps.
-const LIMITS: [&str; 2] = [RUN_TIMEOUT, "disk-space"];
+const LIMITS: [&str; 2] = [RUN_TIMEOUT, DISK_SPACE];
 
 /// Settings of the pool.
 #[derive(Clone, Copy)]
@@ -103,8 +104,8 @@ pub struct Pool {
 pub struct Done {
     /// The number of the job.
     pub number: u64,
-    /// The outcome. If the worker was lost, its class is `harness`.
-    pub outcome: Outcome,
+    /// The result. If the worker was lost, its class is `harness`.
+    pub result: RunResult,
     /// The data of a report, if the job or the pool asked for it.
     pub history: Option<Box<RunHistory>>,
     /// The end of the worker's standard error during the run.
@@ -120,10 +121,10 @@ pub struct Done {
 }
 
 impl Done {
-    fn new(number: u64, mut outcome: Outcome, stderr: String) -> Self {
-        let history = outcome.history.take();
+    fn new(number: u64, mut result: RunResult, stderr: String) -> Self {
+        let history = result.history.take();
         let concerned = history.as_deref().map_or_else(Vec::new, concerned::lines);
-        Self { number, outcome, history, stderr, is_unconfirmed: false, blame: None, concerned, is_killed: false }
+        Self { number, result, history, stderr, is_unconfirmed: false, blame: None, concerned, is_killed: false }
     }
 }
 
@@ -206,12 +207,12 @@ impl Pool {
         job.options.without_hash &= !self.is_repeated(job.number);
         let Some(first) = self.attempt_unless_killed(worker, &job, stop)? else { return Ok(None) };
         // A system may hash its trace anyway, and a lost worker has no trace.
-        let lacks_hash = job.options.without_hash && first.outcome.trace_hash == 0 && first.outcome.stats.steps > 0;
+        let lacks_hash = job.options.without_hash && first.result.trace_hash == 0 && first.result.stats.steps > 0;
         job.options.without_hash = false;
-        if lacks_hash && coverage::is_kept(first.outcome.verdict.class) {
+        if lacks_hash && coverage::is_kept(first.result.verdict.class) {
             return Ok(self.run_job(worker, &job, stop)?.map(|hashed| compared_without_hash(first, hashed)));
         }
-        let has_failed = is_failure(first.outcome.verdict.class);
+        let has_failed = is_failure(first.result.verdict.class);
         if first.is_killed || !(self.confirm && has_failed || self.is_repeated(job.number)) {
             return Ok(Some(first));
         }
@@ -260,9 +261,9 @@ impl Pool {
                 Ok(ref line) if let Some(text) = line.strip_prefix(activity::PREFIX) => activity::set(text),
                 Ok(line) => match serde_json::from_str::<Reply>(&line) {
                     Ok(reply) if reply.number == job.number => {
-                        let outcome = reply.outcome;
+                        let result = reply.result;
                         let is_reusable = !reply.panicked && reply.resident_bytes <= MEMORY_MAX;
-                        let stderr = if is_reusable && !is_failure(outcome.verdict.class) {
+                        let stderr = if is_reusable && !is_failure(result.verdict.class) {
                             let stderr = worker.stderr_so_far();
                             *slot = Some(worker);
                             stderr
@@ -271,7 +272,7 @@ impl Pool {
                             // process has ended.
                             worker.end()
                         };
-                        return Ok(Some(Done::new(job.number, outcome, stderr)));
+                        return Ok(Some(Done::new(job.number, result, stderr)));
                     }
                     // Text that the run itself printed.
                     _ => worker.note(&line),
@@ -281,14 +282,14 @@ impl Pool {
                     let detail =
                         format!("the run did not end within {:?} of real time and was stopped", self.run_timeout);
                     let stderr = worker.end();
-                    return Ok(Some(Done::new(job.number, Outcome::harness(RUN_TIMEOUT, detail), stderr)));
+                    return Ok(Some(Done::new(job.number, RunResult::harness(RUN_TIMEOUT, detail), stderr)));
                 }
                 Err(mpsc::RecvTimeoutError::Timeout) => {}
                 Err(mpsc::RecvTimeoutError::Disconnected) => {
                     let (status, stderr) = worker.wait();
-                    let outcome = Outcome::harness(WORKER_LOST, cause_of_death(status.as_ref().ok(), &stderr));
+                    let result = RunResult::harness(WORKER_LOST, cause_of_death(status.as_ref().ok(), &stderr));
                     let is_killed = status.is_ok_and(|status| status.signal() == Some(SIGKILL));
-                    return Ok(Some(Done { is_killed, ..Done::new(job.number, outcome, stderr) }));
+                    return Ok(Some(Done { is_killed, ..Done::new(job.number, result, stderr) }));
                 }
             }
         }
@@ -319,11 +320,11 @@ fn is_failure(class: Class) -> bool {
 
 /// Combines the results of a job that first failed without a trace hash, and then ran again with one.
 fn compared_without_hash(first: Done, hashed: Done) -> Done {
-    let is_settled = ends_alike(&first.outcome, &hashed.outcome) || hashed.outcome.verdict.check == NOT_REPEATABLE;
+    let is_settled = ends_alike(&first.result, &hashed.result) || hashed.result.verdict.check == NOT_REPEATABLE;
     if is_settled { hashed } else { compared(first, hashed) }
 }
 
-fn ends_alike(Outcome { verdict: a, .. }: &Outcome, Outcome { verdict: b, .. }: &Outcome) -> bool {
+fn ends_alike(RunResult { verdict: a, .. }: &RunResult, RunResult { verdict: b, .. }: &RunResult) -> bool {
     (a.class, &a.fingerprint, a.step) == (b.class, &b.fingerprint, b.step)
 }
 
@@ -334,25 +335,28 @@ fn compared(first: Done, second: Done) -> Done {
         stderr.push_str(UNCONFIRMED);
         return Done { stderr, is_unconfirmed: true, ..first };
     }
-    let (a, b) = (&first.outcome, &second.outcome);
+    let (a, b) = (&first.result, &second.result);
     let reach =
         |limit: &&str| [a, b].iter().all(|run| (run.verdict.class, &*run.verdict.check) == (Class::Harness, limit));
     if ends_alike(a, b) && a.trace_hash == b.trace_hash || LIMITS.iter().any(reach) {
         let concerned = if second.history.is_some() { second.concerned } else { first.concerned };
         return Done { history: second.history.or(first.history), concerned, ..first };
     }
-    let describe = |Outcome { verdict, trace_hash, .. }: &Outcome| {
+    let describe = |RunResult { verdict, trace_hash, .. }: &RunResult| {
         let what =
             if verdict.check.is_empty() { String::new() } else { format!(" `{}` {}", verdict.check, verdict.detail) };
         format!("{}{what} at step {}, trace {trace_hash:016x}", verdict.class, verdict.step)
     };
     let what = if is_failure(a.verdict.class) { "a failure did not repeat" } else { "a run gave another outcome" };
     let detail = format!("{what} in a fresh process\nfirst:  {}\nsecond: {}", describe(a), describe(b));
-    let mut outcome = Outcome::harness(NOT_REPEATABLE, detail);
-    (outcome.last_events, outcome.timeline) = (first.outcome.last_events, first.outcome.timeline);
+    let mut result = RunResult::harness(NOT_REPEATABLE, detail);
+    (result.last_events, result.timeline) = (first.result.last_events, first.result.timeline);
     // The run may never fail again, but its state shows the failure.
-    outcome.state = first.outcome.state.or(second.outcome.state);
-    Done::new(first.number, outcome, first.stderr)
+    (result.state, result.notes) = match first.result.state {
+        Some(state) => (Some(state), first.result.notes),
+        None => (second.result.state, second.result.notes),
+    };
+    Done::new(first.number, result, first.stderr)
 }
 
 #[cfg(test)]
@@ -360,43 +364,43 @@ mod tests {
     use super::*;
 
     fn done(detail: &str, trace_hash: u64) -> Done {
-        let outcome = Outcome { trace_hash, ..Outcome::harness("check", detail) };
-        Done::new(3, outcome, "text".to_owned())
+        let result = RunResult { trace_hash, ..RunResult::harness("check", detail) };
+        Done::new(3, result, "text".to_owned())
     }
 
     #[test]
     fn a_failure_without_a_hash_must_repeat_with_one() {
         let both = compared_without_hash(done("broken", 0), done("broken", 7));
-        assert_eq!((both.outcome.verdict.check.as_str(), both.outcome.trace_hash), ("check", 7));
+        assert_eq!((both.result.verdict.check.as_str(), both.result.trace_hash), ("check", 7));
         let mut passes = done("", 7);
-        passes.outcome.verdict.class = Class::Pass;
-        assert_eq!(compared_without_hash(done("broken", 0), passes).outcome.verdict.check, NOT_REPEATABLE);
+        passes.result.verdict.class = Class::Pass;
+        assert_eq!(compared_without_hash(done("broken", 0), passes).result.verdict.check, NOT_REPEATABLE);
     }
 
     #[test]
     fn two_runs_that_use_up_their_time_may_stop_at_different_places() {
         let stopped = |detail, trace_hash| {
-            Done::new(3, Outcome { trace_hash, ..Outcome::harness(RUN_TIMEOUT, detail) }, String::new())
+            Done::new(3, RunResult { trace_hash, ..RunResult::harness(RUN_TIMEOUT, detail) }, String::new())
         };
-        assert_eq!(compared(stopped("a is busy", 7), stopped("b is busy", 8)).outcome.verdict.detail, "a is busy");
+        assert_eq!(compared(stopped("a is busy", 7), stopped("b is busy", 8)).result.verdict.detail, "a is busy");
     }
 
     #[test]
     fn a_failure_that_repeats_stands() {
         let both = compared(done("broken", 7), done("broken", 7));
-        assert_eq!((both.number, both.outcome.verdict.check.as_str()), (3, "check"));
+        assert_eq!((both.number, both.result.verdict.check.as_str()), (3, "check"));
     }
 
     #[test]
     fn a_failure_that_does_not_repeat_is_a_failure_of_the_harness() {
         for other in [done("broken", 8), done("whole", 7)] {
             let mut first = done("broken", 7);
-            first.outcome.state = Some("files".to_owned());
+            first.result.state = Some("files".to_owned());
             let both = compared(first, other);
-            assert_eq!(both.outcome.state.as_deref(), Some("files"));
-            assert_eq!(both.outcome.verdict.class, Class::Harness);
-            assert_eq!(both.outcome.verdict.check, "not-repeatable");
-            assert!(both.outcome.verdict.detail.contains("`check` broken"), "{}", both.outcome.verdict.detail);
+            assert_eq!(both.result.state.as_deref(), Some("files"));
+            assert_eq!(both.result.verdict.class, Class::Harness);
+            assert_eq!(both.result.verdict.check, "not-repeatable");
+            assert!(both.result.verdict.detail.contains("`check` broken"), "{}", both.result.verdict.detail);
         }
     }
 
@@ -404,7 +408,7 @@ mod tests {
     fn a_failure_whose_confirmation_was_killed_stands_as_unconfirmed() {
         let killed = Done { is_killed: true, ..done("worker-lost", 0) };
         let both = compared(done("broken", 7), killed);
-        assert_eq!((both.outcome.verdict.detail.as_str(), both.outcome.trace_hash), ("broken", 7));
+        assert_eq!((both.result.verdict.detail.as_str(), both.result.trace_hash), ("broken", 7));
         assert!(both.is_unconfirmed && both.stderr.starts_with("text\nreenact: not reproduced: "), "{}", both.stderr);
     }
 }

@@ -116,7 +116,8 @@ impl<'a> Runs<'a> {
         } else if passed + totals.failed() == 0 && doubts.is_empty() {
             doubts.push(Doubt::NoPass);
         }
-        let (evidence, of_all_shards) = (totals.evidence(), self.of_all_shards.evidence());
+        let evidence = &totals.evidence;
+        let of_all_shards = &self.of_all_shards.evidence;
         let is_untested = |(row, _): (&Row, u64)| matches!(row, Row::OfPlan(position, false) if of_all_shards.count(&Row::OfPlan(*position, true)) == 0);
         doubts.extend((doubts.is_empty() && evidence.rows().any(is_untested)).then_some(Doubt::NoPass));
         doubts.extend(Some(evidence.count(&Row::Hidden)).filter(|runs| *runs > 0).map(Doubt::Hidden));

@@ -10,7 +10,8 @@ use serde::Serialize;
 use crate::{
     any::AnyPlan,
     cli::campaign::coverage::{Ran, Totals},
-    run::{FAULTS_TOOK_EFFECT, Outcome},
+    result::RunResult,
+    run::FAULTS_TOOK_EFFECT,
     verdict::{self, Class},
 };
 
@@ -109,26 +110,26 @@ impl Row {
 
 impl Tally {
     /// Adds a run.
-    pub(crate) fn add(&mut self, plan: &AnyPlan, outcome: &Outcome) {
+    pub(crate) fn add(&mut self, plan: &AnyPlan, result: &RunResult) {
         let key = (plan.row().to_owned(), plan.history.clone().unwrap_or_default());
-        let (stats, class) = (&outcome.stats, outcome.verdict.class);
-        let ran = Ran::new(plan, outcome, false, &plan.body.known_failures);
+        let (stats, class) = (&result.stats, result.verdict.class);
+        let ran = Ran::new(plan, result, false, &plan.body.known_failures);
         self.totals.add(&ran);
         if class == Class::Unarmed {
-            self.why_unarmed.add(outcome.verdict.detail.clone());
+            self.why_unarmed.add(result.verdict.detail.clone());
         }
         let mut idle_steps = BTreeMap::new();
         for idle in &stats.idle_steps {
             *idle_steps.entry(format!("`{}`: {}", idle.kind, verdict::normal(&idle.why))).or_default() += 1;
             let text = format!("`{}`: {}", idle.kind, idle.why);
-            if class == Class::Unarmed && outcome.verdict.check == FAULTS_TOOK_EFFECT {
+            if class == Class::Unarmed && result.verdict.check == FAULTS_TOOK_EFFECT {
                 self.disarming_steps.add(text.clone());
             }
             self.idle_steps.add(text);
         }
         self.rows.entry(key).or_default().add(&Row {
             drawn: 1,
-            armed: u64::from(outcome.is_armed() && !matches!(class, Class::Unarmed | Class::Harness)),
+            armed: u64::from(result.is_armed() && !matches!(class, Class::Unarmed | Class::Harness)),
             classes: BTreeMap::from([(ran.class_name(), 1)]),
             steps: stats.steps,
             events: stats.events,

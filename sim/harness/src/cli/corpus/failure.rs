@@ -226,7 +226,7 @@ impl Failure {
 impl Record {
     /// The record of a run.
     pub fn new(plan: &AnyPlan, done: &Done, build: &str, campaign: u64) -> Self {
-        let (verdict, ingredients) = (&done.outcome.verdict, plan.ingredients(&done.outcome));
+        let (verdict, ingredients) = (&done.result.verdict, plan.ingredients(&done.result));
         Self {
             reenact_failure: FORMAT,
             fingerprint: verdict.fingerprint.clone(),
@@ -303,12 +303,12 @@ impl Record {
 
     /// Writes the files of a run to an existing directory, which will be called `name` in the end.
     pub fn write(&self, (folder, name): (&Path, &Path), plan: &AnyPlan, done: &Done) -> anyhow::Result<()> {
-        let Done { outcome, history, blame, .. } = done;
-        keep::write(&folder.join(ORIGINAL), &plan.kept(outcome, &self.build))?;
+        let Done { result, history, blame, .. } = done;
+        keep::write(&folder.join(ORIGINAL), &plan.kept(result, &self.build))?;
         keep::write(&folder.join(REPORT), &blamed_report(plan, done))?;
         if let Some(history) = history {
             let file = name.join(ORIGINAL);
-            page::write(&folder.join(PAGE), &file, plan, outcome, history, &Others::default(), blame.as_ref())?;
+            page::write(&folder.join(PAGE), &file, plan, result, history, &Others::default(), blame.as_ref())?;
         }
         // The record is the last file, so that a reader who finds it finds the others, too.
         reader::write(&folder.join(VERDICT), self)

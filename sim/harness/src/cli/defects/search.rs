@@ -109,15 +109,15 @@ fn try_each(sound: &AnyPlan, defects: &[String]) -> anyhow::Result<Vec<Tried>> {
     }
     let alone = |defect: &String| {
         let plan = AnyPlan { defects: vec![defect.clone()], ..sound.clone() };
-        let (outcome, cpu_seconds) = timed(|| plan.system.typed.run(&plan, &RunOptions::default(), None))?;
-        Ok(Tried { verdict: outcome.verdict, cpu_seconds })
+        let (result, cpu_seconds) = timed(|| plan.system.backend.run(&plan, &RunOptions::default(), None))?;
+        Ok(Tried { verdict: result.verdict, cpu_seconds })
     };
     defects.iter().map(alone).collect()
 }
 
 fn fails_anyway(sound: &AnyPlan) -> bool {
     (0..=CONTROLS)
-        .any(|control| sound.system.typed.run(sound, &with_other_details(control), None).verdict.class.is_violation())
+        .any(|control| sound.system.backend.run(sound, &with_other_details(control), None).verdict.class.is_violation())
 }
 
 /// Runs a function, and returns its result with the CPU seconds that it took. Unlike [`meter::timed`], it does not

@@ -86,5 +86,5 @@ impl Baseline {
 }
 
 fn shares(totals: &Totals) -> FactShares {
-    FactShares::of(&totals.evidence(), totals.count(Class::Pass))
+    FactShares::of(&totals.evidence, totals.count(Class::Pass))
 }

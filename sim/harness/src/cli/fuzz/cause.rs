@@ -22,8 +22,8 @@ pub fn find(
     setup: Option<&AnyPlan>,
     ends: Instant,
 ) -> std::io::Result<Option<Vec<String>>> {
-    let (plan, wanted) = (&shrunk.plan, &shrunk.outcome.verdict.fingerprint);
-    let Some(mut cause) = plan.ingredients(&shrunk.outcome) else { return Ok(None) };
+    let (plan, wanted) = (&shrunk.plan, &shrunk.result.verdict.fingerprint);
+    let Some(mut cause) = plan.ingredients(&shrunk.result) else { return Ok(None) };
     let pool = Pool { confirm: false, repeat_one_of: 0, ..pool };
     for (choice, others) in setup.map_or_else(Vec::new, |setup| plan.system.typed.other_choices(plan, setup)) {
         let mut is_needless = cause.contains(&choice);
@@ -40,7 +40,7 @@ fn fails(pool: Pool, plan: &AnyPlan, fingerprint: &str, ends: Instant) -> std::i
     let job = |number| Job::new(number, &AnyPlan { seed: plan.seed.wrapping_add(number), ..plan.clone() });
     let mut fails = false;
     pool.run((0..SEEDS).take_while(|_| Instant::now() < ends).map(job), |done| {
-        fails |= done.outcome.verdict.fingerprint == fingerprint;
+        fails |= done.result.verdict.fingerprint == fingerprint;
         if fails { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })?;
     Ok(fails)

@@ -114,8 +114,8 @@ impl Replays<'_> {
         for done in self.run(plans.iter().map(|(_, kept)| &kept.plan))? {
             let (at, kept) = &plans[done.number as usize];
             let (own, mut done) = (&mut results[*at], done);
-            kept.weigh(&mut done.outcome);
-            let verdict = &done.outcome.verdict;
+            kept.weigh(&mut done.result);
+            let verdict = &done.result.verdict;
             let result = match verdict.class {
                 _ if kept.is_repeated_by(verdict) => Some(fails),
                 Class::Pass => Some(Replayed::Gone),
@@ -124,7 +124,7 @@ impl Replays<'_> {
             };
             own.best = own.best.max(result);
             own.lack = own.lack.take().or(result.is_none().then(|| verdict.detail.clone()));
-            own.unlucky = own.unlucky.take().or(kept.has_missed_a_step(&done.outcome).then(|| kept.clone()));
+            own.unlucky = own.unlucky.take().or(kept.has_missed_a_step(&done.result).then(|| kept.clone()));
             if result == Some(Replayed::Unknown) {
                 self.keep(&kept.plan, &done)?;
             }
@@ -144,7 +144,7 @@ impl Replays<'_> {
     /// Keeps the violation of a replay as a failure of this campaign, although none of the campaign's seeds has found
     /// it.
     fn keep(&self, plan: &AnyPlan, done: &Done) -> anyhow::Result<()> {
-        if done.outcome.verdict.class.is_violation() {
+        if done.result.verdict.class.is_violation() {
             self.campaign.folder.keep(plan, done, &self.campaign.header)?;
         }
         Ok(())
@@ -158,7 +158,7 @@ impl Replays<'_> {
         bar.set_message("of earlier failures");
         Pool { repeat_one_of: 0, ..self.campaign.pool }.run(jobs.into_iter(), |mut done| {
             bar.inc(1);
-            self.used.extend(self.campaign.source.take_used_files(plans[done.number as usize], &mut done.outcome));
+            self.used.extend(self.campaign.source.take_used_files(plans[done.number as usize], &mut done.result));
             all.push(done);
             ControlFlow::Continue(())
         })?;

@@ -32,6 +32,7 @@ use crate::{
     evidence::{Row, released},
     obligations::Obligation,
     report::blame,
+    run::Outcome,
     verdict::Class,
 };
 
@@ -116,8 +117,8 @@ impl Reporter {
     /// Reports a run. Its failure, if any, is on the disk.
     pub fn ran(&self, (ran, plan): (&Ran, &crate::any::AnyPlan), done: &Done, kept: Option<&SavedFailure>) {
         self.failed.set(self.failed.get() + u64::from(kept.is_some() && !ran.is_known));
-        let outcome = &done.outcome;
-        let verdict = &outcome.verdict;
+        let result = &done.result;
+        let verdict = &result.verdict;
         kept.iter().flat_map(|kept| &kept.notes).for_each(|note| self.note(note));
         if self.is_json {
             self.print_json(&json!({
@@ -126,7 +127,9 @@ impl Reporter {
                 "class": verdict.class,
                 "fingerprint": verdict.fingerprint,
                 "step": verdict.step,
-                "trace": format!("{:016x}", outcome.trace_hash),
+                "trace": format!("{:016x}", result.trace_hash),
+                "failures": result.failures,
+                "evidence": output::json::evidence(&result.evidence),
                 "twice": ran.is_twice,
                 "known": ran.is_known,
                 "unconfirmed": done.is_unconfirmed,
@@ -163,7 +166,8 @@ impl Reporter {
             true => self.print_json(&json!({
                 "event": "not-kept",
                 "seed": plan.seed.to_string(),
-                "outcome": done.outcome,
+                "outcome": Outcome::from(done.result.clone()),
+                "failures": done.result.failures,
                 "plan": plan.to_string(),
             })),
             false => self.print(&guarded(&format!("{text}This failure could not be kept. Its plan:\n\n{plan}\n"))),
@@ -209,7 +213,8 @@ impl Reporter {
         if self.is_json {
             // Obligations and aims have fields of their own.
             let is_shown = |row: &Row| !matches!(row, Row::Met(_) | Row::Lacking(..) | Row::Against(..) | Row::Aim(_));
-            let points_reached = released::marks(overview.system, &totals.points_reached, is_shown);
+            let mut points_reached = totals.points_reached.clone();
+            points_reached.extend(released::marks(overview.system, &totals.evidence, is_shown));
             return self.print_json(&json!({
                 "event": "report",
                 "shard": shard.to_string(),
@@ -218,6 +223,7 @@ impl Reporter {
                 "known_not_met": known::unmet(known, &totals.known),
                 "rarer_facts": conclusion.rarer.iter().map(|(fact, _)| fact).collect::<Vec<_>>(),
                 "setup_failed": has_failed_setup,
+                "evidence": output::json::evidence(&totals.evidence),
                 "obligations": obligations,
                 "explored": totals.explored(),
                 "summary": summary,

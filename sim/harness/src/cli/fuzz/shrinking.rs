@@ -22,7 +22,7 @@ use crate::{
         shrink::{self, Runner},
     },
     plan::Recorded,
-    run::Outcome,
+    result::RunResult,
 };
 
 /// The most plans that a campaign shrinks among those that have all ingredients of one cause.
@@ -146,7 +146,7 @@ fn write(campaign: &Campaign, out: &Path, shrunk: &shrink::Shrunk) -> anyhow::Re
     let is_smaller = known.is_some_and(|known| {
         let is_same = |recorded: &Recorded| {
             recorded.build == campaign.header.identity.build
-                && recorded.fingerprint == shrunk.outcome.verdict.fingerprint
+                && recorded.fingerprint == shrunk.result.verdict.fingerprint
         };
         known.recorded.as_ref().is_some_and(is_same) && known.body.steps.len() < shrunk.plan.body.steps.len()
     });
@@ -158,12 +158,12 @@ fn write(campaign: &Campaign, out: &Path, shrunk: &shrink::Shrunk) -> anyhow::Re
 }
 
 /// The smallest kept plan that still fails in this way, with its outcome.
-fn starting_point(runner: &Runner, failure: &Failure) -> anyhow::Result<Option<(AnyPlan, Outcome)>> {
+fn starting_point(runner: &Runner, failure: &Failure) -> anyhow::Result<Option<(AnyPlan, RunResult)>> {
     for (_, plan) in failure.plans() {
-        let (outcome, _) = runner.run_confirmed(plan)?;
-        let (verdict, record) = (&outcome.verdict, &failure.record);
+        let (result, _) = runner.run_confirmed(plan)?;
+        let (verdict, record) = (&result.verdict, &failure.record);
         if (verdict.class, &verdict.fingerprint) == (record.class, &record.fingerprint) {
-            return Ok(Some((plan.clone(), outcome)));
+            return Ok(Some((plan.clone(), result)));
         }
     }
     Ok(None)

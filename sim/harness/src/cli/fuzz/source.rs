@@ -21,8 +21,8 @@ use crate::{
         output::progress,
         tested::{Paths, Tested},
     },
-    evidence::{self, Row},
-    run::Outcome,
+    evidence::Row,
+    result::RunResult,
     scenario::GenerateOptions,
 };
 
@@ -106,32 +106,32 @@ impl Source {
     }
 
     /// Makes the run of a seed unarmed if its plan is from a file, and it lacks what that plan's failure needed.
-    pub fn weigh(&self, seed: u64, outcome: &mut Outcome) {
+    pub fn weigh(&self, seed: u64, result: &mut RunResult) {
         if let Some(turn) = seed.checked_rem(self.kept.len() as u64) {
             let kept = &self.kept[turn as usize];
-            kept.weigh(outcome);
-            let row = kept.failure.as_ref().map(|_| Row::OfPlan(turn as usize, !outcome.verdict.class.is_void()));
-            outcome.stats.coverage.points_reached.extend(row.map(|row| (row.key(), 1)));
+            kept.weigh(result);
+            let row = kept.failure.as_ref().map(|_| Row::OfPlan(turn as usize, !result.verdict.class.is_void()));
+            result.evidence.extend(row.map(|row| (row, 1)));
         }
     }
 
     /// Takes the names of the files that a run has used out of its outcome. [`Source::place`] finds them.
-    pub fn take_used_files(&self, plan: &AnyPlan, outcome: &mut Outcome) -> Vec<String> {
-        let names = evidence::take_used_files(&mut outcome.stats.coverage.points_reached);
+    pub fn take_used_files(&self, plan: &AnyPlan, result: &mut RunResult) -> Vec<String> {
+        let names = result.evidence.take_used_files();
         // Each plan from a file may have a directory of its own.
-        let place = |name: String| plan.system.typed.place_of_file(plan, &name).to_string_lossy().into_owned();
+        let place = |name: String| plan.system.backend.place_of_file(plan, &name).to_string_lossy().into_owned();
         if self.is_random() { names } else { names.into_iter().map(place).collect() }
     }
 
     /// Returns the path on this host of a file that a run has used.
     pub fn place(&self, name: &str) -> PathBuf {
-        self.setup().map_or(name.into(), |setup| setup.system.typed.place_of_file(setup, name))
+        self.setup().map_or(name.into(), |setup| setup.system.backend.place_of_file(setup, name))
     }
 
     /// The facts about the system file that the corpus keeps.
     pub fn search(&self) -> Search {
         let of_file = |setup: &AnyPlan| Search {
-            draws: format!("{:016x}", corpus::hash(&setup.system.typed.draws(setup))),
+            draws: format!("{:016x}", corpus::hash(&setup.system.backend.draws(setup))),
             left_out: gaps::left_out_by_file(setup),
         };
         self.setup().map(of_file).unwrap_or_default()

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::{
-    any::{AnyPlan, AnySystem},
+    any::{AnyPlan, AnySystem, Depth},
     cli::{
         called,
         campaign::{interrupt, keep::FailureFiles, pool::Done},
@@ -18,8 +18,7 @@ use crate::{
         blame::{self, Blame},
         sentence,
     },
-    run::Outcome,
-    system::Asked,
+    result::RunResult,
     verdict::Class,
 };
 
@@ -33,19 +32,19 @@ const WIDTH: usize = 98;
 const EVENTS: usize = 10;
 
 /// The report of a failed run. The first line says which run it was; see [`details`] for the rest.
-pub fn report(plan: &AnyPlan, outcome: &Outcome, stderr: &str) -> String {
-    format!("{}: {}\n{}", outcome.verdict.class, plan.title(), details(plan, outcome, stderr))
+pub fn report(plan: &AnyPlan, result: &RunResult, stderr: &str) -> String {
+    format!("{}: {}\n{}", result.verdict.class, plan.title(), details(plan, result, stderr))
 }
 
 /// Returns the long report of a failed run, together with the result of its plan without faults.
 pub fn blamed_report(plan: &AnyPlan, done: &Done) -> String {
-    blame::around(done.blame.as_ref(), &report(plan, &done.outcome, &done.stderr))
+    blame::around(done.blame.as_ref(), &report(plan, &done.result, &done.stderr))
 }
 
 /// The short report of a failed run. The first line says which run it was.
-pub fn summary(plan: &AnyPlan, outcome: &Outcome, stderr: &str) -> String {
-    let class = label(outcome.verdict.class);
-    format!("{class}: {}\n{}", plan.title(), short(plan.system, outcome, stderr))
+pub fn summary(plan: &AnyPlan, result: &RunResult, stderr: &str) -> String {
+    let class = label(result.verdict.class);
+    format!("{class}: {}\n{}", plan.title(), short(plan.system, result, stderr))
 }
 
 /// Returns the name of a class for people. `harness` becomes `no verdict`, because most such runs have a mistake in
@@ -55,38 +54,38 @@ pub fn label(class: Class) -> &'static str {
 }
 
 /// The failure in one sentence, or the whole message of an error.
-pub fn message(system: &AnySystem, outcome: &Outcome) -> String {
-    let verdict = &outcome.verdict;
+pub fn message(system: &AnySystem, result: &RunResult) -> String {
+    let verdict = &result.verdict;
     match verdict.class {
         Class::Harness => format!("  {}: {}\n", inline(&verdict.check), continued(&verdict.detail, "  ")),
-        _ => format!("  {}\n", wrapped(&system.sentence(outcome)).join(&format!("\n  {BAR}"))),
+        _ => format!("  {}\n", wrapped(&system.sentence(result)).join(&format!("\n  {BAR}"))),
     }
 }
 
 /// The message of a failure, and the last events that matter.
-pub fn short(system: &AnySystem, outcome: &Outcome, stderr: &str) -> String {
-    let verdict = &outcome.verdict;
-    let mut text = message(system, outcome);
+pub fn short(system: &AnySystem, result: &RunResult, stderr: &str) -> String {
+    let verdict = &result.verdict;
+    let mut text = message(system, result);
     // A run without a timeline failed outside of the plan's steps. Its last events say more.
-    let (title, lines) = match outcome.timeline.is_empty() {
-        true => ("last events", outcome.last_events[outcome.last_events.len().saturating_sub(EVENTS)..].to_vec()),
-        false => ("what happened since the steps began", timeline::shortened(&outcome.timeline, EVENTS)),
+    let (title, lines) = match result.timeline.is_empty() {
+        true => ("last events", result.last_events[result.last_events.len().saturating_sub(EVENTS)..].to_vec()),
+        false => ("what happened since the steps began", timeline::shortened(&result.timeline, EVENTS)),
     };
     section(&mut text, title, &lines);
     stderr_section(&mut text, stderr);
-    text.push_str(&test_output(system, outcome));
+    text.push_str(&test_output(system, result));
     if verdict.class.is_violation() {
         text.push_str(&format!("  fingerprint: {}\n", inline(&verdict.fingerprint)));
     }
     if verdict.step > 0 || verdict.class != Class::Harness {
-        text.push_str(&format!("  at: event {}, {}, trace {:016x}\n", verdict.step, time(outcome), verdict.trace));
+        text.push_str(&format!("  at: event {}, {}, trace {:016x}\n", verdict.step, time(result), verdict.trace));
     }
     text
 }
 
 /// The time of the verdict. Like all times of a report, it counts from the first step of the plan.
-fn time(outcome: &Outcome) -> Nanos {
-    Nanos(outcome.verdict.time_ns.saturating_sub(outcome.stats.began_ns))
+fn time(result: &RunResult) -> Nanos {
+    Nanos(result.verdict.time_ns.saturating_sub(result.stats.began_ns))
 }
 
 /// The operations that a failure concerns.
@@ -97,8 +96,8 @@ pub fn concerned(done: &Done) -> String {
 }
 
 /// The output of the user's own test, if that has failed. The bar keeps CI servers from obeying its lines.
-fn test_output(system: &AnySystem, outcome: &Outcome) -> String {
-    let lines: Vec<String> = system.typed.output(outcome).iter().map(|line| format!("{BAR}{line}")).collect();
+fn test_output(system: &AnySystem, result: &RunResult) -> String {
+    let lines: Vec<String> = system.backend.output(result).iter().map(|line| format!("{BAR}{line}")).collect();
     let mut text = String::new();
     section(&mut text, "the output of the test", &Vec::from_iter(lines.iter().map(|line| line.trim_end())));
     text
@@ -137,8 +136,8 @@ fn section(text: &mut String, title: &str, lines: &[impl AsRef<str>]) {
 }
 
 /// Everything about a failed run except its scenario and seed.
-pub fn details(plan: &AnyPlan, outcome: &Outcome, stderr: &str) -> String {
-    let (verdict, mut text) = (&outcome.verdict, String::new());
+pub fn details(plan: &AnyPlan, result: &RunResult, stderr: &str) -> String {
+    let (verdict, mut text) = (&result.verdict, String::new());
     let mut row = |name: &str, value: &str| {
         if !value.is_empty() {
             text.push_str(&format!("  {:<12} {}\n", format!("{name}:"), continued(value, &" ".repeat(15))));
@@ -150,55 +149,56 @@ pub fn details(plan: &AnyPlan, outcome: &Outcome, stderr: &str) -> String {
     }
     row("detail", sentence::without_headline(&verdict.check, &verdict.fingerprint, &verdict.detail));
     row("fingerprint", &verdict.fingerprint);
-    row("at", &format!("event {}, {}, trace {:016x}", verdict.step, time(outcome), verdict.trace));
+    row("at", &format!("event {}, {}, trace {:016x}", verdict.step, time(result), verdict.trace));
     if !plan.defects.is_empty() {
         row("defects", &format!("{} (switched on)", plan.defects.join(", ")));
     }
     if let Some(history) = &plan.history {
         row("re-enacts", &format!("the events of {history}"));
     }
-    for trigger in &outcome.triggers {
+    for trigger in &result.triggers {
         row("trigger", &format!("{}, reached {} times", trigger.fact, trigger.count));
     }
-    let faults: Vec<String> = outcome.stats.faults_fired.iter().map(|(kind, n)| format!("{kind} {n}")).collect();
+    let faults: Vec<String> = result.stats.faults_fired.iter().map(|(kind, n)| format!("{kind} {n}")).collect();
     row("faults", &faults.join(", "));
     row("help", "`list steps` and `list knobs` explain the steps and the knobs of the plan");
-    section(&mut text, "what happened since the steps began", &outcome.timeline);
-    section(&mut text, "last events", &outcome.last_events);
+    section(&mut text, "what happened since the steps began", &result.timeline);
+    section(&mut text, "last events", &result.last_events);
     stderr_section(&mut text, stderr);
-    text + &test_output(plan.system, outcome) + &script(plan, outcome)
+    text + &test_output(plan.system, result) + &script(plan, result)
 }
 
 /// The operations of a failing plan as a script.
-fn script(plan: &AnyPlan, outcome: &Outcome) -> String {
+fn script(plan: &AnyPlan, result: &RunResult) -> String {
     let mut text = String::new();
-    if outcome.verdict.class.is_violation() {
-        section(&mut text, "the operations as a script for a real server", &plan.system.typed.script(plan));
+    if result.verdict.class.is_violation() {
+        section(&mut text, "the operations as a script for a real server", &plan.system.backend.script(plan));
     }
     guarded(&text)
 }
 
 /// The system's own explanation of a failure. It can take many runs, so only reports that a person
 /// reads have it.
-pub fn explanation(plan: &AnyPlan, outcome: &Outcome) -> String {
-    explained(plan, outcome, Asked::No(outcome))
+pub fn explanation(plan: &AnyPlan, result: &RunResult) -> String {
+    explained(plan, result, Depth::IfCheap)
 }
 
 /// The explanation of a failure, with as many runs as the user has asked for.
-pub fn explained(plan: &AnyPlan, outcome: &Outcome, asked: Asked<'_>) -> String {
-    if !outcome.verdict.class.is_violation() || interrupt::happened() {
+pub fn explained(plan: &AnyPlan, result: &RunResult, depth: Depth) -> String {
+    if !result.verdict.class.is_violation() || interrupt::happened() {
         return String::new();
     }
-    let lines = progress::during("searching for the smallest loss", || plan.system.typed.explain(plan, asked));
-    lines.iter().map(|line| format!("  {}\n", inline(line))).collect::<String>() + &script(plan, outcome)
+    let lines =
+        progress::during("searching for the smallest loss", || plan.system.backend.explain(plan, result, depth));
+    lines.iter().map(|line| format!("  {}\n", inline(line))).collect::<String>() + &script(plan, result)
 }
 
 /// Returns the system's own explanation of a failure, or only its script if the failure also occurs without faults.
 pub fn blamed_explanation(plan: &AnyPlan, done: &Done) -> String {
     if done.blame.as_ref().is_some_and(Blame::fails_alike) {
-        script(plan, &done.outcome)
+        script(plan, &done.result)
     } else {
-        explanation(plan, &done.outcome)
+        explanation(plan, &done.result)
     }
 }
 
@@ -215,7 +215,7 @@ pub fn commands(system: &AnySystem, class: Class, kept: &FailureFiles) -> String
     };
     let mut text = command("Reproduce:", "replay", &kept.plan);
     text.extend(class.is_violation().then(|| command("Shrink:", "shrink", &kept.plan)));
-    text.extend((system.can_enter && class.is_violation()).then(|| command("Look:", "enter", &kept.plan)));
+    text.extend((system.backend.can_enter() && class.is_violation()).then(|| command("Look:", "enter", &kept.plan)));
     text.extend(kept.state.as_ref().map(|state| command("Open:", "open", state)));
     text.extend(kept.page.as_ref().map(|_| format!("Details:   {}\n", inline(&kept.report.to_string_lossy()))));
     let report = kept.page.as_ref().unwrap_or(&kept.report);

@@ -6,7 +6,7 @@ use crate::{
         campaign::tally::Tally,
         output::{counted, coverage, text::inline},
     },
-    evidence::{Ending, Evidence, Row},
+    evidence::{Ending, Evidence, Row, Term},
     explored,
     obligations::{Obligation, State},
 };
@@ -17,9 +17,10 @@ const GAPS_SHOWN: usize = 2;
 const UNMET_SHOWN: usize = 3;
 
 pub(crate) fn lines(system: &AnySystem, tally: &Tally, obligations: &[Obligation]) -> String {
-    let (runs, classes) = (counted(tally.total().drawn, "run"), coverage::classes(&tally.totals));
-    let evidence = Evidence::of(&tally.totals.coverage().points_reached);
-    let mut text = format!("{runs}: {classes}{}; `-v` shows more\n", operations(&evidence));
+    let runs = counted(tally.total().drawn, "run");
+    let classes = coverage::classes(&tally.totals);
+    let evidence = &tally.totals.evidence;
+    let mut text = format!("{runs}: {classes}{}; `-v` shows more\n", operations(evidence));
     text.extend(explored::sentence(&tally.totals.explored()).map(|sentence| sentence + "\n"));
     let gap = |(row, _): (&Row, u64)| if let Row::Gap(gap) = row { Some(inline(&system.words(gap))) } else { None };
     let mut gaps: Vec<String> = evidence.rows().filter_map(gap).collect();
@@ -30,14 +31,14 @@ pub(crate) fn lines(system: &AnySystem, tally: &Tally, obligations: &[Obligation
             if number == GAPS_SHOWN { more(gaps.len(), number) } else { String::new() }
         );
     }
-    let unmet = obligations.iter().filter(|obligation| obligation.state != State::Met);
-    let unmet: Vec<String> = unmet.map(|obligation| inline(&obligation.subject)).collect();
+    let unmet = Vec::from_iter(obligations.iter().filter(|obligation| obligation.state != State::Met));
     if !unmet.is_empty() {
         let mut faults: Vec<String> = tally.total().faults.into_keys().collect();
         // A full disk has tested nothing if no call has failed because of it.
-        faults.retain(|kind| !unmet.iter().any(|subject| subject.ends_with(&format!("fault `{kind}`"))));
+        faults.retain(|kind| unmet.iter().all(|obligation| obligation.term != Term::new(Term::FAULT, &[kind])));
         text.extend((!faults.is_empty()).then(|| format!("faults injected: {}; ", inline(&faults.join(", ")))));
-        text += &format!("no run has tested {}; try more seeds\n", listed(&unmet));
+        let subjects = Vec::from_iter(unmet.iter().map(|obligation| inline(&obligation.subject)));
+        text += &format!("no run has tested {}; try more seeds\n", listed(&subjects));
     }
     text
 }

@@ -1,7 +1,7 @@
 //! One result as CI servers show it, for JUnit files, annotations and summaries.
 
 use super::{any_failure, text::inline};
-use crate::{any::AnyPlan, plan::Plan, run::Outcome, system::System, verdict::Class};
+use crate::{any::AnyPlan, plan::Plan, result::RunResult, run::Outcome, system::System, verdict::Class};
 
 /// Begins the headline of a known failure.
 const KNOWN: &str = "known failure: ";
@@ -44,10 +44,10 @@ impl Case {
 
     /// A run without a report.
     pub fn quiet<S: System>(plan: &Plan<S>, outcome: &Outcome) -> Self {
-        Self::any_quiet(&AnyPlan::of(plan), outcome)
+        Self::any_quiet(&AnyPlan::of(plan), &outcome.clone().into())
     }
 
-    pub(crate) fn any_quiet(plan: &AnyPlan, outcome: &Outcome) -> Self {
+    pub(crate) fn any_quiet(plan: &AnyPlan, result: &RunResult) -> Self {
         let mut name = if plan.is_recording { plan.title() } else { format!("seed {}", plan.seed) };
         if let Some(history) = &plan.history {
             name.push_str(&format!(", events of {history}"));
@@ -55,24 +55,24 @@ impl Case {
         if !plan.defects.is_empty() {
             name.push_str(&format!(", with the defect {}", plan.defects.join(", ")));
         }
-        let simulated_ns = outcome.stats.simulated_ns;
-        Self { simulated_ns, ..Self::new(plan.row(), name, outcome.verdict.class) }
+        let simulated_ns = result.stats.simulated_ns;
+        Self { simulated_ns, ..Self::new(plan.row(), name, result.verdict.class) }
     }
 
     /// A run that failed.
     pub fn failed<S: System>(plan: &Plan<S>, outcome: &Outcome, stderr: &str, commands: String) -> Self {
-        Self::any_failed(&AnyPlan::of(plan), outcome, stderr, commands)
+        Self::any_failed(&AnyPlan::of(plan), &outcome.clone().into(), stderr, commands)
     }
 
-    pub(crate) fn any_failed(plan: &AnyPlan, outcome: &Outcome, stderr: &str, commands: String) -> Self {
-        let verdict = &outcome.verdict;
+    pub(crate) fn any_failed(plan: &AnyPlan, result: &RunResult, stderr: &str, commands: String) -> Self {
+        let verdict = &result.verdict;
         let detail = verdict.detail.lines().next().unwrap_or_default();
         Self {
             fingerprint: inline(&verdict.fingerprint),
             headline: inline(&format!("{}: {detail}", verdict.check)),
-            text: any_failure::report(plan, outcome, stderr),
+            text: any_failure::report(plan, result, stderr),
             commands,
-            ..Self::any_quiet(plan, outcome)
+            ..Self::any_quiet(plan, result)
         }
     }
 

@@ -125,7 +125,8 @@ mod tests {
     use crate::{
         any::AnyPlan,
         counter,
-        run::{IdleStep, Outcome, RunStats},
+        result::RunResult,
+        run::{IdleStep, RunStats},
         verdict::Verdict,
     };
 
@@ -139,16 +140,16 @@ mod tests {
             (Some("issue-2"), Class::Safety),
         ] {
             let plan = crate::Plan { history: history.map(str::to_owned), ..counter::plan(1) };
-            let mut outcome = Outcome::harness("", "");
-            outcome.verdict = Verdict::new(class, "check", "detail", 0, 0, 0);
-            outcome.stats = RunStats {
+            let mut result = RunResult::harness("", "");
+            result.verdict = Verdict::new(class, "check", "detail", 0, 0, 0);
+            result.stats = RunStats {
                 operations_committed: 5,
                 faults_fired: [("crash".to_owned(), 2)].into(),
                 idle_steps: vec![IdleStep { step: 2, kind: "pause".to_owned(), why: "store-3 was down".to_owned() }],
                 simulated_ns: 3_000_000_000,
                 ..RunStats::default()
             };
-            runs.add(&AnyPlan::of(&plan), &outcome);
+            runs.add(&AnyPlan::of(&plan), &result);
         }
         let text = tally(&runs, false);
         let row: Vec<&str> = text.lines().nth(1).expect("a row below the header").split_whitespace().collect();

@@ -9,6 +9,7 @@ use std::{
 };
 
 use crate::{
+    any::AnyPlan,
     cli::{
         campaign::{
             self,
@@ -40,6 +41,15 @@ pub struct Trial<'a> {
     idle: BTreeMap<usize, (u64, IdleStep)>,
     /// Whether a run has lacked a step that the recorded failure needed.
     has_missed_a_step: bool,
+    /// Each run by its seed, if the command prints JSON.
+    json: Option<BTreeMap<u64, serde_json::Value>>,
+}
+
+/// Returns one run of a plan for `--json`.
+pub fn as_json(plan: &AnyPlan, done: &Done) -> serde_json::Value {
+    let mut run = output::json::run(plan, &done.result);
+    run["without_faults"] = serde_json::json!(done.blame);
+    run
 }
 
 #[derive(Default)]
@@ -64,10 +74,24 @@ impl Group {
 }
 
 impl<'a> Trial<'a> {
-    pub fn new(kept: &'a Kept, pool: Pool) -> Self {
-        let (failed, void) = (Group::default(), Group::default());
-        let (totals, seeds, idle) = (Totals::default(), BTreeSet::new(), BTreeMap::new());
-        Self { kept, pool, totals, seeds, failed, void, idle, has_missed_a_step: false }
+    /// Prepares the runs of a plan. With `keeps_json`, [`Trial::take_json`] returns each of them.
+    pub fn new(kept: &'a Kept, pool: Pool, keeps_json: bool) -> Self {
+        Self {
+            kept,
+            pool,
+            totals: Totals::default(),
+            seeds: BTreeSet::new(),
+            failed: Group::default(),
+            void: Group::default(),
+            idle: BTreeMap::new(),
+            has_missed_a_step: false,
+            json: keeps_json.then(BTreeMap::new),
+        }
+    }
+
+    /// Takes the runs so far as JSON, in the order of their seeds.
+    pub fn take_json(&mut self) -> Vec<serde_json::Value> {
+        self.json.take().unwrap_or_default().into_values().collect()
     }
 
     /// Runs the plan with these seeds. With `with_own`, it also runs the plan's own seed, which is the only one that is
@@ -104,7 +128,7 @@ impl<'a> Trial<'a> {
         let (kept, pool, bar) = (self.kept, self.pool, progress::bar(total));
         pool.run(seeds.map(|seed| Job::new(seed, &kept.with_seed(seed))), |mut done| {
             bar.inc(1);
-            kept.weigh(&mut done.outcome);
+            kept.weigh(&mut done.result);
             self.add(done);
             if ends(self) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
@@ -115,11 +139,14 @@ impl<'a> Trial<'a> {
     /// Adds a run that [`Kept::weigh`] has seen. Its number is its seed.
     pub fn add(&mut self, done: Done) {
         let plan = &self.kept.plan;
-        let ran = Ran::new(plan, &done.outcome, false, &plan.body.known_failures);
+        let ran = Ran::new(plan, &done.result, false, &plan.body.known_failures);
         self.totals.add(&ran);
         self.seeds.insert(done.number);
-        self.has_missed_a_step |= self.kept.has_missed_a_step(&done.outcome);
-        for step in &done.outcome.stats.idle_steps {
+        if let Some(json) = &mut self.json {
+            json.insert(done.number, as_json(&self.kept.with_seed(done.number), &done));
+        }
+        self.has_missed_a_step |= self.kept.has_missed_a_step(&done.result);
+        for step in &done.result.stats.idle_steps {
             self.idle.entry(step.step).or_insert((0, step.clone())).0 += 1;
         }
         if ran.class.is_void() {
@@ -138,14 +165,14 @@ impl<'a> Trial<'a> {
     pub fn report(&self, shows_void: bool) -> std::io::Result<()> {
         let is_void = |done: &&Done| {
             self.totals.count(Class::Pass) == 0
-                || may_hide_failure(&done.outcome)
-                || done.outcome.verdict.class != Class::Unarmed
+                || may_hide_failure(&done.result)
+                || done.result.verdict.class != Class::Unarmed
         };
         let void = self.void.first.as_ref().filter(|_| shows_void).filter(is_void);
         if let Some(done) = self.failed.first.as_ref().or(void) {
             let plan = self.kept.with_seed(done.number);
-            let found = campaign::blame::find(&self.pool, &plan, &done.outcome.verdict, &[])?;
-            output::print(&blame::around(found.as_ref(), &any_failure::summary(&plan, &done.outcome, &done.stderr)));
+            let found = campaign::blame::find(&self.pool, &plan, &done.result.verdict, &[])?;
+            output::print(&blame::around(found.as_ref(), &any_failure::summary(&plan, &done.result, &done.stderr)));
         }
         let runs = self.totals.runs;
         let mut text = String::new();

@@ -6,22 +6,23 @@ use super::LogFilter;
 use crate::{
     any::AnyPlan,
     cli::{campaign::pool::Pool, output::text::inline, worker::Job},
-    evidence::{Evidence, Row},
+    evidence::Row,
     plan::Nanos,
     recorder::whole::{MAIN_FACTS, RARE_FACTS},
-    run::{RunOptions, RunStats},
+    result::RunResult,
+    run::RunOptions,
 };
 
 /// Returns a line for each step that took effect late or never.
-pub(super) fn late_or_idle(plan: &AnyPlan, stats: &RunStats) -> String {
+pub(super) fn late_or_idle(plan: &AnyPlan, result: &RunResult) -> String {
     let mut text = String::new();
-    for (row, late_ms) in Evidence::of(&stats.coverage.points_reached).rows() {
+    for (row, late_ms) in result.evidence.rows() {
         if let Row::Late(step) = row {
             let (kind, delay) = (plan.body.steps[step - 1], Nanos::millis(late_ms));
             text.push_str(&format!("  step {step} (`{kind}`) took effect {delay} late\n"));
         }
     }
-    for idle in &stats.idle_steps {
+    for idle in &result.stats.idle_steps {
         text.push_str(&format!("  step {} (`{}`) did nothing: {}\n", idle.step, idle.kind, inline(&idle.why)));
     }
     text
@@ -33,7 +34,7 @@ pub(super) fn timeline(pool: Pool, plan: &AnyPlan, filter: &LogFilter, regions: 
     let job = Job { options: RunOptions { log, ..RunOptions::default() }, ..Job::new(0, plan) };
     let mut lines = Vec::new();
     Pool { forward_stderr: false, ..pool }.run([job].into_iter(), |done| {
-        lines = done.outcome.timeline;
+        lines = done.result.timeline;
         ControlFlow::Continue(())
     })?;
     let mut text = "  timeline:\n".to_owned();

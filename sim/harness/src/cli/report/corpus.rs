@@ -158,7 +158,7 @@ fn aimed(explored: &Explored) -> Markup {
 
 /// The properties that the programs have declared, if there are any.
 fn properties(summary: &Summary) -> Markup {
-    let all = crate::properties::of(&summary.totals.points_reached);
+    let all = crate::properties::of_evidence(&summary.totals.evidence);
     html! {
         @if !all.is_empty() {
             section aria-labelledby="properties" {

@@ -18,7 +18,8 @@ use crate::{
         RunHistory,
         page::{NearestPass, Others, Without},
     },
-    run::{Outcome, Redraw, RunOptions},
+    result::RunResult,
+    run::{Redraw, RunOptions},
     verdict::Class,
 };
 
@@ -36,17 +37,17 @@ const SEEDS: u64 = 4;
 type HasTime<'a> = dyn Fn() -> bool + Sync + 'a;
 
 /// Runs a plan for a report. `None` after an interruption.
-pub fn run(pool: &Pool, plan: &AnyPlan) -> anyhow::Result<Option<(Outcome, RunHistory)>> {
+pub fn run(pool: &Pool, plan: &AnyPlan) -> anyhow::Result<Option<(RunResult, RunHistory)>> {
     let options = RunOptions { report: true, ..RunOptions::default() };
-    let mut result = None;
+    let mut finished = None;
     pool.run(std::iter::once(job(0, plan, options)), |done| {
-        result = Some((done.outcome, done.history));
+        finished = Some((done.result, done.history));
         ControlFlow::Continue(())
     })?;
-    match result {
+    match finished {
         None => Ok(None),
         // A run that was lost has no data. Its page shows the plan and the cause.
-        Some((outcome, history)) => Ok(Some((outcome, history.map(|history| *history).unwrap_or_default()))),
+        Some((result, history)) => Ok(Some((result, history.map(|history| *history).unwrap_or_default()))),
     }
 }
 
@@ -58,15 +59,15 @@ fn job(number: u64, plan: &AnyPlan, options: RunOptions) -> Job {
 pub fn others(
     pool: &Pool,
     plan: &AnyPlan,
-    outcome: &Outcome,
+    result: &RunResult,
     history: &RunHistory,
     ends: Option<Instant>,
 ) -> anyhow::Result<Others> {
-    if !outcome.verdict.class.is_violation() || outcome.stats.steps > RUN_STEPS_MAX {
+    if !result.verdict.class.is_violation() || result.stats.steps > RUN_STEPS_MAX {
         return Ok(Others::default());
     }
     let has_time = || ends.is_none_or(|ends| Instant::now() < ends);
-    let without_step = without_steps(pool, plan, outcome, &has_time)?;
+    let without_step = without_steps(pool, plan, result, &has_time)?;
     let nearest_pass = nearest_pass(pool, plan, history, &has_time)?;
     Ok(Others { without_step, nearest_pass, curve: Vec::new() })
 }
@@ -74,7 +75,7 @@ pub fn others(
 fn without_steps(
     pool: &Pool,
     plan: &AnyPlan,
-    outcome: &Outcome,
+    result: &RunResult,
     has_time: &HasTime<'_>,
 ) -> anyhow::Result<Vec<Without>> {
     if plan.body.steps.len() > STEPS_MAX {
@@ -85,13 +86,13 @@ fn without_steps(
     let jobs = (0..).zip(&plans).map(|(number, plan)| job(number, plan, RunOptions::default()));
     let mut results = vec![None; plans.len()];
     pool.run(jobs.take_while(|_| has_time()), |done| {
-        results[done.number as usize] = Some(without(&done.outcome, outcome));
+        results[done.number as usize] = Some(without(&done.result, result));
         ControlFlow::Continue(())
     })?;
     Ok(results.into_iter().collect::<Option<_>>().unwrap_or_default())
 }
 
-fn without(other: &Outcome, failing: &Outcome) -> Without {
+fn without(other: &RunResult, failing: &RunResult) -> Without {
     match other.verdict.class {
         Class::Pass => Without::Passes,
         class if !class.is_violation() => Without::ProvesNothing,
@@ -144,7 +145,7 @@ fn passing(pool: &Pool, plan: &AnyPlan, at_ns: u64) -> anyhow::Result<Option<Red
     let has_passed = AtomicBool::new(false);
     let seeds = (1..=SEEDS).take_while(|_| !has_passed.load(Ordering::Relaxed));
     pool.run(seeds.map(|seed| job(seed, plan, options(seed))), |done| {
-        if matches!(done.outcome.verdict.class, Class::Pass | Class::Unarmed) {
+        if matches!(done.result.verdict.class, Class::Pass | Class::Unarmed) {
             has_passed.store(true, Ordering::Relaxed);
             passed.insert(done.number);
         }

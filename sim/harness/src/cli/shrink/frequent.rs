@@ -13,7 +13,7 @@ use super::{Runner, is_same_failure};
 use crate::{
     any::AnyPlan,
     cli::{campaign::pool::Pool, worker::Job},
-    run::Outcome,
+    result::RunResult,
 };
 
 /// The number of further seeds with which each of the two compared plans runs.
@@ -28,7 +28,12 @@ const LEAD: usize = 2;
 
 impl Runner {
     /// Whether `untidy` fails like `wanted` clearly more often than `tidy`. False if the time runs out first.
-    pub(super) fn fails_more_often(&self, untidy: &AnyPlan, tidy: &AnyPlan, wanted: &Outcome) -> std::io::Result<bool> {
+    pub(super) fn fails_more_often(
+        &self,
+        untidy: &AnyPlan,
+        tidy: &AnyPlan,
+        wanted: &RunResult,
+    ) -> std::io::Result<bool> {
         // Each plan was chosen because it fails with its own seed, so those seeds do not count.
         let seeds: Vec<u64> = (1..).filter(|seed| ![untidy.seed, tidy.seed].contains(seed)).take(SEEDS).collect();
         let Some(of_tidy) = self.failures(tidy, &seeds, wanted, 0..OFTEN)?.filter(|count| *count < OFTEN) else {
@@ -44,7 +49,7 @@ impl Runner {
         &self,
         plan: &AnyPlan,
         seeds: &[u64],
-        wanted: &Outcome,
+        wanted: &RunResult,
         of_interest: Range<usize>,
     ) -> std::io::Result<Option<usize>> {
         let is_decided = AtomicBool::new(false);
@@ -53,7 +58,7 @@ impl Runner {
         let (mut left, mut failures) = (seeds.len(), 0);
         Pool { ends: self.pool.ends.map(|_| self.ends), ..self.pool }.run(jobs, |done| {
             left -= 1;
-            failures += usize::from(is_same_failure(&done.outcome, wanted));
+            failures += usize::from(is_same_failure(&done.result, wanted));
             let is_outside = failures >= of_interest.end || failures + left < of_interest.start;
             is_decided.fetch_or(is_outside || left == 0, Ordering::Relaxed);
             ControlFlow::Continue(())

@@ -251,4 +251,10 @@ impl Table {
     pub fn key(&self, key: u32) -> String {
         format!("key {}", self.value(self.keys[key as usize].name))
     }
+
+    /// A key as the history has it.
+    pub fn key_value(&self, key: u32) -> Value {
+        let number = self.keys[key as usize].name;
+        number.checked_sub(NAMED).map_or(Value::Integer(number.into()), |name| self.names[name as usize].clone())
+    }
 }

@@ -67,6 +67,7 @@ impl Table {
             sentence: format!("{} transactions have no order: {}", cycle.len(), CLASSES[class(cycle)].1),
             operations: self.cited(cycle.iter().map(|edge| edge.from)),
             cycle: cycle.iter().enumerate().map(dependency).collect(),
+            subject: None,
         }
     }
 

@@ -8,7 +8,7 @@ use harness::{Body, event::Text};
 
 use super::{Around, QUIET_START, Servers};
 use crate::{
-    facts::{Fact, excuse::Excused},
+    facts::{Fact, Status, excuse::Excused},
     last_words::{self, CrashReport},
     run::{
         core::Core,
@@ -32,6 +32,8 @@ pub struct End {
     missing: String,
     /// A clause about an earlier error. It stays out of `how`, whose words decide whether the set-up is to blame.
     earlier: String,
+    status: Status,
+    missing_file: Option<String>,
 }
 
 /// A crash that is reported at the end of the run.
@@ -49,7 +51,21 @@ impl End {
     pub fn new(core: &Core<'_>, node: usize, [how, kind]: [&str; 2], reason: Option<&str>) -> Self {
         let site = format!("{}: {kind}{}", core.kind(node), last_words::clauses(reason.unwrap_or_default()));
         let how = reason.map_or_else(|| how.to_owned(), |reason| format!("{how}: {}", last_words::shown(reason)));
-        Self { how, site, function: None, stack: String::new(), missing: String::new(), earlier: String::new() }
+        Self {
+            how,
+            site,
+            function: None,
+            stack: String::new(),
+            missing: String::new(),
+            earlier: String::new(),
+            status: Status::default(),
+            missing_file: None,
+        }
+    }
+
+    /// Adds the exit status or the signal.
+    pub fn with_status(self, status: impl Into<Status>) -> Self {
+        Self { status: status.into(), ..self }
     }
 
     /// Adds the function in which the program crashed, unless one is known.
@@ -76,7 +92,9 @@ impl End {
 
     /// Adds who has removed a file that the error calls missing.
     pub fn with_missing(self, core: &Core<'_>, programs: &Programs, node: usize, error: Option<&str>) -> Self {
-        Self { missing: missing::explanation(core, programs, node, error.unwrap_or_default()), ..self }
+        let error = error.unwrap_or_default();
+        let missing_file = missing::removal(core, node, error).map(|removal| removal.path);
+        Self { missing: missing::explanation(core, programs, node, error), missing_file, ..self }
     }
 
     /// Adds a fatal error from before the last lines of the log. The fingerprint lacks it, because some servers log
@@ -99,8 +117,8 @@ impl Servers {
     }
 
     fn report_at(&mut self, core: &mut Core<'_>, node: usize, at_ns: u64, end: End) {
-        let fact =
-            Fact::Ended { how: Text::from(end.words() + &end.stack + &end.missing + &end.earlier), site: end.site };
+        let how = Text::from(end.words() + &end.stack + &end.missing + &end.earlier);
+        let fact = Fact::Ended { how, site: end.site, status: end.status, missing_file: end.missing_file };
         if !core.is_excused(node, Excused::Ends) && !core.recorder.has_violation() {
             self.crashed_in = end.function;
         }

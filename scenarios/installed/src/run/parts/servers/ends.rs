@@ -11,7 +11,7 @@ use machine::cluster::{Death, HostId, ProgramId};
 use super::{End, STOP_MAX, Servers};
 use crate::{
     facts::{
-        Fact,
+        Fact, Status,
         excuse::{Cause, Excused},
     },
     last_words::{self, LastWords},
@@ -145,6 +145,7 @@ impl Servers {
         if let Some(reason) = around.logs.with_report(node, reason, report.as_ref()).filter(|_| has_crashed) {
             self.excuse_disk(around, node, &reason);
             let end = End::new(around.core, node, ["it panics while it stops", "panic while it stops"], Some(&reason));
+            let end = end.with_status(self.all[node].status.map(Status::from).unwrap_or_default());
             self.report(around.core, node, end.with_report(report.as_ref()));
         }
         let down = self.kill(around.core, node, cause).filter(|_| around.core.phase() != Phase::Healed);
@@ -167,7 +168,7 @@ impl Servers {
         // Without a reason in the log, only the status tells exits apart.
         let kind = if reason.is_some() { "exit".to_owned() } else { format!("silent exit, {}", spelled(status)) };
         let end = End::new(core, node, [&status.to_string(), &kind], reason.as_deref()).with_report(report.as_ref());
-        let end = end.with_missing(core, around.programs, node, reason.as_deref());
+        let end = end.with_status(status).with_missing(core, around.programs, node, reason.as_deref());
         let end = end.with_earlier_error(around.logs.earlier_fatal(node, core.now_ns()));
         let (policy, is_damaged) = (core.system.nodes[node].restart, core.is_excused(node, Excused::Silence));
         let has_crashed = report.as_ref().is_some_and(|report| !report.gives_up());
@@ -256,6 +257,7 @@ impl Servers {
         let plain = name.replace(char::is_numeric, "");
         let kind = format!("{signal} in {}", plain.trim_end_matches(['.', '-']));
         let end = End::new(around.core, node, [&format!("`{name}` dies of {signal}"), &kind], reason.as_deref());
+        let end = end.with_status(ExitStatus::from_raw(death.signal));
         let end = end.with_function(death.function.as_deref()).with_report(report.as_ref());
         let end = end.with_stack(&death.stack).with_missing(around.core, around.programs, node, reason.as_deref());
         match around.core.phase() {

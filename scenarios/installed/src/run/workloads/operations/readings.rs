@@ -291,8 +291,17 @@ fn report(world: &mut World<'_>, state: &State, finding: &Finding, alike: &[Diff
         Change::HalfDone => format!("`{name}` of {machine} has only a part of an operation; compared with {against}"),
         _ => format!("`{name}` of {machine} differs from {against}"),
     };
-    let detail = format!("{detail}:{}", listing(alike));
-    let fact = Fact::StateDiffers { name: Text::from(&name[..]), kind: Text::from(&kind[..]), how: *how, detail };
+    let lines = listing(alike);
+    let detail = format!("{detail}:{lines}");
+    let others = crate::check::state::other_groups(&finding.differences, &alike[0]);
+    let fact = Fact::StateDiffers {
+        name: Text::from(&name[..]),
+        kind: Text::from(&kind[..]),
+        how: *how,
+        detail,
+        lines,
+        others,
+    };
     let without_cause: Vec<String> = known.iter().filter(|entry| !entry.contains(" when ")).cloned().collect();
     if may_be_known(&without_cause, &fingerprint) {
         survival_mut(world).note_known(fingerprint);

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     check::{FAILS, TEST_PASSES},
-    facts::Fact,
+    facts::{Fact, Status},
     last_words::{self, LastWords, cases_run, failed_cases},
     run::{
         core::{Core, Stop},
@@ -97,13 +97,16 @@ impl Test {
 
     /// Returns the fact for a test that has failed. `how` describes the failure for people, and `site` stands for it in
     /// the fingerprint if the output names no case.
-    pub fn failure(&mut self, known: &[String], how: &str, site: &str) -> Fact {
+    pub fn failure(&mut self, known: &[String], status: Status, how: &str, site: &str) -> Fact {
         let lines: Vec<&str> = self.output.lines().collect();
         let cases = failed_cases(&lines);
         // A known case must not hide a new one.
         let is_new = |(name, _): &&(String, usize)| !may_be_known(known, &format!("{TEST_PASSES}/{FAILS}/{name}"));
         let case = cases.iter().find(is_new).or(cases.first()).cloned();
         self.notes.lines = excerpt(&lines, case.as_ref().map(|(_, at)| *at));
+        let mut seen = BTreeSet::new();
+        let names = case.iter().chain(&cases).map(|(name, _)| name).filter(|name| seen.insert(*name));
+        let cases = names.cloned().collect();
         let (failure, site) = match case {
             Some((name, _)) => (format!("`{name}` fails, and the test {how}"), name),
             None => {
@@ -113,7 +116,7 @@ impl Test {
                 (format!("the test {how}"), format!("{site}{clauses}"))
             }
         };
-        Fact::TestEnded { failure: Text::from(failure), site }
+        Fact::TestEnded { failure: Text::from(failure), site, status, cases }
     }
 
     /// The notes, if the test has begun.

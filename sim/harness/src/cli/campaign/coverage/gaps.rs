@@ -37,7 +37,7 @@ impl Gap {
 
 /// Returns the steps and knobs that the random plans of a system file leave out, for a corpus to keep.
 pub fn left_out_by_file(setup: &AnyPlan) -> Vec<(String, String)> {
-    let all = setup.system.typed.left_out(Some(setup));
+    let all = setup.system.backend.left_out(setup);
     all.iter().map(|left| (left.target.as_str().to_owned(), left.name.to_owned())).collect()
 }
 
@@ -54,7 +54,7 @@ pub fn gaps_of_corpus(system: &AnySystem, left_out: &[(String, String)], totals:
 
 /// Returns the gaps of a campaign of random plans. `setup` has the setup of its system file, if it has one.
 pub fn gaps(system: &AnySystem, setup: Option<&AnyPlan>, totals: &Totals) -> Vec<Gap> {
-    let left_out = system.typed.left_out(setup);
+    let left_out = setup.map_or_else(|| system.typed.left_out(), |setup| system.backend.left_out(setup));
     let names = |target: Target| -> Vec<&str> {
         match target {
             Target::Step => system.steps.iter().map(|kind| kind.name).collect(),

@@ -32,7 +32,7 @@ impl Worker {
         let mut child = Command::new(pool.program.unwrap_or(Path::new("/proc/self/exe")))
             .arg("worker")
             .args((!is_earlier).then(|| format!("--tests={}", system.name)))
-            .envs(system.earlier_worker_variables.iter().filter(|_| is_earlier).map(|name| (name, "")))
+            .envs(system.backend.earlier_worker_variables().iter().filter(|_| is_earlier).map(|name| (name, "")))
             .envs(pool.surroundings)
             .args(pool.leak_entropy.then_some("--leak-entropy"))
             // A backtrace takes longer than most runs, and is not shown.

@@ -1,0 +1,151 @@
+//! The interface through which the commands of the harness reach installed programs.
+
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use harness::{
+    GenerateOptions, Plan, RunOptions,
+    any::{AnyPlan, AnyPlanner, AnySystem, Backend, Depth},
+    cli::input::Refused,
+    evidence::{Evidence, Term},
+    plan::{Needs, RecordedFailure},
+    registry::Entry,
+    result::RunResult,
+    run::{Coverage, LeftOut},
+    system::PlansFor,
+    verdict::Verdict,
+};
+
+use super::{explain, ingredients, moving, needs, script, shortcuts};
+use crate::{
+    run::{self, summary, used},
+    search::Planner,
+    spec::{Installed, SystemFile, terms},
+};
+
+fn file(setup: &AnyPlan) -> &SystemFile {
+    setup.setup::<Installed>()
+}
+
+impl Backend for Installed {
+    fn run(&self, plan: &AnyPlan, options: &RunOptions, limit: Option<Duration>) -> RunResult {
+        run::outside(&plan.typed(), options, limit)
+    }
+
+    fn read(&self, system: &'static AnySystem, name: &Path) -> Option<Result<AnyPlan, Refused>> {
+        Some(super::read(name)?.map(|file| AnyPlan::of_setup::<Self>(system, file)))
+    }
+
+    fn planner(&self, setup: &AnyPlan, plans: PlansFor) -> Option<AnyPlanner> {
+        Some(setup.planner(super::planner(file(setup), plans)))
+    }
+
+    fn first_at_hand(&self, setup: &AnyPlan, wanted: &[(&str, u64)], options: &GenerateOptions) -> Option<usize> {
+        Planner::new(file(setup)).first_at_hand(wanted, options)
+    }
+
+    fn failed_recording(&self, setup: &AnyPlan) -> Option<AnyPlan> {
+        Some(setup.of_same_system(Planner::new(file(setup)).failed_recording()?))
+    }
+
+    fn left_out(&self, setup: &AnyPlan) -> Vec<LeftOut> {
+        super::left_out_by(file(setup))
+    }
+
+    fn draws(&self, setup: &AnyPlan) -> String {
+        moving::draws(file(setup))
+    }
+
+    fn list(&self, setup: &AnyPlan, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>> {
+        super::list(file(setup), list, pattern)
+    }
+
+    fn words(&self, term: &Term) -> Option<String> {
+        terms::words(term)
+    }
+
+    fn summary(&self, setup: &AnyPlan, coverage: &Coverage, evidence: &Evidence) -> Vec<String> {
+        summary::lines(file(setup), coverage, evidence)
+    }
+
+    fn used_files(&self, result: &RunResult) -> Vec<String> {
+        used::Notes::of(result).used
+    }
+
+    fn programs(&self, setup: &AnyPlan) -> Vec<String> {
+        used::of_system(file(setup))
+    }
+
+    fn place_of_file(&self, setup: &AnyPlan, name: &str) -> PathBuf {
+        used::place(file(setup), name)
+    }
+
+    fn listing(&self, setup: &AnyPlan, result: Option<&RunResult>) -> Vec<String> {
+        result.map_or_else(|| used::listing(file(setup)), |result| used::Notes::of(result).listing)
+    }
+
+    fn releases(&self, setup: &AnyPlan) -> [Option<PathBuf>; 2] {
+        super::releases(file(setup))
+    }
+
+    fn moved(&self, plan: &AnyPlan, setup: &AnyPlan) -> (AnyPlan, Vec<String>) {
+        let (moved, differences) = moving::moved(&plan.typed(), file(setup));
+        (plan.of_same_system(moved), differences)
+    }
+
+    fn add_needs(&self, plan: &AnyPlan, failure: &RecordedFailure, evidence: &Evidence, needs: &mut Needs) {
+        needs::add(&plan.typed(), failure, evidence, needs);
+    }
+
+    fn unmet_needs(&self, plan: &AnyPlan, evidence: &Evidence, needs: &Needs) -> Vec<Term> {
+        let plan: Plan<Self> = plan.typed();
+        needs.had.iter().filter(|term| !needs::has_had(&plan, evidence, term)).cloned().collect()
+    }
+
+    fn can_hide(&self, excuse: &Term, failure: &RecordedFailure) -> bool {
+        needs::can_hide(excuse, failure)
+    }
+
+    fn ingredients(&self, plan: &AnyPlan, result: &RunResult) -> Option<Vec<String>> {
+        Some(ingredients::of(&plan.typed(), result))
+    }
+
+    fn shortcuts(&self, plan: &AnyPlan, result: &RunResult) -> Vec<(String, AnyPlan)> {
+        let all = shortcuts::all(&plan.typed(), result).into_iter();
+        all.map(|(what, smaller)| (what, plan.of_same_system(smaller))).collect()
+    }
+
+    fn without_faults(&self, plan: &AnyPlan) -> Option<AnyPlan> {
+        Some(plan.of_same_system(run::without_faults(&plan.typed())))
+    }
+
+    fn advice_without_faults(&self, setup: &AnyPlan, verdict: &Verdict) -> Option<String> {
+        explain::advice(file(setup), verdict)
+    }
+
+    fn explain(&self, plan: &AnyPlan, result: &RunResult, depth: Depth) -> Vec<String> {
+        explain::lines(&plan.typed(), result.verdict.step, depth)
+    }
+
+    fn script(&self, plan: &AnyPlan) -> Vec<String> {
+        script::of(&plan.typed())
+    }
+
+    fn output(&self, result: &RunResult) -> Vec<String> {
+        explain::test_output(result)
+    }
+
+    fn can_open(&self, setup: &AnyPlan) -> bool {
+        file(setup).lone_test().is_none()
+    }
+
+    fn can_enter(&self) -> bool {
+        true
+    }
+
+    fn earlier_worker_variables(&self) -> &'static [&'static str] {
+        &["REENACT_SYSTEM"]
+    }
+}

@@ -1,0 +1,110 @@
+//! What the runs of `run` or `test` have shown, and the exit status that follows from it.
+
+use std::collections::BTreeMap;
+
+use super::Target;
+use crate::{
+    any::AnyPlan,
+    cli::{
+        campaign::{
+            interrupt, keep, known,
+            pool::Done,
+            proof::{self, Proof},
+            tally::Tally,
+        },
+        exit,
+        output::{case::Case, progress},
+        test::{Conclusion, Diagnosis},
+    },
+    explored::{self, Explored},
+    obligations::{self, Obligation},
+    verdict::Class,
+};
+
+/// The conclusion from all runs of a command.
+pub(in crate::cli) struct Summary {
+    pub(super) results: Results,
+    pub(super) proof: Proof,
+    pub(super) obligations: Vec<Obligation>,
+    pub(super) explored: Vec<Explored>,
+    /// The lines that say what the runs checked.
+    pub(super) lines: Vec<String>,
+    /// The entries of `known` in the system file.
+    pub(super) known_entries: Vec<String>,
+    /// The conclusion about a test without a system.
+    pub(super) test: Option<Conclusion>,
+    pub(super) status: u8,
+}
+
+/// The results of all runs, by the numbers of their jobs.
+#[derive(Default)]
+pub(super) struct Results {
+    pub tally: Tally,
+    pub failures: BTreeMap<u64, FailedRun>,
+    /// The runs that proved nothing, if the command prints JSON.
+    pub unarmed: BTreeMap<u64, serde_json::Value>,
+    /// All runs, if a CI server wants them.
+    pub cases: BTreeMap<u64, Case>,
+    /// Whether a failed set-up has ended the runs.
+    pub has_failed_setup: bool,
+}
+
+/// A run that failed.
+pub(super) struct FailedRun {
+    pub plan: AnyPlan,
+    pub done: Done,
+    /// The files of the failure, or why they could not be written.
+    pub kept: anyhow::Result<keep::FailureFiles>,
+}
+
+impl Summary {
+    /// Concludes from the results. `setup` is one of the plans.
+    pub(super) fn new(setup: &AnyPlan, results: Results, target: Target<'_>) -> Self {
+        let system = setup.system;
+        let totals = &results.tally.totals;
+        let proof = proof::Runs::new(system, totals).proof();
+        let test = match target {
+            Target::LoneTest(diagnosis) => conclude_test(&results, diagnosis),
+            Target::System => None,
+        };
+        let status = if results.failures.values().any(|failure| failure.kept.is_err()) {
+            exit::USAGE
+        } else if interrupt::happened() {
+            exit::INTERRUPTED
+        } else if test.as_ref().is_some_and(Conclusion::blames_simulation) {
+            exit::VOID
+        } else {
+            proof.status
+        };
+        let obligations = totals.obligations(system);
+        let explored = totals.explored();
+        let of_system = system.backend.summary(setup, &totals.coverage(), &totals.evidence);
+        let lines = [of_system, explored::lines(&explored), obligations::lines(&obligations)].concat();
+        let known_entries = setup.body.known_failures.clone();
+        Self { results, proof, obligations, explored, lines, known_entries, test, status }
+    }
+}
+
+impl FailedRun {
+    pub fn is_known(&self) -> bool {
+        known::accepts(&self.plan.body.known_failures, &self.plan, &self.done.result)
+    }
+}
+
+/// Concludes about a test without a system. Returns `None` if no run failed, and some have no verdict.
+fn conclude_test(results: &Results, diagnosis: Diagnosis<'_>) -> Option<Conclusion> {
+    let is_new = |failure: &&FailedRun| failure.done.result.verdict.class.is_violation() && !failure.is_known();
+    let failed = Vec::from_iter(results.failures.values().filter(is_new));
+    let passed = results.tally.totals.count(Class::Pass);
+    let is_interrupted = interrupt::happened();
+    if failed.is_empty() && !is_interrupted && (passed == 0 || passed < results.tally.total().drawn) {
+        return None;
+    }
+    let always = failed.first().filter(|_| passed == 0).map(|first| {
+        progress::during("running the test without delays, and on the real kernel", || {
+            diagnosis(&first.plan, &first.done.result)
+        })
+    });
+    let failed = failed.iter().map(|failure| failure.plan.seed).collect();
+    Some(Conclusion { failed, passed, always, is_interrupted })
+}
