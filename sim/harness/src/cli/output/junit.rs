@@ -12,16 +12,10 @@
 //!
 //! GitLab refuses files of more than 30 MB. So later failures lose their reports, and keep the commands
 //! that repeat them. Runs that passed appear only up to a number.
-//!
-//! The file is written by hand, because libraries for this format add attributes that the schema of
-//! Jenkins refuses.
 
-use std::{collections::BTreeMap, io};
+use std::{collections::BTreeMap, io, time::Duration};
 
-use quick_xml::{
-    Writer,
-    events::{BytesDecl, BytesText, Event},
-};
+use quick_junit::{NonSuccessKind, Report, TestCase, TestCaseStatus, TestSuite, XmlString};
 
 use super::case::Case;
 use crate::verdict::Class;
@@ -32,109 +26,77 @@ const REPORT_BYTES_MAX: usize = 16_000_000;
 /// The most passing runs that the file lists. Each takes about 130 bytes.
 const PASSES_MAX: usize = 50_000;
 
-/// The element of a run that did not pass.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Shown {
-    Failure,
-    Error,
-    Skipped,
-}
-
-fn shown(class: Class) -> Option<Shown> {
-    match class {
-        Class::Pass => None,
-        Class::Unarmed => Some(Shown::Skipped),
-        Class::Harness | Class::Inconclusive => Some(Shown::Error),
-        Class::Safety | Class::Liveness | Class::Crash => Some(Shown::Failure),
-    }
-}
-
 /// The text of the file.
 pub fn text(cases: &[Case]) -> io::Result<String> {
-    let mut passes = 0;
-    let mut fits = |case: &&Case| {
-        passes += usize::from(case.class == Class::Pass);
-        case.class != Class::Pass || passes <= PASSES_MAX
-    };
-    let cases: Vec<&Case> = cases.iter().filter(&mut fits).collect();
     let mut suites = BTreeMap::<&str, Vec<&Case>>::new();
-    for case in cases.iter().copied() {
-        suites.entry(&case.suite).or_default().push(case);
-    }
-    let mut writer = Writer::new_with_indent(Vec::new(), b' ', 2);
-    writer.write_event(Event::Decl(BytesDecl::new("1.0", Some("UTF-8"), None)))?;
-    let ([tests, failures, errors, _], time) = (counts(&cases), seconds(&cases));
-    let all = [("name", "reenact"), ("tests", &*tests), ("failures", &failures), ("errors", &errors), ("time", &time)];
-    let mut left = REPORT_BYTES_MAX;
-    writer.create_element("testsuites").with_attributes(all).write_inner_content(|writer| {
-        suites.iter().try_for_each(|(name, cases)| suite(writer, name, cases, &mut left))
-    })?;
-    let text = String::from_utf8(writer.into_inner()).map_err(io::Error::other)?;
-    Ok(text + "\n")
-}
-
-/// Writes a suite. `left` is the number of bytes that reports may still take.
-fn suite(writer: &mut Writer<Vec<u8>>, name: &str, cases: &[&Case], left: &mut usize) -> io::Result<()> {
-    let ([tests, failures, errors, skipped], time) = (counts(cases), seconds(cases));
-    let counts =
-        [("tests", &*tests), ("failures", &failures), ("errors", &errors), ("skipped", &skipped), ("time", &time)];
-    let element = writer.create_element("testsuite").with_attribute(("name", &*legal(name))).with_attributes(counts);
-    element.write_inner_content(|writer| cases.iter().try_for_each(|case| write_case(writer, case, left)))?;
-    Ok(())
-}
-
-fn write_case(writer: &mut Writer<Vec<u8>>, case: &Case, left: &mut usize) -> io::Result<()> {
-    let (name, class_name, time) = (legal(&case.name), legal(&format!("reenact.{}", case.suite)), seconds(&[case]));
-    let attributes = [("name", &*name), ("classname", &class_name), ("time", &time)];
-    let element = writer.create_element("testcase").with_attributes(attributes);
-    let Some(shown) = shown(case.class) else {
-        element.write_empty()?;
-        return Ok(());
-    };
-    element.write_inner_content(|writer| {
-        if shown == Shown::Skipped {
-            let why = match &*case.headline {
-                "" => "unarmed: the run never reached its trigger, so it proves nothing",
-                why => why,
-            };
-            writer.create_element("skipped").with_attribute(("message", &*legal(why))).write_empty()?;
-            return Ok(());
-        }
-        let message = legal(&format!("{}: {}", case.class, case.headline));
-        let words = [("message", &*message), ("type", &legal(&case.fingerprint))];
-        let name = if shown == Shown::Error { "error" } else { "failure" };
-        let (report, commands) = (legal(&format!("{}{}", case.text, case.commands)), legal(&case.commands));
-        let report = BytesText::new(&report);
-        let text = if report.len() <= *left { report } else { BytesText::new(&commands) };
-        *left = left.saturating_sub(text.len());
-        writer.create_element(name).with_attributes(words).write_text_content(text)?;
-        Ok(())
-    })?;
-    Ok(())
-}
-
-/// The number of cases, and of failures, errors and skipped ones among them.
-fn counts(cases: &[&Case]) -> [String; 4] {
-    let mut counts = [0_u64; 4];
+    let mut passes = 0;
     for case in cases {
-        counts[0] += 1;
-        if let Some(shown) = shown(case.class) {
-            counts[1 + shown as usize] += 1;
+        passes += usize::from(case.class == Class::Pass);
+        if case.class != Class::Pass || passes <= PASSES_MAX {
+            suites.entry(&case.suite).or_default().push(case);
         }
     }
-    counts.map(|count| count.to_string())
+    let mut report = Report::new("reenact");
+    report.set_time(suites.values().flatten().copied().map(time).sum());
+    let mut bytes_left = REPORT_BYTES_MAX;
+    for (name, cases) in suites {
+        let mut suite = TestSuite::new(plain(name));
+        suite.set_time(cases.iter().copied().map(time).sum());
+        for case in cases {
+            let mut element = TestCase::new(plain(&case.name), status(case, &mut bytes_left));
+            element.set_classname(plain(&format!("reenact.{}", case.suite))).set_time(time(case));
+            suite.add_test_case(element);
+        }
+        report.add_test_suite(suite);
+    }
+    let text = report.to_string().map_err(io::Error::other)?;
+    // The library also counts skipped cases in the root element, where the schema of Jenkins refuses that attribute.
+    Ok(text.replacen(&format!(" skipped=\"{}\"", report.skipped), "", 1))
 }
 
-/// The simulated time of all cases, in seconds.
-fn seconds(cases: &[&Case]) -> String {
-    let total_ns: u128 = cases.iter().map(|case| u128::from(case.simulated_ns)).sum();
-    format!("{}.{:03}", total_ns / 1_000_000_000, total_ns / 1_000_000 % 1_000)
+/// Returns the outcome of a run. `bytes_left` is the number of bytes that reports may still take.
+fn status(case: &Case, bytes_left: &mut usize) -> TestCaseStatus {
+    let kind = match case.class {
+        Class::Pass => return TestCaseStatus::success(),
+        Class::Unarmed => return skipped(&case.headline),
+        Class::Harness | Class::Inconclusive => NonSuccessKind::Error,
+        Class::Safety | Class::Liveness | Class::Crash => NonSuccessKind::Failure,
+    };
+    let report = format!("{}{}", case.text, case.commands);
+    let description = if size_in_file(&report) <= *bytes_left { &report } else { &case.commands };
+    *bytes_left = bytes_left.saturating_sub(size_in_file(description));
+    let mut status = TestCaseStatus::non_success(kind);
+    status.set_message(plain(&format!("{}: {}", case.class, case.headline)));
+    status.set_type(plain(&case.fingerprint)).set_description(plain(description));
+    status
 }
 
-/// The text without characters that XML does not allow.
-fn legal(text: &str) -> String {
-    let is_legal = |c: &char| matches!(c, '\t' | '\n' | '\r' | ' '..='\u{fffd}' | '\u{10000}'..) && *c != '\u{7f}';
-    text.chars().filter(is_legal).collect()
+fn skipped(headline: &str) -> TestCaseStatus {
+    let reason = match headline {
+        "" => "unarmed: the run never reached its trigger, so it proves nothing",
+        reason => reason,
+    };
+    let mut status = TestCaseStatus::skipped();
+    status.set_message(plain(reason));
+    status
+}
+
+fn time(case: &Case) -> Duration {
+    Duration::from_nanos(case.simulated_ns)
+}
+
+/// Returns an upper bound of the bytes that a text takes after escaping.
+fn size_in_file(text: &str) -> usize {
+    let size = |byte| if matches!(byte, b'<' | b'>' | b'&' | b'"' | b'\'' | b'\t') { "&quot;".len() } else { 1 };
+    text.bytes().map(size).sum()
+}
+
+/// Prepares a user's text, so that the library drops none of its words.
+///
+/// The library reads text as a terminal does. It drops tabs, and after a stray ESC it can drop all that follows. It
+/// also keeps U+FFFE and U+FFFF, which XML does not allow.
+fn plain(text: &str) -> XmlString {
+    XmlString::new(text.replace(['\u{1b}', '\u{7f}', '\u{fffe}', '\u{ffff}'], "").replace('\t', "    "))
 }
 
 #[cfg(test)]
@@ -229,6 +191,14 @@ mod tests {
         assert_eq!((total("tests"), total("failures"), total("errors")), (1_250, 500, 250));
         assert_eq!(seen["failure"][0]["message"], "safety: some-check: key 6[31m broken ]]>");
         assert_eq!(seen["failure"][0]["type"], "some-check: <rule> \"site\" & more");
+    }
+
+    #[test]
+    fn the_words_of_a_report_survive_any_control_character() {
+        let report = "a\u{1b}]b\u{1b}Pc\td\u{0}\u{ffff}\u{9d}e ]]> <f>\n".to_owned();
+        let text = text(&[Case { text: report, ..case(0, Class::Crash) }]).expect("any text is accepted");
+        assert_eq!(checked(&text)["failure"].len(), 1);
+        assert!(text.contains(">a]bPc    de ]]&gt; &lt;f&gt;\nReproduce: "), "{text}");
     }
 
     #[test]
