@@ -11,6 +11,7 @@
 //! | [`spec`] | the description of a fact, for lists and for the parser of plans |
 //! | [`read`] | reads facts from JSON |
 //! | [`header`] | the first line of an event file |
+//! | [`wildcard`] | patterns with `*` |
 //! | `message` | the fate of a message |
 
 #![doc(hidden)]
@@ -20,6 +21,7 @@ pub mod header;
 mod message;
 pub mod read;
 pub mod spec;
+pub mod wildcard;
 
 use std::borrow::Cow;
 

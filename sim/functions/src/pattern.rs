@@ -11,14 +11,13 @@ const SIMILARITY_MIN: f64 = 0.6;
 /// Whether a pattern matches the whole name. `*` stands for any text, except in Go's `(*Type)` and C++'s `operator*`.
 pub fn matches(pattern: &str, name: &str) -> bool {
     let is_literal = |before: &str| before.ends_with('(') || before.ends_with("::operator");
-    let mut stars = pattern.match_indices('*').map(|(at, _)| at).filter(|at| !is_literal(&pattern[..*at]));
-    let Some(mut last) = stars.next() else { return pattern == name };
-    let Some(mut rest) = name.strip_prefix(&pattern[..last]) else { return false };
-    for star in stars {
-        let Some((_, behind)) = rest.split_once(&pattern[last + 1..star]) else { return false };
-        (rest, last) = (behind, star);
+    let mut parts = Vec::new();
+    let mut begin = 0;
+    for (star, _) in pattern.match_indices('*').filter(|(at, _)| !is_literal(&pattern[..*at])) {
+        parts.push(&pattern[begin..star]);
+        begin = star + 1;
     }
-    rest.ends_with(&pattern[last + 1..])
+    events::wildcard::matches_parts(parts.into_iter().chain([&pattern[begin..]]), name)
 }
 
 /// For each function of a file, the name by which a step with this pattern waits for it.

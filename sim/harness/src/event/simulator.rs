@@ -175,10 +175,7 @@ pub fn file_events() -> Vec<FactSpec> {
 
 /// Whether a path matches a pattern. `*` matches any text, including slashes.
 pub fn path_matches(pattern: &str, path: &str) -> bool {
-    let Some((head, parts)) = pattern.split_once('*') else { return pattern == path };
-    let (parts, tail) = parts.rsplit_once('*').unwrap_or(("", parts));
-    let between = path.strip_prefix(head).and_then(|rest| rest.strip_suffix(tail));
-    between.and_then(|rest| parts.split('*').try_fold(rest, |rest, part| Some(rest.split_once(part)?.1))).is_some()
+    events::wildcard::matches(pattern, path)
 }
 
 impl SimulatorEvent {

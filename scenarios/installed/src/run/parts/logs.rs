@@ -9,7 +9,10 @@ use std::{
     process::ExitStatus,
 };
 
-use harness::{Body, event::Text};
+use harness::{
+    Body,
+    event::{Text, wildcard},
+};
 use machine::cluster::HostId;
 
 use crate::{
@@ -81,7 +84,7 @@ impl Logs {
             self.crashes.entry(host).or_default().note(at_ns, line);
             self.doubts_root |= core.phase() < Phase::Work && last_words::names_root(line);
         }
-        let alarm = core.system.alarms.iter().find_map(|alarm| Some((alarm, find(alarm, line)?)));
+        let alarm = core.system.alarms.iter().find_map(|alarm| Some((alarm, wildcard::find(alarm, line)?)));
         if alarm.is_none() || core.is_excused(host, Excused::Alarms) {
             core.record(host, at_ns, Body::Node(Fact::Log { line: Text::from(shown(line)) }));
         }
@@ -262,18 +265,7 @@ pub fn matching(pattern: &Path) -> Vec<PathBuf> {
             return folders.into_iter().map(|folder| folder.join(part)).collect();
         };
         let entries = folders.iter().flat_map(|folder| fs::read_dir(folder).into_iter().flatten().flatten());
-        let matches = |entry: &fs::DirEntry| harness::event::path_matches(part, &entry.file_name().to_string_lossy());
+        let matches = |entry: &fs::DirEntry| wildcard::matches(part, &entry.file_name().to_string_lossy());
         entries.filter(matches).map(|entry| entry.path()).collect::<BTreeSet<_>>().into_iter().collect()
     })
-}
-
-/// The place at which a line has a pattern, in which `*` stands for any text. The search takes linear time.
-fn find(pattern: &str, line: &str) -> Option<usize> {
-    let (mut first, mut at) = (None, 0);
-    for part in pattern.split('*').filter(|part| !part.is_empty()) {
-        at += line[at..].find(part)?;
-        first = first.or(Some(at));
-        at += part.len();
-    }
-    first.or(Some(0))
 }

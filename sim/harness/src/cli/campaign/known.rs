@@ -55,7 +55,7 @@ fn causes<'a>(entry: &'a str, fingerprint: &'a str) -> impl Iterator<Item = &'a 
 /// Whether a part of the fingerprint matches the entry, in which `*` stands for any text. People copy entries from
 /// the output, which escapes some characters. An empty entry matches nothing.
 fn matches(entry: &str, fingerprint: &str) -> bool {
-    let is_in = |text: &str| entry.split('*').try_fold(text, |rest, part| Some(rest.split_once(part)?.1)).is_some();
+    let is_in = |text: &str| events::wildcard::find(entry, text).is_some();
     !entry.trim().is_empty() && (is_in(fingerprint) || is_in(&inline(fingerprint)))
 }
 
