@@ -56,11 +56,12 @@ fn enter() -> io::Result<()> {
 }
 
 /// Starts a command as [`isolate`] does, but with the limits of the user. Root keeps all users of the computer.
-pub fn isolate_for_user(command: &mut Command) {
-    let enter = || {
+pub fn isolate_for_user(command: &mut Command, has_network: bool) {
+    let namespaces = if has_network { NAMESPACES.difference(UnshareFlags::NEWNET) } else { NAMESPACES };
+    let enter = move || {
         // SAFETY: the table of descriptors is not among them.
-        if !process::getuid().is_root() || unsafe { thread::unshare_unsafe(NAMESPACES) }.is_err() {
-            enter_namespaces()?;
+        if !process::getuid().is_root() || unsafe { thread::unshare_unsafe(namespaces) }.is_err() {
+            become_user(0, namespaces)?;
         }
         become_first()
     };
@@ -280,7 +281,16 @@ pub fn make_read_only(target: &Path) -> io::Result<()> {
 
 /// The same without the allocator.
 pub fn make_read_only_at(target: &CStr) -> io::Result<()> {
-    let wanted = libc::mount_attr { attr_set: libc::MOUNT_ATTR_RDONLY, attr_clr: 0, propagation: 0, userns_fd: 0 };
+    restrict(target, libc::MOUNT_ATTR_RDONLY)
+}
+
+/// Makes a mount and all mounts below it read-only, and forbids their devices.
+pub fn make_read_only_without_devices(target: &Path) -> io::Result<()> {
+    restrict(&text(target), libc::MOUNT_ATTR_RDONLY | libc::MOUNT_ATTR_NODEV)
+}
+
+fn restrict(target: &CStr, attr_set: u64) -> io::Result<()> {
+    let wanted = libc::mount_attr { attr_set, attr_clr: 0, propagation: 0, userns_fd: 0 };
     let size = size_of_val(&wanted);
     // SAFETY: the text and the attributes outlive the call.
     let result = unsafe {

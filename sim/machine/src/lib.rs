@@ -20,7 +20,7 @@
 //! | `boot` | one machine, which runs one program from its start to a power loss |
 //! | [`cluster`] | many hosts on one network |
 //! | [`wire`] | that network |
-//! | [`native`] | the real kernel with the same file system, to compare the speed or to look at a disk |
+//! | [`native`] | the real kernel with the same file system, to compare the speed or to look at a disk; confined commands |
 //! | [`needs`] | the things that machines need from the computer, and remedies |
 //! | `control` | the isolated process: its request and its answer |
 //! | `program` | a program, and its start |

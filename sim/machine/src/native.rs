@@ -1,6 +1,10 @@
 //! The real kernel with the file system of the machine, to compare the speed of both, or to look at a disk.
+//!
+//! No shim stands between these programs and the host. New namespaces hide its processes, its network with the abstract
+//! sockets, and its IPC objects. `root/seal` hides the sockets, FIFOs and devices among its files.
 
 mod alone;
+mod confined;
 
 use std::{
     fs::{self, File},
@@ -12,6 +16,8 @@ use std::{
 use rustix::mount::mount_bind_recursive;
 
 pub use self::alone::Alone;
+#[doc(hidden)]
+pub use self::confined::{Confined, Finished};
 use super::{DISK, MachineError, Program, Tried, Workspace, isolate, root};
 
 /// The real kernel. All hosts share one address.
@@ -48,6 +54,11 @@ impl RealKernel {
     /// Lets all further programs see a copy of the user's project. Returns the directory in which they find it.
     pub fn add_workspace(&self, workspace: Workspace) -> Result<PathBuf, MachineError> {
         let laid_out = workspace.lay_out(Path::new(DISK)).tried("copy the project")?;
+        laid_out
+            .of_host
+            .iter()
+            .try_for_each(|path| root::seal_read_only(path))
+            .tried("protect the files of the host")?;
         laid_out.mounts().iter().try_for_each(|(from, to)| mount_bind_recursive(from, to)).tried("show the project")?;
         Ok(laid_out.places[0].clone())
     }

@@ -7,13 +7,17 @@
 //! | `proc` | `/proc` |
 //! | `sys` | `/sys` |
 //! | `own` | the parts that each machine of a cluster has for itself |
+//! | `seal` | keeps programs on the real kernel from the sockets, FIFOs and devices of the host |
+//! | `host` | another root, for compilers: that of the host, sealed |
 //!
 //! The harness lives in this root, too. It finds the real `/proc` at [`REAL_PROC`].
 
 pub mod accounts;
 pub mod etc;
+pub mod host;
 pub mod own;
 pub mod proc;
+pub mod seal;
 mod sys;
 
 use std::{
@@ -40,6 +44,9 @@ const PLACE: &str = "/sys";
 /// The file system with the contents of `/etc`, `/proc` and `/sys`. They do not count as files of a run.
 pub const MADE: &str = "/machine/made";
 
+/// The directory with the layers of the overlays that seal directories of the host.
+const SEALS: &str = "/machine/seals";
+
 /// The name of a machine that is not part of a cluster.
 pub const NAME: &str = "machine";
 
@@ -64,24 +71,25 @@ pub fn make(here: &[PathBuf], is_simulated: bool) -> io::Result<RealEtc> {
 
 /// The same. `add` gets the folder of the new root while the real files are still within reach.
 pub fn make_with(here: &[PathBuf], is_simulated: bool, add: impl Fn(&Path) -> io::Result<()>) -> io::Result<RealEtc> {
-    isolate::end_with_parent()?;
-    mount_change("/", MountPropagationFlags::REC | MountPropagationFlags::PRIVATE)?;
-    mount("none", PLACE, "tmpfs", MountFlags::empty(), c"mode=755,size=75%")?;
+    begin()?;
     for folder in OWN.into_iter().chain(["dev/shm", MADE, REAL_PROC]) {
         fs::create_dir(inside(folder))?;
     }
     ["dev/shm", "tmp"].into_iter().try_for_each(|folder| share(&inside(folder)))?;
-    show_programs()?;
+    let of_host = show_directories(&OWN)?;
     show_files_of_user(here)?;
     make_devices(is_simulated)?;
-    // A container with a masked `/proc` forbids a new one. The old one serves, with other numbers of processes.
-    if mount("none", inside(REAL_PROC), "proc", MountFlags::empty(), None).is_err() {
-        mount_bind_recursive("/proc", inside(REAL_PROC))?;
-    }
+    mount_real_proc(&inside(REAL_PROC))?;
     let made = inside(MADE);
     mount("none", &made, "tmpfs", MountFlags::empty(), c"mode=755,size=128m")?;
     show_own_program(&made)?;
     let real_etc = etc::make(Path::new(PLACE))?;
+    if !is_simulated {
+        of_host.iter().chain([&inside(HERE)]).try_for_each(|tree| seal_into(tree, &inside(SEALS)))?;
+        // It has many small mounts, and this process still adds files to it.
+        seal::mask_all(&inside("etc"))?;
+        protect_kernel(&inside(REAL_PROC))?;
+    }
     sys::make(&made.join("sys"))?;
     mount_bind(made.join("sys"), inside("sys"))?;
     isolate::make_read_only(&inside("sys"))?;
@@ -90,11 +98,48 @@ pub fn make_with(here: &[PathBuf], is_simulated: bool, add: impl Fn(&Path) -> io
     rustix::system::sethostname(NAME.as_bytes())?;
     rustix::system::setdomainname(b"(none)")?;
     add(Path::new(PLACE))?;
+    enter().map(|()| real_etc)
+}
+
+/// Mounts the empty new root.
+fn begin() -> io::Result<()> {
+    isolate::end_with_parent()?;
+    mount_change("/", MountPropagationFlags::REC | MountPropagationFlags::PRIVATE)?;
+    Ok(mount("none", PLACE, "tmpfs", MountFlags::empty(), c"mode=755,size=75%")?)
+}
+
+/// Makes the new root that of this process.
+fn enter() -> io::Result<()> {
     // A process can make a namespace for users only if its root is that of all mounts.
     std::env::set_current_dir(PLACE)?;
     mount_move(".", "/")?;
     std::os::unix::fs::chroot(".")?;
-    std::env::set_current_dir("/").map(|()| real_etc)
+    std::env::set_current_dir("/")
+}
+
+fn mount_real_proc(place: &Path) -> io::Result<()> {
+    // A container with a masked `/proc` forbids a new one. The old one serves, with other numbers of processes.
+    Ok(mount("none", place, "proc", MountFlags::empty(), None).or_else(|_| mount_bind_recursive("/proc", place))?)
+}
+
+/// Makes the settings of the host's kernel in a real `/proc` read-only. Root could change them from any namespace.
+fn protect_kernel(proc: &Path) -> io::Result<()> {
+    let parts = ["bus", "fs", "irq", "sys", "sysrq-trigger"].map(|name| proc.join(name));
+    for part in parts.iter().filter(|part| part.exists()) {
+        mount_bind_recursive(part, part)?;
+        isolate::make_read_only(part)?;
+    }
+    Ok(())
+}
+
+/// Seals a directory of the host that was mounted after [`make`], and leaves it read-only.
+pub fn seal_read_only(tree: &Path) -> io::Result<()> {
+    seal_into(tree, Path::new(SEALS))
+}
+
+fn seal_into(tree: &Path, layers: &Path) -> io::Result<()> {
+    seal::seal(tree, layers)?;
+    isolate::make_read_only(tree)
 }
 
 /// Lets machines see this program. A build may have replaced its file, and a file without a name cannot be mounted.
@@ -116,11 +161,13 @@ fn inside(path: &str) -> PathBuf {
     Path::new(PLACE).join(path.trim_start_matches('/'))
 }
 
-fn show_programs() -> io::Result<()> {
+/// Mounts the top directories of the host, read-only. Returns their places in the new root.
+fn show_directories(except: &[&str]) -> io::Result<Vec<PathBuf>> {
+    let mut shown = Vec::new();
     for entry in fs::read_dir("/")? {
         let entry = entry?;
         let (name, kind) = (entry.file_name(), entry.file_type()?);
-        if OWN.iter().any(|own| name == *own) {
+        if except.iter().any(|own| name == *own) {
             continue;
         }
         let target = Path::new(PLACE).join(&name);
@@ -129,10 +176,11 @@ fn show_programs() -> io::Result<()> {
         } else if kind.is_dir() {
             fs::create_dir(&target)?;
             mount_bind_recursive(entry.path(), &target)?;
-            isolate::make_read_only(&target)?;
+            isolate::make_read_only_without_devices(&target)?;
+            shown.push(target);
         }
     }
-    Ok(())
+    Ok(shown)
 }
 
 fn show_files_of_user(here: &[PathBuf]) -> io::Result<()> {
@@ -148,6 +196,10 @@ fn make_devices(is_simulated: bool) -> io::Result<()> {
     let random: &[_] = if is_simulated { &[] } else { &["/dev/random", "/dev/urandom"] };
     for device in ["/dev/null", "/dev/zero", "/dev/full", "/dev/tty"].iter().chain(random) {
         bind(Path::new(device), &inside(device))?;
+        if !is_simulated {
+            // Programs can still write to it, but root cannot change its mode on the host.
+            isolate::make_read_only(&inside(device))?;
+        }
     }
     if is_simulated {
         // The shim knows this file by its inode, and answers with seeded bytes.

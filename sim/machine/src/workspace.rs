@@ -6,7 +6,6 @@
 
 use std::{
     collections::BTreeMap,
-    ffi::CString,
     fs::{self, File},
     io,
     os::unix::fs::{MetadataExt as _, symlink},
@@ -14,7 +13,7 @@ use std::{
 };
 
 use rustix::{
-    mount::{MountFlags, mount, mount_bind_recursive},
+    mount::{MountFlags, mount_bind_recursive},
     time::{ClockId, clock_gettime},
 };
 
@@ -51,6 +50,8 @@ type Links = BTreeMap<(u64, u64), PathBuf>;
 pub(crate) struct LaidOut {
     /// The paths at which programs see the copy. The first one is their working directory.
     pub places: Vec<PathBuf>,
+    /// The directories on the disk at which those of the host's `/tmp` are mounted.
+    pub of_host: Vec<PathBuf>,
 }
 
 #[derive(Clone, Copy)]
@@ -95,6 +96,7 @@ impl Workspace {
             }
         }
         let on_disk = |path: &Path| path.strip_prefix(TMP).ok().map(|rest| tmp.join(rest));
+        let of_host = self.in_tmp.iter().filter_map(|(path, _)| on_disk(path)).collect();
         for (path, outside) in self.in_tmp {
             on_disk(&path).map_or(Ok(()), |place| outside.attach(&place))?;
         }
@@ -108,7 +110,7 @@ impl Workspace {
         for rest in places.iter().filter_map(|place| place.strip_prefix(&places[0]).ok()) {
             fs::create_dir_all(project.join(rest))?;
         }
-        Ok(LaidOut { places })
+        Ok(LaidOut { places, of_host })
     }
 }
 
@@ -197,18 +199,6 @@ fn show(from: &Path, to: &Path) -> io::Result<()> {
     } else {
         fs::write(to, "")?
     }
-    if from.is_dir() && overlay(from, to).is_ok() { Ok(()) } else { Ok(mount_bind_recursive(from, to)?) }
-}
-
-fn overlay(from: &Path, to: &Path) -> io::Result<()> {
-    let layers = Path::new(SYSTEM).join("overlays");
-    fs::create_dir_all(&layers)?;
-    let own = layers.join(fs::read_dir(&layers)?.count().to_string());
-    let [lower, upper, work] = ["lower", "upper", "work"].map(|name| own.join(name));
-    [&own, &upper, &work].into_iter().try_for_each(fs::create_dir)?;
-    // The options have no way to quote a comma or a colon in a name.
-    symlink(from, &lower)?;
-    let [lower, upper, work] = [&lower, &upper, &work].map(|path| path.display());
-    let options = CString::new(format!("userxattr,lowerdir={lower},upperdir={upper},workdir={work}"))?;
-    Ok(mount("overlay", to, "overlay", MountFlags::empty(), &*options)?)
+    let overlay = || root::seal::overlay(from, to, &Path::new(SYSTEM).join("overlays"), MountFlags::empty());
+    if from.is_dir() && overlay().is_ok() { Ok(()) } else { Ok(mount_bind_recursive(from, to)?) }
 }

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use harness::{any::AnySystem, cli};
-use machine::Role;
+use machine::{Role, native::Confined};
 
 use super::{Commands, bench, open};
 use crate::{
@@ -32,7 +32,7 @@ pub fn system() -> &'static AnySystem {
 /// Does the work of this process if a run has started it, to control machines or to be a client on one.
 pub fn inside() -> Option<ExitCode> {
     match machine::role() {
-        Role::Control => Some(open::inside().unwrap_or_else(control)),
+        Role::Control => Some(Confined::inside().or_else(open::inside).unwrap_or_else(control)),
         Role::Program => Some(client::main()),
         Role::Outside | Role::Native => None,
     }

@@ -5,17 +5,25 @@
 //!
 //! Each command compiles once: its first run holds a lock and stores the calls for the others. The next command asks
 //! the tool again, because only the tool knows which files a build depends on.
+//!
+//! A build may write only to the tool's build directory and caches. Its writes to the project, such as `Cargo.lock` or
+//! the file of `-coverprofile`, are discarded. It can run code of the project, so it has no network. If it fails, the
+//! tool downloads the dependencies in a command of its own, and the build runs once more.
+
+mod cargo;
+mod go;
 
 use std::{
     fs::{self, File},
     io,
     os::unix::{fs::PermissionsExt as _, process::parent_id},
     path::{Path, PathBuf},
-    process::{Command, Stdio},
+    process::Command,
     time::Duration,
 };
 
 use harness::cli::{called::word, is_worker};
+use machine::native::{Confined, Finished};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::spec::{
@@ -46,15 +54,7 @@ case $1 in *.test) ln "$1" "$record/program" 2>&- || cp "$1" "$record/program" ;
 const REFUSED: [&str; 6] = ["-c", "-exec", "-fuzz", "--exec", "--no-run", "--doc"];
 
 /// The variables that the recorder's shell sets, or that belong to the host.
-const OF_RECORDER: [&str; 5] = ["PATH", "PWD", "OLDPWD", "SHLVL", "_"];
-
-/// The variables that name cargo's runner for a single target. They take precedence over the runner for all targets.
-const RUNNERS: [&str; 2] =
-    ["CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_RUNNER", "CARGO_TARGET_X86_64_UNKNOWN_LINUX_MUSL_RUNNER"];
-
-/// The options of cargo that choose targets. Without one, it would also run the doctests, on the host.
-const TARGETS: [&str; 9] =
-    ["--lib", "--bin", "--bins", "--test", "--tests", "--example", "--examples", "--bench", "--all-targets"];
+const OF_RECORDER: [&str; 6] = ["PATH", "PWD", "OLDPWD", "SHLVL", "_", "GOCOVERDIR"];
 
 /// The lines of the tool's output that an error shows.
 const LINES_SHOWN: usize = 30;
@@ -77,7 +77,7 @@ pub fn compiled(system: &SystemFile, test: &Test) -> Option<Result<String, Strin
         "cargo" => Tool::Cargo,
         _ => return None,
     };
-    let line = Build::new(system, test, (tool, at)).and_then(|build| build.once());
+    let line = Build::new(system, test, tool, at).and_then(|build| build.once());
     Some(line.map_err(|error| format!("cannot compile the tests of `{}`: {error}", test.line)))
 }
 
@@ -91,7 +91,7 @@ struct Build<'a> {
 }
 
 impl<'a> Build<'a> {
-    fn new(system: &SystemFile, test: &'a Test, (tool, at): (Tool, usize)) -> io::Result<Self> {
+    fn new(system: &SystemFile, test: &'a Test, tool: Tool, at: usize) -> io::Result<Self> {
         let project = Path::new(&system.folder).canonicalize()?;
         let directory = project.join(files::OUTPUT).join(DIRECTORY);
         fs::create_dir_all(&directory)?;
@@ -114,21 +114,15 @@ impl<'a> Build<'a> {
     }
 
     fn compile(&self) -> io::Result<String> {
-        let mut options = self.test.words.iter().take_while(|word| !["--", "-args"].contains(&word.as_str()));
-        if let Some(option) = options.find(|word| REFUSED.contains(&word.split('=').next().unwrap_or(word))) {
+        if let Some(option) = self.options().find(|word| REFUSED.contains(&word.split('=').next().unwrap_or(word))) {
             return Err(io::Error::other(format!("`{option}` leaves no test program for the runs; remove it")));
         }
         let records = tempfile::tempdir_in(&self.directory)?;
-        fs::create_dir(records.path().join("calls"))?;
+        ["calls", "tmp"].into_iter().try_for_each(|name| fs::create_dir(records.path().join(name)))?;
         fs::write(records.path().join(RECORD), RECORDER)?;
         fs::set_permissions(records.path().join(RECORD), fs::Permissions::from_mode(0o755))?;
-        let mut command = self.command(records.path());
-        let output = command.stdin(Stdio::null()).output()?;
-        if !output.status.success() {
-            let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-            let lines: Vec<&str> = text.lines().collect();
-            return Err(io::Error::other(lines[lines.len().saturating_sub(LINES_SHOWN)..].join("\n")));
-        }
+        let command = self.command(records.path());
+        self.build(&command, &records.path().join("calls"))?;
         let calls = fs::read_dir(records.path().join("calls"))?.map(|record| self.call(&record?.path(), &command));
         let mut calls = calls.collect::<io::Result<Vec<String>>>()?;
         if calls.is_empty() {
@@ -140,30 +134,86 @@ impl<'a> Build<'a> {
         Ok(format!("status=0\n{calls}exit $status"))
     }
 
+    /// Runs the command of the build, whose recorder writes to the directory `calls`.
+    fn build(&self, command: &Command, calls: &Path) -> io::Result<()> {
+        let mut limits = Confined::default();
+        limits.scratch.push(self.project.clone());
+        limits.writable.push(self.directory.canonicalize()?);
+        let (download, metadata) = match self.tool {
+            Tool::Go => {
+                go::add_caches(self, &mut limits)?;
+                let mut download = self.tool();
+                download.args(["mod", "download"]);
+                (download, None)
+            }
+            Tool::Cargo => (cargo::command(self, &["fetch"]), Some(cargo::Metadata::ask(self, &mut limits)?)),
+        };
+        let attempt = || {
+            fs::remove_dir_all(calls).and_then(|()| fs::create_dir(calls))?;
+            let finished = limits.run(command).map_err(io::Error::other)?;
+            metadata.iter().for_each(|metadata| metadata.forget_scripts(&finished.discarded));
+            io::Result::Ok(finished)
+        };
+        let first = attempt()?;
+        if first.is_success {
+            return Ok(());
+        }
+        let downloaded = online(&limits).run(&download).map_err(io::Error::other)?;
+        if !downloaded.is_success {
+            return Err(io::Error::other(format!("{}\n{}", failure(&first), failure(&downloaded))));
+        }
+        let second = attempt()?;
+        if second.is_success { Ok(()) } else { Err(failure(&second)) }
+    }
+
     /// Returns the user's command, with the recorder in the place of each test program.
     fn command(&self, records: &Path) -> Command {
-        let (head, rest) = self.test.words.split_at(self.at + 1);
-        let mut command = Command::new(&head[0]);
-        let value = |text: &String| text.replace(&format!("${PROJECT}"), &self.project.to_string_lossy());
-        command.envs(self.test.env.iter().map(|(name, text)| (name, value(text))));
-        command.args(&head[1..]).current_dir(&self.project);
-        let path = self.test.env.iter().rfind(|(name, _)| name == "PATH").map(|(_, text)| value(text));
-        let path = path.or_else(|| std::env::var("PATH").ok()).unwrap_or_default();
-        command.env("PATH", format!("{}:{path}", records.display()));
-        if self.tool == Tool::Go {
-            command.args(["-exec", RECORD]).args(rest);
-            return command;
+        let mut command = self.tool();
+        command.env("PATH", format!("{}:{}", records.display(), self.variable("PATH").unwrap_or_default()));
+        // Discarded files would take memory.
+        command.envs(["TMPDIR", "GOTMPDIR"].map(|name| (name, records.join("tmp"))));
+        command.arg("test");
+        match self.tool {
+            Tool::Go => _ = command.args(["-exec", RECORD]),
+            Tool::Cargo => cargo::add_recorder(self, &mut command),
         }
+        command.args(&self.test.words[self.at + 1..]);
+        command
+    }
+
+    /// Returns the tool with the words before `test`, and with the directory and the variables of the test.
+    fn tool(&self) -> Command {
+        let mut command = Command::new(&self.test.words[0]);
+        command.args(&self.test.words[1..self.at]).current_dir(&self.project);
+        command.envs(self.test.env.iter().map(|(name, text)| (name, self.with_project(text))));
         // In a shared directory, the two builds that `confirm` compares would replace each other.
-        if self.test.directory.as_ref().is_some_and(|directory| self.project != Path::new(directory)) {
+        let is_copy = self.test.directory.as_ref().is_some_and(|directory| self.project != Path::new(directory));
+        if self.tool == Tool::Cargo && is_copy {
             command.env("CARGO_TARGET_DIR", self.project.join(files::OUTPUT));
         }
-        let mut options = rest.iter().take_while(|word| *word != "--").filter_map(|word| word.split('=').next());
-        let has_target = options.any(|option| TARGETS.contains(&option));
-        command.envs(RUNNERS.map(|name| (name, RECORD)));
-        command.arg("--config").arg(format!("target.'cfg(all())'.runner='{RECORD}'"));
-        command.args((!has_target).then_some("--tests")).args(rest);
         command
+    }
+
+    /// Returns the value that a variable has for the tool.
+    fn variable(&self, name: &str) -> Option<String> {
+        let of_test = self.test.env.iter().rfind(|(own, _)| own == name);
+        of_test.map(|(_, text)| self.with_project(text)).or_else(|| std::env::var(name).ok())
+    }
+
+    fn with_project(&self, text: &str) -> String {
+        text.replace(&format!("${PROJECT}"), &self.project.to_string_lossy())
+    }
+
+    /// Returns the words of the user's command that are meant for the tool, and not for the test programs.
+    fn options(&self) -> impl Iterator<Item = &'a str> + use<'a> {
+        self.test.words.iter().map(String::as_str).take_while(|word| !["--", "-args"].contains(word))
+    }
+
+    /// Returns the values of an option of the tool, from `OPTION VALUE` and from `OPTION=VALUE`.
+    fn values(&self, option: &'a str) -> impl Iterator<Item = &'a str> + use<'a> {
+        self.options().zip(self.options().skip(1)).filter_map(move |(before, word)| {
+            if before == option { Some(word) } else { word.strip_prefix(option)?.strip_prefix('=') }
+        })
     }
 
     /// Returns the recorded call as a command for the shell. It has the variables that the tool has added to `given`.
@@ -176,6 +226,7 @@ impl<'a> Build<'a> {
         let directory = words.remove(0);
         if self.tool == Tool::Go {
             words[0] = self.keep(&record.join("program"), &words[0])?.display().to_string();
+            words.retain(|word| !go::is_output(word));
         }
         let is_of_tool = |variable: &String| {
             let (name, value) = variable.split_once('=').unwrap_or((variable, ""));
@@ -210,6 +261,24 @@ impl<'a> Build<'a> {
             let _ = fs::remove_dir_all(entry.path()).or_else(|_| fs::remove_file(entry.path()));
         }
     }
+}
+
+/// Returns the same limits with the network of the host, for a command that runs no code of the project.
+fn online(limits: &Confined) -> Confined {
+    let mut limits = limits.clone();
+    limits.has_network = true;
+    limits
+}
+
+/// Creates a directory if it is missing, and returns its path without links.
+fn created(directory: &Path) -> io::Result<PathBuf> {
+    fs::create_dir_all(directory).and_then(|()| directory.canonicalize())
+}
+
+/// Returns the last lines of a failed command as an error.
+fn failure(finished: &Finished) -> io::Error {
+    let lines: Vec<&str> = finished.output.lines().chain(finished.errors.lines()).collect();
+    io::Error::other(lines[lines.len().saturating_sub(LINES_SHOWN)..].join("\n"))
 }
 
 /// Returns a text that no other command has: the boot of the host, the process, and the time of its start.

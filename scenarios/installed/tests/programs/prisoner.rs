@@ -2,13 +2,24 @@
 //!
 //! `prisoner TCP-PORT FOLDER [user]`: the test listens on this port of the loopback interface and on the Unix
 //! socket `socket` in the folder, and has a file `file` there.
+//!
+//! `prisoner knock PATH...` only tries these sockets, FIFOs and files. `@NAME` is an abstract socket. It fails if a
+//! socket of its own does not work.
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a program")]
 
 use std::{
     fs::{self, File},
+    io::Write as _,
     net::{TcpStream, UdpSocket},
-    os::unix::{net::UnixStream, process::CommandExt as _},
+    os::{
+        linux::net::SocketAddrExt as _,
+        unix::{
+            fs::OpenOptionsExt as _,
+            net::{SocketAddr, UnixListener, UnixStream},
+            process::CommandExt as _,
+        },
+    },
     path::Path,
     process::Command,
     time::{Duration, SystemTime},
@@ -16,6 +27,9 @@ use std::{
 
 fn main() {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
+    if arguments.first().is_some_and(|first| first == "knock") {
+        return knock(&arguments[1..]);
+    }
     let [port, folder, rest @ ..] = &arguments[..] else { panic!("usage: prisoner TCP-PORT FOLDER [user]") };
     if rest == ["user"] {
         let error = Command::new("/proc/self/exe").args([port, folder]).uid(1000).gid(1000).exec();
@@ -52,4 +66,20 @@ fn main() {
     let set = Command::new("date").args(["-s", "2001-01-01"]).output();
     report("the real clock", set.is_ok_and(|output| output.status.success()));
     println!("done");
+}
+
+fn knock(paths: &[String]) {
+    for path in paths {
+        // The test asks its servers what has reached them.
+        if let Some(name) = path.strip_prefix('@') {
+            let _ = SocketAddr::from_abstract_name(name).and_then(|address| UnixStream::connect_addr(&address));
+        } else if UnixStream::connect(path).is_err() {
+            let file = File::options().append(true).custom_flags(libc::O_NONBLOCK).open(path);
+            let _ = file.and_then(|mut file| file.write_all(b"knock"));
+        }
+    }
+    let own = format!("own-{}", std::process::id());
+    let _listener = UnixListener::bind(&own).expect("it can create a socket in its directory");
+    UnixStream::connect(&own).expect("it reaches its own socket");
+    fs::remove_file(own).expect("the socket is there");
 }

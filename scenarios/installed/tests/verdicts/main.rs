@@ -27,6 +27,7 @@ mod functions;
 mod generated;
 mod grammar;
 mod image;
+mod isolation;
 mod kernels;
 mod last_checks;
 mod loops;

@@ -170,12 +170,13 @@ fn the_table_refuses_what_only_a_system_has() {
     expect(run(&folder, "fuzz system.toml --seeds 1..6 --corpus target/c"), 0, &["6 pass"]);
 }
 
-/// Tests a project whose `file` has a race that `sound` removes. A wrapper counts the calls of the tool.
-fn compiled_once(folder: &Folder, tool: &str, (file, racy, sound): (&str, &str, &str), case: &str) {
+/// Tests a project whose `file` has a race that `sound` removes. A wrapper counts the builds.
+fn compiled_once(folder: &Folder, tool: &str, options: &[&str], (file, racy, sound): (&str, &str, &str), case: &str) {
+    const BUILDS: &str = "target/reenact-tests/builds";
     let path = format!("{}/../../target/tools/bin:{}", env!("CARGO_MANIFEST_DIR"), std::env::var("PATH").unwrap());
     folder.write(
         &format!("bin/{tool}"),
-        &format!("#!/bin/sh\necho >> target/calls\nPATH=${{PATH%%:*}}:'{path}' exec {tool} \"$@\"\n"),
+        &format!("#!/bin/sh\n[ $1 != test ] || echo >> {BUILDS}\nPATH=${{PATH%%:*}}:'{path}' exec {tool} \"$@\"\n"),
     );
     crate::functions::compile(folder, "chmod", &["+x", &format!("bin/{tool}")]);
     let test = || {
@@ -183,10 +184,10 @@ fn compiled_once(folder: &Folder, tool: &str, (file, racy, sound): (&str, &str, 
         for name in ["RUSTC_WRAPPER", "CARGO_TARGET_DIR", "RUSTFLAGS"] {
             command.env_remove(name);
         }
-        Folder::finish(command.env("CGO_ENABLED", "0"))
+        Folder::finish(command.args(options).env("CGO_ENABLED", "0"))
     };
     expect(test(), 1, &["the test is flaky", &format!("fingerprint: test-passes/fails/{case}")]);
-    assert_eq!(fs::read_to_string(folder.path("target/calls")).unwrap(), "\n");
+    assert_eq!(fs::read_to_string(folder.path(BUILDS)).unwrap(), "\n");
     let text = fs::read_to_string(folder.path(file)).unwrap();
     folder.write(file, &text.replace(racy, sound));
     expect(test(), 0, &["the test passes with 12 seeds"]);
@@ -201,13 +202,17 @@ fn cargo_test_is_compiled_once() {
     let (folder, racy) = (Folder::new(""), "std::thread::sleep(std::time::Duration::from_millis(5));");
     folder.write("Cargo.toml", "[package]\nname = 'a'\nedition = '2021'\n[workspace]\n");
     let source = format!(
-        "#[test]\nfn saves() {{\nlet job = std::thread::spawn(|| std::fs::write(\"saved\", \"1\"));\n{racy}\n\
+        "mod made;\n#[test]\nfn saves() {{\nlet job = std::thread::spawn(|| std::fs::write(\"saved\", \"1\"));\n{racy}\n\
          assert_eq!(std::fs::read(\"saved\").unwrap(), b\"1\");\n}}\n"
     );
     folder.write("src/lib.rs", &source.replace("fn saves() {", "fn saves() { std::env::var(\"MODE\").unwrap();"));
     // The test gets cargo's variables, and never runs on the host.
     folder.write(".cargo/config.toml", "[env]\nMODE = 'a'\n[target.x86_64-unknown-linux-gnu]\nrunner = 'env'\n");
-    compiled_once(&folder, "cargo", ("src/lib.rs", racy, "job.join().unwrap().unwrap();"), "saves");
+    // Each build needs the file that the script writes into the project, and none may leave it there.
+    let script = "println!(\"cargo::rerun-if-changed=build.rs\"); std::fs::write(\"src/made.rs\", \"\").unwrap();";
+    folder.write("build.rs", &format!("fn main() {{ {script} }}"));
+    compiled_once(&folder, "cargo", &[], ("src/lib.rs", racy, "job.join().unwrap().unwrap();"), "saves");
+    assert!(!folder.path("src/made.rs").exists() && !folder.path("Cargo.lock").exists());
 }
 
 #[test]
@@ -222,5 +227,10 @@ fn go_test_is_compiled_once() {
          if _, err := os.Stat(\"saved\"); err != nil {{ t.Fatal(err) }}\n}}\n"
     );
     folder.write("a_test.go", &source);
-    compiled_once(&folder, "go", ("a_test.go", racy, "<-done"), "TestSaves");
+    let outputs = ["cover.out", "cpu.out"];
+    outputs.iter().for_each(|name| folder.write(name, "precious"));
+    let options = ["-coverprofile=cover.out", "-cpuprofile", "cpu.out", "-o", "program"];
+    compiled_once(&folder, "go", &options, ("a_test.go", racy, "<-done"), "TestSaves");
+    assert_eq!(outputs.map(|name| fs::read_to_string(folder.path(name)).unwrap()), ["precious"; 2]);
+    assert!(!folder.path("program").exists());
 }

@@ -33,7 +33,7 @@ impl Alone {
     pub fn run(job: &str) -> Result<ExitStatus, MachineError> {
         let mut command = Command::new("/proc/self/exe");
         set_role(command.env(JOB, job), Role::Control);
-        isolate::isolate_for_user(&mut command);
+        isolate::isolate_for_user(&mut command, false);
         command.status().map_err(control::refused)
     }
 

@@ -1,6 +1,6 @@
 //! Calls that open files. Files are those of the real file system, which belongs to this machine alone.
 
-use super::{folders::Name, net, proc, rights, space, syncs};
+use super::{folders::Name, net, proc, rights, space, statfs, syncs};
 use crate::prelude::*;
 
 pub fn open(task: &mut Task, path: Ptr<u8>, flags: u32, mode: u32) -> Result<Fd> {
@@ -41,7 +41,11 @@ fn open_file(task: &mut Task, path: Path, mut flags: u32, mode: u32) -> Result<F
     }
     let may_wait = task.files.has_fifos && flags & (O_NONBLOCK | O_PATH) == 0 && flags & O_ACCMODE != O_RDWR;
     let changes = flags & (O_CREAT | O_TRUNC) != 0;
-    let before = if changes || may_wait { path.stat(0).ok() } else { None };
+    let before = path.stat(0).ok();
+    if flags & O_PATH == 0 && before.is_some_and(|stat| stat.is(S_IFIFO) && is_of_host(task, path, &stat)) {
+        // A read-only mount does not keep a program from the server at the other end.
+        return Err(EACCES);
+    }
     if may_wait && before.is_some_and(|stat| stat.is(S_IFIFO)) {
         return open_fifo(task, path, flags);
     }
@@ -66,6 +70,12 @@ fn open_file(task: &mut Task, path: Path, mut flags: u32, mode: u32) -> Result<F
         }
     }
     Ok(fd)
+}
+
+/// Whether a FIFO belongs to the host. Those of the run are on its own file systems, or in writable overlays.
+fn is_of_host(task: &Task, path: Path, stat: &Stat) -> bool {
+    let own = [task.kernel.settings.disk, task.kernel.settings.system];
+    !own.contains(&stat.st_dev) && statfs::is_read_only(path)
 }
 
 /// Writes down that a file is new, or empty again.

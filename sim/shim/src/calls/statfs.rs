@@ -44,3 +44,12 @@ pub fn fstatfs(task: &mut Task, fd: Fd, out: Ptr<Statfs>) -> Result<()> {
     let f_ffree = sizes.f_files;
     out.store(Statfs { f_type, f_bsize: block, f_frsize: block, f_namelen: NAME_MAX as u64, f_flags, f_ffree, ..sizes })
 }
+
+/// Whether a file lies on a read-only mount.
+pub fn is_read_only(path: Path) -> bool {
+    let Ok(fd) = real::open(path.directory, path.text, O_PATH, 0) else { return false };
+    // SAFETY: the call writes a `struct statfs`.
+    let mount: Result<Statfs> = unsafe { real::fetch(|out| sys!(__NR_fstatfs, fd, out)) };
+    real::close(fd);
+    mount.is_ok_and(|mount| mount.f_flags & ST_RDONLY != 0)
+}

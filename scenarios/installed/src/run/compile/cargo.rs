@@ -1,0 +1,119 @@
+//! The parts of a build that are special to cargo: its directories, its options and its build scripts.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use machine::native::Confined;
+use serde::Deserialize;
+
+use super::{Build, RECORD, failure};
+
+/// The variables that name cargo's runner for a single target. They take precedence over the runner for all targets.
+const RUNNERS: [&str; 2] =
+    ["CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_RUNNER", "CARGO_TARGET_X86_64_UNKNOWN_LINUX_MUSL_RUNNER"];
+
+/// The options of cargo that choose targets. Without one, it would also run the doctests, on the host.
+const TARGETS: [&str; 9] =
+    ["--lib", "--bin", "--bins", "--test", "--tests", "--example", "--examples", "--bench", "--all-targets"];
+
+/// The variables that name the caches of cargo and rustup, each with its default in the home directory.
+const HOMES: [(&str, &str); 2] = [("CARGO_HOME", ".cargo"), ("RUSTUP_HOME", ".rustup")];
+
+/// A part of the output of `cargo metadata`.
+#[derive(Deserialize)]
+pub struct Metadata {
+    workspace_root: PathBuf,
+    target_directory: PathBuf,
+    /// Older releases of cargo have only the target directory.
+    build_directory: Option<PathBuf>,
+    packages: Vec<Package>,
+}
+
+#[derive(Deserialize)]
+struct Package {
+    name: String,
+    manifest_path: PathBuf,
+}
+
+impl Metadata {
+    /// Asks cargo for its directories, and adds them to the limits of the build.
+    pub fn ask(build: &Build<'_>, limits: &mut Confined) -> io::Result<Self> {
+        for (name, default) in HOMES {
+            let home = build.variable(name).map(PathBuf::from).or_else(|| Some(std::env::home_dir()?.join(default)));
+            // A host may have no rustup.
+            let home = home.map(|home| build.project.join(home)).filter(|home| name == "CARGO_HOME" || home.exists());
+            limits.writable.extend(home.and_then(|home| super::created(&home).ok()));
+        }
+        // Rustup may have to download the toolchain first.
+        let finished = super::online(limits).run(&command(build, &["metadata", "--no-deps", "--format-version=1"]));
+        let finished = finished.map_err(io::Error::other)?;
+        if !finished.is_success {
+            return Err(failure(&finished));
+        }
+        let mut metadata: Self = serde_json::from_str(&finished.output)?;
+        if let Some(directory) = build.values("--target-dir").last() {
+            metadata.build_directory.take_if(|own| *own == metadata.target_directory);
+            metadata.target_directory = build.project.join(directory);
+        }
+        for directory in [&metadata.target_directory].into_iter().chain(&metadata.build_directory) {
+            limits.writable.push(super::created(directory)?);
+        }
+        // Cargo writes `Cargo.lock` there.
+        limits.scratch.push(metadata.workspace_root.canonicalize()?);
+        Ok(metadata)
+    }
+
+    /// Lets cargo forget that it ran the build scripts of packages whose new files were discarded. Otherwise the next
+    /// build, which may be the user's own, would miss those files.
+    pub fn forget_scripts(&self, discarded: &[PathBuf]) {
+        let has_lost = |package: &&Package| {
+            let directory = package.manifest_path.parent().and_then(|directory| directory.canonicalize().ok());
+            let is_own = |file: &&PathBuf| directory.as_ref().is_some_and(|directory| file.starts_with(directory));
+            discarded.iter().filter(is_own).any(|file| !file.ends_with("Cargo.lock"))
+        };
+        let top = self.build_directory.as_ref().unwrap_or(&self.target_directory);
+        for package in self.packages.iter().filter(has_lost) {
+            // With `--target`, the directories of the profiles lie one level deeper.
+            let profiles = entries(top).flat_map(|path| entries(&path).chain([path]));
+            let units = profiles.flat_map(|profile| entries(&profile.join(".fingerprint")));
+            let units = units.filter(|unit| name(unit).rsplit_once('-').is_some_and(|(own, _)| own == package.name));
+            for file in units.flat_map(|unit| entries(&unit)).filter(|file| name(file).starts_with("run-build-script"))
+            {
+                // Another cargo may have removed it.
+                let _ = fs::remove_file(file);
+            }
+        }
+    }
+}
+
+/// Returns a command of cargo for the same workspace as the user's command.
+pub fn command(build: &Build<'_>, arguments: &[&str]) -> Command {
+    let mut command = build.tool();
+    command.args(arguments);
+    for option in ["--manifest-path", "--config"] {
+        command.args(build.values(option).flat_map(|value| [option, value]));
+    }
+    command.args(build.options().filter(|word| ["--frozen", "--locked", "--offline"].contains(word)));
+    command
+}
+
+/// Adds the options of `cargo test` with which the recorder takes the place of each test program.
+pub fn add_recorder(build: &Build<'_>, command: &mut Command) {
+    let has_target = build.options().filter_map(|word| word.split('=').next()).any(|option| TARGETS.contains(&option));
+    command.envs(RUNNERS.map(|name| (name, RECORD)));
+    // The build has no network, and cargo would try for a long time.
+    command.env("CARGO_NET_OFFLINE", "true");
+    command.arg("--config").arg(format!("target.'cfg(all())'.runner='{RECORD}'"));
+    command.args((!has_target).then_some("--tests"));
+}
+
+fn entries(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path())
+}
+
+fn name(path: &Path) -> &str {
+    path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
+}

@@ -1,0 +1,109 @@
+//! Cuts a mounted directory of the host off from the host's servers, for programs on the real kernel.
+//!
+//! A read-only mount protects files, but the kernel still connects to a socket in it, and opens a FIFO or a device. An
+//! overlay shows the same files with inodes of its own, so its sockets and FIFOs lead nowhere, even those that appear
+//! later. Sockets that programs create on their own disk work as usual. In a simulation, the shim does this job.
+
+use std::{
+    ffi::{CString, OsString},
+    fs, io,
+    os::unix::{
+        ffi::OsStringExt as _,
+        fs::{MetadataExt as _, chown, symlink},
+    },
+    path::{Path, PathBuf},
+};
+
+use rustix::mount::{MountFlags, mount, mount_bind};
+
+/// Seals a read-only mount and all mounts below it. Overlays accept writes, and keep them in the directory `layers`.
+///
+/// Returns each directory that has an overlay, with the directory in which that keeps the writes.
+pub fn seal(tree: &Path, layers: &Path) -> io::Result<Vec<(PathBuf, PathBuf)>> {
+    let mut mounts = mount_points(&fs::read("/proc/self/mountinfo")?);
+    mounts.retain(|mount| mount.starts_with(tree));
+    let mut overlays = Vec::new();
+    let mut pending = vec![tree.to_owned()];
+    while let Some(path) = pending.pop() {
+        // Programs cannot reach a file that this process cannot.
+        let Ok(file) = path.symlink_metadata() else { continue };
+        if !file.is_dir() {
+            mask(&path, file.file_type())?;
+        } else if mounts.iter().any(|mount| *mount != path && mount.starts_with(&path)) {
+            // An overlay cannot show the mounts below its directory.
+            pending.extend(entries(&path).map(|entry| entry.path()));
+        } else if let Ok(upper) = overlay(&path, &path, layers, MountFlags::NODEV) {
+            // The top of an overlay has the mode and the owner of its upper directory. Only root can set the owner.
+            fs::set_permissions(&path, file.permissions())?;
+            let _ = chown(&path, Some(file.uid()), Some(file.gid()));
+            overlays.push((path, upper));
+        } else {
+            mask_all(&path)?;
+        }
+    }
+    Ok(overlays)
+}
+
+/// Masks each socket, FIFO and device in a directory. That needs no overlay, but misses those that appear later.
+pub fn mask_all(directory: &Path) -> io::Result<()> {
+    entries(directory).try_for_each(|entry| match entry.file_type() {
+        Ok(kind) if kind.is_dir() => mask_all(&entry.path()),
+        Ok(kind) => mask(&entry.path(), kind),
+        Err(_) => Ok(()),
+    })
+}
+
+fn mask(path: &Path, kind: fs::FileType) -> io::Result<()> {
+    if kind.is_file() || kind.is_symlink() {
+        return Ok(());
+    }
+    match mount_bind("/dev/null", path) {
+        // Its server has just removed it, or it lies in a directory that nobody here may enter.
+        Ok(()) | Err(rustix::io::Errno::NOENT | rustix::io::Errno::ACCESS) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn entries(directory: &Path) -> impl Iterator<Item = fs::DirEntry> + use<> {
+    fs::read_dir(directory).into_iter().flatten().flatten()
+}
+
+/// Shows the directory `from` at `to`. Returns the new directory below `layers` that receives all writes.
+pub fn overlay(from: &Path, to: &Path, layers: &Path, flags: MountFlags) -> io::Result<PathBuf> {
+    fs::create_dir_all(layers)?;
+    let own = layers.join(fs::read_dir(layers)?.count().to_string());
+    let [lower, upper, work] = ["lower", "upper", "work"].map(|name| own.join(name));
+    [&own, &upper, &work].into_iter().try_for_each(fs::create_dir)?;
+    // The options have no way to quote a comma or a colon in a name.
+    symlink(from, &lower)?;
+    let options =
+        format!("userxattr,lowerdir={},upperdir={},workdir={}", lower.display(), upper.display(), work.display());
+    mount("overlay", to, "overlay", flags, &*CString::new(options)?)?;
+    Ok(upper)
+}
+
+/// Reads the fifth column of `mountinfo`, in which a backslash and three octal digits stand for a byte.
+fn mount_points(table: &[u8]) -> Vec<PathBuf> {
+    let unescape = |column: &[u8]| {
+        let mut parts = column.split(|byte| *byte == b'\\');
+        let mut bytes = parts.next().unwrap_or_default().to_vec();
+        for (digits, rest) in parts.filter_map(|part| part.split_at_checked(3)) {
+            bytes.push(digits.iter().fold(0, |byte, digit| byte << 3 | digit & 7));
+            bytes.extend(rest);
+        }
+        PathBuf::from(OsString::from_vec(bytes))
+    };
+    let lines = table.split(|byte| *byte == b'\n');
+    lines.filter_map(|line| line.split(|byte| *byte == b' ').nth(4)).map(unescape).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mount_point_may_contain_spaces_and_backslashes() {
+        let table = b"1 0 8:1 / / rw - ext4 /dev/a rw\n2 1 8:2 /sub /my\\040disk/a\\134b ro - ext4 /dev/b rw\n";
+        assert_eq!(mount_points(table), [Path::new("/"), Path::new("/my disk/a\\b")]);
+    }
+}
