@@ -8,8 +8,14 @@ const GROUPS: [(&str, &[&str]); 5] = [
     ("After a failure", &["replay", "shrink", "enter", "explain", "report", "open", "confirm"]),
     ("Long searches", &["fuzz", "corpus", "coverage"]),
     ("Look things up", &["list", "plan"]),
-    ("Measure and check", &["check", "determinism", "compare", "bench", "defects"]),
+    ("Measure and check", &["check", "determinism", "compare"]),
 ];
+
+/// The commands that serve the development of Reenact. The help leaves them out, and the reference lists them apart.
+pub(super) const DEVELOPER_COMMANDS: [&str; 2] = ["defects", "bench"];
+
+/// The options that serve the development of Reenact, each with its command and its id.
+pub(super) const DEVELOPER_OPTIONS: [(&str, &str); 2] = [("fuzz", "baseline"), ("fuzz", "update_baseline")];
 
 /// The heading of the commands that a system adds, and that no group names.
 const OTHERS: &str = "Other commands";
@@ -18,8 +24,18 @@ const OTHERS: &str = "Other commands";
 const TEMPLATE: &str = "{about-with-newline}\n{usage-heading} {usage}\n\n{before-help}Options:\n{options}{after-help}";
 
 pub(super) fn with_groups(program: Command) -> Command {
+    let program = program.mut_subcommands(hide_developer_parts);
     let list = grouped(&program);
     program.before_help(list).help_template(TEMPLATE)
+}
+
+fn hide_developer_parts(command: Command) -> Command {
+    let name = command.get_name().to_owned();
+    if DEVELOPER_COMMANDS.contains(&&*name) {
+        return command.hide(true);
+    }
+    command
+        .mut_args(|arg| if DEVELOPER_OPTIONS.contains(&(&name, arg.get_id().as_str())) { arg.hide(true) } else { arg })
 }
 
 fn grouped(program: &Command) -> String {

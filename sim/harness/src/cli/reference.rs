@@ -4,7 +4,11 @@ use clap::{Arg, Command};
 
 use crate::{
     any::Systems,
-    cli::{exit, list, output},
+    cli::{
+        exit,
+        help::{DEVELOPER_COMMANDS, DEVELOPER_OPTIONS},
+        list, output,
+    },
     registry::Entry,
 };
 
@@ -20,6 +24,7 @@ pub fn reference(systems: Systems, program: Command) -> u8 {
     let common: String = program.get_arguments().filter(|it| it.is_global_set()).map(argument).collect();
     text.push_str(&format!("\n| option of all commands | meaning |\n|---|---|\n{common}"));
     commands(&program, &mut text);
+    developer_parts(&program, &mut text);
     for (list, title) in LISTS {
         for system in systems.iter() {
             let Some(entries) = list::entries(system, list) else { continue };
@@ -35,17 +40,40 @@ pub fn reference(systems: Systems, program: Command) -> u8 {
 /// Appends a section for each command below `parent`.
 fn commands(parent: &Command, text: &mut String) {
     for command in parent.get_subcommands().filter(|command| !command.is_hide_set() && command.get_name() != "help") {
-        let usage = command.clone().render_usage().to_string();
-        let about = command.get_about().map(ToString::to_string).unwrap_or_default();
-        text.push_str(&format!("\n### `{}`\n\n{about}.\n", usage.trim_start_matches("Usage: ")));
-        let is_shown = |it: &&Arg| !it.is_hide_set() && !it.is_global_set() && it.get_id() != "help";
-        let rows: String = command.get_arguments().filter(is_shown).map(argument).collect();
-        if !rows.is_empty() {
-            text.push_str(&format!("\n| argument | meaning |\n|---|---|\n{rows}"));
-        }
-        text.push_str(&notes(command));
-        commands(command, text);
+        section(command, text);
     }
+}
+
+fn section(command: &Command, text: &mut String) {
+    let usage = command.clone().render_usage().to_string();
+    let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+    text.push_str(&format!("\n### `{}`\n\n{about}.\n", usage.trim_start_matches("Usage: ")));
+    let is_shown = |it: &&Arg| !it.is_hide_set() && !it.is_global_set() && it.get_id() != "help";
+    text.push_str(&table(command.get_arguments().filter(is_shown)));
+    text.push_str(&notes(command));
+    commands(command, text);
+}
+
+/// Appends the commands and options that the help leaves out.
+fn developer_parts(program: &Command, text: &mut String) {
+    text.push_str("\n## Commands and options that `--help` does not list\n\n");
+    text.push_str("These mainly serve the development of Reenact itself. They are as stable as all others.\n");
+    for command in program.get_subcommands() {
+        let name = command.get_name();
+        if DEVELOPER_COMMANDS.contains(&name) {
+            section(command, text);
+        }
+        let options =
+            table(command.get_arguments().filter(|it| DEVELOPER_OPTIONS.contains(&(name, it.get_id().as_str()))));
+        if !options.is_empty() {
+            text.push_str(&format!("\n### Further options of `{name}`\n{options}"));
+        }
+    }
+}
+
+fn table<'a>(arguments: impl Iterator<Item = &'a Arg>) -> String {
+    let rows: String = arguments.map(argument).collect();
+    if rows.is_empty() { rows } else { format!("\n| argument | meaning |\n|---|---|\n{rows}") }
 }
 
 fn argument(argument: &Arg) -> String {
