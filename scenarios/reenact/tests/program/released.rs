@@ -163,6 +163,31 @@ fn a_corpus_keeps_its_crash_points_obligations_and_plans_with_holds() {
     }
 }
 
+#[test]
+fn plans_with_rounds_operations_tests_and_filters_stay_readable() {
+    let folder = files_of("57989555");
+    let run = |args: &[&str], status| stdout(&reenact(folder.path(), args), status);
+    let paths = |directory: &str| {
+        let entries = std::fs::read_dir(folder.path().join(directory)).expect("the folder exists").flatten();
+        entries.map(|entry| format!("{directory}/{}", entry.file_name().display())).collect::<Vec<_>>()
+    };
+    run(&["corpus", "merge", "redis/corpus", "--corpus", "all"], 1);
+    let of_corpus = paths("all/failures").into_iter().map(|failure| format!("{failure}/original.toml"));
+    let single = ["jobs/lost-delivery.toml", "flaky/flaky.toml"].map(String::from);
+    let files: Vec<String> = of_corpus.chain(paths("init")).chain(single).collect();
+    assert_eq!(files.len(), 9 + 6 + 2);
+    for file in &files {
+        assert!(run(&["list", "steps", file, "--json"], 0).contains("\"sweep\""), "{file}");
+    }
+    run(&["open", "jobs/lost-delivery.state", "--only-files", "--out", "disk"], 0);
+    assert!(folder.path().join("disk/appendonlydir").is_dir());
+    let of_store = paths("plans");
+    assert_eq!(of_store.len(), 5);
+    for file in of_store {
+        assert!(Plan::parse(&read(folder.path(), &file), &Vocabulary::of::<Store>()).is_ok(), "{file}");
+    }
+}
+
 /// The fields of an earlier JSON value that a later one lacks.
 pub fn missing_fields(before: &Value, now: &Value) -> Vec<String> {
     let lacks = |(name, value): (&String, &Value)| match now.get(name) {
@@ -178,7 +203,7 @@ pub fn missing_fields(before: &Value, now: &Value) -> Vec<String> {
 
 #[test]
 fn the_list_of_a_corpus_keeps_its_fields() {
-    ["d6043f4", "377f2845"].into_iter().for_each(compare_lists);
+    ["d6043f4", "377f2845", "57989555"].into_iter().for_each(compare_lists);
 }
 
 fn compare_lists(commit: &str) {
@@ -204,13 +229,16 @@ fn guarantees(help: &str) -> BTreeSet<String> {
 
 #[test]
 fn commands_keep_their_options_defaults_and_statuses() {
-    ["d6043f4", "377f2845"].into_iter().for_each(compare_helps);
+    ["d6043f4", "377f2845", "57989555"].into_iter().for_each(compare_helps);
 }
 
 fn compare_helps(commit: &str) {
     let folder = files_of(commit);
     // The help hides the alias `--once`. The tests of `check` show that it works.
     let helps = read(folder.path(), "help.txt").replace("--once ", "--no-redelivery ");
+    // Only the reference lists the options of the baseline of facts. The tests in `baseline` show that they work.
+    let is_listed = |line: &&str| !["--baseline <", "--update-baseline "].iter().any(|it| line.trim().starts_with(it));
+    let helps = helps.lines().filter(is_listed).collect::<Vec<_>>().join("\n");
     let mut count = 0;
     for (command, help) in helps.split("=== ").filter_map(|part| part.split_once('\n')) {
         let (before, now) = (guarantees(help), guarantees(&stdout(&reenact(folder.path(), &["help", command]), 0)));
