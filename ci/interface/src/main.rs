@@ -1,5 +1,9 @@
 //! Compares the public items of all libraries with those of the releases, so that programs of users go on compiling
-//! and nothing becomes public by accident. Items with `#[doc(hidden)]` count, too.
+//! and nothing becomes public by accident.
+//!
+//! Hidden items count up to the release `LAST_WITH_HIDDEN`. Those added later are never promised, so no listing has
+//! them. An item is hidden if `cargo doc` does not show it: by its own `#[doc(hidden)]`, or by that of its type, its
+//! module or its crate.
 //!
 //! | module | job |
 //! |---|---|
@@ -7,6 +11,7 @@
 //! | `paths` | finds all paths of each item, also through re-exports of other crates |
 //! | `signatures` | describes each item in lines, with the crate `public-api` |
 //! | `python` | does the same for the module of Python clients |
+//! | `hidden` | leaves out what the documentation does not show |
 //! | `listing` | the text of the files in `listings/` |
 //! | `rules` | finds breaks and additions |
 //! | `page` | compares the documented items with `docs/stability.md` |
@@ -19,6 +24,7 @@
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a program")]
 
+mod hidden;
 mod listing;
 mod page;
 mod paths;
@@ -39,10 +45,13 @@ use listing::Listing;
 use rules::Release;
 use signatures::Interface;
 
-/// The released commits, the newest first. Its listing is whole. The others have only the lines that it lacks.
+/// The released commits, the newest first. Each listing has only the lines that the newer ones lack.
 ///
-/// After a release, add its commit here, and run the commands `releases` and `add`.
-const RELEASES: [&str; 4] = ["377f2845", "d6043f4", "605ba12", "18c80a2"];
+/// After a release, add its commit here, and run the commands `release` and `add`.
+const RELEASES: [&str; 5] = ["57989555", "377f2845", "d6043f4", "605ba12", "18c80a2"];
+
+/// The last release whose hidden items are promised.
+const LAST_WITH_HIDDEN: &str = "57989555";
 
 const ADDED: &str = "ci/interface/listings/added.txt";
 const ACCEPTED: &str = "ci/interface/accepted.txt";
@@ -50,9 +59,9 @@ const PAGE: &str = "docs/stability.md";
 
 const USAGE: &str = "usage: cargo run -p interface -- COMMAND
 
-  check     fails if a released item is gone or has changed, or if a new item is not listed
-  add       lists all new items, and then checks
-  releases  makes the listings of the releases again, from their commits";
+  check    fails if a released item is gone or has changed, or if a new documented item is not listed
+  add      lists all new documented items, and then checks
+  release  lists the items of the newest release, from its commit, and removes them from the older listings";
 
 fn main() -> ExitCode {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("the crate is in ci/interface");
@@ -61,7 +70,7 @@ fn main() -> ExitCode {
         _ if rustdoc::is_wrapper() => rustdoc::wrap(&arguments),
         [command] if command == "check" => today(root).and_then(|today| check(root, &today)),
         [command] if command == "add" => today(root).and_then(|today| add(root, &today)),
-        [command] if command == "releases" => list_releases(root).map(|()| true),
+        [command] if command == "release" => list_release(root).map(|()| true),
         _ => Err(anyhow::anyhow!("no such command\n{USAGE}")),
     };
     match passed {
@@ -102,24 +111,26 @@ fn check(root: &Path, today: &Interface) -> anyhow::Result<bool> {
 }
 
 fn add(root: &Path, today: &Interface) -> anyhow::Result<bool> {
-    let head = "# The public items that no release has. `cargo run -p interface -- add` writes this file.";
-    write(&root.join(ADDED), &format!("{head}\n{}", rules::additions(&today.listing, &releases(root)?)))?;
+    let head = "# The documented items that no release has. `cargo run -p interface -- add` writes this file.";
+    write(&root.join(ADDED), &format!("{head}\n{}", rules::additions(today, &releases(root)?)))?;
     check(root, today)
 }
 
-fn list_releases(root: &Path) -> anyhow::Result<()> {
-    let mut newest = None;
-    for commit in RELEASES {
-        let (tree, json) = rustdoc::of_commit(root, commit)?;
-        let whole = describe(&tree, &json)?.listing;
-        let (part, text) = match &newest {
-            None => (String::new(), whole.to_string()),
-            Some(newest) => (format!(" that {} lacks", RELEASES[0]), rules::lacking(&whole, newest).to_string()),
-        };
+fn list_release(root: &Path) -> anyhow::Result<()> {
+    let write_listing = |commit: &str, part: &str, listing: &Listing| {
         let head =
-            format!("# The public items of {commit}{part}. `cargo run -p interface -- releases` writes this file.");
-        write(&file_of(root, commit), &format!("{head}\n{text}"))?;
-        newest.get_or_insert(whole);
+            format!("# The promised items of {commit}{part}. `cargo run -p interface -- release` writes this file.");
+        write(&file_of(root, commit), &format!("{head}\n{listing}"))
+    };
+    let [commit, older @ ..] = RELEASES;
+    let (tree, json) = rustdoc::of_commit(root, commit)?;
+    let interface = describe(&tree, &json)?;
+    let newest =
+        if commit == LAST_WITH_HIDDEN { interface.listing } else { interface.hidden.leave_out(&interface.listing) };
+    write_listing(commit, "", &newest)?;
+    for commit in older {
+        let before = Listing::parse(&read(&file_of(root, commit))?)?;
+        write_listing(commit, " that later releases lack", &rules::lacking(&before, &newest))?;
     }
     Ok(())
 }

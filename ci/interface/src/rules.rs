@@ -1,7 +1,7 @@
 //! The rules that compare today's items with those of the releases.
 //!
-//! Each released path must still name an item that has all released lines. Each other path and line must be in the list
-//! of additions, so that a reviewer sees it.
+//! Each released path must still name an item that has all released lines. Each other path and line must be hidden, or
+//! in the list of additions, so that a reviewer sees it.
 
 #[cfg(test)]
 mod tests;
@@ -57,15 +57,18 @@ impl fmt::Display for Problem {
 }
 
 pub fn check(today: &Interface, releases: &[Release], added: &Listing, accepted: &BTreeSet<String>) -> Vec<Problem> {
-    let new = additions(&today.listing, releases);
+    let new = additions(today, releases);
+    let with_hidden = unreleased(&today.listing, releases);
     let breaks: Vec<String> = releases.iter().flat_map(|release| breaks(release, &today.listing)).collect();
     let is_released =
         |item: &Item| releases.iter().any(|old| item.paths.iter().any(|path| old.listing.get(path).is_some()));
     let is_closed = |line: &&String| ["fields:", "variants:"].iter().any(|end| line.contains(&format!("{ALL}{end}")));
     let exhaustive =
         new.items().iter().filter(|item| !is_released(item) && item.lines.iter().any(|line| is_closed(&line)));
-    let uncommented =
-        today.uncommented.iter().filter(|(name, line)| new.get(name).is_some_and(|item| item.lines.contains(line)));
+    let uncommented = today
+        .uncommented
+        .iter()
+        .filter(|(name, line)| with_hidden.get(name).is_some_and(|item| item.lines.contains(line)));
     let add = "cargo run -p interface -- add";
     let problems = [
         Problem::of(
@@ -89,7 +92,7 @@ pub fn check(today: &Interface, releases: &[Release], added: &Listing, accepted:
         Problem::of(
             &format!("new public items are not in {ADDED}"),
             missing(&new, added),
-            &format!("make them `pub(crate)`; if another crate needs them, run `{add}`"),
+            &format!("make them `pub(crate)`; if another crate needs them, hide them; if users do, run `{add}`"),
         ),
         Problem::of(&format!("{ADDED} has items that are not new"), missing(added, &new), &format!("run `{add}`")),
         Problem::of(
@@ -161,8 +164,15 @@ fn members_today<'a>(title: &str, item: &'a Item) -> Option<BTreeSet<&'a str>> {
     item.lines.iter().filter_map(|line| members(line)).find(|(other, _)| *other == title).map(|(_, names)| names)
 }
 
+/// Returns the new paths and lines that the next release will promise.
+pub fn additions(today: &Interface, releases: &[Release]) -> Listing {
+    let is_new = |path: &String| releases.iter().all(|release| release.listing.get(path).is_none());
+    let documented = today.hidden.leave_out(&unreleased(&today.listing, releases));
+    documented.items().iter().filter(|item| !item.lines.is_empty() || item.paths.iter().any(is_new)).cloned().collect()
+}
+
 /// Returns the items that have a new path or a new line, with only their new lines.
-pub fn additions(today: &Listing, releases: &[Release]) -> Listing {
+fn unreleased(today: &Listing, releases: &[Release]) -> Listing {
     let addition = |item: &Item| {
         let at = |path| releases.iter().filter_map(move |release| release.listing.get(path));
         let old: BTreeMap<_, &Item> =

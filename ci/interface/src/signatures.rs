@@ -15,6 +15,7 @@ use anyhow::Context as _;
 use rustdoc_types::{Attribute, Crate, Id, Impl, ItemEnum, StructKind, Type, VariantKind};
 
 use crate::{
+    hidden::Hidden,
     listing::{Item, Listing, replace_paths},
     paths::{Paths, Target, crate_name, crate_of, is_hidden},
     rules::{ALL, REQUIRED, WITH_FEATURE, WITHOUT_FEATURE},
@@ -27,6 +28,7 @@ pub struct Interface {
     pub listing: Listing,
     /// The paths that the documentation shows.
     pub documented: BTreeSet<String>,
+    pub hidden: Hidden,
     /// The lines whose item or member has no comment, with the name of their item.
     pub uncommented: BTreeSet<(String, String)>,
 }
@@ -38,7 +40,9 @@ pub fn describe(json: &Json) -> anyhow::Result<Interface> {
         let bare = Library::read(file)?;
         let is_used =
             |other: &&Library| bare.json.external_crates.values().any(|used| used.name == crate_name(&other.json));
-        let listing = link(full.iter().filter(is_used).chain([&bare]))?.listing;
+        let Interface { listing, hidden, .. } = link(full.iter().filter(is_used).chain([&bare]))?;
+        interface.hidden.paths.extend(hidden.paths);
+        interface.hidden.lines.extend(hidden.lines);
         interface.listing = mark_features(&interface.listing, &listing, crate_name(&bare.json));
     }
     Ok(interface)
@@ -107,7 +111,11 @@ fn link<'a>(libraries: impl Iterator<Item = &'a Library>) -> anyhow::Result<Inte
     let types = paths.type_names();
     let mut lines: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
     let mut uncommented = BTreeSet::new();
-    let mut add = |owner, at: usize, id: &Id, needs_comment: bool| {
+    let documented_types = paths.documented.iter().filter_map(|path| types.get(path.as_str()).copied()).collect();
+    let all_paths = paths.of_item.values().flatten();
+    let mut hidden = Hidden::default();
+    hidden.paths.extend(all_paths.filter(|path| !paths.documented.contains(*path)).cloned());
+    let mut add = |owner, at: usize, id: &Id, needs_comment: bool, is_in_hidden: bool| {
         let (Some(item), Some(text)) = (crates[at].index.get(id), texts[at].get(id)) else { return };
         let is_item = paths.of_item.get(&Target::Ours(at, *id)).is_some_and(|all| all[0] == owner);
         let line = shorten(text, owner, is_item, &paths, &types);
@@ -116,22 +124,30 @@ fn link<'a>(libraries: impl Iterator<Item = &'a Library>) -> anyhow::Result<Inte
         if needs_comment && item.docs.is_none() && !is_exempt {
             uncommented.insert((String::from(owner), line.clone()));
         }
-        lines.entry(owner).or_default().extend([line].into_iter().chain(closed_set(crates[at], item)));
+        let own: Vec<String> = [line].into_iter().chain(closed_set(crates[at], item)).collect();
+        if is_in_hidden || is_hidden(item) {
+            hidden.lines.extend(own.iter().map(|line| (String::from(owner), line.clone())));
+        }
+        lines.entry(owner).or_default().extend(own);
     };
     for (target, all) in &paths.of_item {
         let Target::Ours(at, id) = target else { continue };
-        with_members(crates[*at], *id).iter().for_each(|id| add(all[0].as_str(), *at, id, true));
+        for (id, is_in_hidden) in with_members(crates[*at], *id, false) {
+            add(all[0].as_str(), *at, &id, true, is_in_hidden);
+        }
     }
     for (at, library) in crates.iter().enumerate() {
         for (id, text) in texts[at] {
             let ItemEnum::Impl(block) = &library.index[id].inner else { continue };
             let Some(owner) = owner(at, block, text, &paths, &types) else { continue };
             let is_inherent = block.trait_.is_none();
+            let is_hidden = is_hidden(&library.index[id])
+                || !is_inherent && names_hidden_type(text, &paths, &types, &documented_types);
             // The head of a block without a trait and without parameters says nothing.
             if !is_inherent || !block.generics.params.is_empty() {
-                add(owner, at, id, false);
+                add(owner, at, id, false, is_hidden);
             }
-            block.items.iter().for_each(|id| add(owner, at, id, is_inherent));
+            block.items.iter().for_each(|id| add(owner, at, id, is_inherent, is_hidden));
         }
     }
     let item = |(target, all): (&Target, &Vec<String>)| {
@@ -142,7 +158,18 @@ fn link<'a>(libraries: impl Iterator<Item = &'a Library>) -> anyhow::Result<Inte
         Item { paths: all.clone(), lines }
     };
     let listing = paths.of_item.iter().map(item).collect();
-    Ok(Interface { listing, documented: paths.documented.clone(), uncommented })
+    Ok(Interface { listing, documented: paths.documented.clone(), hidden, uncommented })
+}
+
+/// Whether the head of an `impl` names a trait or a type of ours whose name is not among the `documented` ones.
+fn names_hidden_type(text: &str, paths: &Paths, types: &BTreeMap<&str, &str>, documented: &BTreeSet<&str>) -> bool {
+    let is_documented = |name: &&str| documented.contains(name);
+    let mut is_found = false;
+    replace_paths(text, |path| {
+        is_found |= paths.is_ours(path) && !types.get(path).is_some_and(is_documented);
+        String::new()
+    });
+    is_found
 }
 
 fn allows_no_comment(item: &rustdoc_types::Item) -> bool {
@@ -170,8 +197,9 @@ fn owner<'a>(
     first
 }
 
-/// Returns an item with its fields, its variants and their fields, or the members of a trait.
-fn with_members(library: &Crate, id: Id) -> Vec<Id> {
+/// Returns an item with its fields, its variants and their fields, or the members of a trait. Each comes with whether
+/// it belongs to something hidden.
+fn with_members(library: &Crate, id: Id, is_in_hidden: bool) -> Vec<(Id, bool)> {
     let members = match library.index.get(&id).map(|item| &item.inner) {
         Some(ItemEnum::Struct(item)) if let StructKind::Plain { fields, .. } = &item.kind => &fields[..],
         Some(ItemEnum::Variant(item)) if let VariantKind::Struct { fields, .. } = &item.kind => fields,
@@ -180,7 +208,9 @@ fn with_members(library: &Crate, id: Id) -> Vec<Id> {
         Some(ItemEnum::Trait(item)) => &item.items,
         _ => &[],
     };
-    [id].into_iter().chain(members.iter().flat_map(|id| with_members(library, *id))).collect()
+    let hides_members = is_in_hidden || library.index.get(&id).is_some_and(is_hidden);
+    let members = members.iter().flat_map(|id| with_members(library, *id, hides_members));
+    [(id, is_in_hidden)].into_iter().chain(members).collect()
 }
 
 /// Returns a line with the members that a user may have to name in full: in a literal, a `match` or an `impl`.

@@ -30,7 +30,7 @@ fn cases(today: &Interface, added: &Listing, accepted: &str) -> Vec<String> {
 
 /// The cases that remain after the command `add`.
 fn after_add(today: &Interface) -> Vec<String> {
-    cases(today, &additions(&today.listing, &releases()), "")
+    cases(today, &additions(today, &releases()), "")
 }
 
 fn changed(from: &str, to: &str) -> Interface {
@@ -79,7 +79,21 @@ fn changes_that_break_no_program_pass_once_they_are_listed() {
 fn the_list_of_additions_must_be_exact() {
     let today = changed("a::f()", "a::g()\n  fn @()\na::f()");
     assert_eq!(cases(&today, &Listing::default(), ""), ["a::g(): fn @()"]);
-    assert_eq!(cases(&interface(RELEASED), &additions(&today.listing, &releases()), ""), ["a::g(): fn @()"]);
+    assert_eq!(cases(&interface(RELEASED), &additions(&today, &releases()), ""), ["a::g(): fn @()"]);
+}
+
+#[test]
+fn a_hidden_item_is_kept_only_if_a_release_has_it() {
+    let hide = |mut today: Interface| {
+        today.hidden.paths = ["a::f()", "a::New", "c::S"].map(String::from).into();
+        today.hidden.lines = [("a::T".to_owned(), "fn @::n()".to_owned())].into();
+        cases(&today, &Listing::default(), "")
+    };
+    assert_eq!(hide(changed("a::f()", "a::New\n  all fields: x\na::f()")), [""; 0]);
+    assert_eq!(hide(changed("b::S", "b::S c::S")), [""; 0]);
+    assert_eq!(hide(changed("required: m", "required: m\n  fn @::n()")), [""; 0]);
+    assert_eq!(hide(changed("required: m", "required: m n\n  fn @::n()"))[0], "r1 a::T: required: +n");
+    assert_eq!(hide(changed("fn @(a::S)", "fn @()")), ["r1 a::f(): fn @(a::S)"]);
 }
 
 #[test]

@@ -60,6 +60,24 @@ fn hidden_items_are_listed_but_not_documented() {
 }
 
 #[test]
+fn a_release_promises_no_new_hidden_item_and_nothing_within_one() {
+    let source = "#[doc(hidden)] pub mod m { pub struct Inner { pub x: u8 } pub trait Private { type A; } }
+        #[doc(hidden)] pub struct Type;
+        impl Type { pub fn new() {} }
+        #[non_exhaustive] pub enum E { A, #[doc(hidden)] B { x: u8 } }
+        impl E { pub fn shown() {} #[doc(hidden)] pub fn own() {} }
+        #[doc(hidden)] impl E { pub fn of_block() {} }
+        impl m::Private for E { type A = u8; }
+        impl From<Type> for E { fn from(_: Type) -> E { E::A } }
+        impl Default for E { fn default() -> E { E::A } }
+        pub trait T { fn must(); #[doc(hidden)] fn may() {} }";
+    let today = interface(source, "#[doc(hidden)] pub use low::E;");
+    let expected = "high\n  mod @\nlow\n  mod @\nlow::E\n  @::A\n  enum @\n  fn @::shown()\n  impl Default for @\n\
+                    low::T\n  fn @::must()\n  required: must\n  trait @\n";
+    assert_eq!(crate::rules::additions(&today, &[]).to_string(), expected);
+}
+
+#[test]
 fn only_sets_that_users_can_name_in_full_are_closed() {
     let source = "pub struct Private(u8);
         #[non_exhaustive] pub enum Open { A { x: u8 } }
