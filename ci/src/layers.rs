@@ -6,8 +6,8 @@
 mod installed;
 
 use crate::finding::Finding;
-use crate::lexer::{Kind, Token, begins_path, tokens};
 use crate::lockfile;
+use crate::tokens::{Kind, begins_path, tokens};
 use crate::workspace::{File, Workspace};
 
 /// A crate of the workspace. Dependencies include those of tests and build scripts.
@@ -53,7 +53,7 @@ pub const CRATES: [Crate; 26] = [
     },
     Crate { folder: "scenarios/installed/compose", name: "compose", may_use: &["seeds"], never: NO_HARNESS },
     Crate { folder: "scenarios/installed/images", name: "images", may_use: &[], never: NO_HARNESS },
-    Crate { folder: "sim/functions", name: "functions", may_use: &[], never: NO_HARNESS },
+    Crate { folder: "sim/functions", name: "functions", may_use: &["events"], never: NO_HARNESS },
     Crate { folder: "sim/shim", name: "shim", may_use: &[], never: NO_HARNESS },
     Crate {
         folder: "sim/machine",
@@ -175,8 +175,7 @@ pub fn check(workspace: &Workspace) -> Vec<Finding> {
     let mut findings = lockfile::check(workspace);
     findings.extend(workspace.manifests().flat_map(forbidden_dependencies));
     for file in workspace.rust_files() {
-        let tokens = tokens(&file.text);
-        findings.extend(NAME_RULES.iter().flat_map(|rule| forbidden_names(file, &tokens, rule)));
+        findings.extend(NAME_RULES.iter().flat_map(|rule| forbidden_names(file, rule)));
     }
     findings.extend(installed::check(workspace));
     findings
@@ -226,15 +225,21 @@ pub fn dependencies(manifest: &toml::Table, tables: &[&str]) -> Vec<String> {
     names
 }
 
-fn forbidden_names(file: &File, tokens: &[Token<'_>], rule: &NameRule) -> Vec<Finding> {
+fn forbidden_names(file: &File, rule: &NameRule) -> Vec<Finding> {
     let is_in = |places: &[&str]| places.iter().any(|place| file.path.starts_with(place));
-    if !is_in(rule.files) || is_in(rule.except) {
+    // Lexing is slow, and most files do not even contain the word.
+    let is_in_word = |letter: char| letter.is_alphanumeric() || letter == '_';
+    let has_word = |name: &&str| {
+        file.text.match_indices(name).any(|(at, _)| !file.text[at + name.len()..].starts_with(is_in_word))
+    };
+    if !is_in(rule.files) || is_in(rule.except) || !rule.names.iter().any(has_word) {
         return Vec::new();
     }
+    let tokens = tokens(&file.text);
     let mut findings = Vec::new();
     for (at, token) in tokens.iter().enumerate() {
         let Kind::Ident(name) = token.kind else { continue };
-        if rule.names.contains(&name) && (rule.anywhere || begins_path(tokens, at)) {
+        if rule.names.contains(&name) && (rule.anywhere || begins_path(&tokens, at)) {
             findings.push(Finding::new(file, token.line, format!("uses `{name}`"), rule.remedy));
         }
     }

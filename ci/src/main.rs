@@ -15,10 +15,11 @@
 //! | `style` | rules for single source files |
 //! | `layers` | rules for dependencies between crates and between modules |
 //! | `lockfile` | rules for `Cargo.lock`, as part of the step `layers` |
+//! | `version` | compares the changelog, the manifest and the list of releases |
 //! | `production` | the check that the production program contains no failpoint and no defect |
 //! | `archive` | tries the archive of a release |
 //! | `workspace` | the files that the rules read |
-//! | `lexer` | separates code, literals and comments |
+//! | `tokens` | the tokens and the comments of a source |
 //! | `cargo` | runs cargo |
 
 #![allow(missing_docs, reason = "only crates that others use document every item")]
@@ -30,7 +31,6 @@ mod count;
 mod cpu;
 mod finding;
 mod layers;
-mod lexer;
 mod lockfile;
 mod night;
 mod production;
@@ -40,6 +40,8 @@ mod step;
 mod style;
 mod summary;
 mod test;
+mod tokens;
+mod version;
 mod workspace;
 
 use std::path::Path;

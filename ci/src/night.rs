@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use crate::lexer::{Kind, tokens};
+use crate::tokens::{Kind, tokens};
 use crate::workspace::Workspace;
 
 /// The beginning of the reason of such a test.
@@ -13,7 +13,8 @@ pub const REASON: &str = "night: ";
 
 /// Returns the names of these tests, as arguments that select them.
 pub fn tests(root: &Path) -> anyhow::Result<Vec<String>> {
-    Ok(Workspace::read(root)?.rust_files().flat_map(|file| names(&file.text)).collect())
+    let workspace = Workspace::read(root)?;
+    Ok(workspace.rust_files().filter(|file| file.text.contains(REASON)).flat_map(|file| names(&file.text)).collect())
 }
 
 /// Returns the arguments that leave these tests out.

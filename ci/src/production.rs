@@ -12,7 +12,7 @@ use std::process::{Command, Stdio};
 use anyhow::Context;
 
 use crate::cargo;
-use crate::lexer::{Kind, Token, tokens};
+use crate::tokens::{Kind, Token, tokens};
 use crate::workspace::Workspace;
 
 /// The target directory of production builds.
@@ -39,7 +39,8 @@ pub fn check(root: &Path) -> anyhow::Result<Vec<String>> {
     let bytes = fs::read(&program).with_context(|| format!("read {PROGRAM}"))?;
     let workspace = Workspace::read(root)?;
     let node = workspace.rust_files().filter(|file| file.path.starts_with("node/") && file.path.contains("/src/"));
-    let names: Vec<String> = node.flat_map(|file| declared_names(&file.text)).collect();
+    let tables = node.filter(|file| file.text.contains("sites!") || file.text.contains("defects!"));
+    let names: Vec<String> = tables.flat_map(|file| declared_names(&file.text)).collect();
     if names.is_empty() {
         problems.push("found no failpoints and defects in node; remedy: correct ci/src/production.rs".to_owned());
     }

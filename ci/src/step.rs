@@ -31,6 +31,7 @@ pub enum Name {
     Format,
     Style,
     Layers,
+    Version,
     Build,
     Tests,
     Scenarios,
@@ -110,6 +111,13 @@ const STEPS: &[Step] = &[
         tier: Tier::Quick,
         share: 5,
         run: sources::layers,
+    },
+    Step {
+        name: Name::Version,
+        property: "the changelog, the manifest and the list of releases agree",
+        tier: Tier::Quick,
+        share: 1,
+        run: sources::version,
     },
     Step {
         name: Name::Build,

@@ -1,7 +1,7 @@
 //! The rules for single source files that neither rustfmt nor clippy can check.
 
 use crate::finding::Finding;
-use crate::lexer::{Kind, Token, tokens, tokens_and_comments};
+use crate::tokens::{Kind, Token, comments, tokens};
 use crate::workspace::{File, Workspace};
 
 const LINES_MAX: usize = 600;
@@ -35,6 +35,7 @@ const GLOBAL_STATE: [&str; 14] = [
     "sim/src/panics.rs",
 ];
 
+/// Lexing is slow, so each rule that needs tokens first looks for its words in the text.
 pub fn check(workspace: &Workspace) -> Vec<Finding> {
     let rules: [fn(&File) -> Vec<Finding>; 7] =
         [head_comment, openings, columns, length, names, ignored_tests, global_state];
@@ -53,20 +54,18 @@ fn head_comment(file: &File) -> Vec<Finding> {
 /// Checks the beginning of each comment, and of each paragraph in it.
 fn openings(file: &File) -> Vec<Finding> {
     let mut findings = Vec::new();
-    // The line of the previous token, if the next line can continue its text.
-    let mut text_line = None;
-    for token in tokens_and_comments(&file.text) {
-        let Kind::Comment(comment) = token.kind else {
-            text_line = None;
-            continue;
-        };
-        let text = comment.trim_start_matches(['/', '!', '*']).trim_start();
-        let continues = text_line == Some(token.line - 1);
-        text_line = (!text.is_empty()).then_some(token.line);
-        let opening = VAGUE_OPENINGS.iter().find(|opening| text.starts_with(**opening));
-        if let Some(opening) = opening.filter(|_| !continues) {
-            let problem = format!("a comment begins with `{}`", opening.trim_end());
-            findings.push(Finding::new(file, token.line, problem, "name the component as the subject"));
+    if !file.text.lines().any(|line| line.contains('/') && VAGUE_OPENINGS.iter().any(|it| line.contains(it))) {
+        return findings;
+    }
+    for (first_line, comment) in comments(&file.text) {
+        let mut begins_paragraph = true;
+        for (offset, line) in comment.lines().enumerate() {
+            let text = line.trim_start().trim_start_matches(['/', '!', '*']).trim_start();
+            if begins_paragraph && let Some(opening) = VAGUE_OPENINGS.iter().find(|it| text.starts_with(**it)) {
+                let problem = format!("a comment begins with `{}`", opening.trim_end());
+                findings.push(Finding::new(file, first_line + offset, problem, "name the component as the subject"));
+            }
+            begins_paragraph = text.is_empty();
         }
     }
     findings
@@ -103,6 +102,9 @@ fn names(file: &File) -> Vec<Finding> {
 
 /// CI and the night together run all ignored tests, so the reason must say to which of them a test belongs.
 fn ignored_tests(file: &File) -> Vec<Finding> {
+    if !file.text.contains("[ignore") {
+        return Vec::new();
+    }
     let tokens = tokens(&file.text);
     let ignore = [Kind::Punctuation('#'), Kind::Punctuation('['), Kind::Ident("ignore")];
     let has_tier = |reason: &str| reason.starts_with("slow: ") || reason.starts_with(crate::night::REASON);
@@ -116,6 +118,9 @@ fn ignored_tests(file: &File) -> Vec<Finding> {
 /// Reports each `thread_local!`, and each `static` whose value can change.
 fn global_state(file: &File) -> Vec<Finding> {
     if file.path.contains("/tests/") || GLOBAL_STATE.iter().any(|place| file.path.starts_with(place)) {
+        return Vec::new();
+    }
+    if !file.text.contains("thread_local") && !file.text.replace("'static", "").contains("static") {
         return Vec::new();
     }
     let tokens = tokens(&file.text);

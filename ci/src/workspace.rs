@@ -18,6 +18,13 @@ pub struct File {
     pub text: String,
 }
 
+impl File {
+    pub fn read(root: &Path, path: String) -> anyhow::Result<Self> {
+        let text = fs::read_to_string(root.join(&path)).with_context(|| format!("read {path}"))?;
+        Ok(Self { path, text })
+    }
+}
+
 /// `Cargo.lock`, and all `.rs` files and manifests of the workspace's crates, ordered by path.
 #[derive(Clone, Debug, Default)]
 pub struct Workspace {
@@ -27,7 +34,7 @@ pub struct Workspace {
 impl Workspace {
     pub fn read(root: &Path) -> anyhow::Result<Self> {
         let mut workspace = Self::default();
-        workspace.read_file(root, "Cargo.lock".to_owned())?;
+        workspace.files.push(File::read(root, "Cargo.lock".to_owned())?);
         for folder in FOLDERS {
             workspace.read_folder(root, folder)?;
         }
@@ -65,15 +72,9 @@ impl Workspace {
                     self.read_folder(root, &path)?;
                 }
             } else if path.ends_with(".rs") || path.ends_with("/Cargo.toml") {
-                self.read_file(root, path)?;
+                self.files.push(File::read(root, path)?);
             }
         }
-        Ok(())
-    }
-
-    fn read_file(&mut self, root: &Path, path: String) -> anyhow::Result<()> {
-        let text = fs::read_to_string(root.join(&path)).with_context(|| format!("read {path}"))?;
-        self.files.push(File { path, text });
         Ok(())
     }
 }

@@ -4,7 +4,7 @@
 //! imports pointing downwards, and the state of each part of a run private.
 
 use crate::finding::Finding;
-use crate::lexer::{Kind, Token, tokens};
+use crate::tokens::{Kind, Token, tokens};
 use crate::workspace::{File, Workspace};
 
 const SOURCES: &str = "scenarios/installed/src/";

@@ -8,8 +8,8 @@ use anyhow::Context;
 use crate::cargo;
 use crate::count::Count;
 use crate::finding::Finding;
-use crate::workspace::Workspace;
-use crate::{layers, style};
+use crate::workspace::{File, Workspace};
+use crate::{layers, style, version};
 
 /// The target directory of the steps `lints`, `interface` and `tools`.
 pub const LINTS: &str = "target/lints";
@@ -28,6 +28,11 @@ pub fn style(root: &Path) -> anyhow::Result<Count> {
 
 pub fn layers(root: &Path) -> anyhow::Result<Count> {
     Ok(report(&layers::check(&Workspace::read(root)?)))
+}
+
+pub fn version(root: &Path) -> anyhow::Result<Count> {
+    let [changelog, manifest, interface] = version::FILES.map(|path| File::read(root, path.to_owned()));
+    Ok(report(&version::check(&changelog?, &manifest?, &interface?)))
 }
 
 fn report(findings: &[Finding]) -> Count {
