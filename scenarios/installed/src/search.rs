@@ -5,7 +5,7 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `turns` | the families of plans, and the one that a seed gets |
+//! | `families`, `turns` | the table of the families of plans, and the one that a seed gets |
 //! | `settings`, `loads` | the knobs of a plan, and those for hot keys and full logs |
 //! | `delivery` | the knobs for writes in pieces and for duplicates |
 //! | `situation` | the situations of a system, and the steps that bring them about |
@@ -26,6 +26,7 @@ mod crashes;
 mod delays;
 mod delivery;
 mod draw;
+mod families;
 mod holds;
 mod letters;
 mod loads;
@@ -43,18 +44,19 @@ mod survival;
 mod sweeps;
 mod turns;
 
+use std::ops::RangeInclusive;
+
 use harness::{GenerateOptions, Plan, Scenario, Seed, Stream, evidence::Row, plan::Nanos, system::Unplanned};
 
 use self::{
     delivery::draw_delivery,
     draw::Draw,
+    families::{Choices, Family, Turn},
     operations::Operations,
     recordings::Recordings,
     rounds::Pace,
     settings::{draw_knobs, draw_knobs_of_admin, draw_knobs_of_survival},
     situation::Situation,
-    survival::Turn,
-    turns::Family,
 };
 use crate::spec::{
     Installed, SystemFile, choices::Of, faults::suitable, kernel, knobs, operator::UPGRADE, settings::SearchPart,
@@ -74,6 +76,9 @@ pub const FAULTS: Scenario<Installed> = Scenario {
 
 /// A result that a failed recording run prevents.
 type OrUnplanned<T> = Result<T, Box<Unplanned<Installed>>>;
+
+/// A plan, with the evidence of the recording runs that it has needed.
+type Drawn = (Plan<Installed>, OrUnplanned<Vec<Row>>);
 
 /// The system of a program that asks for a plan without a system file. No command does.
 const IDLE: &str = "node.server.command = 'sleep infinity'";
@@ -180,140 +185,91 @@ impl Planner {
         self.draw(scenario, seed, options).0
     }
 
-    fn draw(&self, scenario: &str, seed: u64, options: &GenerateOptions) -> (Plan<Installed>, OrUnplanned<Vec<Row>>) {
-        let (root, recordings) = (Seed::new(seed).split(scenario), self.recordings.reader());
+    fn draw(&self, scenario: &str, seed: u64, options: &GenerateOptions) -> Drawn {
+        let root = Seed::new(seed).split(scenario);
         if let Some(test) = self.system.lone_test() {
-            let mut plan = Plan::new(scenario, seed, self.choose(root, 1));
+            let mut plan = Plan::new(scenario, seed, self.choose(root, None));
             delays::draw(&mut plan, test, &mut root.split("delays").stream());
             return (plan, Ok(Vec::new()));
         }
         let admin = self.system.operator.admins.iter().position(|admin| admin.name == scenario);
         let subject = admin.map(Situation::Admin).or((scenario == UPGRADE).then_some(Situation::Upgrade));
-        let among_others = match survival::turn(&self.system, seed) {
-            Some((Turn::Other, number)) => number.wrapping_add(1),
-            Some((Turn::Clients, _)) if self.is_of_costs => seed,
-            Some(turn) => return self.of_survival((scenario, seed), subject, turn, options),
-            None => seed,
-        };
-        let (family, number, batch) = self.family(&recordings, subject, among_others, root);
-        let choices = &mut root.split("choices").stream();
-        let mut system = match (family, &batch) {
-            (_, Some(batch)) => batch.variant.drawn(&self.system, batch.is_repeated, choices),
-            // Other choices might start other programs, which lack the functions.
-            (Family::Holds, _) => recordings.variants()[0].drawn(&self.system, false, choices),
-            (Family::Rotation, _) => self.with_machines(true, choices),
-            (Family::Fill, _) => self.with_machines(false, choices),
-            // Replicas hide bugs, and each machine adds to the cost of a state.
-            (Family::Sweep, _) => self.with_machines(number % 3 == 2, choices),
-            (Family::Damage, _) => self.with_machines(true, choices),
-            (Family::Rounds | Family::Blind | Family::Crashes, _) => {
-                self.choose(root, admin.map_or(1, |admin| self.system.operator.admins[admin].machines))
-            }
+        let request = Request { scenario, seed, root, admin, subject, options };
+        match survival::turn(&self.system, seed) {
+            None => self.of_family(&request, seed),
+            Some((survival::Turn::Other, number)) => self.of_family(&request, number.wrapping_add(1)),
+            Some((survival::Turn::Clients, _)) if self.is_of_costs => self.of_family(&request, seed),
+            Some((turn, number)) => self.of_survival(&request, turn, number),
+        }
+    }
+
+    /// Draws a plan of the family whose turn it is. `position` counts the seeds that the families get, from 1.
+    fn of_family(&self, request: &Request<'_>, position: u64) -> Drawn {
+        let recordings = self.recordings.reader();
+        let turn = self.turn(request, position, &recordings);
+        let row = turn.family.row();
+        let stream = &mut request.root.split("choices").stream();
+        let mut system = match (row.choices)(&turn, &recordings) {
+            Choices::Any => self.choose(request.root, request.admin),
+            Choices::MostMachines => self.with_machines(true, stream),
+            Choices::FewestMachines => self.with_machines(false, stream),
+            Choices::Recorded { variant, varies } => variant.drawn(&self.system, varies, stream),
         };
         system.without.extend([SearchPart::HotLoads, SearchPart::Checks].into_iter().filter(|_| self.is_of_costs));
-        let mut plan = Plan::<Installed>::new(scenario, seed, system.clone());
-        plan.defects.clone_from(&options.defects);
-        if system.has_faults {
-            draw_knobs(&mut plan, &system, &mut root.split("knobs").stream(), family);
-        }
-        // The other families aim at the times of a recording run, which pieces and delays would move.
-        let is_of_grammar = matches!(family, Family::Rounds | Family::Blind);
-        if system.has_faults && is_of_grammar && !self.is_of_costs {
-            draw_delivery(&mut plan, &system, &mut root.split("delivery").stream());
-            if has_delays(&system) {
-                delays::draw_for_nodes(&mut plan, &mut root.split("delays").stream());
-            }
-        }
+        let mut plan = request.empty_plan(&system);
+        self.draw_knobs_before_steps(&mut plan, &system, request.root, turn.family);
         let time = system.limits.time.min(plan.knobs.get(knobs::TIME));
-        let mut draw = Draw::new(&system, time, recordings, root.stream());
-        let pace = match family {
-            Family::Blind | Family::Damage => Pace::Blind,
-            Family::Rounds if !draw.recordings.can_check() => Pace::Timed,
-            _ => Pace::Waiting,
-        };
-        match (family, &batch) {
-            (_, Some(batch)) => draw.crashes(batch, plan.knobs.get(knobs::SYNC_TIME)),
-            (Family::Rotation, _) => draw.rotation(&mut plan, number),
-            (Family::Holds, _) => draw.holds(subject, number),
-            (Family::Fill, _) => draw.fill(&mut plan),
-            (Family::Sweep, _) => draw.sweep(&mut plan, number),
-            (Family::Damage, _) => draw.damage(),
-            (Family::Rounds | Family::Blind | Family::Crashes, _) => {
-                draw.rounds_of_grammar(subject, pace, (Seed::new(0).split(scenario), number));
-            }
-        }
-        plan.trigger.extend(subject.map(trigger));
-        if system.has_faults && (is_of_grammar || family == Family::Crashes) && !system.operator.admins.is_empty() {
-            draw_knobs_of_admin(&mut plan, &system, &mut root.split("admin").stream(), family);
-        }
-        plan.knobs.set(knobs::FORKS, system.searches_with(SearchPart::Forks));
-        if let count @ 2.. = system.workload_tables.len() as u64 {
-            plan.knobs.set(knobs::WORKLOAD, workload_in_turn(among_others, admin, count));
-        }
-        if pace == Pace::Waiting {
-            plan.knobs
-                .set(knobs::OVERTIME, Nanos(time.0.saturating_mul(OVERTIMES) + draw.overtime.0).min(OVERTIME_MAX));
-            if system.operator.admins.iter().any(|admin| !admin.is_command) {
-                plan.knobs.set(knobs::PATIENCE, Nanos(system.limits.recovery.0 / 2));
-            }
-        }
+        let mut draw = Draw::new(&system, time, recordings, request.root.stream());
+        (row.draw)(&mut draw, &mut plan, &turn);
+        draw_knobs_after_steps(&mut plan, &draw, request.root, &turn);
+        set_workload(&mut plan, position, request.admin);
         let evidence = draw.recordings.failure().map_or_else(|| Ok(draw.recordings.evidence()), |it| Err(Box::new(it)));
+        plan.trigger.extend(request.subject.map(trigger));
         plan.steps = draw.finish();
         (plan, evidence)
     }
 
-    /// Draws a plan that tests the states that survive. The turn has the number of the plan among those of its kind.
-    fn of_survival(
-        &self,
-        (scenario, seed): (&str, u64),
-        subject: Option<Situation>,
-        (turn, number): (Turn, u64),
-        options: &GenerateOptions,
-    ) -> (Plan<Installed>, OrUnplanned<Vec<Row>>) {
-        let root = Seed::new(seed).split(scenario);
-        let admin = if let Some(Situation::Admin(admin)) = subject { Some(admin) } else { None };
-        let system = self.choose(root, admin.map_or(1, |it| self.system.operator.admins[it].machines));
-        let mut plan = Plan::<Installed>::new(scenario, seed, system.clone());
-        plan.defects.clone_from(&options.defects);
-        let table = system.operator.operations.as_ref().filter(|_| turn == Turn::Operations);
-        let operations = table.map(|table| self.operations.of(table, (&self.system, &system), (root, number)));
+    /// Draws a plan that tests the states that survive. `number` is that of the plan among those of its kind.
+    fn of_survival(&self, request: &Request<'_>, turn: survival::Turn, number: u64) -> Drawn {
+        let system = self.choose(request.root, request.admin);
+        let mut plan = request.empty_plan(&system);
+        let table = system.operator.operations.as_ref().filter(|_| turn == survival::Turn::Operations);
+        let operations = table.map(|table| self.operations.of(table, &self.system, &system, request.root, number));
         let operations = match operations.transpose() {
             Ok(operations) => operations.unwrap_or_default(),
-            Err(why) => return (plan.clone(), Err(Box::new(Unplanned::new(plan, why)))),
+            Err(error) => return (plan.clone(), Err(Box::new(Unplanned::new(plan, error.to_string())))),
         };
-        draw_knobs_of_survival(&mut plan, &system, &mut root.split("knobs").stream());
-        if let count @ 2.. = system.workload_tables.len() as u64 {
-            plan.knobs.set(knobs::WORKLOAD, workload_in_turn(number.wrapping_add(1), admin, count));
-        }
-        let mut draw = Draw::new(&system, system.limits.time, self.recordings.reader(), root.stream());
-        draw.survival(subject, operations);
+        draw_knobs_of_survival(&mut plan, &system, &mut request.root.split("knobs").stream());
+        set_workload(&mut plan, number.wrapping_add(1), request.admin);
+        let mut draw = Draw::new(&system, system.limits.time, self.recordings.reader(), request.root.stream());
+        draw.survival(request.subject, operations);
         plan.steps = draw.finish();
-        plan.trigger.extend(subject.map(trigger));
+        plan.trigger.extend(request.subject.map(trigger));
         (plan, Ok(Vec::new()))
     }
 
-    /// Returns the family of a seed's plan, the plan's number in it, and its crashes. A family that has nothing to aim
-    /// at gives way to the grammar, with a number far from those that the grammar's own seeds get.
-    fn family<'a>(
-        &'a self,
-        recordings: &recordings::Reader<'a>,
-        subject: Option<Situation>,
-        seed: u64,
-        root: Seed,
-    ) -> (Family, u64, Option<crashes::Batch<'a>>) {
-        const FAR: u64 = 1 << 40;
+    /// Returns the turn at a position. The largest system decides which families take part.
+    fn turn<'a>(&'a self, request: &Request<'_>, position: u64, recordings: &recordings::Reader<'a>) -> Turn<'a> {
+        if self.is_of_costs {
+            return Turn::aimed(Family::Blind, position, request.subject, recordings);
+        }
         let largest = self.system.chosen(|choice| choice.extreme(true));
-        let draw = Draw::new(&largest, largest.limits.time, self.recordings.reader(), root.stream());
-        let (in_turn, number) = draw.turn(subject, seed);
-        let instead = (Family::Rounds, number.wrapping_add(FAR), None);
-        match in_turn {
-            _ if self.is_of_costs => (Family::Blind, seed, None),
-            Family::Holds if recordings.places(subject.unwrap_or(Situation::Work)).is_none() => instead,
-            // Other clients do not wait for the sweep, and their data may be wrong until they have ended.
-            Family::Sweep if !recordings.can_check() => instead,
-            Family::Crashes => crashes::batch(recordings, subject, number)
-                .map_or((Family::Rounds, number.wrapping_add(2 * FAR), None), |it| (Family::Crashes, number, Some(it))),
-            other => (other, number, None),
+        let draw = Draw::new(&largest, largest.limits.time, self.recordings.reader(), request.root.stream());
+        let (family, number) = draw.turn(request.subject, position);
+        Turn::aimed(family, number, request.subject, recordings)
+    }
+
+    fn draw_knobs_before_steps(&self, plan: &mut Plan<Installed>, system: &SystemFile, root: Seed, family: Family) {
+        if !system.has_faults {
+            return;
+        }
+        draw_knobs(plan, system, &mut root.split("knobs").stream(), family);
+        // The other families aim at the times of a recording run, which pieces and delays would move.
+        if family.is_of_grammar() && !self.is_of_costs {
+            draw_delivery(plan, system, &mut root.split("delivery").stream());
+            if has_delays(system) {
+                delays::draw_for_nodes(plan, &mut root.split("delays").stream());
+            }
         }
     }
 
@@ -325,15 +281,59 @@ impl Planner {
         })
     }
 
-    /// Draws the choices of the system file, with at least `machines` machines if the file allows that.
-    fn choose(&self, seed: Seed, machines: u64) -> SystemFile {
+    /// Draws the choices of the system file, with enough machines for an admin table if the file allows that.
+    fn choose(&self, seed: Seed, admin: Option<usize>) -> SystemFile {
         const ATTEMPTS: u64 = 16;
+        let machines = admin.map_or(1, |admin| self.system.operator.admins[admin].machines);
         let attempt = |number: u64| {
             let stream = &mut seed.split("choices").split(number).stream();
             self.system.chosen(|choice| stream.below(choice.values.len() as u64) as usize)
         };
         let mut all = (0..ATTEMPTS).map(attempt);
         all.find(|system| system.members().count() as u64 >= machines).unwrap_or_else(|| attempt(0))
+    }
+}
+
+/// The plan that a caller has asked for.
+struct Request<'a> {
+    scenario: &'a str,
+    seed: u64,
+    /// The root of the plan's random streams.
+    root: Seed,
+    /// The position of the scenario's admin table.
+    admin: Option<usize>,
+    subject: Option<Situation>,
+    options: &'a GenerateOptions,
+}
+
+impl Request<'_> {
+    fn empty_plan(&self, system: &SystemFile) -> Plan<Installed> {
+        let mut plan = Plan::<Installed>::new(self.scenario, self.seed, system.clone());
+        plan.defects.clone_from(&self.options.defects);
+        plan
+    }
+}
+
+fn draw_knobs_after_steps(plan: &mut Plan<Installed>, draw: &Draw<'_>, root: Seed, turn: &Turn<'_>) {
+    let system = draw.system;
+    let runs_tables = turn.family.is_of_grammar() || turn.family == Family::Crashes;
+    if system.has_faults && runs_tables && !system.operator.admins.is_empty() {
+        draw_knobs_of_admin(plan, system, &mut root.split("admin").stream(), turn.family);
+    }
+    plan.knobs.set(knobs::FORKS, system.searches_with(SearchPart::Forks));
+    if turn.pace == Pace::Waiting {
+        let overtime = Nanos(draw.time.0.saturating_mul(OVERTIMES) + draw.overtime.0);
+        plan.knobs.set(knobs::OVERTIME, overtime.min(OVERTIME_MAX));
+        if system.operator.admins.iter().any(|admin| !admin.is_command) {
+            plan.knobs.set(knobs::PATIENCE, Nanos(system.limits.recovery.0 / 2));
+        }
+    }
+}
+
+/// Gives a plan its workload, if the system has several.
+fn set_workload(plan: &mut Plan<Installed>, position: u64, admin: Option<usize>) {
+    if let count @ 2.. = plan.setup.workload_tables.len() as u64 {
+        plan.knobs.set(knobs::WORKLOAD, workload_in_turn(position, admin, count));
     }
 }
 
@@ -359,9 +359,15 @@ fn workload_in_turn(seed: u64, admin: Option<usize>, count: u64) -> u64 {
 
 /// Draws a time between `least` and `most`, with two significant digits. Each time is about as likely as its half.
 fn spread(stream: &mut Stream, least: Nanos, most: Nanos) -> Nanos {
-    let (least, most) = (least.0.clamp(1, most.0.max(1)), most.0.max(1));
+    Nanos(log_uniform(stream, least.0..=most.0))
+}
+
+/// Draws a number above 0, with two significant digits. Each number is about as likely as its half.
+fn log_uniform(stream: &mut Stream, range: RangeInclusive<u64>) -> u64 {
+    let most = (*range.end()).max(1);
+    let least = (*range.start()).clamp(1, most);
     let low = least << stream.below(u64::from((most / least).ilog2()).max(1));
-    let time = stream.range(low..=most.min(low.saturating_mul(3)));
-    let unit = 10_u64.pow(time.ilog10().saturating_sub(1));
-    Nanos(time / unit * unit)
+    let number = stream.range(low..=most.min(low.saturating_mul(3)));
+    let unit = 10_u64.pow(number.ilog10().saturating_sub(1));
+    number / unit * unit
 }

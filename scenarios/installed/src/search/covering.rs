@@ -16,7 +16,8 @@ pub fn row<const COLUMNS: usize>(sizes: [usize; COLUMNS], seed: Seed, number: u6
     let (b, c) = (group % prime, group / prime % prime);
     let spare = &mut lap.split("spare").split(number).stream();
     std::array::from_fn(|column| {
-        let (j, size) = (column as u64, sizes[column].max(1) as u64);
+        let j = column as u64;
+        let size = sizes[column].max(1) as u64;
         let symbol = shuffled(prime, lap.split("column").split(j))[((a + b * j + c * j * j) % prime) as usize];
         // All letters get equally many symbols. The remaining symbols stand for any letter.
         (if symbol < prime / size * size { symbol % size } else { spare.below(size) }) as usize

@@ -101,10 +101,11 @@ pub fn batch<'a>(recordings: &Reader<'a>, only: Option<Situation>, number: u64) 
     };
     let (situation, turn) = in_turn(&wanted.into_iter().map(|it| (it, weight(it))).collect::<Vec<_>>(), number)?;
     let size = rounds(first, situation);
-    let (mut batches, mut names) = (Vec::new(), BTreeSet::new());
+    let mut batches = Vec::new();
+    let mut names = BTreeSet::new();
     // The smallest system comes first, and those with other choices add only their new points.
-    let (mut variants, fewest) =
-        (Vec::from_iter(recordings.variants()), recordings.variants().last()?.system.nodes.len());
+    let mut variants = Vec::from_iter(recordings.variants());
+    let fewest = recordings.variants().last()?.system.nodes.len();
     variants.sort_by_key(|variant| (variant.position, variant.system.nodes.len()));
     for variant in variants.into_iter().filter(|variant| variant.situations().contains(&situation)) {
         let Some(recorded) = recordings.recorded(variant, situation) else { continue };
@@ -135,7 +136,8 @@ fn rounds(variant: &Variant, situation: Situation) -> usize {
 
 /// All crashes at some points. An early point has all its faults before a late one has its first.
 fn crashes<'a>(variant: &Variant, situation: Situation, points: impl Iterator<Item = &'a Point>) -> Vec<Crash<'a>> {
-    let (allowed, is_alone) = (suitable(&variant.system), variant.system.members().count() == 1);
+    let allowed = suitable(&variant.system);
+    let is_alone = variant.system.members().count() == 1;
     let suits = |kind: Kind| allowed.contains(&kind) && (situation, kind) != (Situation::Stop, Kind::Restart);
     let ways: Vec<(Kind, bool)> = if is_alone { ENDS.map(|kind| (kind, false)).to_vec() } else { WAYS.to_vec() };
     let turns = |point: &'a Point| {
@@ -201,7 +203,8 @@ impl Chain<'_, '_> {
         Crash { point, turn, kind, is_of_all }: Crash<'_>,
         sync_time: Nanos,
     ) -> Vec<String> {
-        let (members, situation) = (self.draw.members(), batch.situation);
+        let members = self.draw.members();
+        let situation = batch.situation;
         let is_common = point.peers.len() > 2 && point.nodes.len() == point.peers.len();
         // A point of only some peers belongs to a role, which another machine may have in this run.
         let node = match &point.nodes[0] {
@@ -254,7 +257,8 @@ impl Chain<'_, '_> {
         kind: Kind,
         sync_time: Nanos,
     ) -> When {
-        let (at_point, ask) = (self.at_point(point, (began, node, nth)), Action::Ask { node: Target::new(SAME) });
+        let at_point = self.at_point(point, (began, node, nth));
+        let ask = Action::Ask { node: Target::new(SAME) };
         let asks = self.draw.asks_before(kind) && !point.is_usual;
         if asks && nth > 1 {
             let first = self.at_point(point, (began, node, 1));

@@ -13,7 +13,9 @@ const SEGMENTS: [Size; 3] = [Size(1448), Size(1448), Size(536)];
 
 pub fn draw_delivery(plan: &mut Plan<Installed>, system: &SystemFile, stream: &mut Stream) {
     let segment = *stream.pick(&SEGMENTS).expect("the list is not empty");
-    let (has_pieces, has_breaks, has_duplicates) = (stream.ratio(1, 4), stream.ratio(2, 3), stream.ratio(1, 4));
+    let has_pieces = stream.ratio(1, 4);
+    let has_breaks = stream.ratio(2, 3);
+    let has_duplicates = stream.ratio(1, 4);
     if has_pieces && system.searches_with(SearchPart::SplitWrites) {
         plan.knobs.set(knobs::TCP_SEGMENT, segment);
         if has_breaks && faults::suitable(&plan.setup).contains(&Kind::Reset) {

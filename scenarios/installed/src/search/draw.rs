@@ -77,7 +77,8 @@ impl<'a> Draw<'a> {
 
     /// Adds the last faults of a plan whose steps do not wait for the system.
     pub fn end(&mut self) {
-        let (ends, last) = (self.allowed_of(&ENDS), crate::run::finale(self.time));
+        let ends = self.allowed_of(&ENDS);
+        let last = crate::run::finale(self.time);
         // Replicas hide what a single machine has lost, so only this shows writes that no disk has kept.
         if self.allows(Kind::PowerLoss) {
             // At the end of the run, the power loss disturbs no other situation.
@@ -92,7 +93,9 @@ impl<'a> Draw<'a> {
         let unsure = [Kind::Reset, Kind::Forget, Kind::Hold, Kind::Damage, Kind::Upgrade, Kind::Sweep];
         let sure: Vec<Kind> = self.allowed.iter().copied().filter(|kind| !unsure.contains(kind)).collect();
         if let Some(kind) = self.stream.pick(&sure).copied() {
-            let (node, at, lasting) = (self.victim(), self.moment(), self.short());
+            let node = self.victim();
+            let at = self.moment();
+            let lasting = self.short();
             let action = self.action(kind, node, lasting);
             self.add(at, vec![Step { when: When::At(at), action }]);
         }
@@ -129,13 +132,17 @@ impl<'a> Draw<'a> {
         let has_files = |node: &usize| !self.system.nodes[*node].damage.is_empty();
         let nodes: Vec<usize> = self.system.members().filter(has_files).collect();
         let Some(node) = self.stream.pick(&nodes).copied() else { return };
-        let (path, kind) = (self.pick(&self.system.nodes[node].damage.clone()), self.pick(Damage::ALL));
-        let (node, place) =
-            (Target::new(&self.system.nodes[node].name), Ratio::percent(self.stream.range(0..=100) as u32));
-        let (at, ends) = (self.moment(), self.allowed_of(&ENDS));
+        let path = self.pick(&self.system.nodes[node].damage.clone());
+        let kind = self.pick(Damage::ALL);
+        let node = Target::new(&self.system.nodes[node].name);
+        let place = Ratio::percent(self.stream.range(0..=100) as u32);
+        let at = self.moment();
+        let ends = self.allowed_of(&ENDS);
         self.add(at, vec![Step { when: When::At(at), action: Action::Damage { node, path, place, kind } }]);
         if let Some(kind) = self.stream.pick(&ends).copied() {
-            let (node, at, lasting) = (self.victim(), self.moment(), self.long());
+            let node = self.victim();
+            let at = self.moment();
+            let lasting = self.long();
             let action = self.action(kind, node, lasting);
             self.add(at, vec![Step { when: When::At(at), action }]);
         }
@@ -155,7 +162,8 @@ impl<'a> Draw<'a> {
 
     /// The admin tables that random plans of this system can have, by position.
     pub fn admins(&self) -> Vec<usize> {
-        let (admins, machines) = (&self.system.operator.admins, self.system.members().count() as u64);
+        let admins = &self.system.operator.admins;
+        let machines = self.system.members().count() as u64;
         (0..admins.len()).filter(|admin| admins[*admin].is_drawn && admins[*admin].machines <= machines).collect()
     }
 

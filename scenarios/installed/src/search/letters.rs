@@ -143,8 +143,8 @@ impl Alphabet {
     pub fn of(draw: &Draw<'_>) -> Self {
         let system = draw.system;
         let admins = draw.admins();
-        let (composes, can_end) =
-            (system.searches_with(SearchPart::ComposedFaults), !draw.allowed_of(&ENDS).is_empty());
+        let composes = system.searches_with(SearchPart::ComposedFaults);
+        let can_end = !draw.allowed_of(&ENDS).is_empty();
         let faults = draw.allowed.iter().copied().filter(|kind| ![Kind::Damage, Kind::Sweep].contains(kind));
         let activities = [
             (Activity::Work, true),
@@ -202,8 +202,10 @@ impl Alphabet {
 }
 
 fn conditions(draw: &Draw<'_>) -> Vec<Condition> {
-    let (composes, members) = (draw.system.searches_with(SearchPart::ComposedFaults), draw.members().len());
-    let (can_end, can_upgrade) = (!draw.allowed_of(&ENDS).is_empty(), draw.allows(Kind::Upgrade));
+    let composes = draw.system.searches_with(SearchPart::ComposedFaults);
+    let members = draw.members().len();
+    let can_end = !draw.allowed_of(&ENDS).is_empty();
+    let can_upgrade = draw.allows(Kind::Upgrade);
     // A hold needs an event, and isolations have letters of their own.
     let lasts = |kind: Kind| composes && kind.lasts() && ![Kind::Hold, Kind::Isolate].contains(&kind);
     let faults = draw.allowed.iter().map(|kind| (Condition::Fault(*kind), lasts(*kind)));
@@ -227,7 +229,8 @@ fn conditions(draw: &Draw<'_>) -> Vec<Condition> {
 }
 
 fn victims(draw: &Draw<'_>) -> Vec<Victim> {
-    let (members, mut kinds) = (draw.members(), Vec::<(&str, Vec<String>)>::new());
+    let members = draw.members();
+    let mut kinds = Vec::<(&str, Vec<String>)>::new();
     for node in draw.system.nodes.iter().filter(|it| members.contains(&it.name)) {
         match kinds.iter_mut().find(|(kind, _)| *kind == node.kind) {
             Some((_, names)) => names.push(node.name.clone()),

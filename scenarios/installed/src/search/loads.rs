@@ -37,7 +37,8 @@ impl Draw<'_> {
         plan.knobs.set(knobs::PACE, 10);
         plan.knobs.set(knobs::BURST, 16);
         plan.knobs.set(knobs::SYNC_TIME, Nanos::ZERO);
-        let (members, lasting) = (self.members(), self.time);
+        let members = self.members();
+        let lasting = self.time;
         let mut chain = Chain::new(self);
         chain.then(Action::Work { writes, lasting });
         chain.end(&members);

@@ -2,7 +2,7 @@
 
 use std::{
     fs,
-    io::Read as _,
+    io::{self, Read as _},
     path::{Path, PathBuf},
     sync::OnceLock,
 };
@@ -21,6 +21,28 @@ use crate::{
 const COUNT_MAX: usize = 20_000;
 const BYTES_MAX: usize = 4 << 20;
 
+/// The reason why a plan has no operations. `origin` is the name of a file, or stands for the output of `generate`.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The isolated process of `learn` or `generate` has answered with this message.
+    #[error("{0}")]
+    Command(String),
+    #[error("`{pattern}` in `files` matches no file; it begins at the folder of the system file")]
+    NoFile { pattern: String },
+    #[error("cannot read {origin}: {source}")]
+    Unreadable { origin: String, source: io::Error },
+    #[error("{origin} has more than {COUNT_MAX} operations or {} MiB; give each plan fewer", BYTES_MAX >> 20)]
+    TooMany { origin: String },
+    #[error("{origin}:{line}: the file is not text in UTF-8; save it in this encoding")]
+    NotText { origin: String, line: usize },
+    #[error("{origin}:{line}: the line has a zero byte; write operations as text in UTF-8")]
+    ZeroByte { origin: String, line: usize },
+    #[error("{origin} has no operation; write one a line")]
+    Empty { origin: String },
+    #[error("{origin} has only operations that `avoid` names")]
+    AllAvoided { origin: String },
+}
+
 /// The source of the operations of one system file.
 #[derive(Default)]
 pub struct Operations {
@@ -30,23 +52,25 @@ pub struct Operations {
 
 impl Operations {
     /// Returns the operations of the plan with this number. `file` is the system file, and `drawn` has the choices of
-    /// the plan. The error says why there are none.
+    /// the plan.
     pub fn of(
         &self,
         table: &Table,
-        (file, drawn): (&SystemFile, &SystemFile),
-        (root, number): (Seed, u64),
-    ) -> Result<Vec<Line>, String> {
+        file: &SystemFile,
+        drawn: &SystemFile,
+        root: Seed,
+        number: u64,
+    ) -> Result<Vec<Line>, Error> {
         let (origin, text) = match &table.source {
             Source::Generator { learn, .. } => {
                 let learn = || match learn {
                     Some(_) => generator::learn(&Plan::<Installed>::new(HAND_WRITTEN, 0, file.chosen(|_| 0))),
                     None => Ok(String::new()),
                 };
-                let learned = self.learned.get_or_init(learn).as_ref()?;
+                let learned = self.learned.get_or_init(learn).as_ref().map_err(|why| Error::Command(why.clone()))?;
                 // A shell can compute with a seed of 31 bits.
                 let plan = Plan::<Installed>::new(HAND_WRITTEN, root.split("operations").value() >> 33, drawn.clone());
-                ("the output of `generate`".to_owned(), generator::generate(&plan, learned)?)
+                ("the output of `generate`".to_owned(), generator::generate(&plan, learned).map_err(Error::Command)?)
             }
             Source::Files(patterns) => {
                 let all = files(Path::new(&file.folder), patterns)?;
@@ -54,12 +78,12 @@ impl Operations {
                 (path.display().to_string(), read(path)?)
             }
         };
-        lines(&text, table).map_err(|problem| format!("{origin}{problem}"))
+        lines(origin, &text, table)
     }
 }
 
 /// Returns the files that match the patterns. Each pattern must match one.
-fn files(folder: &Path, patterns: &[String]) -> Result<Vec<PathBuf>, String> {
+fn files(folder: &Path, patterns: &[String]) -> Result<Vec<PathBuf>, Error> {
     let mut all = Vec::new();
     for pattern in patterns {
         let mut found = vec![folder.to_owned()];
@@ -68,7 +92,7 @@ fn files(folder: &Path, patterns: &[String]) -> Result<Vec<PathBuf>, String> {
         }
         found.retain(|path| path.is_file());
         if found.is_empty() {
-            return Err(format!("`{pattern}` in `files` matches no file; it begins at the folder of the system file"));
+            return Err(Error::NoFile { pattern: pattern.clone() });
         }
         all.extend(found);
     }
@@ -87,37 +111,34 @@ fn children(parent: &Path, pattern: &str) -> Vec<PathBuf> {
     entries.filter(|entry| is_meant(&entry.file_name().to_string_lossy())).map(|entry| entry.path()).collect()
 }
 
-fn read(path: &Path) -> Result<String, String> {
-    let (name, mut bytes) = (path.display(), Vec::new());
-    let read = fs::File::open(path).and_then(|file| file.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes));
-    if read.map_err(|error| format!("cannot read {name}: {error}"))? > BYTES_MAX {
-        return Err(format!("{name}{}", too_many()));
+fn read(path: &Path) -> Result<String, Error> {
+    let origin = path.display().to_string();
+    let mut bytes = Vec::new();
+    match fs::File::open(path).and_then(|file| file.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes)) {
+        Err(source) => Err(Error::Unreadable { origin, source }),
+        Ok(length) if length > BYTES_MAX => Err(Error::TooMany { origin }),
+        Ok(_) => String::from_utf8(bytes).map_err(|error| {
+            let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
+            Error::NotText { origin, line: 1 + valid.iter().filter(|byte| **byte == b'\n').count() }
+        }),
     }
-    String::from_utf8(bytes).map_err(|error| {
-        let line = 1 + error.as_bytes()[..error.utf8_error().valid_up_to()].iter().filter(|it| **it == b'\n').count();
-        format!("{name}:{line}: the file is not text in UTF-8; save it in this encoding")
-    })
 }
 
-fn too_many() -> String {
-    format!(" has more than {COUNT_MAX} operations or {} MiB; give each plan fewer", BYTES_MAX >> 20)
-}
-
-/// Returns the operations in a text, without comments and empty lines. The error follows the name of the text.
-fn lines(text: &str, table: &Table) -> Result<Vec<Line>, String> {
+/// Returns the operations in a text, without comments and empty lines.
+fn lines(origin: String, text: &str, table: &Table) -> Result<Vec<Line>, Error> {
     let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
     let all = (1..).zip(text.split(['\n', '\r']).map(str::trim));
-    let all: Vec<(u64, &str)> = all.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')).collect();
+    let all: Vec<(usize, &str)> = all.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')).collect();
     if all.len() > COUNT_MAX || text.len() > BYTES_MAX {
-        return Err(too_many());
+        return Err(Error::TooMany { origin });
     }
-    if let Some((number, _)) = all.iter().find(|(_, line)| line.contains('\0')) {
-        return Err(format!(":{number}: the line has a zero byte; write operations as text in UTF-8"));
+    if let Some((line, _)) = all.iter().find(|(_, line)| line.contains('\0')) {
+        return Err(Error::ZeroByte { origin, line: *line });
     }
     let kept = all.iter().filter(|(_, line)| !table.is_avoided(line)).map(|(_, line)| Line((*line).to_owned()));
     match kept.collect::<Vec<_>>() {
-        _ if all.is_empty() => Err(" has no operation; write one a line".to_owned()),
-        kept if kept.is_empty() => Err(" has only operations that `avoid` names".to_owned()),
+        _ if all.is_empty() => Err(Error::Empty { origin }),
+        kept if kept.is_empty() => Err(Error::AllAvoided { origin }),
         kept => Ok(kept),
     }
 }

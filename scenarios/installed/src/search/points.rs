@@ -156,7 +156,8 @@ pub fn of(recording: &Recording, spans: &[Span], system: &SystemFile) -> BTreeMa
 /// The points among the events of a span that has begun at `began_ns`.
 fn points(moments: &[Moment], (events, began_ns): (&[Seen], u64), center: &str, system: &SystemFile) -> Vec<Point> {
     // For each node and kind of event: its count, and the time of its last occurrence that has changed something.
-    let (mut counts, mut last_ns) = (BTreeMap::<(usize, &Moment), (u64, Option<u64>)>::new(), BTreeMap::new());
+    let mut counts = BTreeMap::<(usize, &Moment), (u64, Option<u64>)>::new();
+    let mut last_ns = BTreeMap::new();
     for Seen { at_ns, host, moment } in events {
         let is_struck = system.nodes.get(*host).is_some_and(|node| !node.is_kept_up);
         if let Some(moment) = moment.map(|at| &moments[at]).filter(|moment| moment.is_of_file() && is_struck) {
@@ -183,7 +184,8 @@ fn points(moments: &[Moment], (events, began_ns): (&[Seen], u64), center: &str, 
     for (node, moment, changed_ns) in changes() {
         let moment =
             Some(directory(moment)).filter(|all| alike[all].len() >= LIKE_FILES).unwrap_or_else(|| moment.clone());
-        let (own, kind) = (&system.nodes[node].name, &system.nodes[node].kind);
+        let own = &system.nodes[node].name;
+        let kind = &system.nodes[node].kind;
         let peers = system.members().filter(|peer| system.nodes[*peer].kind == *kind);
         let peers: Vec<String> = peers.map(|peer| system.nodes[peer].name.clone()).collect();
         // Two machines of a kind are mostly a primary and its standby.
@@ -200,9 +202,11 @@ fn points(moments: &[Moment], (events, began_ns): (&[Seen], u64), center: &str, 
                     (if own == center { count } else { known.count }, known.within.max(within));
             }
             None => {
-                let (center, nodes) = (center.to_owned(), vec![own.clone()]);
+                let center = center.to_owned();
+                let nodes = vec![own.clone()];
                 let is_critical = moment.fact == "file-renamed" || is_missing(&turns(node), &moment);
-                let (anchor, is_usual) = (None, false);
+                let anchor = None;
+                let is_usual = false;
                 points.push(Point { name, moment, anchor, is_critical, center, nodes, peers, count, is_usual, within });
             }
         }
@@ -213,7 +217,8 @@ fn points(moments: &[Moment], (events, began_ns): (&[Seen], u64), center: &str, 
         let later = turns(node).into_iter().skip_while(|moment| **moment != rename.moment).skip(1);
         for moment in later.filter(|moment| moment.fact != "dir-synced").take(1) {
             let name = format!("{}, then {} {}", rename.name, moment.fact, moment.pattern);
-            let (moment, anchor) = (moment.clone(), Some(rename.moment.clone()));
+            let moment = moment.clone();
+            let anchor = Some(rename.moment.clone());
             followers.push(Point { name, moment, anchor, count: 1, ..rename.clone() });
         }
     }

@@ -72,7 +72,8 @@ pub fn of(plan: &Plan<Installed>, purpose: Purpose) -> Recording {
 
 /// Makes a recording run in this isolated process.
 pub fn inside(plan: &Plan<Installed>, job: &Job) -> Computed<Recording> {
-    let (recording, mut positions) = (RefCell::new(Recording::default()), BTreeMap::new());
+    let recording = RefCell::new(Recording::default());
+    let mut positions = BTreeMap::new();
     let on = |host: usize, at_ns: u64, body: &Body<Installed>| {
         let Recording { moments, events, .. } = &mut *recording.borrow_mut();
         let moment = moment(body, host < plan.setup.nodes.len(), &job.mask).map(|(fact, field, pattern)| {

@@ -189,7 +189,8 @@ impl Variant {
         // A bug ends the recording run, so the situations without faults come first.
         wanted.sort_by_key(|situation| (*situation != Situation::Work, situation.is_return(), *situation));
         let mut all = self.record_all(&wanted, own.is_some(), purpose);
-        let (mut observed, mut left) = (all.observed.clone(), std::mem::take(&mut all.unfinished));
+        let mut observed = all.observed.clone();
+        let mut left = std::mem::take(&mut all.unfinished);
         let mut plan = all.plan.clone();
         // Normal work tells the points of the other situations from the usual ones.
         let mut usual = Vec::from_iter(wanted.first().copied().filter(|first| *first == Situation::Work));
@@ -238,7 +239,8 @@ impl Variant {
         let none = Recordings::default();
         let mut draw = Draw::new(system, system.limits.time, none.reader(), fixed());
         let mut chain = Chain::new(&mut draw);
-        let (mut spans, mut check) = (Vec::new(), None);
+        let mut spans = Vec::new();
+        let mut check = None;
         chain.work(if is_own { 10 } else { 1 });
         for situation in situations.iter().copied() {
             // A command may do different things from time to time, and from machine to machine.
@@ -265,7 +267,8 @@ impl Variant {
         plan.knobs.set(knobs::BURST, 2);
         let recording = recording::of(&plan, purpose);
         let can_check = check.is_some_and(|step| recording.steps.contains_key(&(step as usize - 1)));
-        let (situations, places) = (points::of(&recording, &spans, system), places::of(&recording, &spans));
+        let situations = points::of(&recording, &spans, system);
+        let places = places::of(&recording, &spans);
         let unfinished = spans.iter().filter(|span| !recording.steps.contains_key(&(span.last as usize - 1)));
         let mut unfinished: Vec<Situation> = unfinished.map(|span| span.situation).collect();
         unfinished.dedup();

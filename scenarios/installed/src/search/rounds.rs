@@ -70,10 +70,13 @@ struct Round {
 
 impl Draw<'_> {
     /// The steps of the plan with this number. `subject` and `seed` are the same for all plans of a scenario.
-    pub fn rounds_of_grammar(&mut self, subject: Option<Situation>, pace: Pace, (seed, number): (Seed, u64)) {
-        let (alphabet, members) = (Alphabet::of(self), self.members());
+    pub fn rounds_of_grammar(&mut self, subject: Option<Situation>, pace: Pace, seed: Seed, number: u64) {
+        let alphabet = Alphabet::of(self);
+        let members = self.members();
         let unit = Nanos(self.time.0 / UNITS);
-        let (upgraded, procedures, may_idle) = (BTreeSet::new(), BTreeSet::new(), number.is_multiple_of(IDLING));
+        let upgraded = BTreeSet::new();
+        let procedures = BTreeSet::new();
+        let may_idle = number.is_multiple_of(IDLING);
         let mut rounds = Rounds { chain: Chain::new(self), pace, unit, upgraded, procedures, may_idle };
         rounds.live();
         for round in 0..ROUNDS {
@@ -132,7 +135,7 @@ impl Rounds<'_, '_> {
         let count = self.count(&round.letters, alphabet);
         let age = match round.letters.age {
             Age::New => Nanos::ZERO,
-            Age::Short => self.part(6, 1),
+            Age::Short => self.time_between(Nanos(self.unit.0 / 6), self.unit),
             // Without overtime, all rounds must fit into `time`.
             Age::Long => self.units(1, if self.pace == Pace::Waiting { 8 } else { 4 }),
         };
@@ -187,7 +190,7 @@ impl Rounds<'_, '_> {
                 self.chain.then(Action::Idle { lasting })
             }
             Activity::Work | Activity::Idle => {
-                let wait = self.part(6, 1);
+                let wait = self.time_between(Nanos(self.unit.0 / 6), self.unit);
                 self.chain.beside(When::After { step: after, wait }, Action::Mark {})
             }
             Activity::Return => self.come_back(round, after),
@@ -211,13 +214,18 @@ impl Rounds<'_, '_> {
     }
 
     fn tables(&mut self, are_together: bool, node: &str, after: u64) -> u64 {
-        let (mut steps, mut last) = (Vec::new(), after);
+        let mut steps = Vec::new();
+        let mut last = after;
         for _ in 0..self.chain.draw.stream.range(2..=TABLES_MAX) {
             let mut all = if are_together { self.chain.draw.commands() } else { self.chain.draw.admins() };
             all.retain(|admin| !self.procedures.contains(admin));
             let admin = self.chain.draw.stream.pick(&all).copied();
             let action = admin.map_or(Action::Mark {}, |admin| self.table(admin, node));
-            let wait = if are_together || steps.is_empty() { Nanos::ZERO } else { self.part(500, 3) };
+            let wait = if are_together || steps.is_empty() {
+                Nanos::ZERO
+            } else {
+                self.time_between(Nanos(self.unit.0 / 500), Nanos(self.unit.0 / 3))
+            };
             last = self.chain.beside(When::After { step: last, wait }, action);
             steps.push(last);
         }
@@ -280,7 +288,7 @@ impl Rounds<'_, '_> {
         match self.pace {
             Pace::Waiting => drop(self.chain.work(8)),
             Pace::Timed | Pace::Blind => {
-                let time = self.part(2, 1);
+                let time = self.time_between(Nanos(self.unit.0 / 2), self.unit);
                 self.chain.pause(time);
             }
         }
@@ -291,8 +299,7 @@ impl Rounds<'_, '_> {
         spread(&mut self.chain.draw.stream, Nanos(self.unit.0 * least), Nanos(self.unit.0 * most))
     }
 
-    /// Draws a time between the unit divided by `least` and the unit divided by `most`.
-    fn part(&mut self, least: u64, most: u64) -> Nanos {
-        spread(&mut self.chain.draw.stream, Nanos(self.unit.0 / least), Nanos(self.unit.0 / most))
+    fn time_between(&mut self, least: Nanos, most: Nanos) -> Nanos {
+        spread(&mut self.chain.draw.stream, least, most)
     }
 }

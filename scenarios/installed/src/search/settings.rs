@@ -5,7 +5,7 @@ use harness::{
     plan::{Nanos, Ratio, Size},
 };
 
-use super::{OVERTIME_MAX, OVERTIMES, loads, spread, turns::Family};
+use super::{OVERTIME_MAX, OVERTIMES, families::Family, loads, spread};
 use crate::spec::{Installed, SystemFile, knobs, settings::SearchPart};
 
 /// The shortest time of a run that is shorter than its system file allows.

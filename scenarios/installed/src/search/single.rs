@@ -80,7 +80,8 @@ impl Draw<'_> {
     /// Equal faults of the links between a machine and each other one, all in one direction. Those to nodes come first.
     /// A partition is one step.
     pub fn of_links(&mut self, kind: Kind, node: &str, lasting: Nanos) -> Vec<Action> {
-        let (pattern, is_outward) = (self.action(kind, Target::new(node), lasting), self.stream.ratio(1, 2));
+        let pattern = self.action(kind, Target::new(node), lasting);
+        let is_outward = self.stream.ratio(1, 2);
         let mut peers: Vec<&String> = self.endpoints.iter().filter(|peer| *peer != node).collect();
         self.stream.shuffle(&mut peers);
         peers.sort_by_key(|peer| self.system.nodes.iter().all(|known| known.name != **peer));

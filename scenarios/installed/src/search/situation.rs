@@ -63,7 +63,8 @@ impl Situation {
 impl Draw<'_> {
     /// The situations that the faults of the system file can bring about.
     pub fn situations(&self) -> Vec<Situation> {
-        let (can_end, has_peers) = (!self.allowed_of(&ENDS).is_empty(), self.system.members().count() > 1);
+        let can_end = !self.allowed_of(&ENDS).is_empty();
+        let has_peers = self.system.members().count() > 1;
         let all = [
             (Situation::Start, can_end),
             (Situation::Rejoin, has_peers && (can_end || self.allows(Kind::Isolate))),

@@ -70,7 +70,8 @@ struct Rounds<'c, 'd, 'a> {
 impl Draw<'_> {
     /// Draws the rounds of a plan. If it has `operations`, the rounds share them in their order.
     pub fn survival(&mut self, subject: Option<Situation>, mut operations: Vec<Line>) {
-        let (has_operations, has_clients) = (!operations.is_empty(), !self.system.has_only_operations());
+        let has_operations = !operations.is_empty();
+        let has_clients = !self.system.has_only_operations();
         let least = if subject == Some(Situation::Upgrade) { 2 } else { 1 };
         let count = self.stream.range(least..=ROUNDS_MAX);
         let mut chain = Chain::new(self);
@@ -119,7 +120,8 @@ impl Rounds<'_, '_, '_> {
     fn interrupt(&mut self, begun: u64, kind: Kind) {
         let draw = &mut self.chain.draw;
         let nth = draw.pick(&[1, 1, 1, 2, 2, 3, 4]);
-        let (on, down) = (On { nth, ..On::new(draw.pick(&MOMENTS), WITHIN) }, draw.short());
+        let on = On { nth, ..On::new(draw.pick(&MOMENTS), WITHIN) };
+        let down = draw.short();
         let all = if draw.stream.ratio(1, 2) { draw.members() } else { vec![SAME.to_owned()] };
         self.chain.wait_after(begun, on);
         for node in all {
@@ -159,9 +161,11 @@ impl Rounds<'_, '_, '_> {
     /// Carries out an admin table to its end, in a third of the cases with a crash inside.
     fn admin(&mut self, admin: usize) {
         let draw = &mut self.chain.draw;
-        let (node, ends) = (draw.pick(&draw.members()), draw.allowed_of(&ENDS));
+        let node = draw.pick(&draw.members());
+        let ends = draw.allowed_of(&ENDS);
         self.has_procedure |= !draw.is_command(admin);
-        let (action, kind) = (draw.admin_on(admin, &node), draw.stream.pick(&ends).copied());
+        let action = draw.admin_on(admin, &node);
+        let kind = draw.stream.pick(&ends).copied();
         let kind = kind.filter(|_| draw.stream.ratio(1, 3));
         let begun = self.chain.then(action);
         kind.into_iter().for_each(|kind| self.interrupt(begun, kind));
@@ -174,7 +178,8 @@ impl Rounds<'_, '_, '_> {
     /// Moves machines to the other release, or back. Releases that work together may stay mixed for a round.
     fn change_release(&mut self) {
         let draw = &mut self.chain.draw;
-        let (mut nodes, may_mix) = (draw.upgradable(), draw.system.has_rollback);
+        let mut nodes = draw.upgradable();
+        let may_mix = draw.system.has_rollback;
         let back = nodes.iter().all(|node| self.upgraded.contains(node));
         nodes.retain(|node| self.upgraded.contains(node) == back);
         draw.stream.shuffle(&mut nodes);
@@ -206,7 +211,8 @@ impl Rounds<'_, '_, '_> {
         let mut kinds = draw.allowed.clone();
         kinds.retain(|kind| ![Kind::Hold, Kind::Damage, Kind::Sweep, Kind::Upgrade].contains(kind));
         let Some(kind) = draw.stream.pick(&kinds).copied() else { return };
-        let (node, lasting) = (draw.victim(), if draw.stream.ratio(1, 2) { draw.short() } else { draw.long() });
+        let node = draw.victim();
+        let lasting = if draw.stream.ratio(1, 2) { draw.short() } else { draw.long() };
         let action = draw.action(kind, node, lasting);
         self.chain.then(action);
     }

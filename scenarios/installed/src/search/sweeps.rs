@@ -29,7 +29,8 @@ impl Draw<'_> {
         if self.system.client.has_program() && !self.system.workload_tables.is_empty() {
             plan.knobs.set(knobs::ONLY_KEYS, true);
         }
-        let (members, mut commands) = (self.members(), self.commands());
+        let members = self.members();
+        let mut commands = self.commands();
         self.stream.shuffle(&mut commands);
         // Replicas hide what a single machine has lost, but not that it cannot start.
         let node = (number % 3 == 2 && members.len() > 1).then(|| Target::new(self.pick(&members)));

@@ -1,4 +1,4 @@
-//! The families of plans, and the turns that they take.
+//! The turns that the families of plans take.
 //!
 //! A seed selects a family, and the number of its plan in that family. The seeds from 1 on go through the rows of the
 //! grammar and the list of crash points in order.
@@ -7,38 +7,35 @@ use harness::Seed;
 
 use super::{
     covering::shuffled,
-    draw::{Draw, ENDS},
+    crashes,
+    draw::Draw,
+    families::{Family, Share, TABLE, Turn},
+    recordings::Reader,
+    rounds::Pace,
     situation::Situation,
 };
 use crate::spec::{settings::SearchPart, steps::Kind};
 
-/// A family of plans.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Family {
-    /// The plans of the grammar. `Blind` has those that need no recording run.
-    Rounds,
-    Blind,
-    Crashes,
-    Rotation,
-    Holds,
-    Sweep,
-    Damage,
-    Fill,
+/// A cycle of turns: its length, and its column in the shares of the families.
+#[derive(Clone, Copy)]
+struct Cycle {
+    length: usize,
+    positions: fn(&Share) -> &'static [usize],
 }
 
-/// The families that share the open turns of a cycle. If one is not possible, the grammar gets its turn.
-const SHARING: [Family; 24] = {
-    use Family::*;
-    [
-        Blind, Rounds, Sweep, Holds, Rounds, Damage, Rounds, Holds, Blind, Rounds, Sweep, Holds, //
-        Rounds, Rounds, Rounds, Holds, Blind, Rounds, Sweep, Holds, Rounds, Rounds, Rounds, Fill,
-    ]
-};
+const SUBJECT: Cycle = Cycle { length: 5, positions: |share| share.subject };
+const MANY_TABLES: Cycle = Cycle { length: 12, positions: |share| share.many_tables };
+const TABLES: Cycle = Cycle { length: 12, positions: |share| share.tables };
+const PEERS: Cycle = Cycle { length: 7, positions: |share| share.peers };
+const SINGLE: Cycle = Cycle { length: 3, positions: |share| share.single };
+const OPEN: Cycle = Cycle { length: 24, positions: |share| share.open };
 
-/// From this number of admin tables on, crash points get more turns. Each table adds its own list of points, but a
-/// round has room for any table. A plan with rounds costs as much as three with crash points, so these still get less
-/// than half of the CPU time.
-const MANY_TABLES: usize = 8;
+/// The fewest admin tables that count as many.
+const MANY_TABLES_MIN: usize = 8;
+
+/// The grammar takes the turn of a family that has nothing to aim at. It adds a multiple of this to the number of that
+/// turn, so that the plan differs from those of its own seeds.
+const FAR: u64 = 1 << 40;
 
 /// Seeds change places within blocks of this size, except for the first ones.
 const BLOCK: u64 = 12;
@@ -62,47 +59,73 @@ pub fn in_turn<T: Copy>(items: &[(T, usize)], number: u64) -> Option<(T, u64)> {
     Some((items[at].0, number / round.len() as u64 * items[at].1 as u64 + turn as u64))
 }
 
+impl Cycle {
+    /// The family at each position, or `None` if the position is open.
+    fn families(self) -> Vec<Option<Family>> {
+        let owner = |at| TABLE.iter().find(|row| (self.positions)(&row.share).contains(&at)).map(|row| row.family);
+        (0..self.length).map(owner).collect()
+    }
+
+    /// The families of the turns until they repeat, for a system that allows them all.
+    fn period(self) -> Vec<Family> {
+        let mut open = OPEN.families().into_iter().flatten().cycle();
+        let turns = self.families().into_iter().cycle().take(self.length * OPEN.length);
+        turns.filter_map(|family| family.or_else(|| open.next())).collect()
+    }
+}
+
+impl<'a> Turn<'a> {
+    /// Looks for the aims of a family in the recording runs. Without any, the turn goes to the grammar.
+    pub fn aimed(family: Family, number: u64, subject: Option<Situation>, recordings: &Reader<'a>) -> Self {
+        let grammar = |distance| Self::aimed(Family::Rounds, number.wrapping_add(distance), subject, recordings);
+        let waiting = Self { family, number, subject, pace: Pace::Waiting, batch: None };
+        match family {
+            Family::Blind | Family::Damage => Self { pace: Pace::Blind, ..waiting },
+            Family::Rounds if !recordings.can_check() => Self { pace: Pace::Timed, ..waiting },
+            Family::Holds if recordings.places(subject.unwrap_or(Situation::Work)).is_none() => grammar(FAR),
+            // Other clients do not wait for the sweep, and their data may be wrong until they have ended.
+            Family::Sweep if !recordings.can_check() => grammar(FAR),
+            Family::Crashes => match crashes::batch(recordings, subject, number) {
+                None => grammar(2 * FAR),
+                batch => Self { batch, ..waiting },
+            },
+            _ => waiting,
+        }
+    }
+}
+
 impl Draw<'_> {
     /// The family of a seed, and the number of its plan. `subject` is that of the scenario.
     pub fn turn(&self, subject: Option<Situation>, seed: u64) -> (Family, u64) {
-        let (period, place) = (self.period(subject), place(seed));
-        let (round, at) = (place / period.len() as u64, (place % period.len() as u64) as usize);
+        let period = self.period(subject);
+        let round = place(seed) / period.len() as u64;
+        let at = (place(seed) % period.len() as u64) as usize;
         // Blind plans go on with the rows of the other plans of the grammar.
-        let class = |family: Family| if family == Family::Blind { Family::Rounds } else { family };
-        let alike = |part: &[Family]| part.iter().filter(|other| class(**other) == class(period[at])).count() as u64;
-        (period[at], round * alike(&period) + alike(&period[..at]))
+        let is_alike = |other: &&Family| **other == period[at] || other.is_of_grammar() && period[at].is_of_grammar();
+        let count = |part: &[Family]| part.iter().filter(is_alike).count() as u64;
+        (period[at], round * count(&period) + count(&period[..at]))
     }
 
-    /// The families of the turns until they repeat.
+    /// The families of the turns until they repeat. The grammar gets the turns of those that the system lacks.
     fn period(&self, subject: Option<Situation>) -> Vec<Family> {
-        use Family::*;
-        const OPEN: Option<Family> = None;
-        let [crashes, rounds, rotation] = [Crashes, Rounds, Rotation].map(Some);
         let cycle = match subject {
-            Some(_) => vec![OPEN, crashes, rounds, crashes, OPEN],
-            None if self.admins().len() >= MANY_TABLES => {
-                vec![OPEN, crashes, crashes, crashes, OPEN, crashes, rotation, crashes, OPEN, crashes, crashes, OPEN]
-            }
-            None if !self.admins().is_empty() => {
-                vec![OPEN, crashes, rounds, crashes, OPEN, OPEN, rotation, OPEN, crashes, OPEN, crashes, OPEN]
-            }
-            None if self.can_rotate() => vec![OPEN, rotation, crashes, rounds, OPEN, rotation, rounds],
-            None => vec![OPEN, crashes, OPEN],
+            Some(_) => SUBJECT,
+            None if self.admins().len() >= MANY_TABLES_MIN => MANY_TABLES,
+            None if !self.admins().is_empty() => TABLES,
+            None if self.can_rotate() => PEERS,
+            None => SINGLE,
         };
-        let (mut sharing, count) = (SHARING.into_iter().cycle(), cycle.len() * SHARING.len());
-        let mut all: Vec<Family> =
-            cycle.into_iter().cycle().take(count).filter_map(|it| it.or_else(|| sharing.next())).collect();
+        let allowed = Vec::from_iter(TABLE.iter().filter(|row| (row.is_allowed)(self, subject)).map(|row| row.family));
         let only_damages = self.allowed == [Kind::Damage] && subject.is_none();
-        for family in &mut all {
-            *family = match *family {
-                _ if only_damages => Damage,
-                family if self.has(family, subject) => family,
-                _ if self.has(Rounds, subject) => Rounds,
-                _ => Blind,
-            };
-        }
+        let possible = |family| match family {
+            _ if only_damages => Family::Damage,
+            family if allowed.contains(&family) => family,
+            _ if allowed.contains(&Family::Rounds) => Family::Rounds,
+            _ => Family::Blind,
+        };
+        let all: Vec<Family> = cycle.period().into_iter().map(possible).collect();
         // Without the grammar, the other families get its time.
-        let others: Vec<Family> = all.iter().copied().filter(|family| *family != Blind).collect();
+        let others: Vec<Family> = all.iter().copied().filter(|family| *family != Family::Blind).collect();
         if self.system.searches_with(SearchPart::Rounds) || others.is_empty() { all } else { others }
     }
 
@@ -111,26 +134,37 @@ impl Draw<'_> {
         let can_leave = !self.allowed_of(&[Kind::Isolate, Kind::Kill, Kind::PowerLoss, Kind::Pause]).is_empty();
         can_leave && self.members().len() > 1
     }
+}
 
-    /// Whether the system file allows a family.
-    fn has(&self, family: Family, subject: Option<Situation>) -> bool {
-        let system = self.system;
-        let can_end = !self.allowed_of(&ENDS).is_empty();
-        let can_aim =
-            !self.recordings.variants().is_empty() && subject.is_none_or(|it| self.situations().contains(&it));
-        match family {
-            Family::Blind => true,
-            _ if !system.has_faults => false,
-            Family::Crashes => can_aim && can_end && system.searches_with(SearchPart::CrashPoints),
-            Family::Rounds => can_aim && system.searches_with(SearchPart::Rounds),
-            Family::Rotation => self.can_rotate() && system.searches_with(SearchPart::Rotations),
-            Family::Damage => subject.is_none() && self.allows(Kind::Damage),
-            Family::Sweep => subject.is_none() && self.allows(Kind::Sweep) && system.searches_with(SearchPart::Sweeps),
-            Family::Holds => can_aim && self.allows(Kind::Hold) && system.searches_with(SearchPart::Holds),
-            Family::Fill => {
-                let has_keys = self.system.client.has_program();
-                subject.is_none() && can_end && has_keys && system.searches_with(SearchPart::HotLoads)
-            }
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// One letter for each family, and a dot for an open turn. `L` is the rotation of leaders.
+    fn letters(families: impl IntoIterator<Item = Option<Family>>) -> String {
+        let letter = |family| match family {
+            None => '.',
+            Some(Family::Rotation) => 'L',
+            Some(family) => char::from(format!("{family:?}").as_bytes()[0]),
+        };
+        families.into_iter().map(letter).collect()
+    }
+
+    /// A change of this order changes the plan of almost every seed, so it needs the benchmark.
+    #[test]
+    fn the_shares_give_this_order_of_turns() {
+        for (cycle, expected) in [
+            (SUBJECT, ".CRC."),
+            (MANY_TABLES, ".CCC.CLC.CC."),
+            (TABLES, ".CRC..L.C.C."),
+            (PEERS, ".LCR.LR"),
+            (SINGLE, ".C."),
+            (OPEN, "BRSHRDRHBRSHRRRHBRSHRRRF"),
+        ] {
+            assert_eq!(letters(cycle.families()), expected);
+            let claimed: usize = TABLE.iter().map(|row| (cycle.positions)(&row.share).len()).sum();
+            assert_eq!(claimed, expected.replace('.', "").len(), "a position of {expected} has two families");
         }
+        assert_eq!(letters(SINGLE.period().into_iter().take(9).map(Some)), "BCRSCHRCD");
     }
 }

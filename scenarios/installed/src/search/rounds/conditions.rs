@@ -24,7 +24,8 @@ impl Rounds<'_, '_> {
             (_, Pace::Waiting) => 4,
             (_, Pace::Timed | Pace::Blind) => 2,
         };
-        let (node, lasting) = (round.victim.clone(), Nanos::millis((age.0 + units * self.unit.0) / 1_000_000 + 1));
+        let node = round.victim.clone();
+        let lasting = Nanos::millis((age.0 + units * self.unit.0) / 1_000_000 + 1);
         match round.letters.condition {
             Condition::Healthy => self.chain.then(Action::Mark {}),
             Condition::Isolated(how) => self.chain.then(Action::Isolate { node, lasting, how }),
@@ -48,16 +49,17 @@ impl Rounds<'_, '_> {
 
     /// Machines go down one after the other, so each misses other writes. They return in any order.
     fn several_down(&mut self, lasting: Nanos) -> u64 {
-        let (mut nodes, kinds) = (self.chain.draw.members(), self.chain.draw.allowed_of(&ENDS));
+        let mut nodes = self.chain.draw.members();
+        let kinds = self.chain.draw.allowed_of(&ENDS);
         self.chain.draw.stream.shuffle(&mut nodes);
         nodes.truncate(self.chain.draw.stream.range(2..=nodes.len() as u64) as usize);
         let mut steps = Vec::new();
         for node in nodes {
-            let (kind, down) =
-                (self.chain.draw.pick(&kinds), super::spread(&mut self.chain.draw.stream, self.unit, lasting));
+            let kind = self.chain.draw.pick(&kinds);
+            let down = super::spread(&mut self.chain.draw.stream, self.unit, lasting);
             let action = self.chain.draw.action(kind, Target::new(node), down);
             steps.push(self.chain.then(action));
-            let pause = self.part(30, 1);
+            let pause = self.time_between(Nanos(self.unit.0 / 30), self.unit);
             self.chain.pause(pause);
         }
         steps[0]
@@ -104,7 +106,7 @@ impl Rounds<'_, '_> {
                 self.chain.then(action);
                 // A program may take long to stop, and the next change must not overtake this one.
                 self.chain.wait_for(On::new("ready", self.chain.draw.time).by(&Node::new(node)));
-                let pause = self.part(50, 3);
+                let pause = self.time_between(Nanos(self.unit.0 / 50), Nanos(self.unit.0 / 3));
                 self.chain.pause(pause);
             }
         }

@@ -11,8 +11,8 @@ use crate::{
     search::{
         draw::ENDS,
         letters::{Activity, Moment, Onset, Whom},
+        log_uniform,
         situation::Situation,
-        spread,
     },
     spec::{
         entries::{ENTERS, FUNCTION},
@@ -37,7 +37,9 @@ impl Rounds<'_, '_> {
     /// Adds the fault, which waits from the step `start` on for an event of the activity. Returns its first step.
     pub(super) fn fault(&mut self, round: &Round, start: u64) -> u64 {
         let Some(kind) = round.letters.fault else { return start };
-        let (whom, mut moment, during) = (round.letters.whom, round.letters.moment, round.letters.activity);
+        let whom = round.letters.whom;
+        let mut moment = round.letters.moment;
+        let during = round.letters.activity;
         if kind == Kind::Hold && moment == Moment::Time {
             moment = Moment::FileOperation;
         }
@@ -51,7 +53,7 @@ impl Rounds<'_, '_> {
         let lasting = match kind {
             Kind::Hold => self.hold_time(),
             _ if ENDS.contains(&kind) && self.chain.draw.stream.ratio(2, 3) => self.chain.draw.short(),
-            _ => spread(&mut self.chain.draw.stream, Nanos(self.unit.0 / 12), Nanos(2 * self.unit.0)),
+            _ => self.time_between(Nanos(self.unit.0 / 12), Nanos(2 * self.unit.0)),
         };
         let target = if whom == Whom::Any { self.chain.draw.victim() } else { same };
         let draw = &mut *self.chain.draw;
@@ -90,18 +92,19 @@ impl Rounds<'_, '_> {
         if !self.chain.draw.allows(Kind::Hold) {
             return at;
         }
-        let lasting = self.part(8, 1);
+        let lasting = self.time_between(Nanos(self.unit.0 / 8), self.unit);
         let hold = self.chain.follow(at, Action::Hold { lasting });
         self.chain.beside(When::After { step: hold, wait: lasting }, Action::Mark {});
         hold
     }
 
     fn hold_time(&mut self) -> Nanos {
-        spread(&mut self.chain.draw.stream, HOLD_MIN, Nanos(2 * self.unit.0))
+        self.time_between(HOLD_MIN, Nanos(2 * self.unit.0))
     }
 
     fn further_hold(&mut self, moment: Moment, during: Activity, start: u64) {
-        let (at, lasting) = (self.moment(moment, during, start), self.hold_time());
+        let at = self.moment(moment, during, start);
+        let lasting = self.hold_time();
         self.chain.follow(at, Action::Hold { lasting });
     }
 
@@ -122,7 +125,8 @@ impl Rounds<'_, '_> {
         let draw = &mut *self.chain.draw;
         let preferred: Vec<Kind> = ENDS.into_iter().filter(|kind| draw.kinds.contains(kind)).collect();
         let kinds = if preferred.is_empty() { draw.allowed_of(&ENDS) } else { preferred };
-        let (kind, down) = (draw.pick(&kinds), draw.short());
+        let kind = draw.pick(&kinds);
+        let down = draw.short();
         draw.action(kind, node, down)
     }
 
@@ -133,7 +137,7 @@ impl Rounds<'_, '_> {
         match self.event(moment, situation) {
             Some(on) => self.chain.beside(When::On(on.after(start)), Action::Await {}),
             None => {
-                let wait = self.part(2500, 1);
+                let wait = self.time_between(Nanos(self.unit.0 / 2500), self.unit);
                 self.chain.beside(When::After { step: start, wait }, Action::Mark {})
             }
         }
@@ -142,7 +146,8 @@ impl Rounds<'_, '_> {
     fn event(&mut self, moment: Moment, situation: Option<Situation>) -> Option<On> {
         let within = Nanos::millis(self.unit.0 / 1_000_000 + 1);
         let with_peer = |rounds: &mut Self, fact: &str, field: &str| {
-            let (on, draw) = (On::new(fact, within), &mut *rounds.chain.draw);
+            let on = On::new(fact, within);
+            let draw = &mut *rounds.chain.draw;
             if draw.stream.ratio(1, 2) { on.with(field, &draw.pick(&draw.endpoints.clone())[..]) } else { on }
         };
         let (on, most) = match moment {
@@ -155,7 +160,7 @@ impl Rounds<'_, '_> {
             Moment::Received => (with_peer(self, MESSAGE_RECEIVED, "from"), MESSAGES_MAX),
         };
         let most = if matches!(moment, Moment::Sent | Moment::Received) { most } else { most.min(NTH_MAX) };
-        Some(On { nth: spread(&mut self.chain.draw.stream, Nanos(1), Nanos(most)).0.max(1), ..on })
+        Some(On { nth: log_uniform(&mut self.chain.draw.stream, 1..=most), ..on })
     }
 
     /// The situation whose recording run shows the events of an activity. There is none in a blind plan.
