@@ -25,10 +25,8 @@ pub fn add_caches(build: &Build<'_>, limits: &mut Confined) -> io::Result<()> {
     // Another toolchain has the same caches, and could not be downloaded yet.
     command.args(["env", "GOCACHE", "GOMODCACHE", "GOPATH"]).env("GOTOOLCHAIN", "local");
     let finished = limits.run(&command).map_err(io::Error::other)?;
-    let (true, [objects, modules, paths]) = (finished.is_success, &finished.output.lines().collect::<Vec<_>>()[..])
-    else {
-        return Err(failure(&finished));
-    };
+    let lines: Vec<&str> = finished.output.lines().filter(|_| finished.is_success).collect();
+    let [objects, modules, paths] = lines[..] else { return Err(failure(&finished)) };
     let checksums = Path::new(paths.split(':').next().unwrap_or_default()).join("pkg/sumdb");
     let caches = [Path::new(objects), Path::new(modules), &checksums].into_iter().filter(|path| path.is_absolute());
     // Go itself reports a cache that it needs and cannot create.
