@@ -1,4 +1,4 @@
-//! The table of the families of plans. A row says how often a family has a turn, what it needs, and how it draws a plan.
+//! The table of the families of plans. A row has the share of a family, its precondition, and its functions.
 
 use harness::{Plan, Seed};
 

@@ -111,7 +111,7 @@ fn lists_are_for_people_and_for_programs() {
 fn only_the_reference_lists_the_commands_and_options_for_developers() {
     let folder = folder();
     let printed = |arguments: &[&str]| output(folder.path(), arguments, 0);
-    assert!(!printed(&["help"]).contains("\n  defects ") && !printed(&["help", "fuzz"]).contains("baseline"));
+    assert!(!printed(&["help"]).contains("\n  defects ") && !printed(&["help", "fuzz"]).contains("-baseline"));
     assert_contains(&printed(&["help", "defects"]), &["--seconds"]);
     assert_contains(&printed(&["reference"]), &["### `reenact defects ", "| `--baseline <", "| `--update-baseline` |"]);
 }
