@@ -8,7 +8,7 @@ mod released;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
-    evidence::Evidence,
+    evidence::{Evidence, Term},
     failure::{About, Failure},
     plan::Plan,
     recorder::Record,
@@ -34,6 +34,9 @@ pub struct RunResult {
     /// What the run did and checked.
     #[serde(default)]
     pub evidence: Evidence,
+    /// The needs of a kept plan's failure that this run lacked, although it passed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unmet_needs: Vec<Term>,
     /// What the system noted about a failing run.
     #[serde(default)]
     pub notes: Notes,

@@ -12,6 +12,8 @@ use std::{
     time::Instant,
 };
 
+use serde_json::{Value, json};
+
 use crate::{
     any::{AnyPlan, Systems},
     cli::{
@@ -20,7 +22,7 @@ use crate::{
             coverage::{Ran, Totals},
             interrupt, keep,
             pool::{Done, Pool},
-            proof::Runs,
+            proof::{Proof, Runs},
         },
         exit,
         fixed::{self, Sightings},
@@ -85,6 +87,9 @@ pub struct Args {
     /// Directory for the plan and the report if the new build fails
     #[arg(long, value_name = "DIR", default_value = "target/reenact/confirm")]
     out: PathBuf,
+    /// Prints one JSON object
+    #[arg(long)]
+    json: bool,
     #[command(flatten)]
     pool: PoolArgs,
 }
@@ -108,7 +113,9 @@ pub fn confirm(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let new = Build { name: "new", pool: pool.around(&kept.plan), plan: kept.plan.clone() };
     let old = old_build(&plan, &new, pool, args.old.as_deref())?;
     args.present.give_hint(std::slice::from_ref(&kept));
-    output::print(&kept.lines());
+    if !args.json {
+        output::print(&kept.lines());
+    }
     interrupt::listen()?;
     let mut seeds: Vec<u64> = kept.other_seeds().take(args.runs).collect();
     let mut answer = Answer::new(kept.clone());
@@ -133,16 +140,43 @@ pub fn confirm(systems: Systems, args: Args) -> anyhow::Result<u8> {
     if !answer.is_decided() {
         new.try_seeds(&seeds, &mut |done| answer.of_new(done))?;
     }
-    if let Some(done) = &answer.failure {
-        return report_failure(&new.plan, done, &recorded, &args.out);
-    }
-    let (text, status) = answer.sentence(old.is_some());
-    output::print(&(answer.reservations() + &text));
-    if interrupt::happened() {
-        output::print("interrupted\n");
-        return Ok(exit::INTERRUPTED);
+    let conclusion = answer.conclusion(&recorded, old.is_some());
+    let is_interrupted = interrupt::happened() && answer.failure.is_none();
+    let status = if is_interrupted { exit::INTERRUPTED } else { conclusion.status() };
+    if args.json {
+        output::print(&format!("{}\n", answer.as_json(conclusion, status, &args.out)?));
+    } else if let Some(done) = &answer.failure {
+        report_failure(&new.plan, done, &recorded, &args.out)?;
+    } else {
+        output::print(&(answer.reservations() + &answer.sentence(conclusion)));
+        output::print(if is_interrupted { "interrupted\n" } else { "" });
     }
     Ok(status)
+}
+
+/// What the runs of both builds show. All but the first three mean that the command is not sure.
+#[derive(Clone, Copy, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "kebab-case")]
+enum Conclusion {
+    Fixed,
+    NotFixed,
+    OtherFailure,
+    MayBeHidden,
+    NoPass,
+    PassesProveNothing,
+    NoOldBuild,
+    OldBuildPasses,
+    TooFewSeeds,
+}
+
+impl Conclusion {
+    fn status(self) -> u8 {
+        match self {
+            Self::Fixed => exit::PASSED,
+            Self::NotFixed | Self::OtherFailure => exit::VIOLATION,
+            _ => exit::VOID,
+        }
+    }
 }
 
 /// The old build, if it differs from the new one.
@@ -249,39 +283,84 @@ impl Answer {
         self.void.iter().map(lines).collect()
     }
 
-    /// The answer if the new build has no failure, and the exit status.
-    fn sentence(&self, has_old: bool) -> (String, u8) {
+    fn proof(&self) -> Proof {
+        Runs::new(self.kept.plan.system, &self.totals).proof()
+    }
+
+    fn conclusion(&self, recorded: &Recorded, has_old: bool) -> Conclusion {
+        match &self.failure {
+            Some(done) if recorded.is_failure_of(&done.result.verdict) => Conclusion::NotFixed,
+            Some(_) => Conclusion::OtherFailure,
+            None if self.is_decided() => Conclusion::MayBeHidden,
+            None if self.sightings.passes == 0 => Conclusion::NoPass,
+            None if self.proof().status != exit::PASSED => Conclusion::PassesProveNothing,
+            None if !has_old => Conclusion::NoOldBuild,
+            None if self.sightings.failures == 0 => Conclusion::OldBuildPasses,
+            None if self.sightings.luck() > fixed::FIXED => Conclusion::TooFewSeeds,
+            None => Conclusion::Fixed,
+        }
+    }
+
+    /// The answer in words, if the new build has no failure.
+    fn sentence(&self, conclusion: Conclusion) -> String {
         let sightings @ Sightings { failures, seeds, passes } = self.sightings;
-        let (seeds, passed) = (counted(seeds, "seed"), counted(passes, "seed"));
+        let seeds = counted(seeds, "seed");
         let counts = format!("the old build fails with {failures} of {seeds}, and the new one passes all of {passes}");
-        let proof = Runs::new(self.kept.plan.system, &self.totals).proof();
         let remedy = match () {
             () if interrupt::happened() => "let the command end",
             () if !self.void.is_empty() => "see the runs that were not counted",
             () => "shrink the plan, or raise --runs and --budget",
         };
-        let why = match () {
-            () if self.is_decided() => format!("a run of the new build may hide the failure; {remedy}"),
-            () if passes == 0 => format!("no further seed has passed on the new build; {remedy}"),
-            () if proof.status != exit::PASSED => format!("the passes prove nothing:\n{}", proof.lines().trim_end()),
-            () if !has_old => format!(
-                "the new build passes with {passed}, but the plan pins no other build, so the old one might pass with \
-                 them, too; name it with --old"
+        let why = match conclusion {
+            Conclusion::MayBeHidden => format!("a run of the new build may hide the failure; {remedy}"),
+            Conclusion::NoPass => format!("no further seed has passed on the new build; {remedy}"),
+            Conclusion::PassesProveNothing => format!("the passes prove nothing:\n{}", self.proof().lines().trim_end()),
+            Conclusion::NoOldBuild => format!(
+                "the new build passes with {}, but the plan pins no other build, so the old one might pass with \
+                 them, too; name it with --old",
+                counted(passes, "seed")
             ),
-            () if failures == 0 => format!("{counts}, so the passes say nothing; {remedy}"),
-            () if sightings.luck() > fixed::FIXED => format!("{counts}; {}; {remedy}", sightings.luck_in_words()),
-            () => {
-                let (luck, ruled_out) = (sightings.luck_in_words(), sightings.ruled_out());
-                return (format!("fixed: {counts}; {luck}\n{ruled_out}\n{SCOPE}\n"), exit::PASSED);
+            Conclusion::OldBuildPasses => format!("{counts}, so the passes say nothing; {remedy}"),
+            Conclusion::TooFewSeeds => format!("{counts}; {}; {remedy}", sightings.luck_in_words()),
+            Conclusion::Fixed => {
+                return format!("fixed: {counts}; {}\n{}\n{SCOPE}\n", sightings.luck_in_words(), sightings.ruled_out());
             }
+            Conclusion::NotFixed | Conclusion::OtherFailure => unreachable!("`report_failure` prints a failure"),
         };
-        (format!("not sure: {why}\n"), exit::VOID)
+        format!("not sure: {why}\n")
+    }
+
+    /// The answer for `--json`. It keeps a failure of the new build in `out`.
+    fn as_json(&self, conclusion: Conclusion, status: u8, out: &Path) -> anyhow::Result<Value> {
+        let mut failures = Vec::new();
+        if let Some(done) = &self.failure {
+            let plan = self.kept.with_seed(done.number);
+            let kept = keep::keep(out, &plan, done, &campaign::build()).map_err(input::not_kept)?;
+            let mut run = output::json::run(&plan, &done.result);
+            run["plan"] = json!(kept.plan);
+            run["report"] = json!(kept.report);
+            failures.push(run);
+        }
+        let not_counted = self.void.iter().map(|(build, (runs, first))| {
+            let example = output::json::run(&self.kept.with_seed(first.number), &first.result);
+            json!({ "build": build, "runs": runs, "example": example })
+        });
+        Ok(json!({
+            "answer": conclusion,
+            "sightings": self.sightings,
+            "luck": self.sightings.luck(),
+            "failures": failures,
+            "not_counted": Vec::from_iter(not_counted),
+            "doubts": self.proof().doubt_kinds(),
+            "status": status,
+        }))
     }
 }
 
 /// Keeps and prints a failure of the new build.
-fn report_failure(plan: &AnyPlan, done: &Done, recorded: &Recorded, out: &Path) -> anyhow::Result<u8> {
-    let (plan, verdict) = (AnyPlan { seed: done.number, ..plan.clone() }, &done.result.verdict);
+fn report_failure(plan: &AnyPlan, done: &Done, recorded: &Recorded, out: &Path) -> anyhow::Result<()> {
+    let plan = AnyPlan { seed: done.number, ..plan.clone() };
+    let verdict = &done.result.verdict;
     output::print(&(any_failure::summary(&plan, &done.result, &done.stderr) + &any_failure::concerned(done)));
     let kept = keep::keep(out, &plan, done, &campaign::build()).map_err(input::not_kept)?;
     output::print(&any_failure::commands(plan.system, verdict.class, &kept));
@@ -293,5 +372,5 @@ fn report_failure(plan: &AnyPlan, done: &Done, recorded: &Recorded, out: &Path) 
             inline(&recorded.fingerprint)
         ),
     });
-    Ok(exit::VIOLATION)
+    Ok(())
 }

@@ -124,6 +124,7 @@ impl Kept {
             }
             Class::Pass => {
                 let excuses = self.new_excuses(failure, needs, result);
+                result.unmet_needs = self.plan.system.backend.unmet_needs(&self.plan, &result.evidence, needs);
                 let lacks = [self.lacks(needs, result), excuses.clone()].concat().join("; ");
                 if lacks.is_empty() {
                     return;
@@ -169,8 +170,7 @@ impl Kept {
         lacks.extend(missing.map(|step| format!("the plan has no step {step}")));
         let unreached = needs.check.iter().filter(|check| !stats.checks_reached.contains(check));
         lacks.extend(unreached.map(|check| format!("`{check}` checked nothing")));
-        let not_had = system.backend.unmet_needs(&self.plan, &result.evidence, needs);
-        lacks.extend(not_had.iter().map(|term| format!("it lacked {}", system.words(term))));
+        lacks.extend(result.unmet_needs.iter().map(|term| format!("it lacked {}", system.words(term))));
         lacks
     }
 }

@@ -171,13 +171,14 @@ pub fn replay(systems: Systems, mut args: Args) -> anyhow::Result<u8> {
 }
 
 /// Returns the entry of one plan for `--json`. `differences` are those from its recorded outcome, if that was compared.
-fn entry(file: &Path, differences: Option<&[String]>, runs: Vec<Value>, status: u8) -> Value {
+fn entry(file: &Path, differences: Option<&[String]>, runs: Vec<Value>, proof: &Proof) -> Value {
     json!({
         "file": file.to_string_lossy(),
         "as_recorded": differences.map(<[String]>::is_empty),
         "differences": differences.unwrap_or_default(),
         "runs": runs,
-        "status": status,
+        "doubts": proof.doubt_kinds(),
+        "status": proof.status,
     })
 }
 
@@ -203,7 +204,7 @@ fn run_seeds(
         trial.run_seeds(seeds, args.present || kept.failure.is_some(), args.fail_fast)?;
         trial.insist()?;
         match args.json {
-            true => entries.push(entry(file, None, trial.take_json(), trial.proof().status)),
+            true => entries.push(entry(file, None, trial.take_json(), &trial.proof())),
             false => trial.report(true)?,
         }
         proofs.push(trial.proof());
@@ -271,8 +272,9 @@ fn run_once(
         if let Some(differences) = ran.differences.filter(|_| !args.bisect) {
             let status = status_of_comparison(verdict.class, differences);
             worst = exit::worse(&PRECEDENCE, worst, status);
+            let proof = Proof { status, doubts: Vec::new() };
             entries
-                .extend(args.json.then(|| entry(file, Some(differences), vec![seeds::as_json(plan, &done)], status)));
+                .extend(args.json.then(|| entry(file, Some(differences), vec![seeds::as_json(plan, &done)], &proof)));
             continue;
         }
         let is_violation = verdict.class.is_violation();
@@ -282,11 +284,13 @@ fn run_once(
         if plan.recorded.is_none() && !args.is_for_one_run() && trial.insist()? && !args.json {
             trial.report(false)?;
         }
-        let proof = trial.proof();
-        let status = if args.bisect { status_for_bisect(is_violation, &proof) } else { proof.status };
-        entries.extend(args.json.then(|| entry(file, ran.differences, trial.take_json(), status)));
+        let mut proof = trial.proof();
+        if args.bisect {
+            proof.status = status_for_bisect(is_violation, &proof);
+        }
+        entries.extend(args.json.then(|| entry(file, ran.differences, trial.take_json(), &proof)));
         match args.bisect {
-            true => worst = exit::worse(&PRECEDENCE, worst, status),
+            true => worst = exit::worse(&PRECEDENCE, worst, proof.status),
             false => proofs.push(proof),
         }
     }

@@ -13,6 +13,7 @@ impl RunResult {
         Self {
             failures: Vec::from_iter(Failure::of_verdict(&verdict)),
             evidence: Evidence::default(),
+            unmet_needs: Vec::new(),
             notes: Notes::default(),
             verdict,
             triggers,

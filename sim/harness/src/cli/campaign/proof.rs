@@ -161,6 +161,13 @@ impl Proof {
         })
     }
 
+    /// Returns the kinds of the doubts, each once, for `--json`.
+    pub(crate) fn doubt_kinds(&self) -> Vec<&'static str> {
+        let mut kinds: Vec<_> = self.doubts.iter().map(Doubt::kind).collect();
+        kinds.dedup();
+        kinds
+    }
+
     /// Returns a line for each doubt, unless a failure takes precedence over the doubts.
     pub fn lines(&self) -> String {
         let shown = self.doubts.iter().filter(|_| self.status == exit::VOID);
@@ -169,6 +176,22 @@ impl Proof {
 }
 
 impl Doubt {
+    /// Returns the kind of the doubt as `--json` names it.
+    fn kind(&self) -> &'static str {
+        match self {
+            Self::NoVerdict(_) => "no-verdict",
+            Self::Unarmed(_) => "unarmed",
+            Self::OnlyKnown => "only-known",
+            Self::NoPass => "no-pass",
+            Self::Hidden(_) => "hidden",
+            Self::Silent => "nothing-checked",
+            Self::Impossible(_) => "cannot-be-met",
+            Self::NeverReached(_) => "never-reached",
+            Self::NeverHeld(_) => "never-held",
+            Self::Changed(_) => "another-build",
+        }
+    }
+
     /// Returns the title and the explanation of the doubt, on one line.
     pub fn line(&self) -> String {
         match self {

@@ -227,6 +227,7 @@ impl Reporter {
                 "obligations": obligations,
                 "explored": totals.explored(),
                 "summary": summary,
+                "doubts": conclusion.proof.doubt_kinds(),
                 "status": status,
             }));
         }

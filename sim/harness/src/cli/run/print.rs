@@ -166,6 +166,7 @@ fn as_json(summary: &Summary) -> serde_json::Value {
         "summary": summary.lines,
         "test": test.as_ref().map(Conclusion::sentence),
         "test_verdict": test.as_ref().map(Conclusion::verdict),
+        "doubts": summary.proof.doubt_kinds(),
         "status": summary.status,
     })
 }
