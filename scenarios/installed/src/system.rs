@@ -167,11 +167,11 @@ pub fn planner(system: &SystemFile, plans: PlansFor) -> PlannerWithEvidence<Inst
     Box::new(move |scenario, seed, options| planner.plan_with_evidence(scenario, seed, options))
 }
 
-/// Returns the rows of a list that depend on the system file.
+/// Returns the rows of a list that depend on the system file. The released `External` takes the error as text.
 pub fn list(system: &SystemFile, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>> {
     match list {
         "scenarios" => Some(Ok(scenarios::of(system, pattern))),
-        _ => (list == functions::LIST.name).then(|| functions::of(system, pattern)),
+        _ => (list == functions::LIST.name).then(|| functions::of(system, pattern).map_err(|error| error.to_string())),
     }
 }
 

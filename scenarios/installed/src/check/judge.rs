@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use histories::{
     Value,
     history::Phase,
+    reader::ReadError,
     workload::{Anomaly, Checker, Entry, Kind, Promise, Report},
 };
 
@@ -33,6 +34,19 @@ pub struct Judge {
     judged: u64,
 }
 
+/// The reason why the operations of a workload are no history that can be checked.
+#[derive(Debug, thiserror::Error)]
+pub enum Unreadable {
+    /// An argument or a result is not JSON.
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    /// An operation does not fit its kind of workload.
+    #[error("{}", without_line(.0))]
+    Operation(#[from] ReadError),
+    #[error("the history has ended before")]
+    Ended,
+}
+
 impl Judge {
     pub fn new(kind: Kind, table: &workloads::Promise) -> Self {
         let mut promise = Promise::default();
@@ -46,8 +60,8 @@ impl Judge {
     }
 
     /// Takes the event with the sequence number `seq`. Returns the first anomaly so far.
-    pub fn on(&mut self, seq: u64, time_ns: u64, operation: &Operation) -> Result<Option<&Anomaly>, String> {
-        let parse = |json: &str| serde_json::from_str::<Value>(json).map_err(|error| error.to_string());
+    pub fn on(&mut self, seq: u64, time_ns: u64, operation: &Operation) -> Result<Option<&Anomaly>, Unreadable> {
+        let parse = |json: &str| serde_json::from_str::<Value>(json);
         let Some(checker) = &mut self.checker else { return Ok(None) };
         self.time_ns = time_ns.cast_signed();
         let (entry, kept, copy) = match operation {
@@ -76,13 +90,13 @@ impl Judge {
         };
         kept.into_iter().for_each(|number| self.kept.entry(number).or_default().push((entry.clone(), seq)));
         let entry = copy.into_iter().fold(entry, |entry, copy| entry.final_read_of(Value::Text(copy.into())));
-        checker.push(entry.at(self.time_ns), seq).map_err(without_line)?;
+        checker.push(entry.at(self.time_ns), seq)?;
         Ok(checker.anomalies().first())
     }
 
     /// Excuses the loss of all writes except those that the groups of reads in `kept` have shown. Returns the first
     /// anomaly.
-    pub fn allow_loss(&mut self, kept: &[u64]) -> Result<Option<&Anomaly>, String> {
+    pub fn allow_loss(&mut self, kept: &[u64]) -> Result<Option<&Anomaly>, Unreadable> {
         let Some(checker) = &mut self.checker else { return Ok(None) };
         let current = self.current.take().filter(|number| kept.contains(number));
         if current.is_none() {
@@ -92,15 +106,15 @@ impl Judge {
         for (entry, seq) in
             kept.iter().filter(|number| Some(**number) != current).filter_map(|it| self.kept.get(it)).flatten()
         {
-            checker.push(entry.clone().at(self.time_ns), *seq).map_err(without_line)?;
+            checker.push(entry.clone().at(self.time_ns), *seq)?;
         }
-        checker.allow_loss().map_err(without_line)?;
+        checker.allow_loss()?;
         Ok(checker.anomalies().first())
     }
 
     /// Checks the whole history.
-    pub fn conclude(&mut self) -> Result<Report, String> {
-        let report = self.checker.take().ok_or("the history has ended before")?.finish().map_err(without_line)?;
+    pub fn conclude(&mut self) -> Result<Report, Unreadable> {
+        let report = self.checker.take().ok_or(Unreadable::Ended)?.finish()?;
         self.judged = report.judged;
         Ok(report)
     }
@@ -122,7 +136,7 @@ fn process(worker: u64) -> Value {
 
 /// Returns the text of an error without its line number. The lines of a run's history are the numbers of events, which
 /// say nothing to the user.
-fn without_line(error: histories::reader::ReadError) -> String {
+fn without_line(error: &ReadError) -> String {
     let text = error.to_string();
     text.split_once(": ").map_or(&text[..], |(_, rest)| rest).to_owned()
 }

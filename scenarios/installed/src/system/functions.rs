@@ -22,14 +22,24 @@ pub const LIST: List = List {
     },
 };
 
+/// The reason why a system has no list of functions.
+#[derive(Debug, thiserror::Error)]
+pub enum ListError {
+    /// The text is the message of the failed start.
+    #[error("cannot list the functions, because the system does not start: {0}")]
+    NoStart(String),
+    #[error("{}", counts::NO_CODE)]
+    NoCode,
+}
+
 /// The functions of a system, each with its file. A pattern also searches all libraries and runtimes.
-pub fn of(system: &SystemFile, pattern: Option<&str>) -> Result<Vec<Entry>, String> {
+pub fn of(system: &SystemFile, pattern: Option<&str>) -> Result<Vec<Entry>, ListError> {
     let mut plan = Plan::<Installed>::new(HAND_WRITTEN, 0, system.clone());
     plan.knobs.set(knobs::TIME, Nanos::millis(1));
     let further = pattern.map(|_| "*".to_owned()).into_iter().collect();
     let covered = counts::cover(&plan, &Wish { further, is_list: true, ..Wish::default() });
     if let Some(problem) = covered.problem {
-        return Err(format!("cannot list the functions, because the system does not start: {problem}"));
+        return Err(ListError::NoStart(problem));
     }
     let mut rows = BTreeSet::<(&str, &str)>::new();
     for ((path, _), all) in &covered.described {
@@ -39,7 +49,7 @@ pub fn of(system: &SystemFile, pattern: Option<&str>) -> Result<Vec<Entry>, Stri
         rows.extend(wanted.map(|name| (&path[..], &name[..])));
     }
     match pattern {
-        None if rows.is_empty() => Err(counts::NO_CODE.to_owned()),
+        None if rows.is_empty() => Err(ListError::NoCode),
         _ => Ok(rows.into_iter().map(|(path, name)| Entry::new(name, path, "")).collect()),
     }
 }

@@ -199,15 +199,19 @@ impl Workers {
     /// `kept` have shown.
     pub fn allow_loss(&mut self, kept: &[u64]) -> Result<(), Stop> {
         self.has_lost = true;
-        self.judge
-            .as_mut()
-            .map_or(Ok(()), |judge| judge.allow_loss(kept).map(drop).or_else(|why| fail("client-works", why)))
+        self.judge.as_mut().map_or(Ok(()), |judge| {
+            judge.allow_loss(kept).map(drop).or_else(|why| fail("client-works", why.to_string()))
+        })
     }
 
     /// Ends the history.
     pub fn conclude(&mut self, core: &mut Core<'_>) -> Result<Report, Stop> {
-        let report =
-            self.judge.as_mut().expect("the history has begun").conclude().or_else(|why| fail("client-works", why))?;
+        let report = self
+            .judge
+            .as_mut()
+            .expect("the history has begun")
+            .conclude()
+            .or_else(|why| fail("client-works", why.to_string()))?;
         core.fact(core.machines.client(0), Fact::WorkloadEnded {});
         Ok(report)
     }
@@ -384,12 +388,11 @@ impl Workers {
         let Some(Open { number, function, argument, at_ns: began_ns, is_calm }) = self.all[position].open.take() else {
             return Ok(());
         };
-        let reply =
-            match answer {
-                Answer::Ok => Ok(results::shape(self.table.kind, function, &argument, value)
-                    .or_else(|why| fail("client-works", why))?),
-                _ => Err(shown(&text(value))),
-            };
+        let reply = match answer {
+            Answer::Ok => Ok(results::shape(self.table.kind, function, &argument, value)
+                .or_else(|why| fail("client-works", why.to_string()))?),
+            _ => Err(shown(&text(value))),
+        };
         if let (Function::Acquire, Ok(grant)) = (function, &reply) {
             self.refuse_doubtful_grant(value, grant)?;
         }
