@@ -206,13 +206,13 @@ impl Job {
         given.add(self.foresight.clone());
         self.compiled.iter().for_each(|line| given.add(workloads::test::Compiled(line.clone())));
         let mut world = World::new(Machines::new(plan), options, given)?;
-        world.core.cluster.limits.deadline = self.limit.and_then(|limit| Instant::now().checked_add(limit));
+        world.cluster().limits.deadline = self.limit.and_then(|limit| Instant::now().checked_add(limit));
         // A test may well compute for long, and then waits for no timer.
         let limit = self.limit.filter(|_| plan.setup.test.is_none());
-        world.core.cluster.limits.standstill = limit.map(|limit| (limit / STANDSTILL_SHARE).max(STANDSTILL_MIN));
-        world.core.cluster.losses.wanted.clone_from(&options.losses);
+        world.cluster().limits.standstill = limit.map(|limit| (limit / STANDSTILL_SHARE).max(STANDSTILL_MIN));
+        world.cluster().losses.wanted.clone_from(&options.losses);
         if self.has_user {
-            world.core.gap(Gap::Root);
+            world.gap(Gap::Root);
         }
         Ok(world)
     }
@@ -411,8 +411,8 @@ fn test(kept: &Plan<Installed>, options: &RunOptions, job: &Job) -> Result<Finis
     let visit = visit.or_else(|error| fail("files", format!("cannot reach the user: {error}")))?;
     let (mounted, listing) = (used::mounted(&plan.setup), used::listing(&plan.setup));
     let mut world = job.world(plan, options)?;
-    world.visit = visit;
-    trace.into_iter().for_each(|file| world.core.cluster.transcribe(file));
+    world.admit(visit);
+    trace.into_iter().for_each(|file| world.cluster().transcribe(file));
     let played = script::play(&mut world, job.props(options));
     let is_whole = played.is_ok();
     let proved = played.and_then(|()| script::proof::demand_proof(&mut world));
@@ -420,30 +420,30 @@ fn test(kept: &Plan<Installed>, options: &RunOptions, job: &Job) -> Result<Finis
     let suspect = swept.as_ref().ok().cloned().flatten();
     let (failure, doubt) = match swept {
         Ok(_) | Err(Stop::Violated | Stop::Observed) => (None, None),
-        Err(Stop::Doubted(doubt)) => (None, Some(doubt).filter(|_| world.core.recorder.has_violation())),
+        Err(Stop::Doubted(doubt)) => (None, Some(doubt).filter(|_| world.recorder().has_violation())),
         Err(Stop::Failed(failure)) => (Some(users::blame_root(&world, failure)), None),
     };
-    if world.visit.is_some() {
+    if world.has_visit() {
         let how = match failure {
             Some(failure) if failure.check == users::NEEDS_USER => return Err(Stop::Failed(failure)),
             Some(failure) => format!("has no verdict ({})", failure.detail),
-            None if world.core.recorder.has_violation() || suspect.is_some() => "has failed".to_owned(),
+            None if world.recorder().has_violation() || suspect.is_some() => "has failed".to_owned(),
             None => "has passed".to_owned(),
         };
         return Err(Stop::Failed(visit::stay(&mut world, &how)));
     }
-    let stamp = world.core.stamp();
-    world.core.recorder.finish(stamp);
-    let mut record = world.core.recorder.take_record();
-    failures::complete(&world.core, &mut record);
+    let stamp = world.core_mut().stamp();
+    world.recorder().finish(stamp);
+    let mut record = world.recorder().take_record();
+    failures::complete(world.core(), &mut record);
     record.run.operations += world.unrecorded_operations();
     let used = [used::of_run(&mut world, job), mounted].concat();
     let evidence = &mut record.evidence;
     evidence.extend(script::evidence::rows(&mut world, &releases, is_whole));
-    evidence.extend(script::aims::rows(&world.core));
+    evidence.extend(script::aims::rows(world.core()));
     evidence.extend(summary::rows(&mut world));
     evidence.extend(used.iter().map(|name| (Row::Used(name.clone()), 1)));
-    let cluster = &mut world.core.cluster;
+    let cluster = world.cluster();
     cluster.end_transcript().or_else(|error| fail("files", error.to_string()))?;
     let ended = Ended { steps: stamp.step, trace_hash: cluster.trace().0.hash, simulated_ns: stamp.time_ns, failure };
     let failed =
@@ -453,16 +453,16 @@ fn test(kept: &Plan<Installed>, options: &RunOptions, job: &Job) -> Result<Finis
     let mut outcome = RunResult::new(kept, ended, record);
     if outcome.verdict.class.is_violation() {
         let names = plan.setup.nodes.iter().map(|node| node.name.clone());
-        let disks = names.enumerate().map(|(node, name)| (name, world.core.cluster.image(node as HostId))).collect();
-        let effective = (0..plan.steps.len()).filter(|position| world.core.has_had_effect(*position)).collect();
-        let targets = (0..plan.steps.len()).filter_map(|at| Some((at, world.core.target(at)?))).collect();
-        let function = world.servers.crashed_in().map(str::to_owned);
-        let (delays, swept, test) = (world.delays.count(), job.swept.clone(), workloads::test::notes(&world));
+        let disks = names.enumerate().map(|(node, name)| (name, world.cluster().image(node as HostId))).collect();
+        let effective = (0..plan.steps.len()).filter(|position| world.core().has_had_effect(*position)).collect();
+        let targets = (0..plan.steps.len()).filter_map(|at| Some((at, world.core().target(at)?))).collect();
+        let function = world.servers().crashed_in().map(str::to_owned);
+        let (delays, swept, test) = (world.delays().count(), job.swept.clone(), workloads::test::notes(&world));
         let notes = Notes { used, listing, effective, targets, function, delays, swept, test };
         outcome.notes = result::Notes::new(&notes);
         outcome.keep_state(&State { plan: kept.to_string(), disks, failed, notes });
     }
-    outcome.losses = std::mem::take(&mut world.core.cluster.losses.happened);
+    outcome.losses = std::mem::take(&mut world.cluster().losses.happened);
     let result = workloads::operations::foreseen(&mut world);
     Ok(Finished { result: outcome, events, open: Open { doubt, suspect, result } })
 }
@@ -476,7 +476,7 @@ pub fn observe(plan: &Plan<Installed>, job: &Job, observer: Observer<'_>) -> Obs
     };
     match play_for(&mut world, job, observer) {
         Some(failure) if failure.check == users::NEEDS_USER => Observed::NeedsUser,
-        Some(failure) if failure.check == RUN_TIMEOUT || world.core.phase() < Phase::Work => {
+        Some(failure) if failure.check == RUN_TIMEOUT || world.phase() < Phase::Work => {
             Observed::Broken(failure.detail)
         }
         failure => ending(&mut world, failure),
@@ -485,7 +485,7 @@ pub fn observe(plan: &Plan<Installed>, job: &Job, observer: Observer<'_>) -> Obs
 
 /// Returns how the run of an observer has ended. Its set-up must have worked.
 fn ending(world: &mut World<'_>, failure: Option<Failure>) -> Observed {
-    match (world.core.recorder.recorded().violation, failure) {
+    match (world.recorder().recorded().violation, failure) {
         (Some(record), _) => Observed::Violated(record.violation.fingerprint()),
         (None, Some(failure)) => Observed::Stopped(failure.detail),
         (None, None) => Observed::Ended,
@@ -494,18 +494,18 @@ fn ending(world: &mut World<'_>, failure: Option<Failure>) -> Observed {
 
 /// Runs a plan for an observer on these machines. Returns the failure that ends the run without a verdict.
 fn play_for<'a>(world: &mut World<'a>, job: &Job, observer: Observer<'a>) -> Option<Failure> {
-    world.core.observer = Some(observer);
-    world.core.show_phase();
-    world.core.cluster.limits.deadline = Instant::now().checked_add(Installed::RUN_TIMEOUT);
-    world.core.cluster.limits.standstill = Some(Installed::RUN_TIMEOUT / STANDSTILL_SHARE);
-    cache::note_inputs(&mut world.core.cluster);
+    world.core_mut().observer = Some(observer);
+    world.core_mut().show_phase();
+    world.cluster().limits.deadline = Instant::now().checked_add(Installed::RUN_TIMEOUT);
+    world.cluster().limits.standstill = Some(Installed::RUN_TIMEOUT / STANDSTILL_SHARE);
+    cache::note_inputs(world.cluster());
     let played = script::play_faults(world, job.props(&RunOptions::default()));
     let failure = match played.and_then(|()| world.pause(Nanos::secs(1))) {
         Err(Stop::Failed(failure)) => Some(users::blame_root(world, failure)),
         _ => None,
     };
     if failure.as_ref().is_none_or(|failure| !OF_THE_HOST.contains(&failure.check))
-        && let (Some(observer), Some(inputs)) = (world.core.observer.take(), world.core.cluster.inputs())
+        && let (Some(observer), Some(inputs)) = (world.core_mut().observer.take(), world.cluster().inputs())
     {
         (observer.on_inputs)(inputs);
     }
@@ -518,10 +518,10 @@ pub fn measure(plan: &Plan<Installed>, job: &Job) -> Result<Measured, String> {
     let mut world = job.world(plan, &options).map_err(|stop| stop.to_string())?;
     let played = script::play(&mut world, job.props(&options));
     // A campaign also pays for the runs that its faults end early.
-    if !(matches!(job.purpose, Purpose::Count) && world.core.phase() >= Phase::Work) {
+    if !(matches!(job.purpose, Purpose::Count) && world.phase() >= Phase::Work) {
         played.map_err(|stop| stop.to_string())?;
     }
-    let (seconds, recorded) = (world.core.cluster.stop().0.iter().sum(), world.core.recorder.recorded());
+    let (seconds, recorded) = (world.cluster().stop().0.iter().sum(), world.recorder().recorded());
     Ok(Measured {
         seconds,
         operations: recorded.operations + world.unrecorded_operations(),

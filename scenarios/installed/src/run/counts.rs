@@ -118,26 +118,26 @@ pub fn inside(plan: &Plan<Installed>, job: &Job) -> Covered {
         Err(stop) => return Covered { problem: Some(stop.to_string()), ..Covered::default() },
     };
     if !wish.is_control {
-        world.entries.count(&mut world.core, wish.further.clone(), (u8::from(!wish.is_list), None));
+        world.count_entries(wish.further.clone(), (u8::from(!wish.is_list), None));
     }
     let played = match wish.is_list || wish.is_control {
         true => script::play_faults(&mut world, job.props(&options)),
         false => script::play(&mut world, job.props(&options)).map(drop),
     };
-    let (has_failed, has_started) = (world.core.recorder.has_violation(), world.core.phase() >= Phase::Work);
+    let (has_failed, has_started) = (world.recorder().has_violation(), world.phase() >= Phase::Work);
     let mut covered = Covered { has_failed, has_started, ..Covered::default() };
     if let Err(Stop::Failed(failure)) = played {
         let failure = users::blame_root(&world, failure);
         (covered.needs_user, covered.problem) = (failure.check == users::NEEDS_USER, Some(failure.detail));
     }
     let mut reached = BTreeMap::<usize, Vec<u64>>::new();
-    for entry in world.core.cluster.counted_entries() {
+    for entry in world.cluster().counted_entries() {
         reached.entry(entry.file).or_default().push(entry.address);
     }
-    let others = world.core.cluster.code_files().iter().filter(|file| !file.is_counted && !file.is_runtime());
+    let others = world.cluster().code_files().iter().filter(|file| !file.is_counted && !file.is_runtime());
     covered.left_out = others.map(|file| file.path.to_string_lossy().into_owned()).collect();
     let mut known = wish.known.clone();
-    for (position, file) in world.core.cluster.code_files().iter().enumerate().filter(|(_, file)| file.is_counted) {
+    for (position, file) in world.cluster().code_files().iter().enumerate().filter(|(_, file)| file.is_counted) {
         let id = (file.path.to_string_lossy().into_owned(), file.bytes());
         covered.described.extend(known.insert(id.clone()).then(|| (id.clone(), describe(file))));
         covered.reached.push((id, reached.remove(&position).unwrap_or_default()));
@@ -169,15 +169,15 @@ pub fn observe(plan: &Plan<Installed>, job: &Job, observer: Observer<'_>) -> (Ob
         Ok(world) => world,
         Err(stop) => return (Observed::Broken(stop.to_string()), all),
     };
-    world.entries.count(&mut world.core, Vec::new(), (1, Some(COUNT_MAX)));
+    world.count_entries(Vec::new(), (1, Some(COUNT_MAX)));
     let observed = match play_for(&mut world, job, observer) {
         Some(failure) if failure.check == users::NEEDS_USER => return (Observed::NeedsUser, all),
         Some(failure) if failure.check == RUN_TIMEOUT => return (Observed::Broken(failure.detail), all),
-        _ if world.core.phase() < Phase::Work => return (Observed::Ended, all),
+        _ if world.phase() < Phase::Work => return (Observed::Ended, all),
         failure => ending(&mut world, failure),
     };
-    let (began_ns, mut files) = (world.core.began_ns(), BTreeSet::new());
-    for Entry { at_ns, file, function, owner, .. } in world.core.cluster.counted_entries() {
+    let (began_ns, mut files) = (world.core().began_ns(), BTreeSet::new());
+    for Entry { at_ns, file, function, owner, .. } in world.cluster().counted_entries() {
         files.extend((at_ns < began_ns).then_some(file));
         if files.contains(&file) {
             let counted = all.entry(function).or_default();

@@ -47,7 +47,7 @@ pub fn learn_inside(plan: &Plan<Installed>, job: &Job) -> Computed<Learned> {
         Ok(world) => world,
         Err(stop) => return Computed { value: Err((String::new(), stop.to_string())), inputs: None },
     };
-    cache::note_inputs(&mut world.core.cluster);
+    cache::note_inputs(world.cluster());
     let (_, learn) = commands(&plan.setup);
     let output = script::start_all(&mut world, &job.disks).and_then(|()| run(&mut world, ("learn", learn), ""));
     let value = output.map(|output| job.mask.hide(&output)).map_err(|stop| match stop {
@@ -56,14 +56,14 @@ pub fn learn_inside(plan: &Plan<Installed>, job: &Job) -> Computed<Learned> {
             (failure.check.to_owned(), job.mask.hide(&failure.detail))
         }
         _ => {
-            let violation = world.core.recorder.recorded().violation.map(|record| record.violation.detail);
+            let violation = world.recorder().recorded().violation.map(|record| record.violation.detail);
             (
                 String::new(),
                 job.mask.hide(&format!("the system fails during `learn`: {}", violation.unwrap_or_default())),
             )
         }
     });
-    Computed { inputs: world.core.cluster.inputs().filter(|_| value.is_ok()), value }
+    Computed { inputs: world.cluster().inputs().filter(|_| value.is_ok()), value }
 }
 
 /// Returns the output of `generate` for the seed of a plan without steps.
@@ -100,9 +100,9 @@ fn commands(system: &SystemFile) -> (&str, &str) {
 
 /// Runs a command on the machine of the operator, and returns its output.
 fn run(world: &mut World<'_>, (key, command): (&str, &str), input: &str) -> Result<String, Stop> {
-    world.core.cluster.limits.deadline = Instant::now().checked_add(Installed::RUN_TIMEOUT);
-    let mut program = of_client(&world.core.machines, command, 0);
+    world.cluster().limits.deadline = Instant::now().checked_add(Installed::RUN_TIMEOUT);
+    let mut program = of_client(world.machines(), command, 0);
     input.clone_into(&mut program.input);
-    let reply = world.ask(world.core.machines.operator(), &program, SETUP_MAX)?;
+    let reply = world.ask(world.machines().operator(), &program, SETUP_MAX)?;
     reply.or_else(|why| fail("operations", format!("`{key}` fails: {why}")))
 }

@@ -175,10 +175,10 @@ fn make_in_image(plan: &str, node: usize, program: &Program, limit: Duration) ->
     let plan = Plan::<Installed>::parse(plan, &Vocabulary::of::<Installed>());
     let plan = plan.or_else(|error| fail("plan", error.to_string()))?;
     let mut world = World::new(Machines::new(&plan), &RunOptions::default(), States::default())?;
-    prepare(&mut world.core.cluster, limit)?;
+    prepare(world.cluster(), limit)?;
     world.ask(node, program, SETUP_MAX)?.or_else(|why| fail("node-setup", why))?;
-    let used = super::used::paths(&mut world).into_iter().filter(|path| path.to_str().is_some()).collect();
-    let cluster = &mut world.core.cluster;
+    let used = world.used_paths().into_iter().filter(|path| path.to_str().is_some()).collect();
+    let cluster = world.cluster();
     cluster.kill(node as HostId);
     Ok((Computed { value: (used, Vec::new()), inputs: cluster.inputs() }, cluster.image(node as HostId)))
 }

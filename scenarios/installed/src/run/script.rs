@@ -68,8 +68,8 @@ pub struct Props<'a> {
 
 /// Runs all phases of a plan.
 pub fn play(world: &mut World<'_>, props: Props<'_>) -> Result<(), Stop> {
-    if !world.core.system.has_servers() {
-        work::begin_alone(&mut world.core, props.halt);
+    if !world.system().has_servers() {
+        work::begin_alone(world.core_mut(), props.halt);
         return world.play(Stage::Alone);
     }
     play_faults(world, props)?;
@@ -80,7 +80,7 @@ pub fn play(world: &mut World<'_>, props: Props<'_>) -> Result<(), Stop> {
 
 /// Runs a plan up to the end of its faults and its procedures.
 pub fn play_faults(world: &mut World<'_>, props: Props<'_>) -> Result<(), Stop> {
-    if !world.core.system.has_servers() {
+    if !world.system().has_servers() {
         return Ok(());
     }
     start_all(world, props.disks)?;
@@ -90,8 +90,8 @@ pub fn play_faults(world: &mut World<'_>, props: Props<'_>) -> Result<(), Stop> 
     invariants::ask_at_rest(world)?;
     world.play(Stage::BeforeFaults)?;
     work::begin(world, props.halt)?;
-    let before = costs::costs(&mut world.core);
+    let before = costs::costs(world.core_mut());
     work::work(world, props.disks)?;
-    costs::report_costs(&mut world.core, before);
+    costs::report_costs(world.core_mut(), before);
     Ok(())
 }

@@ -19,17 +19,19 @@ use crate::{
 
 /// Returns the rows of one run that the summary needs.
 pub(super) fn rows(world: &mut World<'_>) -> Vec<(Row, u64)> {
-    let sum = |count: fn(&Counts) -> u64| world.clients.counts().values().map(count).sum();
+    let sum = |count: fn(&Counts) -> u64| world.clients().counts().values().map(count).sum();
     let mut rows = vec![
         (Row::Operations(Ending::Succeeded), sum(|all| all.succeeded)),
         (Row::Operations(Ending::Failed), sum(|all| all.failed)),
         (Row::Operations(Ending::Unknown), sum(|all| all.begun - all.succeeded - all.failed)),
     ];
-    let tallies = world.core.recorder.tallies();
+    let tallies = world.recorder().tallies();
     rows.extend(tallies.into_iter().map(|tally| (Row::Checked(tally.check.to_string()), tally.reached)));
-    rows.extend(world.core.reservations().iter().map(|(row, count)| (row.clone(), *count)));
-    rows.extend(world.assertions.rows());
-    rows.extend((world.sweep.passed() > 0).then(|| (Row::Checked(sweeps::STATES.to_owned()), world.sweep.passed())));
+    rows.extend(world.core().reservations().iter().map(|(row, count)| (row.clone(), *count)));
+    rows.extend(world.assertions().rows());
+    rows.extend(
+        (world.sweep().passed() > 0).then(|| (Row::Checked(sweeps::STATES.to_owned()), world.sweep().passed())),
+    );
     rows
 }
 

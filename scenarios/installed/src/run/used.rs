@@ -100,13 +100,7 @@ pub fn inside(plan: &Plan<Installed>, job: &Job) -> Option<Vec<String>> {
 pub(super) fn of_run(world: &mut World<'_>, job: &Job) -> Vec<String> {
     let of_once = job.disks.values().flatten().flat_map(|kept| kept.used.clone());
     let copied = world.workloads().flat_map(Workload::used_files);
-    names(paths(world).into_iter().chain(of_once).collect()).into_iter().chain(copied).collect()
-}
-
-/// The paths of the files that the programs of some machines have used so far.
-pub(super) fn paths(world: &mut World<'_>) -> Vec<PathBuf> {
-    let cluster = &mut world.core.cluster;
-    [cluster.used_files(), world.programs.containers().used_files(cluster)].concat()
+    names(world.used_paths().into_iter().chain(of_once).collect()).into_iter().chain(copied).collect()
 }
 
 /// The names of the files and directories that machines with an image mount. It looks at them, so it comes before the

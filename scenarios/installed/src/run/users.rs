@@ -34,7 +34,7 @@ pub fn system_of_run(mut system: SystemFile, has_user: bool) -> SystemFile {
 
 /// Marks the failure of a start whose cause may be root.
 pub fn blame_root(world: &World<'_>, failure: Failure) -> Failure {
-    let has_no_user = world.core.system.nodes.iter().all(|node| node.login.user == 0 && node.login.container.is_none());
-    let is_blamed = world.logs.doubts_root() && has_no_user && OF_START.contains(&failure.check);
+    let has_no_user = world.system().nodes.iter().all(|node| node.login.user == 0 && node.login.container.is_none());
+    let is_blamed = world.logs().doubts_root() && has_no_user && OF_START.contains(&failure.check);
     if is_blamed { Failure { check: NEEDS_USER, ..failure } } else { failure }
 }

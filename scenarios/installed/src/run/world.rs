@@ -2,6 +2,8 @@
 //!
 //! | module | contents |
 //! |---|---|
+//! | `access` | what the script and the workloads may see |
+//! | `actions` | the changes that they can make |
 //! | `workload` | the trait through which a workload takes part in a run |
 //! | `data` | the ways to read the data of a workload before the end |
 //! | `news` | passes what programs have done to the parts that it concerns |
@@ -10,6 +12,8 @@
 //! | `damage` | damages a file of a stopped machine |
 //! | `visit` | runs the commands of a user |
 
+mod access;
+mod actions;
 pub mod damage;
 pub mod data;
 mod news;
@@ -20,7 +24,7 @@ pub mod workload;
 
 use std::path::Path;
 
-use harness::{RunOptions, Seed, event::Exit, plan::Nanos, recorder::halt::halt};
+use harness::{RunOptions, Seed, plan::Nanos, recorder::halt::halt};
 use machine::{
     BootOptions, Program,
     cluster::{Cluster, HostId, ProgramId},
@@ -45,24 +49,24 @@ use super::{
         traffic::Traffic,
     },
 };
-use crate::spec::{defects::SYNCS_DO_NOTHING, files, kernel, machines::Machines, names, operator::Command};
+use crate::spec::{defects::SYNCS_DO_NOTHING, files, kernel, machines::Machines, names};
 
 /// A run.
 pub struct World<'a> {
-    pub core: Core<'a>,
-    pub programs: Programs,
-    pub logs: Logs,
-    pub faults: Faults,
-    pub delays: Delays,
-    pub sweep: Sweep,
-    pub entries: Entries,
-    pub servers: Servers,
-    pub clients: Clients,
-    pub operator: Operator,
-    pub questions: Questions,
-    pub assertions: Assertions,
-    pub traffic: Traffic,
-    pub visit: Option<visit::Visit>,
+    core: Core<'a>,
+    programs: Programs,
+    logs: Logs,
+    faults: Faults,
+    delays: Delays,
+    sweep: Sweep,
+    entries: Entries,
+    servers: Servers,
+    clients: Clients,
+    operator: Operator,
+    questions: Questions,
+    assertions: Assertions,
+    traffic: Traffic,
+    visit: Option<visit::Visit>,
     news: News,
     states: States,
 }
@@ -214,46 +218,7 @@ impl<'a> World<'a> {
     pub fn wait_for(&mut self, id: ProgramId, time: Nanos) -> Result<Reply<String>, Stop> {
         let until_ns = self.core.after(time);
         self.go_on(until_ns, &|world| world.programs.has_ended(id))?;
-        self.programs.result(&mut self.core, id, &format!("within {time}"))
-    }
-
-    /// Starts the program of a node, unless it runs. With `rolling = false`, the other release must stop first.
-    pub fn start(&mut self, node: usize) -> Result<(), Stop> {
-        let (core, servers) = (&self.core, &self.servers);
-        let is_outdated = |other: usize| servers.runs(other) && core.is_upgraded(other) != servers.wants_upgrade(other);
-        if !core.system.is_rolling && !servers.runs(node) && core.machines.nodes().any(is_outdated) {
-            self.core.at(LOOK, Task::Start(node));
-            return Ok(());
-        }
-        self.servers.start(&mut self.core, &mut self.programs, &mut self.logs, node)
-    }
-
-    pub fn kill(&mut self, node: usize) {
-        self.servers.kill(&mut self.core, node, Exit::Killed);
-    }
-
-    /// Asks the program of a node to stop, and to start again after `down`. Returns false if it does not run.
-    pub fn ask_to_stop(&mut self, node: usize, down: Nanos) -> bool {
-        self.servers.ask_to_stop(&mut self.core, &mut self.programs, node, down)
-    }
-
-    /// Starts a command of the operator about a node.
-    pub fn start_command(&mut self, command: &Command, node: usize) -> Result<Reply<ProgramId>, Stop> {
-        self.operator.start(&mut self.core, &mut self.programs, &self.servers, command, node)
-    }
-
-    /// Asks a node all invariants, without waiting for the answers.
-    pub fn question(&mut self, node: usize) -> Result<(), Stop> {
-        let (questions, mut around) = self.for_questions();
-        (0..around.core.system.operator.invariants.len())
-            .try_for_each(|number| questions.ask(&mut around, number, Some(node)))
-    }
-
-    /// Pauses the machines of the clients if `stand` is true, or if a workload needs that. Resumes them otherwise.
-    pub fn hold_clients(&mut self, stand: bool) {
-        let stand = stand || self.must_hold_clients();
-        let hosts = self.core.machines.client(0)..self.core.machines.operator();
-        hosts.for_each(|host| self.core.cluster.pause(host as HostId, stand));
+        self.result(id, time)
     }
 
     /// A program has sent a line through an SDK.

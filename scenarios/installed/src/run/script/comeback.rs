@@ -36,10 +36,10 @@ struct Absence {
 pub fn await_programs(world: &mut World<'_>) -> Result<(), Stop> {
     let mut absence = first_absence(world)?;
     if let Some(Absence { node, until_ns, .. }) = absence
-        && world.servers.crash_loop() == Some(node)
-        && world.core.now_ns() < until_ns
+        && world.servers().crash_loop() == Some(node)
+        && world.now_ns() < until_ns
     {
-        world.core.cancel(|task| task == Task::Start(node));
+        world.core_mut().cancel(|task| task == Task::Start(node));
         world.go_on(until_ns, &|_| false)?;
         world.start(node)?;
         absence = first_absence(world)?;
@@ -49,25 +49,25 @@ pub fn await_programs(world: &mut World<'_>) -> Result<(), Stop> {
 
 /// Waits for each program, at most for the time of recovery. A crash loop of any program ends the wait.
 fn first_absence(world: &mut World<'_>) -> Result<Option<Absence>, Stop> {
-    let recovery = world.core.system.limits.recovery;
-    let until_ns = world.core.after(recovery);
-    let has_loop = |world: &World<'_>| world.servers.crash_loop().is_some();
-    for node in world.core.machines.members() {
+    let recovery = world.system().limits.recovery;
+    let until_ns = world.after(recovery);
+    let has_loop = |world: &World<'_>| world.servers().crash_loop().is_some();
+    for node in world.machines().members() {
         if let Err(why) = wait_until_ready_unless(world, node, until_ns, &has_loop)? {
             // The awaited program may need the one that fails.
-            let (node, why) = match world.servers.crash_loop() {
-                Some(failing) => (failing, world.logs.with_last_words(failing, "the program has ended".to_owned())),
+            let (node, why) = match world.servers().crash_loop() {
+                Some(failing) => (failing, world.logs().with_last_words(failing, "the program has ended".to_owned())),
                 None => (node, why),
             };
             let words = why.split([';', ':']).next().unwrap_or_default().to_owned();
             let why = format!("{recovery} after all faults had ended: {why}");
             return Ok(Some(Absence { node, why, words, until_ns }));
         }
-        world.core.witness.serves(node);
-        world.core.fact(node, Fact::Ready {});
+        world.witness().serves(node);
+        world.fact(node, Fact::Ready {});
     }
-    for node in world.core.machines.nodes() {
-        let until_ns = world.core.after(recovery);
+    for node in world.machines().nodes() {
+        let until_ns = world.after(recovery);
         if !stays_up(world, node)? {
             return Ok(Some(Absence { node, why: ends_again(world, node), words: ENDS_AGAIN.to_owned(), until_ns }));
         }
@@ -81,24 +81,24 @@ pub fn report_loop(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
 }
 
 fn ends_again(world: &World<'_>, node: usize) -> String {
-    world.logs.with_last_words(node, format!("{ENDS_AGAIN}, although all faults have ended"))
+    world.logs().with_last_words(node, format!("{ENDS_AGAIN}, although all faults have ended"))
 }
 
 /// Whether the program of a node stays up. If it has exited with a failure, as `restart` allows, it must now run for
 /// longer than it did then.
 fn stays_up(world: &mut World<'_>, node: usize) -> Result<bool, Stop> {
-    let (failures, longest_life) = world.servers.failures(node);
-    if failures == 0 || world.core.machines.is_absent(node) {
+    let (failures, longest_life) = world.servers().failures(node);
+    if failures == 0 || world.machines().is_absent(node) {
         return Ok(true);
     }
-    let life = Nanos(longest_life.0 + MARGIN.0).min(world.core.system.limits.recovery);
-    let has_loop = |world: &World<'_>| world.servers.crash_loop() == Some(node);
+    let life = Nanos(longest_life.0 + MARGIN.0).min(world.system().limits.recovery);
+    let has_loop = |world: &World<'_>| world.servers().crash_loop() == Some(node);
     let stays = world.persist(|world, _| {
-        let (failures, until_ns) = (world.servers.failures(node).0, world.core.after(life));
+        let (failures, until_ns) = (world.servers().failures(node).0, world.after(life));
         world.go_on(until_ns, &has_loop)?;
         Ok(match () {
             () if has_loop(world) => Ok(false),
-            () if world.servers.failures(node).0 == failures => Ok(true),
+            () if world.servers().failures(node).0 == failures => Ok(true),
             () => Err(()),
         })
     })?;

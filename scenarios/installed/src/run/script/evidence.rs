@@ -7,7 +7,6 @@ use crate::{
     check::evidence::Evidence::{Against, Lacking, Met},
     run::{
         core::{Core, Phase},
-        parts::faults::Faults,
         world::{World, damage},
     },
     spec::{faults, obligations::Sort, steps, terms::Why},
@@ -18,54 +17,55 @@ pub use super::releases::Releases;
 /// The rows of all obligations, at the end of a run. `is_whole` says whether it has got through all phases.
 pub fn rows(world: &mut World<'_>, releases: &Releases, is_whole: bool) -> Vec<(Row, u64)> {
     // The failure of the set-up says enough.
-    let has_begun = world.core.phase() >= Phase::Work;
+    let has_begun = world.phase() >= Phase::Work;
     if has_begun {
         gather(world, releases, is_whole);
     }
     let mut rows: Vec<_> = world.workloads().flat_map(|workload| workload.evidence(world, is_whole)).collect();
-    rows.extend(world.core.witness.rows().filter(|_| has_begun));
+    rows.extend(world.witness().rows().filter(|_| has_begun));
     rows
 }
 
 /// Adds the evidence that no event has. `is_whole` says whether the run has got through all phases, because only such a
 /// run shows that an obligation cannot be met.
 fn gather(world: &mut World<'_>, releases: &Releases, is_whole: bool) {
-    let World { core, operator, logs, faults: of_run, .. } = world;
-    for (number, admin) in core.system.operator.admins.iter().enumerate() {
-        if operator.has_worked(number, admin.moves.len() as u64, None) {
-            core.witness.meet(Sort::Admin.named(&admin.name));
+    let system = world.system();
+    for (number, admin) in system.operator.admins.iter().enumerate() {
+        if world.operator().has_worked(number, admin.moves.len() as u64, None) {
+            world.witness().meet(Sort::Admin.named(&admin.name));
         }
     }
-    for (node, pattern) in logs.found() {
-        core.witness.meet(Sort::Logs.of(pattern, &core.system.nodes[*node].kind));
+    for (node, pattern) in world.logs().found().clone() {
+        world.witness().meet(Sort::Logs.of(&pattern, &system.nodes[node].kind));
     }
-    releases.show(core, is_whole);
-    kinds_of_faults(core, of_run);
+    releases.show(world.core_mut(), is_whole);
+    let injected: Vec<_> = world.faults().kinds().collect();
+    kinds_of_faults(world.core_mut(), &injected);
     if is_whole {
-        patterns(core);
+        patterns(world.core_mut());
     }
 }
 
 /// Adds the evidence for the functions of the clients of the workload `of`.
 pub fn functions(world: &mut World<'_>, of: &str, is_whole: bool) {
-    let all: Vec<_> = world.clients.successes().evidence().filter(|(it, _)| it.of == of).collect();
+    let all: Vec<_> = world.clients().successes().evidence().filter(|(it, _)| it.of == of).collect();
     // A failure of the system may have ended the run, and the operations before it.
     for (function, evidence) in all.into_iter().filter(|(_, evidence)| is_whole || *evidence == Met) {
-        world.core.witness.show(function, evidence);
+        world.witness().show(function, evidence);
     }
 }
 
 /// Adds the obligation that a test of the user goes on after a fault, if no history checks the system. `why` is the
 /// reason against it.
 pub fn own_test(world: &mut World<'_>, why: Why) {
-    if world.faults.has_faulted() && !world.statuses().any(|status| status.has_history) {
-        let evidence = if world.faults.has_met_test() { Met } else { Against(why.into()) };
-        world.core.witness.declare(Sort::Test.named(""));
-        world.core.witness.show(Sort::Test.named(""), evidence);
+    if world.faults().has_faulted() && !world.statuses().any(|status| status.has_history) {
+        let evidence = if world.faults().has_met_test() { Met } else { Against(why.into()) };
+        world.witness().declare(Sort::Test.named(""));
+        world.witness().show(Sort::Test.named(""), evidence);
     }
 }
 
-fn kinds_of_faults(core: &mut Core<'_>, of_run: &Faults) {
+fn kinds_of_faults(core: &mut Core<'_>, injected: &[&str]) {
     let system = core.system;
     let suitable = faults::suitable(system);
     let has_patterns = system.nodes.iter().any(|node| !node.damage.is_empty());
@@ -79,7 +79,7 @@ fn kinds_of_faults(core: &mut Core<'_>, of_run: &Faults) {
         core.witness.show(Sort::Fault.named(kind.as_str()), evidence);
     }
     let has_failed = core.machines.nodes().any(|node| core.cluster.disk_error_ns(node as HostId).is_some());
-    for kind in of_run.kinds() {
+    for kind in injected.iter().copied() {
         let is_of_disk = [steps::Kind::DiskFault, steps::Kind::DiskFull].iter().any(|of_disk| of_disk.as_str() == kind);
         let evidence = if is_of_disk && !has_failed { Lacking(Why::NoFailedCall.into()) } else { Met };
         core.witness.show(Sort::Fault.named(kind), evidence);

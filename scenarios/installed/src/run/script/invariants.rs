@@ -19,8 +19,8 @@ type Round = Result<Vec<Answer>, (usize, String)>;
 
 /// Asks all nodes until all answer, and agree if they have to.
 pub fn ask_at_rest(world: &mut World<'_>) -> Result<(), Stop> {
-    world.go_on(u64::MAX, &|world| !world.questions.are_open())?;
-    world.core.system.operator.invariants.iter().try_for_each(|invariant| settle(world, invariant))?;
+    world.go_on(u64::MAX, &|world| !world.questions().are_open())?;
+    world.system().operator.invariants.iter().try_for_each(|invariant| settle(world, invariant))?;
     world.pause(Nanos::ZERO)
 }
 
@@ -31,26 +31,26 @@ fn settle(world: &mut World<'_>, invariant: &Invariant) -> Result<(), Stop> {
         let may_lag = invariant.holds.contains(&Property::EqualAtRest);
         Ok(if round.as_ref().is_ok_and(|round| !may_lag || is_equal(round)) { Ok(round) } else { Err(round) })
     })?;
-    let is_first = world.core.phase() != Phase::Healed;
+    let is_first = world.phase() != Phase::Healed;
     let round = match last.clone().unwrap_or_else(|last| last) {
-        Err((node, why)) if is_first => return never_holds(&world.core, invariant, node, &format!("fails: {why}")),
+        Err((node, why)) if is_first => return never_holds(world.core(), invariant, node, &format!("fails: {why}")),
         Err((node, _)) if lose_if_damaged(world, node)? => return settle(world, invariant),
-        Err((node, why)) => return objects(&mut world.core, invariant, node, &why),
+        Err((node, why)) => return objects(world.core_mut(), invariant, node, &why),
         Ok(round) => round,
     };
     if is_first && last.is_err() {
         let values: Vec<String> = round.iter().map(|(_, _, value)| format!("`{}`", shown(value))).collect();
-        return never_holds(&world.core, invariant, round[0].0, &format!("differs: {}", values.join(", ")));
+        return never_holds(world.core(), invariant, round[0].0, &format!("differs: {}", values.join(", ")));
     }
     for answer in round {
         if is_first {
-            demand_form(&world.core, invariant, &answer)?;
+            demand_form(world.core(), invariant, &answer)?;
         }
-        answered(&mut world.core, invariant, answer, !is_first);
+        answered(world.core_mut(), invariant, answer, !is_first);
     }
     if invariant.holds.contains(&Property::AtMostOne) && !is_first {
         let again = ask_round(world, invariant)?.unwrap_or_default();
-        again.into_iter().for_each(|answer| answered(&mut world.core, invariant, answer, false));
+        again.into_iter().for_each(|answer| answered(world.core_mut(), invariant, answer, false));
     }
     Ok(())
 }
@@ -60,18 +60,18 @@ fn settle(world: &mut World<'_>, invariant: &Invariant) -> Result<(), Stop> {
 pub fn hold_now(world: &mut World<'_>, invariant: &Invariant) -> Result<bool, Stop> {
     let Ok(round) = ask_round(world, invariant)? else { return Ok(false) };
     let is_equal = round.iter().all(|(_, _, value)| *value == round[0].2);
-    round.into_iter().for_each(|answer| answered(&mut world.core, invariant, answer, false));
+    round.into_iter().for_each(|answer| answered(world.core_mut(), invariant, answer, false));
     Ok(is_equal || !invariant.holds.contains(&Property::EqualAtRest))
 }
 
 fn ask_round(world: &mut World<'_>, invariant: &Invariant) -> Result<Round, Stop> {
     let mut round = Vec::new();
-    for node in nodes_to_ask(&world.core.machines, invariant) {
-        let (asked_ns, program) = (world.core.now_ns(), world.start_command(&invariant.command, node)?);
+    for node in nodes_to_ask(world.machines(), invariant) {
+        let (asked_ns, program) = (world.now_ns(), world.start_command(&invariant.command, node)?);
         let reply = match program {
             Ok(program) => match world.wait_for(program, ANSWER_MAX)? {
-                Err(why) if world.programs.status(program) == Some(OBJECTION) && world.core.phase() >= Phase::Work => {
-                    return objects(&mut world.core, invariant, node, &why);
+                Err(why) if world.programs().status(program) == Some(OBJECTION) && world.phase() >= Phase::Work => {
+                    return objects(world.core_mut(), invariant, node, &why);
                 }
                 reply => reply,
             },

@@ -26,7 +26,7 @@ pub fn demand(
     further: Nanos,
     mut attempt: impl FnMut(&mut World<'_>, bool) -> Result<Result<(), Failed>, Stop>,
 ) -> Result<(), Stop> {
-    let (time, mut error) = (Nanos(world.core.system.limits.recovery.0.saturating_add(further.0)), None);
+    let (time, mut error) = (Nanos(world.system().limits.recovery.0.saturating_add(further.0)), None);
     let last = world.persist_for(time, |world, is_late| {
         let result = attempt(world, is_late)?;
         if let Err(Failed::Itself(why)) = &result {
@@ -37,11 +37,11 @@ pub fn demand(
     match (last, error) {
         (Ok(()), _) => Ok(()),
         (Err(_), Some(why)) => {
-            let first = world.core.machines.holders()[0];
+            let first = world.machines().holders()[0];
             silent(world, first, format!("no `{name}` works although all faults have ended: {why}"), &why)
         }
         (Err(_), None) => {
-            world.core.gap(Gap::LastCalls.with(&[name]));
+            world.gap(Gap::LastCalls.with(&[name]));
             Ok(())
         }
     }

@@ -35,55 +35,55 @@ const LOOP_EXITS: u32 = 2;
 
 /// Waits until each program has stayed up for long enough, and reports the crashes that the run has survived.
 pub fn watch(world: &mut World<'_>) -> Result<(), Stop> {
-    let (recovery, calls) = (world.core.system.limits.recovery, world.core.stamp().step);
-    let (until_ns, calls_max) = (world.core.after(recovery), calls + CHEAP_CALLS.max(calls / CHEAP_PARTS));
-    let exits: Vec<u32> = world.core.machines.nodes().map(|node| world.servers.exits(node).0).collect();
+    let (recovery, calls) = (world.system().limits.recovery, world.core_mut().stamp().step);
+    let (until_ns, calls_max) = (world.after(recovery), calls + CHEAP_CALLS.max(calls / CHEAP_PARTS));
+    let exits: Vec<u32> = world.machines().nodes().map(|node| world.servers().exits(node).0).collect();
     loop {
-        world.servers.report_late_crash(&mut world.core);
+        world.report_late_crash();
         world.pause(Nanos::ZERO)?;
-        let (now_ns, is_cheap) = (world.core.now_ns(), world.core.stamp().step < calls_max);
-        let mut young = world.core.machines.members();
+        let (now_ns, is_cheap) = (world.now_ns(), world.core_mut().stamp().step < calls_max);
+        let mut young = world.machines().members();
         young.retain(|node| is_young(world, *node, now_ns, is_cheap));
-        let has_loop = |node: &usize| world.servers.exits(*node).0 >= exits[*node] + LOOP_EXITS;
+        let has_loop = |node: &usize| world.servers().exits(*node).0 >= exits[*node] + LOOP_EXITS;
         // A program that is down has just ended, so its log has the reason.
-        match young.iter().copied().filter(has_loop).find(|node| !world.servers.runs(*node)) {
+        match young.iter().copied().filter(has_loop).find(|node| !world.servers().runs(*node)) {
             Some(node) if now_ns > until_ns => return report_loop(world, node),
             _ if young.is_empty() => break,
             _ => world.pause(LOOK)?,
         }
     }
-    for node in world.core.machines.members() {
+    for node in world.machines().members() {
         demand_ready(world, node)?;
     }
-    world.servers.report_late_crash(&mut world.core);
+    world.report_late_crash();
     world.end_all_lines()
 }
 
 /// Whether the last start of a program has not had the time to fail.
 fn is_young(world: &World<'_>, node: usize, now_ns: u64, is_cheap: bool) -> bool {
-    if world.servers.is_repeated_job(node) {
+    if world.servers().is_repeated_job(node) {
         return false;
     }
-    if !world.servers.runs(node) {
-        return world.core.will_start(node);
+    if !world.servers().runs(node) {
+        return world.core().will_start(node);
     }
-    let (exits, longest_life) = world.servers.exits(node);
+    let (exits, longest_life) = world.servers().exits(node);
     let after_exit = if exits > 0 { Nanos(longest_life.0 + MARGIN.0) } else { Nanos::ZERO };
-    let after_restart = if is_cheap && world.core.starts(node) > 1 { WATCH_MAX } else { Nanos::ZERO };
-    let life = after_exit.max(after_restart).min(world.core.system.limits.recovery).max(WATCH_MIN);
-    now_ns < world.servers.started_ns(node) + life.0
+    let after_restart = if is_cheap && world.core().starts(node) > 1 { WATCH_MAX } else { Nanos::ZERO };
+    let life = after_exit.max(after_restart).min(world.system().limits.recovery).max(WATCH_MIN);
+    now_ns < world.servers().started_ns(node) + life.0
 }
 
 /// Demands that a program which has started again is still ready, because a wrapper can outlive its server.
 fn demand_ready(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
-    if world.servers.is_repeated_job(node) {
-        world.core.gap(Gap::RepeatedJob.with(&[&world.core.name(node)]));
+    if world.servers().is_repeated_job(node) {
+        world.gap(Gap::RepeatedJob.with(&[&world.name(node)]));
         return Ok(());
     }
-    if world.core.starts(node) == 1 {
+    if world.core().starts(node) == 1 {
         return Ok(());
     }
-    let until_ns = world.core.after(world.core.system.limits.recovery);
+    let until_ns = world.after(world.system().limits.recovery);
     wait_until_ready(world, node, until_ns)?.or_else(|why| {
         let words = why.split([';', ':']).next().unwrap_or_default().to_owned();
         silent(world, node, format!("soon after its last start: {why}"), &words)

@@ -80,17 +80,17 @@ impl Losses {
         world.data().try_for_each(|data| data.excuse_loss(world, name, &kept))?;
         world.tell(Happening::Loss { has_copy: survivor.is_some() || self.remembered.is_some() });
         self.last = Some(kept.clone());
-        let others: Vec<usize> = world.core.machines.nodes().filter(|node| Some(*node) != survivor).collect();
-        world.core.fact(node, Fact::MayLose { kept: None, has_excuse: true });
-        world.core.excuse(Cause::Loss(name, kept), &others);
-        if world.core.recorder.has_violation() { Err(Stop::Violated) } else { Ok(()) }
+        let others: Vec<usize> = world.machines().nodes().filter(|node| Some(*node) != survivor).collect();
+        world.fact(node, Fact::MayLose { kept: None, has_excuse: true });
+        world.core_mut().excuse(Cause::Loss(name, kept), &others);
+        if world.recorder().has_violation() { Err(Stop::Violated) } else { Ok(()) }
     }
 }
 
 /// Whether a wait may go on: until the time of recovery has passed after the faults.
 pub fn has_time(world: &mut World<'_>, began_ns: u64) -> bool {
-    let until_ns = began_ns.max(world.core.healed_ns()).saturating_add(world.core.system.limits.recovery.0);
-    world.core.phase() != Phase::Healed || world.core.now_ns() < until_ns
+    let until_ns = began_ns.max(world.core().healed_ns()).saturating_add(world.system().limits.recovery.0);
+    world.phase() != Phase::Healed || world.now_ns() < until_ns
 }
 
 /// Lets the clients read the data on `nodes`, for the admin table `table`. Returns the numbers of the groups of reads

@@ -20,18 +20,18 @@ pub struct Patience {
 
 impl Patience {
     pub fn new(world: &mut World<'_>) -> Self {
-        Self { faults: world.faults.count(), calm_since_ns: world.core.now_ns() }
+        Self { faults: world.faults().count(), calm_since_ns: world.now_ns() }
     }
 
     /// Notes that an attempt of the step has failed.
     pub fn note_failure(&mut self, world: &mut World<'_>) {
-        let is_down = world.core.tasks().any(|(_, task)| matches!(task, Task::Start(_)));
-        if is_down || world.faults.lasts() || world.faults.count() != self.faults {
+        let is_down = world.core().tasks().any(|(_, task)| matches!(task, Task::Start(_)));
+        if is_down || world.faults().lasts() || world.faults().count() != self.faults {
             *self = Self::new(world);
         }
-        let patience = world.core.plan.knobs.get(knobs::PATIENCE);
-        if world.core.phase() == Phase::Work && world.core.now_ns() > self.calm_since_ns + patience.0 {
-            world.core.finish();
+        let patience = world.plan().knobs.get(knobs::PATIENCE);
+        if world.phase() == Phase::Work && world.now_ns() > self.calm_since_ns + patience.0 {
+            world.core_mut().finish();
         }
     }
 }

@@ -80,13 +80,13 @@ fn first_of(world: &World<'_>, steps: &[Move], own: (usize, &[usize])) -> Option
 
 /// The first loss or start in a table that runs for each of `nodes`, including its nested tables.
 fn first_of_table(world: &World<'_>, table: usize, nodes: &[usize]) -> Option<Next> {
-    let steps = &world.core.system.operator.admins[table].moves;
-    nodes.iter().find_map(|node| first_of(world, steps, (*node, &world.core.machines.others(*node))))
+    let steps = &world.system().operator.admins[table].moves;
+    nodes.iter().find_map(|node| first_of(world, steps, (*node, &world.machines().others(*node))))
 }
 
 /// The machines that a step names, unless it names a role. Those of a kind are its members, if it has any.
 fn named(world: &World<'_>, name: &str, (node, others): (usize, &[usize])) -> Option<Vec<usize>> {
-    let (called, all) = (world.core.machines.called(name), world.core.machines.members());
+    let (called, all) = (world.machines().called(name), world.machines().members());
     let members: Vec<usize> = all.iter().copied().filter(|node| called.contains(node)).collect();
     match name {
         _ if !members.is_empty() => Some(members),
@@ -107,7 +107,7 @@ impl<'a> Procedure<'a> {
     fn later_survivors(&self, world: &World<'_>, nodes: &[usize]) -> Option<Vec<usize>> {
         let Some(Next::Loss(lost, may_lose)) = self.next(world) else { return None };
         let lost = Some(lost).filter(|lost| lost.iter().any(|node| nodes.contains(node)))?;
-        self.losses.survivors(&world.core.machines, &lost, may_lose)
+        self.losses.survivors(world.machines(), &lost, may_lose)
     }
 
     /// The first loss or start after the present step, here or in a table around this one.
@@ -124,26 +124,26 @@ impl<'a> Procedure<'a> {
     fn role(&self, world: &World<'_>) -> Option<&'a str> {
         let is_of_table = self.admin.is_command && self.number == self.errand.admin && self.errand.is_chosen;
         let name = if is_of_table { self.admin.node.as_deref()? } else { &self.present().node };
-        world.core.system.operator.roles.iter().any(|(role, _)| role == name).then_some(name)
+        world.system().operator.roles.iter().any(|(role, _)| role == name).then_some(name)
     }
 }
 
 /// Carries out a whole table.
 pub fn carry_out(world: &mut World<'_>, disks: &Disks, errand: Errand) -> Result<(), Stop> {
-    world.operator.set_busy(true);
-    let last_holder = world.core.machines.holders().pop();
+    world.operator_mut().set_busy(true);
+    let last_holder = world.machines().holders().pop();
     let losses = procedure(world, (disks, errand), (errand.admin, errand.node), <_>::default())?;
-    for node in world.core.machines.nodes() {
-        if world.servers.is_held(node) {
-            world.servers.hold(node, false);
+    for node in world.machines().nodes() {
+        if world.servers().is_held(node) {
+            world.hold(node, false);
             world.start(node)?;
         }
     }
-    last_holder.map_or(Ok(()), |node| demand_data(&world.core, node))?;
-    losses.settle(world, &world.core.system.operator.admins[errand.admin].name)?;
-    world.operator.set_busy(false);
-    let name = Text::from(&world.core.system.operator.admins[errand.admin].name[..]);
-    world.core.fact(errand.node, Fact::AdminEnded { name });
+    last_holder.map_or(Ok(()), |node| demand_data(world.core(), node))?;
+    losses.settle(world, &world.system().operator.admins[errand.admin].name)?;
+    world.operator_mut().set_busy(false);
+    let name = Text::from(&world.system().operator.admins[errand.admin].name[..]);
+    world.fact(errand.node, Fact::AdminEnded { name });
     world.play(Stage::Resume)
 }
 
@@ -154,17 +154,17 @@ fn procedure(
     (number, node): (usize, usize),
     (losses, is_later, afterwards): (Losses, bool, Option<Next>),
 ) -> Result<Losses, Stop> {
-    let (admin, others) = (&world.core.system.operator.admins[number], world.core.machines.others(node));
+    let (admin, others) = (&world.system().operator.admins[number], world.machines().others(node));
     let mut procedure = Procedure { disks, errand, admin, number, node, others, step: 0, is_later, losses, afterwards };
     world.tell(Happening::Admin(admin));
     for step in &admin.moves {
         procedure.step += 1;
         if !admin.is_command {
             let (name, does) = (Text::from(&admin.name[..]), Text::from(step.action.word()));
-            world.core.fact(node, Fact::AdminStep { name, step: procedure.step, does });
+            world.fact(node, Fact::AdminStep { name, step: procedure.step, does });
         }
         make(world, &mut procedure, step)?;
-        world.operator.note_success(number, procedure.step, node);
+        world.operator_mut().note_success(number, procedure.step, node);
         procedure.is_later = true;
     }
     Ok(procedure.losses)
@@ -224,7 +224,7 @@ fn act(world: &mut World<'_>, procedure: &mut Procedure<'_>, step: &Move, nodes:
         Do::Lose { may_lose } => {
             allow_loss(world, procedure, &nodes, *may_lose)?;
             procedure.losses.stale.retain(|node| !nodes.contains(node));
-            nodes.into_iter().try_for_each(|node| world.servers.lose(&mut world.core, node))
+            nodes.into_iter().try_for_each(|node| world.lose(node))
         }
         Do::Wipe { may_lose } => {
             allow_loss(world, procedure, &nodes, *may_lose)?;
@@ -236,7 +236,7 @@ fn act(world: &mut World<'_>, procedure: &mut Procedure<'_>, step: &Move, nodes:
         Do::Remember => {
             let keys = keys_of(world, procedure, &nodes)?;
             let reads = loss::read(world, &procedure.admin.name, &nodes)?;
-            procedure.losses.has_whole_backup = world.core.machines.holders().iter().all(|node| nodes.contains(node));
+            procedure.losses.has_whole_backup = world.machines().holders().iter().all(|node| nodes.contains(node));
             procedure.losses.remembered = Some(Kept { keys, reads, adds_keys: false });
             Ok(())
         }
@@ -268,14 +268,14 @@ fn insist_on<T>(
     node: &mut usize,
     mut attempt: impl FnMut(&mut World<'_>, &mut usize) -> Result<Reply<T>, Stop>,
 ) -> Result<T, Stop> {
-    let (began_ns, mut pause) = (world.core.now_ns(), PAUSES[0]);
+    let (began_ns, mut pause) = (world.now_ns(), PAUSES[0]);
     let mut patience = Patience::new(world);
     loop {
         let why = match attempt(world, node)? {
             Ok(result) => return Ok(result),
             Err(why) => why,
         };
-        world.core.log(Some(*node), || format!("<`{}` tries again> {why}", procedure.admin.name));
+        world.core_mut().log(Some(*node), || format!("<`{}` tries again> {why}", procedure.admin.name));
         if !loss::has_time(world, began_ns) {
             return Err(give_up(world, procedure, *node, &why));
         }
@@ -289,7 +289,7 @@ fn insist_on<T>(
 /// system file.
 fn give_up(world: &mut World<'_>, procedure: &Procedure<'_>, node: usize, why: &str) -> Stop {
     let Procedure { admin, errand, step, .. } = *procedure;
-    let (name, machine, does) = (&admin.name, world.core.name(node), &procedure.present().action);
+    let (name, machine, does) = (&admin.name, world.name(node), &procedure.present().action);
     let words = if admin.is_command { String::new() } else { format!("step {step}, `{}`: ", does.word()) };
     let (site, is_check) = (format!("{name}: {}", cause_with_files(why)), matches!(does, Do::Check(_)));
     let fact = Fact::AdminFailed {
@@ -298,23 +298,23 @@ fn give_up(world: &mut World<'_>, procedure: &Procedure<'_>, node: usize, why: &
         site,
         is_check,
     };
-    world.core.fact(node, fact);
+    world.fact(node, fact);
     let same_node = Some(procedure.node).filter(|_| !errand.is_chosen);
     // The system has answered the command, in a state that earlier steps have made. No control can have another one.
-    let (machines, wire) = (&world.core.machines, &world.core.cluster.wire);
+    let (machines, wire) = (world.machines(), &world.core().cluster.wire);
     let has_talked = machines.nodes().any(|node| wire.have_talked(machines.operator() as HostId, node as HostId));
     let is_refused = procedure.is_later && has_talked && matches!(does, Do::Run(command) if !command.is_local);
     // After `setup`, a step that starts a program runs only the command of the node. Its exit would be a violation,
     // too.
-    let is_start = matches!(does, Do::Start(_) | Do::Restart(_)) && world.servers.is_awaited(node);
-    let has_worked = world.operator.has_worked(procedure.number, step, same_node)
-        || is_start && world.servers.has_worked(&world.core, node);
+    let is_start = matches!(does, Do::Start(_) | Do::Restart(_)) && world.servers().is_awaited(node);
+    let has_worked = world.operator().has_worked(procedure.number, step, same_node)
+        || is_start && world.servers().has_worked(world.core(), node);
     if has_worked || (is_check || is_refused) && !names_a_mistake(why) {
         return Stop::Violated;
     }
     let table = (
-        world.core.system.operator.admins[errand.admin].name.clone(),
-        (!errand.is_chosen).then(|| world.core.name(errand.node)),
+        world.system().operator.admins[errand.admin].name.clone(),
+        (!errand.is_chosen).then(|| world.name(errand.node)),
     );
     let mistake = format!("`{name}` fails for `{machine}`, although no fault is the cause: {words}{why}");
     Stop::Doubted(Doubt { table: Some(table), mistake })
@@ -327,33 +327,32 @@ fn attempt(
     command: &Command,
     node: usize,
 ) -> Result<Reply<()>, Stop> {
-    if procedure.is_later && world.core.phase() == Phase::Healed {
-        world.clients.has_talked(&world.core);
-        world.core.cluster.wire.forget_contacts();
+    if procedure.is_later && world.phase() == Phase::Healed {
+        world.forget_contacts();
     }
     let reply = match world.start_command(command, node)? {
         Ok(program) => world.wait_for(program, procedure.admin.timeout)?,
         Err(why) => Err(why),
     };
     // An operator who changes the files of a stopped program lets them reach the disk.
-    if reply.is_ok() && command.is_local && world.servers.is_held(node) {
-        world.core.cluster.sync_disk(node as HostId);
+    if reply.is_ok() && command.is_local && world.servers().is_held(node) {
+        world.cluster().sync_disk(node as HostId);
     }
     Ok(reply.map(drop))
 }
 
 fn stop_all(world: &mut World<'_>, nodes: &[usize]) -> Result<(), Stop> {
     for node in nodes {
-        world.servers.hold(*node, true);
+        world.hold(*node, true);
         world.ask_to_stop(*node, Nanos::ZERO);
     }
-    world.go_on(u64::MAX, &|world| nodes.iter().all(|node| !world.servers.runs(*node)))
+    world.go_on(u64::MAX, &|world| nodes.iter().all(|node| !world.servers().runs(*node)))
 }
 
 /// Kills the program of a machine, and keeps faults from starting it.
 fn hold_down(world: &mut World<'_>, node: usize) {
-    world.servers.hold(node, true);
-    if world.servers.runs(node) {
+    world.hold(node, true);
+    if world.servers().runs(node) {
         world.kill(node);
     }
 }
@@ -366,20 +365,20 @@ fn start_again(
     variables: &Variables,
 ) -> Result<(), Stop> {
     for node in nodes {
-        if world.core.machines.is_absent(*node) {
+        if world.machines().is_absent(*node) {
             renew(world, procedure, *node)?;
         }
     }
     for node in nodes {
-        world.servers.hold(*node, false);
-        world.servers.await_with(*node, Some(variables.clone()));
+        world.hold(*node, false);
+        world.await_with(*node, Some(variables.clone()));
         world.start(*node)?;
     }
     for node in nodes {
         insist(world, procedure, *node, |world| {
-            Ok(check_ready(world, *node)?.map_err(|why| world.logs.with_last_words(*node, why)))
+            Ok(check_ready(world, *node)?.map_err(|why| world.logs().with_last_words(*node, why)))
         })?;
-        world.servers.await_with(*node, None);
+        world.await_with(*node, None);
     }
     Ok(())
 }
@@ -387,7 +386,7 @@ fn start_again(
 /// Gives a machine an empty disk with its files and its set-up. Its program stays down.
 fn renew(world: &mut World<'_>, procedure: &Procedure<'_>, node: usize) -> Result<(), Stop> {
     hold_down(world, node);
-    world.core.machines.set_absent(node, false);
+    world.core_mut().machines.set_absent(node, false);
     insist(world, procedure, node, |world| {
         wipe(world, node)?;
         // The program is held, so this only brings back the power.
@@ -397,12 +396,10 @@ fn renew(world: &mut World<'_>, procedure: &Procedure<'_>, node: usize) -> Resul
 }
 
 fn wipe(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
-    world.logs.read_files(&mut world.core, node, true)?;
-    world.core.cluster.wipe(node as HostId)?;
-    world.logs.reopen_files(&world.core, node);
-    world.core.excuse(Cause::EmptyDisk, &[node]);
+    world.replace_disk(node, |cluster| cluster.wipe(node as HostId))?;
+    world.core_mut().excuse(Cause::EmptyDisk, &[node]);
     world.tell(Happening::EmptyDisk(node));
-    world.core.happened(node, SimulatorEvent::DiskWiped {});
+    world.core_mut().happened(node, SimulatorEvent::DiskWiped {});
     Ok(())
 }
 
@@ -413,7 +410,7 @@ fn allow_loss(
     lost: &[usize],
     may_lose: Option<bool>,
 ) -> Result<(), Stop> {
-    let Some(left) = procedure.losses.survivors(&world.core.machines, lost, may_lose) else {
+    let Some(left) = procedure.losses.survivors(world.machines(), lost, may_lose) else {
         procedure.losses.forbid(world, &procedure.admin.name);
         return Ok(());
     };

@@ -16,13 +16,13 @@ use crate::{
 
 /// Ends a run that has tested too little.
 pub fn demand_proof(world: &mut World<'_>) -> Result<(), Stop> {
-    if !world.core.system.has_servers() {
+    if !world.system().has_servers() {
         return Ok(());
     }
-    world.logs.demand_files(&world.core)?;
-    world.entries.demand_functions(&mut world.core)?;
+    world.logs().demand_files(world.core())?;
+    world.demand_functions()?;
     world.play(Stage::Proof)?;
-    for (function, counts) in world.clients.counts() {
+    for (function, counts) in world.clients().counts() {
         if counts.calm >= CALM_MIN && counts.calm_succeeded * CALM_SHARE < counts.calm {
             let Counts { calm: all, calm_succeeded: succeeded, .. } = counts;
             let function = function.name;
@@ -41,20 +41,16 @@ pub fn unarmed(detail: String) -> Result<(), Stop> {
 
 /// Notes the guarantees that this system file gives no way to check.
 fn note_gaps(world: &mut World<'_>) {
-    let alarms = &world.core.system.alarms;
+    let alarms = &world.system().alarms;
     if !world.statuses().any(|status| status.has_checks) {
-        world.core.gap(Gap::NoClient);
+        world.gap(Gap::NoClient);
     }
-    if world.core.plan.steps.is_empty() {
-        world.core.gap(Gap::NoFaults);
+    if world.plan().steps.is_empty() {
+        world.gap(Gap::NoFaults);
     }
     // The last calls have covered the functions of clients that take orders.
-    for function in world.clients.successes().stuck() {
-        world.core.gap(Gap::AfterFaults.with(&[&function.name]));
-    }
-    for node in
-        world.core.machines.members().into_iter().filter(|node| !world.logs.has_printed(*node) && !alarms.is_empty())
-    {
-        world.core.gap(Gap::SilentLog.with(&[&world.core.name(node)]));
-    }
+    let mut gaps: Vec<_> = world.clients().successes().stuck().map(|it| Gap::AfterFaults.with(&[&it.name])).collect();
+    let silent = world.machines().members().into_iter().filter(|node| !world.logs().has_printed(*node));
+    gaps.extend(silent.filter(|_| !alarms.is_empty()).map(|node| Gap::SilentLog.with(&[&world.name(node)])));
+    gaps.into_iter().for_each(|gap| world.gap(gap));
 }

@@ -20,12 +20,12 @@ use crate::{
 /// Lets the checkers see whether the system has recovered.
 pub fn recover(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
     // A task kills each program that takes too long.
-    world.go_on(u64::MAX, &|world| !world.servers.is_any_stopping())?;
+    world.go_on(u64::MAX, &|world| !world.servers().is_any_stopping())?;
     lose_damaged(world, works)?;
     world.play(Stage::Healed)?;
     await_programs(world)?;
     world.play(Stage::Ready)?;
-    world.clients.has_talked(&world.core);
+    world.have_clients_talked();
     world.play(Stage::Look)?;
     // A command that succeeds only now may also destroy data only now.
     if repeat_commands(world, disks)? {
@@ -36,12 +36,12 @@ pub fn recover(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
     ask_at_rest(world)?;
     world.play(Stage::AtRest)?;
     world.end_all_lines()?;
-    world.core.happened(0, SimulatorEvent::AtRest {});
-    if !world.core.recorder.has_violation() {
-        world.clients.has_talked(&world.core);
+    world.core_mut().happened(0, SimulatorEvent::AtRest {});
+    if !world.recorder().has_violation() {
+        world.have_clients_talked();
         world.play(Stage::LastCalls)?;
         // The bytes of the run's own questions do not count as talk.
-        world.core.cluster.wire.forget_contacts();
+        world.cluster().wire.forget_contacts();
     }
     Ok(())
 }
@@ -51,8 +51,8 @@ pub fn lose_damaged(
     world: &mut World<'_>,
     probe: fn(&mut World<'_>, usize) -> Result<Reply<()>, Stop>,
 ) -> Result<(), Stop> {
-    for node in world.core.machines.members() {
-        if world.core.is_excused(node, Excused::Silence) && world.persist(|world, _| probe(world, node))?.is_err() {
+    for node in world.machines().members() {
+        if world.core().is_excused(node, Excused::Silence) && world.persist(|world, _| probe(world, node))?.is_err() {
             lose_if_damaged(world, node)?;
         }
     }
@@ -63,33 +63,33 @@ pub fn lose_damaged(
 fn works(world: &mut World<'_>, node: usize) -> Result<Reply<()>, Stop> {
     let mut reply = check_ready(world, node)?;
     for data in world.data() {
-        if reply.is_ok() && !world.core.machines.is_absent(node) {
+        if reply.is_ok() && !world.machines().is_absent(node) {
             reply = data.probe(world, node)?;
         }
     }
-    Ok(if world.core.machines.is_absent(node) { Ok(()) } else { reply })
+    Ok(if world.machines().is_absent(node) { Ok(()) } else { reply })
 }
 
 /// Takes a node that refuses to answer out of the system, if damage to its files excuses that. Returns whether it has.
 pub fn lose_if_damaged(world: &mut World<'_>, node: usize) -> Result<bool, Stop> {
-    let is_excused = world.core.is_excused(node, Excused::Silence) && !world.core.machines.is_absent(node);
+    let is_excused = world.core().is_excused(node, Excused::Silence) && !world.machines().is_absent(node);
     if is_excused {
-        let name = world.core.name(node);
-        world.core.gap(Gap::DamagedCopy.with(&[&name]));
-        world.servers.abandon(&mut world.core, node)?;
+        let name = world.name(node);
+        world.gap(Gap::DamagedCopy.with(&[&name]));
+        world.abandon(node)?;
     }
     Ok(is_excused)
 }
 
 /// Reports that a machine has not recovered, and ends the run. `words` tell this failure from others.
 pub fn silent<T>(world: &mut World<'_>, node: usize, why: String, words: &str) -> Result<T, Stop> {
-    let ended = world.logs.last_reason(node).filter(|_| !world.servers.runs(node));
+    let ended = world.logs().last_reason(node).filter(|_| !world.servers().runs(node));
     let ended = ended.map_or_else(|| files(words), |lines| clauses(&lines));
-    let site = format!("{}: {}{ended}", world.core.kind(node), cause(words));
+    let site = format!("{}: {}{ended}", world.core().kind(node), cause(words));
     // The fingerprint has the first clause of the text, so the explanation must not become a part of that.
-    let explained = why.clone() + &missing::explanation(&world.core, &world.programs, node, &why);
-    let missing_file = missing::removal(&world.core, node, &why).map(|removal| removal.path);
+    let explained = why.clone() + &missing::explanation(world.core(), world.programs(), node, &why);
+    let missing_file = missing::removal(world.core(), node, &why).map(|removal| removal.path);
     let why = if verdict::cause(&explained) == verdict::cause(&why) { explained } else { why };
-    world.core.fact(node, Fact::Silent { why: Text::from(why), site, missing_file });
+    world.fact(node, Fact::Silent { why: Text::from(why), site, missing_file });
     Err(Stop::Violated)
 }

@@ -19,15 +19,18 @@ pub fn finale(time: Nanos) -> Nanos {
 
 /// Whether the steps of the plan have all operations of the run, so that it ends when they are done.
 pub fn is_led_by_operations(world: &World<'_>) -> bool {
-    !world.has_clients() && world.core.plan.steps.iter().any(|step| !step.action.operations().is_empty())
+    !world.has_clients() && world.plan().steps.iter().any(|step| !step.action.operations().is_empty())
 }
 
 /// Brings the end forward if only the end is left. Returns the time of the next look.
 pub fn skip_idle_time(world: &mut World<'_>) -> u64 {
-    let may_skip = world.takes_orders() || world.core.observer.is_some();
+    let may_skip = world.takes_orders() || world.core().observer.is_some();
     let is_led = is_led_by_operations(world);
-    let World { core, servers, operator, .. } = world;
-    let (rest, time, promised) = (core.plan.knobs.get(knobs::REST), core.time(), core.system.limits.time);
+    let is_busy = !world.operator().is_idle() || world.servers().is_any_stopping();
+    let core = world.core_mut();
+    let rest = core.plan.knobs.get(knobs::REST);
+    let time = core.time();
+    let promised = core.system.limits.time;
     if rest >= time && time == promised || !may_skip {
         return u64::MAX;
     }
@@ -40,9 +43,8 @@ pub fn skip_idle_time(world: &mut World<'_>) -> u64 {
         Task::Kill(..) => has_states,
         _ => false,
     };
-    let is_over = operator.is_idle()
+    let is_over = !is_busy
         && !core.recorder.is_waiting(now_ns)
-        && !servers.is_any_stopping()
         && core.tasks().all(|(at_ns, task)| is_end(at_ns, task) || is_routine(task));
     // The knob `rest` does not extend a run into its overtime.
     let promised_ns = core.began_ns() + finale(promised).0;

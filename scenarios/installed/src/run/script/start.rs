@@ -3,7 +3,7 @@
 use std::{fs, path::Path};
 
 use harness::plan::Nanos;
-use machine::{Program, cluster::HostId, disk::DiskModel};
+use machine::{Program, cluster::HostId};
 
 use crate::{
     last_words::shown,
@@ -46,51 +46,50 @@ pub fn start_all(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
     if let Err(error) = assertions::make_files() {
         return fail("files", format!("cannot make the files for assertions: {error}"));
     }
-    let members: Vec<usize> = world.core.machines.members();
-    for spare in world.core.machines.nodes().filter(|node| !members.contains(node)) {
-        world.servers.cut_power(&mut world.core, spare, (DiskModel::Kill, 0))?;
+    let members: Vec<usize> = world.machines().members();
+    for spare in world.machines().nodes().filter(|node| !members.contains(node)) {
+        world.switch_off(spare)?;
     }
     find_paths(world, members[0])?;
     start_in_order(world, disks)?;
-    let until_ns = world.core.after(world.core.system.limits.recovery);
+    let until_ns = world.after(world.system().limits.recovery);
     for node in members.clone() {
         check_start(world, node, until_ns)?;
-        world.servers.note_first_answer(node);
+        world.note_first_answer(node);
     }
     // A part of a program may fail a moment later, for example because its port is taken.
     world.pause(QUIET_START)?;
     for node in members {
         check_start(world, node, until_ns)?;
-        world.servers.note_ports(&mut world.core, node);
-        world.servers.note_ready(&mut world.core, node);
+        world.note_first_start(node);
     }
-    world.core.enter(Phase::Trial);
-    for node in world.core.machines.nodes() {
-        world.servers.report_early_crash(&mut world.core, node);
+    world.core_mut().enter(Phase::Trial);
+    for node in world.machines().nodes() {
+        world.report_early_crash(node);
     }
-    for number in 0..world.core.system.client.count as usize + usize::from(world.core.machines.has_operator()) {
-        give_disk(world, world.core.machines.client(number), world.core.system.client.login.user)?
+    for number in 0..world.system().client.count as usize + usize::from(world.machines().has_operator()) {
+        give_disk(world, world.machines().client(number), world.system().client.login.user)?
             .or_else(|why| fail("files", why))?;
     }
     set_up_client(world)
 }
 
 fn set_up_client(world: &mut World<'_>) -> Result<(), Stop> {
-    let Some(setup) = &world.core.system.client.setup else { return Ok(()) };
-    let program = of_client(&world.core.machines, setup, 0);
-    let mut reply = world.ask(world.core.machines.client(0), &program, SETUP_MAX)?;
+    let Some(setup) = &world.system().client.setup else { return Ok(()) };
+    let program = of_client(world.machines(), setup, 0);
+    let mut reply = world.ask(world.machines().client(0), &program, SETUP_MAX)?;
     while reply.is_err() && wait_for_more_ports(world)? {
-        reply = world.ask(world.core.machines.client(0), &program, SETUP_MAX)?;
+        reply = world.ask(world.machines().client(0), &program, SETUP_MAX)?;
     }
     match reply {
         Ok(_) => Ok(()),
         Err(why) => {
             let is_unsure =
-                |node: &usize| world.core.system.nodes[*node].ready.is_none() && !world.servers.has_ports(*node);
-            let hint = world.core.machines.nodes().find(is_unsure).map(|node| {
+                |node: &usize| world.system().nodes[*node].ready.is_none() && !world.servers().has_ports(*node);
+            let hint = world.machines().nodes().find(is_unsure).map(|node| {
                 format!(
                     "; `{}` listened on no port when it counted as ready; give it the key `ready`",
-                    world.core.name(node)
+                    world.name(node)
                 )
             });
             fail("client-setup", format!("`setup` of the client fails: {why}{}", hint.unwrap_or_default()))
@@ -100,8 +99,8 @@ fn set_up_client(world: &mut World<'_>) -> Result<(), Stop> {
 
 /// Starts each machine for the first time, as soon as the machines in its key `after` have reached their states.
 fn start_in_order(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
-    let mut waiting: Vec<usize> = world.core.machines.members();
-    let mut until_ns = world.core.after(world.core.system.limits.recovery);
+    let mut waiting: Vec<usize> = world.machines().members();
+    let mut until_ns = world.after(world.system().limits.recovery);
     while !waiting.is_empty() {
         let (before, mut obstacle) = (std::mem::take(&mut waiting), None);
         for node in before.iter().copied() {
@@ -119,13 +118,12 @@ fn start_in_order(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
             }
         }
         let Some((node, (other, why))) = obstacle.filter(|_| waiting.len() == before.len()) else {
-            until_ns = world.core.after(world.core.system.limits.recovery);
+            until_ns = world.after(world.system().limits.recovery);
             continue;
         };
-        if world.core.now_ns() >= until_ns || !world.servers.runs(other) && !world.core.will_start(other) {
+        if world.now_ns() >= until_ns || !world.servers().runs(other) && !world.core().will_start(other) {
             blame_crash(world)?;
-            let (why, node, other) =
-                (world.logs.with_last_words(other, why), world.core.name(node), world.core.name(other));
+            let (why, node, other) = (world.logs().with_last_words(other, why), world.name(node), world.name(other));
             return fail("system-starts", format!("`{node}` waits in vain for `{other}`: {why}"));
         }
         world.pause(AGAIN)?;
@@ -135,15 +133,15 @@ fn start_in_order(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
 
 /// Returns a machine that `node` still waits for, and the reason. The reason is empty if that machine waits, too.
 fn obstacle(world: &mut World<'_>, node: usize) -> Result<Option<(usize, String)>, Stop> {
-    for (other, state) in world.core.system.after[node].clone() {
+    for (other, state) in world.system().after[node].clone() {
         let why = match state {
-            _ if world.core.machines.is_absent(other) => continue,
-            _ if world.core.starts(other) == 0 => Some(String::new()),
+            _ if world.machines().is_absent(other) => continue,
+            _ if world.core().starts(other) == 0 => Some(String::new()),
             State::Started => None,
             State::Ready => check_ready(world, other)?.err(),
             State::Done => Some("it has not ended with the status 0".to_owned()),
         };
-        if let Some(why) = why.filter(|_| !world.core.machines.is_absent(other)) {
+        if let Some(why) = why.filter(|_| !world.machines().is_absent(other)) {
             return Ok(Some((other, why)));
         }
     }
@@ -153,13 +151,13 @@ fn obstacle(world: &mut World<'_>, node: usize) -> Result<Option<(usize, String)
 /// Waits a while for programs without `ready` to open further ports. Returns whether one of them has, which shows that
 /// it was not ready before. For example, RabbitMQ listens for its peers long before it listens for clients.
 fn wait_for_more_ports(world: &mut World<'_>) -> Result<bool, Stop> {
-    let until_ns = world.core.after(world.core.system.limits.recovery.min(MORE_PORTS_MAX));
-    let (system, mut has_more) = (world.core.system, false);
-    while world.core.now_ns() < until_ns {
+    let until_ns = world.after(world.system().limits.recovery.min(MORE_PORTS_MAX));
+    let (system, mut has_more) = (world.system(), false);
+    while world.now_ns() < until_ns {
         world.pause(QUIET_START)?;
         let is_guessed = |node: &usize| system.nodes[*node].ready.is_none();
-        let nodes = world.core.machines.nodes().filter(is_guessed);
-        match nodes.filter(|node| world.servers.note_more_ports(&mut world.core, *node)).count() > 0 {
+        let nodes = world.machines().nodes().filter(is_guessed);
+        match nodes.filter(|node| world.note_more_ports(*node)).count() > 0 {
             true => has_more = true,
             false if has_more => break,
             false => {}
@@ -171,7 +169,7 @@ fn wait_for_more_ports(world: &mut World<'_>) -> Result<bool, Stop> {
 /// Makes sure that machines see the directories of the releases. Otherwise, they would run the programs of other
 /// directories.
 fn find_paths(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
-    for folder in world.core.system.paths.all() {
+    for folder in world.system().paths.all() {
         let environment = vec![("FOLDER".to_owned(), folder.clone())];
         if world.ask(node, &Program { environment, ..Program::shell(r#"test -x "$FOLDER""#, "") }, SETUP_MAX)?.is_err()
         {
@@ -183,11 +181,11 @@ fn find_paths(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
 }
 
 fn check_start(world: &mut World<'_>, node: usize, until_ns: u64) -> Result<(), Stop> {
-    let name = &world.core.system.nodes[node].name;
+    let name = &world.system().nodes[node].name;
     wait_until_ready(world, node, until_ns)?.or_else(|why| {
         blame_crash(world)?;
-        let crash = world.servers.early_crash(node).map(|how| format!("; {how}")).unwrap_or_default();
-        let remedy = match world.programs.has_image(node) && why.contains("ermission denied") {
+        let crash = world.servers().early_crash(node).map(|how| format!("; {how}")).unwrap_or_default();
+        let remedy = match world.programs().has_image(node) && why.contains("ermission denied") {
             true => "; large folders of an image belong to root here, so make a volume of the one that it writes in",
             false => "",
         };
@@ -197,20 +195,20 @@ fn check_start(world: &mut World<'_>, node: usize, until_ns: u64) -> Result<(), 
 
 /// Fails the run if the system does not start because a program has crashed after it was ready.
 fn blame_crash(world: &mut World<'_>) -> Result<(), Stop> {
-    let crashed = world.core.machines.nodes().find(|node| world.servers.has_crashed_when_ready(*node));
+    let crashed = world.machines().nodes().find(|node| world.servers().has_crashed_when_ready(*node));
     // The run that follows as an ordinary user decides about a program that may refuse root.
-    let Some(node) = crashed.filter(|_| !world.logs.doubts_root()) else { return Ok(()) };
-    world.servers.report_early_crash(&mut world.core, node);
+    let Some(node) = crashed.filter(|_| !world.logs().doubts_root()) else { return Ok(()) };
+    world.report_early_crash(node);
     Err(Stop::Violated)
 }
 
 /// Writes the files of a machine, and runs its set-up.
 pub fn prepare(world: &mut World<'_>, disks: &Disks, node: usize) -> Result<Reply<()>, Stop> {
-    disks::copy(&mut world.core, disks, node)?.iter().try_for_each(|line| world.noted(node, line))?;
-    if let Err(why) = give_disk(world, node, world.core.system.nodes[node].login.user)? {
+    disks::copy(world.core_mut(), disks, node)?.iter().try_for_each(|line| world.noted(node, line))?;
+    if let Err(why) = give_disk(world, node, world.system().nodes[node].login.user)? {
         return Ok(Err(why));
     }
-    let description = &world.core.system.nodes[node];
+    let description = &world.system().nodes[node];
     for (path, text) in &description.files {
         let write = r#"mkdir -p "$(dirname "$FILE")" && cat > "$FILE""#;
         let environment = vec![("FILE".to_owned(), path.clone())];
@@ -219,11 +217,11 @@ pub fn prepare(world: &mut World<'_>, disks: &Disks, node: usize) -> Result<Repl
         }
     }
     if let Some(setup) = &description.setup
-        && let Err(why) = world.ask(node, &world.servers.command(&world.core, node, setup), SETUP_MAX)?
+        && let Err(why) = world.ask(node, &world.servers().command(world.core(), node, setup), SETUP_MAX)?
     {
         return Ok(Err(format!("`setup` of `{}` fails: {why}", description.name)));
     }
-    world.core.cluster.sync_disk(node as HostId);
+    world.cluster().sync_disk(node as HostId);
     Ok(Ok(()))
 }
 
@@ -233,7 +231,7 @@ fn give_disk(world: &mut World<'_>, host: usize, user: u32) -> Result<Reply<()>,
         return Ok(Ok(()));
     }
     let program = Program::shell(&format!("chown {user}:{user} ."), "");
-    let program = world.programs.run_as(&mut world.core, (host, 0), Owner::Harness, &program)?;
+    let program = world.run_as_root(host, Owner::Harness, &program)?;
     let reply = world.wait_for(program, SETUP_MAX)?;
     Ok(reply.map(drop).map_err(|why| format!("cannot give the disk to its user: {why}")))
 }
@@ -252,9 +250,9 @@ pub fn wait_until_ready_unless(
 ) -> Result<Reply<()>, Stop> {
     loop {
         let Err(why) = check_ready(world, node)? else { return Ok(Ok(())) };
-        let left_ns = until_ns.saturating_sub(world.core.now_ns());
-        if left_ns == 0 || is_in_vain(world) || !world.servers.runs(node) && !world.core.will_start(node) {
-            return Ok(Err(world.logs.with_last_words(node, why)));
+        let left_ns = until_ns.saturating_sub(world.now_ns());
+        if left_ns == 0 || is_in_vain(world) || !world.servers().runs(node) && !world.core().will_start(node) {
+            return Ok(Err(world.logs().with_last_words(node, why)));
         }
         world.pause(Nanos(left_ns.min(AGAIN.0)))?;
     }
@@ -262,16 +260,16 @@ pub fn wait_until_ready_unless(
 
 /// Whether a program can be used now.
 pub fn check_ready(world: &mut World<'_>, node: usize) -> Result<Reply<()>, Stop> {
-    let Some(ready) = world.core.system.nodes[node].ready.as_ref().filter(|_| world.servers.runs(node)) else {
-        return Ok(world.servers.is_listening(&mut world.core, node));
+    let Some(ready) = world.system().nodes[node].ready.as_ref().filter(|_| world.servers().runs(node)) else {
+        return Ok(world.is_listening(node));
     };
-    let reply = world.ask(node, &world.servers.command(&world.core, node, ready), ANSWER_MAX)?;
+    let reply = world.ask(node, &world.servers().command(world.core(), node, ready), ANSWER_MAX)?;
     Ok(reply.map(drop).map_err(|why| format!("`{}` fails: {why}", shown(ready))))
 }
 
 /// Each role must have a machine before the first fault. Otherwise, steps that name it would test nothing.
 pub fn try_roles(world: &mut World<'_>) -> Result<(), Stop> {
-    for (name, _) in &world.core.system.operator.roles {
+    for (name, _) in &world.system().operator.roles {
         if let Err(why) = world.persist(|world, _| role(world, name))? {
             return fail("role-works", format!("although no fault occurred, {why}"));
         }

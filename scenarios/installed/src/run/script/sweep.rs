@@ -27,21 +27,21 @@ const LOOKS: [Nanos; 2] = [Nanos::millis(100), Nanos::secs(2)];
 /// Checks the states of all sweeps of a run whose last checks have passed. Returns the first power loss that fails.
 pub fn check_all(world: &mut World<'_>) -> Result<Option<Moment>, Stop> {
     let mut draws = 1..;
-    let all = world.sweep.take();
+    let all = world.take_sweeps();
     if !all.is_empty() {
         // A violation of the run itself must not be taken for one of the first state.
         world.pause(Nanos::ZERO)?;
     }
     for kept in all {
-        if !kept.members.iter().map(|member| member.node).eq(world.core.machines.members()) {
-            world.core.gap(Gap::SweepAfterChange);
+        if !kept.members.iter().map(|member| member.node).eq(world.machines().members()) {
+            world.gap(Gap::SweepAfterChange);
             continue;
         }
         for (at_ns, draw) in kept.moments.iter().zip(&mut draws) {
             match passes(world, &kept, *at_ns, draw) {
-                Ok(true) => world.sweep.note_pass(),
+                Ok(true) => world.note_swept_state(),
                 Ok(false) | Err(Stop::Violated | Stop::Doubted(_)) => {
-                    let (at_ns, name) = (at_ns - world.core.began_ns(), |node| world.core.name(node));
+                    let (at_ns, name) = (at_ns - world.core().began_ns(), |node| world.name(node));
                     let members = kept.members.iter().map(|member| name(member.node)).collect();
                     return Ok(Some(Moment { at_ns, draw, members, only: kept.only.map(name) }));
                 }
@@ -53,31 +53,31 @@ pub fn check_all(world: &mut World<'_>) -> Result<Option<Moment>, Stop> {
 }
 
 fn passes(world: &mut World<'_>, kept: &Kept, at_ns: u64, draw: u64) -> Result<bool, Stop> {
-    world.core.cancel(|task| matches!(task, Task::Start(_)));
+    world.core_mut().cancel(|task| matches!(task, Task::Start(_)));
     for member in &kept.members {
         let loses_power = kept.only.is_none_or(|node| node == member.node);
-        let model = if loses_power { world.core.system.limits.disk } else { DiskModel::Kill };
+        let model = if loses_power { world.system().limits.disk } else { DiskModel::Kill };
         world.kill(member.node);
-        world.logs.read_files(&mut world.core, member.node, true)?;
-        world.core.cluster.rewind(member.node as HostId, (&member.past, at_ns), model, draw)?;
-        world.logs.reopen_files(&world.core, member.node);
-        world.servers.choose_release(member.node, member.is_upgraded);
+        world.replace_disk(member.node, |cluster| {
+            cluster.rewind(member.node as HostId, (&member.past, at_ns), model, draw)
+        })?;
+        world.choose_release(member.node, member.is_upgraded);
     }
     kept.members.iter().try_for_each(|member| world.start(member.node))?;
-    let present = world.core.recorder.with_state(|ledger| {
+    let present = world.recorder().with_state(|ledger| {
         let earlier = ledger.at(at_ns);
         std::mem::replace(ledger, earlier)
     });
     let recovers = recovers(world);
-    world.core.recorder.with_state(|ledger| *ledger = present);
+    world.recorder().with_state(|ledger| *ledger = present);
     recovers
 }
 
 /// Whether all machines get ready in time, and return the keys of the ledger.
 fn recovers(world: &mut World<'_>) -> Result<bool, Stop> {
-    let (until_ns, mut pause) = (world.core.after(world.core.system.limits.recovery), LOOKS[0]);
+    let (until_ns, mut pause) = (world.after(world.system().limits.recovery), LOOKS[0]);
     let mut data = Comparisons::begin(world, Occasion::Sweep);
-    while world.core.now_ns() < until_ns {
+    while world.now_ns() < until_ns {
         world.pause(pause)?;
         pause = LOOKS[1].min(Nanos(2 * pause.0));
         if !are_ready(world)? {
@@ -95,7 +95,7 @@ fn recovers(world: &mut World<'_>) -> Result<bool, Stop> {
 }
 
 fn are_ready(world: &mut World<'_>) -> Result<bool, Stop> {
-    for node in world.core.machines.members() {
+    for node in world.machines().members() {
         if check_ready(world, node)?.is_err() {
             return Ok(false);
         }

@@ -38,39 +38,42 @@ type Operate<'f> = &'f dyn Fn(&mut World<'_>, usize) -> Result<(), Stop>;
 /// Carries out the step at a position.
 pub fn carry_out(world: &mut World<'_>, position: usize, operate: Operate<'_>) -> Result<(), Stop> {
     begin_step(world, position);
-    let done = match world.core.plan.steps[position].action {
+    let done = match world.plan().steps[position].action {
         Action::Check { lasting } => check(world, lasting)?,
         Action::Work { writes, lasting } => {
-            world.core.recorder.hide_step(position);
+            world.recorder().hide_step(position);
             work(world, (writes, lasting), operate).map(Ok)?
         }
         Action::Idle { lasting } => idle(world, lasting).map(Ok)?,
         _ => unreachable!("no other step waits for the operator"),
     };
-    world.core.end_step(position, done.map(|()| None));
+    world.core_mut().end_step(position, done.map(|()| None));
     Ok(())
 }
 
 /// Lets time pass until something holds, a time has come, or the faults end.
 fn wait(world: &mut World<'_>, until_ns: u64, holds: &dyn Fn(&mut World<'_>) -> bool) -> Result<(), Stop> {
-    while world.core.phase() == Phase::Work && world.core.now_ns() < until_ns && !holds(world) {
+    while world.phase() == Phase::Work && world.now_ns() < until_ns && !holds(world) {
         world.pause(LOOK)?;
     }
     Ok(())
 }
 
 fn work(world: &mut World<'_>, (writes, lasting): (u64, Nanos), operate: Operate<'_>) -> Result<(), Stop> {
-    serve(world, u64::MAX, operate, &|World { core, operator, .. }| {
-        let now_ns = core.now_ns();
+    serve(world, u64::MAX, operate, &|world| {
+        let now_ns = world.now_ns();
+        let core = world.core();
         let follows =
             |task| matches!(task, Task::Step(next) if matches!(core.plan.steps[next].when, When::After { .. }));
-        !operator.has_commands() && !core.recorder.is_waiting(now_ns) && !core.tasks().any(|(_, task)| follows(task))
+        !world.operator().has_commands()
+            && !core.recorder.is_waiting(now_ns)
+            && !core.tasks().any(|(_, task)| follows(task))
     })?;
     // In a drawn plan, one step must not take the time of all others.
-    let is_drawn = world.core.plan.knobs.get(knobs::OVERTIME) > Nanos::ZERO;
+    let is_drawn = world.plan().knobs.get(knobs::OVERTIME) > Nanos::ZERO;
     let (before, lasting) =
-        (written(world), if is_drawn { lasting.min(Nanos(world.core.time().0 / 8)) } else { lasting });
-    let until_ns = world.core.after(if before == 0 { lasting.min(WITHOUT_OPERATIONS) } else { lasting });
+        (written(world), if is_drawn { lasting.min(Nanos(world.core().time().0 / 8)) } else { lasting });
+    let until_ns = world.after(if before == 0 { lasting.min(WITHOUT_OPERATIONS) } else { lasting });
     serve(world, until_ns, operate, &|world| written(world) >= before + writes)
 }
 
@@ -81,17 +84,17 @@ fn serve(
     operate: Operate<'_>,
     holds: &dyn Fn(&mut World<'_>) -> bool,
 ) -> Result<(), Stop> {
-    let steps = &world.core.plan.steps;
+    let steps = &world.plan().steps;
     let admin =
-        |world: &World<'_>| world.operator.queued().find(|at| matches!(steps[*at].action, Action::Admin { .. }));
-    while world.core.phase() == Phase::Work && world.core.now_ns() < until_ns {
+        |world: &World<'_>| world.operator().queued().find(|at| matches!(steps[*at].action, Action::Admin { .. }));
+    while world.phase() == Phase::Work && world.now_ns() < until_ns {
         if let Some(position) = admin(world) {
-            world.operator.dequeue(position);
+            world.operator_mut().dequeue(position);
             operate(world, position)?;
         } else if holds(world) {
             break;
         } else {
-            let look_ns = world.core.after(LOOK);
+            let look_ns = world.after(LOOK);
             world.go_on(look_ns, &|world| admin(world).is_some())?;
         }
     }
@@ -101,49 +104,51 @@ fn serve(
 /// The number of operations other than reads that have succeeded. A machine may answer reads before the system has
 /// recovered.
 fn written(world: &World<'_>) -> u64 {
-    world.clients.counts().iter().filter(|(function, _)| function.is_write).map(|(_, counts)| counts.succeeded).sum()
+    world.clients().counts().iter().filter(|(function, _)| function.is_write).map(|(_, counts)| counts.succeeded).sum()
 }
 
 fn idle(world: &mut World<'_>, lasting: Nanos) -> Result<(), Stop> {
     world.play(Stage::Interrupt)?;
     hold(world, world.takes_orders());
-    world.questions.pause(true);
-    let until_ns = world.core.after(lasting);
-    world.go_on(until_ns, &|world| world.core.phase() != Phase::Work)?;
-    world.questions.pause(false);
+    world.pause_questions(true);
+    let until_ns = world.after(lasting);
+    world.go_on(until_ns, &|world| world.phase() != Phase::Work)?;
+    world.pause_questions(false);
     hold(world, false);
     world.play(Stage::Resume)
 }
 
 fn hold(world: &mut World<'_>, stand: bool) {
-    world.operator.set_holds_clients(stand);
+    world.operator_mut().set_holds_clients(stand);
     world.hold_clients(stand);
 }
 
 fn check(world: &mut World<'_>, lasting: Option<Nanos>) -> Result<Reply<()>, Stop> {
-    wait(world, u64::MAX, &|world| !world.operator.has_commands())?;
+    wait(world, u64::MAX, &|world| !world.operator().has_commands())?;
     if let Some(why) = obstacle(world) {
         return Ok(Err(why.to_owned()));
     }
     hold(world, true);
     // As at the end, syncs take no time.
-    world.core.cluster.set_sync_time(0);
-    let until_ns = lasting.map_or(u64::MAX, |lasting| world.core.after(lasting));
+    world.cluster().set_sync_time(0);
+    let until_ns = lasting.map_or(u64::MAX, |lasting| world.after(lasting));
     let checked = insist(world, until_ns)?;
-    if world.core.phase() == Phase::Work {
-        world.core.cluster.set_sync_time(world.core.plan.knobs.get(knobs::SYNC_TIME).0);
+    if world.phase() == Phase::Work {
+        let sync_time = world.plan().knobs.get(knobs::SYNC_TIME);
+        world.cluster().set_sync_time(sync_time.0);
     }
     hold(world, false);
     if checked.is_err() {
-        world.core.gap(Gap::UnfinishedCheck);
+        world.gap(Gap::UnfinishedCheck);
     }
     Ok(checked)
 }
 
 /// The reason why the machines need not agree now.
 fn obstacle(world: &mut World<'_>) -> Option<&'static str> {
-    let (soon_ns, takes_orders) = (world.core.after(DOWN_MAX), world.takes_orders());
-    let World { core, faults, servers, .. } = world;
+    let (soon_ns, takes_orders) = (world.after(DOWN_MAX), world.takes_orders());
+    let core = world.core();
+    let servers = world.servers();
     let is_down = core.tasks().any(|(at_ns, task)| matches!(task, Task::Start(_)) && at_ns > soon_ns);
     let is_damaged = core.machines.members().into_iter().any(|node| core.is_excused(node, Excused::Silence));
     let upgradable = || core.machines.members().into_iter().filter(|node| core.system.nodes[*node].upgrade.is_some());
@@ -152,7 +157,7 @@ fn obstacle(world: &mut World<'_>) -> Option<&'static str> {
     let all = [
         (core.phase() != Phase::Work, "the faults had ended"),
         (!takes_orders || !core.machines.has_operator(), "the run cannot hold these clients"),
-        (faults.lasts() || is_down, "a fault lasted"),
+        (world.faults().lasts() || is_down, "a fault lasted"),
         (is_damaged, "a machine was damaged"),
         (is_mixed && !core.system.has_rollback, "the two releases need not work together"),
     ];
@@ -169,33 +174,32 @@ enum Round {
 
 /// Makes rounds until one finds everything right, or until a fault makes them worthless.
 fn insist(world: &mut World<'_>, until_ns: u64) -> Result<Reply<()>, Stop> {
-    let (faults, mut pause) = (world.faults.count(), LOOK);
-    let is_calm = |world: &World<'_>| world.faults.count() == faults && world.core.phase() == Phase::Work;
+    let (faults, mut pause) = (world.faults().count(), LOOK);
+    let is_calm = |world: &World<'_>| world.faults().count() == faults && world.phase() == Phase::Work;
     let are_up = |world: &mut World<'_>| {
         let is_up = |world: &mut World<'_>, node| {
-            world.servers.is_done(node)
-                || world.servers.is_up(node) && world.servers.is_listening(&mut world.core, node).is_ok()
+            world.servers().is_done(node) || world.servers().is_up(node) && world.is_listening(node).is_ok()
         };
-        world.core.machines.members().into_iter().all(|node| is_up(world, node))
+        world.machines().members().into_iter().all(|node| is_up(world, node))
     };
     wait(world, until_ns, &|world| !is_calm(world) || are_up(world))?;
-    let late_ns = world.core.after(Nanos(world.core.system.limits.recovery.0 / 2));
+    let late_ns = world.after(Nanos(world.system().limits.recovery.0 / 2));
     let mut data = Comparisons::begin(world, Occasion::Check);
-    let has_subject = !data.are_done() || !world.core.system.operator.invariants.is_empty();
-    while is_calm(world) && world.core.now_ns() < until_ns {
+    let has_subject = !data.are_done() || !world.system().operator.invariants.is_empty();
+    while is_calm(world) && world.now_ns() < until_ns {
         match round(world, &mut data, &is_calm)? {
             Round::Right if is_calm(world) => {
                 if has_subject {
-                    world.core.fact(0, Fact::Checked {});
+                    world.fact(0, Fact::Checked {});
                 }
                 return Ok(Ok(()));
             }
             // The reader itself may be to blame, and no write hides that a machine is silent.
-            Round::Silent if world.core.now_ns() >= late_ns => return Ok(Err("a machine gave no data".to_owned())),
-            Round::Different if world.core.now_ns() >= late_ns && until_ns == u64::MAX => end_overtime(&mut world.core),
+            Round::Silent if world.now_ns() >= late_ns => return Ok(Err("a machine gave no data".to_owned())),
+            Round::Different if world.now_ns() >= late_ns && until_ns == u64::MAX => end_overtime(world.core_mut()),
             Round::Right | Round::Different | Round::Silent => {}
         }
-        let next_ns = world.core.after(pause);
+        let next_ns = world.after(pause);
         world.go_on(next_ns, &|world| !is_calm(world))?;
         pause = PAUSE_MAX.min(Nanos(pause.0 * 2));
     }
@@ -212,12 +216,12 @@ fn end_overtime(core: &mut Core<'_>) {
 /// Asks whether all machines are ready, return the right data, and answer the invariants.
 fn round(world: &mut World<'_>, data: &mut Comparisons, is_calm: &dyn Fn(&World<'_>) -> bool) -> Result<Round, Stop> {
     if !data.are_done() {
-        for node in world.core.machines.members() {
+        for node in world.machines().members() {
             if check_ready(world, node)?.is_err() {
                 return Ok(Round::Silent);
             }
         }
-        let starts = |world: &World<'_>| world.core.machines.nodes().map(|node| world.core.starts(node)).sum::<u32>();
+        let starts = |world: &World<'_>| world.machines().nodes().map(|node| world.core().starts(node)).sum::<u32>();
         let before = starts(world);
         if !data.ask(world)? || !is_calm(world) || starts(world) != before {
             return Ok(Round::Silent);
@@ -227,12 +231,12 @@ fn round(world: &mut World<'_>, data: &mut Comparisons, is_calm: &dyn Fn(&World<
         }
     }
     // An answer must not overtake an older one.
-    world.questions.pause(true);
-    world.go_on(u64::MAX, &|world| !world.questions.are_open())?;
+    world.pause_questions(true);
+    world.go_on(u64::MAX, &|world| !world.questions().are_open())?;
     let mut all_hold = true;
-    for invariant in &world.core.system.operator.invariants {
+    for invariant in &world.system().operator.invariants {
         all_hold = all_hold && is_calm(world) && hold_now(world, invariant)?;
     }
-    world.questions.pause(false);
+    world.pause_questions(false);
     Ok(if all_hold { Round::Right } else { Round::Different })
 }

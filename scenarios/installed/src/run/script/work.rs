@@ -36,11 +36,12 @@ const OPERATIONS_MAX: Nanos = Nanos::secs(3600);
 /// The steps of the plan begin, and the clients get their work.
 pub fn begin(world: &mut World<'_>, halt: Option<Nanos>) -> Result<(), Stop> {
     if is_led_by_operations(world) {
-        world.core.extend(OPERATIONS_MAX);
-    } else if world.takes_orders() || world.core.observer.is_some() {
-        world.core.extend(world.core.plan.knobs.get(knobs::OVERTIME));
+        world.core_mut().extend(OPERATIONS_MAX);
+    } else if world.takes_orders() || world.core().observer.is_some() {
+        let overtime = world.plan().knobs.get(knobs::OVERTIME);
+        world.core_mut().extend(overtime);
     }
-    let core = &mut world.core;
+    let core = world.core_mut();
     core.enter(Phase::Work);
     core.cluster.set_sync_time(core.plan.knobs.get(knobs::SYNC_TIME).0);
     delays::begin(core);
@@ -75,12 +76,12 @@ pub fn begin_alone(core: &mut Core<'_>, halt: Option<Nanos>) {
 
 /// Lets the time of operations and faults pass, and carries out the admin steps meanwhile.
 pub fn work(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
-    while world.core.phase() == Phase::Work {
-        match world.operator.next() {
+    while world.phase() == Phase::Work {
+        match world.operator_mut().next() {
             Some(position) => operate(world, disks, position)?,
             None => {
                 let until_ns = skip_idle_time(world);
-                world.go_on(until_ns, &|world| world.core.phase() != Phase::Work || world.operator.has_queue())?;
+                world.go_on(until_ns, &|world| world.phase() != Phase::Work || world.operator().has_queue())?;
             }
         }
     }
@@ -88,7 +89,7 @@ pub fn work(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
 }
 
 fn wait_for_commands(world: &mut World<'_>) -> Result<(), Stop> {
-    world.go_on(u64::MAX, &|world| !world.operator.has_commands())
+    world.go_on(u64::MAX, &|world| !world.operator().has_commands())
 }
 
 fn operate(world: &mut World<'_>, disks: &Disks, position: usize) -> Result<(), Stop> {
@@ -97,10 +98,10 @@ fn operate(world: &mut World<'_>, disks: &Disks, position: usize) -> Result<(), 
             return Ok(());
         }
     }
-    let Action::Admin { name, node } = &world.core.plan.steps[position].action else {
+    let Action::Admin { name, node } = &world.plan().steps[position].action else {
         return waits::carry_out(world, position, &|world, position| operate(world, disks, position));
     };
-    let tables = &world.core.system.operator;
+    let tables = &world.system().operator;
     let number = tables.admins.iter().position(|admin| admin.name == *name).expect("the parser knows the name");
     let admin = &tables.admins[number];
     if !admin.is_command {
@@ -110,28 +111,28 @@ fn operate(world: &mut World<'_>, disks: &Disks, position: usize) -> Result<(), 
     let is_chosen = node.is_none();
     let node = match node.as_ref().map(|node| node.as_str()).or(admin.node.as_deref()) {
         Some(name) => target(world, position, name)?,
-        None => Ok(world.core.machines.holders().into_iter().chain(world.core.machines.members()).next().unwrap_or(0)),
+        None => Ok(world.machines().holders().into_iter().chain(world.machines().members()).next().unwrap_or(0)),
     };
-    let node = node.and_then(|node| may_work_on(&world.core, admin, node));
-    if world.core.phase() != Phase::Work {
+    let node = node.and_then(|node| may_work_on(world.core(), admin, node));
+    if world.phase() != Phase::Work {
         return Ok(());
     }
     begin_step(world, position);
-    world.core.end_step(position, node.clone().map(Some));
+    world.core_mut().end_step(position, node.clone().map(Some));
     let Ok(node) = node else { return Ok(()) };
-    world.core.fact(node, Fact::AdminBegan { name: Text::from(&name[..]) });
+    world.fact(node, Fact::AdminBegan { name: Text::from(&name[..]) });
     let errand = Errand { admin: number, node, is_chosen };
     match &admin.moves[0].action {
         Do::Run(command) if admin.is_command => {
-            let (until_ns, quiet) = (world.core.after(admin.timeout), world.core.plan.knobs.get(knobs::QUIET));
+            let (until_ns, quiet) = (world.after(admin.timeout), world.plan().knobs.get(knobs::QUIET));
             // The next write would cover the state that the command leaves.
             if quiet > Nanos::ZERO {
                 world.hold_clients(true);
-                world.core.at(quiet, Task::Resume);
+                world.core_mut().at(quiet, Task::Resume);
             }
             world.tell(Happening::Admin(admin));
             let program = world.start_command(command, node)?;
-            world.operator.watch(errand, program, until_ns);
+            world.operator_mut().watch(errand, program, until_ns);
             Ok(())
         }
         _ => carry_out(world, disks, errand),
@@ -148,9 +149,9 @@ fn may_work_on(core: &Core<'_>, admin: &Admin, node: usize) -> Reply<usize> {
 
 /// Repeats the commands that have failed. Each must succeed now. Returns whether there were any.
 pub fn repeat_commands(world: &mut World<'_>, disks: &Disks) -> Result<bool, Stop> {
-    let failed = world.operator.take_failed();
+    let failed = world.operator_mut().take_failed();
     for errand in failed.iter().copied() {
-        if may_work_on(&world.core, &world.core.system.operator.admins[errand.admin], errand.node).is_ok() {
+        if may_work_on(world.core(), &world.system().operator.admins[errand.admin], errand.node).is_ok() {
             carry_out(world, disks, errand)?;
         }
     }

@@ -115,7 +115,7 @@ impl Workload for OfClient {
         let keys = keys(world);
         Status {
             changes_data: self.has_program,
-            has_checks: world.core.system.client.count > 0,
+            has_checks: world.system().client.count > 0,
             has_history: keys.has_history(),
             ignores_orders: !keys.judges().all(|client| keys.takes_orders(client)),
             ..Status::default()
@@ -129,7 +129,7 @@ impl Workload for OfClient {
     }
 
     fn ended(&self, world: &mut World<'_>, program: ProgramId, status: ExitStatus) -> Result<(), Stop> {
-        world.faults.note_test(world.faults.have_clients_talked(&world.core));
+        world.note_test(world.faults().have_clients_talked(world.core()));
         let (keys, around) = world.lend::<Keys>();
         keys.ended(around.core, around.clients, around.programs.client(program), status)
     }
@@ -137,10 +137,10 @@ impl Workload for OfClient {
     fn note(&self, world: &mut World<'_>, happening: Happening<'_>) {
         // A client with its own checks may have given its verdict before the first step.
         if matches!(happening, Happening::FirstStep)
-            && keys(world).have_ended_silently(&world.clients)
-            && world.core.system.client.verify.is_none()
+            && keys(world).have_ended_silently(world.clients())
+            && world.system().client.verify.is_none()
         {
-            world.core.gap(Gap::ClientEndedEarly);
+            world.gap(Gap::ClientEndedEarly);
         }
     }
 
@@ -164,11 +164,11 @@ impl Data for OfClient {
     }
 
     fn has_dump(&self, world: &World<'_>) -> bool {
-        world.core.system.client.dump.is_some()
+        world.system().client.dump.is_some()
     }
 
     fn dump(&self, world: &mut World<'_>, node: usize) -> Result<Reply<Contents>, Stop> {
-        match contents::dump_from(world, world.core.machines.operator(), node)? {
+        match contents::dump_from(world, world.machines().operator(), node)? {
             Ok(output) => contents::parse_dump(world, &output).map(Ok),
             Err(why) => Ok(Err(why)),
         }
@@ -176,13 +176,13 @@ impl Data for OfClient {
 
     fn excuse_loss(&self, world: &mut World<'_>, table: &str, kept: &Kept) -> Result<(), Stop> {
         if kept.keys.is_none() && self.has_program {
-            world.core.gap(Gap::KeptWithoutDump.with(&[table]));
+            world.gap(Gap::KeptWithoutDump.with(&[table]));
         }
         if kept.keys.as_ref().is_some_and(Vec::is_empty) && proof::has_writes(world) {
-            world.core.gap(Gap::KeptNothing.with(&[table]));
+            world.gap(Gap::KeptNothing.with(&[table]));
         }
-        if world.core.system.client.is_linearizable {
-            world.core.fact(0, Fact::HistoryEnded {});
+        if world.system().client.is_linearizable {
+            world.fact(0, Fact::HistoryEnded {});
         }
         Ok(())
     }

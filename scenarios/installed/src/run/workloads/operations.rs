@@ -76,7 +76,7 @@ impl Workload for Operations {
     }
 
     fn carry_out(&self, world: &mut World<'_>, position: usize) -> Result<bool, Stop> {
-        let is_own = world.core.plan.steps[position].action.sort().is_of_state();
+        let is_own = world.plan().steps[position].action.sort().is_of_state();
         if is_own {
             steps::carry_out(world, position)?;
         }

@@ -74,7 +74,7 @@ impl Workload for Table {
     fn play(&self, world: &mut World<'_>, stage: Stage) -> Result<(), Stop> {
         let Some(table) = world.find_state::<Workers>().map(Workers::table) else {
             if stage == Stage::Proof {
-                world.core.gap(Gap::OnlyKeys);
+                world.gap(Gap::OnlyKeys);
             }
             return Ok(());
         };

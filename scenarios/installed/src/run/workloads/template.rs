@@ -58,7 +58,7 @@ impl Workload for OfImages {
         match stage {
             Stage::SetUp => begin(world)?,
             _ if world.find_state::<Template>().is_none() => {}
-            Stage::Work => world.core.at(Nanos::ZERO, Task::Workload(NAME)),
+            Stage::Work => world.core_mut().at(Nanos::ZERO, Task::Workload(NAME)),
             Stage::AtRest => end(world)?,
             _ => {}
         }
@@ -94,13 +94,13 @@ impl Workload for OfImages {
     fn note(&self, world: &mut World<'_>, happening: Happening<'_>) {
         if matches!(happening, Happening::Fault) {
             let is_running = world.find_state::<Template>().is_some_and(|template| !template.is_over());
-            world.faults.note_test(is_running);
+            world.note_test(is_running);
         }
     }
 
     fn evidence(&self, world: &mut World<'_>, is_whole: bool) -> Vec<(Row, u64)> {
         if let Some(is_one_test) = world.find_state::<Template>().map(Template::is_one_test).filter(|_| is_whole) {
-            world.core.witness.show(Sort::Template.named(""), Against(Why::NoEndInTime.into()));
+            world.witness().show(Sort::Template.named(""), Against(Why::NoEndInTime.into()));
             if is_one_test {
                 evidence::own_test(world, Why::DriverEndsEarly);
             }
@@ -114,14 +114,14 @@ fn begin(world: &mut World<'_>) -> Result<(), Stop> {
     let Some(chosen) = Template::choose(&mut world.around())? else { return Ok(()) };
     world.add_state(chosen);
     let first = template(world).pick(&[Kind::First]);
-    let until_ns = world.core.after(world.core.system.limits.recovery);
-    world.go_on(until_ns, &|world| world.assertions.is_set_up())?;
-    if !world.assertions.is_set_up() {
-        world.core.gap(Gap::NoSetup);
+    let until_ns = world.after(world.system().limits.recovery);
+    world.go_on(until_ns, &|world| world.assertions().is_set_up())?;
+    if !world.assertions().is_set_up() {
+        world.gap(Gap::NoSetup);
     }
     first.map_or(Ok(()), |first| run_alone(world, first))?;
     // Like `setup` of a node, the first command has all the time that it needs, so its writes are durable.
-    world.core.machines.nodes().for_each(|node| world.core.cluster.sync_disk(node as HostId));
+    world.machines().nodes().for_each(|node| world.cluster().sync_disk(node as HostId));
     Ok(())
 }
 
@@ -129,12 +129,12 @@ fn begin(world: &mut World<'_>) -> Result<(), Stop> {
 fn end(world: &mut World<'_>) -> Result<(), Stop> {
     // A singleton driver is a whole test, which says nothing before its end.
     if template(world).has_singleton() {
-        let until_ns = world.core.after(ALONE_MAX);
+        let until_ns = world.after(ALONE_MAX);
         world.go_on(until_ns, &|world| !world.state::<Template>().has_singleton())?;
     }
     let mut ending = template(world).pick(&[Kind::Eventually, Kind::Finally]);
     if ending.as_ref().is_none_or(|ending| ending.kind == Kind::Finally) {
-        let until_ns = world.core.after(world.core.system.limits.recovery);
+        let until_ns = world.after(world.system().limits.recovery);
         world.go_on(until_ns, &has_no_command)?;
     }
     if ending.as_ref().is_some_and(|ending| ending.kind == Kind::Finally) && !has_no_command(world) {
@@ -154,12 +154,12 @@ fn has_no_command(world: &World<'_>) -> bool {
 }
 
 fn run_alone(world: &mut World<'_>, command: Command) -> Result<(), Stop> {
-    if !world.servers.runs(command.node) {
-        return fail("template", state::has_ended(&world.core, command.node, &command.name));
+    if !world.servers().runs(command.node) {
+        return fail("template", state::has_ended(world.core(), command.node, &command.name));
     }
     let (template, mut around) = world.lend::<Template>();
     template.start(&mut around, command.clone())?;
-    let until_ns = world.core.after(ALONE_MAX);
+    let until_ns = world.after(ALONE_MAX);
     world.go_on(until_ns, &has_no_command)?;
     if !has_no_command(world) {
         state::judge(&mut world.around(), &command, Err(format!("it does not end within {ALONE_MAX}")));

@@ -91,7 +91,7 @@ impl Workload for OwnTest {
     }
 
     fn shell(&self, world: &World<'_>, host: usize, line: &str) -> Option<Program> {
-        world.state::<Test>().command(&world.core.machines, host, line)
+        world.state::<Test>().command(world.machines(), host, line)
     }
 }
 
@@ -102,38 +102,38 @@ pub fn notes(world: &World<'_>) -> Option<state::Notes> {
 
 /// Runs the test of a system whose faults have ended.
 fn run_after_faults(world: &mut World<'_>) -> Result<(), Stop> {
-    let host = world.core.machines.client(0);
+    let host = world.machines().client(0);
     // A check may have left the clients standing.
-    world.core.cluster.pause(host as HostId, false);
-    world.clients.has_talked(&world.core);
-    world.core.cluster.wire.forget_contacts();
+    world.cluster().pause(host as HostId, false);
+    world.forget_contacts();
     run(world, host)?;
-    if !world.core.machines.nodes().any(|node| has_asked(&world.core, node)) {
+    if !world.machines().nodes().any(|node| has_asked(world.core(), node)) {
         let remedy = "give it the names of the machines in place of `localhost`, for example with `--env`";
         return fail("client-works", format!("the test never talked to a machine, so it proves nothing; {remedy}"));
     }
-    world.faults.note_test(true);
+    world.note_test(true);
     Ok(())
 }
 
 fn run(world: &mut World<'_>, host: usize) -> Result<(), Stop> {
-    let test = world.core.system.test.as_ref().expect("the system file has a test");
+    let test = world.system().test.as_ref().expect("the system file has a test");
     let line = match world.find_state::<Compiled>().map(|compiled| &compiled.0) {
         Some(Ok(line)) => line.clone(),
         Some(Err(why)) => return fail("test-compiles", why.clone()),
         None => test.line.clone(),
     };
-    world.core.cluster.set_phase(&format!("seed {} is in the test", world.core.plan.seed));
+    let phase = format!("seed {} is in the test", world.plan().seed);
+    world.cluster().set_phase(&phase);
     let (state, around) = world.lend::<Test>();
     state.lay_out(around.core, host)?;
     let program = state.command(&around.core.machines, host, &line).expect("the machine has the copy");
-    let id = world.programs.run_as(&mut world.core, (host, 0), Owner::Workload(NAME), &program)?;
-    let until_ns = world.core.after(test.timeout);
-    world.go_on(until_ns, &|world| world.programs.has_ended(id))?;
+    let id = world.run_as_root(host, Owner::Workload(NAME), &program)?;
+    let until_ns = world.after(test.timeout);
+    world.go_on(until_ns, &|world| world.programs().has_ended(id))?;
     world.end_all_lines()?;
-    let known = &world.core.system.known;
-    let ended = world.programs.exit_status(id).map(Status::from).unwrap_or_default();
-    let fact = match (world.programs.has_ended(id), ended.code) {
+    let known = &world.system().known;
+    let ended = world.programs().exit_status(id).map(Status::from).unwrap_or_default();
+    let fact = match (world.programs().has_ended(id), ended.code) {
         (true, Some(0)) if world.state_mut::<Test>().cases() == Some(0) => {
             return fail("test-runs", "the test has run no case, so it proves nothing; correct its filter");
         }
@@ -151,7 +151,7 @@ fn run(world: &mut World<'_>, host: usize) -> Result<(), Stop> {
             "timeout",
         ),
     };
-    world.core.witness.meet(Sort::OwnTest.named(""));
-    world.core.fact(host, fact);
+    world.witness().meet(Sort::OwnTest.named(""));
+    world.fact(host, fact);
     world.pause(Nanos::ZERO)
 }

@@ -29,8 +29,8 @@ struct OfKeys {
 
 /// Begins a comparison, if the run has keys and can read them.
 pub fn begin(world: &World<'_>, occasion: Occasion) -> Option<Box<dyn Comparison>> {
-    let client = &world.core.system.client;
-    let holders = world.core.machines.holders();
+    let client = &world.system().client;
+    let holders = world.machines().holders();
     if !keys(world).has_history() || occasion == Occasion::Check && holders.is_empty() {
         return None;
     }
@@ -38,9 +38,9 @@ pub fn begin(world: &World<'_>, occasion: Occasion) -> Option<Box<dyn Comparison
         Occasion::Check => keys(world).checker().is_some(),
         Occasion::Sweep => keys(world).can(Kind::Read) || client.read.is_some(),
     };
-    let used = || world.core.recorder.with_state(|ledger| ledger.keys().into_iter().map(str::to_owned).collect());
+    let used = || world.recorder().with_state(|ledger| ledger.keys().into_iter().map(str::to_owned).collect());
     let question = if client.dump.is_some() { Question::Dump } else { can_read.then(|| Question::Read(used()))? };
-    let nodes = if occasion == Occasion::Check { asked(&world.core, &question) } else { holders };
+    let nodes = if occasion == Occasion::Check { asked(world.core(), &question) } else { holders };
     Some(Box::new(OfKeys { occasion, readings: Readings::new(&question, nodes), question }))
 }
 
@@ -73,9 +73,7 @@ impl Comparison for OfKeys {
             self.readings.tell_parts(world);
             tell_differences(world, &copies);
             let (node, contents) = &copies[position];
-            world
-                .core
-                .fact(*node, Fact::Contents { machine: world.core.name(*node), entries: ledger::entries(contents) });
+            world.fact(*node, Fact::Contents { machine: world.name(*node), entries: ledger::entries(contents) });
             world.pause(Nanos::ZERO)?;
         }
         Ok(Agreement::Wrong)

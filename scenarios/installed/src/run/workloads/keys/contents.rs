@@ -81,7 +81,7 @@ pub enum Found {
 /// Asks all machines until they agree and have all that was acknowledged, or the time of recovery is over. Replicas may
 /// need this time to catch up. An answer that no lag explains ends the questions at once.
 pub fn read_all(world: &mut World<'_>, question: &Question) -> Result<Result<Copies, Silence>, Stop> {
-    let mut readings = Readings::new(question, world.core.machines.holders());
+    let mut readings = Readings::new(question, world.machines().holders());
     let last = world.persist(|world, is_late| {
         if let Err(silence) = readings.ask(world, question, Asker::Client { is_late })? {
             return Ok(Err(Err(silence)));
@@ -92,7 +92,7 @@ pub fn read_all(world: &mut World<'_>, question: &Question) -> Result<Result<Cop
         })
     })?;
     let last = last.unwrap_or_else(|last| last);
-    if last.is_ok() && world.core.phase() == Phase::Healed {
+    if last.is_ok() && world.phase() == Phase::Healed {
         readings.tell_parts(world);
     }
     Ok(last)
@@ -121,18 +121,18 @@ impl Readings {
 
     /// Compares the copies with each other and with the operations, and notes the keys to read again.
     pub fn compare(&mut self, world: &World<'_>, question: &Question) -> (Copies, Found) {
-        let is_linearizable = world.core.system.client.is_linearizable && matches!(question, Question::Read(_));
-        let may_lag = !world.core.system.client.are_reads_fresh && !is_linearizable;
+        let is_linearizable = world.system().client.is_linearizable && matches!(question, Question::Read(_));
+        let may_lag = !world.system().client.are_reads_fresh && !is_linearizable;
         let (copies, mut again) = (copies(world, &self.0), BTreeSet::new());
         for (position, (node, copy)) in copies.iter().enumerate() {
             // A client that stands still may be half-way through a write.
             let is_open = |key: &str| {
-                world.operator.holds_clients() && world.core.recorder.with_state(|ledger| ledger.is_open(key))
+                world.operator().holds_clients() && world.recorder().with_state(|ledger| ledger.is_open(key))
             };
             let differs = |key: &&String| copy.get(*key) != copies[0].1.get(*key) && !is_open(key);
             again.extend(copy.keys().chain(copies[0].1.keys()).filter(differs).cloned());
-            let name = world.core.name(*node);
-            for (key, judged) in world.core.recorder.with_state(|ledger| ledger.judge(copy, &name)) {
+            let name = world.name(*node);
+            for (key, judged) in world.recorder().with_state(|ledger| ledger.judge(copy, &name)) {
                 match judged {
                     Err(_) if is_open(&key) => {}
                     Err(violation) if !may_lag || violation.rule == INVENTED => {
@@ -144,7 +144,7 @@ impl Readings {
             }
         }
         if let Some(parts) = self.parts(world).as_ref().and_then(Parts::of) {
-            world.core.recorder.with_state(|ledger| again.extend(parts.scarce_keys(ledger).map(str::to_owned)));
+            world.recorder().with_state(|ledger| again.extend(parts.scarce_keys(ledger).map(str::to_owned)));
         }
         self.0.values_mut().for_each(|reading| reading.keys.clone_from(&again));
         (copies, if again.is_empty() { Found::Right } else { Found::Lagging })
@@ -154,13 +154,14 @@ impl Readings {
     pub fn tell_parts(&self, world: &mut World<'_>) {
         let Some(fact) = self.parts(world) else { return };
         if let Fact::Parts { copies: 1.., .. } = fact {
-            world.core.witness.meet(Sort::Copies.named(&world.core.system.client.copies.to_string()));
+            let copies = world.system().client.copies;
+            world.witness().meet(Sort::Copies.named(&copies.to_string()));
         }
-        world.core.fact(0, fact);
+        world.fact(0, fact);
     }
 
     fn parts(&self, world: &World<'_>) -> Option<Fact> {
-        let core = &world.core;
+        let core = world.core();
         let of = |holds: Holds| -> Vec<_> {
             let all = self.0.iter().filter(|(node, _)| core.system.nodes[**node].holds == holds);
             all.map(|(node, reading)| (core.name(*node), entries(&reading.contents))).collect()
@@ -177,7 +178,7 @@ impl Readings {
 /// If a copy is wrong, records the keys in which the copies differ. The report then says what the others have.
 pub fn tell_differences(world: &mut World<'_>, copies: &Copies) {
     let is_wrong = |copy: &Contents| {
-        world.core.recorder.with_state(|ledger| ledger.judge(copy, "").iter().any(|(_, judged)| judged.is_err()))
+        world.recorder().with_state(|ledger| ledger.judge(copy, "").iter().any(|(_, judged)| judged.is_err()))
     };
     if copies.len() < 2 || !copies.iter().any(|(_, copy)| is_wrong(copy)) {
         return;
@@ -186,14 +187,14 @@ pub fn tell_differences(world: &mut World<'_>, copies: &Copies) {
     let own = |(node, copy): &(usize, Contents)| {
         let mut copy = copy.clone();
         copy.retain(|key, value| differs(key, value));
-        (world.core.name(*node), entries(&copy))
+        (world.name(*node), entries(&copy))
     };
     let fact = Fact::Differences { copies: copies.iter().map(own).collect() };
-    world.core.fact(copies[0].0, fact);
+    world.fact(copies[0].0, fact);
 }
 
 fn copies(world: &World<'_>, all: &BTreeMap<usize, Reading>) -> Copies {
-    let is_part = |node: usize| world.core.system.nodes[node].holds == Holds::Part;
+    let is_part = |node: usize| world.system().nodes[node].holds == Holds::Part;
     let parts = all.iter().filter(|(node, _)| is_part(**node)).flat_map(|(_, reading)| reading.contents.clone());
     let parts: Contents = parts.collect();
     let copy = |(node, reading): (&usize, &Reading)| {
@@ -212,10 +213,10 @@ fn read_machine(
     reading: &mut Reading,
     asker: Asker,
 ) -> Result<Reply<()>, Stop> {
-    let (is_of_client, machines) = (asker != Asker::Operator, &world.core.machines);
+    let (is_of_client, machines) = (asker != Asker::Operator, world.machines());
     let host = if is_of_client { machines.client(0) } else { machines.operator() };
     if is_of_client {
-        world.core.cluster.wire.forget_contacts();
+        world.cluster().wire.forget_contacts();
     }
     let reply = match question {
         Question::Dump => match dump_from(world, host, node)? {
@@ -231,20 +232,20 @@ fn read_machine(
     if !is_of_client {
         return Ok(reply);
     }
-    if reply.is_ok() && !has_asked(&world.core, node) {
-        let (command, name) = (question.name(), world.core.name(node));
-        world.core.gap(Gap::CopyNotAsked.with(&[&name, command]));
+    if reply.is_ok() && !has_asked(world.core(), node) {
+        let (command, name) = (question.name(), world.name(node));
+        world.gap(Gap::CopyNotAsked.with(&[&name, command]));
     }
-    world.core.cluster.wire.forget_contacts();
+    world.cluster().wire.forget_contacts();
     Ok(reply)
 }
 
 fn read_keys(world: &mut World<'_>, node: usize, reading: &mut Reading, asker: Asker) -> Result<Reply<()>, Stop> {
-    let (name, mut failures) = (world.core.name(node), 0);
+    let (name, mut failures) = (world.name(node), 0);
     while !reading.keys.is_empty() {
         let reader = match asker {
             Asker::Client { is_late } => answering(world, Kind::Read, is_late && failures > 0)?,
-            Asker::Operator => keys(world).checker().filter(|it| !world.clients.get(client_id(*it)).is_gone()),
+            Asker::Operator => keys(world).checker().filter(|it| !world.clients().get(client_id(*it)).is_gone()),
         };
         let Some(reader) = reader else { return Ok(Err("no client can read".to_owned())) };
         keys_mut(world).record(reader, false);
@@ -267,7 +268,7 @@ fn read_keys(world: &mut World<'_>, node: usize, reading: &mut Reading, asker: A
                 Err(_) => failures += 1,
             }
         }
-        let is_of_file = reader < world.core.system.client.count as usize;
+        let is_of_file = reader < world.system().client.count as usize;
         keys_mut(world).record(reader, is_of_file);
     }
     Ok(Ok(()))
@@ -275,20 +276,20 @@ fn read_keys(world: &mut World<'_>, node: usize, reading: &mut Reading, asker: A
 
 /// The output of `dump` for a machine.
 pub fn dump(world: &mut World<'_>, node: usize) -> Result<Reply<String>, Stop> {
-    dump_from(world, world.core.machines.client(0), node)
+    dump_from(world, world.machines().client(0), node)
 }
 
 /// The output of `dump` for `node`. The command runs on the machine `host`.
 pub fn dump_from(world: &mut World<'_>, host: usize, node: usize) -> Result<Reply<String>, Stop> {
-    let command = world.core.system.client.dump.as_ref().expect("the system file has the command");
-    let mut program = of_client(&world.core.machines, command, 0);
-    program.environment.push(("NODE".to_owned(), world.core.name(node)));
+    let command = world.system().client.dump.as_ref().expect("the system file has the command");
+    let mut program = of_client(world.machines(), command, 0);
+    program.environment.push(("NODE".to_owned(), world.name(node)));
     world.ask(host, &program, ANSWER_MAX)
 }
 
 /// The keys and values in the output of `dump`.
 pub fn parse_dump(world: &World<'_>, output: &str) -> Result<Contents, Stop> {
-    world.core.recorder.with_state(|ledger| {
+    world.recorder().with_state(|ledger| {
         let known = ledger.keys();
         let lines = || output.lines().filter(|line| !line.trim().is_empty());
         if ledger.has_long_value() && lines().any(|line| json_entry(line).is_none()) {

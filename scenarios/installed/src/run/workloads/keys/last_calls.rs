@@ -22,7 +22,7 @@ use crate::{
 /// Demands the operations on keys that the last write has not needed.
 pub fn call_keys(world: &mut World<'_>) -> Result<(), Stop> {
     // The last write was read.
-    let needs_read = !keys(world).can(Kind::Write) && world.core.system.client.dump.is_some();
+    let needs_read = !keys(world).can(Kind::Write) && world.system().client.dump.is_some();
     for kind in [Kind::Remove, Kind::Cas].into_iter().chain(needs_read.then_some(Kind::Read)) {
         if keys(world).can(kind) {
             demand(world, kind.as_str(), Nanos::ZERO, |world, is_late| operate(world, kind, is_late))?;
@@ -50,7 +50,7 @@ fn operate(world: &mut World<'_>, kind: Kind, is_late: bool) -> Result<Result<()
 /// Asks one node with data after the other, until a `cas` has replaced this value.
 fn replace(world: &mut World<'_>, client: usize, key: &str, old: Option<String>) -> Result<Reply<()>, Stop> {
     let mut reply = Ok(());
-    for node in world.core.machines.holders() {
+    for node in world.machines().holders() {
         let value = Some(keys_mut(world).bursts().value(client));
         let what = What::Key { kind: Kind::Cas, key: key.to_owned(), value, old: old.clone() };
         reply = request_one(world, client_id(client), what, node)?.map(drop);

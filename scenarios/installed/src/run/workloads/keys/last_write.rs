@@ -35,12 +35,12 @@ pub fn write_again(world: &mut World<'_>) -> Result<(), Stop> {
     } else {
         return Ok(());
     };
-    let first = world.core.machines.holders()[0];
+    let first = world.machines().holders()[0];
     match reply {
-        Ok(()) => world.core.fact(first, Fact::Ready {}),
+        Ok(()) => world.fact(first, Fact::Ready {}),
         Err(why) => silent(world, first, format!("no write works although all faults have ended: {why}"), &why)?,
     }
-    if world.core.system.client.is_linearizable { try_wrong_cas(world) } else { Ok(()) }
+    if world.system().client.is_linearizable { try_wrong_cas(world) } else { Ok(()) }
 }
 
 /// Writes a value, and reads it.
@@ -60,12 +60,12 @@ fn write_and_read(world: &mut World<'_>) -> Result<Reply<()>, Stop> {
         let reader = if can_read { answering(world, Kind::Read, is_late)? } else { None };
         reader.into_iter().for_each(|reader| keys_mut(world).record(reader, false));
         let (mut why, mut may_be_replaced) = (String::new(), false);
-        for node in world.core.machines.holders() {
+        for node in world.machines().holders() {
             why = match value_on(world, reader, &key, node)?.map(|found| plain(&found)) {
                 Ok(found) if values.contains(&found) => return Ok(Ok(())),
                 Ok(found) => {
                     let found = Contents::from([(key.clone(), found)]);
-                    let judged = world.core.recorder.with_state(|ledger| ledger.judge(&found, ""));
+                    let judged = world.recorder().with_state(|ledger| ledger.judge(&found, ""));
                     may_be_replaced |= judged.iter().any(|(known, judged)| *known == key && judged.is_ok());
                     format!("{} was confirmed, but no read returns it", quoted(&values[0]))
                 }
@@ -96,18 +96,18 @@ fn value_on(world: &mut World<'_>, reader: Option<usize>, key: &str, node: usize
 fn try_wrong_cas(world: &mut World<'_>) -> Result<(), Stop> {
     let Some(client) = answering(world, Kind::Cas, false)? else { return Ok(()) };
     keys_mut(world).record(client, true);
-    world.core.witness.declare(Sort::Comparison.named(""));
+    world.witness().declare(Sort::Comparison.named(""));
     let refusals = |world: &World<'_>| {
-        counts(&world.clients).find(|(it, _)| *it == Function::Cas).map(|(_, counts)| counts.failed)
+        counts(world.clients()).find(|(it, _)| *it == Function::Cas).map(|(_, counts)| counts.failed)
     };
     let before = refusals(world);
-    for node in world.core.machines.holders() {
+    for node in world.machines().holders() {
         let [value, old] = [(); 2].map(|()| Some(keys_mut(world).bursts().value(client)));
         // The answer goes into the history, where the checker sees it.
         drop(request_one(world, client_id(client), What::Key { kind: Kind::Cas, key: key(0), value, old }, node)?);
     }
     if refusals(world) > before {
-        world.core.witness.meet(Sort::Comparison.named(""));
+        world.witness().meet(Sort::Comparison.named(""));
     }
     Ok(())
 }
@@ -118,17 +118,17 @@ fn run_program_again(world: &mut World<'_>) -> Result<Reply<()>, Stop> {
     let (mut attempts, mut has_tried) = (0, false);
     let reply = world.persist(|world, _| {
         attempts += 1;
-        let mut program = operations(&world.core.machines, 0);
-        let seed = world.core.plan.seed.wrapping_add(attempts).to_string();
+        let mut program = operations(world.machines(), 0);
+        let seed = world.plan().seed.wrapping_add(attempts).to_string();
         program.environment.extend([("SECONDS_TO_RUN".to_owned(), "2".to_owned()), ("SEED".to_owned(), seed)]);
         let (state, mut around) = world.lend::<Keys>();
         let client = state.start(&mut around, 0, program)?;
-        let (id, until_ns) = (client_id(client), world.core.after(ANSWER_MAX));
+        let (id, until_ns) = (client_id(client), world.after(ANSWER_MAX));
         world.go_on(until_ns, &|world| {
-            world.clients.get(id).is_gone() || keys(world).last_write(client).is_some_and(Result::is_ok)
+            world.clients().get(id).is_gone() || keys(world).last_write(client).is_some_and(Result::is_ok)
         })?;
         has_tried |= keys(world).last_write(client).is_some();
-        let reply = keys(world).last_write(client).cloned().unwrap_or_else(|| Err(world.clients.get(id).trouble()));
+        let reply = keys(world).last_write(client).cloned().unwrap_or_else(|| Err(world.clients().get(id).trouble()));
         dismiss(world, id);
         Ok(reply)
     })?;

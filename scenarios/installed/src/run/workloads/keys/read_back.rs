@@ -22,16 +22,16 @@ use crate::{
 
 /// Lets the checkers see each key that the client still reads wrongly after the time of recovery.
 pub fn read_back(world: &mut World<'_>) -> Result<(), Stop> {
-    let is_part = |node: &usize| world.core.system.nodes[*node].holds == Holds::Part;
-    let parts: Vec<usize> = world.core.machines.holders().into_iter().filter(is_part).collect();
+    let is_part = |node: &usize| world.system().nodes[*node].holds == Holds::Part;
+    let parts: Vec<usize> = world.machines().holders().into_iter().filter(is_part).collect();
     // Without `dump`, the recovery has read all keys.
-    if parts.is_empty() || world.core.system.client.dump.is_none() || !keys(world).has_history() {
+    if parts.is_empty() || world.system().client.dump.is_none() || !keys(world).has_history() {
         return Ok(());
     }
     let reader = answering(world, Kind::Read, false)?.filter(|reader| keys(world).has(*reader, Kind::Read));
     let right = if reader.is_some() { right_keys(world)? } else { None };
     let Some(mut left) = right else {
-        world.core.gap(Gap::ReadBack);
+        world.gap(Gap::ReadBack);
         return Ok(());
     };
     let (mut found, mut error) = (Contents::new(), None);
@@ -49,9 +49,9 @@ pub fn read_back(world: &mut World<'_>) -> Result<(), Stop> {
         }
         Ok(if left.is_empty() { Ok(()) } else { Err(()) })
     })?;
-    world.core.fact(world.core.machines.client(0), Fact::ReadBack { entries: entries(&found) });
+    world.fact(world.machines().client(0), Fact::ReadBack { entries: entries(&found) });
     match error {
-        _ if world.core.recorder.has_violation() => Err(Stop::Violated),
+        _ if world.recorder().has_violation() => Err(Stop::Violated),
         Some(why) => silent(world, parts[0], format!("`read` fails although all faults have ended: {why}"), &why),
         None => Ok(()),
     }
@@ -59,12 +59,12 @@ pub fn read_back(world: &mut World<'_>) -> Result<(), Stop> {
 
 /// The keys that are right in the dumps. `verify` and the ends and starts of clients may have changed the others.
 fn right_keys(world: &mut World<'_>) -> Result<Option<Vec<String>>, Stop> {
-    let mut readings = Readings::new(&Question::Dump, world.core.machines.holders());
+    let mut readings = Readings::new(&Question::Dump, world.machines().holders());
     if readings.ask(world, &Question::Dump, Asker::Client { is_late: false })?.is_err() {
         return Ok(None);
     }
     let (copies, _) = readings.compare(world, &Question::Dump);
-    Ok(Some(world.core.recorder.with_state(|ledger| {
+    Ok(Some(world.recorder().with_state(|ledger| {
         let mut keys = ledger.keys();
         for (key, _) in copies.iter().flat_map(|(_, copy)| ledger.judge(copy, "")).filter(|(_, it)| it.is_err()) {
             keys.remove(&key[..]);
@@ -89,6 +89,6 @@ fn read(world: &mut World<'_>, reader: usize, key: &str, parts: &[usize]) -> Res
 
 fn is_right(world: &World<'_>, key: &str, value: &str) -> bool {
     let found = Contents::from([(key.to_owned(), value.to_owned())]);
-    let judged = world.core.recorder.with_state(|ledger| ledger.judge(&found, ""));
+    let judged = world.recorder().with_state(|ledger| ledger.judge(&found, ""));
     judged.iter().any(|(known, judged)| known == key && judged.is_ok())
 }

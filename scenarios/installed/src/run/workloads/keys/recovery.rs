@@ -32,11 +32,11 @@ const UNUSED_KEYS_MAX: u64 = 8;
 /// Waits until the clients have done their work. A client that goes on for too long ends the run without a verdict.
 pub fn wait_for_clients(world: &mut World<'_>) -> Result<(), Stop> {
     // If the run ends early, the last orders of the clients may still last until the planned end.
-    let ends_ns = world.core.now_ns().max(world.core.began_ns().saturating_add(world.core.time().0));
+    let ends_ns = world.now_ns().max(world.core().began_ns().saturating_add(world.core().time().0));
     let until_ns =
-        ends_ns.saturating_add(world.core.system.client.timeout.0).saturating_add(world.core.system.limits.recovery.0);
-    world.go_on(until_ns, &|world| keys(world).are_idle(&world.clients))?;
-    let Some(client) = keys(world).all().find(|client| !world.clients.get(client_id(*client)).is_idle()) else {
+        ends_ns.saturating_add(world.system().client.timeout.0).saturating_add(world.system().limits.recovery.0);
+    world.go_on(until_ns, &|world| keys(world).are_idle(world.clients()))?;
+    let Some(client) = keys(world).all().find(|client| !world.clients().get(client_id(*client)).is_idle()) else {
         return Ok(());
     };
     let remedy = match (!keys(world).has_open_operation(client), keys(world).takes_orders(client)) {
@@ -44,23 +44,21 @@ pub fn wait_for_clients(world: &mut World<'_>) -> Result<(), Stop> {
         (true, true) => "it must end when `reenact.run` returns",
         (true, false) => "it must end by itself after `$SECONDS_TO_RUN`",
     };
-    let (name, time) = (world.core.name(world.clients.get(client_id(client)).host()), world.core.system.limits.time);
+    let (name, time) = (world.name(world.clients().get(client_id(client)).host()), world.system().limits.time);
     fail("client-ends", format!("`{name}` still runs long after the {time} of the run; {remedy}"))
 }
 
 /// Lets the checkers see all that each machine has.
 pub fn judge_contents(world: &mut World<'_>) -> Result<(), Stop> {
-    let question = match world.core.system.client.dump.is_some() {
-        true if !world.core.system.client.has_program() => return Ok(()),
+    let question = match world.system().client.dump.is_some() {
+        true if !world.system().client.has_program() => return Ok(()),
         true => Question::Dump,
         false if !keys(world).has_history() || answering(world, Kind::Read, false)?.is_none() => return Ok(()),
         false => {
-            let used = world
-                .core
-                .recorder
-                .with_state(|ledger| ledger.keys().into_iter().map(str::to_owned).collect::<Vec<_>>());
+            let used =
+                world.recorder().with_state(|ledger| ledger.keys().into_iter().map(str::to_owned).collect::<Vec<_>>());
             let has_own_keys = !keys(world).takes_orders(0);
-            let numbers = (0..world.core.system.client.keys).rev().take_while(|_| !has_own_keys);
+            let numbers = (0..world.system().client.keys).rev().take_while(|_| !has_own_keys);
             Question::Read(numbers.take(UNUSED_KEYS_MAX as usize).map(key).chain(used).collect())
         }
     };
@@ -68,13 +66,11 @@ pub fn judge_contents(world: &mut World<'_>) -> Result<(), Stop> {
     match read_all(world, &question)? {
         Ok(copies) => {
             if matches!(question, Question::Dump) && keys(world).has_history() {
-                world.core.witness.meet(Sort::Dump.named(""));
+                world.witness().meet(Sort::Dump.named(""));
             }
             tell_differences(world, &copies);
             for (node, contents) in copies {
-                world
-                    .core
-                    .fact(node, Fact::Contents { machine: world.core.name(node), entries: ledger::entries(&contents) });
+                world.fact(node, Fact::Contents { machine: world.name(node), entries: ledger::entries(&contents) });
             }
             world.pause(Nanos::ZERO)
         }
@@ -90,22 +86,22 @@ pub fn finish(world: &mut World<'_>) -> Result<(), Stop> {
         around.clients.order(client_id(client), None)?;
     }
     // The bytes of the run's own questions do not count as talk.
-    world.core.cluster.wire.forget_contacts();
+    world.cluster().wire.forget_contacts();
     wait_for_clients(world)?;
-    if world.core.system.client.is_linearizable {
-        world.core.fact(0, Fact::HistoryEnded {});
+    if world.system().client.is_linearizable {
+        world.fact(0, Fact::HistoryEnded {});
     }
     Ok(())
 }
 
 /// Runs the command `verify`, and records its verdict.
 pub fn verify(world: &mut World<'_>) -> Result<(), Stop> {
-    let Some(verify) = &world.core.system.client.verify else { return Ok(()) };
-    let program = of_client(&world.core.machines, verify, 0);
-    let verdict = world.ask(world.core.machines.client(0), &program, ANSWER_MAX)?;
+    let Some(verify) = &world.system().client.verify else { return Ok(()) };
+    let program = of_client(world.machines(), verify, 0);
+    let verdict = world.ask(world.machines().client(0), &program, ANSWER_MAX)?;
     let objection = verdict.err().map(|why| format!("`verify` fails: {why}")).unwrap_or_default();
-    world.core.witness.meet(Sort::Verify.named(""));
-    world.faults.note_test(world.core.machines.nodes().any(|node| has_asked(&world.core, node)));
-    let host = world.core.machines.client(0);
-    judged(&mut world.core, host, objection)
+    world.witness().meet(Sort::Verify.named(""));
+    world.note_test(world.machines().nodes().any(|node| has_asked(world.core(), node)));
+    let host = world.machines().client(0);
+    judged(world.core_mut(), host, objection)
 }

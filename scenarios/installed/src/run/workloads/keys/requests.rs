@@ -32,7 +32,7 @@ pub fn request_key(
 /// Asks one node with data after the other, until an operation on a key succeeds. Replicas may refuse it.
 pub fn request_of_any(world: &mut World<'_>, client: usize, kind: Kind, key: &str) -> Result<Reply<String>, Stop> {
     let mut first = None;
-    for node in world.core.machines.holders() {
+    for node in world.machines().holders() {
         match request_key(world, client, kind, key, node)? {
             Ok(value) => return Ok(Ok(value)),
             Err(why) => first = first.or(Some(why)),
@@ -47,8 +47,8 @@ pub fn answering(world: &mut World<'_>, kind: Kind, is_fresh: bool) -> Result<Op
     let (state, mut around) = world.lend::<Keys>();
     match state.answering(&mut around, kind, is_fresh)? {
         Some(Answering::New(client)) => {
-            let until_ns = world.core.after(ANSWER_MAX);
-            world.go_on(until_ns, &|world| world.clients.get(client_id(client)).is_idle())?;
+            let until_ns = world.after(ANSWER_MAX);
+            world.go_on(until_ns, &|world| world.clients().get(client_id(client)).is_idle())?;
             Ok(Some(client))
         }
         Some(Answering::Ready(client)) => Ok(Some(client)),

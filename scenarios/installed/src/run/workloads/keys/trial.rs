@@ -39,7 +39,7 @@ const FIRST_KEYS_MAX: u64 = 1000;
 
 /// Starts the clients, and returns when they have shown that they work.
 pub fn try_clients(world: &mut World<'_>) -> Result<(), Stop> {
-    let system = world.core.system;
+    let system = world.system();
     let has_setup = system.client.setup.is_some() || system.nodes.iter().any(|node| node.setup.is_some());
     match system.client.dump.is_some() {
         true => read_first_contents(world, Question::Dump)?,
@@ -54,8 +54,8 @@ pub fn try_clients(world: &mut World<'_>) -> Result<(), Stop> {
     let (state, mut around) = world.lend::<Keys>();
     state.start_more(&mut around)?;
     if keys(world).all() != before {
-        let until_ns = world.core.after(system.limits.recovery);
-        world.go_on(until_ns, &|world| keys(world).are_idle(&world.clients))?;
+        let until_ns = world.after(system.limits.recovery);
+        world.go_on(until_ns, &|world| keys(world).are_idle(world.clients()))?;
     }
     if system.client.dump.is_none() && !ordered.is_empty() && answering(world, Kind::Read, false)?.is_some() {
         let is_read = has_setup && system.client.keys <= FIRST_KEYS_MAX;
@@ -75,28 +75,25 @@ pub fn try_clients(world: &mut World<'_>) -> Result<(), Stop> {
 }
 
 fn note_first_contents(world: &mut World<'_>, contents: Option<&Contents>) {
-    let (entries, are_reads_fresh) = (contents.map(ledger::entries), world.core.system.client.are_reads_fresh);
-    world.core.fact(0, Fact::FirstContents { entries, are_reads_fresh });
+    let (entries, are_reads_fresh) = (contents.map(ledger::entries), world.system().client.are_reads_fresh);
+    world.fact(0, Fact::FirstContents { entries, are_reads_fresh });
 }
 
 /// Asks every machine with data what it has before the first write.
 fn read_first_contents(world: &mut World<'_>, question: Question) -> Result<(), Stop> {
-    let is_known_empty = world.core.recorder.with_state(|ledger| ledger.first().is_some());
+    let is_known_empty = world.recorder().with_state(|ledger| ledger.first().is_some());
     let (name, what) = (question.name(), "although no fault occurred");
     let remedy = "if a machine has only a part of the data or none, say so with `holds`";
     let copies = match read_all(world, &question)? {
         Ok(copies) => copies,
         Err((node, why)) => {
-            let remedy = if world.core.system.nodes.len() > 1 { format!("; {remedy}") } else { String::new() };
-            return fail(
-                "client-works",
-                format!("`{name}` fails for `{}`, {what}: {why}{remedy}", world.core.name(node)),
-            );
+            let remedy = if world.system().nodes.len() > 1 { format!("; {remedy}") } else { String::new() };
+            return fail("client-works", format!("`{name}` fails for `{}`, {what}: {why}{remedy}", world.name(node)));
         }
     };
     let first = &copies[0].1;
     if let Some((other, _)) = copies.iter().find(|(_, contents)| contents != first) {
-        let (one, other) = (world.core.name(copies[0].0), world.core.name(*other));
+        let (one, other) = (world.name(copies[0].0), world.name(*other));
         return fail("client-works", format!("`{name}` differs for `{one}` and `{other}`, {what}; {remedy}"));
     }
     if let Some((key, value)) = first.first_key_value().filter(|_| is_known_empty) {
@@ -110,19 +107,19 @@ fn read_first_contents(world: &mut World<'_>, question: Question) -> Result<(), 
 
 /// Waits until each client has shown its form: it takes orders, prints an operation, or does neither for a while.
 fn wait_for_first_lines(world: &mut World<'_>) -> Result<(), Stop> {
-    let limits = &world.core.system.limits;
-    let mut quiet_ns = world.core.after(Nanos(FIRST_OPERATION.0.min(limits.time.0 / 4)));
-    let until_ns = world.core.after(limits.recovery);
+    let limits = &world.system().limits;
+    let mut quiet_ns = world.after(Nanos(FIRST_OPERATION.0.min(limits.time.0 / 4)));
+    let until_ns = world.after(limits.recovery);
     loop {
-        if world.clients.has_talked(&world.core) {
-            quiet_ns = quiet_ns.min(world.core.after(AFTER_TALK));
+        if world.have_clients_talked() {
+            quiet_ns = quiet_ns.min(world.after(AFTER_TALK));
         }
-        let now_ns = world.core.now_ns();
+        let now_ns = world.now_ns();
         // A program that has imported the module may wait for the system before it calls `run`.
         let is_silent = |takes_orders| now_ns >= if takes_orders { until_ns } else { quiet_ns };
-        let has_commands = world.core.system.client.command.is_none();
+        let has_commands = world.system().client.command.is_none();
         let has_form = |client: usize| {
-            let known = world.clients.get(client_id(client));
+            let known = world.clients().get(client_id(client));
             known.is_idle() || keys(world).has_operations(client) || is_silent(known.has_imported() || has_commands)
         };
         if keys(world).all().all(has_form) {
@@ -181,7 +178,7 @@ fn try_cas(world: &mut World<'_>, client: usize) -> Result<(), Stop> {
         return fail("client-works", "the client has `cas`, but no `write` that gives a key its first value");
     }
     let mut reply = Err(String::new());
-    for node in world.core.machines.holders() {
+    for node in world.machines().holders() {
         let old = Some(try_once(world, client, Kind::Write, &key(0))?);
         let value = Some(keys_mut(world).bursts().value(client));
         reply = request_one(world, client_id(client), What::Key { kind: Kind::Cas, key: key(0), value, old }, node)?;
@@ -196,12 +193,12 @@ fn try_cas(world: &mut World<'_>, client: usize) -> Result<(), Stop> {
 
 /// Checks that `dump` prints a new key in a form that the run understands, and nothing that changes with it.
 fn try_dump(world: &mut World<'_>, key: &str, value: &str) -> Result<(), Stop> {
-    if world.core.system.client.dump.is_none() {
+    if world.system().client.dump.is_none() {
         return Ok(());
     }
-    let Ok(output) = dump(world, world.core.machines.holders()[0])? else { return Ok(()) };
+    let Ok(output) = dump(world, world.machines().holders()[0])? else { return Ok(()) };
     let found = parse_dump(world, &output)?;
-    let is_wrong = world.core.recorder.with_state(|ledger| {
+    let is_wrong = world.recorder().with_state(|ledger| {
         let known = ledger.keys();
         found.keys().any(|key| !known.contains(&key[..]))
     });
@@ -212,14 +209,14 @@ fn try_dump(world: &mut World<'_>, key: &str, value: &str) -> Result<(), Stop> {
         let (key, value, output) = (quoted(key), quoted(value), shown(&quoted(output.trim())));
         return fail("client-works", format!("after a write of {value} to {key}, `dump` prints {output}; {remedy}"));
     }
-    let is_whole = world.core.system.nodes[world.core.machines.holders()[0]].holds == Holds::All;
+    let is_whole = world.system().nodes[world.machines().holders()[0]].holds == Holds::All;
     if is_whole && !found.contains_key(key) { demand_key_in_dump(world, key) } else { Ok(()) }
 }
 
 /// Ends the run if `dump` omits the key `lacking`, which was just written. A copy may lag, and a system may lose all
 /// writes. But a `dump` that goes on to lack the key, and shows a later write of another one, omits keys.
 fn demand_key_in_dump(world: &mut World<'_>, lacking: &str) -> Result<(), Stop> {
-    let node = world.core.machines.holders()[0];
+    let node = world.machines().holders()[0];
     let ask =
         |world: &mut World<'_>| dump(world, node)?.map_or(Ok(Contents::new()), |output| parse_dump(world, &output));
     if world.persist(|world, _| Ok(ask(world)?.get(lacking).map(drop).ok_or(())))?.is_ok() || lacking == key(0) {
@@ -244,20 +241,20 @@ fn demand_key_in_dump(world: &mut World<'_>, lacking: &str) -> Result<(), Stop> 
 
 /// Waits until a program that chooses its own operations has had a success with each kind.
 fn try_program(world: &mut World<'_>) -> Result<(), Stop> {
-    let limits = &world.core.system.limits;
-    let has_ended = |world: &World<'_>| keys(world).are_idle(&world.clients);
-    let until_ns = world.core.after(Nanos(FIRST_OPERATION.0.min(limits.time.0 / 4)));
+    let limits = &world.system().limits;
+    let has_ended = |world: &World<'_>| keys(world).are_idle(world.clients());
+    let until_ns = world.after(Nanos(FIRST_OPERATION.0.min(limits.time.0 / 4)));
     let has = |world: &World<'_>, function| {
-        counts(&world.clients).any(|(known, counts)| known == function && counts.succeeded > 0)
+        counts(world.clients()).any(|(known, counts)| known == function && counts.succeeded > 0)
     };
     world.go_on(until_ns, &|world| has_ended(world) || has(world, Function::Write) && has(world, Function::Read))?;
-    let until_ns = world.core.after(limits.recovery);
+    let until_ns = world.after(limits.recovery);
     world.go_on(until_ns, &|world| has_ended(world) || never_worked(world).is_none())?;
     if let Some(problem) = never_worked(world) {
         return fail("client-works", format!("although no fault occurred, {problem}"));
     }
-    let first = world.core.recorder.with_state(|ledger| ledger.keys().first().map(|key| (*key).to_owned()));
-    if let Some(key) = first.filter(|_| world.core.system.client.dump.is_none())
+    let first = world.recorder().with_state(|ledger| ledger.keys().first().map(|key| (*key).to_owned()));
+    if let Some(key) = first.filter(|_| world.system().client.dump.is_none())
         && let Some(reader) = answering(world, Kind::Read, false)?
     {
         try_once(world, reader, Kind::Read, &key)?;
@@ -268,15 +265,15 @@ fn try_program(world: &mut World<'_>) -> Result<(), Stop> {
 /// Describes a kind of operation that has begun, but never worked.
 pub fn never_worked(world: &World<'_>) -> Option<String> {
     let has_worked = |function, counts: &Counts| counts.succeeded > 0 || function == Function::Cas && counts.failed > 0;
-    let (function, counts) = counts(&world.clients).find(|(function, counts)| !has_worked(*function, counts))?;
-    let words = counts.error.clone().or_else(|| keys(world).reason(&world.clients));
+    let (function, counts) = counts(world.clients()).find(|(function, counts)| !has_worked(*function, counts))?;
+    let words = counts.error.clone().or_else(|| keys(world).reason(world.clients()));
     let words = words.map_or_else(|| "the client names no error".to_owned(), |words| shown(&words));
     Some(format!("no {} succeeded: {words}", function.as_str()))
 }
 
 /// Ends the run if the client writes, but no command can read at the end. Those writes would never be checked.
 pub fn demand_final_read(world: &World<'_>, has_writes: bool) -> Result<(), Stop> {
-    let file = &world.core.system.client;
+    let file = &world.system().client;
     if has_writes && file.dump.is_none() && file.read.is_none() && !keys(world).can(Kind::Read) {
         let remedy = "add `read` or `dump` to [client], or give `reenact.run` a function `read`";
         return fail("data-judged", format!("the client writes, but no key can be read at the end; {remedy}"));

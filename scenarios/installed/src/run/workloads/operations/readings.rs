@@ -52,11 +52,11 @@ struct Finding {
 
 /// Reads each state before the first fault, to see whether its command works.
 pub fn try_out(world: &mut World<'_>) -> Result<(), Stop> {
-    for state in &world.core.system.operator.states {
+    for state in &world.system().operator.states {
         match world.persist(|world, _| read(world, state))? {
             Ok(read) => survival_mut(world).note_first(read.copies),
             Err((node, why)) => {
-                let (name, machine) = (&state.invariant.name, world.core.name(node));
+                let (name, machine) = (&state.invariant.name, world.name(node));
                 let problem = format!("before any fault, the invariant `{name}` of `{machine}` fails: {why}");
                 return fail("invariant-works", problem);
             }
@@ -68,13 +68,13 @@ pub fn try_out(world: &mut World<'_>) -> Result<(), Stop> {
 /// Reads the state at this position until it is right, or until the time is over. It is right if its copies agree where
 /// they must, and if it is as `expected`. Without `expected`, it must have come to rest.
 pub fn settle(world: &mut World<'_>, number: usize, expected: Option<&Expected>) -> Result<Read, Stop> {
-    let state = &world.core.system.operator.states[number];
-    let mut settler = Settler::new(world.core.system.limits.recovery);
+    let state = &world.system().operator.states[number];
+    let mut settler = Settler::new(world.system().limits.recovery);
     let mut first_wrong_at = None;
     loop {
         await_calm(world)?;
         let activity = Activity { disturbances: disturbances(world), events: events(world) };
-        settler.begin_reading(world.core.now_ns(), activity);
+        settler.begin_reading(world.now_ns(), activity);
         let pause = match read(world, state)? {
             Err((node, why)) => match settler.after_silence(disturbances(world)) {
                 Some(pause) => pause,
@@ -104,21 +104,21 @@ fn grade(
     expected: Option<&Expected>,
     first_wrong_at: &mut Option<f64>,
 ) -> Grade {
-    let state = &world.core.system.operator.states[number];
+    let state = &world.system().operator.states[number];
     let wrong = findings(world, number, (&read.copies, read.now), expected);
     if !wrong.is_empty() {
         first_wrong_at.get_or_insert(read.now);
-        return if are_known(&world.core, state, &wrong) { Grade::Known } else { Grade::Wrong };
+        return if are_known(world.core(), state, &wrong) { Grade::Known } else { Grade::Wrong };
     }
     if first_wrong_at.take().is_some_and(|then| !findings(world, number, (&read.copies, then), expected).is_empty()) {
-        world.core.gap(Gap::ExpiredLines.with(&[&state.invariant.name]));
+        world.gap(Gap::ExpiredLines.with(&[&state.invariant.name]));
     }
     Grade::Right
 }
 
 /// Reports the wrong lines in the result of [`settle`]. The run goes on if all differences are known.
 pub fn judge(world: &mut World<'_>, number: usize, read: &Read, expected: Option<&Expected>) -> Result<(), Stop> {
-    let state = &world.core.system.operator.states[number];
+    let state = &world.system().operator.states[number];
     loop {
         let all = findings(world, number, (&read.copies, read.now), expected);
         if all.is_empty() {
@@ -137,13 +137,13 @@ pub fn judge(world: &mut World<'_>, number: usize, read: &Read, expected: Option
 
 /// The number of faults, starts and admin tables so far.
 pub fn events(world: &World<'_>) -> u64 {
-    let starts: u64 = world.core.machines.nodes().map(|node| u64::from(world.core.starts(node))).sum();
+    let starts: u64 = world.machines().nodes().map(|node| u64::from(world.core().starts(node))).sum();
     disturbances(world) + starts
 }
 
 /// The number of faults and admin tables so far.
 fn disturbances(world: &World<'_>) -> u64 {
-    world.faults.count() + survival(world).admins()
+    world.faults().count() + survival(world).admins()
 }
 
 /// Whether a node has the state before an operation in one invariant, and that after it in another one.
@@ -175,17 +175,15 @@ pub fn parse(core: &mut Core<'_>, state: &State, answers: &Answers) -> Copies {
 /// Waits until no fault lasts and no command runs. Programs that faults have stopped then run, and most of them listen.
 fn await_calm(world: &mut World<'_>) -> Result<(), Stop> {
     let is_calm = |world: &World<'_>| {
-        let is_down = world.core.tasks().any(|(_, task)| matches!(task, Task::Start(_)));
-        let has_fault = world.core.phase() == Phase::Work && (world.faults.lasts() || is_down);
-        !(has_fault || world.servers.is_any_stopping() || world.operator.has_commands())
+        let is_down = world.core().tasks().any(|(_, task)| matches!(task, Task::Start(_)));
+        let has_fault = world.phase() == Phase::Work && (world.faults().lasts() || is_down);
+        !(has_fault || world.servers().is_any_stopping() || world.operator().has_commands())
     };
     // A program in a crash loop always has a start to come.
-    world.go_on(u64::MAX, &|world| is_calm(world) || world.servers.crash_loop().is_some())?;
-    let until_ns = world.core.after(STILL);
-    let is_starting = |world: &mut World<'_>, node| {
-        world.servers.is_up(node) && world.servers.is_listening(&mut world.core, node).is_err()
-    };
-    while world.core.now_ns() < until_ns && world.core.machines.members().into_iter().any(|it| is_starting(world, it)) {
+    world.go_on(u64::MAX, &|world| is_calm(world) || world.servers().crash_loop().is_some())?;
+    let until_ns = world.after(STILL);
+    let is_starting = |world: &mut World<'_>, node| world.servers().is_up(node) && world.is_listening(node).is_err();
+    while world.now_ns() < until_ns && world.machines().members().into_iter().any(|it| is_starting(world, it)) {
         world.pause(FIRST_PAUSE)?;
     }
     Ok(())
@@ -194,11 +192,11 @@ fn await_calm(world: &mut World<'_>) -> Result<(), Stop> {
 /// Asks each node once. A damaged node need not answer.
 fn read(world: &mut World<'_>, state: &State) -> Result<Result<Read, Silence>, Stop> {
     let mut answers = Answers::new();
-    for node in nodes_to_ask(&world.core.machines, &state.invariant) {
+    for node in nodes_to_ask(world.machines(), &state.invariant) {
         let reply = match world.start_command(&state.invariant.command, node)? {
             Ok(program) => match world.wait_for(program, ANSWER_MAX)? {
-                Err(why) if world.programs.status(program) == Some(OBJECTION) && world.core.phase() >= Phase::Work => {
-                    return objects(&mut world.core, &state.invariant, node, &why);
+                Err(why) if world.programs().status(program) == Some(OBJECTION) && world.phase() >= Phase::Work => {
+                    return objects(world.core_mut(), &state.invariant, node, &why);
                 }
                 reply => reply,
             },
@@ -206,12 +204,12 @@ fn read(world: &mut World<'_>, state: &State) -> Result<Result<Read, Silence>, S
         };
         match reply {
             Ok(text) => drop(answers.insert(node, text)),
-            Err(_) if world.core.is_excused(node, Excused::Silence) && world.core.phase() == Phase::Work => {}
+            Err(_) if world.core().is_excused(node, Excused::Silence) && world.phase() == Phase::Work => {}
             Err(why) => return Ok(Err((node, why))),
         }
     }
-    let copies = parse(&mut world.core, state, &answers);
-    Ok(Ok(Read { answers, copies, now: latest_clock(&mut world.core) }))
+    let copies = parse(world.core_mut(), state, &answers);
+    Ok(Ok(Read { answers, copies, now: latest_clock(world.core_mut()) }))
 }
 
 /// The time of Unix that no clock of a node has passed, in seconds.
@@ -229,7 +227,7 @@ fn latest_clock(core: &mut Core<'_>) -> f64 {
 fn may_move(world: &World<'_>, state: &State, read: &Read) -> bool {
     let agree = || read.copies.values().zip(read.copies.values().skip(1)).all(|(one, other)| one.has_lines_of(other));
     let are_at_work = world.has_clients() && survival(world).holds_clients();
-    are_at_work || !state.has_equal_copies() && world.core.phase() == Phase::Work && !agree()
+    are_at_work || !state.has_equal_copies() && world.phase() == Phase::Work && !agree()
 }
 
 fn never_rests<T>(state: &State, changes: &str) -> Result<T, Stop> {
@@ -245,7 +243,7 @@ fn give_up(world: &mut World<'_>, state: &State, (node, why): (usize, &str)) -> 
         return Ok(());
     }
     await_programs(world)?;
-    objects(&mut world.core, &state.invariant, node, why)
+    objects(world.core_mut(), &state.invariant, node, why)
 }
 
 /// Compares each copy with what it must be, and then the copies with each other. Deadlines up to `now` have passed.
@@ -255,7 +253,7 @@ fn findings(
     (copies, now): (&Copies, f64),
     expected: Option<&Expected>,
 ) -> Vec<Finding> {
-    let (state, none) = (&world.core.system.operator.states[number], BTreeSet::new());
+    let (state, none) = (&world.system().operator.states[number], BTreeSet::new());
     let leeway = Leeway { now, keys: survival(world).known_keys(number).unwrap_or(&none) };
     let mut all = Vec::new();
     for ((node, lines), expected) in copies.iter().filter_map(|copy| Some((copy, expected?))) {
@@ -267,7 +265,7 @@ fn findings(
     let reference = survival(world).reference().and_then(|node| copies.get_key_value(&node));
     if let Some((first, own)) = reference.or(copies.first_key_value()).filter(|_| state.has_equal_copies()) {
         for (node, lines) in copies.iter().filter(|(node, _)| *node != first) {
-            let against = format!("the copy on {}", world.core.name(*first));
+            let against = format!("the copy on {}", world.name(*first));
             all.push(Finding { node: *node, against, differences: lines.differences(&[own], leeway) });
         }
     }
@@ -285,8 +283,8 @@ fn are_known(core: &Core<'_>, state: &State, findings: &[Finding]) -> bool {
 /// entry with a cause matches, so such a difference waits for the end.
 fn report(world: &mut World<'_>, state: &State, finding: &Finding, alike: &[Difference]) -> Result<(), Stop> {
     let (name, Difference { kind, how, .. }) = (&state.invariant.name, &alike[0]);
-    let (fingerprint, known) = (alike[0].fingerprint(name), &world.core.system.known);
-    let (machine, against) = (world.core.name(finding.node), &finding.against);
+    let (fingerprint, known) = (alike[0].fingerprint(name), &world.system().known);
+    let (machine, against) = (world.name(finding.node), &finding.against);
     let detail = match how {
         Change::HalfDone => format!("`{name}` of {machine} has only a part of an operation; compared with {against}"),
         _ => format!("`{name}` of {machine} differs from {against}"),
@@ -308,7 +306,7 @@ fn report(world: &mut World<'_>, state: &State, finding: &Finding, alike: &[Diff
     } else if may_be_known(known, &fingerprint) {
         survival_mut(world).defer(fingerprint, finding.node, fact);
     } else {
-        world.core.fact(finding.node, fact);
+        world.fact(finding.node, fact);
         return Err(Stop::Violated);
     }
     Ok(())
@@ -316,20 +314,20 @@ fn report(world: &mut World<'_>, state: &State, finding: &Finding, alike: &[Diff
 
 /// Records the comparisons that have succeeded. One of empty states meets no obligation.
 fn note_success(world: &mut World<'_>, number: usize, read: &Read, expected: Option<&Expected>) {
-    let state = &world.core.system.operator.states[number];
+    let state = &world.system().operator.states[number];
     let (name, has_copies) = (&state.invariant.name, state.has_equal_copies() && read.copies.len() > 1);
     let is_tested = expected.is_some_and(|expected| expected.events != Some(events(world)));
     for (node, lines) in &read.copies {
         let is_known = expected.map(|expected| expected.of(number, *node, state.has_equal_copies()).is_some());
         if is_known == Some(false) {
-            world.core.gap(Gap::StateOfNewDisk.with(&[name]));
+            world.gap(Gap::StateOfNewDisk.with(&[name]));
         }
         let met = [(Property::Survives, is_tested && is_known == Some(true)), (Property::EqualAtRest, has_copies)];
         for (property, _) in met.into_iter().filter(|(_, is_met)| *is_met && lines.has_any_after(read.now)) {
-            world.core.witness.meet(Sort::Invariant.of(name, property.as_str()));
+            world.witness().meet(Sort::Invariant.of(name, property.as_str()));
         }
         if is_known == Some(true) || has_copies {
-            world.core.fact(*node, Fact::StateSurvived { name: Text::from(&name[..]), lines: lines.count() });
+            world.fact(*node, Fact::StateSurvived { name: Text::from(&name[..]), lines: lines.count() });
         }
     }
 }

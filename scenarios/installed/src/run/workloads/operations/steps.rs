@@ -38,11 +38,11 @@ const CALM: Nanos = Nanos::secs(86_400);
 
 /// Carries out the step at a position.
 pub fn carry_out(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
-    let action = &world.core.plan.steps[position].action;
+    let action = &world.plan().steps[position].action;
     let unpausable = world.statuses().find_map(|status| status.unpausable);
     if let Some(programs) = unpausable {
         begin_step(world, position);
-        world.core.end_step(position, Err(format!("the run cannot hold {programs}")));
+        world.core_mut().end_step(position, Err(format!("the run cannot hold {programs}")));
         return Ok(());
     }
     let was_expected = survival(world).expected().is_some();
@@ -53,14 +53,14 @@ pub fn carry_out(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
         read(world)?;
     }
     begin_step(world, position);
-    world.core.recorder.hide_step(position);
+    world.recorder().hide_step(position);
     let done = match action {
         Action::Apply { operations } => apply(world, position, &operations.0)?,
         Action::Begin { operation } => return begin(world, position, operation),
         Action::ReadState {} => read(world).map(Ok)?,
         _ => release(world).map(|()| if was_expected { Ok(()) } else { Err("no state was known".to_owned()) })?,
     };
-    world.core.end_step(position, done.map(|()| None));
+    world.core_mut().end_step(position, done.map(|()| None));
     Ok(())
 }
 
@@ -85,14 +85,14 @@ pub fn look_at_rest(world: &mut World<'_>) -> Result<(), Stop> {
 /// Compares the states once more, because a program may lose lines a while after its start. Then it reports a
 /// difference that has waited for the end of the run.
 pub fn look_last(world: &mut World<'_>) -> Result<(), Stop> {
-    let has_restarted = world.core.machines.members().into_iter().any(|node| world.core.starts(node) > 1);
+    let has_restarted = world.machines().members().into_iter().any(|node| world.core().starts(node) > 1);
     // A test has run since the last reading, and may have changed the states.
-    if has_restarted && world.core.system.test.is_none() {
+    if has_restarted && world.system().test.is_none() {
         compare(world)?;
     }
-    let seed = world.core.plan.seed;
+    let seed = world.plan().seed;
     let Some((node, fact)) = survival_mut(world).take_deferred(seed) else { return Ok(()) };
-    world.core.fact(node, fact);
+    world.fact(node, fact);
     Err(Stop::Violated)
 }
 
@@ -139,7 +139,7 @@ fn release(world: &mut World<'_>) -> Result<(), Stop> {
 /// Reads and checks all states.
 fn read_all(world: &mut World<'_>, expected: Option<&Expected>) -> Result<Vec<Read>, Stop> {
     let mut all = Vec::new();
-    for number in 0..world.core.system.operator.states.len() {
+    for number in 0..world.system().operator.states.len() {
         let read = readings::settle(world, number, expected)?;
         readings::judge(world, number, &read, expected)?;
         all.push(read);
@@ -156,7 +156,7 @@ fn read(world: &mut World<'_>) -> Result<(), Stop> {
 }
 
 fn expect(world: &mut World<'_>, states: Vec<Copies>) {
-    let at = Nanos::millis((world.core.now_ns() - world.core.began_ns()) / 1_000_000);
+    let at = Nanos::millis((world.now_ns() - world.core().began_ns()) / 1_000_000);
     let origin = format!("what it was at {at}");
     let events = Some(events(world));
     let expected = Expected { allowed: vec![states], origin, events, emptied: Default::default(), has_part: false };
@@ -183,7 +183,7 @@ fn compare(world: &mut World<'_>) -> Result<(), Stop> {
 }
 
 fn table<'a>(world: &World<'a>) -> &'a Table {
-    world.core.system.operator.operations.as_ref().expect("the parser demands the table")
+    world.system().operator.operations.as_ref().expect("the parser demands the table")
 }
 
 /// Applies operations, and reads the states after them.
@@ -200,7 +200,7 @@ fn apply(world: &mut World<'_>, position: usize, operations: &[Line]) -> Result<
         note_effect(world);
     }
     if reply.is_err() || events(world) != before {
-        world.core.gap(Gap::FailedApply);
+        world.gap(Gap::FailedApply);
     }
     Ok(reply)
 }
@@ -208,29 +208,30 @@ fn apply(world: &mut World<'_>, position: usize, operations: &[Line]) -> Result<
 /// Begins an operation. If a fault interrupts it, the states before it and those after it are allowed.
 fn begin(world: &mut World<'_>, position: usize, operation: &Line) -> Result<(), Stop> {
     let started = start(world, position, std::slice::from_ref(operation))?;
-    world.core.end_step(position, started.clone().map(|_| survival(world).reference()));
+    let node = survival(world).reference();
+    world.core_mut().end_step(position, started.clone().map(|_| node));
     let Ok(program) = started else { return Ok(()) };
     let is_control = survival_mut(world).foresight().wanted == Some(position);
     if is_control {
-        world.faults.suspend(&mut world.core, CALM);
+        world.suspend_faults(CALM);
     }
-    let (faults, before) = (world.faults.count(), survival_mut(world).expect(None));
-    let reply = finish(world, program, 1, &|world| world.faults.count() != faults)?;
+    let (faults, before) = (world.faults().count(), survival_mut(world).expect(None));
+    let reply = finish(world, program, 1, &|world| world.faults().count() != faults)?;
     if is_control {
         return foresee(world, position, reply.is_ok());
     }
     let Some((before, result)) = before.zip(survival_mut(world).foresight().results.remove(&position)) else {
-        world.core.gap(Gap::UnknownResult);
+        world.gap(Gap::UnknownResult);
         return Ok(());
     };
-    let states = world.core.system.operator.states.iter().zip(&result);
-    let after: Vec<Copies> = states.map(|(state, answers)| readings::parse(&mut world.core, state, answers)).collect();
+    let states = world.system().operator.states.iter().zip(&result);
+    let after: Vec<Copies> = states.map(|(state, answers)| readings::parse(world.core_mut(), state, answers)).collect();
     let origin = format!("the state after `{}`", shown(&operation.0));
     let allowed = match reply {
         Ok(()) => vec![after],
         Err(_) if table(world).is_atomic(&operation.0) => before.allowed.into_iter().chain([after]).collect(),
         Err(_) => {
-            world.core.relax(Relaxed::NotAtomic.into());
+            world.core_mut().relax(Relaxed::NotAtomic.into());
             return Ok(());
         }
     };
@@ -249,7 +250,7 @@ fn begin(world: &mut World<'_>, position: usize, operation: &Line) -> Result<(),
 /// Ends a control with the states after its operation. The run itself reports their differences.
 fn foresee(world: &mut World<'_>, position: usize, has_succeeded: bool) -> Result<(), Stop> {
     if has_succeeded {
-        let numbers = 0..world.core.system.operator.states.len();
+        let numbers = 0..world.system().operator.states.len();
         let result = numbers.map(|number| readings::settle(world, number, None).map(|read: Read| read.answers));
         let result = result.collect::<Result<_, _>>()?;
         survival_mut(world).foresight().results.insert(position, result);
@@ -260,10 +261,10 @@ fn foresee(world: &mut World<'_>, position: usize, has_succeeded: bool) -> Resul
 /// Starts the command `apply` with these operations, once the system has recovered from earlier steps.
 fn start(world: &mut World<'_>, position: usize, operations: &[Line]) -> Result<Reply<ProgramId>, Stop> {
     // A reading waits for the system. It also shows that no request of a client is under way.
-    if survival(world).expected().is_none() && (world.has_clients() || world.faults.has_faulted()) {
+    if survival(world).expected().is_none() && (world.has_clients() || world.faults().has_faulted()) {
         read(world)?;
     }
-    let (table, machines) = (table(world), &world.core.machines);
+    let (table, machines) = (table(world), world.machines());
     let first = machines.holders().into_iter().chain(machines.members()).next().unwrap_or(0);
     let found = match &table.node {
         Some(name) => world.persist(|world, _| target(world, position, name))?,
@@ -279,12 +280,12 @@ fn start(world: &mut World<'_>, position: usize, operations: &[Line]) -> Result<
     survival_mut(world).note_target(node);
     let quoted: Vec<String> = operations.iter().take(QUOTED).map(|line| format!("`{}`", shown(&line.0))).collect();
     let first = quoted.join(", ") + if operations.len() > QUOTED { ", …" } else { "" };
-    world.core.fact(node, Fact::Applies { operations: operations.len() as u64, first });
-    let mut program = of_client(&world.core.machines, &table.apply, 0);
+    world.fact(node, Fact::Applies { operations: operations.len() as u64, first });
+    let mut program = of_client(world.machines(), &table.apply, 0);
     program.input = operations.iter().flat_map(|line| [&line.0, "\n"]).collect();
-    program.environment.push(("NODE".to_owned(), world.core.name(node)));
-    let host = world.core.machines.operator();
-    world.programs.run(&mut world.core, host, Owner::Harness, &program).map(Ok)
+    program.environment.push(("NODE".to_owned(), world.name(node)));
+    let host = world.machines().operator();
+    world.run(host, Owner::Harness, &program).map(Ok)
 }
 
 /// Waits for the command `apply`, and counts its operations. It is killed if `is_interrupted`, because a second attempt
@@ -296,15 +297,15 @@ fn finish(
     is_interrupted: &dyn Fn(&World<'_>) -> bool,
 ) -> Result<Reply<()>, Stop> {
     let (timeout, before) = (table(world).timeout, events(world));
-    let until_ns = world.core.after(timeout);
-    world.go_on(until_ns, &|world| world.programs.has_ended(program) || is_interrupted(world))?;
-    let reply = world.programs.result(&mut world.core, program, &format!("within {timeout}"))?;
+    let until_ns = world.after(timeout);
+    world.go_on(until_ns, &|world| world.programs().has_ended(program) || is_interrupted(world))?;
+    let reply = world.result(program, timeout)?;
     survival_mut(world).count(count as u64, reply.is_ok());
     let Err(why) = reply else { return Ok(Ok(())) };
-    if world.programs.status(program) == Some(OBJECTION) && world.core.phase() >= Phase::Work {
+    if world.programs().status(program) == Some(OBJECTION) && world.phase() >= Phase::Work {
         let (node, site) = (survival(world).reference().unwrap_or(0), format!("apply: {}", cause_with_files(&why)));
-        let why = format!("on {}: {why}", world.core.name(node)).into();
-        world.core.fact(node, Fact::Objected { name: "apply".into(), why, site });
+        let why = format!("on {}: {why}", world.name(node)).into();
+        world.fact(node, Fact::Objected { name: "apply".into(), why, site });
         return Err(Stop::Violated);
     }
     if events(world) == before {

@@ -25,10 +25,10 @@ use crate::{
 
 /// Waits for the last operations of the workers, and ends them. That frees their leases and their messages.
 pub fn end_rounds(world: &mut World<'_>) -> Result<(), Stop> {
-    let until_ns = world.core.after(world.core.system.client.timeout);
+    let until_ns = world.after(world.system().client.timeout);
     world.go_on(until_ns, &|world| world.state::<Workers>().open_function().is_none())?;
     if let Some(function) = workers(world).open_function() {
-        world.core.gap(Gap::OpenCall.with(&[function.as_str()]));
+        world.gap(Gap::OpenCall.with(&[function.as_str()]));
     }
     stop(world);
     Ok(())
@@ -45,7 +45,7 @@ pub fn judge_workload(world: &mut World<'_>) -> Result<Option<Failure>, Stop> {
     // A message whose acknowledgement had no effect may come again long after the queue was empty.
     if table.kind == Kind::Queue && table.promise.is_once {
         stop(world);
-        world.pause(world.core.system.limits.recovery)?;
+        world.pause(world.system().limits.recovery)?;
         write_and_read_at_last(world)?;
     }
     if table.kind == Kind::Lease {
@@ -54,8 +54,8 @@ pub fn judge_workload(world: &mut World<'_>) -> Result<Option<Failure>, Stop> {
     stop(world);
     let (workers, around) = world.lend::<Workers>();
     let report = workers.conclude(around.core)?;
-    report.gaps.iter().for_each(|gap| world.core.gap(harness::evidence::Term::of_words(gap)));
-    if world.core.recorder.has_violation() {
+    report.gaps.iter().for_each(|gap| world.gap(harness::evidence::Term::of_words(gap)));
+    if world.recorder().has_violation() {
         return Err(Stop::Violated);
     }
     if report.judged == 0 {
@@ -93,9 +93,9 @@ fn demand_rise(world: &mut World<'_>) -> Result<(), Stop> {
         has_risen = rise.is_ok();
     }
     if !was_read {
-        world.core.gap(Gap::CounterAfterLoss);
+        world.gap(Gap::CounterAfterLoss);
     } else if !has_risen {
-        let (first, why) = (world.core.machines.holders()[0], "an `add` was confirmed, but the sum does not rise");
+        let (first, why) = (world.machines().holders()[0], "an `add` was confirmed, but the sum does not rise");
         return silent(world, first, format!("although all faults have ended, {why}"), why);
     }
     Ok(())
@@ -104,7 +104,7 @@ fn demand_rise(world: &mut World<'_>) -> Result<(), Stop> {
 /// The highest sum of the counter on any machine with data, if all of them answer.
 fn highest_sum(world: &mut World<'_>, worker: usize) -> Result<Option<i64>, Stop> {
     let mut highest = None;
-    for node in world.core.machines.holders() {
+    for node in world.machines().holders() {
         let read = workers(world).rounds().read();
         let Ok(sum) = request_one(world, worker_id(worker), read, node)? else { return Ok(None) };
         highest = highest.max(Some(sum.as_i64().unwrap_or(0)));
@@ -114,7 +114,7 @@ fn highest_sum(world: &mut World<'_>, worker: usize) -> Result<Option<i64>, Stop
 
 /// Reads the whole log of a damaged node, outside of the history. Final reads that break off would lack entries.
 pub fn probe_log(world: &mut World<'_>, node: usize) -> Result<Reply<()>, Stop> {
-    if workers(world).table().kind != Kind::Log || !world.core.machines.holders().contains(&node) {
+    if workers(world).table().kind != Kind::Log || !world.machines().holders().contains(&node) {
         return Ok(Ok(()));
     }
     let probe = start_worker(world, Seat::Probe)?;
@@ -137,12 +137,15 @@ fn contend(world: &mut World<'_>) -> Result<(), Stop> {
 fn write_and_read_at_last(world: &mut World<'_>) -> Result<(), Stop> {
     let (table, mut has_written, mut unread) = (workers(world).table(), false, None);
     // The run has killed the holder of the lease.
-    let time = Nanos(world.core.system.limits.recovery.0.saturating_add(table.promise.ttl_ns));
+    let time = Nanos(world.system().limits.recovery.0.saturating_add(table.promise.ttl_ns));
     // The inner error says that the reads work, but lack something.
     let last = world.persist_for(time, |world, is_late| {
         let worker = workers(world).all().end - 1;
-        let worker =
-            if world.clients.get(worker_id(worker)).is_gone() { start_worker(world, Seat::Client(0))? } else { worker };
+        let worker = if world.clients().get(worker_id(worker)).is_gone() {
+            start_worker(world, Seat::Client(0))?
+        } else {
+            worker
+        };
         let mut reply = wait_for_worker(world, worker)?.map_err(|why| format!("the workload does not begin: {why}"));
         unread = None;
         if reply.is_ok() && !has_written {
@@ -165,7 +168,7 @@ fn write_and_read_at_last(world: &mut World<'_>) -> Result<(), Stop> {
     match (last, unread) {
         (Err(Some(_)), Some(node)) if lose_if_damaged(world, node)? => write_and_read_at_last(world),
         (Err(Some(why)), _) => {
-            silent(world, world.core.machines.holders()[0], format!("although all faults have ended, {why}"), &why)
+            silent(world, world.machines().holders()[0], format!("although all faults have ended, {why}"), &why)
         }
         _ => Ok(()),
     }
@@ -180,9 +183,9 @@ fn write_at_last(world: &mut World<'_>, worker: usize) -> Result<Reply<()>, Stop
         return Ok(Err("the accounts have no money".to_owned()));
     }
     let function = Function::of(kind)[0];
-    world.core.cluster.wire.forget_contacts();
+    world.cluster().wire.forget_contacts();
     let (reply, name) = (use_function(world, worker, function)?, function.as_str());
-    if reply.is_ok() && !world.core.machines.nodes().any(|node| has_asked(&world.core, node)) {
+    if reply.is_ok() && !world.machines().nodes().any(|node| has_asked(world.core(), node)) {
         return fail("client-works", format!("`{name}` succeeds, although it talks to no machine"));
     }
     Ok(reply.map(drop).map_err(|why| format!("no `{name}` works: {why}")))
@@ -191,23 +194,23 @@ fn write_at_last(world: &mut World<'_>, worker: usize) -> Result<Reply<()>, Stop
 /// Makes the final reads on each machine with data. An error names the node that gives no data.
 fn read_at_last(world: &mut World<'_>, worker: usize) -> Result<Result<(), (usize, String)>, Stop> {
     let (kind, mut replies) = (workers(world).table().kind, Vec::new());
-    for node in world.core.machines.holders() {
+    for node in world.machines().holders() {
         // A queue has no copies that a client could read: one machine that empties it is enough.
-        let copy = if kind == Kind::Queue { String::new() } else { world.core.name(node) };
+        let copy = if kind == Kind::Queue { String::new() } else { world.name(node) };
         workers(world).read_copy(worker, copy);
-        world.core.cluster.wire.forget_contacts();
+        world.cluster().wire.forget_contacts();
         let hint = if kind == Kind::Queue { " (for an empty queue, `take` must return nothing)" } else { "" };
         let reply = read_copy(world, worker, node)?.map(drop);
-        let reply = reply.map_err(|why| (node, format!("`{}` gives no data{hint}: {why}", world.core.name(node))));
+        let reply = reply.map_err(|why| (node, format!("`{}` gives no data{hint}: {why}", world.name(node))));
         if reply.is_err() && kind != Kind::Queue {
             return Ok(reply);
         }
         if reply.is_err() {
-            world.core.gap(Gap::CopyWithoutTake.with(&[&world.core.name(node)]));
+            world.gap(Gap::CopyWithoutTake.with(&[&world.name(node)]));
         }
-        if reply.is_ok() && kind != Kind::Lease && !has_asked(&world.core, node) {
-            let (name, machine) = (kind.as_str(), world.core.name(node));
-            world.core.gap(Gap::CopyWithoutWorkload.with(&[&machine, name]));
+        if reply.is_ok() && kind != Kind::Lease && !has_asked(world.core(), node) {
+            let (name, machine) = (kind.as_str(), world.name(node));
+            world.gap(Gap::CopyWithoutWorkload.with(&[&machine, name]));
         }
         replies.push(reply);
     }

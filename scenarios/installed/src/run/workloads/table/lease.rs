@@ -68,7 +68,7 @@ fn use_lease(
 fn acquire(world: &mut World<'_>) -> Result<Option<Holder>, Stop> {
     let position = start_worker(world, Seat::Probe)?;
     let (worker, has_begun) = (worker_id(position), wait_for_worker(world, position)?.is_ok());
-    for node in world.core.machines.holders().into_iter().filter(|_| has_begun) {
+    for node in world.machines().holders().into_iter().filter(|_| has_begun) {
         let what = workers(world).rounds().write();
         if request_one(world, worker, what, node)?.is_ok_and(|grant| has_content(&grant)) {
             return Ok(Some(Holder { worker, node }));

@@ -46,7 +46,7 @@ impl Data for Table {
         let Some(kind) = world.find_state::<Workers>().map(|workers| workers.table().kind) else { return Ok(()) };
         if kept.reads.is_empty() {
             let gap = if self.has_reads(world) { Gap::KeptWithoutReads } else { Gap::KeptUnreadable };
-            world.core.gap(gap.with(&[table, kind.as_str()]));
+            world.gap(gap.with(&[table, kind.as_str()]));
         }
         workers(world).allow_loss(&kept.reads)
     }
@@ -54,18 +54,18 @@ impl Data for Table {
     /// The workers stopped at the earlier loss, so the run cannot check their workload in this step.
     fn forbid_later_loss(&self, world: &mut World<'_>, table: &str) {
         if world.find_state::<Workers>().is_some() {
-            world.core.gap(Gap::WorkloadInLaterSteps.with(&[table]));
+            world.gap(Gap::WorkloadInLaterSteps.with(&[table]));
         }
     }
 
     fn await_copies(&self, world: &mut World<'_>, name: &str, stale: &BTreeSet<usize>) -> Result<(), Stop> {
-        let began_ns = world.core.now_ns();
+        let began_ns = world.now_ns();
         let mut has_waited = false;
-        let is_asked = |world: &World<'_>, node: usize| !world.core.is_excused(node, Excused::Silence);
-        while readable(world).is_some() && world.core.machines.holders().iter().any(|node| stale.contains(node)) {
+        let is_asked = |world: &World<'_>, node: usize| !world.core().is_excused(node, Excused::Silence);
+        while readable(world).is_some() && world.machines().holders().iter().any(|node| stale.contains(node)) {
             let probe = start_worker(world, Seat::Probe)?;
             let mut copies = BTreeSet::from_iter(wait_for_worker(world, probe)?.is_err().then_some(None));
-            for node in world.core.machines.holders() {
+            for node in world.machines().holders() {
                 if is_asked(world, node) && !copies.contains(&None) {
                     copies.insert(read_copy(world, probe, node)?.ok().map(|results| parts(&results)));
                 }
@@ -77,8 +77,8 @@ impl Data for Table {
             world.pause(Nanos(2 * AGAIN.0))?;
             has_waited = true;
         }
-        if has_waited && world.core.phase() == Phase::Healed {
-            world.core.gap(Gap::WorkloadAfterLoss.with(&[name]));
+        if has_waited && world.phase() == Phase::Healed {
+            world.gap(Gap::WorkloadAfterLoss.with(&[name]));
         }
         Ok(())
     }
@@ -102,7 +102,7 @@ fn read_workload(world: &mut World<'_>, name: &str, nodes: &[usize]) -> Result<O
     if stands {
         stop(world);
     }
-    let (mut attempts, began_ns) = (0, world.core.now_ns());
+    let (mut attempts, began_ns) = (0, world.now_ns());
     let read = loop {
         let number = workers(world).all().end as u64;
         let reader = start_worker(world, Seat::Reader(number))?;
@@ -113,7 +113,7 @@ fn read_workload(world: &mut World<'_>, name: &str, nodes: &[usize]) -> Result<O
         }
         if is_read && !shown.iter().any(|result| shows_write(kind, result)) {
             let kind = kind.as_str();
-            world.core.gap(Gap::KeptNoWrite.with(&[name, kind]));
+            world.gap(Gap::KeptNoWrite.with(&[name, kind]));
         }
         dismiss(world, worker_id(reader));
         attempts += 1;
@@ -137,11 +137,10 @@ fn read_node(
     shown: &mut Vec<Value>,
 ) -> Result<bool, Stop> {
     // The questions of invariants come from the same machine.
-    world.go_on(u64::MAX, &|world| !world.questions.are_open())?;
-    world.clients.has_talked(&world.core);
-    world.core.cluster.wire.forget_contacts();
+    world.go_on(u64::MAX, &|world| !world.questions().are_open())?;
+    world.forget_contacts();
     // The only copy must have every write, as at the end.
-    let is_only = world.core.machines.holders() == [node];
+    let is_only = world.machines().holders() == [node];
     if is_only {
         let (workers, around) = world.lend::<Workers>();
         workers.read_copy(reader, around.core.name(node));
@@ -150,15 +149,15 @@ fn read_node(
     let (mut until_ns, mut asks_others) = (None, None);
     loop {
         let Ok(results) = read_copy(world, reader, node)? else { return Ok(false) };
-        let (machines, wire) = (&world.core.machines, &world.core.cluster.wire);
+        let (machines, wire) = (world.machines(), &world.core().cluster.wire);
         let was_asked = |node: &usize| wire.have_talked(machines.operator() as HostId, *node as HostId);
         if *asks_others.get_or_insert_with(|| !is_only && !machines.holders().into_iter().filter(was_asked).eq([node]))
         {
             return Ok(false);
         }
-        until_ns = until_ns.filter(|_| quiet == Nanos::ZERO || results.is_empty()).or(Some(world.core.after(quiet)));
+        until_ns = until_ns.filter(|_| quiet == Nanos::ZERO || results.is_empty()).or(Some(world.after(quiet)));
         shown.extend(results);
-        if Some(world.core.now_ns()) >= until_ns && !must_go_on(world, began_ns) {
+        if Some(world.now_ns()) >= until_ns && !must_go_on(world, began_ns) {
             return Ok(true);
         }
         world.pause(AGAIN)?;

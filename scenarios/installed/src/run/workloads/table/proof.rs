@@ -25,7 +25,7 @@ pub fn demand_proof(world: &mut World<'_>) -> Result<(), Stop> {
         return Err(Stop::Failed(failure));
     }
     let gaps = gaps_of_workload(&workers(world).table());
-    gaps.into_iter().filter(|(applies, _)| *applies).for_each(|(_, gap)| world.core.gap(gap));
+    gaps.into_iter().filter(|(applies, _)| *applies).for_each(|(_, gap)| world.gap(gap));
     Ok(())
 }
 
@@ -49,19 +49,16 @@ pub fn evidence(world: &mut World<'_>, is_whole: bool) -> Vec<(Row, u64)> {
     }
     if let Some(name) = drawn {
         let is_judged = state.and_then(Workers::judge).is_some_and(|judge| judge.judged() > 0);
-        world
-            .core
-            .witness
-            .show(Sort::Workload.named(name), if is_judged { Met } else { Lacking(Why::NoResult.into()) });
+        world.witness().show(Sort::Workload.named(name), if is_judged { Met } else { Lacking(Why::NoResult.into()) });
         evidence::functions(world, name, is_whole);
     }
-    for (number, admin) in world.core.system.operator.admins.iter().enumerate() {
-        if world.operator.has_worked(number, admin.moves.len() as u64, None) {
-            pair(&mut world.core, &admin.name, drawn);
+    for (number, admin) in world.system().operator.admins.iter().enumerate() {
+        if world.operator().has_worked(number, admin.moves.len() as u64, None) {
+            pair(world.core_mut(), &admin.name, drawn);
         }
     }
-    if world.faults.kinds().any(|kind| kind == steps::Kind::Upgrade.as_str()) {
-        pair(&mut world.core, steps::Kind::Upgrade.as_str(), drawn);
+    if world.faults().kinds().any(|kind| kind == steps::Kind::Upgrade.as_str()) {
+        pair(world.core_mut(), steps::Kind::Upgrade.as_str(), drawn);
     }
     Vec::new()
 }

@@ -32,9 +32,9 @@ pub fn start_worker(world: &mut World<'_>, seat: Seat) -> Result<usize, Stop> {
 
 /// Waits until a worker takes orders.
 pub fn wait_for_worker(world: &mut World<'_>, worker: usize) -> Result<Reply<()>, Stop> {
-    let until_ns = world.core.after(world.core.system.limits.recovery);
-    world.go_on(until_ns, &|world| world.clients.get(worker_id(worker)).is_idle())?;
-    let known = world.clients.get(worker_id(worker));
+    let until_ns = world.after(world.system().limits.recovery);
+    world.go_on(until_ns, &|world| world.clients().get(worker_id(worker)).is_idle())?;
+    let known = world.clients().get(worker_id(worker));
     Ok(if known.is_idle() && !known.is_gone() { Ok(()) } else { Err(known.trouble()) })
 }
 
@@ -55,7 +55,7 @@ pub fn note_accounts(world: &mut World<'_>, balances: &Value) -> bool {
 /// Asks one machine with data after the other, until a function succeeds and shows what it should.
 pub fn use_function(world: &mut World<'_>, worker: usize, function: Function) -> Result<Reply<Value>, Stop> {
     let mut first = None;
-    for node in world.core.machines.holders() {
+    for node in world.machines().holders() {
         let workers = workers(world);
         let what = match function {
             Function::Read | Function::Follow | Function::Take => workers.rounds().read(),
@@ -87,7 +87,7 @@ pub fn use_function(world: &mut World<'_>, worker: usize, function: Function) ->
 /// Reads all that a node has. Returns the results, without the empty one at the end of a log or a queue.
 pub fn read_copy(world: &mut World<'_>, worker: usize, node: usize) -> Result<Reply<Vec<Value>>, Stop> {
     let write = counted(Function::of(workers(world).table().kind)[0]);
-    let (most, mut results) = (world.clients.counts()[&write].begun + SURPLUS_MAX, Vec::new());
+    let (most, mut results) = (world.clients().counts()[&write].begun + SURPLUS_MAX, Vec::new());
     for what in workers(world).rounds().final_reads() {
         let is_repeated = !matches!(what, What::Call { .. });
         loop {
