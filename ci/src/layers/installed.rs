@@ -1,7 +1,7 @@
 //! The layers within the crate `installed`.
 //!
 //! The compiler allows circles between the modules of one crate, and methods of a type in any file. These rules keep
-//! imports pointing downwards, and the state of each part of a run private.
+//! imports pointing downwards, the workloads apart, and the state of the world and of each part private.
 
 use crate::finding::Finding;
 use crate::tokens::{Kind, Token, tokens};
@@ -54,6 +54,10 @@ pub fn check(workspace: &Workspace) -> Vec<Finding> {
         if is_within(module, "run/parts") {
             findings.extend(public_fields(file, &tokens, &states));
         }
+        if module == "run/world" {
+            findings.extend(public_fields(file, &tokens, &["World"]));
+        }
+        findings.extend(other_workloads(file, &tokens, module));
         if !is_within(module, "run/world") && module != "run/core" {
             findings.extend(shared_impls(file, &tokens));
         }
@@ -79,6 +83,22 @@ fn upward_imports(file: &File, tokens: &[Token<'_>], module: &str, layer: usize)
             None => ("no layer".to_owned(), "import the item from the layer that defines it"),
         };
         Some(Finding::new(file, line, format!("`{own}` uses `{name}` of {place}"), remedy))
+    };
+    paths(tokens, module).into_iter().filter_map(finding).collect()
+}
+
+/// The name of the module below `run/workloads` that has this module or item.
+fn workload_of(path: &str) -> Option<&str> {
+    path.strip_prefix("run/workloads/")?.split('/').next()
+}
+
+fn other_workloads(file: &File, tokens: &[Token<'_>], module: &str) -> Vec<Finding> {
+    let Some(own) = workload_of(module) else { return Vec::new() };
+    let finding = |(line, path): (usize, String)| {
+        // A path that ends there names an item that all workloads share.
+        let other = workload_of(&path).filter(|other| *other != own && path.matches('/').count() > 2)?;
+        let remedy = "ask all workloads through a member of the trait `Workload`";
+        Some(Finding::new(file, line, format!("the workload `{own}` uses the workload `{other}`"), remedy))
     };
     paths(tokens, module).into_iter().filter_map(finding).collect()
 }
@@ -149,7 +169,7 @@ fn public_fields(file: &File, tokens: &[Token<'_>], states: &[&str]) -> Vec<Find
     let mut findings = Vec::new();
     for (name, fields) in structs(tokens).filter(|(name, _)| states.contains(name)) {
         for token in fields.iter().filter(|token| token.kind == Kind::Ident("pub")) {
-            let problem = format!("`{name}` is the state of a part, and has a public field");
+            let problem = format!("`{name}` owns its state, and has a public field");
             findings.push(Finding::new(file, token.line, problem, "make the field private, and add a method"));
         }
     }
@@ -223,7 +243,7 @@ mod tests {
 
     /// The findings of the whole step for one file, beside a `World`.
     fn problems(path: &str, text: &str) -> Vec<(usize, String)> {
-        let world = "pub struct World<'a> { pub core: Core<'a>, pub logs: Logs, pub workers: Option<parts::Workers> }";
+        let world = "pub struct World<'a> { core: Core<'a>, logs: Logs, workers: Option<parts::Workers> }";
         let files = [(&format!("{SOURCES}run/world.rs")[..], world), (&format!("{SOURCES}{path}")[..], text)];
         let findings = crate::layers::check(&Workspace::of(&files));
         findings.into_iter().map(|finding| (finding.line, finding.problem)).collect()
@@ -268,12 +288,30 @@ mod tests {
 
     #[test]
     fn only_the_state_of_a_part_must_not_have_public_fields() {
-        let problem = |name| format!("`{name}` is the state of a part, and has a public field");
+        let problem = |name| format!("`{name}` owns its state, and has a public field");
         let logs = "pub struct Line { pub text: u8 }\npub struct Logs<F: Fn()> {\nown: F,\npub(super) lines: u8 }";
         assert_eq!(problems("run/parts/logs.rs", logs), [(4, problem("Logs"))]);
         assert_eq!(problems("run/parts/workers.rs", "pub struct Workers(pub u8);"), [(1, problem("Workers"))]);
         assert_eq!(problems("run/parts/workers.rs", "pub struct Workers;\nimpl Workers { pub fn new() {} }"), []);
         assert_eq!(problems("run/core.rs", "pub struct Core { pub now: u8 }"), []);
+    }
+
+    #[test]
+    fn the_world_has_no_public_field() {
+        let world = [(&format!("{SOURCES}run/world.rs")[..], "pub struct World { pub logs: Logs }")];
+        assert_eq!(check(&Workspace::of(&world)).len(), 1);
+    }
+
+    #[test]
+    fn neither_the_script_nor_a_workload_knows_another_workload() {
+        for (path, text, count) in [
+            ("run/script/start.rs", "use crate::run::workloads::keys::Keys;", 1),
+            ("run/workloads/table/trial.rs", "use crate::run::workloads::keys::Keys;", 1),
+            ("run/workloads/table.rs", "use super::{found_if, keys::Keys};", 1),
+            ("run/workloads/table/trial.rs", "use super::{state::Workers, super::found_if};", 0),
+        ] {
+            assert_eq!(problems(path, text).len(), count, "{path}: {text}");
+        }
     }
 
     #[test]

@@ -10,6 +10,7 @@ pub mod container;
 pub mod date;
 pub mod declared;
 pub mod entries;
+mod error;
 pub mod faults;
 pub mod file;
 pub mod files;
@@ -54,7 +55,7 @@ use self::{
     test::Test,
 };
 
-pub use self::{client::Client, keys::KEYS, node::Node};
+pub use self::{client::Client, error::SystemError, keys::KEYS, node::Node};
 pub use harness::isolated::defects;
 
 /// The most machines of a system, with those of the clients.

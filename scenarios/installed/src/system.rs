@@ -158,7 +158,7 @@ impl System for Installed {
 
 /// Reads a system file. Returns `None` if a name on the command line is not that of such a file.
 pub fn read(name: &Path) -> Option<Result<SystemFile, Refused>> {
-    file::is_named(name).then(|| file::read(name).map_err(Refused))
+    file::is_named(name).then(|| file::read(name).map_err(Refused::from))
 }
 
 /// Returns the function that makes the plans of a system file.

@@ -34,15 +34,14 @@ pub struct Judge {
     judged: u64,
 }
 
-/// The reason why the operations of a workload are no history that can be checked.
+/// An event that does not fit into the history.
 #[derive(Debug, thiserror::Error)]
-pub enum Unreadable {
-    /// An argument or a result is not JSON.
+pub enum HistoryError {
     #[error(transparent)]
     Json(#[from] serde_json::Error),
-    /// An operation does not fit its kind of workload.
-    #[error("{}", without_line(.0))]
-    Operation(#[from] ReadError),
+    /// The line of the error is the number of an event, which would only confuse.
+    #[error("{}", match .0 { ReadError::Line { cause, .. } => cause.to_string(), other => other.to_string() })]
+    Refused(ReadError),
     #[error("the history has ended before")]
     Ended,
 }
@@ -60,7 +59,7 @@ impl Judge {
     }
 
     /// Takes the event with the sequence number `seq`. Returns the first anomaly so far.
-    pub fn on(&mut self, seq: u64, time_ns: u64, operation: &Operation) -> Result<Option<&Anomaly>, Unreadable> {
+    pub fn on(&mut self, seq: u64, time_ns: u64, operation: &Operation) -> Result<Option<&Anomaly>, HistoryError> {
         let parse = |json: &str| serde_json::from_str::<Value>(json);
         let Some(checker) = &mut self.checker else { return Ok(None) };
         self.time_ns = time_ns.cast_signed();
@@ -90,13 +89,13 @@ impl Judge {
         };
         kept.into_iter().for_each(|number| self.kept.entry(number).or_default().push((entry.clone(), seq)));
         let entry = copy.into_iter().fold(entry, |entry, copy| entry.final_read_of(Value::Text(copy.into())));
-        checker.push(entry.at(self.time_ns), seq)?;
+        checker.push(entry.at(self.time_ns), seq).map_err(HistoryError::Refused)?;
         Ok(checker.anomalies().first())
     }
 
     /// Excuses the loss of all writes except those that the groups of reads in `kept` have shown. Returns the first
     /// anomaly.
-    pub fn allow_loss(&mut self, kept: &[u64]) -> Result<Option<&Anomaly>, Unreadable> {
+    pub fn allow_loss(&mut self, kept: &[u64]) -> Result<Option<&Anomaly>, HistoryError> {
         let Some(checker) = &mut self.checker else { return Ok(None) };
         let current = self.current.take().filter(|number| kept.contains(number));
         if current.is_none() {
@@ -106,15 +105,15 @@ impl Judge {
         for (entry, seq) in
             kept.iter().filter(|number| Some(**number) != current).filter_map(|it| self.kept.get(it)).flatten()
         {
-            checker.push(entry.clone().at(self.time_ns), *seq)?;
+            checker.push(entry.clone().at(self.time_ns), *seq).map_err(HistoryError::Refused)?;
         }
-        checker.allow_loss()?;
+        checker.allow_loss().map_err(HistoryError::Refused)?;
         Ok(checker.anomalies().first())
     }
 
     /// Checks the whole history.
-    pub fn conclude(&mut self) -> Result<Report, Unreadable> {
-        let report = self.checker.take().ok_or(Unreadable::Ended)?.finish()?;
+    pub fn conclude(&mut self) -> Result<Report, HistoryError> {
+        let report = self.checker.take().ok_or(HistoryError::Ended)?.finish().map_err(HistoryError::Refused)?;
         self.judged = report.judged;
         Ok(report)
     }
@@ -132,11 +131,4 @@ impl Judge {
 
 fn process(worker: u64) -> Value {
     Value::Integer(worker.cast_signed())
-}
-
-/// Returns the text of an error without its line number. The lines of a run's history are the numbers of events, which
-/// say nothing to the user.
-fn without_line(error: &ReadError) -> String {
-    let text = error.to_string();
-    text.split_once(": ").map_or(&text[..], |(_, rest)| rest).to_owned()
 }

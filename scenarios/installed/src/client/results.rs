@@ -8,9 +8,17 @@ use serde_json::{Value, json};
 
 use crate::{last_words::shown, spec::workloads::Function};
 
-/// The result of a function that was called with this argument, for a workload of this kind. An error says what the
-/// function must return.
-pub fn shape(workload: Kind, function: Function, argument: &Value, result: &Value) -> Result<Value, String> {
+/// A result that does not have the form that its function must return.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("`{}` gives {}, but must give {wanted}", .function.as_str(), shown(&.result.to_string()))]
+pub struct WrongResult {
+    function: Function,
+    result: Value,
+    wanted: &'static str,
+}
+
+/// The result of a function that was called with this argument, for a workload of this kind.
+pub fn shape(workload: Kind, function: Function, argument: &Value, result: &Value) -> Result<Value, WrongResult> {
     let (shaped, wanted) = match (function, workload) {
         (Function::Transact, _) => (transaction(argument, result), "one list of numbers for each read"),
         (Function::Append, _) => (Some(position(result)), ""),
@@ -22,8 +30,7 @@ pub fn shape(workload: Kind, function: Function, argument: &Value, result: &Valu
         (Function::Acquire | Function::Renew, _) => (Some(grant(result)), ""),
         _ => (Some(Value::Null), ""),
     };
-    shaped
-        .ok_or_else(|| format!("`{}` gives {}, but must give {wanted}", function.as_str(), shown(&result.to_string())))
+    shaped.ok_or_else(|| WrongResult { function, result: result.clone(), wanted })
 }
 
 /// Whether a result shows something: an entry, a message, a lease.

@@ -12,10 +12,10 @@ use harness::{
     cli::{exit, input::Refused, meter::medians, output},
     system::Setup as _,
 };
-use machine::{MachineError, native::RealKernel};
+use machine::native::RealKernel;
 
 use crate::{
-    run::{self, Job, Measured, Purpose, commands, workloads::keys},
+    run::{self, Job, Measured, Purpose, RunError, commands, workloads::keys},
     search::{FAULTS, Planner},
     spec::{Installed, file, images, machines::Machines},
 };
@@ -36,13 +36,14 @@ pub struct Args {
 
 /// Measures and prints the times of a system file.
 pub fn measure(file: &Path, repeat: Option<u64>) -> Result<u8, Refused> {
-    let (system, repeat) = (file::read(file).map_err(Refused)?, repeat.unwrap_or(5));
+    let (system, repeat) = (file::read(file)?, repeat.unwrap_or(5));
     let refused = |error: String| Refused(format!("cannot measure: {error}"));
     let (planner, mut all) = (Planner::new(&system), Measured::default());
     for seed in 1..=repeat {
         let plan =
             planner.try_plan(FAULTS.name, seed, &GenerateOptions::default()).map_err(|failed| refused(failed.why))?;
-        let Measured { seconds, operations, faults } = measured(&plan, Purpose::Count).map_err(refused)?;
+        let Measured { seconds, operations, faults } =
+            measured(&plan, Purpose::Count).map_err(|error| refused(error.to_string()))?;
         all = Measured {
             seconds: all.seconds + seconds,
             operations: all.operations + operations,
@@ -64,7 +65,7 @@ pub fn measure(file: &Path, repeat: Option<u64>) -> Result<u8, Refused> {
         Ok([measured(&plan, Purpose::Measure)?.seconds, real.seconds])
     });
     output::print(&times.map_or_else(
-        |why: String| format!("The system cannot be compared with the real kernel: {why}\n"),
+        |why: RunError| format!("The system cannot be compared with the real kernel: {why}\n"),
         |[simulated, real]| {
             format!(
                 "The CPU time of servers and clients, without faults:\n\
@@ -79,42 +80,39 @@ pub fn measure(file: &Path, repeat: Option<u64>) -> Result<u8, Refused> {
 }
 
 /// Measures a plan in an isolated process, and gives no verdict.
-fn measured(plan: &Plan<Installed>, purpose: Purpose) -> Result<Measured, String> {
+fn measured(plan: &Plan<Installed>, purpose: Purpose) -> Result<Measured, RunError> {
     Job::new(plan, purpose, false, None).ask(plan, &RunOptions::default())?
 }
 
 /// Measures a plan in this isolated process, on simulated machines or on the real kernel.
-pub fn inside(plan: &Plan<Installed>, job: &Job) -> Result<Measured, String> {
+pub fn inside(plan: &Plan<Installed>, job: &Job) -> Result<Measured, RunError> {
     match job.purpose {
         Purpose::MeasureRealKernel => real(plan).map(|seconds| Measured { seconds, ..Measured::default() }),
         _ => run::measure(plan, job),
     }
 }
 
-fn real(plan: &Plan<Installed>) -> Result<f64, String> {
-    let say = |error: MachineError| error.to_string();
+fn real(plan: &Plan<Installed>) -> Result<f64, RunError> {
     let system = &plan.setup;
     if !images::names(system).is_empty() {
-        return Err("images run only on simulated machines; name a system file of installed programs".to_owned());
+        return Err(RunError::ImagesOnRealKernel);
     }
     let mut machines = Machines::new(plan);
     machines.addresses = Some(vec![Ipv4Addr::LOCALHOST; system.nodes.len()]);
-    let kernel = RealKernel::new(&system.endpoints(), &system.here()).map_err(say)?;
+    let kernel = RealKernel::new(&system.endpoints(), &system.here())?;
     let mut servers = Vec::new();
     for (number, node) in system.nodes.iter().enumerate() {
-        servers.push(kernel.start(&node.name, &commands::of_node(&machines, number, &node.command)).map_err(say)?);
+        servers.push(kernel.start(&node.name, &commands::of_node(&machines, number, &node.command))?);
     }
     thread::sleep(START);
     let mut clients = Vec::new();
     for (number, name) in system.clients().iter().enumerate() {
-        clients.push(kernel.start(name, &keys::programs::operations_without_a_run(&machines, number)).map_err(say)?);
+        clients.push(kernel.start(name, &keys::programs::operations_without_a_run(&machines, number))?);
     }
     for client in &mut clients {
-        let status = client.wait().map_err(|error| error.to_string())?;
+        let status = client.wait()?;
         if !status.success() {
-            return Err(format!(
-                "a client exits with {status} on the real kernel; do all programs have ports of their own?"
-            ));
+            return Err(RunError::ClientOnRealKernel { status: status.to_string() });
         }
     }
     Ok(kernel.stop())

@@ -83,7 +83,7 @@ pub struct Args {
 impl Args {
     /// Runs the plans, and writes the report.
     pub fn report(self) -> anyhow::Result<u8> {
-        let system = self.paths.apply(file::read(&self.system).map_err(Refused)?)?;
+        let system = self.paths.apply(file::read(&self.system)?)?;
         let stem = self.system.file_stem().unwrap_or_default();
         let out = self.out.clone().unwrap_or_else(|| PathBuf::from("target/reenact/coverage").join(stem));
         input::out_folder("--out", &out)?;
@@ -92,7 +92,7 @@ impl Args {
         let report = self.run(&system, &scenarios).report(&self.library);
         let report = match report {
             Err(_) if interrupt::happened() => return Ok(exit::INTERRUPTED),
-            report => report.map_err(anyhow::Error::msg)?,
+            report => report?,
         };
         let (page, lcov, lines) = (out.join("index.html"), out.join("coverage.info"), texts::lcov(&report));
         let written =

@@ -4,7 +4,7 @@ use harness::{
     Plan, RunOptions,
     cli::{exit, input::Refused, output},
     plan::Vocabulary,
-    verdict::Class,
+    verdict::{Class, Verdict},
 };
 use machine::needs;
 
@@ -28,7 +28,7 @@ steps = [{ at = "1s", do = "power-loss", node = "machine", down = "100ms" }]
 pub fn examine() -> Result<u8, Refused> {
     let (met, result) = needs::try_all();
     met.iter().for_each(|need| output::print(&format!("ok       {need}\n")));
-    let result = result.and_then(|()| run_twice());
+    let result = result.map_err(Unfit::Need).and_then(|()| run_twice());
     for difference in needs::differences() {
         output::print(&format!("warning  plans may run differently than elsewhere: {difference}\n"));
     }
@@ -41,17 +41,31 @@ pub fn examine() -> Result<u8, Refused> {
     Ok(if result.is_ok() { exit::PASSED } else { exit::VOID })
 }
 
-fn run_twice() -> Result<(), String> {
+/// The reason why runs do not work on this host.
+#[derive(Debug, thiserror::Error)]
+enum Unfit {
+    /// The text names the need, and its remedy.
+    #[error("{0}")]
+    Need(String),
+    #[error("cannot create a directory: {0}; set TMPDIR")]
+    NoDirectory(std::io::Error),
+    #[error("a small run does not pass: {}", .0.detail)]
+    Fails(Box<Verdict>),
+    #[error("a small run does not repeat; report this, with the output of `uname -a`")]
+    Diverges,
+}
+
+fn run_twice() -> Result<(), Unfit> {
     let mut plan = Plan::<Installed>::parse(PLAN, &Vocabulary::of::<Installed>()).expect("the plan is valid");
     // The current directory may be large, or closed to this user.
-    let folder = tempfile::tempdir().map_err(|error| format!("cannot create a directory: {error}; set TMPDIR"))?;
+    let folder = tempfile::tempdir().map_err(Unfit::NoDirectory)?;
     plan.setup.folder = folder.path().display().to_string();
     let [first, second] = [(); 2].map(|()| run::outside(&plan, &RunOptions::default(), None));
     if first.verdict.class != Class::Pass {
-        return Err(format!("a small run does not pass: {}", first.verdict.detail));
+        return Err(Unfit::Fails(Box::new(first.verdict.clone())));
     }
     if first.trace_hash != second.trace_hash {
-        return Err("a small run does not repeat; report this, with the output of `uname -a`".to_owned());
+        return Err(Unfit::Diverges);
     }
     Ok(())
 }

@@ -71,7 +71,7 @@ impl Args {
             visit::Wish { socket: folder.path().join("user"), machine, at_ns: self.at.map(|at| at.0), has_prompt };
         let listener = UnixListener::bind(&wish.socket)?;
         let user = thread::spawn(move || talk(&listener, &self.command));
-        let has_failed = run::visit(&plan, &wish).map_err(anyhow::Error::msg)?;
+        let has_failed = run::visit(&plan, &wish)?;
         user.join().expect("the thread does not panic")?;
         Ok(if has_failed { exit::VIOLATION } else { exit::PASSED })
     }

@@ -78,7 +78,11 @@ impl Args {
             return Ok(exit::PASSED);
         }
         if has_image {
-            let line = docker::command(&secrets::revealed(&plan.setup).map_err(refused)?, node, &folder);
+            let line = docker::command(
+                &secrets::revealed(&plan.setup).map_err(|error| refused(error.to_string()))?,
+                node,
+                &folder,
+            );
             output::print(&format!(
                 "It has an image. Docker starts it with these volumes, and without a network:\n{line}\n"
             ));

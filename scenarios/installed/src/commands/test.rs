@@ -99,7 +99,7 @@ impl Args {
     }
 
     fn system(&self) -> Result<SystemFile, Refused> {
-        let (head, folder) = match self.system.as_deref().map(file::read).transpose().map_err(Refused)? {
+        let (head, folder) = match self.system.as_deref().map(file::read).transpose()? {
             Some(system) if system.test.is_some() => {
                 return Err(Refused("the system file has a table `test`; give it to `run`, or remove that".to_owned()));
             }

@@ -118,10 +118,12 @@ pub enum Task {
     Halt,
 }
 
-/// The result of a command or an operation. The error has the last lines of its output.
+/// The result of a command, an operation or a step. A failure here is an ordinary result of a run, and not an error of
+/// Reenact. Its text comes from the program, or says why the step did nothing, and only reports use it.
 pub type Reply<T> = Result<T, String>;
 
 /// Why a run ends early.
+#[derive(Debug)]
 pub enum Stop {
     /// A checker has reported a violation.
     Violated,

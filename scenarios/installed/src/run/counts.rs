@@ -8,9 +8,11 @@ use machine::cluster::{CodeFile, Entry};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Job, Observed, Observer, Purpose,
+    Job, Observed, Observer, Purpose, RunError,
     core::{Phase, Stop},
-    ending, is_complete, play_for, script, users,
+    is_complete,
+    observed::{ending, play_for},
+    script, users,
 };
 use crate::spec::Installed;
 
@@ -88,9 +90,9 @@ pub struct Counted {
 
 /// Runs a plan in an isolated process, and returns the functions that it has reached.
 pub fn cover(plan: &Plan<Installed>, wish: &Wish) -> Covered {
-    let broken = |problem| Covered { problem: Some(problem), ..Covered::default() };
-    if let Err((_, problem)) = is_complete(plan) {
-        return broken(problem);
+    let broken = |error: RunError| Covered { problem: Some(error.to_string()), ..Covered::default() };
+    if let Err(error) = is_complete(plan) {
+        return broken(error);
     }
     let run_as = |wish: &Wish, has_user| {
         let job = Job::new(plan, Purpose::Cover, has_user, Some(Installed::RUN_TIMEOUT));

@@ -8,8 +8,8 @@ use harness::{Plan, RunOptions, System as _, plan::Vocabulary};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Computed, Job, Purpose, WATCHER, Work, cache,
-    core::{Reply, Stop, fail},
+    Computed, Job, Purpose, RunError, WATCHER, Work, cache,
+    core::{Stop, fail},
     parts::{assertions, commands::of_client},
     script::{self, SETUP_MAX},
     users,
@@ -26,59 +26,49 @@ pub struct Order {
     learned: String,
 }
 
-/// The output of `learn`, or the failed check with its message.
-type Learned = Result<String, (String, String)>;
+/// The output of `learn` or of `generate`.
+pub type Output = Result<String, RunError>;
 
 /// Returns the output of `learn` for a plan without steps, from the cache if that has it.
-pub fn learn(plan: &Plan<Installed>) -> Reply<String> {
-    images::fetch(&plan.setup)?;
-    let ask = |has_user| Job::new(plan, Purpose::Learn, has_user, None).ask_cache_first::<Learned>(plan);
-    match ask(false)? {
-        Err((check, _)) if check == users::NEEDS_USER => ask(true)?,
-        learned => learned,
-    }
-    .map_err(|(_, why)| why)
+pub fn learn(plan: &Plan<Installed>) -> Output {
+    images::fetch(&plan.setup).map_err(RunError::of_images)?;
+    users::or_as_user(|has_user| Job::new(plan, Purpose::Learn, has_user, None).ask_cache_first::<Output>(plan)?)
 }
 
 /// Starts the system, and runs `learn`, in this isolated process.
-pub fn learn_inside(plan: &Plan<Installed>, job: &Job) -> Computed<Learned> {
+pub fn learn_inside(plan: &Plan<Installed>, job: &Job) -> Computed<Output> {
     let options = RunOptions::default();
     let mut world = match job.world(plan, &options) {
         Ok(world) => world,
-        Err(stop) => return Computed { value: Err((String::new(), stop.to_string())), inputs: None },
+        Err(stop) => return Computed { value: Err(stop.into()), inputs: None },
     };
     cache::note_inputs(world.cluster());
     let (_, learn) = commands(&plan.setup);
     let output = script::start_all(&mut world, &job.disks).and_then(|()| run(&mut world, ("learn", learn), ""));
     let value = output.map(|output| job.mask.hide(&output)).map_err(|stop| match stop {
-        Stop::Failed(failure) => {
-            let failure = users::blame_root(&world, failure);
-            (failure.check.to_owned(), job.mask.hide(&failure.detail))
-        }
+        Stop::Failed(failure) => users::blame_root(&world, failure).into(),
         _ => {
             let violation = world.recorder().recorded().violation.map(|record| record.violation.detail);
-            (
-                String::new(),
-                job.mask.hide(&format!("the system fails during `learn`: {}", violation.unwrap_or_default())),
-            )
+            RunError::ViolatedInLearn(violation.unwrap_or_default())
         }
     });
+    let value = value.map_err(|error| error.masked(&job.mask));
     Computed { inputs: world.cluster().inputs().filter(|_| value.is_ok()), value }
 }
 
 /// Returns the output of `generate` for the seed of a plan without steps.
-pub fn generate(plan: &Plan<Installed>, learned: &str) -> Reply<String> {
-    images::fetch(&plan.setup)?;
-    let revealed = Plan { setup: secrets::revealed(&plan.setup)?, ..plan.clone() };
+pub fn generate(plan: &Plan<Installed>, learned: &str) -> Output {
+    images::fetch(&plan.setup).map_err(RunError::of_images)?;
+    let revealed = Plan { setup: secrets::revealed(&plan.setup).map_err(RunError::of_variables)?, ..plan.clone() };
     let work = Work::Generate(Order { plan: revealed.to_string(), learned: learned.to_owned() });
-    let (output, _): (Reply<String>, _) = machine::ask_watched(&work, &[], &[], WATCHER)?;
+    let (output, _): (Output, _) = machine::ask_watched(&work, &[], &[], WATCHER).map_err(RunError::Machine)?;
     let mask = secrets::Mask::of(&plan.setup);
-    output.map(|output| mask.hide(&output)).map_err(|why| mask.hide(&why))
+    output.map(|output| mask.hide(&output)).map_err(|error| error.masked(&mask))
 }
 
 /// Runs `generate` in this isolated process, and answers with its output.
 pub fn answer(order: &Order) -> ! {
-    super::answer(&generate_inside(order).map_err(|stop| stop.to_string()))
+    super::answer(&generate_inside(order).map_err(RunError::from))
 }
 
 fn generate_inside(order: &Order) -> Result<String, Stop> {

@@ -5,7 +5,7 @@
 
 use harness::{result::RunResult, run::Failure};
 
-use super::world::World;
+use super::{RunError, world::World};
 use crate::spec::SystemFile;
 
 /// The name in reports if a system starts neither as root nor as the ordinary user.
@@ -22,6 +22,14 @@ pub fn with_fit_user<T>(run: impl Fn(bool) -> (RunResult, T)) -> (RunResult, T) 
     let first = run(false);
     let second = (first.0.verdict.check == NEEDS_USER).then(|| run(true));
     second.filter(|second| !OF_START.contains(&&second.0.verdict.check[..])).unwrap_or(first)
+}
+
+/// Makes an attempt as root, and again as the ordinary user if the system refuses root.
+pub fn or_as_user<T>(attempt: impl Fn(bool) -> Result<T, RunError>) -> Result<T, RunError> {
+    match attempt(false) {
+        Err(error) if error.check() == NEEDS_USER => attempt(true),
+        result => result,
+    }
 }
 
 /// Returns the system of a run. With `has_user`, the programs of all nodes run as the ordinary user.

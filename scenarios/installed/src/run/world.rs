@@ -74,12 +74,12 @@ pub struct World<'a> {
 impl<'a> World<'a> {
     /// Creates the machines and the parts of a run. `states` has what the workloads were given from outside.
     pub fn new(mut machines: Machines<'a>, options: &RunOptions, mut states: States) -> Result<Self, Stop> {
-        let opened = Opened::new(machines.system).or_else(|problem| fail("images", problem))?;
+        let opened = Opened::new(machines.system).or_else(|error| fail("images", error.to_string()))?;
         machines.system.workloads.iter().try_for_each(|workload| workload.prepare(machines.plan, &mut states))?;
         let mut cluster = cluster(&machines)?;
         let (containers, gaps) = opened
             .install(machines.names(), machines.system, &mut cluster)
-            .or_else(|problem| fail("images", problem))?;
+            .or_else(|error| fail("images", error.to_string()))?;
         if names::are_served(machines.plan) {
             serve_names(&mut machines, &mut cluster)?;
         }

@@ -10,7 +10,7 @@ use std::{
 use harness::{Plan, Seed, event::path_matches, plan::vocabulary::HAND_WRITTEN};
 
 use crate::{
-    run::generator,
+    run::{RunError, generator},
     spec::{
         Installed, SystemFile,
         operations::{Line, Source, Table},
@@ -26,7 +26,7 @@ const BYTES_MAX: usize = 4 << 20;
 pub enum Error {
     /// The isolated process of `learn` or `generate` has answered with this message.
     #[error("{0}")]
-    Command(String),
+    Command(RunError),
     #[error("`{pattern}` in `files` matches no file; it begins at the folder of the system file")]
     NoFile { pattern: String },
     #[error("cannot read {origin}: {source}")]
@@ -47,7 +47,7 @@ pub enum Error {
 #[derive(Default)]
 pub struct Operations {
     /// The output of `learn`.
-    learned: OnceLock<Result<String, String>>,
+    learned: OnceLock<generator::Output>,
 }
 
 impl Operations {

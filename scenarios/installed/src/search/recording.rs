@@ -64,7 +64,7 @@ impl Moment {
 pub fn of(plan: &Plan<Installed>, purpose: Purpose) -> Recording {
     let look = |has_user| {
         let answer = Job::new(plan, purpose, has_user, None).ask_cache_first(plan);
-        answer.unwrap_or_else(|why| Recording { observed: Observed::Broken(why), ..Recording::default() })
+        answer.unwrap_or_else(|why| Recording { observed: Observed::Broken(why.to_string()), ..Recording::default() })
     };
     let as_root: Recording = look(false);
     if as_root.observed == Observed::NeedsUser { look(true) } else { as_root }

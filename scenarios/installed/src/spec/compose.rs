@@ -12,12 +12,7 @@ use harness::{
 };
 use images::{Image, Store};
 
-use super::{
-    SystemFile,
-    container::NUMBER,
-    images::{TEMPLATES, explained},
-    secrets,
-};
+use super::{SystemError, SystemFile, container::NUMBER, error::explained, images::TEMPLATES, secrets};
 
 /// Bind mounts of these paths pass on settings of this host, and a run must not depend on those.
 const OF_THE_COMPUTER: [&str; 3] = ["/etc/localtime", "/etc/timezone", "/dev/shm"];
@@ -30,12 +25,12 @@ pub fn is_named(path: &Path) -> bool {
 }
 
 /// The system of a compose file in `folder`.
-pub fn of_compose_file(path: &Path, folder: &Path) -> Result<SystemFile, String> {
+pub fn of_compose_file(path: &Path, folder: &Path) -> Result<SystemFile, SystemError> {
     translate(path, folder, Path::new(""), None)
 }
 
 /// The system of a system file with the key `compose`. `None` if it has no such key.
-pub fn of_system_file(path: &Path, text: &str, folder: &Path) -> Option<Result<SystemFile, String>> {
+pub fn of_system_file(path: &Path, text: &str, folder: &Path) -> Option<Result<SystemFile, SystemError>> {
     let read = |file: &harness::plan::Fields<'_, '_>| {
         let Some(name) = file.optional::<String>("compose")? else { return Ok(None) };
         let own = file
@@ -64,12 +59,12 @@ fn of_toml(spot: &Spot<'_, '_>, path: &Path) -> Node {
 
 /// Translates a compose file into a system. `inner` leads from the directory of the system to that of the compose file.
 /// The keys of `own` override all others.
-fn translate(path: &Path, folder: &Path, inner: &Path, own: Option<Node>) -> Result<SystemFile, String> {
+fn translate(path: &Path, folder: &Path, inner: &Path, own: Option<Node>) -> Result<SystemFile, SystemError> {
     let environment = secrets::environment();
-    let mut project = compose::read(path, &environment).map_err(|error| error.to_string())?;
+    let mut project = compose::read(path, &environment)?;
     // Mistakes in the file come before missing images, which take long to get.
     parse(&tables(&project, inner, own.as_ref()), folder)?;
-    let mut hidden = compose::read_with_references(path, &environment, folder).map_err(|error| error.to_string())?;
+    let mut hidden = compose::read_with_references(path, &environment, folder)?;
     for (service, hidden) in project.services.iter_mut().zip(&mut hidden.services) {
         service.image = older_name(service, &project.name, folder).unwrap_or(service.image.clone());
         hidden.image.clone_from(&service.image);
@@ -109,7 +104,7 @@ fn hide(node: &mut Node, hidden: &Node, folder: &Path, exposed: &mut Vec<Place>)
                 None => exposed.push(node.place.clone()),
             }
         }
-    } else if secrets::with_values(&inline(hidden), folder) == Ok(inline(node)) {
+    } else if secrets::with_values(&inline(hidden), folder).is_ok_and(|text| text == inline(node)) {
         node.clone_from(hidden);
     } else {
         exposed.push(node.place.clone());
@@ -148,7 +143,7 @@ fn find_images<'a>(
     services: &[&'a Service],
     file: &Node,
     (path, folder): (&Path, &Path),
-) -> Result<Vec<(&'a Service, Image)>, String> {
+) -> Result<Vec<(&'a Service, Image)>, SystemError> {
     let (store, mut found, mut errors) = (Store::of_user(), BTreeMap::new(), Vec::new());
     let mut all = Vec::new();
     for service in services {
@@ -160,11 +155,11 @@ fn find_images<'a>(
         };
         let image = found.entry(name).or_insert_with(|| {
             let build = service.is_built.then(|| format!("docker compose --file {} build", word(path)));
-            find().map_err(|error| errors.push(place.error(explained(&error, build)).to_string())).ok()
+            find().map_err(|error| errors.push(place.error(explained(&error, build)))).ok()
         });
         all.extend(image.clone().map(|image| (*service, image)));
     }
-    if errors.is_empty() { Ok(all) } else { Err(errors.join("\n")) }
+    if errors.is_empty() { Ok(all) } else { Err(SystemError::Compose(errors)) }
 }
 
 /// The keys that follow from the images and from the other services.
@@ -316,15 +311,15 @@ fn merge(node: &mut Node, more: &Node) {
 }
 
 /// Reads the text of a file, and reports an error at the place of its key.
-fn parse(file: &Node, folder: &Path) -> Result<SystemFile, String> {
+fn parse(file: &Node, folder: &Path) -> Result<SystemFile, SystemError> {
     let mut lines = Vec::new();
-    let wrong = |_| file.place.error(format!("`{EXTENSION}` must have lines of the form `key: value`")).to_string();
+    let wrong = |_| file.place.error(format!("`{EXTENSION}` must have lines of the form `key: value`"));
     write_table(file.map().map_err(wrong)?, "", &mut lines);
     let text: String = lines.iter().flat_map(|(line, _)| [line, "\n"]).collect();
     SystemFile::parse(text.trim_start(), &folder.to_string_lossy()).map_err(|error| {
         let skipped = lines.iter().take_while(|(line, _)| line.is_empty()).count();
         let place = lines.get(skipped + error.place.line - 1).map_or(&file.place, |(_, place)| place);
-        place.error(error.problem.to_string()).to_string()
+        place.error(error.problem.to_string()).into()
     })
 }
 

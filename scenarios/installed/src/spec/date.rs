@@ -19,12 +19,20 @@ const VARIABLE: &str = "REENACT_DATE";
 pub fn read(spot: Option<Spot<'_, '_>>) -> Result<u64, PlanError> {
     let Some(spot) = spot else { return Ok(EPOCH_NS) };
     let text = spot.text("").unwrap_or(&spot.context.text[spot.value.span()]);
-    parse(text).map_err(|why| spot.wrong_value(why))
+    parse(text).map_err(|why| spot.wrong_value(why.to_string()))
 }
 
-fn parse(text: &str) -> Result<u64, String> {
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+enum DateError {
+    #[error("write a date such as 2026-05-31, or a time such as 2026-05-31T23:00:00Z")]
+    Form,
+    #[error("name a date from 2023-11-15 to {YEAR_MAX}; installed files have the time of the day before")]
+    Range,
+}
+
+fn parse(text: &str) -> Result<u64, DateError> {
     let Ok(Datetime { date: Some(date), time, offset }) = text.trim().parse() else {
-        return Err("write a date such as 2026-05-31, or a time such as 2026-05-31T23:00:00Z".to_owned());
+        return Err(DateError::Form);
     };
     let months = (1970..date.year).flat_map(|year| (1..=12).map(move |month| (year, month)));
     let days: u64 = months.chain((1..date.month).map(|month| (date.year, month))).map(days_of).sum();
@@ -34,7 +42,7 @@ fn parse(text: &str) -> Result<u64, String> {
     let seconds = ((days + u64::from(date.day) - 1) * DAY + in_day).saturating_add_signed(-ahead);
     match u64::try_from(Duration::from_secs(seconds).as_nanos()) {
         Ok(ns) if ns >= EPOCH_NS && date.year <= YEAR_MAX => Ok(ns),
-        _ => Err(format!("name a date from 2023-11-15 to {YEAR_MAX}; installed files have the time of the day before")),
+        _ => Err(DateError::Range),
     }
 }
 

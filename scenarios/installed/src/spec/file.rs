@@ -3,18 +3,14 @@
 use std::{
     collections::BTreeSet,
     fs::{self, File},
-    io::{self, Read as _},
+    io::Read as _,
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
 };
 
-use harness::{
-    System as _,
-    cli::{called::word, output::hint},
-    plan::is_plan,
-};
+use harness::{System as _, cli::output::hint, plan::is_plan};
 
-use crate::spec::{Installed, SystemFile, compose, images, settings::Variables};
+use super::{Installed, SystemError, SystemFile, compose, images, settings::Variables};
 
 /// The longest system file, in bytes. Each plan contains it.
 const BYTES_MAX: u64 = 1 << 20;
@@ -28,34 +24,28 @@ pub fn is_named(name: &Path) -> bool {
 }
 
 /// Reads a system file.
-pub fn read(path: &Path) -> Result<SystemFile, String> {
-    let name = path.display().to_string();
+pub fn read(path: &Path) -> Result<SystemFile, SystemError> {
     if path.is_dir() {
-        return Err(format!("{name} is a directory; name a system file in it"));
+        return Err(SystemError::IsDirectory(path.to_owned()));
     }
     let mut bytes = Vec::new();
-    File::open(path).and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes)).map_err(|error| {
-        let why = if error.kind() == io::ErrorKind::NotFound { "no such file".to_owned() } else { error.to_string() };
-        format!("cannot read the system file {name}: {why}")
-    })?;
+    let read = File::open(path).and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes));
+    read.map_err(|error| SystemError::Unreadable { path: path.to_owned(), error })?;
     if bytes.len() as u64 > BYTES_MAX {
-        return Err(format!(
-            "{name} has more than {BYTES_MAX} bytes; put long files beside it, and read them from /here"
-        ));
+        return Err(SystemError::TooLong { path: path.to_owned(), bytes_max: BYTES_MAX });
     }
     let text = String::from_utf8(bytes).map_err(|error| {
-        let line =
-            1 + error.as_bytes()[..error.utf8_error().valid_up_to()].iter().filter(|byte| **byte == b'\n').count();
-        format!("{name}:{line}: the file is not text in UTF-8; save it in this encoding")
+        let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
+        SystemError::NotText { path: path.to_owned(), line: 1 + valid.iter().filter(|byte| **byte == b'\n').count() }
     })?;
     // Editors add byte order marks and carriage returns. A plan must be the same as that of a clean file.
     let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
     if is_plan(&text) {
-        let replay = format!("{} replay {}", Installed::command(), word(path));
-        return Err(format!("{name} is a plan; name the system file that it was made from, or run `{replay}`"));
+        return Err(SystemError::IsPlan { path: path.to_owned(), program: Installed::command() });
     }
     let folder = folder_of(path);
-    let plain = || SystemFile::parse(&text, &folder.to_string_lossy()).map_err(|error| error.render(&name, &text));
+    let mistake = |error| SystemError::Mistake { path: path.to_owned(), text: text.clone(), error: Box::new(error) };
+    let plain = || SystemFile::parse(&text, &folder.to_string_lossy()).map_err(mistake);
     let system = match compose::is_named(path) {
         // Compose reads the files beside a link, not those beside its target.
         true => {

@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeSet, fmt::Write as _, path::Path};
 
-use harness::{cli::called::word, plan::field::quote};
+use harness::plan::field::quote;
 use images::Store;
 
-use crate::spec::SystemFile;
+use super::{SystemError, SystemFile};
 
 /// The directory of test templates.
 pub const TEMPLATES: &str = "/opt/antithesis/test/v1";
@@ -17,10 +17,10 @@ pub fn names(system: &SystemFile) -> BTreeSet<&str> {
 }
 
 /// The system with the present digest of each image in its text, which plans contain.
-pub fn pinned(system: SystemFile) -> Result<SystemFile, String> {
+pub fn pinned(system: SystemFile) -> Result<SystemFile, SystemError> {
     let mut lines = String::new();
     for name in names(&system).into_iter().filter(|name| !system.digests.contains_key(*name)) {
-        let image = Store::of_user().find(name, Path::new(&system.folder)).map_err(|error| explained(&error, None))?;
+        let image = Store::of_user().find(name, Path::new(&system.folder))?;
         quote(name, &mut lines);
         writeln!(lines, " = \"{}\"", image.digest).expect("a String takes every write");
     }
@@ -28,26 +28,18 @@ pub fn pinned(system: SystemFile) -> Result<SystemFile, String> {
         return fetch(&system).map(|()| system);
     }
     if !system.digests.is_empty() {
-        return Err(format!("the table `images` lacks some images; add these lines, or remove it:\n{lines}"));
+        return Err(SystemError::SomeImagesUnpinned { lines });
     }
     let text = format!("{}\n\n[images]\n{lines}", system.text.trim_end());
-    SystemFile::parse(&text, &system.folder).map_err(|error| error.to_string())
+    SystemFile::parse(&text, &system.folder).map_err(SystemError::changed)
 }
 
 /// Makes sure that the cache has each image of a system, undamaged.
-pub fn fetch(system: &SystemFile) -> Result<(), String> {
+pub fn fetch(system: &SystemFile) -> Result<(), SystemError> {
     for name in names(system) {
         let digest = system.digests.get(name);
-        let digest =
-            digest.ok_or_else(|| format!("the table `images` lacks `{name}`; make the plan from its system file"))?;
-        Store::of_user().pinned(name, Path::new(&system.folder), digest).map_err(|error| explained(&error, None))?;
+        let digest = digest.ok_or_else(|| SystemError::ImageUnpinned(name.to_owned()))?;
+        Store::of_user().pinned(name, Path::new(&system.folder), digest)?;
     }
     Ok(())
-}
-
-/// An error, with the command that gets a missing image. `build` is that command if no registry has the image.
-pub(super) fn explained(error: &images::Error, build: Option<String>) -> String {
-    let images::Error::Missing { name, .. } = error else { return error.to_string() };
-    let command = build.unwrap_or_else(|| format!("docker pull --platform linux/amd64 {}", word(Path::new(name))));
-    format!("{error}; run `{command}`, or name a file of `docker save` in REENACT_IMAGES")
 }

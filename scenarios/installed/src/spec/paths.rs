@@ -9,7 +9,7 @@ use std::{
 
 use harness::plan::{Fields, PlanError, field::quote};
 
-use super::{SystemFile, keys};
+use super::{SystemError, SystemFile, error::ReleaseError, keys};
 
 /// The most bytes of a file that counts as a script.
 const SCRIPT_MAX: u64 = 1 << 20;
@@ -45,27 +45,31 @@ impl Paths {
 }
 
 /// The system with the directories of the command line.
-pub fn add(system: &SystemFile, path: Option<&Path>, upgrade: Option<&Path>) -> Result<SystemFile, String> {
+pub fn add(system: &SystemFile, path: Option<&Path>, upgrade: Option<&Path>) -> Result<SystemFile, SystemError> {
     if system.paths != Paths::default() {
-        return Err("the system file has a table `path`; remove it, or name the directories there".to_owned());
+        return Err(SystemError::PathsTwice);
     }
     let mut text = format!("{}\n\n[path]\n", system.text.trim_end());
     for (flag, key, folder) in [("--path", "first", path), ("--upgrade-path", "upgrade", upgrade)] {
         let Some(folder) = folder else { continue };
-        let found = programs_of(system, folder).map_err(|why| format!("{flag} {}: {why}", folder.display()))?;
+        let found = programs_of(system, flag, folder)?;
         text.push_str(&format!("{key} = "));
         quote(&found.to_string_lossy(), &mut text);
         text.push('\n');
     }
-    SystemFile::parse(&text, &system.folder).map_err(|error| error.problem.to_string())
+    SystemFile::parse(&text, &system.folder).map_err(SystemError::changed)
 }
 
 /// The directory, or its `bin`, if it has a program that the system uses. Otherwise, runs would pass for another
 /// release.
-pub(super) fn programs_of(system: &SystemFile, folder: &Path) -> Result<PathBuf, String> {
-    let folder = fs::canonicalize(folder).map_err(|error| format!("cannot find the directory: {error}"))?;
+pub(super) fn programs_of(system: &SystemFile, flag: &'static str, folder: &Path) -> Result<PathBuf, SystemError> {
+    find_programs(system, folder).map_err(|error| SystemError::Release { flag, folder: folder.to_owned(), error })
+}
+
+fn find_programs(system: &SystemFile, folder: &Path) -> Result<PathBuf, ReleaseError> {
+    let folder = fs::canonicalize(folder).map_err(ReleaseError::NotFound)?;
     if !folder.is_dir() {
-        return Err("this is not a directory; name the one that contains the program".to_owned());
+        return Err(ReleaseError::NotDirectory);
     }
     let is_script = |file: &PathBuf| file.metadata().is_ok_and(|file| file.is_file() && file.len() <= SCRIPT_MAX);
     let scripts = system.here().into_iter().filter(is_script).filter_map(|file| fs::read_to_string(file).ok());
@@ -79,7 +83,6 @@ pub(super) fn programs_of(system: &SystemFile, folder: &Path) -> Result<PathBuf,
         is_program && words.contains(&*entry.file_name().to_string_lossy())
     };
     let has_program = |folder: &PathBuf| fs::read_dir(folder).into_iter().flatten().flatten().any(is_used);
-    let remedy = "name the directory with the programs, and let the system file name them without a path";
     let found = [folder.clone(), folder.join("bin")].into_iter().find(has_program);
-    found.ok_or_else(|| format!("the system file uses no program from this directory; {remedy}"))
+    found.ok_or(ReleaseError::Unused)
 }

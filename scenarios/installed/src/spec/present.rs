@@ -5,7 +5,7 @@ use std::{ops::Range, path::Path};
 use harness::plan::{Fields, Vocabulary, field::quote, read_file};
 use images::Store;
 
-use super::{SystemFile, images::explained, paths};
+use super::{SystemError, SystemFile, paths};
 
 /// A sentence for each image whose name now stands for another one.
 pub fn moved_images(system: &SystemFile) -> Vec<String> {
@@ -23,23 +23,21 @@ fn short(digest: &str) -> String {
 }
 
 /// The system with the present images, and with these directories in place of its own.
-pub fn renewed(system: &SystemFile, path: Option<&Path>, upgrade: Option<&Path>) -> Result<SystemFile, String> {
+pub fn renewed(system: &SystemFile, path: Option<&Path>, upgrade: Option<&Path>) -> Result<SystemFile, SystemError> {
     let mut text = system.text.clone();
     for name in system.digests.keys() {
-        let image = Store::of_user().find(name, Path::new(&system.folder)).map_err(|error| explained(&error, None))?;
+        let image = Store::of_user().find(name, Path::new(&system.folder))?;
         replace(&mut text, ["images", name], &image.digest);
     }
     let has_paths = system.paths.all().next().is_some();
     for (flag, key, folder) in [("--path", "first", path), ("--upgrade-path", "upgrade", upgrade)] {
         let Some(folder) = folder.filter(|_| has_paths) else { continue };
-        let found = paths::programs_of(system, folder).map_err(|why| format!("{flag} {}: {why}", folder.display()))?;
+        let found = paths::programs_of(system, flag, folder)?;
         if !replace(&mut text, ["path", key], &found.to_string_lossy()) {
-            return Err(format!(
-                "{flag}: the plan has no such directory to replace; name its system file with --system"
-            ));
+            return Err(SystemError::NoPathToReplace(flag));
         }
     }
-    let system = SystemFile::read_text(&text, &system.folder, false).map_err(|error| error.problem.to_string())?;
+    let system = SystemFile::read_text(&text, &system.folder, false).map_err(SystemError::changed)?;
     if has_paths || path.or(upgrade).is_none() { Ok(system) } else { paths::add(&system, path, upgrade) }
 }
 

@@ -9,8 +9,9 @@ use std::{env, path::Path};
 use compose::{Reference, Variables};
 use harness::plan::field::quote;
 
+use super::{SystemError, SystemFile};
+
 pub use self::mask::Mask;
-use super::SystemFile;
 
 /// The variables of this process.
 pub fn environment() -> Variables {
@@ -22,7 +23,7 @@ fn references(text: &str, folder: &Path) -> Vec<Reference> {
 }
 
 /// A text in TOML with the present values in place of its references.
-pub fn with_values(text: &str, folder: &Path) -> Result<String, String> {
+pub fn with_values(text: &str, folder: &Path) -> Result<String, SystemError> {
     references(text, folder).iter().try_fold(text.to_owned(), |text, reference| {
         let mut value = String::new();
         quote(reference.value.as_ref().ok_or_else(|| missing(reference))?, &mut value);
@@ -30,19 +31,18 @@ pub fn with_values(text: &str, folder: &Path) -> Result<String, String> {
     })
 }
 
-fn missing(Reference { name, file, is_of_environment, .. }: &Reference) -> String {
-    let remedy = if *is_of_environment { "set it, or add it to" } else { "add it to" };
-    format!("the plan needs the variable `{name}`, and does not keep its value; {remedy} {}", file.display())
+fn missing(Reference { name, file, is_of_environment, .. }: &Reference) -> SystemError {
+    SystemError::MissingVariable { name: name.clone(), file: file.clone(), is_of_environment: *is_of_environment }
 }
 
 /// The system as a run needs it.
-pub fn revealed(system: &SystemFile) -> Result<SystemFile, String> {
+pub fn revealed(system: &SystemFile) -> Result<SystemFile, SystemError> {
     let text = with_values(&system.text, Path::new(&system.folder))?;
     if text == system.text {
         return Ok(system.clone());
     }
     let read = SystemFile::read_text(&text, &system.folder, false);
-    read.map_err(|error| format!("with the present values of its variables, {}", error.problem))
+    read.map_err(|error| SystemError::WrongVariable(Box::new(error.problem)))
 }
 
 /// Returns a text with `*` in the place of each reference, as a fingerprint has it for a secret.

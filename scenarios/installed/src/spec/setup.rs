@@ -55,11 +55,11 @@ impl Setup for SystemFile {
     }
 
     fn with_paths(&self, path: Option<&Path>, upgrade: Option<&Path>) -> Result<Self, String> {
-        paths::add(self, path, upgrade)
+        paths::add(self, path, upgrade).map_err(|error| error.to_string())
     }
 
     fn renewed(&self, path: Option<&Path>, upgrade: Option<&Path>) -> Result<Self, String> {
-        present::renewed(self, path, upgrade)
+        present::renewed(self, path, upgrade).map_err(|error| error.to_string())
     }
 
     fn outdated(&self) -> Vec<String> {

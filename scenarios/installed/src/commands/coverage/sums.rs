@@ -73,6 +73,25 @@ pub struct Reached {
     pub runs: u64,
 }
 
+/// The reason why some runs give no report.
+#[derive(Debug, thiserror::Error)]
+pub enum NoReport {
+    #[error("no run has a verdict; {run}: {why}")]
+    NoVerdict { run: String, why: String },
+    #[error(
+        "--library: no node has loaded a file whose name matches `{pattern}`; {}",
+        if .pattern.ends_with('*') { "`ldd` shows the libraries of a program" } else { "end it with `*`" }
+    )]
+    NoLibrary { pattern: String },
+    #[error("{}", Vec::from_iter([counts::NO_CODE.to_owned()].into_iter().chain(texts::left_out(.left_out))).join("\n"))]
+    NoCode { left_out: Vec<String> },
+    #[error(
+        "no function of the programs has a name; build them without stripping, or put the symbols of a separate debug \
+         file back with `eu-unstrip`"
+    )]
+    NoNames,
+}
+
 impl Sums {
     pub fn known(&self) -> BTreeSet<FileId> {
         self.files.keys().cloned().collect()
@@ -109,30 +128,23 @@ impl Sums {
     }
 
     /// The report, or the reason why there is none. `libraries` are the patterns of `--library`.
-    pub fn report(mut self, libraries: &[String]) -> Result<Report, String> {
+    pub fn report(mut self, libraries: &[String]) -> Result<Report, NoReport> {
         self.failed.sort();
         self.void.sort();
         if let Some((run, why)) = self.void.first().filter(|_| self.void.len() as u64 == self.runs) {
-            return Err(format!("no run has a verdict; {run}: {why}"));
+            return Err(NoReport::NoVerdict { run: run.clone(), why: why.clone() });
         }
         let names = || self.files.keys().map(|(path, _)| path.rsplit('/').next().unwrap_or(path));
         if let Some(pattern) = libraries.iter().find(|it| !names().any(|name| functions::matches(it, name))) {
-            let remedy =
-                if pattern.ends_with('*') { "`ldd` shows the libraries of a program" } else { "end it with `*`" };
-            return Err(format!("--library: no node has loaded a file whose name matches `{pattern}`; {remedy}"));
+            return Err(NoReport::NoLibrary { pattern: pattern.clone() });
         }
         let is_covered = |path: &String| self.files.keys().any(|(covered, _)| covered == path);
         let left_out: Vec<String> = self.left_out.into_iter().filter(|path| !is_covered(path)).collect();
         if self.files.is_empty() {
-            let lines = [counts::NO_CODE.to_owned()].into_iter().chain(texts::left_out(&left_out));
-            return Err(lines.collect::<Vec<_>>().join("\n"));
+            return Err(NoReport::NoCode { left_out });
         }
         if !self.files.values().flatten().any(|function| function.is_named && !function.is_of_runtime) {
-            return Err(
-                "no function of the programs has a name; build them without stripping, or put the symbols of a \
-                        separate debug file back with `eu-unstrip`"
-                    .to_owned(),
-            );
+            return Err(NoReport::NoNames);
         }
         let program = |(file, all): (FileId, _)| program(&self.reached.remove(&file).unwrap_or_default(), file.0, all);
         Ok(Report {

@@ -19,7 +19,7 @@ use machine::native::RealKernel;
 
 use super::blame::without_faults;
 use crate::{
-    run::{Job, Purpose, parts, used::Notes, workloads},
+    run::{Job, Purpose, RunError, parts, used::Notes, workloads},
     spec::{Installed, machines::Machines, test::MACHINE},
 };
 
@@ -97,7 +97,7 @@ pub fn diagnose(plan: &AnyPlan, result: &RunResult) -> Always {
         return Always::Lacks(cause);
     }
     let job = Job::new(plan, Purpose::TestRealKernel, false, None);
-    match job.ask::<Result<bool, String>>(plan, &RunOptions::default()).flatten() {
+    match job.ask::<Result<bool, RunError>>(plan, &RunOptions::default()).flatten() {
         Ok(false) => Always::Fails,
         Ok(true) => {
             let calls = Vec::from_iter(notes.missing.iter().map(|call| format!("`{call}`"))).join(", ");
@@ -106,7 +106,7 @@ pub fn diagnose(plan: &AnyPlan, result: &RunResult) -> Always {
             cause.map_or(Always::OnlySimulated, |cause| Always::Lacks(format!("it passes on the real kernel; {cause}")))
         }
         Err(_) if interrupt::happened() => Always::Unknown("the command was interrupted".to_owned()),
-        Err(why) => Always::Unknown(why),
+        Err(why) => Always::Unknown(why.to_string()),
     }
 }
 
@@ -117,24 +117,24 @@ fn has_words(text: &str, words: &str) -> bool {
 }
 
 /// Runs the test on the real kernel, in this isolated process. Returns whether it passes.
-pub fn on_real_kernel(plan: &Plan<Installed>, job: &Job) -> Result<bool, String> {
-    let test = plan.setup.lone_test().ok_or("the system file has no test")?;
-    let line = job.compiled.clone().unwrap_or_else(|| Ok(test.line.clone()))?;
-    let workspace = workloads::test::state::workspace(&plan.setup, test, &line).map_err(|error| error.to_string())?;
+pub fn on_real_kernel(plan: &Plan<Installed>, job: &Job) -> Result<bool, RunError> {
+    let test = plan.setup.lone_test().ok_or(RunError::NoTest)?;
+    let line = job.compiled.clone().unwrap_or_else(|| Ok(test.line.clone())).map_err(RunError::Compile)?;
+    let workspace = workloads::test::state::workspace(&plan.setup, test, &line)?;
     let started = RealKernel::new(&[MACHINE.to_owned()], &plan.setup.here()).and_then(|kernel| {
         let directory = kernel.add_workspace(workspace)?;
         kernel.start(MACHINE, &parts::commands::of_test(&Machines::new(plan), &directory, &line))
     });
-    let (mut child, ends) =
-        (started.map_err(|error| error.to_string())?, Instant::now() + REAL_TIME_MAX.min(test.timeout.duration()));
+    let mut child = started?;
+    let ends = Instant::now() + REAL_TIME_MAX.min(test.timeout.duration());
     while Instant::now() < ends {
-        match child.try_wait().map_err(|error| error.to_string())? {
+        match child.try_wait()? {
             Some(status) => return Ok(status.success()),
             None => thread::sleep(LOOK),
         }
     }
     match test.timeout.duration() <= REAL_TIME_MAX {
         true => Ok(false),
-        false => Err(format!("it did not end there within {} seconds", REAL_TIME_MAX.as_secs())),
+        false => Err(RunError::TooLongOnRealKernel { seconds: REAL_TIME_MAX.as_secs() }),
     }
 }

@@ -18,7 +18,6 @@ use machine::{
 
 use self::login::User;
 use super::{assertions, commands::PATH};
-use crate::spec::terms::Gap;
 use crate::{
     run::core::{Core, Stop, fail},
     spec::{
@@ -26,6 +25,7 @@ use crate::{
         container::{self, Container, Source},
         images::names,
         settings::Variables,
+        terms::Gap,
     },
 };
 
@@ -84,14 +84,27 @@ fn all(system: &SystemFile, machines: usize) -> Vec<(usize, &Container)> {
     logins.take(machines).enumerate().filter_map(|(host, login)| Some((host, login.container.as_deref()?))).collect()
 }
 
+/// The reason why a machine cannot get the files of its image.
+#[derive(Debug, thiserror::Error)]
+pub enum ImageError {
+    #[error("cannot mount {}: {error}", .path.display())]
+    Mount { path: PathBuf, error: io::Error },
+    #[error("the cache has lost the image `{0}`; run the command again")]
+    Lost(String),
+    #[error("`{machine}` cannot start: {error}")]
+    Start { machine: String, error: io::Error },
+    #[error(transparent)]
+    Machine(#[from] machine::MachineError),
+}
+
 impl Opened {
-    pub fn new(system: &SystemFile) -> Result<Self, String> {
+    pub fn new(system: &SystemFile) -> Result<Self, ImageError> {
         let open =
-            |path: &Path| Outside::open(path).map_err(|error| format!("cannot mount {}: {error}", path.display()));
+            |path: &Path| Outside::open(path).map_err(|error| ImageError::Mount { path: path.to_owned(), error });
         let mut opened = Self { images: Vec::new(), paths: Vec::new(), around: BTreeSet::new() };
         for name in names(system) {
             let image = system.digests.get(name).and_then(|digest| Store::of_user().cached(digest));
-            let image = image.ok_or_else(|| format!("the cache has lost the image `{name}`; run the command again"))?;
+            let image = image.ok_or_else(|| ImageError::Lost(name.to_owned()))?;
             let outside = open(&image.folder)?;
             opened.images.push((name.to_owned(), image, outside));
         }
@@ -115,17 +128,17 @@ impl Opened {
         names: &[String],
         system: &SystemFile,
         cluster: &mut Cluster,
-    ) -> Result<(Containers, BTreeSet<Term>), String> {
+    ) -> Result<(Containers, BTreeSet<Term>), ImageError> {
         let containers = all(system, names.len());
         let mut maker = Maker { cluster, paths: BTreeMap::new(), shared: BTreeMap::new(), gaps: BTreeSet::new() };
         let mut images = BTreeMap::new();
         for (name, mut image, outside) in self.images {
-            image.folder = maker.cluster.show(outside).map_err(|error| error.to_string())?;
+            image.folder = maker.cluster.show(outside)?;
             images.insert(name, image);
         }
         for (path, outside) in self.paths {
             let shown = outside.map_or(Ok(HERE.into()), |outside| maker.cluster.show(outside));
-            maker.paths.insert(path, shown.map_err(|error| error.to_string())?);
+            maker.paths.insert(path, shown?);
         }
         let mounts: Vec<_> = containers.iter().flat_map(|(_, own)| &own.mounts).collect();
         for mount in mounts.iter().filter(|mount| matches!(mount.source, Source::Volume(Some(_)) | Source::Path(_))) {
@@ -137,7 +150,7 @@ impl Opened {
         for (host, container) in &containers {
             let own: Vec<&Image> = container.images.iter().map(|name| &images[name]).collect();
             let made = maker.machine(*host as HostId, &names[*host], container, &own);
-            releases.insert(*host, made.map_err(|error| format!("`{}` cannot start: {error}", names[*host]))?);
+            releases.insert(*host, made.map_err(|error| ImageError::Start { machine: names[*host].clone(), error })?);
             for mount in &container.mounts {
                 if let Source::Path(source) = &mount.source
                     && self.around.contains(source)
@@ -148,14 +161,14 @@ impl Opened {
             }
         }
         let gaps = maker.gaps;
-        projects.iter().try_for_each(|it| cluster.watch_directory(&it.target)).map_err(|error| error.to_string())?;
+        projects.iter().try_for_each(|it| cluster.watch_directory(&it.target))?;
         let further = |(host, own): &(usize, &Container)| {
             let kind = system.nodes.get(*host).map_or("client", |node| &node.kind);
             let number = names[*host].strip_prefix(kind).and_then(|rest| rest.strip_prefix('-')).unwrap_or("1");
             let all = own.hostname.iter().chain(&own.aliases).map(|name| name.replace(container::NUMBER, number));
             (*host as HostId, own.address, all.collect())
         };
-        cluster.name_hosts(containers.iter().map(further).collect()).map_err(|error| error.to_string())?;
+        cluster.name_hosts(containers.iter().map(further).collect())?;
         Ok((Containers { releases, present: BTreeMap::new(), projects }, gaps))
     }
 }

@@ -1,4 +1,4 @@
-//! What the script and the workloads may see of the world.
+//! The accessors through which the script and the workloads see the world.
 //!
 //! They can read every part, but change one only through `actions`. The exceptions are the core, which everything
 //! shares, and the operator, whose steps the script carries out.

@@ -357,7 +357,7 @@ fn end_of(core: &mut Core<'_>, lasting: Nanos) -> u64 {
     core.after(lasting).min(healed_ns).max(core.cluster.now_ns())
 }
 
-fn disk_fault(core: &mut Core<'_>, node: usize, effect: Effect, (skip, count): (u64, u64)) -> Result<usize, String> {
+fn disk_fault(core: &mut Core<'_>, node: usize, effect: Effect, (skip, count): (u64, u64)) -> Reply<usize> {
     let fault = Fault { effect, from_ns: core.cluster.now_ns(), skip, count };
     Ok(core.cluster.add_disk_fault(node as HostId, fault).ok_or("8 disk faults are active already")?)
 }

@@ -55,6 +55,19 @@ enum State {
     Running(ProgramId, u64),
 }
 
+/// A line of the user that cannot be carried out.
+#[derive(Debug, thiserror::Error)]
+enum OrderError {
+    #[error(":wait: {0}")]
+    Time(<Nanos as std::str::FromStr>::Err),
+    #[error("unknown `{0}`; {ORDERS}")]
+    Unknown(String),
+    #[error("there is no machine `{name}`; there are: {}", .names.join(", "))]
+    NoMachine { name: String, names: Vec<String> },
+    #[error("{0}")]
+    Start(Stop),
+}
+
 impl Visit {
     /// Connects to the user. The machines hide the socket, so this comes first.
     pub fn new(wish: &Wish) -> io::Result<Self> {
@@ -92,8 +105,8 @@ impl Visit {
             }
             self.state = State::Waiting(now_ns);
             let line = self.next_line(world);
-            if let Err(why) = self.obey(world, line.trim()) {
-                self.complain(&why);
+            if let Err(error) = self.obey(world, line.trim()) {
+                self.complain(&error.to_string());
             }
         }
     }
@@ -113,18 +126,18 @@ impl Visit {
         line
     }
 
-    fn obey(&mut self, world: &mut World<'_>, line: &str) -> Result<(), String> {
+    fn obey(&mut self, world: &mut World<'_>, line: &str) -> Result<(), OrderError> {
         match line.split_once(char::is_whitespace).map_or((line, ""), |(word, rest)| (word, rest.trim())) {
             ("", _) => {}
             (":wait", time) => {
-                let time = time.parse::<Nanos>().map_err(|error| format!(":wait: {error}"))?;
+                let time = time.parse::<Nanos>().map_err(OrderError::Time)?;
                 self.state = State::Waiting(world.core.after(time));
             }
             (":on", name) => {
                 host(world, name)?;
                 name.clone_into(&mut self.wish.machine);
             }
-            (word, _) if word.len() > 1 && word.starts_with(':') => return Err(format!("unknown `{word}`; {ORDERS}")),
+            (word, _) if word.len() > 1 && word.starts_with(':') => return Err(OrderError::Unknown(word.to_owned())),
             _ => {
                 self.give_power(world)?;
                 self.state = State::Running(start(world, &self.wish.machine, line)?, world.core.after(COMMAND_MAX));
@@ -134,7 +147,7 @@ impl Visit {
     }
 
     /// Switches on a machine that has no power, so that the user can see what its disk has kept.
-    fn give_power(&mut self, world: &mut World<'_>) -> Result<(), String> {
+    fn give_power(&mut self, world: &mut World<'_>) -> Result<(), OrderError> {
         let host = host(world, &self.wish.machine)?;
         let is_off = host < world.core.system.nodes.len() && world.servers.is_off(host);
         if is_off && world.core.cluster.wire.down.contains(&(host as HostId)) {
@@ -161,14 +174,14 @@ fn time(world: &mut World<'_>) -> String {
     if world.core.phase() < Phase::Work { "set-up".to_owned() } else { format!("{seconds:.3}s") }
 }
 
-fn host(world: &World<'_>, name: &str) -> Result<usize, String> {
+fn host(world: &World<'_>, name: &str) -> Result<usize, OrderError> {
     let names = world.core.machines.names();
-    let unknown = || format!("there is no machine `{name}`; there are: {}", names.join(", "));
+    let unknown = || OrderError::NoMachine { name: name.to_owned(), names: names.to_vec() };
     names.iter().position(|known| known == name).ok_or_else(unknown)
 }
 
 /// Starts a command with the user and the variables of the machine's own program.
-fn start(world: &mut World<'_>, machine: &str, line: &str) -> Result<ProgramId, String> {
+fn start(world: &mut World<'_>, machine: &str, line: &str) -> Result<ProgramId, OrderError> {
     let (host, nodes) = (host(world, machine)?, world.core.system.nodes.len());
     let program = match host.checked_sub(nodes) {
         _ if let Some(program) = world.workloads().find_map(|workload| workload.shell(world, host, line)) => program,
@@ -179,7 +192,7 @@ fn start(world: &mut World<'_>, machine: &str, line: &str) -> Result<ProgramId, 
             of_client(&world.core.machines, line, client)
         }
     };
-    world.programs.run(&mut world.core, host, Owner::Harness, &program).map_err(|stop| stop.to_string())
+    world.programs.run(&mut world.core, host, Owner::Harness, &program).map_err(OrderError::Start)
 }
 
 /// Carries out the lines of `enter` that are due, if the run has a user. Returns the time at which to call it again.

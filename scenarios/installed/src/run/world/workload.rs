@@ -1,7 +1,7 @@
 //! The trait through which a workload takes part in a run.
 //!
-//! The script and the loop of time call it for each workload of the system file, and know none of them. A workload keeps
-//! its state in the world, because the loop passes events to that state while the workload's own stage waits.
+//! The script and the loop of time call it for each workload of the system file, and know none of them. A workload
+//! keeps its state in the world, because the loop passes events to that state while the workload's own stage waits.
 
 use std::{any::Any, process::ExitStatus};
 
@@ -125,7 +125,7 @@ pub enum Stage {
     Proof,
 }
 
-/// What the programs of a workload do at present.
+/// The present activity of a workload's programs.
 #[derive(Clone, Copy, Default)]
 pub struct Status {
     /// Whether they change the data at times of their own choice.

@@ -17,18 +17,26 @@ pub struct User {
     pub home: String,
 }
 
+/// A user or a group that the image does not have.
+#[derive(Debug, thiserror::Error)]
+#[error("its image has no {what} `{name}`; name one that it has, or a number")]
+pub struct UnknownName {
+    what: &'static str,
+    name: String,
+}
+
 impl User {
     /// The user that a machine names, or else its image.
-    pub fn of(container: &Container, image: &Image) -> Result<Self, String> {
+    pub fn of(container: &Container, image: &Image) -> Result<Self, UnknownName> {
         let written = container.user.as_ref().or(image.config.user.as_ref()).map_or("", String::as_str);
         let (user, group) = written.split_once(':').unwrap_or((written, ""));
         let user = if user.is_empty() { "0" } else { user };
         let [users, groups] = ["/etc/passwd", "/etc/group"].map(|path| table(image, path));
         let row =
             |rows: &'_ [Vec<String>], name: &str| rows.iter().find(|row| row[0] == name || row[2] == name).cloned();
-        let number = |rows: &[Vec<String>], name: &str, what: &str| {
+        let number = |rows: &[Vec<String>], name: &str, what: &'static str| {
             let number = row(rows, name).map_or_else(|| name.parse(), |row| row[2].parse());
-            number.map_err(|_| format!("its image has no {what} `{name}`; name one that it has, or a number"))
+            number.map_err(|_| UnknownName { what, name: name.to_owned() })
         };
         let own = row(&users, user).unwrap_or_default();
         let first = if group.is_empty() { own.get(3).map_or("0", String::as_str) } else { group };

@@ -16,7 +16,7 @@ use crate::{
     facts::{COMMAND, Fact},
     last_words::{LastWords, shown},
     run::{
-        core::{Core, Phase, Stop, Task, fail},
+        core::{Core, Phase, Reply, Stop, Task, fail},
         parts::{commands::of_node, programs::Owner, servers::refuse_read_only},
         world::workload::Around,
     },
@@ -222,7 +222,7 @@ impl Template {
 }
 
 /// Gives the result of a command to the checker.
-pub fn judge(Around { core, assertions, .. }: &mut Around<'_, '_>, command: &Command, result: Result<(), String>) {
+pub fn judge(Around { core, assertions, .. }: &mut Around<'_, '_>, command: &Command, result: Reply<()>) {
     let property = assertions.property(COMMAND, &command.name, true);
     if result.is_ok() {
         property.held += 1;
