@@ -17,15 +17,14 @@ const VAGUE_NAMES: [&str; 8] = ["util", "utils", "common", "helper", "helpers", 
 
 /// The files that may have global state: programs, and code that changes the whole process, such as
 /// the panic hook. `redraw.rs` has state for each thread, and a run has a thread of its own. `once.rs` keeps
-/// disks, and `parsed.rs` settings, that are the same whichever run has made them.
-const GLOBAL_STATE: [&str; 14] = [
+/// disks that are the same whichever run has made them.
+const GLOBAL_STATE: [&str; 13] = [
     "sim/src/allocator.rs",
     "sim/src/fork.rs",
     "failpoints/src/mutation.rs",
     "failpoints/src/watch.rs",
     "scenarios/src/forks.rs",
     "scenarios/installed/src/run/once.rs",
-    "scenarios/installed/src/spec/parsed.rs",
     "ci/",
     "sim/harness/src/cli/activity.rs",
     "sim/harness/src/cli/campaign/interrupt.rs",

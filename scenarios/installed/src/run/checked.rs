@@ -3,7 +3,7 @@
 use std::{fs::File, path::Path};
 
 use harness::{
-    Plan, RunOptions, System as _,
+    Plan, RunOptions,
     evidence::Row,
     result::{self, RunResult},
     run::{Ended, Failure},
