@@ -23,7 +23,7 @@ pub(crate) fn run(plan: &AnyPlan, result: &RunResult) -> Value {
         "fingerprint": result.verdict.fingerprint,
         "trace": format!("{:016x}", result.trace_hash),
         "events": result.verdict.step,
-        "time_ns": result.verdict.time_ns,
+        "time_ns": result.verdict.time_ns.saturating_sub(result.stats.began_ns),
         "known": known::accepts(&plan.body.known_failures, plan, result),
         "failures": result.failures,
         "evidence": evidence(&result.evidence),
