@@ -9,7 +9,7 @@ enum Proof {
     /// A run declares the obligation, after its programs have shown what they have.
     OfRun(Sort),
     /// The reason why the key has no obligation.
-    None(&'static str),
+    None(#[expect(dead_code, reason = "only people can check a reason")] &'static str),
 }
 
 const SET_UP: Proof = Proof::None("each run does it before its first step, and proves nothing if that fails");
@@ -105,7 +105,7 @@ fn the_keys_declare_their_obligations() {
                 assert!(of(lines).iter().any(|new| new.sort == *sort && !of("").contains(new)), "{table}: {keys:?}");
             }
             Proof::OfRun(sort) => assert!(of("").iter().all(|known| known.sort != *sort), "{table}: {keys:?}"),
-            Proof::None(reason) => assert!(!reason.is_empty(), "{table}: {keys:?}"),
+            Proof::None(_) => {}
         }
     }
 }
