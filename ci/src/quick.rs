@@ -54,13 +54,13 @@ pub const OF_VERDICTS: [&str; 26] = [
     // `confirm`.
     "fixes::a_changed_script_is_confirmed_only_against_its_earlier_copy",
     // `report`.
-    "explanations::the_page_shows_the_operations_on_the_key_with_their_questions_and_messages",
+    "wording::the_page_shows_the_operations_on_the_key_with_their_questions_and_messages",
     // `fuzz` and `corpus`.
     "crash_points::shards_have_the_same_plans_and_merge_adds_their_hits",
     // `determinism`.
     "commands::the_seed_decides_everything",
     // `compare`.
-    "commands::compare_refuses_files_that_have_no_common_faults",
+    "wording::compare_refuses_files_that_have_no_common_faults",
     // `init`.
     "command_line::init_writes_whole_systems_and_replaces_nothing",
     // `bench`.

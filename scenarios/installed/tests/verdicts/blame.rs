@@ -3,16 +3,23 @@
 use serde_json::json;
 
 use crate::{
-    folder::{Folder, SERVER, one_line},
-    image::expect,
+    folder::{Folder, SERVER},
+    outcome::{
+        Outcome,
+        Sign::{
+            All, Checked, Fingerprint, Is, NoVerdict, Not, Operations, Passed, Prints, Quotes, Says, WithoutFaults,
+        },
+        expect,
+    },
     promises::CLOCK,
+    wording,
 };
 
 const RUN: &str = "[run]\ntime = '3s'\nrecovery = '2s'\n";
 const KILL: &str = "{ at = '2.9s', do = 'kill', node = 'db', down = '50ms' }";
 
-fn replay(system: &str, steps: &str) -> (i32, String) {
-    Folder::new("").explain(system, steps)
+fn replay(system: &str, steps: &str) -> Outcome {
+    Folder::new("").blame(system, steps)
 }
 
 fn server(switch: &str) -> String {
@@ -29,11 +36,11 @@ fn a_dump_that_omits_keys_is_not_blamed_on_a_fault() {
         let client = format!("write = './keeper set db $KEY $VALUE'\ndump = './keeper dump db > /tmp/all && {filter}'");
         format!("{}[client]\n{client}\nevery = '50ms'\n{RUN}", server(switch))
     };
-    let (status, text) = replay(&system("sound", "sed /^k[4-7][0-9]/d /tmp/all"), KILL);
-    let needs_no_fault = text.contains("the same failure occurs without any fault");
-    assert!((status == 3 || status == 1 && needs_no_fault) && text.contains("`dump`"), "{status}: {text}");
-    expect(replay(&system("sound", "cat /tmp/all"), KILL), 0, &["`acknowledged` checked"]);
-    expect(replay(&system("loses", "cat /tmp/all"), KILL), 1, &["the run passes without faults"]);
+    let found = replay(&system("sound", "sed /^k[4-7][0-9]/d /tmp/all"), KILL);
+    let needs_no_fault = found.status == 1 && found.has(WithoutFaults("fails-alike"));
+    assert!((found.status == 3 || needs_no_fault) && found.has(Prints("`dump`")), "{found}");
+    expect(replay(&system("sound", "cat /tmp/all"), KILL), 0, &[Checked("acknowledged")]);
+    expect(replay(&system("loses", "cat /tmp/all"), KILL), 1, &[WithoutFaults("passes")]);
 }
 
 #[test]
@@ -44,9 +51,9 @@ fn no_words_of_a_command_that_has_worked_cancel_a_violation() {
         format!("{}[client]\nwrite = {write}\nread = {read}\nkeys = 4\n{RUN}", server(switch))
     };
     for words in ["authentication failed for user app", "login refused"] {
-        expect(replay(&system("busy", words), KILL), 1, &["fingerprint: comes-back/"]);
+        expect(replay(&system("busy", words), KILL), 1, &[Fingerprint("comes-back/")]);
     }
-    expect(replay(&system("sound", "authentication failed"), KILL), 0, &["`acknowledged` checked"]);
+    expect(replay(&system("sound", "authentication failed"), KILL), 0, &[Checked("acknowledged")]);
 }
 
 #[test]
@@ -60,10 +67,10 @@ fn a_procedure_that_works_alone_is_no_mistake_of_the_file() {
     };
     let (early, rotate, late) = (admin("0.5s", "join"), admin("1s", "rotate"), admin("2s", "join"));
     for steps in [format!("{early}, {rotate}, {late}"), format!("{rotate}, {late}")] {
-        expect(replay(&system(""), &steps), 1, &["fingerprint: procedures-end/", "invalid auth token"]);
+        expect(replay(&system(""), &steps), 1, &[Fingerprint("procedures-end/"), Quotes("invalid auth token")]);
     }
-    expect(replay(&system(""), &format!("{early}, {rotate}")), 0, &["`procedures-end` checked"]);
-    expect(replay(&system("mistyped"), &late), 3, &["invalid auth token"]);
+    expect(replay(&system(""), &format!("{early}, {rotate}")), 0, &[Checked("procedures-end")]);
+    expect(replay(&system("mistyped"), &late), 3, &[NoVerdict("admin-works"), Quotes("invalid auth token")]);
 }
 
 #[test]
@@ -71,10 +78,9 @@ fn a_later_step_that_the_system_refuses_is_a_violation_also_without_a_fault() {
     let system = |command: &str| {
         format!("{SERVER}[admin.join]\nsteps = [{{ do = 'restart' }}, {{ do = 'run', command = '{command}' }}]\n{RUN}")
     };
-    let texts =
-        ["fingerprint: procedures-end/", "the same failure occurs without any fault", "or its command is wrong"];
-    expect(replay(&system("./keeper get db token | grep -x secret"), &admin("1s", "join")), 1, &texts);
-    expect(replay(&system("./keeper get"), &admin("1s", "join")), 3, &["admin-works"]);
+    let signs = [Fingerprint("procedures-end/"), WithoutFaults("fails-alike"), Says(wording::COMMAND_MAY_BE_WRONG)];
+    expect(replay(&system("./keeper get db token | grep -x secret"), &admin("1s", "join")), 1, &signs);
+    expect(replay(&system("./keeper get"), &admin("1s", "join")), 3, &[NoVerdict("admin-works")]);
 }
 
 #[test]
@@ -85,10 +91,10 @@ fn a_program_that_never_starts_again_in_a_procedure_is_no_mistake_of_the_file() 
              [admin.roll]\nsteps = [{{ do = 'restart', env = {{ FLAG = 'yes' }} }}]\n{RUN}"
         )
     };
-    expect(replay(&system("[ ! -e log ]"), &admin("1s", "roll")), 1, &["fingerprint: procedures-end/"]);
+    expect(replay(&system("[ ! -e log ]"), &admin("1s", "roll")), 1, &[Fingerprint("procedures-end/")]);
     // The same exit without a restart policy is a violation, whatever the variables of the step are.
-    expect(replay(&system("[ -z $FLAG ]"), &admin("1s", "roll")), 1, &["fingerprint: procedures-end/"]);
-    expect(replay(&system("true"), &admin("1s", "roll")), 0, &["`procedures-end` checked"]);
+    expect(replay(&system("[ -z $FLAG ]"), &admin("1s", "roll")), 1, &[Fingerprint("procedures-end/")]);
+    expect(replay(&system("true"), &admin("1s", "roll")), 0, &[Checked("procedures-end")]);
 }
 
 #[test]
@@ -102,11 +108,13 @@ fn the_operator_asks_for_a_role_again_when_it_repeats_a_command() {
         leader = 'sh leader.sh'"#;
     folder.write("leader.sh", "leader=$(./keeper get db-1 leader) && echo ${leader:-db-1}");
     let steps = format!("{}, {{ at = '1.5s', do = 'kill', node = 'db-1', down = '100ms' }}", admin("1s", "compact"));
-    for (leader, status, text) in [("$NODE", 0, "`procedures-end` checked"), ("db-1", 1, "procedures-end/stuck")] {
+    for (leader, status, sign) in
+        [("$NODE", 0, Checked("procedures-end")), ("db-1", 1, Fingerprint("procedures-end/stuck"))]
+    {
         let command = format!("node = 'leader', command = 'sleep 1; [ \"$(sh leader.sh)\" = {leader} ]'");
         for table in [format!("{{ {command} }}"), format!("{{ steps = [{{ do = 'run', {command} }}] }}")] {
             let system = format!("{node}\n[admin]\ncompact = {table}\n[run]\ntime = '3s'\nrecovery = '5s'\n");
-            folder.expect(&system, &steps, status, text);
+            folder.expect(&system, &steps, status, sign);
         }
     }
 }
@@ -118,11 +126,9 @@ fn a_false_assertion_of_once_is_not_dropped() {
             "hit": true, "condition": condition } });
         format!("{SERVER}once = {}\n{RUN}", json!(format!("echo '{assertion}' >> $ANTITHESIS_OUTPUT_DIR/sdk.jsonl")))
     };
-    let (status, text) = replay(&system(false), "");
-    assert!(
-        status == 1 && text.contains("assertions/false") || status == 3 && text.contains("`m`"),
-        "{status}: {text}"
-    );
+    let found = replay(&system(false), "");
+    let is_violation = found.status == 1 && found.has(Fingerprint("assertions/false"));
+    assert!(is_violation || found.status == 3 && found.has(Quotes("`m`")), "{found}");
     expect(replay(&system(true), ""), 0, &[]);
 }
 
@@ -135,10 +141,9 @@ fn status_98_of_a_write_says_that_it_had_no_effect() {
         let write = format!("{count}; [ $((n > 20 && n % 3 == 0)) = 0 ] || {{ {first}; exit {status}; }}; {set}");
         format!("{SERVER}[client]\nwrite = '{write}'\nread = './keeper get db $KEY'\nkeys = 8\nevery = '10ms'\n{RUN}")
     };
-    let (status, text) = replay(&system(":", 98), CLOCK);
-    assert!(status == 0 && !text.contains(" 0 failed"), "{status}: {text}");
-    expect(replay(&system(set, 1), CLOCK), 0, &[" 0 failed"]);
-    expect(replay(&system(set, 98), CLOCK), 1, &["fingerprint: acknowledged/"]);
+    expect(replay(&system(":", 98), CLOCK), 0, &[Not(&Operations("failed", 0))]);
+    expect(replay(&system(set, 1), CLOCK), 0, &[Operations("failed", 0)]);
+    expect(replay(&system(set, 98), CLOCK), 1, &[Fingerprint("acknowledged/")]);
 }
 
 #[test]
@@ -146,18 +151,18 @@ fn a_seed_whose_recording_fails_has_no_plan() {
     let plan = |server: &str| Folder::new(&format!("{server}{RUN}")).run(&["plan", "system.toml", "--seed", "2"]);
     let (status, text) = plan(&SERVER.replace("keeper", "absent"));
     assert!(status == 3 && text.contains("/here/absent") && !text.contains("steps = "), "{status}: {text}");
-    expect(plan(SERVER), 0, &["steps = "]);
+    expect(plan(SERVER), 0, &[Prints("steps = ")]);
 }
 
 #[test]
 fn a_failed_setup_ends_the_command_at_once() {
     let run = |command: &str, setup: &str| {
         let folder = Folder::new(&format!("{SERVER}setup = '{setup}'\n{RUN}faults = []\n"));
-        let (status, text) = folder.run(&[command, "system.toml", "--seeds", "1..3"]);
-        (status, one_line(&text))
+        folder.outcome(&[command, "system.toml", "--seeds", "1..3"])
     };
     let fails = "echo no licence; exit 1";
-    expect(run("run", fails), 3, &["no licence", "1 run: ", "the other seeds were not tried"]);
-    expect(run("fuzz", fails), 3, &["no licence", "seeds 1: ", "the other seeds were not tried"]);
-    expect(run("run", "true"), 0, &["3 runs: 3 pass"]);
+    let ends = All(&[NoVerdict("node-setup"), Quotes("no licence"), Is("/setup_failed", "true")]);
+    expect(run("run", fails), 3, &[ends, Is("/runs", "1")]);
+    assert_eq!(expect(run("fuzz", fails), 3, &[ends]).runs.len(), 1);
+    expect(run("run", "true"), 0, &[Passed(3)]);
 }

@@ -17,7 +17,12 @@ use tempfile::TempDir;
 
 use crate::{
     folder::{Folder, one_line},
-    image::{self, expect},
+    image,
+    outcome::{
+        Sign::{Passed, Prints, Says},
+        expect,
+    },
+    wording,
 };
 
 /// A short run without recording runs.
@@ -303,7 +308,7 @@ fn the_cache_is_private_and_drops_the_least_recently_used_entry() {
     assert_eq!(["b", "a", "c", "a"].map(|name| is_hit(name, &room_for_two)), [false, true, false, true]);
     assert!(folder.entries().len() == 2 && !is_hit("b", &room_for_two));
     assert!(is_hit("large", "100B"), "an entry that does not fit leaves the others alone");
-    expect(Folder::finish(folder.command(&REPLAY).env("REENACT_CACHE_SIZE", "big")), 2, &["`big` is no size"]);
+    expect(Folder::finish(folder.command(&REPLAY).env("REENACT_CACHE_SIZE", "big")), 2, &[Prints("`big`")]);
 }
 
 #[test]
@@ -322,7 +327,7 @@ fn commands_share_the_cache_at_once() {
     let folder = with_once("echo shared");
     std::thread::scope(|scope| {
         for _ in 0..3 {
-            scope.spawn(|| expect(folder.run(&REPLAY), 0, &["made: shared ."]));
+            scope.spawn(|| expect(folder.run(&REPLAY), 0, &[Prints("made: shared .")]));
         }
     });
     folder.only_entry();
@@ -342,7 +347,7 @@ fn determinism_compares_a_kept_disk_with_a_new_one() {
     let with_empty_cache = determinism();
     assert_eq!((with_empty_cache.0, &with_empty_cache), (0, &determinism()));
     pipe.write_all(b"bbbb").expect("the pipe has room");
-    expect(determinism(), 3, &["differs"]);
+    expect(determinism(), 3, &[Says(wording::TRACE_DIFFERS)]);
 }
 
 #[test]
@@ -363,5 +368,5 @@ fn once_in_an_image_sees_the_machines_of_its_own_plan() {
     folder.write("system.toml", system);
     let counts = |seed: u64| folder.run(&["plan", "system.toml", "--seed", &seed.to_string()]).1.contains("count = 3");
     assert!((2..=4).any(|seed| counts(seed) != counts(1)), "the seeds need different counts");
-    expect(folder.run(&["run", "system.toml", "--seeds", "1..4", "--jobs", "1"]), 0, &["4 pass"]);
+    expect(folder.outcome(&["run", "system.toml", "--seeds", "1..4", "--jobs", "1"]), 0, &[Passed(4)]);
 }

@@ -2,7 +2,11 @@
 
 use crate::{
     folder::{Folder, SERVER},
-    image::expect,
+    outcome::{
+        Sign::{EndsAt, Excuse, Fact, Fingerprint, Gap, Idle, Machine, Not, Operations, Says, Subject},
+        expect,
+    },
+    wording,
 };
 
 const RUN: &str = "[run]\ntime = '4s'\nrecovery = '2s'\n";
@@ -23,16 +27,16 @@ fn a_check_finds_a_loss_that_later_writes_hide() {
         let replay =
             |switch, steps: &str| Folder::new("").replay(&format!("{}{WRITE}{reading}{RUN}", server(switch)), steps);
         expect(replay("loses", KILL), 0, &[]);
-        expect(replay("loses", &format!("{KILL}, {CHECK}")), 1, &["acknowledged/lost-write"]);
-        expect(replay("", &format!("{KILL}, {CHECK}")), 0, &["also right 1 time"]);
+        expect(replay("loses", &format!("{KILL}, {CHECK}")), 1, &[Fingerprint("acknowledged/lost-write")]);
+        expect(replay("", &format!("{KILL}, {CHECK}")), 0, &[Fact("checked", 1)]);
     }
 }
 
 #[test]
 fn a_check_does_nothing_while_a_fault_lasts() {
     let (system, pause) = (format!("{SERVER}{WRITE}{DUMP}{RUN}"), "{ at = '1s', do = 'pause', node = 'db' }");
-    let (status, text) = Folder::new("").replay(&system, &format!("{pause}, {CHECK}"));
-    assert!(status == 0 && text.contains("a fault lasted") && !text.contains("also right"), "{text}");
+    let signs = [Idle(2), Says(wording::FAULT_LASTED), Fact("checked", 0)];
+    expect(Folder::new("").replay(&system, &format!("{pause}, {CHECK}")), 0, &signs);
 }
 
 #[test]
@@ -46,8 +50,8 @@ fn a_check_keeps_the_state_in_which_an_invariant_fails() {
     };
     let replay = |start, steps: &str| Folder::new("").replay(&system(start), steps);
     expect(replay("cp log old", KILL), 0, &[]);
-    expect(replay("cp log old", &format!("{KILL}, {CHECK}")), 1, &["invariants/objection"]);
-    expect(replay("true", &format!("{KILL}, {CHECK}")), 0, &["also right 1 time"]);
+    expect(replay("cp log old", &format!("{KILL}, {CHECK}")), 1, &[Fingerprint("invariants/objection")]);
+    expect(replay("true", &format!("{KILL}, {CHECK}")), 0, &[Fact("checked", 1)]);
 }
 
 #[test]
@@ -60,7 +64,11 @@ fn a_question_before_a_crash_shows_that_a_number_falls() {
     };
     let (kill, ask) = ("{ at = '3s', do = 'kill', node = 'db' }", "{ at = '2.9s', do = 'ask', node = 'db' }");
     expect(Folder::new("").replay(&system("mv new size"), kill), 0, &[]);
-    expect(Folder::new("").replay(&system("mv new size"), &format!("{ask}, {kill}")), 1, &["invariants/falls"]);
+    expect(
+        Folder::new("").replay(&system("mv new size"), &format!("{ask}, {kill}")),
+        1,
+        &[Fingerprint("invariants/falls")],
+    );
     expect(Folder::new("").replay(&system("true"), &format!("{ask}, {kill}")), 0, &[]);
 }
 
@@ -70,7 +78,7 @@ fn overtime_lasts_only_while_steps_are_left() {
         "[node.db]\ncommand = '(sleep 50; echo late) & exec /here/keeper serve log'\n{WRITE}{DUMP}{RUN}alarms = ['late']"
     );
     let (idle, long) = (format!("{KILL}, {{ after = 1, do = 'idle', for = '1m' }}"), "overtime = '2m'");
-    expect(Folder::with_knobs(long).replay(&system, &idle), 1, &["late"]);
+    expect(Folder::with_knobs(long).replay(&system, &idle), 1, &[Subject("late")]);
     expect(Folder::with_knobs(long).replay(&system, KILL), 0, &[]);
     expect(Folder::new("").replay(&system, &idle), 0, &[]);
 }
@@ -87,7 +95,7 @@ fn the_step_work_waits_for_writes_and_heal_ends_an_outage() {
         folder.write_plan(&system, &format!("{{ at = '0s', do = 'work', writes = {writes} }}, {steps}"));
         let (_, log) = folder.run(&["replay", "plan.toml", "--log", "info"]);
         let (before, after) = log.split_once("db: has ").unwrap_or_else(|| panic!("{log}"));
-        assert!(!before.contains("all faults end"), "{log}");
+        assert!(!before.contains(wording::FAULTS_END), "{log}");
         after.lines().next().and_then(|count| count.parse::<u64>().ok()).unwrap_or_else(|| panic!("{log}"))
     };
     assert!(count(1) < 40 && count(40) >= 40);
@@ -106,11 +114,11 @@ fn steps_can_name_the_machines_that_send_the_most() {
         sender("low", &"x".repeat(50)),
         sender("high", &"x".repeat(200))
     );
-    for (target, name) in [("busiest", "high again"), ("second-busiest", "low again")] {
+    for (target, name) in [("busiest", "high"), ("second-busiest", "low")] {
         expect(
             Folder::new("").replay(&system, &format!("{{ at = '2s', do = 'kill', node = '{target}' }}")),
             1,
-            &[name],
+            &[Subject("again"), Machine(name)],
         );
     }
 }
@@ -121,8 +129,8 @@ fn an_isolation_cuts_only_the_links_that_it_names() {
     let system = format!("{SERVER}[node.other]\nholds = 'nothing'\ncommand = 'sleep infinity'\n{WRITE}{DUMP}{RUN}");
     for (how, fails) in [("alone", false), ("deaf", false), ("with-clients", true)] {
         let step = format!("{{ at = '0s', do = 'isolate', node = 'other', for = '3s', how = '{how}' }}");
-        let (status, text) = Folder::new("").replay(&system, &step);
-        assert!(status == 0 && text.contains(" 0 stayed unknown") != fails, "{how}: {text}");
+        let found = expect(Folder::new("").replay(&system, &step), 0, &[]);
+        assert_ne!(found.has(Operations("unknown", 0)), fails, "{how}: {found}");
     }
     // Only bytes that arrive count, and the first of two silent machines is the busiest one.
     let pair = "[node.b]\ncommand = '[ ! -e ran ] || echo b again; touch ran; sleep infinity'\n\
@@ -146,7 +154,7 @@ fn operations_meet_if_clients_begin_together_on_a_hot_key() {
         )
     };
     let hot = Folder::with_knobs("pace = 3, hot-keys = 4, burst = 4");
-    expect(hot.replay(&system(cas), KILL), 1, &["linearizable/no-order"]);
+    expect(hot.replay(&system(cas), KILL), 1, &[Fingerprint("linearizable/no-order")]);
     expect(hot.replay(&system("./keeper cas db $KEY $OLD $VALUE"), KILL), 0, &[]);
     expect(Folder::new("").replay(&system(cas), KILL), 0, &[]);
 }
@@ -161,16 +169,15 @@ fn a_check_leaves_the_question_after_a_restart() {
              [invariant.size]\nlocal = true\nevery = '1h'\nholds = 'never-falls'\ncommand = 'cat size'"
         )
     };
-    expect(Folder::new("").replay(&system(1), &format!("{KILL}, {CHECK}")), 1, &["invariants/falls"]);
-    expect(Folder::new("").replay(&system(2), &format!("{KILL}, {CHECK}")), 0, &["also right 1 time"]);
+    expect(Folder::new("").replay(&system(1), &format!("{KILL}, {CHECK}")), 1, &[Fingerprint("invariants/falls")]);
+    expect(Folder::new("").replay(&system(2), &format!("{KILL}, {CHECK}")), 0, &[Fact("checked", 1)]);
 }
 
 #[test]
 fn a_lasting_difference_ends_the_overtime_without_further_writes() {
     let system = format!("{}{WRITE}{DUMP}linearizable = false\n{RUN}", server("loses"));
-    let (status, text) = Folder::with_knobs("overtime = '1h'").replay(&system, &format!("{KILL}, {CHECK}"));
-    let at = text.split("Instead, at ").nth(1).and_then(|rest| rest.split('.').next()?.parse::<u64>().ok());
-    assert!(status == 1 && text.contains("acknowledged/lost-write") && at.is_some_and(|at| at < 60), "{text}");
+    let found = Folder::with_knobs("overtime = '1h'").replay(&system, &format!("{KILL}, {CHECK}"));
+    expect(found, 1, &[Fingerprint("acknowledged/lost-write"), EndsAt(&(0..60_000))]);
 }
 
 #[test]
@@ -182,8 +189,8 @@ fn the_summary_names_a_check_whose_difference_the_last_write_repairs() {
         )
     };
     for (start, is_named) in [("cp log old", true), ("true", false)] {
-        let (status, text) = Folder::new("").replay(&system(start), &format!("{KILL}, {CHECK}"));
-        assert!(status == 0 && text.contains("not checked: the state after some faults") == is_named, "{text}");
+        let found = expect(Folder::new("").replay(&system(start), &format!("{KILL}, {CHECK}")), 0, &[]);
+        assert_eq!(found.has(Gap(&["unfinished-check"])), is_named, "{found}");
     }
 }
 
@@ -191,8 +198,11 @@ fn the_summary_names_a_check_whose_difference_the_last_write_repairs() {
 fn a_check_without_keys_and_invariants_does_not_count() {
     let set = "[workload.set]\nadd = './keeper add $NODE $VALUE'\nread = './keeper elements $NODE'\n";
     let system = format!("[node.db]\ncommand = '/here/keeper member'\n{set}{RUN}");
-    let (status, text) = Folder::new("").replay(&system, &format!("{KILL}, {CHECK}"));
-    assert!(status == 0 && !text.contains("also right") && !text.contains("did nothing"), "{text}");
+    expect(
+        Folder::new("").replay(&system, &format!("{KILL}, {CHECK}")),
+        0,
+        &[Fact("checked", 0), Not(&Idle(1)), Not(&Idle(2))],
+    );
 }
 
 #[test]
@@ -205,7 +215,7 @@ fn a_check_finds_a_loss_after_an_allowed_one_and_with_a_restart_policy() {
         Folder::new("").replay(&system, &format!("{before}{check}"))
     };
     let check = ", { after = 2, do = 'check' }";
-    expect(replay("loses", ""), 0, &["excused"]);
-    expect(replay("loses", check), 1, &["acknowledged/lost-write"]);
-    expect(replay("", check), 0, &["also right 1 time", "excused"]);
+    expect(replay("loses", ""), 0, &[Excuse(&["loss", "reset"])]);
+    expect(replay("loses", check), 1, &[Fingerprint("acknowledged/lost-write")]);
+    expect(replay("", check), 0, &[Fact("checked", 1), Excuse(&["loss", "reset"])]);
 }

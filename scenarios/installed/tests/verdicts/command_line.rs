@@ -1,39 +1,42 @@
-//! The command line with system files: how it finds them, known failures, errors, and text of users.
+//! The command line with system files: how it finds them, known failures, and the lists.
 
 use std::{fs, os::unix::fs::symlink, process::Command};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-const IDLE: &str = "[node.db]\ncommand = 'sleep infinity'\n[run]\ntime = '1s'\nfaults = ['clock']\n";
+use crate::wording;
+
+pub const IDLE: &str = "[node.db]\ncommand = 'sleep infinity'\n[run]\ntime = '1s'\nfaults = ['clock']\n";
 
 /// A program that never starts again, with a setting that some seeds draw.
-const FRAGILE: &str = "[choices]\nMARK = ['started', 'other']\n\
+pub const FRAGILE: &str = "[choices]\nMARK = ['started', 'other']\n\
                        [node.db]\ncommand = 'test -e started && exit 7; touch $MARK; exec sleep infinity'\n\
                        [run]\ntime = '2s'\nrecovery = '20s'\nfaults = ['kill', 'clock', 'pause']\n";
 
-struct Folder(TempDir);
+/// A directory in which commands run as on GitHub.
+pub struct Folder(pub TempDir);
 
 impl Folder {
-    fn new(system: &str) -> Self {
+    pub fn new(system: &str) -> Self {
         let folder = Self(tempfile::tempdir().expect("a folder can be made"));
         folder.write("system.toml", system);
         folder
     }
 
-    fn write(&self, name: &str, text: &str) {
+    pub fn write(&self, name: &str, text: &str) {
         let path = self.0.path().join(name);
         fs::create_dir_all(path.with_file_name(""))
             .and_then(|()| fs::write(path, text))
             .expect("the folder is writable");
     }
 
-    fn read(&self, name: &str) -> String {
+    pub fn read(&self, name: &str) -> String {
         fs::read_to_string(self.0.path().join(name)).unwrap_or_else(|error| panic!("{name}: {error}"))
     }
 
     /// All output of a command on GitHub, after a check of its status.
-    fn run(&self, arguments: &str, status: i32) -> String {
+    pub fn run(&self, arguments: &str, status: i32) -> String {
         let mut command = Command::new(crate::tested::program());
         command.args(arguments.split(' ')).current_dir(self.0.path()).env("REENACT_CACHE_SIZE", "0");
         command.env("GITHUB_ACTIONS", "true").env("GITHUB_STEP_SUMMARY", "summary.md").env("CLICOLOR_FORCE", "1");
@@ -44,13 +47,13 @@ impl Folder {
     }
 
     /// The last JSON object of a command.
-    fn json(&self, arguments: &str, status: i32) -> Value {
+    pub fn json(&self, arguments: &str, status: i32) -> Value {
         let text = self.run(&format!("{arguments} --json"), status);
         text.lines().rev().find_map(|line| serde_json::from_str(line).ok()).expect("a line is JSON")
     }
 }
 
-fn assert_contains(text: &str, words: &[&str]) {
+pub fn assert_contains(text: &str, words: &[&str]) {
     for word in words {
         assert!(text.contains(word), "`{word}` is missing in:\n{text}");
     }
@@ -75,27 +78,11 @@ fn any_valid_toml_is_a_system_file() {
 }
 
 #[test]
-fn a_wrong_file_gets_the_remedy() {
-    let folder = Folder::new(IDLE);
-    folder.write("plan.toml", &folder.run("plan system.toml --seed 1", 0));
-    folder.write("empty.toml", "");
-    fs::write(folder.0.path().join("wide.toml"), b"\xff\xfe[\0").expect("the folder is writable");
-    for (arguments, message) in [
-        ("run empty.toml", "empty.toml:1:1: the system file needs `node`"),
-        ("run wide.toml", "wide.toml:1: the file is not text in UTF-8"),
-        ("fuzz MISSING.TOML", "cannot read the system file MISSING.TOML: no such file"),
-        ("run plan.toml", "replay plan.toml`"),
-        ("replay system.toml", "run system.toml` tests it"),
-        ("run system.toml system.toml", "a second system file"),
-    ] {
-        assert_contains(&folder.run(arguments, 2), &[message]);
-    }
-}
-
-#[test]
 fn the_program_without_the_store_runs_system_files_and_needs_one() {
     let folder = Folder::new(IDLE);
-    for (arguments, status, message) in [("run", 2, "name a system file"), ("run system.toml --seed 1", 0, "1 pass")] {
+    for (arguments, status, message) in
+        [("run", 2, wording::NO_SYSTEM_FILE), ("run system.toml --seed 1 --json", 0, "\"runs\":1,")]
+    {
         let mut command = Command::new(env!("CARGO_BIN_EXE_installed"));
         let output = command.args(arguments.split(' ')).current_dir(folder.0.path()).output().expect("it starts");
         assert_eq!(output.status.code(), Some(status), "{output:?}");
@@ -122,55 +109,30 @@ fn known_failures_are_reported_and_fail_nothing() {
     let failed = first["failures"].as_array().expect("a list").len();
     let seed = first["failures"][0]["seed"].as_str().expect("a text");
     assert!((1..8).contains(&failed), "{first}");
-    assert_contains(
-        &folder.run(&format!("run system.toml --seed {seed}"), 1),
-        &["run `shrink`; it prints an entry for `known`"],
-    );
+    assert_contains(&folder.run(&format!("run system.toml --seed {seed}"), 1), &[wording::SHRINK_FIRST]);
 
     folder.write("system.toml", &format!("{FRAGILE}known = [{fingerprint}, 'mended*long ago']\n"));
     let text = folder.run("run system.toml --seeds 1..8 --fail-fast --junit runs.xml", 0);
-    let totals = format!("8 runs: {} pass, {failed} known", 8 - failed);
-    assert_contains(
-        &text,
-        &[&totals, "\nknown failure: ", "no run met the known failure \"mended*long ago\"", "::notice "],
-    );
+    let totals = wording::totals_with_known(8, failed);
+    assert_contains(&text, &[&totals, wording::KNOWN_FAILURE_LINE, wording::KNOWN_NOT_MET, "::notice "]);
     assert!(!text.contains("::error"), "{text}");
-    assert_contains(&folder.read("runs.xml"), &["failures=\"0\"", "<skipped message=\"known failure: "]);
-    assert_contains(&folder.run(&format!("run system.toml --seed {seed}"), 3), &["nothing else was tested"]);
+    assert_contains(&folder.read("runs.xml"), &["failures=\"0\"", wording::SKIPPED_AS_KNOWN]);
+    assert_eq!(folder.json(&format!("run system.toml --seed {seed}"), 3)["doubts"], json!(["only-known"]));
 
-    let text = folder.run("fuzz system.toml --seeds 1..8 --junit runs.xml", 0);
-    assert!(
-        text.contains(&format!("{failed} known")) && !text.contains("shrinking") && !text.contains("::error"),
-        "{text}"
-    );
-    assert_contains(&folder.read("runs.xml"), &["failures=\"0\"", "<skipped message=\"known failure: "]);
+    let text = folder.run("fuzz system.toml --seeds 1..8 --junit runs.xml --json", 0);
+    assert_eq!(text.matches("\"known\":true").count(), failed, "{text}");
+    assert!(!text.contains("\"event\":\"shrunk\"") && !text.contains("::error"), "{text}");
+    assert_contains(&folder.read("runs.xml"), &["failures=\"0\"", wording::SKIPPED_AS_KNOWN]);
     assert_eq!(folder.json("fuzz system.toml --seeds 1..8", 0)["known_not_met"], json!(["mended*long ago"]));
     assert_eq!(folder.json("corpus list system.toml", 0)["failures"][0]["status"], "known");
     folder.run("report target/reenact/corpus-of/system --out page.html", 0);
-    assert_contains(&folder.read("page.html"), &["Known: the system file lists them"]);
+    assert_contains(&folder.read("page.html"), &[wording::KNOWN_ON_PAGE]);
     folder.run(&format!("fuzz system.toml --seeds {seed} --corpus one"), 3);
 
     // Without the entry, the seeds of the campaign prove nothing about the new file.
     folder.write("system.toml", FRAGILE);
-    assert_contains(&folder.run("fuzz system.toml --seeds 1..8", 2), &["another system file", "--new-build"]);
+    assert_contains(&folder.run("fuzz system.toml --seeds 1..8", 2), &[wording::OTHER_SYSTEM_FILE, "--new-build"]);
     folder.run("fuzz system.toml --seeds 1..8 --new-build --no-shrink", 1);
-}
-
-#[test]
-fn a_mistake_of_the_set_up_is_shown_once_and_is_never_known() {
-    let folder = Folder::new(&format!("{}known = ['*']\n", IDLE.replace("sleep infinity", "no-such-program")));
-    let text = folder.run("run system.toml --seeds 1..3", 3);
-    assert_contains(&text, &["no-such-program", "1 run: 1 without a verdict", "the other seeds were not tried"]);
-    assert!(text.matches("\nno verdict: ").count() == 1 && !text.contains("Shrink:"), "{text}");
-    assert!(!text.contains("Reenact") && !text.contains("harness"), "{text}");
-    assert_contains(&folder.run("fuzz system.toml --seeds 1..2", 3), &["no-such-program"]);
-}
-
-#[test]
-fn a_failed_recording_run_has_no_scenario_and_no_seed() {
-    let text = Folder::new("[node.db]\ncommand = 'no-such-program'\n").run("run system.toml --seeds 2..3", 3);
-    assert_contains(&text, &["\n recording run ", "\nno verdict: recording run\n"]);
-    assert!(!text.contains("hand-written ") && !text.contains("seed 0"), "{text}");
 }
 
 #[test]
@@ -178,53 +140,16 @@ fn a_merge_that_cannot_copy_a_failure_counts_no_seed() {
     let folder = Folder::new(FRAGILE);
     let report = folder.json("fuzz system.toml --seeds 1..4 --no-shrink --corpus part", 1);
     let kept = report["failures"][0]["folder"].as_str().expect("a path");
-    assert_contains(&folder.run("corpus merge part --corpus all", 1), &["2 of them new; 4 seeds added"]);
+    assert_contains(&folder.run("corpus merge part --corpus all", 1), &[wording::FOUR_SEEDS_MERGED]);
     folder.run(&format!("replay {}/original.toml", kept.replace("part/", "all/")), 0);
 
     let plan = format!("{kept}/original.toml");
     folder.write(&plan, &folder.read(&plan).replace("\"kill\"", "\"step-of-a-later-build\""));
-    assert_contains(&folder.run("corpus merge part --corpus other", 2), &["no seeds added", "cannot copy", kept]);
+    assert_contains(
+        &folder.run("corpus merge part --corpus other", 2),
+        &[wording::NO_SEEDS_MERGED, wording::CANNOT_COPY, kept],
+    );
     assert_eq!(folder.json("corpus list --corpus other", 0)["campaign"], Value::Null);
-}
-
-#[test]
-fn text_of_users_never_begins_a_line() {
-    let words = "word ".repeat(15);
-    let script = format!(
-        r"printf 'a\n::error::MARK\r::error::MARK \033[31m ##[error]MARK\n'; echo {words} MARK MARK MARK MARK MARK"
-    );
-    let folder = Folder::new(
-        "[node.db]\ncommand = \"\"\"\n: '\n::error::MARK\n'; sleep 3; sh /here/say.sh; exit 7\"\"\"\n[run]\ntime = '5s'\nfaults = ['clock']\n",
-    );
-    folder.write("say.sh", &script);
-    let mut texts = vec![
-        folder.run("run system.toml --seed 1 --out out --junit run.xml", 1),
-        folder.run("replay out/faults-1.toml --log info", 0),
-        folder.run("shrink out/faults-1.toml --budget 1s", 0),
-        folder.run("fuzz system.toml --seeds 1 --no-shrink --junit fuzz.xml", 1),
-        folder.run("corpus show programs system.toml", 0),
-    ];
-    texts.extend(["summary.md", "run.xml", "fuzz.xml", "out/faults-1.txt"].map(|name| folder.read(name)));
-    for text in texts {
-        assert!(text.contains("MARK") && !text.contains(['\r', '\u{1b}']) && !text.contains("##["), "{text}");
-        for line in text.replace("%0A", "\n").lines().map(str::trim_start) {
-            assert!(!["::error::", "MARK", "word"].iter().any(|word| line.starts_with(word)), "{line} in:\n{text}");
-        }
-    }
-}
-
-#[test]
-fn commands_show_the_summary_of_the_system() {
-    let folder = Folder::new(IDLE);
-    let summary =
-        |arguments| folder.json(arguments, 0)["summary"][0].as_str().expect("the summary has a line").to_owned();
-    let line = summary("run system.toml --seed 1");
-    assert_eq!(summary("fuzz system.toml --seeds 1"), line);
-    folder.write("plan.toml", &folder.run("plan system.toml --seed 1", 0));
-    for arguments in ["run system.toml --seed 1 -v", "fuzz system.toml --seeds 1", "replay plan.toml"] {
-        assert_contains(&folder.run(arguments, 0), &[&line]);
-    }
-    assert_eq!(folder.read("summary.md").matches(&line).count(), 4);
 }
 
 #[test]
@@ -242,7 +167,7 @@ fn the_list_of_calls_says_how_far_each_is_supported() {
         calls.find(|call| call["name"] == name).and_then(|call| call["doc"].as_str()?.split([' ', '.', ':']).next())
     };
     let found = ["read", "futex", "mount", "ptrace"].map(support);
-    assert_eq!(found, [Some("Supported"), Some("Partly"), Some("Refused"), Some("Missing")]);
+    assert_eq!(found, wording::LEVELS_OF_SUPPORT.map(Some));
 }
 
 #[test]
@@ -252,8 +177,8 @@ fn init_writes_whole_systems_and_replaces_nothing() {
     assert!(names.contains(&"etcd") && names.contains(&"valkey-cluster"), "{list}");
     for name in names {
         let folder = Folder::new("");
-        assert_contains(&folder.run(&format!("init {name}"), 0), &["wrote"]);
-        assert_contains(&folder.run(&format!("init {name}"), 0), &["wrote"]);
+        folder.run(&format!("init {name}"), 0);
+        folder.run(&format!("init {name}"), 0);
         assert_contains(&folder.run(&format!("list steps {name}.toml"), 0), &["power-loss"]);
         let system = folder.read(&format!("{name}.toml"));
         let words = system.lines().filter(|line| !line.starts_with('#')).flat_map(|line| line.split([' ', '"', '/']));
@@ -264,7 +189,7 @@ fn init_writes_whole_systems_and_replaces_nothing() {
     }
     let folder = Folder::new("");
     folder.write("etcd.py", "mine");
-    assert_contains(&folder.run("init etcd", 2), &["etcd.py exists"]);
+    assert_contains(&folder.run("init etcd", 2), &["etcd.py"]);
     assert!(folder.read("etcd.py") == "mine" && !folder.0.path().join("etcd.toml").exists());
     assert_contains(&folder.run("init etcetera", 2), &["etcd, "]);
 }
@@ -274,6 +199,6 @@ fn bench_runs_a_system_on_both_kernels() {
     let client = "[client]\ncommand = './keeper set db a 1'\n";
     let folder = crate::folder::Folder::new(&format!("{}{client}[run]\ntime = '1s'\n", crate::folder::SERVER));
     let (status, text) = folder.run(&["bench", "system.toml", "--repeat", "1"]);
-    let rows = ["\nruns ", "\nfaults ", "\nsimulated machines ", "\nreal kernel ", "\nratio "];
+    let rows = wording::ROWS_OF_BENCH;
     assert!(status == 0 && rows.iter().all(|row| text.contains(row)), "{text}");
 }

@@ -8,7 +8,15 @@ use std::{
     process::{Command, Stdio},
 };
 
-use crate::folder::{CLIENT, Folder, one_line};
+use crate::{
+    folder::{CLIENT, Folder},
+    outcome::{
+        Sign::{All, Cause, Checked, Class, Fingerprint, Idle, Machine, NoVerdict, Prints, Quotes, Says},
+        expect, items,
+    },
+    promises::LOST,
+    wording,
+};
 
 fn failures(folder: &Path) -> Vec<PathBuf> {
     let files = fs::read_dir(folder.join("target/reenact")).into_iter().flatten().flatten();
@@ -19,18 +27,15 @@ fn failures(folder: &Path) -> Vec<PathBuf> {
 #[ignore = "night: it searches many seeds"]
 fn a_store_that_syncs_keeps_what_it_has_confirmed() {
     let folder = Folder::with_server("log");
-    let (status, text) = folder.run(&["run", "system.toml", "--seeds", "1..20"]);
-    assert_eq!(status, 0, "{text}");
+    expect(folder.line("run system.toml --seeds 1..20"), 0, &[]);
 }
 
 #[test]
 fn a_kept_plan_with_a_power_loss_fails_only_without_syncs() {
     let folder = Folder::new("");
-    for (switch, status, text) in [("", 0, "`acknowledged` checked"), ("--lazy", 1, "was acknowledged")] {
+    for (switch, status, sign) in [("", 0, Checked("acknowledged")), ("--lazy", 1, LOST)] {
         let system = format!("[node.db]\ncommand = '/here/keeper serve log {switch}'\n{}", CLIENT.replace("10s", "3s"));
-        folder.write_plan(&system, "{ at = '2.5s', do = 'power-loss', node = 'db' }");
-        let found = folder.run(&["replay", "plan.toml", "--bisect"]);
-        assert!(found.0 == status && found.1.contains(text), "{found:?}");
+        folder.expect(&system, "{ at = '2.5s', do = 'power-loss', node = 'db' }", status, sign);
     }
 }
 
@@ -40,8 +45,7 @@ fn a_client_with_long_pauses_ends_with_the_run() {
     let system = fs::read_to_string(folder.path("system.toml")).expect("the file was written");
     let system = system.replace("[client]", "[client]\nevery = \"10m\"");
     fs::write(folder.path("system.toml"), system).expect("the folder is writable");
-    let (status, text) = folder.run(&["run", "system.toml", "--seeds", "1..4"]);
-    assert_eq!(status, 0, "{text}");
+    expect(folder.line("run system.toml --seeds 1..4"), 0, &[]);
 }
 
 #[test]
@@ -58,19 +62,18 @@ fn a_store_without_syncs_loses_writes_and_the_failure_repeats() {
                 "reenact = 1\nscenario = \"faults\"\nseed = \"{seed}\"\nsystem = '''\n{system}'''\nsteps = [{steps}]\n"
             );
             fs::write(folder.path("plan.toml"), plan).expect("the folder is writable");
-            let (status, text) = folder.run(&["replay", "plan.toml", "--bisect"]);
-            assert!(status == 0 || one_line(&text).contains("was acknowledged"), "{text}");
-            lost += status;
+            let found = folder.line("replay plan.toml --bisect");
+            assert!(found.status == 0 || found.has(LOST), "{found}");
+            lost += found.status;
         }
         assert!(lost >= 6, "only {lost} of 8 power losses lost something after {steps}");
     }
     // With `--json` and `--bisect`, no search for the smallest loss follows a failure.
-    let (status, text) = folder.run(&["run", "system.toml", "--seeds", "1..5", "--json"]);
-    assert_eq!(status, 1, "{text}");
+    expect(folder.line("run system.toml --seeds 1..5"), 1, &[]);
     let failures = failures(folder.root());
     let names: Vec<&str> = failures.iter().filter_map(|path| path.to_str()).collect();
-    let (status, text) = folder.run(&[&["replay", "--bisect"], &names[..]].concat());
-    assert!(status == 1 && text.matches(", as recorded: ").count() == names.len(), "{text}");
+    let found = expect(folder.outcome(&[&["replay", "--bisect"], &names[..]].concat()), 1, &[]);
+    assert_eq!(items(&found.json["plans"]).filter(|plan| plan["as_recorded"] == true).count(), names.len(), "{found}");
 }
 
 #[test]
@@ -90,57 +93,7 @@ fn every_machine_is_asked_by_a_script_that_knows_its_name() {
          [client]\nwrite = '/here/keeper set a $KEY $VALUE'\ndump = 'sh dump.sh'\n[run]\ntime = '5s'\n",
     );
     fs::write(folder.path("dump.sh"), "/here/keeper dump \"$NODE\"").expect("the folder is writable");
-    let (status, text) = folder.run(&["run", "system.toml", "--seed", "1"]);
-    assert!(status == 1 && one_line(&text).contains("on b, "), "{text}");
-}
-
-#[test]
-#[ignore = "night: it runs 56 plans"]
-fn compare_names_the_costs_of_another_setting() {
-    let folder = Folder::with_server("log");
-    let system = fs::read_to_string(folder.path("system.toml")).expect("the file was written") + "faults = ['kill']\n";
-    for (name, arguments) in [("synced", "log"), ("same", "other-log"), ("lazy", "log --lazy")] {
-        let system = system.replace("serve log", &format!("serve {arguments}"));
-        fs::write(folder.path(&format!("{name}.toml")), system).expect("the folder is writable");
-    }
-    let (status, text) = folder.run(&["compare", "synced.toml", "same.toml", "--seeds", "1..14"]);
-    assert!(status == 0 && text.contains("14 plans: no cost has grown by more than 5 %"), "{text}");
-    for cost in ["messages", "disk syncs", "written bytes", "system calls", "waiting time of clients"] {
-        assert!(text.contains(&format!("\n {cost} ")), "no {cost}: {text}");
-    }
-    let (status, text) = folder.run(&["compare", "lazy.toml", "synced.toml", "--seeds", "1..14"]);
-    let grown: Vec<&str> = text.lines().filter(|line| line.ends_with("grown")).collect();
-    assert!(status == 1 && grown.len() == 2, "{text}");
-    assert!(grown[0].starts_with(" disk syncs ") && grown[1].starts_with(" waiting time of clients "), "{text}");
-    assert!(text.contains("lazy.toml  synced.toml"), "{text}");
-}
-
-#[test]
-fn compare_refuses_files_that_have_no_common_faults() {
-    let folder = Folder::with_server("log");
-    let system = fs::read_to_string(folder.path("system.toml")).expect("the file was written");
-    fs::write(folder.path("other.toml"), system.replace("node.db", "node.dc")).expect("the folder is writable");
-    fs::write(folder.path("broken.toml"), system.replace("command", "comand")).expect("the folder is writable");
-    fs::write(folder.path("empty.toml"), "").expect("the folder is writable");
-    let (_, plan) = folder.run(&["plan", "system.toml", "--seed", "1"]);
-    fs::write(folder.path("plan.toml"), plan).expect("the folder is writable");
-    for (arguments, message) in [
-        (&["system.toml", "other.toml"][..], "system.toml has the machine `db`, and other.toml does not"),
-        (&["system.toml"], "name the system file to compare with system.toml behind it"),
-        (&["system.toml", "faults"], "compare with system.toml behind it, not faults"),
-        (&["system.toml", "empty.toml"], "empty.toml:1:1: the system file "),
-        (&["system.toml", "missing.toml"], "cannot read the system file missing.toml: no such file"),
-        (&["missing.toml", "system.toml"], "cannot read the system file missing.toml: no such file"),
-        (&["plan.toml", "system.toml"], "plan.toml is a plan; name the system file that it was made from"),
-        (&["system.toml", "plan.toml"], "plan.toml is a plan; name the system file that it was made from"),
-        (&["broken.toml", "system.toml"], "broken.toml:2:1: unknown key `comand`"),
-        (&["system.toml", "."], ". is a directory; name a system file in it"),
-        (&["missing", "system.toml"], "cannot find the earlier build missing"),
-        (&[], "name two system files"),
-    ] {
-        let (status, text) = folder.run(&[&["compare"], arguments].concat());
-        assert!(status == 2 && text.contains(message), "{arguments:?} gives status {status}: {text}");
-    }
+    expect(folder.line("run system.toml --seed 1"), 1, &[Machine("b")]);
 }
 
 #[test]
@@ -148,7 +101,7 @@ fn the_seed_decides_everything() {
     let folder = Folder::with_server("log");
     let (status, text) = folder.run(&["determinism", "system.toml", "--seeds", "1..6"]);
     assert_eq!(status, 0, "{text}");
-    assert!(text.contains("6 of 6 plans gave equal traces"), "{text}");
+    assert!(text.contains(wording::SIX_EQUAL_TRACES), "{text}");
 }
 
 #[test]
@@ -156,11 +109,11 @@ fn other_files_in_the_folder_change_nothing() {
     let folder = Folder::with_server("log");
     let (_, plan) = folder.run(&["plan", "system.toml", "--seed", "3"]);
     fs::write(folder.path("plan.toml"), plan).expect("the folder is writable");
-    let trace = || folder.run(&["replay", "plan.toml"]).1;
+    let trace = || folder.line("replay plan.toml");
     let before = trace();
     folder.write("output of another command", "text");
     fs::remove_file(folder.path("prisoner")).expect("the file is there");
-    assert!(before.contains("trace"), "{before}");
+    assert!(before.run()["trace"].is_string(), "{before}");
     assert_eq!(trace(), before);
 }
 
@@ -232,14 +185,11 @@ fn a_server_without_timeouts_waits_for_ever_on_a_forgotten_connection() {
              steps = [{{ at = \"{at}\", do = \"{kind}\", from = \"client\", to = \"db\" }}]\n"
         );
         fs::write(folder.path("plan.toml"), plan).expect("the folder is writable");
-        folder.run(&["replay", "plan.toml"])
+        folder.line("replay plan.toml")
     };
-    let (status, text) = run("reset", "2s");
-    assert_eq!(status, 0, "{text}");
-    let (status, text) = run("forget", "2s");
-    assert!(status == 1 && one_line(&text).contains("although all faults have ended"), "{text}");
-    let (status, text) = run("forget", "5s");
-    assert!(status == 3 && text.contains("there was no connection"), "{text}");
+    expect(run("reset", "2s"), 0, &[]);
+    expect(run("forget", "2s"), 1, &[Fingerprint("comes-back/silent"), Cause("although all faults have ended")]);
+    expect(run("forget", "5s"), 3, &[Class("unarmed"), Idle(1)]);
 }
 
 #[test]
@@ -272,26 +222,31 @@ fn a_killed_command_leaves_no_process() {
 #[test]
 fn bad_input_gets_an_error_with_its_place() {
     let folder = Folder::with_server("log");
-    for (system, wanted, message) in [
-        ("[node.db]\ncomand = 'x'\n", 2, "system.toml:2:1: unknown key `comand`"),
-        ("[node.db]\ncommand = 'no-such-program'\n", 3, "no-such-program"),
+    for (system, wanted, sign) in [
+        ("[node.db]\ncomand = 'x'\n", 2, All(&[Prints("system.toml:2:1:"), Prints("`comand`")])),
+        ("[node.db]\ncommand = 'no-such-program'\n", 3, Quotes("no-such-program")),
         (
             "[node.db]\ncommand = '/here/keeper serve a & sleep 0.2; /here/keeper serve b'\n",
             3,
-            "Address already in use",
+            Quotes("Address already in use"),
         ),
-        ("[node.db]\ncommand = '/here/keeper serve a'\n[client]\nread = 'no-such-program'\n", 3, "no-such-program"),
-        ("[node.db]\ncommand = '/here/keeper serve a'\n[client]\ncommand = 'sleep 1000'\n", 3, "must end by itself"),
+        (
+            "[node.db]\ncommand = '/here/keeper serve a'\n[client]\nread = 'no-such-program'\n",
+            3,
+            Quotes("no-such-program"),
+        ),
+        (
+            "[node.db]\ncommand = '/here/keeper serve a'\n[client]\ncommand = 'sleep 1000'\n",
+            3,
+            NoVerdict("client-ends"),
+        ),
     ] {
         fs::write(folder.path("system.toml"), system).expect("the folder is writable");
-        let (status, text) = folder.run(&["run", "system.toml", "--seed", "1"]);
-        assert!(status == wanted && text.contains(message), "status {status}: {text}");
+        expect(folder.line("run system.toml --seed 1"), wanted, &[sign]);
     }
-    let (status, text) = folder.run(&["run", "missing.toml"]);
-    assert!(status == 2 && text.contains("no such file"), "{text}");
+    expect(folder.line("run missing.toml"), 2, &[Prints("missing.toml"), Says(wording::NO_SUCH_FILE)]);
     let unknown = "reenact = 1\nscenario = \"faults\"\nseed = \"1\"\nsystem = \"[node.db]\\ncommand = 'x'\"\n\
                    steps = [{ at = \"1s\", do = \"kill\", node = \"bd\" }]\n";
     fs::write(folder.path("plan.toml"), unknown).expect("the folder is writable");
-    let (status, text) = folder.run(&["replay", "plan.toml"]);
-    assert!(status == 2 && text.contains("unknown node `bd`, did you mean `db`?"), "{text}");
+    expect(folder.line("replay plan.toml"), 2, &[Prints("plan.toml:5:"), Prints("`bd`"), Says(wording::SUGGESTS_DB)]);
 }

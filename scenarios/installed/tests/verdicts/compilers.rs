@@ -2,7 +2,16 @@
 
 use std::{fs, path::Path};
 
-use crate::{folder::Folder, functions::compile, image::expect};
+use crate::{
+    folder::Folder,
+    functions::compile,
+    outcome::{
+        Outcome,
+        Sign::{Idle, Prints, Says},
+        expect, items,
+    },
+    wording,
+};
 
 const SYSTEM: &str = "[node.db]\ncommand = 'exec /here/server'\n[run]\ntime = '100ms'\nfaults = []\n";
 
@@ -10,19 +19,29 @@ const SYSTEM: &str = "[node.db]\ncommand = 'exec /here/server'\n[run]\ntime = '1
 pub const TOOLS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/tools/bin");
 
 /// A folder in which a compiler has made the program `server` of one file.
-fn built((name, source): (&str, &str), compiler: &str, flags: &[&str]) -> Folder {
+pub fn built((name, source): (&str, &str), compiler: &str, flags: &[&str]) -> Folder {
     let folder = Folder::new(SYSTEM);
     folder.write(name, source);
     compile(&folder, compiler, &[&["-o", "server", name], flags].concat());
     folder
 }
 
-fn coverage(folder: &Folder, more: &[&str]) -> (i32, String) {
+/// The functions that `coverage --json` lists: the number of the reached ones, and the names of the others.
+pub fn reached(folder: &Folder, more: &[&str]) -> (usize, Vec<String>) {
+    let arguments = [&["coverage", "system.toml", "--json", "--out", "target/c"], more].concat();
+    let found = expect(Folder::finish_json(&mut folder.command(&arguments)), 0, &[]);
+    let packages = items(&found.json["programs"][0]["packages"]).filter(|package| package["own"] == true);
+    let (missed, hit): (Vec<_>, Vec<_>) =
+        packages.flat_map(|it| items(&it["functions"])).partition(|it| it["runs"] == 0);
+    (hit.len(), missed.iter().map(|it| it["name"].as_str().expect("a function has a name").to_owned()).collect())
+}
+
+pub fn coverage(folder: &Folder, more: &[&str]) -> (i32, String) {
     folder.run(&[&["coverage", "system.toml", "--seeds", "1", "--out", "target/c"], more].concat())
 }
 
 /// Replays a plan that waits for a function.
-fn wait_for(folder: &Folder, function: &str) -> (i32, String) {
+fn wait_for(folder: &Folder, function: &str) -> Outcome {
     let on = format!("{{ fact = 'enters', function = '{function}' }}");
     folder.replay(SYSTEM, &format!("{{ on = {on}, within = '1s', do = 'kill', node = 'db' }}"))
 }
@@ -47,10 +66,14 @@ fn a_step_for_a_split_function_names_its_part() {
         int (*volatile unused)(int *) = sum;
         int main(void) { for (;;) { dirty = getpid() > 0; flush_log(); usleep(10000); } }"#;
     let folder = built(("server.c", source), "gcc", &["-O2"]);
-    expect(wait_for(&folder, "flush_log"), 3, &["so wait for the rest, `flush_log.part`"]);
-    assert_eq!(wait_for(&folder, "flush_log.part").0, 0);
+    expect(wait_for(&folder, "flush_log"), 3, &[Idle(1), Prints("`flush_log.part`")]);
+    assert_eq!(wait_for(&folder, "flush_log.part").status, 0);
     // The loader calls the resolver of `sum`.
-    expect(coverage(&folder, &["--matching", "*"]), 0, &["never reached: sum", "because it is inlined: flush_log"]);
+    expect(
+        coverage(&folder, &["--matching", "*"]),
+        0,
+        &[Says(wording::SUM_NEVER_REACHED), Says(wording::FLUSH_LOG_INLINED)],
+    );
 }
 
 #[test]
@@ -61,7 +84,7 @@ fn a_function_behind_a_tail_call_has_its_own_line() {
         void second(int letter) { putchar(letter); }
         int main(void) { return pause(); }";
     let folder = built(("server.c", source), "gcc", &["-Os", "-g", "-fno-reorder-functions"]);
-    expect(coverage(&folder, &[]), 0, &["1 of 3 functions reached"]);
+    assert_eq!(reached(&folder, &["--seeds", "1"]), (1, vec!["first".to_owned(), "second".to_owned()]));
     assert!(lcov(&folder).contains("FN:4,second\nFNDA:0,second\nFN:5,main\n"), "{}", lcov(&folder));
 }
 
@@ -77,25 +100,15 @@ fn functions_of_cpp_have_no_tags_and_no_arguments() {
             for (Log log;; usleep(10000)) { log.put(1); log.put('a'); auto name = log.name(); if (count > 9) Table<std::string>().erase(name); }
         }"#;
     let folder = built(("server.cpp", source), "g++", &["-g"]);
-    expect(coverage(&folder, &["--matching", "*"]), 0, &["4 of 5 functions reached", "never reached: Table::erase"]);
+    assert_eq!(reached(&folder, &["--seeds", "1"]), (4, vec!["Table::erase".to_owned()]));
     assert!(lcov(&folder).contains("FN:5,Log::put (line 5)\n"), "{}", lcov(&folder));
-    assert_eq!(["Log::name", "Log::name[abi:cxx11]"].map(|name| wait_for(&folder, name).0), [0, 0]);
-}
-
-#[test]
-fn coverage_names_the_libraries_that_it_leaves_out() {
-    let source = "int pause(void); int main(void) { return pause(); } void __repair(void) {}";
-    let folder = built(("server.c", source), "cc", &["-Wl,--no-as-needed", "-l:libresolv.so.2"]);
-    let hint = "These libraries are left out: libresolv. To add one, use `--library 'libresolv*'`.";
-    expect(coverage(&folder, &["--matching", "__rep*"]), 0, &[hint, "a part of the language's runtime: __repair"]);
-    let (_, text) = coverage(&folder, &["--library", "libresolv*"]);
-    assert!(text.contains("/libresolv.so.2: ") && !text.contains("These libraries"), "{text}");
+    assert_eq!(["Log::name", "Log::name[abi:cxx11]"].map(|name| wait_for(&folder, name).status), [0, 0]);
 }
 
 #[test]
 fn coverage_says_that_a_program_checks_its_own_code() {
     let source = "int pause(void); void work(void) {} int main(void) { return *(char *)work == '\\xcc' || pause(); }";
-    expect(coverage(&built(("server.c", source), "cc", &[]), &[]), 3, &["starts only without breakpoints"]);
+    expect(coverage(&built(("server.c", source), "cc", &[]), &[]), 3, &[Says(wording::CHECKS_OWN_CODE)]);
 }
 
 #[test]
@@ -117,10 +130,11 @@ fn a_module_of_go_owns_its_packages_and_has_no_wrappers() {
          sink.Push(0); store.Keep(); store.Repair() }\n",
     );
     compile(&folder, &format!("{TOOLS}/go"), &["build", "-trimpath", "-buildvcs=false", "-o", "server", "./front"]);
-    let lines = ["2 of 3 functions reached", "never reached: shop/store.Repair", "it is inlined: shop/store.Small"];
+    let lines =
+        [Says(wording::TWO_OF_THREE_REACHED), Says(wording::REPAIR_NEVER_REACHED), Says(wording::SMALL_INLINED)];
     expect(coverage(&folder, &["--matching", "shop/*"]), 0, &lines);
-    assert_eq!(wait_for(&folder, "shop/store.(*Stack).Push").0, 0);
-    expect(wait_for(&folder, "shop/store.(*Stack[int]).Push"), 3, &["is only a wrapper"]);
+    assert_eq!(wait_for(&folder, "shop/store.(*Stack).Push").status, 0);
+    expect(wait_for(&folder, "shop/store.(*Stack[int]).Push"), 3, &[Says(wording::ONLY_A_WRAPPER)]);
 }
 
 #[test]

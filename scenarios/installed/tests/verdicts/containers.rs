@@ -4,7 +4,14 @@ use std::fs;
 
 use serde_json::json;
 
-use crate::image::{self, expect};
+use crate::{
+    image,
+    outcome::{
+        Sign::{All, Checked, Fingerprint, Gap, Is, NoVerdict, Prints, Quotes, Says},
+        expect,
+    },
+    wording,
+};
 
 /// The client runs in the image, too.
 const CLIENT: &str = "
@@ -17,12 +24,12 @@ x-reenact:
   run: {time: 4s}
 ";
 
-const SHORT: &str = "\nx-reenact: {run: {time: 4s, recovery: 5s}}\n";
+pub const SHORT: &str = "\nx-reenact: {run: {time: 4s, recovery: 5s}}\n";
 
 const POWER_LOSS: &str = "{ at = '2s', do = 'power-loss', node = 'db' }";
 
 /// A compose file whose only service runs a script, and then a server.
-fn script(script: &str, more: &str) -> String {
+pub fn script(script: &str, more: &str) -> String {
     let entrypoint = json!(["sh", "-c", format!("{script}; exec keeper serve log").replace('$', "$$")]);
     format!("services:\n  db: {{image: target/db.tar, entrypoint: {entrypoint}, {more}}}{SHORT}")
 }
@@ -32,10 +39,14 @@ fn a_power_loss_takes_what_a_program_in_an_image_has_not_synced() {
     let folder = image::folder(&[]);
     let with = |keys: &str| format!("services:\n  db: {{image: target/db.tar, {keys}}}{CLIENT}");
     for volumes in ["", "volumes: [/var/lib/db]"] {
-        expect(folder.compose(&with(volumes), POWER_LOSS), 0, &["`acknowledged` checked"]);
-        expect(folder.compose(&with(&format!("command: log --lazy, {volumes}")), POWER_LOSS), 1, &["acknowledged"]);
+        expect(folder.compose(&with(volumes), POWER_LOSS), 0, &[Checked("acknowledged")]);
+        expect(
+            folder.compose(&with(&format!("command: log --lazy, {volumes}")), POWER_LOSS),
+            1,
+            &[Fingerprint("acknowledged/")],
+        );
     }
-    expect(folder.compose(&with("tmpfs: /var/lib/db"), POWER_LOSS), 1, &["acknowledged"]);
+    expect(folder.compose(&with("tmpfs: /var/lib/db"), POWER_LOSS), 1, &[Fingerprint("acknowledged/")]);
 }
 
 #[test]
@@ -49,21 +60,21 @@ fn a_program_gets_the_user_the_variables_and_the_files_of_its_service() {
         "hostname: first, environment: [REPLACED=$OUTER$$HOME], volumes: ['./conf:/conf', './absent:/ro:ro'], \
          secrets: [key], tmpfs: /run, ports: [80]",
     ) + "secrets: {key: {environment: OUTER}}";
-    let (status, log) = folder.compose(&text, POWER_LOSS);
+    let found = folder.compose(&text, POWER_LOSS);
     let first = "uid=999(db) gid=998(db) groups=998(db),8(mail) /var/lib/db /var/lib/db image outer$HOME first";
-    assert_eq!(log.matches("group writes").count(), 2, "{log}");
-    expect((status, log), 0, &[first, "boundouter", "changed", "/ro/a: Read-only", "/etc/a: Permission denied"]);
+    assert_eq!(found.text.matches("group writes").count(), 2, "{found}");
+    expect(found, 0, &[first, "boundouter", "changed", "/ro/a: Read-only", "/etc/a: Permission denied"].map(Prints));
     assert_eq!(fs::read_to_string(folder.path("conf/a")).unwrap(), "bound");
-    expect(folder.run(&["plan", "compose.yaml", "--seed", "1"]), 0, &["these keys have no effect: ports"]);
+    expect(folder.run(&["plan", "compose.yaml", "--seed", "1"]), 0, &[Says(wording::PORTS_IGNORED)]);
 }
 
 #[test]
 fn a_program_has_no_locale_and_a_writable_random_device() {
     let folder = image::folder(&[]);
     let lines = "echo \"locale <${LANG-none}>\"; echo seed >/dev/urandom && echo device writes";
-    let texts = ["locale <none>", "db: device writes"];
+    let texts = ["locale <none>", "db: device writes"].map(Prints);
     expect(folder.compose(&script(lines, ""), POWER_LOSS), 0, &texts);
-    expect(folder.compose(&script(lines, "environment: [LANG=C]"), POWER_LOSS), 0, &["locale <C>"]);
+    expect(folder.compose(&script(lines, "environment: [LANG=C]"), POWER_LOSS), 0, &[Prints("locale <C>")]);
 }
 
 #[test]
@@ -87,9 +98,17 @@ services:
     volumes: ['shared:/s']
 volumes: {shared: }"#;
     let folder = image::folder(&[]);
-    let texts = ["a_user: from the job", "a_user: v", "a_user: Connection refused", "a machine that shares it"];
-    expect(folder.compose(&(text.replace("STATUS", "0") + SHORT), POWER_LOSS), 0, &texts);
-    expect(folder.compose(&(text.replace("STATUS", "3") + SHORT), ""), 3, &["`a_user` waits in vain for `job`"]);
+    let texts = ["a_user: from the job", "a_user: v", "a_user: Connection refused"].map(Prints);
+    expect(
+        folder.compose(&(text.replace("STATUS", "0") + SHORT), POWER_LOSS),
+        0,
+        &[All(&texts), Gap(&["shared-volume"])],
+    );
+    expect(
+        folder.compose(&(text.replace("STATUS", "3") + SHORT), ""),
+        3,
+        &[NoVerdict("system-starts"), Says(wording::WAITS_FOR_JOB)],
+    );
 }
 
 #[test]
@@ -103,8 +122,8 @@ fn an_upgrade_replaces_the_image_and_keeps_only_the_volumes() {
         )
     };
     let steps = "{ at = '1s', do = 'upgrade', node = 'db' }, { at = '3s', do = 'power-loss', node = 'db' }";
-    expect(folder.compose(&with("volumes: [/var/lib/db]"), steps), 0, &["db: second image"]);
-    expect(folder.compose(&with(""), steps), 1, &["db: second image", "acknowledged"]);
+    expect(folder.compose(&with("volumes: [/var/lib/db]"), steps), 0, &[Prints("db: second image")]);
+    expect(folder.compose(&with(""), steps), 1, &[Prints("db: second image"), Fingerprint("acknowledged/")]);
 }
 
 #[test]
@@ -115,7 +134,7 @@ fn a_plan_keeps_its_image_by_the_digest() {
     assert!(plan.contains("\"target/db.tar\" = \"sha256:"), "{plan}");
     folder.write("plan.toml", &plan);
     let trace = || {
-        expect(folder.run(&["replay", "plan.toml", "--record", "target/trace"]), 0, &[]);
+        expect(folder.outcome(&["replay", "plan.toml", "--record", "target/trace"]), 0, &[]);
         fs::read_to_string(folder.path("target/trace")).unwrap()
     };
     let first = trace();
@@ -124,7 +143,7 @@ fn a_plan_keeps_its_image_by_the_digest() {
     image::write(&folder, "db", &json!({ "Cmd": ["sleep", "1d"] }), &[]);
     assert!(first == trace(), "the run uses the newer image");
     fs::remove_dir_all(folder.path("target/cache")).unwrap();
-    expect(folder.run(&["replay", "plan.toml"]), 3, &["is now the image"]);
+    expect(folder.outcome(&["replay", "plan.toml"]), 3, &[NoVerdict("images"), Says(wording::IMAGE_REPLACED)]);
 }
 
 #[test]
@@ -136,18 +155,18 @@ fn another_image_or_variable_needs_a_new_campaign() {
     folder
         .write("compose.yaml", &format!("services: {{db: {{image: target/db.tar}}}}\nx-reenact: {{{client}, {run}}}"));
     let fuzz =
-        |more: &[&str]| folder.run(&[&["fuzz", "compose.yaml", "--seeds", "1..1", "--no-shrink"], more].concat());
-    expect(fuzz(&[]), 0, &["campaign 1"]);
-    expect(fuzz(&[]), 0, &["resumed"]);
+        |more: &[&str]| folder.outcome(&[&["fuzz", "compose.yaml", "--seeds", "1..1", "--no-shrink"], more].concat());
+    expect(fuzz(&[]), 0, &[Is("/start/campaign", "1")]);
+    expect(fuzz(&[]), 0, &[Is("/start/campaign", "1"), Is("/start/done", "1")]);
     fs::copy(folder.path("target/db.tar"), folder.path("target/good.tar")).unwrap();
     let other = image::folder(&[("/answer", 0o644, [0; 2], "1")]);
     fs::copy(other.path("target/db.tar"), folder.path("target/db.tar")).unwrap();
-    expect(fuzz(&[]), 2, &["image", "--new-build"]);
-    expect(fuzz(&["--new-build"]), 1, &["campaign 2"]);
+    expect(fuzz(&[]), 2, &[Says(wording::OTHER_IMAGE), Prints("--new-build")]);
+    expect(fuzz(&["--new-build"]), 1, &[Is("/start/campaign", "2")]);
     fs::copy(folder.path("target/good.tar"), folder.path("target/db.tar")).unwrap();
-    expect(fuzz(&["--new-build"]), 0, &["campaign 3"]);
+    expect(fuzz(&["--new-build"]), 0, &[Is("/start/campaign", "3")]);
     folder.write(".env", "MORE=1");
-    expect(fuzz(&[]), 2, &["variable", "--new-build"]);
+    expect(fuzz(&[]), 2, &[Says(wording::OTHER_VARIABLE), Prints("--new-build")]);
 }
 
 #[test]
@@ -158,41 +177,19 @@ fn a_system_file_can_name_a_compose_file() {
     expect(
         folder.run(&["plan", "system.toml", "--seed", "1"]),
         0,
-        &["holds = \"part\"", "path = \"deploy/a\"", "time = \"2s\""],
+        &["holds = \"part\"", "path = \"deploy/a\"", "time = \"2s\""].map(Prints),
     );
     folder.write("system.toml", "compose = 'deploy/compose.yml'\n[run]\ntim = '2s'\n");
-    expect(folder.run(&["plan", "system.toml", "--seed", "1"]), 2, &["system.toml:3:", "unknown key `tim`"]);
-}
-
-#[test]
-fn a_wrong_service_gets_its_remedy() {
-    let folder = image::folder(&[("/usr/share/db/a", 0o644, [0; 2], "")]);
-    let with = |keys: &str| format!("services:\n  db:\n    image: target/db.tar\n    {keys}{SHORT}");
-    let writes = "echo x >/usr/share/db/b || exit 1";
-    for (text, status, message) in [
-        (script(writes, "user: root"), 3, "make a volume of the folder"),
-        (script(writes, "user: root, volumes: [/usr/share/db]"), 0, ""),
-        (with("entrypoint: absent"), 3, "its image lacks this program"),
-        (with("user: absent"), 3, "its image has no user `absent`"),
-        (with("entrypoint: sleep 0"), 3, "nothing is left to test"),
-        (with("depends_on: [db]"), 2, "compose.yaml:4:5: "),
-        (with("volumes: ['/var/run/docker.sock:/a']"), 2, "compose.yaml:4:15: "),
-        ("services: {db: {image: a}}\nx-renact: {}".to_owned(), 2, "did you mean `x-reenact`"),
-        (with("x-reenact: {hold: all}"), 2, "compose.yaml:4:17: unknown key `hold`"),
-        ("services: {db: {image: 'absent:1'}}".to_owned(), 2, "docker pull --platform linux/amd64 absent:1"),
-        ("services: {db: {build: .}}".to_owned(), 2, "docker compose --file compose.yaml build"),
-    ] {
-        expect(folder.compose(&text, ""), status, &[message]);
-    }
+    expect(folder.run(&["plan", "system.toml", "--seed", "1"]), 2, &[Prints("system.toml:3:"), Prints("`tim`")]);
 }
 
 #[test]
 fn a_mount_within_the_directory_of_the_project_needs_its_place() {
     let (folder, volumes) = (image::folder(&[]), "volumes: ['.:/app', /app/modules], user: root");
     let text = script("echo x >/app/modules/a && echo it writes", volumes);
-    expect(folder.compose(&text, ""), 3, &["the mount at /app/modules has no place", "the empty directory ./modules"]);
+    expect(folder.compose(&text, ""), 3, &[Quotes("/app/modules"), Quotes(" ./modules")]);
     fs::create_dir(folder.path("modules")).unwrap();
-    expect(folder.compose(&text, ""), 0, &["it writes"]);
+    expect(folder.compose(&text, ""), 0, &[Prints("it writes")]);
     assert!(!folder.path("modules/a").exists());
 }
 
@@ -209,8 +206,8 @@ services:
 volumes: {shared: }"#;
     let (folder, loss) = (image::folder(&[]), "{ at = '2s', do = 'power-loss', node = 'NODE', disk = 'posix' }");
     let (text, of_db) = (text.to_owned() + SHORT, loss.replace("NODE", "db"));
-    expect(folder.compose(&text, &of_db), 0, &["has <1> <2>"]);
-    expect(folder.compose(&text, &format!("{}, {of_db}", loss.replace("NODE", "other"))), 0, &["has <1> <>"]);
+    expect(folder.compose(&text, &of_db), 0, &[Prints("has <1> <2>")]);
+    expect(folder.compose(&text, &format!("{}, {of_db}", loss.replace("NODE", "other"))), 0, &[Prints("has <1> <>")]);
 }
 
 #[test]
@@ -236,14 +233,14 @@ configs:
       keeper set shop-db-2 k two && echo "$$(keeper get db-2 k) $$MEMBERS $$FIRST" >/opt/a/b/conf/made
       cat /opt/a/b/conf/made >/proc/1/fd/1
       exec sleep 1d"#;
-    expect(folder.compose(&(text.to_owned() + SHORT), ""), 0, &["app: two mine no"]);
+    expect(folder.compose(&(text.to_owned() + SHORT), ""), 0, &[Prints("app: two mine no")]);
 }
 
 #[test]
 fn once_prepares_the_disk_of_an_image() {
     let more = "volumes: [/var/lib/db], x-reenact: {once: 'echo made $$KIND >note', env: {KIND: $$KIND}}";
     let text = script("cat note", more).replace("{run:", "{choices: {KIND: [early]}, run:");
-    expect(image::folder(&[]).compose(&text, POWER_LOSS), 0, &["db: made early"]);
+    expect(image::folder(&[]).compose(&text, POWER_LOSS), 0, &[Prints("db: made early")]);
 }
 
 #[test]
@@ -258,5 +255,6 @@ fn an_entry_point_can_use_chroot_a_growing_mapping_and_a_shared_port() {
         ["chroot 0 -1", "1 supplementary group: 0", "journal <grown>", "one socket has 20, sent to 127.0.0.5"];
     let of_musl = ["links at once 1", "robust 0", "no inheritance 1", "cancelled 77"];
     let texts = [&of_calls[..], &of_musl, &["db: 10.9.9.9 added", "/var/lib/db ext4"]].concat();
+    let texts: Vec<_> = texts.into_iter().map(Prints).collect();
     expect(folder.compose(&text, POWER_LOSS), 0, &texts);
 }

@@ -2,7 +2,11 @@
 
 use crate::{
     folder::{CLIENT, Folder, SERVER},
-    image::expect,
+    outcome::{
+        Sign::{All, Fingerprint, Prints, Quotes, Says},
+        expect,
+    },
+    wording,
 };
 
 const POWER_LOSS: &str = "{ at = '1s', do = 'power-loss', node = 'db', down = '1s' }";
@@ -19,22 +23,22 @@ fn clocks_and_files_begin_at_the_date_and_clients_still_work() {
         let (status, log) = folder.run(&["replay", "plan.toml", "--log", "info"]);
         assert!(status == 0 && log.matches(&format!("db: day {day} {day}")).count() == 2, "{log}");
     }
-    folder.expect(&system("--loses", "date = 2031-05-06"), POWER_LOSS, 1, "lost-write");
+    folder.expect(&system("--loses", "date = 2031-05-06"), POWER_LOSS, 1, Fingerprint("acknowledged/lost-write"));
     folder.write("system.toml", &format!("{SERVER}[run]\ndate = '6.5.2031'"));
-    expect(folder.run(&["run", "system.toml"]), 2, &["system.toml:4:", "write a date such as"]);
+    expect(folder.outcome(&["run", "system.toml"]), 2, &[Prints("system.toml:4:"), Says(wording::FORM_OF_DATE)]);
 }
 
 #[test]
 fn an_error_about_a_certificate_names_the_key() {
     let system = "[node.db]\ncommand = 'echo SSL_connect failed: certificate verify failed; exit 1'\n";
-    Folder::new("").expect(system, "", 3, "begin on 2023-11-14, so a newer certificate needs `date = 2026-12-01T23");
+    Folder::new("").expect(system, "", 3, All(&[Quotes("2023-11-14"), Quotes("`date = 2026-12-01T23")]));
 }
 
 #[test]
 fn init_writes_the_present_day() {
     let folder = Folder::new("");
-    expect(folder.run(&["init", "skeleton"]), 0, &["wrote"]);
+    expect(folder.run(&["init", "skeleton"]), 0, &[]);
     // On a later day, the files still count as the same.
-    expect(Folder::finish(folder.command(&["init", "skeleton"]).env("REENACT_DATE", "2030-01-01")), 0, &["wrote"]);
+    expect(Folder::finish(folder.command(&["init", "skeleton"]).env("REENACT_DATE", "2030-01-01")), 0, &[]);
     assert!(std::fs::read_to_string(folder.path("skeleton.toml")).unwrap().contains("\ndate = 2026-12-01T23:00:00Z"));
 }

@@ -7,7 +7,11 @@ use std::{
     time::Duration,
 };
 
-use crate::folder::{CLIENT, Folder};
+use crate::{
+    folder::{CLIENT, Folder},
+    outcome::{AS_RECORDED, expect},
+    wording,
+};
 
 #[test]
 fn replay_names_the_files_that_have_changed() {
@@ -15,7 +19,7 @@ fn replay_names_the_files_that_have_changed() {
     let start = "exec /here/keeper serve log --loses\n";
     folder.write("start.sh", start);
     folder.write("unused.sh", "");
-    assert_eq!(folder.run(&["run", "system.toml", "--seed", "1"]).0, 1);
+    expect(folder.line("run system.toml --seed 1"), 1, &[]);
     let plan = "target/reenact/faults-1.toml";
     let kept = fs::read_to_string(folder.path(plan)).expect("the run keeps its plan");
     for name in ["\"/here/start.sh\" = ", "\"/here/keeper\" = ", "/libc.so.6\" = "] {
@@ -23,11 +27,11 @@ fn replay_names_the_files_that_have_changed() {
     }
     folder.write("unused.sh", "other");
     let (status, text) = folder.run(&["replay", plan]);
-    assert!(status == 0 && !text.contains("has changed"), "{text}");
+    assert!(status == 0 && !text.contains(wording::HAS_CHANGED), "{text}");
     folder.write("start.sh", &start.replace(" --loses", ""));
     let (status, text) = folder.run(&["replay", plan]);
-    assert_eq!((status, text.matches("has changed").count()), (5, 1), "{text}");
-    assert!(text.contains("/here/start.sh has changed since the plan was kept"), "{text}");
+    assert_eq!((status, text.matches(wording::HAS_CHANGED).count()), (5, 1), "{text}");
+    assert!(text.contains(&format!("/here/start.sh {}", wording::HAS_CHANGED)), "{text}");
 }
 
 #[test]
@@ -50,7 +54,7 @@ fn determinism_shows_the_bytes_that_differ_after_a_million_calls() {
         is_over.store(true, Ordering::Relaxed);
         result
     });
-    let (_, found) = text.split_once("first differing event: ").unwrap_or_else(|| panic!("{text}"));
+    let (_, found) = text.split_once(wording::FIRST_DIFFERENCE).unwrap_or_else(|| panic!("{text}"));
     let number: u64 = found.lines().next().and_then(|number| number.parse().ok()).expect("the event has a number");
     assert!(status == 3 && number > 1 << 20, "{text}");
     let is_shown = |mark| found.lines().any(|line| line.starts_with(mark) && line.contains("read = 9  \"n=00"));
@@ -74,8 +78,8 @@ fn files_of_every_kind_have_simulated_times_after_a_power_loss() {
 fn a_search_without_time_does_not_claim_that_runs_differ() {
     let program = "test -e started && exit 7; touch started; sync; exec sleep 1d";
     let folder = Folder::new(&format!("[node.db]\ncommand = '{program}'\n[run]\ntime = '2s'\nfaults = ['kill']"));
-    assert_eq!(folder.run(&["run", "system.toml", "--seed", "1"]).0, 1);
+    expect(folder.line("run system.toml --seed 1"), 1, &[]);
     let (status, text) = folder.run(&["shrink", "target/reenact/faults-1.toml", "--budget", "1ms", "-o", "small.toml"]);
-    assert!(status == 0 && text.contains("the time ran out after 0 attempts, and no step was removed"), "{text}");
-    assert!(folder.run(&["replay", "small.toml"]).1.contains("as recorded"));
+    assert!(status == 0 && text.contains(wording::NO_TIME_TO_SHRINK), "{text}");
+    expect(folder.line("replay small.toml"), 0, &[AS_RECORDED]);
 }

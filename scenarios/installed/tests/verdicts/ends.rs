@@ -2,7 +2,14 @@
 
 use std::fs;
 
-use crate::{folder::Folder, promises::CLOCK};
+use crate::{
+    folder::Folder,
+    outcome::{
+        Sign::{All, Cause, Checked, Fact, Fingerprint, Gap, NoVerdict, Passed, Quotes, Signal, Subject},
+        expect,
+    },
+    promises::CLOCK,
+};
 
 const RUN: &str = "[run]\ntime = '5s'\nrecovery = '3s'\n";
 
@@ -15,11 +22,11 @@ fn script(folder: &Folder, text: &str) -> String {
 #[test]
 fn a_crash_counts_while_a_program_stops() {
     let folder = Folder::new("");
-    for (handler, status, text) in [
-        ("exit 143", 0, "pass"),
-        ("sleep 20; kill -SEGV $$", 1, "dies of SIGSEGV"),
-        ("echo panic: closed twice; exit 2", 1, "it panics while it stops: panic: closed twice"),
-        ("", 0, "ignored SIGTERM"),
+    for (handler, status, sign) in [
+        ("exit 143", 0, Passed(1)),
+        ("sleep 20; kill -SEGV $$", 1, Signal(11)),
+        ("echo panic: closed twice; exit 2", 1, Cause("panic while it stops: panic: closed twice")),
+        ("", 0, Fact("not-stopped", 1)),
     ] {
         // The first process ends at once, and its child goes on.
         folder.write("child.sh", &format!("trap '{handler}' TERM; while :; do sleep 0.1; done"));
@@ -27,7 +34,7 @@ fn a_crash_counts_while_a_program_stops() {
             &script(&folder, "sh /here/child.sh; true"),
             "{ at = '4.9s', do = 'restart', node = 'db' }",
             status,
-            text,
+            sign,
         );
     }
 }
@@ -35,30 +42,35 @@ fn a_crash_counts_while_a_program_stops() {
 #[test]
 fn a_crash_of_a_child_counts_from_the_first_start() {
     let folder = Folder::new("");
-    folder.expect(&script(&folder, "sh -c 'kill -ABRT $$'; sleep 100"), CLOCK, 1, "dies of SIGABRT");
-    folder.expect(&script(&folder, "sh -c 'kill -TERM $$'; sleep 100"), CLOCK, 0, "pass");
-    folder.expect(&script(&folder, "kill -SEGV $$"), CLOCK, 3, "dies of SIGSEGV");
+    folder.expect(&script(&folder, "sh -c 'kill -ABRT $$'; sleep 100"), CLOCK, 1, Signal(6));
+    folder.expect(&script(&folder, "sh -c 'kill -TERM $$'; sleep 100"), CLOCK, 0, Passed(1));
+    folder.expect(&script(&folder, "kill -SEGV $$"), CLOCK, 3, All(&[NoVerdict("system-starts"), Quotes("SIGSEGV")]));
 }
 
 #[test]
 fn the_end_of_a_daemon_counts() {
     let folder = Folder::new("");
     let system = script(&folder, "test -e started && exec sleep 100; touch started; (sleep 4; echo gone) &");
-    folder.expect(&system, "{ at = '4s', do = 'kill', node = 'db' }", 1, "gone");
+    folder.expect(&system, "{ at = '4s', do = 'kill', node = 'db' }", 1, Quotes("gone"));
 }
 
 #[test]
 fn a_helper_does_not_hide_an_end() {
     let folder = Folder::new("");
     let system = script(&folder, "test -e started && exec sleep 100; touch started; sleep 100 & sleep 3; echo done");
-    folder.expect(&system, "{ at = '4s', do = 'kill', node = 'db' }", 1, "done");
+    folder.expect(&system, "{ at = '4s', do = 'kill', node = 'db' }", 1, Quotes("done"));
 }
 
 #[test]
 fn a_port_that_opens_late_counts_after_a_restart() {
     let folder = Folder::new("");
     let system = script(&folder, "test -e log && exec sleep 100; sleep 3; exec /here/keeper serve log");
-    folder.expect(&system, "{ at = '4s', do = 'kill', node = 'db' }", 1, "does not listen on port 7000");
+    folder.expect(
+        &system,
+        "{ at = '4s', do = 'kill', node = 'db' }",
+        1,
+        All(&[Cause("does not listen on port"), Quotes("7000")]),
+    );
 }
 
 #[test]
@@ -77,7 +89,12 @@ fn a_fault_of_the_disk_excuses_only_its_own_effects() {
         (once("sleep 2.5; echo a > file; sync file; exit 1"), stall, 1),
         (format!("test -e /run/once && exit 1; touch /run/once; {writes}; exit 1"), full, 1),
     ] {
-        folder.expect(&script(&folder, &server), step, status, if status == 0 { "pass" } else { "ended by itself" });
+        folder.expect(
+            &script(&folder, &server),
+            step,
+            status,
+            if status == 0 { Passed(1) } else { Fingerprint("programs-go-on/ended") },
+        );
     }
 }
 
@@ -85,23 +102,28 @@ fn a_fault_of_the_disk_excuses_only_its_own_effects() {
 fn alarms_see_log_files_and_unfinished_lines() {
     let folder = Folder::new("");
     let power_loss = "{ at = '1s', do = 'power-loss', node = 'db' }";
-    for (server, logs, status, text) in [
-        ("sleep 2.5; printf 'bad page'", "[]", 1, "bad page"),
-        ("sleep 2.5; echo bad page > a.log; rm a.log; echo fine > b.log", "['b.log']", 0, "`no-alarms` checked"),
+    for (server, logs, status, sign) in [
+        ("sleep 2.5; printf 'bad page'", "[]", 1, Quotes("bad page")),
+        ("sleep 2.5; echo bad page > a.log; rm a.log; echo fine > b.log", "['b.log']", 0, Checked("no-alarms")),
         (
             "mkdir -p l; echo fine >> l/a.log; test -e l/old && echo bad page >> l/a.log; touch l/old; sync",
             "['l/*.log']",
             1,
-            "bad page",
+            Quotes("bad page"),
         ),
-        ("exec 3> /tmp/a; sleep 2.5; mv /tmp/a /tmp/b; touch /tmp/a; echo bad page >&3", "['/tmp/a']", 1, "bad page"),
-        ("(test -e old && echo bad page; echo ready at last) > a; touch old; sync", "['~/a']", 1, "bad page"),
-        ("true", "[]", 0, "not checked: alarms of `db`"),
-        ("true", "['none.log']", 3, "never had the file `none.log`"),
+        (
+            "exec 3> /tmp/a; sleep 2.5; mv /tmp/a /tmp/b; touch /tmp/a; echo bad page >&3",
+            "['/tmp/a']",
+            1,
+            Quotes("bad page"),
+        ),
+        ("(test -e old && echo bad page; echo ready at last) > a; touch old; sync", "['~/a']", 1, Quotes("bad page")),
+        ("true", "[]", 0, Gap(&["silent-log", "db"])),
+        ("true", "['none.log']", 3, All(&[NoVerdict("log-files"), Quotes("`none.log`")])),
     ] {
         let system =
             script(&folder, &format!("{server}; sleep 100")).replace("[run]", &format!("logs = {logs}\n[run]"));
-        folder.expect(&format!("{system}alarms = ['bad*ge']"), power_loss, status, text);
+        folder.expect(&format!("{system}alarms = ['bad*ge']"), power_loss, status, sign);
     }
 }
 
@@ -125,8 +147,7 @@ fn fingerprints(folder: &Folder) -> Vec<String> {
 #[test]
 fn each_cause_has_one_fingerprint() {
     let folder = Folder::new(TWO_BUGS);
-    let (status, text) = folder.run(&["run", "system.toml", "--seeds", "1..12"]);
-    assert_eq!(status, 1, "{text}");
+    expect(folder.line("run system.toml --seeds 1..12"), 1, &[]);
     let start = "\"programs-go-on/ended/the program ended by itself";
     let wanted = [
         format!("{start}: db: exit: error: log is torn\""),
@@ -156,10 +177,9 @@ fn a_crash_loop_gets_one_last_start_at_the_end_of_the_recovery() {
         format!("[node.db]\nrestart = 'always'\ncommand = '{command}'\n[run]\ntime = '1s'\nrecovery = '60s'\n")
     };
     let (folder, kill) = (Folder::new(""), "{ at = '0.9s', do = 'kill', node = 'db' }");
-    folder.expect(&system(50), kill, 0, "`comes-back` checked");
-    folder.expect(&system(80), kill, 1, "db: the program has ended: error: locked");
-    let (_, log) = folder.run(&["replay", "plan.toml", "--log", "info"]);
-    assert_eq!(log.matches(" db: error: locked\n").count(), 4, "{log}");
+    folder.expect(&system(50), kill, 0, Checked("comes-back"));
+    let found = expect(folder.log(&system(80), kill), 1, &[Cause("db: the program has ended: error: locked")]);
+    assert_eq!(found.text.matches(" db: error: locked\n").count(), 4, "{found}");
 }
 
 #[test]
@@ -180,7 +200,6 @@ fn a_node_with_a_grace_period_stops_as_a_container_does() {
     ] {
         let system =
             format!("[node.db]\ncommand = 'exec sh /here/server.sh'\nready = 'true'\n{key}\n{RUN}alarms = ['{alarm}']");
-        let (found, output) = folder.replay(&system, restart);
-        assert_eq!(found, status, "{key} {alarm}: {output}");
+        folder.expect(&system, restart, status, if status == 0 { Passed(1) } else { Subject(alarm) });
     }
 }

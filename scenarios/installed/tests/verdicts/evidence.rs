@@ -7,10 +7,17 @@ use std::{
 };
 
 use crate::{
-    folder::{Folder, SERVER, one_line},
-    image::{self, expect},
+    folder::{Folder, SERVER},
+    image,
+    outcome::{
+        Sign::{
+            All, Cause, Checked, Explored, Fingerprint, Held, Impossible, NoVerdict, Passed, Prints, Says, Signal,
+            Unmet,
+        },
+        expect,
+    },
     promises::CLOCK,
-    workloads,
+    wording, workloads,
 };
 
 const RUN: &str = "[run]\ntime = '1s'\nrecovery = '2s'\n";
@@ -28,11 +35,6 @@ fn script(folder: &Folder, name: &str, text: &str) {
     fs::set_permissions(folder.path(name), fs::Permissions::from_mode(0o755)).expect("the file exists");
 }
 
-fn run(folder: &Folder, arguments: &str) -> (i32, String) {
-    let (status, text) = folder.run(&arguments.split(' ').collect::<Vec<_>>());
-    (status, one_line(&text))
-}
-
 #[test]
 fn a_release_has_run_only_if_its_server_has() {
     let folder = Folder::new("");
@@ -42,11 +44,16 @@ fn a_release_has_run_only_if_its_server_has() {
     script(&folder, "next/daemon", "/here/keeper serve log &");
     let system =
         |command| format!("[node.db]\ncommand = '{command}'\n{RUN}[path]\nfirst = '{}'", folder.path("next").display());
-    folder.expect(&system("tool; exec /here/keeper serve log"), CLOCK, 3, "only tools");
-    folder.expect(&system("tool; exec server"), CLOCK, 0, "");
-    folder.expect(&system("daemon"), CLOCK, 0, "");
+    folder.expect(&system("tool; exec /here/keeper serve log"), CLOCK, 3, Impossible(&["release-in"], &["only-tools"]));
+    folder.expect(&system("tool; exec server"), CLOCK, 0, Passed(1));
+    folder.expect(&system("daemon"), CLOCK, 0, Passed(1));
     script(&folder, "next/keeper", "exit 1");
-    folder.expect(&system("launch /here/keeper serve log"), CLOCK, 3, "the server was /here/keeper");
+    folder.expect(
+        &system("launch /here/keeper serve log"),
+        CLOCK,
+        3,
+        Impossible(&["release-in"], &["server-elsewhere", "/here/keeper"]),
+    );
 }
 
 #[test]
@@ -62,10 +69,10 @@ fn an_upgrade_to_the_same_release_proves_nothing() {
     let with_key =
         |upgrade: &str| format!("[node.db]\ncommand = '/here/old/server'\nupgrade = '/here/{upgrade}'\n{RUN}");
     for system in [with_path("copy"), with_key("old/server"), with_key("copy/server")] {
-        folder.expect(&system, UPGRADE, 3, "the upgrade is only a restart");
+        folder.expect(&system, UPGRADE, 3, Impossible(&[], &["same-release"]));
     }
     for system in [with_path("new"), with_key("new/server"), with_key("old/server --flag")] {
-        folder.expect(&system, UPGRADE, 0, "");
+        folder.expect(&system, UPGRADE, 0, Passed(1));
     }
 }
 
@@ -74,7 +81,11 @@ fn an_upgrade_to_the_same_image_proves_nothing() {
     let folder = image::folder(&[]);
     fs::copy(folder.path("target/db.tar"), folder.path("target/next.tar")).expect("the folder is writable");
     let services = "services:\n  db: {image: target/db.tar, x-reenact: {upgrade: {image: target/next.tar}}}\n";
-    expect(folder.compose(&format!("{services}x-reenact: {{run: {{time: 1s}}}}"), UPGRADE), 3, &["only a restart"]);
+    expect(
+        folder.compose(&format!("{services}x-reenact: {{run: {{time: 1s}}}}"), UPGRADE),
+        3,
+        &[Impossible(&[], &["same-release"])],
+    );
 }
 
 #[test]
@@ -82,8 +93,13 @@ fn each_operation_on_keys_must_work_after_the_faults() {
     let (folder, is_fresh) = (Folder::new(""), "[ -z \"$(./keeper get db starts)\" ] &&");
     for (name, command) in [("remove", "./keeper del db $KEY"), ("cas", "./keeper cas db $KEY $OLD $VALUE")] {
         let system = |guard| format!("{MARKS_RESTART}{KEYS}{name} = '{guard} {command}'\n{RUN}");
-        folder.expect(&system(""), LAST_KILL, 0, "");
-        folder.expect(&system(is_fresh), LAST_KILL, 1, &format!("no `{name}` works although all faults have ended"));
+        folder.expect(&system(""), LAST_KILL, 0, Passed(1));
+        folder.expect(
+            &system(is_fresh),
+            LAST_KILL,
+            1,
+            Cause(&format!("no {name} works although all faults have ended")),
+        );
     }
 }
 
@@ -95,10 +111,10 @@ fn each_function_of_a_lease_must_work_after_the_faults() {
                   command = '[ ! -e ran ] || exec /here/keeper serve log; touch ran; sleep 99'\n";
     let step = "{ at = '1.999s', do = 'kill', node = 'other', down = '1ms' }";
     let sound = format!("{server}{}", workloads::system("lease", "", None));
-    folder.expect(&sound, step, 0, "`lease` checked");
+    folder.expect(&sound, step, 0, Checked("lease"));
     for name in ["renew", "release"] {
         let system = sound.replace(&format!("{name} = '"), &format!("{name} = '! ./keeper get other a && "));
-        folder.expect(&system, step, 1, &format!("no `{name}` works although all faults have ended"));
+        folder.expect(&system, step, 1, Cause(&format!("no {name} works although all faults have ended")));
     }
 }
 
@@ -107,11 +123,15 @@ fn a_function_that_works_only_in_the_trial_proves_nothing() {
     let folder = Folder::new(&format!(
         "{SERVER}{KEYS}every = '20ms'\nremove = 'mkdir /tmp/once && ./keeper del db $KEY'\n{RUN}faults = []"
     ));
-    expect(run(&folder, "run system.toml --seed 1"), 1, &["no `remove` works"]);
+    expect(folder.line("run system.toml --seed 1"), 1, &[Cause("no remove works")]);
     // This one works again in each new program.
     let text = fs::read_to_string(folder.path("system.toml")).expect("the file exists");
     folder.write("system.toml", &text.replace("/tmp/once", "/tmp/$PPID"));
-    expect(run(&folder, "run system.toml --seed 1"), 3, &["the function `remove` of `client`: it kept failing"]);
+    expect(
+        folder.line("run system.toml --seed 1"),
+        3,
+        &[Impossible(&["function", "remove", "client"], &["fails-after-trial"])],
+    );
 }
 
 #[test]
@@ -125,13 +145,18 @@ fn a_test_that_ends_before_the_first_fault_proves_nothing() {
             &system("", &format!("command = '{set}{rest}'")),
             KILL,
             3,
-            "cannot be checked: the test under faults",
+            Impossible(&["test"], &["test-ends-early"]),
         );
     }
-    folder.expect(&system("", &format!("command = '{set}; sleep 1; {set}'")), KILL, 0, "");
-    folder.expect(&system("", &format!("command = '{set}'\n{verify}")), KILL, 0, "");
-    folder.expect(&system("", &format!("setup = '{set}'\n{verify}")), KILL, 0, "`client-agrees` checked");
-    folder.expect(&system("--loses", &format!("setup = '{set}'\n{verify}")), KILL, 1, "`verify` fails");
+    folder.expect(&system("", &format!("command = '{set}; sleep 1; {set}'")), KILL, 0, Passed(1));
+    folder.expect(&system("", &format!("command = '{set}'\n{verify}")), KILL, 0, Passed(1));
+    folder.expect(&system("", &format!("setup = '{set}'\n{verify}")), KILL, 0, Checked("client-agrees"));
+    folder.expect(
+        &system("--loses", &format!("setup = '{set}'\n{verify}")),
+        KILL,
+        1,
+        Fingerprint("client-agrees/objection/verify fails"),
+    );
 }
 
 /// A compose file whose service `driver` has the templates in `v1`, and the directory `tests` at another place.
@@ -145,11 +170,13 @@ fn a_template_behind_a_link_runs_and_its_only_driver_must_meet_a_fault() {
     let folder = image::folder(&[]);
     fs::create_dir(folder.path("v1")).expect("the folder is writable");
     symlink("/app/tests", folder.path("v1/main")).expect("the folder is writable");
-    for (text, status, words) in
-        [("exit 1", 1, "suite` fails"), ("", 3, "its driver ended before"), ("sleep 1", 0, "held")]
-    {
+    for (text, status, sign) in [
+        ("exit 1", 1, Fingerprint("assertions/command-fails/main/singleton_driver_suite")),
+        ("", 3, Impossible(&["test"], &["driver-ends-early"])),
+        ("sleep 1", 0, Held("command", "main/singleton_driver_suite", 1)),
+    ] {
         script(&folder, "tests/singleton_driver_suite", text);
-        expect(folder.compose(TEMPLATES, KILL), status, &[words]);
+        expect(folder.compose(TEMPLATES, KILL), status, &[sign]);
     }
 }
 
@@ -163,24 +190,25 @@ fn a_recording_goes_on_after_a_failure_and_reports_it() {
         )
         .replace("'/here/keeper serve", "'echo $$ > pid; exec /here/keeper serve")
     };
-    let (command, cut) =
-        ("run system.toml compact --seeds 1..8 --jobs 1", "not checked: all crash points of `admin backup`");
+    let command = "run system.toml compact --seeds 1..8 --jobs 1";
+    let cut = Unmet(&["situation", "admin backup"], &["recording-cut"]);
     let folder = Folder::new(&system("known = ['SIGABRT']"));
-    expect(run(&folder, command), 0, &[cut, "(admin compact: "]);
+    expect(folder.line(command), 0, &[cut, Explored("crash point", "admin compact")]);
     // The second command takes the recordings from the cache.
-    expect(run(&folder, command), 0, &[cut]);
-    expect(run(&folder, "plan system.toml --failed-recording"), 2, &["no recording run has a new failure"]);
+    expect(folder.line(command), 0, &[cut]);
+    expect(folder.line("plan system.toml --failed-recording"), 2, &[Says(wording::NO_FAILED_RECORDING)]);
     let folder = Folder::new(&system(""));
-    let is_harmless =
-        |seed: &u64| !run(&folder, &format!("plan system.toml compact --seed {seed}")).1.contains("name = \"backup\"");
+    let is_harmless = |seed: &u64| {
+        !folder.line(&format!("plan system.toml compact --seed {seed}")).text.contains("name = \"backup\"")
+    };
     let seed = (1..20).find(is_harmless).expect("some plan makes no backup");
     expect(
-        run(&folder, &format!("run system.toml compact --seed {seed}")),
+        folder.line(&format!("run system.toml compact --seed {seed}")),
         3,
-        &["cannot be checked: the recording run", "`plan SYSTEM.toml --failed-recording`"],
+        &[Impossible(&["recording"], &["recording-fails"]), Prints("--failed-recording")],
     );
     folder.write("recording.toml", &folder.run(&["plan", "system.toml", "--failed-recording"]).1);
-    expect(run(&folder, "replay recording.toml"), 1, &["SIGABRT"]);
+    expect(folder.line("replay recording.toml"), 1, &[Signal(6)]);
 }
 
 #[test]
@@ -195,7 +223,7 @@ fn a_plan_has_the_files_that_a_service_uses_in_the_mount_of_the_project() {
         let service = format!("image: {mount}/target/db.tar, entrypoint: sh /app/start.sh, volumes: ['{mount}:/app']");
         let limits = "time: 2s, recovery: 2s, faults: [kill], without: [aimed-faults]";
         folder.write(file, &format!("services:\n  db: {{{service}}}\nx-reenact: {{run: {{{limits}}}}}\n"));
-        expect(run(&folder, &format!("run {file} --seed 1 --out target/out")), 1, &[]);
+        expect(folder.line(&format!("run {file} --seed 1 --out target/out")), 1, &[]);
         let plan = fs::read_to_string(folder.path("target/out/faults-1.toml")).expect("the failure has a plan");
         // Several scripts of another directory share a name.
         let has_name = plan.contains(&format!("\"{name}\" = ")) || plan.contains("\"/here/../*.sh\" = ");
@@ -215,8 +243,10 @@ fn python_must_not_give_0_for_a_lease_that_is_held() {
              reenact.run_lease(acquire, lambda it: ask('renew', it) != b'no', lambda it: ask('release', it))\n"
         )
     };
-    for (no, status, words) in [("False", 0, "`lease` checked"), ("0", 3, "`acquire` gives 0")] {
+    for (no, status, sign) in
+        [("False", 0, Checked("lease")), ("0", 3, All(&[NoVerdict("client-works"), Says(wording::ACQUIRE_GIVES_0)]))]
+    {
         folder.write("lease.py", &program(no));
-        folder.expect(&workloads::system("lease", "", Some("python3 -S lease.py")), CLOCK, status, words);
+        folder.expect(&workloads::system("lease", "", Some("python3 -S lease.py")), CLOCK, status, sign);
     }
 }

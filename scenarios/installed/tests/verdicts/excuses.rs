@@ -2,7 +2,11 @@
 
 use crate::{
     folder::{Folder, SERVER},
-    image::expect,
+    outcome::{
+        Outcome,
+        Sign::{Cause, Checked, Excuse, ExcusedOnce, Fingerprint, Not},
+        expect,
+    },
     promises::CLOCK,
     workloads,
 };
@@ -10,9 +14,8 @@ use crate::{
 const RUN: &str = "[run]\ntime = '4s'\nrecovery = '3s'\n";
 const CLIENT: &str = "[client]\nwrite = './keeper set db $KEY $VALUE'\nread = './keeper get $NODE $KEY'\nkeys = 4\n";
 const SERVICES: &str = "command = '/here/keeper services log --'\n";
-const EXCUSED: &str = "excused 1 time: ";
 
-fn replay(system: &str, steps: &str) -> (i32, String) {
+fn replay(system: &str, steps: &str) -> Outcome {
     Folder::new("").replay(system, steps)
 }
 
@@ -36,8 +39,8 @@ fn a_claim_ends_with_its_program() {
         {RUN}"#
     );
     let takeover = format!("{}, {}", kill("1.3s", "db-2", "50ms"), kill("2.5s", "db-2", "1s"));
-    expect(replay(&system, &format!("{}, {takeover}", kill("1.1s", "db-1", "1.95s"))), 0, &["`invariants` checked"]);
-    expect(replay(&system, &takeover), 1, &["invariants/held-twice"]);
+    expect(replay(&system, &format!("{}, {takeover}", kill("1.1s", "db-1", "1.95s"))), 0, &[Checked("invariants")]);
+    expect(replay(&system, &takeover), 1, &[Fingerprint("invariants/held-twice")]);
 }
 
 #[test]
@@ -50,9 +53,9 @@ fn an_answer_to_a_question_from_before_a_wipe_does_not_count() {
         )
     };
     let step = "{ at = '2.5s', do = 'admin', name = 'replace', node = 'db-3' }";
-    expect(replay(&system("{ do = 'wipe' }"), step), 0, &["`invariants` checked", EXCUSED]);
+    expect(replay(&system("{ do = 'wipe' }"), step), 0, &[Checked("invariants"), ExcusedOnce(&["empty-disk", "db"])]);
     let secretly = "{ do = 'kill' }, { do = 'run', local = true, command = 'rm -f log' }";
-    expect(replay(&system(secretly), step), 1, &["invariants/falls"]);
+    expect(replay(&system(secretly), step), 1, &[Fingerprint("invariants/falls")]);
 }
 
 #[test]
@@ -66,8 +69,8 @@ fn a_restore_may_lose_transfers_but_not_change_the_sum() {
             + &format!("[admin.restore]\nsteps = [{{ do = 'wipe' }}, {restore}, {{ do = 'start' }}]\n")
     };
     let step = "{ at = '1s', do = 'admin', name = 'restore' }";
-    expect(replay(&system(0), step), 0, &["`bank` checked", EXCUSED, "`restore`"]);
-    expect(replay(&system(7), step), 1, &["bank/wrong-total"]);
+    expect(replay(&system(0), step), 0, &[Checked("bank"), ExcusedOnce(&["loss", "restore"])]);
+    expect(replay(&system(7), step), 1, &[Fingerprint("bank/wrong-total")]);
 }
 
 #[test]
@@ -85,8 +88,8 @@ fn the_wipe_of_a_replica_does_not_hide_a_loss_on_the_primary() {
         )
     };
     let step = "{ at = '2s', do = 'admin', name = 'replace', node = 'replica' }";
-    expect(replay(&system("true"), step), 0, &["`set` checked", EXCUSED]);
-    expect(replay(&system("rm -f log"), step), 1, &["fingerprint: set/"]);
+    expect(replay(&system("true"), step), 0, &[Checked("set"), ExcusedOnce(&["loss", "replace"])]);
+    expect(replay(&system("rm -f log"), step), 1, &[Fingerprint("set/")]);
 }
 
 #[test]
@@ -99,8 +102,16 @@ fn a_damaged_machine_may_refuse_reads_also_without_a_dump() {
         )
     };
     let damage = "{ at = '1s', do = 'damage', node = 'cache', path = 'file' }";
-    expect(replay(&system("grep -qx intact file"), damage), 0, &["`acknowledged` checked", EXCUSED, "damaged"]);
-    expect(replay(&system("[ $(wc -l < starts) = 1 ]"), &kill("1s", "cache", "100ms")), 1, &["comes-back/silent"]);
+    expect(
+        replay(&system("grep -qx intact file"), damage),
+        0,
+        &[Checked("acknowledged"), ExcusedOnce(&["damaged-file", "cache"])],
+    );
+    expect(
+        replay(&system("[ $(wc -l < starts) = 1 ]"), &kill("1s", "cache", "100ms")),
+        1,
+        &[Fingerprint("comes-back/silent")],
+    );
 }
 
 #[test]
@@ -111,27 +122,26 @@ fn a_lease_may_last_longer_than_the_recovery() {
         system.replace("recovery = '3s'", "recovery = '200ms'").replace("time = '2s'", "time = '3.5s'")
     };
     let last_kill = kill("3.499s", "db", "10ms");
-    expect(replay(&system(""), &last_kill), 0, &["`lease` checked"]);
-    expect(replay(&system("refuses"), &last_kill), 1, &["no `acquire` works"]);
+    expect(replay(&system(""), &last_kill), 0, &[Checked("lease")]);
+    expect(replay(&system("refuses"), &last_kill), 1, &[Cause("no acquire works")]);
 }
 
 #[test]
 fn the_summary_counts_the_exits_that_are_excused() {
     let ends_once = "echo >> starts; [ $(wc -l < starts) != 2 ] || exit 1; exec /here/keeper serve log";
     let system = |policy: &str| format!("[node.db]\nrestart = '{policy}'\ncommand = '{ends_once}'\n{RUN}");
-    expect(replay(&system("on-failure"), &kill("1s", "db", "100ms")), 0, &[EXCUSED, "`restart`"]);
-    expect(replay(&system("never"), &kill("1s", "db", "100ms")), 1, &["all programs keep running"]);
+    expect(replay(&system("on-failure"), &kill("1s", "db", "100ms")), 0, &[ExcusedOnce(&["restart", "db"])]);
+    expect(replay(&system("never"), &kill("1s", "db", "100ms")), 1, &[Fingerprint("programs-go-on/")]);
 
     let full = "{ at = '1s', do = 'disk-full', node = 'db', for = '500ms' }";
-    expect(replay(&format!("{SERVER}{CLIENT}every = '20ms'\n{RUN}"), full), 0, &["excused ", "disk"]);
+    expect(replay(&format!("{SERVER}{CLIENT}every = '20ms'\n{RUN}"), full), 0, &[Excuse(&["disk-error", "db"])]);
 }
 
 #[test]
 fn the_summary_counts_early_ends_and_nothing_in_a_run_without_an_excuse() {
     let system = format!("{SERVER}{CLIENT}[run]\ntime = '10s'\n");
-    expect(Folder::with_knobs("rest = '3s'").replay(&system, CLOCK), 0, &["1 run ended soon after the last fault"]);
-    let (status, text) = replay(&system, &kill("1s", "db", "100ms"));
-    assert!(status == 0 && !text.contains("ended soon"), "{text}");
+    expect(Folder::with_knobs("rest = '3s'").replay(&system, CLOCK), 0, &[ExcusedOnce(&["early-end"])]);
+    expect(replay(&system, &kill("1s", "db", "100ms")), 0, &[Not(&Excuse(&[]))]);
 }
 
 #[test]
@@ -139,5 +149,9 @@ fn a_failed_sync_of_a_directory_does_not_fail_again_in_the_next_start() {
     // Each start syncs the new log, and then its directory.
     let fault = "{ at = '550ms', do = 'disk-fault', node = 'db', kind = 'sync-eio', skip = 1 }";
     let system = format!("[node.db]\ncommand = '/here/keeper member'\n{RUN}");
-    expect(replay(&system, &format!("{}, {fault}", kill("500ms", "db", "100ms"))), 0, &[EXCUSED, "its disk"]);
+    expect(
+        replay(&system, &format!("{}, {fault}", kill("500ms", "db", "100ms"))),
+        0,
+        &[ExcusedOnce(&["disk-error", "db"])],
+    );
 }

@@ -8,17 +8,9 @@ use crate::{folder::Folder, promises::CLOCK, workloads};
 const KILL: &str = "{ at = '0.5s', do = 'kill', node = 'db', down = '100ms' }, \
                     { at = '0.55s', do = 'clock', node = 'relay', by = '1ms' }";
 
-fn json_of(folder: &Folder, arguments: &[&str]) -> Value {
-    let output = folder.command(arguments).output().expect("the program starts");
-    let json: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
-    assert_eq!(json["status"], json!(output.status.code()));
-    json
-}
-
 /// Returns the only run of a plan with this system file and these steps.
 fn replay(folder: &Folder, system: &str, steps: &str) -> Value {
-    folder.write_plan(system, steps);
-    json_of(folder, &["replay", "plan.toml", "--bisect", "--json"])["plans"][0]["runs"][0].take()
+    folder.replay(system, steps).runs.remove(0)
 }
 
 /// Asserts that an object has these fields, among others.
@@ -101,7 +93,7 @@ fn each_kind_of_differing_line_is_a_failure() {
 fn each_failing_case_is_a_failure_and_the_saved_plan_records_the_first() {
     let folder = Folder::new("");
     folder.write("check.sh", "echo 'not ok 1 - saves'; echo 'ok 2 - lists'; echo 'not ok 3 - loads'; exit 4\n");
-    let json = json_of(&folder, &["test", "--json", "--seed", "1", "--", "sh check.sh"]);
+    let json = folder.outcome(&["test", "--seed", "1", "--", "sh check.sh"]).json;
     let run = &json["failures"][0];
     assert_eq!(run["failures"].as_array().map(Vec::len), Some(2), "{json:#}");
     for (position, name) in ["saves", "loads"].into_iter().enumerate() {
@@ -111,7 +103,7 @@ fn each_failing_case_is_a_failure_and_the_saved_plan_records_the_first() {
     let plan = run["plan"].as_str().expect("the plan is saved");
     let text = std::fs::read_to_string(folder.path(plan)).unwrap();
     assert!(text.contains("\nsubject = { kind = \"test-case\", name = \"saves\" }\n"), "{text}");
-    let replayed = &json_of(&folder, &["replay", plan, "--json"])["plans"][0];
+    let replayed = &folder.outcome(&["replay", plan]).json["plans"][0];
     assert_eq!(replayed["as_recorded"], true);
     assert_eq!(replayed["runs"][0]["failures"], run["failures"]);
 }

@@ -8,6 +8,8 @@ use std::{
 
 use tempfile::TempDir;
 
+use crate::outcome::{Outcome, Sign};
+
 /// A client with commands, and a short run.
 pub const CLIENT: &str = r#"
 [client]
@@ -53,7 +55,28 @@ impl Folder {
         Self::new(&format!("[node.db]\ncommand = \"/here/keeper serve {arguments}\"\n{CLIENT}"))
     }
 
-    /// Runs the program. Returns its status, and all that it has printed.
+    /// Runs a command, with `--json` if it has that option.
+    pub fn outcome(&self, arguments: &[&str]) -> Outcome {
+        let name_length = match arguments {
+            ["run" | "test" | "replay" | "fuzz" | "confirm", ..] => 1,
+            ["corpus", "list", ..] => 2,
+            _ => return self.run(arguments).into(),
+        };
+        let (name, rest) = arguments.split_at(name_length);
+        Self::finish_json(&mut self.command(&[name, &["--json"], rest].concat()))
+    }
+
+    /// The same for arguments that spaces separate.
+    pub fn line(&self, line: &str) -> Outcome {
+        self.outcome(&line.split_whitespace().collect::<Vec<_>>())
+    }
+
+    /// Runs a command that has `--json`.
+    pub fn finish_json(command: &mut Command) -> Outcome {
+        Outcome::of_json(&command.output().expect("the program starts"))
+    }
+
+    /// Runs the program without `--json`. Returns its status, and all that it has printed.
     pub fn run(&self, arguments: &[&str]) -> (i32, String) {
         Self::finish(&mut self.command(arguments))
     }
@@ -63,10 +86,7 @@ impl Folder {
         let mut command = Command::new(crate::tested::program());
         command.env("REENACT_CACHE", self.path("target/cache")).env_remove("REENACT_CACHE_SIZE");
         command.env("REENACT_DATE", "2026-12-01T23:00:00Z");
-        // Most tests ask what the runs have checked, which a passing `run` shows only with this option.
-        let is_brief =
-            arguments.first() == Some(&"run") && !arguments.iter().any(|it| ["-v", "--verbose"].contains(it));
-        command.args(arguments).args(is_brief.then_some("-v")).current_dir(self.root());
+        command.args(arguments).current_dir(self.root());
         command
     }
 
@@ -77,24 +97,31 @@ impl Folder {
         (output.status.code().unwrap_or(-1), String::from_utf8_lossy(&text).into_owned())
     }
 
-    /// Runs a plan with a system file and steps. Returns the status that `replay` gives, and the output on one line.
-    ///
+    /// Runs a plan with a system file and steps. The status is the one that `replay` gives without options.
+    pub fn replay(&self, system: &str, steps: &str) -> Outcome {
+        self.replay_with(system, steps, &[])
+    }
+
+    /// The same, with the log as the text of the outcome.
+    pub fn log(&self, system: &str, steps: &str) -> Outcome {
+        self.replay_with(system, steps, &["--log", "info"])
+    }
+
     /// With `--bisect`, no further runs explain a failure. They would cost more than the run itself.
-    pub fn replay(&self, system: &str, steps: &str) -> (i32, String) {
+    fn replay_with(&self, system: &str, steps: &str, options: &[&str]) -> Outcome {
         const BISECT_SKIP: i32 = 125;
         self.write_plan(system, steps);
-        let (status, text) = self.run(&["replay", "plan.toml", "--bisect"]);
-        (if status == BISECT_SKIP { 3 } else { status }, one_line(&text))
+        let outcome = self.outcome(&[&["replay", "plan.toml", "--bisect"], options].concat());
+        Outcome { status: if outcome.status == BISECT_SKIP { 3 } else { outcome.status }, ..outcome }
     }
 
-    /// The same with the explanation of a failure: the run without faults, and the smallest loss.
-    pub fn explain(&self, system: &str, steps: &str) -> (i32, String) {
+    /// Like `replay`, but a failure is followed by the run without faults.
+    pub fn blame(&self, system: &str, steps: &str) -> Outcome {
         self.write_plan(system, steps);
-        let (status, text) = self.run(&["replay", "plan.toml"]);
-        (status, one_line(&text))
+        self.line("replay plan.toml")
     }
 
-    /// Writes such a plan as `plan.toml`.
+    /// Writes a plan with a system file and steps as `plan.toml`.
     pub fn write_plan(&self, system: &str, steps: &str) {
         let system = serde_json::to_string(system).expect("a text is plain data");
         let knobs = if self.1.is_empty() { String::new() } else { format!("knobs = {{ {} }}\n", self.1) };
@@ -102,14 +129,11 @@ impl Folder {
         self.write("plan.toml", &format!("{head}system = {system}\nsteps = [{steps}]\n"));
     }
 
-    /// Demands a status and a text from such a plan.
+    /// Demands a status and a sign from such a plan.
     #[track_caller]
-    pub fn expect(&self, system: &str, steps: &str, status: i32, text: &str) {
+    pub fn expect(&self, system: &str, steps: &str, status: i32, sign: Sign<'_>) {
         let found = self.replay(system, steps);
-        assert!(
-            found.0 == status && found.1.contains(text),
-            "{system}\nwanted {status} and `{text}`, but got {found:?}"
-        );
+        assert!(found.status == status && found.has(sign), "{system}\nwanted {status} and {sign:?}, but got {found}");
     }
 
     /// Writes a file, with its folders.

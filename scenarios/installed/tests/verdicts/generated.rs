@@ -76,15 +76,16 @@ fn judge(seed: u64, has_switch: bool, has_python: bool) -> (Verdict, String) {
     let wanted = switch.as_ref().and_then(Switch::scenario).or(features.wanted_plan.map(|plan| plan.0));
     let scenario = wanted.or(Some(pick(stream, &features.scenarios()))).filter(|_| stream.ratio(2, 3));
     let arguments = arguments(&folder, &features, scenario, stream.range(1..=1_000_000));
-    let (status, output) = folder.run(&arguments.split(' ').collect::<Vec<_>>());
+    let output = folder.line(&arguments);
+    let status = output.status;
     let verdict = match (status, &switch) {
         (0, None) => Verdict::PassedAsItShould,
         (1, Some(switch)) if switch.is_found_in(&output) => Verdict::FailedAsItShould,
         (1, _) => Verdict::WrongFailure,
-        (0, Some(switch)) if switch.is_named_in(&output, &["not checked", "excused"], &features) => {
+        (0, Some(switch)) if switch.is_named_in(&output, &["gaps", "lacking", "excuses"], &features) => {
             Verdict::SaidNotTested
         }
-        (3, Some(switch)) if switch.is_named_in(&output, &["cannot be checked"], &features) => Verdict::SaidNotTested,
+        (3, Some(switch)) if switch.is_named_in(&output, &["against"], &features) => Verdict::SaidNotTested,
         (0, Some(_)) => Verdict::WrongPass,
         _ => Verdict::WrongStatus(status),
     };

@@ -3,8 +3,11 @@
 use std::collections::BTreeSet;
 
 use crate::{
-    folder::{CLIENT, Folder, SERVER, one_line},
-    image::expect,
+    folder::{Folder, SERVER},
+    outcome::{
+        Sign::{Explored, Fingerprint},
+        expect,
+    },
 };
 
 /// The plans of these seeds.
@@ -45,10 +48,11 @@ fn a_command_during_a_condition_shows_a_bug_that_needs_no_crash() {
             "[node.db]\ncount = 2\n{server}\n{table}[run]\ntime = '8s'\nfaults = ['partition']\nalarms = ['evicted']\n"
         )
     };
-    let run =
-        |repair| Folder::new(&system(repair)).run(&["run", "system.toml", "faults", "--seeds", "1..6", "--fail-fast"]);
-    expect(run("touch evicted"), 1, &["no-alarms"]);
-    expect(run("true"), 0, &["pairs of a condition and an activity"]);
+    let run = |repair| {
+        Folder::new(&system(repair)).outcome(&["run", "system.toml", "faults", "--seeds", "1..6", "--fail-fast"])
+    };
+    expect(run("touch evicted"), 1, &[Fingerprint("no-alarms/")]);
+    expect(run("true"), 0, &[Explored("pair", "")]);
 }
 
 #[test]
@@ -67,17 +71,6 @@ fn scenarios_take_turns() {
         "[admin.first]\nlocal = true\ncommand = 'true'\n[admin.second]\nlocal = true\ncommand = 'echo broken >> out'\n";
     let server = "[node.db]\nlogs = ['out']\nfiles.out = ''\ncommand = '/here/keeper serve log'\n";
     let folder = Folder::new(&format!("{server}{tables}[run]\ntime = '2s'\nfaults = []\nalarms = ['broken']\n"));
-    let (_, text) = folder.run(&["run", "system.toml", "--fail-fast", "--jobs", "1", "--json"]);
-    let report: serde_json::Value = text.lines().find_map(|line| line.parse().ok()).unwrap_or_else(|| panic!("{text}"));
-    assert!(report["failures"][0]["seed"] == "1" && report["runs"].as_u64().is_some_and(|runs| runs <= 2), "{text}");
-}
-
-#[test]
-fn a_green_run_says_what_it_has_covered() {
-    let folder = Folder::new(&format!("{SERVER}{CLIENT}faults = ['kill']\n"));
-    let mut command = std::process::Command::new(crate::tested::program());
-    command.args(["run", "system.toml", "--seeds", "1..2", "--no-cache"]).current_dir(folder.root());
-    let (status, text) = Folder::finish(&mut command);
-    let wanted = [" of 6 pairs of a condition and an activity (such as ", " crash points; more seeds try the others"];
-    expect((status, one_line(&text)), 0, &wanted);
+    let found = expect(folder.line("run system.toml --fail-fast --jobs 1"), 1, &[]);
+    assert!(found.run()["seed"] == "1" && found.json["runs"].as_u64().is_some_and(|runs| runs <= 2), "{found}");
 }

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, fs, process::Command};
 
 use serde_json::{Value, json};
 
-use crate::folder::Folder;
+use crate::{folder::Folder, outcome::Outcome};
 
 /// A path in an image, its mode, its user and group, and its text. A path with `/` at its end is a folder.
 pub type Item<'a> = (&'a str, u32, [u64; 2], &'a str);
@@ -61,20 +61,13 @@ pub fn folder(items: &[Item<'_>]) -> Folder {
 }
 
 impl Folder {
-    /// Runs a plan with the system of a compose file, and with these steps. Returns the status and the log.
-    pub fn compose(&self, text: &str, steps: &str) -> (i32, String) {
+    /// Runs a plan with the system of a compose file, and with these steps. The text of the outcome is the log.
+    pub fn compose(&self, text: &str, steps: &str) -> Outcome {
         self.write("compose.yaml", text);
         let (status, plan) = self.run(&["plan", "compose.yaml", "--seed", "1"]);
-        let Some((_, rest)) = plan.split_once("system = '''\n").filter(|_| status == 0) else { return (status, plan) };
-        self.write_plan(rest.split_once("'''").expect("the text ends").0, steps);
-        let (status, log) = self.run(&["replay", "plan.toml", "--log", "info"]);
-        (status, crate::folder::one_line(&log))
+        let Some((_, rest)) = plan.split_once("system = '''\n").filter(|_| status == 0) else {
+            return (status, plan).into();
+        };
+        self.log(rest.split_once("'''").expect("the text ends").0, steps)
     }
-}
-
-/// Demands a status and some texts.
-#[track_caller]
-pub fn expect((status, log): (i32, String), wanted: i32, texts: &[&str]) {
-    let missing: Vec<_> = texts.iter().filter(|text| !log.contains(**text)).collect();
-    assert!(status == wanted && missing.is_empty(), "wanted {wanted} and {missing:?}, but got {status}: {log}");
 }

@@ -18,7 +18,11 @@ use std::{
 use rustix::fs::{CWD, FileType, Mode, mknodat};
 use tempfile::TempDir;
 
-use crate::folder::{Folder, SERVER};
+use crate::{
+    folder::{Folder, SERVER},
+    outcome::{Sign::Is, expect},
+    wording,
+};
 
 /// A socket, a FIFO and a file in each of some directories, and an abstract socket.
 struct Mocks {
@@ -79,9 +83,9 @@ fn a_test_reaches_only_its_own_sockets_in_the_simulation_and_on_the_real_kernel(
     let folder = Folder::new("");
     let mocks = Mocks::start(&folder);
     let line = format!("./prisoner {} && [ $(uname -r) != 6.1.0-reenact ]", mocks.knock);
-    let (status, text) = folder.run(&["test", "--seeds", "1..10", "--delay", "0s", "--", &line]);
+    let found = folder.outcome(&["test", "--seeds", "1..10", "--delay", "0s", "--", &line]);
     assert_eq!(mocks.reached(), [""; 0]);
-    assert_eq!(status, 3, "it passes only on the real kernel: {text}");
+    expect(found, 3, &[Is("/test_verdict", "fails-only-simulated")]);
 }
 
 #[test]
@@ -93,7 +97,7 @@ fn the_programs_of_bench_reach_no_server_of_the_host() {
     folder.write("system.toml", &format!("{SERVER}{client}[run]\ntime = '1s'\nfaults = []\n"));
     let (status, text) = folder.run(&["bench", "system.toml", "--repeat", "1"]);
     assert_eq!(mocks.reached(), [""; 0]);
-    assert!(status == 0 && text.contains("\nratio "), "{text}");
+    assert!(status == 0 && wording::ROWS_OF_BENCH.iter().all(|row| text.contains(row)), "{text}");
 }
 
 #[test]

@@ -1,12 +1,20 @@
 //! The checks at the end of a run, and the obligations for what the operations of a run may have missed.
 
-use crate::{folder::Folder, image::expect, promises::CLOCK};
+use crate::{
+    folder::Folder,
+    outcome::{
+        Outcome,
+        Sign::{Cause, Checked, CheckedTimes, Excuse, Fingerprint, Gap, Met, Not, Operations, Unmet},
+        expect,
+    },
+    promises::CLOCK,
+};
 
 const RUN: &str = "[run]\ntime = '2s'\nrecovery = '3s'\nwithout = ['aimed-faults']\n";
 const DUMP: &str = "[client]\nwrite = './keeper set db $KEY $VALUE'\ndump = './keeper dump db'\n";
 const SET: &str = "[workload.set]\nadd = './keeper add $NODE $VALUE'\nread = './keeper elements $NODE'\n";
 
-fn replay(system: &str, steps: &str) -> (i32, String) {
+fn replay(system: &str, steps: &str) -> Outcome {
     Folder::new("").replay(&format!("{system}{RUN}"), steps)
 }
 
@@ -19,7 +27,7 @@ fn dump_shows_whether_the_last_write_stays() {
     let system = |switch| format!("[node.db]\ncommand = '/here/keeper serve log --{switch}'\n{DUMP}");
     let kill = "{ at = '1.999s', do = 'kill', node = 'db', down = '100ms' }";
     expect(replay(&system(""), kill), 0, &[]);
-    expect(replay(&system("forgets"), kill), 1, &["no read returns it"]);
+    expect(replay(&system("forgets"), kill), 1, &[Cause("no read returns it")]);
 }
 
 #[test]
@@ -30,7 +38,7 @@ fn a_removal_without_an_answer_does_not_hide_that_the_last_write_is_lost() {
     let steps = "{ at = '1.999s', do = 'kill', node = 'db', down = '100ms' }";
     let emptied = |switch| system(switch).replace("command = '", "command = '[ ! -e log ] || : > log; ");
     expect(replay(&emptied(""), steps), 0, &[]);
-    expect(replay(&emptied("forgets"), steps), 1, &["no read returns it"]);
+    expect(replay(&emptied("forgets"), steps), 1, &[Cause("no read returns it")]);
 }
 
 #[test]
@@ -39,8 +47,8 @@ fn the_data_is_judged_after_a_repeated_command() {
         |command| format!("{}{DUMP}[admin.clean]\ncommand = './keeper {command} db'\n", member("drops set clean"));
     let steps =
         "{ at = '1s', do = 'kill', node = 'db', down = '500ms' }, { at = '1.1s', do = 'admin', name = 'clean' }";
-    expect(replay(&system("compact"), steps), 0, &["`procedures-end` checked 1"]);
-    expect(replay(&system("break"), steps), 1, &["acknowledged/lost-write"]);
+    expect(replay(&system("compact"), steps), 0, &[CheckedTimes("procedures-end", 1)]);
+    expect(replay(&system("break"), steps), 1, &[Fingerprint("acknowledged/lost-write")]);
 }
 
 #[test]
@@ -48,8 +56,8 @@ fn a_lease_gets_a_rival_also_if_the_rounds_had_none() {
     let lease = "[workload.lease]\nacquire = './keeper acquire db $HOLDER'\nrenew = './keeper renew db $HOLDER'\n\
                  release = './keeper release db $HOLDER'\nttl = '1s'\n";
     let outage = "{ at = '0s', do = 'kill', node = 'db', down = '3s' }";
-    expect(replay(&(member("") + lease), outage), 0, &["`lease` checked"]);
-    expect(replay(&(member("shares acquire trial") + lease), outage), 1, &["lease/two-holders"]);
+    expect(replay(&(member("") + lease), outage), 0, &[Checked("lease")]);
+    expect(replay(&(member("shares acquire trial") + lease), outage), 1, &[Fingerprint("lease/two-holders")]);
 }
 
 #[test]
@@ -61,21 +69,25 @@ fn a_cas_gets_a_wrong_value_also_if_no_other_had_one() {
         )
     };
     let outage = "{ at = '0s', do = 'kill', node = 'db', down = '3s' }";
-    expect(replay(&system(""), outage), 0, &["`linearizable` checked"]);
-    expect(replay(&system("careless"), outage), 1, &["linearizable/no-order"]);
+    expect(replay(&system(""), outage), 0, &[Checked("linearizable")]);
+    expect(replay(&system("careless"), outage), 1, &[Fingerprint("linearizable/no-order")]);
 }
 
 #[test]
 fn operations_may_fail_while_a_program_starts() {
     let system =
         format!("[node.db]\ncommand = '[ ! -e log ] || sleep 2; exec /here/keeper serve log'\n{DUMP}every = '40ms'\n");
-    expect(replay(&system, "{ at = '0s', do = 'kill', node = 'db', down = '1ms' }"), 0, &["`acknowledged` checked"]);
+    expect(replay(&system, "{ at = '0s', do = 'kill', node = 'db', down = '1ms' }"), 0, &[Checked("acknowledged")]);
 }
 
 #[test]
 fn a_damaged_machine_may_refuse_the_reads_of_a_workload() {
     let system = format!("[node.db]\ncount = 3\ncommand = '/here/keeper member'\nenv = {{ STAYS = 'yes' }}\n{SET}");
-    expect(replay(&system, "{ at = '1s', do = 'damage', node = 'db-3', path = 'log' }"), 0, &["a file was damaged"]);
+    expect(
+        replay(&system, "{ at = '1s', do = 'damage', node = 'db-3', path = 'log' }"),
+        0,
+        &[Excuse(&["damaged-file"])],
+    );
 }
 
 #[test]
@@ -83,7 +95,7 @@ fn the_summary_names_a_machine_on_which_no_take_works() {
     let queue = "[workload.queue]\nput = './keeper put db $VALUE'\ntake = '[ $NODE = db ] || exit 98; ./keeper take db'\n\
                  acknowledge = './keeper acknowledge db $RECEIPT'\n";
     let system = format!("{}[node.other]\ncommand = 'sleep 1000'\n{queue}", member(""));
-    expect(replay(&system, CLOCK), 0, &["not checked: the copy on `other`: `take` fails there"]);
+    expect(replay(&system, CLOCK), 0, &[Gap(&["copy-without-take", "other"])]);
 }
 
 #[test]
@@ -93,10 +105,14 @@ fn the_summary_names_a_workload_that_never_met_an_admin_table() {
         "{}{SET}{counter}[admin.a]\ncommand = './keeper compact db'\n{RUN}faults = []\n",
         member("")
     ));
-    let (status, one) = folder.run(&["run", "system.toml", "a", "--seed", "1"]);
-    assert!(status == 0 && one.matches("not checked: `a` with the workload").count() == 1, "{one}");
-    let (status, both) = folder.run(&["run", "system.toml", "a", "--seeds", "1..2"]);
-    assert!(status == 0 && !both.contains("the workload `"), "{both}");
+    let pairs = |found: &Outcome| found.unmet("lacking", &["pair"]).filter(|row| row["term"][2] == "a").count();
+    let one = expect(folder.line("run system.toml a --seed 1"), 0, &[]);
+    assert_eq!(pairs(&one), 1, "{one}");
+    expect(
+        folder.line("run system.toml a --seeds 1..2"),
+        0,
+        &[Not(&Unmet(&["pair"], &[])), Not(&Unmet(&["workload"], &[]))],
+    );
 }
 
 #[test]
@@ -113,10 +129,10 @@ fn a_release_that_never_listens_was_not_ready() {
             folder.run(&["plan", "system.toml", "upgrade-rollback", "--seed", seed]).1.contains("back = true")
         };
         let seed = (1..20).map(|seed: u64| seed.to_string()).find(goes_back).expect("some plan goes back");
-        folder.run(&["run", "system.toml", "upgrade-rollback", "--seed", &seed]).1
+        folder.outcome(&["run", "system.toml", "upgrade-rollback", "--seed", &seed])
     };
-    assert!(!run("/here/keeper serve log --sound").contains("the other release of"));
-    assert!(run("sleep 1000").contains("not checked: the other release of `db`: it was never ready"));
+    assert!(run("/here/keeper serve log --sound").has(Met(&["upgrade", "db"])));
+    assert!(run("sleep 1000").has(Unmet(&["upgrade", "db"], &["never-ready"])));
 }
 
 #[test]
@@ -128,7 +144,11 @@ fn a_damaged_machine_may_break_off_a_log() {
         "[node.db]\ncount = 3\ncommand = '/here/keeper member'\nenv = {{ STAYS = 'yes' }}\n\
          [workload.log]\nappend = './keeper append db-1 $VALUE'\nfollow = '{follow}'\n"
     );
-    expect(replay(&system, "{ at = '1s', do = 'damage', node = 'db-3', path = 'log' }"), 0, &["a file was damaged"]);
+    expect(
+        replay(&system, "{ at = '1s', do = 'damage', node = 'db-3', path = 'log' }"),
+        0,
+        &[Excuse(&["damaged-file"])],
+    );
 }
 
 #[test]
@@ -141,17 +161,13 @@ fn the_keys_of_a_damaged_machine_are_judged_although_it_refuses_a_log() {
         )
     };
     let damage = "{ at = '1.999s', do = 'damage', node = 'db-3', path = 'log' }";
-    expect(
-        replay(&system(""), damage),
-        0,
-        &["`log` checked", "not checked: the copy on `db-3`, in runs where it was damaged"],
-    );
-    expect(replay(&system("trusts set damage"), damage), 1, &["fingerprint: acknowledged/"]);
+    expect(replay(&system(""), damage), 0, &[Checked("log"), Gap(&["damaged-copy", "db-3"])]);
+    expect(replay(&system("trusts set damage"), damage), 1, &[Fingerprint("acknowledged/")]);
 }
 
 /// A counter whose only copy is restored whole, although nothing says that it must be. The procedure ends with
 /// `command` after the last round. From then on, a read runs `late` first.
-fn restore_counter(command: &str, late: &str) -> (i32, String) {
+fn restore_counter(command: &str, late: &str) -> Outcome {
     let system = format!(
         "{}[workload.counter]\nadd = './keeper increase db $VALUE'\nevery = '50ms'\n\
          read = '[ \"$(./keeper get db late)\" != 1 ] || {late}; ./keeper sum db'\n\
@@ -165,20 +181,20 @@ fn restore_counter(command: &str, late: &str) -> (i32, String) {
 
 #[test]
 fn excused_additions_do_not_stand_in_for_later_ones() {
-    expect(restore_counter("compact", "true"), 0, &["`counter` checked"]);
-    expect(restore_counter("break", "true"), 1, &["the sum does not rise"]);
+    expect(restore_counter("compact", "true"), 0, &[Checked("counter")]);
+    expect(restore_counter("break", "true"), 1, &[Cause("the sum does not rise")]);
 }
 
 #[test]
 fn a_failed_read_does_not_skip_the_rise_of_a_counter() {
     let fails_once = "! mkdir /tmp/failed || exit 1";
-    expect(restore_counter("compact", fails_once), 0, &["`counter` checked", "1 stayed unknown"]);
-    expect(restore_counter("break", fails_once), 1, &["the sum does not rise"]);
+    expect(restore_counter("compact", fails_once), 0, &[Checked("counter"), Operations("unknown", 1)]);
+    expect(restore_counter("break", fails_once), 1, &[Cause("the sum does not rise")]);
 }
 
 #[test]
 fn the_summary_says_if_no_read_could_show_the_rise_of_a_counter() {
     let is_late = "{ [ -e /tmp/since ] || date +%s > /tmp/since; [ $(date +%s) -gt $(($(cat /tmp/since) + 4)) ]; }";
     let result = restore_counter("compact", &format!("{is_late} || exit 1"));
-    expect(result, 0, &["not checked: whether the counter rises after a loss"]);
+    expect(result, 0, &[Gap(&["counter-after-loss"])]);
 }

@@ -1,6 +1,15 @@
 //! Waits that end on Linux: loops that make no system call, and `epoll_wait`.
 
-use crate::{compilers::TOOLS, folder::Folder, functions::compile, image::expect};
+use crate::{
+    compilers::TOOLS,
+    folder::Folder,
+    functions::compile,
+    outcome::{
+        Sign::{Is, Passed, Quotes, Says},
+        expect,
+    },
+    wording,
+};
 
 fn with_program() -> Folder {
     let folder = Folder::new("");
@@ -12,24 +21,24 @@ fn with_program() -> Folder {
 fn loops_that_read_clocks_end_and_repeat() {
     let folder = with_program();
     folder.write("system.toml", "[test]\ncommand = './loops calibrates && ./loops clock && ./loops cycles'\n");
-    expect(folder.run(&["run", "system.toml", "--seed", "1"]), 0, &["1 pass"]);
+    expect(folder.outcome(&["run", "system.toml", "--seed", "1"]), 0, &[Passed(1)]);
     expect(folder.run(&["determinism", "system.toml", "--seeds", "1..2"]), 0, &[]);
 }
 
 #[test]
 #[ignore = "night: it computes for twenty seconds"]
 fn an_endless_computation_names_its_function() {
-    let found = with_program().run(&["test", "--seed", "1", "--", "./loops", "computes"]);
-    expect(found, 3, &["`loops` on `test` makes no system call", "last in `count_for_ever`"]);
+    let found = with_program().outcome(&["test", "--seed", "1", "--", "./loops", "computes"]);
+    expect(found, 3, &[Says(wording::NO_SYSTEM_CALL), Quotes("`count_for_ever`")]);
 }
 
 #[test]
 fn a_ready_descriptor_that_joins_an_epoll_set_ends_the_wait() {
     let (folder, source) = (Folder::new(""), concat!(env!("CARGO_MANIFEST_DIR"), "/tests/verdicts/epoll.c"));
     compile(&folder, "cc", &["-pthread", "-o", "epoll", source]);
-    expect(folder.run(&["test", "--seed", "1", "--", "./epoll"]), 0, &["passes"]);
+    expect(folder.outcome(&["test", "--seed", "1", "--", "./epoll"]), 0, &[Is("/test_verdict", "passes")]);
     folder.write("system.toml", "[node.a]\nsetup = '/here/epoll'\ncommand = 'exec sleep 1d'\n[run]\nfaults = []\n");
-    expect(folder.run(&["run", "system.toml", "--seed", "1"]), 0, &["1 pass"]);
+    expect(folder.outcome(&["run", "system.toml", "--seed", "1"]), 0, &[Passed(1)]);
 }
 
 #[test]
@@ -37,8 +46,8 @@ fn a_ready_descriptor_that_joins_an_epoll_set_ends_the_wait() {
 fn a_loop_with_rare_calls_that_stops_the_clock_is_named() {
     let folder = with_program();
     folder.write("system.toml", "[node.db]\ncommand = 'sleep 3; exec /here/loops rarely'\n[run]\nfaults = []\n");
-    let found = folder.run(&["run", "system.toml", "--seed", "1", "--run-timeout", "4m"]);
-    expect(found, 3, &["`loops` on `db` stops the clock", "last in `count_with_rare_calls`"]);
+    let found = folder.outcome(&["run", "system.toml", "--seed", "1", "--run-timeout", "4m"]);
+    expect(found, 3, &[Says(wording::STOPS_CLOCK), Quotes("`count_with_rare_calls`")]);
 }
 
 /// A goroutine computes until the main one has slept. The count shows how far it has got.
@@ -53,6 +62,6 @@ fn a_goroutine_of_a_test_that_only_computes_is_preempted_and_repeats() {
     let folder = Folder::new("[test]\ncommand = './computes'\ndelay = '0s'\n");
     folder.write("main.go", GO);
     compile(&folder, &format!("{TOOLS}/go"), &["build", "-trimpath", "-o", "computes", "main.go"]);
-    expect(folder.run(&["run", "system.toml", "--seeds", "1..3"]), 0, &["3 pass"]);
+    expect(folder.outcome(&["run", "system.toml", "--seeds", "1..3"]), 0, &[Passed(3)]);
     expect(folder.run(&["determinism", "system.toml", "--seeds", "1..3"]), 0, &[]);
 }

@@ -1,13 +1,21 @@
 //! Procedures that may lose writes, together with workloads. Each broken procedure has a sound twin.
 
-use crate::{folder::Folder, image::expect};
+use crate::{
+    folder::Folder,
+    outcome::{
+        Sign::{self, Checked, Class, Excuse, ExcusedOnce, Fingerprint, Gap, Idle, Is, Machine, Not, Says},
+        expect,
+    },
+    wording,
+};
 
 const KINDS: [(&str, &str); 2] = [
     ("transactions", "isolation = 'serializable'\nclients = 2\ntransact = './keeper transact $NODE $STEPS'"),
     ("log", "append = './keeper append $NODE $VALUE'\nfollow = './keeper follow $NODE $POSITION'"),
 ];
 
-const NOT_JUDGED: &str = "not checked: the writes of the workload before";
+const UNREAD: Sign = Gap(&["kept-without-reads", "p"]);
+const EXCUSED: Sign = ExcusedOnce(&["loss"]);
 
 const BACKUP: &str = "{ do = 'remember' }, { do = 'run', command = './keeper backup $NODE > /tmp/backup' }, \
                       { do = 'wait', for = '600ms' }";
@@ -18,7 +26,7 @@ const EMPTY: &str = "{ do = 'start', env = { PROMOTE = 'yes' } }";
 
 /// Runs the procedure `p` for `node`, with each kind of workload. `more` has further tables.
 #[track_caller]
-fn run((count, node): (u8, &str), more: &str, steps: &str, status: i32, texts: &[&str]) {
+fn run((count, node): (u8, &str), more: &str, steps: &str, status: i32, signs: &[Sign]) {
     for (kind, table) in KINDS {
         let system = format!(
             "[node.db]\ncount = {count}\ncommand = 'STALE=yes /here/keeper member'\n{more}\n[admin.p]\nsteps = [{steps}]\n\
@@ -26,9 +34,13 @@ fn run((count, node): (u8, &str), more: &str, steps: &str, status: i32, texts: &
         );
         let found =
             Folder::new("").replay(&system, &format!("{{ at = '1s', do = 'admin', name = 'p', node = '{node}' }}"));
-        assert!(status != 0 || texts.contains(&NOT_JUDGED) || !found.1.contains(NOT_JUDGED), "{system}\n{found:?}");
-        let fingerprint = format!("fingerprint: {kind}/");
-        expect(found, status, &[texts, &[if status == 1 { &fingerprint } else { "" }]].concat());
+        let found = expect(found, status, signs);
+        assert!(status != 1 || found.failure()["check"] == kind, "{system}\n{found}");
+        // A pass has checked the writes before the loss, unless the test expects a gap.
+        let is_unchecked =
+            ["kept-unreadable", "kept-without-reads", "kept-no-write"].iter().any(|it| found.has(Gap(&[it])));
+        let expects_gap = signs.iter().any(|sign| matches!(sign, Gap(_)));
+        assert!(status != 0 || expects_gap || !is_unchecked, "{system}\n{found}");
     }
 }
 
@@ -42,7 +54,7 @@ fn nested_tables_share_what_a_procedure_remembers() {
              {{ do = 'wipe', node = 'all' }}, {end}, {{ do = 'start', node = 'db-2' }}"
         )
     };
-    run((2, "db-1"), &tables, &steps(RESTORE), 0, &["`reseed` may lose them", "`p` may lose them"]);
+    run((2, "db-1"), &tables, &steps(RESTORE), 0, &[Excuse(&["loss", "reseed"]), Excuse(&["loss", "p"])]);
     run((2, "db-1"), &tables, &steps(EMPTY), 1, &[]);
 }
 
@@ -87,7 +99,7 @@ fn remember_does_not_excuse_what_the_only_copy_has_lost_before() {
 fn a_backup_may_be_restored_on_a_new_machine() {
     run((1, "db-1"), "", &format!("{BACKUP}, {{ do = 'lose' }}, {RESTORE}"), 0, &[]);
     run((1, "db-1"), "", &format!("{BACKUP}, {{ do = 'lose' }}, {EMPTY}"), 1, &[]);
-    run((1, "db-1"), "", &format!("{BACKUP}, {{ do = 'lose' }}"), 3, &["was the last machine with data"]);
+    run((1, "db-1"), "", &format!("{BACKUP}, {{ do = 'lose' }}"), 3, &[Says(wording::LAST_COPY_LOST)]);
 }
 
 #[test]
@@ -125,7 +137,7 @@ fn the_steps_of_a_failover_may_be_in_nested_tables() {
         let steps = |command: &str| {
             format!("{first}, {{ do = 'run', command = '{command}' }}, {{ do = 'wait', for = '600ms' }}, {last}")
         };
-        run((2, "db-2"), tables, &steps("./keeper promote $NODE"), 0, &["excused 1 time: lost writes"]);
+        run((2, "db-2"), tables, &steps("./keeper promote $NODE"), 0, &[EXCUSED]);
         run((2, "db-2"), tables, &steps("./keeper restore $NODE"), 1, &[]);
     }
 }
@@ -134,21 +146,21 @@ fn the_steps_of_a_failover_may_be_in_nested_tables() {
 fn the_summary_says_if_no_survivor_is_known_or_the_workers_stand_still() {
     let failover = "{ do = 'lose', may-lose = true }, { do = 'wipe', node = 'db-2', may-lose = false }, \
                     { do = 'run', node = 'db-3', command = './keeper promote $NODE' }, { do = 'start', node = 'db-2' }";
-    run((3, "db-1"), "", failover, 0, &[NOT_JUDGED, "not checked: the workload in the later steps of `p`"]);
+    run((3, "db-1"), "", failover, 0, &[UNREAD, Gap(&["workload-in-later-steps", "p"])]);
 }
 
 #[test]
 fn a_survivor_that_reads_from_the_primary_shows_nothing_to_keep() {
     let failover = "{ do = 'lose', node = 'db-1' }, { do = 'run', command = './keeper promote $NODE' }";
-    run((2, "db-2"), "", failover, 0, &["excused 1 time: lost writes"]);
-    run((2, "db-2"), "env = { FRESH = 'yes' }", failover, 0, &[NOT_JUDGED]);
+    run((2, "db-2"), "", failover, 0, &[EXCUSED]);
+    run((2, "db-2"), "env = { FRESH = 'yes' }", failover, 0, &[UNREAD]);
 }
 
 #[test]
 fn the_summary_says_if_the_survivor_had_nothing_to_keep() {
     let spare = "[node.new]\nspare = true\ncommand = 'PROMOTE=yes /here/keeper member'";
     let migration = "{ do = 'start', node = 'new' }, { do = 'lose' }";
-    run((1, "db-1"), spare, migration, 0, &[NOT_JUDGED, "showed one"]);
+    run((1, "db-1"), spare, migration, 0, &[Gap(&["kept-no-write", "p"])]);
 }
 
 #[test]
@@ -166,15 +178,19 @@ fn a_fault_for_a_lost_machine_tests_the_restore_on_a_spare_one() {
         Folder::new("").replay(&system, steps)
     };
     let sound = "command = '/here/keeper member'";
-    expect(replay(sound), 0, &["excused 1 time: lost writes"]);
-    expect(replay("command = 'rm -f log; exec /here/keeper member'"), 1, &["new is killed"]);
-    expect(replay(&format!("{sound}\nkeep-up = true")), 3, &["db-1 was no part of the system"]);
+    expect(replay(sound), 0, &[EXCUSED]);
+    expect(
+        replay("command = 'rm -f log; exec /here/keeper member'"),
+        1,
+        &[Fingerprint("comes-back/"), Machine("new"), Is("/plans/0/runs/0/failures/0/step", "2")],
+    );
+    expect(replay(&format!("{sound}\nkeep-up = true")), 3, &[Class("unarmed"), Idle(2)]);
 }
 
 #[test]
 fn a_backup_of_parts_excuses_newer_writes() {
     let steps = |end: &str| format!("{BACKUP}, {{ do = 'wipe' }}, {end}");
-    run((1, "db-1"), "holds = 'part'", &steps(RESTORE), 0, &["excused 1 time: lost writes"]);
+    run((1, "db-1"), "holds = 'part'", &steps(RESTORE), 0, &[EXCUSED]);
     run((1, "db-1"), "holds = 'part'", &steps(EMPTY), 1, &[]);
 }
 
@@ -186,8 +202,7 @@ fn a_backup_of_one_part_excuses_nothing() {
          {{ do = 'start', node = 'all' }}]\n[run]\ntime = '2s'\n",
         KINDS[1].1
     );
-    let (status, text) = Folder::new("").replay(&system, "{ at = '500ms', do = 'admin', name = 'p' }");
-    assert!(status == 0 && !text.contains("excused"), "{text}");
+    Folder::new("").expect(&system, "{ at = '500ms', do = 'admin', name = 'p' }", 0, Not(&Excuse(&[])));
 }
 
 #[test]
@@ -204,8 +219,12 @@ fn a_copy_gets_time_to_go_back_after_a_restore() {
         )
     };
     let step = "{ at = '300ms', do = 'admin', name = 'p' }";
-    Folder::new("").expect(&system("followed"), step, 0, "`log` checked");
-    expect(Folder::new("").replay(&system("other"), step), 1, &["fingerprint: log/", "copies did not agree"]);
+    Folder::new("").expect(&system("followed"), step, 0, Checked("log"));
+    expect(
+        Folder::new("").replay(&system("other"), step),
+        1,
+        &[Fingerprint("log/"), Gap(&["workload-after-loss", "p"])],
+    );
 }
 
 #[test]
@@ -223,7 +242,7 @@ fn a_slow_follower_shows_all_that_a_loss_must_keep() {
             "[node.db]\ncount = {count}\ncommand = '/here/keeper member'\n[admin.p]\nsteps = [{BACKUP}, \
              {{ do = 'wipe', node = 'all' }}, {end}]\n[workload.log]\ncommand = 'python3 -S client.py'\n[run]\ntime = '2s'\n"
         );
-        folder.expect(&system, "{ at = '1s', do = 'admin', name = 'p' }", status, "excused 1 time: lost writes");
+        folder.expect(&system, "{ at = '1s', do = 'admin', name = 'p' }", status, EXCUSED);
     }
 }
 
@@ -237,8 +256,8 @@ fn a_loss_demands_no_order_of_keys_that_the_file_does_not_promise() {
         )
     };
     let step = "{ at = '1s', do = 'admin', name = 'p' }";
-    Folder::new("").expect(&system(""), step, 0, "excused 1 time: lost writes");
-    Folder::new("").expect(&system("linearizable = true"), step, 1, "linearizable/no-order");
+    Folder::new("").expect(&system(""), step, 0, EXCUSED);
+    Folder::new("").expect(&system("linearizable = true"), step, 1, Fingerprint("linearizable/no-order"));
 }
 
 #[test]
@@ -255,6 +274,6 @@ fn workers_start_again_after_all_have_failed_to() {
     );
     folder.write_plan(&system, "{ at = '200ms', do = 'admin', name = 'p' }");
     let (status, log) = folder.run(&["replay", "plan.toml", "--log", "info"]);
-    let rounds = log.split("<admin-ended>").nth(1).and_then(|rest| rest.split("all faults end").next());
-    assert!(status == 0 && rounds.is_some_and(|rounds| rounds.contains("calls add")), "{log}");
+    let rounds = log.split("<admin-ended>").nth(1).and_then(|rest| rest.split(wording::FAULTS_END).next());
+    assert!(status == 0 && rounds.is_some_and(|rounds| rounds.contains(wording::CALLS_ADD)), "{log}");
 }

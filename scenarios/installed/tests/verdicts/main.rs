@@ -19,7 +19,7 @@ mod differences;
 mod ends;
 mod evidence;
 mod excuses;
-mod explanations;
+
 mod failures;
 mod fixes;
 mod folder;
@@ -37,6 +37,7 @@ mod needs;
 mod network;
 mod obligations;
 mod operator;
+mod outcome;
 mod own_tests;
 mod progress;
 mod promises;
@@ -53,4 +54,5 @@ mod survival;
 mod sweeps;
 #[path = "../programs/tested.rs"]
 mod tested;
+mod wording;
 mod workloads;

@@ -6,16 +6,21 @@ use std::{
 };
 
 use crate::{
-    folder::{Folder, one_line},
-    image::{self, expect},
+    folder::Folder,
+    image,
+    outcome::{
+        Outcome,
+        Sign::{Prints, Says},
+        expect,
+    },
+    wording,
 };
 
 const TICKS: &str = "n=0; while sleep 0.5; do n=$((n + 1)); echo $n >ticks; echo tick $n; done";
 
-fn enter(folder: &Folder, arguments: &[&str], lines: &[&str]) -> (i32, String) {
+fn enter(folder: &Folder, arguments: &[&str], lines: &[&str]) -> Outcome {
     let lines = lines.iter().flat_map(|line| ["-c", line]);
-    let (status, text) = folder.run(&[&["enter", "plan.toml"], arguments, &lines.collect::<Vec<_>>()].concat());
-    (status, one_line(&text))
+    folder.outcome(&[&["enter", "plan.toml"], arguments, &lines.collect::<Vec<_>>()].concat())
 }
 
 #[test]
@@ -27,12 +32,12 @@ fn commands_run_at_a_time_of_the_replay_and_reach_the_peers() {
     let system = plan.split("'''").nth(1).unwrap().replace("[run]", "[run]\ntime = '3s'");
     folder.write_plan(&system, "{ at = '2s', do = 'power-loss', node = 'db', down = '500ms' }");
     let lines = ["a=$(cat ticks); echo $a >first", ":wait 1s", "echo passed $(($(cat ticks) - $(cat first)))"];
-    expect(enter(&folder, &["--at", "200ms"], &lines), 0, &["passed 2"]);
+    expect(enter(&folder, &["--at", "200ms"], &lines), 0, &[Prints("passed 2")]);
     let lines = ["id -un; keeper set db k peer", ":on db", "cat log"];
-    expect(enter(&folder, &["clock", "--at", "1s"], &lines), 0, &["db set k peer"]);
-    expect(enter(&folder, &["db", "--at", "2.2s"], &["ls"]), 0, &["it gets power for your commands", "log"]);
-    expect(enter(&folder, &["db"], &["exit 3"]), 1, &["the run has passed", "[status 3]"]);
-    expect(enter(&folder, &["dp"], &[]), 2, &["there are: clock, db"]);
+    expect(enter(&folder, &["clock", "--at", "1s"], &lines), 0, &[Prints("db set k peer")]);
+    expect(enter(&folder, &["db", "--at", "2.2s"], &["ls"]), 0, &[Says(wording::GETS_POWER), Prints("log")]);
+    expect(enter(&folder, &["db"], &["exit 3"]), 1, &[Says(wording::RUN_PASSED), Says(wording::STATUS_3)]);
+    expect(enter(&folder, &["dp"], &[]), 2, &[Prints("clock, db")]);
 }
 
 #[test]
@@ -43,19 +48,7 @@ fn a_log_shows_only_the_named_machines_and_times() {
     let log = |more: &str| folder.run(&format!("replay plan.toml --log info {more}").split(' ').collect::<Vec<_>>());
     let (status, text) = log("--only b --from 1.1s --until 2.1s");
     assert_eq!((status, text.matches("b: tick").count(), text.matches("a: tick").count()), (0, 2, 0), "{text}");
-    expect(log("--only c"), 2, &["unknown machine"]);
-}
-
-#[test]
-fn a_report_shows_the_events_of_its_key_and_a_way_into_the_run() {
-    let server = "[node.db]\ncommand = '/here/keeper serve log --loses'";
-    let client = "[client]\nwrite = '/here/keeper set db $KEY $VALUE'\ndump = '/here/keeper dump db'";
-    let folder = Folder::new(&format!("{server}\n{client}\n[run]\ntime = '2s'\nfaults = ['kill']"));
-    let (status, text) = folder.run(&["run", "system.toml", "--seed", "1"]);
-    let line = text.lines().find_map(|line| line.strip_prefix("Look:")).expect(&text);
-    let words: Vec<&str> = line.split_whitespace().skip_while(|word| *word != "enter").collect();
-    expect((status, one_line(&text)), 1, &["the operations concerned", "client: writes", "it prints an entry for"]);
-    expect(folder.run(&[&words[..], &["-c", "echo in $NODE"]].concat()), 0, &["in db"]);
+    expect(log("--only c"), 2, &[Prints("`c`")]);
 }
 
 #[test]
@@ -64,9 +57,10 @@ fn open_takes_the_machine_that_has_failed() {
     let folder = Folder::new(&format!("{nodes}\n[run]\ntime = '2s'\nfaults = ['kill']"));
     let (status, text) = folder.run(&["run", "system.toml", "--seeds", "1..8", "--fail-fast", "--jobs", "1"]);
     assert_eq!(status, 1, "{text}");
-    let state = text.lines().find_map(|line| line.strip_prefix("Open:")?.split(' ').next_back()).expect(&text);
-    expect(folder.run(&["open", state, "--only-files"]), 0, &["The files of `db`"]);
-    expect(folder.run(&["open", state, "other", "--only-files"]), 0, &["The files of `other`"]);
+    let state =
+        text.lines().find_map(|line| line.strip_prefix(wording::OPEN_COMMAND)?.split(' ').next_back()).expect(&text);
+    expect(folder.run(&["open", state, "--only-files"]), 0, &[Says(wording::FILES_OF_DB)]);
+    expect(folder.run(&["open", state, "other", "--only-files"]), 0, &[Says(wording::FILES_OF_OTHER)]);
 }
 
 #[test]
@@ -77,11 +71,11 @@ fn a_long_command_says_through_a_pipe_where_it_is_and_that_it_was_interrupted() 
     let mut child =
         command.env("REENACT_PROGRESS", "100ms").stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let mut progress = BufReader::new(child.stderr.take().unwrap()).lines().map(Result::unwrap);
-    assert!(progress.any(|line| line.contains("of 1000000")));
+    assert!(progress.any(|line| line.contains("1000000")));
     assert!(Command::new("kill").args(["-INT", &child.id().to_string()]).status().unwrap().success());
     let mut text = String::new();
     child.stdout.take().unwrap().read_to_string(&mut text).unwrap();
-    expect((child.wait().unwrap().code().unwrap(), text), 130, &["interrupted after", "of 1000000 runs"]);
+    expect((child.wait().unwrap().code().unwrap(), text), 130, &[Says(wording::INTERRUPTED), Prints("1000000")]);
 }
 
 #[test]
@@ -95,10 +89,10 @@ fn a_halted_run_lists_the_processes_of_images_and_of_other_machines() {
     let mut child = command.current_dir(folder.root()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
     // The run writes all lines at once, and `plain` has started last.
     let lines = BufReader::new(child.stderr.take().unwrap()).lines().map(Result::unwrap);
-    let before: Vec<String> = lines.take_while(|line| !line.ends_with("# sleep on plain")).collect();
+    let before: Vec<String> = lines.take_while(|line| !line.ends_with(wording::SLEEP_ON_PLAIN)).collect();
     assert!(Command::new("kill").args(["-INT", &child.id().to_string()]).status().unwrap().success());
     child.wait().unwrap();
-    assert!(before.iter().any(|line| line.ends_with("# keeper on boxed")), "{before:?}");
+    assert!(before.iter().any(|line| line.ends_with(wording::KEEPER_ON_BOXED)), "{before:?}");
 }
 
 #[test]
@@ -113,7 +107,7 @@ fn the_suggested_gdb_shows_the_stack_of_the_program() {
     command.args(["replay", "plan.toml", "--stop-at", "500ms"]).current_dir(folder.root());
     let mut child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(child.stderr.take().unwrap()).lines().map(Result::unwrap);
-    let line = lines.find(|line| line.ends_with("# server on db")).expect("the run halts");
+    let line = lines.find(|line| line.ends_with(wording::SERVER_ON_DB)).expect("the run halts");
     let gdb = Command::new("sh").args(["-c", &format!("echo backtrace | {line}")]).current_dir(folder.root()).output();
     assert!(Command::new("kill").args(["-INT", &child.id().to_string()]).status().unwrap().success());
     child.wait().unwrap();

@@ -3,8 +3,14 @@
 use std::fs;
 
 use crate::{
-    folder::{Folder, one_line},
-    image::{self, expect},
+    folder::Folder,
+    image,
+    outcome::{
+        AS_RECORDED,
+        Sign::{All, Class, Doubt, Excuse, Idle, InCorpus, Is, Lacked, Passed, Prints, Quotes, Says},
+        expect,
+    },
+    wording,
 };
 
 /// A server that runs the script `recover` at each start but the first.
@@ -13,17 +19,12 @@ const SERVER: &str = "[node.db]\ncommand = 'mkdir began || . /here/recover; exec
 
 const ENDS: &str = "echo cannot recover; exit 1";
 
-fn run(folder: &Folder, line: &str) -> (i32, String) {
-    let (status, text) = folder.run(&line.split(' ').collect::<Vec<_>>());
-    (status, one_line(&text))
-}
-
 /// A folder in which `target/kept` has the first failure of this script.
 fn with_failure(system: &str, recover: &str, first_seed: u64) -> Folder {
     let folder = Folder::new(system);
     folder.write("recover", recover);
     let line = format!("run system.toml --seeds {first_seed}..200 --fail-fast --jobs 1 --out target/kept");
-    expect(run(&folder, &line), 1, &[]);
+    expect(folder.line(&line), 1, &[]);
     folder
 }
 
@@ -37,12 +38,13 @@ fn a_regression_test_runs_the_seed_of_its_failure() {
     let recover = format!("/here/keeper one-in 40 && {{ {ENDS}; }}");
     let folder = with_failure(SERVER, &recover, 100);
     let plan = kept_plan(&folder);
-    let passes = |seed: &u64| run(&folder, &format!("replay {plan} --seeds {seed}")).0 == 0;
+    let passes = |seed: &u64| folder.line(&format!("replay {plan} --seeds {seed}")).status == 0;
     let seed = (1..9).find(passes).expect("the bug is rare");
     let line = format!("replay target/kept --system system.toml --seeds {seed}..{seed}");
-    expect(run(&folder, &line), 1, &["1 of 2 seeds fail"]);
+    let found = expect(folder.line(&line), 1, &[]);
+    assert_eq!([found.count("crash"), found.count("pass")], [1, 1], "{found}");
     folder.write("recover", "");
-    expect(run(&folder, &line), 0, &["0 of 2 seeds fail"]);
+    expect(folder.line(&line), 0, &[Passed(2)]);
 }
 
 #[test]
@@ -52,16 +54,16 @@ fn a_pass_proves_nothing_with_less_time_another_choice_or_a_new_excuse() {
     let folder = with_failure(&system, &once, 1);
     let confirm = format!("confirm {} --system system.toml --runs 7", kept_plan(&folder));
     for (from, to, lack) in [
-        ("'2s'", "'1ms'", "no fault of the plan did anything"),
-        ("['fast']", "['safe']", "no longer offers `MODE = fast`"),
-        ("[run]", "restart = 'always'\n[run]", "it newly excused"),
+        ("'2s'", "'1ms'", All(&[Class("unarmed"), Says(wording::NO_EFFECTIVE_FAULT)])),
+        ("['fast']", "['safe']", Lacked(&["choice", "MODE"])),
+        ("[run]", "restart = 'always'\n[run]", All(&[Doubt("hidden"), Excuse(&["restart", "db"])])),
     ] {
         folder.write("system.toml", &system.replace(from, to));
-        expect(run(&folder, "replay target/kept --system system.toml"), 3, &[lack]);
-        expect(run(&folder, &confirm), 3, &["not sure", lack]);
+        expect(folder.line("replay target/kept --system system.toml"), 3, &[lack]);
+        expect(folder.line(&confirm), 3, &[lack]);
     }
     folder.write("system.toml", &system.replace("['fast']", "[\"safe\", \"fast\"] # Modes"));
-    expect(run(&folder, "replay target/kept --system system.toml"), 1, &["cannot recover"]);
+    expect(folder.line("replay target/kept --system system.toml"), 1, &[Quotes("cannot recover")]);
 }
 
 #[test]
@@ -74,8 +76,8 @@ fn the_passes_of_other_seeds_do_not_make_up_for_an_excused_failure() {
     for (system, message) in [(restarts, "recover"), (known, "recover the log")] {
         folder.write("system.toml", &system);
         folder.write("recover", &recover.replace("recover", message));
-        expect(run(&folder, "replay target/kept --system system.toml --seeds 1..12"), 3, &["with a new excuse"]);
-        expect(run(&folder, &format!("confirm {plan} --system system.toml")), 3, &["may hide the failure"]);
+        expect(folder.line("replay target/kept --system system.toml --seeds 1..12"), 3, &[Doubt("hidden")]);
+        expect(folder.line(&format!("confirm {plan} --system system.toml")), 3, &[Is("/answer", "may-be-hidden")]);
     }
 }
 
@@ -91,11 +93,11 @@ fn a_step_that_waits_for_a_quoted_line_is_needed_only_if_the_failure_needs_it() 
         let folder = Folder::new(SERVER);
         folder.write("recover", recover);
         folder.write_plan(SERVER, &format!("{kill}, {waits}"));
-        expect(run(&folder, "fuzz --plan plan.toml --seeds 1..1 --no-shrink --corpus target/c"), 1, &[]);
+        expect(folder.line("fuzz --plan plan.toml --seeds 1..1 --no-shrink --corpus target/c"), 1, &[]);
         let failure = fs::read_dir(folder.path("target/c/failures")).unwrap().next().unwrap().unwrap().path();
         folder.write("recover", later);
         let line = format!("replay {} --system system.toml", failure.join("original.toml").display());
-        expect(run(&folder, &line), status, &[]);
+        expect(folder.line(&line), status, &[]);
     }
 }
 
@@ -114,11 +116,11 @@ fn a_pass_needs_the_event_of_an_await_only_if_the_failure_had_it() {
         let folder = Folder::new(SERVER);
         folder.write("recover", &recover);
         folder.write_plan(SERVER, steps);
-        expect(run(&folder, "fuzz --plan plan.toml --seeds 1..1 --no-shrink --corpus target/c"), 1, &[]);
+        expect(folder.line("fuzz --plan plan.toml --seeds 1..1 --no-shrink --corpus target/c"), 1, &[]);
         let failure = fs::read_dir(folder.path("target/c/failures")).unwrap().next().unwrap().unwrap().path();
         folder.write("recover", &later);
         let line = format!("replay {} --system system.toml", failure.join("original.toml").display());
-        expect(run(&folder, &line), status, if status == 3 { &["`log` did not come"] } else { &[] });
+        expect(folder.line(&line), status, if status == 3 { &[Class("unarmed"), Idle(2)] } else { &[] });
     }
 }
 
@@ -129,13 +131,13 @@ fn a_pass_needs_the_machine_that_has_failed_and_no_other() {
     folder.write("job", "echo bad job; exit 1");
     folder.write("recover", "");
     folder.write_plan(&format!("{worker}{SERVER}"), "{ at = '1ms', do = 'kill', node = 'db' }");
-    expect(run(&folder, "shrink plan.toml -o small.toml"), 0, &[]);
+    expect(folder.line("shrink plan.toml -o small.toml"), 0, &[]);
     folder.write("system.toml", SERVER);
-    expect(run(&folder, "replay small.toml --system system.toml"), 3, &["it lacked a machine `worker`"]);
+    expect(folder.line("replay small.toml --system system.toml"), 3, &[Lacked(&["machine", "worker"])]);
     folder.write("job", "");
     let cron = "[node.cron]\ncommand = 'sleep 3; mkdir ran && exit 1; exec sleep 1d'\nrestart = 'always'\n";
     folder.write("system.toml", &format!("{cron}{worker}{SERVER}"));
-    expect(run(&folder, "replay small.toml --system system.toml"), 0, &["an exit of `cron`"]);
+    expect(folder.line("replay small.toml --system system.toml"), 0, &[Excuse(&["restart", "cron"])]);
 }
 
 #[test]
@@ -145,17 +147,16 @@ fn each_plan_of_a_campaign_and_each_source_of_a_merge_must_prove_something() {
     let waits = "{ on = { fact = 'log', line = 'recovering' }, within = '1s', do = 'kill', node = 'db' }";
     folder.write("recover", &format!("! mkdir busy && {{ {ENDS}; }}; echo recovering; sleep 0.2; rmdir busy"));
     folder.write_plan(SERVER, &format!("{kill}, {waits}"));
-    expect(run(&folder, "shrink plan.toml -o small.toml"), 0, &[]);
-    let fuzz = |more: &str| run(&folder, &format!("fuzz --seeds 1..4 --no-shrink --corpus target/{more}"));
-    let merge =
-        |source: &str, into: &str| run(&folder, &format!("corpus merge target/{source} --corpus target/{into}"));
+    expect(folder.line("shrink plan.toml -o small.toml"), 0, &[]);
+    let fuzz = |more: &str| folder.line(&format!("fuzz --seeds 1..4 --no-shrink --corpus target/{more}"));
+    let merge = |source: &str, into: &str| folder.line(&format!("corpus merge target/{source} --corpus target/{into}"));
     expect(fuzz("red --plan small.toml"), 1, &[]);
     folder.write("recover", "echo reworded");
     folder.write_plan(SERVER, kill);
-    expect(fuzz("void --plan small.toml --plan plan.toml"), 3, &["no pass"]);
+    expect(fuzz("void --plan small.toml --plan plan.toml"), 3, &[Doubt("no-pass")]);
     expect(fuzz("green --plan plan.toml"), 0, &[]);
-    expect(merge("green", "red"), 0, &["seeds ignored"]);
-    expect(merge("void", "green"), 3, &["seeds ignored"]);
+    expect(merge("green", "red"), 0, &[Says(wording::SEEDS_IGNORED)]);
+    expect(merge("void", "green"), 3, &[Says(wording::SEEDS_IGNORED)]);
 }
 
 #[test]
@@ -164,10 +165,10 @@ fn a_plan_that_a_person_has_written_needs_all_of_its_steps() {
     let waits = "{ on = { fact = 'log', line = 'recovered' }, within = '1s', do = 'kill', node = 'db' }";
     folder.write_plan(SERVER, &format!("{{ at = '100ms', do = 'kill', node = 'db', down = '10ms' }}, {waits}"));
     folder.write("recover", "echo recovered");
-    expect(run(&folder, "replay plan.toml --present"), 0, &[]);
+    expect(folder.line("replay plan.toml --present"), 0, &[]);
     folder.write("recover", "echo reworded");
-    expect(run(&folder, "replay plan.toml --present"), 3, &["step 2 (`kill`) did nothing"]);
-    expect(run(&folder, "replay plan.toml"), 0, &["step 2 (`kill`) did nothing"]);
+    expect(folder.line("replay plan.toml --present"), 3, &[Class("unarmed"), Idle(2)]);
+    expect(folder.line("replay plan.toml"), 0, &[Idle(2)]);
 }
 
 #[test]
@@ -176,34 +177,34 @@ fn a_fix_that_makes_a_bug_rarer_is_not_confirmed() {
     let folder = with_failure(&system, &format!("/here/keeper one-in $RATE && {{ {ENDS}; }}"), 1);
     let confirm = format!("confirm {} --system system.toml", kept_plan(&folder));
     folder.write("system.toml", &system.replace("RATE=1", "RATE=100"));
-    expect(run(&folder, &confirm), 1, &["not fixed"]);
+    expect(folder.line(&confirm), 1, &[Is("/answer", "not-fixed")]);
     folder
         .write("system.toml", &system.replace("RATE=1", "RATE=0").replace("exec", "mkdir two || kill -SEGV $$; exec"));
-    expect(run(&folder, &confirm), 1, &["not confirmed"]);
+    expect(folder.line(&confirm), 1, &[Is("/answer", "other-failure")]);
     folder.write("system.toml", &system.replace("RATE=1", "RATE=0"));
-    expect(run(&folder, &format!("{confirm} --runs 12")), 0, &["passes all of 12", "fewer than 1 in 4 seeds"]);
+    expect(folder.line(&format!("{confirm} --runs 12")), 0, &[Is("/answer", "fixed"), Is("/sightings/passes", "12")]);
 }
 
 #[test]
 fn a_corpus_resolves_and_prunes_a_failure_only_on_enough_passes_of_like_plans() {
     let folder = Folder::new(SERVER);
-    let fuzz = |seeds| run(&folder, &format!("fuzz system.toml --no-shrink --corpus target/c --seeds {seeds}"));
+    let fuzz = |seeds| folder.line(&format!("fuzz system.toml --no-shrink --corpus target/c --seeds {seeds}"));
     let kept = || fs::read_dir(folder.path("target/c/failures")).unwrap().count();
     folder.write("recover", "");
     expect(fuzz("1..2"), 0, &[]);
     // No start without a fault reads this script.
     folder.write("recover", ENDS);
-    expect(fuzz("1..2"), 2, &["--new-build"]);
-    expect(fuzz("1..3 --new-build"), 1, &["1 new"]);
+    expect(fuzz("1..2"), 2, &[Prints("--new-build")]);
+    expect(fuzz("1..3 --new-build"), 1, &[InCorpus("new")]);
     folder.write("recover", "");
     folder.write("system.toml", &SERVER.replace("'2s'", "'1s'"));
-    expect(fuzz("1..20 --new-build"), 0, &["1 rare, 0 resolved"]);
+    expect(fuzz("1..20 --new-build"), 0, &[InCorpus("rare")]);
     folder.write("system.toml", SERVER);
-    expect(fuzz("1..7 --new-build"), 0, &["0 rare, 1 resolved"]);
-    expect(run(&folder, "corpus prune --corpus target/c"), 0, &["the last plan of its cause"]);
+    expect(fuzz("1..7 --new-build"), 0, &[InCorpus("resolved")]);
+    expect(folder.line("corpus prune --corpus target/c"), 0, &[Says(wording::LAST_PLAN_STAYS)]);
     assert!(kept() >= 1);
-    expect(fuzz("8..14"), 0, &["1 resolved"]);
-    expect(run(&folder, "corpus prune --corpus target/c"), 0, &["removed"]);
+    expect(fuzz("8..14"), 0, &[InCorpus("resolved")]);
+    expect(folder.line("corpus prune --corpus target/c"), 0, &[]);
     assert_eq!(kept(), 0);
 }
 
@@ -223,15 +224,19 @@ x-reenact: {run: {time: 2s, faults: [kill], alarms: ["bad ${TOKEN}", "${OTHER}"]
     for (name, text) in [("compose.yaml", text), (".env", variables), ("secret", "open sesame\n")] {
         folder.write(name, text);
     }
-    expect(run(&folder, "run compose.yaml --seeds 1..12 --out target/kept --junit target/kept.xml"), 1, &["bad *"]);
+    expect(
+        folder.line("run compose.yaml --seeds 1..12 --out target/kept --junit target/kept.xml"),
+        1,
+        &[Quotes("bad *")],
+    );
     let mut shared = fs::read_to_string(folder.path("target/kept.xml")).unwrap();
     let files = fs::read_dir(folder.path("target/kept")).unwrap().map(|entry| entry.unwrap().path());
     shared.extend(files.filter(|path| path.extension().unwrap() == "toml").map(|it| fs::read_to_string(it).unwrap()));
     assert!(shared.contains("line = \"*starting with*\""), "{shared}");
     assert!(["battery", "staple", "sesame", "plugh"].iter().all(|secret| !shared.contains(secret)), "{shared}");
-    expect(run(&folder, "replay target/kept"), 0, &["as recorded"]);
+    expect(folder.line("replay target/kept"), 0, &[AS_RECORDED]);
     // Earlier releases have kept the value in the fingerprint.
     let plan = fs::read_to_string(kept_plan(&folder)).unwrap();
     folder.write("old.toml", &plan.replace("bad *\"", "bad battery-staple\"").replace("build = \"", "build = \"old"));
-    expect(run(&folder, "replay old.toml"), 0, &["as recorded"]);
+    expect(folder.line("replay old.toml"), 0, &[AS_RECORDED]);
 }

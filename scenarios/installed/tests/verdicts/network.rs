@@ -1,10 +1,15 @@
 //! The name server, the variables with addresses, writes that arrive in pieces, and datagrams that arrive twice.
 
 use crate::{
-    folder::{Folder, SERVER, one_line},
+    folder::{Folder, SERVER},
     functions::compile,
-    image::{self, expect},
+    image,
+    outcome::{
+        Sign::{Passed, Prints, Quotes, Says},
+        expect,
+    },
     races::GO,
+    wording,
 };
 
 const RUN: &str = "[run]\ntime = '2s'\nrecovery = '5s'\nalarms = ['BUG']\n";
@@ -22,13 +27,6 @@ fn with_receiver(receiver: &str) -> String {
     )
 }
 
-/// The status and the log of a plan.
-fn log(folder: &Folder, system: &str, steps: &str) -> (i32, String) {
-    folder.write_plan(system, steps);
-    let (status, text) = folder.run(&["replay", "plan.toml", "--log", "info"]);
-    (status, one_line(&text))
-}
-
 #[test]
 fn the_name_server_knows_addresses_names_and_services() {
     let script = "for question in 'DB-2 1' 'db-2 28' 'db-3 1' '2.0.0.10.in-addr.arpa 12' '_db._tcp.shop 33' '. 1'
@@ -42,14 +40,18 @@ fn the_name_server_knows_addresses_names_and_services() {
         ".: 3 []",
         "10.0.0.1 STREAM db-1",
     ];
-    expect(log(&Folder::new(""), &with_script(script, "srv = { '_db._tcp.shop' = 7 }"), ""), 0, &answers);
+    expect(Folder::new("").log(&with_script(script, "srv = { '_db._tcp.shop' = 7 }"), ""), 0, &answers.map(Prints));
 }
 
 #[test]
 fn a_wrong_srv_record_gets_its_remedy() {
     for record in ["_db._tcp.shop = 7", "'a..b' = 7", "a = 70000", "a = 'b'"] {
         let folder = Folder::new(&format!("{SERVER}srv = {{ {record} }}"));
-        expect(folder.run(&["plan", "system.toml", "--seed", "1"]), 2, &["a name in quotes and a port"]);
+        expect(
+            folder.run(&["plan", "system.toml", "--seed", "1"]),
+            2,
+            &[Prints("system.toml:3:"), Says(wording::FORM_OF_SRV)],
+        );
     }
 }
 
@@ -57,15 +59,15 @@ fn a_wrong_srv_record_gets_its_remedy() {
 fn on_the_first_kernel_only_plans_with_the_knob_have_a_name_server_and_addresses() {
     let system = with_script("echo \"$NODE <$ADDRESS> <$ADDRESSES> <$PEER_ADDRESSES>\"; /here/keeper dig db-1 1", "");
     let texts = ["db-2 <10.0.0.2> <10.0.0.1 10.0.0.2> <10.0.0.1>", "db-1: 0 [<10><0><0><1>]"];
-    expect(log(&Folder::with_knobs("name-server = true"), &system, ""), 0, &texts);
-    expect(log(&Folder::new(""), &system, ""), 0, &["db-2 <> <> <>", "there is no name server"]);
+    expect(Folder::with_knobs("name-server = true").log(&system, ""), 0, &texts.map(Prints));
+    expect(Folder::new("").log(&system, ""), 0, &["db-2 <> <> <>", "there is no name server"].map(Prints));
 }
 
 #[test]
 fn a_server_that_needs_its_address_and_the_name_server_passes_every_kind_of_plan() {
     let script = "[ -n \"$ADDRESS\" ] && /here/keeper dig db-1 1 || exit 1";
     let folder = Folder::new(&with_script(script, "[admin.look]\ncommand = 'test -n \"$ADDRESSES\"'"));
-    expect(folder.run(&["run", "system.toml", "--seeds", "1..3"]), 0, &["pass"]);
+    expect(folder.outcome(&["run", "system.toml", "--seeds", "1..3"]), 0, &[]);
 }
 
 #[test]
@@ -81,7 +83,7 @@ fn an_image_gets_its_fixed_address_and_its_aliases_but_keeps_its_own_variable() 
     let (_, plan) = folder.run(&["plan", "compose.yaml", "--seed", "1"]);
     folder.write("plan.toml", &plan[plan.find("reenact = ").expect("it is a plan")..]);
     let texts = ["a: <172.28.0.9>", "b: <own>", "b: other: 0 [<172><28><0><9>]"];
-    expect(folder.run(&["replay", "plan.toml", "--log", "info"]), 0, &texts);
+    expect(folder.outcome(&["replay", "plan.toml", "--log", "info"]), 0, &texts.map(Prints));
 }
 
 #[test]
@@ -102,30 +104,30 @@ fn the_resolver_of_go_finds_a_service() {
     folder.write("find.go", source);
     compile(&folder, GO, &["build", "-tags=netgo", "-o", "find", "find.go"]);
     let texts = ["db-1. 7 [10.0.0.1]", "db-2. 7 [10.0.0.2]", "no such host"];
-    expect(log(&folder, &with_script("/here/find", "srv = { '_db._tcp.shop' = 7 }"), ""), 0, &texts);
+    expect(folder.log(&with_script("/here/find", "srv = { '_db._tcp.shop' = 7 }"), ""), 0, &texts.map(Prints));
 }
 
 #[test]
 fn a_long_write_arrives_in_pieces() {
     let folder = Folder::with_knobs("tcp-segment = '1448B'");
-    folder.expect(&with_receiver("one-read"), "", 1, "half a message");
-    expect(log(&folder, &with_receiver("to-the-end"), SLOW_LINK), 0, &["a long message is whole"]);
-    Folder::new("").expect(&with_receiver("one-read"), "", 0, "pass");
-    Folder::with_knobs("tcp-segment = '60000B'").expect(&with_receiver("one-read"), "", 0, "pass");
+    folder.expect(&with_receiver("one-read"), "", 1, Quotes("half a message"));
+    expect(folder.log(&with_receiver("to-the-end"), SLOW_LINK), 0, &[Prints("a long message is whole")]);
+    Folder::new("").expect(&with_receiver("one-read"), "", 0, Passed(1));
+    Folder::with_knobs("tcp-segment = '60000B'").expect(&with_receiver("one-read"), "", 0, Passed(1));
 }
 
 #[test]
 fn a_slow_link_breaks_a_connection_between_two_pieces() {
     let folder = Folder::with_knobs("tcp-segment = '16B', tcp-breaks = '20%'");
-    folder.expect(&with_receiver("to-the-end"), SLOW_LINK, 1, "half a message");
-    folder.expect(&with_receiver("to-the-end"), "", 0, "pass");
-    expect(log(&folder, &with_receiver("sound"), SLOW_LINK), 0, &["a long message is whole"]);
+    folder.expect(&with_receiver("to-the-end"), SLOW_LINK, 1, Quotes("half a message"));
+    folder.expect(&with_receiver("to-the-end"), "", 0, Passed(1));
+    expect(folder.log(&with_receiver("sound"), SLOW_LINK), 0, &[Prints("a long message is whole")]);
 }
 
 #[test]
 fn a_datagram_arrives_twice() {
-    Folder::with_knobs("udp-duplicates = '20%'").expect(&with_receiver("once"), "", 1, "counts twice");
-    Folder::new("").expect(&with_receiver("once"), "", 0, "pass");
+    Folder::with_knobs("udp-duplicates = '20%'").expect(&with_receiver("once"), "", 1, Quotes("counts twice"));
+    Folder::new("").expect(&with_receiver("once"), "", 0, Passed(1));
 }
 
 #[test]

@@ -2,7 +2,12 @@
 
 use crate::{
     folder::{Folder, SERVER},
-    promises::CLOCK,
+    outcome::Sign::{
+        All, Cause, Checked, CheckedTimes, Class, Fingerprint, Gap, Idle, Machine, NoVerdict, Quotes, Says, Signal,
+        Subject,
+    },
+    promises::{CLOCK, LOST},
+    wording,
 };
 
 const CLIENT: &str = "[client]\nwrite = './keeper set $NODE $KEY $VALUE'\nread = './keeper get $NODE $KEY'\n\
@@ -19,16 +24,21 @@ fn admin(name: &str) -> String {
 fn a_command_that_faults_interrupt_must_succeed_at_the_end() {
     let (folder, table) = (Folder::new(""), "[admin.clean]\ncommand = './keeper del $NODE old'\n");
     let steps = format!("{{ at = '1.9s', do = 'kill', node = 'db' }}, {}", admin("clean"));
-    folder.expect(&format!("{SERVER}{table}{RUN}"), &steps, 0, "`procedures-end` checked 1 procedure");
+    folder.expect(&format!("{SERVER}{table}{RUN}"), &steps, 0, CheckedTimes("procedures-end", 1));
     let refuses = SERVER.replace("log", "log --refuses");
-    folder.expect(&format!("{refuses}{table}{RUN}"), &steps, 1, "`clean` fails for db: read-only");
+    folder.expect(
+        &format!("{refuses}{table}{RUN}"),
+        &steps,
+        1,
+        All(&[Fingerprint("procedures-end/stuck"), Subject("clean"), Machine("db"), Quotes("read-only")]),
+    );
 }
 
 #[test]
 fn a_command_that_never_works_is_a_mistake_of_the_file() {
     let system = format!("{SERVER}[admin.clean]\ncommand = './keeper del nowhere old'\n{RUN}");
     for steps in [admin("clean"), format!("{KILL}, {}", admin("clean"))] {
-        Folder::new("").expect(&system, &steps, 3, "`clean` fails for `db`, although no fault is the cause");
+        Folder::new("").expect(&system, &steps, 3, All(&[NoVerdict("admin-works"), Quotes("`clean`"), Quotes("`db`")]));
     }
 }
 
@@ -41,8 +51,8 @@ fn a_forced_recovery_must_keep_what_the_survivor_had() {
         )
     };
     let folder = Folder::new("");
-    folder.expect(&system("none"), &admin("force"), 0, "`linearizable` checked");
-    folder.expect(&system("loses"), &admin("force"), 1, "was acknowledged");
+    folder.expect(&system("none"), &admin("force"), 0, Checked("linearizable"));
+    folder.expect(&system("loses"), &admin("force"), 1, LOST);
 }
 
 #[test]
@@ -66,10 +76,10 @@ fn a_restore_may_lose_only_writes_after_its_backup() {
     };
     let (folder, step) = (Folder::new(""), "{ at = '1.5s', do = 'admin', name = 'restore' }");
     let remember = "{ do = 'remember' },";
-    folder.expect(&system(remember, "cat", ""), step, 0, "`acknowledged` checked");
-    folder.expect(&system(remember, "head -n 1", ""), step, 1, "was acknowledged");
-    folder.expect(&system(remember, "cat", ", may-lose = false"), step, 1, "was acknowledged");
-    folder.expect(&system("", "head -n 1", ""), step, 0, "not checked: the writes that `restore` must keep");
+    folder.expect(&system(remember, "cat", ""), step, 0, Checked("acknowledged"));
+    folder.expect(&system(remember, "head -n 1", ""), step, 1, LOST);
+    folder.expect(&system(remember, "cat", ", may-lose = false"), step, 1, LOST);
+    folder.expect(&system("", "head -n 1", ""), step, 0, Gap(&["kept-without-dump", "restore"]));
 }
 
 #[test]
@@ -81,14 +91,14 @@ fn a_machine_that_is_added_is_judged_like_the_others() {
         )
     };
     let folder = Folder::new("");
-    folder.expect(&system("relay db"), &admin("grow"), 0, "`machines-agree` checked");
-    folder.expect(&system("serve log"), &admin("grow"), 1, "was acknowledged");
-    folder.expect(&system("serve log"), CLOCK, 0, "`acknowledged` checked");
+    folder.expect(&system("relay db"), &admin("grow"), 0, Checked("machines-agree"));
+    folder.expect(&system("serve log"), &admin("grow"), 1, LOST);
+    folder.expect(&system("serve log"), CLOCK, 0, Checked("acknowledged"));
     folder.expect(
         &system("relay db").replace("db new", "db"),
         &admin("grow"),
         1,
-        "`grow` fails for new: step 2, `check`",
+        All(&[Fingerprint("invariants/check-fails"), Subject("grow"), Machine("new")]),
     );
 }
 
@@ -98,23 +108,38 @@ fn each_property_of_an_invariant_can_fail() {
     let node = "[node.db]\ncount = 2\ncommand = 'echo >> starts; echo >> /tmp/starts; exec /here/keeper serve log'\n";
     let steps = "{ at = '0.5s', do = 'kill', node = 'db-1', down = '100ms' }, \
                  { at = '1.5s', do = 'power-loss', node = 'db-1', down = '100ms', disk = 'kill' }";
-    for (holds, command, status, text) in [
-        ("'never-falls'", "wc -l < starts", 0, "`invariants` checked"),
-        ("'never-falls'", "wc -l < /tmp/starts", 1, "`it` falls from 2 to `1` on db-1"),
-        ("'never-falls'", "echo many", 3, "prints `many`, which is no number"),
-        ("'equal-at-rest'", "wc -l < /tmp/starts", 0, "`invariants` checked"),
-        ("['never-falls', 'equal-at-rest']", "wc -l < starts", 1, "at rest, `it` is 1 on db-2, and 3 on db-1"),
-        ("'equal-at-rest'", "echo $NODE", 3, "differs: `db-1`, `db-2`"),
-        ("'equal-at-rest'", "true", 3, "prints nothing"),
-        ("'at-most-one'", "[ $NODE = db-1 ] || echo leads", 0, "`invariants` checked"),
-        ("'at-most-one'", "[ $NODE$(wc -l < starts) = db-11 ] || echo leads", 1, "`it` is leads on db-"),
-        ("'succeeds'", "[ $(wc -l < starts) != 2 ]", 0, "`invariants` checked"),
-        ("'succeeds'", "[ $(wc -l < starts) != 2 ] || { echo two starts; exit 99; }", 1, "fails on db-1: two starts"),
-        ("'succeeds'", "[ $(wc -l < starts) != 3 ]", 1, "`it` fails on db-1"),
-        ("'succeeds'", "false", 3, "before any fault, the invariant `it` of `db-1` fails"),
+    for (holds, command, status, sign) in [
+        ("'never-falls'", "wc -l < starts", 0, Checked("invariants")),
+        ("'never-falls'", "wc -l < /tmp/starts", 1, All(&[Fingerprint("invariants/falls/it"), Machine("db-1")])),
+        ("'never-falls'", "echo many", 3, All(&[NoVerdict("invariant-works"), Says(wording::NO_NUMBER)])),
+        ("'equal-at-rest'", "wc -l < /tmp/starts", 0, Checked("invariants")),
+        ("['never-falls', 'equal-at-rest']", "wc -l < starts", 1, Fingerprint("invariants/differs/it")),
+        ("'equal-at-rest'", "echo $NODE", 3, All(&[NoVerdict("invariant-works"), Quotes("`db-1`, `db-2`")])),
+        ("'equal-at-rest'", "true", 3, All(&[NoVerdict("invariant-works"), Says(wording::NO_OUTPUT)])),
+        ("'at-most-one'", "[ $NODE = db-1 ] || echo leads", 0, Checked("invariants")),
+        (
+            "'at-most-one'",
+            "[ $NODE$(wc -l < starts) = db-11 ] || echo leads",
+            1,
+            All(&[Fingerprint("invariants/held-twice/it"), Quotes("leads")]),
+        ),
+        ("'succeeds'", "[ $(wc -l < starts) != 2 ]", 0, Checked("invariants")),
+        (
+            "'succeeds'",
+            "[ $(wc -l < starts) != 2 ] || { echo two starts; exit 99; }",
+            1,
+            All(&[Fingerprint("invariants/objection/it: two starts"), Machine("db-1")]),
+        ),
+        (
+            "'succeeds'",
+            "[ $(wc -l < starts) != 3 ]",
+            1,
+            All(&[Fingerprint("invariants/objection/it"), Machine("db-1")]),
+        ),
+        ("'succeeds'", "false", 3, All(&[NoVerdict("invariant-works"), Says(wording::INVARIANT_FAILS_EARLY)])),
     ] {
         let table = format!("[invariant.it]\nlocal = true\nholds = {holds}\ncommand = '{command}'\n");
-        Folder::new("").expect(&format!("{node}{RUN}{table}"), steps, status, text);
+        Folder::new("").expect(&format!("{node}{RUN}{table}"), steps, status, sign);
     }
 }
 
@@ -123,10 +148,10 @@ fn steps_can_name_a_role() {
     let system =
         |role: &str| format!("{}{RELAY}{CLIENT}{RUN}[role]\nleader = '{role}'", SERVER.replace("log", "log --loses"));
     let (folder, step) = (Folder::new(""), "{ at = '2s', do = 'kill', node = 'leader', down = '100ms' }");
-    folder.expect(&system("echo relay"), step, 0, "`acknowledged` checked");
-    folder.expect(&system("echo db"), step, 1, "was acknowledged");
-    folder.expect(&system("echo 10.0.0.1"), step, 3, "prints `10.0.0.1`, which is no machine");
-    folder.expect(&system("echo db"), &step.replace("leader", "leadr"), 2, "did you mean `leader`");
+    folder.expect(&system("echo relay"), step, 0, Checked("acknowledged"));
+    folder.expect(&system("echo db"), step, 1, LOST);
+    folder.expect(&system("echo 10.0.0.1"), step, 3, All(&[NoVerdict("role-works"), Quotes("`10.0.0.1`")]));
+    folder.expect(&system("echo db"), &step.replace("leader", "leadr"), 2, Says(wording::SUGGESTS_LEADER));
 }
 
 #[test]
@@ -134,13 +159,13 @@ fn a_restart_policy_allows_ends_but_no_loop_and_no_crash() {
     let system = |policy: &str, command: &str| format!("[node.db]\nrestart = '{policy}'\ncommand = '{command}'\n{RUN}");
     let (folder, serve) = (Folder::new(""), "exec /here/keeper serve log");
     let once = format!("echo >> starts; [ $(wc -l < starts) != 2 ] || exit 1; {serve}");
-    folder.expect(&system("never", &once), KILL, 1, "all programs keep running");
-    folder.expect(&system("on-failure", &once), KILL, 0, "`comes-back` checked");
-    folder.expect(&system("on-failure", &once.replace("exit 1", "exit 0")), KILL, 1, "all programs keep running");
-    folder.expect(&system("always", &once.replace("!= 2", "= 1")), KILL, 1, "can soon be used again");
+    folder.expect(&system("never", &once), KILL, 1, Fingerprint("programs-go-on/"));
+    folder.expect(&system("on-failure", &once), KILL, 0, Checked("comes-back"));
+    folder.expect(&system("on-failure", &once.replace("exit 1", "exit 0")), KILL, 1, Fingerprint("programs-go-on/"));
+    folder.expect(&system("always", &once.replace("!= 2", "= 1")), KILL, 1, Fingerprint("comes-back/"));
     let slow_loop = "/here/keeper serve log & sleep 4; exit 1";
-    folder.expect(&system("always", slow_loop).replace("'3s'", "'9s'"), CLOCK, 1, "it ends again and again");
-    folder.expect(&system("always", &format!("{serve} --child-crashes")), KILL, 1, "dies of SIGSEGV");
+    folder.expect(&system("always", slow_loop).replace("'3s'", "'9s'"), CLOCK, 1, Cause("it ends again and again"));
+    folder.expect(&system("always", &format!("{serve} --child-crashes")), KILL, 1, Signal(11));
 }
 
 #[test]
@@ -153,30 +178,7 @@ fn a_damaged_machine_may_refuse_to_work_but_not_lie() {
         )
     };
     let (folder, step) = (Folder::new(""), "{ at = '2s', do = 'damage', node = 'cache', path = 'co*' }");
-    folder.expect(&system("echo wrong checksum; exit 1"), step, 0, "`acknowledged` checked");
-    folder.expect(&system("exec /here/keeper serve empty"), step, 1, "was acknowledged");
-    folder.expect(&system("exit 1"), &step.replace("co*", "none"), 3, "no file matched");
-}
-
-#[test]
-fn mistakes_in_the_tables_name_their_place() {
-    for (table, text) in [
-        ("[admin.a]\ncomand = 'x'", "did you mean `command`"),
-        ("[admin]\na = 'x'", "`[admin.compact]`"),
-        ("[admin.faults]\ncommand = 'x'", "has a meaning already"),
-        ("[admin.'../a']\ncommand = 'x'", "letters, digits"),
-        ("[admin.a]\nsteps = []", "needs a step"),
-        ("[admin.a]\nsteps = [{ do = 'loose' }]", "did you mean `lose`"),
-        ("[admin.a]\nsteps = [{ do = 'stop', node = 'bd' }]", "unknown node `bd`"),
-        ("[admin.a]\nsteps = [{ do = 'admin', name = 'a' }]", "earlier admin table"),
-        ("[invariant.a]\ncommand = 'x'\nholds = 'never-fails'", "did you mean `never-falls`"),
-        ("[invariant.a]\ncommand = 'x'\nevery = '0s'", "the least is 10ms"),
-        ("[choices]\nA = []", "a value to choose"),
-        ("count = [1, 0]", "at least one machine"),
-        ("count = [1, 70]", "with another value of `count`"),
-        ("spare = true", "none would start"),
-    ] {
-        let (status, found) = Folder::new(&format!("{SERVER}{table}\n")).run(&["run", "system.toml"]);
-        assert!(status == 2 && found.contains(text) && found.contains("system.toml:"), "{table}: {found}");
-    }
+    folder.expect(&system("echo wrong checksum; exit 1"), step, 0, Checked("acknowledged"));
+    folder.expect(&system("exec /here/keeper serve empty"), step, 1, LOST);
+    folder.expect(&system("exit 1"), &step.replace("co*", "none"), 3, All(&[Class("unarmed"), Idle(1)]));
 }

@@ -3,25 +3,28 @@
 use std::fs;
 
 use crate::{
-    folder::{CLIENT, Folder, one_line},
-    image::expect,
+    folder::{CLIENT, Folder},
+    outcome::{
+        Outcome,
+        Sign::{self, All, Fingerprint, Is, Lacked, Passed, Prints, Quotes, Says, Signal, Subject, WithoutFaults},
+        expect,
+    },
+    wording,
 };
 
 /// It waits for a job with a sleep, so it fails on a busy host.
 const FLAKY: &str = "(cat input; cat input; echo done > result) &\nsleep 0.02\ncat result\n";
 
+const PASSES: Sign = Is("/test_verdict", "passes");
+const FAILS: Sign = Is("/test_verdict", "fails");
+const FLAKY_VERDICT: Sign = Is("/test_verdict", "flaky");
+
 const SIMULATED: &str = "[ $(uname -r) != 6.1.0-reenact ]";
 
-fn run(folder: &Folder, line: &str) -> (i32, String) {
-    let (status, text) = folder.run(&line.split(' ').collect::<Vec<_>>());
-    (status, one_line(&text))
-}
-
 /// Tests a line for the shell.
-fn test(folder: &Folder, options: &str, line: &str) -> (i32, String) {
+fn test(folder: &Folder, options: &str, line: &str) -> Outcome {
     let arguments = ["test"].into_iter().chain(options.split_whitespace()).chain(["--", line]);
-    let (status, text) = folder.run(&arguments.collect::<Vec<_>>());
-    (status, one_line(&text))
+    folder.outcome(&arguments.collect::<Vec<_>>())
 }
 
 fn project(script: &str) -> Folder {
@@ -36,44 +39,47 @@ fn a_flaky_test_is_a_plan_for_replay_shrink_enter_and_confirm() {
     let (folder, old) = (project(FLAKY), project(FLAKY));
     fs::create_dir(folder.path("target")).unwrap();
     let found = test(&folder, "--junit target/junit.xml", "sh check.sh");
-    let plan = found.1.split(' ').find(|word| word.ends_with(".toml")).expect("it names the plan").to_owned();
-    expect(found, 1, &["the test is flaky", "of 20 seeds", "cat: result: No such file or directory"]);
+    let plan = found.run()["plan"].as_str().expect("it names the plan").to_owned();
+    let found = expect(found, 1, &[FLAKY_VERDICT, Is("/runs", "20")]);
+    let report = fs::read_to_string(folder.path(found.run()["report"].as_str().expect("it names the report"))).unwrap();
+    assert!(report.contains("cat: result: No such file or directory"), "{report}");
     assert!(!folder.path("result").exists(), "the real directory stays as it is");
     assert!(fs::read_to_string(folder.path("target/junit.xml")).unwrap().contains("cat: result"));
-    expect(run(&folder, &format!("replay {plan}")), 0, &["as recorded", "cat: result"]);
-    expect(run(&folder, &format!("shrink {plan} -o target/small.toml")), 0, &[]);
-    let delays =
-        |plan: &str| run(&folder, &format!("replay {plan} --bisect --log info")).1.matches("<a thread").count();
+    // A recorded failure gives the status 0 only if it repeats.
+    expect(folder.run(&["replay", &plan]), 0, &[Prints("cat: result")]);
+    expect(folder.line(&format!("shrink {plan} -o target/small.toml")), 0, &[]);
+    let delays = |plan: &str| {
+        folder.line(&format!("replay {plan} --bisect --log info")).text.matches(wording::THREAD_DELAYED).count()
+    };
     assert!((1..=2).contains(&delays("target/small.toml")) && delays(&plan) > 2, "{}", delays(&plan));
     let (status, text) = folder.run(&["enter", "target/small.toml", "-c", ":wait 5s", "-c", "cat result"]);
-    expect((status, text), 0, &["done"]);
+    expect((status, text), 0, &[Prints("done")]);
     let confirm = format!("confirm target/small.toml --old {} --runs 40", old.root().display());
     folder.write("check.sh", &FLAKY.replace("0.02", "0.03"));
-    expect(run(&folder, &confirm), 1, &["not fixed"]);
+    expect(folder.line(&confirm), 1, &[Is("/answer", "not-fixed")]);
     folder.write("check.sh", &FLAKY.replace("sleep 0.02", "wait"));
-    expect(run(&folder, &confirm), 0, &["fixed:"]);
-    expect(test(&folder, "", "sh check.sh"), 0, &["the test passes with 20 seeds"]);
+    expect(folder.line(&confirm), 0, &[Is("/answer", "fixed")]);
+    expect(test(&folder, "", "sh check.sh"), 0, &[PASSES, Passed(20)]);
 }
 
 #[test]
 fn a_test_that_always_fails_says_whether_the_simulation_is_the_cause() {
     let folder = project("");
-    for (options, line, status, text) in [
-        ("", "cat input", 0, "the test passes with 2 seeds"),
-        ("", "echo '--- FAIL: TestIt (0s)'; exit 1", 1, "and on the real kernel"),
-        ("", "echo '--- FAIL: TestIt (0s)'; exit 1", 1, "fingerprint: test-passes/fails/TestIt"),
-        ("", "kill -SEGV $$", 1, "is ended by a signal"),
-        ("--timeout 100ms", "sleep 1d", 1, "has not ended after 100ms"),
-        ("", "trap 'kill 0' EXIT; exit 1", 1, "and on the real kernel"),
-        ("", SIMULATED, 1, "more seeds show whether it is flaky"),
-        ("", "echo > /usr/file", 3, "it can write only to `$HOME`"),
-        ("", "no-such-program", 3, "it cannot start a program"),
-        ("", "echo 'test result: ok. 0 passed; 0 failed;'", 3, "has run no case"),
-        ("", "", 2, "would check nothing"),
+    for (options, line, status, sign) in [
+        ("", "cat input", 0, All(&[PASSES, Passed(2)])),
+        ("", "echo '--- FAIL: TestIt (0s)'; exit 1", 1, All(&[FAILS, Fingerprint("test-passes/fails/TestIt")])),
+        ("", "kill -SEGV $$", 1, Signal(11)),
+        ("--timeout 100ms", "sleep 1d", 1, All(&[Fingerprint("test-passes/fails"), Quotes("100ms")])),
+        ("", "trap 'kill 0' EXIT; exit 1", 1, FAILS),
+        ("", SIMULATED, 1, Is("/test_verdict", "fails-only-simulated")),
+        ("", "echo > /usr/file", 3, Says(wording::WRITES_ONLY_HOME)),
+        ("", "no-such-program", 3, Says(wording::CANNOT_START_PROGRAM)),
+        ("", "echo 'test result: ok. 0 passed; 0 failed;'", 3, Says(wording::NO_CASE)),
+        ("", "", 2, Says(wording::EMPTY_TEST)),
     ] {
-        expect(test(&folder, &format!("--seeds 1..2 {options}"), line), status, &[text]);
+        expect(test(&folder, &format!("--seeds 1..2 {options}"), line), status, &[sign]);
     }
-    expect(test(&folder, "--seeds 1..10", SIMULATED), 3, &["fails in every simulated run, but passes on the real"]);
+    expect(test(&folder, "--seeds 1..10", SIMULATED), 3, &[Is("/test_verdict", "fails-only-simulated")]);
 }
 
 #[test]
@@ -88,12 +94,12 @@ fn a_test_sees_its_project_its_tools_and_only_the_variables_that_it_may_share() 
          [ ! -e target/reenact ]; rm input; mkdir new; touch ~/a /tmp/b; [ /tmp/b -nt check.sh ]",
         folder.root().canonicalize().unwrap().display()
     );
-    let mut command = folder.command(&["test", "--seed", "1", "--env", "TOOLS", "--", &line]);
+    let mut command = folder.command(&["test", "--json", "--seed", "1", "--env", "TOOLS", "--", &line]);
     // The copy keeps the times of files.
     command.env("TOOLS", tools.root()).env("SECRET", "hunter2").env_remove("REENACT_DATE");
-    expect(Folder::finish(&mut command), 0, &["passes"]);
+    expect(Folder::finish_json(&mut command), 0, &[PASSES]);
     assert!(folder.path("input").exists() && !folder.path("new").exists());
-    expect(test(&folder, "--env MISSING", "true"), 2, &["--env MISSING=VALUE"]);
+    expect(test(&folder, "--env MISSING", "true"), 2, &[Prints("--env MISSING=VALUE")]);
 }
 
 #[test]
@@ -106,7 +112,7 @@ fn a_large_directory_keeps_its_times_and_an_empty_one_exists() {
     built.set_modified(std::time::UNIX_EPOCH + std::time::Duration::from_secs(1_750_000_000)).unwrap();
     fs::create_dir(folder.path("logs")).unwrap();
     let line = "[ large/source -nt large/program ] && echo > logs/run && [ -z \"$(ls ~)\" ]";
-    expect(test(&folder, "--seed 1", line), 0, &["passes"]);
+    expect(test(&folder, "--seed 1", line), 0, &[PASSES]);
 }
 
 #[test]
@@ -114,14 +120,14 @@ fn neither_a_known_case_nor_a_removed_one_hides_a_failure() {
     let script = "echo FAILED a.py::test_old; echo FAILED a.py::test_new; echo 2 failed, 1 passed in 0.1s; exit 1";
     let (folder, table) = (project(script), "[test]\ncommand = 'sh check.sh'\n");
     folder.write("system.toml", &format!("{table}[run]\nknown = ['test_old']"));
-    expect(run(&folder, "run system.toml --seed 1"), 1, &["fingerprint: test-passes/fails/a.py::test_new"]);
+    expect(folder.line("run system.toml --seed 1"), 1, &[Fingerprint("test-passes/fails/a.py::test_new")]);
     let regression = "replay target/reenact/faults-1.toml --system system.toml";
     folder.write("check.sh", "echo 2 passed, 1 skipped in 0.1s");
-    expect(run(&folder, regression), 3, &["it lacked 3 cases that pass"]);
+    expect(folder.line(regression), 3, &[Lacked(&["test-cases", "3"])]);
     folder.write("check.sh", "echo 3 passed in 0.1s");
-    expect(run(&folder, regression), 0, &[]);
+    expect(folder.line(regression), 0, &[]);
     folder.write("system.toml", &table.replace("sh check.sh", "echo 3 passed in 0.1s"));
-    expect(run(&folder, regression), 3, &["it lacked the test `sh check.sh`"]);
+    expect(folder.line(regression), 3, &[Lacked(&["test-line", "sh check.sh"])]);
 }
 
 #[test]
@@ -130,18 +136,22 @@ fn with_a_system_the_test_runs_after_the_faults() {
     let system = |switch: &str| format!("[node.db]\ncommand = '/here/keeper serve log {switch}'\n{client}");
     let (folder, line) = (Folder::new(""), "[ $(./keeper get db k) = v ] && echo written > file");
     folder.write("system.toml", &system("").replace("[client]", "[client]\nverify = 'true'"));
-    expect(test(&folder, "system.toml --seeds 1..3", line), 0, &["3 runs: 3 pass"]);
+    expect(test(&folder, "system.toml --seeds 1..3", line), 0, &[Passed(3)]);
     folder.write("system.toml", &system("--loses").replace("[client]", "[client]\nverify = 'true'"));
-    expect(test(&folder, "system.toml --seeds 1..3", line), 1, &["test-passes/fails", "passes without faults"]);
+    expect(
+        test(&folder, "system.toml --seeds 1..3", line),
+        1,
+        &[Fingerprint("test-passes/fails"), WithoutFaults("passes")],
+    );
     folder.write(
         "system.toml",
         "[node.db]\ncommand = '/here/keeper serve log --loses'\n[run]\ntime = '1s'\nfaults = []\n",
     );
-    expect(test(&folder, "system.toml --seed 1", "true"), 3, &["never talked to a machine"]);
+    expect(test(&folder, "system.toml --seed 1", "true"), 3, &[Says(wording::NEVER_TALKED)]);
     // The operations of a client do not make up for a test that fails, or for one that asks no machine.
     folder.write("system.toml", &format!("[node.db]\ncommand = '/here/keeper serve log'\n{CLIENT}faults = []\n"));
-    expect(test(&folder, "system.toml --seed 1", "false"), 1, &["test-passes/fails"]);
-    expect(test(&folder, "system.toml --seed 1", "true"), 3, &["never talked to a machine"]);
+    expect(test(&folder, "system.toml --seed 1", "false"), 1, &[Fingerprint("test-passes/fails")]);
+    expect(test(&folder, "system.toml --seed 1", "true"), 3, &[Says(wording::NEVER_TALKED)]);
 }
 
 #[test]
@@ -157,17 +167,17 @@ fn the_last_words_of_a_server_arrive_before_its_reset() {
         except ConnectionError: pass\n";
     let folder = project("");
     folder.write("refuse.py", script);
-    expect(test(&folder, "--delay 0s", "/usr/bin/python3 refuse.py"), 0, &["the test passes with 20 seeds"]);
+    expect(test(&folder, "--delay 0s", "/usr/bin/python3 refuse.py"), 0, &[PASSES, Passed(20)]);
 }
 
 #[test]
 fn the_table_refuses_what_only_a_system_has() {
     let folder = Folder::new("[test]\ncommand = 'true'\n[run]\nfaults = ['kill']\n");
-    expect(run(&folder, "run system.toml"), 2, &["4:", "`faults` needs a system"]);
+    expect(folder.line("run system.toml"), 2, &[Prints("system.toml:4:"), Prints("`faults`")]);
     folder.write_plan("[test]\ncommand = 'true'\n", "{ at = '1s', do = 'kill', node = 'test' }");
-    expect(run(&folder, "replay plan.toml"), 2, &["steps need a system"]);
+    expect(folder.line("replay plan.toml"), 2, &[Says(wording::STEPS_WITHOUT_SYSTEM)]);
     folder.write("system.toml", &folder.run(&["test", "--print", "--", "test", "a b", "=", "a b"]).1);
-    expect(run(&folder, "fuzz system.toml --seeds 1..6 --corpus target/c"), 0, &["6 pass"]);
+    expect(folder.line("fuzz system.toml --seeds 1..6 --corpus target/c"), 0, &[Passed(6)]);
 }
 
 /// Tests a project whose `file` has a race that `sound` removes. A wrapper counts the builds.
@@ -180,19 +190,19 @@ fn compiled_once(folder: &Folder, tool: &str, options: &[&str], (file, racy, sou
     );
     crate::functions::compile(folder, "chmod", &["+x", &format!("bin/{tool}")]);
     let test = || {
-        let mut command = folder.command(&["test", "--seeds", "1..12", "--", &format!("bin/{tool}"), "test"]);
+        let mut command = folder.command(&["test", "--json", "--seeds", "1..12", "--", &format!("bin/{tool}"), "test"]);
         for name in ["RUSTC_WRAPPER", "CARGO_TARGET_DIR", "RUSTFLAGS"] {
             command.env_remove(name);
         }
-        Folder::finish(command.args(options).env("CGO_ENABLED", "0"))
+        Folder::finish_json(command.args(options).env("CGO_ENABLED", "0"))
     };
-    expect(test(), 1, &["the test is flaky", &format!("fingerprint: test-passes/fails/{case}")]);
+    expect(test(), 1, &[FLAKY_VERDICT, Subject(case)]);
     assert_eq!(fs::read_to_string(folder.path(BUILDS)).unwrap(), "\n");
     let text = fs::read_to_string(folder.path(file)).unwrap();
     folder.write(file, &text.replace(racy, sound));
-    expect(test(), 0, &["the test passes with 12 seeds"]);
+    expect(test(), 0, &[PASSES, Passed(12)]);
     folder.write(file, &text.replace(racy, "a mistake"));
-    expect(test(), 2, &["cannot compile the tests"]);
+    expect(test(), 2, &[Says(wording::TESTS_DO_NOT_COMPILE)]);
     assert!(!folder.path("saved").exists());
 }
 

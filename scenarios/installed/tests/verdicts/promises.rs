@@ -1,6 +1,10 @@
 //! Tests the tester: each switch of `keeper` breaks a promise, and each form of client must notice it.
 
-use crate::folder::{Folder, SERVER};
+use crate::{
+    folder::{Folder, SERVER},
+    outcome::Sign::{self, All, Cause, Checked, Fingerprint, Gap, Machine, NoVerdict, Quotes, Says, Signal, Subject},
+    wording,
+};
 
 /// The machine with the data restarts in the middle of the run, or at its very end.
 const MIDDLE: &str = "{ at = '2.5s', do = 'kill', node = 'db', down = '100ms' }";
@@ -9,23 +13,27 @@ const END: &str = "{ at = '2.999s', do = 'kill', node = 'db', down = '100ms' }";
 /// A fault that does no harm.
 pub const CLOCK: &str = "{ at = '0s', do = 'clock', node = 'db', by = '1ms' }";
 
-/// The switch, the steps, further keys of the client, the exit status, and the promise that the output names.
+/// A write or a removal that the system acknowledged is not in effect.
+pub const LOST: Sign = Fingerprint("acknowledged/lost-");
+
+/// The switch, the steps, further keys of the client, the exit status, and the signs of the broken promise.
 #[rustfmt::skip]
-const SWITCHES: &[(&str, &str, &str, i32, &[&str])] = &[
-    ("", MIDDLE, "linearizable = true", 0, &["`acknowledged` checked", "`machines-agree` checked", "`linearizable` checked"]),
-    ("lazy", "{ at = '2.5s', do = 'power-loss', node = 'db', disk = 'posix' }", "", 1, &["removal is still in effect"]),
-    ("loses", MIDDLE, "", 1, &["removal is still in effect", "was acknowledged"]),
-    ("brings-back", END, "", 1, &["removal is still in effect", "its removal was acknowledged"]),
-    ("invents", MIDDLE, "", 1, &["removal is still in effect", "which no client has written"]),
-    ("stale", CLOCK, "linearizable = true", 1, &["one order that explains"]),
-    ("late", END, "", 1, &["can soon be used again", "fails although all faults have ended"]),
-    ("differs", CLOCK, "", 1, &["all machines return the same"]),
-    ("refuses", END, "", 1, &["can soon be used again", "no write works", "read-only"]),
-    ("forgets", MIDDLE, "", 1, &["removal is still in effect"]),
-    ("busy", "{ at = '0s', do = 'kill', node = 'db', down = '100ms' }", "", 3, &["while no fault lasted, only"]),
-    ("child-crashes", MIDDLE, "", 1, &["all programs keep running", "dies of SIGSEGV"]),
-    ("ends", MIDDLE, "", 1, &["all programs keep running", "index 17 is damaged"]),
-    ("complains", MIDDLE, "", 1, &["no log has a line", "corrupt"]),
+const SWITCHES: &[(&str, &str, &str, i32, &[Sign])] = &[
+    ("", MIDDLE, "linearizable = true", 0,
+        &[Checked("acknowledged"), Checked("machines-agree"), Checked("linearizable")]),
+    ("lazy", "{ at = '2.5s', do = 'power-loss', node = 'db', disk = 'posix' }", "", 1, &[LOST]),
+    ("loses", MIDDLE, "", 1, &[LOST]),
+    ("brings-back", END, "", 1, &[Fingerprint("acknowledged/lost-removal")]),
+    ("invents", MIDDLE, "", 1, &[Fingerprint("acknowledged/invented")]),
+    ("stale", CLOCK, "linearizable = true", 1, &[Fingerprint("linearizable/no-order")]),
+    ("late", END, "", 1, &[Fingerprint("comes-back/"), Cause("fails although all faults have ended")]),
+    ("differs", CLOCK, "", 1, &[Fingerprint("machines-agree/")]),
+    ("refuses", END, "", 1, &[Fingerprint("comes-back/"), Cause("no write works"), Quotes("read-only")]),
+    ("forgets", MIDDLE, "", 1, &[LOST]),
+    ("busy", "{ at = '0s', do = 'kill', node = 'db', down = '100ms' }", "", 3, &[Says(wording::FEW_SUCCESSES)]),
+    ("child-crashes", MIDDLE, "", 1, &[Fingerprint("programs-go-on/"), Signal(11)]),
+    ("ends", MIDDLE, "", 1, &[Fingerprint("programs-go-on/"), Quotes("index 17 is damaged")]),
+    ("complains", MIDDLE, "", 1, &[Fingerprint("no-alarms/"), Subject("corrupt")]),
 ];
 
 const COMMANDS: &str = "write = './keeper set $NODE $KEY $VALUE'\nread = './keeper get $NODE $KEY'\n\
@@ -38,14 +46,14 @@ pub fn every_switch_is_noticed(folder: &Folder, client: &str) {
 
 fn are_noticed(folder: &Folder, client: &str, is_wanted: fn(&str) -> bool) {
     let mut wrong = Vec::new();
-    for (switch, steps, more, status, texts) in SWITCHES.iter().filter(|row| is_wanted(row.0)) {
+    for (switch, steps, more, status, signs) in SWITCHES.iter().filter(|row| is_wanted(row.0)) {
         let system = format!(
             "[node.db]\ncommand = '/here/keeper serve log --{switch}'\n[node.relay]\ncommand = '/here/keeper relay db'\n\
              [client]\n{client}\n{more}\nkeys = 16\nevery = '20ms'\n[run]\ntime = '3s'\nrecovery = '10s'\nalarms = ['corrupt']\n"
         );
-        let (found, text) = folder.replay(&system, steps);
-        if found != *status || !texts.iter().all(|wanted| text.contains(wanted)) {
-            wrong.push(format!("`{switch}` gives status {found}: {text}"));
+        let found = folder.replay(&system, steps);
+        if found.status != *status || !found.has(All(signs)) {
+            wrong.push(format!("`{switch}` gives {found}"));
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
@@ -81,12 +89,14 @@ fn a_program_with_a_dump_notices_every_switch() {
 
 /// Runs a client with `cas`, with these keys, against a correct server and against one that does not compare.
 pub fn a_careless_cas_is_noticed(folder: &Folder, client: &str) {
-    for (switch, status, text) in [("", 0, "`linearizable` checked"), ("careless", 1, " replaces ")] {
+    for (switch, status, sign) in
+        [("", 0, Checked("linearizable")), ("careless", 1, Fingerprint("linearizable/no-order"))]
+    {
         let system = format!(
             "[node.db]\ncommand = '/here/keeper serve log --{switch}'\n[client]\n{client}\nlinearizable = true\n\
              keys = 4\nevery = '20ms'\n[run]\ntime = '1s'\n"
         );
-        folder.expect(&system, CLOCK, status, text);
+        folder.expect(&system, CLOCK, status, sign);
     }
 }
 
@@ -94,14 +104,24 @@ pub fn a_careless_cas_is_noticed(folder: &Folder, client: &str) {
 fn a_compare_and_set_is_judged_and_must_work() {
     let (folder, client) = (Folder::new(""), format!("{COMMANDS}\ncas = './keeper cas $NODE $KEY $OLD $VALUE'"));
     a_careless_cas_is_noticed(&folder, &client);
-    folder.expect(&format!("{SERVER}[client]\n{COMMANDS}\ncas = 'echo 0'"), CLOCK, 3, "no cas succeeded");
+    folder.expect(
+        &format!("{SERVER}[client]\n{COMMANDS}\ncas = 'echo 0'"),
+        CLOCK,
+        3,
+        All(&[NoVerdict("client-works"), Says(wording::NO_CAS_SUCCEEDED)]),
+    );
 }
 
 #[test]
 fn later_writes_do_not_hide_a_loss() {
     let system = "[node.db]\ncommand = '/here/keeper serve log --loses'\n[client]\nwrite = './keeper set db $KEY $VALUE'\n\
                   dump = './keeper dump db'\nkeys = 4\nevery = '20ms'\n[run]\ntime = '5s'\nrecovery = '1s'\n";
-    Folder::new("").expect(system, "{ at = '0s', do = 'kill', node = 'db' }", 1, "\"k2\" does not exist");
+    Folder::new("").expect(
+        system,
+        "{ at = '0s', do = 'kill', node = 'db' }",
+        1,
+        All(&[Fingerprint("acknowledged/lost-write"), Subject("k2")]),
+    );
 }
 
 #[test]
@@ -111,31 +131,25 @@ fn reads_of_a_single_machine_are_fresh_unless_the_file_says_otherwise() {
             "[node.db]\ncommand = '/here/keeper serve log --stale'\n[client]\n{COMMANDS}\nkeys = 4\nevery = '20ms'\n{more}\n[run]\ntime = '3s'"
         )
     };
-    Folder::new("").expect(&system(""), CLOCK, 1, "in a read, ");
-    Folder::new("").expect(
-        &system("linearizable = false"),
-        CLOCK,
-        0,
-        "not checked: whether reads during the run are stale",
-    );
+    Folder::new("").expect(&system(""), CLOCK, 1, All(&[LOST, Machine("client")]));
+    Folder::new("").expect(&system("linearizable = false"), CLOCK, 0, Gap(&["stale-reads"]));
 }
 
 #[test]
 fn a_write_at_the_end_must_be_readable() {
     let system =
         format!("[node.db]\ncommand = '/here/keeper serve log --forgets'\n[client]\n{COMMANDS}\n[run]\ntime = '3s'");
-    Folder::new("").expect(&system, END, 1, "was confirmed, but no read returns it");
+    Folder::new("").expect(&system, END, 1, Cause("no read returns it"));
 }
 
 #[test]
 fn data_of_the_setup_must_stay() {
-    for (switch, status, text) in [("", 0, "`acknowledged` checked"), ("--loses", 1, "although it was \"1\" at first")]
-    {
+    for (switch, status, sign) in [("", 0, Checked("acknowledged")), ("--loses", 1, All(&[LOST, Subject("a")]))] {
         let system = format!(
             "[node.db]\ncommand = '/here/keeper serve log {switch}'\n[client]\nsetup = './keeper set db a 1'\n\
              write = './keeper set db $KEY $VALUE'\ndump = './keeper dump db'\n[run]\ntime = '1ms'\nrecovery = '1s'\n"
         );
-        Folder::new("").expect(&system, "{ at = '0s', do = 'kill', node = 'db' }", status, text);
+        Folder::new("").expect(&system, "{ at = '0s', do = 'kill', node = 'db' }", status, sign);
     }
 }
 
@@ -149,7 +163,12 @@ fn a_setup_does_not_excuse_a_value_that_appears_later() {
     );
     let system = "[node.db]\ncommand = '/here/keeper serve log --invents'\nsetup = 'true'\n\
                   [client]\ncommand = 'sh reads.sh'\n[run]\ntime = '3s'\n";
-    folder.expect(system, "{ at = '0s', do = 'kill', node = 'db', down = '1ms' }", 1, "which no client has written");
+    folder.expect(
+        system,
+        "{ at = '0s', do = 'kill', node = 'db', down = '1ms' }",
+        1,
+        Fingerprint("acknowledged/invented"),
+    );
 }
 
 #[test]
@@ -164,10 +183,15 @@ fn shards_hold_the_data_together() {
         )
     };
     let kill = "{ at = '4s', do = 'kill', node = 'db-2' }";
-    folder.expect(&system("", "part"), kill, 0, "`acknowledged` checked");
-    folder.expect(&system("--loses", "part"), kill, 1, "was acknowledged");
-    folder.expect(&system("", "all"), kill, 1, "on db-1, ");
-    folder.expect(&system("", "part").replace("holds = 'nothing'", ""), kill, 3, "`dump` fails for `coordinator`");
+    folder.expect(&system("", "part"), kill, 0, Checked("acknowledged"));
+    folder.expect(&system("--loses", "part"), kill, 1, LOST);
+    folder.expect(&system("", "all"), kill, 1, All(&[LOST, Machine("db-1")]));
+    folder.expect(
+        &system("", "part").replace("holds = 'nothing'", ""),
+        kill,
+        3,
+        All(&[NoVerdict("client-works"), Quotes("`dump`"), Quotes("`coordinator`")]),
+    );
 }
 
 #[test]
@@ -180,10 +204,10 @@ fn only_a_copy_that_may_lag_gets_time_to_catch_up() {
         )
     };
     let (folder, lags) = (Folder::new(""), "linearizable = false");
-    folder.expect(&system("", lags), CLOCK, 0, "`acknowledged` checked");
-    folder.expect(&(system("", lags) + "recovery = '1s'"), CLOCK, 1, "does not exist");
-    folder.expect(&system("", ""), CLOCK, 1, "does not exist");
-    folder.expect(&system("./keeper dump db; echo k1000 junk", lags), CLOCK, 1, "which no client has written");
+    folder.expect(&system("", lags), CLOCK, 0, Checked("acknowledged"));
+    folder.expect(&(system("", lags) + "recovery = '1s'"), CLOCK, 1, Fingerprint("acknowledged/lost-write"));
+    folder.expect(&system("", ""), CLOCK, 1, Fingerprint("acknowledged/lost-write"));
+    folder.expect(&system("./keeper dump db; echo k1000 junk", lags), CLOCK, 1, Fingerprint("acknowledged/invented"));
 }
 
 #[test]
@@ -195,20 +219,25 @@ fn a_lost_write_says_what_the_other_machines_have() {
         )
     };
     let folder = Folder::new("");
-    folder.expect(&system("sed \"$(test $NODE = db || echo 1d)\""), CLOCK, 1, "; db has \"v");
-    folder.expect(&system("sed 1d"), CLOCK, 1, "; the other machines return the same");
+    folder.expect(
+        &system("sed \"$(test $NODE = db || echo 1d)\""),
+        CLOCK,
+        1,
+        All(&[Machine("copy"), Says(wording::OTHER_HAS_VALUE)]),
+    );
+    folder.expect(&system("sed 1d"), CLOCK, 1, Says(wording::OTHERS_AGREE));
 }
 
 #[test]
 fn the_summary_says_what_was_not_judged() {
     let folder = Folder::new("");
-    folder.expect(SERVER, CLOCK, 0, "not checked: the data: the system file has no client");
+    folder.expect(SERVER, CLOCK, 0, Gap(&["no-client"]));
     let system = format!("{SERVER}[client]\ncommand = './keeper get db a'\n[run]\ntime = '1s'");
-    folder.expect(&system, "", 0, "not checked: the data: the client prints no operations");
-    folder.expect(&system, CLOCK, 3, "not checked: the effects of faults");
+    folder.expect(&system, "", 0, Gap(&["no-operations"]));
+    folder.expect(&system, CLOCK, 3, Gap(&["client-ended-early"]));
     let system = format!(
         "{SERVER}[node.other]\ncommand = 'sleep 100'\n[client]\nwrite = './keeper set db $KEY $VALUE'\n\
          read = './keeper get db $KEY'\n[run]\ntime = '1s'"
     );
-    folder.expect(&system, CLOCK, 0, "not checked: the copy on `other`");
+    folder.expect(&system, CLOCK, 0, Gap(&["copy-not-asked", "other"]));
 }

@@ -4,7 +4,12 @@ use std::process::Command;
 
 use crate::{
     folder::{Folder, SERVER},
+    outcome::{
+        Sign::{Checked, CheckedTimes, Fingerprint, Passed, Quotes, Says, Subject},
+        expect,
+    },
     promises::{CLOCK, every_switch_is_noticed},
+    wording,
 };
 
 const CLIENT: &str = include_str!("../programs/keeper/client.py");
@@ -44,22 +49,25 @@ fn python_has_compare_and_set() {
 #[ignore = "slow: it needs Python"]
 fn mistakes_of_a_client_name_their_exception() {
     let folder = Folder::with_knobs("forks = true");
-    for (client, message) in [
-        (CLIENT.replace("socket.create", "sock.create"), "NameError: name 'sock' is not defined (/here/client.py:9)"),
-        (format!("import nothing\n{CLIENT}"), "No module named 'nothing'"),
-        (CLIENT.replace("    read=lambda key: ask(\"get\", key),\n", ""), "no key can be read at the end"),
+    for (client, sign) in [
+        (
+            CLIENT.replace("socket.create", "sock.create"),
+            Quotes("NameError: name 'sock' is not defined (/here/client.py:9)"),
+        ),
+        (format!("import nothing\n{CLIENT}"), Quotes("No module named 'nothing'")),
+        (CLIENT.replace("    read=lambda key: ask(\"get\", key),\n", ""), Says(wording::NO_READABLE_KEY)),
         (
             "import reenact\nd = {}\nreenact.run(write=d.__setitem__, read=d.get)".to_owned(),
-            "never talked to a machine",
+            Says(wording::NEVER_TALKED),
         ),
-        ("import reenact\nreenact.run()".to_owned(), "has no function"),
+        ("import reenact\nreenact.run()".to_owned(), Says(wording::NO_FUNCTION)),
     ] {
         folder.write("client.py", &client);
-        folder.expect(&system("python3 client.py"), CLOCK, 3, message);
+        folder.expect(&system("python3 client.py"), CLOCK, 3, sign);
     }
     folder.write("client.py", CLIENT);
     let verify = system("python3 client.py").replace("[run]", "verify = 'python3 verify.py'\n[run]");
-    folder.expect(&verify, CLOCK, 3, "can't open file");
+    folder.expect(&verify, CLOCK, 3, Quotes("can't open file"));
 }
 
 #[test]
@@ -68,9 +76,9 @@ fn a_client_runs_once_and_may_judge_afterwards() {
     let folder = Folder::new("");
     let once = "open('/tmp/once', 'x'); print('no line break', end='', flush=True)";
     folder.write("client.py", &format!("{once}\n{CLIENT}"));
-    folder.expect(&system("python3 client.py"), KILL, 0, "`acknowledged` checked");
+    folder.expect(&system("python3 client.py"), KILL, 0, Checked("acknowledged"));
     folder.write("client.py", &format!("{CLIENT}\nraise SystemExit('the books differ')"));
-    folder.expect(&system("python3 client.py"), KILL, 1, "the books differ");
+    folder.expect(&system("python3 client.py"), KILL, 1, Quotes("the books differ"));
 }
 
 #[test]
@@ -81,7 +89,7 @@ fn a_client_that_never_connects_again_does_not_blame_the_system() {
                     except OSError:\n        errors.append(1)\n        raise\nreenact.run(";
     folder.write("client.py", &CLIENT.replace("reenact.run(", gives_up));
     let system = system("python3 client.py").replace("[run]", "every = '10ms'\n[run]");
-    folder.expect(&system, "{ at = '0.5s', do = 'kill', node = 'db', down = '1s' }", 0, "`acknowledged` checked");
+    folder.expect(&system, "{ at = '0.5s', do = 'kill', node = 'db', down = '1s' }", 0, Checked("acknowledged"));
 }
 
 #[test]
@@ -91,8 +99,8 @@ fn a_server_shows_its_log_and_may_have_a_port_that_the_kernel_chooses() {
     let listens = "all = [socket.create_server(('', 0)) for _ in os.listdir('/run')][-1:]";
     folder.write("server.py", &format!("import os, socket, time\n{listens}\nprint('started')\ntime.sleep(100)"));
     let system = "[node.db]\ncommand = 'mktemp -p /run; python3 /here/server.py'\n[run]\ntime = '1s'\n";
-    folder.expect(system, KILL, 0, "`comes-back` checked");
-    folder.expect(&format!("{system}alarms = ['started']"), KILL, 1, "a line with `started`");
+    folder.expect(system, KILL, 0, Checked("comes-back"));
+    folder.expect(&format!("{system}alarms = ['started']"), KILL, 1, Subject("started"));
 }
 
 #[test]
@@ -107,7 +115,7 @@ fn modules_and_virtual_environments_are_there() {
     folder.write("helper.py", CLIENT);
     folder.write("main.py", "import os, sys, helper\nassert '.venv' in sys.prefix");
     for command in [". .venv/bin/activate && python -m main", ".venv/bin/python main.py"] {
-        folder.expect(&system(command), KILL, 0, "`acknowledged` checked");
+        folder.expect(&system(command), KILL, 0, Checked("acknowledged"));
     }
 }
 
@@ -115,7 +123,7 @@ fn modules_and_virtual_environments_are_there() {
 #[ignore = "slow: it needs Python"]
 fn python_uses_the_compiled_form_of_its_library() {
     let command = "python3 -v -c 'import json' 2>&1 | grep 'json/__pycache__.* matches' && exec /here/keeper serve log";
-    Folder::new("").expect(&format!("[node.db]\ncommand = \"{command}\"\n[run]\ntime = '1s'"), CLOCK, 0, "pass");
+    Folder::new("").expect(&format!("[node.db]\ncommand = \"{command}\"\n[run]\ntime = '1s'"), CLOCK, 0, Passed(1));
 }
 
 #[test]
@@ -141,17 +149,17 @@ else:
         let folder = Folder::with_knobs(knobs);
         folder.write("a.py", &script.replace("FORKS", forks));
         folder.write("helper.py", "import os\nNODE = os.environ['NODE']");
-        for (last, status, text) in [
-            ("read", 0, "checked 1 procedure"),
-            ("exit", 1, "last words"),
-            ("raise", 1, "ZeroDivisionError"),
-            ("hang", 1, "it did not end within 1s; last words"),
+        for (last, status, sign) in [
+            ("read", 0, CheckedTimes("procedures-end", 1)),
+            ("exit", 1, Quotes("last words")),
+            ("raise", 1, Quotes("ZeroDivisionError")),
+            ("hang", 1, Says(wording::STEP_TIMES_OUT)),
         ] {
             let step = |kind, word| format!("{{ do = '{kind}', command = 'python3 a.py {word}' }}");
             let steps = [step("run", "write"), step("check", "read"), step("check", last)].join(", ");
             let system =
                 format!("{SERVER}[run]\ntime = '1s'\nrecovery = '1s'\n[admin.it]\ntimeout = '1s'\nsteps = [{steps}]");
-            folder.expect(&system, &format!("{CLOCK}, {{ at = '0s', do = 'admin', name = 'it' }}"), status, text);
+            folder.expect(&system, &format!("{CLOCK}, {{ at = '0s', do = 'admin', name = 'it' }}"), status, sign);
         }
     }
 }
@@ -164,9 +172,8 @@ fn an_impatient_client_avoids_a_silent_machine() {
         folder.write("client.py", CLIENT);
         let relay = "[node.relay]\ncommand = '/here/keeper relay db'\n[client]\nevery = '20ms'";
         let system = system("python3 client.py").replace("[client]", relay).replace("'1s'", "'10s'");
-        let (_, text) = folder.replay(&system, "{ at = '0s', do = 'pause', node = 'relay', for = '10s' }");
-        let count = text.split_once("operations: ").and_then(|(_, rest)| rest.split(' ').next()?.parse::<u64>().ok());
-        count.unwrap_or_else(|| panic!("{text}"))
+        let found = folder.replay(&system, "{ at = '0s', do = 'pause', node = 'relay', for = '10s' }");
+        found.total("evidence")["operations"]["succeeded"].as_u64().unwrap_or_else(|| panic!("{found}"))
     };
     assert!(succeeded("impatient = true") > 3 * succeeded("impatient = false"));
 }
@@ -180,9 +187,7 @@ fn the_throttle_bounds_the_cost_of_a_loop_of_requests() {
                     link.sendall(b'get\\ta\\n'); link.recv(99)";
         folder.write("loop.py", &format!("import socket, time\ntime.sleep(2)\n{asks}"));
         let system = format!("{SERVER}[node.asker]\ncommand = 'python3 /here/loop.py'\n[run]\ntime = '6s'");
-        let (status, text) = folder.replay(&system, CLOCK);
-        let count = text.split_once("at: event ").and_then(|(_, rest)| rest.split(',').next()?.parse::<u64>().ok());
-        count.filter(|_| status == 0).unwrap_or_else(|| panic!("{text}"))
+        expect(folder.replay(&system, CLOCK), 0, &[]).run()["events"].as_u64().expect("a run counts its events")
     };
     assert!(2 * calls("throttle = true") < calls("throttle = false"));
 }
@@ -197,18 +202,18 @@ fn only_a_file_with_several_clients_gets_further_ones() {
         folder.replay(&system("python3 client.py").replace("[run]", &format!("count = {count}\n[run]")), CLOCK)
     };
     let drops = "reenact.run(write=lambda key, value: None)\n    raise SystemExit";
-    crate::image::expect(replay(2, drops), 1, &["acknowledged/lost-write"]);
-    crate::image::expect(replay(1, drops), 0, &[]);
-    crate::image::expect(replay(2, "raise IndexError"), 0, &[]);
+    expect(replay(2, drops), 1, &[Fingerprint("acknowledged/lost-write")]);
+    expect(replay(1, drops), 0, &[]);
+    expect(replay(2, "raise IndexError"), 0, &[]);
 }
 
 #[test]
 #[ignore = "slow: it needs Python"]
 fn the_skeleton_passes_as_it_is_and_fails_without_its_syncs() {
     let folder = Folder::new("");
-    crate::image::expect(folder.run(&["init", "skeleton"]), 0, &[]);
-    crate::image::expect(folder.run(&["run", "skeleton.toml", "--seeds", "1..3"]), 0, &["3 pass"]);
+    expect(folder.run(&["init", "skeleton"]), 0, &[]);
+    expect(folder.outcome(&["run", "skeleton.toml", "--seeds", "1..3"]), 0, &[Passed(3)]);
     let server = std::fs::read_to_string(folder.path("skeleton-server.py")).expect("`init` has written it");
     folder.write("skeleton-server.py", &server.replace("os.fsync(descriptor)", "pass"));
-    crate::image::expect(folder.run(&["run", "skeleton.toml", "--fail-fast"]), 1, &[]);
+    expect(folder.outcome(&["run", "skeleton.toml", "--fail-fast"]), 1, &[]);
 }

@@ -5,6 +5,11 @@ use std::fs;
 use crate::{
     folder::Folder,
     functions::{RACES, compile, with_store},
+    outcome::{
+        Sign::{Fingerprint, Idle, Met, Not, Prints, Says},
+        expect,
+    },
+    wording,
 };
 
 pub const GO: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/tools/bin/go");
@@ -24,11 +29,12 @@ fn finds_the_race(folder: &Folder, held: &str) {
     folder.write("client.py", include_str!("../programs/races/client.py"));
     // A delay would show the race in C first.
     folder.write("system.toml", &system("", "without = ['delays']"));
-    let (status, text) = folder.run(&["run", "system.toml", "--fail-fast", "--jobs", "1"]);
-    assert!(status == 1 && text.contains("acknowledged/lost-write") && text.contains(held), "{text}");
+    let found =
+        expect(folder.line("run system.toml --fail-fast --jobs 1"), 1, &[Fingerprint("acknowledged/lost-write")]);
+    let report = fs::read_to_string(folder.path(found.run()["report"].as_str().expect("the report is kept")));
+    assert!(report.is_ok_and(|report| report.contains(held)), "{found}");
     folder.write("mended.toml", &system("mended", ""));
-    let (status, text) = folder.run(&["run", "mended.toml", "--seeds", "1..4", "--verbose"]);
-    assert!(status == 0 && text.contains("hold"), "{text}");
+    expect(folder.line("run mended.toml --seeds 1..4"), 0, &[Met(&["fault", "hold"])]);
 }
 
 fn with_go(flags: &[&str]) -> Folder {
@@ -41,7 +47,7 @@ fn with_go(flags: &[&str]) -> Folder {
 #[ignore = "night: it searches many seeds"]
 fn a_race_in_c_needs_holds_and_shrinks_to_one() {
     let folder = with_store(&[]);
-    finds_the_race(&folder, "in `clear_log`");
+    finds_the_race(&folder, "`clear_log`");
     folder.write("without.toml", &system("", "without = ['holds', 'delays']"));
     assert_eq!(folder.run(&["run", "without.toml", "--seeds", "1..4"]).0, 0);
     let mut kept = fs::read_dir(folder.path("target/reenact")).expect("a failure is kept").flatten();
@@ -58,13 +64,13 @@ fn a_race_in_c_needs_holds_and_shrinks_to_one() {
 fn the_search_finds_a_race_in_rust() {
     let folder = Folder::new("");
     compile(&folder, "rustc", &["--edition=2024", "-O", "-o", "store", &format!("{RACES}/store.rs")]);
-    finds_the_race(&folder, "in `store::Store::clear_log`");
+    finds_the_race(&folder, "`store::Store::clear_log`");
 }
 
 #[test]
 #[ignore = "night: it searches many seeds"]
 fn the_search_finds_a_race_of_goroutines() {
-    finds_the_race(&with_go(&[]), "in `main.(*store).clearLog`");
+    finds_the_race(&with_go(&[]), "`main.(*store).clearLog`");
 }
 
 #[test]
@@ -73,8 +79,8 @@ fn a_position_independent_program_of_go_shows_its_inlined_functions() {
     let folder = with_go(&["-buildmode=pie"]);
     folder.write("client.py", include_str!("../programs/races/client.py"));
     let step = |name| format!("{{ on = {{ fact = 'enters', function = '{name}' }}, within = '2s', do = 'hold' }}");
-    folder.expect(&system("", ""), &step("*.clearLog"), 1, "this goroutine waits 1s in `main.(*store).clearLog`");
-    folder.expect(&system("", ""), &step("*.isWrite"), 3, "the compiler has inlined `main.isWrite`");
+    expect(folder.log(&system("", ""), &step("*.clearLog")), 1, &[Says(wording::GOROUTINE_HELD)]);
+    folder.expect(&system("", ""), &step("*.isWrite"), 3, Says(wording::IS_WRITE_INLINED));
 }
 
 #[test]
@@ -88,7 +94,5 @@ fn a_library_of_cpp_that_is_loaded_later_has_readable_names() {
     folder.write("server.py", calls);
     let system = "[node.db]\ncommand = 'python3 /here/server.py'\nready = 'true'\n[run]\ntime = '10s'\n";
     let step = "{ on = { fact = 'enters', function = 'db::Log::flush' }, within = '10s', do = 'hold' }";
-    folder.write_plan(system, step);
-    let (_, log) = folder.run(&["replay", "plan.toml", "--log", "info"]);
-    assert!(log.contains("db: <this thread waits 1s in `db::Log::flush`>"), "{log}");
+    expect(folder.log(system, step), 0, &[Not(&Idle(1)), Prints("`db::Log::flush`")]);
 }

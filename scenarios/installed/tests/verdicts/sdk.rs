@@ -6,7 +6,11 @@ use serde_json::json;
 
 use crate::{
     folder::Folder,
-    image::{self, expect},
+    image,
+    outcome::{
+        Sign::{Fingerprint, Quotes, Subject},
+        expect,
+    },
 };
 
 /// A false assertion with these details.
@@ -36,13 +40,13 @@ fn with_server(statements: &str) -> Folder {
 #[test]
 fn a_message_needs_no_line_break() {
     let script = format!("printf %s '{}' >>$ANTITHESIS_OUTPUT_DIR/sdk.jsonl", message("{}"));
-    Folder::new("").expect(&system(&script, "root"), "", 1, "`sum` is false");
+    Folder::new("").expect(&system(&script, "root"), "", 1, Fingerprint("assertions/false/sum"));
 }
 
 #[test]
 fn a_message_with_a_number_that_is_not_finite_is_judged() {
     let script = format!("echo '{}' >>$ANTITHESIS_SDK_LOCAL_OUTPUT", message(r#"{"mean":-nan}"#));
-    Folder::new("").expect(&system(&script, "root"), "", 1, r#"{"mean":"-nan"}"#);
+    Folder::new("").expect(&system(&script, "root"), "", 1, Quotes(r#"{"mean":"-nan"}"#));
 }
 
 #[test]
@@ -55,7 +59,7 @@ fn a_machine_without_an_image_has_the_library_for_each_user() {
         send(message, strlen(message));"#,
     );
     for user in ["root", "nobody"] {
-        folder.expect(&system("/here/server", user), "", 1, "`sum` is false");
+        folder.expect(&system("/here/server", user), "", 1, Fingerprint("assertions/false/sum"));
     }
 }
 
@@ -66,10 +70,10 @@ fn a_program_may_set_the_mode_of_the_file_of_messages_and_never_flush() {
         if (fchmod(fileno(out), 0644) == 0) fprintf(out, "%s\n", message);"#,
     );
     for user in ["root", "nobody"] {
-        folder.expect(&system("/here/server", user), "", 1, "`sum` is false");
+        folder.expect(&system("/here/server", user), "", 1, Fingerprint("assertions/false/sum"));
     }
     let first = "[node.first]\ncommand = 'chmod 600 $ANTITHESIS_SDK_LOCAL_OUTPUT && exec sleep 1d'\n";
-    folder.expect(&(first.to_owned() + &system("/here/server", "nobody")), "", 1, "`sum` is false");
+    folder.expect(&(first.to_owned() + &system("/here/server", "nobody")), "", 1, Fingerprint("assertions/false/sum"));
 }
 
 #[test]
@@ -94,6 +98,6 @@ fn a_shell_with_an_open_input_stays_up_for_its_template() {
     for (key, program) in [("stdin_open", "[sh]"), ("tty", "[cat, /dev/stdin]")] {
         let service = format!("{{image: target/db.tar, entrypoint: {program}, {key}: true}}");
         let text = format!("services:\n  db: {service}\nx-reenact: {{run: {{time: 3s, recovery: 2s}}}}");
-        expect(folder.compose(&text, ""), 1, &["`t/singleton_driver_a` fails: exit status: 4"]);
+        expect(folder.compose(&text, ""), 1, &[Subject("t/singleton_driver_a"), Quotes("exit status: 4")]);
     }
 }

@@ -3,16 +3,31 @@
 use std::{fs, os::unix::fs::PermissionsExt as _};
 
 use crate::{
-    folder::{CLIENT, Folder, SERVER, one_line},
-    promises::CLOCK,
+    folder::{CLIENT, Folder, SERVER},
+    outcome::{
+        Outcome,
+        Sign::{
+            All, Checked, Class, EndsAt, ExcusedOnce, Idle, Machine, NoVerdict, Passed, Prints, Quotes, Says, Subject,
+        },
+        expect, items,
+    },
+    promises::{CLOCK, LOST},
+    wording,
 };
 
 const RUN: &str = "[run]\ntime = '3s'\nrecovery = '2s'\n";
 
-/// Runs some seeds. Returns the status, and the output on one line.
-fn run(folder: &Folder, arguments: &[&str]) -> (i32, String) {
-    let (status, text) = folder.run(&[&["run", "system.toml", "--fail-fast"], arguments].concat());
-    (status, one_line(&text))
+/// Runs some seeds, up to the first failure.
+fn run(folder: &Folder, arguments: &[&str]) -> Outcome {
+    folder.outcome(&[&["run", "system.toml", "--fail-fast"], arguments].concat())
+}
+
+/// Demands a failure that quotes these words, and whose saved plan has this part of a step.
+#[track_caller]
+fn expect_in_plan(folder: &Folder, found: Outcome, words: &str, step: &str) {
+    let found = expect(found, 1, &[Quotes(words)]);
+    let plan = fs::read_to_string(folder.path(found.run()["plan"].as_str().expect("the plan is saved")));
+    assert!(plan.as_ref().is_ok_and(|plan| plan.contains(step)), "{plan:?}");
 }
 
 /// A server that replaces its file `state` with a command, and cannot start without it.
@@ -27,34 +42,33 @@ fn replacing(replace: &str, more: &str) -> Folder {
 #[ignore = "night: it searches many seeds"]
 fn an_aimed_fault_meets_a_window_of_microseconds() {
     let every = |replace: &str| replacing(&format!("while sleep 0.3; do echo x > new; {replace}; done &"), "");
-    let (status, text) = run(&every("rm state; mv new state"), &["--seeds", "1..30"]);
-    assert!(status == 1 && text.contains("no state") && text.contains("file-removed"), "{text}");
-    assert_eq!(run(&every("mv new state"), &["--seeds", "1..6"]).0, 0);
+    let folder = every("rm state; mv new state");
+    expect_in_plan(&folder, run(&folder, &["--seeds", "1..30"]), "no state", "file-removed");
+    assert_eq!(run(&every("mv new state"), &["--seeds", "1..6"]).status, 0);
 }
 
 #[test]
 fn a_kept_plan_kills_a_machine_right_after_a_file_operation() {
     let step = "{ on = { fact = 'file-removed' }, within = '3s', do = 'kill', node = 'db', down = '100ms' }";
-    for (replace, status, text) in [("rm state; mv new state", 1, "no state"), ("rm new", 0, "pass")] {
+    for (replace, status, sign) in [("rm state; mv new state", 1, Quotes("no state")), ("rm new", 0, Passed(1))] {
         let folder = replacing(&format!("while sleep 0.3; do echo x > new; {replace}; done &"), "");
-        folder.expect(&fs::read_to_string(folder.path("system.toml")).expect("it exists"), step, status, text);
+        folder.expect(&fs::read_to_string(folder.path("system.toml")).expect("it exists"), step, status, sign);
     }
 }
 
 #[test]
 fn the_scenario_of_an_admin_table_aims_into_it() {
     let with = |replace| replacing("", &format!("[admin.save]\nlocal = true\ncommand = 'echo x > next; {replace}'"));
-    let (status, text) = run(&with("rm -f state; mv next state"), &["save", "--seeds", "1..30"]);
-    assert!(status == 1 && text.contains("no state") && text.contains("admin, name = \"save\""), "{text}");
-    let (status, text) = run(&with("mv next state"), &["--seeds", "1..3"]);
-    assert!(status == 0 && text.contains("2 scenarios") && text.contains("`procedures-end` checked"), "{text}");
+    let folder = with("rm -f state; mv next state");
+    expect_in_plan(&folder, run(&folder, &["save", "--seeds", "1..30"]), "no state", "do = \"admin\", name = \"save\"");
+    let found = expect(run(&with("mv next state"), &["--seeds", "1..3"]), 0, &[Checked("procedures-end")]);
+    assert_eq!(items(&found.json["rows"]).count(), 2, "each scenario has a row: {found}");
 }
 
 #[test]
 fn a_run_whose_procedure_did_not_happen_is_unarmed() {
     let folder = Folder::new(&format!("{SERVER}{RUN}[admin.shrink]\nmachines = 3\ncommand = 'true'"));
-    let (status, text) = run(&folder, &["shrink", "--seed", "1"]);
-    assert!(status == 3 && text.contains("unarmed") && text.contains("admin-ended"), "{text}");
+    expect(run(&folder, &["shrink", "--seed", "1"]), 3, &[Class("unarmed"), Quotes("admin-ended")]);
 }
 
 #[test]
@@ -70,8 +84,7 @@ fn a_slow_sync_leaves_a_window_for_a_power_loss() {
         folder.write_plan(&format!("{system}{RUN}"), &format!("{steps}{more}"));
         let plan = fs::read_to_string(folder.path("plan.toml")).expect("it was just written");
         folder.write("plan.toml", &format!("{plan}knobs = {{ {knobs} }}\n"));
-        let (status, text) = folder.run(&["replay", "plan.toml", "--seeds", "1..6"]);
-        assert_eq!(status, wanted, "{knobs}{more}: {text}");
+        expect(folder.line("replay plan.toml --seeds 1..6"), wanted, &[]);
     }
 }
 
@@ -83,9 +96,9 @@ fn a_held_thread_stands_while_others_go_on() {
     );
     let step =
         |time| format!("{{ on = {{ fact = 'file-renamed', to = 'b' }}, within = '3s', do = 'hold', for = '{time}' }}");
-    Folder::new("").expect(&system, &step("100ms"), 0, "`no-alarms` checked");
-    Folder::new("").expect(&system, &step("1s"), 1, "missing");
-    Folder::new("").expect(&system, "{ at = '1s', do = 'hold' }", 3, "no thread of a machine");
+    Folder::new("").expect(&system, &step("100ms"), 0, Checked("no-alarms"));
+    Folder::new("").expect(&system, &step("1s"), 1, Subject("missing"));
+    Folder::new("").expect(&system, "{ at = '1s', do = 'hold' }", 3, All(&[Class("unarmed"), Idle(1)]));
 }
 
 #[test]
@@ -101,7 +114,7 @@ fn a_plan_has_the_values_that_its_run_has_drawn() {
     };
     for (size, status) in [("7", 3), ("100", 0)] {
         let seed = (1..40).find(|seed| has(seed, size)).expect("some seed draws these values");
-        assert_eq!(run(&folder, &["--seed", &seed.to_string()]).0, status);
+        assert_eq!(run(&folder, &["--seed", &seed.to_string()]).status, status);
     }
 }
 
@@ -122,11 +135,9 @@ fn an_upgrade_rolls_through_the_machines_and_goes_back() {
     let (sound, broken) = (release("sound", ""), release("broken", "echo 2 > format"));
     let with =
         |new: &str| run(&folder, &["upgrade-rollback", "--seeds", "1..8", "--path", &old, "--upgrade-path", new]);
-    assert_eq!(with(&sound).0, 0);
-    let (status, text) = with(&broken);
-    assert!(status == 1 && text.contains("unknown format") && text.contains("back = true"), "{text}");
-    let (status, text) = with("/usr/share");
-    assert!(status == 2 && text.contains("uses no program from this directory"), "{text}");
+    assert_eq!(with(&sound).status, 0);
+    expect_in_plan(&folder, with(&broken), "unknown format", "back = true");
+    expect(with("/usr/share"), 2, &[Says(wording::UNUSED_RELEASE)]);
     let plan = |seed: u64| {
         folder
             .run(&["plan", "system.toml", "upgrade-rollback", "--seed", &seed.to_string(), "--upgrade-path", &sound])
@@ -146,9 +157,9 @@ fn only_a_sync_with_work_takes_time() {
         )
     };
     let folder = Folder::with_knobs("sync-time = '1s'");
-    folder.expect(&system(""), CLOCK, 1, "ms: the log has a line with `finished`");
+    folder.expect(&system(""), CLOCK, 1, All(&[Subject("finished"), EndsAt(&(0..1000))]));
     // Syncs are slow until the faults end.
-    folder.expect(&system("echo >> a;"), CLOCK, 1, "Instead, at 3.");
+    folder.expect(&system("echo >> a;"), CLOCK, 1, All(&[Subject("finished"), EndsAt(&(3000..4000))]));
 }
 
 #[test]
@@ -157,8 +168,11 @@ fn random_plans_meet_the_state_that_another_table_leaves() {
     let table =
         |name, command| format!("[admin.{name}]\nsteps = [{{ do = 'check', local = true, command = '{command}' }}]\n");
     let tables = [table("one", "touch one"), table("two", "! test -e one || touch two"), table("three", "! ls two")];
-    let (status, text) = run(&replacing("", &tables.concat()), &["faults", "--seeds", "1..100"]);
-    assert!(status == 1 && text.contains("`three` fails for db"), "{text}");
+    expect(
+        run(&replacing("", &tables.concat()), &["faults", "--seeds", "1..100"]),
+        1,
+        &[Subject("three"), Machine("db")],
+    );
 }
 
 #[test]
@@ -167,8 +181,8 @@ fn clients_can_stand_still_during_an_admin_command() {
     let command = "sleep 0.1; cp log old; sleep 0.5; cmp -s log old || rm log";
     let system = format!("{SERVER}{client}{RUN}[admin.look]\nlocal = true\ncommand = '{command}'");
     let steps = "{ at = '2s', do = 'admin', name = 'look' }, { at = '2.9s', do = 'kill', node = 'db' }";
-    Folder::with_knobs("quiet = '700ms'").expect(&system, steps, 0, "`acknowledged` checked");
-    Folder::new("").expect(&system, steps, 1, "was acknowledged");
+    Folder::with_knobs("quiet = '700ms'").expect(&system, steps, 0, Checked("acknowledged"));
+    Folder::new("").expect(&system, steps, 1, LOST);
 }
 
 #[test]
@@ -176,18 +190,17 @@ fn a_run_ends_early_but_has_its_last_steps() {
     let system = |command: &str| format!("[node.db]\ncommand = '{command}'\n{CLIENT}alarms = ['late']");
     let (early, whole) = (Folder::with_knobs("rest = '1s'"), Folder::new(""));
     let slow = system("(sleep 9; echo late) & exec /here/keeper serve log");
-    early.expect(&slow, CLOCK, 0, "`acknowledged` checked");
-    early.expect(&slow, CLOCK, 0, "1 run ended soon after the last fault");
-    whole.expect(&slow, CLOCK, 1, "late");
+    early.expect(&slow, CLOCK, 0, All(&[Checked("acknowledged"), ExcusedOnce(&["early-end"])]));
+    whole.expect(&slow, CLOCK, 1, Subject("late"));
     for step in [
         "{ at = '9s', do = 'clock', node = 'db', by = '1s' }",
         "{ at = '0s', do = 'slow-link', from = 'db', to = 'client', delay = '1ms', for = '9s' }",
         "{ on = { fact = 'log', line = 'never' }, within = '9s', do = 'mark' }",
     ] {
-        early.expect(&slow, &format!("{CLOCK}, {step}"), 1, "late");
+        early.expect(&slow, &format!("{CLOCK}, {step}"), 1, Subject("late"));
     }
     let forgetful = system("rm -f log; exec /here/keeper serve log");
-    early.expect(&forgetful, "{ at = '9.9s', do = 'kill', node = 'db' }", 1, "was acknowledged");
+    early.expect(&forgetful, "{ at = '9.9s', do = 'kill', node = 'db' }", 1, LOST);
 }
 
 #[test]
@@ -226,8 +239,7 @@ fn random_plans_can_do_without_each_part_of_the_search() {
         assert_eq!(plans(&format!("['{part}']")).into_iter().find(|plan| plan.contains(step)), None, "{part}");
     }
     assert_eq!(plans("['aimed-faults', 'flapping']").len(), 10);
-    let (status, text) = run(&Folder::new(&format!("{SERVER}{RUN}without = 'rotation'")), &[]);
-    assert!(status == 2 && text.contains("rotations"), "{text}");
+    expect(run(&Folder::new(&format!("{SERVER}{RUN}without = 'rotation'")), &[]), 2, &[Prints("rotations")]);
 }
 
 #[test]
@@ -243,17 +255,27 @@ fn all_runs_begin_with_the_files_of_once() {
     let once = "mkdir made; echo $A-$SIZE-$NODE $(od -An -N8 -tx8 /dev/urandom) > made/a";
     let chance = |seed: &str| {
         folder.write("system.toml", &system(once, "7-- * db-2"));
-        let (status, text) = run(&folder, &["faults", "--seed", seed, "--no-cache"]);
-        let printed = text.split("7-- ").find(|rest| !rest.starts_with('*') && rest.get(16..21) == Some(" db-2"));
-        assert_eq!(status, 1, "{text}");
-        assert!(text.contains("`SIZE` is empty in `once` of `db`"), "{text}");
-        printed.unwrap_or_else(|| panic!("{text}"))[..16].to_owned()
+        let found = expect(
+            run(&folder, &["faults", "--seed", seed, "--no-cache"]),
+            1,
+            &[Machine("db-2"), Says(wording::CHOICE_EMPTY_IN_ONCE)],
+        );
+        let line = found.failure()["quoted"].as_str().expect("an alarm quotes its line");
+        line.strip_prefix("7-- ")
+            .and_then(|rest| rest.strip_suffix(" db-2"))
+            .unwrap_or_else(|| panic!("{found}"))
+            .to_owned()
     };
     assert_eq!(chance("1"), chance("2"));
     let steps = "{ at = '0s', do = 'admin', name = 'renew' }, { at = '2s', do = 'power-loss', node = 'db-1' }";
-    folder.expect(&system(once, "No such file"), steps, 0, "`procedures-end` checked");
-    folder.expect(&system("echo no space; false", "x"), steps, 3, "`once` of `db` fails: exit status: 1; no space");
+    folder.expect(&system(once, "No such file"), steps, 0, Checked("procedures-end"));
+    folder.expect(
+        &system("echo no space; false", "x"),
+        steps,
+        3,
+        All(&[NoVerdict("node-setup"), Quotes("`once`"), Quotes("no space")]),
+    );
     folder.write("system.toml", &system("while :; do ls; done >/dev/null", "x").replace("[run]", "[run]\nfaults = []"));
-    let (status, text) = run(&folder, &["faults", "--seed", "1", "--run-timeout", "2s"]);
-    assert!(status == 3 && text.contains("`once` of `db` fails") && text.contains("real time"), "{text}");
+    let found = run(&folder, &["faults", "--seed", "1", "--run-timeout", "2s"]);
+    expect(found, 3, &[Quotes("`once`"), Quotes("`db`"), Says(wording::REAL_TIME)]);
 }

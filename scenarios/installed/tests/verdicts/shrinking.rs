@@ -1,8 +1,15 @@
-//! `shrink` takes short cuts, keeps a plan that fails often, and explains what the report of a long run leaves out.
+//! `shrink` takes short cuts, and keeps a plan that fails often.
 
 use std::fs;
 
-use crate::{folder::Folder, image::expect};
+use crate::{
+    folder::Folder,
+    outcome::{
+        Sign::{Prints, Says},
+        expect,
+    },
+    wording,
+};
 
 /// A server that cannot start again once the file `armed` exists. `arms` makes that file.
 fn system(arms: &str) -> String {
@@ -23,10 +30,10 @@ fn shrinking_begins_with_the_last_round() {
     );
     folder.write_plan(&system("touch armed"), &steps);
     let (status, text) = folder.run(&["shrink", "plan.toml", "--jobs", "1"]);
-    expect((status, text.clone()), 0, &["1 of 15 steps left", "do = \"kill\""]);
+    expect((status, text.clone()), 0, &[Says(wording::ONE_STEP_LEFT), Prints("do = \"kill\"")]);
     // A plan with the kill alone needs only the one attempt of the short cut less.
     let attempts = |text: &str| -> u64 {
-        text.split(" left after ").nth(1).and_then(|rest| rest.split(' ').next()?.parse().ok()).expect(text)
+        text.split(wording::BEFORE_ATTEMPTS).nth(1).and_then(|rest| rest.split(' ').next()?.parse().ok()).expect(text)
     };
     folder.write_plan(&system("touch armed"), "{ at = '2s', do = 'kill', node = 'db' }");
     assert_eq!(attempts(&text), attempts(&folder.run(&["shrink", "plan.toml", "--jobs", "1"]).1) + 1, "{text}");
@@ -44,17 +51,5 @@ fn shrinking_keeps_the_time_that_fails_with_more_seeds() {
     folder.write_plan(&system, "{ at = '8s', do = 'kill', node = 'db' }");
     let plan = fs::read_to_string(folder.path("plan.toml")).expect("it was just written");
     folder.write("plan.toml", &plan.replace("seed = '1'", &format!("seed = '{lucky}'")));
-    expect(folder.run(&["shrink", "plan.toml"]), 0, &["{ at = \"8s\", do = \"kill\""]);
-}
-
-#[test]
-fn only_shrink_searches_for_the_smallest_loss_of_a_long_run() {
-    let folder = Folder::new("");
-    let busy = "dd if=/dev/zero of=/dev/null bs=1 count=30000";
-    let server =
-        format!("if [ -e file ]; then grep -q whole file || exit 1; else >file; sync; {busy}; echo whole >file; fi");
-    let system = format!("[node.db]\ncommand = '{server}; exec sleep 1000'\n[run]\ntime = '1s'\n");
-    let (status, text) = folder.explain(&system, "{ at = '0s', do = 'power-loss', node = 'db', disk = 'ext4' }");
-    assert!(status == 1 && text.contains("`shrink` names the smallest set") && !text.contains("of /file"), "{text}");
-    expect(folder.run(&["shrink", "plan.toml"]), 0, &["smallest set of unsynced writes on db", "of /file"]);
+    expect(folder.run(&["shrink", "plan.toml"]), 0, &[Prints("{ at = \"8s\", do = \"kill\"")]);
 }

@@ -3,7 +3,11 @@
 use crate::{
     folder::{CLIENT, Folder, SERVER},
     functions::with_store,
-    image::expect,
+    outcome::{
+        Sign::{All, Checked, CheckedTimes, Class, EndsAt, Excuse, Fingerprint, Idle, Is, Not, Prints, Subject},
+        expect,
+    },
+    promises::LOST,
 };
 
 const LOSES: &str = "[node.db]\ncommand = '/here/keeper serve log loses'\n";
@@ -14,9 +18,7 @@ fn short() -> Folder {
 
 /// The log of a plan.
 fn log(system: &str, steps: &str) -> String {
-    let folder = short();
-    folder.write_plan(system, steps);
-    folder.run(&["replay", "plan.toml", "--bisect", "--log", "info"]).1
+    short().log(system, steps).text
 }
 
 #[test]
@@ -25,8 +27,8 @@ fn the_steps_after_an_await_come_with_its_event_or_after_its_time() {
         format!("{{ on = {{ {fact} }}, within = '2s', do = '{kind}' }}, {{ after = 1, do = 'kill', node = 'same' }}")
     };
     let (system, never) = (format!("{LOSES}{CLIENT}"), "fact = 'log', line = 'never'");
-    short().expect(&system, &steps("mark", never), 3, "`log` did not come");
-    short().expect(&system, &steps("await", never), 1, "2.000s step 2: kill");
+    short().expect(&system, &steps("mark", never), 3, All(&[Class("unarmed"), Idle(1)]));
+    expect(short().log(&system, &steps("await", never)), 1, &[LOST, Prints("2.000000 plan: step 2: kill")]);
     let log = log(&system, &steps("await", "fact = 'file-synced'"));
     assert!(log.matches("plan: step 2: kill").count() == 1 && !log.contains("2.000000 plan: step"), "{log}");
 }
@@ -42,9 +44,9 @@ fn a_fault_comes_between_a_request_its_write_and_its_answer() {
         )
     };
     let sent = steps("fact = 'message-sent', to = 'client'");
-    short().expect(&system("lazy"), &sent, 1, "sends a message to client");
-    short().expect(&system(""), &sent, 0, "`acknowledged` checked");
-    short().expect(&system(""), &steps("fact = 'message-sent', to = 'operator'"), 3, "`message-sent` did not come");
+    expect(short().log(&system("lazy"), &sent), 1, &[LOST, Prints("db: <message-sent> client")]);
+    short().expect(&system(""), &sent, 0, Checked("acknowledged"));
+    short().expect(&system(""), &steps("fact = 'message-sent', to = 'operator'"), 3, All(&[Class("unarmed"), Idle(2)]));
     let log = log(&system(""), &steps("fact = 'message-received', from = 'cl*'"));
     let next = log.lines().skip_while(|line| !line.ends_with("<message-received> client")).nth(1);
     assert!(log.contains("<file-written> log") && next.is_some_and(|it| it.ends_with("step 2: power-loss")), "{log}");
@@ -59,8 +61,8 @@ fn a_hold_follows_an_await() {
             "{{ on = {{ fact = 'file-renamed', to = '{to}' }}, within = '2s', do = 'await' }}, {{ after = 1, do = 'hold' }}"
         )
     };
-    short().expect(system, &steps("b"), 1, "missing");
-    short().expect(system, &steps("c"), 3, "no thread of a machine");
+    short().expect(system, &steps("b"), 1, Subject("missing"));
+    short().expect(system, &steps("c"), 3, All(&[Class("unarmed"), Idle(2)]));
 }
 
 #[test]
@@ -93,13 +95,12 @@ fn an_isolation_cuts_one_direction_or_one_link() {
 fn a_program_may_exit_after_one_of_its_processes_was_killed_but_must_keep_its_data() {
     let system = |switch: &str| format!("[node.db]\ncommand = '/here/keeper serve log {switch}; exit 1'\n{CLIENT}");
     let step = |younger| format!("{{ at = '1s', do = 'kill-process', node = 'db', younger = {younger} }}");
-    short().expect(&system(""), &step(0), 0, "one of its processes had just been killed");
-    short().expect(&system("loses"), &step(0), 1, "was acknowledged");
-    let (status, text) = short().replay(&system(""), &step(1));
-    assert!(status == 0 && text.contains("4 program states") && !text.contains("excused"), "{text}");
+    short().expect(&system(""), &step(0), 0, Excuse(&["killed-process", "db"]));
+    short().expect(&system("loses"), &step(0), 1, LOST);
+    short().expect(&system(""), &step(1), 0, All(&[CheckedTimes("programs-go-on", 4), Not(&Excuse(&[]))]));
     // No one starts the server again.
     let orphaned = format!("[node.db]\ncommand = '/here/keeper serve log; exec sleep 1d'\n{CLIENT}recovery = '2s'\n");
-    short().expect(&orphaned, &step(0), 1, "comes-back");
+    short().expect(&orphaned, &step(0), 1, Fingerprint("comes-back/"));
 }
 
 #[test]
@@ -116,14 +117,18 @@ fn a_delay_after_an_unlock_shows_a_race_without_a_system_call() {
             "plan.toml",
             &format!("{plan}knobs = {{ delay = '100ms', delay-percent = 100, switches = {switches} }}\n"),
         );
-        folder.run(command)
+        folder.outcome(command)
     };
     let seeds = ["replay", "plan.toml", "--seeds", "1..12"];
-    expect(replay("", true, &seeds), 1, &["acknowledged/lost-write", "after `pthread_mutex_unlock`"]);
+    let found = expect(replay("", true, &seeds), 1, &[Fingerprint("acknowledged/lost-write")]);
+    let seed =
+        found.runs.iter().find(|run| run["class"] == "safety").and_then(|run| run["seed"].as_str()).expect("it failed");
+    let log = replay("", true, &["replay", "plan.toml", "--bisect", "--log", "info", "--seeds", seed]);
+    expect(log, 1, &[Prints("`pthread_mutex_unlock`")]);
     expect(replay("", false, &seeds), 0, &[]);
     expect(replay("mended", true, &seeds), 0, &[]);
     let [first, second] = [(); 2].map(|()| replay("mended", true, &["replay", "plan.toml"]));
-    assert!(first.1.contains("trace ") && first == second, "{first:?} {second:?}");
+    assert!(first.run()["trace"].is_string() && first == second, "{first} {second}");
 }
 
 #[test]
@@ -134,10 +139,9 @@ fn a_stuck_procedure_ends_the_faults_early_unless_a_fault_explains_it() {
     };
     let folder = Folder::with_knobs("time = '3s', overtime = '60s', patience = '2s'");
     let admin = "{ at = '1s', do = 'admin', name = 'join' }";
-    expect(folder.replay(&system("false"), admin), 1, &["invariants/check-fails", "Instead, at 8."]);
+    expect(folder.replay(&system("false"), admin), 1, &[Fingerprint("invariants/check-fails"), EndsAt(&(8000..9000))]);
     let steps = format!(
         "{{ at = '0s', do = 'pause', node = 'db', for = '9s' }}, {admin}, {{ at = '12s', do = 'kill', node = 'db' }}"
     );
-    let (status, text) = folder.replay(&system("timeout 0.2 /here/keeper get db a"), &steps);
-    assert!(status == 0 && !text.contains("did nothing"), "{text}");
+    folder.expect(&system("timeout 0.2 /here/keeper get db a"), &steps, 0, Is("/plans/0/runs/0/idle_steps", "[]"));
 }

@@ -2,7 +2,17 @@
 
 use std::process::Command;
 
-use crate::folder::{Folder, one_line};
+use crate::{
+    folder::Folder,
+    outcome::{
+        Sign::{
+            All, Checked, CheckedTimes, Doubt, Excuse, Fingerprint, Gap, Is, Machine, NoVerdict, Not, Passed, Prints,
+            Quotes, Says, Unmet,
+        },
+        expect,
+    },
+    wording,
+};
 
 const APPLY: &str = "{ at = '0s', do = 'apply', operations = ['put a colour=red size=1', 'put b size=?'] }";
 const RESTART: &str = "{ after = 1, do = 'restart', node = 'db' }";
@@ -42,62 +52,75 @@ fn interrupted(event: &str) -> String {
 #[test]
 fn a_field_that_a_restart_a_rollback_or_an_admin_command_loses_is_found() {
     let folder = Folder::new("");
-    for (switch, steps, shown) in [
-        ("restart", RESTART, "- colour a red"),
-        ("rollback", ROLLBACK, "fingerprint: survives/lost/state: size"),
-        ("compact", "{ after = 1, do = 'admin', name = 'compact' }", "- size a 1"),
-        ("lazy", "{ after = 1, do = 'power-loss', node = 'db', disk = 'posix' }", "survives/lost/state: colour"),
+    for (switch, steps, sign) in [
+        ("restart", RESTART, All(&[Fingerprint("survives/lost/state: colour"), Quotes("- colour a red")])),
+        ("rollback", ROLLBACK, Fingerprint("survives/lost/state: size")),
+        (
+            "compact",
+            "{ after = 1, do = 'admin', name = 'compact' }",
+            All(&[Fingerprint("survives/lost/state: size"), Quotes("- size a 1")]),
+        ),
+        (
+            "lazy",
+            "{ after = 1, do = 'power-loss', node = 'db', disk = 'posix' }",
+            Fingerprint("survives/lost/state: colour"),
+        ),
     ] {
-        folder.expect(&system(switch, ""), &format!("{APPLY}, {steps}"), 1, shown);
-        folder.expect(&system("", ""), &format!("{APPLY}, {steps}"), 0, "`survives` checked");
+        folder.expect(&system(switch, ""), &format!("{APPLY}, {steps}"), 1, sign);
+        folder.expect(&system("", ""), &format!("{APPLY}, {steps}"), 0, Checked("survives"));
     }
 }
 
 #[test]
 fn a_start_that_goes_wrong_later_or_for_ever_is_found() {
     let steps = format!("{APPLY}, {RESTART}, {{ after = 2, do = 'compare-state' }}");
-    for (second_start, shown) in [
-        ("(sleep 1; /here/keeper compact db) &", "survives/lost/state: size"),
-        ("exit 1;", "fingerprint: comes-back/"),
-        ("exec timeout 2 /here/keeper records restart;", "survives/lost/state: colour"),
+    for (second_start, sign) in [
+        ("(sleep 1; /here/keeper compact db) &", Fingerprint("survives/lost/state: size")),
+        ("exit 1;", Fingerprint("comes-back/")),
+        ("exec timeout 2 /here/keeper records restart;", Fingerprint("survives/lost/state: colour")),
     ] {
         let command = format!("restart = 'always'\ncommand = 'if [ -e records ]; then {second_start} fi; exec /here/");
-        Folder::new("").expect(&system("compact", "").replace("command = '/here/", &command), &steps, 1, shown);
+        Folder::new("").expect(&system("compact", "").replace("command = '/here/", &command), &steps, 1, sign);
     }
 }
 
 #[test]
 fn only_text_on_the_standard_output_is_a_state() {
     let steps = format!("{APPLY}, {RESTART}");
-    for (more, status, shown) in [
-        ("echo $(date +%N) >&2; echo $(date +%N) >/dev/stderr", 0, "`survives` checked"),
-        ("ls /none$(date +%N) 2>&1 || true", 1, "survives/"),
-        ("printf \"byte \\376\"", 0, "bytes of `state` that are not UTF-8"),
+    for (more, status, sign) in [
+        ("echo $(date +%N) >&2; echo $(date +%N) >/dev/stderr", 0, Checked("survives")),
+        ("ls /none$(date +%N) 2>&1 || true", 1, Fingerprint("survives/")),
+        ("printf \"byte \\376\"", 0, Gap(&["no-text", "state"])),
     ] {
         let system = system("", "").replace("fields $NODE'", &format!("fields $NODE; {more}'"));
-        Folder::new("").expect(&system, &steps, status, shown);
+        Folder::new("").expect(&system, &steps, status, sign);
     }
 }
 
 #[test]
 fn a_crash_must_leave_all_of_an_operation_or_nothing() {
     let (folder, at_write) = (Folder::new(""), interrupted("fact = 'file-written'"));
-    folder.expect(&system("halves", ""), &at_write, 1, "fingerprint: survives/half-done/state: weight");
+    folder.expect(&system("halves", ""), &at_write, 1, Fingerprint("survives/half-done/state: weight"));
     // The values are random, so only the control knows the state after the operation.
     for event in ["fact = 'message-received'", "fact = 'file-written'", "fact = 'file-written', nth = 9"] {
-        folder.expect(&system("", ""), &interrupted(event), 0, "`survives` checked");
+        folder.expect(&system("", ""), &interrupted(event), 0, Checked("survives"));
     }
     let in_two = |switches| {
         let other = "[invariant.other]\ncommand = './keeper fields $NODE | sed /^size/d'\nholds = 'survives'";
         system(switches, other).replace("fields $NODE'", "fields $NODE | sed /^weight/d'")
     };
-    folder.expect(&in_two("halves"), &at_write, 1, "fingerprint: survives/half-done/other: weight");
-    folder.expect(&in_two(""), &at_write, 0, "`survives` checked");
+    folder.expect(&in_two("halves"), &at_write, 1, Fingerprint("survives/half-done/other: weight"));
+    folder.expect(&in_two(""), &at_write, 0, Checked("survives"));
     let excused = system("halves", "").replace("[run]", "not-atomic = 'put *=* *=*'\n[run]");
-    folder.expect(&excused, &at_write, 0, "`not-atomic` names it");
+    folder.expect(&excused, &at_write, 0, Excuse(&["not-atomic"]));
     // An operation that was acknowledged before the crash must stay, whether it is atomic or not.
     let late = interrupted("fact = 'file-written', nth = 9").replace("size=? ", "colour=blue ");
-    folder.expect(&excused.replace("halves", "restart"), &late.replace("colour=red ", ""), 1, "- colour a blue");
+    folder.expect(
+        &excused.replace("halves", "restart"),
+        &late.replace("colour=red ", ""),
+        1,
+        Quotes("- colour a blue"),
+    );
 }
 
 #[test]
@@ -107,17 +130,27 @@ fn deadlines_ignored_lines_and_admin_tables_excuse_only_their_own_lines() {
         let apply = APPLY.replace("'put b size=?'", &format!("'put b size=2', 'expire a {seconds}'"));
         format!("{apply}, {}", RESTART.replace("do =", "wait = '2s', do ="))
     };
-    folder.expect(&system("restart", ""), &expiring(1), 0, "`survives` checked");
-    folder.expect(&system("restart", ""), &expiring(4), 0, "they were missing before their deadlines");
-    folder.expect(&system("restart", ""), &expiring(100), 1, "survives/lost/state: colour");
+    folder.expect(&system("restart", ""), &expiring(1), 0, Checked("survives"));
+    folder.expect(&system("restart", ""), &expiring(4), 0, Gap(&["expired-lines", "state"]));
+    folder.expect(&system("restart", ""), &expiring(100), 1, Fingerprint("survives/lost/state: colour"));
     let steps = format!("{APPLY}, {RESTART}");
-    folder.expect(&system("restart", "ignore = 'colour *'"), &steps, 0, "lines `colour` of the invariant `state`");
-    folder.expect(&system("restart", "ignore = ['colour b *', 'size *']"), &steps, 1, "- colour a red");
+    folder.expect(&system("restart", "ignore = 'colour *'"), &steps, 0, Excuse(&["ignored-lines", "state", "colour"]));
+    folder.expect(
+        &system("restart", "ignore = ['colour b *', 'size *']"),
+        &steps,
+        1,
+        All(&[Fingerprint("survives/lost/state: colour"), Quotes("- colour a red")]),
+    );
     let changing = system("compact restart", "").replace("compact $NODE'", "compact $NODE'\nchanges-state = true");
     let compact = format!("{APPLY}, {{ after = 1, do = 'admin', name = 'compact' }}");
-    folder.expect(&changing, &compact, 0, "it has `changes-state`");
+    folder.expect(&changing, &compact, 0, Excuse(&["changed-state", "compact"]));
     let then = "{ after = 2, do = 'read-state' }, { after = 3, do = 'restart', node = 'db' }";
-    folder.expect(&changing, &format!("{compact}, {then}"), 1, "- colour a red");
+    folder.expect(
+        &changing,
+        &format!("{compact}, {then}"),
+        1,
+        All(&[Fingerprint("survives/lost/state: colour"), Quotes("- colour a red")]),
+    );
 }
 
 #[test]
@@ -128,28 +161,31 @@ fn a_run_goes_on_after_a_known_difference() {
         "{APPLY}, {RESTART}, {{ after = 2, do = 'compare-state' }}, {{ after = 3, do = 'admin', name = 'compact' }}"
     );
     for entry in ["state: colour", "state: colour when restart"] {
-        folder.expect(&known("restart compact", entry), &steps, 1, "fingerprint: survives/lost/state: size");
+        folder.expect(&known("restart compact", entry), &steps, 1, Fingerprint("survives/lost/state: size"));
     }
-    folder.expect(&known("restart", "state: colour when kill"), &steps, 1, "fingerprint: survives/lost/state: colour");
-    let (status, text) =
-        project(&known("restart", "state: colour")).run(&["run", "system.toml", "faults", "--seeds", "1..3"]);
-    assert!(status == 0 && text.contains("known failure: survives/lost/state: colour ("), "{text}");
+    folder.expect(&known("restart", "state: colour when kill"), &steps, 1, Fingerprint("survives/lost/state: colour"));
+    let found = expect(project(&known("restart", "state: colour")).line("run system.toml faults --seeds 1..3"), 0, &[]);
+    assert!(found.json["evidence"]["known"]["survives/lost/state: colour"].is_u64(), "{found}");
 }
 
 #[test]
 fn operations_that_test_nothing_do_not_pass() {
     let many = format!("{{ at = '0s', do = 'apply', operations = {:?} }}, {RESTART}", ["put a size=1"; 10]);
-    for (from, to, message) in [
-        ("./keeper apply $NODE", "true", "10 operations never changed a line"),
-        ("./keeper apply $NODE", "echo no access; false", "`apply` never succeeded: no access"),
-        ("command = './keeper fields $NODE'", "command = 'echo fixed line'", "never changed a line"),
-        ("command = './keeper fields $NODE'", "command = 'false'", "before any fault, the invariant `state`"),
-        ("holds = 'survives'", "holds = 'survives'\nignore = '*'", "never changed a line"),
+    for (from, to, sign) in [
+        ("./keeper apply $NODE", "true", All(&[Says(wording::STATE_UNCHANGED), Quotes("10 ")])),
+        ("./keeper apply $NODE", "echo no access; false", All(&[NoVerdict("apply-works"), Quotes("no access")])),
+        ("command = './keeper fields $NODE'", "command = 'echo fixed line'", Says(wording::STATE_UNCHANGED)),
+        (
+            "command = './keeper fields $NODE'",
+            "command = 'false'",
+            All(&[NoVerdict("invariant-works"), Quotes("`state`")]),
+        ),
+        ("holds = 'survives'", "holds = 'survives'\nignore = '*'", Says(wording::STATE_UNCHANGED)),
     ] {
-        Folder::new("").expect(&system("restart", "").replace(from, to), &many, 3, message);
+        Folder::new("").expect(&system("restart", "").replace(from, to), &many, 3, sign);
     }
     let objecting = system("", "").replace("./keeper apply $NODE", "echo two answers; exit 99");
-    Folder::new("").expect(&objecting, &many, 1, "fingerprint: invariants/objection/apply: two answers");
+    Folder::new("").expect(&objecting, &many, 1, Fingerprint("invariants/objection/apply: two answers"));
 }
 
 #[test]
@@ -163,10 +199,10 @@ fn the_state_of_other_clients_survives_too() {
     };
     let (folder, dump) = (Folder::new(""), "./keeper dump $NODE");
     let steps = format!("{{ at = '1s', do = 'read-state' }}, {RESTART}, {{ after = 2, do = 'compare-state' }}");
-    folder.expect(&system("", dump), &steps, 0, "`survives` checked 1 state");
+    folder.expect(&system("", dump), &steps, 0, CheckedTimes("survives", 1));
     // No client asks for the key that this server invents.
-    folder.expect(&system("--invents", dump), &steps, 1, "+ ghost ghost");
-    folder.expect(&system("", "date +now%N"), &steps, 3, "keeps changing while the clients stand still");
+    folder.expect(&system("--invents", dump), &steps, 1, Quotes("+ ghost ghost"));
+    folder.expect(&system("", "date +now%N"), &steps, 3, Says(wording::STATE_KEEPS_CHANGING));
 }
 
 #[test]
@@ -174,8 +210,18 @@ fn copies_are_compared_line_by_line() {
     // The two servers know nothing of each other.
     let two = system("", "").replace("[node.db]", "[node.db]\ncount = 2");
     let equal = two.replace("'survives'", "['survives', 'equal-at-rest']");
-    Folder::new("").expect(&equal, APPLY, 1, "`state` of db-2 differs from the copy on db-1: - colour a red");
-    Folder::new("").expect(&two, &format!("{APPLY}, {}", RESTART.replace("db", "db-1")), 0, "checked 4 states");
+    Folder::new("").expect(
+        &equal,
+        APPLY,
+        1,
+        All(&[Fingerprint("survives/lost/state: colour"), Machine("db-2"), Quotes("- colour a red")]),
+    );
+    Folder::new("").expect(
+        &two,
+        &format!("{APPLY}, {}", RESTART.replace("db", "db-1")),
+        0,
+        CheckedTimes("survives", 4),
+    );
 }
 
 #[test]
@@ -186,39 +232,45 @@ fn random_plans_find_each_switch_and_pass_the_sound_server() {
         ("halves", "faults", "1..40", "survives/half-done/state: "),
     ] {
         let arguments = ["run", "system.toml", scenario, "--seeds", seeds, "--fail-fast", "--jobs", "1"];
-        let (status, text) = project(&system(switch, "")).run(&arguments);
-        assert!(status == 1 && text.contains(&format!("fingerprint: {fingerprint}")), "{switch}: {text}");
+        expect(project(&system(switch, "")).outcome(&arguments), 1, &[Fingerprint(fingerprint)]);
     }
     // Only a new reading after this table can show what the next start loses.
     let changing = system("", "").replace("compact $NODE'", "compact $NODE'\nchanges-state = true");
     let (_, plan) = project(&changing).run(&["plan", "system.toml", "compact", "--seed", "1"]);
     assert!(plan.contains("do = \"read-state\""), "{plan}");
-    let (status, text) = project(&system("", "")).run(&["run", "system.toml", "--seeds", "1..12"]);
-    assert!(status == 0 && !text.contains("not checked") && text.contains("`survives` checked"), "{text}");
+    let signs = [Checked("survives"), Not(&Gap(&[])), Not(&Unmet(&[], &[]))];
+    expect(project(&system("", "")).line("run system.toml --seeds 1..12"), 0, &signs);
 }
 
 #[test]
 fn a_failure_shrinks_to_its_operation_and_its_fix_needs_the_check() {
     let folder = project(&system("restart", ""));
-    folder.run(&["run", "system.toml", "faults", "--seed", "1"]);
+    expect(folder.line("run system.toml faults --seed 1"), 1, &[]);
     let (_, text) = folder.run(&["shrink", "target/reenact/faults-1.toml", "-o", "target/small.toml"]);
     let operations: Vec<&str> = text.lines().filter(|line| line.contains("\"put ")).collect();
     assert!(operations.len() == 1 && operations[0].contains("colour=red"), "{text}");
     // The script is valid for a shell, and has that operation.
-    let script = text.lines().skip_while(|line| !line.contains("as a script")).skip(1);
+    let script = text.lines().skip_while(|line| !line.contains(wording::SCRIPT_FOLLOWS)).skip(1);
     let script: Vec<&str> = script.take_while(|line| line.starts_with("    ")).collect();
     let is_valid = Command::new("sh").args(["-nc", &script.join("\n")]).status().is_ok_and(|status| status.success());
     assert!(is_valid && script.iter().any(|line| line.contains("apply 'put r")), "{text}");
     let known = system("restart", "").replace("[run]", "[run]\nknown = 'colour'");
-    for (file, wanted, shown) in [
-        (system("", ""), 0, "0 of 2 seeds fail"),
-        (system("restart", ""), 1, "2 of 2 seeds fail"),
-        (system("restart", "ignore = 'colour *'"), 3, "newly excused lines `colour`"),
-        (known, 3, "`known` accepts it"),
+    for (file, wanted, sign) in [
+        (system("", ""), 0, Passed(2)),
+        (
+            system("restart", ""),
+            1,
+            All(&[Is("/plans/0/runs/0/class", "safety"), Is("/plans/0/runs/1/class", "safety")]),
+        ),
+        (
+            system("restart", "ignore = 'colour *'"),
+            3,
+            All(&[Doubt("hidden"), Excuse(&["ignored-lines", "state", "colour"])]),
+        ),
+        (known, 3, All(&[Doubt("hidden"), Says(wording::KNOWN_ACCEPTS)])),
     ] {
         folder.write("system.toml", &file);
-        let (status, text) = folder.run(&["replay", "target/small.toml", "--system", "system.toml", "--seeds", "1..2"]);
-        assert!(status == wanted && one_line(&text).contains(shown), "{file}\n{text}");
+        expect(folder.line("replay target/small.toml --system system.toml --seeds 1..2"), wanted, &[sign]);
     }
 }
 
@@ -245,25 +297,23 @@ fn files_give_the_same_operations_however_they_were_saved() {
     let clean = plan(b"put a size=1\nput b size=2\n");
     assert!(clean.0 == 0 && clean.1.contains("\"put b size=2\""), "{clean:?}");
     assert_eq!(plan("\u{feff}# Sizes\r\n\r\n put a size=1 \r\nput c slow=1\r\nput b size=2".as_bytes()), clean);
-    for (text, message) in [
-        (&b"# none\n"[..], "ops/a.txt has no operation"),
-        (b"put a\nput \xe9\n", "ops/a.txt:2: the file is not text in UTF-8"),
-        (b"p\0u\0t\0", "ops/a.txt:1: the line has a zero byte"),
-        (&b"put a\n".repeat(20_001), "more than 20000 operations"),
+    for (text, sign) in [
+        (&b"# none\n"[..], Says(wording::FILE_WITHOUT_OPERATION)),
+        (b"put a\nput \xe9\n", Prints("ops/a.txt:2:")),
+        (b"p\0u\0t\0", Prints("ops/a.txt:1:")),
+        (&b"put a\n".repeat(20_001), Prints("20000")),
     ] {
-        let (status, output) = plan(text);
-        assert!(status == 3 && output.contains(message), "{message}: {status}: {output}");
+        expect(plan(text), 3, &[sign]);
     }
 }
 
 #[test]
 fn a_generator_that_fails_gives_no_verdict() {
-    for (from, to, message) in [
-        ("sh generate.sh", "echo no words >&2; false", "`generate` fails: no words"),
-        ("sh generate.sh", "true", "the output of `generate` has no operation"),
-        ("echo size", "echo no schema; false", "`learn` fails: no schema"),
+    for (from, to, sign) in [
+        ("sh generate.sh", "echo no words >&2; false", All(&[Quotes("`generate`"), Quotes("no words")])),
+        ("sh generate.sh", "true", Says(wording::NOTHING_GENERATED)),
+        ("echo size", "echo no schema; false", All(&[Quotes("`learn`"), Quotes("no schema")])),
     ] {
-        let (status, text) = project(&system("", "").replace(from, to)).run(&["run", "system.toml", "--seeds", "1..2"]);
-        assert!(status == 3 && one_line(&text).contains(message), "{text}");
+        expect(project(&system("", "").replace(from, to)).line("run system.toml --seeds 1..2"), 3, &[sign]);
     }
 }

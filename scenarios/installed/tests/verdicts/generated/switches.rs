@@ -6,6 +6,11 @@ use harness::Stream;
 
 use super::features::{Admin, Client, DAMAGE, Features, Invariant, Upgrade, pick};
 
+use crate::{
+    outcome::{Outcome, begins},
+    wording,
+};
+
 pub struct Switch {
     defect: &'static str,
     subject: Subject,
@@ -175,7 +180,8 @@ impl Switch {
     }
 
     /// Whether a checker of this promise has reported the failure. That of another one would hide a wrong pass.
-    pub fn is_found_in(&self, output: &str) -> bool {
+    pub fn is_found_in(&self, output: &Outcome) -> bool {
+        let has = |start: &str| output.fingerprint().starts_with(start);
         let checkers = match self.subject {
             // The write at the end belongs to `comes-back`.
             Subject::Keys if self.defect == "forgets" => vec!["acknowledged", "linearizable", "comes-back"],
@@ -185,72 +191,72 @@ impl Switch {
             Subject::Invariant(_) => vec!["invariants"],
             Subject::State => vec!["survives"],
             // The `check` of a procedure may be the first to miss the program.
-            Subject::Program if output.contains("fingerprint: invariants/check-fails/") => vec!["invariants"],
+            Subject::Program if has("invariants/check-fails/") => vec!["invariants"],
             Subject::Program => vec!["programs-go-on", "comes-back", "procedures-end"],
         };
-        checkers.iter().any(|checker| output.contains(&format!("fingerprint: {checker}/")))
+        checkers.iter().any(|checker| has(&format!("{checker}/")))
     }
 
-    /// Whether a line of the summary that begins with one of the `heads` names this promise.
-    pub fn is_named_in(&self, output: &str, heads: &[&str], features: &Features) -> bool {
-        let names = self.names(features);
-        output.lines().filter_map(|line| line.split_once(": ")).any(|(head, rest)| {
-            let is_gap = heads.iter().any(|wanted| head.starts_with(wanted));
-            // A line can list several things with the same reason.
-            is_gap && names.iter().any(|name| format!(", {rest}").contains(&format!(", {name}")))
+    /// Whether one of these lists of the evidence names this promise.
+    pub fn is_named_in(&self, output: &Outcome, lists: &[&str], features: &Features) -> bool {
+        let terms = self.terms(features);
+        lists.iter().flat_map(|list| output.unmet(list, &[])).any(|row| {
+            // The gaps of the bank have no terms of their own.
+            let words = row["term"][1].as_str().unwrap_or_default();
+            let lacks_transfers =
+                (self.defect, self.subject) == ("forgets", BANK) && words.starts_with(wording::LOST_TRANSFERS);
+            lacks_transfers || terms.iter().any(|term| begins(&row["term"], term))
         })
     }
 
-    /// The beginnings of the lines that name the subject, the trigger, or the very part that the defect breaks.
-    fn names(&self, features: &Features) -> Vec<String> {
+    /// The beginnings of the terms that name the subject, the trigger, or the very part that the defect breaks.
+    fn terms(&self, features: &Features) -> Vec<Vec<&'static str>> {
         let (trigger, operation) = match self.trigger {
-            Trigger::Admin(admin) => (Some(format!("the admin table `{}`", admin.name())), Some(admin.name())),
-            Trigger::Upgrade => (Some("the other release of".to_owned()), Some("upgrade")),
-            Trigger::Damage => (Some("damage to `log`".to_owned()), None),
+            Trigger::Admin(admin) => (Some(vec!["admin", admin.name()]), Some(admin.name())),
+            Trigger::Upgrade => (Some(vec!["upgrade"]), Some("upgrade")),
+            Trigger::Damage => (Some(vec!["damage", "log"]), None),
             Trigger::Trial | Trigger::Restart => (None, None),
         };
-        let mut names = Vec::from_iter(trigger);
+        let mut terms = Vec::from_iter(trigger);
         match self.subject {
             Subject::Workload(kind, _) => {
-                names.push(format!("the workload `{kind}`"));
-                names.extend(operation.map(|name| format!("`{name}` with the workload `{kind}`")));
+                terms.push(vec!["workload", kind]);
+                terms.extend(operation.map(|name| vec!["pair", kind, name]));
             }
-            Subject::Cas => names.push("the comparison of `cas`".to_owned()),
-            Subject::Invariant(invariant) => names.push(format!("the invariant `{}`", invariant.row().0)),
+            Subject::Cas => terms.push(vec!["comparison"]),
+            Subject::Invariant(invariant) => terms.push(vec!["invariant", invariant.row().0]),
             Subject::Keys | Subject::State | Subject::Program => {}
         }
-        let part = match (self.defect, self.subject) {
-            ("invents", Subject::Keys) => Some("that no client has written"),
-            ("forgets", Subject::Keys) => Some("whether the write at the end stays"),
-            ("forgets", BANK) => Some("lost transfers"),
-            ("shares", _) => Some("the exclusion in the workload `lease`"),
-            ("same-token", _) => Some("fencing tokens"),
+        terms.extend(match (self.defect, self.subject) {
+            ("forgets", Subject::Keys) => Some(vec!["last-write"]),
+            ("shares", _) => Some(vec!["exclusion", "lease"]),
+            ("same-token", _) => Some(vec!["tokens"]),
             _ => None,
-        };
-        names.extend(part.map(str::to_owned));
-        names.extend(features.admins.iter().filter(|admin| admin.may_lose()).flat_map(|admin| self.hidden_by(*admin)));
-        names
+        });
+        terms.extend(features.admins.iter().filter(|admin| admin.may_lose()).flat_map(|admin| self.hidden_by(*admin)));
+        terms
     }
 
-    /// The lines which say that a loss has hidden the state before the trigger.
-    fn hidden_by(&self, admin: Admin) -> Vec<String> {
+    /// The terms which say that a loss has hidden the state before the trigger.
+    fn hidden_by(&self, admin: Admin) -> Vec<Vec<&'static str>> {
         let name = admin.name();
         let unknown = match self.subject {
-            Subject::Workload(kind, _) => format!("the writes of the workload before `{name}`, for the {kind}"),
-            _ => format!("the writes that `{name}` must keep"),
+            Subject::Workload(kind, _) => {
+                ["kept-unreadable", "kept-without-reads"].map(|gap| vec![gap, name, kind]).to_vec()
+            }
+            _ => ["kept-without-dump", "kept-nothing"].map(|gap| vec![gap, name]).to_vec(),
         };
+        let loss = vec![vec!["loss", name]];
         match (self.defect, self.trigger) {
             // Without `remember`, a restore need not keep any state.
-            ("drops", _) if self.subject == Subject::State && admin == Admin::Restore => {
-                vec![format!("lost writes: `{name}` may lose them")]
-            }
+            ("drops", _) if self.subject == Subject::State && admin == Admin::Restore => loss,
             ("drops", _) if self.subject == Subject::State => Vec::new(),
             // A machine that has lost writes before the procedure looks like one that lags.
-            ("drops", Trigger::Restart) => vec![unknown, format!("lost writes: `{name}` may lose them")],
-            ("drops", Trigger::Admin(trigger)) if trigger == admin => vec![unknown],
+            ("drops", Trigger::Restart) => [unknown, loss].concat(),
+            ("drops", Trigger::Admin(trigger)) if trigger == admin => unknown,
             // No machine survives a restore, so no number from before it counts.
             ("falls", Trigger::Restart | Trigger::Admin(Admin::Restore)) if admin == Admin::Restore => {
-                vec!["earlier answers of".to_owned()]
+                vec![vec!["empty-disk"]]
             }
             _ => Vec::new(),
         }

@@ -11,7 +11,7 @@ use harness::Stream;
 use serde_json::Value;
 
 use super::project::{Edit, Project, SECRET};
-use crate::folder::Folder;
+use crate::{folder::Folder, wording};
 
 /// The seeds of one command. It gets half of them if all would fail, since a failure costs three runs.
 const SEEDS: u64 = 8;
@@ -117,8 +117,10 @@ impl Session {
         const RUNS: u64 = 12;
         let old = format!(" --old {}", self.old.root().display());
         let old = if self.project.needs_old_copy() { old.as_str() } else { "" };
-        let (status, text) = self.run(&format!("confirm {KEPT} --system {} --runs {RUNS}{old}", self.project.file()));
-        if (status == 0) != text.lines().any(|line| line.starts_with("fixed:")) {
+        let (status, text) =
+            self.run(&format!("confirm {KEPT} --json --system {} --runs {RUNS}{old}", self.project.file()));
+        let answer = text.lines().find_map(|line| serde_json::from_str::<Value>(line).ok()).unwrap_or_default();
+        if (status == 0) != (answer["answer"] == "fixed") {
             self.is_wrong("the status of `confirm` contradicts its answer");
         }
         if status == 0 {
@@ -150,7 +152,7 @@ impl Session {
         }
         self.judge("merge", status);
         // Shards of another build have their own status, and the campaign of the target stays as it was.
-        if !text.contains("seeds ignored") {
+        if !text.contains(wording::SEEDS_IGNORED) {
             self.judge_corpus("target/merged", status);
         }
     }
