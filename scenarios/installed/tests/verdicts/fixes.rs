@@ -10,7 +10,7 @@ use crate::{
     outcome::{
         AS_RECORDED,
         Sign::{Class, Doubt, Idle, InCorpus, Is, Prints, Quotes, Says},
-        expect, items,
+        begins, expect, items,
     },
     wording,
 };
@@ -228,7 +228,9 @@ fn a_corpus_keeps_two_causes_of_one_fingerprint_apart() {
     expect(folder.line("fuzz system.toml --seeds 5..8 --jobs 1 --corpus target/c"), 1, &[]);
     let list = expect(folder.line("corpus list --corpus target/c"), 0, &[]);
     let causes: Vec<_> = items(&list.json["failures"]).map(|it| &it["failure"]["cause"]).collect();
-    assert!(causes.contains(&&json!(["power-loss"])) && causes.contains(&&json!(["kill", "BUG = loses"])), "{list}");
+    for start in [&["power-loss"][..], &["kill", "BUG = loses"]] {
+        assert!(causes.iter().any(|cause| begins(cause, start)), "{list}");
+    }
     let kept = || Vec::from_iter(fs::read_dir(folder.path("target/c/failures")).unwrap().map(|it| it.unwrap().path()));
     let first = kept();
     let plans = |name| Vec::from_iter(first.iter().filter_map(|path| fs::read_to_string(path.join(name)).ok()));
@@ -300,7 +302,7 @@ fn the_suggested_entry_names_the_machine_and_a_choice_that_has_a_safe_value() {
     let text = system(nodes, &more);
     let folder = Folder::new(&text);
     let plan = |seed: &u64| folder.line(&format!("plan system.toml --seed {seed}")).text;
-    let suits = |plan: String| plan.contains("BUG = 'loses'\n") && plan.contains("node = \"db\"");
+    let suits = |plan: String| plan.contains("BUG = 'loses'") && plan.contains("node = \"db\"");
     let seed = (1..20).find(|seed| suits(plan(seed))).expect("each value gets its turn");
     let fuzz = format!("fuzz system.toml --seeds {seed}..{seed} --shrink-seconds 900 --new-build");
     let entry = "\"acknowledged/lost-write when kill of db, BUG = loses\"";

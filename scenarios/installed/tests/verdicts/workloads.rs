@@ -35,7 +35,7 @@ const SWITCHES: &[(&str, &str, &str, &str)] = &[
     ("log", "skips", CLOCK, "log/skipped"),
     ("log", "doubles", CLOCK, "log/doubled"),
     ("log", "loses", KILL, "log/disagreement"),
-    ("log", "refuses", LAST_KILL, "comes-back/silent/no append works"),
+    ("log", "refuses", LAST_KILL, "comes-back/silent/although all faults have ended, no append works"),
     ("queue", "hides", CLOCK, "queue/lost"),
     ("queue", "forgets", CLOCK, "queue/redelivered"),
     ("queue", "ignores", CLOCK, "queue/redelivered"),
