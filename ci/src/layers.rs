@@ -260,7 +260,8 @@ mod tests {
         for Crate { name, may_use, .. } in CRATES {
             let names: Vec<String> = may_use.iter().map(|name| format!("`{name}`")).collect();
             let cell = if names.is_empty() { "–".to_owned() } else { names.join(", ") };
-            let (begin, end) = (format!("| `{name}` | "), format!(" | {cell} |"));
+            let begin = format!("| `{name}` | ");
+            let end = format!(" | {cell} |");
             let has_row = page.lines().any(|line| line.starts_with(&begin) && line.ends_with(&end));
             assert!(has_row, "ARCHITECTURE.md does not say that `{name}` may use {cell}");
         }

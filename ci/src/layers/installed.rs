@@ -76,7 +76,8 @@ fn layer_of(path: &str) -> Option<usize> {
 
 fn upward_imports(file: &File, tokens: &[Token<'_>], module: &str, layer: usize) -> Vec<Finding> {
     let finding = |(line, path): (usize, String)| {
-        let (name, own) = (path.replace('/', "::"), LAYERS[layer]);
+        let name = path.replace('/', "::");
+        let own = LAYERS[layer];
         let (place, remedy) = match layer_of(&path) {
             Some(other) if other >= layer => return None,
             Some(other) => (format!("the higher layer `{}`", LAYERS[other]), "move the item down, or its user up"),
@@ -107,7 +108,8 @@ fn other_workloads(file: &File, tokens: &[Token<'_>], module: &str) -> Vec<Findi
 fn paths(tokens: &[Token<'_>], module: &str) -> Vec<(usize, String)> {
     // The inline modules around a token, each with the position of its end.
     let mut inline: Vec<(&str, usize)> = Vec::new();
-    let (mut found, mut at) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut at = 0;
     while at < tokens.len() {
         inline.retain(|(_, end)| at < *end);
         match kinds(tokens, at) {

@@ -165,7 +165,8 @@ pub const TABLE: &[Row] = &[
 
 /// The checkers of `TABLE`, in the form that the harness needs.
 pub const ALL: &[CheckSpec<Installed>] = &{
-    let (mut all, mut at) = ([const { TABLE[0].spec() }; TABLE.len()], 1);
+    let mut all = [const { TABLE[0].spec() }; TABLE.len()];
+    let mut at = 1;
     while at < all.len() {
         all[at] = TABLE[at].spec();
         at += 1;

@@ -71,7 +71,8 @@ impl Contents {
     }
 
     pub(super) fn write(&mut self, offset: u64, bytes: &[u8]) {
-        let (start, end) = (offset as usize, offset as usize + bytes.len());
+        let start = offset as usize;
+        let end = offset as usize + bytes.len();
         let all = Arc::make_mut(&mut self.bytes);
         if all.len() < end {
             all.resize(end, 0);
@@ -138,7 +139,9 @@ impl From<&Disk> for Image {
             let blocks = node.durable.bytes.chunks(BLOCK_BYTES).enumerate();
             let blocks = blocks.filter(|(_, block)| **block != [0; BLOCK_BYTES][..block.len()]);
             let blocks = blocks.map(|(number, block)| (number, Block(Bytes::copy_from_slice(block)))).collect();
-            let (mode, target, length) = (node.mode, node.target.clone(), node.durable.length);
+            let mode = node.mode;
+            let target = node.target.clone();
+            let length = node.durable.length;
             (*inode, SavedNode { mode, target, length, blocks, modified_ns: node.modified_ns })
         };
         let names = disk.durable.iter().map(|(name, inode)| (name.clone(), *inode)).collect();
@@ -174,7 +177,8 @@ impl Disk {
                 }
             }
         }
-        let (root, nodes) = (self.root, std::mem::take(&mut self.nodes));
+        let root = self.root;
+        let nodes = std::mem::take(&mut self.nodes);
         let named: BTreeSet<Inode> = kept.values().copied().chain([root]).collect();
         self.nodes = nodes.into_iter().filter(|(inode, _)| named.contains(inode)).collect();
         self.nodes.values_mut().for_each(|node| node.length = node.durable.length());
@@ -234,7 +238,8 @@ impl Disk {
         while let Some((directory, path)) = folders.pop() {
             for entry in fs::read_dir(&path)? {
                 let entry = entry?;
-                let (path, last) = (entry.path(), entry.file_name().to_string_lossy().into_owned());
+                let path = entry.path();
+                let last = entry.file_name().to_string_lossy().into_owned();
                 let Some(inode) = names.remove(&Name { directory, last }) else {
                     return Ok(Some(format!("{} exists, but was not recorded", path.display())));
                 };
@@ -264,7 +269,8 @@ impl Node {
         if is_directory {
             fs::create_dir(path)?;
         } else if self.is_special() {
-            let (kind, mode) = (FileType::from_raw_mode(self.mode), Mode::from_raw_mode(self.mode));
+            let kind = FileType::from_raw_mode(self.mode);
+            let mode = Mode::from_raw_mode(self.mode);
             mknodat(CWD, path, kind, mode, 0)?;
         } else {
             let file = fs::File::create(path)?;

@@ -278,7 +278,8 @@ impl Disk {
         let end = offset + bytes.len() as u64;
         for (_, change) in &mut node.pending {
             let Change::Write { offset: old_offset, bytes: old, .. } = change else { continue };
-            let (from, to) = (offset.max(*old_offset), end.min(*old_offset + old.len() as u64));
+            let from = offset.max(*old_offset);
+            let to = end.min(*old_offset + old.len() as u64);
             if from < to {
                 let new = &bytes[(from - offset) as usize..(to - offset) as usize];
                 old[(from - *old_offset) as usize..(to - *old_offset) as usize].copy_from_slice(new);
@@ -410,12 +411,14 @@ impl Node {
         for (at, change) in std::mem::take(&mut self.pending) {
             let Change::Write { offset, bytes, through } = change else { continue };
             let end = offset + bytes.len() as u64;
-            let (from, to) = (range.start.clamp(offset, end), range.end.clamp(offset, end));
+            let from = range.start.clamp(offset, end);
+            let to = range.end.clamp(offset, end);
             let (from, to) = ((from - offset) as usize, (to.max(from) - offset) as usize);
             self.durable.write_at(offset + from as u64, &bytes[from..to], true);
             for (start, rest) in [(0, &bytes[..from]), (to, &bytes[to..])] {
                 if !rest.is_empty() {
-                    let (offset, bytes) = (offset + start as u64, rest.to_vec());
+                    let offset = offset + start as u64;
+                    let bytes = rest.to_vec();
                     self.pending.push((at, Change::Write { offset, bytes, through }));
                 }
             }

@@ -38,7 +38,8 @@ pub fn select<'a>(pattern: &str, functions: &'a [Function]) -> Vec<Option<&'a st
 pub fn detour(pattern: &str, functions: &[Function]) -> Option<String> {
     let whole_of = |part: &'_ String| part.strip_suffix(PART).is_some_and(|whole| matches(pattern, whole));
     functions.iter().find_map(|function| {
-        let (name, mut all) = (function.names.first()?, function.names.iter().chain(&function.spellings));
+        let name = function.names.first()?;
+        let mut all = function.names.iter().chain(&function.spellings);
         match function.role {
             Role::Part if all.any(whole_of) => Some(format!(
                 "the compiler has inlined the beginning of `{}` into its callers, so wait for the rest, `{name}`",

@@ -22,17 +22,17 @@ pub struct Failure {
     pub fingerprint: String,
     /// The description for people.
     pub message: String,
-    /// What programs printed about the failure, such as the last error in a log, or the lines of a state that differ.
+    /// The output of programs about the failure, such as the last error in a log, or the lines of a state that differ.
     pub quoted: String,
     /// Whether the failure is a cycle of transactions, which the page of a report draws.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_cycle: bool,
-    /// What the failure is about.
+    /// The subject, the machine and the step of the failure.
     #[serde(flatten)]
     pub about: About,
 }
 
-/// What a failure is about. A field is `None` if it does not apply, or if the checker does not know it. A saved plan
+/// The details of a failure. A field is `None` if it does not apply, or if the checker does not know it. A saved plan
 /// records these fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]

@@ -118,7 +118,8 @@ pub(crate) fn impossible(all: &[Obligation]) -> impl Iterator<Item = &Obligation
 /// same reason share a line.
 pub(crate) fn lines(all: &[Obligation]) -> Vec<String> {
     const APART_MAX: usize = 3;
-    let (mut lines, met) = (Vec::new(), all.iter().filter(|own| own.state == State::Met).count());
+    let mut lines = Vec::new();
+    let met = all.iter().filter(|own| own.state == State::Met).count();
     for alike in all[..all.len() - met].chunk_by(|one, other| (one.state, &one.why) == (other.state, &other.why)) {
         if alike.len() <= APART_MAX {
             lines.extend(alike.iter().map(Obligation::line));
@@ -149,7 +150,8 @@ mod tests {
 
     #[test]
     fn one_run_meets_an_obligation_and_evidence_against_it_beats_a_lack() {
-        let (lacking, against) = (|why: &str| Lacking(why.to_owned()), |why: &str| Against(why.to_owned()));
+        let lacking = |why: &str| Lacking(why.to_owned());
+        let against = |why: &str| Against(why.to_owned());
         let all = sum(&[
             ("a", against("no")),
             ("a", against("no")),

@@ -138,7 +138,7 @@ pub struct RecordedRun {
 pub struct Record {
     /// The violation, the statistics and the timeline. Its coverage contains no evidence.
     pub run: RecordedRun,
-    /// What the run did and checked. The system adds its own rows.
+    /// The evidence of what the run did and checked. The system adds its own rows.
     pub evidence: Evidence,
     /// The failures that the checkers found.
     pub failures: Vec<Failure>,

@@ -31,13 +31,13 @@ pub struct RunResult {
     /// The failures. The first one is that of the verdict, and the others showed at the same event.
     #[serde(default)]
     pub failures: Vec<Failure>,
-    /// What the run did and checked.
+    /// The evidence of what the run did and checked.
     #[serde(default)]
     pub evidence: Evidence,
     /// The needs of a kept plan's failure that this run lacked, although it passed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unmet_needs: Vec<Term>,
-    /// What the system noted about a failing run.
+    /// The system's notes about a failing run.
     #[serde(default)]
     pub notes: Notes,
     /// How often the run reached each trigger, in the order of the plan.
@@ -63,7 +63,7 @@ pub struct RunResult {
     pub losses: Vec<PowerLoss>,
 }
 
-/// What a system notes about a failing run for its own later use, such as the files that the run used. Only the
+/// The notes of a system about a failing run, for its own later use, such as the files that the run used. Only the
 /// system knows the type.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -104,12 +104,12 @@ impl RunResult {
         self.state = Some(crate::isolated::json_with_disks(state));
     }
 
-    /// What the first failure is about.
+    /// The details of the first failure.
     pub fn about(&self) -> Option<&About> {
         self.failures.first().map(|failure| &failure.about)
     }
 
-    /// What programs printed about the first failure.
+    /// The output of programs about the first failure.
     pub fn quoted(&self) -> &str {
         self.failures.first().map_or("", |failure| &failure.quoted)
     }

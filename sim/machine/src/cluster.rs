@@ -239,7 +239,9 @@ impl Cluster {
     /// Adds a host with an empty disk. The first one has the address 10.0.0.1.
     pub fn host(&mut self, name: &str) -> Result<HostId, MachineError> {
         let id = self.hosts.len() as HostId;
-        let (name, disk, operations) = (name.to_owned(), Disk::new(0), Vec::new());
+        let name = name.to_owned();
+        let disk = Disk::new(0);
+        let operations = Vec::new();
         self.hosts.push(Host {
             name,
             disk,
@@ -290,7 +292,9 @@ impl Cluster {
             self.memory.users().give(user::file(inode, true), [user; 2]);
         }
         self.give_first_owners(id);
-        let (now_ns, names, host) = (self.now_ns(), pace::Names::of(&disk), &mut self.hosts[id as usize]);
+        let now_ns = self.now_ns();
+        let names = pace::Names::of(&disk);
+        let host = &mut self.hosts[id as usize];
         host.removals.compare(&host.names, &names, now_ns, remover);
         (host.names, host.disk, host.operations, host.kept_bytes) = (names, disk, Vec::new(), 0);
         Ok(())
@@ -348,7 +352,8 @@ impl Cluster {
         let Some(slot) = schedule.add_program(host) else {
             return Err(limits::reached(Table::Threads as u64)).tried("start a program");
         };
-        let (process, pid) = (schedule.threads[slot as usize].process, schedule.threads[slot as usize].tid);
+        let process = schedule.threads[slot as usize].process;
+        let pid = schedule.threads[slot as usize].tid;
         schedule.holder = slot;
         self.memory.used().label(process, std::mem::take(&mut self.next_labels));
         let users = self.memory.users();
@@ -369,8 +374,10 @@ impl Cluster {
 
     /// Waits until the harness has the turn again.
     fn wait(&mut self) -> Result<(), MachineError> {
-        let (limits, is_exceeded) = (self.limits, std::cell::Cell::new(false));
-        let (now_ns, progress) = (self.memory.kernel().schedule.now_ns, &self.progress);
+        let limits = self.limits;
+        let is_exceeded = std::cell::Cell::new(false);
+        let now_ns = self.memory.kernel().schedule.now_ns;
+        let progress = &self.progress;
         progress.report_if_due(now_ns);
         let is_over = |now_ns| {
             progress.report_if_due(now_ns);
@@ -474,7 +481,8 @@ impl Cluster {
     /// Sends a signal to the first process of a program. Returns false if that process has ended.
     #[doc(hidden)]
     pub fn signal_first(&mut self, program: ProgramId, signal: i32) -> bool {
-        let (processes, pid) = (self.processes(program), self.programs[program].pid);
+        let processes = self.processes(program);
+        let pid = self.programs[program].pid;
         let all = &self.memory.kernel().schedule.processes;
         let first = processes.into_iter().find(|process| all[*process as usize].pid == pid);
         first.inspect(|process| self.signal_process(*process, signal)).is_some()

@@ -83,7 +83,8 @@ pub fn enter_namespaces() -> io::Result<()> {
 
 /// The only user and group of a new namespace are those of this process, with this number.
 fn become_user(number: u32, further: UnshareFlags) -> io::Result<()> {
-    let (user, group) = (process::getuid().as_raw(), process::getgid().as_raw());
+    let user = process::getuid().as_raw();
+    let group = process::getgid().as_raw();
     // SAFETY: the table of descriptors is not among them.
     unsafe { thread::unshare_unsafe(UnshareFlags::NEWUSER | further) }?;
     write(c"/proc/self/setgroups", format_args!("deny"))?;
@@ -132,7 +133,8 @@ pub fn with_number(command: &mut Command, pid: u32) {
         }
         // SAFETY: all zeroes are valid arguments. The call only reads them, and both processes have one thread.
         unsafe {
-            let (flags, set_tid) = (libc::CLONE_PARENT as u64, &raw const pid as u64);
+            let flags = libc::CLONE_PARENT as u64;
+            let set_tid = &raw const pid as u64;
             let wanted = libc::clone_args { flags, set_tid, set_tid_size: 1, ..std::mem::zeroed() };
             match libc::syscall(libc::SYS_clone3, &wanted, size_of_val(&wanted)) {
                 1.. => libc::_exit(0),
@@ -259,7 +261,8 @@ fn add_interface(kind: &str) -> io::Result<()> {
     let link = attribute(libc::IFLA_LINKINFO, &attribute(libc::IFLA_INFO_KIND, kind.as_bytes()));
     // The rest of a `struct nlmsghdr` and a `struct ifinfomsg` are empty.
     let body = [&[0; 24][..], &attribute(libc::IFLA_IFNAME, b"eth0\0"), &link].concat();
-    let (length, flags) = (8 + body.len() as u32, (libc::NLM_F_REQUEST | libc::NLM_F_CREATE) as u16);
+    let length = 8 + body.len() as u32;
+    let flags = (libc::NLM_F_REQUEST | libc::NLM_F_CREATE) as u16;
     let message = [&length.to_ne_bytes()[..], &libc::RTM_NEWLINK.to_ne_bytes(), &flags.to_ne_bytes(), &body].concat();
     let socket = rustix::net::socket(AddressFamily::NETLINK, SocketType::RAW, None)?;
     Ok(rustix::io::write(socket, &message).map(drop)?)

@@ -54,7 +54,8 @@ unsafe impl Send for Memory {}
 impl Memory {
     /// Maps a file, which must have the size of [`Layout`].
     pub fn map(file: &File) -> io::Result<Self> {
-        let (protection, flags) = (ProtFlags::READ | ProtFlags::WRITE, MapFlags::SHARED | MapFlags::NORESERVE);
+        let protection = ProtFlags::READ | ProtFlags::WRITE;
+        let flags = MapFlags::SHARED | MapFlags::NORESERVE;
         // SAFETY: the kernel chooses the place, so the mapping replaces nothing.
         Ok(Self(
             unsafe { mmap(null_mut(), size_of::<Layout>(), protection, flags, file, 0) }?.cast(),
@@ -133,7 +134,8 @@ impl Memory {
             true => Silence::new(used, EAGER),
             false => Silence::new(used, quiet).after(grace),
         };
-        let (mut last, mut silence) = (None, begin(self, Duration::ZERO, Duration::ZERO));
+        let mut last = None;
+        let mut silence = begin(self, Duration::ZERO, Duration::ZERO);
         while !self.wait_for_turn(silence.pause()) && !is_over(self.now_ns_so_far()) {
             let progress @ (_, pid, thread) = self.progress();
             let used = processor_time(pid);
@@ -270,7 +272,8 @@ impl Memory {
         // SAFETY: as for `kernel`.
         let question = unsafe { &mut (*self.0.cast::<Layout>()).crash };
         question.answer(&crash::function(pid, question.registers).unwrap_or_default());
-        let (stack, process) = (crash::frame_names(pid, question.registers), self.kernel().schedule.process());
+        let stack = crash::frame_names(pid, question.registers);
+        let process = self.kernel().schedule.process();
         self.4.insert(process, stack.unwrap_or_default());
         self.wake(slot);
     }
@@ -346,7 +349,9 @@ impl Memory {
     /// The running thread calls `execve`. Returns true if the run cannot go on.
     fn follow_program(&mut self) -> bool {
         let schedule = &mut self.kernel().schedule;
-        let (slot, tid, process) = (schedule.holder, schedule.running().tid, schedule.process());
+        let slot = schedule.holder;
+        let tid = schedule.running().tid;
+        let process = schedule.process();
         let pid = schedule.processes[process as usize].pid;
         self.3.note_exec(pid);
         let followed = inject::attach(tid).and_then(|()| {
@@ -424,7 +429,8 @@ impl Memory {
 
 /// The processor time of a process, or zero if it has ended. Only one of its threads runs at a time.
 fn processor_time(pid: u32) -> Duration {
-    let (mut clock, mut time) = (0, libc::timespec { tv_sec: 0, tv_nsec: 0 });
+    let mut clock = 0;
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: both values outlive the calls.
     unsafe {
         if libc::clock_getcpuclockid(pid as i32, &mut clock) == 0 {

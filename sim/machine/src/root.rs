@@ -145,7 +145,9 @@ fn seal_into(tree: &Path, layers: &Path) -> io::Result<()> {
 /// Lets machines see this program. A build may have replaced its file, and a file without a name cannot be mounted.
 fn show_own_program(made: &Path) -> io::Result<()> {
     use std::os::unix::fs::MetadataExt as _;
-    let (own, place, copy) = (Path::new("/proc/self/exe"), inside(SYSTEM).join("program"), made.join("program"));
+    let own = Path::new("/proc/self/exe");
+    let place = inside(SYSTEM).join("program");
+    let copy = made.join("program");
     let identity = |path: &Path| path.metadata().map(|file| (file.dev(), file.ino())).ok();
     fs::write(&place, "")?;
     if mount_bind(fs::read_link(own)?, &place).is_ok() && identity(&place) == identity(own) {
@@ -166,7 +168,8 @@ fn show_directories(except: &[&str]) -> io::Result<Vec<PathBuf>> {
     let mut shown = Vec::new();
     for entry in fs::read_dir("/")? {
         let entry = entry?;
-        let (name, kind) = (entry.file_name(), entry.file_type()?);
+        let name = entry.file_name();
+        let kind = entry.file_type()?;
         if except.iter().any(|own| name == *own) {
             continue;
         }

@@ -211,7 +211,8 @@ impl Wire {
         let mut letters = 0;
         for index in 0..std::mem::take(&mut memory.net().noted) as usize {
             let note = memory.net().notes[index];
-            let (slot, at_ns) = (note.socket, note.at_ns);
+            let slot = note.socket;
+            let at_ns = note.at_ns;
             let protocol = memory.net().sockets[slot as usize].protocol;
             match (note.kind, protocol) {
                 (Kind::Made, Protocol::Stream) => {
@@ -263,7 +264,8 @@ impl Wire {
     /// Writes down what happened to something that a link carried.
     fn write_down(&mut self, socket: &Socket, times: [u64; 2], fate: MessageEnd, count: u64, bytes: &[u8]) {
         let [sent_ns, ended_ns] = times;
-        let (from, to) = (socket.host, socket.other_host().unwrap_or(socket.host));
+        let from = socket.host;
+        let to = socket.other_host().unwrap_or(socket.host);
         self.count(from, to, count, fate == MessageEnd::Delivered);
         if let Some(log) = &mut self.log {
             log.push(Carried { from, to, sent_ns, ended_ns, fate, bytes: count, text: printable(bytes) });

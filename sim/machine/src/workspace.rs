@@ -76,14 +76,17 @@ impl Workspace {
 
     /// Returns the names in [`HERE`] whose contents a test gets as a copy.
     pub fn copied(is_hidden: fn(&Path) -> bool) -> Vec<PathBuf> {
-        let (mut budget, target) = (BUDGET, Path::new(HERE).join(TARGET));
+        let mut budget = BUDGET;
+        let target = Path::new(HERE).join(TARGET);
         let all = entries(Path::new(HERE), is_hidden).into_iter();
         all.filter(|path| *path != target && !is_of_tool(path) && budget.take(path, is_hidden)).collect()
     }
 
     /// Makes the copy, `/tmp` and [`Workspace::HOME`] on the disk that the harness finds at `disk`.
     pub(crate) fn lay_out(mut self, disk: &Path) -> io::Result<LaidOut> {
-        let (project, tmp, is_hidden) = (disk.join("project"), disk.join("tmp"), self.is_hidden);
+        let project = disk.join("project");
+        let tmp = disk.join("tmp");
+        let is_hidden = self.is_hidden;
         [&project, &tmp, &disk.join("home")].into_iter().try_for_each(fs::create_dir)?;
         root::share(&tmp)?;
         let copied = Self::copied(is_hidden);

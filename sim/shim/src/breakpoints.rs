@@ -124,10 +124,8 @@ pub fn add(task: &mut Task, (key, fd): (Key, Fd), mapping: Bytes, offset: usize,
     if points[0] == points[1] {
         return;
     }
-    let (code, position) = (
-        Code { at: mapping.at.address(), length: mapping.length, offset, protection, points },
-        task.local.armed.code_used,
-    );
+    let code = Code { at: mapping.at.address(), length: mapping.length, offset, protection, points };
+    let position = task.local.armed.code_used;
     if position == MAPPED {
         turn::full(task, Table::Libraries);
     }
@@ -183,7 +181,8 @@ pub fn on_trap(task: &mut Task) -> bool {
 }
 
 fn enter(task: &mut Task, point: usize) {
-    let (host, at_ns) = (task.schedule().host(), task.now_ns());
+    let host = task.schedule().host();
+    let at_ns = task.now_ns();
     // A loop that waits would otherwise be ended after a number of entries that depends on real time.
     if task.breakpoints.waiting(point, host, at_ns) != 0 {
         spins::stop(task);

@@ -44,7 +44,8 @@ fn patch_file(task: &mut Task, path: impl Pathname, shift: impl Fn(usize) -> usi
     witness::opened(task, fd, b"");
     let mut head = Elf64Ehdr::ZERO;
     let _ = real::pread(fd, head.bytes_mut(), 0);
-    let (shift, mut loader) = (shift(head.e_entry), None);
+    let shift = shift(head.e_entry);
+    let mut loader = None;
     for index in 0..usize::from(head.e_phnum) {
         let mut segment = Elf64Phdr::ZERO;
         let _ = real::pread(fd, segment.bytes_mut(), head.e_phoff + index * Elf64Phdr::BYTES);

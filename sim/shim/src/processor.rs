@@ -40,11 +40,13 @@ pub fn instruction(task: &mut Task) -> Option<&'static [u8]> {
 pub fn answer(task: &mut Task, instruction: &[u8]) {
     let Registers { rax, rcx, .. } = task.program().registers;
     if [CPUID, PATCHED].contains(&instruction) {
-        let (answer, registers) = (task.processor.describe(rax as u32, rcx as u32), &mut task.program().registers);
+        let answer = task.processor.describe(rax as u32, rcx as u32);
+        let registers = &mut task.program().registers;
         [registers.rax, registers.rbx, registers.rcx, registers.rdx] = answer.map(|word| word as usize);
     } else {
         task.schedule().now_ns += READ_NS;
-        let (count, registers) = ((task.now_ns() * CYCLES) as usize, &mut task.program().registers);
+        let count = (task.now_ns() * CYCLES) as usize;
+        let registers = &mut task.program().registers;
         (registers.rax, registers.rdx) = (count as u32 as usize, count >> 32);
         registers.rcx = if instruction == RDTSCP { 0 } else { rcx };
     }

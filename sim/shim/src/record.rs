@@ -34,7 +34,8 @@ pub fn push_from(task: &mut Task, kind: Kind, words: [u64; 3], parts: &[Bytes]) 
 
 /// Writes the head of an entry. Returns the place of its payload.
 fn reserve<'a>(task: &'a mut Task, kind: Kind, [a, b, c]: [u64; 3], bytes: usize) -> &'a mut [u8] {
-    let (thread, now_ns) = (task.schedule().holder | task.schedule().process() << 16, task.now_ns());
+    let thread = task.schedule().holder | task.schedule().process() << 16;
+    let now_ns = task.now_ns();
     task.kernel.notice_entry(kind);
     let Some(at) = task.kernel.reserve(bytes) else { turn::full(task, Table::Record) };
     let (head, payload) = task.record[at..].split_at_mut(size_of::<Head>());
@@ -107,7 +108,8 @@ pub fn report(task: &mut Task) {
 
 /// Gives the harness the turn at once. Returns the time until which a step holds this thread, or zero.
 pub fn ask_for_hold(task: &mut Task) -> u64 {
-    let (thread, now_ns) = (task.thread().tid, task.now_ns());
+    let thread = task.thread().tid;
+    let now_ns = task.now_ns();
     (task.kernel.pace.reporter, task.kernel.schedule.harness_ns) = (thread, now_ns);
     turn::pass(task);
     task.kernel.pace.take_hold(thread)

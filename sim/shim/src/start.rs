@@ -73,7 +73,8 @@ unsafe extern "C" fn start(stack: Ptr<usize>, file: i32, is_first: bool) {
 ///
 /// The process has not used them yet.
 unsafe fn map() -> Result {
-    let (protection, flags) = (PROT_READ | PROT_WRITE, MAP_FIXED | MAP_NORESERVE);
+    let protection = PROT_READ | PROT_WRITE;
+    let flags = MAP_FIXED | MAP_NORESERVE;
     let fd = real::open(AT_FDCWD, c"/machine/shared", O_RDWR | O_CLOEXEC, 0)?;
     // SAFETY: the range is reserved for the model, and the caller promises that it is unused.
     unsafe { sys!(__NR_mmap, ADDRESS, size_of::<Layout>(), protection, MAP_SHARED | flags, fd, 0) }?;
@@ -86,7 +87,8 @@ unsafe fn map() -> Result {
 
 /// A process has one thread when a program begins.
 fn begin_program(task: &mut Task) {
-    let (holder, process) = (task.schedule().holder, task.schedule().process());
+    let holder = task.schedule().holder;
+    let process = task.schedule().process();
     task.schedule().end_threads(process, Some(holder));
     (task.process().caught, task.local.owner) = (0, process);
     // An ignored signal stays ignored. The real kernel cannot tell that of faults, whose handlers are the shim's.
@@ -94,7 +96,8 @@ fn begin_program(task: &mut Task) {
     for signal in (1..=_NSIG).filter(|signal| ignored & bit(*signal) != 0) {
         task.local.actions[signal as usize].sa_handler = SIG_IGN;
     }
-    let (pid, thread) = (task.process().pid, task.thread());
+    let pid = task.process().pid;
+    let thread = task.thread();
     (thread.tid, thread.exit_word, thread.robust_list, thread.signal_stack) = (pid, 0, 0, [0, SS_DISABLE, 0]);
     task.schedule().release_parent(process);
     // `execve` has closed descriptors.
@@ -106,12 +109,15 @@ fn begin_program(task: &mut Task) {
 /// Changes the values with which the kernel describes itself. They follow the arguments and the environment. Returns
 /// the first instruction of the program, and the place of its loader.
 fn describe(task: &mut Task, stack: Ptr<usize>) -> Result<[usize; 2]> {
-    let (mut at, mut entry, mut base) = (stack.element(stack.load()? + 2), 0, 0);
+    let mut at = stack.element(stack.load()? + 2);
+    let mut entry = 0;
+    let mut base = 0;
     while at.load()? != 0 {
         at = at.element(1);
     }
     loop {
-        let (kind, value) = (at.element(1), at.element(2));
+        let kind = at.element(1);
+        let value = at.element(2);
         match kind.load()? {
             AT_NULL => return Ok([entry, base]),
             AT_ENTRY => entry = value.load()?,

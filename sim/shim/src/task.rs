@@ -122,9 +122,16 @@ impl<'a> Task<'a> {
         let (number, arguments) = program.as_ref().map_or((0, [0; 6]), |Context { registers, .. }| {
             (registers.rax, [registers.rdi, registers.rsi, registers.rdx, registers.r10, registers.r8, registers.r9])
         });
-        let (kernel, files, net, users, calls, record) =
-            (Part::NEW, Part::NEW, Part::NEW, Part::NEW, Part::NEW, Part::NEW);
-        let (processor, outside, nameless, local) = (Part::NEW, Part::NEW, Part::NEW, Private(PhantomData));
+        let kernel = Part::NEW;
+        let files = Part::NEW;
+        let net = Part::NEW;
+        let users = Part::NEW;
+        let calls = Part::NEW;
+        let record = Part::NEW;
+        let processor = Part::NEW;
+        let outside = Part::NEW;
+        let nameless = Part::NEW;
+        let local = Private(PhantomData);
         Self {
             kernel,
             files,

@@ -112,7 +112,8 @@ fn only_new_items_need_a_comment() {
 
 #[test]
 fn an_accepted_difference_needs_a_reason_and_must_exist() {
-    let (accepted, none) = ("# A reason.\nr1 b::S: the path\n", Listing::default());
+    let accepted = "# A reason.\nr1 b::S: the path\n";
+    let none = Listing::default();
     assert_eq!(cases(&changed(" b::S", ""), &none, accepted), [""; 0]);
     assert_eq!(cases(&interface(RELEASED), &none, accepted), ["r1 b::S: the path"]);
     assert!(parse_accepted(&format!("{accepted}\nr1 a::T: the path\n")).is_err());

@@ -237,7 +237,8 @@ fn arguments(node: &Node) -> Result<Vec<String>, Error> {
 
 fn environment(service: &Node, context: &mut Context<'_>) -> Result<Variables, Error> {
     let written = pairs(service.get("environment"), &['='])?;
-    let (mut all, mut shown) = (Variables::new(), Variables::new());
+    let mut all = Variables::new();
+    let mut shown = Variables::new();
     if let Some(files) = service.get("env_file") {
         let mut outer: Variables =
             written.iter().filter_map(|(name, value)| Some(((*name).into(), (*value)?.into()))).collect();
@@ -324,7 +325,8 @@ fn duration(node: &Node) -> Result<Duration, Error> {
 pub fn connect(services: &mut [Service], ignored: &mut BTreeSet<String>) -> Result<(), Error> {
     let names: BTreeSet<String> = services.iter().map(|service| service.name.clone()).collect();
     let absent: BTreeSet<String> = services.iter().filter(|it| it.replicas == 0).map(|it| it.name.clone()).collect();
-    let (mut by_name, mut by_address) = (Vec::new(), Vec::new());
+    let mut by_name = Vec::new();
+    let mut by_address = Vec::new();
     for service in services.iter_mut() {
         service.depends_on.retain(|name, _| names.contains(name) || !service.optional.contains(name));
         if let Some(name) = service.depends_on.keys().find(|name| !names.contains(*name)) {

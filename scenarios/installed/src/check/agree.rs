@@ -44,10 +44,13 @@ impl Check<Installed> for Agree {
         let differs: Vec<&Text> = keys.filter(|key| first.get(*key) != found.get(*key)).collect();
         let Some(key) = differs.first() else { return Ok(()) };
         let value = |all: &BTreeMap<Text, Text>| all.get(*key).map_or("missing".to_owned(), ToString::to_string);
-        let (here, there, more) = (value(&found), value(first), differs.len() - 1);
+        let here = value(&found);
+        let there = value(first);
+        let more = differs.len() - 1;
         let name = text(&key.parse().unwrap_or_default());
         self.wrong_key = Some(Subject::new(SubjectKind::Key, &name));
-        let (machine, other) = (self.parts.place(machine, &name), self.parts.place(other, &name));
+        let machine = self.parts.place(machine, &name);
+        let other = self.parts.place(other, &name);
         let detail = format!("{key} is {here} on {machine}, and {there} on {other}; {more} other keys differ, too");
         Err(Violation::new("copies-differ", detail).against(*seq, "this machine returns something else"))
     }

@@ -142,8 +142,8 @@ impl Witness {
     fn operate(&mut self, operation: &Operation) {
         match operation {
             Operation::Begins { function, value, .. } => {
-                let (is_cas, is_removal) =
-                    (*function == Function::Cas, *function == Function::Write && value == "null");
+                let is_cas = *function == Function::Cas;
+                let is_removal = *function == Function::Write && value == "null";
                 let obligation = Sort::Function.of(if is_removal { "remove" } else { function.as_str() }, KEYS);
                 self.declare(obligation);
                 if is_cas && !self.is_linearizable {

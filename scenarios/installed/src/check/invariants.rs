@@ -84,7 +84,9 @@ impl Check<Installed> for Invariants {
                     last.value == *value && last.until_ns >= began_ns && *asked_ns <= last.came_ns + gap_ns
                 };
                 let since_ns = before.as_ref().filter(goes_on).map_or(event.time_ns, |last| last.since_ns);
-                let (machine, value, is_at_rest) = (machine.clone(), value.clone(), *is_at_rest);
+                let machine = machine.clone();
+                let value = value.clone();
+                let is_at_rest = *is_at_rest;
                 let now = Last {
                     machine,
                     value,
@@ -128,7 +130,8 @@ impl Check<Installed> for Invariants {
 }
 
 fn judge(property: Property, name: &str, now: &Last, before: Option<&Last>, others: &BTreeMap<NodeId, Last>) -> Judged {
-    let (machine, value) = (&now.machine, shown(&now.value));
+    let machine = &now.machine;
+    let value = shown(&now.value);
     let mut others = others.values();
     let (rule, other) = match property {
         Property::Succeeds | Property::Survives => return Ok(()),
@@ -145,7 +148,8 @@ fn judge(property: Property, name: &str, now: &Last, before: Option<&Last>, othe
         }
     };
     let Some(other) = other else { return Ok(()) };
-    let (there, found) = (&other.machine, shown(&other.value));
+    let there = &other.machine;
+    let found = shown(&other.value);
     let detail = match property {
         Property::NeverFalls => format!("`{name}` falls from {found} to `{value}` on {machine}"),
         Property::EqualAtRest => format!("at rest, `{name}` is {value} on {machine}, and {found} on {there}"),

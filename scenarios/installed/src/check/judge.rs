@@ -54,7 +54,8 @@ impl Judge {
         (promise.delivers_once, promise.has_acknowledgements) = (table.is_once, table.has_acknowledgements);
         (promise.allows_negative, promise.allows_lag) = (table.allows_negative, table.allows_lag);
         promise.lease_ns = i64::try_from(table.ttl_ns).unwrap_or(i64::MAX);
-        let (checker, has_tokens) = (Some(Checker::new(kind, &promise)), table.has_tokens);
+        let checker = Some(Checker::new(kind, &promise));
+        let has_tokens = table.has_tokens;
         Self { has_tokens, checker, open: BTreeMap::new(), kept: BTreeMap::new(), current: None, time_ns: 0, judged: 0 }
     }
 

@@ -162,7 +162,8 @@ impl Ledger {
     fn operate(&mut self, seq: u64, operation: &Operation) -> Judged {
         match operation {
             Operation::Begins { number, function, key, value } => {
-                let (key, value) = (text(&parsed(key)), parsed(value));
+                let key = text(&parsed(key));
+                let value = parsed(value);
                 let value = plain(&text(if *function == Function::Cas { &value[1] } else { &value }));
                 let known = self.keys.entry(key.clone()).or_default();
                 match function {
@@ -273,7 +274,8 @@ impl Ledger {
         let mut keys = self.keys();
         keys.extend(found.keys().map(String::as_str));
         let judge = |name: &str| {
-            let (key, found) = (self.keys.get(name), found.get(name).map_or("", String::as_str));
+            let key = self.keys.get(name);
+            let found = found.get(name).map_or("", String::as_str);
             let latest = key.and_then(|key| key.latest.as_ref());
             match key.and_then(|key| Some((key, key.appends.as_ref()?))) {
                 Some((key, appends)) => {
@@ -293,7 +295,8 @@ impl Ledger {
         let Some(first) = first.filter(|_| found.is_empty() && removals.is_none() && !self.may_lack_first) else {
             return Ok(());
         };
-        let (name, first) = (quoted(name), quoted(first));
+        let name = quoted(name);
+        let first = quoted(first);
         Err(Violation::new(LOST_WRITE, format!("{place}, {name} does not exist, although it was {first} at first")))
     }
 
@@ -304,7 +307,8 @@ impl Ledger {
         let is_first = found.is_empty() || first.map_or(self.first.is_none() && written.is_none(), |old| old == found);
         // The last event after which a write may have given the key this value.
         let until = written.and_then(|written| if written.unknown > 0 { Some(u64::MAX) } else { written.confirmed });
-        let (name, value) = (quoted(name), short(found));
+        let name = quoted(name);
+        let value = short(found);
         let Some(until) = until.or(is_first.then_some(0)) else {
             let why = if written.is_some() { "whose write was refused" } else { "which no client has written" };
             return Err(Violation::new(INVENTED, format!("{place}, {name} is {value}, {why}")));
@@ -333,7 +337,8 @@ impl Key {
     ) -> Judged {
         let end = |written: &Written| if written.unknown > 0 { u64::MAX } else { written.confirmed.unwrap_or(0) };
         let replaced_until = self.values.values().map(end).max().unwrap_or(0);
-        let (name, mut left) = (quoted(name), letters([found]));
+        let name = quoted(name);
+        let mut left = letters([found]);
         for append in appends.iter().filter(|append| append.began > replaced_until) {
             if !found.contains(&append.value) || !take(&mut left, &append.value) {
                 let detail = format!(

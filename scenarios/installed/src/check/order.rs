@@ -106,7 +106,8 @@ impl Order {
     /// The keys and values that operations find, and that no operation since the last loss of data has written.
     fn older_values(&self) -> BTreeSet<(&str, String)> {
         let mut older: BTreeSet<_> = self.lost.iter().flatten().map(|key| (&key[..], "null".to_owned())).collect();
-        let (mut keys, mut written) = (BTreeMap::new(), BTreeSet::new());
+        let mut keys = BTreeMap::new();
+        let mut written = BTreeSet::new();
         for (_, operation) in &self.events {
             match operation {
                 Operation::Begins { number, function: Function::Read, key, .. } => drop(keys.insert(number, &key[..])),
@@ -214,8 +215,8 @@ impl Order {
     fn judge_mismatches(&mut self) -> Judged {
         let wrong = mismatches::find(&self.events, &self.ledger, self.lost.is_some());
         let Some(WrongNo { number, ended, key, expected, shown }) = wrong else { return Ok(()) };
-        let (client, expected) =
-            (&self.nodes[usize::from(self.processes[&process(number)].0)], ledger::short(&expected));
+        let client = &self.nodes[usize::from(self.processes[&process(number)].0)];
+        let expected = ledger::short(&expected);
         self.wrong = Some((crate::facts::text(&key.parse().unwrap_or_default()), Some(client.clone())));
         let detail = format!("a `cas` of {client} on key {key} says no, although the key had {expected} all that time");
         let violation = Violation::new("no-order", detail).against(shown, "the key has had the value since then");
@@ -285,7 +286,8 @@ mod tests {
         let mut checks = Checks::only(&header, &["linearizable"]).expect("the table has this checker");
         let mut bodies = Vec::new();
         for (number, &(node, function, argument, answer, result)) in (1..).zip(operations) {
-            let (key, value) = ("\"k1\"".to_owned(), argument.to_owned());
+            let key = "\"k1\"".to_owned();
+            let value = argument.to_owned();
             bodies.push((node, Body::Client(Operation::Begins { number, function, key, value })));
             bodies.push((
                 node,

@@ -65,7 +65,8 @@ impl Parts {
 
     pub fn judge_copies(&self, ledger: &Ledger) -> Judged {
         let Some(key) = self.scarce_keys(ledger).next() else { return Ok(()) };
-        let (holders, copies) = (self.holders(key).collect::<Vec<_>>().join(" and "), self.copies);
+        let holders = self.holders(key).collect::<Vec<_>>().join(" and ");
+        let copies = self.copies;
         Err(Violation::new(
             LOST_COPY,
             format!("{} is only on {holders}, although it needs {copies} copies", quoted(key)),

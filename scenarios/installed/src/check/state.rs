@@ -132,7 +132,8 @@ impl Lines {
                 // An operation that a crash has interrupted may have been about to replace this line.
                 let expected =
                     lost.get(at).copied().or_else(|| allowed.iter().rev().find_map(|one| one.replaced(key, self)));
-                let (expected, found) = (expected.map(str::to_owned), added.get(at).map(|line| (*line).to_owned()));
+                let expected = expected.map(str::to_owned);
+                let found = added.get(at).map(|line| (*line).to_owned());
                 let how = match (&expected, &found) {
                     (Some(_), Some(_)) => Change::Changed,
                     (Some(_), None) => Change::Lost,

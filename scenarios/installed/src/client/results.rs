@@ -134,7 +134,7 @@ mod tests {
         }
         for result in [json!([[3]]), json!("3\n4\n5\n"), json!("ERROR\n\n")] {
             let error = shape(Kind::Transactions, Function::Transact, &steps, &result).expect_err("it does not fit");
-            assert!(error.ends_with("must give one list of numbers for each read"), "{error}");
+            assert_eq!(error.wanted, "one list of numbers for each read");
         }
         for result in [json!([["5-1", "7"], ["6", 8]]), json!("5-1 7\n6|8\n")] {
             assert_eq!(shape(Kind::Log, Function::Follow, &Value::Null, &result), Ok(json!([["5-1", 7], [6, 8]])));

@@ -36,9 +36,11 @@ pub struct Args {
 
 /// Measures and prints the times of a system file.
 pub fn measure(file: &Path, repeat: Option<u64>) -> Result<u8, Refused> {
-    let (system, repeat) = (file::read(file)?, repeat.unwrap_or(5));
+    let system = file::read(file)?;
+    let repeat = repeat.unwrap_or(5);
     let refused = |error: String| Refused(format!("cannot measure: {error}"));
-    let (planner, mut all) = (Planner::new(&system), Measured::default());
+    let planner = Planner::new(&system);
+    let mut all = Measured::default();
     for seed in 1..=repeat {
         let plan =
             planner.try_plan(FAULTS.name, seed, &GenerateOptions::default()).map_err(|failed| refused(failed.why))?;

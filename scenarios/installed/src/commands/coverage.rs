@@ -122,12 +122,14 @@ impl Args {
     /// Runs the plans, and adds up the functions that they reach. Each scenario gets a seed before any gets the next,
     /// so that a budget leaves none out.
     fn run(&self, system: &SystemFile, scenarios: &[String]) -> Sums {
-        let (planner, began) = (Planner::new(system), Instant::now());
+        let planner = Planner::new(system);
+        let began = Instant::now();
         let count = self.seeds.map(Seeds::count).or(self.budget.is_none().then_some(SEEDS));
         let seeds = self.seeds.map_or(1..=count.unwrap_or(u64::MAX), Seeds::iter);
         let plans = Mutex::new(seeds.flat_map(|seed| scenarios.iter().map(move |name| (name, seed))));
         let runs = count.map(|count| count.saturating_mul(scenarios.len() as u64));
-        let (sums, bar) = (Mutex::new(Sums::default()), runs.map_or_else(progress::spinner, progress::bar));
+        let sums = Mutex::new(Sums::default());
+        let bar = runs.map_or_else(progress::spinner, progress::bar);
         let is_over = || {
             let is_late = bar.position() > 0 && self.budget.is_some_and(|budget| began.elapsed() >= budget.duration());
             is_late || interrupt::happened() || locked(&sums).is_hopeless()

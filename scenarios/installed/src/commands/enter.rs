@@ -80,7 +80,8 @@ impl Args {
 /// Prints the output of the run, and sends it the user's lines when it asks for them. A run as root may end without
 /// asking, and the next run then connects anew.
 fn talk(listener: &UnixListener, commands: &[String]) -> io::Result<()> {
-    let (mut has_begun, mut bytes) = (false, [0; 4096]);
+    let mut has_begun = false;
+    let mut bytes = [0; 4096];
     while !has_begun {
         let mut run = listener.accept()?.0;
         // If lines are left after `exit`, the end of the run is an error.

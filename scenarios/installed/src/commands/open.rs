@@ -127,7 +127,8 @@ fn start(file: &Path) -> anyhow::Result<u8> {
     let addresses = machines.nodes().map(|node| ip_of(node as u32).into());
     machines.addresses = names::are_served(&plan).then(|| addresses.collect());
     let machine = Alone::new(&system.endpoints(), job.node, &job.folder, &system.here())?;
-    let (command, user) = (system.nodes[job.node].command.trim(), system.nodes[job.node].login.user);
+    let command = system.nodes[job.node].command.trim();
+    let user = system.nodes[job.node].login.user;
     let of_disk = (user != 0).then(|| std::fs::metadata(DISK)).transpose()?.map(|folder| (folder.ino(), user));
     machine.give(&job.owners.into_iter().chain(of_disk).collect::<Vec<_>>())?;
     let mut server = machine.command(&of_node(&machines, job.node, command), user);

@@ -493,8 +493,8 @@ impl<'a> Core<'a> {
         }
         self.witness.on(host, &body, self.phase >= Phase::Work);
         self.excuses.on(host as NodeId, &body);
-        let (starts, is_operation) =
-            (self.starts.get(host).map_or(1, |(starts, _)| *starts), matches!(body, Body::Client(_)));
+        let starts = self.starts.get(host).map_or(1, |(starts, _)| *starts);
+        let is_operation = matches!(body, Body::Client(_));
         self.recorder.record(host as NodeId, starts, Stamp { time_ns, ..now }, body);
         for position in self.seen.0.lock().unwrap_or_else(PoisonError::into_inner).iter().filter(|_| !is_operation) {
             self.subjects.entry(*position).or_insert(host);

@@ -126,7 +126,8 @@ pub fn inside(plan: &Plan<Installed>, job: &Job) -> Covered {
         true => script::play_faults(&mut world, job.props(&options)),
         false => script::play(&mut world, job.props(&options)).map(drop),
     };
-    let (has_failed, has_started) = (world.recorder().has_violation(), world.phase() >= Phase::Work);
+    let has_failed = world.recorder().has_violation();
+    let has_started = world.phase() >= Phase::Work;
     let mut covered = Covered { has_failed, has_started, ..Covered::default() };
     if let Err(Stop::Failed(failure)) = played {
         let failure = users::blame_root(&world, failure);
@@ -178,7 +179,8 @@ pub fn observe(plan: &Plan<Installed>, job: &Job, observer: Observer<'_>) -> (Ob
         _ if world.phase() < Phase::Work => return (Observed::Ended, all),
         failure => ending(&mut world, failure),
     };
-    let (began_ns, mut files) = (world.core().began_ns(), BTreeSet::new());
+    let began_ns = world.core().began_ns();
+    let mut files = BTreeSet::new();
     for Entry { at_ns, file, function, owner, .. } in world.cluster().counted_entries() {
         files.extend((at_ns < began_ns).then_some(file));
         if files.contains(&file) {

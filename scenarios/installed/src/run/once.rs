@@ -158,7 +158,8 @@ fn make(Order { recipe, here, limit }: Order) -> Result<Made, Stop> {
         Machine::InImage { plan, node } => return make_in_image(&plan, node, &program, limit),
     };
     program.environment.splice(..0, assertions::variables());
-    let (host, mut notes) = (cluster.host("once")?, Vec::new());
+    let host = cluster.host("once")?;
+    let mut notes = Vec::new();
     prepare(&mut cluster, limit)?;
     for (program, user) in [(Program::shell(&format!("chown {user}:{user} ."), ""), 0), (program, user)] {
         finish(&mut cluster, host, &program, user, &mut notes)?.or_else(|why| fail("node-setup", why))?;
@@ -197,7 +198,8 @@ fn finish(
     user: u32,
     notes: &mut Vec<String>,
 ) -> Result<Reply<()>, Stop> {
-    let (until_ns, mut output) = (cluster.now_ns() + SETUP_MAX.0, String::new());
+    let until_ns = cluster.now_ns() + SETUP_MAX.0;
+    let mut output = String::new();
     let id = cluster.start_as(host, program, user)?;
     while cluster.now_ns() < until_ns {
         cluster.go_on(until_ns)?;

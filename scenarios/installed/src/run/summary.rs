@@ -56,7 +56,8 @@ pub fn lines(system: &SystemFile, coverage: &Coverage, evidence: &Evidence) -> V
     }
     lines.extend(harness::properties::lines_of_evidence(evidence));
     let words = |term: &Term| terms::words(term).unwrap_or_else(|| term.plain_words());
-    let (mut excuses, mut gaps) = (Vec::new(), Vec::new());
+    let mut excuses = Vec::new();
+    let mut gaps = Vec::new();
     for (row, count) in evidence.rows() {
         match row {
             Row::Excuse(excuse) if *excuse == Term::from(Relaxed::EarlyEnd) => lines.push(format!(

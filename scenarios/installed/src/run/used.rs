@@ -110,7 +110,8 @@ pub(super) fn mounted(system: &SystemFile) -> Vec<String> {
     let logins = system.nodes.iter().map(|node| &node.login).chain([&system.client.login]);
     let name = |source: &Source| {
         let Source::Path(path) = source else { return None };
-        let (real, name) = (folder.join(path).canonicalize().ok()?, Path::new(HERE).join(path));
+        let real = folder.join(path).canonicalize().ok()?;
+        let name = Path::new(HERE).join(path);
         // A directory around the system file also has the results of Reenact, so `paths` names its used files.
         let name = if real.is_dir() { name.join("**") } else { name };
         let name: PathBuf = name.components().collect();

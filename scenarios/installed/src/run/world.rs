@@ -195,7 +195,8 @@ impl<'a> World<'a> {
         recovery: Nanos,
         mut attempt: impl FnMut(&mut Self, bool) -> Result<Result<T, E>, Stop>,
     ) -> Result<Result<T, E>, Stop> {
-        let (until_ns, mut pause_ns) = (self.core.after(recovery), Nanos::millis(250).0);
+        let until_ns = self.core.after(recovery);
+        let mut pause_ns = Nanos::millis(250).0;
         loop {
             let is_late = self.core.after(Nanos(recovery.0 / 2)) >= until_ns;
             let result = attempt(self, is_late)?;
@@ -252,7 +253,8 @@ impl<'a> World<'a> {
 /// The machines of a plan, without programs.
 fn cluster(machines: &Machines<'_>) -> Result<Cluster, Stop> {
     let plan = machines.plan;
-    let (folder, here) = (Path::new(&plan.setup.folder), plan.setup.here());
+    let folder = Path::new(&plan.setup.folder);
+    let here = plan.setup.here();
     let refused = |problem: &str| fail("folder", format!("{} {problem}", folder.display()));
     if !folder.is_dir() {
         return refused(
@@ -266,7 +268,7 @@ fn cluster(machines: &Machines<'_>) -> Result<Cluster, Stop> {
     let seed = Seed::new(plan.seed).split("machines");
     let stream = &mut seed.split("order").stream();
     // A test is short, and other orders of its threads are all that its seeds can offer.
-    let preempts = if !machines.system.has_servers() { [0, 2, 8, 64] } else { [0, 0, 64, 512] };
+    let preempts = if machines.system.has_servers() { [0, 0, 64, 512] } else { [0, 2, 8, 64] };
     let options = BootOptions {
         seed: seed.value(),
         preempt: *stream.pick(&preempts).expect("the list is not empty"),
@@ -275,16 +277,10 @@ fn cluster(machines: &Machines<'_>) -> Result<Cluster, Stop> {
     };
     let mut cluster = Cluster::new(options, &here)?;
     cluster.set_kernel_version(kernel::version(&plan.knobs));
-    if kernel::has_epoll_wakes(&plan.knobs) || machines.system.test.is_some() {
+    if kernel::has_epoll_wakes(&plan.knobs) {
         cluster.wake_at_epoll_ctl();
     }
-    if !machines.system.has_servers() {
-        cluster.preempt_goroutines();
-    }
-    // With faults, a reset may well lose bytes. A test would be called flaky for it.
-    if machines.system.test.is_some() {
-        cluster.wire.order_resets();
-    }
+    machines.system.workloads.iter().for_each(|workload| workload.tune(machines.system, &mut cluster));
     cluster.set_date(machines.system.date_ns);
     for name in machines.names() {
         cluster.host(name)?;

@@ -9,11 +9,13 @@ use harness::Seed;
 /// The row with this number. It has the position of a letter for each column. `sizes` are the numbers of letters.
 pub fn row<const COLUMNS: usize>(sizes: [usize; COLUMNS], seed: Seed, number: u64) -> [usize; COLUMNS] {
     let prime = prime_from(sizes.into_iter().fold(COLUMNS, usize::max) as u64);
-    let (group, place) = (number / prime, number % prime);
+    let group = number / prime;
+    let place = number % prime;
     let lap = seed.split(group / prime / prime);
     // Without this shuffle, each letter would always follow the same one.
     let a = shuffled(prime, lap.split("rows").split(group))[place as usize];
-    let (b, c) = (group % prime, group / prime % prime);
+    let b = group % prime;
+    let c = group / prime % prime;
     let spare = &mut lap.split("spare").split(number).stream();
     std::array::from_fn(|column| {
         let j = column as u64;

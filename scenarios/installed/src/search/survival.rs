@@ -52,7 +52,8 @@ pub fn turn(system: &SystemFile, seed: u64) -> Option<(Turn, u64)> {
         operator if operator.operations.is_some() => &[Operations, Other, Clients, Operations, Other],
         _ => &[Other, Other, Clients, Other],
     };
-    let (round, at) = (place(seed) / cycle.len() as u64, (place(seed) % cycle.len() as u64) as usize);
+    let round = place(seed) / cycle.len() as u64;
+    let at = (place(seed) % cycle.len() as u64) as usize;
     let alike = |part: &[Turn]| part.iter().filter(|other| **other == cycle[at]).count() as u64;
     Some((cycle[at], round * alike(cycle) + alike(&cycle[..at])))
 }

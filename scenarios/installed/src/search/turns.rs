@@ -43,7 +43,8 @@ const BLOCKS_IN_ORDER: u64 = 3;
 
 /// The place of a seed among all turns. A shard has every nth seed, so in order it might get only some families.
 pub fn place(seed: u64) -> u64 {
-    let (block, at) = (seed.wrapping_sub(1) / BLOCK, seed.wrapping_sub(1) % BLOCK);
+    let block = seed.wrapping_sub(1) / BLOCK;
+    let at = seed.wrapping_sub(1) % BLOCK;
     let at = if block < BLOCKS_IN_ORDER { at } else { shuffled(BLOCK, Seed::new(block).split("turns"))[at as usize] };
     (block * BLOCK).wrapping_add(at)
 }

@@ -102,7 +102,8 @@ pub fn made(text: &str, mut choose: impl FnMut(&Choice) -> usize) -> String {
 }
 
 fn replaced(text: &str, mut value: impl FnMut(&Choice) -> String) -> String {
-    let (mut made, mut end) = (String::new(), 0);
+    let mut made = String::new();
+    let mut end = 0;
     for choice in all(text) {
         made.extend([&text[end..choice.place.start], &value(&choice)]);
         end = choice.place.end;
@@ -128,11 +129,13 @@ pub fn others(file: &SystemFile, drawn: &SystemFile) -> Vec<(String, Vec<SystemF
 /// Returns the system file with the values that a plan has drawn, and a sentence for each value that the file does not
 /// offer.
 pub fn of_plan(file: &SystemFile, drawn: &SystemFile) -> (SystemFile, Vec<String>) {
-    let (made, mut differences) = (all(&drawn.text), Vec::new());
+    let made = all(&drawn.text);
+    let mut differences = Vec::new();
     let choose = |choice: &Choice| {
         let Some(made) = made.iter().find(|made| (&made.key, made.of) == (&choice.key, choice.of)) else { return 0 };
         choice.position_of(&made.first_value()).unwrap_or_else(|| {
-            let (old, new) = (made.ingredient(), choice.first_value());
+            let old = made.ingredient();
+            let new = choice.first_value();
             differences.push(format!("the system file no longer offers `{old}`, so the plan takes `{new}`"));
             0
         })

@@ -69,7 +69,8 @@ fn translate(path: &Path, folder: &Path, inner: &Path, own: Option<Node>) -> Res
         service.image = older_name(service, &project.name, folder).unwrap_or(service.image.clone());
         hidden.image.clone_from(&service.image);
     }
-    let (mut file, mut exposed) = (tables(&project, inner, own.as_ref()), Vec::new());
+    let mut file = tables(&project, inner, own.as_ref());
+    let mut exposed = Vec::new();
     let services: Vec<&Service> = project.services.iter().filter(|service| service.replicas > 0).collect();
     let images = find_images(&services, &file, (path, folder))?;
     hide(&mut file, &tables(&hidden, inner, own.as_ref()), folder, &mut exposed);
@@ -133,7 +134,8 @@ fn give_hints(path: &Path, project: &Project, exposed: &[Place]) {
 
 /// The name that Compose 1 gives to the image of a service, if only that exists.
 fn older_name(service: &Service, project: &str, folder: &Path) -> Option<String> {
-    let (store, older) = (Store::of_user(), format!("{project}_{}", service.name));
+    let store = Store::of_user();
+    let older = format!("{project}_{}", service.name);
     let is_missing = || matches!(store.find(&service.image, folder), Err(images::Error::Missing { .. }));
     (service.written.get("image").is_none() && is_missing() && store.find(&older, folder).is_ok()).then_some(older)
 }
@@ -144,7 +146,9 @@ fn find_images<'a>(
     file: &Node,
     (path, folder): (&Path, &Path),
 ) -> Result<Vec<(&'a Service, Image)>, SystemError> {
-    let (store, mut found, mut errors) = (Store::of_user(), BTreeMap::new(), Vec::new());
+    let store = Store::of_user();
+    let mut found = BTreeMap::new();
+    let mut errors = Vec::new();
     let mut all = Vec::new();
     for service in services {
         let written = file.get("node").and_then(|nodes| nodes.get(&service.name)?.get("image"));

@@ -59,7 +59,8 @@ pub fn today() -> String {
 
 /// Returns a whole hour of Unix time as TOML.
 fn text(seconds: u64) -> String {
-    let (mut days, mut month) = (seconds / DAY, (1970, 1));
+    let mut days = seconds / DAY;
+    let mut month = (1970, 1);
     while days >= days_of(month) {
         days -= days_of(month);
         month = if month.1 == 12 { (month.0 + 1, 1) } else { (month.0, month.1 + 1) };

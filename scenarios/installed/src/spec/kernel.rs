@@ -3,10 +3,13 @@
 //! Release 0.5.0 switched two fixes on by knobs, and its `shrink` could leave one of them alone. No version describes
 //! such a plan, so a knob that a plan sets still decides for its fix.
 
-use harness::plan::{Kernels, Knob, Knobs};
+use harness::{
+    Plan,
+    plan::{Kernels, Knob, Knobs},
+};
 use machine::kernel::version::{FIRST, Fix, NEWEST};
 
-use super::knobs;
+use super::{Installed, knobs};
 
 pub const KERNELS: Kernels = Kernels {
     newest: NEWEST,
@@ -17,6 +20,16 @@ pub const KERNELS: Kernels = Kernels {
 
 fn of_release(set: &Knobs) -> u32 {
     if set.get(knobs::NAME_SERVER) && set.get(knobs::EPOLL_WAKES) { Fix::EpollWakes.version() } else { FIRST }
+}
+
+/// Returns a random plan as release 0.5.0 wrote it: for the kernel of that release, with knobs in place of the key.
+pub fn without_key(mut plan: Plan<Installed>) -> Plan<Installed> {
+    plan.knobs = plan.knobs.with_kernel(None);
+    if plan.setup.has_servers() {
+        plan.knobs.set(knobs::NAME_SERVER, true);
+        plan.knobs.set(knobs::EPOLL_WAKES, true);
+    }
+    plan
 }
 
 /// The version of a plan with these knobs.
@@ -48,4 +61,23 @@ pub fn has_name_server(set: &Knobs, is_lone_test: bool) -> bool {
 /// The value of a knob, if the plan sets it.
 fn chosen(set: &Knobs, knob: Knob<bool>) -> Option<bool> {
     set.iter().any(|(name, _)| name == knob.name()).then(|| set.get(knob))
+}
+
+#[cfg(test)]
+mod tests {
+    use harness::plan::Vocabulary;
+
+    use super::*;
+    use crate::spec::SystemFile;
+
+    #[test]
+    fn a_random_plan_without_the_key_has_the_kernel_of_release_0_5_0() {
+        let system = SystemFile::parse("node.db.command = 'x'", ".").expect("the file is valid");
+        let mut plan = Plan::<Installed>::new("faults", 1, system);
+        plan.knobs.set(knobs::FORKS, true);
+        let text = without_key(plan).to_string();
+        let read = Plan::<Installed>::parse(&text, &Vocabulary::of::<Installed>()).expect("the plan is valid");
+        assert!(!text.contains("kernel"), "{text}");
+        assert_eq!(version(&read.knobs), Fix::EpollWakes.version());
+    }
 }

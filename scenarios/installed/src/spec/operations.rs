@@ -52,7 +52,8 @@ impl Table {
         fields.only(&KEYS)?;
         let conflict = |problem: &str| Err(fields.error(Problem::Conflict(problem.to_owned())));
         let apply = fields.required("apply", Some("apply = \"redis-cli -h $NODE\""))?;
-        let (learn, files) = (fields.optional("learn")?, texts(fields.spot("files"))?);
+        let learn = fields.optional("learn")?;
+        let files = texts(fields.spot("files"))?;
         let source = match (fields.optional("generate")?, files.is_empty()) {
             (Some(generate), true) => Source::Generator { generate, learn },
             (Some(_), false) => return conflict("operations come from `generate` or from `files`, so remove one"),
@@ -132,7 +133,8 @@ impl Field for Lines {
     }
 
     fn simpler(&self) -> Vec<(String, Self)> {
-        let (mut shorter, mut plainer) = (Vec::new(), Vec::new());
+        let mut shorter = Vec::new();
+        let mut plainer = Vec::new();
         for (at, Line(line)) in self.0.iter().enumerate().filter(|_| self.0.len() <= SINGLES_MAX) {
             let replaced = |by: Option<Line>| Self([&self.0[..at], by.as_slice(), &self.0[at + 1..]].concat());
             shorter.extend((self.0.len() > 1).then(|| (format!("without operation {}", at + 1), replaced(None))));

@@ -187,7 +187,8 @@ impl Operator {
     /// Adds an invariant. If its answer survives, the properties that compare lines go to its state, and only the
     /// others are asked for during the faults.
     fn add_invariant(&mut self, spot: &Spot<'_, '_>, names: &[String]) -> Result<(), PlanError> {
-        let (invariant, ignore) = (read_invariant(spot, names)?, spot.fields("")?.spot("ignore"));
+        let invariant = read_invariant(spot, names)?;
+        let ignore = spot.fields("")?.spot("ignore");
         if !invariant.holds.contains(&Property::Survives) {
             self.invariants.push(invariant);
             return ignore.map_or(Ok(()), |spot| Err(spot.wrong_value("only `survives` compares lines; add it")));

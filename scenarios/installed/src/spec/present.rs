@@ -11,7 +11,8 @@ use super::{SystemError, SystemFile, paths};
 pub fn moved_images(system: &SystemFile) -> Vec<String> {
     let moved = |(name, pinned): (&String, &String)| {
         let now = Store::of_user().find(name, Path::new(&system.folder)).ok().filter(|now| now.digest != *pinned)?;
-        let (pinned, now) = (short(pinned), short(&now.digest));
+        let pinned = short(pinned);
+        let now = short(&now.digest);
         Some(format!("the image `{name}` is now {now}, but the plan has run {pinned}; --present runs the new one"))
     };
     system.digests.iter().filter_map(moved).collect()

@@ -18,7 +18,8 @@ impl Setup for SystemFile {
         let text: String = plan.required("system", None)?;
         let spot = plan.spot("system").expect("it was just read");
         Self::read_text(&text, &folder, false).map_err(|error| {
-            let (place, problem) = (error.place, error.problem);
+            let place = error.place;
+            let problem = error.problem;
             spot.error(Problem::Conflict(format!("the system file in this plan, {place}: {problem}")))
         })
     }

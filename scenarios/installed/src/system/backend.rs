@@ -121,6 +121,10 @@ impl Backend for Installed {
         Some(plan.of_same_system(run::without_faults(&plan.typed())))
     }
 
+    fn without_kernel_key(&self, plan: &AnyPlan) -> Option<AnyPlan> {
+        Some(plan.of_same_system(crate::spec::kernel::without_key(plan.typed())))
+    }
+
     fn advice_without_faults(&self, setup: &AnyPlan, verdict: &Verdict) -> Option<String> {
         explain::advice(file(setup), verdict)
     }

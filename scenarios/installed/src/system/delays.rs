@@ -13,7 +13,8 @@ const PART_MAX: u64 = 1 << 31;
 
 /// Returns the plans with one half of the delays of a failing run, and those with a quarter.
 pub fn halves(plan: &Plan<Installed>, result: &RunResult) -> Vec<(String, Plan<Installed>)> {
-    let (count, part) = (used::Notes::of(result).delays, part_of_delays(plan));
+    let count = used::Notes::of(result).delays;
+    let part = part_of_delays(plan);
     if count < 2 || part >= PART_MAX / 2 || plan.seed > 1 << 62 {
         return Vec::new();
     }

@@ -64,7 +64,8 @@ fn losses_if_cheap(plan: &Plan<Installed>, calls: u64) -> Vec<String> {
 
 /// The lines about the faults of the network that no step names. They stand only for a plan without steps.
 fn deliveries(plan: &Plan<Installed>) -> Vec<String> {
-    let (segment, duplicates) = (plan.knobs.get(knobs::TCP_SEGMENT), plan.knobs.get(knobs::UDP_DUPLICATES));
+    let segment = plan.knobs.get(knobs::TCP_SEGMENT);
+    let duplicates = plan.knobs.get(knobs::UDP_DUPLICATES);
     let pieces = (segment.0 > 0).then(|| format!("in this plan, a write to TCP of over {segment} arrives in pieces"));
     let twice =
         (duplicates != Ratio::percent(0)).then(|| format!("in this plan, {duplicates} of datagrams arrive twice"));

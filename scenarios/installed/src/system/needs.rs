@@ -157,7 +157,8 @@ fn is_lost_copy(RecordedFailure { verdict, about, .. }: &RecordedFailure) -> boo
 
 /// Returns the needs that the text of a plan can meet.
 fn of_file(plan: &Plan<Installed>) -> Vec<Term> {
-    let (system, keys) = (&plan.setup, flat::of(&plan.setup.text));
+    let system = &plan.setup;
+    let keys = flat::of(&plan.setup.text);
     let choice = |choice: choices::Choice| match choice.of {
         Of::Variable => Some(Need::Choice.with(&[&choice.key, &choice.first_value()])),
         Of::Count => Some(Need::Count.with(&[&choice.key, &choice.first_value()])),

@@ -76,7 +76,9 @@ fn until_the_failure(plan: &Plan<Installed>, result: &RunResult) -> Option<(Stri
 
 /// Returns the plan with only the operations at some positions, and without the steps that had no others.
 fn only(plan: &Plan<Installed>, stays: impl Fn(usize) -> bool) -> Plan<Installed> {
-    let (mut plan, mut positions, mut empty) = (plan.clone(), 0.., Vec::new());
+    let mut plan = plan.clone();
+    let mut positions = 0..;
+    let mut empty = Vec::new();
     let mut is_kept = || positions.next().is_some_and(&stays);
     for (position, step) in plan.steps.iter_mut().enumerate() {
         let is_empty = match &mut step.action {

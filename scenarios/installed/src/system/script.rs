@@ -28,7 +28,9 @@ pub fn of(plan: &Plan<Installed>) -> Vec<String> {
         return Vec::new();
     };
     let states: Vec<String> = operator.states.iter().map(reading).collect();
-    let (mut body, mut is_disturbed, mut asks) = (Vec::new(), false, false);
+    let mut body = Vec::new();
+    let mut is_disturbed = false;
+    let mut asks = false;
     for step in &plan.steps {
         if let When::At(wait) | When::After { wait, .. } = step.when
             && wait.0 > 0

@@ -103,7 +103,10 @@ fn the_programs_of_bench_reach_no_server_of_the_host() {
 #[test]
 fn a_build_writes_only_to_its_cache_and_reaches_no_server() {
     let (folder, cache) = (Folder::new(""), Folder::new(""));
-    let mocks = Mocks::start(&folder);
+    let mut mocks = Mocks::start(&folder);
+    cache.write("objects/earlier", "");
+    mocks.sockets.push(UnixListener::bind(cache.path("objects/socket")).unwrap());
+    mocks.knock += &format!(" {}", cache.path("objects/socket").display());
     // This mock of Go needs a download, and hands an option with a temporary file to its test program.
     let go = format!(
         "#!/bin/sh\nset -e\ncache={}\ncase $1 in\n\

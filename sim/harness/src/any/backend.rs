@@ -23,7 +23,7 @@ use crate::{
     verdict::Verdict,
 };
 
-/// What commands need from a system, on plans without their type. A parameter `setup` is a plan that stands only for
+/// The interface of a system for the commands, on untyped plans. A parameter `setup` is a plan that stands only for
 /// its setup.
 pub trait Backend: Sync {
     /// Runs one plan. With a `limit`, the run should end after that real time, and say what was busy.
@@ -95,6 +95,11 @@ pub trait Backend: Sync {
 
     /// Returns a plan without its faults. Commands run it after a violation, to see whether the failure needs a fault.
     fn without_faults(&self, plan: &AnyPlan) -> Option<AnyPlan>;
+
+    /// Returns the plan as release 0.5.0 would write it, if that release cannot read the plan as it is.
+    fn without_kernel_key(&self, _plan: &AnyPlan) -> Option<AnyPlan> {
+        None
+    }
 
     /// Returns a further line for the report, if the run without faults failed with this verdict.
     fn advice_without_faults(&self, setup: &AnyPlan, verdict: &Verdict) -> Option<String>;

@@ -69,16 +69,29 @@ pub fn compare(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let (sides, tested, scenarios) = sides(systems, &before, &args.scenarios)?;
     input::names("fact", args.per.as_slice(), tested.system.vocabulary.facts.iter().map(|fact| fact.name))?;
     let tested = tested.for_costs();
-    let plans = tested.plans(scenarios, args.seeds, &GenerateOptions::default())?;
+    let mut plans = tested.plans(scenarios, args.seeds, &GenerateOptions::default())?;
     let bar = progress::bar(2 * plans.len() as u64);
     let [before, now] = &sides;
-    let earlier = before.run(&plans, args.pool.pool(tested.system, false), &bar)?;
+    let mut earlier = before.run(&plans, args.pool.pool(tested.system, false), &bar);
+    // Release 0.5.0 refuses the key `kernel`. Both sides then run on the kernel of that release.
+    if earlier.is_err()
+        && before.program.is_some()
+        && let Some(older) = plans.iter().map(|plan| tested.system.backend.without_kernel_key(plan)).collect()
+    {
+        plans = older;
+        bar.reset();
+        earlier = before.run(&plans, args.pool.pool(tested.system, false), &bar);
+    }
+    let earlier = earlier?;
     let latest = now.run(&plans, args.pool.pool(tested.system, false), &bar)?;
     bar.finish_and_clear();
 
     let passes = |result: &RunResult| matches!(result.verdict.class, Class::Pass | Class::Unarmed);
     let mut comparison = Comparison::per(args.per);
-    let (mut left_out, mut failing, mut passing, mut without_costs) = (0, 0, 0, 0);
+    let mut left_out = 0;
+    let mut failing = 0;
+    let mut passing = 0;
+    let mut without_costs = 0;
     for (before, now) in earlier.iter().zip(&latest) {
         if !passes(before) {
             left_out += 1;
@@ -93,7 +106,8 @@ pub fn compare(systems: Systems, args: Args) -> anyhow::Result<u8> {
             false => failing += 1,
         }
     }
-    let (before, now) = (&before.name, &now.name);
+    let before = &before.name;
+    let now = &now.name;
     if left_out > 0 {
         let plans = output::counted(left_out, "plan");
         output::print(&format!("{plans} left out, because they do not pass with {before}\n"));
@@ -195,7 +209,8 @@ fn sides(
     let names = [name(before), names[0].clone()];
     for (here, there) in [(0, 1), (1, 0)] {
         if let Some(machine) = machines[here].iter().find(|machine| !machines[there].contains(machine)) {
-            let (here, there) = (&names[here], &names[there]);
+            let here = &names[here];
+            let there = &names[there];
             let why = "the same faults need the same machines";
             return Err(input::Refused(format!("{here} has the machine `{machine}`, and {there} does not; {why}")));
         }
@@ -213,7 +228,8 @@ fn show(comparison: &Comparison, names: [&str; 2], percent: u32) -> Option<bool>
     let changes: Vec<Change> = comparison.changes().collect();
     let grown = changes.iter().filter(|change| change.exceeds(limit)).count();
     let per = comparison.fact().unwrap_or("operation");
-    let (table, runs) = (table([per, names[0], names[1]], &changes, limit), output::counted(comparison.runs, "plan"));
+    let table = table([per, names[0], names[1]], &changes, limit);
+    let runs = output::counted(comparison.runs, "plan");
     if comparison.runs < RUNS_MIN {
         output::print(&format!("{table}\n\n{runs}: too few to tell; at least {RUNS_MIN} must pass, so add --seeds\n"));
         return None;

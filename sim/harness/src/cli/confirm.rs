@@ -103,7 +103,8 @@ struct Build {
 
 /// Runs both builds, and prints the answer.
 pub fn confirm(systems: Systems, args: Args) -> anyhow::Result<u8> {
-    let (began, plan) = (Instant::now(), input::any_plan_file(systems, &args.file)?);
+    let began = Instant::now();
+    let plan = input::any_plan_file(systems, &args.file)?;
     let recorded = plan.recorded.clone().filter(|recorded| recorded.class.is_violation()).ok_or_else(|| {
         Refused(format!("{} has no recorded failure; name a plan of `run`, `fuzz` or `shrink`", args.file.display()))
     })?;
@@ -154,7 +155,7 @@ pub fn confirm(systems: Systems, args: Args) -> anyhow::Result<u8> {
     Ok(status)
 }
 
-/// What the runs of both builds show. All but the first three mean that the command is not sure.
+/// The conclusion from the runs of both builds. All but the first three mean that the command is not sure.
 #[derive(Clone, Copy, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "kebab-case")]
 enum Conclusion {
@@ -199,7 +200,9 @@ fn old_build(plan: &AnyPlan, new: &Build, pool: Pool, named: Option<&Path>) -> R
 impl Build {
     /// Runs these seeds. `on_done` gets them in their order, so the answer does not depend on the number of workers.
     fn try_seeds(&self, seeds: &[u64], on_done: &mut dyn FnMut(Done) -> ControlFlow<()>) -> std::io::Result<()> {
-        let (bar, mut waiting, mut next) = (progress::spinner(), BTreeMap::new(), seeds.iter().peekable());
+        let bar = progress::spinner();
+        let mut waiting = BTreeMap::new();
+        let mut next = seeds.iter().peekable();
         bar.set_message(format!("on the {} build", self.name));
         let job = |seed: &u64| Job::new(*seed, &AnyPlan { seed: *seed, ..self.plan.clone() });
         self.pool.run(seeds.iter().map(job), |done| {
@@ -277,7 +280,8 @@ impl Answer {
     /// Lines about the runs that prove nothing.
     fn reservations(&self) -> String {
         let lines = |(build, (count, first)): (&&str, &(u64, Done))| {
-            let (runs, message) = (counted(*count, "run"), any_failure::message(self.kept.plan.system, &first.result));
+            let runs = counted(*count, "run");
+            let message = any_failure::message(self.kept.plan.system, &first.result);
             format!("not counted: {runs} of the {build} build, such as this one:\n{message}")
         };
         self.void.iter().map(lines).collect()

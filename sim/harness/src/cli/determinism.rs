@@ -93,9 +93,13 @@ pub fn determinism(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let second = run((0..plans.len()).rev().collect(), false)?;
     bar.finish_and_clear();
 
-    let (mut differing, mut steps, mut failed, mut traces) = (0, 0, 0, 0_u64);
+    let mut differing = 0;
+    let mut steps = 0;
+    let mut failed = 0;
+    let mut traces = 0_u64;
     for (number, plan) in (0..).zip(&plans) {
-        let (a, b) = (&first[&number], &second[&number]);
+        let a = &first[&number];
+        let b = &second[&number];
         steps += a.stats.steps;
         // In the order of the plans, so that the hash does not depend on the number of workers.
         traces = traces.rotate_left(7) ^ a.trace_hash;
@@ -103,7 +107,9 @@ pub fn determinism(systems: Systems, args: Args) -> anyhow::Result<u8> {
             // Two runs that never began are equal, too.
             if a.verdict.class == Class::Harness {
                 failed += 1;
-                let (scenario, seed, why) = (&plan.scenario, plan.seed, &a.verdict.detail);
+                let scenario = &plan.scenario;
+                let seed = plan.seed;
+                let why = &a.verdict.detail;
                 output::print_guarded(&format!("no verdict: scenario = \"{scenario}\", seed = \"{seed}\"\n  {why}\n"));
             }
             continue;
@@ -121,7 +127,8 @@ pub fn determinism(systems: Systems, args: Args) -> anyhow::Result<u8> {
             first_difference(&args, plan)?
         ));
     }
-    let (total, equal) = (plans.len(), plans.len() as u64 - differing);
+    let total = plans.len();
+    let equal = plans.len() as u64 - differing;
     output::print(&format!(
         "{equal} of {total} plans gave equal traces in two processes, with {steps} events and the hash {traces:016x}\n"
     ));
@@ -135,7 +142,8 @@ pub fn determinism(systems: Systems, args: Args) -> anyhow::Result<u8> {
 fn first_difference(args: &Args, plan: &AnyPlan) -> anyhow::Result<String> {
     let folder = std::env::temp_dir().join(format!("reenact-determinism-{}", std::process::id()));
     std::fs::create_dir_all(&folder)?;
-    let (first, other) = (folder.join("first.jsonl"), folder.join("other.jsonl"));
+    let first = folder.join("first.jsonl");
+    let other = folder.join("other.jsonl");
     let record = |path: &Path| {
         let options = RunOptions { record: Some(path.to_owned()), ..RunOptions::default() };
         let job = Job { options, ..Job::new(0, plan) };
@@ -158,8 +166,10 @@ fn compare(first: &Path, second: &Path) -> std::io::Result<Option<String>> {
     if !first.exists() || !second.exists() {
         return Ok(Some("  no trace was written\n".to_owned()));
     }
-    let (mut a, mut b) = (BufReader::new(File::open(first)?).lines(), BufReader::new(File::open(second)?).lines());
-    let (mut before, mut text) = (VecDeque::<String>::new(), None::<String>);
+    let mut a = BufReader::new(File::open(first)?).lines();
+    let mut b = BufReader::new(File::open(second)?).lines();
+    let mut before = VecDeque::<String>::new();
+    let mut text = None::<String>;
     for number in 1u64.. {
         let lines = match (a.next().transpose()?, b.next().transpose()?) {
             (None, None) => break,
@@ -205,7 +215,8 @@ mod tests {
             std::fs::write(&path, text).expect("the folder is writable");
             path
         };
-        let (a, b) = (write("a", "x\ny\nz\n"), write("b", "x\ny\nw\n"));
+        let a = write("a", "x\ny\nz\n");
+        let b = write("b", "x\ny\nw\n");
         let found = |a: &Path, b: &Path| compare(a, b).expect("both files exist").unwrap_or_default();
         let text = found(&a, &b);
         assert_eq!(text, "  first differing event: 3\n      x\n      y\n    < z\n    > w\n");

@@ -246,7 +246,8 @@ impl Campaign {
     /// Runs the seeds that are left. New failures are shrunk meanwhile, each for at most `budget`. Returns whether
     /// a failed set-up has ended the runs.
     fn run(&mut self, seeds: Option<Seeds>, time: Option<Duration>, budget: Option<Duration>) -> anyhow::Result<bool> {
-        let (began, mut shrinking) = (Instant::now(), Duration::ZERO);
+        let began = Instant::now();
+        let mut shrinking = Duration::ZERO;
         let Seeds { first, last } = seeds.unwrap_or(Seeds { first: self.header.first_seed, last: u64::MAX });
         let is_counted = seeds.is_some() && last - first < COUNTED_MAX;
         // Earlier processes may have used another shard count in this directory.
@@ -318,7 +319,8 @@ impl Campaign {
             Some(summary) if self.shard.count == 1 => &summary.totals,
             _ => &self.writer.state.totals,
         };
-        let (tested, system) = (&self.source.tested, self.source.tested.system);
+        let tested = &self.source.tested;
+        let system = self.source.tested.system;
         let of_all_shards = overview.summary.as_ref().map_or(totals, |summary| &summary.totals);
         let obligations = &of_all_shards.obligations(system);
         let gaps = if self.source.is_random() { gaps::gaps(system, tested.setup(), of_all_shards) } else { Vec::new() };

@@ -66,7 +66,8 @@ impl Kept {
     /// Prepares a plan to run with the setup of another system file. The error says why the plan does not suit that
     /// file, for example because a step names something that the file lacks.
     pub fn moved(plan: &AnyPlan, setup: &AnyPlan) -> Result<Self, String> {
-        let (kept, system) = (Self::of_regression(plan), plan.system);
+        let kept = Self::of_regression(plan);
+        let system = plan.system;
         if !setup.system.is(system) {
             return Err("it tests another kind of system".to_owned());
         }

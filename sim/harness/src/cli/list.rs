@@ -47,7 +47,8 @@ pub fn with_names(command: clap::Command, systems: Systems) -> clap::Command {
 
 /// Prints one list.
 pub fn list(systems: Systems, args: Args) -> anyhow::Result<u8> {
-    let (mut file, mut setup) = (SYSTEM_FILE.to_owned(), None);
+    let mut file = SYSTEM_FILE.to_owned();
+    let mut setup = None;
     let chosen: Vec<&AnySystem> = match &args.system {
         None => systems.iter().collect(),
         Some(path) => match Tested::of_file(systems, Some(path)) {

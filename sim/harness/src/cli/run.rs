@@ -139,7 +139,7 @@ fn timeout(text: &str) -> Result<Nanos, String> {
     }
 }
 
-/// What the runs test.
+/// The kind of thing that the runs test.
 #[derive(Clone, Copy)]
 pub(super) enum Target<'a> {
     /// A system under faults.

@@ -68,7 +68,8 @@ pub struct Args {
 
 /// Shrinks the plan, and prints the result.
 pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
-    let (file, plan) = (args.file.display(), input::any_plan_file(systems, &args.file)?);
+    let file = args.file.display();
+    let plan = input::any_plan_file(systems, &args.file)?;
     let out = args.out.clone().unwrap_or_else(|| args.file.with_extension("shrunk.toml"));
     input::out_file("--out", &out)?;
     if input::is_same(&args.file, &out) {
@@ -100,7 +101,8 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
     keep::write(&out, &shrunk.text()).map_err(input::not_kept)?;
     let page = progress::during("writing the page", || shrunk.write_page(&runner.pool, &out, args.budget.duration()))?;
     let Shrunk { plan: small, result, attempts, is_done, .. } = &shrunk;
-    let (before, after) = (plan.body.steps.len(), small.body.steps.len());
+    let before = plan.body.steps.len();
+    let after = small.body.steps.len();
     let attempts = counted(*attempts, "attempt");
     let left = format!("{after} of {} left after {attempts}", counted(before as u64, "step"));
     let progress = match (interrupt::happened(), *is_done) {
@@ -314,7 +316,8 @@ impl Runner {
             let is_wanted = number < limit.load(Ordering::Relaxed) && Instant::now() < self.ends;
             is_wanted.then(|| Job::new(number, plan))
         });
-        let (mut found, mut tried) = (None, 0);
+        let mut found = None;
+        let mut tried = 0;
         Pool { ends: self.pool.ends.map(|_| self.ends), ..self.pool }.run(jobs, |done| {
             tried += 1;
             bar.inc(1);

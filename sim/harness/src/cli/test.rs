@@ -109,7 +109,7 @@ pub fn run_setup(setup: AnyPlan, args: Args, diagnosis: Option<Diagnosis<'_>>) -
     run::report(&jobs, run::run_scenarios(&jobs)?)
 }
 
-/// What the runs of a test without a system have shown.
+/// The results of the runs of a test without a system.
 pub(super) struct Conclusion {
     /// The seeds with which the test failed.
     pub failed: Vec<u64>,

@@ -119,7 +119,8 @@ impl Tested {
     /// the name of a scenario is never read as a file.
     pub fn of_names(systems: Systems, names: &[String], paths: &Paths) -> Result<(Self, Vec<&'static str>), Refused> {
         let is_scenario = |name: &str| systems.iter().flat_map(|system| &system.scenarios).any(|(own, _)| *own == name);
-        let (mut tested, mut others) = (None::<Self>, Vec::new());
+        let mut tested = None::<Self>;
+        let mut others = Vec::new();
         for name in names {
             let is_own = tested.as_ref().is_some_and(|tested| tested.own.contains(&&name[..]));
             match if is_own || is_scenario(name) { None } else { Self::read(systems, Path::new(name))? } {

@@ -64,7 +64,8 @@ impl KnobSpec {
                 KnobValue::Ratio(Ratio::ppm(number(least.as_ppm().into(), most.as_ppm().into()) as u32))
             }
             (KnobValue::Between(least), KnobValue::Between(most)) => {
-                let (one, other) = (number(least.least.0, most.most.0), number(least.least.0, most.most.0));
+                let one = number(least.least.0, most.most.0);
+                let other = number(least.least.0, most.most.0);
                 KnobValue::Between(Between::new(Nanos(one.min(other)), Nanos(one.max(other))))
             }
             _ => KnobValue::Flag(draw.stream.ratio(1, 2)),
@@ -300,7 +301,8 @@ impl Field for Between {
     }
 
     fn draw(draw: &mut Draw<'_>) -> Self {
-        let (one, other) = (Nanos::draw(draw), Nanos::draw(draw));
+        let one = Nanos::draw(draw);
+        let other = Nanos::draw(draw);
         Self { least: one.min(other), most: one.max(other) }
     }
 }

@@ -1,7 +1,8 @@
 //! The `[recorded]` table at the end of a plan: what happened when the plan was kept.
 //!
-//! The table never affects a run. `replay` compares a new run with it: class, checker and
-//! fingerprint always, step and trace only if the build is the same.
+//! `replay` compares a new run with the table: class, checker and fingerprint always, step and trace only if the build
+//! is the same. Its values never affect a run. But in a plan without the key `kernel`, the table shows that an earlier
+//! release wrote the plan; see `kernel`.
 
 use super::{
     error::PlanError,
@@ -47,7 +48,8 @@ impl Recorded {
     /// Whether a verdict has this fingerprint. A later build may tell more failures apart, with further clauses at the
     /// end. It may also hide a secret behind `*`.
     pub(crate) fn is_failure_of(&self, verdict: &Verdict) -> bool {
-        let (recorded, now) = (&self.fingerprint, &verdict.fingerprint);
+        let recorded = &self.fingerprint;
+        let now = &verdict.fingerprint;
         let shorter = now.match_indices(": ").map(|(end, _)| &now[..end]);
         shorter.chain([&now[..]]).any(|now| crate::event::path_matches(now, recorded))
     }

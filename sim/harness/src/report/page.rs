@@ -220,7 +220,8 @@ impl AnyPage<'_> {
     /// The plan, with a mark at each step.
     fn plan(&self) -> Markup {
         let text = AnyPlan { recorded: None, ..self.plan.clone() }.to_string();
-        let (mut steps, mut lines) = (0, Vec::new());
+        let mut steps = 0;
+        let mut lines = Vec::new();
         let mut in_steps = false;
         for line in text.lines() {
             let is_step = in_steps && line.starts_with("  ");

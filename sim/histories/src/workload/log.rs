@@ -81,7 +81,8 @@ fn position(value: &Value) -> Result<Position, String> {
 
 impl Log {
     fn follow(&mut self, call: &Call, result: &Value, findings: &mut Findings) -> Fits {
-        let (mut last, mut last_shown) = (position(&call.argument)?, &call.argument);
+        let mut last = position(&call.argument)?;
+        let mut last_shown = &call.argument;
         for pair in elements(result, "pairs of a position and an entry")? {
             let [shown, value] = elements(pair, "a position and an entry")? else {
                 return Err(format!("a follower gets `{}`; write a position and an entry", shortened(pair)));
@@ -90,7 +91,8 @@ impl Log {
             let seen = Seen { value: value.clone(), position: shown.clone(), by: (call.id, Function::Follow) };
             findings.report.judged += 1;
             if at <= last {
-                let (from, to) = (shortened(last_shown), shortened(shown));
+                let from = shortened(last_shown);
+                let to = shortened(shown);
                 let operations = self.entries.get(&last).map(Seen::cited).into_iter().chain([seen.cited()]);
                 findings.add("goes-back", || {
                     Draft::new(format!("a follower at position {from} gets position {to} next"), operations)
@@ -142,7 +144,8 @@ impl Log {
         };
         if let Some(known) = self.entries.get(at) {
             if known.value != seen.value {
-                let (position, other) = (shortened(&seen.position), shortened(&known.value));
+                let position = shortened(&seen.position);
+                let other = shortened(&known.value);
                 let sentence = || format!("position {position} has the entry {other}, and then {}", value());
                 findings
                     .add("disagreement", || Draft::new(sentence(), [known.cited(), seen.cited()]).about(&seen.value));
@@ -172,7 +175,8 @@ impl Log {
         for seen in self.entries.values() {
             let append = &self.appends[&seen.value];
             if let Some((other, before)) = latest.filter(|(other, _)| findings.precedes(append.id, *other)) {
-                let (first, second) = (shortened(&seen.value), shortened(&before.value));
+                let first = shortened(&seen.value);
+                let second = shortened(&before.value);
                 let sentence =
                     format!("{first} was acknowledged before {second} was appended, but has a later position");
                 let operations =

@@ -55,7 +55,8 @@ impl Set {
     }
 
     fn read(&mut self, call: &Call, end: End<'_>, findings: &mut Findings) -> Fits {
-        let (mut found, is_fresh) = (BTreeSet::new(), self.are_reads_fresh && !call.may_lag);
+        let mut found = BTreeSet::new();
+        let is_fresh = self.are_reads_fresh && !call.may_lag;
         for element in elements(end.result, "elements")? {
             let read = || [(call.id, format!("reads a set with {}", shortened(element)))];
             if !found.insert(element.clone()) {

@@ -139,7 +139,9 @@ impl Transactions {
     fn analyse(&mut self, findings: &mut Findings) -> Lists {
         let undone = self.undone();
         undone.iter().for_each(|id| self.table.set_confirmed(*id, false));
-        let (table, promise, losses) = (&self.table, &self.promise, &self.losses);
+        let table = &self.table;
+        let promise = &self.promise;
+        let losses = &self.losses;
         let is_new = |step: &Step| step.transaction as usize >= losses.first_new;
         let is_judged = |step: &Step| step.action == Action::Read && table.is_written(step.key) && is_new(step);
         findings.report.judged += table.steps_where(is_judged).count() as u64;
@@ -239,11 +241,13 @@ impl Model for Transactions {
 
     fn lost(&self, findings: &Findings) -> Option<Draft> {
         self.finals.first_key_value()?;
-        let (table, witnesses) = (&self.table, self.witnesses());
+        let table = &self.table;
+        let witnesses = self.witnesses();
         let found: BTreeSet<(u32, u32)> =
             self.finals.values().flat_map(|read| table.result(*read).iter().map(|value| (*read, *value))).collect();
         table.steps_where(Step::is_write).filter(|write| witnesses[*write as usize] != NONE).find_map(|write| {
-            let (step, witness) = (table.step(write), witnesses[write as usize]);
+            let step = table.step(write);
+            let witness = witnesses[write as usize];
             // Another value of a register may be a later one.
             let lacks = |read: &u32| match step.action {
                 Action::Append => !found.contains(&(*read, step.value)),

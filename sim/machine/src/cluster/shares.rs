@@ -75,7 +75,8 @@ impl Cluster {
     /// A host has lost power. So do those of its shared folders that no other host uses. Returns the number of their
     /// pending changes, and of the lost ones.
     pub(super) fn lose_shares(&mut self, host: HostId, model: DiskModel) -> Result<(usize, usize), MachineError> {
-        let (now_ns, mut counts) = (self.now_ns(), (0, 0));
+        let now_ns = self.now_ns();
+        let mut counts = (0, 0);
         for position in 0..self.roots.shares.len() {
             let path = self.roots.shares[position].path.clone();
             let Some(name) = self.mount_of(host, &path).map(|at| format!("the volume {at}")) else { continue };

@@ -22,7 +22,8 @@ impl Cluster {
         if !self.memory.kernel().schedule.has(Fix::CopiedHardLinks) {
             workspace.links = None;
         }
-        let (now_ns, began_ns) = (self.now_ns(), workspace.began_ns);
+        let now_ns = self.now_ns();
+        let began_ns = workspace.began_ns;
         let changed_ns = self.memory.net().clocks[host as usize].wall_ns(now_ns);
         self.memory.outside().show_real_times(host, began_ns, changed_ns);
         let laid_out = workspace.lay_out(&self.folder(host, "disk")).tried("copy the project")?;

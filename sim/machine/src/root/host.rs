@@ -8,7 +8,9 @@ use std::{
 use rustix::mount::mount_bind_recursive;
 
 use super::{
-    PLACE, begin, enter, inside, make_devices, mount_real_proc, protect_kernel, seal::seal, share, show_directories,
+    PLACE, begin, enter, inside, make_devices, mount_real_proc, protect_kernel,
+    seal::{mask_all, seal},
+    share, show_directories,
 };
 use crate::{cluster::Outside, isolate};
 
@@ -44,7 +46,9 @@ pub fn make(writable: &[PathBuf], scratch: &[PathBuf]) -> io::Result<Vec<(PathBu
         // It may lie in /dev/shm.
         fs::create_dir_all(&place)?;
         mount_bind_recursive(directory, &place)?;
-        if !writable.contains(directory) {
+        if writable.contains(directory) {
+            mask_all(&place)?;
+        } else {
             // It needs an overlay of its own, because an overlay cannot write below a directory of another user.
             isolate::make_read_only(&place)?;
             overlays.extend(seal(&place, &inside(LAYERS))?.iter().map(|(top, upper)| (outside(top), outside(upper))));

@@ -95,7 +95,8 @@ impl Wire {
     pub(super) fn end_if_abandoned(&mut self, slot: u32, memory: &mut Memory) {
         let client = self.end(slot).and_then(|end| end.other);
         let Some(client) = client.filter(|client| self.end(*client).is_some_and(|end| end.is_closed)) else { return };
-        let (now_ns, socket) = (memory.kernel().schedule.now_ns, memory.net().sockets[client as usize]);
+        let now_ns = memory.kernel().schedule.now_ns;
+        let socket = memory.net().sockets[client as usize];
         if socket.other_host() == Some(socket.host) && !socket.resets_at_end() {
             // Within one host, Linux has made the connection before `connect` returns.
             self.post(client, now_ns, Parcel::End, memory);
@@ -113,7 +114,8 @@ impl Wire {
             let socket = memory.net().sockets[slot as usize];
             let Some(end) = self.end(slot) else { continue };
             end.is_closed |= events.contains(EventFlags::HUP);
-            let (is_closed, other) = (end.is_closed, end.other);
+            let is_closed = end.is_closed;
+            let other = end.other;
             // A socket that still connects sends nothing: see `end_if_abandoned`.
             if !std::mem::replace(&mut end.has_ended, true) && other.is_some() && socket.state != State::Connecting {
                 let is_first = other.and_then(|other| self.end(other)).is_some_and(|other| !other.has_ended);

@@ -62,7 +62,8 @@ impl Wire {
             self.wake(&socket);
         }
         let Some((head, bytes)) = self.buffer[..length].split_first_chunk::<HEAD>() else { return };
-        let (to, bytes) = (Address::from_bytes(head), bytes.to_vec());
+        let to = Address::from_bytes(head);
+        let bytes = bytes.to_vec();
         if socket.protocol == Protocol::Interfaces {
             self.describe_interfaces(slot, &bytes, memory);
             return;

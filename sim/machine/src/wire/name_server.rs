@@ -190,7 +190,8 @@ struct Question<'a> {
 
 impl<'a> Question<'a> {
     fn read(body: &'a [u8]) -> Option<Self> {
-        let (mut labels, mut at) = (Vec::new(), 0);
+        let mut labels = Vec::new();
+        let mut at = 0;
         while let length @ 1.. = usize::from(*body.get(at)?) {
             let label = body.get(at + 1..=at + length).filter(|_| length <= LABEL_BYTES_MAX)?;
             labels.push(String::from_utf8_lossy(label).to_ascii_lowercase());

@@ -60,7 +60,8 @@ impl Wire {
     /// something new to carry.
     pub(super) fn serve_sessions(&mut self, memory: &mut Memory) -> bool {
         let now_ns = memory.kernel().schedule.now_ns;
-        let (mut has_answered, mut has_closed) = (false, false);
+        let mut has_answered = false;
+        let mut has_closed = false;
         for mut session in std::mem::take(&mut self.sessions) {
             let read = session.stream.read_to_end(&mut session.received);
             while let Some(query) = session.next_query() {

@@ -30,7 +30,8 @@ impl Name {
     /// `None` if the directory does not exist, or is not on the simulated disk.
     #[inline(never)]
     pub fn of(task: &Task, path: Path) -> Option<Self> {
-        let (mut copy, mut bytes) = ([0; PATH_MAX], [0; NAME_MAX]);
+        let mut copy = [0; PATH_MAX];
+        let mut bytes = [0; NAME_MAX];
         let (begin, end) = last_part(path.text.text(&mut copy).ok()?);
         bytes.get_mut(..end - begin)?.copy_from_slice(&copy[begin..end]);
         let stat = if begin == 0 { real::stat(path.directory, c".", 0) } else { path.stat_of_prefix(&mut copy, begin) };
@@ -72,7 +73,9 @@ pub fn renameat(task: &mut Task, from: Path, to: Path) -> Result {
 
 pub fn renameat2(task: &mut Task, from: Path, to: Path, flags: Flags<RENAMES>) -> Result {
     rights::need_name(task, from).and_then(|()| rights::need_name(task, to))?;
-    let (moved, name, replaced) = (find(task, from), Name::of(task, to), to.stat(AT_SYMLINK_NOFOLLOW));
+    let moved = find(task, from);
+    let name = Name::of(task, to);
+    let replaced = to.stat(AT_SYMLINK_NOFOLLOW);
     task.forward()?;
     // Renaming a file to another name of its own does nothing.
     if let Some(((from, moved), to)) = moved.zip(name)
@@ -302,7 +305,8 @@ fn make_plain(entries: &mut [u8], order: &mut [(u64, usize)], has_processes: boo
 
 /// Gives the program the entries behind its position that fit.
 fn list(fd: Fd, entries: &mut [u8], order: &[(u64, usize)], out: Bytes) -> Result {
-    let (mut position, mut used) = (real::position(fd)? as u64, 0);
+    let mut position = real::position(fd)? as u64;
+    let mut used = 0;
     for &(hash, at) in &order[order.partition_point(|(hash, _)| *hash <= position)..] {
         let entry = entry(entries, at);
         match used + entry.len() > out.length {

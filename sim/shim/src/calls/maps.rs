@@ -53,7 +53,8 @@ unsafe impl Plain for Mapping {
 
 impl Mapping {
     fn overlaps(&self, range: Bytes) -> bool {
-        let (own, other) = (self.at.address(), range.at.address());
+        let own = self.at.address();
+        let other = range.at.address();
         self.length != 0 && own < other.saturating_add(range.length.max(1)) && other < own + self.length
     }
 
@@ -65,7 +66,8 @@ impl Mapping {
 
 pub fn mmap(task: &mut Task, wanted: Bytes, protection: u32, flags: u32, fd: Fd, offset: usize) -> Result {
     const LARGE: usize = 1 << 28;
-    let (length, is_shared) = (wanted.length, flags & MAP_SHARED_VALIDATE != MAP_PRIVATE);
+    let length = wanted.length;
+    let is_shared = flags & MAP_SHARED_VALIDATE != MAP_PRIVATE;
     let file = if is_shared && flags & MAP_ANONYMOUS == 0 { real::fstat(fd).ok() } else { None };
     if flags & MAP_FIXED != 0 && flags & MAP_ANONYMOUS != 0 && protection & PROT_WRITE != 0 {
         crate::busy::notice_growth(task, length);
@@ -219,7 +221,8 @@ pub fn record_changes(task: &mut Task) {
 /// Writes down the part of each page that changed.
 #[inline(never)]
 fn record_mapping(task: &mut Task, mapping: Mapping) {
-    let (mut page, mut unreadable) = ([0; PAGE_SIZE], None::<Range<usize>>);
+    let mut page = [0; PAGE_SIZE];
+    let mut unreadable = None::<Range<usize>>;
     each_page(task, mapping, |task, at, copy| {
         let now = &mut page[..copy.len()];
         if mapping.at.element(at).read(now).is_err() {
@@ -227,7 +230,8 @@ fn record_mapping(task: &mut Task, mapping: Mapping) {
             unreadable.get_or_insert(offset..offset).end = offset + PAGE_SIZE;
         } else if now != copy {
             let differs = |index: &usize| now[*index] != copy[*index];
-            let (first, last) = ((0..now.len()).find(differs).unwrap_or(0), (0..now.len()).rfind(differs).unwrap_or(0));
+            let first = (0..now.len()).find(differs).unwrap_or(0);
+            let last = (0..now.len()).rfind(differs).unwrap_or(0);
             copy.copy_from_slice(now);
             let words = [mapping.inode, (mapping.offset + at + first) as u64, 0];
             record::push_as_is(task, Kind::WriteThroughMemory, words, &[&now[first..=last]]);
@@ -285,7 +289,8 @@ fn forget(task: &mut Task, range: Bytes) {
     note_changes_in(task, range);
     for index in 0..task.local.mappings.len() {
         let mut mapping = task.local.mappings[index];
-        let (own, whole) = (mapping.at.address(), mapping.length.next_multiple_of(PAGE_SIZE));
+        let own = mapping.at.address();
+        let whole = mapping.length.next_multiple_of(PAGE_SIZE);
         match (begin <= own, own + whole <= end) {
             _ if whole == 0 || end <= own || own + whole <= begin => continue,
             (true, true) => {
@@ -315,8 +320,9 @@ pub fn mremap(task: &mut Task, range: Bytes, new_length: usize) -> Result {
     }
     let address = task.forward()?;
     if let Some(index) = whole {
+        let old = task.local.mappings[index];
         // SAFETY: the kernel has just given the address to the program.
-        let (old, at) = (task.local.mappings[index], unsafe { Ptr::at(address) });
+        let at = unsafe { Ptr::at(address) };
         release(task, old);
         let moved = Mapping { at, length: new_length, ..old };
         let moved = if old.copy == 0 { Ok(moved) } else { with_copy(task, moved, None) };

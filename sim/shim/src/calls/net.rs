@@ -139,7 +139,8 @@ pub fn make(task: &mut Task, family: u32, kind: u32, number: u32) -> Result {
     if !task.kernel.settings.cluster {
         return Err(EAFNOSUPPORT);
     }
-    let (fd, host) = (make_real(task, protocol, kind & !SOCK_TYPE_MASK)?, task.schedule().host());
+    let fd = make_real(task, protocol, kind & !SOCK_TYPE_MASK)?;
+    let host = task.schedule().host();
     let Some(slot) = task.net.add(host, real::fstat(fd)?.st_ino, protocol) else { turn::full(task, Table::Sockets) };
     let socket = Inet { fd, slot };
     let user = task.identity().users[EFFECTIVE];

@@ -26,7 +26,8 @@ pub fn fallocate(task: &mut Task, fd: Fd, mode: u32, offset: u64, length: u64) -
     const PUNCHES: u32 = FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE;
     let stat = record::on_disk(task, real::fstat(fd)).filter(|stat| stat.is(S_IFREG));
     let Some(stat @ Stat { st_ino, st_size, .. }) = stat else { return task.forward() };
-    let (end, how) = (offset.wrapping_add(length), mode & !FALLOC_FL_KEEP_SIZE);
+    let end = offset.wrapping_add(length);
+    let how = mode & !FALLOC_FL_KEEP_SIZE;
     match how {
         _ if (offset as i64) < 0 || length as i64 <= 0 => return Err(EINVAL),
         _ if how != 0 && how != FALLOC_FL_ZERO_RANGE && mode != PUNCHES => return Err(EOPNOTSUPP),
@@ -156,7 +157,8 @@ fn used_below(task: &Task, parent: Fd, name: &CStr, depth: u32) -> u64 {
     /// The stack has no room for more.
     const DEPTH_MAX: u32 = 24;
     let Ok(folder) = real::open(parent, name, O_DIRECTORY, 0) else { return 0 };
-    let (mut entries, mut sum) = ([0; 512], BLOCK_BYTES);
+    let mut entries = [0; 512];
+    let mut sum = BLOCK_BYTES;
     while let Ok(end @ 1..) = real::getdents(folder, &mut entries) {
         for (at, _) in names(&entries[..end]).filter(|(_, name)| !matches!(*name, b"." | b"..")) {
             let name = CStr::from_bytes_until_nul(&entries[at + D_NAME..]).unwrap_or_default();

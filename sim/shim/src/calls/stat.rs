@@ -42,7 +42,8 @@ fn plain(task: &mut Task, real: Stat) -> Stat {
             Stat { st_ino: task.nameless.inode(real.st_ino, real.st_mode & S_IFMT), ..real }
         };
     }
-    let (st_ino, st_blksize) = (identity(task, real.st_dev, real.st_ino).1, PAGE_SIZE as u64);
+    let st_ino = identity(task, real.st_dev, real.st_ino).1;
+    let st_blksize = PAGE_SIZE as u64;
     if real.st_dev == task.kernel.settings.system && !real.is(S_IFDIR) {
         return Stat { st_ino, st_blksize, ..real };
     }
@@ -74,7 +75,8 @@ fn steady(task: &mut Task, real: Stat) -> Stat {
     let first_ns = if real.is(S_IFIFO) { EPOCH_NS } else { real.st_mtime.ns().max(EPOCH_NS) };
     let [st_uid, st_gid] = rights::owner_of(task, &real);
     let time = |ns: u64| files::shown_time(task, if ns == 0 { first_ns } else { ns });
-    let (st_mtime, st_ctime) = (time(known.modified_ns), time(known.changed_ns));
+    let st_mtime = time(known.modified_ns);
+    let st_ctime = time(known.changed_ns);
     let is_random = record::is_special(task, &real, task.kernel.settings.random);
     let st_mode = if is_random { real.st_mode & !S_IFMT | S_IFCHR } else { real.st_mode };
     let st_dev = if is_on_disk { DISK } else { OTHERS };
@@ -146,9 +148,14 @@ pub fn statx(task: &mut Task, path: Path, flags: u32, mask: u32, out: Ptr<Statx>
         real::statx(path.directory, path.text, flags & !AT_SYMLINK_NOFOLLOW, mask, out)?;
         statx = out.load()?;
     }
-    let (st_dev, st_mode) = (device(statx.stx_dev_major, statx.stx_dev_minor), statx.stx_mode.into());
-    let (st_ino, st_nlink, st_mtime) = (statx.stx_ino, statx.stx_nlink.into(), statx.stx_mtime);
-    let (st_size, st_blocks, st_blksize) = (statx.stx_size, statx.stx_blocks, statx.stx_blksize.into());
+    let st_dev = device(statx.stx_dev_major, statx.stx_dev_minor);
+    let st_mode = statx.stx_mode.into();
+    let st_ino = statx.stx_ino;
+    let st_nlink = statx.stx_nlink.into();
+    let st_mtime = statx.stx_mtime;
+    let st_size = statx.stx_size;
+    let st_blocks = statx.stx_blocks;
+    let st_blksize = statx.stx_blksize.into();
     let real = Stat { st_dev, st_mode, st_ino, st_nlink, st_mtime, st_size, st_blocks, st_blksize, ..Plain::ZERO };
     let stat = steady(task, real);
     (statx.stx_ino, statx.stx_nlink, statx.stx_size) = (stat.st_ino, stat.st_nlink as u32, stat.st_size);

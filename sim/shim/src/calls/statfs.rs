@@ -25,7 +25,8 @@ pub fn statfs(task: &mut Task, path: Ptr<u8>, out: Ptr<Statfs>) -> Result<()> {
 pub fn fstatfs(task: &mut Task, fd: Fd, out: Ptr<Statfs>) -> Result<()> {
     // SAFETY: the call writes a `struct statfs`.
     let (stat, real): (_, Statfs) = (real::fstat(fd)?, unsafe { real::fetch(|out| sys!(__NR_fstatfs, fd, out)) }?);
-    let (mut name, mut path) = ([0; 48], [0; 64]);
+    let mut name = [0; 48];
+    let mut path = [0; 64];
     let path = real::readlink(real::format(&mut name, format_args!("{REAL_PROC}/self/fd/{}", fd.0)), &mut path);
     let (f_type, f_blocks, free) = match () {
         () if record::is_on_disk(task, &stat) => {
@@ -39,7 +40,8 @@ pub fn fstatfs(task: &mut Task, fd: Fd, out: Ptr<Statfs>) -> Result<()> {
         () if !path.starts_with(b"/") || stat.st_nlink == 0 => (real.f_type, 0, 0),
         () => (EXT4_SUPER_MAGIC, OTHER_BLOCKS, OTHER_BLOCKS / 2),
     };
-    let (block, f_flags) = (PAGE_SIZE as u64, ST_VALID | real.f_flags & ST_RDONLY);
+    let block = PAGE_SIZE as u64;
+    let f_flags = ST_VALID | real.f_flags & ST_RDONLY;
     let sizes = Statfs { f_blocks, f_bfree: free, f_bavail: free, f_files: f_blocks / 4, ..Plain::ZERO };
     let f_ffree = sizes.f_files;
     out.store(Statfs { f_type, f_bsize: block, f_frsize: block, f_namelen: NAME_MAX as u64, f_flags, f_ffree, ..sizes })

@@ -87,13 +87,16 @@ fn record_pages(task: &mut Task, inode: u64, range: Range<usize>, is_durable: bo
     maps::note_change(task, inode, range.clone());
     maps::record_changes(task);
     // The parts of the next entry lie between `begin` and `at`.
-    let (mut parts, mut used, mut begin, mut at) = ([Bytes::ZERO; 64], 0, range.start, range.start);
+    let mut parts = [Bytes::ZERO; 64];
+    let mut used = 0;
+    let mut begin = range.start;
+    let mut at = range.start;
     for part in buffers.parts() {
         let mut rest = part.split(range.end - at).0;
         while rest.length > 0 {
             (parts[used], rest) = rest.split(PAGE_SIZE - at % PAGE_SIZE);
             (at, used) = (at + parts[used].length, used + 1);
-            if at == range.end || at % PAGE_SIZE == 0 || used == parts.len() {
+            if at == range.end || at.is_multiple_of(PAGE_SIZE) || used == parts.len() {
                 let marks = u64::from(is_durable) | u64::from(at < range.end) << 1;
                 record::push_from(task, Kind::Write, [inode, begin as u64, marks], &parts[..used])?;
                 (begin, used) = (at, 0);

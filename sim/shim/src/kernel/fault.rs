@@ -56,7 +56,8 @@ pub struct Fault {
 impl Kernel {
     /// Whether a fault with this effect affects the next call on the disk of the running thread.
     pub fn has_disk_fault(&self, effect: Effect) -> bool {
-        let (now_ns, host) = (self.schedule.now_ns, self.schedule.host());
+        let now_ns = self.schedule.now_ns;
+        let host = self.schedule.host();
         let faults = self.settings.faults.iter().zip(self.fault_hosts).filter(|(_, affected)| *affected == host);
         let mut faults = faults.filter_map(|(fault, _)| *fault).filter(|fault| fault.effect == effect);
         faults.any(|fault| fault.from_ns <= now_ns && fault.skip == 0 && fault.count > 0)
@@ -69,7 +70,8 @@ impl Kernel {
 
     /// Whether a fault with one of some effects affects this call, and how.
     pub(crate) fn disk_fault_among(&mut self, is_possible: impl Fn(Effect) -> bool) -> Option<Effect> {
-        let (now_ns, host) = (self.schedule.now_ns, self.schedule.host());
+        let now_ns = self.schedule.now_ns;
+        let host = self.schedule.host();
         let faults = self.settings.faults.iter_mut().zip(self.fault_hosts);
         let faults = faults.filter(|(_, affected)| *affected == host).filter_map(|(fault, _)| fault.as_mut());
         let mut current = faults.filter(|fault| is_possible(fault.effect) && fault.from_ns <= now_ns);

@@ -115,7 +115,8 @@ impl Schedule {
 
     /// Lets a chosen thread wait again if it would find nothing. Returns false if it needs the turn.
     pub(super) fn keep_waiting(&mut self, slot: u32) -> bool {
-        let (thread, pollers) = (&self.threads[slot as usize], &self.pollers);
+        let thread = &self.threads[slot as usize];
+        let pollers = &self.pollers;
         let (process, Poller { sockets, seen, idle }) = (thread.process, pollers.processes[thread.process as usize]);
         let is_in_vain = idle == slot
             && !(thread.timed_out || thread.interrupted)

@@ -25,7 +25,7 @@ fixes! {
     NameServer => 2;
     /// A descriptor that is ready when it joins an epoll set wakes the threads that wait for the set.
     EpollWakes => 2;
-    /// What a call sends within its host has arrived when the call returns.
+    /// Data that a call sends within its host has arrived when the call returns.
     InstantLoopback => 3;
     /// A socket that connects again after a refusal keeps its copies, and its places in epoll sets.
     ReconnectKeepsSocket => 3;

@@ -162,7 +162,9 @@ fn program(reached: &BTreeMap<usize, u64>, path: String, all: Vec<Function>) -> 
     let mut take = |is_taken: fn(&Function) -> bool| -> Vec<(String, String)> {
         all.extract_if(.., |(_, function)| is_taken(function)).map(|(_, it)| (it.package, it.name)).collect()
     };
-    let (runtime, unnamed, inlined) = (take(|it| it.is_of_runtime), take(|it| !it.is_named), take(|it| it.is_inlined));
+    let runtime = take(|it| it.is_of_runtime);
+    let unnamed = take(|it| !it.is_named);
+    let inlined = take(|it| it.is_inlined);
     let mut packages = BTreeMap::<(bool, String), Vec<Reached>>::new();
     for (position, Function { name, package, source, is_own, .. }) in all {
         let runs = reached.get(&position).copied().unwrap_or(0);

@@ -35,7 +35,6 @@ pub struct Metadata {
 #[derive(Deserialize)]
 struct Package {
     name: String,
-    manifest_path: PathBuf,
 }
 
 impl Metadata {
@@ -66,16 +65,14 @@ impl Metadata {
         Ok(metadata)
     }
 
-    /// Lets cargo forget that it ran the build scripts of packages whose new files were discarded. Otherwise the next
-    /// build, which may be the user's own, would miss those files.
+    /// Lets cargo forget that it ran the build scripts of the workspace, if new files were discarded. Otherwise the
+    /// next build, which may be the user's own, would miss those files. Any script may have written them.
     pub fn forget_scripts(&self, discarded: &[PathBuf]) {
-        let has_lost = |package: &&Package| {
-            let directory = package.manifest_path.parent().and_then(|directory| directory.canonicalize().ok());
-            let is_own = |file: &&PathBuf| directory.as_ref().is_some_and(|directory| file.starts_with(directory));
-            discarded.iter().filter(is_own).any(|file| !file.ends_with("Cargo.lock"))
-        };
+        if discarded.iter().all(|file| file.ends_with("Cargo.lock")) {
+            return;
+        }
         let top = self.build_directory.as_ref().unwrap_or(&self.target_directory);
-        for package in self.packages.iter().filter(has_lost) {
+        for package in &self.packages {
             // With `--target`, the directories of the profiles lie one level deeper.
             let profiles = entries(top).flat_map(|path| entries(&path).chain([path]));
             let units = profiles.flat_map(|profile| entries(&profile.join(".fingerprint")));

@@ -19,7 +19,7 @@ use machine::native::RealKernel;
 
 use super::blame::without_faults;
 use crate::{
-    run::{Job, Purpose, RunError, parts, used::Notes, workloads},
+    run::{Job, Purpose, RunError, used::Notes, workloads},
     spec::{Installed, machines::Machines, test::MACHINE},
 };
 
@@ -123,7 +123,7 @@ pub fn on_real_kernel(plan: &Plan<Installed>, job: &Job) -> Result<bool, RunErro
     let workspace = workloads::test::state::workspace(&plan.setup, test, &line)?;
     let started = RealKernel::new(&[MACHINE.to_owned()], &plan.setup.here()).and_then(|kernel| {
         let directory = kernel.add_workspace(workspace)?;
-        kernel.start(MACHINE, &parts::commands::of_test(&Machines::new(plan), &directory, &line))
+        kernel.start(MACHINE, &workloads::test::state::program(&Machines::new(plan), &directory, &line))
     });
     let mut child = started?;
     let ends = Instant::now() + REAL_TIME_MAX.min(test.timeout.duration());

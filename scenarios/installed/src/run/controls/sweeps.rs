@@ -46,7 +46,8 @@ pub fn decide(suspect: &Moment, run: impl Fn(&Moment) -> RunResult) -> RunResult
     let (moment, mut result) =
         if first.verdict.class.is_violation() { (suspect, first) } else { (&later, run(&later)) };
     if result.verdict.class.is_violation() {
-        let (whom, at) = (moment.only.as_deref().unwrap_or("every machine"), Nanos(moment.at_ns));
+        let whom = moment.only.as_deref().unwrap_or("every machine");
+        let at = Nanos(moment.at_ns);
         result.add_clause(&format!("the sweep has found this with a power loss of {whom} at {at}"));
     } else {
         result.stats.idle_steps.clear();

@@ -37,7 +37,8 @@ fn control(plan: &Plan<Installed>, result: &RunResult) -> Option<Plan<Installed>
         return None;
     }
     let is_quoted = |pattern: &str| pattern.split('*').all(|part| result.quoted().contains(part.trim()));
-    let (mut control, mut has_effect) = (plan.clone(), false);
+    let mut control = plan.clone();
+    let mut has_effect = false;
     for (number, step) in (1..).zip(&mut control.steps) {
         if let Some(pattern) = awaited_line(step).filter(|pattern| is_quoted(pattern)) {
             NEVER.clone_into(pattern);

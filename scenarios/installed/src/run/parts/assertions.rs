@@ -160,7 +160,8 @@ impl Assertions {
             return Ok(());
         }
         *if holds { &mut property.held } else { &mut property.failed } += 1;
-        let (message, kind) = (Text::from(message), Text::from(kind));
+        let message = Text::from(message);
+        let kind = Text::from(kind);
         let fact = match holds {
             true => Fact::AssertionHeld { message, kind },
             false => Fact::AssertionFailed { message, kind, place: place(&location), details: details(&data) },
@@ -172,7 +173,8 @@ impl Assertions {
 
 /// Ends the run without a verdict, because a message that cannot be read may have been a false assertion.
 fn unreadable(core: &Core<'_>, host: usize, line: &str, why: &dyn std::fmt::Display) -> Stop {
-    let (name, line) = (core.name(host), shown(line));
+    let name = core.name(host);
+    let line = shown(line);
     let detail =
         format!("`{name}` sends a message that cannot be read ({why}): {line}; send one object of JSON in each line");
     Stop::Failed(harness::run::Failure::harness("messages", detail))

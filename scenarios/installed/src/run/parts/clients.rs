@@ -239,7 +239,8 @@ impl Clients {
 
     /// Takes a line of a client. Returns `None` if the line belongs to its log.
     pub fn hear(&mut self, id: ClientId, line: &str, at_ns: u64) -> Option<Notice> {
-        let (client, notice) = (self.own(id), serde_json::from_str(line).ok());
+        let client = self.own(id);
+        let notice = serde_json::from_str(line).ok();
         match notice {
             None => client.words.note(at_ns, line),
             Some(Notice::Imported) => client.has_imported = true,

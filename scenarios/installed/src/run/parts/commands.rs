@@ -1,9 +1,7 @@
 //! The commands of a system file as programs, with the variables that they get.
 
-use std::path::Path;
-
 use harness::plan::Nanos;
-use machine::{DISK, HERE, Program, Workspace, kernel::full::DESCRIPTORS};
+use machine::{DISK, HERE, Program};
 
 use crate::{
     client::{Commands, Job, orders::Order},
@@ -11,7 +9,6 @@ use crate::{
         SystemFile, knobs,
         machines::Machines,
         settings::{Login, Variables},
-        test::PROJECT,
     },
 };
 
@@ -20,9 +17,6 @@ pub const PYTHON: &str = "/machine/python";
 
 /// The directories in which machines look for programs.
 pub const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-
-/// A machine has one CPU. These variables let runtimes use more threads nevertheless.
-const THREADS: [&str; 3] = ["GOMAXPROCS", "RUST_TEST_THREADS", "TOKIO_WORKER_THREADS"];
 
 /// A command of a machine with a program.
 pub fn of_node(machines: &Machines<'_>, node: usize, text: &str) -> Program {
@@ -58,30 +52,6 @@ pub fn of_client(machines: &Machines<'_>, text: &str, number: usize) -> Program 
     Program { environment: client_variables(machines, number), ..Program::shell(&format!("cd {HERE}; {text}"), "") }
 }
 
-/// A command of the test. It runs in the copy of the project, which is at `directory`.
-pub fn of_test(machines: &Machines<'_>, directory: &Path, text: &str) -> Program {
-    let Machines { plan, system, .. } = machines;
-    let test = system.test.as_ref().expect("the system file has a test");
-    // Some tools give `NODE` another meaning, so a test without a system does not get it.
-    let mut all = if test.is_alone { system.choices.clone() } else { client_variables(machines, 0) };
-    let threads = plan.knobs.get(knobs::TEST_THREADS).to_string();
-    all.extend(THREADS.map(|name| (name.to_owned(), threads.clone())));
-    all.extend(
-        [
-            (PROJECT, directory.display().to_string()),
-            ("HOME", Workspace::HOME.to_owned()),
-            ("PYTHONUNBUFFERED", "1".to_owned()),
-        ]
-        .map(|(name, value)| (name.to_owned(), value)),
-    );
-    all.extend(test.is_alone.then(|| ("PATH".to_owned(), PATH.to_owned())));
-    add(&mut all, &test.env);
-    put_first(&mut all, system.paths.first.as_ref());
-    // A test may open files until it meets the hard limit, so it sees the one that the machine really has.
-    let line = format!("ulimit -n {DESCRIPTORS} 2>&-; cd \"${PROJECT}\" || exit; {text}");
-    Program { environment: all, ..Program::shell(&line, "") }
-}
-
 /// The client that Reenact brings, which runs these commands.
 pub fn own_client(machines: &Machines<'_>, number: usize, commands: Commands, orders: Option<Vec<Order>>) -> Program {
     let job = Job { commands, timeout: machines.system.client.timeout.duration(), orders };
@@ -92,7 +62,8 @@ pub fn own_client(machines: &Machines<'_>, number: usize, commands: Commands, or
     program
 }
 
-fn client_variables(machines: &Machines<'_>, number: usize) -> Variables {
+/// The variables of the client with this number.
+pub fn client_variables(machines: &Machines<'_>, number: usize) -> Variables {
     let Machines { plan, system, .. } = machines;
     let seconds = |time: Nanos| time.duration().as_secs_f64().to_string();
     let own = [
@@ -116,7 +87,8 @@ fn variables<'a>(
     login: &Login,
     own: impl IntoIterator<Item = (&'a str, String)>,
 ) -> Variables {
-    let (nodes, members) = (machines.names_of(machines.nodes().collect()), machines.names_of(machines.members()));
+    let nodes = machines.names_of(machines.nodes().collect());
+    let members = machines.names_of(machines.members());
     let system = machines.system;
     let shared = [("PATH", PATH.to_owned()), ("NODES", nodes.join(" ")), ("MEMBERS", members.join(" "))];
     let shared = shared.into_iter().chain(with_addresses(machines, login, "ADDRESSES", machines.nodes().collect()));
@@ -143,7 +115,7 @@ fn with_addresses<'a>(
 }
 
 /// Adds variables whose values may name earlier ones.
-fn add(all: &mut Variables, more: &Variables) {
+pub fn add(all: &mut Variables, more: &Variables) {
     for (name, text) in more {
         let text = expand(text, all);
         all.push((name.clone(), text));
@@ -151,7 +123,7 @@ fn add(all: &mut Variables, more: &Variables) {
 }
 
 /// Puts a directory first in `PATH`.
-fn put_first(all: &mut Variables, folder: Option<&String>) {
+pub fn put_first(all: &mut Variables, folder: Option<&String>) {
     let path = folder.map(|folder| format!("{folder}:{}", value(all, "PATH").unwrap_or(PATH)));
     all.extend(path.map(|path| ("PATH".to_owned(), path)));
 }

@@ -146,7 +146,8 @@ impl Opened {
                 maker.shared.insert(mount.source.clone(), None);
             }
         }
-        let (mut releases, mut projects) = (BTreeMap::new(), BTreeSet::new());
+        let mut releases = BTreeMap::new();
+        let mut projects = BTreeSet::new();
         for (host, container) in &containers {
             let own: Vec<&Image> = container.images.iter().map(|name| &images[name]).collect();
             let made = maker.machine(*host as HostId, &names[*host], container, &own);
@@ -191,7 +192,9 @@ impl Maker<'_> {
         container: &Container,
         images: &[&Image],
     ) -> io::Result<Vec<Release>> {
-        let (mut files, mut releases, mut made) = (Files::default(), Vec::new(), BTreeMap::new());
+        let mut files = Files::default();
+        let mut releases = Vec::new();
+        let mut made = BTreeMap::new();
         for (image, top) in images.iter().zip(["", UPGRADED]) {
             let resolve = |path: &str| {
                 image.tree.resolve(path).ok_or_else(|| io::Error::other(format!("the links in {path} form a loop")))
@@ -273,7 +276,8 @@ impl Maker<'_> {
         owner: [u32; 2],
         (files, place): (&mut Files, &str),
     ) -> io::Result<(Mount, bool)> {
-        let (real, mut listing) = (if let Source::Path(path) = source { self.paths.get(path) } else { None }, None);
+        let real = if let Source::Path(path) = source { self.paths.get(path) } else { None };
+        let mut listing = None;
         let is_folder = !matches!(source, Source::Text(_)) && real.is_none_or(|real| real.is_dir());
         match (source, real, self.shared.get(source)) {
             (_, _, Some(Some(shared))) => return Ok((Mount::Real(shared.clone(), *is_read_only), is_folder)),
@@ -315,7 +319,8 @@ fn require_place(target: &str, (path, real): (&Path, &Path), inner: &str, is_fol
     if real.join(inner).exists() {
         return Ok(());
     }
-    let (kind, path) = (if is_folder { "directory" } else { "file" }, path.join(inner));
+    let kind = if is_folder { "directory" } else { "file" };
+    let path = path.join(inner);
     let remedy = format!("create the empty {kind} {}", path.display());
     Err(io::Error::other(format!("the mount at {target} has no place in the read-only mount around it; {remedy}")))
 }

@@ -30,7 +30,8 @@ impl Delays {
     /// Records the delays that have begun until a time.
     pub fn take(&mut self, core: &mut Core<'_>, until_ns: u64) {
         for delay in core.cluster.take_delays(until_ns) {
-            let (thread, call) = (Text::from(last_words::shown(&delay.thread)), Text::from(delay.call));
+            let thread = Text::from(last_words::shown(&delay.thread));
+            let call = Text::from(delay.call);
             let fact = Fact::Delayed { thread, call, lasting_ns: delay.lasting_ns };
             core.record(delay.host as usize, delay.at_ns, Body::Node(fact));
             self.0 += 1;

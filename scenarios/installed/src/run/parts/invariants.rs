@@ -85,8 +85,8 @@ impl Questions {
         for ((number, node), (program, asked_ns)) in self.open.clone() {
             let Some(reply) = around.programs.reply(around.core, program, asked_ns + ANSWER_MAX.0)? else { continue };
             self.open.remove(&(number, node));
-            let (invariant, status) =
-                (&around.core.system.operator.invariants[number], around.programs.status(program));
+            let invariant = &around.core.system.operator.invariants[number];
+            let status = around.programs.status(program);
             let value = match reply {
                 Err(why) if status == Some(OBJECTION) => return objects(around.core, invariant, node, &why),
                 Err(_) => String::new(),
@@ -136,13 +136,16 @@ pub fn nodes_to_ask(machines: &Machines<'_>, invariant: &Invariant) -> Vec<usize
 
 /// Gives an answer to the checker.
 pub fn answered(core: &mut Core<'_>, invariant: &Invariant, (node, asked_ns, value): Answer, is_at_rest: bool) {
-    let (name, machine, holds) = (Text::from(&invariant.name[..]), core.name(node), invariant.holds.clone());
+    let name = Text::from(&invariant.name[..]);
+    let machine = core.name(node);
+    let holds = invariant.holds.clone();
     core.fact(node, Fact::Answered { name, value: Text::from(value), machine, holds, asked_ns, is_at_rest });
 }
 
 /// Records that the command of an invariant has reported a violation, and ends the run.
 pub fn objects<T>(core: &mut Core<'_>, invariant: &Invariant, node: usize, why: &str) -> Result<T, Stop> {
-    let (name, site) = (Text::from(&invariant.name[..]), format!("{}: {}", invariant.name, cause_with_files(why)));
+    let name = Text::from(&invariant.name[..]);
+    let site = format!("{}: {}", invariant.name, cause_with_files(why));
     core.fact(node, Fact::Objected { name, why: Text::from(format!("on {}: {why}", core.name(node))), site });
     Err(Stop::Violated)
 }

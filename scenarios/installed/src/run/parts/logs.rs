@@ -180,7 +180,8 @@ impl Logs {
 
     /// Ends the run if the logs are too large, together with the `unfinished` bytes of a machine.
     pub fn check_space(&self, core: &Core<'_>, host: usize, unfinished: usize) -> Result<(), Stop> {
-        let (all, space) = (&self.bytes, core.system.limits.log_space);
+        let all = &self.bytes;
+        let space = core.system.limits.log_space;
         if (all.values().sum::<usize>() + unfinished) as u64 <= space.0 {
             return Ok(());
         }

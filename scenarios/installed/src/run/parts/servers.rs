@@ -194,7 +194,8 @@ impl Servers {
 
     /// A command of a node, with the programs of its present release and the variables of a procedure.
     pub fn command(&self, core: &Core<'_>, node: usize, text: &str) -> Program {
-        let (server, first) = (&self.all[node], if core.phase() == Phase::Start { "yes" } else { "" });
+        let server = &self.all[node];
+        let first = if core.phase() == Phase::Start { "yes" } else { "" };
         let more = [("FIRST".to_owned(), first.to_owned())].into_iter().chain(server.awaited.iter().flatten().cloned());
         commands::of_release(&core.machines, node, text, &more.collect(), server.wants_upgrade)
     }
@@ -207,7 +208,8 @@ impl Servers {
         logs: &mut Logs,
         node: usize,
     ) -> Result<(), Stop> {
-        let (server, description) = (&mut self.all[node], &core.system.nodes[node]);
+        let server = &mut self.all[node];
+        let description = &core.system.nodes[node];
         if server.program.is_some() || core.machines.is_absent(node) {
             return Ok(());
         }
@@ -220,8 +222,8 @@ impl Servers {
         logs.begin_anew(node);
         (server.started_ns, server.is_starting) = (core.now_ns(), core.phase() == Phase::Work);
         server.exits.note_start(server.started_ns);
-        let (was_upgraded, upgrade) =
-            (core.is_upgraded(node), description.upgrade.as_ref().filter(|_| server.wants_upgrade));
+        let was_upgraded = core.is_upgraded(node);
+        let upgrade = description.upgrade.as_ref().filter(|_| server.wants_upgrade);
         let program = self.command(core, node, upgrade.unwrap_or(&description.command));
         let release = Text::from(if upgrade.is_some() { "the other release" } else { "" });
         core.happened(node, SimulatorEvent::ProcessStarted { release });
@@ -356,7 +358,8 @@ impl Servers {
 
     /// Whether a program listens on its ports. With the key `ready`, one of them is enough, or else some time.
     pub fn is_listening(&self, core: &mut Core<'_>, node: usize) -> Reply<()> {
-        let (server, listens) = (&self.all[node], core.cluster.listens(node as HostId));
+        let server = &self.all[node];
+        let listens = core.cluster.listens(node as HostId);
         match server.missing_port(&listens).filter(|_| core.system.nodes[node].ready.is_none()) {
             _ if server.is_done => Ok(()),
             _ if server.program.is_none() => Err("the program has ended".to_owned()),

@@ -94,7 +94,8 @@ fn stays_up(world: &mut World<'_>, node: usize) -> Result<bool, Stop> {
     let life = Nanos(longest_life.0 + MARGIN.0).min(world.system().limits.recovery);
     let has_loop = |world: &World<'_>| world.servers().crash_loop() == Some(node);
     let stays = world.persist(|world, _| {
-        let (failures, until_ns) = (world.servers().failures(node).0, world.after(life));
+        let failures = world.servers().failures(node).0;
+        let until_ns = world.after(life);
         world.go_on(until_ns, &has_loop)?;
         Ok(match () {
             () if has_loop(world) => Ok(false),

@@ -67,7 +67,8 @@ pub fn hold_now(world: &mut World<'_>, invariant: &Invariant) -> Result<bool, St
 fn ask_round(world: &mut World<'_>, invariant: &Invariant) -> Result<Round, Stop> {
     let mut round = Vec::new();
     for node in nodes_to_ask(world.machines(), invariant) {
-        let (asked_ns, program) = (world.now_ns(), world.start_command(&invariant.command, node)?);
+        let asked_ns = world.now_ns();
+        let program = world.start_command(&invariant.command, node)?;
         let reply = match program {
             Ok(program) => match world.wait_for(program, ANSWER_MAX)? {
                 Err(why) if world.programs().status(program) == Some(OBJECTION) && world.phase() >= Phase::Work => {
@@ -97,6 +98,7 @@ fn demand_form(core: &Core<'_>, invariant: &Invariant, (node, _, value): &Answer
 }
 
 fn never_holds(core: &Core<'_>, invariant: &Invariant, node: usize, problem: &str) -> Result<(), Stop> {
-    let (name, machine) = (&invariant.name, core.name(node));
+    let name = &invariant.name;
+    let machine = core.name(node);
     fail("invariant-works", format!("before any fault, the invariant `{name}` of `{machine}` {problem}"))
 }

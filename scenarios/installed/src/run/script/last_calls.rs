@@ -26,7 +26,8 @@ pub fn demand(
     further: Nanos,
     mut attempt: impl FnMut(&mut World<'_>, bool) -> Result<Result<(), Failed>, Stop>,
 ) -> Result<(), Stop> {
-    let (time, mut error) = (Nanos(world.system().limits.recovery.0.saturating_add(further.0)), None);
+    let time = Nanos(world.system().limits.recovery.0.saturating_add(further.0));
+    let mut error = None;
     let last = world.persist_for(time, |world, is_late| {
         let result = attempt(world, is_late)?;
         if let Err(Failed::Itself(why)) = &result {

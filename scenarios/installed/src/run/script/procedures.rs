@@ -86,7 +86,8 @@ fn first_of_table(world: &World<'_>, table: usize, nodes: &[usize]) -> Option<Ne
 
 /// The machines that a step names, unless it names a role. Those of a kind are its members, if it has any.
 fn named(world: &World<'_>, name: &str, (node, others): (usize, &[usize])) -> Option<Vec<usize>> {
-    let (called, all) = (world.machines().called(name), world.machines().members());
+    let called = world.machines().called(name);
+    let all = world.machines().members();
     let members: Vec<usize> = all.iter().copied().filter(|node| called.contains(node)).collect();
     match name {
         _ if !members.is_empty() => Some(members),
@@ -154,13 +155,15 @@ fn procedure(
     (number, node): (usize, usize),
     (losses, is_later, afterwards): (Losses, bool, Option<Next>),
 ) -> Result<Losses, Stop> {
-    let (admin, others) = (&world.system().operator.admins[number], world.machines().others(node));
+    let admin = &world.system().operator.admins[number];
+    let others = world.machines().others(node);
     let mut procedure = Procedure { disks, errand, admin, number, node, others, step: 0, is_later, losses, afterwards };
     world.tell(Happening::Admin(admin));
     for step in &admin.moves {
         procedure.step += 1;
         if !admin.is_command {
-            let (name, does) = (Text::from(&admin.name[..]), Text::from(step.action.word()));
+            let name = Text::from(&admin.name[..]);
+            let does = Text::from(step.action.word());
             world.fact(node, Fact::AdminStep { name, step: procedure.step, does });
         }
         make(world, &mut procedure, step)?;
@@ -268,7 +271,8 @@ fn insist_on<T>(
     node: &mut usize,
     mut attempt: impl FnMut(&mut World<'_>, &mut usize) -> Result<Reply<T>, Stop>,
 ) -> Result<T, Stop> {
-    let (began_ns, mut pause) = (world.now_ns(), PAUSES[0]);
+    let began_ns = world.now_ns();
+    let mut pause = PAUSES[0];
     let mut patience = Patience::new(world);
     loop {
         let why = match attempt(world, node)? {
@@ -289,9 +293,12 @@ fn insist_on<T>(
 /// system file.
 fn give_up(world: &mut World<'_>, procedure: &Procedure<'_>, node: usize, why: &str) -> Stop {
     let Procedure { admin, errand, step, .. } = *procedure;
-    let (name, machine, does) = (&admin.name, world.name(node), &procedure.present().action);
+    let name = &admin.name;
+    let machine = world.name(node);
+    let does = &procedure.present().action;
     let words = if admin.is_command { String::new() } else { format!("step {step}, `{}`: ", does.word()) };
-    let (site, is_check) = (format!("{name}: {}", cause_with_files(why)), matches!(does, Do::Check(_)));
+    let site = format!("{name}: {}", cause_with_files(why));
+    let is_check = matches!(does, Do::Check(_));
     let fact = Fact::AdminFailed {
         name: Text::from(&name[..]),
         why: format!("for {machine}: {words}{why}").into(),
@@ -301,7 +308,8 @@ fn give_up(world: &mut World<'_>, procedure: &Procedure<'_>, node: usize, why: &
     world.fact(node, fact);
     let same_node = Some(procedure.node).filter(|_| !errand.is_chosen);
     // The system has answered the command, in a state that earlier steps have made. No control can have another one.
-    let (machines, wire) = (world.machines(), &world.core().cluster.wire);
+    let machines = world.machines();
+    let wire = &world.core().cluster.wire;
     let has_talked = machines.nodes().any(|node| wire.have_talked(machines.operator() as HostId, node as HostId));
     let is_refused = procedure.is_later && has_talked && matches!(does, Do::Run(command) if !command.is_local);
     // After `setup`, a step that starts a program runs only the command of the node. Its exit would be a violation,

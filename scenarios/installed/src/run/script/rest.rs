@@ -34,7 +34,8 @@ pub fn skip_idle_time(world: &mut World<'_>) -> u64 {
     if rest >= time && time == promised || !may_skip {
         return u64::MAX;
     }
-    let (now_ns, finale_ns) = (core.cluster.now_ns(), core.began_ns() + finale(time).0);
+    let now_ns = core.cluster.now_ns();
+    let finale_ns = core.began_ns() + finale(time).0;
     let has_states = !core.system.operator.states.is_empty();
     let is_end = |at_ns: u64, task: Task| matches!(task, Task::Step(_) | Task::Heal) && at_ns >= finale_ns;
     let is_routine = |task: Task| match task {

@@ -102,7 +102,8 @@ fn start_in_order(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
     let mut waiting: Vec<usize> = world.machines().members();
     let mut until_ns = world.after(world.system().limits.recovery);
     while !waiting.is_empty() {
-        let (before, mut obstacle) = (std::mem::take(&mut waiting), None);
+        let before = std::mem::take(&mut waiting);
+        let mut obstacle = None;
         for node in before.iter().copied() {
             match self::obstacle(world, node)? {
                 None => {
@@ -123,7 +124,9 @@ fn start_in_order(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
         };
         if world.now_ns() >= until_ns || !world.servers().runs(other) && !world.core().will_start(other) {
             blame_crash(world)?;
-            let (why, node, other) = (world.logs().with_last_words(other, why), world.name(node), world.name(other));
+            let why = world.logs().with_last_words(other, why);
+            let node = world.name(node);
+            let other = world.name(other);
             return fail("system-starts", format!("`{node}` waits in vain for `{other}`: {why}"));
         }
         world.pause(AGAIN)?;
@@ -152,7 +155,8 @@ fn obstacle(world: &mut World<'_>, node: usize) -> Result<Option<(usize, String)
 /// it was not ready before. For example, RabbitMQ listens for its peers long before it listens for clients.
 fn wait_for_more_ports(world: &mut World<'_>) -> Result<bool, Stop> {
     let until_ns = world.after(world.system().limits.recovery.min(MORE_PORTS_MAX));
-    let (system, mut has_more) = (world.system(), false);
+    let system = world.system();
+    let mut has_more = false;
     while world.now_ns() < until_ns {
         world.pause(QUIET_START)?;
         let is_guessed = |node: &usize| system.nodes[*node].ready.is_none();

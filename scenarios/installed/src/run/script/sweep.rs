@@ -41,7 +41,8 @@ pub fn check_all(world: &mut World<'_>) -> Result<Option<Moment>, Stop> {
             match passes(world, &kept, *at_ns, draw) {
                 Ok(true) => world.note_swept_state(),
                 Ok(false) | Err(Stop::Violated | Stop::Doubted(_)) => {
-                    let (at_ns, name) = (at_ns - world.core().began_ns(), |node| world.name(node));
+                    let at_ns = at_ns - world.core().began_ns();
+                    let name = |node| world.name(node);
                     let members = kept.members.iter().map(|member| name(member.node)).collect();
                     return Ok(Some(Moment { at_ns, draw, members, only: kept.only.map(name) }));
                 }
@@ -75,7 +76,8 @@ fn passes(world: &mut World<'_>, kept: &Kept, at_ns: u64, draw: u64) -> Result<b
 
 /// Whether all machines get ready in time, and return the keys of the ledger.
 fn recovers(world: &mut World<'_>) -> Result<bool, Stop> {
-    let (until_ns, mut pause) = (world.after(world.system().limits.recovery), LOOKS[0]);
+    let until_ns = world.after(world.system().limits.recovery);
+    let mut pause = LOOKS[0];
     let mut data = Comparisons::begin(world, Occasion::Sweep);
     while world.now_ns() < until_ns {
         world.pause(pause)?;

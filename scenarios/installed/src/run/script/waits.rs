@@ -71,8 +71,8 @@ fn work(world: &mut World<'_>, (writes, lasting): (u64, Nanos), operate: Operate
     })?;
     // In a drawn plan, one step must not take the time of all others.
     let is_drawn = world.plan().knobs.get(knobs::OVERTIME) > Nanos::ZERO;
-    let (before, lasting) =
-        (written(world), if is_drawn { lasting.min(Nanos(world.core().time().0 / 8)) } else { lasting });
+    let before = written(world);
+    let lasting = if is_drawn { lasting.min(Nanos(world.core().time().0 / 8)) } else { lasting };
     let until_ns = world.after(if before == 0 { lasting.min(WITHOUT_OPERATIONS) } else { lasting });
     serve(world, until_ns, operate, &|world| written(world) >= before + writes)
 }
@@ -146,7 +146,8 @@ fn check(world: &mut World<'_>, lasting: Option<Nanos>) -> Result<Reply<()>, Sto
 
 /// The reason why the machines need not agree now.
 fn obstacle(world: &mut World<'_>) -> Option<&'static str> {
-    let (soon_ns, takes_orders) = (world.after(DOWN_MAX), world.takes_orders());
+    let soon_ns = world.after(DOWN_MAX);
+    let takes_orders = world.takes_orders();
     let core = world.core();
     let servers = world.servers();
     let is_down = core.tasks().any(|(at_ns, task)| matches!(task, Task::Start(_)) && at_ns > soon_ns);
@@ -174,7 +175,8 @@ enum Round {
 
 /// Makes rounds until one finds everything right, or until a fault makes them worthless.
 fn insist(world: &mut World<'_>, until_ns: u64) -> Result<Reply<()>, Stop> {
-    let (faults, mut pause) = (world.faults().count(), LOOK);
+    let faults = world.faults().count();
+    let mut pause = LOOK;
     let is_calm = |world: &World<'_>| world.faults().count() == faults && world.phase() == Phase::Work;
     let are_up = |world: &mut World<'_>| {
         let is_up = |world: &mut World<'_>, node| {

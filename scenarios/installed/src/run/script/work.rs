@@ -124,7 +124,8 @@ fn operate(world: &mut World<'_>, disks: &Disks, position: usize) -> Result<(), 
     let errand = Errand { admin: number, node, is_chosen };
     match &admin.moves[0].action {
         Do::Run(command) if admin.is_command => {
-            let (until_ns, quiet) = (world.after(admin.timeout), world.plan().knobs.get(knobs::QUIET));
+            let until_ns = world.after(admin.timeout);
+            let quiet = world.plan().knobs.get(knobs::QUIET);
             // The next write would cover the state that the command leaves.
             if quiet > Nanos::ZERO {
                 world.hold_clients(true);

@@ -3,23 +3,26 @@
 pub mod state;
 
 use harness::{Plan, event::Text, evidence::Row, plan::Nanos};
-use machine::{Program, Workspace, cluster::HostId};
+use machine::{
+    Program, Workspace,
+    cluster::{Cluster, HostId},
+};
 
 use self::state::Test;
 use super::found_if;
 use crate::{
     check::TEST_CASES,
-    facts::{Fact, Status},
+    facts::{self, Fact},
     run::{
         core::{Stop, fail},
         parts::{clients::has_asked, programs::Owner},
         world::{
             World,
-            workload::{Happening, Printed, Stage, States, Workload},
+            workload::{Happening, Printed, Stage, States, Status, Workload},
         },
     },
     spec::{
-        Installed, Parsed,
+        Installed, Parsed, SystemFile,
         declared::Declared,
         files,
         obligations::{Obligation, Sort},
@@ -60,12 +63,26 @@ impl Workload for OwnTest {
         Ok(())
     }
 
+    fn tune(&self, system: &SystemFile, cluster: &mut Cluster) {
+        // Tests have this fix on every version of the kernel.
+        cluster.wake_at_epoll_ctl();
+        // With faults, a reset may well lose bytes. A test would be called flaky for it.
+        cluster.wire.order_resets();
+        if !system.has_servers() {
+            cluster.preempt_goroutines();
+        }
+    }
+
     fn play(&self, world: &mut World<'_>, stage: Stage) -> Result<(), Stop> {
         match stage {
             Stage::Alone => run(world, 0),
             Stage::AtRest => run_after_faults(world),
             _ => Ok(()),
         }
+    }
+
+    fn status(&self, _: &World<'_>) -> Status {
+        Status { changes_data_at_rest: true, has_checks: true, ..Status::default() }
     }
 
     fn printed(&self, world: &mut World<'_>, printed: &Printed<'_>) -> Result<bool, Stop> {
@@ -132,7 +149,7 @@ fn run(world: &mut World<'_>, host: usize) -> Result<(), Stop> {
     world.go_on(until_ns, &|world| world.programs().has_ended(id))?;
     world.end_all_lines()?;
     let known = &world.system().known;
-    let ended = world.programs().exit_status(id).map(Status::from).unwrap_or_default();
+    let ended = world.programs().exit_status(id).map(facts::Status::from).unwrap_or_default();
     let fact = match (world.programs().has_ended(id), ended.code) {
         (true, Some(0)) if world.state_mut::<Test>().cases() == Some(0) => {
             return fail("test-runs", "the test has run no case, so it proves nothing; correct its filter");

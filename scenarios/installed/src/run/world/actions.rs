@@ -22,7 +22,8 @@ use crate::{
 impl World<'_> {
     /// Starts the program of a node, unless it runs. With `rolling = false`, the other release must stop first.
     pub fn start(&mut self, node: usize) -> Result<(), Stop> {
-        let (core, servers) = (&self.core, &self.servers);
+        let core = &self.core;
+        let servers = &self.servers;
         let is_outdated = |other: usize| servers.runs(other) && core.is_upgraded(other) != servers.wants_upgrade(other);
         if !core.system.is_rolling && !servers.runs(node) && core.machines.nodes().any(is_outdated) {
             self.core.at(LOOK, Task::Start(node));

@@ -77,7 +77,8 @@ pub fn damage(
 /// The files with data that match a pattern, each with its bytes.
 pub fn files(core: &Core<'_>, node: usize, pattern: &str) -> Vec<(Vec<u8>, PathBuf)> {
     let real = |path: &str| core.cluster.real_path(node as HostId, Path::new(path.trim_start_matches("~/")));
-    let (disk, pattern) = (real("").expect("a machine has a disk"), real(pattern));
+    let disk = real("").expect("a machine has a disk");
+    let pattern = real(pattern);
     // Many programs fill their files with zeros before they use them.
     let used = |bytes: Vec<u8>| bytes.iter().rposition(|byte| *byte != 0).map(|last| bytes[..=last].to_vec());
     let is_on_disk = |path: &PathBuf| fs::canonicalize(path).is_ok_and(|path| path.starts_with(&disk));

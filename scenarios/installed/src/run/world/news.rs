@@ -37,7 +37,8 @@ pub struct News {
 
 /// Lets the machine report the calls that a step waits for.
 pub fn watch(core: &mut Core<'_>) {
-    let (now_ns, mut watched) = (core.cluster.now_ns(), Watched::default());
+    let now_ns = core.cluster.now_ns();
+    let mut watched = Watched::default();
     if core.phase() == Phase::Work && core.recorder.is_waiting(now_ns) {
         watched.files = OF_FILES.iter().any(|fact| core.recorder.is_waiting_for(fact, now_ns));
         watched.output = core.recorder.is_waiting_for("log", now_ns);
@@ -95,7 +96,8 @@ fn report_messages(World { core, news, .. }: &mut World<'_>) {
 /// Records the file operations that the machine has reported.
 fn take_file_changes(core: &mut Core<'_>) {
     for (host, change) in core.cluster.take_file_changes() {
-        let (node, text) = (host as usize, Text::from);
+        let node = host as usize;
+        let text = Text::from;
         let event = match change {
             _ if node >= core.system.nodes.len() => continue,
             FileChange::Created(path) => SimulatorEvent::FileCreated { path: text(path) },

@@ -113,7 +113,8 @@ pub fn heal(world: &mut World<'_>) -> Result<(), Stop> {
     world.core.cluster.wire.set_duplicate_ppm(0);
     world.hold_clients(false);
     world.faults.end_all(&mut world.core);
-    let (system, nodes) = (world.core.system, world.core.machines.nodes());
+    let system = world.core.system;
+    let nodes = world.core.machines.nodes();
     // Releases without a way back need not work together for ever.
     if !world.core.system.has_rollback && nodes.clone().any(|node| world.servers.wants_upgrade(node)) {
         for node in nodes.clone() {
@@ -220,7 +221,8 @@ fn cause(world: &mut World<'_>, position: usize, action: &Action, node: usize) -
             if world.servers.wants_upgrade(node) != *back {
                 return Ok(Err(format!("{name} already runs this release")));
             }
-            let (system, is_rolling) = (world.core.system, world.core.system.is_rolling);
+            let system = world.core.system;
+            let is_rolling = world.core.system.is_rolling;
             let changes = |other: &usize| *other == node || !is_rolling && system.nodes[*other].upgrade.is_some();
             for node in world.core.machines.nodes().filter(changes) {
                 // A program that is down changes its release with its next start.
@@ -263,13 +265,15 @@ fn cause(world: &mut World<'_>, position: usize, action: &Action, node: usize) -
             );
         }
         Action::Reset { from, to } => {
-            let (from, to) = (machine(from.as_str()) as HostId, machine(to.as_str()) as HostId);
+            let from = machine(from.as_str()) as HostId;
+            let to = machine(to.as_str()) as HostId;
             if world.core.cluster.reset(from, to) == 0 {
                 return Ok(Err("there was no connection".to_owned()));
             }
         }
         Action::Forget { from, to } => {
-            let (from, to) = (machine(from.as_str()) as HostId, machine(to.as_str()) as HostId);
+            let from = machine(from.as_str()) as HostId;
+            let to = machine(to.as_str()) as HostId;
             if world.core.cluster.forget(from, to) == 0 {
                 return Ok(Err("there was no connection".to_owned()));
             }

@@ -45,7 +45,8 @@ pub fn target(world: &mut World<'_>, position: usize, name: &str) -> Result<Repl
 /// The spare machine that gets a fault in the place of a lost node, once all data has moved to spare machines. Random
 /// plans name only the first members, so no fault would test the data after a restore.
 fn successor(core: &Core<'_>, position: usize, node: usize) -> Option<usize> {
-    let (kind, nodes) = (core.plan.steps[position].action.sort(), &core.system.nodes);
+    let kind = core.plan.steps[position].action.sort();
+    let nodes = &core.system.nodes;
     // These steps need a table, a release or files of the named machine.
     let is_bound = kind.is_passive() || [Kind::Admin, Kind::Upgrade, Kind::Damage].contains(&kind);
     let mut holders = core.machines.holders();

@@ -182,7 +182,8 @@ fn host(world: &World<'_>, name: &str) -> Result<usize, OrderError> {
 
 /// Starts a command with the user and the variables of the machine's own program.
 fn start(world: &mut World<'_>, machine: &str, line: &str) -> Result<ProgramId, OrderError> {
-    let (host, nodes) = (host(world, machine)?, world.core.system.nodes.len());
+    let host = host(world, machine)?;
+    let nodes = world.core.system.nodes.len();
     let program = match host.checked_sub(nodes) {
         _ if let Some(program) = world.workloads().find_map(|workload| workload.shell(world, host, line)) => program,
         None => world.servers.command(&world.core, host, line),

@@ -6,7 +6,10 @@
 use std::{any::Any, process::ExitStatus};
 
 use harness::{Plan, evidence::Row};
-use machine::{Program, cluster::ProgramId};
+use machine::{
+    Program,
+    cluster::{Cluster, ProgramId},
+};
 
 use super::{World, data::Data};
 use crate::{
@@ -19,15 +22,18 @@ use crate::{
             servers::Servers,
         },
     },
-    spec::{Installed, declared::Declared, operator::Admin},
+    spec::{Installed, SystemFile, declared::Declared, operator::Admin},
 };
 
-/// A source of operations, with the checks of their results. Each member has a default that does nothing.
+/// A source of operations, with the checks of their results. Only `play` is required.
 pub trait Workload: Declared {
     /// Adds the state of this workload. The machines do not exist yet, so the files of the host are still visible.
     fn prepare(&self, _plan: &Plan<Installed>, _states: &mut States) -> Result<(), Stop> {
         Ok(())
     }
+
+    /// Changes the settings of the machines, before any of them exists.
+    fn tune(&self, _system: &SystemFile, _cluster: &mut Cluster) {}
 
     /// Does this workload's part in a stage of the run. It may let time pass.
     fn play(&self, world: &mut World<'_>, stage: Stage) -> Result<(), Stop>;
@@ -130,6 +136,8 @@ pub enum Stage {
 pub struct Status {
     /// Whether they change the data at times of their own choice.
     pub changes_data: bool,
+    /// Whether they may change the data in the stage `AtRest`.
+    pub changes_data_at_rest: bool,
     /// Whether anything checks their results.
     pub has_checks: bool,
     /// Whether their operations are in a history, for a checker.

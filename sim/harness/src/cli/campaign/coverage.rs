@@ -61,7 +61,7 @@ pub struct Ran {
     pub steps: BTreeSet<String>,
     /// The statistics of the run.
     pub stats: RunStats,
-    /// What the run did and checked, without the files that it used.
+    /// The evidence of the run, without the files that it used.
     #[serde(default)]
     pub(crate) evidence: Evidence,
 }
@@ -133,7 +133,7 @@ pub struct Totals {
     pub steps_planned: BTreeMap<String, u64>,
     /// How many steps of each kind took effect.
     pub steps_done: BTreeMap<String, u64>,
-    /// What the runs did and checked.
+    /// The evidence of all runs.
     pub(crate) evidence: Evidence,
     /// How often runs passed each failpoint and each coverage mark.
     pub points_reached: BTreeMap<String, u64>,
@@ -156,7 +156,8 @@ pub struct Totals {
 impl Totals {
     /// Adds a run.
     pub fn add(&mut self, ran: &Ran) {
-        let (stats, coverage) = (&ran.stats, &ran.stats.coverage);
+        let stats = &ran.stats;
+        let coverage = &ran.stats.coverage;
         self.runs += 1;
         self.twice += u64::from(ran.is_twice);
         *self.classes.entry(ran.class_name().to_owned()).or_default() += 1;
@@ -307,7 +308,9 @@ mod tests {
 
     #[test]
     fn the_totals_of_parts_add_up_to_the_whole() {
-        let (mut whole, mut one, mut two) = (Totals::default(), Totals::default(), Totals::default());
+        let mut whole = Totals::default();
+        let mut one = Totals::default();
+        let mut two = Totals::default();
         for seed in 1..=10 {
             let ran = ran(seed, if seed == 7 { Class::Unarmed } else { Class::Pass });
             whole.add(&ran);

@@ -95,7 +95,8 @@ mod tests {
     #[test]
     fn a_write_keeps_links_and_devices() {
         let folder = tempfile::tempdir().expect("a temporary folder");
-        let (file, link) = (folder.path().join("file"), folder.path().join("link"));
+        let file = folder.path().join("file");
+        let link = folder.path().join("link");
         std::fs::write(&file, "before").expect("the folder is writable");
         std::os::unix::fs::symlink(&file, &link).expect("the folder is writable");
         write(&link, "after").expect("the link leads to a writable file");

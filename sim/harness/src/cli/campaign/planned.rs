@@ -52,7 +52,8 @@ impl Runs<'_> {
             running.lock().insert(number, planned);
             Job { options: self.options.clone(), ..job }
         });
-        let (mut waiting, mut has_failed) = (Vec::new(), false);
+        let mut waiting = Vec::new();
+        let mut has_failed = false;
         self.pool.run(jobs, |done| {
             let planned = running.lock().remove(&done.number).expect("each job has a plan");
             let (plan, done) = finished(planned, done);

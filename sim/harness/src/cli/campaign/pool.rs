@@ -163,8 +163,10 @@ impl Pool {
         jobs: &mut (dyn Iterator<Item = Job> + Send),
         on_done: &mut dyn FnMut(Done) -> ControlFlow<()>,
     ) -> std::io::Result<()> {
-        let (jobs, stop) = (Mutex::new(jobs), AtomicBool::new(false));
-        let (jobs, stop) = (&jobs, &stop);
+        let jobs = Mutex::new(jobs);
+        let stop = AtomicBool::new(false);
+        let jobs = &jobs;
+        let stop = &stop;
         std::thread::scope(|scope| {
             let (sender, done) = mpsc::channel();
             for _ in 0..self.jobs.max(1) {
@@ -335,7 +337,8 @@ fn compared(first: Done, second: Done) -> Done {
         stderr.push_str(UNCONFIRMED);
         return Done { stderr, is_unconfirmed: true, ..first };
     }
-    let (a, b) = (&first.result, &second.result);
+    let a = &first.result;
+    let b = &second.result;
     let reach =
         |limit: &&str| [a, b].iter().all(|run| (run.verdict.class, &*run.verdict.check) == (Class::Harness, limit));
     if ends_alike(a, b) && a.trace_hash == b.trace_hash || LIMITS.iter().any(reach) {

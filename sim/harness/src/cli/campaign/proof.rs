@@ -107,7 +107,8 @@ impl<'a> Runs<'a> {
     }
 
     fn doubts(&self) -> Vec<Doubt> {
-        let (totals, passed) = (self.totals, self.totals.count(Class::Pass));
+        let totals = self.totals;
+        let passed = self.totals.count(Class::Pass);
         let without_verdict = totals.count(Class::Harness) + totals.count(Class::Inconclusive);
         let mut doubts = Vec::from_iter((without_verdict > 0).then_some(Doubt::NoVerdict(without_verdict)));
         doubts.extend(totals.unarmed().map(|name| Doubt::Unarmed(name.to_owned())));

@@ -112,7 +112,8 @@ impl Tally {
     /// Adds a run.
     pub(crate) fn add(&mut self, plan: &AnyPlan, result: &RunResult) {
         let key = (plan.row().to_owned(), plan.history.clone().unwrap_or_default());
-        let (stats, class) = (&result.stats, result.verdict.class);
+        let stats = &result.stats;
+        let class = result.verdict.class;
         let ran = Ran::new(plan, result, false, &plan.body.known_failures);
         self.totals.add(&ran);
         if class == Class::Unarmed {

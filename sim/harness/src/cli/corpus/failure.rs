@@ -226,7 +226,8 @@ impl Failure {
 impl Record {
     /// The record of a run.
     pub fn new(plan: &AnyPlan, done: &Done, build: &str, campaign: u64) -> Self {
-        let (verdict, ingredients) = (&done.result.verdict, plan.ingredients(&done.result));
+        let verdict = &done.result.verdict;
+        let ingredients = plan.ingredients(&done.result);
         Self {
             reenact_failure: FORMAT,
             fingerprint: verdict.fingerprint.clone(),

@@ -22,7 +22,8 @@ pub fn find(
     setup: Option<&AnyPlan>,
     ends: Instant,
 ) -> std::io::Result<Option<Vec<String>>> {
-    let (plan, wanted) = (&shrunk.plan, &shrunk.result.verdict.fingerprint);
+    let plan = &shrunk.plan;
+    let wanted = &shrunk.result.verdict.fingerprint;
     let Some(mut cause) = plan.ingredients(&shrunk.result) else { return Ok(None) };
     let pool = Pool { confirm: false, repeat_one_of: 0, ..pool };
     for (choice, others) in setup.map_or_else(Vec::new, |setup| plan.system.typed.other_choices(plan, setup)) {

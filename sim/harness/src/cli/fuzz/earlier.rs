@@ -26,7 +26,9 @@ use crate::{
 
 /// Replays the failures of earlier campaigns and the plans of `--plan`, unless a shard of this campaign has done so.
 pub(super) fn replay(campaign: &mut Campaign) -> anyhow::Result<()> {
-    let (folder, header, reader) = (&campaign.folder, &campaign.header, &mut Reader::read_only());
+    let folder = &campaign.folder;
+    let header = &campaign.header;
+    let reader = &mut Reader::read_only();
     if folder.shards(header, reader)?.iter().any(|shard| shard.has_replayed) {
         return Ok(());
     }
@@ -113,7 +115,8 @@ impl Replays<'_> {
     fn add(&mut self, plans: &[(usize, Kept)], fails: Replayed, results: &mut [Results]) -> anyhow::Result<()> {
         for done in self.run(plans.iter().map(|(_, kept)| &kept.plan))? {
             let (at, kept) = &plans[done.number as usize];
-            let (own, mut done) = (&mut results[*at], done);
+            let own = &mut results[*at];
+            let mut done = done;
             kept.weigh(&mut done.result);
             let verdict = &done.result.verdict;
             let result = match verdict.class {
@@ -154,7 +157,8 @@ impl Replays<'_> {
     fn run<'p>(&mut self, plans: impl Iterator<Item = &'p AnyPlan>) -> std::io::Result<Vec<Done>> {
         let plans: Vec<&AnyPlan> = plans.collect();
         let jobs: Vec<Job> = (0..).zip(&plans).map(|(number, plan)| Job::new(number, plan)).collect();
-        let (bar, mut all) = (progress::bar(jobs.len() as u64), Vec::new());
+        let bar = progress::bar(jobs.len() as u64);
+        let mut all = Vec::new();
         bar.set_message("of earlier failures");
         Pool { repeat_one_of: 0, ..self.campaign.pool }.run(jobs.into_iter(), |mut done| {
             bar.inc(1);

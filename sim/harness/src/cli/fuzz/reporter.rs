@@ -146,7 +146,8 @@ impl Reporter {
         }
         self.bar.borrow().inc(1);
         if let Some(kept) = kept.filter(|kept| kept.novelty == Novelty::New) {
-            let (folder, seed) = (kept.folder.display(), ran.seed);
+            let folder = kept.folder.display();
+            let seed = ran.seed;
             let doubt = match done.is_unconfirmed {
                 true => "\n  not reproduced: the workers that repeated the run were killed",
                 false => "",
@@ -316,8 +317,10 @@ pub fn text(conclusion: &Conclusion<'_>) -> String {
     }
     for (Sorted { failure, sightings, .. }, _) in causes.iter().filter(|(sorted, _)| sorted.status == Status::Resolved)
     {
-        let (label, passes) = (inline(&failure.record.label()), counted(sightings.passes, "seed"));
-        let (luck, ruled_out) = (sightings.luck_in_words(), sightings.ruled_out());
+        let label = inline(&failure.record.label());
+        let passes = counted(sightings.passes, "seed");
+        let luck = sightings.luck_in_words();
+        let ruled_out = sightings.ruled_out();
         text.push_str(&format!("resolved {label}\n  {passes} passed since; {luck}\n  {ruled_out}\n"));
     }
     if status == exit::INTERRUPTED {

@@ -44,7 +44,8 @@ pub(super) fn shrink(campaign: &Campaign, budget: Duration, most: usize) -> anyh
         }
         let spent_s = began.elapsed().as_secs_f64().ceil() as u64;
         let build = campaign.header.identity.build.clone();
-        let (setup, ends) = (campaign.source.setup(), Instant::now() + budget / 2);
+        let setup = campaign.source.setup();
+        let ends = Instant::now() + budget / 2;
         let cause = result.as_ref().ok().map(|shrunk| cause::find(campaign.pool, shrunk, setup, ends)).transpose()?;
         failure.record.shrunk = Some(match result {
             Ok(shrunk) => Shrunk {
@@ -85,7 +86,8 @@ pub(super) fn shrink(campaign: &Campaign, budget: Duration, most: usize) -> anyh
 /// The next failure to shrink. New ones come first, because the time may run out, and then those that no cause
 /// explains.
 fn next(campaign: &Campaign, budget: Duration, tried: &[PathBuf]) -> anyhow::Result<Option<Failure>> {
-    let (all, header) = (campaign.folder.failures(&mut Reader::read_only())?, &campaign.header);
+    let all = campaign.folder.failures(&mut Reader::read_only())?;
+    let header = &campaign.header;
     let is_recent = |record: &Record| record.ingredients.is_none() || [0, header.number].contains(&record.campaign);
     let explained = |failure: &Failure| {
         let others = all.iter().filter(|other| other.folder != failure.folder && is_recent(&other.record));
@@ -161,7 +163,8 @@ fn write(campaign: &Campaign, out: &Path, shrunk: &shrink::Shrunk) -> anyhow::Re
 fn starting_point(runner: &Runner, failure: &Failure) -> anyhow::Result<Option<(AnyPlan, RunResult)>> {
     for (_, plan) in failure.plans() {
         let (result, _) = runner.run_confirmed(plan)?;
-        let (verdict, record) = (&result.verdict, &failure.record);
+        let verdict = &result.verdict;
+        let record = &failure.record;
         if (verdict.class, &verdict.fingerprint) == (record.class, &record.fingerprint) {
             return Ok(Some((plan.clone(), result)));
         }

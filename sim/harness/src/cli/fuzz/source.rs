@@ -64,7 +64,9 @@ impl Source {
         let text = text.map_or_else(String::new, |text| text + &paths.identity()) + &programs;
         let setup = if text.is_empty() { text } else { format!("{:016x}", corpus::hash(&text)) };
         if let Some((file, plan)) = files.iter().zip(&plans).find(|(_, plan)| !plan.system.is(tested.system)) {
-            let (file, its, ours) = (file.display(), plan.system.name, tested.system.name);
+            let file = file.display();
+            let its = plan.system.name;
+            let ours = tested.system.name;
             return Err(Refused(format!(
                 "{file} tests the system `{its}`, not `{ours}`; give it a campaign of its own"
             )));

@@ -137,7 +137,8 @@ fn section(text: &mut String, title: &str, lines: &[impl AsRef<str>]) {
 
 /// Everything about a failed run except its scenario and seed.
 pub fn details(plan: &AnyPlan, result: &RunResult, stderr: &str) -> String {
-    let (verdict, mut text) = (&result.verdict, String::new());
+    let verdict = &result.verdict;
+    let mut text = String::new();
     let mut row = |name: &str, value: &str| {
         if !value.is_empty() {
             text.push_str(&format!("  {:<12} {}\n", format!("{name}:"), continued(value, &" ".repeat(15))));
@@ -204,7 +205,8 @@ pub fn blamed_explanation(plan: &AnyPlan, done: &Done) -> String {
 
 /// The commands that repeat the run of a plan and make the plan smaller.
 pub fn to_repeat(system: &AnySystem, plan: &Path) -> String {
-    let (command, plan) = (&system.command, called::word(plan));
+    let command = &system.command;
+    let plan = called::word(plan);
     format!("{command} replay {plan}\n{command} shrink {plan}\n")
 }
 

@@ -54,7 +54,8 @@ fn operations(evidence: &Evidence) -> String {
 
 /// Lists the first subjects. Neighbours of one kind name it once, as in "the fault `cut`, `kill` and 2 more".
 fn listed(subjects: &[String]) -> String {
-    let (mut names, mut last_kind) = (Vec::new(), None);
+    let mut names = Vec::new();
+    let mut last_kind = None;
     for subject in subjects.iter().take(UNMET_SHOWN) {
         let (kind, name) = subject.split_at(subject.find('`').unwrap_or(0));
         names.push(if last_kind.replace(kind) == Some(kind) { name } else { subject });

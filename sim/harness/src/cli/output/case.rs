@@ -78,7 +78,9 @@ impl Case {
 
     /// A case that is no run, and says why the runs prove nothing.
     pub(crate) fn void(suite: &str, name: &str, text: &str) -> Self {
-        let (fingerprint, headline, text) = (name.to_owned(), name.to_owned(), text.to_owned());
+        let fingerprint = name.to_owned();
+        let headline = name.to_owned();
+        let text = text.to_owned();
         Self { fingerprint, headline, text, ..Self::new(suite, name.to_owned(), Class::Harness) }
     }
 

@@ -55,7 +55,8 @@ pub fn tally(tally: &Tally, is_verbose: bool) -> String {
     if let Some(column) = table.column_mut(OPERATIONS).filter(|_| scenarios.values().all(|row| row.operations == 0)) {
         column.set_constraint(ColumnConstraint::Hidden);
     }
-    let (mut text, total) = (format!("{}\n", table.trim_fmt()), tally.total());
+    let mut text = format!("{}\n", table.trim_fmt());
+    let total = tally.total();
     let [.., unarmed, errors] = results(&total);
     text.extend(LEGEND.into_iter().zip([unarmed, errors]).filter(|(_, runs)| *runs > 0).map(|(line, _)| line));
     text.push_str(&histories(tally, is_verbose));

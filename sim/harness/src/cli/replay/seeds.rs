@@ -125,7 +125,9 @@ impl<'a> Trial<'a> {
         total: u64,
         ends: &dyn Fn(&Self) -> bool,
     ) -> std::io::Result<()> {
-        let (kept, pool, bar) = (self.kept, self.pool, progress::bar(total));
+        let kept = self.kept;
+        let pool = self.pool;
+        let bar = progress::bar(total);
         pool.run(seeds.map(|seed| Job::new(seed, &kept.with_seed(seed))), |mut done| {
             bar.inc(1);
             kept.weigh(&mut done.result);

@@ -18,7 +18,8 @@ pub(super) fn late_or_idle(plan: &AnyPlan, result: &RunResult) -> String {
     let mut text = String::new();
     for (row, late_ms) in result.evidence.rows() {
         if let Row::Late(step) = row {
-            let (kind, delay) = (plan.body.steps[step - 1], Nanos::millis(late_ms));
+            let kind = plan.body.steps[step - 1];
+            let delay = Nanos::millis(late_ms);
             text.push_str(&format!("  step {step} (`{kind}`) took effect {delay} late\n"));
         }
     }

@@ -115,7 +115,8 @@ fn nearest_pass(
     times.dedup();
     times.reverse();
     // `times` has the latest time first. All runs fail at the positions before `fails`, and one passes at `passes`.
-    let (mut fails, mut passes) = (0, None);
+    let mut fails = 0;
+    let mut passes = None;
     let mut next = 0;
     while passes.is_none() && next < times.len() && has_time() {
         match passing(pool, plan, times[next])? {
@@ -179,7 +180,8 @@ fn compare(system: &AnySystem, [here, there]: &[PathBuf; 2]) -> anyhow::Result<O
     let mut narrator = system.typed.narrator(&header);
     let mut equal = 0;
     loop {
-        let (here, there) = (here.next().transpose()?, there.next().transpose()?);
+        let here = here.next().transpose()?;
+        let there = there.next().transpose()?;
         if let Some(line) = here.as_ref().filter(|_| here == there) {
             narrator(line, true)?;
             equal += 1;
@@ -189,7 +191,8 @@ fn compare(system: &AnySystem, [here, there]: &[PathBuf; 2]) -> anyhow::Result<O
             let said = line.map(|line| narrator(&line, false)).transpose()?.flatten();
             Ok(said.unwrap_or_else(|| (u64::MAX, "the run has ended".to_owned())))
         };
-        let (here, there) = (describe(here)?, describe(there)?);
+        let here = describe(here)?;
+        let there = describe(there)?;
         match (here.0.min(there.0), here.1 == there.1) {
             (u64::MAX, _) => return Ok(None),
             (_, true) => {}

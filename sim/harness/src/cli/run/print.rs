@@ -99,7 +99,8 @@ fn show(mut failures: Vec<&FailedRun>, has_file: bool) {
         }
     }
     for (position, (failure @ FailedRun { plan, done, .. }, count)) in groups.into_iter().enumerate() {
-        let (result, class) = (&done.result, done.result.verdict.class);
+        let result = &done.result;
+        let class = done.result.verdict.class;
         let mut text = match position < SHOWN {
             true => any_failure::summary(plan, result, &done.stderr) + &any_failure::concerned(done),
             false if class.is_violation() => format!("{class}: {}\n", text::inline(&result.verdict.fingerprint)),

@@ -1,4 +1,4 @@
-//! What the runs of `run` or `test` have shown, and the exit status that follows from it.
+//! The results of the runs of `run` or `test`, and the exit status that follows from them.
 
 use std::collections::BTreeMap;
 

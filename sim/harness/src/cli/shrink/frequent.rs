@@ -55,7 +55,8 @@ impl Runner {
         let is_decided = AtomicBool::new(false);
         let needed = seeds.iter().take_while(|_| Instant::now() < self.ends && !is_decided.load(Ordering::Relaxed));
         let jobs = needed.map(|seed| Job::new(*seed, &AnyPlan { seed: *seed, ..plan.clone() }));
-        let (mut left, mut failures) = (seeds.len(), 0);
+        let mut left = seeds.len();
+        let mut failures = 0;
         Pool { ends: self.pool.ends.map(|_| self.ends), ..self.pool }.run(jobs, |done| {
             left -= 1;
             failures += usize::from(is_same_failure(&done.result, wanted));

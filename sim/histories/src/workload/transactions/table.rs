@@ -139,7 +139,8 @@ impl Table {
             (Some("w" | "write"), _) => (Action::Write, Some(false)),
             _ => return Err(wrong()),
         };
-        let (position, key) = (self.steps.len() as u32, self.key_number(name));
+        let position = self.steps.len() as u32;
+        let key = self.key_number(name);
         let known = &mut self.keys[key as usize];
         if is_list.is_some_and(|is_list| *known.is_list.get_or_insert(is_list) != is_list) {
             return Err(format!(
@@ -166,7 +167,8 @@ impl Table {
                 known.last_write = position;
                 step.value = self.number(value);
                 if self.writers.insert((key, step.value), position).is_some() {
-                    let (value, key) = (shortened(value), shortened(name));
+                    let value = shortened(value);
+                    let key = shortened(name);
                     return Err(format!(
                         "{value} is written to key {key} twice, so reads do not show their writer; use each value once"
                     ));

@@ -44,7 +44,8 @@ pub fn name(cycle: &[Edge]) -> &'static str {
 impl Table {
     pub fn explain(&self, cycle: &[Edge]) -> Draft {
         let dependency = |(position, edge): (usize, &Edge)| {
-            let (first, second) = (format!("T{}", position + 1), format!("T{}", (position + 1) % cycle.len() + 1));
+            let first = format!("T{}", position + 1);
+            let second = format!("T{}", (position + 1) % cycle.len() + 1);
             let [cause, effect] = edge.steps;
             let (kind, reason) = match edge.kinds {
                 PROCESS => ("same client", format!("their client ran it before {second}")),

@@ -25,7 +25,8 @@ pub fn connect(task: &mut Task, socket: Inet, address: Bytes) -> Result<()> {
         }
         return if own.state == State::Fresh { Ok(()) } else { Err(EINVAL) };
     }
-    let (peer, own) = (reachable(names::read(task, socket, address)?), socket.get(task));
+    let peer = reachable(names::read(task, socket, address)?);
+    let own = socket.get(task);
     match own.state {
         _ if !is_stream => {}
         State::Connecting if !real::blocks(socket.fd) => return Err(EALREADY),
@@ -106,7 +107,8 @@ pub fn accept(task: &mut Task, socket: Inet, peer: Room, flags: u32) -> Result {
     }
     // Without a free descriptor, the connection has to stay in the queue.
     real::close(real::descriptor(real::dup(socket.fd)?));
-    let (mut slot, mut rights) = (0, Rights::ZERO);
+    let mut slot = 0;
+    let mut rights = Rights::ZERO;
     let real = MSG_DONTWAIT | if flags & O_CLOEXEC != 0 { MSG_CMSG_CLOEXEC } else { 0 };
     loop {
         if socket.get(task).state != State::Listening {

@@ -22,7 +22,8 @@ const PARTS: usize = 64;
 
 /// The ranges of a real call, and their number: the address, then those of the program.
 fn behind(head: Bytes, buffers: Buffers) -> Result<([Bytes; PARTS + 1], usize)> {
-    let (mut parts, mut count) = ([head; PARTS + 1], 1);
+    let mut parts = [head; PARTS + 1];
+    let mut count = 1;
     for part in buffers.parts() {
         *parts.get_mut(count).ok_or(EMSGSIZE)? = part;
         count += 1;
@@ -54,7 +55,8 @@ pub fn receive(task: &mut Task, socket: Inet, buffers: Buffers, flags: u32) -> R
                 let ((count, flags), sender) = (other?, Address::from_bytes(&head[0]));
                 // Without a port, the harness woke the program because of an error, which it has seen by now.
                 if count == 0 || sender.port != 0 || socket.get(task).protocol != Protocol::Datagram {
-                    let (count, to) = (count.saturating_sub(2 * HEAD), Address::from_bytes(&head[1]).ip);
+                    let count = count.saturating_sub(2 * HEAD);
+                    let to = Address::from_bytes(&head[1]).ip;
                     return Ok(Received { count, sender: Some(sender), to, flags });
                 }
             }

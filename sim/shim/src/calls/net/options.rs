@@ -142,7 +142,8 @@ pub fn number(socket: &Socket, name: Name) -> Option<i32> {
 
 /// A program may want only the first bytes.
 pub fn get(task: &mut Task, socket: Inet, name: Name, out: Room) -> Result<()> {
-    let (own, give) = (socket.get(task), |bytes: &[u8]| out.length.store(out.write(bytes)?));
+    let own = socket.get(task);
+    let give = |bytes: &[u8]| out.length.store(out.write(bytes)?);
     let (family, kind, protocol) = match (own.protocol, if own.is_v6 { AF_INET6 } else { AF_INET }) {
         (Protocol::Stream, family) => (family, SOCK_STREAM, IPPROTO_TCP),
         (Protocol::Datagram, family) => (family, SOCK_DGRAM, IPPROTO_UDP),

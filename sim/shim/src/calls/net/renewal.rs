@@ -90,7 +90,9 @@ fn entry(epoll: Fd, fd: Fd, inode: u64) -> Option<Event> {
     let mut path = [0; 64];
     let path = real::format(&mut path, format_args!("{REAL_PROC}/thread-self/fdinfo/{}", epoll.0));
     let file = real::open(AT_FDCWD, path, O_RDONLY, 0).ok()?;
-    let (mut text, mut used, mut found) = ([0; 1024], 0, None);
+    let mut text = [0; 1024];
+    let mut used = 0;
+    let mut found = None;
     while found.is_none()
         && let Ok(more @ 1..) = real::read(file, &mut text[used..])
     {
@@ -111,7 +113,8 @@ fn event_in(line: &[u8], fd: Fd, inode: u64) -> Option<Event> {
         let digits = line.split_once(name)?.1.split_ascii_whitespace().next()?;
         u64::from_str_radix(digits, radix).ok()
     };
-    let (events, data) = (field("events:", 16)?, field("data:", 16)?);
+    let events = field("events:", 16)?;
+    let data = field("data:", 16)?;
     let is_it = field("tfd:", 10)? == fd.index() as u64 && field("ino:", 16)? == inode;
     is_it.then_some([events as u32, data as u32, (data >> 32) as u32])
 }

@@ -77,7 +77,8 @@ fn wait_for_low_water(task: &mut Task, socket: Inet, length: usize, flags: u32) 
 /// Receives bytes that the program does not want to see.
 #[inline(never)]
 fn throw_away(task: &mut Task, socket: Inet, length: usize, flags: u32) -> Result {
-    let (mut buffer, mut total) = ([0; 1024], 0);
+    let mut buffer = [0; 1024];
+    let mut total = 0;
     // SAFETY: nothing else uses the buffer, and the calls get its length.
     let buffer = unsafe { lend_bytes(&raw mut buffer) };
     while total < length {
@@ -107,7 +108,9 @@ pub fn send(task: &mut Task, socket: Inet, buffers: Buffers, flags: u32) -> Resu
         (State::Connected, false) | (State::Connecting, _) => {}
         _ => fail_to_send(task, socket, flags)?,
     }
-    let (mut parts, mut next, mut total) = (buffers.parts(), [Bytes::ZERO; PARTS], 0);
+    let mut parts = buffers.parts();
+    let mut next = [Bytes::ZERO; PARTS];
+    let mut total = 0;
     while total < buffers.length() {
         let count = next.iter_mut().zip(&mut parts).map(|(place, part)| *place = part).count();
         let sent =

@@ -7,7 +7,9 @@ use std::borrow::Cow;
 
 /// Puts quotes around each bare word that stands for a number which is not finite. All other text stays as it is.
 pub fn quote_non_finite(line: &str) -> Cow<'_, str> {
-    let (mut repaired, mut copied, mut at) = (String::new(), 0, 0);
+    let mut repaired = String::new();
+    let mut copied = 0;
+    let mut at = 0;
     while at < line.len() {
         let token = token(&line[at..]);
         if is_non_finite(token) {

@@ -72,9 +72,10 @@ impl Servers {
         if self.all[node].program != Some(program) || self.ends_its_work(around, node, status)? {
             return Ok(());
         }
-        let (server, core) = (&mut self.all[node], &mut *around.core);
-        let (is_first, is_stopping) =
-            (core.system.nodes[node].is_spare && core.starts(node) == 1, server.stopping.is_some());
+        let server = &mut self.all[node];
+        let core = &mut *around.core;
+        let is_first = core.system.nodes[node].is_spare && core.starts(node) == 1;
+        let is_stopping = server.stopping.is_some();
         // A daemon goes to the background at each start. Another program has ended, whatever helpers it leaves.
         server.is_daemon |= !is_stopping && (core.phase() == Phase::Start || core.is_upgraded(node) || is_first);
         let is_serving =
@@ -97,7 +98,8 @@ impl Servers {
     /// another node waits for that, or it has an image and never had a port.
     fn ends_its_work(&mut self, around: &mut Around<'_, '_>, node: usize, status: ExitStatus) -> Result<bool, Stop> {
         let Around { core, programs, logs, .. } = around;
-        let (now_ns, is_start) = (core.now_ns(), core.phase() == Phase::Start);
+        let now_ns = core.now_ns();
+        let is_start = core.phase() == Phase::Start;
         // An earlier line of this kind may be harmless, and the end a bug.
         let is_cause = |(at_ns, _): &&(u64, String)| is_start || at_ns + EFFECT.0 >= now_ns;
         if let Some((_, line)) = logs.refused_write(node).filter(is_cause).filter(|_| !status.success()) {
@@ -139,7 +141,8 @@ impl Servers {
     /// signal with it.
     fn stopped(&mut self, around: &mut Around<'_, '_>, node: usize, cause: Exit) -> Result<(), Stop> {
         let reason = around.logs.reason(around.core, node, LastWords::crash)?;
-        let (status, now_ns) = (self.all[node].status.unwrap_or_default(), around.core.now_ns());
+        let status = self.all[node].status.unwrap_or_default();
+        let now_ns = around.core.now_ns();
         let report = around.logs.crash_report(node, now_ns, status).filter(|report| !report.gives_up());
         let has_crashed = report.is_some() || around.logs.has_panic(node) && !status.success();
         if let Some(reason) = around.logs.with_report(node, reason, report.as_ref()).filter(|_| has_crashed) {
@@ -158,7 +161,8 @@ impl Servers {
         let reason = around.logs.reason(around.core, node, LastWords::reasons)?;
         let report = around.logs.crash_report(node, around.core.now_ns(), status);
         let reason = around.logs.with_report(node, reason, report.as_ref());
-        let (words, core) = (reason.as_deref().map(last_words::shown).unwrap_or_default(), &mut *around.core);
+        let words = reason.as_deref().map(last_words::shown).unwrap_or_default();
+        let core = &mut *around.core;
         let is_mistake = is_not_found(status) || core.is_upgraded(node) && last_words::names_a_mistake(&words);
         if is_mistake && !self.has_worked(core, node) {
             let key = if core.is_upgraded(node) { "upgrade" } else { "command" };
@@ -170,7 +174,8 @@ impl Servers {
         let end = End::new(core, node, [&status.to_string(), &kind], reason.as_deref()).with_report(report.as_ref());
         let end = end.with_status(status).with_missing(core, around.programs, node, reason.as_deref());
         let end = end.with_earlier_error(around.logs.earlier_fatal(node, core.now_ns()));
-        let (policy, is_damaged) = (core.system.nodes[node].restart, core.is_excused(node, Excused::Silence));
+        let policy = core.system.nodes[node].restart;
+        let is_damaged = core.is_excused(node, Excused::Silence);
         let has_crashed = report.as_ref().is_some_and(|report| !report.gives_up());
         // The excuse of a damaged machine lasts.
         if !is_damaged {
@@ -204,7 +209,8 @@ impl Servers {
     /// Excuses an exit if `restart`, a procedure, a killed process or a fault of the disk allows it. `words` is its
     /// reason from the log.
     fn excuse_exit(&self, around: &mut Around<'_, '_>, node: usize, status: ExitStatus, words: &str) {
-        let (policy, now_ns) = (around.core.system.nodes[node].restart, around.core.now_ns());
+        let policy = around.core.system.nodes[node].restart;
+        let now_ns = around.core.now_ns();
         let is_recent = |at_ns: u64| at_ns >= self.all[node].started_ns && now_ns - at_ns <= STOP_MAX.0;
         if policy == Restart::Always || policy == Restart::OnFailure && !status.success() {
             around.core.excuse(Cause::RestartPolicy, &[node]);

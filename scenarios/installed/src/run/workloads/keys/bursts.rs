@@ -74,7 +74,8 @@ pub fn key(number: u64) -> String {
 
 impl Bursts {
     pub fn new(plan: &Plan<Installed>) -> Self {
-        let (system, keys) = (&plan.setup, plan.setup.client.keys);
+        let system = &plan.setup;
+        let keys = plan.setup.client.keys;
         let removals = plan.knobs.get(knobs::REMOVALS).as_ppm();
         // A file with one client may rely on that, and commands may share a file on their machine.
         let may_crowd = system.client.count > 1 && system.client.command.is_some();
@@ -120,7 +121,8 @@ impl Bursts {
         now_ns: u64,
         unfinished: u32,
     ) -> Option<[Order; 2]> {
-        let (passed_ns, mut next) = (now_ns - began_ns, self.next_rounds.get(&client).copied().unwrap_or(0));
+        let passed_ns = now_ns - began_ns;
+        let mut next = self.next_rounds.get(&client).copied().unwrap_or(0);
         while self.time_of(next).saturating_add(ROUND_MAX.0) <= passed_ns {
             next += 1;
         }
@@ -149,8 +151,10 @@ impl Bursts {
 
     /// In every second round, all clients first try to replace the same value. The first client has written it.
     fn add_race(&mut self, requests: &mut Vec<Request>, client: usize, (round, keys): (u64, u64)) {
-        let (race, node) = (round | 1, requests[0].node.clone());
-        let (key, expected) = (key(race % keys), Some(format!("r{race}")));
+        let race = round | 1;
+        let node = requests[0].node.clone();
+        let key = key(race % keys);
+        let expected = Some(format!("r{race}"));
         if round == race {
             let what = What::Key { kind: Kind::Cas, key, value: Some(self.value(client)), old: expected };
             requests[0] = Request { what, node };
@@ -215,8 +219,8 @@ impl Bursts {
         let allowed = (u128::from(self.once_keys) * passed / u128::from(self.time.0.max(1))) as u64;
         // A procedure may lose all machines before it starts new ones.
         let holders = Some(machines.holders()).filter(|holders| !holders.is_empty());
-        let (mut requests, nodes) =
-            (Vec::new(), machines.names_of(holders.unwrap_or_else(|| machines.system.holders())));
+        let mut requests = Vec::new();
+        let nodes = machines.names_of(holders.unwrap_or_else(|| machines.system.holders()));
         while requests.is_empty() || !self.stream.ratio(1, self.burst) {
             let kind = *self.stream.pick(&kinds).expect("the client has an operation");
             let is_once = kind == Kind::Write && self.used_keys <= allowed && self.stream.ratio(1, 2);

@@ -123,7 +123,8 @@ impl Readings {
     pub fn compare(&mut self, world: &World<'_>, question: &Question) -> (Copies, Found) {
         let is_linearizable = world.system().client.is_linearizable && matches!(question, Question::Read(_));
         let may_lag = !world.system().client.are_reads_fresh && !is_linearizable;
-        let (copies, mut again) = (copies(world, &self.0), BTreeSet::new());
+        let copies = copies(world, &self.0);
+        let mut again = BTreeSet::new();
         for (position, (node, copy)) in copies.iter().enumerate() {
             // A client that stands still may be half-way through a write.
             let is_open = |key: &str| {
@@ -213,7 +214,8 @@ fn read_machine(
     reading: &mut Reading,
     asker: Asker,
 ) -> Result<Reply<()>, Stop> {
-    let (is_of_client, machines) = (asker != Asker::Operator, world.machines());
+    let is_of_client = asker != Asker::Operator;
+    let machines = world.machines();
     let host = if is_of_client { machines.client(0) } else { machines.operator() };
     if is_of_client {
         world.cluster().wire.forget_contacts();
@@ -233,7 +235,8 @@ fn read_machine(
         return Ok(reply);
     }
     if reply.is_ok() && !has_asked(world.core(), node) {
-        let (command, name) = (question.name(), world.name(node));
+        let command = question.name();
+        let name = world.name(node);
         world.gap(Gap::CopyNotAsked.with(&[&name, command]));
     }
     world.cluster().wire.forget_contacts();
@@ -241,7 +244,8 @@ fn read_machine(
 }
 
 fn read_keys(world: &mut World<'_>, node: usize, reading: &mut Reading, asker: Asker) -> Result<Reply<()>, Stop> {
-    let (name, mut failures) = (world.name(node), 0);
+    let name = world.name(node);
+    let mut failures = 0;
     while !reading.keys.is_empty() {
         let reader = match asker {
             Asker::Client { is_late } => answering(world, Kind::Read, is_late && failures > 0)?,

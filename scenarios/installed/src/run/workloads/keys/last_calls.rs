@@ -35,7 +35,8 @@ pub fn call_keys(world: &mut World<'_>) -> Result<(), Stop> {
 fn operate(world: &mut World<'_>, kind: Kind, is_late: bool) -> Result<Result<(), Failed>, Stop> {
     let client = answering(world, kind, is_late)?.filter(|client| keys(world).has(*client, kind));
     let Some(client) = client else { return Ok(Err(Failed::Before)) };
-    let (key, mut old) = (key(0), None);
+    let key = key(0);
+    let mut old = None;
     if keys(world).has(client, Kind::Write) {
         let Ok(value) = request_of_any(world, client, Kind::Write, &key)? else { return Ok(Err(Failed::Before)) };
         old = Some(value);

@@ -59,7 +59,8 @@ fn write_and_read(world: &mut World<'_>) -> Result<Reply<()>, Stop> {
     world.persist(|world, is_late| {
         let reader = if can_read { answering(world, Kind::Read, is_late)? } else { None };
         reader.into_iter().for_each(|reader| keys_mut(world).record(reader, false));
-        let (mut why, mut may_be_replaced) = (String::new(), false);
+        let mut why = String::new();
+        let mut may_be_replaced = false;
         for node in world.machines().holders() {
             why = match value_on(world, reader, &key, node)?.map(|found| plain(&found)) {
                 Ok(found) if values.contains(&found) => return Ok(Ok(())),
@@ -115,7 +116,8 @@ fn try_wrong_cas(world: &mut World<'_>) -> Result<(), Stop> {
 /// Starts a program that chooses its own operations again, until it has written something. These operations are
 /// no part of the history, because the program may assume that it is the first one.
 fn run_program_again(world: &mut World<'_>) -> Result<Reply<()>, Stop> {
-    let (mut attempts, mut has_tried) = (0, false);
+    let mut attempts = 0;
+    let mut has_tried = false;
     let reply = world.persist(|world, _| {
         attempts += 1;
         let mut program = operations(world.machines(), 0);
@@ -123,7 +125,8 @@ fn run_program_again(world: &mut World<'_>) -> Result<Reply<()>, Stop> {
         program.environment.extend([("SECONDS_TO_RUN".to_owned(), "2".to_owned()), ("SEED".to_owned(), seed)]);
         let (state, mut around) = world.lend::<Keys>();
         let client = state.start(&mut around, 0, program)?;
-        let (id, until_ns) = (client_id(client), world.after(ANSWER_MAX));
+        let id = client_id(client);
+        let until_ns = world.after(ANSWER_MAX);
         world.go_on(until_ns, &|world| {
             world.clients().get(id).is_gone() || keys(world).last_write(client).is_some_and(Result::is_ok)
         })?;

@@ -34,7 +34,8 @@ pub fn read_back(world: &mut World<'_>) -> Result<(), Stop> {
         world.gap(Gap::ReadBack);
         return Ok(());
     };
-    let (mut found, mut error) = (Contents::new(), None);
+    let mut found = Contents::new();
+    let mut error = None;
     // The checker gets the values that are left, so the result does not matter here.
     let _ = world.persist(|world, is_late| {
         let reader = answering(world, Kind::Read, is_late)?.expect("a client can read");

@@ -44,7 +44,8 @@ pub fn wait_for_clients(world: &mut World<'_>) -> Result<(), Stop> {
         (true, true) => "it must end when `reenact.run` returns",
         (true, false) => "it must end by itself after `$SECONDS_TO_RUN`",
     };
-    let (name, time) = (world.name(world.clients().get(client_id(client)).host()), world.system().limits.time);
+    let name = world.name(world.clients().get(client_id(client)).host());
+    let time = world.system().limits.time;
     fail("client-ends", format!("`{name}` still runs long after the {time} of the run; {remedy}"))
 }
 

@@ -313,7 +313,9 @@ impl Keys {
 
     /// Gives a client operations to make. It always has a second order, so that it never waits for one.
     pub fn give_work(&mut self, core: &mut Core<'_>, clients: &mut Clients, client: usize) -> Result<(), Stop> {
-        let (id, now_ns, known) = (client_id(client), core.now_ns(), &self.all[client]);
+        let id = client_id(client);
+        let now_ns = core.now_ns();
+        let known = &self.all[client];
         let is_time = core.phase() == Phase::Work && now_ns - core.began_ns() < core.time().0;
         let Some(kinds) = known.can.as_ref().filter(|kinds| is_time && known.is_judge && !kinds.is_empty()) else {
             return Ok(());
@@ -353,7 +355,8 @@ impl Keys {
             return Ok(());
         }
         let known = clients.get(client_id(client));
-        let (end, has_command) = (known.trouble(), core.system.client.command.is_some());
+        let end = known.trouble();
+        let has_command = core.system.client.command.is_some();
         if is_not_found(status) && !has_worked {
             return not_found("`command` of the client", &end);
         }
@@ -420,7 +423,8 @@ impl Keys {
         (line, at_ns): (&str, u64),
         is_calm: bool,
     ) -> Result<Option<Operation>, Stop> {
-        let (known, function) = (&mut self.all[client], event.f);
+        let known = &mut self.all[client];
+        let function = event.f;
         if event.value.is_none() && function != Function::Read {
             return wrong_line(line, "it has no `value`; a removal has `null`");
         }
@@ -434,8 +438,8 @@ impl Keys {
         let Some(number) = number else { return Ok(None) };
         self.operations = number;
         clients.count_begin(counted(function), is_calm);
-        let (key, value) =
-            (json(event.key, Function::Read, line), json(event.value.unwrap_or_default(), function, line));
+        let key = json(event.key, Function::Read, line);
+        let value = json(event.value.unwrap_or_default(), function, line);
         Ok(Some(Operation::Begins { number, function, key, value }))
     }
 
@@ -448,7 +452,8 @@ impl Keys {
         (answer, event): (Answer, Line),
         (line, at_ns): (&str, u64),
     ) -> Result<Option<Operation>, Stop> {
-        let (known, id) = (&mut self.all[client], client_id(client));
+        let known = &mut self.all[client];
+        let id = client_id(client);
         let Some(open) = known.open.remove(&event.process.to_string()).filter(|open| open.function == event.f) else {
             return wrong_line(line, "this operation has not begun");
         };

@@ -75,14 +75,16 @@ pub fn try_clients(world: &mut World<'_>) -> Result<(), Stop> {
 }
 
 fn note_first_contents(world: &mut World<'_>, contents: Option<&Contents>) {
-    let (entries, are_reads_fresh) = (contents.map(ledger::entries), world.system().client.are_reads_fresh);
+    let entries = contents.map(ledger::entries);
+    let are_reads_fresh = world.system().client.are_reads_fresh;
     world.fact(0, Fact::FirstContents { entries, are_reads_fresh });
 }
 
 /// Asks every machine with data what it has before the first write.
 fn read_first_contents(world: &mut World<'_>, question: Question) -> Result<(), Stop> {
     let is_known_empty = world.recorder().with_state(|ledger| ledger.first().is_some());
-    let (name, what) = (question.name(), "although no fault occurred");
+    let name = question.name();
+    let what = "although no fault occurred";
     let remedy = "if a machine has only a part of the data or none, say so with `holds`";
     let copies = match read_all(world, &question)? {
         Ok(copies) => copies,
@@ -93,11 +95,13 @@ fn read_first_contents(world: &mut World<'_>, question: Question) -> Result<(), 
     };
     let first = &copies[0].1;
     if let Some((other, _)) = copies.iter().find(|(_, contents)| contents != first) {
-        let (one, other) = (world.name(copies[0].0), world.name(*other));
+        let one = world.name(copies[0].0);
+        let other = world.name(*other);
         return fail("client-works", format!("`{name}` differs for `{one}` and `{other}`, {what}; {remedy}"));
     }
     if let Some((key, value)) = first.first_key_value().filter(|_| is_known_empty) {
-        let (key, value) = (quoted(key), shown(&quoted(value)));
+        let key = quoted(key);
+        let value = shown(&quoted(value));
         let remedy = "for a key that does not exist, it must print nothing, or return `None`";
         return fail("client-works", format!("`read` gives {value} for {key} before any write; {remedy}"));
     }
@@ -153,7 +157,8 @@ fn try_orders(world: &mut World<'_>, client: usize) -> Result<(), Stop> {
         let found = plain(&try_once(world, client, Kind::Read, &key)?);
         keys_mut(world).record(client, true);
         if let Some(written) = written.as_ref().filter(|written| found.contains(*written) && found != **written) {
-            let (found, written) = (shown(&quoted(&found)), quoted(written));
+            let found = shown(&quoted(&found));
+            let written = quoted(written);
             return fail(
                 "client-works",
                 format!("`read` gives {found} for the value {written}; it must give the value alone"),
@@ -206,7 +211,9 @@ fn try_dump(world: &mut World<'_>, key: &str, value: &str) -> Result<(), Stop> {
     if has_key_alone || output.contains(value) && (is_wrong || found.get(key).is_none_or(|found| found != value)) {
         let remedy =
             r#"it must print only lines `KEY VALUE`, or `{"key": …, "value": …}`, with the keys as `write` got them"#;
-        let (key, value, output) = (quoted(key), quoted(value), shown(&quoted(output.trim())));
+        let key = quoted(key);
+        let value = quoted(value);
+        let output = shown(&quoted(output.trim()));
         return fail("client-works", format!("after a write of {value} to {key}, `dump` prints {output}; {remedy}"));
     }
     let is_whole = world.system().nodes[world.machines().holders()[0]].holds == Holds::All;
@@ -227,7 +234,8 @@ fn demand_key_in_dump(world: &mut World<'_>, lacking: &str) -> Result<(), Stop> 
         .persist(|world, _| Ok(Some(ask(world)?).filter(|found| found.get(&key(0)) == Some(&value)).ok_or(())))?
     {
         Ok(found) if !found.contains_key(lacking) => {
-            let (shown, lacking) = (quoted(&key(0)), quoted(lacking));
+            let shown = quoted(&key(0));
+            let lacking = quoted(lacking);
             fail(
                 "client-works",
                 format!(

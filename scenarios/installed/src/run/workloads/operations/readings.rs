@@ -56,7 +56,8 @@ pub fn try_out(world: &mut World<'_>) -> Result<(), Stop> {
         match world.persist(|world, _| read(world, state))? {
             Ok(read) => survival_mut(world).note_first(read.copies),
             Err((node, why)) => {
-                let (name, machine) = (&state.invariant.name, world.name(node));
+                let name = &state.invariant.name;
+                let machine = world.name(node);
                 let problem = format!("before any fault, the invariant `{name}` of `{machine}` fails: {why}");
                 return fail("invariant-works", problem);
             }
@@ -149,7 +150,8 @@ fn disturbances(world: &World<'_>) -> u64 {
 /// Whether a node has the state before an operation in one invariant, and that after it in another one.
 pub fn is_mixed(world: &World<'_>, reads: &[Read], expected: &Expected) -> bool {
     let wrong_nodes = |at: usize| -> BTreeSet<usize> {
-        let (one, mut all) = (expected.only(at), Vec::new());
+        let one = expected.only(at);
+        let mut all = Vec::new();
         for (number, read) in reads.iter().enumerate() {
             all.extend(findings(world, number, (&read.copies, read.now), Some(&one)));
         }
@@ -214,7 +216,8 @@ fn read(world: &mut World<'_>, state: &State) -> Result<Result<Read, Silence>, S
 
 /// The time of Unix that no clock of a node has passed, in seconds.
 fn latest_clock(core: &mut Core<'_>) -> f64 {
-    let (now_ns, mut ahead_ns) = (core.now_ns(), EARLY.0 as f64);
+    let now_ns = core.now_ns();
+    let mut ahead_ns = EARLY.0 as f64;
     for (position, step) in core.plan.steps.iter().enumerate() {
         if let (Action::Clock { by, drift, .. }, true) = (&step.action, core.has_had_effect(position)) {
             ahead_ns += by.0.max(0) as f64 + now_ns as f64 * (*drift).max(0) as f64 / 1e6;
@@ -253,7 +256,8 @@ fn findings(
     (copies, now): (&Copies, f64),
     expected: Option<&Expected>,
 ) -> Vec<Finding> {
-    let (state, none) = (&world.system().operator.states[number], BTreeSet::new());
+    let state = &world.system().operator.states[number];
+    let none = BTreeSet::new();
     let leeway = Leeway { now, keys: survival(world).known_keys(number).unwrap_or(&none) };
     let mut all = Vec::new();
     for ((node, lines), expected) in copies.iter().filter_map(|copy| Some((copy, expected?))) {
@@ -283,8 +287,10 @@ fn are_known(core: &Core<'_>, state: &State, findings: &[Finding]) -> bool {
 /// entry with a cause matches, so such a difference waits for the end.
 fn report(world: &mut World<'_>, state: &State, finding: &Finding, alike: &[Difference]) -> Result<(), Stop> {
     let (name, Difference { kind, how, .. }) = (&state.invariant.name, &alike[0]);
-    let (fingerprint, known) = (alike[0].fingerprint(name), &world.system().known);
-    let (machine, against) = (world.name(finding.node), &finding.against);
+    let fingerprint = alike[0].fingerprint(name);
+    let known = &world.system().known;
+    let machine = world.name(finding.node);
+    let against = &finding.against;
     let detail = match how {
         Change::HalfDone => format!("`{name}` of {machine} has only a part of an operation; compared with {against}"),
         _ => format!("`{name}` of {machine} differs from {against}"),
@@ -315,7 +321,8 @@ fn report(world: &mut World<'_>, state: &State, finding: &Finding, alike: &[Diff
 /// Records the comparisons that have succeeded. One of empty states meets no obligation.
 fn note_success(world: &mut World<'_>, number: usize, read: &Read, expected: Option<&Expected>) {
     let state = &world.system().operator.states[number];
-    let (name, has_copies) = (&state.invariant.name, state.has_equal_copies() && read.copies.len() > 1);
+    let name = &state.invariant.name;
+    let has_copies = state.has_equal_copies() && read.copies.len() > 1;
     let is_tested = expected.is_some_and(|expected| expected.events != Some(events(world)));
     for (node, lines) in &read.copies {
         let is_known = expected.map(|expected| expected.of(number, *node, state.has_equal_copies()).is_some());

@@ -207,7 +207,8 @@ impl Survival {
 impl Expected {
     /// The same, with only the allowed states at this position.
     pub fn only(&self, position: usize) -> Self {
-        let (origin, emptied) = (self.origin.clone(), self.emptied.clone());
+        let origin = self.origin.clone();
+        let emptied = self.emptied.clone();
         Self { allowed: vec![self.allowed[position].clone()], origin, emptied, ..*self }
     }
 
@@ -217,7 +218,8 @@ impl Expected {
         let own = |copies: &'_ Copies| copies.contains_key(&node) && !self.emptied.contains(&node);
         let all = self.allowed.iter().map(|states| &states[state]);
         all.map(|copies| {
-            let (first, is_own) = (copies.values().next()?, own(copies));
+            let first = copies.values().next()?;
+            let is_own = own(copies);
             let is_shared = || are_equal || copies.values().all(|other| other.has_lines_of(first));
             if is_own { copies.get(&node) } else { is_shared().then_some(first) }
         })

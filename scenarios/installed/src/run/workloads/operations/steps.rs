@@ -86,8 +86,8 @@ pub fn look_at_rest(world: &mut World<'_>) -> Result<(), Stop> {
 /// difference that has waited for the end of the run.
 pub fn look_last(world: &mut World<'_>) -> Result<(), Stop> {
     let has_restarted = world.machines().members().into_iter().any(|node| world.core().starts(node) > 1);
-    // A test has run since the last reading, and may have changed the states.
-    if has_restarted && world.system().test.is_none() {
+    // A test may have changed the states since the last reading.
+    if has_restarted && !world.statuses().any(|status| status.changes_data_at_rest) {
         compare(world)?;
     }
     let seed = world.plan().seed;
@@ -215,7 +215,8 @@ fn begin(world: &mut World<'_>, position: usize, operation: &Line) -> Result<(),
     if is_control {
         world.suspend_faults(CALM);
     }
-    let (faults, before) = (world.faults().count(), survival_mut(world).expect(None));
+    let faults = world.faults().count();
+    let before = survival_mut(world).expect(None);
     let reply = finish(world, program, 1, &|world| world.faults().count() != faults)?;
     if is_control {
         return foresee(world, position, reply.is_ok());
@@ -264,7 +265,8 @@ fn start(world: &mut World<'_>, position: usize, operations: &[Line]) -> Result<
     if survival(world).expected().is_none() && (world.has_clients() || world.faults().has_faulted()) {
         read(world)?;
     }
-    let (table, machines) = (table(world), world.machines());
+    let table = table(world);
+    let machines = world.machines();
     let first = machines.holders().into_iter().chain(machines.members()).next().unwrap_or(0);
     let found = match &table.node {
         Some(name) => world.persist(|world, _| target(world, position, name))?,
@@ -296,14 +298,16 @@ fn finish(
     count: usize,
     is_interrupted: &dyn Fn(&World<'_>) -> bool,
 ) -> Result<Reply<()>, Stop> {
-    let (timeout, before) = (table(world).timeout, events(world));
+    let timeout = table(world).timeout;
+    let before = events(world);
     let until_ns = world.after(timeout);
     world.go_on(until_ns, &|world| world.programs().has_ended(program) || is_interrupted(world))?;
     let reply = world.result(program, timeout)?;
     survival_mut(world).count(count as u64, reply.is_ok());
     let Err(why) = reply else { return Ok(Ok(())) };
     if world.programs().status(program) == Some(OBJECTION) && world.phase() >= Phase::Work {
-        let (node, site) = (survival(world).reference().unwrap_or(0), format!("apply: {}", cause_with_files(&why)));
+        let node = survival(world).reference().unwrap_or(0);
+        let site = format!("apply: {}", cause_with_files(&why));
         let why = format!("on {}: {why}", world.name(node)).into();
         world.fact(node, Fact::Objected { name: "apply".into(), why, site });
         return Err(Stop::Violated);

@@ -64,7 +64,8 @@ pub fn judge_workload(world: &mut World<'_>) -> Result<Option<Failure>, Stop> {
             format!("the workload `{}` has no result to judge", table.kind.as_str()),
         )));
     }
-    let (gap, count) = (histories::workload::EXCUSED, report.excused_messages);
+    let gap = histories::workload::EXCUSED;
+    let count = report.excused_messages;
     let detail = format!("there are {gap} ({count}); add `acknowledge`, or refuse a `take` that has sent nothing");
     Ok((count > 0).then_some(Failure { class: Class::Unarmed, check: "data-judged", detail }))
 }
@@ -83,7 +84,8 @@ fn demand_rise(world: &mut World<'_>) -> Result<(), Stop> {
         dismiss(world, worker_id(worker));
         Ok(Err(()))
     })?;
-    let (mut has_risen, mut was_read) = (false, false);
+    let mut has_risen = false;
+    let mut was_read = false;
     if let Ok((worker, before)) = added {
         let rise = world.persist(|world, _| {
             let sum = highest_sum(world, worker)?;
@@ -95,7 +97,8 @@ fn demand_rise(world: &mut World<'_>) -> Result<(), Stop> {
     if !was_read {
         world.gap(Gap::CounterAfterLoss);
     } else if !has_risen {
-        let (first, why) = (world.machines().holders()[0], "an `add` was confirmed, but the sum does not rise");
+        let first = world.machines().holders()[0];
+        let why = "an `add` was confirmed, but the sum does not rise";
         return silent(world, first, format!("although all faults have ended, {why}"), why);
     }
     Ok(())
@@ -135,7 +138,9 @@ fn contend(world: &mut World<'_>) -> Result<(), Stop> {
 }
 
 fn write_and_read_at_last(world: &mut World<'_>) -> Result<(), Stop> {
-    let (table, mut has_written, mut unread) = (workers(world).table(), false, None);
+    let table = workers(world).table();
+    let mut has_written = false;
+    let mut unread = None;
     // The run has killed the holder of the lease.
     let time = Nanos(world.system().limits.recovery.0.saturating_add(table.promise.ttl_ns));
     // The inner error says that the reads work, but lack something.
@@ -184,7 +189,8 @@ fn write_at_last(world: &mut World<'_>, worker: usize) -> Result<Reply<()>, Stop
     }
     let function = Function::of(kind)[0];
     world.cluster().wire.forget_contacts();
-    let (reply, name) = (use_function(world, worker, function)?, function.as_str());
+    let reply = use_function(world, worker, function)?;
+    let name = function.as_str();
     if reply.is_ok() && !world.machines().nodes().any(|node| has_asked(world.core(), node)) {
         return fail("client-works", format!("`{name}` succeeds, although it talks to no machine"));
     }
@@ -193,7 +199,8 @@ fn write_at_last(world: &mut World<'_>, worker: usize) -> Result<Reply<()>, Stop
 
 /// Makes the final reads on each machine with data. An error names the node that gives no data.
 fn read_at_last(world: &mut World<'_>, worker: usize) -> Result<Result<(), (usize, String)>, Stop> {
-    let (kind, mut replies) = (workers(world).table().kind, Vec::new());
+    let kind = workers(world).table().kind;
+    let mut replies = Vec::new();
     for node in world.machines().holders() {
         // A queue has no copies that a client could read: one machine that empties it is enough.
         let copy = if kind == Kind::Queue { String::new() } else { world.name(node) };
@@ -209,7 +216,8 @@ fn read_at_last(world: &mut World<'_>, worker: usize) -> Result<Result<(), (usiz
             world.gap(Gap::CopyWithoutTake.with(&[&world.name(node)]));
         }
         if reply.is_ok() && kind != Kind::Lease && !has_asked(world.core(), node) {
-            let (name, machine) = (kind.as_str(), world.name(node));
+            let name = kind.as_str();
+            let machine = world.name(node);
             world.gap(Gap::CopyWithoutWorkload.with(&[&machine, name]));
         }
         replies.push(reply);

@@ -67,7 +67,8 @@ fn use_lease(
 /// Lets a new worker acquire the lease. That fails until the lease of a killed holder has ended.
 fn acquire(world: &mut World<'_>) -> Result<Option<Holder>, Stop> {
     let position = start_worker(world, Seat::Probe)?;
-    let (worker, has_begun) = (worker_id(position), wait_for_worker(world, position)?.is_ok());
+    let worker = worker_id(position);
+    let has_begun = wait_for_worker(world, position)?.is_ok();
     for node in world.machines().holders().into_iter().filter(|_| has_begun) {
         let what = workers(world).rounds().write();
         if request_one(world, worker, what, node)?.is_ok_and(|grant| has_content(&grant)) {

@@ -102,7 +102,8 @@ fn read_workload(world: &mut World<'_>, name: &str, nodes: &[usize]) -> Result<O
     if stands {
         stop(world);
     }
-    let (mut attempts, began_ns) = (0, world.now_ns());
+    let mut attempts = 0;
+    let began_ns = world.now_ns();
     let read = loop {
         let number = workers(world).all().end as u64;
         let reader = start_worker(world, Seat::Reader(number))?;
@@ -146,10 +147,12 @@ fn read_node(
         workers.read_copy(reader, around.core.name(node));
     }
     let quiet = if readable(world) == Some(Kind::Log) && !is_only { QUIET } else { Nanos::ZERO };
-    let (mut until_ns, mut asks_others) = (None, None);
+    let mut until_ns = None;
+    let mut asks_others = None;
     loop {
         let Ok(results) = read_copy(world, reader, node)? else { return Ok(false) };
-        let (machines, wire) = (world.machines(), &world.core().cluster.wire);
+        let machines = world.machines();
+        let wire = &world.core().cluster.wire;
         let was_asked = |node: &usize| wire.have_talked(machines.operator() as HostId, *node as HostId);
         if *asks_others.get_or_insert_with(|| !is_only && !machines.holders().into_iter().filter(was_asked).eq([node]))
         {

@@ -87,7 +87,8 @@ pub fn use_function(world: &mut World<'_>, worker: usize, function: Function) ->
 /// Reads all that a node has. Returns the results, without the empty one at the end of a log or a queue.
 pub fn read_copy(world: &mut World<'_>, worker: usize, node: usize) -> Result<Reply<Vec<Value>>, Stop> {
     let write = counted(Function::of(workers(world).table().kind)[0]);
-    let (most, mut results) = (world.clients().counts()[&write].begun + SURPLUS_MAX, Vec::new());
+    let most = world.clients().counts()[&write].begun + SURPLUS_MAX;
+    let mut results = Vec::new();
     for what in workers(world).rounds().final_reads() {
         let is_repeated = !matches!(what, What::Call { .. });
         loop {

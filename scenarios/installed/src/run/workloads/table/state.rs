@@ -108,7 +108,8 @@ impl Workers {
         let mut stream = workloads::stream(plan);
         let table = workloads::draw(plan, &mut stream)?;
         // The holder of a lease must renew it in time.
-        let (is_lease, pace) = (table.kind == Kind::Lease, plan.knobs.get(knobs::PACE).max(1));
+        let is_lease = table.kind == Kind::Lease;
+        let pace = plan.knobs.get(knobs::PACE).max(1);
         let crowd =
             if table.clients > 1 && table.command.is_some() && !is_lease { plan.knobs.get(knobs::CROWD) } else { 1 };
         let burst = if plan.knobs.get(knobs::PACE) > 0 { plan.knobs.get(knobs::BURST) } else { BURST };
@@ -188,7 +189,8 @@ impl Workers {
 
     /// Begins the history, once the workers have named their functions.
     pub fn begin(&mut self, core: &mut Core<'_>) {
-        let (kind, mut promise) = (self.table.kind, self.table.promise.clone());
+        let kind = self.table.kind;
+        let mut promise = self.table.promise.clone();
         promise.allows_lag = kind == Kind::Bank && core.machines.holders().len() > 1;
         promise.has_acknowledgements = self.all[0].functions.contains(&Function::Acknowledge);
         self.judge = Some(Judge::new(kind, &promise));
@@ -262,17 +264,22 @@ impl Workers {
     }
 
     fn give_rounds(&mut self, Around { core, clients, .. }: &mut Around<'_, '_>, position: usize) -> Result<(), Stop> {
-        let (began_ns, time, id) = (core.began_ns(), core.time(), worker_id(position));
+        let began_ns = core.began_ns();
+        let time = core.time();
+        let id = worker_id(position);
         let nodes = match core.plan.knobs.get(knobs::PACE) {
             0 => core.machines.holders(),
             _ => traffic::reached(core, clients.get(id).host()),
         };
-        let (passed_ns, nodes) = (core.now_ns() - began_ns, core.machines.names_of(nodes));
+        let passed_ns = core.now_ns() - began_ns;
+        let nodes = core.machines.names_of(nodes);
         let date_ns = core.system.date_ns;
         let wall = |ns: u64| date_ns as f64 / 1e9 + began_ns.saturating_add(ns) as f64 / 1e9;
-        let (worker, rounds) = (&mut self.all[position], &mut self.rounds);
+        let worker = &mut self.all[position];
+        let rounds = &mut self.rounds;
         while core.phase() == Phase::Work && self.is_working && matches!(worker.seat, Seat::Client(_)) {
-            let (at_ns, client) = (rounds.time_of(worker.round), clients.get(id));
+            let at_ns = rounds.time_of(worker.round);
+            let client = clients.get(id);
             let has_enough = client.unfinished() >= 2 && at_ns > passed_ns + AHEAD.0;
             if at_ns >= time.0 || has_enough || client.is_gone() || !client.takes_orders() {
                 break;
@@ -298,7 +305,9 @@ impl Workers {
             clients.dismiss(core, id);
         }
         if let Some(Open { number, .. }) = self.all[position].open.take() {
-            let (worker, value, now_ns) = (position as u64 + 1, Value::Null.to_string(), core.now_ns());
+            let worker = position as u64 + 1;
+            let value = Value::Null.to_string();
+            let now_ns = core.now_ns();
             // An operation without an answer has no result that could be malformed.
             let _ = self.record(
                 core,
@@ -317,7 +326,8 @@ impl Workers {
         position: usize,
         status: ExitStatus,
     ) -> Result<(), Stop> {
-        let (name, worker) = (self.table.kind.as_str(), clients.get(worker_id(position)));
+        let name = self.table.kind.as_str();
+        let worker = clients.get(worker_id(position));
         if is_not_found(status) && self.judge.is_none() {
             not_found(&format!("`command` of the workload `{name}`"), &worker.trouble())
         } else if worker.takes_orders() {
@@ -341,7 +351,8 @@ impl Workers {
     ) -> Result<bool, Stop> {
         let id = worker_id(position);
         let Some(notice) = around.clients.hear(id, line, at_ns) else { return Ok(line.is_empty()) };
-        let (host, worker) = (around.clients.get(id).host(), &mut self.all[position]);
+        let host = around.clients.get(id).host();
+        let worker = &mut self.all[position];
         match notice {
             _ if around.clients.get(id).is_gone() => {}
             Notice::Imported | Notice::Can { .. } => {}
@@ -351,8 +362,10 @@ impl Workers {
             }
             Notice::Calls { f: function, value } => {
                 self.operations += 1;
-                let (number, argument) = (FIRST_NUMBER + self.operations, results::position(&value));
-                let (value, is_calm) = (argument.to_string(), is_calm && around.core.phase() == Phase::Work);
+                let number = FIRST_NUMBER + self.operations;
+                let argument = results::position(&value);
+                let value = argument.to_string();
+                let is_calm = is_calm && around.core.phase() == Phase::Work;
                 let kept = if let Seat::Reader(number) = worker.seat { Some(number) } else { None };
                 worker.open = Some(Open { number, function, argument, at_ns, is_calm });
                 around.clients.count_begin(counted(function), is_calm);
@@ -407,7 +420,8 @@ impl Workers {
         if let Err(error) = &reply {
             core.log(Some(host), || format!("<{} fails> {error}", function.as_str()));
         }
-        let (worker, value) = (position as u64 + 1, reply.unwrap_or_default().to_string());
+        let worker = position as u64 + 1;
+        let value = reply.unwrap_or_default().to_string();
         self.record(core, (position, host), at_ns, Operation::Returns { number, worker, answer, value })
     }
 

@@ -107,7 +107,8 @@ impl Template {
                 .retain(|command| !is_driver(command) || (command.node, &command.name) == (single.node, &single.name)),
             None => commands.retain(|command| command.kind != Kind::Singleton),
         }
-        let (parallel_max, pause) = (1 << stream.below(5), Nanos::millis(200 << stream.below(3)));
+        let parallel_max = 1 << stream.below(5);
+        let pause = Nanos::millis(200 << stream.below(3));
         Ok(Some(Self {
             commands,
             running: BTreeMap::new(),
@@ -229,7 +230,8 @@ pub fn judge(Around { core, assertions, .. }: &mut Around<'_, '_>, command: &Com
     } else {
         property.failed += 1;
     }
-    let (message, kind) = (Text::from(&command.name[..]), Text::from(COMMAND));
+    let message = Text::from(&command.name[..]);
+    let kind = Text::from(COMMAND);
     let fact = match result {
         Ok(()) => Fact::AssertionHeld { message, kind },
         Err(why) => Fact::AssertionFailed { message, kind, place: Text::from(""), details: Text::from(why) },
@@ -249,7 +251,8 @@ fn templates(
             .collect()
     };
     let mut all = BTreeMap::<String, Vec<Command>>::new();
-    let (mut ignored, mut orphans) = (Vec::new(), Vec::new());
+    let mut ignored = Vec::new();
+    let mut orphans = Vec::new();
     let has_started = |node: &usize| !core.machines.is_absent(*node) || servers.is_done(*node);
     for node in core.machines.nodes().filter(|node| has_started(node) && programs.has_image(*node)) {
         let real = |name: &str| {

@@ -7,7 +7,7 @@ use std::{
 };
 
 use harness::{event::Text, system::may_be_known};
-use machine::{Program, Workspace, cluster::HostId};
+use machine::{Program, Workspace, cluster::HostId, kernel::full::DESCRIPTORS};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -16,9 +16,13 @@ use crate::{
     last_words::{self, LastWords, cases_run, failed_cases},
     run::{
         core::{Core, Stop},
-        parts::commands,
+        parts::commands::{PATH, add, client_variables, put_first},
     },
-    spec::{SystemFile, files, machines::Machines, test},
+    spec::{
+        SystemFile, files, knobs,
+        machines::Machines,
+        test::{self, PROJECT},
+    },
 };
 
 /// The number of lines that a report shows at the first failed case, and again at the end of the output.
@@ -27,6 +31,9 @@ const LINES_SHOWN: usize = 40;
 /// The number of lines that a report shows before the first failed case. Some runners print the messages of a case
 /// before its name.
 const LINES_BEFORE: usize = 10;
+
+/// A machine has one CPU. These variables let runtimes use more threads nevertheless.
+const THREADS: [&str; 3] = ["GOMAXPROCS", "RUST_TEST_THREADS", "TOKIO_WORKER_THREADS"];
 
 /// The state of the test.
 #[derive(Default)]
@@ -61,6 +68,30 @@ pub fn workspace(system: &SystemFile, test: &test::Test, compiled: &str) -> io::
     Workspace::open(places, &Vec::from_iter(in_tmp), files::is_hidden_from_test)
 }
 
+/// A command of the test. It runs in the copy of the project, which is at `directory`.
+pub fn program(machines: &Machines<'_>, directory: &Path, text: &str) -> Program {
+    let Machines { plan, system, .. } = machines;
+    let test = system.test.as_ref().expect("the system file has a test");
+    // Some tools give `NODE` another meaning, so a test without a system does not get it.
+    let mut all = if test.is_alone { system.choices.clone() } else { client_variables(machines, 0) };
+    let threads = plan.knobs.get(knobs::TEST_THREADS).to_string();
+    all.extend(THREADS.map(|name| (name.to_owned(), threads.clone())));
+    all.extend(
+        [
+            (PROJECT, directory.display().to_string()),
+            ("HOME", Workspace::HOME.to_owned()),
+            ("PYTHONUNBUFFERED", "1".to_owned()),
+        ]
+        .map(|(name, value)| (name.to_owned(), value)),
+    );
+    all.extend(test.is_alone.then(|| ("PATH".to_owned(), PATH.to_owned())));
+    add(&mut all, &test.env);
+    put_first(&mut all, system.paths.first.as_ref());
+    // A test may open files until it meets the hard limit, so it sees the one that the machine really has.
+    let line = format!("ulimit -n {DESCRIPTORS} 2>&-; cd \"${PROJECT}\" || exit; {text}");
+    Program { environment: all, ..Program::shell(&line, "") }
+}
+
 impl Test {
     pub fn new(system: &SystemFile, compiled: &str) -> io::Result<Self> {
         let workspace = system.test.as_ref().map(|test| workspace(system, test, compiled)).transpose()?;
@@ -78,7 +109,7 @@ impl Test {
     /// Returns a command with the directory and the variables of the test, if this machine has the copy.
     pub fn command(&self, machines: &Machines<'_>, host: usize, line: &str) -> Option<Program> {
         let (_, directory) = self.place.as_ref().filter(|(own, _)| *own == host)?;
-        Some(commands::of_test(machines, directory, line))
+        Some(program(machines, directory, line))
     }
 
     pub fn printed(&mut self, line: &str) {

@@ -53,7 +53,9 @@ impl Worker {
             }
         });
         let stderr = Arc::new(Mutex::new(Vec::new()));
-        let (kept, is_forwarded, filter) = (stderr.clone(), pool.forward_stderr, pool.log_filter);
+        let kept = stderr.clone();
+        let is_forwarded = pool.forward_stderr;
+        let filter = pool.log_filter;
         let stderr_reader = std::thread::spawn(move || {
             let mut line = Vec::new();
             while let Ok(1..) = pipe.by_ref().take(STDERR_KEPT as u64).read_until(b'\n', &mut line) {
