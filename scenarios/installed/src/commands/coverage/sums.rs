@@ -77,12 +77,12 @@ pub struct Reached {
 #[derive(Debug, thiserror::Error)]
 pub enum NoReport {
     #[error("no run has a verdict; {run}: {why}")]
-    NoVerdict { run: String, why: String },
+    Void { run: String, why: String },
     #[error(
         "--library: no node has loaded a file whose name matches `{pattern}`; {}",
         if .pattern.ends_with('*') { "`ldd` shows the libraries of a program" } else { "end it with `*`" }
     )]
-    NoLibrary { pattern: String },
+    UnknownLibrary { pattern: String },
     #[error("{}", Vec::from_iter([counts::NO_CODE.to_owned()].into_iter().chain(texts::left_out(.left_out))).join("\n"))]
     NoCode { left_out: Vec<String> },
     #[error(
@@ -132,11 +132,11 @@ impl Sums {
         self.failed.sort();
         self.void.sort();
         if let Some((run, why)) = self.void.first().filter(|_| self.void.len() as u64 == self.runs) {
-            return Err(NoReport::NoVerdict { run: run.clone(), why: why.clone() });
+            return Err(NoReport::Void { run: run.clone(), why: why.clone() });
         }
         let names = || self.files.keys().map(|(path, _)| path.rsplit('/').next().unwrap_or(path));
         if let Some(pattern) = libraries.iter().find(|it| !names().any(|name| functions::matches(it, name))) {
-            return Err(NoReport::NoLibrary { pattern: pattern.clone() });
+            return Err(NoReport::UnknownLibrary { pattern: pattern.clone() });
         }
         let is_covered = |path: &String| self.files.keys().any(|(covered, _)| covered == path);
         let left_out: Vec<String> = self.left_out.into_iter().filter(|path| !is_covered(path)).collect();
