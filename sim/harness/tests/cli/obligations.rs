@@ -16,8 +16,8 @@ fn an_unmet_obligation_is_named_and_keeps_the_status() {
     assert_contains(&script.output("run s --seeds 1..3", 0), &["no run has tested the pattern `<b>`; try more seeds"]);
     let object: Value = serde_json::from_str(&script.output("run s --seeds 1..3 --json", 0)).expect("JSON");
     let expected = json!([
-        { "subject": "the pattern `<b>`", "state": "unmet", "runs_met": 0, "why": "no run drew it" },
-        { "subject": "a role", "state": "met", "runs_met": 3, "why": null },
+        { "subject": "the pattern `<b>`", "term": ["words", "the pattern `<b>`"], "state": "unmet", "runs_met": 0, "why": "no run drew it" },
+        { "subject": "a role", "term": ["words", "a role"], "state": "met", "runs_met": 3, "why": null },
     ]);
     assert_eq!(object["obligations"], expected);
     let campaign = report(&script.output("fuzz s --seeds 1..3 --json", 0));

@@ -273,7 +273,10 @@ fn github_shows_annotations_and_a_summary() {
         .expect("the program starts");
     assert!(!String::from_utf8_lossy(&run.stdout).contains("::error"), "another program may read standard output");
     assert_contains(&String::from_utf8_lossy(&run.stderr), &["::error title=crashes seed 1"]);
-    assert_contains(&read(folder.path(), "runs.xml"), &["<testsuite name=\"crashes\" tests=\"2\" failures=\"2\""]);
+    assert_contains(
+        &read(folder.path(), "runs.xml"),
+        &["<testsuite name=\"crashes\" tests=\"2\" skipped=\"0\" errors=\"0\" failures=\"2\""],
+    );
     assert_contains(&read(folder.path(), "summary.md"), &["### safety: crashes, seed 1", "Reproduce: counter replay "]);
 }
 
