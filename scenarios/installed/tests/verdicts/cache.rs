@@ -5,13 +5,14 @@
 use std::{
     collections::BTreeMap,
     fs::{self, File, Permissions},
-    io::Write as _,
+    io::Read as _,
     os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink},
     path::{Path, PathBuf},
     process::Command,
     time::{Duration, SystemTime},
 };
 
+use rustix::fs::inotify;
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -55,12 +56,6 @@ fn write(path: &Path, text: &str, mode: u32) {
 fn link(target: impl AsRef<Path>, path: &Path) {
     let _ = fs::remove_file(path);
     symlink(target, path).expect("the directory is writable");
-}
-
-fn make_pipe(directory: &TempDir) -> PathBuf {
-    let pipe = directory.path().join("pipe");
-    assert!(Command::new("mkfifo").arg(&pipe).status().expect("the test needs `mkfifo`").success());
-    pipe
 }
 
 impl Folder {
@@ -266,14 +261,17 @@ fn a_recording_run_is_kept_until_its_inputs_change() {
 #[test]
 fn nothing_is_kept_of_a_run_during_which_an_input_changes() {
     let host = of_host();
-    let (text, pipe) = (host.path().join("text"), make_pipe(&host));
+    let [text, signal] = ["text", "signal"].map(|name| host.path().join(name));
     write(&text, "old\n", 0o644);
+    write(&signal, "", 0o644);
+    let events = inotify::init(inotify::CreateFlags::CLOEXEC).expect("the test needs inotify");
+    inotify::add_watch(&events, &signal, inotify::WatchFlags::OPEN).expect("the file exists");
     let folder =
-        with_once(&format!("cd {}; cat text; exec 3<>pipe; until grep -q new text; do :; done", host.path().display()));
+        with_once(&format!("cd {}; cat text signal; until grep -q new text; do :; done", host.path().display()));
     std::thread::spawn(move || {
         // This waits until `once` has read the text, which then waits for the new one. It must not sleep, since
         // simulated time would outrun this thread.
-        let _open = File::options().write(true).open(pipe).expect("it exists");
+        assert!(File::from(events).read(&mut [0; 256]).expect("an event comes") > 0);
         write(&text, "new\n", 0o644);
     });
     folder.keeps_nothing("old");
@@ -337,16 +335,16 @@ fn commands_share_the_cache_at_once() {
 #[test]
 fn determinism_compares_a_kept_disk_with_a_new_one() {
     let host = of_host();
-    let pipe = make_pipe(&host);
-    // The bytes in a pipe of the host are the one thing that is no input.
-    let once = format!("dd bs=1 count=1 status=none iflag=nonblock if={}", pipe.display());
+    let lock = host.path().join("lock");
+    write(&lock, "", 0o644);
+    // The lock on a file of the host is the one thing that is no input.
+    let once = format!("flock -n 3 3< {} && echo a", lock.display());
     let folder = Folder::new(&system(&once, "").replace("echo made:", "grep -q a made && ls; echo made:"));
-    let mut pipe = File::options().read(true).write(true).open(pipe).expect("it exists");
     let determinism = || folder.run(&["determinism", "system.toml", "--seeds", "1..1"]);
-    pipe.write_all(b"aaa").expect("the pipe has room");
     let with_empty_cache = determinism();
     assert_eq!((with_empty_cache.0, &with_empty_cache), (0, &determinism()));
-    pipe.write_all(b"bbbb").expect("the pipe has room");
+    let held = File::open(lock).expect("it exists");
+    held.lock().expect("nobody else has the lock");
     expect(determinism(), 3, &[Says(wording::TRACE_DIFFERS)]);
 }
 
