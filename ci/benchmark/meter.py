@@ -50,12 +50,14 @@ class Metered:
 
 
 @contextmanager
-def metered(command: list[str], directory: Path) -> Iterator[Metered]:
+def metered(command: list[str], directory: Path, environment: dict[str, str] | None = None) -> Iterator[Metered]:
     """Starts a command, and stops it at the end of the block. It writes to `stdout` and `stderr` in its directory."""
     # The shell waits until the counter is attached, so that no descendant escapes it.
     gated = ["sh", "-c", 'read -r _ && exec "$@"', "sh", *command]
     with (directory / "stdout").open("wb") as stdout, (directory / "stderr").open("wb") as stderr:
-        process = subprocess.Popen(gated, cwd=directory, stdin=subprocess.PIPE, stdout=stdout, stderr=stderr)
+        process = subprocess.Popen(
+            gated, cwd=directory, env=environment, stdin=subprocess.PIPE, stdout=stdout, stderr=stderr
+        )
     try:
         with open(open_counter(process.pid), "rb") as counter:
             assert process.stdin

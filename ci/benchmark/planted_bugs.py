@@ -16,12 +16,9 @@ from pathlib import Path
 
 import tomllib
 from meter import metered
-from trial import Result, Seeds, Trial, TrialError, Verdict
+from trial import PASS, VIOLATION, VOID, Result, Seeds, Trial, TrialError, Verdict
 
 CONTROL = "none-"
-
-# The statuses of `reenact run`.
-PASS, VIOLATION, VOID = 0, 1, 3
 
 VIOLATIONS = ("safety", "liveness", "crash")
 

@@ -1,4 +1,6 @@
-"""The expensive cases: `reenact fuzz` with the system files of `reenact init`, on releases that have public bugs.
+"""The expensive cases: `reenact fuzz` on releases that have public bugs.
+
+A bug of a list gets a system file of `reenact init`, and a bug with a directory gets its own small file.
 
 Different bugs share fingerprints, so the benchmark replays each failing run that could show a remaining bug. A run that
 matches `shows` is a find, unless its plan also matches on the release `fixed`. Replays run beside the campaign, and
@@ -8,7 +10,6 @@ their CPU time does not count. The directory of a trial keeps each failing plan 
 from __future__ import annotations
 
 import json
-import re
 import subprocess
 import threading
 from collections import Counter
@@ -16,39 +17,18 @@ from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
-from subprocess import PIPE, STDOUT
 from typing import Any
 
 import tomllib
+from bug import Bug
 from meter import Metered, metered
-from trial import Result, Seeds, Trial, TrialError, Verdict
+from trial import PASS, VIOLATION, Result, Seeds, Trial, TrialError, Verdict
 
 VIOLATIONS = ("safety", "liveness", "crash")
 
+ALL_SEEDS = Seeds(1, 1_000_000)
+
 installing = threading.Lock()
-
-
-@dataclass(frozen=True)
-class Bug:
-    """A table of known-bugs.toml, which explains the keys."""
-
-    name: str
-    source: str
-    system: str
-    what: str
-    shows: str = ""
-    fingerprint: str = ""
-    package: str = ""
-    upgrade: str = ""
-    fixed: str = ""
-    required: bool = False
-
-    def may_have(self, fingerprint: str) -> bool:
-        return re.search(self.fingerprint, fingerprint) is not None
-
-    def is_in(self, report: str) -> bool:
-        fingerprints = re.findall(r"(?m)^ *fingerprint: (.*)", report) or [""]
-        return self.may_have(fingerprints[-1]) and re.search(self.shows, report) is not None
 
 
 @dataclass(frozen=True)
@@ -56,6 +36,13 @@ class Options:
     releases: Path
     cpu_seconds_max: float
     shrinks: bool
+    # A campaign replays at most this many runs with one fingerprint that show no bug.
+    replays_max: int | None
+
+    def paths(self, package: str, upgrade: str) -> list[str]:
+        """The options of Reenact that select these releases."""
+        releases = {"--path": package, "--upgrade-path": upgrade}
+        return [f"{flag}={self.release(name)}" for flag, name in releases.items() if name]
 
     def release(self, package: str) -> Path:
         """Installs a package of conda-forge, unless it is there."""
@@ -74,14 +61,17 @@ class Public:
 
     bugs: list[Bug]
     options: Options
-    default_seeds = Seeds(1, 1_000_000)
+    default_seeds = ALL_SEEDS
 
     @property
     def names(self) -> list[str]:
         return [bug.name for bug in self.bugs]
 
     def run(self, trial: Trial) -> None:
-        Campaign(self, trial).search()
+        if reason := self.bugs[0].unproven:
+            trial.report(trial, Result(self.names[0], Verdict.UNPROVEN, remark=reason))
+        else:
+            Campaign(self, trial).search()
 
 
 @dataclass(frozen=True)
@@ -98,23 +88,21 @@ class Campaign:
         self.trial, self.options, self.remaining, self.name = trial, case.options, list(case.bugs), case.names[0]
         self.runs = 0
         self.fingerprints: Counter[str] = Counter()
+        self.vain_replays: Counter[str] = Counter()
+        self.skipped = 0
         first = case.bugs[0]
-        file = trial.prepare() / f"{first.system}.toml"
-        self.reenact("init", first.system, directory=file.parent)
-        file.write_text(trial.contender.configure(file.read_text()))
+        file = first.copy(trial.prepare(), "system.toml") if first.directory else trial.init(first.system)
+        trial.configure(file)
         (trial.directory / "plans").mkdir()
-        releases = {"--path": first.package, "--upgrade-path": first.upgrade}
-        flags = [f"{flag}={self.options.release(package)}" for flag, package in releases.items() if package]
-        self.system = [f"system/{file.name}", *flags]
+        focus = [f"--focus={word}" for word in first.hint if trial.contender.is_hinted]
+        self.system = [f"system/{file.name}", *self.options.paths(first.package, first.upgrade), *focus]
 
     def search(self) -> None:
         """Runs until all bugs are found, or the budget or the seeds end."""
-        options = [f"--seeds={self.trial.seeds}", "--jobs=1", "--corpus=corpus", "--no-shrink", "--json"]
-        command = [str(self.trial.contender.program), "fuzz", *self.system, *options]
         # Another thread replays, so that this one reads the counter as soon as a run ends.
         replayer = ThreadPoolExecutor(1)
         try:
-            with metered(command, self.trial.directory) as fuzz:
+            with metered(self.trial.fuzz(*self.system), self.trial.directory, self.trial.environment()) as fuzz:
                 checks: list[Future[None]] = []
                 for run in self.follow(fuzz, checks):
                     checks.append(replayer.submit(self.check, run))
@@ -129,8 +117,10 @@ class Campaign:
         if self.remaining and has_ended and self.runs < self.trial.seeds.count():
             stderr = (self.trial.directory / "stderr").read_text()
             raise TrialError(f"`reenact fuzz` ends after {self.runs} runs, status {fuzz.process.returncode}: {stderr}")
+        remark = f"failing runs that were not replayed: {self.skipped}; see --replays" if self.skipped else ""
         for bug in self.remaining:
-            self.trial.report(self.trial, Result(bug.name, Verdict.MISSED, cpu_seconds, self.runs, "", bug.required))
+            missed = Result(bug.name, Verdict.MISSED, cpu_seconds, self.runs, remark, bug.required)
+            self.trial.report(self.trial, missed)
 
     def follow(self, fuzz: Metered, checks: list[Future[None]]) -> Iterator[Run]:
         """The failing runs within the budget, as they end. Raises the error of a check."""
@@ -157,7 +147,11 @@ class Campaign:
         if run.event["class"] not in VIOLATIONS:
             self.trial.say(f"campaign {self.name}: seed {seed} has no verdict: {fingerprint}")
             suspects = []
-        if text := run.event.get("plan") or (suspects and self.reenact("plan", *self.system, f"--seed={seed}")):
+        if suspects and self.vain_replays[fingerprint] == self.options.replays_max:
+            self.trial.say(f"campaign {self.name}: seed {seed} is not replayed, because of --replays: {fingerprint}")
+            self.skipped += 1
+            suspects = []
+        if text := run.event.get("plan") or (suspects and self.trial.reenact("plan", *self.system, f"--seed={seed}")):
             # A recorded outcome would match `shows` and the trace, whatever a replay does.
             plan.write_text(text.partition("\n[recorded]")[0])
         if not suspects:
@@ -165,7 +159,10 @@ class Campaign:
         _, report = self.replay(plan)
         if run.event["trace"] not in report:
             raise TrialError(f"the replay of {plan} differs from the run of the campaign; this is a bug of Reenact")
-        for bug in (bug for bug in suspects if bug.is_in(report)):
+        shown = [bug for bug in suspects if bug.is_in(plan, report)]
+        if not shown:
+            self.vain_replays[fingerprint] += 1
+        for bug in shown:
             counts, control = self.control(bug, plan)
             if not counts:
                 self.trial.say(f"{bug.name}: seed {seed} does not count, because {control}: {plan}")
@@ -179,49 +176,34 @@ class Campaign:
     def control(self, bug: Bug, plan: Path) -> tuple[bool, str]:
         """Replays a find with the fixed release in place of the newest one. Returns whether it counts, and why."""
         if not bug.fixed:
-            return True, "the list names no fixed release"
+            return True, "no fixed release is known"
         text, broken = plan.read_text(), f"{self.options.release(bug.upgrade or bug.package)}/"
         if broken not in text:
             raise TrialError(f"{plan} does not name {broken}, so it cannot run on {bug.fixed}")
         control = plan.with_name(f"{plan.stem}-on-{bug.fixed}.toml")
         control.write_text(text.replace(broken, f"{self.options.release(bug.fixed)}/"))
         has_verdict, report = self.replay(control)
-        if bug.is_in(report):
+        if bug.is_in(control, report):
             return False, f"{bug.fixed} shows the same"
         if not has_verdict:
             return False, f"the control on {bug.fixed} has no verdict"
         return True, f"{bug.fixed} does not show it"
 
     def shrink(self, bug: Bug, plan: Path) -> None:
-        shrunk = plan.with_name(f"{bug.name}.toml")
-        self.reenact("shrink", str(plan), f"--out={shrunk}", "--budget=2m", "--jobs=1")
+        shrunk = plan.with_name(f"{Path(bug.name).name}.toml")
+        self.trial.reenact("shrink", str(plan), f"--out={shrunk}", "--budget=2m", "--jobs=1")
         before, after = (len(tomllib.loads(file.read_text()).get("steps", [])) for file in (plan, shrunk))
-        result = "show it" if bug.is_in(self.replay(shrunk)[1]) else "show another failure"
+        result = "show it" if bug.is_in(shrunk, self.replay(shrunk)[1]) else "show another failure"
         self.trial.say(f"{bug.name}: shrunk from {before} to {after} steps, which {result}: {shrunk}")
 
     def replay(self, plan: Path) -> tuple[bool, str]:
-        """Whether a run has a verdict, and one text with its plan, its logs and its report."""
-        command = [str(self.trial.contender.program), "replay", str(plan), "--log=info", "--bisect", "--jobs=1"]
-        ended = subprocess.run(command, cwd=self.trial.directory, stdout=PIPE, stderr=STDOUT)
-        plan.with_suffix(".log").write_bytes(ended.stdout)
-        return ended.returncode in (0, 1), plan.read_text() + ended.stdout.decode(errors="replace")
-
-    def reenact(self, *arguments: str, directory: Path | None = None) -> str:
-        command = [str(self.trial.contender.program), *arguments]
-        ended = subprocess.run(command, cwd=directory or self.trial.directory, capture_output=True, text=True)
-        if ended.returncode:
-            raise TrialError(f"`reenact {' '.join(arguments)}` fails: {ended.stderr}")
-        return ended.stdout
-
-
-def read(file: Path) -> list[Bug]:
-    bugs = [Bug(**table) for table in tomllib.loads(file.read_text())["bug"]]
-    if vague := [bug.name for bug in bugs if not bug.shows and not bug.fingerprint]:
-        raise SystemExit(f"{file}: any failure would match {', '.join(vague)}; add `shows` or `fingerprint`")
-    return bugs
+        """Whether a run has a verdict, and one text with its logs and its report."""
+        status, output = self.trial.replay(plan, plan.with_suffix(".log"))
+        return status in (PASS, VIOLATION), output
 
 
 def campaigns(bugs: list[Bug], options: Options) -> list[Public]:
+    """The campaigns for the bugs of a list."""
     groups: dict[tuple[str, str, str], list[Bug]] = {}
     for bug in bugs:
         groups.setdefault((bug.system, bug.package, bug.upgrade), []).append(bug)

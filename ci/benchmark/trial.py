@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 import enum
+import os
 import re
 import shutil
+import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Callable, Protocol
+
+# The statuses of `reenact run`. `replay --bisect` has the first two.
+PASS, VIOLATION, VOID = 0, 1, 3
 
 
 class TrialError(Exception):
@@ -19,6 +24,11 @@ class Verdict(enum.Enum):
     MISSED = "missed"
     PASSES = "passes"
     FAILS = "FAILS"
+    SHOWN = "shown"
+    NOT_SHOWN = "NOT SHOWN"
+    # No kept plan shows the bug, so it counts as not found.
+    UNPROVEN = "unproven"
+    MEASURED = "measured"
     ERROR = "ERROR"
 
 
@@ -32,21 +42,25 @@ class Result:
     runs: int = 0
     remark: str = ""
     is_required: bool = False
+    faults: int = 0
 
     def is_bad(self) -> bool:
-        return self.verdict in (Verdict.FAILS, Verdict.ERROR) or (self.is_required and self.verdict is Verdict.MISSED)
+        is_lost = self.is_required and self.verdict is Verdict.MISSED
+        return is_lost or self.verdict in (Verdict.FAILS, Verdict.NOT_SHOWN, Verdict.ERROR)
 
 
 @dataclass(frozen=True)
 class Contender:
-    """A build, and lines for the table `[run]` of the system file."""
+    """A build, whether it gets the hints of bugs, and lines for the table `[run]` of the system file."""
 
     letter: str
     program: Path
+    is_hinted: bool
     setting: str
 
     def __str__(self) -> str:
-        return f"{self.letter}: {self.program}" + (f" with {self.setting}" if self.setting else "")
+        extras = " and ".join(filter(None, ["hints" if self.is_hinted else "", self.setting]))
+        return f"{self.letter}: {self.program}" + (f" with {extras}" if extras else "")
 
     def configure(self, system: str) -> str:
         """Adds the setting to the text of a system file."""
@@ -84,13 +98,49 @@ class Trial:
         (self.directory / "system").mkdir(parents=True)
         return self.directory / "system"
 
+    def init(self, system: str) -> Path:
+        """Prepares the directory with the files of `reenact init`, and returns the system file."""
+        directory = self.prepare()
+        self.reenact("init", system, directory=directory)
+        return directory / f"{system}.toml"
+
+    def configure(self, file: Path) -> None:
+        file.write_text(self.contender.configure(file.read_text()))
+
+    def fuzz(self, *system: str) -> list[str]:
+        """The command of a campaign."""
+        options = [f"--seeds={self.seeds}", "--jobs=1", "--corpus=corpus", "--no-shrink", "--json"]
+        return [str(self.contender.program), "fuzz", *system, *options]
+
+    def replay(self, plan: Path, log: Path, *options: str, directory: Path | None = None) -> tuple[int, str]:
+        """The status of a run, and one text with its logs and its report. Also writes that text to `log`."""
+        command = [str(self.contender.program), "replay", str(plan), *options, "--log=info", "--bisect", "--jobs=1"]
+        directory = directory or self.directory
+        with log.open("wb") as output:
+            ended = subprocess.run(command, cwd=directory, env=self.environment(), stdout=output, stderr=output)
+        return ended.returncode, log.read_bytes().decode(errors="replace")
+
+    def reenact(self, *arguments: str, directory: Path | None = None) -> str:
+        command, directory = [str(self.contender.program), *arguments], directory or self.directory
+        ended = subprocess.run(command, cwd=directory, env=self.environment(), capture_output=True, text=True)
+        if ended.returncode:
+            raise TrialError(f"`reenact {' '.join(arguments)}` fails: {ended.stderr}")
+        return ended.stdout
+
+    def environment(self) -> dict[str, str]:
+        """Names a cache that begins empty. A campaign pays for its recording runs, and its replays reuse them."""
+        return {**os.environ, "REENACT_CACHE": str(self.cache()), "REENACT_CACHE_SIZE": "1GiB"}
+
+    def cache(self) -> Path:
+        return self.directory / "cache"
+
     def say(self, text: str) -> None:
         # A single write keeps the lines of several threads apart.
         print(f"{self.contender.letter} {self.seeds} {text}\n", end="", flush=True)
 
 
 class Case(Protocol):
-    """A planted bug, a control, or a campaign for public bugs."""
+    """A planted bug, a control, a campaign, or the replay of a kept plan."""
 
     @property
     def names(self) -> list[str]:
