@@ -61,7 +61,9 @@ pub fn interface(root: &Path) -> anyhow::Result<Count> {
 pub fn python(root: &Path) -> anyhow::Result<Count> {
     // The clients use libraries without types, and that of memcached is older than the check.
     let options = ["--strict", "--cache-dir=target/mypy", "--ignore-missing-imports", "--exclude=memcached.py"];
-    let mypy = [&options[..], &["scenarios/installed/src", "scenarios/installed/systems", "ci"]].concat();
+    // The sealed bugs have clients with the same names, which mypy refuses.
+    let sealed = ["--exclude=ci/benchmark/bugs/sealed"];
+    let mypy = [&options[..], &sealed, &["scenarios/installed/src", "scenarios/installed/systems", "ci"]].concat();
     let mut count = Count::default();
     for (name, arguments) in [("ruff", &["check"][..]), ("ruff", &["format", "--check"]), ("mypy", &mypy)] {
         count += tool(root, &format!("target/python-tools/bin/{name}"), arguments)?;
