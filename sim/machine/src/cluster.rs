@@ -4,6 +4,7 @@
 //! the network has something to do, or when the story goes on. While it has the turn, nothing else
 //! runs, so it can look at everything and change everything.
 
+mod calls;
 mod delays;
 mod entries;
 mod faults;
@@ -33,6 +34,8 @@ use std::{
 
 use seeds::Seed;
 
+#[doc(hidden)]
+pub use self::calls::Attempt;
 pub(crate) use self::limits::reached;
 pub use self::{
     delays::Delay,
@@ -97,6 +100,7 @@ struct Host {
     kept_bytes: u64,
     /// The last time at which a fault of the disk let a call fail.
     disk_error_ns: Option<u64>,
+    failed_call_ns: Option<u64>,
     names: pace::Names,
     removals: removals::Removals,
 }
@@ -249,6 +253,7 @@ impl Cluster {
             boots: 0,
             kept_bytes: 0,
             disk_error_ns: None,
+            failed_call_ns: None,
             names: <_>::default(),
             removals: <_>::default(),
         });

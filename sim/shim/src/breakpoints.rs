@@ -6,8 +6,9 @@
 //! the cost of an entry.
 
 mod goroutines;
+mod returns;
 
-use self::goroutines::Parked;
+use self::{goroutines::Parked, returns::Returns};
 use crate::{
     calls::limits::exempt,
     kernel::{
@@ -45,6 +46,7 @@ pub struct Armed {
     /// The breakpoint to put back after a single step, and whether the thread made such steps before.
     stepping: Option<(usize, bool)>,
     parked: Parked,
+    returns: Returns,
 }
 
 impl Armed {
@@ -55,6 +57,7 @@ impl Armed {
         pruned: 0,
         stepping: None,
         parked: Parked::NONE,
+        returns: Returns::NONE,
     };
 
     /// Whether the thread is between a breakpoint and the end of its instruction.
@@ -166,18 +169,23 @@ fn point_at(task: &Task, address: usize) -> Option<usize> {
 /// The thread has met `int3`. Returns false if it is the program's own.
 pub fn on_trap(task: &mut Task) -> bool {
     let address = task.program().registers.rip - 1;
-    let Some(point) = point_at(task, address) else { return false };
+    let Some(point) = point_at(task, address) else { return returns::on_trap(task, address) };
     task.program().registers.rip = address;
     if goroutines::is_entry(task, point) {
         enter(task, point);
     }
     put(address, task.breakpoints.points[point].byte);
     if is_needed(task, point) {
-        let flags = &mut task.program().registers.eflags;
-        let had_steps = core::mem::replace(flags, *flags | TRAP) & TRAP != 0;
-        task.local.armed.stepping = Some((address, had_steps));
+        step_over(task, address);
     }
     true
+}
+
+/// Lets the thread do the instruction at `address` as a single step, after which its breakpoint returns.
+fn step_over(task: &mut Task, address: usize) {
+    let flags = &mut task.program().registers.eflags;
+    let had_steps = core::mem::replace(flags, *flags | TRAP) & TRAP != 0;
+    task.local.armed.stepping = Some((address, had_steps));
 }
 
 fn enter(task: &mut Task, point: usize) {
@@ -187,12 +195,18 @@ fn enter(task: &mut Task, point: usize) {
     if task.breakpoints.waiting(point, host, at_ns) != 0 {
         spins::stop(task);
     }
-    if !task.breakpoints.enter(Entered { at_ns, point: point as u32, host }) {
+    let entered = Entered { at_ns, point: point as u32, host };
+    let due = task.breakpoints.enter(entered);
+    let at_return = due & task.breakpoints.of_returns;
+    if at_return != 0 {
+        returns::expect(task, point, at_return);
+    }
+    if !task.breakpoints.announce(entered, due & !at_return) {
         return;
     }
     let until_ns = record::ask_for_hold(task);
     if !goroutines::park(task, point, until_ns) {
-        waits::until(task, until_ns);
+        waits::in_hold(task, until_ns);
     }
 }
 

@@ -48,6 +48,7 @@ mod attributes;
 mod children;
 mod copies;
 mod descriptors;
+mod failures;
 mod files;
 mod folders;
 mod futex;
@@ -174,7 +175,8 @@ pub fn answer(task: &mut Task) -> usize {
     if task.lookups.began_ns != 0 {
         lookups::note_call(task);
     }
-    let result = match table::dispatch(task) {
+    let failure = if task.kernel.pace.failing.is_active() { failures::intercept(task) } else { None };
+    let result = match failure.unwrap_or_else(|| table::dispatch(task)) {
         Err(ENOENT) if task.kernel.settings.cluster => libraries::retry(task),
         result => result,
     };

@@ -14,6 +14,7 @@
 //! | `signal` | which thread gets a signal, and when |
 //! | `timer` | timers that send signals |
 //! | `fault` | faults of the disk |
+//! | `failable` | the calls that a step can make fail |
 //! | `extents` | the ranges of files that are allocated, but not written |
 //! | `delays` | the delays of a busy host |
 //! | `full` | the tables that can be full |
@@ -48,6 +49,8 @@ pub mod crash;
 pub mod delays;
 #[doc(hidden)]
 pub mod extents;
+#[doc(hidden)]
+pub mod failable;
 pub mod fault;
 pub mod full;
 pub mod futex;

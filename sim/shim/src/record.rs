@@ -102,7 +102,7 @@ pub fn wait_for_sync(task: &mut Task, has_work: bool) {
 pub fn report(task: &mut Task) {
     if core::mem::take(&mut task.kernel.pace.has_news) {
         let until_ns = ask_for_hold(task);
-        waits::until(task, until_ns);
+        waits::in_hold(task, until_ns);
     }
 }
 

@@ -3,7 +3,10 @@
 use crate::{
     busy,
     calls::{net, timers},
-    kernel::schedule::{Key, Wait, WaitKind},
+    kernel::{
+        pace::HELD,
+        schedule::{Key, Wait, WaitKind},
+    },
     prelude::*,
 };
 
@@ -45,7 +48,16 @@ pub fn wait(task: &mut Task, wait: Wait, until_ns: u64, signals: Signals) -> Res
     }
 }
 
-/// Waits until a time, as for a disk or in a hold. No signal interrupts that.
+/// Waits until a time, or until a step ends the hold. No signal interrupts that.
+pub fn in_hold(task: &mut Task, until_ns: u64) {
+    let releases = task.kernel.releases();
+    while task.now_ns() < until_ns && task.kernel.releases() == releases {
+        task.schedule().wait(HELD, until_ns);
+        turn::pass(task);
+    }
+}
+
+/// Waits until a time, as for a disk. No signal interrupts that.
 pub fn until(task: &mut Task, until_ns: u64) {
     while task.now_ns() < until_ns {
         task.schedule().wait(TIME, until_ns);

@@ -41,6 +41,12 @@ impl Cluster {
         self.memory.breakpoints().0.watch(watch, host.map_or(u64::MAX, |host| 1 << host), nth, until_ns);
     }
 
+    /// Lets a watch wait for the return of the call that it counts, and not for its entry.
+    #[doc(hidden)]
+    pub fn await_return(&mut self, watch: usize) {
+        self.memory.breakpoints().0.of_returns |= 1 << watch;
+    }
+
     /// The entry at which it has just returned, and its watches as bits.
     pub fn take_entry(&mut self) -> Option<(Entry, u64)> {
         let (entered, watches) = self.memory.breakpoints().0.take_awaited()?;

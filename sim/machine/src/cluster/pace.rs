@@ -7,11 +7,11 @@ use std::{
     path::Path,
 };
 
-use super::{Cluster, HostId, Remover};
+use super::{Attempt, Cluster, HostId, Remover};
 use crate::{
     MachineError, Tried as _,
     disk::Disk,
-    kernel::{pace::MESSAGE, record::Kind},
+    kernel::{pace::MESSAGE, record::Kind, version::Fix},
     record::{Inode, Name, Operation},
 };
 
@@ -61,11 +61,12 @@ pub(super) struct Reported {
     watched: Watched,
     file_changes: Vec<(HostId, FileChange)>,
     pub(super) messages: Vec<Message>,
+    pub(super) attempts: Vec<Attempt>,
 }
 
 impl Reported {
     pub(super) fn is_empty(&self) -> bool {
-        self.file_changes.is_empty() && self.messages.is_empty()
+        self.file_changes.is_empty() && self.messages.is_empty() && self.attempts.is_empty()
     }
 
     /// Notes an operation on the disk of a host, if it is watched.
@@ -191,6 +192,15 @@ impl Cluster {
         let pace = &mut self.memory.kernel().pace;
         pace.hold(until_ns);
         pace.reporter != 0
+    }
+
+    /// Ends all holds of a host, unless the version of the kernel cannot do that.
+    #[doc(hidden)]
+    pub fn end_holds(&mut self, host: HostId) {
+        let kernel = self.memory.kernel();
+        if kernel.schedule.has(Fix::LongHolds) {
+            kernel.end_holds(host);
+        }
     }
 
     /// Sets the mean time of a sync, for all hosts.

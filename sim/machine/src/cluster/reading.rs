@@ -1,6 +1,6 @@
 //! Reads the record of the shim, and gives each entry to the part of the cluster that it concerns.
 
-use super::{Cluster, Death, Delay, Event, Happened, Message, ProgramId};
+use super::{Attempt, Cluster, Death, Delay, Event, Happened, Message, ProgramId};
 use crate::{
     disk::Timed,
     kernel::record::DIED,
@@ -32,6 +32,10 @@ impl Cluster {
                 }
                 Operation::Note(note) if let Some(message) = Message::of_note(&note, host) => {
                     self.reported.messages.push(message)
+                }
+                Operation::Note(note) if Attempt::is_note(&note) => {
+                    let attempt = self.owner(entry.process).and_then(|program| Attempt::of_note(&note, program));
+                    self.reported.attempts.extend(attempt);
                 }
                 Operation::Note(note) if self.follow_fork(entry.process, &note, entry.now_ns).is_some() => {}
                 Operation::Note(note) => {

@@ -20,6 +20,9 @@ const PREEMPT: usize = -1314_isize as usize;
 const ROUNDS: u64 = 64;
 const ROUND_NS: [u64; 2] = [20_000, 1_000_000];
 
+/// The longest round of a hold that lasts for seconds. Each round costs two signals.
+const LONG_ROUND_NS: u64 = 4_000_000;
+
 /// The held goroutines of a process. Each step holds at most one.
 pub struct Parked([Held; WATCHES]);
 
@@ -30,10 +33,18 @@ struct Held {
     point: usize,
     until_ns: u64,
     round_ns: u64,
+    /// The value of `Kernel::releases` when the hold began.
+    releases: u32,
+}
+
+impl Held {
+    fn is_over(&self, task: &Task) -> bool {
+        task.now_ns() >= self.until_ns || task.kernel.releases() != self.releases
+    }
 }
 
 impl Parked {
-    pub const NONE: Self = Self([Held { goroutine: 0, point: 0, until_ns: 0, round_ns: 0 }; WATCHES]);
+    pub const NONE: Self = Self([Held { goroutine: 0, point: 0, until_ns: 0, round_ns: 0, releases: 0 }; WATCHES]);
 
     /// Whether a goroutine is held at this function.
     pub fn has(&self, point: usize) -> bool {
@@ -42,7 +53,7 @@ impl Parked {
 }
 
 /// The goroutine that is at a function which checks its stack.
-fn running(task: &mut Task, point: usize) -> Option<usize> {
+pub fn running(task: &mut Task, point: usize) -> Option<usize> {
     let found = match task.breakpoints.points[point].goroutine {
         Goroutine::None => 0,
         Goroutine::Register => task.program().registers.r14,
@@ -69,7 +80,7 @@ pub fn is_entry(task: &mut Task, point: usize) -> bool {
     let comes_again = guard(goroutine).load().is_ok_and(|guard| lowest <= guard);
     let place = task.local.armed.parked.0.iter().position(|held| held.goroutine == goroutine && held.point == point);
     match place.filter(|_| !comes_again) {
-        Some(place) if task.now_ns() >= task.local.armed.parked.0[place].until_ns => {
+        Some(place) if task.local.armed.parked.0[place].is_over(task) => {
             task.local.armed.parked.0[place].goroutine = 0;
         }
         Some(place) => give_way(task, place),
@@ -84,8 +95,10 @@ pub fn park(task: &mut Task, point: usize, until_ns: u64) -> bool {
     let Some((goroutine, place)) = running(task, point).zip(free).filter(|_| until_ns > task.now_ns()) else {
         return false;
     };
-    let round_ns = ((until_ns - task.now_ns()) / ROUNDS).clamp(ROUND_NS[0], ROUND_NS[1]);
-    task.local.armed.parked.0[place] = Held { goroutine, point, until_ns, round_ns };
+    let lasting_ns = until_ns - task.now_ns();
+    let is_long = lasting_ns / LONG_ROUND_NS > 8 * ROUNDS && task.has(Fix::LongHolds);
+    let round_ns = if is_long { LONG_ROUND_NS } else { (lasting_ns / ROUNDS).clamp(ROUND_NS[0], ROUND_NS[1]) };
+    task.local.armed.parked.0[place] = Held { goroutine, point, until_ns, round_ns, releases: task.kernel.releases() };
     let _ = guard(goroutine).store(PREEMPT);
     true
 }

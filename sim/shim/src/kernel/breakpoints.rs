@@ -89,6 +89,9 @@ pub struct Breakpoints {
     /// A function loses its breakpoint after so many counted entries.
     count_max: u8,
     watches: [Watch; WATCHES],
+    /// The watches that wait for the return of the call that they count, as bits.
+    #[doc(hidden)]
+    pub of_returns: u64,
     /// The last awaited entry, and its watches until the harness takes it.
     awaited: (Entered, u64),
     files_used: usize,
@@ -155,8 +158,8 @@ impl Breakpoints {
         self.points[point].is_counted && self.points[point].count < self.count_max
     }
 
-    /// A thread enters a function. Returns whether a step waits for this very entry.
-    pub(crate) fn enter(&mut self, entered: Entered) -> bool {
+    /// A thread enters a function. Returns the watches that wait for this very call.
+    pub(crate) fn enter(&mut self, entered: Entered) -> u64 {
         let (point, mut due) = (entered.point as usize, 0);
         if self.counts(point) {
             (self.points[point].count, self.progress) = (self.points[point].count + 1, self.progress + 1);
@@ -168,10 +171,20 @@ impl Breakpoints {
             (self.watches[at].left, self.progress) = (self.watches[at].left - 1, self.progress + 1);
             due |= u64::from(self.watches[at].left == 0) << at;
         }
+        due
+    }
+
+    /// Keeps an entry or a return for the harness, if any watches are due. Returns whether they are.
+    pub(crate) fn announce(&mut self, entered: Entered, due: u64) -> bool {
         if due != 0 {
             self.awaited = (entered, self.awaited.1 | due);
         }
         due != 0
+    }
+
+    /// Those of some watches whose time is not over.
+    pub(crate) fn in_time(&self, watches: u64, now_ns: u64) -> u64 {
+        bits(watches).filter(|at| now_ns <= self.watches[*at].until_ns).map(|at| 1 << at).sum()
     }
 }
 

@@ -3,13 +3,22 @@
 //! A sync that takes time leaves a window in which other threads go on, although nothing is durable yet. A fault can
 //! strike at a call only if nothing runs between the call and the harness.
 
-use super::{Kernel, net::HOSTS, record::Kind};
+use super::{
+    Kernel,
+    failable::Failing,
+    net::HOSTS,
+    record::Kind,
+    schedule::{Key, State, Wait, WaitKind},
+};
 
 /// The beginning of the note about a message. `<` or `>`, and the number of the other host follow.
 pub const MESSAGE: &str = "\0message ";
 
 /// The most threads that stay in a call at one time.
 const HOLDS: usize = 8;
+
+/// The wait of a held thread. Only its bits tell it from any other wait for a time.
+pub(crate) const HELD: Wait = Wait { kind: WaitKind::Time, bits: 1, key: Key::NONE };
 
 /// The pace of all disks. At first, no call takes time, and none is watched.
 #[repr(C)]
@@ -32,6 +41,11 @@ pub struct Pace {
     pub reporter: u32,
     /// Threads that stay in such a call, by id, each until a time.
     holds: [(u32, u64); HOLDS],
+    /// The number of times that the holds of each host have been ended early.
+    releases: [u32; HOSTS],
+    /// The calls that can fail, as far as the harness watches them.
+    #[doc(hidden)]
+    pub failing: Failing,
 }
 
 impl Pace {
@@ -44,6 +58,8 @@ impl Pace {
         has_news: false,
         reporter: 0,
         holds: [(0, 0); HOLDS],
+        releases: [0; HOSTS],
+        failing: Failing::NONE,
     };
 
     /// The last reporter stays in its call until a time. It takes the place of the hold that ends first.
@@ -72,6 +88,27 @@ impl Kernel {
         let pace = &mut self.pace;
         pace.has_news |=
             pace.watched_kinds >> kind as u32 & 1 != 0 && pace.watched_hosts >> self.schedule.host() & 1 != 0;
+    }
+
+    /// Ends the holds of all threads and goroutines of a host.
+    #[doc(hidden)]
+    pub fn end_holds(&mut self, host: u32) {
+        self.pace.releases[host as usize] += 1;
+        for slot in 0..self.schedule.threads_used {
+            let thread = self.schedule.threads[slot as usize];
+            if thread.state == State::Free || self.schedule.processes[thread.process as usize].host != host {
+                continue;
+            }
+            self.pace.take_hold(thread.tid);
+            if thread.state == State::Waiting && thread.wait == HELD {
+                self.schedule.set_state(slot, State::Ready);
+            }
+        }
+    }
+
+    /// A number that changes when the holds of the running thread's host end early.
+    pub(crate) fn releases(&self) -> u32 {
+        self.pace.releases[self.schedule.host() as usize]
     }
 
     /// The time at which a sync ends that begins now. It takes between half and one and a half times the mean.

@@ -45,6 +45,8 @@ fixes! {
     MemoryLimits => 3;
     /// A function with a breakpoint may begin with an instruction that the shim emulates, or with `pushf`.
     BreakpointInstructions => 3;
+    /// A step can end a hold, a watchdog may end a program in a long one, and a held goroutine wakes less often.
+    LongHolds => 3;
 }
 
 /// The version of releases up to 0.4.0. A machine has it until its harness sets another one.
