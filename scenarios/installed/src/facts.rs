@@ -104,8 +104,8 @@ harness::facts! {
     Excused "excused" { from: Text } { excuse: Excuse }
     /// A thread enters a function of a compiled program. `list functions` shows the names.
     Enters "enters" { function: Text } {}
-    /// A step holds a thread or a goroutine at the entry of a function.
-    Held "held" { function: Text } { lasting_ns: u64, is_goroutine: bool }
+    /// A step holds a thread or a goroutine at the entry or the return of a function.
+    Held "held" { function: Text } { lasting_ns: u64, is_goroutine: bool, is_at_return: bool }
     /// The machines have returned these keys by themselves, and some of them hold only a part.
     Parts "parts" {} { parts: Vec<(String, Entries)>, whole: Vec<(String, Entries)>, copies: u64 }
     /// The client has read these keys at the end. An empty value is a key that does not exist.
@@ -126,6 +126,12 @@ harness::facts! {
     StateSurvived "state-survived" { name: Text, lines: Number } {}
     /// Lines of an invariant with `survives` are wrong, in the way that `how` names.
     StateDiffers "state-differs" { name: Text, kind: Text } { how: Change, detail: String, lines: String, others: Vec<WrongLines> }
+    /// A call of a function returns. `nth` counts the entries.
+    Returns "returns" { function: Text } {}
+    /// A server is about to make a call that can fail. `of` is its path, size or port. Only a waiting step causes it.
+    Calls "calls" { call: Text, of: Text } {}
+    /// A step has let a call fail.
+    CallFailed "call-failed" { call: Text, of: Text } {}
 }
 
 impl Fact {
@@ -184,10 +190,14 @@ impl Fact {
             }
             Self::Excused { from, .. } => format!("the checkers tolerate {from}"),
             Self::Enters { function } => format!("enters `{function}`"),
-            Self::Held { function, lasting_ns, is_goroutine } => {
+            Self::Returns { function } => format!("returns from `{function}`"),
+            Self::Held { function, lasting_ns, is_goroutine, is_at_return } => {
                 let held = if *is_goroutine { "goroutine" } else { "thread" };
-                format!("this {held} waits {} in `{function}`", Nanos(*lasting_ns))
+                let place = if *is_at_return { "after" } else { "in" };
+                format!("this {held} waits {} {place} `{function}`", Nanos(*lasting_ns))
             }
+            Self::Calls { call, of } => format!("makes the call `{call}` of `{of}`"),
+            Self::CallFailed { call, of } => format!("its call `{call}` of `{of}` fails"),
             Self::Parts { .. } => "the machines return their parts of the data".to_owned(),
             Self::ReadBack { entries } => format!("reads {} at the end", counted(entries.len() as u64, "key")),
         }
@@ -197,9 +207,12 @@ impl Fact {
     /// look there for what a step can wait for.
     pub fn in_log(&self) -> String {
         match self {
-            Self::Enters { .. } | Self::Held { .. } | Self::Delayed { .. } | Self::TestEnded { .. } => {
-                format!("<{}>", self.in_words())
-            }
+            Self::Enters { .. }
+            | Self::Returns { .. }
+            | Self::Held { .. }
+            | Self::Delayed { .. }
+            | Self::TestEnded { .. } => format!("<{}>", self.in_words()),
+            Self::Calls { call, of } | Self::CallFailed { call, of } => format!("<{}> {call} {of}", self.name()),
             Self::Applies { .. } | Self::StateSurvived { .. } => format!("<{}> {}", self.name(), self.in_words()),
             Self::Log { line } => line.to_string(),
             Self::Contents { entries, .. } => format!("<returns {} keys>", entries.len()),

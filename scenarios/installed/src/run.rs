@@ -68,7 +68,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use self::{
     checked::Finished,
-    controls::{blame, foresight, sweeps, symptoms},
+    controls::{blame, foresight, sweeps, symptoms, watchdogs},
     core::Stop,
     parts::disks::Disks,
     script::Props,
@@ -153,6 +153,8 @@ pub struct Job {
     /// The power loss of a sweep that this run repeats as an ordinary step.
     swept: Option<sweeps::Moment>,
     foresight: Foresight,
+    /// The sites of the exits that a control has shown to be those of a watchdog.
+    watchdogs: Vec<String>,
 }
 
 impl Job {
@@ -171,6 +173,7 @@ impl Job {
             compiled: test.and_then(|test| compile::compiled(&plan.setup, test)),
             swept: None,
             foresight: Foresight::default(),
+            watchdogs: Vec::new(),
         };
         Self { foresight: foresight::of(plan, &job), ..job }
     }
@@ -186,6 +189,7 @@ impl Job {
             compiled: self.compiled.clone(),
             swept: None,
             foresight,
+            watchdogs: self.watchdogs.clone(),
             ..*self
         }
     }
@@ -224,6 +228,7 @@ impl Job {
         let limit = self.limit.filter(|_| plan.setup.test.is_none());
         world.cluster().limits.standstill = limit.map(|limit| (limit / STANDSTILL_SHARE).max(STANDSTILL_MIN));
         world.cluster().losses.wanted.clone_from(&options.losses);
+        world.allow_watchdogs(&self.watchdogs);
         if self.has_user {
             world.gap(Gap::Root);
         }
@@ -254,9 +259,10 @@ fn with_secrets(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Dura
     }
     let suspect = RefCell::new(None);
     let run_as = |plan: &Plan<Installed>, options: &RunOptions, swept: Option<&sweeps::Moment>, has_user| {
-        let job = Job { swept: swept.cloned(), ..Job::new(plan, Purpose::Test, has_user, limit) };
-        let mut finished =
-            job.ask(plan, options).unwrap_or_else(|error| Finished::without_verdict(error.check(), error.to_string()));
+        let mut finished = with_watchdogs(plan, options, |plan, options, watchdogs| {
+            let job = Job { swept: swept.cloned(), watchdogs, ..Job::new(plan, Purpose::Test, has_user, limit) };
+            job.ask(plan, options).unwrap_or_else(|error| Finished::without_verdict(error.check(), error.to_string()))
+        });
         finished.write_events(options);
         suspect.replace(finished.open.suspect);
         (finished.result, finished.open.doubt)
@@ -281,6 +287,26 @@ fn with_secrets(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Dura
     let hint = date::hint(&outcome.verdict.detail, plan.setup.date_ns).filter(|_| is_void);
     hint.inspect(|hint| outcome.add_clause(hint));
     outcome
+}
+
+/// Runs a plan, and again with each exit allowed that turns out to be that of a watchdog.
+fn with_watchdogs(
+    plan: &Plan<Installed>,
+    options: &RunOptions,
+    run: impl Fn(&Plan<Installed>, &RunOptions, Vec<String>) -> Finished,
+) -> Finished {
+    let mut allowed = Vec::new();
+    loop {
+        let finished = run(plan, options, allowed.clone());
+        let Some(stall) = finished.open.stall.as_ref().filter(|_| allowed.len() < watchdogs::WATCHDOGS_MAX) else {
+            return finished;
+        };
+        let control = run(&watchdogs::control(plan, stall), &RunOptions::default(), allowed.clone());
+        if control.open.stall.is_none_or(|alone| (alone.hold, &alone.site) != (stall.hold, &stall.site)) {
+            return finished;
+        }
+        allowed.push(stall.site.clone());
+    }
 }
 
 /// Runs a plan with the commands of a user. Returns whether one of them has failed.

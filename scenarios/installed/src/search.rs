@@ -10,26 +10,27 @@
 //! | `delivery` | the knobs for writes in pieces and for duplicates |
 //! | `situation` | the situations of a system, and the steps that bring them about |
 //! | `recording`, `recordings` | a run that records file operations and log lines, and all such runs of a system |
-//! | `points` | the crash points in a recording run |
+//! | `points` | the crash points and the calls in a recording run |
 //! | `places` | the functions in a recording run at which threads can be held |
 //! | `draw`, `single` | a plan in the making, and single steps |
-//! | `chain` | steps that follow each other |
+//! | `chain`, `marks` | steps that follow each other, and the removal of those that only order others |
+//! | `focus` | the things on which a user wants the search to concentrate |
 //! | `letters`, `covering` | the letters of the grammar, and the order in which rounds get them |
-//! | `rounds` | the steps of the grammar |
-//! | `crashes`, `rotation`, `holds`, `sweeps` | the other families |
+//! | `rounds`, `short` | the long and the short rounds of the grammar |
+//! | `rotation`, `sweeps` | the other families |
 //! | `survival`, `operations` | the plans for the states that survive, and their operations without a model |
 //! | `delays` | the delays of threads, and the plans of a test without a system |
 
 mod chain;
 mod covering;
-mod crashes;
 mod delays;
 mod delivery;
 mod draw;
 mod families;
-mod holds;
+mod focus;
 mod letters;
 mod loads;
+mod marks;
 mod operations;
 mod places;
 mod points;
@@ -38,6 +39,7 @@ mod recordings;
 mod rotation;
 mod rounds;
 mod settings;
+mod short;
 mod single;
 mod situation;
 mod survival;
@@ -46,12 +48,15 @@ mod turns;
 
 use std::ops::RangeInclusive;
 
-use harness::{GenerateOptions, Plan, Scenario, Seed, Stream, evidence::Row, plan::Nanos, system::Unplanned};
+use harness::{
+    GenerateOptions, Plan, Scenario, Seed, Stream, evidence::Row, explored::Steps, plan::Nanos, system::Unplanned,
+};
 
 use self::{
     delivery::draw_delivery,
     draw::Draw,
     families::{Choices, Family, Turn},
+    focus::Focus,
     operations::Operations,
     recordings::Recordings,
     rounds::Pace,
@@ -83,6 +88,9 @@ type Drawn = (Plan<Installed>, OrUnplanned<Vec<Row>>);
 /// The system of a program that asks for a plan without a system file. No command does.
 const IDLE: &str = "node.server.command = 'sleep infinity'";
 
+/// The parts that plans for costs lack. Their steps would depend on the costs, or be unknown to an earlier release.
+const NOT_OF_COSTS: [SearchPart; 3] = [SearchPart::HotLoads, SearchPart::Checks, SearchPart::FailedCalls];
+
 /// Steps that follow each other may outlast the `time` of the system file by this multiple of it.
 const OVERTIMES: u64 = 5;
 const OVERTIME_MAX: Nanos = Nanos::secs(3600);
@@ -96,8 +104,15 @@ pub fn knobs_left_out(system: &SystemFile) -> Vec<&'static str> {
         _ if delays::is_own(name) => false,
         _ if name == knobs::FORKS.name() => system.searches_with(SearchPart::Forks),
         _ if kernel::KERNELS.former_knobs.contains(&name) => false,
-        _ if [knobs::OVERTIME.name(), knobs::PATIENCE.name(), knobs::FILL.name(), knobs::TCP_BREAKS.name()]
-            .contains(&name) =>
+        _ if [
+            knobs::OVERTIME.name(),
+            knobs::PATIENCE.name(),
+            knobs::FILL.name(),
+            knobs::TCP_BREAKS.name(),
+            knobs::INVARIANTS_EVERY.name(),
+            knobs::LOAD.name(),
+        ]
+        .contains(&name) =>
         {
             false
         }
@@ -130,13 +145,20 @@ pub struct Planner {
     recordings: Recordings,
     operations: Operations,
     is_of_costs: bool,
+    /// The focus that the user has given.
+    focus: Option<Focus>,
 }
 
 impl Planner {
     pub fn new(system: &SystemFile) -> Self {
         let operations = Operations::default();
         let recordings = Recordings::of(system);
-        Self { system: system.clone(), recordings, operations, is_of_costs: false }
+        Self { system: system.clone(), recordings, operations, is_of_costs: false, focus: None }
+    }
+
+    /// Returns a planner that concentrates on the things that these words name.
+    pub fn with_focus(self, words: &[String]) -> Self {
+        Self { focus: Some(Focus::new(&self.system, words)), ..self }
     }
 
     /// Returns a planner for the measurement of costs. It draws only plans that need no recording run, without hot
@@ -194,7 +216,8 @@ impl Planner {
         }
         let admin = self.system.operator.admins.iter().position(|admin| admin.name == scenario);
         let subject = admin.map(Situation::Admin).or((scenario == UPGRADE).then_some(Situation::Upgrade));
-        let request = Request { scenario, seed, root, admin, subject, options };
+        let focus = self.focus.clone().unwrap_or_else(|| Focus::of_subject(subject));
+        let request = Request { scenario, seed, root, admin, subject, focus, options };
         match survival::turn(&self.system, seed) {
             None => self.of_family(&request, seed),
             Some((survival::Turn::Other, number)) => self.of_family(&request, number.wrapping_add(1)),
@@ -209,24 +232,34 @@ impl Planner {
         let turn = self.turn(request, position, &recordings);
         let row = turn.family.row();
         let stream = &mut request.root.split("choices").stream();
-        let mut system = match (row.choices)(&turn, &recordings) {
+        let mut system = match (row.choices)(&turn) {
             Choices::Any => self.choose(request.root, request.admin),
             Choices::MostMachines => self.with_machines(true, stream),
             Choices::FewestMachines => self.with_machines(false, stream),
             Choices::Recorded { variant, varies } => variant.drawn(&self.system, varies, stream),
         };
-        system.without.extend([SearchPart::HotLoads, SearchPart::Checks].into_iter().filter(|_| self.is_of_costs));
+        system.without.extend(NOT_OF_COSTS.into_iter().filter(|_| self.is_of_costs));
         let mut plan = request.empty_plan(&system);
-        self.draw_knobs_before_steps(&mut plan, &system, request.root, turn.family);
+        self.draw_knobs_before_steps(&mut plan, &system, request.root, &turn);
         let time = system.limits.time.min(plan.knobs.get(knobs::TIME));
         let mut draw = Draw::new(&system, time, recordings, request.root.stream());
         (row.draw)(&mut draw, &mut plan, &turn);
         draw_knobs_after_steps(&mut plan, &draw, request.root, &turn);
         set_workload(&mut plan, position, request.admin);
-        let evidence = draw.recordings.failure().map_or_else(|| Ok(draw.recordings.evidence()), |it| Err(Box::new(it)));
+        let own = turn.batch.as_ref().map(|batch| batch.variant).or(draw.recordings.variants().first());
+        let mut evidence = own.map_or_else(Vec::new, |own| short::unknown_words(&draw.recordings, own, turn.focus));
+        evidence.extend(draw.recordings.evidence());
+        let failure = draw.recordings.failure();
+        let aims = std::mem::take(&mut draw.aims);
+        let numbers;
+        (plan.steps, numbers) = marks::remove(draw.finish());
         plan.trigger.extend(request.subject.map(trigger));
-        plan.steps = draw.finish();
-        (plan, evidence)
+        evidence.extend(turn.batch.into_iter().flat_map(|batch| batch.totals));
+        evidence.extend(aims.into_iter().map(|mut aim| {
+            aim.steps = aim.steps.map(|it| Steps { begin: numbers[it.begin - 1], fault: numbers[it.fault - 1] });
+            Row::Aim(aim)
+        }));
+        (plan, failure.map_or(Ok(evidence), |failure| Err(Box::new(failure))))
     }
 
     /// Draws a plan that tests the states that survive. `number` is that of the plan among those of its kind.
@@ -243,29 +276,36 @@ impl Planner {
         set_workload(&mut plan, number.wrapping_add(1), request.admin);
         let mut draw = Draw::new(&system, system.limits.time, self.recordings.reader(), request.root.stream());
         draw.survival(request.subject, operations);
-        plan.steps = draw.finish();
+        plan.steps = marks::remove(draw.finish()).0;
         plan.trigger.extend(request.subject.map(trigger));
         (plan, Ok(Vec::new()))
     }
 
     /// Returns the turn at a position. The largest system decides which families take part.
-    fn turn<'a>(&'a self, request: &Request<'_>, position: u64, recordings: &recordings::Reader<'a>) -> Turn<'a> {
+    fn turn<'a>(&'a self, request: &'a Request<'_>, position: u64, recordings: &recordings::Reader<'a>) -> Turn<'a> {
         if self.is_of_costs {
-            return Turn::aimed(Family::Blind, position, request.subject, recordings);
+            return Turn::aimed(Family::Blind, position, request.subject, &request.focus, recordings);
         }
         let largest = self.system.chosen(|choice| choice.extreme(true));
         let draw = Draw::new(&largest, largest.limits.time, self.recordings.reader(), request.root.stream());
-        let (family, number) = draw.turn(request.subject, position);
-        Turn::aimed(family, number, request.subject, recordings)
+        let (family, number) = draw.turn(request.subject, &request.focus, position);
+        let turn = Turn::aimed(family, number, request.subject, &request.focus, recordings);
+        // The search for aims has looked at several variants.
+        turn.batch
+            .as_ref()
+            .map(|batch| batch.variant)
+            .or(recordings.variants().first())
+            .inspect(|it| recordings.settle_on(it));
+        turn
     }
 
-    fn draw_knobs_before_steps(&self, plan: &mut Plan<Installed>, system: &SystemFile, root: Seed, family: Family) {
+    fn draw_knobs_before_steps(&self, plan: &mut Plan<Installed>, system: &SystemFile, root: Seed, turn: &Turn<'_>) {
         if !system.has_faults {
             return;
         }
-        draw_knobs(plan, system, &mut root.split("knobs").stream(), family);
+        draw_knobs(plan, system, &mut root.split("knobs").stream(), turn);
         // The other families aim at the times of a recording run, which pieces and delays would move.
-        if family.is_of_grammar() && !self.is_of_costs {
+        if turn.family.is_of_grammar() && !self.is_of_costs {
             draw_delivery(plan, system, &mut root.split("delivery").stream());
             if has_delays(system) {
                 delays::draw_for_nodes(plan, &mut root.split("delays").stream());
@@ -303,6 +343,7 @@ struct Request<'a> {
     /// The position of the scenario's admin table.
     admin: Option<usize>,
     subject: Option<Situation>,
+    focus: Focus,
     options: &'a GenerateOptions,
 }
 
@@ -316,7 +357,7 @@ impl Request<'_> {
 
 fn draw_knobs_after_steps(plan: &mut Plan<Installed>, draw: &Draw<'_>, root: Seed, turn: &Turn<'_>) {
     let system = draw.system;
-    let runs_tables = turn.family.is_of_grammar() || turn.family == Family::Crashes;
+    let runs_tables = turn.family.is_of_grammar() || turn.family == Family::Short;
     if system.has_faults && runs_tables && !system.operator.admins.is_empty() {
         draw_knobs_of_admin(plan, system, &mut root.split("admin").stream(), turn.family);
     }
@@ -324,7 +365,8 @@ fn draw_knobs_after_steps(plan: &mut Plan<Installed>, draw: &Draw<'_>, root: See
     if turn.pace == Pace::Waiting {
         let overtime = Nanos(draw.time.0.saturating_mul(OVERTIMES) + draw.overtime.0);
         plan.knobs.set(knobs::OVERTIME, overtime.min(OVERTIME_MAX));
-        if system.operator.admins.iter().any(|admin| !admin.is_command) {
+        // After a failed call, the operator also insists on single commands.
+        if system.operator.admins.iter().any(|admin| !admin.is_command || draw.allows(Kind::FailedCall)) {
             plan.knobs.set(knobs::PATIENCE, Nanos(system.limits.recovery.0 / 2));
         }
     }

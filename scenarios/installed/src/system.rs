@@ -148,6 +148,8 @@ impl System for Installed {
             "damaged",
             "lost",
             "enters",
+            "returns",
+            "call-failed",
             "held",
             "delayed",
             "applies",

@@ -39,6 +39,7 @@ mod determinism;
 pub mod exit;
 mod explain;
 mod fixed;
+mod focus;
 mod fuzz;
 mod help;
 pub mod input;

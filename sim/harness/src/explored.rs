@@ -1,7 +1,7 @@
-//! The crash points and the pairs that runs have aimed at, and whether they have hit them.
+//! The places and the pairs that runs have aimed at, and whether they have hit them.
 //!
-//! A *pair* is an activity during a condition of the cluster, and an *aim* is one attempt to hit a crash point or a
-//! pair. Each run reports its aims as evidence, so shards and merged corpora add them up. A run also says how many aims
+//! A *pair* is an activity during a condition of the cluster, and an *aim* is one attempt to hit a place or a pair.
+//! Each run reports its aims as evidence, so shards and merged corpora add them up. A run also says how many aims
 //! exist. So the sum shows how many no run has tried, although it cannot name them.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
 use crate::{
     cli::output::{counted, text::inline},
     evidence::{Evidence, Row},
+    result::RunResult,
+    verdict::Class,
 };
 
 /// The most names in a line of the summary.
@@ -18,6 +20,17 @@ const NAMES_MAX: usize = 4;
 
 /// The word in reports for an activity during a condition of the cluster.
 const PAIR: &str = "pair";
+const CRASH_POINT: &str = "crash point";
+const COMBINATION: &str = "combination";
+
+/// The kinds of aims: whether they are pairs, their target, and their word in reports.
+const KINDS: [(bool, Target, &str); 5] = [
+    (false, Target::CrashPoint, CRASH_POINT),
+    (false, Target::Call, "failable call"),
+    (false, Target::Hold, "hold point"),
+    (true, Target::CrashPoint, PAIR),
+    (false, Target::Combination, COMBINATION),
+];
 
 /// The caveat that reports print with the numbers of crash points and pairs that runs have hit.
 pub(crate) const NO_PROOF: &str =
@@ -34,7 +47,7 @@ pub struct Aim {
     pub situation: String,
     /// The number of situations that have crash points, or of conditions that have pairs.
     pub situations: u64,
-    /// The crash point, or the activity of the pair.
+    /// The crash point, or the activity of the pair. If it is empty, the aim only gives the two numbers.
     pub subject: String,
     /// The number of crash points or activities in this situation.
     pub subjects: u64,
@@ -42,6 +55,59 @@ pub struct Aim {
     pub way: String,
     /// Whether the run has hit the crash point or the pair.
     pub is_hit: bool,
+    /// The kind of the subject, unless it is a pair.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Target::is_crash_point")]
+    pub target: Target,
+    /// The steps of the plan that decide whether the aim is hit, until the run has ended.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub steps: Option<Steps>,
+}
+
+/// A kind of thing at which plans aim.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Target {
+    /// A file operation at which a program crashes.
+    #[default]
+    CrashPoint,
+    /// A call that fails.
+    Call,
+    /// A function or a file operation at which a thread is held.
+    Hold,
+    /// A place with a fault and an activity, of which one is in the user's focus.
+    Combination,
+}
+
+/// The numbers of the step that brings a situation about, and of the fault in it. Zero stands for the run's beginning.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Steps {
+    /// The step from which on the fault waits for its place.
+    pub begin: usize,
+    /// The step of the fault.
+    pub fault: usize,
+}
+
+impl Target {
+    fn is_crash_point(&self) -> bool {
+        *self == Self::CrashPoint
+    }
+}
+
+/// Adds a row of the planner to the evidence of a run. An aim counts only if the run has reached its situation.
+pub(crate) fn add_planned(row: &Row, result: &mut RunResult) {
+    let Row::Aim(aim @ Aim { steps: Some(steps), .. }) = row else { return result.evidence.set(row.clone(), 1) };
+    let has_effect = |step: usize| {
+        result.evidence.count(&Row::Needless(step)) == 0 && result.stats.idle_steps.iter().all(|idle| idle.step != step)
+    };
+    if result.verdict.class != Class::Harness && has_effect(steps.begin) {
+        let aim = Aim { is_hit: has_effect(steps.fault), steps: None, ..aim.clone() };
+        result.evidence.extend([(Row::Aim(aim), 1)]);
+    }
 }
 
 impl Aim {
@@ -54,7 +120,7 @@ impl Aim {
 /// The crash points of some runs, or their pairs.
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Explored {
-    /// `crash point` or `pair`.
+    /// The word for the things in reports, such as `crash point` or `pair`.
     pub kind: &'static str,
     pub situations_untried: u64,
     pub situations: BTreeMap<String, Situation>,
@@ -64,7 +130,7 @@ pub(crate) struct Explored {
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Situation {
     pub total: u64,
-    /// For each crash point or activity that a run has hit, the number of runs with each fault.
+    /// For each crash point or activity that a run has hit, the number of hits with each fault.
     pub hit: BTreeMap<String, BTreeMap<String, u64>>,
     /// The crash points or activities that runs have waited for, but that none has hit.
     pub never_came: BTreeSet<String>,
@@ -81,26 +147,35 @@ impl Situation {
 pub(crate) fn of(evidence: &Evidence) -> Vec<Explored> {
     let aim = |(row, runs): (&Row, u64)| if let Row::Aim(aim) = row { Some((aim.clone(), runs)) } else { None };
     let aims: Vec<(Aim, u64)> = evidence.rows().filter_map(aim).collect();
-    let sum = |(is_pair, kind)| {
+    let sum = |(is_pair, target, kind)| {
         let (mut situations, mut total) = (BTreeMap::<String, Situation>::new(), 0);
-        for (aim, runs) in aims.iter().filter(|(aim, _)| aim.is_pair == is_pair) {
+        for (aim, runs) in aims.iter().filter(|(aim, _)| (aim.is_pair, aim.target) == (is_pair, target)) {
             let own = situations.entry(aim.situation.clone()).or_default();
             (own.total, total) = (own.total.max(aim.subjects), total.max(aim.situations));
             if aim.is_hit {
                 *own.hit.entry(aim.subject.clone()).or_default().entry(aim.way.clone()).or_default() += runs;
-            } else {
+            } else if !aim.subject.is_empty() {
                 own.never_came.insert(aim.subject.clone());
             }
         }
-        situations.values_mut().for_each(|own| own.never_came.retain(|subject| !own.hit.contains_key(subject)));
-        Explored { kind, situations_untried: total.saturating_sub(situations.len() as u64), situations }
+        for own in situations.values_mut() {
+            own.never_came.retain(|subject| !own.hit.contains_key(subject));
+            // Each choice of the system file can add its own.
+            own.total = own.total.max((own.hit.len() + own.never_came.len()) as u64);
+        }
+        let situations_untried = total.saturating_sub(situations.len() as u64);
+        situations.retain(|_, own| own.total > 0);
+        Explored { kind, situations_untried, situations }
     };
-    [(false, "crash point"), (true, PAIR)].map(sum).into_iter().filter(|sum| !sum.situations.is_empty()).collect()
+    KINDS.map(sum).into_iter().filter(|sum| !sum.situations.is_empty()).collect()
 }
 
 impl Explored {
     /// The numbers of all situations, as a sentence.
     pub fn headline(&self) -> String {
+        if [PAIR, COMBINATION].contains(&self.kind) {
+            return format!("the runs tried {}", self.share());
+        }
         let ways = self.situations.values().flat_map(|own| own.hit.values()).map(|ways| ways.len() as u64).sum();
         format!("the runs aimed {} at {}", counted(ways, "fault"), self.share())
     }
@@ -114,7 +189,13 @@ impl Explored {
             let total = totals().sum::<u64>() + self.situations_untried * totals().max().unwrap_or(0);
             return format!("{hit} of {} of a condition and an activity", counted(total, PAIR));
         }
-        format!("{hit} of {}", counted(totals().sum(), self.kind))
+        let whose = if self.kind == COMBINATION { " in the focus" } else { "" };
+        format!("{hit} of {}{whose}", counted(totals().sum(), self.kind))
+    }
+
+    /// Whether runs have left out some of the things.
+    fn lacks_some(&self) -> bool {
+        self.situations_untried > 0 || self.situations.values().any(|own| (own.hit.len() as u64) < own.total)
     }
 
     /// The situations that no run has tried, as a clause.
@@ -131,14 +212,16 @@ impl Explored {
 
 /// One sentence about what some runs have covered, and what they have not.
 pub(crate) fn sentence(all: &[Explored]) -> Option<String> {
-    let example = |explored: &Explored| if explored.kind == PAIR { " (such as writes during a partition)" } else { "" };
-    let shares: Vec<String> = all.iter().rev().map(|explored| explored.share() + example(explored)).collect();
-    let lacks = |explored: &Explored| {
-        explored.situations_untried > 0 || explored.situations.values().any(|own| (own.hit.len() as u64) < own.total)
+    let mut shares: Vec<String> = all.iter().map(Explored::share).collect();
+    let last = shares.pop()?;
+    let list = if shares.is_empty() { last } else { format!("{}, and {last}", shares.join(", ")) };
+    let is_open = |explored: &Explored| explored.kind != PAIR && explored.situations_untried > 0;
+    let rest = match () {
+        () if all.iter().any(is_open) => "more seeds try the others, and record further situations",
+        () if all.iter().any(Explored::lacks_some) => "more seeds try the others",
+        () => "more seeds try other faults and moments",
     };
-    let rest =
-        if all.iter().any(lacks) { "more seeds try the others" } else { "more seeds try other faults and moments" };
-    (!all.is_empty()).then(|| format!("tried {}; {rest}", shares.join(", and ")))
+    Some(format!("tried {list}; {rest}"))
 }
 
 /// Lines for the summary of some runs.
@@ -158,7 +241,7 @@ pub(crate) fn lines(all: &[Explored]) -> Vec<String> {
         let (kind, list) = (explored.kind, inline(&names.join(", ")));
         let stars = if list.contains('*') { " (`*` stands for any text)" } else { "" };
         let line = format!("runs waited in vain for these {kind}s, which is no failure: {list}{stars}");
-        lines.extend((!names.is_empty() && kind != PAIR).then_some(line));
+        lines.extend((!names.is_empty() && kind == CRASH_POINT).then_some(line));
     }
     lines.extend(all.iter().any(|explored| explored.kind != PAIR).then(|| NO_PROOF.to_owned()));
     lines
@@ -175,7 +258,8 @@ mod tests {
             [("a", "kill", false), ("a", "kill", true), ("a", "stop", true), ("b\n", "", false)]
         {
             let (situation, subject, way) = ("start".to_owned(), subject.to_owned(), way.to_owned());
-            marks.insert(Aim { is_pair: false, situation, situations: 3, subject, subjects: 5, way, is_hit }.mark(), 2);
+            let aim = Aim { situation, situations: 3, subject, subjects: 5, way, is_hit, ..Aim::default() };
+            marks.insert(aim.mark(), 2);
         }
         let (all, lines) = (of(&Evidence::of(&marks)), lines(&of(&Evidence::of(&marks))));
         assert_eq!(

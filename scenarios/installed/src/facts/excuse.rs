@@ -83,6 +83,10 @@ pub enum Cause<'a> {
     Damage,
     /// A fault of the disk has let a call fail.
     DiskError,
+    /// A step has let a call fail, and the program exits or raises an alarm, as this says.
+    FailedCall(Excused),
+    /// A long hold alone lets the program exit.
+    Watchdog,
     /// The key `restart` allows the exit.
     RestartPolicy,
     /// A program that a procedure starts may give up while faults keep it from its peers.
@@ -101,6 +105,8 @@ impl Cause<'_> {
             Self::EmptyDisk => Relaxed::EmptyDisk.with(&[kind]),
             Self::Damage => Relaxed::Damage.with(&[kind]),
             Self::DiskError => Relaxed::DiskError.with(&[kind]),
+            Self::FailedCall(_) => Relaxed::FailedCall.with(&[kind]),
+            Self::Watchdog => Relaxed::Watchdog.with(&[kind]),
             Self::RestartPolicy => Relaxed::RestartPolicy.with(&[kind, policy.as_str()]),
             Self::Joining => Relaxed::Joining.with(&[kind]),
             Self::KilledProcess => Relaxed::KilledProcess.with(&[kind]),
@@ -115,7 +121,13 @@ impl Cause<'_> {
             Self::Loss(..) => (&[Writes, Answers], Span::Before),
             Self::EmptyDisk => (&[Answers], Span::Before),
             Self::Damage => (&[Ends, Alarms, Silence], Span::UntilWiped),
-            Self::DiskError | Self::RestartPolicy | Self::Joining | Self::KilledProcess => (&[Ends], Span::Once),
+            Self::FailedCall(Alarms) => (&[Alarms], Span::Once),
+            Self::DiskError
+            | Self::FailedCall(_)
+            | Self::Watchdog
+            | Self::RestartPolicy
+            | Self::Joining
+            | Self::KilledProcess => (&[Ends], Span::Once),
             Self::EarlyEnd => (&[LateFailures], Span::AfterTheEnd),
         };
         // The words name no value of `restart`.

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Job,
-    controls::sweeps,
+    controls::{sweeps, watchdogs::Stall},
     core::{Doubt, Stop, fail},
     failures, prepared,
     script::{self, Props, evidence::Releases},
@@ -55,6 +55,7 @@ impl Finished {
 pub struct Open {
     pub doubt: Option<Doubt>,
     pub suspect: Option<sweeps::Moment>,
+    pub stall: Option<Stall>,
     /// The states after the operation of a control.
     pub result: Option<Reading>,
 }
@@ -142,7 +143,7 @@ fn conclude(
     record.run.operations += world.unrecorded_operations();
     let used = [used::of_run(world, job), mounted].concat();
     record.evidence.extend(script::evidence::rows(world, &releases, is_whole));
-    record.evidence.extend(script::aims::rows(world.core()));
+    record.evidence.extend(script::aims::rows(world));
     record.evidence.extend(summary::rows(world));
     record.evidence.extend(used.iter().map(|name| (Row::Used(name.clone()), 1)));
     world.cluster().end_transcript().or_else(|error| fail("files", error.to_string()))?;
@@ -159,7 +160,12 @@ fn conclude(
         result.keep_state(&State { plan: kept.to_string(), disks: disks.collect(), failed, notes });
     }
     result.losses = std::mem::take(&mut world.cluster().losses.happened);
-    let open = Open { doubt, suspect, result: workloads::operations::foreseen(world) };
+    let open = Open {
+        doubt,
+        suspect,
+        stall: world.servers().stall().cloned(),
+        result: workloads::operations::foreseen(world),
+    };
     Ok(Finished { result, events, open })
 }
 

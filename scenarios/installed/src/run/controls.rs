@@ -6,6 +6,7 @@
 //! | `symptoms` | decides by a control whether a failure needs the steps that wait for its own message |
 //! | `sweeps` | decides by a control whether a state that has failed in a sweep shows a bug |
 //! | `foresight` | finds by a control the state after an operation that a crash interrupts |
+//! | `watchdogs` | decides by a control whether a long hold alone lets a program exit |
 //! | `always` | finds out why a test fails with every seed |
 
 pub mod always;
@@ -13,3 +14,4 @@ pub mod blame;
 pub mod foresight;
 pub mod sweeps;
 pub mod symptoms;
+pub mod watchdogs;

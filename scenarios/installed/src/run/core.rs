@@ -75,6 +75,8 @@ pub struct Observer<'a> {
     pub on_inputs: Box<dyn FnOnce(Inputs) + 'a>,
     /// The number of system calls after which the run ends.
     pub calls_max: u64,
+    /// Whether it also sees the calls that can fail.
+    pub wants_calls: bool,
 }
 
 /// A callback that receives the machine, the time since the steps began, and the event.

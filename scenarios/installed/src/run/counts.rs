@@ -84,6 +84,8 @@ pub struct Function {
 pub struct Counted {
     pub is_own: bool,
     pub is_of_first_start: bool,
+    /// Whether a hold at the entry stops only a goroutine.
+    pub is_of_go: bool,
     /// The times of the first [`COUNT_MAX`] entries since the steps began.
     pub times_ns: Vec<u64>,
 }
@@ -181,11 +183,12 @@ pub fn observe(plan: &Plan<Installed>, job: &Job, observer: Observer<'_>) -> (Ob
     };
     let began_ns = world.core().began_ns();
     let mut files = BTreeSet::new();
-    for Entry { at_ns, file, function, owner, .. } in world.cluster().counted_entries() {
+    for Entry { at_ns, file, function, owner, is_goroutine, .. } in world.cluster().counted_entries() {
         files.extend((at_ns < began_ns).then_some(file));
         if files.contains(&file) {
             let counted = all.entry(function).or_default();
             counted.is_own = owner == Owner::Program;
+            counted.is_of_go = is_goroutine;
             counted.is_of_first_start |= at_ns < began_ns;
             counted.times_ns.extend(at_ns.checked_sub(began_ns));
         }

@@ -12,6 +12,8 @@
 //! | `delays` | the delays of threads, as on a busy host |
 //! | `sweep` | the histories of the disks at the steps `sweep` |
 //! | `entries` | the steps that wait for a function, and the counts of entries |
+//! | `calls` | the steps that wait for a call, and let it fail |
+//! | `pairs` | the activities that have happened during each condition |
 //! | `throttle` | notices programs that send messages in a loop |
 //! | `traffic` | finds the node that sends the most |
 //! | `servers` | the programs of the system: their starts, and every way in which they exit or crash |
@@ -22,6 +24,7 @@
 //! | `assertions` | the messages that programs send through the SDKs of Antithesis |
 
 pub mod assertions;
+pub mod calls;
 pub mod clients;
 pub mod commands;
 pub mod containers;
@@ -34,6 +37,7 @@ pub mod invariants;
 pub mod logs;
 pub mod missing;
 pub mod operator;
+pub mod pairs;
 pub mod programs;
 pub mod servers;
 pub mod successes;

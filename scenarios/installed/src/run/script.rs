@@ -7,7 +7,8 @@
 //! | `start` | first phase: starts the system |
 //! | `work` | lets faults and admin steps happen, after the trial of the workloads |
 //! | `waits` | the steps `check`, `work` and `idle` |
-//! | `aims` | says which crash points and pairs the run has hit |
+//! | `load` | limits the operations while the step `work` waits |
+//! | `aims` | says which pairs the run has had |
 //! | `patience` | ends the faults early if a procedure is stuck |
 //! | `procedures` | carries out the steps of a procedure |
 //! | `loss` | finds what a procedure must keep, and excuses the rest |
@@ -31,6 +32,7 @@ pub mod evidence;
 mod invariants;
 pub mod last_calls;
 mod last_start;
+mod load;
 pub mod loss;
 mod patience;
 mod procedures;

@@ -35,6 +35,7 @@ use super::{
     core::{Core, LOOK, Phase, Reply, Stop, Task, fail},
     parts::{
         assertions::Assertions,
+        calls::Calls,
         clients::Clients,
         containers::Opened,
         delays::Delays,
@@ -43,6 +44,7 @@ use super::{
         invariants::{self, Questions},
         logs::Logs,
         operator::Operator,
+        pairs::{Activity, Pairs},
         programs::{Owner, Programs},
         servers::{self, Servers},
         sweep::Sweep,
@@ -60,6 +62,8 @@ pub struct World<'a> {
     delays: Delays,
     sweep: Sweep,
     entries: Entries,
+    calls: Calls,
+    pairs: Pairs,
     servers: Servers,
     clients: Clients,
     operator: Operator,
@@ -91,6 +95,8 @@ impl<'a> World<'a> {
             programs: Programs::new(containers),
             servers: Servers::new(core.system.nodes.len()),
             entries: Entries::new(&mut core),
+            calls: Calls::new(&core),
+            pairs: Pairs::default(),
             delays: Delays::new(&mut core),
             sweep: Sweep::new(&core),
             logs: Logs::default(),
@@ -133,6 +139,7 @@ impl<'a> World<'a> {
             let look = if self.has_silent_work() { LOOK } else { Nanos::secs(1) };
             news::watch(&mut self.core);
             self.entries.watch(&mut self.core);
+            self.calls.watch(&mut self.core);
             let look_ns = self.core.after(look);
             self.core.cluster.go_on(due_ns.min(until_ns).min(look_ns))?;
             news::take(self)?;
@@ -155,7 +162,10 @@ impl<'a> World<'a> {
             Task::Step(position) => steps::step(self, position)?,
             Task::GiveUp(position) => steps::give_up(&self.core, position),
             Task::End(position) => self.faults.end(&mut self.core, position),
-            Task::Start(node) => self.start(node)?,
+            Task::Start(node) => {
+                self.start(node)?;
+                self.note_activity(Activity::Return);
+            }
             Task::Kill(node, start) => {
                 let (servers, mut around) = self.for_servers();
                 servers.end_stop(&mut around, node, start)?;

@@ -2,6 +2,7 @@
 
 use harness::{
     Stream,
+    explored::Aim,
     plan::{Nanos, On, Ratio, Step, When},
     system::Setup as _,
 };
@@ -16,6 +17,9 @@ use crate::spec::{
 /// The kinds of faults that end a program.
 pub const ENDS: [Kind; 3] = [Kind::Kill, Kind::PowerLoss, Kind::Restart];
 
+/// The kinds of faults that need more than a machine and a time.
+pub const NOT_SINGLE: [Kind; 4] = [Kind::Hold, Kind::FailedCall, Kind::Damage, Kind::Sweep];
+
 /// The state of a plan while it is drawn.
 pub struct Draw<'a> {
     pub system: &'a SystemFile,
@@ -29,6 +33,8 @@ pub struct Draw<'a> {
     /// The kinds of faults that the system can take, and those of them that this plan takes as second faults.
     pub allowed: Vec<Kind>,
     pub kinds: Vec<Kind>,
+    /// The places that the plan aims at, with the numbers of their steps in its only chain.
+    pub aims: Vec<Aim>,
     /// The groups, each with its beginning. In their steps, `after` counts from their own first step.
     groups: Vec<(Nanos, Vec<Step<Action>>)>,
 }
@@ -36,9 +42,7 @@ pub struct Draw<'a> {
 impl<'a> Draw<'a> {
     pub fn new(system: &'a SystemFile, time: Nanos, recordings: Reader<'a>, mut stream: Stream) -> Self {
         let allowed = if system.has_faults { suitable(system) } else { Vec::new() };
-        let is_single = |kind: &Kind| {
-            ![Kind::Hold, Kind::Damage, Kind::Sweep].contains(kind) && (*kind != Kind::Upgrade || system.has_rollback)
-        };
+        let is_single = |kind: &Kind| !NOT_SINGLE.contains(kind) && (*kind != Kind::Upgrade || system.has_rollback);
         // Plans with few kinds of steps reach states that plans with all kinds miss.
         let mut kinds: Vec<Kind> = allowed.iter().copied().filter(is_single).collect();
         let some: Vec<Kind> = kinds.iter().copied().filter(|_| stream.ratio(1, 2)).collect();
@@ -54,6 +58,7 @@ impl<'a> Draw<'a> {
             overtime: Nanos::ZERO,
             allowed,
             kinds,
+            aims: Vec::new(),
             groups: Vec::new(),
         }
     }
@@ -90,7 +95,7 @@ impl<'a> Draw<'a> {
             return self.end_all(kind, last);
         }
         // A step that needs a connection or an event may do nothing.
-        let unsure = [Kind::Reset, Kind::Forget, Kind::Hold, Kind::Damage, Kind::Upgrade, Kind::Sweep];
+        let unsure = [&NOT_SINGLE[..], &[Kind::Reset, Kind::Forget, Kind::Upgrade]].concat();
         let sure: Vec<Kind> = self.allowed.iter().copied().filter(|kind| !unsure.contains(kind)).collect();
         if let Some(kind) = self.stream.pick(&sure).copied() {
             let node = self.victim();

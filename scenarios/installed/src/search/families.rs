@@ -3,23 +3,24 @@
 use harness::{Plan, Seed};
 
 use super::{
-    crashes::Batch,
     draw::{Draw, ENDS},
-    recordings::{Reader, Variant},
+    focus::Focus,
+    recordings::Variant,
     rounds::Pace,
+    short::{self, Batch},
     situation::Situation,
 };
-use crate::spec::{Installed, knobs, settings::SearchPart, steps::Kind};
+use crate::spec::{Installed, settings::SearchPart, steps::Kind};
 
 /// A family of plans.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Family {
-    /// The plans of the grammar. `Blind` has those that need no recording run.
+    /// The long rounds of the grammar. `Blind` has those that need no recording run.
     Rounds,
     Blind,
-    Crashes,
+    /// Its short rounds.
+    Short,
     Rotation,
-    Holds,
     Sweep,
     Damage,
     Fill,
@@ -30,20 +31,20 @@ pub struct Row {
     pub share: Share,
     /// Whether the system file allows the family, in the scenario with this subject.
     pub is_allowed: fn(&Draw<'_>, Option<Situation>) -> bool,
-    pub choices: for<'a> fn(&Turn<'a>, &Reader<'a>) -> Choices<'a>,
+    pub choices: for<'a> fn(&Turn<'a>) -> Choices<'a>,
     /// Draws the steps of a plan.
     pub draw: fn(&mut Draw<'_>, &mut Plan<Installed>, &Turn<'_>),
 }
 
-/// The positions that a family has in each cycle of turns. A system follows the first of the five cycles that applies.
+/// The positions that a family has in each cycle of turns. A system follows the first of the six cycles that applies.
 ///
 /// A position that no family has is open, and goes to the next family of the cycle `open`.
 pub struct Share {
+    /// Of 8, if the user has given a focus.
+    pub focus: &'static [usize],
     /// Of 5, in the scenario of an admin table or of the upgrade.
     pub subject: &'static [usize],
-    /// Of 12, for a system with many admin tables. Each table adds its own list of crash points, but a round has room
-    /// for any table. A plan with rounds costs as much as three with crash points, so these still get less than half of
-    /// the CPU time.
+    /// Of 12, for a system with many admin tables. Each table adds its own places, but a long round has room for any.
     pub many_tables: &'static [usize],
     /// Of 12, for a system with admin tables.
     pub tables: &'static [usize],
@@ -55,7 +56,8 @@ pub struct Share {
     pub open: &'static [usize],
 }
 
-const NONE: Share = Share { subject: &[], many_tables: &[], tables: &[], peers: &[], single: &[], open: &[] };
+const NONE: Share =
+    Share { focus: &[], subject: &[], many_tables: &[], tables: &[], peers: &[], single: &[], open: &[] };
 
 /// The place of one plan in its family.
 pub struct Turn<'a> {
@@ -64,8 +66,9 @@ pub struct Turn<'a> {
     pub number: u64,
     /// The subject of the scenario.
     pub subject: Option<Situation>,
+    pub focus: &'a Focus,
     pub pace: Pace,
-    /// The crashes of a plan of the family `Crashes`.
+    /// The rounds of a plan of the family `Short`.
     pub batch: Option<Batch<'a>>,
 }
 
@@ -82,10 +85,11 @@ pub enum Choices<'a> {
     },
 }
 
-pub const TABLE: [Row; 8] = [
+pub const TABLE: [Row; 7] = [
     Row {
         family: Family::Rounds,
         share: Share {
+            focus: &[3],
             subject: &[2],
             tables: &[2],
             peers: &[3, 6],
@@ -93,48 +97,41 @@ pub const TABLE: [Row; 8] = [
             ..NONE
         },
         is_allowed: |draw, subject| can_aim(draw, subject) && searches_with(draw, SearchPart::Rounds),
-        choices: |_, _| Choices::Any,
+        choices: |_| Choices::Any,
         draw: grammar,
     },
     Row {
         family: Family::Blind,
         share: Share { open: &[0, 8, 16], ..NONE },
         is_allowed: |_, _| true,
-        choices: |_, _| Choices::Any,
+        choices: |_| Choices::Any,
         draw: grammar,
     },
     Row {
-        family: Family::Crashes,
+        family: Family::Short,
         share: Share {
+            focus: &[0, 1, 2, 4, 5, 6, 7],
             subject: &[1, 3],
             many_tables: &[1, 2, 3, 5, 7, 9, 10],
             tables: &[1, 3, 8, 10],
             peers: &[2],
             single: &[1],
-            open: &[],
+            open: &[3, 7, 11, 15, 19],
         },
         is_allowed: |draw, subject| {
-            can_aim(draw, subject) && can_end(draw) && searches_with(draw, SearchPart::CrashPoints)
+            draw.system.has_faults
+                && can_aim(draw, subject)
+                && !short::themes(draw.system, &Focus::default()).is_empty()
         },
-        choices: |turn, _| Choices::Recorded { variant: batch(turn).variant, varies: batch(turn).is_repeated },
-        draw: |draw, plan, turn| draw.crashes(batch(turn), plan.knobs.get(knobs::SYNC_TIME)),
+        choices: |turn| Choices::Recorded { variant: batch(turn).variant, varies: batch(turn).may_vary },
+        draw: |draw, plan, turn| draw.short_rounds(plan, batch(turn), turn.focus),
     },
     Row {
         family: Family::Rotation,
         share: Share { many_tables: &[6], tables: &[6], peers: &[1, 5], ..NONE },
         is_allowed: |draw, _| draw.can_rotate() && searches_with(draw, SearchPart::Rotations),
-        choices: |_, _| Choices::MostMachines,
+        choices: |_| Choices::MostMachines,
         draw: |draw, plan, turn| draw.rotation(plan, turn.number),
-    },
-    Row {
-        family: Family::Holds,
-        share: Share { open: &[3, 7, 11, 15, 19], ..NONE },
-        is_allowed: |draw, subject| {
-            can_aim(draw, subject) && draw.allows(Kind::Hold) && searches_with(draw, SearchPart::Holds)
-        },
-        // Other choices might start other programs, which lack the functions.
-        choices: |_, recordings| Choices::Recorded { variant: &recordings.variants()[0], varies: false },
-        draw: |draw, _, turn| draw.holds(turn.subject, turn.number),
     },
     Row {
         family: Family::Sweep,
@@ -143,14 +140,14 @@ pub const TABLE: [Row; 8] = [
             subject.is_none() && draw.allows(Kind::Sweep) && searches_with(draw, SearchPart::Sweeps)
         },
         // Replicas hide bugs, and each machine adds to the cost of a state.
-        choices: |turn, _| if turn.number % 3 == 2 { Choices::MostMachines } else { Choices::FewestMachines },
+        choices: |turn| if turn.number % 3 == 2 { Choices::MostMachines } else { Choices::FewestMachines },
         draw: |draw, plan, turn| draw.sweep(plan, turn.number),
     },
     Row {
         family: Family::Damage,
         share: Share { open: &[5], ..NONE },
         is_allowed: |draw, subject| subject.is_none() && draw.allows(Kind::Damage),
-        choices: |_, _| Choices::MostMachines,
+        choices: |_| Choices::MostMachines,
         draw: |draw, _, _| draw.damage(),
     },
     Row {
@@ -160,7 +157,7 @@ pub const TABLE: [Row; 8] = [
             let has_keys = draw.system.client.has_program();
             subject.is_none() && can_end(draw) && has_keys && searches_with(draw, SearchPart::HotLoads)
         },
-        choices: |_, _| Choices::FewestMachines,
+        choices: |_| Choices::FewestMachines,
         draw: |draw, plan, _| draw.fill(plan),
     },
 ];
@@ -176,11 +173,11 @@ impl Family {
 }
 
 fn grammar(draw: &mut Draw<'_>, plan: &mut Plan<Installed>, turn: &Turn<'_>) {
-    draw.rounds_of_grammar(turn.subject, turn.pace, Seed::new(0).split(&*plan.scenario), turn.number);
+    draw.long_rounds(turn, Seed::new(0).split(&*plan.scenario));
 }
 
 fn batch<'t, 'a>(turn: &'t Turn<'a>) -> &'t Batch<'a> {
-    turn.batch.as_ref().expect("without crash points, the grammar gets the turn")
+    turn.batch.as_ref().expect("without aims, the long rounds get the turn")
 }
 
 fn searches_with(draw: &Draw<'_>, part: SearchPart) -> bool {

@@ -94,6 +94,8 @@ pub enum Moment {
     Sent,
     Received,
     Function,
+    /// A call that can fail.
+    Call,
 }
 
 /// The point at which the activity begins.
@@ -104,6 +106,8 @@ pub enum Onset {
     InWork,
     /// The activity begins while a thread is held at a file operation of a machine that returns or starts again.
     InReturn,
+    /// The activity begins while a thread is held at a function of normal work.
+    InFunction,
 }
 
 /// The end of a round.
@@ -121,9 +125,9 @@ pub enum Aftermath {
 
 /// All letters of a system.
 pub struct Alphabet {
-    pub conditions: Vec<Condition>,
+    conditions: Vec<Condition>,
     victims: Vec<Victim>,
-    pub activities: Vec<Activity>,
+    activities: Vec<Activity>,
     faults: Vec<Option<Kind>>,
     onsets: Vec<Onset>,
     aftermaths: Vec<Aftermath>,
@@ -131,8 +135,10 @@ pub struct Alphabet {
 
 const AGES: [Age; 3] = [Age::New, Age::Short, Age::Long];
 const WHOMS: [Whom; 3] = [Whom::Same, Whom::Any, Whom::All];
-const MOMENTS: [Moment; 7] =
-    [Moment::Time, Moment::FileOperation, Moment::Write, Moment::Log, Moment::Sent, Moment::Received, Moment::Function];
+const MOMENTS: [Moment; 8] = {
+    use Moment::*;
+    [Time, FileOperation, Write, Log, Sent, Received, Function, Call]
+};
 
 /// The letters that are possible.
 fn possible<T>(all: impl IntoIterator<Item = (T, bool)>) -> Vec<T> {
@@ -155,12 +161,18 @@ impl Alphabet {
             (Activity::Together, !draw.commands().is_empty()),
         ];
         let pairs = system.searches_with(SearchPart::Pairs);
+        let has_long_holds = draw.allows(Kind::Hold) && system.searches_with(SearchPart::LongHolds);
         Self {
             conditions: conditions(draw),
             victims: victims(draw),
             activities: possible(activities).into_iter().chain(admins.into_iter().map(Activity::Admin)).collect(),
             faults: [None].into_iter().chain(faults.map(Some)).collect(),
-            onsets: possible([(Onset::Any, true), (Onset::InWork, pairs), (Onset::InReturn, pairs && can_end)]),
+            onsets: possible([
+                (Onset::Any, true),
+                (Onset::InWork, pairs),
+                (Onset::InReturn, pairs && can_end),
+                (Onset::InFunction, pairs && has_long_holds),
+            ]),
             aftermaths: possible([
                 (Aftermath::Check, true),
                 (Aftermath::Work, true),
@@ -246,36 +258,5 @@ impl Condition {
     /// Whether the condition is a fault that `heal` ends.
     pub const fn lasts(self) -> bool {
         matches!(self, Self::Fault(_) | Self::Isolated(_) | Self::SeveralDown | Self::Series)
-    }
-
-    /// The name of the condition in summaries.
-    pub fn name(self) -> String {
-        match self {
-            Self::Isolated(how) => return format!("isolate {}", how.as_str()),
-            Self::Healthy => "healthy",
-            Self::Fault(kind) => kind.as_str(),
-            Self::SeveralDown => "several down",
-            Self::Series => "series of leaders",
-            Self::Mixed => "mixed releases",
-            Self::Upgraded => "upgraded",
-            Self::RolledBack => "rolled back",
-        }
-        .to_owned()
-    }
-}
-
-impl Activity {
-    /// The name of the activity in summaries.
-    pub fn name(self, draw: &Draw<'_>) -> String {
-        match self {
-            Self::Admin(admin) => return format!("admin {}", draw.system.operator.admins[admin].name),
-            Self::Work => "work",
-            Self::Idle => "idle",
-            Self::Return => "return",
-            Self::Upgrade => "upgrade",
-            Self::Tables => "tables in a row",
-            Self::Together => "commands together",
-        }
-        .to_owned()
     }
 }

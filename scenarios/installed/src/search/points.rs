@@ -1,5 +1,5 @@
-//! Finds the crash points in a recording run. A point is a kind of file operation, of one kind of machine, in one
-//! situation.
+//! Finds the crash points in a recording run, and the calls that can fail. A point is a kind of file operation or of
+//! call, of one kind of machine, in one situation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,6 +7,7 @@ use harness::{
     event::path_matches,
     plan::{Nanos, Node, On, When},
 };
+use machine::kernel::failable::Failable;
 
 use super::{
     chain::Chain,
@@ -35,6 +36,8 @@ pub struct Span {
 pub struct Recorded {
     /// The crash points of the situation. The rare ones come first.
     pub points: Vec<Point>,
+    /// The calls that can fail.
+    pub calls: Vec<Point>,
     /// All kinds of events that a step can wait for, including log lines, and how often each came.
     pub moments: BTreeMap<Moment, u64>,
     pub took: Nanos,
@@ -68,11 +71,17 @@ impl Chain<'_, '_> {
     /// `step` on.
     pub fn at_point(&mut self, point: &Point, (step, node, nth): (u64, Option<&str>, u64)) -> When {
         let on = |moment: &Moment, step, nth| {
-            let on = On::new(&moment.fact, point.within).with(&moment.field, &moment.pattern[..]);
-            When::On(On { nth, node: node.map(Node::new), ..on.after(step) })
+            When::On(On { nth, node: node.map(Node::new), ..moment.on(point.within).after(step) })
         };
         let step = point.anchor.as_ref().map_or(step, |anchor| self.beside(on(anchor, step, 1), Action::Mark {}));
         on(&point.moment, step, nth)
+    }
+}
+
+impl Point {
+    /// Whether all machines of a cluster have the point.
+    pub fn is_common(&self) -> bool {
+        self.peers.len() > 2 && self.nodes.len() == self.peers.len()
     }
 }
 
@@ -82,6 +91,11 @@ impl Recorded {
     pub fn weight(&self) -> usize {
         let own = || self.points.iter().filter(|point| !point.is_usual);
         1 + usize::from(own().next().is_some()) + usize::from(own().any(|point| point.is_critical))
+    }
+
+    /// The files that get several writes. A crash between two of them can cut a record short.
+    pub fn torn_writes(&self) -> impl Iterator<Item = &Point> {
+        self.calls.iter().filter(|call| call.count > 1 && call.moment.is_call_of(&[Failable::Write]))
     }
 
     /// The place of a point among the crashes. The operation after a rename comes right behind that rename, because
@@ -115,23 +129,26 @@ pub fn of(recording: &Recording, spans: &[Span], system: &SystemFile) -> BTreeMa
             *recorded.moments.entry(recording.moments[moment].clone()).or_default() += 1;
         }
         for point in points(&recording.moments, (&events, began_ns), &span.center, system) {
-            if recorded.points.iter().all(|known| known.name != point.name) {
-                recorded.points.push(point);
+            let known = if point.moment.is_call() { &mut recorded.calls } else { &mut recorded.points };
+            if known.iter().all(|known| known.name != point.name) {
+                known.push(point);
             }
         }
     }
     let mut situations = BTreeMap::<String, Vec<Situation>>::new();
-    for (situation, point) in all.iter().flat_map(|(situation, own)| own.points.iter().map(move |it| (situation, it))) {
-        situations.entry(point.name.clone()).or_default().push(*situation);
+    for (situation, own) in &all {
+        for point in own.points.iter().chain(&own.calls) {
+            situations.entry(point.name.clone()).or_default().push(*situation);
+        }
     }
-    for (situation, Recorded { points, .. }) in &mut all {
+    for (situation, Recorded { points, calls, .. }) in &mut all {
         let slack = match situation {
             // TCP takes some seconds to notice that a link works again, and an election needs luck.
             _ if situation.is_return() || situation.is_final(system) => Nanos::secs(5),
             Situation::Start | Situation::Work => Nanos::secs(2),
             _ => Nanos::millis(300),
         };
-        for point in points.iter_mut() {
+        for point in points.iter_mut().chain(calls) {
             point.within = Nanos(point.within.0 + slack.0);
             point.is_usual = *situation != Situation::Work && situations[&point.name].contains(&Situation::Work);
         }
@@ -160,7 +177,11 @@ fn points(moments: &[Moment], (events, began_ns): (&[Seen], u64), center: &str, 
     let mut last_ns = BTreeMap::new();
     for Seen { at_ns, host, moment } in events {
         let is_struck = system.nodes.get(*host).is_some_and(|node| !node.is_kept_up);
-        if let Some(moment) = moment.map(|at| &moments[at]).filter(|moment| moment.is_of_file() && is_struck) {
+        let moment = moment.map(|at| &moments[at]).filter(|_| is_struck);
+        if let Some(call) = moment.filter(|moment| moment.is_call()) {
+            let (count, changed_ns) = counts.entry((*host, call)).or_default();
+            (*count, *changed_ns) = (*count + 1, Some(at_ns - began_ns));
+        } else if let Some(moment) = moment.filter(|moment| moment.is_of_file()) {
             let waited_ns = at_ns - last_ns.insert(*host, *at_ns).unwrap_or(began_ns);
             let (count, changed_ns) = counts.entry((*host, moment)).or_default();
             *count += 1;
@@ -182,15 +203,17 @@ fn points(moments: &[Moment], (events, began_ns): (&[Seen], u64), center: &str, 
     };
     let mut points: Vec<Point> = Vec::new();
     for (node, moment, changed_ns) in changes() {
-        let moment =
-            Some(directory(moment)).filter(|all| alike[all].len() >= LIKE_FILES).unwrap_or_else(|| moment.clone());
+        let is_one_of_many = |all: &Moment| moment.has_path() && alike[all].len() >= LIKE_FILES;
+        let moment = Some(directory(moment)).filter(is_one_of_many).unwrap_or_else(|| moment.clone());
         let own = &system.nodes[node].name;
         let kind = &system.nodes[node].kind;
         let peers = system.members().filter(|peer| system.nodes[*peer].kind == *kind);
         let peers: Vec<String> = peers.map(|peer| system.nodes[peer].name.clone()).collect();
         // Two machines of a kind are mostly a primary and its standby.
-        let name = format!("{}: {} {}", if peers.len() == 2 { own } else { kind }, moment.fact, moment.pattern);
-        let matches = |other: &Moment| other.fact == moment.fact && path_matches(&moment.pattern, &other.pattern);
+        let name = format!("{}: {}", if peers.len() == 2 { own } else { kind }, moment.label());
+        let matches = |other: &Moment| {
+            (&other.fact, &other.call) == (&moment.fact, &moment.call) && path_matches(&moment.pattern, &other.pattern)
+        };
         let count =
             counts.iter().filter(|((host, other), _)| *host == node && matches(other)).map(|(_, it)| it.0).sum();
         let within = Nanos::millis(changed_ns / 500_000 + 1);
@@ -204,7 +227,8 @@ fn points(moments: &[Moment], (events, began_ns): (&[Seen], u64), center: &str, 
             None => {
                 let center = center.to_owned();
                 let nodes = vec![own.clone()];
-                let is_critical = moment.fact == "file-renamed" || is_missing(&turns(node), &moment);
+                let is_critical =
+                    moment.fact == "file-renamed" || !moment.is_call() && is_missing(&turns(node), &moment);
                 let anchor = None;
                 let is_usual = false;
                 points.push(Point { name, moment, anchor, is_critical, center, nodes, peers, count, is_usual, within });
@@ -216,7 +240,7 @@ fn points(moments: &[Moment], (events, began_ns): (&[Seen], u64), center: &str, 
         let node = system.nodes.iter().position(|node| node.name == rename.nodes[0]).unwrap_or_default();
         let later = turns(node).into_iter().skip_while(|moment| **moment != rename.moment).skip(1);
         for moment in later.filter(|moment| moment.fact != "dir-synced").take(1) {
-            let name = format!("{}, then {} {}", rename.name, moment.fact, moment.pattern);
+            let name = format!("{}, then {}", rename.name, moment.label());
             let moment = moment.clone();
             let anchor = Some(rename.moment.clone());
             followers.push(Point { name, moment, anchor, count: 1, ..rename.clone() });

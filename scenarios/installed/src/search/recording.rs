@@ -1,14 +1,23 @@
-//! A recording run records the file operations, log lines and messages at which faults can aim.
+//! A recording run records the file operations, calls and log lines at which faults can aim.
 
 use std::{cell::RefCell, collections::BTreeMap};
 
-use harness::{Body, Plan, event::SimulatorEvent};
+use harness::{
+    Body, Plan,
+    event::SimulatorEvent,
+    plan::{Nanos, On},
+};
+use machine::kernel::failable::Failable;
 use serde::{Deserialize, Serialize};
 
 use crate::{
     facts::{COMMAND, Fact},
     run::{self, Computed, Job, Observed, Observer, Purpose, counts::Counted},
-    spec::{Installed, secrets::Mask},
+    spec::{
+        Installed,
+        calls::{CALL, CALLS, OF},
+        secrets::Mask,
+    },
 };
 
 /// The most system calls of a recording run. A program in a loop must not hold up all plans.
@@ -16,6 +25,9 @@ const CALLS_MAX: u64 = 5_000_000;
 
 /// The most events that a recording run keeps. A program in a loop must not use up the memory.
 const EVENTS_MAX: usize = 200_000;
+
+/// The most calls of one kind that a recording run keeps between two steps. A start may read a file in many pieces.
+const REPEATS_MAX: u32 = 64;
 
 /// A kind of event that a step can wait for. Its pattern has no numbers, so it matches in other runs, too.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -25,6 +37,8 @@ pub struct Moment {
     pub field: String,
     /// The pattern.
     pub pattern: String,
+    /// The kind of the call, if the event is one.
+    pub call: Option<String>,
 }
 
 /// An event of a recording run.
@@ -54,6 +68,30 @@ impl Moment {
         self.field == "path" || self.field == "to"
     }
 
+    pub fn is_call(&self) -> bool {
+        self.call.is_some()
+    }
+
+    pub fn is_call_of(&self, kinds: &[Failable]) -> bool {
+        kinds.iter().any(|kind| self.call.as_deref() == Some(kind.name()))
+    }
+
+    /// Whether the pattern is one of paths.
+    pub fn has_path(&self) -> bool {
+        self.is_of_file() || self.is_call() && !self.is_call_of(&[Failable::Allocate, Failable::Connect])
+    }
+
+    /// The words for the event in summaries.
+    pub fn label(&self) -> String {
+        format!("{} {}", self.call.as_ref().unwrap_or(&self.fact), self.pattern)
+    }
+
+    /// The condition of a step that waits for the event.
+    pub fn on(&self, within: Nanos) -> On {
+        let on = On::new(&self.fact, within).with(&self.field, &self.pattern[..]);
+        self.call.iter().fold(on, |on, call| on.with(CALL, &call[..]))
+    }
+
     pub fn is_sync(&self) -> bool {
         self.fact.ends_with("-synced")
     }
@@ -74,16 +112,20 @@ pub fn of(plan: &Plan<Installed>, purpose: Purpose) -> Recording {
 pub fn inside(plan: &Plan<Installed>, job: &Job) -> Computed<Recording> {
     let recording = RefCell::new(Recording::default());
     let mut positions = BTreeMap::new();
+    let repeats = RefCell::new(BTreeMap::<(usize, usize), u32>::new());
     let on = |host: usize, at_ns: u64, body: &Body<Installed>| {
         let Recording { moments, events, .. } = &mut *recording.borrow_mut();
-        let moment = moment(body, host < plan.setup.nodes.len(), &job.mask).map(|(fact, field, pattern)| {
-            *positions.entry(Moment { fact: fact.to_owned(), field: field.to_owned(), pattern }).or_insert_with_key(
-                |new| {
-                    moments.push(new.clone());
-                    moments.len() - 1
-                },
-            )
+        let moment = moment(body, host < plan.setup.nodes.len(), &job.mask).map(|moment| {
+            *positions.entry(moment).or_insert_with_key(|new| {
+                moments.push(new.clone());
+                moments.len() - 1
+            })
         });
+        if let Some(call) = moment.filter(|at| moments[*at].is_call())
+            && *repeats.borrow_mut().entry((host, call)).and_modify(|count| *count += 1).or_default() >= REPEATS_MAX
+        {
+            return;
+        }
         let is_exit = matches!(body, Body::Simulator(SimulatorEvent::ProcessExited { .. }));
         events.extend(((moment.is_some() || is_exit) && events.len() < EVENTS_MAX).then_some(Seen {
             at_ns,
@@ -94,10 +136,13 @@ pub fn inside(plan: &Plan<Installed>, job: &Job) -> Computed<Recording> {
     let on_step = |position: usize, at_ns: u64| {
         let Recording { steps, events, .. } = &mut *recording.borrow_mut();
         steps.insert(position, (at_ns, events.len()));
+        repeats.borrow_mut().clear();
     };
     let mut inputs = None;
     let on_inputs = Box::new(|found| inputs = Some(found));
-    let observer = Observer { on: Box::new(on), on_step: Box::new(on_step), on_inputs, calls_max: CALLS_MAX };
+    let wants_calls = matches!(job.purpose, Purpose::Recording);
+    let observer =
+        Observer { on: Box::new(on), on_step: Box::new(on_step), on_inputs, calls_max: CALLS_MAX, wants_calls };
     let (observed, functions) = match job.purpose {
         Purpose::RecordingFunctions => run::counts::observe(plan, job, observer),
         _ => (run::observe(plan, job, observer), BTreeMap::new()),
@@ -112,8 +157,19 @@ pub fn inside(plan: &Plan<Installed>, job: &Job) -> Computed<Recording> {
     Computed { value: Recording { observed, functions, ..recording.into_inner() }, inputs }
 }
 
-/// The fact, the field and the pattern with which a step waits for an event.
-fn moment(body: &Body<Installed>, is_of_node: bool, mask: &Mask) -> Option<(&'static str, &'static str, String)> {
+/// The kind of an event, if a step can wait for it.
+fn moment(body: &Body<Installed>, is_of_node: bool, mask: &Mask) -> Option<Moment> {
+    if let Body::Node(Fact::Calls { call, of }) = body {
+        let call = Some(call.to_string());
+        let exact = Moment { fact: CALLS.to_owned(), field: OF.to_owned(), pattern: mask.hide(of), call };
+        return Some(if exact.has_path() { Moment { pattern: path_pattern(&exact.pattern), ..exact } } else { exact });
+    }
+    let (fact, field, pattern) = awaited(body, is_of_node, mask)?;
+    Some(Moment { fact: fact.to_owned(), field: field.to_owned(), pattern, call: None })
+}
+
+/// The fact, the field and the pattern with which a step waits for an event other than a call.
+fn awaited(body: &Body<Installed>, is_of_node: bool, mask: &Mask) -> Option<(&'static str, &'static str, String)> {
     match body {
         Body::Node(Fact::Log { line } | Fact::Alarm { line, .. }) if is_of_node => {
             Some(("log", "line", line_pattern(&mask.hide(line))?))

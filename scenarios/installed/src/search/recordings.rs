@@ -1,4 +1,4 @@
-//! The recording runs of a system: one for each variant, and further ones for its procedures and its upgrade.
+//! The recording runs of a system: one for each variant and each group of situations.
 //!
 //! A recording run has a fixed seed, so the plan of a seed stays the same. Each is made when a plan first needs it.
 //!
@@ -27,7 +27,7 @@ use super::{
     places::{self, Places},
     points::{self, Recorded, SYNC_TIME, Span},
     recording,
-    situation::Situation,
+    situation::{Group, Situation},
 };
 use crate::{
     run::{Observed, Purpose},
@@ -66,11 +66,10 @@ pub struct Variant {
     pub position: usize,
     has_most: bool,
     situations: Vec<Situation>,
-    /// The recording run of each situation that has its own, and that of all others.
-    made: BTreeMap<Option<Situation>, OnceLock<Made>>,
+    made: BTreeMap<Group, OnceLock<Made>>,
     /// The recording runs that also count the entries of functions, with the keys of `made`. They cost more, and only
     /// plans with holds need them.
-    counted: BTreeMap<Option<Situation>, OnceLock<Made>>,
+    counted: BTreeMap<Group, OnceLock<Made>>,
 }
 
 /// The results of one recording run.
@@ -94,6 +93,8 @@ pub struct Reader<'a> {
     /// The first recording run that the plan has needed, and that has failed.
     failed: Cell<Option<&'a Made>>,
     evidence: RefCell<BTreeSet<&'a Row>>,
+    /// The variant that the plan runs, if it has the choices of one.
+    own: Cell<Option<&'a Variant>>,
 }
 
 impl Recordings {
@@ -109,9 +110,8 @@ impl Recordings {
             if all.iter().all(|known| known.system.text != system.text) {
                 let none = Self::default();
                 let situations = Draw::new(&system, system.limits.time, none.reader(), fixed()).situations();
-                let own = situations.iter().filter(|situation| situation.is_final(&system)).copied().map(Some);
-                let [made, counted] =
-                    [own.clone(), own].map(|own| own.chain([None]).map(|key| (key, OnceLock::new())).collect());
+                let runs = || situations.iter().map(|situation| (situation.group(&system), OnceLock::new())).collect();
+                let (made, counted) = (runs(), runs());
                 all.push(Variant { system, position, has_most, situations, made, counted });
             }
         }
@@ -137,14 +137,14 @@ impl Recordings {
     /// The plan of the first recording run with a violation that is not known.
     pub fn first_violated(&self) -> Option<&Plan<Installed>> {
         self.variants.iter().find_map(|variant| {
-            variant.made.iter().find_map(|(own, made)| {
-                made.get_or_init(|| variant.recording(*own, Purpose::Recording)).violated.as_ref()
+            variant.made.iter().find_map(|(group, made)| {
+                made.get_or_init(|| variant.recording(*group, Purpose::Recording)).violated.as_ref()
             })
         })
     }
 
     pub fn reader(&self) -> Reader<'_> {
-        Reader { recordings: self, failed: Cell::new(None), evidence: RefCell::default() }
+        Reader { recordings: self, failed: Cell::new(None), evidence: RefCell::default(), own: Cell::new(None) }
     }
 }
 
@@ -182,13 +182,18 @@ impl Variant {
         })
     }
 
-    /// Makes the recording run of a situation that has its own, or that of all others.
-    fn recording(&self, own: Option<Situation>, purpose: Purpose) -> Made {
-        let mut wanted = own.map_or_else(|| self.situations.clone(), |own| vec![own]);
-        wanted.retain(|situation| own.is_some() || !situation.is_final(&self.system));
+    /// The situations of a group.
+    pub fn situations_of(&self, group: Group) -> Vec<Situation> {
+        self.situations.iter().copied().filter(|situation| situation.group(&self.system) == group).collect()
+    }
+
+    /// Makes the recording run of a group.
+    fn recording(&self, group: Group, purpose: Purpose) -> Made {
+        let mut wanted = self.situations_of(group);
+        wanted.extend((group == Group::Returns).then_some(Situation::Work));
         // A bug ends the recording run, so the situations without faults come first.
         wanted.sort_by_key(|situation| (*situation != Situation::Work, situation.is_return(), *situation));
-        let mut all = self.record_all(&wanted, own.is_some(), purpose);
+        let mut all = self.record_all(&wanted, group, purpose);
         let mut observed = all.observed.clone();
         let mut left = std::mem::take(&mut all.unfinished);
         let mut plan = all.plan.clone();
@@ -212,7 +217,7 @@ impl Variant {
             if wanted.is_empty() {
                 break;
             }
-            let next = self.record_all(&[&usual[..], &wanted].concat(), false, purpose);
+            let next = self.record_all(&[&usual[..], &wanted].concat(), group, purpose);
             if matches!(next.observed, Observed::Broken(_)) {
                 return next;
             }
@@ -233,8 +238,9 @@ impl Variant {
         Row::Gap(Gap::Recording.with(&[why]))
     }
 
-    /// Makes one run with these situations. `is_own` says whether a situation has this recording run to itself.
-    fn record_all(&self, situations: &[Situation], is_own: bool, purpose: Purpose) -> Made {
+    /// Makes one run with these situations of a group.
+    fn record_all(&self, situations: &[Situation], group: Group, purpose: Purpose) -> Made {
+        let is_own = matches!(group, Group::Final(_));
         let system = &self.system;
         let none = Recordings::default();
         let mut draw = Draw::new(system, system.limits.time, none.reader(), fixed());
@@ -249,7 +255,7 @@ impl Variant {
                 let (first, last) = record(&mut chain, situation, &center);
                 spans.push(Span { situation, center, first, last });
             }
-            if situation == Situation::Work && system.searches_with(SearchPart::Checks) {
+            if situation == Situation::Work && group == Group::Main && system.searches_with(SearchPart::Checks) {
                 check = Some(chain.then(Action::Check { lasting: Some(Nanos::secs(10)) }));
             }
         }
@@ -265,6 +271,7 @@ impl Variant {
         plan.knobs.set(knobs::OVERTIME, OVERTIME);
         plan.knobs.set(knobs::REST, Nanos::ZERO);
         plan.knobs.set(knobs::BURST, 2);
+        plan.knobs.set(knobs::INVARIANTS_EVERY, 1);
         let recording = recording::of(&plan, purpose);
         let can_check = check.is_some_and(|step| recording.steps.contains_key(&(step as usize - 1)));
         let situations = points::of(&recording, &spans, system);
@@ -310,9 +317,9 @@ impl<'a> Reader<'a> {
         &self.recordings.variants
     }
 
-    fn made(&self, variant: &'a Variant, own: Option<Situation>) -> Option<&'a Made> {
+    fn made(&self, variant: &'a Variant, group: Group) -> Option<&'a Made> {
         self.recordings.ask()?;
-        Some(self.noted(variant.made.get(&own)?.get_or_init(|| variant.recording(own, Purpose::Recording))))
+        Some(self.noted(variant.made.get(&group)?.get_or_init(|| variant.recording(group, Purpose::Recording))))
     }
 
     fn noted(&self, made: &'a Made) -> &'a Made {
@@ -323,28 +330,40 @@ impl<'a> Reader<'a> {
         made
     }
 
-    /// The functions at which threads can be held in a situation of the first variant, if it has any.
-    pub fn places(&self, situation: Situation) -> Option<&'a Places> {
-        let variant = self.variants().first()?;
-        let own = Some(situation).filter(|situation| situation.is_final(&variant.system));
+    /// From now on, questions without a variant are about this one, and not about the first.
+    pub fn settle_on(&self, variant: &'a Variant) {
+        self.own.set(Some(variant));
+    }
+
+    fn own(&self) -> Option<&'a Variant> {
+        self.own.get().or(self.variants().first())
+    }
+
+    /// The functions at which threads can be held in a situation of a variant, if it has any.
+    pub fn places_in(&self, variant: &'a Variant, situation: Situation) -> Option<&'a Places> {
+        let group = situation.group(&variant.system);
         self.recordings.ask()?;
-        let made = variant.counted.get(&own)?.get_or_init(|| variant.recording(own, Purpose::RecordingFunctions));
+        let made = variant.counted.get(&group)?.get_or_init(|| variant.recording(group, Purpose::RecordingFunctions));
         self.noted(made).places.get(&situation)
     }
 
     /// The record of a situation in a variant, if its recording run has got so far.
-    pub fn recorded(&self, variant: &'a Variant, situation: Situation) -> Option<&'a Recorded> {
-        let own = Some(situation).filter(|situation| situation.is_final(&variant.system));
-        self.made(variant, own)?.situations.get(&situation)
+    pub fn recorded_in(&self, variant: &'a Variant, situation: Situation) -> Option<&'a Recorded> {
+        self.made(variant, situation.group(&variant.system))?.situations.get(&situation)
     }
 
-    /// The record of a situation in the first variant, if its recording run has reached the situation.
-    pub fn first(&self, situation: Situation) -> Option<&'a Recorded> {
-        self.recorded(self.variants().first()?, situation)
+    /// The functions of a situation in the plan's own variant.
+    pub fn places(&self, situation: Situation) -> Option<&'a Places> {
+        self.places_in(self.own()?, situation)
+    }
+
+    /// The record of a situation in the plan's own variant.
+    pub fn recorded(&self, situation: Situation) -> Option<&'a Recorded> {
+        self.recorded_in(self.own()?, situation)
     }
 
     /// Whether a check without faults has passed.
     pub fn can_check(&self) -> bool {
-        self.variants().first().and_then(|variant| self.made(variant, None)).is_some_and(|made| made.can_check)
+        self.own().and_then(|variant| self.made(variant, Group::Main)).is_some_and(|made| made.can_check)
     }
 }

@@ -64,6 +64,16 @@ impl Chain<'_, '_> {
         self.then(Action::Heal { node: None });
     }
 
+    /// The system goes on without its leader for some writes.
+    pub fn without_leader(&mut self, writes: u64) {
+        let leader = self.draw.leader();
+        if let Some(action) = self.draw.away(leader, UNTIL_HEALED) {
+            self.then(action);
+            self.then(Action::Work { writes, lasting: Nanos::secs(12) });
+            self.then(Action::Heal { node: None });
+        }
+    }
+
     /// All members work together for a while, maybe with a mild fault.
     fn disturb(&mut self) {
         let kinds = self.draw.allowed_of(&[Kind::Clock, Kind::Reset, Kind::Forget, Kind::SlowLink, Kind::Stall]);

@@ -1,4 +1,4 @@
-//! The grammar of plans. A plan has a few rounds, and `letters` chooses the letters of each.
+//! The long rounds of the grammar. A plan has a few, and `letters` chooses the letters of each.
 //!
 //! A round brings a condition about and lets it age. Then come an activity and a fault, and at last an aftermath. What
 //! the letters leave open is drawn evenly. All times are multiples of one unit, which follows from `time`.
@@ -15,7 +15,9 @@ use harness::{
 
 use super::{
     chain::Chain,
-    draw::Draw,
+    draw::{Draw, ENDS},
+    families::Turn,
+    focus::Focus,
     letters::{Activity, Aftermath, Age, Alphabet, Condition, Letters, Onset, Victim},
     situation::Situation,
     spread,
@@ -69,8 +71,8 @@ struct Round {
 }
 
 impl Draw<'_> {
-    /// The steps of the plan with this number. `subject` and `seed` are the same for all plans of a scenario.
-    pub fn rounds_of_grammar(&mut self, subject: Option<Situation>, pace: Pace, seed: Seed, number: u64) {
+    /// The steps of a plan. `seed` is the same for all plans of a scenario.
+    pub fn long_rounds(&mut self, &Turn { subject, focus, pace, number, .. }: &Turn<'_>, seed: Seed) {
         let alphabet = Alphabet::of(self);
         let members = self.members();
         let unit = Nanos(self.time.0 / UNITS);
@@ -82,7 +84,10 @@ impl Draw<'_> {
         for round in 0..ROUNDS {
             let mut letters = alphabet.letters(seed, number.wrapping_mul(ROUNDS).wrapping_add(round));
             subject.into_iter().for_each(|subject| rounds.bring_in(subject, round, &mut letters));
-            rounds.round(letters, &alphabet);
+            if focus.is_asked {
+                rounds.concentrate(focus, &mut letters);
+            }
+            rounds.round(letters);
         }
         // The rounds seldom leave all machines upgraded, but the last checks must see that state, too.
         if subject == Some(Situation::Upgrade) && rounds.chain.draw.allows(Kind::Upgrade) && number.is_multiple_of(2) {
@@ -123,7 +128,28 @@ impl Rounds<'_, '_> {
         }
     }
 
-    fn round(&mut self, mut letters: Letters, alphabet: &Alphabet) {
+    /// Replaces the activity of a round by one of the focus, and its fault or its condition, too.
+    fn concentrate(&mut self, focus: &Focus, letters: &mut Letters) {
+        let draw = &mut *self.chain.draw;
+        letters.activity = match draw.stream.pick(&focus.situations(draw.system, &draw.situations())) {
+            None => letters.activity,
+            Some(Situation::Admin(admin)) => Activity::Admin(*admin),
+            Some(Situation::Upgrade) => Activity::Upgrade,
+            Some(Situation::Work) => Activity::Work,
+            Some(_) if draw.allowed_of(&ENDS).is_empty() => letters.activity,
+            Some(Situation::Start | Situation::Stop | Situation::CatchUp | Situation::Rejoin) => Activity::Return,
+        };
+        let mut kinds = focus.faults(&draw.allowed);
+        kinds.retain(|kind| ![Kind::Damage, Kind::Sweep].contains(kind));
+        match draw.stream.pick(&kinds).copied() {
+            Some(kind) if kind.lasts() && kind != Kind::Hold && draw.stream.ratio(1, 2) => {
+                letters.condition = Condition::Fault(kind);
+            }
+            kind => letters.fault = kind.or(letters.fault),
+        }
+    }
+
+    fn round(&mut self, mut letters: Letters) {
         if matches!(letters.activity, Activity::Admin(admin) if self.procedures.contains(&admin)) {
             letters.activity = Activity::Work;
         }
@@ -132,19 +158,15 @@ impl Rounds<'_, '_> {
             letters.onset = Onset::Any;
         }
         let round = self.centered(letters);
-        let count = self.count(&round.letters, alphabet);
         let age = match round.letters.age {
             Age::New => Nanos::ZERO,
             Age::Short => self.time_between(Nanos(self.unit.0 / 6), self.unit),
             // Without overtime, all rounds must fit into `time`.
             Age::Long => self.units(1, if self.pace == Pace::Waiting { 8 } else { 4 }),
         };
-        self.chain.then(Action::Mark {});
-        let began = self.condition(&round, age);
-        self.chain.follow(began, count.clone());
+        self.condition(&round, age);
         self.chain.pause(age);
-        let (activity, fault) = self.activity_and_fault(&round);
-        self.chain.follow(activity, count);
+        let fault = self.activity_and_fault(&round);
         self.aftermath(&round, fault);
     }
 
@@ -156,28 +178,16 @@ impl Rounds<'_, '_> {
         Round { letters, center, victim }
     }
 
-    /// The step that counts the pair of a round. It follows both the condition and the activity.
-    fn count(&self, letters: &Letters, alphabet: &Alphabet) -> Action {
-        Action::Count {
-            situation: letters.condition.name(),
-            subject: letters.activity.name(self.chain.draw),
-            way: letters.fault.map_or("no fault", Kind::as_str).to_owned(),
-            is_pair: true,
-            times: 2,
-            subjects: alphabet.activities.len() as u64,
-            situations: alphabet.conditions.len() as u64,
-        }
-    }
-
-    /// Returns the steps with which the activity and the fault begin.
-    fn activity_and_fault(&mut self, round: &Round) -> (u64, u64) {
+    /// Returns the step with which the fault begins.
+    fn activity_and_fault(&mut self, round: &Round) -> u64 {
         let mut start = self.chain.then(Action::Mark {});
         if round.letters.onset != Onset::Any {
             let hold = self.hold_for_onset(round, start);
             start = self.chain.follow(hold, Action::Mark {});
         }
         let fault = self.fault(round, start);
-        (self.activity(round, start), fault)
+        self.activity(round, start);
+        fault
     }
 
     /// Begins the activity after a step. Returns its first step.

@@ -5,13 +5,21 @@ use harness::{
     plan::{Nanos, Ratio, Size},
 };
 
-use super::{OVERTIME_MAX, OVERTIMES, families::Family, loads, spread};
+use super::{
+    OVERTIME_MAX, OVERTIMES,
+    families::{Family, Turn},
+    loads,
+    short::Theme,
+    spread,
+};
 use crate::spec::{Installed, SystemFile, knobs, settings::SearchPart};
 
 /// The shortest time of a run that is shorter than its system file allows.
 const TIME_MIN: Nanos = Nanos::secs(8);
 
-pub fn draw_knobs(plan: &mut Plan<Installed>, system: &SystemFile, stream: &mut Stream, family: Family) {
+pub fn draw_knobs(plan: &mut Plan<Installed>, system: &SystemFile, stream: &mut Stream, turn: &Turn<'_>) {
+    let family = turn.family;
+    let has_holds = turn.batch.as_ref().is_some_and(|batch| batch.theme == Theme::Holds);
     let time = plan.setup.limits.time;
     // Short runs have more faults for their cost, and long ones reach the timers of programs.
     let shorter = Nanos::millis((time.0 / stream.range(1..=3)).max(TIME_MIN.0) / 1_000_000);
@@ -35,6 +43,8 @@ pub fn draw_knobs(plan: &mut Plan<Installed>, system: &SystemFile, stream: &mut 
     let bursts: &[_] = match family {
         _ if is_random => &[None, None, Some(2), Some(32)],
         Family::Rounds => &[None, Some(2), Some(4)],
+        // A short round needs only a few operations.
+        Family::Short => &[Some(1), Some(2)],
         _ => &[Some(2), Some(4)],
     };
     if let Some(burst) = stream.pick(bursts).copied().flatten() {
@@ -43,13 +53,18 @@ pub fn draw_knobs(plan: &mut Plan<Installed>, system: &SystemFile, stream: &mut 
     if stream.ratio(1, 2) {
         plan.knobs.set(knobs::REMOVALS, Ratio::percent(40));
     }
-    if system.client.value_size.0 > 0 && stream.ratio(1, 2) {
+    // The recording run has found its places with the longest values.
+    if system.client.value_size.0 > 0 && family == Family::Short {
+        plan.knobs.set(knobs::VALUE_SIZE, system.client.value_size);
+    } else if system.client.value_size.0 > 0 && stream.ratio(1, 2) {
         plan.knobs.set(knobs::VALUE_SIZE, Size(system.client.value_size.0 >> (2 * stream.below(3))));
     }
     match family {
         _ if !system.searches_with(SearchPart::HotLoads) => {}
         Family::Rotation => loads::draw_pending(plan, stream),
-        _ if stream.ratio(1, if is_free || family == Family::Holds { 2 } else { 4 }) => loads::draw_hot(plan, stream),
+        // A single client races with no other, and each further operation takes time from the faults.
+        Family::Short if system.client.count < 2 => {}
+        _ if stream.ratio(1, if is_free || has_holds { 2 } else { 4 }) => loads::draw_hot(plan, stream),
         _ => {}
     }
     plan.knobs.set(knobs::THROTTLE, true);
@@ -69,7 +84,7 @@ pub fn draw_knobs_of_admin(plan: &mut Plan<Installed>, system: &SystemFile, stre
         plan.knobs.set(knobs::QUIET, Nanos::millis(stream.range(4..=10) * 100));
     }
     // Only keys are checked between the rounds, but each workload must meet each table.
-    let thirds = if family == Family::Crashes { 2 } else { 1 };
+    let thirds = if family == Family::Short { 2 } else { 1 };
     if !system.workload_tables.is_empty() && stream.ratio(thirds, 3) {
         plan.knobs.set(knobs::ONLY_KEYS, true);
     }

@@ -21,6 +21,7 @@ impl Draw<'_> {
             Kind::Isolate => Action::Isolate { node, lasting, how: Isolation::Alone },
             Kind::Stall => Action::Stall { node, lasting },
             Kind::Hold => Action::Hold { lasting },
+            Kind::FailedCall => Action::FailedCall {},
             Kind::Partition => Action::Partition { sides: self.sides(), lasting },
             Kind::Cut => {
                 let [from, to] = self.pair();

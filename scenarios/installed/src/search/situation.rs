@@ -33,7 +33,29 @@ pub enum Situation {
     Upgrade,
 }
 
+/// The situations that share a recording run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Group {
+    /// Normal work, the admin commands, the start and the stop.
+    Main,
+    /// The returns of a member, which take longest.
+    Returns,
+    /// A situation that changes the system for good.
+    Final(Situation),
+}
+
 impl Situation {
+    /// The situations other than admin tables.
+    pub const OWN: [Self; 6] = [Self::Rejoin, Self::Start, Self::Work, Self::CatchUp, Self::Stop, Self::Upgrade];
+
+    pub fn group(self, system: &SystemFile) -> Group {
+        match self {
+            _ if self.is_final(system) => Group::Final(self),
+            _ if self.is_return() => Group::Returns,
+            _ => Group::Main,
+        }
+    }
+
     /// The name of the situation in summaries.
     pub fn name(self, system: &SystemFile) -> String {
         match self {

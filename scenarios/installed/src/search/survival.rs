@@ -6,7 +6,7 @@ use harness::plan::{Nanos, On};
 
 use super::{
     chain::Chain,
-    draw::{Draw, ENDS},
+    draw::{Draw, ENDS, NOT_SINGLE},
     situation::Situation,
     turns::place,
 };
@@ -210,7 +210,7 @@ impl Rounds<'_, '_, '_> {
     fn other_fault(&mut self) {
         let draw = &mut self.chain.draw;
         let mut kinds = draw.allowed.clone();
-        kinds.retain(|kind| ![Kind::Hold, Kind::Damage, Kind::Sweep, Kind::Upgrade].contains(kind));
+        kinds.retain(|kind| !NOT_SINGLE.contains(kind) && *kind != Kind::Upgrade);
         let Some(kind) = draw.stream.pick(&kinds).copied() else { return };
         let node = draw.victim();
         let lasting = if draw.stream.ratio(1, 2) { draw.short() } else { draw.long() };

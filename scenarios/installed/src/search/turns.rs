@@ -1,17 +1,18 @@
 //! The turns that the families of plans take.
 //!
 //! A seed selects a family, and the number of its plan in that family. The seeds from 1 on go through the rows of the
-//! grammar and the list of crash points in order.
+//! grammar and the lists of aims in order.
 
 use harness::Seed;
 
 use super::{
     covering::shuffled,
-    crashes,
     draw::Draw,
     families::{Family, Share, TABLE, Turn},
+    focus::Focus,
     recordings::Reader,
     rounds::Pace,
+    short,
     situation::Situation,
 };
 use crate::spec::{settings::SearchPart, steps::Kind};
@@ -24,6 +25,7 @@ struct Cycle {
 }
 
 const SUBJECT: Cycle = Cycle { length: 5, positions: |share| share.subject };
+const FOCUS: Cycle = Cycle { length: 8, positions: |share| share.focus };
 const MANY_TABLES: Cycle = Cycle { length: 12, positions: |share| share.many_tables };
 const TABLES: Cycle = Cycle { length: 12, positions: |share| share.tables };
 const PEERS: Cycle = Cycle { length: 7, positions: |share| share.peers };
@@ -35,7 +37,7 @@ const MANY_TABLES_MIN: usize = 8;
 
 /// The grammar takes the turn of a family that has nothing to aim at. It adds a multiple of this to the number of that
 /// turn, so that the plan differs from those of its own seeds.
-const FAR: u64 = 1 << 40;
+pub const FAR: u64 = 1 << 40;
 
 /// Seeds change places within blocks of this size, except for the first ones.
 const BLOCK: u64 = 12;
@@ -49,15 +51,37 @@ pub fn place(seed: u64) -> u64 {
     (block * BLOCK).wrapping_add(at)
 }
 
-/// The item whose turn has this number, and the number of its earlier turns. Each has as many turns in a round as its
-/// weight says, and those with more weight come first.
+/// The item whose turn has this number, and the number of its earlier turns.
 pub fn in_turn<T: Copy>(items: &[(T, usize)], number: u64) -> Option<(T, u64)> {
-    // The turns of an item are spread evenly over the round.
-    let mut round: Vec<(usize, usize)> =
-        items.iter().enumerate().flat_map(|(at, (_, weight))| (0..*weight).map(move |turn| (at, turn))).collect();
-    round.sort_by_key(|(at, turn)| (2 * turn + 1) * 1000 / items[*at].1);
-    let (at, turn) = round[number.checked_rem(round.len() as u64)? as usize];
-    Some((items[at].0, number / round.len() as u64 * items[at].1 as u64 + turn as u64))
+    let (position, turn) = Turns::new(items.iter().map(|(_, weight)| *weight)).of(number)?;
+    Some((items[position].0, turn))
+}
+
+/// The turns of some items. Each has as many turns in a round as its weight says, and the heavier ones come first.
+pub struct Turns {
+    weights: Vec<usize>,
+    /// The position of each turn's item, and the number of that item's earlier turns in the round.
+    round: Vec<(usize, usize)>,
+}
+
+impl Turns {
+    pub fn new(weights: impl Iterator<Item = usize>) -> Self {
+        const SCALE: usize = 1 << 24;
+        let weights: Vec<usize> = weights.collect();
+        let of_item = |(at, weight): (usize, &usize)| (0..*weight).map(move |turn| (at, turn));
+        let mut round: Vec<(usize, usize)> = weights.iter().enumerate().flat_map(of_item).collect();
+        // The turns of an item are spread evenly over the round. Among many items, each begins at a place of its own.
+        let start = |at: usize| if weights.len() > 8 { (at * 0x9e_3779 + SCALE / 2) % SCALE } else { SCALE / 2 };
+        round.sort_by_cached_key(|(at, turn)| (turn * SCALE + start(*at)) / weights[*at]);
+        Self { weights, round }
+    }
+
+    /// The position of the item whose turn has this number, and the number of its earlier turns.
+    pub fn of(&self, number: u64) -> Option<(usize, u64)> {
+        let length = self.round.len() as u64;
+        let (at, turn) = self.round[number.checked_rem(length)? as usize];
+        Some((at, number / length * self.weights[at] as u64 + turn as u64))
+    }
 }
 
 impl Cycle {
@@ -77,16 +101,21 @@ impl Cycle {
 
 impl<'a> Turn<'a> {
     /// Looks for the aims of a family in the recording runs. Without any, the turn goes to the grammar.
-    pub fn aimed(family: Family, number: u64, subject: Option<Situation>, recordings: &Reader<'a>) -> Self {
-        let grammar = |distance| Self::aimed(Family::Rounds, number.wrapping_add(distance), subject, recordings);
-        let waiting = Self { family, number, subject, pace: Pace::Waiting, batch: None };
+    pub fn aimed(
+        family: Family,
+        number: u64,
+        subject: Option<Situation>,
+        focus: &'a Focus,
+        recordings: &Reader<'a>,
+    ) -> Self {
+        let grammar = |distance| Self::aimed(Family::Rounds, number.wrapping_add(distance), subject, focus, recordings);
+        let waiting = Self { family, number, subject, focus, pace: Pace::Waiting, batch: None };
         match family {
             Family::Blind | Family::Damage => Self { pace: Pace::Blind, ..waiting },
             Family::Rounds if !recordings.can_check() => Self { pace: Pace::Timed, ..waiting },
-            Family::Holds if recordings.places(subject.unwrap_or(Situation::Work)).is_none() => grammar(FAR),
             // Other clients do not wait for the sweep, and their data may be wrong until they have ended.
             Family::Sweep if !recordings.can_check() => grammar(FAR),
-            Family::Crashes => match crashes::batch(recordings, subject, number) {
+            Family::Short => match short::batch(recordings, focus, number) {
                 None => grammar(2 * FAR),
                 batch => Self { batch, ..waiting },
             },
@@ -97,8 +126,8 @@ impl<'a> Turn<'a> {
 
 impl Draw<'_> {
     /// The family of a seed, and the number of its plan. `subject` is that of the scenario.
-    pub fn turn(&self, subject: Option<Situation>, seed: u64) -> (Family, u64) {
-        let period = self.period(subject);
+    pub fn turn(&self, subject: Option<Situation>, focus: &Focus, seed: u64) -> (Family, u64) {
+        let period = self.period(subject, focus);
         let round = place(seed) / period.len() as u64;
         let at = (place(seed) % period.len() as u64) as usize;
         // Blind plans go on with the rows of the other plans of the grammar.
@@ -108,8 +137,9 @@ impl Draw<'_> {
     }
 
     /// The families of the turns until they repeat. The grammar gets the turns of those that the system lacks.
-    fn period(&self, subject: Option<Situation>) -> Vec<Family> {
+    fn period(&self, subject: Option<Situation>, focus: &Focus) -> Vec<Family> {
         let cycle = match subject {
+            _ if focus.is_asked => FOCUS,
             Some(_) => SUBJECT,
             None if self.admins().len() >= MANY_TABLES_MIN => MANY_TABLES,
             None if !self.admins().is_empty() => TABLES,
@@ -120,6 +150,8 @@ impl Draw<'_> {
         let only_damages = self.allowed == [Kind::Damage] && subject.is_none();
         let possible = |family| match family {
             _ if only_damages => Family::Damage,
+            Family::Rounds if focus.of_fault(Kind::Damage) != 0 && allowed.contains(&Family::Damage) => Family::Damage,
+            Family::Rounds if focus.of_fault(Kind::Sweep) != 0 && allowed.contains(&Family::Sweep) => Family::Sweep,
             family if allowed.contains(&family) => family,
             _ if allowed.contains(&Family::Rounds) => Family::Rounds,
             _ => Family::Blind,
@@ -141,11 +173,12 @@ impl Draw<'_> {
 mod tests {
     use super::*;
 
-    /// One letter for each family, and a dot for an open turn. `L` is the rotation of leaders.
+    /// One letter for each family, and a dot for an open turn. `L` is a rotation, and `A` has short rounds.
     fn letters(families: impl IntoIterator<Item = Option<Family>>) -> String {
         let letter = |family| match family {
             None => '.',
             Some(Family::Rotation) => 'L',
+            Some(Family::Short) => 'A',
             Some(family) => char::from(format!("{family:?}").as_bytes()[0]),
         };
         families.into_iter().map(letter).collect()
@@ -155,17 +188,18 @@ mod tests {
     #[test]
     fn the_shares_give_this_order_of_turns() {
         for (cycle, expected) in [
-            (SUBJECT, ".CRC."),
-            (MANY_TABLES, ".CCC.CLC.CC."),
-            (TABLES, ".CRC..L.C.C."),
-            (PEERS, ".LCR.LR"),
-            (SINGLE, ".C."),
-            (OPEN, "BRSHRDRHBRSHRRRHBRSHRRRF"),
+            (SUBJECT, ".ARA."),
+            (FOCUS, "AAARAAAA"),
+            (MANY_TABLES, ".AAA.ALA.AA."),
+            (TABLES, ".ARA..L.A.A."),
+            (PEERS, ".LAR.LR"),
+            (SINGLE, ".A."),
+            (OPEN, "BRSARDRABRSARRRABRSARRRF"),
         ] {
             assert_eq!(letters(cycle.families()), expected);
             let claimed: usize = TABLE.iter().map(|row| (cycle.positions)(&row.share).len()).sum();
             assert_eq!(claimed, expected.replace('.', "").len(), "a position of {expected} has two families");
         }
-        assert_eq!(letters(SINGLE.period().into_iter().take(9).map(Some)), "BCRSCHRCD");
+        assert_eq!(letters(SINGLE.period().into_iter().take(9).map(Some)), "BARSAARAD");
     }
 }

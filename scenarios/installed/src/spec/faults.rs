@@ -3,7 +3,7 @@
 use harness::system::Setup as _;
 use machine::disk::DiskModel;
 
-use super::{SystemFile, steps::Kind};
+use super::{SystemFile, settings::SearchPart, steps::Kind};
 
 /// The faults that plans have only if the system file names them. Few programs guarantee that they survive these.
 const ON_DEMAND: [Kind; 3] = [Kind::DiskFault, Kind::DiskFull, Kind::KillProcess];
@@ -16,7 +16,8 @@ pub fn suitable(system: &SystemFile) -> Vec<Kind> {
     let suits = |kind: &Kind| match *kind {
         kind if kind == Kind::Admin || kind.is_passive() => false,
         kind if is_alone && OF_LINKS.contains(&kind) => false,
-        Kind::Hold | Kind::Sweep | Kind::Damage if system.has_only_operations() => false,
+        Kind::Hold | Kind::Sweep | Kind::Damage | Kind::FailedCall if system.has_only_operations() => false,
+        Kind::FailedCall if !system.searches_with(SearchPart::FailedCalls) => false,
         Kind::Upgrade if system.nodes.iter().all(|node| node.upgrade.is_none()) => false,
         Kind::Upgrade if system.paths.upgrade.is_some() => true,
         Kind::Isolate if system.nodes.len() < 2 => false,
@@ -29,10 +30,10 @@ pub fn suitable(system: &SystemFile) -> Vec<Kind> {
     Kind::ALL.iter().copied().filter(suits).collect()
 }
 
-/// The kinds of steps that a large campaign must reach. A system may offer no opportunity for `hold`, `sweep` and
-/// `mark`.
+/// The kinds of steps that a large campaign must reach. A system may offer no opportunity for `hold`, `sweep`,
+/// `failed-call` and `mark`.
 pub fn drawn(system: &SystemFile) -> Vec<Kind> {
-    let is_sure = |kind: &Kind| system.has_faults && ![Kind::Hold, Kind::Sweep].contains(kind);
+    let is_sure = |kind: &Kind| system.has_faults && ![Kind::Hold, Kind::Sweep, Kind::FailedCall].contains(kind);
     let faults = suitable(system).into_iter().filter(is_sure);
     faults.chain(system.operator.admins.iter().any(|admin| admin.is_drawn).then_some(Kind::Admin)).collect()
 }

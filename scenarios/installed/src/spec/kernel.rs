@@ -5,7 +5,7 @@
 
 use harness::{
     Plan,
-    plan::{Kernels, Knob, Knobs},
+    plan::{Kernels, Knob, Knobs, Size, vocabulary::HAND_WRITTEN},
 };
 use machine::kernel::version::{FIRST, Fix, NEWEST};
 
@@ -58,9 +58,25 @@ pub fn has_name_server(set: &Knobs, is_lone_test: bool) -> bool {
     chosen(set, knobs::NAME_SERVER).unwrap_or(version(set) >= Fix::NameServer.version() && !is_lone_test)
 }
 
+/// Whether steps can end holds, and whether a watchdog may end a program during a long one.
+pub fn has_long_holds(set: &Knobs) -> bool {
+    version(set) >= Fix::LongHolds.version()
+}
+
+/// The size of the longest value. Up to release 0.5.0, a hand-written plan ignored that of its system file.
+pub fn value_size(plan: &Plan<Installed>) -> Size {
+    let is_of_file = plan.scenario == HAND_WRITTEN && version(&plan.knobs) > Fix::EpollWakes.version();
+    let is_set = is_set(&plan.knobs, knobs::VALUE_SIZE.name());
+    if is_of_file && !is_set { plan.setup.client.value_size } else { plan.knobs.get(knobs::VALUE_SIZE) }
+}
+
+fn is_set(set: &Knobs, knob: &str) -> bool {
+    set.iter().any(|(name, _)| name == knob)
+}
+
 /// The value of a knob, if the plan sets it.
 fn chosen(set: &Knobs, knob: Knob<bool>) -> Option<bool> {
-    set.iter().any(|(name, _)| name == knob.name()).then(|| set.get(knob))
+    is_set(set, knob.name()).then(|| set.get(knob))
 }
 
 #[cfg(test)]

@@ -28,7 +28,7 @@ harness::knobs! {
     BURST "burst": u64 = 8, 1 => 1000;
     /// The share of removals among the operations on keys.
     REMOVALS "removals": Ratio = Ratio::percent(10), Ratio::percent(10) => Ratio::percent(50);
-    /// The size of the longest value. Each size up to it is about as frequent as its half.
+    /// The size of the longest value. A hand-written plan without this knob has that of the system file.
     VALUE_SIZE "value-size": Size = Size(0), Size(0) => Size::kib(64);
     /// Whether the scripts of clients and of the operator start by `fork` from a Python that has their libraries.
     FORKS "forks": bool = false, false => true;
@@ -64,4 +64,8 @@ harness::knobs! {
     CROWD "crowd": u64 = 1, 1 => 4;
     /// The clients of keys first make so many writes of the longest values, and hardly anything else.
     FILL "fill": u64 = 0, 0 => 100_000;
+    /// From 1 on, only every nth `check` and the steps `ask` ask the invariants while faults go on.
+    INVARIANTS_EVERY "invariants-every": u64 = 0, 0 => 1000;
+    /// From 1 on, the clients stand still after so many operations while a step `work` only waits for other steps.
+    LOAD "load": u64 = 0, 0 => 1000;
 }

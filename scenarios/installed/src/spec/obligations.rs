@@ -65,6 +65,7 @@ impl Obligation {
             Sort::Template => Why::NoEnd,
             Sort::Command => Why::Unfinished,
             Sort::Fault => Why::NoEffect,
+            Sort::Focus => Why::NothingToFocus,
         }
     }
 }

@@ -30,7 +30,7 @@ harness::closed_list! {
         Always = "always",
     }
     /// The parts of the search that random plans can do without.
-    SearchPart, "part of the search", "slow-syncs|composed-faults|aimed-faults|flapping|early-ends|crash-points|pairs|rotations|checks|hot-loads|idling|forks|holds|split-writes|duplicates|rounds|sweeps|delays" {
+    SearchPart, "part of the search", "slow-syncs|composed-faults|aimed-faults|flapping|early-ends|crash-points|pairs|rotations|checks|hot-loads|idling|forks|holds|split-writes|duplicates|rounds|sweeps|delays|failed-calls|long-holds" {
         /// Syncs take time.
         SlowSyncs = "slow-syncs",
         /// Faults during a condition, and second faults.
@@ -67,6 +67,10 @@ harness::closed_list! {
         Sweeps = "sweeps",
         /// Delays of threads, and switches at wake-ups and unlocks.
         Delays = "delays",
+        /// Calls that fail.
+        FailedCalls = "failed-calls",
+        /// Holds of more than a quarter of a second, and all that happens during them.
+        LongHolds = "long-holds",
     }
 }
 

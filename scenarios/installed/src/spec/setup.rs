@@ -7,7 +7,7 @@ use harness::{
     system::Setup,
 };
 
-use super::{SystemFile, choices, entries, files, kernel, operator, paths, present, secrets};
+use super::{SystemFile, calls, choices, entries, files, kernel, operator, paths, present, secrets};
 
 impl Setup for SystemFile {
     const KEYS: &'static [&'static str] = &["folder", "system"];
@@ -52,6 +52,7 @@ impl Setup for SystemFile {
             step.spot("do").map(|spot| demand_table(&spot, operator)).transpose()?;
             step.spot("name").filter(|_| is_admin).map(|spot| spot.word("admin table", &admins)).transpose()?;
         }
+        calls::check(steps)?;
         entries::check(steps)
     }
 

@@ -64,6 +64,7 @@ harness::closed_list! {
         Begin = "begin",
         ReadState = "read-state",
         CompareState = "compare-state",
+        FailedCall = "failed-call",
     }
 }
 
@@ -221,9 +222,9 @@ harness::actions! {
         /// How long.
         lasting "for": Nanos = Nanos::secs(5),
     }
-    /// The thread that caused the awaited file operation, message, log line or entry of a function waits. Others go on.
+    /// The thread that caused the awaited file operation, call, message, log line, entry or return waits. Others go on.
     Hold "hold", r#"{ on = { fact = "file-renamed", to = "*.snap" }, within = "9s", do = "hold", for = "1s" }"# {
-        /// How long.
+        /// The longest time. A step `heal` ends the hold earlier.
         lasting "for": Nanos = Nanos::secs(1),
     }
     /// A machine is killed, one of its files is damaged, and it starts again. It may then refuse to work.
@@ -256,7 +257,7 @@ harness::actions! {
         /// The machine.
         node "node": Target,
     }
-    /// The clients work until no step waits for an event and no command runs, and then for some more writes.
+    /// The clients work until no step waits for an event or a `wait` and no command runs, and then for more writes.
     Work "work", r#"{ after = 1, do = "work", writes = 20 }"# {
         /// The number of writes that must succeed.
         writes "writes": u64 = 0,
@@ -273,7 +274,7 @@ harness::actions! {
         /// The only machine whose faults end. Those of links that name no `node` go on.
         node "node": Option<Target> = None,
     }
-    /// The summary counts a crash point or a pair as hit, if the two steps before this one have had an effect.
+    /// Plans of earlier releases count a crash point or a pair as hit, if the two steps before have had an effect.
     Count "count", r#"{ after = 2, do = "count", in = "start", subject = "db: file-removed lock", way = "kill" }"# {
         /// The situation of a crash point, or the condition of a pair.
         situation "in": String,
@@ -322,6 +323,8 @@ harness::actions! {
     ReadState "read-state", r#"{ at = "1s", do = "read-state" }"# {}
     /// When the faults have ended, the state must be the one that was read last. The clients then go on.
     CompareState "compare-state", r#"{ after = 1, do = "compare-state" }"# {}
+    /// The awaited call fails with an error that Linux can return there, and has no effect.
+    FailedCall "failed-call", r#"{ on = { fact = "calls", call = "sync" }, within = "5s", do = "failed-call" }"# {}
 }
 
 impl Action {
@@ -359,7 +362,7 @@ impl Action {
             Admin { node, .. } | Heal { node } | Sweep { node, .. } => node.as_ref(),
             Partition { .. } | Cut { .. } | SlowLink { .. } | Reset { .. } | Forget { .. } | Hold { .. } => None,
             Mark {} | Check { .. } | Work { .. } | Idle { .. } | Count { .. } | Await {} | Finish {} => None,
-            Apply { .. } | Begin { .. } | ReadState {} | CompareState {} => None,
+            Apply { .. } | Begin { .. } | ReadState {} | CompareState {} | FailedCall {} => None,
         }
     }
 }

@@ -89,6 +89,8 @@ terms! {
         Recording "recording" "the recording run",
         /// A recording run has seen this situation to its end. Only the lack of this is reported.
         Situation "situation" "all crash points of `{0}`",
+        /// A word of `--focus` names something that the search can aim at. Only the lack of this is reported.
+        Focus "focus" "the focus `{0}`",
         /// A fault of this kind has taken effect. A fault of the disk must also have let a call fail.
         Fault "fault" "the fault `{0}`",
     }
@@ -150,6 +152,8 @@ terms! {
             "it fails with `{0}`; replay the plan that `plan SYSTEM.toml --failed-recording` prints, or add the \
              failure to `known`",
         RecordingCut "recording-cut" "its recording run ended early, with `{0}`",
+        NothingToFocus "nothing-to-focus"
+            "it names no admin table, situation or allowed fault, and no file or function that a recording run used",
         FewMachines "few-machines" "it needs more machines",
         NoKey "no-key" "no node has `{0}`; add it, or remove this fault",
     }
@@ -232,6 +236,8 @@ terms! {
         EmptyDisk "empty-disk" "earlier answers of `{0}` to invariants: it lost its disk",
         Damage "damaged-file" "exits, alarms and refusals of `{0}`: a file was damaged",
         DiskError "disk-error" "an exit of `{0}`: its disk had just failed",
+        FailedCall "failed-call" "an exit or an alarm of `{0}`: one of its calls had just failed",
+        Watchdog "watchdog" "an exit of `{0}`: a long hold alone causes it, as it would trip a watchdog",
         RestartPolicy "restart" "an exit of `{0}`: `restart` allows it",
         Joining "joining" "an exit of `{0}`: a procedure started it among faults",
         KilledProcess "killed-process" "an exit of `{0}`: one of its processes had just been killed",

@@ -18,11 +18,11 @@ use harness::{
     verdict::Verdict,
 };
 
-use super::{explain, ingredients, moving, needs, script, shortcuts};
+use super::{explain, ingredients, moving, needs, rounds, script, shortcuts};
 use crate::{
     run::{self, summary, used},
     search::Planner,
-    spec::{Installed, SystemFile, terms},
+    spec::{Installed, SystemFile, settings::SearchPart, terms},
 };
 
 fn file(setup: &AnyPlan) -> &SystemFile {
@@ -40,6 +40,20 @@ impl Backend for Installed {
 
     fn planner(&self, setup: &AnyPlan, plans: PlansFor) -> Option<AnyPlanner> {
         Some(setup.planner(super::planner(file(setup), plans)))
+    }
+
+    fn focused_planner(&self, setup: &AnyPlan, words: &[String]) -> Option<AnyPlanner> {
+        let system = Some(file(setup)).filter(|system| {
+            system.has_servers() && system.has_faults && system.searches_with(SearchPart::AimedFaults)
+        })?;
+        let planner = Planner::new(system).with_focus(words);
+        Some(
+            setup.planner::<Self>(Box::new(move |name, seed, options| planner.plan_with_evidence(name, seed, options))),
+        )
+    }
+
+    fn failing_round(&self, plan: &AnyPlan, result: &RunResult) -> Option<AnyPlan> {
+        Some(plan.of_same_system(rounds::failing(&plan.typed(), result)?))
     }
 
     fn first_at_hand(&self, setup: &AnyPlan, wanted: &[(&str, u64)], options: &GenerateOptions) -> Option<usize> {

@@ -89,6 +89,8 @@ pub fn can_hide(excuse: &Term, failure: &RecordedFailure) -> bool {
         Some(Relaxed::RestartPolicy | Relaxed::DiskError | Relaxed::Joining | Relaxed::KilledProcess) => {
             is_of_programs && (check == COMES_BACK || is_of_machine(excuse.name(0), failure))
         }
+        Some(Relaxed::Watchdog) => is_of_programs,
+        Some(Relaxed::FailedCall) => is_of_programs || check == NO_ALARMS,
         Some(Relaxed::Loss) => !is_of_programs && ![NO_ALARMS, ASSERTIONS, PROCEDURES_END].contains(&check),
         Some(Relaxed::EmptyDisk) => check == INVARIANTS,
         Some(Relaxed::IgnoredLines) => check == SURVIVES && is_of_lines(excuse.name(0), excuse.name(1), failure),
@@ -252,6 +254,7 @@ fn allowed_excuses(plan: &Plan<Installed>, needs: &Needs) -> Vec<Term> {
     let empties = has(Kind::Damage) || has_move(|action| matches!(action, Do::Lose { .. } | Do::Wipe { .. }));
     let of_steps = [
         (Relaxed::DiskError, has(Kind::DiskFault) || has(Kind::DiskFull)),
+        (Relaxed::FailedCall, has(Kind::FailedCall)),
         (Relaxed::Damage, has(Kind::Damage)),
         (Relaxed::Joining, starts),
         (Relaxed::EmptyDisk, empties),

@@ -26,15 +26,18 @@ fn command(name: &str, text: &str) -> String {
     format!("[admin.{name}]\nlocal = true\ncommand = '{text}'\n")
 }
 
-/// The first failure among the first plans of crash points of a single server, or else the last result.
+/// The short rounds then have only crashes.
+const NO_HOLDS: &str = "without = ['holds']\n";
+
+/// The first failure among the first two plans with short rounds of a single server, or else the second result.
 fn first_crashes(folder: &Folder) -> Outcome {
     let of = |seed| folder.line(&format!("run system.toml --seed {seed}"));
-    [2, 5].into_iter().map(of).find(|found| found.status != 0).unwrap_or_else(|| of(8))
+    Some(of(2)).filter(|found| found.status != 0).unwrap_or_else(|| of(5))
 }
 
 #[test]
 fn the_first_plans_crash_a_start_where_a_file_is_missing() {
-    let with = |replace: &str| first_crashes(&system(&format!("echo x > new; {replace}"), ""));
+    let with = |replace: &str| first_crashes(&system(&format!("echo x > new; {replace}"), NO_HOLDS));
     expect(with("rm state; cp new state"), 1, &[Quotes("no state")]);
     expect(with("mv new state"), 0, &[Explored("crash point", "start"), Says(wording::NO_PROOF)]);
 }
@@ -42,7 +45,8 @@ fn the_first_plans_crash_a_start_where_a_file_is_missing() {
 #[test]
 fn each_value_of_a_choice_has_its_crash_points() {
     let start = |replace| format!("[ $MODE = plain ] || {{ echo x > new; {replace}; }}");
-    let choices = "[choices]\nMODE = ['plain', 'plain', 'plain', 'plain', 'plain', 'plain', 'secret']\n";
+    let choices =
+        &format!("{NO_HOLDS}[choices]\nMODE = ['plain', 'plain', 'plain', 'plain', 'plain', 'plain', 'secret']\n");
     expect(first_crashes(&system(&start("rm state; cp new state"), choices)), 1, &[Quotes("no state")]);
     expect(first_crashes(&system(&start("mv new state"), choices)), 0, &[Explored("crash point", "start")]);
 }
@@ -82,7 +86,7 @@ fn a_command_begins_while_a_thread_is_held_in_another_situation() {
 
 #[test]
 fn shards_have_the_same_plans_and_merge_adds_their_hits() {
-    let folder = system("echo x > new; sync new; mv new state; [ -e once ] || touch first; rm -f first", "");
+    let folder = system("echo x > new; sync new; mv new state; [ -e once ] || touch first; rm -f first", NO_HOLDS);
     let explored = |arguments: &str| {
         let found = folder.line(&format!("fuzz system.toml {arguments}"));
         expect(found, 0, &[Explored("crash point", "start")]).json

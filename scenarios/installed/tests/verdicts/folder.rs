@@ -30,13 +30,13 @@ pub fn one_line(text: &str) -> String {
     text.split_whitespace().filter(|word| *word != "|").collect::<Vec<_>>().join(" ")
 }
 
-/// The folder, and the knobs of its plans.
-pub struct Folder(TempDir, &'static str);
+/// The folder, and further lines of its plans.
+pub struct Folder(TempDir, String);
 
 impl Folder {
     /// A folder with this text as `system.toml`.
     pub fn new(system: &str) -> Self {
-        let folder = Self(tempfile::tempdir().expect("a folder can be made"), "");
+        let folder = Self(tempfile::tempdir().expect("a folder can be made"), String::new());
         for (name, program) in [("keeper", env!("CARGO_BIN_EXE_keeper")), ("prisoner", env!("CARGO_BIN_EXE_prisoner"))]
         {
             std::os::unix::fs::symlink(program, folder.path(name)).expect("the folder is writable");
@@ -46,8 +46,13 @@ impl Folder {
     }
 
     /// An empty folder whose plans have these knobs.
-    pub fn with_knobs(knobs: &'static str) -> Self {
-        Self(Self::new("").0, knobs)
+    pub fn with_knobs(knobs: &str) -> Self {
+        Self(Self::new("").0, format!("knobs = {{ {knobs} }}\n"))
+    }
+
+    /// An empty folder whose plans run on the newest kernel. Others count as those of the first release.
+    pub fn with_newest_kernel() -> Self {
+        Self(Self::new("").0, "tests = 'installed'\n".to_owned())
     }
 
     /// A system of one server.
@@ -124,8 +129,7 @@ impl Folder {
     /// Writes a plan with a system file and steps as `plan.toml`.
     pub fn write_plan(&self, system: &str, steps: &str) {
         let system = serde_json::to_string(system).expect("a text is plain data");
-        let knobs = if self.1.is_empty() { String::new() } else { format!("knobs = {{ {} }}\n", self.1) };
-        let head = format!("reenact = 1\nscenario = 'faults'\nseed = '1'\n{knobs}");
+        let head = format!("reenact = 1\nscenario = 'faults'\nseed = '1'\n{}", self.1);
         self.write("plan.toml", &format!("{head}system = {system}\nsteps = [{steps}]\n"));
     }
 

@@ -18,13 +18,14 @@ fn plans(folder: &Folder, seeds: impl Iterator<Item = u64>) -> Vec<String> {
 
 #[test]
 fn the_default_seeds_try_each_kind_of_fault() {
-    let kinds = "kill restart pause power-loss partition cut slow-link reset forget clock isolate stall hold";
+    let kinds =
+        "kill restart pause power-loss partition cut slow-link reset forget clock isolate stall hold failed-call";
     for admin in ["", "[admin.save]\ncommand = 'true'\n"] {
         let folder =
             Folder::new(&format!("{SERVER}count = 3\n{admin}[run]\ntime = '4s'\nwithout = ['aimed-faults']\n"));
         let all = plans(&folder, 1..=20).concat();
         for kind in kinds.split(' ') {
-            assert!(all.contains(&format!("way = \"{kind}\"")), "no round has `{kind}`");
+            assert!(all.contains(&format!("do = \"{kind}\"")), "no round has `{kind}`");
         }
         assert!(!all.contains("kill-process") && !all.contains("disk-fault"), "these come only on demand");
     }
@@ -33,7 +34,7 @@ fn the_default_seeds_try_each_kind_of_fault() {
 #[test]
 fn a_shard_with_every_seventh_seed_gets_several_families() {
     let folder = Folder::new(&format!("{SERVER}count = 3\n[run]\nwithout = ['aimed-faults']\n"));
-    let has_rounds = plans(&folder, (100..170).step_by(7)).into_iter().map(|plan| plan.contains("pair = true"));
+    let has_rounds = plans(&folder, (100..170).step_by(7)).into_iter().map(|plan| plan.contains("do = \"await\""));
     assert_eq!(has_rounds.collect::<BTreeSet<bool>>().len(), 2);
 }
 
@@ -56,11 +57,11 @@ fn a_command_during_a_condition_shows_a_bug_that_needs_no_crash() {
 }
 
 #[test]
-fn a_system_with_many_tables_gets_more_plans_with_crash_points() {
+fn a_system_with_many_tables_gets_more_plans_with_short_rounds() {
     let crash_plans = |tables: usize| {
         let tables: String = (0..tables).map(|number| format!("[admin.t{number}]\ncommand = 'true'\n")).collect();
         let folder = Folder::new(&format!("{SERVER}{tables}[run]\ntime = '2s'\nfaults = ['kill']\n"));
-        plans(&folder, 1..=6).iter().filter(|plan| plan.contains("way = \"kill of one\"")).count()
+        plans(&folder, 1..=6).iter().filter(|plan| plan.contains("\"load\" = ")).count()
     };
     assert_eq!([7, 8].map(crash_plans), [2, 4]);
 }

@@ -6,6 +6,7 @@
 mod assertions;
 mod blame;
 mod cache;
+mod calls;
 mod chains;
 mod comebacks;
 mod command_line;
@@ -22,10 +23,12 @@ mod excuses;
 
 mod failures;
 mod fixes;
+mod focus;
 mod folder;
 mod functions;
 mod generated;
 mod grammar;
+mod holds;
 mod image;
 mod isolation;
 mod kernels;

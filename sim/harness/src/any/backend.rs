@@ -36,6 +36,16 @@ pub trait Backend: Sync {
     /// learns about the system. A plan must not depend on the plans before it.
     fn planner(&self, setup: &AnyPlan, plans: PlansFor) -> Option<AnyPlanner>;
 
+    /// Returns a planner that concentrates on the things that these words name, or `None` if the system has none.
+    fn focused_planner(&self, _setup: &AnyPlan, _words: &[String]) -> Option<AnyPlanner> {
+        None
+    }
+
+    /// Returns the round in which a plan with many rounds has failed, as a plan of its own.
+    fn failing_round(&self, _plan: &AnyPlan, _result: &RunResult) -> Option<AnyPlan> {
+        None
+    }
+
     /// Returns the position of the first of these scenarios and seeds whose plan needs no recording run. `run` begins
     /// with that one, so that its user soon has a verdict.
     fn first_at_hand(&self, setup: &AnyPlan, wanted: &[(&str, u64)], options: &GenerateOptions) -> Option<usize>;

@@ -8,6 +8,7 @@
 //! | `tally` | totals by scenario, for `run` |
 //! | `coverage` | totals of a campaign, for `fuzz` |
 //! | `blame` | runs the plan of a violation without its faults |
+//! | `round` | runs the failing round of a plan alone |
 //! | `keep` | writes the plan and the report of a failure |
 //! | `known` | failures that a team knows |
 //! | `intervals` | sets of seeds |
@@ -22,6 +23,7 @@ pub mod known;
 pub mod planned;
 pub mod pool;
 pub mod proof;
+pub mod round;
 pub mod tally;
 
 use std::{

@@ -60,6 +60,7 @@ use crate::{
             unusable,
         },
         exit,
+        focus::{Focus, Until},
         input::{self, Refused},
         output::server::{self, Server},
         run::PoolArgs,
@@ -132,6 +133,10 @@ pub struct Args {
     #[command(flatten)]
     paths: Paths,
     #[command(flatten)]
+    focus: Focus,
+    #[command(flatten)]
+    until: Until,
+    #[command(flatten)]
     pool: PoolArgs,
     /// Begins a new campaign if the corpus belongs to another build, system file, image, used file or other plans
     #[arg(long)]
@@ -166,6 +171,7 @@ fn minutes(text: &str) -> Result<Duration, String> {
 pub fn fuzz(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let shard = shard(args.shard.as_deref())?;
     let source = Source::new(systems, args.system.as_deref(), &args.paths, &args.plan, &args.defect)?;
+    let source = source.with_focus(&args.focus)?;
     let system = source.tested.system;
     let server = args.server.server()?;
     let baseline = args.baseline.open(&source, shard)?;
@@ -205,7 +211,7 @@ pub fn fuzz(systems: Systems, args: Args) -> anyhow::Result<u8> {
     }
     earlier::replay(&mut campaign).map_err(unusable)?;
     let budget = (!args.no_shrink).then_some(Duration::from_secs(args.shrink_seconds));
-    let has_failed_setup = campaign.run(args.seeds, args.minutes, budget)?;
+    let has_failed_setup = campaign.run(Ends { seeds: args.seeds, time: args.minutes, until: &args.until }, budget)?;
     if let Some(budget) = budget {
         shrinking::shrink(&campaign, budget, usize::MAX).map_err(unusable)?;
     }
@@ -231,6 +237,13 @@ struct Campaign {
     reporter: Reporter,
 }
 
+/// The limits at which a campaign begins no further run.
+struct Ends<'a> {
+    seeds: Option<Seeds>,
+    time: Option<Duration>,
+    until: &'a Until,
+}
+
 impl Campaign {
     /// Whether a plan fails with one of a few seeds.
     fn fails(&self, plan: &AnyPlan) -> anyhow::Result<bool> {
@@ -245,7 +258,7 @@ impl Campaign {
 
     /// Runs the seeds that are left. New failures are shrunk meanwhile, each for at most `budget`. Returns whether
     /// a failed set-up has ended the runs.
-    fn run(&mut self, seeds: Option<Seeds>, time: Option<Duration>, budget: Option<Duration>) -> anyhow::Result<bool> {
+    fn run(&mut self, Ends { seeds, time, until }: Ends<'_>, budget: Option<Duration>) -> anyhow::Result<bool> {
         let began = Instant::now();
         let mut shrinking = Duration::ZERO;
         let Seeds { first, last } = seeds.unwrap_or(Seeds { first: self.header.first_seed, last: u64::MAX });
@@ -258,8 +271,9 @@ impl Campaign {
         let runs_before = self.writer.state.totals.runs;
         // An earlier process may have left failures to shrink.
         let has_new_failure = AtomicBool::new(budget.is_some());
+        let is_found = AtomicBool::new(false);
         loop {
-            let is_over = || time.is_some_and(|time| began.elapsed() >= time);
+            let is_over = || is_found.load(Ordering::Relaxed) || time.is_some_and(|time| began.elapsed() >= time);
             // Shrinking takes at most half of the time, because it finds nothing new.
             let may_shrink = || has_new_failure.load(Ordering::Relaxed) && 2 * shrinking <= began.elapsed();
             let done = self.writer.state.clone();
@@ -280,17 +294,17 @@ impl Campaign {
                 writer: &mut self.writer,
                 reporter: &self.reporter,
             };
-            let has_failed_setup = runs.run(&mut seeds, &mut |plan, done| match results.add(&plan, done) {
-                Ok(kept) => {
-                    if budget.is_some() && kept.is_some_and(|kept| kept.novelty == Novelty::New) {
+            let has_failed_setup = runs.run(&mut seeds, &mut |plan, done| {
+                is_found.fetch_or(until.is_reached(&plan, &done), Ordering::Relaxed);
+                match results.add(&plan, done) {
+                    Ok(kept) if budget.is_some() && kept.as_ref().is_some_and(|kept| kept.novelty == Novelty::New) => {
                         has_new_failure.store(true, Ordering::Relaxed);
                     }
-                    ControlFlow::Continue(())
+                    Ok(_) => {}
+                    Err(error) => trouble = Some(error),
                 }
-                Err(error) => {
-                    trouble = Some(error);
-                    ControlFlow::Break(())
-                }
+                let stops = trouble.is_some() || is_found.load(Ordering::Relaxed);
+                if stops { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
             })?;
             self.reporter.ends();
             if let Some(error) = trouble {
@@ -323,7 +337,9 @@ impl Campaign {
         let system = self.source.tested.system;
         let of_all_shards = overview.summary.as_ref().map_or(totals, |summary| &summary.totals);
         let obligations = &of_all_shards.obligations(system);
-        let gaps = if self.source.is_random() { gaps::gaps(system, tested.setup(), of_all_shards) } else { Vec::new() };
+        // A focus leaves out most steps on purpose.
+        let is_broad = self.source.is_random() && tested.focus().is_empty();
+        let gaps = if is_broad { gaps::gaps(system, tested.setup(), of_all_shards) } else { Vec::new() };
         let is_whole = !self.source.is_random() || self.folder.has_whole_search(&self.header, system)?;
         let rarer = &baseline.rarer(totals);
         let proof = proof::Runs::new(system, totals)

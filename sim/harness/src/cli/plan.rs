@@ -3,7 +3,9 @@
 use crate::{
     any::Systems,
     cli::{
-        exit, input, output,
+        exit,
+        focus::Focus,
+        input, output,
         tested::{Paths, Tested},
     },
     scenario::GenerateOptions,
@@ -29,12 +31,15 @@ pub struct Args {
     defect: Vec<String>,
     #[command(flatten)]
     paths: Paths,
+    #[command(flatten)]
+    focus: Focus,
 }
 
 /// Prints the plan.
 pub fn plan(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let names: Vec<String> = [args.scenario].into_iter().chain(args.of_file).collect();
     let (tested, scenarios) = Tested::of_names(systems, &names, &args.paths)?;
+    let tested = tested.with_focus(&args.focus)?;
     if scenarios.len() > 1 {
         return Err(input::Refused("a plan has one scenario; name only that".to_owned()).into());
     }

@@ -25,7 +25,9 @@ use crate::{
     any::{AnySystem, Planned, Systems},
     cli::{
         campaign::{self, interrupt, keep, planned::Runs, pool::Pool},
-        exit, input,
+        exit,
+        focus::{Focus, Until},
+        input,
         output::{
             self, any_failure,
             case::Case,
@@ -78,10 +80,14 @@ pub struct Args {
     #[command(flatten)]
     pub(super) paths: Paths,
     #[command(flatten)]
+    pub(super) focus: Focus,
+    #[command(flatten)]
     pub(super) pool: PoolArgs,
     /// Stops at the first failure that is not known
     #[arg(long)]
     pub(super) fail_fast: bool,
+    #[command(flatten)]
+    pub(super) until: Until,
     /// Directory for the plans and reports of failures
     #[arg(long, value_name = "DIR", default_value = "target/reenact")]
     pub(super) out: PathBuf,
@@ -162,6 +168,7 @@ pub(super) struct Jobs<'a> {
 /// Runs the plans and prints the results.
 pub fn run(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let (tested, named) = Tested::of_names(systems, &args.scenarios, &args.paths)?;
+    let tested = tested.with_focus(&args.focus)?;
     let jobs = Jobs::new(&tested, named, &args, Target::System)?;
     jobs.announce();
     let status = report(&jobs, run_scenarios(&jobs)?)?;
@@ -229,7 +236,8 @@ impl<'a> Jobs<'a> {
     /// The job that runs first: one whose plan needs no recording run, so that the user soon has a verdict.
     fn first(&self) -> u64 {
         // `--fail-fast` names the lowest seed that fails, so it keeps the order.
-        let Some(setup) = self.tested.setup().filter(|_| !self.args.fail_fast) else { return 0 };
+        let keeps_order = self.args.fail_fast || !self.tested.focus().is_empty();
+        let Some(setup) = self.tested.setup().filter(|_| !keeps_order) else { return 0 };
         let wanted = Vec::from_iter((0..self.total().min(FIRST_AMONG)).map(|number| self.wanted(number)));
         setup.system.backend.first_at_hand(setup, &wanted, &self.generate).unwrap_or(0) as u64
     }
@@ -282,7 +290,7 @@ fn run_all(jobs: &Jobs<'_>, first: u64) -> anyhow::Result<Results> {
         if !failure.is_known() && firsts.get(fingerprint).is_none_or(|(first, _)| number < *first) {
             firsts.insert(fingerprint.clone(), (number, history));
         }
-        let stops = args.fail_fast && !failure.is_known();
+        let stops = args.fail_fast && !failure.is_known() || args.until.is_reached(&failure.plan, &failure.done);
         results.failures.insert(number, failure);
         bar.set_message(format!("{} failed", results.failures.len()));
         if stops { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
@@ -291,9 +299,11 @@ fn run_all(jobs: &Jobs<'_>, first: u64) -> anyhow::Result<Results> {
     // Only now is it known which failure is the first of its kind.
     for (number, history) in firsts.into_values() {
         let FailedRun { plan, done, kept } = results.failures.get_mut(&number).expect("it is one of the failures");
+        done.history = history;
+        let alone = campaign::round::alone(&pool, plan, done, &args.without_check)?;
+        let is_replaced = alone.map(|alone| (*plan, *done) = alone).is_some();
         done.blame = campaign::blame::find(&pool, plan, &done.result.verdict, &args.without_check)?;
-        if done.blame.is_some() {
-            done.history = history;
+        if is_replaced || done.blame.is_some() {
             *kept = keep::keep(&args.out, plan, done, &build);
         }
     }
@@ -326,6 +336,10 @@ fn choose(
     defects: &[String],
 ) -> Result<Vec<&'static str>, input::Refused> {
     let system = tested.system;
+    // The focus takes the place of the scenarios of admin tables.
+    if names.is_empty() && !tested.focus().is_empty() {
+        return Ok(vec![system.swarm()]);
+    }
     // A system without scenarios has only random plans.
     if names.is_empty() && (defects.is_empty() || system.scenarios.len() == 1) {
         return Ok(tested.catalog());

@@ -94,6 +94,8 @@ pub fn run_setup(setup: AnyPlan, args: Args, diagnosis: Option<Diagnosis<'_>>) -
         defect: Vec::new(),
         without_check: Vec::new(),
         paths: Paths::default(),
+        focus: <_>::default(),
+        until: <_>::default(),
         seed,
         seeds,
         pool,

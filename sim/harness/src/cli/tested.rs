@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use crate::{
     any::{AnyPlan, AnyPlanner, AnySystem, Planned, Systems},
     cli::{
+        focus::Focus,
         input::{self, Refused},
         output::text::continued,
         seeds::Seeds,
@@ -64,19 +65,37 @@ pub struct Tested {
     /// The scenarios that only this system file has.
     own: Vec<&'static str>,
     planner: Option<AnyPlanner>,
+    /// The words of `--focus`.
+    focus: Vec<String>,
 }
 
 impl Tested {
     /// A system without a system file.
     pub fn of_system(system: &'static AnySystem) -> Self {
-        Self { system, setup: None, own: Vec::new(), planner: None }
+        Self { system, setup: None, own: Vec::new(), planner: None, focus: Vec::new() }
     }
 
     pub(super) fn of_setup(setup: AnyPlan) -> Self {
         let planner = setup.system.backend.planner(&setup, PlansFor::Failures);
         // A command reads few files, and the names of other scenarios last as long as the program, too.
         let own = setup.system.typed.scenarios(&setup).into_iter().map(|name| &*name.leak()).collect();
-        Self { system: setup.system, setup: Some(setup), own, planner }
+        Self { system: setup.system, setup: Some(setup), own, planner, focus: Vec::new() }
+    }
+
+    /// Applies `--focus`. Call it after `with_paths`.
+    pub(super) fn with_focus(self, focus: &Focus) -> Result<Self, Refused> {
+        let focus = focus.words();
+        if focus.is_empty() {
+            return Ok(self);
+        }
+        let planner = self.setup().and_then(|setup| self.system.backend.focused_planner(setup, &focus));
+        let refused = || Refused("`--focus` needs a system file with servers and faults; name one".to_owned());
+        Ok(Self { planner: Some(planner.ok_or_else(refused)?), focus, ..self })
+    }
+
+    /// The words of `--focus`.
+    pub(super) fn focus(&self) -> &[String] {
+        &self.focus
     }
 
     /// Switches to the planner for `compare`, which makes plans whose costs can be compared.

@@ -1,4 +1,4 @@
-//! The steps that wait until a machine enters a function, and the counts of entries.
+//! The steps that wait until a machine enters a function or returns from it, and the counts of entries.
 //!
 //! The machine counts the entries for each step, so only the awaited one becomes an event.
 
@@ -12,7 +12,10 @@ use machine::cluster::{CodeFile, Entry, HostId};
 use crate::{
     facts::Fact,
     run::core::{Core, Phase, Stop, fail},
-    spec::{entries::awaited, steps::Kind},
+    spec::{
+        entries::{RETURNS, awaited},
+        steps::Kind,
+    },
 };
 
 /// The state of the breakpoints.
@@ -67,6 +70,9 @@ impl Entries {
         for (watch, step) in self.steps.iter_mut().enumerate().filter(|(_, step)| !step.has_begun) {
             if let Some(until_ns) = core.recorder.step_waits_until(step.position) {
                 let host = step.on.node.as_ref().and_then(|node| core.machines.called(node.as_str()).first().copied());
+                if step.on.fact == RETURNS {
+                    core.cluster.await_return(watch);
+                }
                 core.cluster.await_entry(watch, host.map(|host| host as HostId), step.on.nth, until_ns);
                 step.has_begun = true;
             }
@@ -76,11 +82,14 @@ impl Entries {
     /// Records the entry at which the machine has stopped, if there is one. Its steps are then due.
     pub fn take(&mut self, core: &mut Core<'_>) {
         let Some((entry, watches)) = core.cluster.take_entry() else { return };
+        let mut is_return = false;
         for (_, step) in self.steps.iter_mut().enumerate().filter(|(watch, _)| watches >> watch & 1 != 0) {
+            is_return = step.on.fact == RETURNS;
             core.recorder.step_is_due(step.position);
             step.entry = Some(entry.clone());
         }
-        core.fact(entry.host as usize, Fact::Enters { function: Text::from(entry.function) });
+        let function = Text::from(entry.function);
+        core.fact(entry.host as usize, if is_return { Fact::Returns { function } } else { Fact::Enters { function } });
     }
 
     /// Notes that a step holds a thread. If the step has waited for a function, reports show the fact `held` in its
@@ -88,10 +97,13 @@ impl Entries {
     pub fn note_hold(&self, core: &mut Core<'_>, position: usize, lasting_ns: u64) {
         let follows = matches!(core.plan.steps[position].when, When::After { .. });
         let waiter = if follows { core.earlier(position) } else { Some(position) };
-        if let Some(entry) = self.steps.iter().find(|it| Some(it.position) == waiter).and_then(|it| it.entry.as_ref()) {
-            let (function, is_goroutine) = (Text::from(&entry.function[..]), entry.is_goroutine);
+        let Some(step) = self.steps.iter().find(|step| Some(step.position) == waiter) else { return };
+        if let Some(entry) = &step.entry {
+            let function = Text::from(&entry.function[..]);
+            let is_at_return = step.on.fact == RETURNS;
+            let is_goroutine = entry.is_goroutine && !is_at_return;
             core.recorder.hide_step(position);
-            core.fact(entry.host as usize, Fact::Held { function, lasting_ns, is_goroutine });
+            core.fact(entry.host as usize, Fact::Held { function, lasting_ns, is_goroutine, is_at_return });
         }
     }
 

@@ -11,14 +11,19 @@ use machine::cluster::HostId;
 use super::throttle::{self, Throttle};
 use crate::{
     run::core::{Core, Phase, Task},
-    spec::knobs,
+    spec::{kernel, knobs},
 };
+
+/// A hold of this length can trip a watchdog, which may also notice it this much later.
+const WATCHDOG: Nanos = Nanos::secs(1);
 
 /// The faults of a run.
 #[derive(Default)]
 pub struct Faults {
     /// The faults that last at present, by the position of their step.
     lasting: BTreeMap<usize, Lasting>,
+    /// The holds that have ended, by the position of their step.
+    past_holds: BTreeMap<usize, Hold>,
     throttle: Throttle,
     /// The time until which a program has stopped all faults.
     calm_until_ns: u64,
@@ -50,7 +55,24 @@ pub enum Lasting {
     /// The disk of a machine stands still.
     Stall,
     /// A thread stays in a call.
-    Hold,
+    Hold(Hold),
+}
+
+/// A held thread.
+#[derive(Clone, Copy)]
+pub struct Hold {
+    node: usize,
+    /// The number of the node's start.
+    start: u32,
+    began_ns: u64,
+    until_ns: u64,
+}
+
+impl Hold {
+    pub fn new(core: &mut Core<'_>, node: usize, lasting_ns: u64) -> Self {
+        let began_ns = core.now_ns();
+        Self { node, start: core.starts(node), began_ns, until_ns: began_ns + lasting_ns }
+    }
 }
 
 /// The quality of a link.
@@ -126,6 +148,43 @@ impl Faults {
         self.lasting.contains_key(&position)
     }
 
+    /// The positions of the steps whose faults last.
+    pub fn lasting_steps(&self) -> impl Iterator<Item = usize> {
+        self.lasting.keys().copied()
+    }
+
+    fn holds(&self) -> impl Iterator<Item = (usize, Hold)> {
+        self.lasting
+            .iter()
+            .filter_map(|(at, fault)| if let Lasting::Hold(hold) = fault { Some((*at, *hold)) } else { None })
+    }
+
+    /// The positions of the steps that hold a thread of a node, if steps can end holds.
+    pub fn holds_of(&self, core: &Core<'_>, node: usize) -> Vec<usize> {
+        let can_end = kernel::has_long_holds(&core.plan.knobs);
+        self.holds().filter(|(_, hold)| can_end && hold.node == node).map(|(position, _)| position).collect()
+    }
+
+    /// Ends the holds whose programs have ended.
+    pub fn end_holds_of_ended(&mut self, core: &mut Core<'_>, runs: impl Fn(usize) -> bool) {
+        let has_ended = |hold: &Hold| !runs(hold.node) || core.starts(hold.node) != hold.start;
+        let ended: Vec<usize> = self.holds().filter(|(_, hold)| has_ended(hold)).map(|(at, _)| at).collect();
+        for position in ended.into_iter().filter(|_| kernel::has_long_holds(&core.plan.knobs)) {
+            core.cancel(|task| task == Task::End(position));
+            self.end(core, position);
+        }
+    }
+
+    /// The position of the step whose hold may have tripped a watchdog of a node just now.
+    pub fn long_hold(&self, core: &mut Core<'_>, node: usize) -> Option<usize> {
+        let now_ns = core.now_ns();
+        let is_long = |hold: &Hold| hold.until_ns.min(now_ns) - hold.began_ns >= WATCHDOG.0;
+        let is_recent = |hold: &Hold| hold.start == core.starts(node) && now_ns <= hold.until_ns + WATCHDOG.0;
+        let mut all = self.holds().chain(self.past_holds.iter().map(|(position, hold)| (*position, *hold)));
+        let (position, _) = all.find(|(_, hold)| hold.node == node && is_long(hold) && is_recent(hold))?;
+        kernel::has_long_holds(&core.plan.knobs).then_some(position)
+    }
+
     pub fn is_disk_full(&self, node: usize) -> bool {
         self.lasting.values().any(|fault| matches!(fault, Lasting::Disk(full, _) if *full == node))
     }
@@ -182,7 +241,14 @@ impl Faults {
                 core.happened(node, SimulatorEvent::Resumed {});
             }
             Lasting::Disk(_, number) => core.cluster.remove_disk_fault(number),
-            Lasting::Cuts(_) | Lasting::Slow(..) | Lasting::Stall | Lasting::Hold => {}
+            Lasting::Hold(hold) => {
+                let until_ns = hold.until_ns.min(core.now_ns());
+                if until_ns < hold.until_ns {
+                    core.cluster.end_holds(hold.node as HostId);
+                }
+                self.past_holds.insert(position, Hold { until_ns, ..hold });
+            }
+            Lasting::Cuts(_) | Lasting::Slow(..) | Lasting::Stall => {}
         }
         let now_ns = core.cluster.now_ns();
         core.recorder.fault_ended(position, now_ns);
@@ -212,7 +278,7 @@ impl Faults {
                     let slower = |rate: Size| link.bytes_per_second.map_or(rate.0, |known| known.min(rate.0)).max(1);
                     link.bytes_per_second = quality.rate.map(slower).or(link.bytes_per_second);
                 }
-                Lasting::Disk(..) | Lasting::Stall | Lasting::Hold => {}
+                Lasting::Disk(..) | Lasting::Stall | Lasting::Hold(_) => {}
             }
         }
     }

@@ -11,8 +11,10 @@ use crate::{
     last_words::cause_with_files,
     run::core::{Core, Stop},
     spec::{
+        knobs,
         machines::Machines,
         operator::{Invariant, Property},
+        steps::Kind,
     },
 };
 
@@ -124,6 +126,17 @@ impl Questions {
         }
         same.into_iter().filter(|_| may_repeat).map(|((_, node), _)| *node).collect()
     }
+}
+
+/// Whether only some checks and the steps `ask` ask the invariants while faults go on.
+pub fn are_rare(core: &Core<'_>) -> bool {
+    core.plan.knobs.get(knobs::INVARIANTS_EVERY) > 0
+}
+
+/// Whether the step `check` at this position asks the invariants.
+pub fn are_due(core: &Core<'_>, position: usize) -> bool {
+    let number = core.plan.steps[..=position].iter().filter(|step| step.action.sort() == Kind::Check).count() as u64;
+    !are_rare(core) || number.is_multiple_of(core.plan.knobs.get(knobs::INVARIANTS_EVERY))
 }
 
 /// The members that get the question of an invariant.

@@ -15,8 +15,12 @@ use harness::{
 };
 use machine::cluster::HostId;
 
+use super::calls;
 use crate::{
-    facts::{Fact, excuse::Excused},
+    facts::{
+        Fact,
+        excuse::{Cause, Excused},
+    },
     last_words::{self, CrashReport, CrashReports, LastWords, shown},
     run::core::{Core, LOOK, Phase, Stop, fail},
 };
@@ -30,6 +34,8 @@ const BEFORE_ALARM: usize = 200;
 /// The state of all logs.
 #[derive(Default)]
 pub struct Logs {
+    /// For some nodes, the last time at which a line has named the error of a failed call.
+    named_errors_ns: BTreeMap<usize, u64>,
     /// The size of the log of each machine.
     bytes: BTreeMap<usize, usize>,
     /// The log files, by machine and inode. An open file can be read to its end after a rotation.
@@ -85,6 +91,11 @@ impl Logs {
             self.doubts_root |= core.phase() < Phase::Work && last_words::names_root(line);
         }
         let alarm = core.system.alarms.iter().find_map(|alarm| Some((alarm, wildcard::find(alarm, line)?)));
+        let names_error = core.machines.nodes().contains(&host) && calls::is_named(core, host, line);
+        self.named_errors_ns.extend(names_error.then_some((host, at_ns)));
+        if alarm.is_some() && names_error {
+            core.excuse(Cause::FailedCall(Excused::Alarms), &[host]);
+        }
         if alarm.is_none() || core.is_excused(host, Excused::Alarms) {
             core.record(host, at_ns, Body::Node(Fact::Log { line: Text::from(shown(line)) }));
         }
@@ -142,6 +153,11 @@ impl Logs {
         let Some(report) = report else { return reason };
         let is_whole = self.words.get(&node).is_some_and(|words| words.contains(&report.headline));
         reason.filter(|_| is_whole).or_else(|| Some(report.error().to_owned()))
+    }
+
+    /// Whether a line of a node has named the error of a failed call since a time.
+    pub fn has_named_error(&self, node: usize, since_ns: u64) -> bool {
+        self.named_errors_ns.get(&node).is_some_and(|at_ns| *at_ns >= since_ns)
     }
 
     pub fn has_panic(&self, node: usize) -> bool {

@@ -1,8 +1,10 @@
 //! The programs of the system: their starts, their stops, and whether they listen. `ends` has the ways in which they
-//! exit or crash by themselves, `crashes` the reports of crashes, and `exits` the exits that `restart` allows.
+//! exit or crash by themselves, `crashes` the reports of crashes, `exits` the exits that `restart` allows, and `errors`
+//! those that an error or a watchdog explains.
 
 mod crashes;
 mod ends;
+mod errors;
 mod exits;
 
 use std::{collections::BTreeSet, process::ExitStatus};
@@ -17,10 +19,13 @@ use machine::{
     disk::DiskModel,
 };
 
-pub use self::ends::{Around, refuse_read_only};
 use self::{
     crashes::{End, LateCrash},
     exits::Exits,
+};
+pub use self::{
+    ends::{Around, refuse_read_only},
+    errors::Stall,
 };
 use super::{
     commands,
@@ -60,6 +65,10 @@ pub struct Servers {
     late_crash: Option<LateCrash>,
     /// The function in which the crash happened that fails the run.
     crashed_in: Option<String>,
+    /// The sites of the exits that a long hold alone causes.
+    watchdogs: Vec<String>,
+    /// The exit during a long hold that fails the run.
+    stall: Option<Stall>,
 }
 
 #[derive(Default)]
@@ -120,6 +129,8 @@ impl Servers {
             worked: BTreeSet::new(),
             late_crash: None,
             crashed_in: None,
+            watchdogs: Vec::new(),
+            stall: None,
         }
     }
 

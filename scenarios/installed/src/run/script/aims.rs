@@ -1,13 +1,27 @@
-//! Says which crash points and pairs a run has hit. The steps `count` of its plan name them.
+//! Says which pairs a run has had. In plans of earlier releases, the steps `count` name its crash points and pairs.
 
 use std::collections::BTreeMap;
 
-use harness::{evidence::Row, explored::Aim, plan::When};
+use harness::{
+    evidence::Row,
+    explored::Aim,
+    plan::{When, vocabulary::HAND_WRITTEN},
+};
 
-use crate::{run::core::Core, spec::steps::Action};
+use crate::{
+    run::{core::Core, world::World},
+    spec::steps::Action,
+};
+
+/// Returns the rows of a run for the summary of a search.
+pub fn rows(world: &World<'_>) -> Vec<(Row, u64)> {
+    let counted = counted(world.core());
+    let is_of_search = world.plan().scenario != HAND_WRITTEN && world.system().has_faults;
+    if counted.is_empty() && is_of_search { world.pairs().rows(world.system()) } else { counted }
+}
 
 /// Returns a row for each crash point whose situation has begun, and for each pair that the run has hit.
-pub fn rows(core: &Core<'_>) -> Vec<(Row, u64)> {
+fn counted(core: &Core<'_>) -> Vec<(Row, u64)> {
     // Each aim as a miss, with the number of steps that still have to count.
     let mut aims: BTreeMap<Aim, u64> = BTreeMap::new();
     for (position, step) in core.plan.steps.iter().enumerate() {

@@ -5,11 +5,12 @@
 
 use harness::plan::{Nanos, When};
 
-use super::{invariants::hold_now, start::check_ready};
+use super::{invariants::hold_now, load::Load, start::check_ready};
 use crate::{
     facts::{Fact, excuse::Excused},
     run::{
         core::{Core, Phase, Reply, Stop, Task},
+        parts::{invariants::are_due, pairs::Activity},
         world::{
             World,
             data::{Agreement, Comparisons, Occasion},
@@ -17,7 +18,12 @@ use crate::{
             workload::Stage,
         },
     },
-    spec::{knobs, steps::Action, terms::Gap},
+    spec::{
+        knobs,
+        operator::Invariant,
+        steps::{Action, Kind},
+        terms::Gap,
+    },
 };
 
 /// The time between two looks at the clients and the programs.
@@ -35,20 +41,40 @@ const WITHOUT_OPERATIONS: Nanos = Nanos::secs(2);
 /// Begins the admin step at a position.
 type Operate<'f> = &'f dyn Fn(&mut World<'_>, usize) -> Result<(), Stop>;
 
+/// The things that the operator does while a step waits.
+pub struct Operator<'f> {
+    pub begin: Operate<'f>,
+    /// Repeats the commands that have failed, until they succeed.
+    pub repeat_commands: &'f dyn Fn(&mut World<'_>) -> Result<(), Stop>,
+}
+
 /// Carries out the step at a position.
-pub fn carry_out(world: &mut World<'_>, position: usize, operate: Operate<'_>) -> Result<(), Stop> {
+pub fn carry_out(world: &mut World<'_>, position: usize, operator: &Operator<'_>) -> Result<(), Stop> {
     begin_step(world, position);
     let done = match world.plan().steps[position].action {
-        Action::Check { lasting } => check(world, lasting)?,
+        Action::Check { lasting } => {
+            let checked = check(world, lasting, are_due(world.core(), position))?;
+            // The next restart may clear away what the failed call has left.
+            if checked.is_ok() && follows_failed_call(world.core()) {
+                (operator.repeat_commands)(world)?;
+            }
+            checked
+        }
         Action::Work { writes, lasting } => {
             world.recorder().hide_step(position);
-            work(world, (writes, lasting), operate).map(Ok)?
+            work(world, (writes, lasting), operator.begin).map(Ok)?
         }
         Action::Idle { lasting } => idle(world, lasting).map(Ok)?,
         _ => unreachable!("no other step waits for the operator"),
     };
     world.core_mut().end_step(position, done.map(|()| None));
     Ok(())
+}
+
+/// Whether a call has failed since the last check.
+fn follows_failed_call(core: &Core<'_>) -> bool {
+    let kinds = core.effective_until(u64::MAX).map(|position| core.plan.steps[position].action.sort());
+    kinds.filter(|kind| [Kind::FailedCall, Kind::Check].contains(kind)).last() == Some(Kind::FailedCall)
 }
 
 /// Lets time pass until something holds, a time has come, or the faults end.
@@ -60,7 +86,9 @@ fn wait(world: &mut World<'_>, until_ns: u64, holds: &dyn Fn(&mut World<'_>) -> 
 }
 
 fn work(world: &mut World<'_>, (writes, lasting): (u64, Nanos), operate: Operate<'_>) -> Result<(), Stop> {
-    serve(world, u64::MAX, operate, &|world| {
+    let mut load = Load::new(world);
+    serve(world, u64::MAX, operate, &mut |world| {
+        load.follow(world);
         let now_ns = world.now_ns();
         let core = world.core();
         let follows =
@@ -69,12 +97,13 @@ fn work(world: &mut World<'_>, (writes, lasting): (u64, Nanos), operate: Operate
             && !core.recorder.is_waiting(now_ns)
             && !core.tasks().any(|(_, task)| follows(task))
     })?;
+    load.end(world);
     // In a drawn plan, one step must not take the time of all others.
     let is_drawn = world.plan().knobs.get(knobs::OVERTIME) > Nanos::ZERO;
     let before = written(world);
     let lasting = if is_drawn { lasting.min(Nanos(world.core().time().0 / 8)) } else { lasting };
     let until_ns = world.after(if before == 0 { lasting.min(WITHOUT_OPERATIONS) } else { lasting });
-    serve(world, until_ns, operate, &|world| written(world) >= before + writes)
+    serve(world, until_ns, operate, &mut |world| written(world) >= before + writes)
 }
 
 /// Waits like [`wait`], and begins each admin step at its time.
@@ -82,7 +111,7 @@ fn serve(
     world: &mut World<'_>,
     until_ns: u64,
     operate: Operate<'_>,
-    holds: &dyn Fn(&mut World<'_>) -> bool,
+    holds: &mut dyn FnMut(&mut World<'_>) -> bool,
 ) -> Result<(), Stop> {
     let steps = &world.plan().steps;
     let admin =
@@ -108,6 +137,7 @@ fn written(world: &World<'_>) -> u64 {
 }
 
 fn idle(world: &mut World<'_>, lasting: Nanos) -> Result<(), Stop> {
+    world.note_activity(Activity::Idle);
     world.play(Stage::Interrupt)?;
     hold(world, world.takes_orders());
     world.pause_questions(true);
@@ -123,7 +153,7 @@ fn hold(world: &mut World<'_>, stand: bool) {
     world.hold_clients(stand);
 }
 
-fn check(world: &mut World<'_>, lasting: Option<Nanos>) -> Result<Reply<()>, Stop> {
+fn check(world: &mut World<'_>, lasting: Option<Nanos>, has_invariants: bool) -> Result<Reply<()>, Stop> {
     wait(world, u64::MAX, &|world| !world.operator().has_commands())?;
     if let Some(why) = obstacle(world) {
         return Ok(Err(why.to_owned()));
@@ -132,7 +162,7 @@ fn check(world: &mut World<'_>, lasting: Option<Nanos>) -> Result<Reply<()>, Sto
     // As at the end, syncs take no time.
     world.cluster().set_sync_time(0);
     let until_ns = lasting.map_or(u64::MAX, |lasting| world.after(lasting));
-    let checked = insist(world, until_ns)?;
+    let checked = insist(world, until_ns, has_invariants)?;
     if world.phase() == Phase::Work {
         let sync_time = world.plan().knobs.get(knobs::SYNC_TIME);
         world.cluster().set_sync_time(sync_time.0);
@@ -174,7 +204,8 @@ enum Round {
 }
 
 /// Makes rounds until one finds everything right, or until a fault makes them worthless.
-fn insist(world: &mut World<'_>, until_ns: u64) -> Result<Reply<()>, Stop> {
+fn insist(world: &mut World<'_>, until_ns: u64, has_invariants: bool) -> Result<Reply<()>, Stop> {
+    let invariants = if has_invariants { &world.system().operator.invariants[..] } else { &[] };
     let faults = world.faults().count();
     let mut pause = LOOK;
     let is_calm = |world: &World<'_>| world.faults().count() == faults && world.phase() == Phase::Work;
@@ -187,9 +218,9 @@ fn insist(world: &mut World<'_>, until_ns: u64) -> Result<Reply<()>, Stop> {
     wait(world, until_ns, &|world| !is_calm(world) || are_up(world))?;
     let late_ns = world.after(Nanos(world.system().limits.recovery.0 / 2));
     let mut data = Comparisons::begin(world, Occasion::Check);
-    let has_subject = !data.are_done() || !world.system().operator.invariants.is_empty();
+    let has_subject = !data.are_done() || !invariants.is_empty();
     while is_calm(world) && world.now_ns() < until_ns {
-        match round(world, &mut data, &is_calm)? {
+        match round(world, &mut data, invariants, &is_calm)? {
             Round::Right if is_calm(world) => {
                 if has_subject {
                     world.fact(0, Fact::Checked {});
@@ -216,7 +247,12 @@ fn end_overtime(core: &mut Core<'_>) {
 }
 
 /// Asks whether all machines are ready, return the right data, and answer the invariants.
-fn round(world: &mut World<'_>, data: &mut Comparisons, is_calm: &dyn Fn(&World<'_>) -> bool) -> Result<Round, Stop> {
+fn round(
+    world: &mut World<'_>,
+    data: &mut Comparisons,
+    invariants: &[Invariant],
+    is_calm: &dyn Fn(&World<'_>) -> bool,
+) -> Result<Round, Stop> {
     if !data.are_done() {
         for node in world.machines().members() {
             if check_ready(world, node)?.is_err() {
@@ -236,7 +272,7 @@ fn round(world: &mut World<'_>, data: &mut Comparisons, is_calm: &dyn Fn(&World<
     world.pause_questions(true);
     world.go_on(u64::MAX, &|world| !world.questions().are_open())?;
     let mut all_hold = true;
-    for invariant in &world.system().operator.invariants {
+    for invariant in invariants {
         all_hold = all_hold && is_calm(world) && hold_now(world, invariant)?;
     }
     world.pause_questions(false);

@@ -15,7 +15,7 @@ use crate::{
     facts::Fact,
     run::{
         core::{Core, Phase, Reply, Stop, Task},
-        parts::{delays, disks::Disks, operator::Errand},
+        parts::{delays, disks::Disks, invariants, operator::Errand, pairs::Activity},
         world::{
             World,
             steps::begin_step,
@@ -59,7 +59,8 @@ pub fn begin(world: &mut World<'_>, halt: Option<Nanos>) -> Result<(), Stop> {
         }
     }
     core.at(core.time(), Task::Heal);
-    for (number, invariant) in core.system.operator.invariants.iter().enumerate() {
+    let are_rare = invariants::are_rare(core);
+    for (number, invariant) in core.system.operator.invariants.iter().enumerate().filter(|_| !are_rare) {
         core.at(invariant.every, Task::Ask(number));
     }
     halt.into_iter().for_each(|at| core.at(at, Task::Halt));
@@ -99,7 +100,11 @@ fn operate(world: &mut World<'_>, disks: &Disks, position: usize) -> Result<(), 
         }
     }
     let Action::Admin { name, node } = &world.plan().steps[position].action else {
-        return waits::carry_out(world, position, &|world, position| operate(world, disks, position));
+        let operator = waits::Operator {
+            begin: &|world, position| operate(world, disks, position),
+            repeat_commands: &|world| repeat_commands(world, disks).map(drop),
+        };
+        return waits::carry_out(world, position, &operator);
     };
     let tables = &world.system().operator;
     let number = tables.admins.iter().position(|admin| admin.name == *name).expect("the parser knows the name");
@@ -121,6 +126,7 @@ fn operate(world: &mut World<'_>, disks: &Disks, position: usize) -> Result<(), 
     world.core_mut().end_step(position, node.clone().map(Some));
     let Ok(node) = node else { return Ok(()) };
     world.fact(node, Fact::AdminBegan { name: Text::from(&name[..]) });
+    world.note_activity(Activity::Admin(number));
     let errand = Errand { admin: number, node, is_chosen };
     match &admin.moves[0].action {
         Do::Run(command) if admin.is_command => {

@@ -14,7 +14,7 @@ use crate::{
         core::{Core, Phase},
         parts::{
             assertions::Assertions, clients::Clients, delays::Delays, faults::Faults, invariants::Questions,
-            logs::Logs, operator::Operator, programs::Programs, servers::Servers, sweep::Sweep,
+            logs::Logs, operator::Operator, pairs::Pairs, programs::Programs, servers::Servers, sweep::Sweep,
         },
     },
     spec::{Installed, SystemFile, machines::Machines},
@@ -96,6 +96,10 @@ impl World<'_> {
 
     pub fn faults(&self) -> &Faults {
         &self.faults
+    }
+
+    pub fn pairs(&self) -> &Pairs {
+        &self.pairs
     }
 
     pub fn delays(&self) -> &Delays {

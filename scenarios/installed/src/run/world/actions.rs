@@ -13,7 +13,7 @@ use super::{World, visit::Visit};
 use crate::{
     run::{
         core::{LOOK, Reply, Stop, Task},
-        parts::{programs::Owner, sweep::Kept},
+        parts::{pairs::Activity, programs::Owner, sweep::Kept},
     },
     spec::{operator::Command, settings::Variables},
 };
@@ -135,6 +135,16 @@ impl World<'_> {
     /// Starts a command of the operator about a node.
     pub fn start_command(&mut self, command: &Command, node: usize) -> Result<Reply<ProgramId>, Stop> {
         self.operator.start(&mut self.core, &mut self.programs, &self.servers, command, node)
+    }
+
+    /// Notes an activity that begins now, for the pairs of the summary.
+    pub fn note_activity(&mut self, activity: Activity) {
+        self.pairs.note(&self.core, &self.faults, &self.servers, activity);
+    }
+
+    /// Lets the program of a node exit in these ways during a long hold.
+    pub fn allow_watchdogs(&mut self, sites: &[String]) {
+        self.servers.allow_watchdogs(sites);
     }
 
     /// Asks a node all invariants, without waiting for the answers.

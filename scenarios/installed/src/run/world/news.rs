@@ -21,7 +21,10 @@ use crate::{
     facts::{FILE_WRITTEN, Fact, MESSAGE_RECEIVED, MESSAGE_SENT},
     run::{
         core::{Core, Phase, Stop},
-        parts::programs::{ClientId, Owner},
+        parts::{
+            invariants,
+            programs::{ClientId, Owner},
+        },
     },
 };
 
@@ -55,8 +58,10 @@ pub fn watch(core: &mut Core<'_>) {
 pub fn take(world: &mut World<'_>) -> Result<(), Stop> {
     let begun = world.clients.counts().values().map(|counts| counts.begun).sum();
     world.faults.throttle(&mut world.core, begun);
+    world.pairs.follow_clients(&world.core, &world.faults, &world.servers, begun);
     world.traffic.follow(&mut world.core);
     report_messages(world);
+    world.calls.take(&mut world.core, &world.programs);
     take_file_changes(&mut world.core);
     take_messages(&mut world.core);
     take_events(world)?;
@@ -65,8 +70,9 @@ pub fn take(world: &mut World<'_>) -> Result<(), Stop> {
     let (servers, mut around) = world.for_servers();
     servers.watch_reports(&mut around);
     servers.watch_background(&mut around)?;
+    world.faults.end_holds_of_ended(&mut world.core, |node| world.servers.runs(node));
     for node in world.core.machines.nodes() {
-        if world.servers.notice_start(&mut world.core, node) {
+        if world.servers.notice_start(&mut world.core, node) && !invariants::are_rare(&world.core) {
             world.question(node)?;
         }
     }

@@ -17,7 +17,8 @@ use crate::{
         core::{Core, Phase, Reply, Stop, Task},
         parts::{
             delays,
-            faults::{Lasting, Quality},
+            faults::{Hold, Lasting, Quality},
+            pairs::Activity,
         },
     },
     spec::{
@@ -135,13 +136,18 @@ fn end_faults(world: &mut World<'_>) -> Result<(), Stop> {
     world.core.cancel(|task| matches!(task, Task::End(_) | Task::Start(_)));
     world.servers.shorten_stops();
     world.faults.end_all(&mut world.core);
-    down.into_iter().try_for_each(|node| world.start(node))
+    down.into_iter().try_for_each(|node| {
+        world.start(node)?;
+        world.note_activity(Activity::Return);
+        Ok(())
+    })
 }
 
 /// Ends the lasting faults whose steps have named `node` early, and starts its program if a fault keeps it down.
 fn end_faults_of(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
     let World { core, faults, .. } = world;
-    for position in (0..core.plan.steps.len()).filter(|at| core.target(*at) == Some(node)).collect::<Vec<_>>() {
+    let named = (0..core.plan.steps.len()).filter(|at| core.target(*at) == Some(node));
+    for position in named.chain(faults.holds_of(core, node)).collect::<Vec<_>>() {
         core.cancel(|task| task == Task::End(position));
         faults.end(core, position);
     }
@@ -221,6 +227,7 @@ fn cause(world: &mut World<'_>, position: usize, action: &Action, node: usize) -
             if world.servers.wants_upgrade(node) != *back {
                 return Ok(Err(format!("{name} already runs this release")));
             }
+            world.note_activity(Activity::Upgrade);
             let system = world.core.system;
             let is_rolling = world.core.system.is_rolling;
             let changes = |other: &usize| *other == node || !is_rolling && system.nodes[*other].upgrade.is_some();
@@ -312,21 +319,20 @@ fn cause(world: &mut World<'_>, position: usize, action: &Action, node: usize) -
         }
         Action::Hold { lasting } => {
             let lasting_ns = end_of(&mut world.core, *lasting) - world.core.cluster.now_ns();
-            let is_at_event = match &world.core.plan.steps[position].when {
-                When::After { step, wait } => {
-                    *wait == Nanos::ZERO && world.core.plan.steps[*step as usize - 1].action.sort() == Kind::Await
-                }
-                when => matches!(when, When::On(_)),
-            };
-            if !is_at_event || !world.core.cluster.hold(lasting_ns) {
+            if !is_at_event(&world.core, position) || !world.core.cluster.hold(lasting_ns) {
                 return Ok(Err(
                     "no thread of a machine had just changed a file, used the network, printed or entered a function"
                         .to_owned(),
                 ));
             }
             world.entries.note_hold(&mut world.core, position, lasting_ns);
-            world.faults.begin(&mut world.core, position, Lasting::Hold, *lasting);
+            let hold = Hold::new(&mut world.core, node, lasting_ns);
+            world.faults.begin(&mut world.core, position, Lasting::Hold(hold), *lasting);
         }
+        Action::FailedCall {} if !is_at_event(&world.core, position) => {
+            return Ok(Err("it waits for no call; give it an `on` with the fact `calls`".to_owned()));
+        }
+        Action::FailedCall {} => return Ok(world.calls.fail(&mut world.core)),
         Action::Damage { path, place, kind, .. } => return damage(world, node, path, *place, *kind),
         Action::Ask { .. } => world.question(node)?,
         Action::Heal { node: None } => end_faults(world)?,
@@ -355,7 +361,17 @@ fn cause(world: &mut World<'_>, position: usize, action: &Action, node: usize) -
     Ok(Ok(()))
 }
 
-/// The time at which a fault ends that begins now. Nothing can end it early once a thread waits for it.
+/// Whether a step acts while the thread that caused an awaited event stands still.
+fn is_at_event(core: &Core<'_>, position: usize) -> bool {
+    match &core.plan.steps[position].when {
+        When::After { step, wait } => {
+            *wait == Nanos::ZERO && core.plan.steps[*step as usize - 1].action.sort() == Kind::Await
+        }
+        when => matches!(when, When::On(_)),
+    }
+}
+
+/// The time at which a fault ends that begins now. Nothing can end a stall early once a thread waits for it.
 fn end_of(core: &mut Core<'_>, lasting: Nanos) -> u64 {
     let healed_ns = core.began_ns().saturating_add(core.time().0);
     core.after(lasting).min(healed_ns).max(core.cluster.now_ns())

@@ -15,8 +15,7 @@ use crate::{
 };
 
 impl Rounds<'_, '_> {
-    /// Adds the steps of the condition, which begins the time `age` before the activity. Returns a step without whose
-    /// effect the condition does not hold.
+    /// Adds the steps of the condition, which begins the time `age` before the activity. Returns its first step.
     pub(super) fn condition(&mut self, round: &Round, age: Nanos) -> u64 {
         // A procedure may wait for the end of the condition, so each has a longest time.
         let units = match (round.letters.aftermath, self.pace) {

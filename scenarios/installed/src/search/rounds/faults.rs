@@ -4,6 +4,7 @@
 //! no more faults than a rare one.
 
 use harness::plan::{Nanos, Node, On, When};
+use machine::kernel::failable::Failable;
 
 use super::{Pace, Round, Rounds};
 use crate::{
@@ -15,6 +16,7 @@ use crate::{
         situation::Situation,
     },
     spec::{
+        calls::{CALL, CALLS},
         entries::{ENTERS, FUNCTION},
         faults::OF_LINKS,
         operator::SAME,
@@ -30,6 +32,9 @@ const SEVERAL: usize = 5;
 const NTH_MAX: u64 = 8;
 const MESSAGES_MAX: u64 = 16;
 
+/// The calls that a plan without a recording run waits for.
+const COMMON_CALLS: [Failable; 3] = [Failable::Write, Failable::Sync, Failable::Open];
+
 /// The shortest hold. The longest lasts two units, and so outlasts most background jobs.
 const HOLD_MIN: Nanos = Nanos::millis(10);
 
@@ -42,6 +47,10 @@ impl Rounds<'_, '_> {
         let during = round.letters.activity;
         if kind == Kind::Hold && moment == Moment::Time {
             moment = Moment::FileOperation;
+        } else if kind == Kind::FailedCall {
+            moment = Moment::Call;
+        } else if moment == Moment::Call && !self.chain.draw.allows(Kind::FailedCall) {
+            moment = Moment::Write;
         }
         if self.chain.draw.asks_before(kind) {
             for node in self.chain.draw.members() {
@@ -60,6 +69,7 @@ impl Rounds<'_, '_> {
         let mut actions = match (kind, whom) {
             (Kind::Upgrade, _) => vec![self.change_of_one(&round.center)],
             (Kind::Hold, _) => vec![Action::Hold { lasting }],
+            (Kind::FailedCall, _) => vec![Action::FailedCall {}],
             (_, Whom::Same | Whom::All) if OF_LINKS.contains(&kind) => draw.of_links(kind, &round.center, lasting),
             (_, Whom::All) => {
                 let nodes = [target].into_iter().chain(draw.members().into_iter().map(Target::new));
@@ -76,15 +86,17 @@ impl Rounds<'_, '_> {
         steps[0]
     }
 
-    /// Holds a thread of the round's machine at a file operation after the step `start`. Returns the step of the hold,
-    /// or that of the wait if the system file allows no holds.
+    /// Holds a thread of the round's machine at a file operation or a function after the step `start`. Returns the step
+    /// of the hold, or that of the wait if the system file allows no holds.
     pub(super) fn hold_for_onset(&mut self, round: &Round, start: u64) -> u64 {
         let situation = match (round.letters.onset, round.letters.condition.lasts()) {
             (Onset::InReturn, true) => self.situation(Activity::Return),
             (Onset::InReturn, false) => Some(Situation::Start).filter(|_| self.pace != Pace::Blind),
             _ => self.situation(Activity::Work),
         };
-        let on = self.event(Moment::FileOperation, situation).expect("only a time has no event");
+        let is_in_function = round.letters.onset == Onset::InFunction;
+        let moment = if is_in_function { Moment::Function } else { Moment::FileOperation };
+        let on = self.event(moment, situation).expect("only a time has no event");
         let at = self.chain.beside(When::On(on.by(&Node::new(&round.center)).after(start)), Action::Await {});
         if round.letters.onset == Onset::InReturn {
             self.come_back(round, start);
@@ -92,7 +104,8 @@ impl Rounds<'_, '_> {
         if !self.chain.draw.allows(Kind::Hold) {
             return at;
         }
-        let lasting = self.time_between(Nanos(self.unit.0 / 8), self.unit);
+        let lasting =
+            if is_in_function { self.units(1, 3) } else { self.time_between(Nanos(self.unit.0 / 8), self.unit) };
         let hold = self.chain.follow(at, Action::Hold { lasting });
         self.chain.beside(When::After { step: hold, wait: lasting }, Action::Mark {});
         hold
@@ -152,10 +165,15 @@ impl Rounds<'_, '_> {
         };
         let (on, most) = match moment {
             Moment::Time => return None,
-            Moment::FileOperation | Moment::Log if let Some(aim) = self.recorded(moment, situation, within) => aim,
+            Moment::FileOperation | Moment::Log | Moment::Call
+                if let Some(aim) = self.recorded(moment, situation, within) =>
+            {
+                aim
+            }
             Moment::Function if let Some(aim) = self.function(situation, within) => aim,
             Moment::FileOperation => (On::new("file-synced", within), NTH_MAX),
             Moment::Write | Moment::Log | Moment::Function => (On::new(FILE_WRITTEN, within), NTH_MAX),
+            Moment::Call => (On::new(CALLS, within).with(CALL, self.chain.draw.pick(&COMMON_CALLS).name()), NTH_MAX),
             Moment::Sent => (with_peer(self, MESSAGE_SENT, "to"), MESSAGES_MAX),
             Moment::Received => (with_peer(self, MESSAGE_RECEIVED, "from"), MESSAGES_MAX),
         };
@@ -178,13 +196,15 @@ impl Rounds<'_, '_> {
         draw.stream.pick(&known).copied()
     }
 
-    /// A file operation or a line of a log from a recording run, and how often it came.
+    /// A file operation, a call or a line of a log from a recording run, and how often it came.
     fn recorded(&mut self, moment: Moment, situation: Option<Situation>, within: Nanos) -> Option<(On, u64)> {
-        let recorded = self.chain.draw.recordings.first(situation?)?;
+        let recorded = self.chain.draw.recordings.recorded(situation?)?;
         let stream = &mut self.chain.draw.stream;
         let (aim, count) = if moment == Moment::Log {
-            let lines: Vec<_> = recorded.moments.iter().filter(|(it, _)| !it.is_of_file()).collect();
+            let lines: Vec<_> = recorded.moments.iter().filter(|(it, _)| !it.is_of_file() && !it.is_call()).collect();
             stream.pick(&lines).map(|(aim, count)| (*aim, **count))?
+        } else if moment == Moment::Call {
+            stream.pick(&recorded.calls).map(|call| (&call.moment, call.count))?
         } else {
             // The rare points come first. The draw is among the first two, or four, or eight, and so on.
             let points: Vec<_> = recorded.points.iter().filter(|point| point.anchor.is_none()).collect();
@@ -194,7 +214,7 @@ impl Rounds<'_, '_> {
         // The event of a procedure or of a return may come late.
         let took = Nanos::millis(recorded.took.0.min(3 * within.0) / 1_000_000);
         let within = if situation == Some(Situation::Work) || self.pace != Pace::Waiting { within } else { took };
-        Some((On::new(&aim.fact, within).with(&aim.field, &aim.pattern[..]), count))
+        Some((aim.on(within), count))
     }
 
     /// Draws a function from a recording run, and the entry to wait for. Returns `None` for a procedure or an upgrade,
@@ -203,7 +223,7 @@ impl Rounds<'_, '_> {
         let draw = &mut *self.chain.draw;
         let has_holds = draw.allows(Kind::Hold) && draw.system.searches_with(SearchPart::Holds);
         let places = draw.recordings.places(situation.filter(|it| has_holds && !it.is_final(draw.system))?)?;
-        let (function, nth) = draw.place(places);
-        Some((On::new(ENTERS, within).with(FUNCTION, &function[..]), nth))
+        let place = places.draw(&mut draw.stream)?;
+        Some((On::new(ENTERS, within).with(FUNCTION, &place.function[..]), place.nth(&mut draw.stream, draw.system)))
     }
 }

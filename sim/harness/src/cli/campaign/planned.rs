@@ -17,6 +17,7 @@ use crate::{
         campaign::pool::{Done, NOT_REPEATABLE, Pool, WORKER_LOST},
         worker::Job,
     },
+    explored,
     result::RunResult,
     run::{RUN_TIMEOUT, RunOptions},
     verdict::Class,
@@ -81,7 +82,7 @@ fn finished(planned: Planned, mut done: Done) -> (AnyPlan, Done) {
         }
         unplanned.recording
     });
-    plan.of_planner.iter().for_each(|row| done.result.evidence.set(row.clone(), 1));
+    plan.of_planner.iter().for_each(|row| explored::add_planned(row, &mut done.result));
     (plan, done)
 }
 

@@ -16,6 +16,7 @@ use crate::{
             self,
             folder::{Identity, Search},
         },
+        focus::Focus,
         input::{self, Refused},
         kept::Kept,
         output::progress,
@@ -73,6 +74,19 @@ impl Source {
         }
         let kept = plans.iter().map(Kept::pinned).collect();
         Ok(Self { defects: input::defects_of(tested.system, defects)?, tested, plans, kept, setup })
+    }
+
+    /// Applies `--focus`.
+    pub(in crate::cli) fn with_focus(self, focus: &Focus) -> Result<Self, Refused> {
+        if !self.is_random() && !focus.words().is_empty() {
+            return Err(Refused("`--plan` replaces the search; leave out `--focus`".to_owned()));
+        }
+        Ok(Self { tested: self.tested.with_focus(focus)?, ..self })
+    }
+
+    /// The options `--focus` as text, which is empty without any.
+    fn focus(&self) -> String {
+        self.tested.focus().iter().map(|word| format!(" --focus {word}")).collect()
     }
 
     /// The plan of a seed. Plans from files take turns.
@@ -133,7 +147,7 @@ impl Source {
     /// The facts about the system file that the corpus keeps.
     pub fn search(&self) -> Search {
         let of_file = |setup: &AnyPlan| Search {
-            draws: format!("{:016x}", corpus::hash(&setup.system.backend.draws(setup))),
+            draws: format!("{:016x}", corpus::hash(&(setup.system.backend.draws(setup) + &self.focus()))),
             left_out: gaps::left_out_by_file(setup),
         };
         self.setup().map(of_file).unwrap_or_default()
@@ -144,7 +158,7 @@ impl Source {
         let system = self.tested.system;
         let text: String = self.plans.iter().map(|plan| format!("{plan}\n")).collect();
         let source = match self.is_random() {
-            true => system.swarm().to_owned(),
+            true => system.swarm().to_owned() + &self.focus(),
             false => format!("{} plans {:016x}", self.plans.len(), corpus::hash(&text)),
         };
         let setups = self.plans.iter().chain(self.tested.setup().filter(|_| self.is_random()));

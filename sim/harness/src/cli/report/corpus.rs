@@ -144,7 +144,7 @@ fn aimed(explored: &Explored) -> Markup {
                 tbody {
                     @for (name, own) in &explored.situations {
                         @for (subject, ways) in &own.hit {
-                            @let ways = ways.iter().map(|(way, runs)| format!("{way}: {}", counted(*runs, "run")));
+                            @let ways = ways.iter().map(|(way, hits)| format!("{way} {}", counted(*hits, "time")));
                             tr { td { (name) } td { (subject) } td { (ways.collect::<Vec<_>>().join("; ")) } }
                         }
                         @for subject in &own.never_came { tr { td { (name) } td { (subject) } td { "awaited in vain" } } }

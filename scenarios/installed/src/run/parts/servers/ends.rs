@@ -8,7 +8,7 @@ use harness::{
 };
 use machine::cluster::{Death, HostId, ProgramId};
 
-use super::{End, STOP_MAX, Servers};
+use super::{End, STOP_MAX, Servers, errors::Manner};
 use crate::{
     facts::{
         Fact, Status,
@@ -26,12 +26,12 @@ use crate::{
     spec::{container::State, settings::Restart, terms::Gap},
 };
 
-/// An exit or a crash within this time after an error of the disk counts as its effect. After an excused exit, the
-/// program starts again after the same time.
-const EFFECT: Nanos = Nanos::secs(1);
+/// An exit or a crash within this time after an error counts as its effect. After an excused exit, the program starts
+/// again after the same time.
+pub(super) const EFFECT: Nanos = Nanos::secs(1);
 
-/// The signals with which processes crash, and whether an error of the disk can be the cause: a program may abort
-/// on purpose, and a mapped file reports errors with SIGBUS.
+/// The signals with which processes crash, and whether an error can be the cause: a program may abort on
+/// purpose, and a mapped file reports errors with SIGBUS.
 const CRASHES: [(i32, &str, bool); 7] = [
     (libc::SIGSEGV, "SIGSEGV", false),
     (libc::SIGILL, "SIGILL", false),
@@ -146,7 +146,7 @@ impl Servers {
         let report = around.logs.crash_report(node, now_ns, status).filter(|report| !report.gives_up());
         let has_crashed = report.is_some() || around.logs.has_panic(node) && !status.success();
         if let Some(reason) = around.logs.with_report(node, reason, report.as_ref()).filter(|_| has_crashed) {
-            self.excuse_disk(around, node, &reason);
+            self.excuse_error(around, node, Manner::Crash, &reason);
             let end = End::new(around.core, node, ["it panics while it stops", "panic while it stops"], Some(&reason));
             let end = end.with_status(self.all[node].status.map(Status::from).unwrap_or_default());
             self.report(around.core, node, end.with_report(report.as_ref()));
@@ -177,12 +177,20 @@ impl Servers {
         let policy = core.system.nodes[node].restart;
         let is_damaged = core.is_excused(node, Excused::Silence);
         let has_crashed = report.as_ref().is_some_and(|report| !report.gives_up());
+        let manner = if report.is_none() && reason.is_some() { Manner::Clean } else { Manner::Crash };
         // The excuse of a damaged machine lasts.
         if !is_damaged {
-            self.excuse_exit(around, node, status, &words);
+            self.excuse_exit(around, node, (status, manner), reason.as_deref().unwrap_or_default());
+        }
+        if manner == Manner::Clean && !around.core.is_excused(node, Excused::Ends) {
+            self.excuse_watchdog(around, node, &end.site);
         }
         let is_excused = around.core.is_excused(node, Excused::Ends);
-        if is_excused && has_crashed && !is_damaged && !self.is_of_disk(around, node, &words) {
+        if is_excused
+            && has_crashed
+            && !is_damaged
+            && self.error(around, node, manner, reason.as_deref().unwrap_or_default()).is_none()
+        {
             self.keep_late_crash(around.core, node, end.clone());
         }
         let core = &mut *around.core;
@@ -206,9 +214,15 @@ impl Servers {
         Ok(())
     }
 
-    /// Excuses an exit if `restart`, a procedure, a killed process or a fault of the disk allows it. `words` is its
-    /// reason from the log.
-    fn excuse_exit(&self, around: &mut Around<'_, '_>, node: usize, status: ExitStatus, words: &str) {
+    /// Excuses an exit if `restart`, a procedure, a killed process or an error allows it. `words` is its reason from
+    /// the log.
+    fn excuse_exit(
+        &self,
+        around: &mut Around<'_, '_>,
+        node: usize,
+        (status, manner): (ExitStatus, Manner),
+        words: &str,
+    ) {
         let policy = around.core.system.nodes[node].restart;
         let now_ns = around.core.now_ns();
         let is_recent = |at_ns: u64| at_ns >= self.all[node].started_ns && now_ns - at_ns <= STOP_MAX.0;
@@ -219,7 +233,7 @@ impl Servers {
         } else if around.faults.killed_ns(node).is_some_and(is_recent) && !around.logs.has_panic(node) {
             around.core.excuse(Cause::KilledProcess, &[node]);
         } else {
-            self.excuse_disk(around, node, words);
+            self.excuse_error(around, node, manner, words);
         }
     }
 
@@ -250,14 +264,16 @@ impl Servers {
 
     /// A signal has ended a process of a node's program.
     pub fn died(&mut self, around: &mut Around<'_, '_>, node: usize, death: &Death) -> Result<(), Stop> {
-        let Some((_, signal, may_be_of_disk)) = CRASHES.into_iter().find(|(signal, ..)| *signal == death.signal) else {
+        let Some((_, signal, may_be_of_error)) = CRASHES.into_iter().find(|(signal, ..)| *signal == death.signal)
+        else {
             return Ok(());
         };
         let reason = around.logs.reason(around.core, node, LastWords::crash)?;
         let report = around.logs.crash_report(node, around.core.now_ns(), ExitStatus::from_raw(death.signal));
         let reason = around.logs.with_report(node, reason, report.as_ref());
-        if may_be_of_disk {
-            self.excuse_disk(around, node, reason.as_deref().unwrap_or_default());
+        if may_be_of_error {
+            let words = reason.clone().or_else(|| around.logs.last_reason(node));
+            self.excuse_error(around, node, Manner::Crash, &words.unwrap_or_default());
         }
         let name = last_words::shown(&death.path.file_name().unwrap_or_default().to_string_lossy());
         let plain = name.replace(char::is_numeric, "");
@@ -271,31 +287,6 @@ impl Servers {
             _ => self.report(around.core, node, end),
         }
         Ok(())
-    }
-
-    /// Excuses an exit or a crash if a fault of the disk can have caused it. `words` is its reason from the log.
-    fn excuse_disk(&self, around: &mut Around<'_, '_>, node: usize, words: &str) {
-        if self.is_of_disk(around, node, words) {
-            around.core.excuse(Cause::DiskError, &[node]);
-        }
-    }
-
-    /// Whether a fault of the disk can have caused an exit or a crash whose reason in the log is `words`. A call must
-    /// have failed since the start. After the fault is healed, the program must exit at once, or name the error.
-    pub(super) fn is_of_disk(
-        &self,
-        Around { core, faults, .. }: &mut Around<'_, '_>,
-        node: usize,
-        words: &str,
-    ) -> bool {
-        let started_ns = self.all[node].started_ns;
-        let Some(error_ns) = core.cluster.disk_error_ns(node as HostId).filter(|at_ns| *at_ns >= started_ns) else {
-            return false;
-        };
-        let lower = words.to_lowercase();
-        let is_named = ["no space left", "input/output error", "i/o error"].iter().any(|error| lower.contains(error));
-        let passed_ns = core.now_ns() - error_ns;
-        faults.is_disk_full(node) || passed_ns <= EFFECT.0 || is_named && passed_ns <= STOP_MAX.0
     }
 }
 

@@ -10,7 +10,7 @@ use harness::{Plan, Seed, Stream, plan::Nanos};
 use crate::{
     client::orders::{Kind, Order, Request, Start, What},
     run::parts::clients::{AHEAD, ROUND_MAX},
-    spec::{Installed, knobs, machines::Machines},
+    spec::{Installed, kernel, knobs, machines::Machines},
 };
 
 /// The most unfinished orders that a client has. A client that is too slow for its pace skips rounds.
@@ -90,7 +90,7 @@ impl Bursts {
             last_values: BTreeMap::new(),
             burst: plan.knobs.get(knobs::BURST),
             removals: (9 * removals / (1_000_000 - removals)) as usize,
-            value_size: plan.knobs.get(knobs::VALUE_SIZE).0,
+            value_size: kernel::value_size(plan).0,
             hot_keys: Some(plan.knobs.get(knobs::HOT_KEYS).min(keys.div_ceil(2))).filter(|keys| *keys > 0),
             hot_key: None,
             recent: Vec::new(),

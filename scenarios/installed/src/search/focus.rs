@@ -1,0 +1,114 @@
+//! The words with which a user says where the search should look. The scenario of an admin table has a focus, too.
+
+use harness::event::path_matches;
+
+use super::situation::Situation;
+use crate::spec::{SystemFile, steps::Kind};
+
+/// Words that reports use for kinds of faults, beside the names of the steps.
+const SYNONYMS: [(&str, &[Kind]); 5] = [
+    ("crash", &[Kind::Kill, Kind::PowerLoss]),
+    ("race", &[Kind::Hold]),
+    ("disk-fault", &[Kind::DiskFault, Kind::FailedCall]),
+    ("disk-full", &[Kind::DiskFull, Kind::FailedCall]),
+    ("partition", &[Kind::Partition, Kind::Isolate]),
+];
+
+/// The things on which the search concentrates.
+#[derive(Clone, Default)]
+pub struct Focus {
+    pub words: Vec<Word>,
+    /// Whether the user has given the words. Otherwise they come from the scenario.
+    pub is_asked: bool,
+}
+
+#[derive(Clone)]
+pub struct Word {
+    pub text: String,
+    pub meaning: Meaning,
+}
+
+#[derive(Clone)]
+pub enum Meaning {
+    Situation(Situation),
+    Faults(Vec<Kind>),
+    /// A pattern in lower case, for the names of files, functions and admin tables.
+    Names(String),
+}
+
+/// Some words of a focus, with one bit for each.
+pub type Words = u64;
+
+impl Focus {
+    pub fn new(system: &SystemFile, texts: &[String]) -> Self {
+        let word = |text: &String| Word { text: text.clone(), meaning: meaning(system, &text.to_lowercase()) };
+        Self { words: texts.iter().map(word).collect(), is_asked: true }
+    }
+
+    /// The focus of a scenario with this subject.
+    pub fn of_subject(subject: Option<Situation>) -> Self {
+        let word = |subject| Word { text: String::new(), meaning: Meaning::Situation(subject) };
+        Self { words: subject.map(word).into_iter().collect(), is_asked: false }
+    }
+
+    fn those(&self, is_meant: impl Fn(&Meaning) -> bool) -> Words {
+        let bits = (0..Words::BITS).cycle().zip(&self.words).filter(|(_, word)| is_meant(&word.meaning));
+        bits.fold(0, |all, (bit, _)| all | 1 << bit)
+    }
+
+    /// The words that name a situation.
+    pub fn of_situation(&self, system: &SystemFile, situation: Situation) -> Words {
+        match (self.those(|meaning| matches!(meaning, Meaning::Situation(own) if *own == situation)), situation) {
+            (0, Situation::Admin(admin)) => self.of_name(&system.operator.admins[admin].name),
+            (exact, _) => exact,
+        }
+    }
+
+    /// The words that name a kind of fault.
+    pub fn of_fault(&self, kind: Kind) -> Words {
+        self.those(|meaning| matches!(meaning, Meaning::Faults(kinds) if kinds.contains(&kind)))
+    }
+
+    /// The words that match the name of a file or of a function.
+    pub fn of_name(&self, name: &str) -> Words {
+        self.those(|meaning| matches!(meaning, Meaning::Names(pattern) if path_matches(pattern, &name.to_lowercase())))
+    }
+
+    /// The words that say where to look, and not with which fault.
+    pub fn of_places(&self) -> Words {
+        self.those(|meaning| !matches!(meaning, Meaning::Faults(_)))
+    }
+
+    pub fn has_names(&self) -> bool {
+        self.those(|meaning| matches!(meaning, Meaning::Names(_))) != 0
+    }
+
+    /// Those of some situations that the focus names.
+    pub fn situations(&self, system: &SystemFile, among: &[Situation]) -> Vec<Situation> {
+        among.iter().copied().filter(|situation| self.of_situation(system, *situation) != 0).collect()
+    }
+
+    /// Those of some kinds of faults that the focus names.
+    pub fn faults(&self, among: &[Kind]) -> Vec<Kind> {
+        among.iter().copied().filter(|kind| self.of_fault(*kind) != 0).collect()
+    }
+}
+
+fn meaning(system: &SystemFile, word: &str) -> Meaning {
+    let admins = system.operator.admins.iter().enumerate().filter(|(_, admin)| admin.is_drawn);
+    let mut situations = admins.map(|(position, _)| Situation::Admin(position)).chain(Situation::OWN);
+    let is_named = |situation: &Situation| {
+        let name = situation.name(system).to_lowercase();
+        name == word || name.strip_prefix("admin ") == Some(word)
+    };
+    if let Some(situation) = situations.find(is_named) {
+        return Meaning::Situation(situation);
+    }
+    if let Some((_, kinds)) = SYNONYMS.iter().find(|(name, _)| *name == word) {
+        return Meaning::Faults(kinds.to_vec());
+    }
+    match Kind::ALL.iter().find(|kind| kind.as_str() == word && !kind.is_passive() && **kind != Kind::Admin) {
+        Some(kind) => Meaning::Faults(vec![*kind]),
+        None => Meaning::Names(format!("*{word}*")),
+    }
+}

@@ -1,0 +1,110 @@
+//! Calls that fail, and what a program may do about them.
+
+use crate::{
+    folder::Folder,
+    functions::compile,
+    outcome::{
+        Sign::{All, Class, Excuse, Explored, Fact, Fingerprint, Idle, Not, Prints, Signal},
+        expect,
+    },
+};
+
+/// A folder with the program `saver`.
+pub fn with_saver() -> Folder {
+    let folder = Folder::with_newest_kernel();
+    folder.write("saver.c", include_str!("saver.c"));
+    compile(&folder, "cc", &["-pthread", "-o", "saver", "saver.c"]);
+    folder
+}
+
+/// `run` has further lines for the table `run`, and other tables.
+pub fn system(mode: &str, run: &str) -> String {
+    format!(
+        "[node.db]\ncommand = 'exec /here/saver {mode}'\nready = 'true'\n\
+         [run]\ntime = '6s'\nrecovery = '4s'\nalarms = ['STUCK', 'PANIC']\n{run}"
+    )
+}
+
+fn failing(call: &str, of: &str) -> String {
+    format!("{{ on = {{ fact = 'calls', call = '{call}', of = '{of}' }}, within = '1s', do = 'failed-call' }}")
+}
+
+#[test]
+fn each_kind_of_call_fails_once_with_an_error_of_linux() {
+    let folder = with_saver();
+    for (call, of, line) in [
+        ("open", "state.tmp", "open: No space left on device"),
+        ("write", "state.tmp", "write: No space left on device"),
+        ("sync", "*.tmp", "sync: Input/output error"),
+        ("rename", "state", "rename: No space left on device"),
+        ("read", "state", "read: Input/output error"),
+        ("write", "/dev/shm/saver", "fallocate: No space left on device"),
+        ("map", "/dev/shm/*", "map: Cannot allocate memory"),
+        ("allocate", "131072KiB", "allocate: Cannot allocate memory"),
+        ("connect", "port 7000", "connect: Cannot assign requested address"),
+        ("lookup", "*", "lookup: failed"),
+    ] {
+        let found = expect(folder.log(&system("all", ""), &failing(call, of)), 0, &[Fact("call-failed", 1)]);
+        assert_eq!(found.text.matches(line).count(), 1, "{call}: {}", found.text);
+    }
+}
+
+#[test]
+fn a_clean_exit_with_a_message_is_allowed_and_any_other_end_is_not() {
+    let folder = with_saver();
+    let write = &failing("write", "*");
+    for mode in ["exits", "aborts", "alarms"] {
+        folder.expect(&system(mode, ""), write, 0, Excuse(&["failed-call"]));
+    }
+    folder.expect(&system("crashes", ""), write, 1, Signal(11));
+    folder.expect(&system("asserts", ""), write, 1, Signal(6));
+    folder.expect(&system("silent", ""), write, 1, Fingerprint("programs-go-on/"));
+    folder.expect(&system("leaves", ""), write, 1, Fingerprint("no-alarms/"));
+    // Its last line comes three seconds later, and does not name the error.
+    folder.expect(&system("lingers", ""), write, 1, Fingerprint("programs-go-on/"));
+    // A program that may exit must still come back.
+    let once = system("exits", "").replace("exec ", "[ ! -e state.tmp ] || { echo no way; exit 1; }; exec ");
+    folder.expect(&once, write, 1, Fingerprint("programs-go-on/"));
+}
+
+#[test]
+fn only_the_awaited_call_of_a_server_can_fail() {
+    let folder = with_saver();
+    let idle = All(&[Class("unarmed"), Idle(1)]);
+    folder.expect(&system("exits", ""), "{ at = '1s', do = 'failed-call' }", 3, idle);
+    folder.expect(&system("exits", ""), &failing("write", "other"), 3, idle);
+    let copy = system("exits", "[admin.copy]\nlocal = true\ncommand = 'cp state other'");
+    let steps = format!("{}, {{ at = '0.1s', do = 'admin', name = 'copy' }}", failing("write", "other"));
+    folder.expect(&copy, &steps, 3, idle);
+    folder.expect(&system("exits", ""), &failing("wirte", "*"), 2, Prints("`write`"));
+}
+
+#[test]
+fn a_check_after_a_failed_call_insists_on_the_commands_before_a_restart_can_help() {
+    let folder = with_saver();
+    let with = |mode| {
+        let table = "[admin.wait]\nlocal = true\ncommand = 'rm -f state; sleep 0.3; ls state'";
+        system(mode, table).replace("'STUCK', ", "")
+    };
+    let steps = format!(
+        "{}, {{ after = 1, do = 'admin', name = 'wait' }}, {{ after = 2, do = 'check' }}, \
+         {{ after = 3, do = 'kill', node = 'db' }}",
+        failing("write", "*")
+    );
+    folder.expect(&with("leaves"), &steps, 1, Fingerprint("procedures-end/"));
+    folder.expect(&with("tidy"), &steps, 0, Not(&Idle(4)));
+}
+
+#[test]
+fn the_default_search_fails_calls_unless_the_file_opts_out() {
+    let folder = with_saver();
+    let run = |mode, more| {
+        folder.write("system.toml", &system(mode, more));
+        folder.line("run system.toml --seeds 1..6 --fail-fast")
+    };
+    expect(run("leaves", ""), 1, &[Fingerprint("no-alarms/")]);
+    expect(run("tidy", ""), 0, &[Explored("failable call", "work")]);
+    for more in ["without = ['failed-calls']", "faults = ['kill', 'hold']"] {
+        expect(run("leaves", more), 0, &[Fact("call-failed", 0)]);
+    }
+}

@@ -1,0 +1,67 @@
+//! `--focus` and `--until`, and the failing round that `run` keeps.
+
+use std::fs;
+
+use crate::{
+    calls::{system, with_saver},
+    holds::DROP,
+    outcome::{
+        AS_RECORDED,
+        Sign::{Explored, Impossible, Not, Quotes},
+        expect,
+    },
+};
+
+const FOCUS: &str = "--focus drop --focus KEPT --focus hold";
+
+#[test]
+fn a_focus_finds_a_race_and_keeps_only_its_round() {
+    let folder = with_saver();
+    let run = |mode| {
+        folder.write("system.toml", &system(mode, DROP));
+        folder.line(&format!("run system.toml {FOCUS} --seeds 1..3 --until gone"))
+    };
+    expect(run("tidy"), 0, &[Explored("combination", "holds in work"), Explored("hold point", "work")]);
+    let found = expect(run("races"), 1, &[Quotes("the buffer is gone")]);
+    let path = found.run()["plan"].as_str().expect("the plan is kept");
+    let plan = fs::read_to_string(folder.path(path)).expect("the plan is kept");
+    assert!(plan.matches("do = \"check\"").count() <= 1 && plan.contains("is_kept"), "{plan}");
+    expect(folder.line(&format!("replay {path}")), 0, &[AS_RECORDED, Quotes("the buffer is gone")]);
+}
+
+#[test]
+fn until_stops_only_at_a_failure_with_its_text() {
+    let folder = with_saver();
+    folder.write("system.toml", &system("races", DROP));
+    let runs = |text: &str| {
+        let line = format!("fuzz system.toml {FOCUS} --seeds 1..5 --jobs 1 --no-shrink --corpus {text} --until {text}");
+        expect(folder.line(&line), 1, &[]).runs.len()
+    };
+    assert!(runs("gone") < 5);
+    assert_eq!(runs("other-words"), 5);
+}
+
+#[test]
+fn a_plan_depends_on_the_words_and_not_on_their_order() {
+    let folder = with_saver();
+    folder.write("system.toml", &system("tidy", DROP));
+    let plan = |words: &str| expect(folder.line(&format!("plan system.toml --seed 2 {words}")), 0, &[]).text;
+    assert_eq!(plan("--focus drop --focus save"), plan("--focus save --focus drop --focus save"));
+    assert_ne!(plan("--focus drop --focus save"), plan("--focus stop"));
+    assert!(!plan("").contains("do = \"count\""));
+    // A corpus belongs to one focus.
+    expect(folder.line("fuzz system.toml --seeds 1..1 --focus drop"), 0, &[]);
+    expect(folder.line("fuzz system.toml --seeds 1..1 --focus save"), 2, &[]);
+}
+
+#[test]
+fn a_word_that_names_nothing_does_not_pass() {
+    let folder = with_saver();
+    folder.write("system.toml", &system("tidy", &format!("faults = ['kill', 'hold']\n{DROP}")));
+    let run = |word: &str| folder.line(&format!("run system.toml --seed 1 --focus {word}"));
+    for word in ["dorp", "partition"] {
+        expect(run(word), 3, &[Impossible(&["focus", word], &["nothing-to-focus"])]);
+    }
+    expect(run("state.tmp"), 0, &[Not(&Impossible(&["focus"], &[]))]);
+    expect(run("*"), 2, &[]);
+}
