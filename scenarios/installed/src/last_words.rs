@@ -118,6 +118,11 @@ impl LastWords {
         }
     }
 
+    /// The time of the last line.
+    pub fn last_ns(&self) -> Option<u64> {
+        self.lines.back().map(|(at_ns, _)| *at_ns)
+    }
+
     /// The line that names an error.
     pub fn error(&self) -> Option<String> {
         let lines = self.unindented();

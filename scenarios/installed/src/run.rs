@@ -259,10 +259,8 @@ fn with_secrets(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Dura
     }
     let suspect = RefCell::new(None);
     let run_as = |plan: &Plan<Installed>, options: &RunOptions, swept: Option<&sweeps::Moment>, has_user| {
-        let mut finished = with_watchdogs(plan, options, |plan, options, watchdogs| {
-            let job = Job { swept: swept.cloned(), watchdogs, ..Job::new(plan, Purpose::Test, has_user, limit) };
-            job.ask(plan, options).unwrap_or_else(|error| Finished::without_verdict(error.check(), error.to_string()))
-        });
+        let job = |plan: &_| Job { swept: swept.cloned(), ..Job::new(plan, Purpose::Test, has_user, limit) };
+        let (mut finished, _) = with_watchdogs(plan, options, job);
         finished.write_events(options);
         suspect.replace(finished.open.suspect);
         (finished.result, finished.open.doubt)
@@ -289,21 +287,26 @@ fn with_secrets(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Dura
     outcome
 }
 
-/// Runs a plan, and again with each exit allowed that turns out to be that of a watchdog.
+/// Runs a plan, and again with each exit allowed that turns out to be that of a watchdog. Also returns their sites.
+/// `job` makes the job of each run.
 fn with_watchdogs(
     plan: &Plan<Installed>,
     options: &RunOptions,
-    run: impl Fn(&Plan<Installed>, &RunOptions, Vec<String>) -> Finished,
-) -> Finished {
+    job: impl Fn(&Plan<Installed>) -> Job,
+) -> (Finished, Vec<String>) {
+    let run = |plan: &Plan<Installed>, options: &RunOptions, watchdogs| {
+        let answer = Job { watchdogs, ..job(plan) }.ask(plan, options);
+        answer.unwrap_or_else(|error| Finished::without_verdict(error.check(), error.to_string()))
+    };
     let mut allowed = Vec::new();
     loop {
         let finished = run(plan, options, allowed.clone());
         let Some(stall) = finished.open.stall.as_ref().filter(|_| allowed.len() < watchdogs::WATCHDOGS_MAX) else {
-            return finished;
+            return (finished, allowed);
         };
         let control = run(&watchdogs::control(plan, stall), &RunOptions::default(), allowed.clone());
-        if control.open.stall.is_none_or(|alone| (alone.hold, &alone.site) != (stall.hold, &stall.site)) {
-            return finished;
+        if control.open.stall.is_none_or(|alone| !watchdogs::is_confirmed(stall, &alone)) {
+            return (finished, allowed);
         }
         allowed.push(stall.site.clone());
     }
@@ -320,7 +323,9 @@ pub fn visit(plan: &Plan<Installed>, wish: &visit::Wish) -> Result<bool, RunErro
     }
     is_complete(plan)?;
     let visit_as = |has_user| {
-        let job = Job { visit: Some(wish.clone()), ..Job::new(plan, Purpose::Test, has_user, None) };
+        let job = |plan: &_| Job::new(plan, Purpose::Test, has_user, None);
+        let watchdogs = watchdogs::may_trip(plan).then(|| with_watchdogs(plan, &RunOptions::default(), job).1);
+        let job = Job { visit: Some(wish.clone()), watchdogs: watchdogs.unwrap_or_default(), ..job(plan) };
         match job.ask(plan, &RunOptions::default())? {
             Visited::HasFailed(has_failed) => Ok(has_failed),
             Visited::Ended(answer) => {

@@ -278,7 +278,9 @@ impl Planner {
         draw.survival(request.subject, operations);
         plan.steps = marks::remove(draw.finish()).0;
         plan.trigger.extend(request.subject.map(trigger));
-        (plan, Ok(Vec::new()))
+        // These plans follow no focus, and such a system has no others.
+        let ignored = self.focus.iter().filter(|_| system.has_only_operations()).flat_map(|focus| &focus.words);
+        (plan, Ok(ignored.map(focus::Word::unknown).collect()))
     }
 
     /// Returns the turn at a position. The largest system decides which families take part.

@@ -205,6 +205,7 @@ impl Explored {
             untried if self.kind == PAIR => {
                 format!("; more seeds will reach {}", counted(untried, "further condition"))
             }
+            _ if self.kind == COMBINATION => "; more seeds will add further combinations".to_owned(),
             untried => format!("; more seeds will add the points of {}", counted(untried, "further situation")),
         }
     }

@@ -1,9 +1,13 @@
 //! The words with which a user says where the search should look. The scenario of an admin table has a focus, too.
 
-use harness::event::path_matches;
+use harness::{event::path_matches, evidence::Row};
 
 use super::situation::Situation;
-use crate::spec::{SystemFile, steps::Kind};
+use crate::spec::{
+    SystemFile,
+    steps::Kind,
+    terms::{Sort, Why},
+};
 
 /// Words that reports use for kinds of faults, beside the names of the steps.
 const SYNONYMS: [(&str, &[Kind]); 5] = [
@@ -38,6 +42,13 @@ pub enum Meaning {
 
 /// Some words of a focus, with one bit for each.
 pub type Words = u64;
+
+impl Word {
+    /// The evidence that the search cannot aim at this word.
+    pub fn unknown(&self) -> Row {
+        Row::Against(Sort::Focus.with(&[&self.text]), Why::NothingToFocus.into())
+    }
+}
 
 impl Focus {
     pub fn new(system: &SystemFile, texts: &[String]) -> Self {

@@ -112,7 +112,7 @@ pub const KEYS: &[(&str, &str, &str, &str)] = &[
     ("invariant", "ignore", "", "with `survives`: the lines that do not count; `*` stands for any text"),
     ("invariant", "node", "all with data", "the machine or the kind of machine to ask"),
     ("invariant", "local", "`false`", "`true`: the command runs on that machine"),
-    ("invariant", "every", "`5s`", "the time between two questions; each restart causes one more"),
+    ("invariant", "every", "`5s`", "the time between two questions; restarts cause more"),
     ("path", "first", "", "the first directory in the `PATH` of all machines, as `--path` sets it"),
     ("path", "upgrade", "", "the directory of the release to upgrade to, as `--upgrade-path` sets it"),
 ];

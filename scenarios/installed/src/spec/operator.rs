@@ -8,6 +8,9 @@ use super::{
     settings::{Variables, environment, texts},
 };
 
+/// The default time between two questions of an invariant. Users raise it for slow commands.
+pub const USUAL_PERIOD: Nanos = Nanos::secs(5);
+
 /// The name of the machine on which the commands of the tables `role`, `admin` and `invariant` run. No fault reaches
 /// it.
 pub const MACHINE: &str = "operator";
@@ -259,7 +262,7 @@ fn read_invariant(spot: &Spot<'_, '_>, names: &[String]) -> Result<Invariant, Pl
         command: command(&fields)?,
         holds: holds.unwrap_or(Ok(vec![Property::Succeeds]))?,
         node: machines(&fields, names)?,
-        every: period(&fields, "every", Nanos::secs(5))?,
+        every: period(&fields, "every", USUAL_PERIOD)?,
     })
 }
 

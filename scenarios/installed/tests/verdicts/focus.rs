@@ -38,7 +38,17 @@ fn until_stops_only_at_a_failure_with_its_text() {
         expect(folder.line(&line), 1, &[]).runs.len()
     };
     assert!(runs("gone") < 5);
+    assert!(runs("buffer*gone") < 5);
     assert_eq!(runs("other-words"), 5);
+}
+
+#[test]
+fn until_does_not_stop_at_a_known_failure() {
+    let folder = with_saver();
+    folder.write("system.toml", &system("races", &format!("known = ['programs-go-on/*']\n{DROP}")));
+    let line = format!("fuzz system.toml {FOCUS} --seeds 1..5 --jobs 1 --no-shrink --until gone");
+    let found = expect(folder.line(&line), 0, &[]);
+    assert!(found.runs.iter().any(|run| run["known"] == true) && found.runs.len() == 5, "{:?}", found.runs);
 }
 
 #[test]
@@ -64,4 +74,6 @@ fn a_word_that_names_nothing_does_not_pass() {
     }
     expect(run("state.tmp"), 0, &[Not(&Impossible(&["focus"], &[]))]);
     expect(run("*"), 2, &[]);
+    folder.write("system.toml", "[node.db]\ncommand = 'exec sleep infinity'\nready = 'true'\n[run]\ntime = '2s'");
+    expect(run("failed-call"), 3, &[Impossible(&["focus", "failed-call"], &["nothing-to-focus"])]);
 }

@@ -45,6 +45,8 @@ fn a_watchdog_may_end_a_program_in_a_long_hold_but_a_race_may_not() {
     folder.expect(&system("watchdog", DROP), &long, 0, Excuse(&["watchdog"]));
     folder.expect(&system("watchdog", DROP), &with_command, 0, Excuse(&["watchdog"]));
     folder.expect(&system("races", DROP), &with_command, 1, Quotes("the buffer is gone"));
+    // This race needs only a timer, but the thread must go on.
+    folder.expect(&system("reaps", DROP), &long, 1, Quotes("the buffer is gone"));
     // The program must come back.
     let once = system("watchdog", DROP).replace("exec ", "mkdir once || exit; exec ");
     folder.expect(&once, &long, 1, Fingerprint("programs-go-on/"));

@@ -144,6 +144,18 @@ fn each_property_of_an_invariant_can_fail() {
 }
 
 #[test]
+fn short_rounds_ask_after_a_restart_unless_the_invariant_is_slow() {
+    // The number is lower only after the second and the third of four starts.
+    let node = "[node.db]\ncommand = 'echo >> starts; exec /here/keeper serve log'\n";
+    let table = "[invariant.it]\nlocal = true\nholds = 'never-falls'\ncommand = 'expr 5 - $(wc -l < starts) / 2 % 2'\n";
+    let kill = |at| format!("{{ at = '{at}', do = 'kill', node = 'db', down = '10ms' }}");
+    let steps = ["0.3s", "0.9s", "1.5s"].map(kill).join(", ");
+    let folder = Folder::with_knobs("invariants-every = 12");
+    folder.expect(&format!("{node}{RUN}{table}"), &steps, 1, Fingerprint("invariants/falls/it"));
+    folder.expect(&format!("{node}{RUN}{table}every = '20s'"), &steps, 0, Checked("invariants"));
+}
+
+#[test]
 fn steps_can_name_a_role() {
     let system =
         |role: &str| format!("{}{RELAY}{CLIENT}{RUN}[role]\nleader = '{role}'", SERVER.replace("log", "log --loses"));

@@ -18,7 +18,10 @@ static volatile int has_buffer = 1, is_saving, beats;
 static int is(const char *name) { return !strcmp(mode, name); }
 
 static int failed(const char *call) {
-    if (is("silent")) exit(1);
+    if (is("silent") || is("chatty")) exit(1);
+    if (is("catches")) puts("caught a segmentation fault"), exit(1);
+    if (is("heap")) puts("PANIC malloc(): corrupted top size"), sleep(9);
+    if (is("careful")) printf("%s; aborting to avoid corruption\n", strerror(errno)), abort();
     printf("%s%s: %s\n", is("alarms") ? "PANIC " : "", call, strerror(errno));
     if (is("lingers")) sleep(3), puts("bored"), exit(1);
     if (is("exits")) exit(1);
@@ -61,6 +64,7 @@ static void *watch(void *unused) {
     for (int last = -1, still = 0;; usleep(100000)) {
         still = beats == last ? still + 1 : 0, last = beats;
         if (is("watchdog") && still > 15) puts("error: the saver is stalled"), exit(1);
+        if (is("reaps") && still > 5) has_buffer = 0;
         if (!access("drop", F_OK) && (is("races") || !is_saving)) has_buffer = unlink("drop");
     }
     return unused;
@@ -73,6 +77,7 @@ int main(int count, char **arguments) {
     unlink("state.tmp");
     pthread_create(&thread, 0, watch, 0);
     for (;; usleep(100000), beats++) {
+        if (is("chatty")) puts("saving"), usleep(1000);
         is_saving = has_buffer = 1;
         if (is_kept() && !has_buffer) puts("error: the buffer is gone"), exit(1);
         save();

@@ -2,7 +2,11 @@
 
 use crate::{
     any::AnyPlan,
-    cli::{campaign::pool::Done, output::any_failure},
+    cli::{
+        campaign::{known, pool::Done},
+        output::{any_failure, text::BAR},
+    },
+    event::wildcard,
 };
 
 /// The words of `--focus`.
@@ -17,7 +21,7 @@ pub(super) struct Focus {
 /// The text of `--until`.
 #[derive(clap::Args, Clone, Default)]
 pub(super) struct Until {
-    /// Stops at the first failure whose report contains this text
+    /// Stops at the first failure that is not known and whose report contains this text; `*` stands for any text
     #[arg(long = "until", value_name = "TEXT", value_parser = text)]
     text: Option<String>,
 }
@@ -38,9 +42,17 @@ impl Focus {
 }
 
 impl Until {
-    /// Whether a run has shown the failure that the user is looking for.
-    pub(super) fn is_reached(&self, plan: &AnyPlan, done: &Done) -> bool {
-        let is_in_report = |text: &String| any_failure::blamed_report(plan, done).contains(text);
-        done.result.verdict.class.is_violation() && self.text.as_ref().is_some_and(is_in_report)
+    /// Whether a run has shown the failure that the user is looking for. A failure that matches an entry of `known`
+    /// never counts, because the command would then pass without its other runs.
+    pub(super) fn is_reached(&self, known: &[String], plan: &AnyPlan, done: &Done) -> bool {
+        let Some(text) = self.text.as_ref().filter(|_| done.result.verdict.class.is_violation()) else { return false };
+        let reports = [any_failure::summary(plan, &done.result, &done.stderr), any_failure::blamed_report(plan, done)];
+        reports.iter().any(|report| wildcard::find(&unwrapped(text), &unwrapped(report)).is_some())
+            && !known::accepts(known, plan, &done.result)
     }
+}
+
+/// A text on one line, without the marks of continued lines.
+fn unwrapped(text: &str) -> String {
+    text.split_whitespace().filter(|word| *word != BAR.trim()).collect::<Vec<_>>().join(" ")
 }

@@ -295,7 +295,7 @@ impl Campaign {
                 reporter: &self.reporter,
             };
             let has_failed_setup = runs.run(&mut seeds, &mut |plan, done| {
-                is_found.fetch_or(until.is_reached(&plan, &done), Ordering::Relaxed);
+                is_found.fetch_or(until.is_reached(&self.header.identity.known, &plan, &done), Ordering::Relaxed);
                 match results.add(&plan, done) {
                     Ok(kept) if budget.is_some() && kept.as_ref().is_some_and(|kept| kept.novelty == Novelty::New) => {
                         has_new_failure.store(true, Ordering::Relaxed);

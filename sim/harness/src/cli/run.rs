@@ -290,7 +290,8 @@ fn run_all(jobs: &Jobs<'_>, first: u64) -> anyhow::Result<Results> {
         if !failure.is_known() && firsts.get(fingerprint).is_none_or(|(first, _)| number < *first) {
             firsts.insert(fingerprint.clone(), (number, history));
         }
-        let stops = args.fail_fast && !failure.is_known() || args.until.is_reached(&failure.plan, &failure.done);
+        let is_sought = args.until.is_reached(&failure.plan.body.known_failures, &failure.plan, &failure.done);
+        let stops = args.fail_fast && !failure.is_known() || is_sought;
         results.failures.insert(number, failure);
         bar.set_message(format!("{} failed", results.failures.len()));
         if stops { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }

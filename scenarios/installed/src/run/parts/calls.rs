@@ -14,7 +14,7 @@ use crate::{
 const NAMED_EFFECT: Nanos = Nanos::secs(30);
 
 /// The ways in which programs name the errors of failed calls, in lower case.
-const ERRORS: [&str; 16] = [
+const ERRORS: [&str; 23] = [
     "no space",
     "enospc",
     "disk is full",
@@ -27,10 +27,42 @@ const ERRORS: [&str; 16] = [
     "enfile",
     "out of memory",
     "outofmemory",
-    "alloc",
+    "memoryerror",
+    "cannot allocate",
+    "failed to allocate",
+    "could not allocate",
+    "unable to allocate",
+    "allocation of",
+    "allocation fail",
+    "bad_alloc",
     "enomem",
     "cannot assign requested address",
     "eaddrnotavail",
+];
+
+/// The words, in lower case, with which runtimes report a crash that the program has not chosen.
+const ACCIDENTS: [&str; 20] = [
+    "runtime error",
+    "assert",
+    "sigsegv",
+    "segfault",
+    "segmentation",
+    "signal 11",
+    "sanitizer",
+    "nullpointer",
+    "nonetype",
+    "`none` value",
+    "out of bounds",
+    "stack smashing",
+    // The checks of glibc's heap.
+    "(): invalid",
+    "(): corrupted",
+    "(): unaligned",
+    "double free",
+    "memory corruption",
+    "corrupted size",
+    "corrupted double",
+    "list corrupted",
 ];
 
 /// The watched calls of a run.
@@ -93,6 +125,12 @@ pub fn is_named(core: &mut Core<'_>, node: usize, line: &str) -> bool {
     let now_ns = core.now_ns();
     core.cluster.failed_call_ns(node as HostId).is_some_and(|at_ns| now_ns - at_ns <= NAMED_EFFECT.0) && {
         let line = line.to_lowercase();
-        ERRORS.iter().any(|error| line.contains(error))
+        ERRORS.iter().any(|error| line.contains(error)) && !is_accident(&line)
     }
+}
+
+/// Whether some words of a log report a crash that the program has not chosen. No error excuses that.
+pub fn is_accident(words: &str) -> bool {
+    let words = words.to_lowercase();
+    ACCIDENTS.iter().any(|accident| words.contains(accident))
 }

@@ -1,6 +1,7 @@
 //! The faults that last, and the state of machines and links that they want.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use harness::{
     event::SimulatorEvent,
@@ -15,7 +16,7 @@ use crate::{
 };
 
 /// A hold of this length can trip a watchdog, which may also notice it this much later.
-const WATCHDOG: Nanos = Nanos::secs(1);
+pub const WATCHDOG: Nanos = Nanos::secs(1);
 
 /// The faults of a run.
 #[derive(Default)]
@@ -175,14 +176,14 @@ impl Faults {
         }
     }
 
-    /// The position of the step whose hold may have tripped a watchdog of a node just now.
-    pub fn long_hold(&self, core: &mut Core<'_>, node: usize) -> Option<usize> {
+    /// The position of the step whose hold may have tripped a watchdog of a node just now, and the time of the hold.
+    pub fn long_hold(&self, core: &mut Core<'_>, node: usize) -> Option<(usize, Range<u64>)> {
         let now_ns = core.now_ns();
         let is_long = |hold: &Hold| hold.until_ns.min(now_ns) - hold.began_ns >= WATCHDOG.0;
         let is_recent = |hold: &Hold| hold.start == core.starts(node) && now_ns <= hold.until_ns + WATCHDOG.0;
         let mut all = self.holds().chain(self.past_holds.iter().map(|(position, hold)| (*position, *hold)));
-        let (position, _) = all.find(|(_, hold)| hold.node == node && is_long(hold) && is_recent(hold))?;
-        kernel::has_long_holds(&core.plan.knobs).then_some(position)
+        let (position, hold) = all.find(|(_, hold)| hold.node == node && is_long(hold) && is_recent(hold))?;
+        kernel::has_long_holds(&core.plan.knobs).then_some((position, hold.began_ns..hold.until_ns))
     }
 
     pub fn is_disk_full(&self, node: usize) -> bool {

@@ -128,7 +128,8 @@ impl Questions {
     }
 }
 
-/// Whether only some checks and the steps `ask` ask the invariants while faults go on.
+/// Whether only some checks and the steps `ask` ask the invariants while faults go on. A restart then asks only those
+/// that are not slow.
 pub fn are_rare(core: &Core<'_>) -> bool {
     core.plan.knobs.get(knobs::INVARIANTS_EVERY) > 0
 }

@@ -160,6 +160,11 @@ impl Logs {
         self.named_errors_ns.get(&node).is_some_and(|at_ns| *at_ns >= since_ns)
     }
 
+    /// Whether a node's program has printed a line since a time.
+    pub fn has_printed_since(&self, node: usize, since_ns: u64) -> bool {
+        self.words.get(&node).and_then(LastWords::last_ns).is_some_and(|at_ns| at_ns >= since_ns)
+    }
+
     pub fn has_panic(&self, node: usize) -> bool {
         self.words.get(&node).is_some_and(LastWords::has_panic)
     }

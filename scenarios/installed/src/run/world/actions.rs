@@ -15,7 +15,10 @@ use crate::{
         core::{LOOK, Reply, Stop, Task},
         parts::{pairs::Activity, programs::Owner, sweep::Kept},
     },
-    spec::{operator::Command, settings::Variables},
+    spec::{
+        operator::{Command, USUAL_PERIOD},
+        settings::Variables,
+    },
 };
 
 /// The servers.
@@ -148,10 +151,11 @@ impl World<'_> {
     }
 
     /// Asks a node all invariants, without waiting for the answers.
-    pub fn question(&mut self, node: usize) -> Result<(), Stop> {
+    pub fn question(&mut self, node: usize, with_slow: bool) -> Result<(), Stop> {
         let (questions, mut around) = self.for_questions();
-        (0..around.core.system.operator.invariants.len())
-            .try_for_each(|number| questions.ask(&mut around, number, Some(node)))
+        let all = around.core.system.operator.invariants.iter().enumerate();
+        all.filter(|(_, invariant)| with_slow || invariant.every <= USUAL_PERIOD)
+            .try_for_each(|(number, _)| questions.ask(&mut around, number, Some(node)))
     }
 
     /// Pauses the machines of the clients if `stand` is true, or if a workload needs that. Resumes them otherwise.

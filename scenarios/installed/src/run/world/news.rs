@@ -72,8 +72,8 @@ pub fn take(world: &mut World<'_>) -> Result<(), Stop> {
     servers.watch_background(&mut around)?;
     world.faults.end_holds_of_ended(&mut world.core, |node| world.servers.runs(node));
     for node in world.core.machines.nodes() {
-        if world.servers.notice_start(&mut world.core, node) && !invariants::are_rare(&world.core) {
-            world.question(node)?;
+        if world.servers.notice_start(&mut world.core, node) {
+            world.question(node, !invariants::are_rare(&world.core))?;
         }
     }
     world.operator.follow(&mut world.core, &mut world.programs)?;

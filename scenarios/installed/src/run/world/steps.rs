@@ -334,7 +334,7 @@ fn cause(world: &mut World<'_>, position: usize, action: &Action, node: usize) -
         }
         Action::FailedCall {} => return Ok(world.calls.fail(&mut world.core)),
         Action::Damage { path, place, kind, .. } => return damage(world, node, path, *place, *kind),
-        Action::Ask { .. } => world.question(node)?,
+        Action::Ask { .. } => world.question(node, true)?,
         Action::Heal { node: None } => end_faults(world)?,
         Action::Heal { node: Some(_) } => end_faults_of(world, node)?,
         Action::Finish {} => world.core.finish(),

@@ -187,7 +187,7 @@ impl<'a> Lists<'a> {
             classes.entry(words | of_fault | aim.spot.words(focus)).or_default().push(aim);
         }
         for (words, aims) in classes {
-            if focus.of_places() == 0 || words != 0 {
+            if focus.words.is_empty() || words != 0 {
                 let weight = weight * (aims.len() + 1).ilog2() as usize;
                 self.classes.push(Class { aims, weight, words: words.count_ones().min(WORDS_MAX) });
             }

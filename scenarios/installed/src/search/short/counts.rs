@@ -18,12 +18,7 @@ use crate::{
         recordings::{Reader, Variant},
         situation::Situation,
     },
-    spec::{
-        SystemFile,
-        faults::suitable,
-        steps::Kind,
-        terms::{Sort, Why},
-    },
+    spec::{SystemFile, faults::suitable, steps::Kind},
 };
 
 impl Theme {
@@ -87,7 +82,7 @@ pub fn totals<'a>(recordings: &Reader<'a>, variant: &'a Variant, lists: &Lists<'
 /// The rows for the words of a focus that name nothing. `own` is the variant of the plan.
 pub fn unknown_words<'a>(recordings: &Reader<'a>, own: &'a Variant, focus: &Focus) -> Vec<Row> {
     let unknown = focus.words.iter().filter(|word| focus.is_asked && !names_something(recordings, own, word));
-    unknown.map(|word| Row::Against(Sort::Focus.with(&[&word.text]), Why::NothingToFocus.into())).collect()
+    unknown.map(Word::unknown).collect()
 }
 
 /// Whether the search can aim at a word. It looks at the plan's own variant first, to save recording runs.
@@ -97,8 +92,16 @@ fn names_something<'a>(recordings: &Reader<'a>, own: &'a Variant, word: &Word) -
     if !focus.situations(&largest.system, largest.situations()).is_empty() {
         return true;
     }
-    let Meaning::Names(_) = word.meaning else { return !focus.faults(&suitable(&largest.system)).is_empty() };
+    let faults = focus.faults(&suitable(&largest.system));
+    // A call can fail only at a recorded place.
+    let needs_call = faults == [Kind::FailedCall];
+    if !needs_call && !matches!(word.meaning, Meaning::Names(_)) {
+        return !faults.is_empty();
+    }
     let is_in = |variant: &'a Variant, situation: Situation| {
+        if needs_call {
+            return recordings.recorded_in(variant, situation).is_some_and(|it| !it.calls.is_empty());
+        }
         let points =
             recordings.recorded_in(variant, situation).into_iter().flat_map(|it| it.points.iter().chain(&it.calls));
         let places = || has_functions(&variant.system).then(|| recordings.places_in(variant, situation)).flatten();

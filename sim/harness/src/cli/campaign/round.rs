@@ -7,7 +7,10 @@ use std::ops::ControlFlow;
 use crate::{
     any::AnyPlan,
     cli::{
-        campaign::pool::{Done, Pool},
+        campaign::{
+            known,
+            pool::{Done, Pool},
+        },
         worker::Job,
     },
     run::RunOptions,
@@ -31,5 +34,7 @@ pub fn alone(
         same = Some(other).filter(|other| other.result.verdict.fingerprint == done.result.verdict.fingerprint);
         ControlFlow::Continue(())
     })?;
+    // The round may have a cause that an entry of `known` names, although the whole plan did not.
+    let same = same.filter(|same| !known::accepts(&plan.body.known_failures, &round, &same.result));
     Ok(same.map(|same| (round, same)))
 }

@@ -18,6 +18,7 @@ use crate::{
     run::{
         core::{Core, Phase, Stop, Task, fail},
         parts::{
+            calls,
             faults::Faults,
             logs::{Logs, READ_ONLY},
             programs::{Programs, is_not_found, not_found},
@@ -182,7 +183,7 @@ impl Servers {
         if !is_damaged {
             self.excuse_exit(around, node, (status, manner), reason.as_deref().unwrap_or_default());
         }
-        if manner == Manner::Clean && !around.core.is_excused(node, Excused::Ends) {
+        if manner == Manner::Clean && !calls::is_accident(&words) && !around.core.is_excused(node, Excused::Ends) {
             self.excuse_watchdog(around, node, &end.site);
         }
         let is_excused = around.core.is_excused(node, Excused::Ends);

@@ -11,20 +11,6 @@ use crate::{
     run::parts::calls,
 };
 
-/// The words, in lower case, with which runtimes report a crash that the program has not chosen.
-const ACCIDENTS: [&str; 10] = [
-    "runtime error",
-    "assert",
-    "sigsegv",
-    "sanitizer",
-    "nullpointer",
-    "nonetype",
-    "`none` value",
-    "out of bounds",
-    "free()",
-    "corrupt",
-];
-
 /// The way in which a program has ended.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Manner {
@@ -41,6 +27,8 @@ pub struct Stall {
     pub hold: usize,
     /// The positions of the steps that had an effect up to the hold.
     pub earlier: Vec<usize>,
+    /// Whether the thread was still held.
+    pub is_held: bool,
     /// The part of the fingerprint that tells this exit from others.
     pub site: String,
 }
@@ -68,10 +56,10 @@ impl Servers {
         let failed_ns =
             core.cluster.failed_call_ns(node as HostId).filter(|at_ns| *at_ns >= self.all[node].started_ns)?;
         // A program may log the error, and then panic with other words. Any other crash is a bug in its handling.
-        let gives_up = manner == Manner::Clean || around.logs.has_named_error(node, failed_ns) && !is_accident(words);
+        let has_message = manner == Manner::Clean && around.logs.has_printed_since(node, failed_ns);
+        let gives_up = (has_message || around.logs.has_named_error(node, failed_ns)) && !calls::is_accident(words);
         let is_effect = gives_up && core.now_ns() - failed_ns <= EFFECT.0;
-        (is_effect || calls::is_named(core, node, words) && !is_accident(words))
-            .then_some(Cause::FailedCall(Excused::Ends))
+        (is_effect || calls::is_named(core, node, words)).then_some(Cause::FailedCall(Excused::Ends))
     }
 
     /// Whether a fault of the disk can have caused an exit or a crash. A call must have failed since the start. After
@@ -89,12 +77,16 @@ impl Servers {
 
     /// Excuses a clean exit during a long hold if it is known as that of a watchdog. Otherwise notes it for a control.
     pub(super) fn excuse_watchdog(&mut self, around: &mut Around<'_, '_>, node: usize, site: &str) {
-        let Some(hold) = around.faults.long_hold(around.core, node) else { return };
+        let Some((hold, time_ns)) = around.faults.long_hold(around.core, node) else { return };
+        if !around.logs.has_printed_since(node, time_ns.start) {
+            return;
+        }
         if self.watchdogs.iter().any(|known| known == site) {
             around.core.excuse(Cause::Watchdog, &[node]);
         } else if !around.core.recorder.has_violation() {
             let earlier = around.core.effective_until(u64::MAX).take_while(|position| *position != hold).collect();
-            self.stall = Some(Stall { hold, earlier, site: site.to_owned() });
+            let is_held = time_ns.contains(&around.core.now_ns());
+            self.stall = Some(Stall { hold, earlier, is_held, site: site.to_owned() });
         }
     }
 
@@ -107,9 +99,4 @@ impl Servers {
     pub fn stall(&self) -> Option<&Stall> {
         self.stall.as_ref()
     }
-}
-
-fn is_accident(words: &str) -> bool {
-    let words = words.to_lowercase();
-    ACCIDENTS.iter().any(|accident| words.contains(accident))
 }
