@@ -10,6 +10,11 @@ const SIMILARITY_MIN: f64 = 0.6;
 
 /// Whether a pattern matches the whole name. `*` stands for any text, except in Go's `(*Type)` and C++'s `operator*`.
 pub fn matches(pattern: &str, name: &str) -> bool {
+    matcher(pattern)(name)
+}
+
+/// Splits a pattern once, because a plan may compare dozens of patterns with 100,000 names.
+fn matcher(pattern: &str) -> impl Fn(&str) -> bool {
     let is_literal = |before: &str| before.ends_with('(') || before.ends_with("::operator");
     let mut parts = Vec::new();
     let mut begin = 0;
@@ -17,7 +22,11 @@ pub fn matches(pattern: &str, name: &str) -> bool {
         parts.push(&pattern[begin..star]);
         begin = star + 1;
     }
-    events::wildcard::matches_parts(parts.into_iter().chain([&pattern[begin..]]), name)
+    parts.push(&pattern[begin..]);
+    move |name| match parts[..] {
+        [whole] => whole == name,
+        _ => events::wildcard::matches_parts(parts.iter().copied(), name),
+    }
 }
 
 /// For each function of a file, the name by which a step with this pattern waits for it.
@@ -26,9 +35,10 @@ pub fn matches(pattern: &str, name: &str) -> bool {
 /// the functions with that spelling, and only a pattern that ends with `.part` selects a part.
 pub fn select<'a>(pattern: &str, functions: &'a [Function]) -> Vec<Option<&'a str>> {
     let is_spelling = functions.iter().flat_map(|function| &function.spellings).any(|it| it == pattern);
+    let matches = matcher(pattern);
     let name = |function: &'a Function| {
         let names = function.names.iter().filter(|_| !is_spelling && function.role != Role::Wrapper);
-        let found = names.chain(&function.spellings).find(|name| matches(pattern, name))?;
+        let found = names.chain(&function.spellings).find(|name| matches(name))?;
         (function.role != Role::Part || pattern.ends_with(PART)).then_some(found.as_str())
     };
     functions.iter().map(name).collect()
@@ -36,7 +46,8 @@ pub fn select<'a>(pattern: &str, functions: &'a [Function]) -> Vec<Option<&'a st
 
 /// Says how calls can pass by the entries that a pattern selects, and what to wait for instead.
 pub fn detour(pattern: &str, functions: &[Function]) -> Option<String> {
-    let whole_of = |part: &'_ String| part.strip_suffix(PART).is_some_and(|whole| matches(pattern, whole));
+    let matches = matcher(pattern);
+    let whole_of = |part: &'_ String| part.strip_suffix(PART).is_some_and(&matches);
     functions.iter().find_map(|function| {
         let name = function.names.first()?;
         let mut all = function.names.iter().chain(&function.spellings);

@@ -53,11 +53,12 @@ fn each_kind_of_call_fails_once_with_an_error_of_linux() {
 fn a_clean_exit_with_a_message_is_allowed_and_any_other_end_is_not() {
     let folder = with_saver();
     let write = &failing("write", "*");
-    for mode in ["exits", "aborts", "alarms", "careful"] {
+    for mode in ["exits", "aborts", "alarms", "careful", "dies"] {
         folder.expect(&system(mode, ""), write, 0, Excuse(&["failed-call"]));
     }
     folder.expect(&system("crashes", ""), write, 1, Signal(11));
     folder.expect(&system("asserts", ""), write, 1, Signal(6));
+    folder.expect(&system("stumbles", ""), write, 1, Signal(6));
     for mode in ["silent", "chatty", "catches"] {
         folder.expect(&system(mode, ""), write, 1, Fingerprint("programs-go-on/"));
     }

@@ -21,6 +21,8 @@ static int failed(const char *call) {
     if (is("silent") || is("chatty")) exit(1);
     if (is("catches")) puts("caught a segmentation fault"), exit(1);
     if (is("heap")) puts("PANIC malloc(): corrupted top size"), sleep(9);
+    if (is("dies")) puts("fatal: cannot save"), abort();
+    if (is("stumbles")) usleep(50000), puts("fatal: bad state"), abort();
     if (is("careful")) printf("%s; aborting to avoid corruption\n", strerror(errno)), abort();
     printf("%s%s: %s\n", is("alarms") ? "PANIC " : "", call, strerror(errno));
     if (is("lingers")) sleep(3), puts("bored"), exit(1);

@@ -2,6 +2,7 @@
 //!
 //! Such a program starts again, and must then work and have all its data like any other.
 
+use harness::plan::Nanos;
 use machine::cluster::HostId;
 use serde::{Deserialize, Serialize};
 
@@ -10,6 +11,9 @@ use crate::{
     facts::excuse::{Cause, Excused},
     run::parts::calls,
 };
+
+/// An abort within this time after a failed call is the program's answer to it.
+const AT_ONCE: Nanos = Nanos::millis(1);
 
 /// The way in which a program has ended.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -55,8 +59,10 @@ impl Servers {
         let core = &mut *around.core;
         let failed_ns =
             core.cluster.failed_call_ns(node as HostId).filter(|at_ns| *at_ns >= self.all[node].started_ns)?;
-        // A program may log the error, and then panic with other words. Any other crash is a bug in its handling.
-        let has_message = manner == Manner::Clean && around.logs.has_printed_since(node, failed_ns);
+        // A program may abort at once with a message, or log the error and then panic with other words. Any other crash
+        // is a bug in its handling.
+        let is_chosen = manner == Manner::Clean || core.now_ns() - failed_ns <= AT_ONCE.0;
+        let has_message = is_chosen && around.logs.has_printed_since(node, failed_ns);
         let gives_up = (has_message || around.logs.has_named_error(node, failed_ns)) && !calls::is_accident(words);
         let is_effect = gives_up && core.now_ns() - failed_ns <= EFFECT.0;
         (is_effect || calls::is_named(core, node, words)).then_some(Cause::FailedCall(Excused::Ends))
