@@ -166,5 +166,7 @@ fn with_date(text: &str, earlier: &str) -> String {
 }
 
 fn as_valkey(text: &str) -> String {
-    text.replace("redis", "valkey").replace("Redis", "Valkey").replace(" cluster.py", " valkey-cluster.py")
+    let text = text.replace("redis", "valkey").replace("Redis", "Valkey").replace(" cluster.py", " valkey-cluster.py");
+    // Its scripts in Lua reach the server through the object `server`.
+    text.replace("valkey.call(", "server.call(").replace("valkey.register_function(", "server.register_function(")
 }

@@ -186,6 +186,7 @@ fn init_writes_whole_systems_and_replaces_nothing() {
             assert!(!folder.read(script).is_empty(), "{name}: {script}");
         }
         assert!(!name.starts_with("valkey") || !system.contains("redis"), "{system}");
+        assert!(name != "valkey" || folder.read("valkey-admin.py").contains("return server.call("));
     }
     let folder = Folder::new("");
     folder.write("etcd.py", "mine");
