@@ -44,12 +44,20 @@ async fn beat(name: Arc<str>, env: Env<Fact>, behaviour: String) -> io::Result<(
             _ if &*name != "node-2" => {}
             "panics" => panic!("no configuration"),
             "fails" => return Err(io::Error::other("no quorum")),
-            "starts-thread" => drop(thread::spawn(|| ())),
-            "opens-file" => drop(fs::read("/etc/hostname")),
-            _ => {}
+            other => use_host(other),
         }
     }
     Ok(())
+}
+
+/// A report can name only a function that the compiler has kept.
+#[inline(never)]
+fn use_host(behaviour: &str) {
+    match behaviour {
+        "starts-thread" => drop(thread::spawn(|| ())),
+        "opens-file" => drop(fs::read("/etc/hostname")),
+        _ => {}
+    }
 }
 
 async fn answer(env: Env<Fact>) {
@@ -87,8 +95,8 @@ fn a_process_that_fails_or_calls_the_host_fails_the_run() {
             ["panicked at sim/tests/simulation/cluster.rs:", "no configuration", "return an error"],
         ),
         ("fails", "process-fails", ["returned an error: no quorum", "cluster.rs:", "handle the error"]),
-        ("starts-thread", "process-uses-host", ["called std::thread::spawn()", "cluster::beat", "`Env::spawn`"]),
-        ("opens-file", "process-uses-host", ["/etc/hostname", "cluster::beat", "use the disk of its `Env`"]),
+        ("starts-thread", "process-uses-host", ["called std::thread::spawn()", "cluster::use_host", "`Env::spawn`"]),
+        ("opens-file", "process-uses-host", ["/etc/hostname", "cluster::use_host", "use the disk of its `Env`"]),
     ] {
         let verdict = outcome(scenario, "").verdict;
         assert_eq!((verdict.class, &*verdict.check), (Class::Crash, check), "{verdict:?}");

@@ -1,8 +1,8 @@
 //! Decides by a control whether an exit during a long hold is that of a watchdog.
 //!
-//! The control is the same run up to the hold, and then nothing else happens. If the program exits in the same way while
-//! its thread is still held, the stall alone is the cause, and the plan runs again with that exit allowed. A race needs
-//! the steps during the hold, or it needs the thread to go on, so it stays a failure.
+//! The control is the same run up to the hold, and then nothing else happens. If the program exits in the same way
+//! while its thread is still held, the stall alone is the cause, and the plan runs again with that exit allowed. A race
+//! needs the steps during the hold, or it needs the thread to go on, so it stays a failure.
 
 use harness::{Plan, plan::Nanos};
 
