@@ -1,11 +1,12 @@
 #!/bin/bash
 # One failed read makes `valkey-check-aof --fix` empty a sound log. It needs valkey 9.1.0 and strace in PATH.
-# The status is 1 if the bug shows.
+# The status is 1 if the bug shows, and 2 if these programs do not work.
 set -eu
-cd -P "$(mktemp -d)"
-trap 'rm -rf "$PWD"' EXIT
+directory=$(mktemp -d)
+trap 'rm -rf "$directory"' EXIT
+cd -P "$directory"
 printf '*3\r\n%s3\r\nSET\r\n%s1\r\nk\r\n%s1\r\nv\r\n' '$' '$' '$' >log.aof
-valkey-check-aof log.aof >/dev/null || exit 2
+strace -o /dev/null valkey-check-aof log.aof >/dev/null || exit 2
 for read in 1 2 3 4; do
     cp log.aof copy.aof
     echo y | strace -o /dev/null -P "$PWD/copy.aof" -e "inject=read:error=EIO:when=$read" \

@@ -150,7 +150,7 @@ impl World<'_> {
         self.servers.allow_watchdogs(sites);
     }
 
-    /// Asks a node all invariants, without waiting for the answers.
+    /// Asks a node the invariants, without waiting for the answers. Slow ones are left out unless `with_slow` is true.
     pub fn question(&mut self, node: usize, with_slow: bool) -> Result<(), Stop> {
         let (questions, mut around) = self.for_questions();
         let all = around.core.system.operator.invariants.iter().enumerate();
