@@ -21,6 +21,7 @@ mod removals;
 mod rewind;
 mod roots;
 mod shares;
+mod stacks;
 mod witness;
 mod workspaces;
 
@@ -48,6 +49,7 @@ pub use self::{
     removals::{Removal, Remover},
     rewind::Past,
     roots::{Content, Files, Mount, OF_MACHINE, Outside, Root},
+    stacks::Waiting,
     witness::Lineage,
 };
 use super::{
@@ -341,6 +343,7 @@ impl Cluster {
         self.start_in_root(host, program).unwrap_or_else(|| {
             self.show_named(host, program);
             let identity = user::Identity { users: [user; 3], groups: [user; 3], ..Default::default() };
+            let identity = self.workspaces.identity(host).filter(|own| own.users[0] == user).unwrap_or(identity);
             self.start_with(host, program, Input::Text, identity, self.view(host))
         })
     }

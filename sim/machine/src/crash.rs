@@ -79,6 +79,20 @@ pub fn frame_names(pid: u32, registers: Registers) -> Option<Vec<String>> {
     Some(frames(&mappings, &memory, registers).into_iter().filter_map(name).collect())
 }
 
+/// Returns the frames of a thread that waits in a call.
+pub fn waiting_frames(pid: u32, [rip, rsp, rbp]: Registers) -> Option<Vec<String>> {
+    // A call that came by a jump goes on in a stub: `cmp rax, …`, and a jump back into the program.
+    let mut code = [0; 11];
+    open(pid)?.2.read_exact_at(&mut code, rip).ok()?;
+    let rip = match code {
+        [0x48, 0x3d, _, _, _, _, 0xe9, distance @ ..] => {
+            (rip + code.len() as u64).wrapping_add_signed(i32::from_le_bytes(distance).into())
+        }
+        _ => rip,
+    };
+    frame_names(pid, [rip, rsp, rbp])
+}
+
 /// The program of a process, its mappings with code, and its memory.
 fn open(pid: u32) -> Option<(PathBuf, Vec<Mapping>, File)> {
     let process = root::real_folder(pid)?;

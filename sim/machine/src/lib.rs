@@ -33,7 +33,7 @@
 //! | [`disk`] | follows the record on a model of the crate `disks` |
 //! | `attributes` | carries extended attributes over a power loss |
 //! | `root` | the file system that programs see |
-//! | `workspace` | a copy of the user's project, in which a test can write |
+//! | `workspace` | a copy of the user's project, and the other surroundings of a test |
 //! | `progress` | says what a long run is doing |
 //! | `digest` | hashes files of the host, for a cache of results |
 //! | `processor` | the features of the real processor |
@@ -83,7 +83,7 @@ pub use self::{
     isolate::notice_children,
     program::Program,
     root::accounts::users,
-    workspace::Workspace,
+    workspace::{Shell, Workspace},
 };
 
 /// The folder of the simulated disk, for programs.

@@ -278,6 +278,12 @@ impl Memory {
         self.wake(slot);
     }
 
+    /// The registers and the call with which a thread waits.
+    pub fn wait_of(&mut self, slot: usize) -> ([u64; 3], usize) {
+        // SAFETY: as for `kernel`.
+        unsafe { &(*self.0.cast::<Layout>()).crash }.waits[slot]
+    }
+
     /// The stack with which a process has crashed.
     pub(crate) fn take_stack(&mut self, process: u32) -> Vec<String> {
         self.4.remove(&process).unwrap_or_default()

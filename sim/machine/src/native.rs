@@ -53,13 +53,13 @@ impl RealKernel {
 
     /// Lets all further programs see a copy of the user's project. Returns the directory in which they find it.
     pub fn add_workspace(&self, workspace: Workspace) -> Result<PathBuf, MachineError> {
-        let laid_out = workspace.lay_out(Path::new(DISK)).tried("copy the project")?;
+        let laid_out = workspace.lay_out(Path::new(DISK), &[], None).tried("copy the project")?;
         laid_out
             .of_host
             .iter()
             .try_for_each(|path| root::seal_read_only(path))
             .tried("protect the files of the host")?;
-        laid_out.mounts().iter().try_for_each(|(from, to)| mount_bind_recursive(from, to)).tried("show the project")?;
+        laid_out.mounts.iter().try_for_each(|(from, to)| mount_bind_recursive(from, to)).tried("show the project")?;
         Ok(laid_out.places[0].clone())
     }
 

@@ -59,6 +59,7 @@ pub mod maps;
 pub mod net;
 mod open_files;
 mod opens;
+mod overlays;
 mod polls;
 mod proc;
 mod reads;
@@ -180,8 +181,10 @@ pub fn answer(task: &mut Task) -> usize {
         Err(ENOENT) if task.kernel.settings.cluster => libraries::retry(task),
         result => result,
     };
-    if result == Err(EMFILE) {
-        open_files::notice_limit(task);
+    match result {
+        Err(EMFILE) => open_files::notice_limit(task),
+        Err(error @ (EXDEV | EROFS | EBUSY | ENETUNREACH)) => note_isolation(task, error),
+        _ => {}
     }
     if task.schedule().watches_files {
         task.schedule().changed();
@@ -204,6 +207,12 @@ pub fn answer(task: &mut Task) -> usize {
     }
     delivery::deliver(task);
     result.word()
+}
+
+/// Notes an error that a test may get only because it is isolated from the real host.
+fn note_isolation(task: &mut Task, error: Errno) {
+    let host = task.schedule().host();
+    task.outside.test.note_error(host, Result::<()>::Err(error).word().wrapping_neg() as u32);
 }
 
 /// Makes another call as a part of this one.

@@ -29,6 +29,7 @@
 //! | `processor` | the simulated processor |
 //! | `breakpoints` | the functions that steps wait for, or whose entries are counted |
 //! | `pages` | the pages of a mapped file that may have changed |
+//! | `test_host` | the user and the times of files on the machine of a team's own test |
 //! | `crash` | the function in which a signal ends a process |
 //! | `outside` | inodes and limits in place of those of the real computer |
 //! | `call` | the numbers and names of system calls |
@@ -68,6 +69,7 @@ pub mod random;
 pub mod record;
 pub mod schedule;
 pub mod signal;
+pub mod test_host;
 pub mod timer;
 pub mod trace;
 pub mod transcript;

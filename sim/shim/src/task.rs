@@ -167,6 +167,12 @@ impl<'a> Task<'a> {
         self.program.as_ref().map(|context| context.registers)
     }
 
+    /// Its `rip`, `rsp` and `rbp`, from which its stack can be read.
+    pub fn place(&self) -> Option<[u64; 3]> {
+        let registers = &self.program.as_ref()?.registers;
+        Some([registers.rip as u64, registers.rsp as u64, registers.rbp as u64])
+    }
+
     /// The number of the call.
     pub fn number(&self) -> usize {
         self.number

@@ -25,6 +25,9 @@ pub fn shared(slot: u32) -> &'static SharedThread {
 pub fn pass(task: &mut Task) {
     let (me, next) = (task.schedule().holder, next(task));
     if next != me {
+        if let Some(place) = task.place() {
+            task.crash.waits[me as usize] = (place, task.number());
+        }
         // SAFETY: the task waits next.
         unsafe { hand_to(task, next) };
         wait(task, me);

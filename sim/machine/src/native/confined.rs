@@ -10,6 +10,8 @@ use std::{
     os::unix::process::CommandExt as _,
     path::{Path, PathBuf},
     process::{Command, ExitCode, Stdio},
+    thread,
+    time::{Duration, Instant},
 };
 
 use serde::{Deserialize, Serialize};
@@ -23,6 +25,9 @@ use crate::{
 /// The variable with the job of the isolated process.
 const JOB: &str = "REENACT_CONFINED";
 
+/// The time between two checks whether a command with a time limit has ended.
+const LOOK: Duration = Duration::from_millis(5);
+
 /// The limits of a command. It reaches no socket, FIFO, process or IPC object of the host.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -33,6 +38,9 @@ pub struct Confined {
     pub scratch: Vec<PathBuf>,
     /// Whether it uses the network of the host. Otherwise it has only a loopback interface of its own.
     pub has_network: bool,
+    /// The time after which it is killed. With a limit, its output is discarded, so that no process which it leaves
+    /// behind keeps the caller waiting.
+    pub time_max: Option<Duration>,
 }
 
 /// The result of a command.
@@ -95,7 +103,7 @@ impl Confined {
 
 impl Job {
     fn run(self) -> Result<Finished, MachineError> {
-        let Confined { writable, scratch, has_network } = &self.limits;
+        let Confined { writable, scratch, has_network, time_max } = &self.limits;
         let overlays = root::host::make(writable, scratch).tried("protect the files of the host")?;
         if !has_network {
             isolate::raise_loopback().tried("switch on the loopback interface")?;
@@ -114,7 +122,13 @@ impl Job {
         }
         // With `kill 0`, a script would otherwise reach the group of the user's shell.
         command.process_group(0).stdin(Stdio::null());
-        let output = command.output().tried(&format!("start `{}`", self.program.display()))?;
+        let start = format!("start `{}`", self.program.display());
+        if let Some(time_max) = time_max {
+            let child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().tried(&start)?;
+            let is_success = succeeds_within(child.id(), *time_max);
+            return Ok(Finished { is_success, output: String::new(), errors: String::new(), discarded: Vec::new() });
+        }
+        let output = command.output().tried(&start)?;
         let mut discarded = Vec::new();
         overlays.iter().for_each(|(place, upper)| list_files(upper, place, &mut discarded));
         Ok(Finished {
@@ -124,6 +138,18 @@ impl Job {
             discarded,
         })
     }
+}
+
+/// Waits for a child. This is the first process of its namespace, so it also collects the orphans.
+fn succeeds_within(pid: u32, time_max: Duration) -> bool {
+    let began = Instant::now();
+    while began.elapsed() < time_max {
+        if let Some((_, status)) = isolate::reap().into_iter().find(|(ended, _)| *ended == pid) {
+            return status.success();
+        }
+        thread::sleep(LOOK);
+    }
+    false
 }
 
 /// Adds the files in the upper directory of an overlay, with the paths that they have at its `place`.

@@ -2,10 +2,11 @@
 
 use std::{
     fs, io,
+    os::unix::fs::symlink,
     path::{Path, PathBuf},
 };
 
-use rustix::mount::mount_bind_recursive;
+use rustix::mount::{MountFlags, mount, mount_bind_recursive};
 
 use super::{
     PLACE, begin, enter, inside, make_devices, mount_real_proc, protect_kernel,
@@ -26,9 +27,13 @@ const LAYERS: &str = ".reenact";
 pub fn make(writable: &[PathBuf], scratch: &[PathBuf]) -> io::Result<Vec<(PathBuf, PathBuf)>> {
     let sys = Outside::open(Path::new("/sys"))?;
     begin()?;
-    ["dev", "dev/shm", "proc"].into_iter().try_for_each(|name| fs::create_dir(inside(name)))?;
+    ["dev", "dev/pts", "dev/shm", "proc"].into_iter().try_for_each(|name| fs::create_dir(inside(name)))?;
     share(&inside("dev/shm"))?;
     make_devices(false)?;
+    // These terminals are new, so none of them is the user's. A host that refuses them only lacks terminals.
+    if mount("devpts", inside("dev/pts"), "devpts", MountFlags::empty(), c"newinstance,ptmxmode=666").is_ok() {
+        symlink("pts/ptmx", inside("dev/ptmx"))?;
+    }
     mount_real_proc(&inside("proc"))?;
     protect_kernel(&inside("proc"))?;
     sys.attach(&inside("sys"))?;

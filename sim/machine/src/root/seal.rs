@@ -16,11 +16,29 @@ use std::{
 
 use rustix::mount::{MountFlags, mount, mount_bind};
 
+/// The table of mounts for a process in the root of a machine, whose `/proc` is synthetic.
+const IN_MACHINE: &str = "/machine/proc/self/mountinfo";
+
 /// Seals a read-only mount and all mounts below it. Overlays accept writes, and keep them in the directory `layers`.
 ///
 /// Returns each directory that has an overlay, with the directory in which that keeps the writes.
 pub fn seal(tree: &Path, layers: &Path) -> io::Result<Vec<(PathBuf, PathBuf)>> {
-    let mut mounts = mount_points(&fs::read("/proc/self/mountinfo")?);
+    cover(tree, layers, &mask, &mask_all)
+}
+
+/// Gives a read-only mount and all mounts below it overlays where it can, and masks nothing.
+pub fn make_writable(tree: &Path, layers: &Path) -> io::Result<()> {
+    cover(tree, layers, &|_, _| Ok(()), &|_| Ok(())).map(drop)
+}
+
+/// Mounts the overlays. `mask` gets each file that none covers, and `mask_all` each directory that refuses one.
+fn cover(
+    tree: &Path,
+    layers: &Path,
+    mask: &dyn Fn(&Path, fs::FileType) -> io::Result<()>,
+    mask_all: &dyn Fn(&Path) -> io::Result<()>,
+) -> io::Result<Vec<(PathBuf, PathBuf)>> {
+    let mut mounts = mount_points(&fs::read(IN_MACHINE).or_else(|_| fs::read("/proc/self/mountinfo"))?);
     mounts.retain(|mount| mount.starts_with(tree));
     let mut overlays = Vec::new();
     let mut pending = vec![tree.to_owned()];
@@ -70,16 +88,22 @@ fn entries(directory: &Path) -> impl Iterator<Item = fs::DirEntry> + use<> {
 
 /// Shows the directory `from` at `to`. Returns the new directory below `layers` that receives all writes.
 pub fn overlay(from: &Path, to: &Path, layers: &Path, flags: MountFlags) -> io::Result<PathBuf> {
-    fs::create_dir_all(layers)?;
-    let own = layers.join(fs::read_dir(layers)?.count().to_string());
+    let own = new_directory(layers)?;
     let [lower, upper, work] = ["lower", "upper", "work"].map(|name| own.join(name));
-    [&own, &upper, &work].into_iter().try_for_each(fs::create_dir)?;
+    [&upper, &work].into_iter().try_for_each(fs::create_dir)?;
     // The options have no way to quote a comma or a colon in a name.
     symlink(from, &lower)?;
     let options =
         format!("userxattr,lowerdir={},upperdir={},workdir={}", lower.display(), upper.display(), work.display());
     mount("overlay", to, "overlay", flags, &*CString::new(options)?)?;
     Ok(upper)
+}
+
+/// Makes an empty directory below `layers`.
+pub fn new_directory(layers: &Path) -> io::Result<PathBuf> {
+    fs::create_dir_all(layers)?;
+    let own = layers.join(fs::read_dir(layers)?.count().to_string());
+    fs::create_dir(&own).map(|()| own)
 }
 
 /// Reads the fifth column of `mountinfo`, in which a backslash and three octal digits stand for a byte.

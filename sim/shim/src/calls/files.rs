@@ -1,6 +1,6 @@
 //! Calls that change the length, the mode and the times of files.
 
-use super::{rights, space};
+use super::{overlays, rights, space};
 use crate::prelude::*;
 
 pub fn truncate(task: &mut Task, path: Ptr<u8>, length: u64) -> Result<()> {
@@ -14,6 +14,7 @@ pub fn truncate(task: &mut Task, path: Ptr<u8>, length: u64) -> Result<()> {
 pub fn ftruncate(task: &mut Task, fd: Fd, length: u64) -> Result<()> {
     let before = record::on_disk(task, real::fstat(fd));
     real::ftruncate(fd, length)?;
+    overlays::touch(task, || real::fstat(fd));
     if let Some(stat) = before {
         record::touch(task, stat.st_ino, true);
         space::cut(task, stat.st_ino, length);
@@ -72,8 +73,16 @@ pub fn utimes(task: &mut Task, path: Ptr<u8>, times: Ptr<[Timeval; 2]>) -> Resul
 
 /// `times` are those of access and of modification, or `None` if the file gets the present time.
 fn record_times(task: &mut Task, stat: Result<Stat>, times: Option<[Timespec; 2]>) {
+    let [accessed, modified] = [0, 1].map(|at| times.map(|both| both[at]).filter(|time| time.tv_nsec != UTIME_NOW));
+    match (stat, modified) {
+        (_, None) => overlays::touch(task, || stat),
+        (Ok(stat), Some(time)) if time.tv_nsec != UTIME_OMIT => {
+            let modified_ns = stored_time(task, time);
+            overlays::set_modified_ns(task, &stat, modified_ns);
+        }
+        _ => {}
+    }
     if let Some(stat) = record::on_disk(task, stat) {
-        let [accessed, modified] = [0, 1].map(|at| times.map(|both| both[at]).filter(|time| time.tv_nsec != UTIME_NOW));
         record::touch(task, stat.st_ino, modified.is_none());
         if accessed.is_none_or(|time| time.tv_nsec != UTIME_OMIT) {
             let accessed_ns = accessed.map_or(0, |time| stored_time(task, time));

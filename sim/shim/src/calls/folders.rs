@@ -3,7 +3,7 @@
 use core::{iter::successors, slice};
 
 use super::{
-    limits,
+    limits, overlays,
     proc::{self, Listing},
     rights, space,
     users::EFFECTIVE,
@@ -77,6 +77,7 @@ pub fn renameat2(task: &mut Task, from: Path, to: Path, flags: Flags<RENAMES>) -
     let name = Name::of(task, to);
     let replaced = to.stat(AT_SYMLINK_NOFOLLOW);
     task.forward()?;
+    [from, to].into_iter().for_each(|path| overlays::touch_directory(task, path));
     // Renaming a file to another name of its own does nothing.
     if let Some(((from, moved), to)) = moved.zip(name)
         && !replaced.is_ok_and(|replaced| replaced.st_ino == moved.st_ino)
@@ -99,6 +100,7 @@ pub fn unlinkat(task: &mut Task, path: Path) -> Result {
     rights::need_name(task, path)?;
     let removed = find(task, path);
     task.forward()?;
+    overlays::touch_directory(task, path);
     removed.inspect(|(name, stat)| name.push(task, Kind::Remove, stat.st_ino, 0, &[]));
     Ok(0)
 }
@@ -107,6 +109,8 @@ pub fn unlinkat(task: &mut Task, path: Path) -> Result {
 fn make(task: &mut Task, path: Path, note: impl FnOnce(&Name, &mut Task, &Stat)) -> Result {
     rights::need_name(task, path)?;
     rights::making(task, path, |task| task.forward())?;
+    overlays::touch_directory(task, path);
+    overlays::touch(task, || path.stat(AT_SYMLINK_NOFOLLOW));
     find(task, path).inspect(|(name, stat)| note(name, task, stat));
     Ok(0)
 }
@@ -163,6 +167,7 @@ pub fn link(task: &mut Task, from: Ptr<u8>, to: Ptr<u8>) -> Result {
 pub fn linkat(task: &mut Task, _from: Path, to: Path) -> Result {
     rights::need_name(task, to)?;
     task.forward()?;
+    overlays::touch_directory(task, to);
     find(task, to).inspect(|(name, stat)| name.push(task, Kind::Link, stat.st_ino, 0, &[]));
     Ok(0)
 }
@@ -203,15 +208,18 @@ pub fn getdents64(task: &mut Task, fd: Fd, at: Ptr<u8>, length: u32) -> Result {
         _ => read_all(own, entries),
     };
     let seed = if record::is_on_disk(task, &stat) { task.kernel.settings.seed } else { 0 };
+    let is_overlaid = overlays::has(task, &stat);
     let key = |name: &[u8]| match proc::number(name).filter(|_| listing.is_some()) {
         Some(number) => u64::from(number) + 2,
         // The real `/proc` takes only positions of 31 bits.
         None if listing.is_some() && !name.starts_with(b".") => hash(name, seed) >> 32 | 1 << 30,
+        // So do some file systems of the host.
+        None if is_overlaid && !matches!(name, b"." | b"..") => hash(name, seed) >> 32 | 1 << 30,
         None => hash(name, seed),
     };
     let Some(order) = end.and_then(|end| sort(&entries[..end], order, key)) else { turn::full(task, Table::Names) };
     if !record::is_on_disk(task, &stat) {
-        let may_change = listing.is_some() || stat.st_dev == task.kernel.settings.system;
+        let may_change = listing.is_some() || is_overlaid || stat.st_dev == task.kernel.settings.system;
         make_plain(entries, order, listing.is_some(), may_change);
     }
     let result = list(fd, entries, order, Bytes { at, length: length as usize });

@@ -1,6 +1,6 @@
 //! Calls that open files. Files are those of the real file system, which belongs to this machine alone.
 
-use super::{folders::Name, net, proc, rights, space, statfs, syncs};
+use super::{folders::Name, net, overlays, proc, rights, space, statfs, syncs};
 use crate::prelude::*;
 
 pub fn open(task: &mut Task, path: Ptr<u8>, flags: u32, mode: u32) -> Result<Fd> {
@@ -57,6 +57,12 @@ fn open_file(task: &mut Task, path: Path, mut flags: u32, mode: u32) -> Result<F
     let fd = opened?;
     if flags & O_PATH == 0 {
         witness::opened(task, fd, text);
+    }
+    if changes && before.is_none() {
+        overlays::touch_directory(task, path);
+    }
+    if changes && (before.is_none() || flags & O_TRUNC != 0) {
+        overlays::touch(task, || real::fstat(fd));
     }
     task.kernel.has_direct_files |= flags & O_DIRECT != 0;
     if (changes || task.kernel.has_write_errors)

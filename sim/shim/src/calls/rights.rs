@@ -1,7 +1,7 @@
 //! The owners of files, and the rights of a user who is not root. The real kernel takes each process for root.
 
 use super::{
-    proc,
+    overlays, proc,
     stat::is_nameless,
     users::{EFFECTIVE, SAME},
 };
@@ -28,7 +28,7 @@ pub fn owner_of(task: &Task, stat: &Stat) -> Owner {
     match key(task, stat) {
         Some(file) => task.users.owner(file),
         None if is_nameless(stat) => task.nameless.owner(stat.st_ino, stat.st_mode & S_IFMT),
-        None => [0; 2],
+        None => overlays::owner(task, stat),
     }
 }
 
@@ -103,7 +103,8 @@ pub fn fchownat(task: &mut Task, path: Path, user: u32, group: u32, flags: Flags
 
 fn set_owner(task: &mut Task, stat: &Stat, wanted: Owner) -> Result<()> {
     if key(task, stat).is_none() && !is_nameless(stat) {
-        return Err(EROFS);
+        let is_same = wanted.iter().zip(owner_of(task, stat)).all(|(id, before)| *id == SAME || *id == before);
+        return if is_same && overlays::has(task, stat) { Ok(()) } else { Err(EROFS) };
     }
     let (before, own) = (owner_of(task, stat), task.identity());
     let owner @ [user, group] = [0, 1].map(|part| if wanted[part] == SAME { before[part] } else { wanted[part] });

@@ -1,7 +1,7 @@
 //! Calls that describe files. The real answers contain times of the real clock and numbers that differ from run to
 //! run, or from one file system to the next.
 
-use super::{files, proc, rights, space};
+use super::{files, overlays, proc, rights, space};
 use crate::{
     kernel::{EPOCH_NS, File},
     prelude::*,
@@ -66,13 +66,19 @@ fn plain(task: &mut Task, real: Stat) -> Stat {
 fn steady(task: &mut Task, real: Stat) -> Stat {
     let is_on_disk = record::is_on_disk(task, &real);
     let is_real = real.is(S_IFREG) && real.st_dev != task.outside.proc;
-    let shown_ns = task.outside.modified_ns(task.kernel.schedule.host(), real.st_mtime.ns()).filter(|_| is_real);
+    let host = task.kernel.schedule.host();
+    let changed_ns = if is_nameless(&real) { None } else { overlays::modified_ns(task, &real) };
+    let shown_ns = changed_ns.or(task.outside.modified_ns(host, real.st_mtime.ns()).filter(|_| is_real));
     let start_ns = shown_ns.map_or(EPOCH_NS, |ns| ns.max(1));
     let start = File { size: 0, modified_ns: start_ns, changed_ns: start_ns, errors: 0 };
     let known = task.files.get(real.st_ino).filter(|_| is_on_disk).unwrap_or(start);
     // The harness sets the times of the files with which the machine starts. The real kernel gives a named pipe the
     // real time at each write.
-    let first_ns = if real.is(S_IFIFO) { EPOCH_NS } else { real.st_mtime.ns().max(EPOCH_NS) };
+    let first_ns = match real.st_mtime.ns() {
+        _ if real.is(S_IFIFO) => EPOCH_NS,
+        ns @ 1.. if task.outside.test.dates(host).is_some() => ns,
+        ns => ns.max(EPOCH_NS),
+    };
     let [st_uid, st_gid] = rights::owner_of(task, &real);
     let time = |ns: u64| files::shown_time(task, if ns == 0 { first_ns } else { ns });
     let st_mtime = time(known.modified_ns);
@@ -157,7 +163,7 @@ pub fn statx(task: &mut Task, path: Path, flags: u32, mask: u32, out: Ptr<Statx>
     let st_blocks = statx.stx_blocks;
     let st_blksize = statx.stx_blksize.into();
     let real = Stat { st_dev, st_mode, st_ino, st_nlink, st_mtime, st_size, st_blocks, st_blksize, ..Plain::ZERO };
-    let stat = steady(task, real);
+    let stat = steady(task, Stat { st_uid: statx.stx_uid, st_gid: statx.stx_gid, ..real });
     (statx.stx_ino, statx.stx_nlink, statx.stx_size) = (stat.st_ino, stat.st_nlink as u32, stat.st_size);
     (statx.stx_blocks, statx.stx_blksize) = (stat.st_blocks, stat.st_blksize as u32);
     // File systems differ in the further fields that they fill.

@@ -1,7 +1,7 @@
 //! Unix sockets: those between processes of one host. They are real sockets, but a real call must
 //! never wait, because no other thread has the turn then.
 
-use super::{rights, users::EFFECTIVE, writes::partial};
+use super::{note_isolation, overlays, rights, users::EFFECTIVE, writes::partial};
 use crate::prelude::*;
 
 /// Makes a real call that does not wait, but may end the wait of another thread.
@@ -60,14 +60,23 @@ fn file_of(address: Bytes) -> Option<Stat> {
 
 /// Refuses an address that leads out of the machine. The real kernel would connect to a socket of the real machine,
 /// even if its file system is read-only.
-fn stay_inside(task: &Task, address: Bytes) -> Result<()> {
+fn stay_inside(task: &mut Task, address: Bytes) -> Result<()> {
     let own = [task.kernel.settings.disk, task.kernel.settings.system];
-    if file_of(address).is_some_and(|stat| !own.contains(&stat.st_dev)) { Err(ECONNREFUSED) } else { Ok(()) }
+    let outside = file_of(address).filter(|stat| !own.contains(&stat.st_dev));
+    // A socket that the run has made in an overlay is its own.
+    if outside.is_none_or(|stat| overlays::modified_ns(task, &stat).is_some()) {
+        return Ok(());
+    }
+    note_isolation(task, ECONNREFUSED);
+    Err(ECONNREFUSED)
 }
 
 pub fn bind(task: &mut Task, address: Bytes) -> Result<()> {
     task.forward()?;
-    file_of(address).inspect(|stat| rights::own_new(task, stat));
+    if let Some(stat) = file_of(address) {
+        rights::own_new(task, &stat);
+        overlays::touch(task, || Ok(stat));
+    }
     Ok(())
 }
 

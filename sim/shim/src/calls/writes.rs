@@ -2,7 +2,7 @@
 
 use core::ops::Range;
 
-use super::{maps, net, reads, space, unix};
+use super::{maps, net, overlays, reads, space, unix};
 use crate::{kernel::record::Kind, prelude::*};
 
 pub fn write(task: &mut Task, fd: Fd, bytes: Bytes) -> Result {
@@ -71,6 +71,8 @@ fn write_at(task: &mut Task, fd: Fd, buffers: Buffers, offset: Option<usize>, fl
         if is_durable {
             record::wait_for_sync(task, true);
         }
+    } else if count > 0 {
+        overlays::touch(task, || Ok(stat));
     }
     Ok(count)
 }

@@ -3,7 +3,7 @@
 //! Inodes depend on the file system and on the order of installation. So programs get numbers in the order in
 //! which they first meet the files.
 
-use super::process::PROCESSES;
+use super::{process::PROCESSES, test_host::TestHost};
 use crate::abi::RLIM_NLIMITS;
 
 /// The places of the table of inodes. Only used pages take memory.
@@ -32,6 +32,8 @@ pub struct Outside {
     /// For a host whose programs see the times of the real files: that host, the real time at which its run began,
     /// and the simulated time that the files get which have changed since then.
     real_times: [u64; 3],
+    /// The machine of a team's own test.
+    pub test: TestHost,
     count: u64,
     /// The device, the real inode, and the number that programs see.
     inodes: [[u64; 3]; PLACES],
@@ -47,7 +49,8 @@ impl Outside {
     /// The time that a host sees for a real file, if it sees real times.
     pub(crate) fn modified_ns(&self, host: u32, real_ns: u64) -> Option<u64> {
         let [shown_to, began_ns, changed_ns] = self.real_times;
-        (began_ns != 0 && shown_to == u64::from(host)).then_some(if real_ns < began_ns { real_ns } else { changed_ns })
+        let old_ns = || self.test.dates(host).unwrap_or_default().shown_ns(real_ns);
+        (began_ns != 0 && shown_to == u64::from(host)).then(|| if real_ns < began_ns { old_ns() } else { changed_ns })
     }
 
     /// The inode that programs see. When the table is half full, further files show their real ones.

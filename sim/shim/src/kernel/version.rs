@@ -47,6 +47,8 @@ fixes! {
     BreakpointInstructions => 3;
     /// A step can end a hold, a watchdog may end a program in a long one, and a held goroutine wakes less often.
     LongHolds => 3;
+    /// The files that a test sees are older than the date at which its clock begins.
+    FilesBeforeDate => 3;
 }
 
 /// The version of releases up to 0.4.0. A machine has it until its harness sets another one.

@@ -26,6 +26,8 @@ pub fn connect(task: &mut Task, socket: Inet, address: Bytes) -> Result<()> {
         return if own.state == State::Fresh { Ok(()) } else { Err(EINVAL) };
     }
     let peer = reachable(names::read(task, socket, address)?);
+    let host = task.schedule().host();
+    task.outside.test.note_port(host, peer.port, false);
     let own = socket.get(task);
     match own.state {
         _ if !is_stream => {}
@@ -88,6 +90,8 @@ pub fn listen(task: &mut Task, socket: Inet, backlog: u32) -> Result<()> {
         _ => return Err(EOPNOTSUPP),
     };
     names::ensure_port(task, socket)?;
+    let (host, port) = (task.schedule().host(), socket.get(task).local.port);
+    task.outside.test.note_port(host, port, true);
     if state == State::Fresh {
         catch_up(task);
         if !task.net.may_listen(socket.slot) {
