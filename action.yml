@@ -1,11 +1,14 @@
-# A GitHub action that tests a system file. docs/hosts.md has an example, and ci/github/action.sh does the work.
+# A GitHub action that tests a system file or runs a test. docs/hosts.md has an example, and ci/github/action.sh does the work.
 name: Reenact
 description: Tests a cluster of installed programs on simulated machines, and keeps the failures
 
 inputs:
   system:
     description: The system file
-    required: true
+    default: ""
+  test:
+    description: The command of a test, such as `pytest -q`. With a system file, it runs after the faults.
+    default: ""
   packages:
     description: Packages of Ubuntu with the programs of the system, with spaces between them
     default: ""
@@ -27,11 +30,12 @@ inputs:
 runs:
   using: composite
   steps:
-    - name: Install Reenact, prepare the host, and run the system file
+    - name: Install Reenact, prepare the host, and run the system file or the test
       shell: bash
       # The inputs are variables, so that no shell reads them as commands.
       env:
         SYSTEM: ${{ inputs.system }}
+        TEST: ${{ inputs.test }}
         PACKAGES: ${{ inputs.packages }}
         COMMAND: ${{ inputs.command }}
         OPTIONS: ${{ inputs.options }}

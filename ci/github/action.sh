@@ -1,10 +1,14 @@
 #!/bin/bash
-# The work of the GitHub action: installs a release, prepares the computer, and runs a system file.
+# The work of the GitHub action: installs a release, prepares the computer, and runs a system file or a test.
 # action.yml describes the variables.
 # shellcheck disable=SC2153
 set -euo pipefail
 as_root() { if [ "$(id -u)" = 0 ]; then "$@"; else sudo "$@"; fi; }
 
+if [ -z "${SYSTEM:-}${TEST:-}" ]; then
+    echo "the action has nothing to run; give it the input \`system\` or \`test\`" >&2
+    exit 2
+fi
 if [ -z "${ARCHIVE:-}" ]; then
     case ${VERSION:-} in
     v*.*.*) release=download/$VERSION ;;
@@ -32,4 +36,9 @@ fi
 "$folder/reenact" doctor
 
 read -ra options <<<"${OPTIONS//$'\n'/ }"
+if [ -n "${TEST:-}" ]; then
+    # The test gets the variables of the job, but not the inputs of the action.
+    exec env -u SYSTEM -u TEST -u PACKAGES -u COMMAND -u OPTIONS -u ARCHIVE -u REPOSITORY -u VERSION \
+        "$folder/reenact" test ${SYSTEM:+"$SYSTEM"} "${options[@]}" -- "$TEST"
+fi
 exec "$folder/reenact" "$COMMAND" "$SYSTEM" "${options[@]}"

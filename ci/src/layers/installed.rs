@@ -10,7 +10,7 @@ use crate::workspace::{File, Workspace};
 const SOURCES: &str = "scenarios/installed/src/";
 
 /// The layers from top to bottom. A file belongs to the longest one that begins its path.
-const LAYERS: [&str; 15] = [
+const LAYERS: [&str; 16] = [
     "released",
     "commands",
     "system",
@@ -23,6 +23,7 @@ const LAYERS: [&str; 15] = [
     "run/core",
     "check",
     "client",
+    "runners",
     "facts",
     "spec",
     "last_words",

@@ -68,10 +68,10 @@ pub const PROCEDURES_END: &str = "procedures-end";
 pub const SURVIVES: &str = "survives";
 
 /// The name of the checker of the table `test`.
-pub const TEST_PASSES: &str = "test-passes";
+pub const TEST_PASSES: &str = harness::cases::CHECKER;
 
-/// The only rule of the checker `test-passes`.
-pub const FAILS: &str = "fails";
+/// The name that reports show instead of a checker if a test has run no case.
+pub const NO_CASE: &str = "test-runs";
 
 /// The name under which the evidence counts the cases that the table `test` has run.
 pub const TEST_CASES: &str = "test-cases";

@@ -111,7 +111,7 @@ harness::facts! {
     /// The client has read these keys at the end. An empty value is a key that does not exist.
     ReadBack "read-back" {} { entries: Entries }
     /// The test has ended. `failure` is empty if it has passed.
-    TestEnded "test-ended" { failure: Text } { site: String, status: Status, cases: Vec<String> }
+    TestEnded "test-ended" { failure: Text } { site: String, status: Status, failures: Vec<TestFailure> }
     /// A thread stays in a call that has ended, as on a busy host.
     Delayed "delayed" { thread: Text, call: Text } { lasting_ns: u64 }
     /// A program of a node has written to a file on its disk. Only a step that waits for this causes the event.
@@ -264,6 +264,49 @@ pub struct Status {
 impl From<ExitStatus> for Status {
     fn from(status: ExitStatus) -> Self {
         Self { code: status.code(), signal: status.signal() }
+    }
+}
+
+/// One failure of a team's own test.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TestFailure {
+    pub way: Way,
+    /// The full name of its case, if it has one.
+    pub case: Option<String>,
+    /// The end of its fingerprint.
+    pub site: String,
+    pub message: String,
+    /// The output of its case.
+    pub text: String,
+}
+
+/// The way in which a test fails. It is the rule in the fingerprint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Way {
+    Fails,
+    Hangs,
+    Crashes,
+}
+
+impl Way {
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Fails => "fails",
+            Self::Hangs => "hangs",
+            Self::Crashes => "crashes",
+        }
+    }
+}
+
+impl TestFailure {
+    pub fn fingerprint(&self) -> String {
+        format!("{}/{}/{}", harness::cases::CHECKER, self.way.as_str(), self.site)
+    }
+
+    /// Whether the runner has reported it, and has gone on with the other cases.
+    pub fn is_of_failed_case(&self) -> bool {
+        self.way == Way::Fails && self.case.is_some()
     }
 }
 

@@ -34,6 +34,7 @@ mod facts;
 mod last_words;
 mod released;
 mod run;
+mod runners;
 mod search;
 mod spec;
 mod system;

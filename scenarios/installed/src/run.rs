@@ -20,6 +20,7 @@
 //! | `controls` | further runs that answer a question about a run |
 //! | `generator` | runs the commands that draw operations without a model |
 //! | `compile` | compiles `go test` and `cargo test` on the host |
+//! | `baseline` | runs a test without the simulation |
 //! | `once` | prepares the disks of the key `once`, each for many runs |
 //! | `cache` | keeps the disks of `once` and recording runs between commands |
 //! | `users` | an ordinary user for programs that refuse root |
@@ -29,6 +30,7 @@
 //! | `counts` | runs that count the entries of functions |
 //! | `halted` | names the processes of a run that a debugger can look at |
 
+pub mod baseline;
 mod cache;
 mod checked;
 pub mod compile;
@@ -75,7 +77,10 @@ use self::{
     workloads::operations::Foresight,
     world::{World, workload::States},
 };
-use crate::spec::{Installed, date, images, knobs, machines::Machines, secrets, terms::Gap};
+use crate::{
+    runners::Commands,
+    spec::{Installed, date, images, knobs, machines::Machines, secrets, terms::Gap},
+};
 
 pub use self::{
     cache::Computed,
@@ -114,8 +119,6 @@ pub enum Purpose {
     Cover,
     /// To learn the files that the system uses.
     ListFiles,
-    /// To learn whether a test passes on the real kernel.
-    TestRealKernel,
     /// To run the command `learn`.
     Learn,
 }
@@ -148,8 +151,8 @@ pub struct Job {
     visit: Option<visit::Wish>,
     /// The functions that a run with `Purpose::Cover` counts and describes.
     counts: counts::Wish,
-    /// The line that runs the compiled programs of the test, if it has any.
-    compiled: Option<Result<String, String>>,
+    /// The commands of the test, or the reason why it does not compile.
+    compiled: Option<Result<Commands, String>>,
     /// The power loss of a sweep that this run repeats as an ordinary step.
     swept: Option<sweeps::Moment>,
     foresight: Foresight,
@@ -170,7 +173,7 @@ impl Job {
             disks,
             visit: None,
             counts: counts::Wish::default(),
-            compiled: test.and_then(|test| compile::compiled(&plan.setup, test)),
+            compiled: test.map(|test| compile::commands(&plan.setup, test)),
             swept: None,
             foresight: Foresight::default(),
             watchdogs: Vec::new(),
@@ -221,7 +224,7 @@ impl Job {
     fn world<'a>(&self, plan: &'a Plan<Installed>, options: &RunOptions) -> Result<World<'a>, Stop> {
         let mut given = States::default();
         given.add(self.foresight.clone());
-        self.compiled.iter().for_each(|line| given.add(workloads::test::Compiled(line.clone())));
+        self.compiled.iter().for_each(|commands| given.add(workloads::test::Compiled(commands.clone())));
         let mut world = World::new(Machines::new(plan), options, given)?;
         world.cluster().limits.deadline = self.limit.and_then(|limit| Instant::now().checked_add(limit));
         // A test may well compute for long, and then waits for no timer.

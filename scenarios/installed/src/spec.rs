@@ -176,6 +176,11 @@ impl Parsed {
         self.test.as_ref().filter(|test| test.is_alone)
     }
 
+    /// The surroundings of the test, if it has those of a shell.
+    pub fn shell(&self) -> Option<&test::Shell> {
+        self.test.as_ref()?.shell.as_ref()
+    }
+
     /// The machines that have data at first, by position.
     pub fn holders(&self) -> Vec<usize> {
         self.members().filter(|node| self.nodes[*node].holds != Holds::Nothing).collect()

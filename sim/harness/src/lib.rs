@@ -43,6 +43,8 @@
 
 #[doc(hidden)]
 pub mod any;
+#[doc(hidden)]
+pub mod cases;
 pub mod check;
 pub mod cli;
 pub mod costs;

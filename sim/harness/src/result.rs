@@ -8,6 +8,7 @@ mod released;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
+    cases::TestCase,
     evidence::{Evidence, Term},
     failure::{About, Failure},
     plan::Plan,
@@ -37,6 +38,9 @@ pub struct RunResult {
     /// The needs of a kept plan's failure that this run lacked, although it passed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unmet_needs: Vec<Term>,
+    /// The cases of a team's own test, if its runner has reported them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cases: Option<Vec<TestCase>>,
     /// The system's notes about a failing run.
     #[serde(default)]
     pub notes: Notes,

@@ -28,7 +28,8 @@ mod paths;
 mod scope;
 mod service;
 mod variables;
-mod words;
+#[doc(hidden)]
+pub mod words;
 mod yaml;
 
 use std::{

@@ -9,7 +9,7 @@ use harness::{
 };
 
 use crate::{
-    facts::{COMMAND, Fact, Status, WrongLines, excuse::Excuses},
+    facts::{COMMAND, Fact, Status, TestFailure, Way, WrongLines, excuse::Excuses},
     spec::Installed,
 };
 
@@ -55,8 +55,9 @@ impl Reports {
     /// The test of the table `test` passes. The name of the failed case tells its failures apart.
     pub const TESTS: Self = Self::new(|fact| match fact {
         Fact::TestEnded { failure, .. } if failure.is_empty() => Some(Ok(())),
-        Fact::TestEnded { failure, site, .. } => {
-            Some(Err(Box::new(Violation { site: site.clone(), ..*Violation::new(super::FAILS, failure.to_string()) })))
+        Fact::TestEnded { failure, site, failures, .. } => {
+            let rule = failures.first().map_or(Way::Fails, |first| first.way).as_str();
+            Some(Err(Box::new(Violation { site: site.clone(), ..*Violation::new(rule, failure.to_string()) })))
         }
         _ => None,
     });
@@ -146,7 +147,7 @@ pub(super) fn failures(reported: Failure, fact: &Fact) -> Vec<Failure> {
         Fact::AssertionFailed { message, details, .. } => {
             reported.with_subject(Subject::new(SubjectKind::Assertion, message)).quoting(details)
         }
-        Fact::TestEnded { status, cases, .. } => return of_test(reported, *status, cases),
+        Fact::TestEnded { status, failures, .. } => return of_test(&reported, *status, failures),
         Fact::StateDiffers { name, kind, lines, others, .. } => {
             return of_state(reported.with_subject(Subject::line(name, kind)).quoting(lines), name, others);
         }
@@ -160,15 +161,16 @@ fn with_status(mut failure: Failure, status: Status) -> Failure {
     failure
 }
 
-/// Returns a failure for each case of a test. `reported` is that of the first case, if the output names any.
-fn of_test(reported: Failure, status: Status, cases: &[String]) -> Vec<Failure> {
-    let subject = |name: &String| Subject::new(SubjectKind::TestCase, name);
-    let further = |name: &String| {
-        let violation = Violation { site: name.clone(), ..*Violation::new(super::FAILS, format!("`{name}` fails")) };
-        reported.further(&violation).with_subject(subject(name))
+/// Returns each failure of a test. `reported` is the first one.
+fn of_test(reported: &Failure, status: Status, all: &[TestFailure]) -> Vec<Failure> {
+    let complete = |(position, TestFailure { way, case, site, message, text }): (usize, &TestFailure)| {
+        let violation = Violation { site: site.clone(), ..*Violation::new(way.as_str(), message.clone()) };
+        let failure = if position == 0 { reported.clone() } else { reported.further(&violation) };
+        let subject = case.as_ref().map(|name| Subject::new(SubjectKind::TestCase, name));
+        with_status(failure, status).with_subject(subject).quoting(text)
     };
-    let first = reported.clone().with_subject(cases.first().map(subject));
-    [first].into_iter().chain(cases.iter().skip(1).map(further)).map(|failure| with_status(failure, status)).collect()
+    // The event files of earlier releases have only the first failure.
+    if all.is_empty() { vec![reported.clone()] } else { all.iter().enumerate().map(complete).collect() }
 }
 
 /// Returns `first`, and a failure for each other kind of wrong lines in the answer to the invariant `name`.

@@ -43,7 +43,6 @@ fn control() -> ExitCode {
     run::serve(|plan, job| match job.purpose {
         Purpose::Cover => run::answer(&run::counts::inside(plan, job)),
         Purpose::Recording | Purpose::RecordingFunctions => run::answer(&recording::inside(plan, job)),
-        Purpose::TestRealKernel => run::answer(&run::controls::always::on_real_kernel(plan, job)),
         Purpose::Learn => run::answer(&run::generator::learn_inside(plan, job)),
         Purpose::ListFiles => run::answer(&run::used::inside(plan, job)),
         _ => run::answer(&bench::inside(plan, job)),

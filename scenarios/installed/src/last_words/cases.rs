@@ -1,4 +1,7 @@
-//! Reads the output of a test runner: the cases that have failed, and the number of those that have run.
+//! Guesses from the output of a test runner which cases have failed, and how many have run.
+//!
+//! Tables `[test]` without the key `surroundings` need it, because their entries of `known` have these names. For all
+//! others, `runners` asks the runner.
 
 /// The forms in which test runners report a failed case: the text before its name, and the text at which the name ends.
 const FORMS: [(&str, &str); 8] = [

@@ -152,6 +152,7 @@ fn conclude(
     let events = record.run.file.take();
     let ended = Ended { steps: stamp.step, trace_hash, simulated_ns: stamp.time_ns, failure };
     let mut result = RunResult::new(kept, ended, record);
+    result.cases = workloads::test::cases(world);
     if result.verdict.class.is_violation() {
         let notes = Notes { used, listing, swept: job.swept.clone(), ..notes(world) };
         result.notes = result::Notes::new(&notes);
@@ -177,6 +178,7 @@ fn notes(world: &World<'_>) -> Notes {
         targets: steps.filter_map(|position| Some((position, world.core().target(position)?))).collect(),
         function: world.servers().crashed_in().map(str::to_owned),
         delays: world.delays().count(),
+        longest_delay_ns: world.delays().longest_ns(),
         test: workloads::test::notes(world),
         ..Notes::default()
     }

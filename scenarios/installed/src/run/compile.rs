@@ -1,7 +1,8 @@
 //! Compiles `go test` and `cargo test` on the host, so that runs only start the test programs.
 //!
 //! Both tools can hand each test program to another command. That command only records the call. So the tools
-//! themselves interpret their options, and a run repeats the recorded calls.
+//! themselves interpret their options, and a run repeats the recorded calls. nextest runs in the simulation, and only
+//! finds its programs built.
 //!
 //! Each command compiles once: its first run holds a lock and stores the calls for the others. The next command asks
 //! the tool again, because only the tool knows which files a build depends on.
@@ -12,6 +13,7 @@
 
 mod cargo;
 mod go;
+mod runner;
 
 use std::{
     fs::{self, File},
@@ -26,9 +28,12 @@ use harness::cli::{called::word, is_worker};
 use machine::native::{Confined, Finished};
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::spec::{
-    SystemFile, files,
-    test::{self, PROJECT, Test},
+use crate::{
+    runners::{Commands, Part, Runner, Tool},
+    spec::{
+        SystemFile, files,
+        test::{self, PROJECT, Surroundings, Test},
+    },
 };
 
 /// The directory below `target` that has the test programs of Go, and the calls of the last commands.
@@ -41,17 +46,19 @@ const AGE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 const RECORD: &str = "reenact-record";
 
 /// Writes the directory, the arguments and the variables of a call into a new directory. Go removes its test programs
-/// afterwards, so they get a second name.
+/// afterwards, so they get a second name. Go reports the name of that directory as the output of a package.
 const RECORDER: &str = r#"#!/bin/sh
 set -e
 record=$(mktemp -d "${0%/*}/calls/XXXXXX")
 env -0 >"$record/env"
 printf '%s\0' "$(pwd -P)" "$@" >"$record/call"
 case $1 in *.test) ln "$1" "$record/program" 2>&- || cp "$1" "$record/program" ;; esac
+! grep -qF RUST_TEST_TIME_UNIT "$1" || : >"$record/libtest"
+echo "${0##*/} ${record##*/}"
 "#;
 
 /// With these options, a tool would start no test program, or would start it on the host.
-const REFUSED: [&str; 6] = ["-c", "-exec", "-fuzz", "--exec", "--no-run", "--doc"];
+const REFUSED: [&str; 4] = ["-c", "-fuzz", "--no-run", "--doc"];
 
 /// The variables that the recorder's shell sets, or that belong to the host.
 const OF_RECORDER: [&str; 6] = ["PATH", "PWD", "OLDPWD", "SHLVL", "_", "GOCOVERDIR"];
@@ -59,26 +66,26 @@ const OF_RECORDER: [&str; 6] = ["PATH", "PWD", "OLDPWD", "SHLVL", "_", "GOCOVERD
 /// The lines of the tool's output that an error shows.
 const LINES_SHOWN: usize = 30;
 
-#[derive(Clone, Copy, PartialEq)]
-enum Tool {
-    Go,
-    Cargo,
+/// Returns the commands that run a test, and compiles it first if its runner needs that.
+pub fn commands(system: &SystemFile, test: &Test) -> Result<Commands, String> {
+    let (runner, at) = Runner::of(test);
+    // Saved plans of these tables must repeat their runs, in which the tool may have compiled.
+    let was_compiled = || test.words[at] == "test" && test.words[1..at].iter().all(|word| word.starts_with('+'));
+    let Some(tool) = runner.tool.filter(|_| test.surroundings != Surroundings::Released || was_compiled()) else {
+        return Ok(Commands::of_line(Runner::asking(test)));
+    };
+    let commands = Build::new(system, test, tool, at).and_then(|build| build.once());
+    commands.map_err(|error| format!("cannot compile the tests of `{}`: {error}", test.line))
 }
 
-/// Returns the line for the shell that runs the compiled programs, or `None` if the test needs no compiler.
-pub fn compiled(system: &SystemFile, test: &Test) -> Option<Result<String, String>> {
-    // `cargo +nightly test` names a toolchain first.
-    let at = test.words.iter().skip(1).position(|word| !word.starts_with('+'))? + 1;
-    if test.words[at] != "test" {
-        return None;
-    }
-    let tool = match Path::new(&test.words[0]).file_name()?.to_str()? {
-        "go" => Tool::Go,
-        "cargo" => Tool::Cargo,
-        _ => return None,
-    };
-    let line = Build::new(system, test, tool, at).and_then(|build| build.once());
-    Some(line.map_err(|error| format!("cannot compile the tests of `{}`: {error}", test.line)))
+/// A call of a test program that the recorder has seen.
+struct Call {
+    /// The directory of its record.
+    record: PathBuf,
+    directory: String,
+    /// The variables that the tool has added, as `NAME=VALUE`.
+    variables: Vec<String>,
+    words: Vec<String>,
 }
 
 struct Build<'a> {
@@ -98,22 +105,23 @@ impl<'a> Build<'a> {
         Ok(Self { test, tool, at, project, directory })
     }
 
-    fn once(&self) -> io::Result<String> {
+    fn once(&self) -> io::Result<Commands> {
         let lock = File::create(self.directory.join("lock"))?;
         lock.lock()?;
-        let key = format!("{:?}", (this_command()?, &self.test.words, &self.test.env));
-        let stored = self.directory.join(format!("{:032x}.sh", xxh3_128(key.as_bytes())));
-        if let Ok(line) = fs::read_to_string(&stored) {
-            return Ok(line);
+        let Test { words, env, directory, surroundings, .. } = self.test;
+        let key = format!("{:?}", (this_command()?, words, env, directory, surroundings, self.variables()));
+        let stored = self.directory.join(format!("{:032x}.json", xxh3_128(key.as_bytes())));
+        if let Ok(text) = fs::read_to_string(&stored) {
+            return Ok(serde_json::from_str(&text)?);
         }
         self.remove_old_files();
-        let line = self.compile()?;
-        // A part of the line would run only some of the tests.
-        fs::write(stored.with_extension("new"), &line)?;
-        fs::rename(stored.with_extension("new"), stored).map(|()| line)
+        let commands = self.compile()?;
+        // Another run must not find a part of the file.
+        fs::write(stored.with_extension("new"), serde_json::to_string(&commands)?)?;
+        fs::rename(stored.with_extension("new"), stored).map(|()| commands)
     }
 
-    fn compile(&self) -> io::Result<String> {
+    fn compile(&self) -> io::Result<Commands> {
         if let Some(option) = self.options().find(|word| REFUSED.contains(&word.split('=').next().unwrap_or(word))) {
             return Err(io::Error::other(format!("`{option}` leaves no test program for the runs; remove it")));
         }
@@ -122,20 +130,55 @@ impl<'a> Build<'a> {
         fs::write(records.path().join(RECORD), RECORDER)?;
         fs::set_permissions(records.path().join(RECORD), fs::Permissions::from_mode(0o755))?;
         let command = self.command(records.path());
-        self.build(&command, &records.path().join("calls"))?;
-        let calls = fs::read_dir(records.path().join("calls"))?.map(|record| self.call(&record?.path(), &command));
-        let mut calls = calls.collect::<io::Result<Vec<String>>>()?;
-        if calls.is_empty() {
-            return Err(io::Error::other("it has no test program; name a package that has tests"));
+        let (output, metadata) = self.build(&command, &records.path().join("calls"))?;
+        if self.tool == Tool::Nextest {
+            return Ok(Commands::of_line(Runner::asking(self.test)));
         }
-        calls.sort();
-        // A known failure of one program must not hide those of the others.
-        let calls: String = calls.iter().map(|call| format!("{call} || status=$?\n")).collect();
-        Ok(format!("status=0\n{calls}exit $status"))
+        let calls = fs::read_dir(records.path().join("calls"))?.map(|record| self.call(record?.path(), &command));
+        let calls = calls.collect::<io::Result<Vec<Call>>>()?;
+        if self.test.surroundings == Surroundings::Released {
+            return self.in_one_line(&calls).map(Commands::of_line);
+        }
+        let (mut parts, parallel_max, doctests) = match metadata {
+            None => (go::parts(self, calls, &output), go::parallel_max(self), None),
+            Some(metadata) => (cargo::parts(self, calls), 1, metadata.doctests(self)),
+        };
+        parts.sort_by(|one, other| (&one.name, &one.line).cmp(&(&other.name, &other.line)));
+        Ok(Commands { parts, parallel_max, doctests })
     }
 
-    /// Runs the command of the build, whose recorder writes to the directory `calls`.
-    fn build(&self, command: &Command, calls: &Path) -> io::Result<()> {
+    /// Returns one line that makes all calls, for a table that does not ask for results.
+    fn in_one_line(&self, calls: &[Call]) -> io::Result<String> {
+        let mut lines = Vec::from_iter(calls.iter().map(|call| format!("({})", self.line(call))));
+        if lines.is_empty() {
+            return Err(io::Error::other("it has no test program; name a package that has tests"));
+        }
+        lines.sort();
+        // A known failure of one program must not hide those of the others.
+        let lines: String = lines.iter().map(|call| format!("{call} || status=$?\n")).collect();
+        Ok(format!("status=0\n{lines}exit $status"))
+    }
+
+    /// Returns a call as a command for the shell. It names the project by the path that the plan has recorded.
+    fn line(&self, Call { directory, variables, words, .. }: &Call) -> String {
+        let recorded = self.test.directory.as_deref().filter(|_| self.test.shell.is_some());
+        let real = self.project.to_string_lossy();
+        let moved = |text: &String| match recorded {
+            Some(recorded) if text.ends_with(&*real) || text.contains(&format!("{real}/")) => {
+                text.replace(&*real, recorded)
+            }
+            _ => text.clone(),
+        };
+        let words = Vec::from_iter(variables.iter().chain(words).map(moved));
+        format!("cd {} && exec env {}", word(Path::new(&moved(directory))), test::line(&words))
+    }
+
+    fn part(&self, name: String, call: &Call, has_cases: bool) -> Part {
+        Part { name, line: self.line(call), has_cases }
+    }
+
+    /// Runs the command of the build, whose recorder writes to the directory `calls`. Returns its output.
+    fn build(&self, command: &Command, calls: &Path) -> io::Result<(String, Option<cargo::Metadata>)> {
         let mut limits = Confined::default();
         limits.scratch.push(self.project.clone());
         limits.writable.push(self.directory.canonicalize()?);
@@ -146,7 +189,9 @@ impl<'a> Build<'a> {
                 download.args(["mod", "download"]);
                 (download, None)
             }
-            Tool::Cargo => (cargo::command(self, &["fetch"]), Some(cargo::Metadata::ask(self, &mut limits)?)),
+            Tool::Cargo | Tool::Nextest => {
+                (cargo::command(self, &["fetch"]), Some(cargo::Metadata::ask(self, &mut limits)?))
+            }
         };
         let attempt = || {
             fs::remove_dir_all(calls).and_then(|()| fs::create_dir(calls))?;
@@ -156,14 +201,14 @@ impl<'a> Build<'a> {
         };
         let first = attempt()?;
         if first.is_success {
-            return Ok(());
+            return Ok((first.output, metadata));
         }
         let downloaded = online(&limits).run(&download).map_err(io::Error::other)?;
         if !downloaded.is_success {
             return Err(io::Error::other(format!("{}\n{}", failure(&first), failure(&downloaded))));
         }
         let second = attempt()?;
-        if second.is_success { Ok(()) } else { Err(failure(&second)) }
+        if second.is_success { Ok((second.output, metadata)) } else { Err(failure(&second)) }
     }
 
     /// Returns the user's command, with the recorder in the place of each test program.
@@ -172,23 +217,39 @@ impl<'a> Build<'a> {
         command.env("PATH", format!("{}:{}", records.display(), self.variable("PATH").unwrap_or_default()));
         // Discarded files would take memory.
         command.envs(["TMPDIR", "GOTMPDIR"].map(|name| (name, records.join("tmp"))));
-        command.arg("test");
+        let words = &self.test.words;
         match self.tool {
-            Tool::Go => _ = command.args(["-exec", RECORD]),
-            Tool::Cargo => cargo::add_recorder(self, &mut command),
+            Tool::Go => go::add_arguments(self, &mut command),
+            Tool::Cargo => cargo::add_recorder(self, command.arg("test")),
+            Tool::Nextest => {
+                _ = command.args(&words[self.own_words()..=self.at]).arg("--no-run").env("CARGO_NET_OFFLINE", "true")
+            }
         }
-        command.args(&self.test.words[self.at + 1..]);
+        if self.tool != Tool::Go {
+            command.args(&words[self.at + 1..]);
+        }
         command
     }
 
-    /// Returns the tool with the words before `test`, and with the directory and the variables of the test.
+    /// The number of words before the tool's subcommand.
+    fn own_words(&self) -> usize {
+        self.test.words[..self.at].iter().position(|word| word == "nextest").unwrap_or(self.at)
+    }
+
+    /// The variables of the tool. Those of the recorded shell count unless they name a path, which another host lacks.
+    fn variables(&self) -> Vec<(String, String)> {
+        let recorded =
+            self.test.shell.iter().flat_map(|shell| &shell.recorded).filter(|(_, value)| !value.contains('/'));
+        recorded.chain(&self.test.env).map(|(name, text)| (name.clone(), self.with_project(text))).collect()
+    }
+
+    /// Returns the tool with the words before its subcommand, and with the directory and the variables of the test.
     fn tool(&self) -> Command {
         let mut command = Command::new(&self.test.words[0]);
-        command.args(&self.test.words[1..self.at]).current_dir(&self.project);
-        command.envs(self.test.env.iter().map(|(name, text)| (name, self.with_project(text))));
+        command.args(&self.test.words[1..self.own_words()]).current_dir(&self.project).envs(self.variables());
         // In a shared directory, the two builds that `confirm` compares would replace each other.
         let is_copy = self.test.directory.as_ref().is_some_and(|directory| self.project != Path::new(directory));
-        if self.tool == Tool::Cargo && is_copy {
+        if self.tool != Tool::Go && is_copy {
             command.env("CARGO_TARGET_DIR", self.project.join(files::OUTPUT));
         }
         command
@@ -196,8 +257,11 @@ impl<'a> Build<'a> {
 
     /// Returns the value that a variable has for the tool.
     fn variable(&self, name: &str) -> Option<String> {
-        let of_test = self.test.env.iter().rfind(|(own, _)| own == name);
-        of_test.map(|(_, text)| self.with_project(text)).or_else(|| std::env::var(name).ok())
+        self.variables()
+            .into_iter()
+            .rfind(|(own, _)| own == name)
+            .map(|(_, value)| value)
+            .or_else(|| std::env::var(name).ok())
     }
 
     fn with_project(&self, text: &str) -> String {
@@ -216,8 +280,8 @@ impl<'a> Build<'a> {
         })
     }
 
-    /// Returns the recorded call as a command for the shell. It has the variables that the tool has added to `given`.
-    fn call(&self, record: &Path, given: &Command) -> io::Result<String> {
+    /// Reads a recorded call. It has the variables that the tool has added to `given`.
+    fn call(&self, record: PathBuf, given: &Command) -> io::Result<Call> {
         let parts = |name: &str| {
             let text = String::from_utf8_lossy(&fs::read(record.join(name))?).into_owned();
             io::Result::Ok(text.split_terminator('\0').map(str::to_owned).collect::<Vec<_>>())
@@ -237,7 +301,7 @@ impl<'a> Build<'a> {
         };
         let mut variables: Vec<String> = parts("env")?.into_iter().filter(is_of_tool).collect();
         variables.sort();
-        Ok(format!("(cd {} && exec env {})", word(Path::new(&directory)), test::line(&[variables, words].concat())))
+        Ok(Call { record, directory, variables, words })
     }
 
     /// Stores a test program of Go under the hash of its contents, so that another build cannot replace it.
@@ -277,7 +341,9 @@ fn created(directory: &Path) -> io::Result<PathBuf> {
 
 /// Returns the last lines of a failed command as an error.
 fn failure(finished: &Finished) -> io::Error {
-    let lines: Vec<&str> = finished.output.lines().chain(finished.errors.lines()).collect();
+    let output = go::as_text(&finished.output);
+    let lines: Vec<&str> =
+        output.lines().chain(finished.errors.lines()).filter(|line| !line.starts_with(RECORD)).collect();
     io::Error::other(lines[lines.len().saturating_sub(LINES_SHOWN)..].join("\n"))
 }
 

@@ -7,9 +7,7 @@
 //! | `sweeps` | decides by a control whether a state that has failed in a sweep shows a bug |
 //! | `foresight` | finds by a control the state after an operation that a crash interrupts |
 //! | `watchdogs` | decides by a control whether a long hold alone lets a program exit |
-//! | `always` | finds out why a test fails with every seed |
 
-pub mod always;
 pub mod blame;
 pub mod foresight;
 pub mod sweeps;

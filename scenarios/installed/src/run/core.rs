@@ -518,7 +518,7 @@ impl<'a> Core<'a> {
             let seconds = time_ns.saturating_sub(self.began_ns) as f64 / 1e9;
             let time = if self.phase < Phase::Work { "set-up".to_owned() } else { format!("{seconds:.6}") };
             let name = host.map_or("plan".to_owned(), |host| self.name(host));
-            let text: String = text().chars().filter(|c| !c.is_control()).collect();
+            let text: String = text().chars().filter(|c| *c == '\t' || !c.is_control()).collect();
             // If standard error is closed, there is no reader.
             let _ = writeln!(io::stderr(), "{time:>10} {name}: {text}");
         }

@@ -21,8 +21,6 @@ pub enum RunError {
     /// This host lacks an image of the plan.
     #[error("{0}")]
     Images(String),
-    #[error("{0}")]
-    Compile(String),
     /// The run has ended without a verdict.
     #[error("{detail}")]
     Stopped { check: String, detail: String },
@@ -30,14 +28,10 @@ pub enum RunError {
     Violated,
     #[error("the system fails during `learn`: {0}")]
     ViolatedInLearn(String),
-    #[error("the system file has no test")]
-    NoTest,
     #[error("images run only on simulated machines; name a system file of installed programs")]
     ImagesOnRealKernel,
     #[error("a client exits with {status} on the real kernel; do all programs have ports of their own?")]
     ClientOnRealKernel { status: String },
-    #[error("it did not end there within {seconds} seconds")]
-    TooLongOnRealKernel { seconds: u64 },
 }
 
 impl RunError {

@@ -9,12 +9,8 @@ use harness::{Plan, RunOptions, System as _, plan::Nanos, result::RunResult};
 use machine::{HERE, disk::Image};
 use serde::{Deserialize, Serialize};
 
-use super::{
-    Job, Purpose, script, users,
-    workloads::test,
-    world::{World, workload::Workload},
-};
-use crate::spec::{Installed, SystemFile, container::Source, knobs};
+use super::{Job, Purpose, script, users, workloads::test, world::World};
+use crate::spec::{Installed, SystemFile, container::Source, files, knobs};
 
 /// The disks at the end of a run that failed.
 #[derive(Serialize, Deserialize)]
@@ -48,6 +44,7 @@ pub struct Notes {
     pub function: Option<String>,
     /// The number of the delays of threads.
     pub delays: u64,
+    pub longest_delay_ns: u64,
     /// The power loss of a sweep that this run has repeated as an ordinary step.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub swept: Option<super::controls::sweeps::Moment>,
@@ -99,8 +96,11 @@ pub fn inside(plan: &Plan<Installed>, job: &Job) -> Option<Vec<String>> {
 /// The names of the files that a run has used so far.
 pub(super) fn of_run(world: &mut World<'_>, job: &Job) -> Vec<String> {
     let of_once = job.disks.values().flatten().flat_map(|kept| kept.used.clone());
-    let copied = world.workloads().flat_map(Workload::used_files);
-    names(world.used_paths().into_iter().chain(of_once).collect()).into_iter().chain(copied).collect()
+    let copied = Vec::from_iter(world.workloads().flat_map(|workload| workload.used_files(world)));
+    // The workload has those of a test in a shell, under names that also fit another host.
+    let paths =
+        if world.system().has_servers() || world.system().shell().is_none() { world.used_paths() } else { Vec::new() };
+    files::grouped(paths.into_iter().chain(of_once).collect()).into_iter().chain(copied).collect()
 }
 
 /// The names of the files and directories that machines with an image mount. It looks at them, so it comes before the
@@ -125,48 +125,10 @@ pub fn listing(system: &SystemFile) -> Vec<String> {
     system.here().iter().filter_map(|path| Some(path.file_name()?.to_string_lossy().into_owned())).collect()
 }
 
-/// The names for some paths. Several modules of one directory become one name, such as `/usr/lib/python3/json/*.py`,
-/// which keeps plans short. Programs, libraries, and the files beside the system file have names of their own.
-pub fn names(paths: Vec<PathBuf>) -> Vec<String> {
-    let mut groups = BTreeMap::<PathBuf, BTreeSet<PathBuf>>::new();
-    for path in paths.into_iter().map(source) {
-        let ending = path.extension().and_then(|ending| ending.to_str());
-        let is_module = |ending: &&str| ending.bytes().all(|byte| byte.is_ascii_alphabetic()) && *ending != "so";
-        let group = match ending.filter(is_module) {
-            Some(ending) if path.parent() != Some(Path::new(HERE)) => path.with_file_name(format!("*.{ending}")),
-            _ => path.clone(),
-        };
-        groups.entry(group).or_default().insert(path);
-    }
-    let name = |(group, mut paths): (PathBuf, BTreeSet<PathBuf>)| match paths.pop_first() {
-        Some(only) if paths.is_empty() => only,
-        _ => group,
-    };
-    groups.into_iter().filter_map(|group| name(group).into_os_string().into_string().ok()).collect()
-}
-
-/// Returns the source of a compiled Python module, or else the path itself. Python compiles its modules anew on each
-/// host, so the source stands for them.
-fn source(path: PathBuf) -> PathBuf {
-    let folder = path.parent().filter(|folder| folder.ends_with("__pycache__"));
-    let module = path.file_name().and_then(|name| name.to_str()?.split('.').next());
-    folder.zip(module).map_or(path.clone(), |(folder, module)| folder.with_file_name(format!("{module}.py")))
-}
-
 /// The place of a name on this host.
 pub fn place(system: &SystemFile, name: &str) -> PathBuf {
-    Path::new(name).strip_prefix(HERE).map_or(name.into(), |inside| Path::new(&system.folder).join(inside))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn modules_of_one_folder_share_a_name() {
-        let paths = "/here/a.py /here/b.py /lib/a.so /lib/b.so /lib/c.so.6 /py/__pycache__/a.cpython-311.pyc /py/b.py \
-                     /py/json/__pycache__/a.cpython-311.pyc";
-        let found = names(paths.split(' ').map(PathBuf::from).collect());
-        assert_eq!(found.join(" "), "/here/a.py /here/b.py /lib/a.so /lib/b.so /lib/c.so.6 /py/*.py /py/json/a.py");
+    if let Some((home, inside)) = std::env::home_dir().zip(Path::new(name).strip_prefix(files::HOME).ok()) {
+        return home.join(inside);
     }
+    Path::new(name).strip_prefix(HERE).map_or(name.into(), |inside| Path::new(&system.folder).join(inside))
 }

@@ -264,7 +264,8 @@ impl<'a> World<'a> {
 fn cluster(machines: &Machines<'_>) -> Result<Cluster, Stop> {
     let plan = machines.plan;
     let folder = Path::new(&plan.setup.folder);
-    let here = plan.setup.here();
+    // A test that has the surroundings of a shell gets its project as a whole.
+    let here = if plan.setup.has_servers() || plan.setup.shell().is_none() { plan.setup.here() } else { Vec::new() };
     let refused = |problem: &str| fail("folder", format!("{} {problem}", folder.display()));
     if !folder.is_dir() {
         return refused(

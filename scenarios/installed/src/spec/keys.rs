@@ -68,6 +68,8 @@ pub const KEYS: &[(&str, &str, &str, &str)] = &[
     ("workload", "node", "the first with data", "operations: the machine or the role that gets them"),
     ("workload", "timeout", "`2m`", "operations: the time after which `apply` is killed"),
     ("test", "command", "", "an ordinary test, which passes with exit status 0; as a list, `go test` and `cargo test` are compiled outside of the runs"),
+    ("test", "surroundings", "", "`shell`: the test has your user, variables and files; `isolated`: it has root, `env` and an empty home; without the key, it is isolated, and its runner is not asked for results"),
+    ("test", "results", "", "the reports of a runner that Reenact does not know, in JUnit's XML or in TAP; `*` stands for any text in a name, and `-` for TAP in the output"),
     ("test", "directory", "the real one", "the path at which the test sees its copy of the system file's directory; `$PROJECT` has it"),
     ("test", "env", "", "variables of the test"),
     ("test", "timeout", "`15m`", "the simulated time after which the test has failed"),

@@ -18,8 +18,21 @@ use super::{
 };
 
 /// The tables of a system file.
-const TABLES: [&str; 11] =
-    ["node", "images", "client", "workload", "test", "run", "choices", "role", "admin", "invariant", "path"];
+const TABLES: [&str; 13] = [
+    "node",
+    "images",
+    "client",
+    "workload",
+    "test",
+    "run",
+    "choices",
+    "role",
+    "admin",
+    "invariant",
+    "path",
+    "shell",
+    "baseline",
+];
 
 impl SystemFile {
     /// Reads a system file. `folder` is the one that contains it.
@@ -42,13 +55,17 @@ impl SystemFile {
     pub fn read_text(text: &str, folder: &str, draws_plans: bool) -> Result<Self, PlanError> {
         // The shell would take a carriage return for a part of a word.
         let text = &text.replace("\r\n", "\n");
-        read_file(text, "the system file", &Vocabulary::default(), |file| {
+        let system = read_file(text, "the system file", &Vocabulary::default(), |file| {
             let system = Self(Arc::new(read_tables(text, folder, file)?));
             if let Some(run) = file.spot("run").filter(|_| draws_plans) {
                 system.refuse_idle_plans(&run.fields("the table `run`")?)?;
             }
             Ok(system)
-        })
+        })?;
+        match system.test.as_ref().and_then(|test| test.recorded(text, folder)) {
+            Some(text) => Self::read_text(&text, folder, draws_plans),
+            None => Ok(system),
+        }
     }
 
     /// Whether a text is a system file, and not a plan. It may have errors.

@@ -7,7 +7,7 @@ use harness::{
     system::Setup,
 };
 
-use super::{SystemFile, calls, choices, entries, files, kernel, operator, paths, present, secrets};
+use super::{SystemFile, calls, choices, entries, files, kernel, operator, paths, present, secrets, test};
 
 impl Setup for SystemFile {
     const KEYS: &'static [&'static str] = &["folder", "system"];
@@ -65,7 +65,8 @@ impl Setup for SystemFile {
     }
 
     fn outdated(&self) -> Vec<String> {
-        [present::moved_images(self), secrets::changes(self)].concat()
+        let of_shell = self.shell().map(test::Shell::changes).unwrap_or_default();
+        [present::moved_images(self), secrets::changes(self), of_shell].concat()
     }
 
     fn in_folder(&self, folder: &Path) -> Option<Self> {
@@ -108,9 +109,10 @@ impl Setup for SystemFile {
         self.nodes().into_iter().chain(self.clients()).collect()
     }
 
-    /// The text has the digests of the images, and hashes of the variables of a compose file.
+    /// The text has the digests of the images, and hashes of the variables of a compose file. The shards of a campaign
+    /// run in different shells.
     fn identity(&self) -> String {
-        self.text.clone()
+        test::without_table(&self.text)
     }
 
     fn known_failures(&self) -> Vec<String> {

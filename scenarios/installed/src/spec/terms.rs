@@ -171,6 +171,7 @@ terms! {
         Job "job" "`{0}` after its end with the status 0: it had no port",
         ServerElsewhere "other-server" "the release on the nodes that run {0}: they name their server by its path",
         RepeatedJob "repeated-job" "whether `{0}` stays up: it has no port and exits with 0, so it counts as a job",
+        NoCases "no-cases" "the cases of the test: Reenact saw only its exit status; `results` names its JUnit or TAP output",
         NoClient "no-client" "the data: the system file has no client",
         NoOperations "no-operations" "the data: the client prints no operations, so only its own verdict counts",
         NoWrites "no-writes" "writes: the client makes none",
@@ -267,6 +268,7 @@ terms! {
         Alarm "alarm" "the entry `{0}` of `alarms`",
         Assertion "assertion" "the assertion `{0}`",
         TestCommand "test-line" "the test `{0}`",
+        TestCase "test-case" "a pass of the case `{0}`, which may be skipped, renamed or removed",
         TestCases "test-cases" "{0} cases that pass; one may be skipped or removed",
     }
 }

@@ -3,6 +3,8 @@
 //! Without any `[node]`, the test is the only program of its machine, and starts its own servers. Otherwise it runs on
 //! the machine of the first client, after the faults.
 
+mod shell;
+
 use std::path::Path;
 
 use harness::{
@@ -11,9 +13,10 @@ use harness::{
     plan::{Field as _, Fields, Nanos, PlanError, Problem},
 };
 
+pub use self::shell::{Shell, is_secret, without_table};
 use super::{
     Installed, keys, knobs,
-    settings::{Variables, environment},
+    settings::{Variables, environment, texts},
 };
 
 /// The name of the machine of a test without a system.
@@ -48,6 +51,24 @@ pub struct Test {
     pub delay: Nanos,
     /// Whether the file has no system.
     pub is_alone: bool,
+    pub surroundings: Surroundings,
+    /// The surroundings of the shell, once they are recorded.
+    pub shell: Option<Shell>,
+    /// The pattern of its reports in JUnit's XML or in TAP, or `-` for TAP in its output.
+    pub results: Option<String>,
+    /// The fingerprints of the failures that the baseline has shown to be no fault of the test.
+    pub differences: Vec<String>,
+}
+
+/// The things that a test sees.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Surroundings {
+    /// The user, the variables and the files of the shell.
+    Shell,
+    /// Root, the variables of `env`, and an empty home directory.
+    Isolated,
+    /// The same, for a table without the key. As up to release 0.5.0, its runner is not asked for results.
+    Released,
 }
 
 impl Test {
@@ -79,7 +100,42 @@ impl Test {
         if delay > Nanos::secs(60) {
             return Err(spot.wrong_value("`delay` can be at most 60s"));
         }
-        Ok(Some(Self { line, words, directory, env: environment(&table)?, timeout, delay, is_alone }))
+        let word = table.spot("surroundings").map(|spot| spot.word("value of `surroundings`", &["shell", "isolated"]));
+        let results: Option<String> = table.optional("results")?;
+        let surroundings = match word.transpose()? {
+            Some("shell") => Surroundings::Shell,
+            None if results.is_none() => Surroundings::Released,
+            _ => Surroundings::Isolated,
+        };
+        if results.as_ref().is_some_and(|pattern| pattern.trim().is_empty() || pattern.contains('\0')) {
+            return Err(spot.wrong_value("`results` must name a report, or be `-` for TAP in the output"));
+        }
+        let shell = file.spot(shell::TABLE).map(|spot| Shell::read(&spot)).transpose()?;
+        let shell = shell.filter(|_| surroundings == Surroundings::Shell);
+        let directory = directory.or_else(|| shell.as_ref().map(|shell| shell.directory.clone()));
+        let baseline = file.spot("baseline").map(|spot| spot.fields("the table `baseline`")).transpose()?;
+        baseline.iter().try_for_each(|table| table.only(&["differences"]))?;
+        let differences = texts(baseline.and_then(|table| table.spot("differences")))?;
+        let env = environment(&table)?;
+        Ok(Some(Self {
+            line,
+            words,
+            directory,
+            env,
+            timeout,
+            delay,
+            is_alone,
+            surroundings,
+            shell,
+            results,
+            differences,
+        }))
+    }
+
+    /// Returns the text of a system file with the present surroundings, if its test wants them and has none yet.
+    pub fn recorded(&self, text: &str, folder: &str) -> Option<String> {
+        let is_wanted = self.surroundings == Surroundings::Shell && self.shell.is_none();
+        is_wanted.then(|| format!("{}\n\n{}", text.trim_end(), shell::table(folder, self.is_alone)))
     }
 }
 

@@ -18,11 +18,11 @@ use harness::{
     verdict::Verdict,
 };
 
-use super::{explain, ingredients, moving, needs, rounds, script, shortcuts};
+use super::{delays, explain, ingredients, moving, needs, rounds, script, shortcuts};
 use crate::{
     run::{self, summary, used},
     search::Planner,
-    spec::{Installed, SystemFile, settings::SearchPart, terms},
+    spec::{Installed, SystemFile, files, settings::SearchPart, terms},
 };
 
 fn file(setup: &AnyPlan) -> &SystemFile {
@@ -113,9 +113,26 @@ impl Backend for Installed {
         needs::add(&plan.typed(), failure, evidence, needs);
     }
 
-    fn unmet_needs(&self, plan: &AnyPlan, evidence: &Evidence, needs: &Needs) -> Vec<Term> {
+    fn unmet_needs(&self, plan: &AnyPlan, result: &RunResult, needs: &Needs) -> Vec<Term> {
         let plan: Plan<Self> = plan.typed();
-        needs.had.iter().filter(|term| !needs::has_had(&plan, evidence, term)).cloned().collect()
+        needs.had.iter().filter(|term| !needs::is_met(&plan, result, term)).cloned().collect()
+    }
+
+    fn with_other_seed(&self, plan: &AnyPlan, seed: u64) -> AnyPlan {
+        plan.of_same_system(delays::with_other_seed(plan.typed(), seed))
+    }
+
+    fn caveats(&self, plan: &AnyPlan, result: &RunResult) -> Vec<String> {
+        explain::caveats(file(plan), result)
+    }
+
+    fn hangs_at_ns(&self, result: &RunResult) -> Option<u64> {
+        // The run must halt before the time of the test is over.
+        used::Notes::of(result).test?.hang.map(|(at_ns, _)| at_ns.saturating_sub(1))
+    }
+
+    fn prepare_out(&self, setup: &AnyPlan, out: &Path) -> std::io::Result<()> {
+        if file(setup).test.is_some() { files::mark(out) } else { Ok(()) }
     }
 
     fn can_hide(&self, excuse: &Term, failure: &RecordedFailure) -> bool {

@@ -1,9 +1,10 @@
-//! Shrinks the delays of threads, by keeping one half of them after the other.
+//! Changes the delays of a saved plan: `shrink` keeps one half of them after the other, and `confirm` draws others.
 
-use harness::{Plan, result::RunResult};
+use harness::{GenerateOptions, Plan, result::RunResult};
 
 use crate::{
     run::used,
+    search::Planner,
     spec::{Installed, knobs, test::part_of_delays},
 };
 
@@ -32,4 +33,20 @@ pub fn halves(plan: &Plan<Installed>, result: &RunResult) -> Vec<(String, Plan<I
 pub fn has_no_more(smaller: &Plan<Installed>, original: &Plan<Installed>) -> bool {
     let has_none = smaller.knobs.get(knobs::DELAY).0 == 0 || smaller.knobs.get(knobs::DELAY_PERCENT) == 0;
     has_none || part_of_delays(smaller) == part_of_delays(original)
+}
+
+/// Returns a plan with another seed. For a test without a system, three of four seeds also get other delays, because a
+/// longer sleep passes with those of the plan.
+pub fn with_other_seed(plan: Plan<Installed>, seed: u64) -> Plan<Installed> {
+    let mut other = Plan { seed, ..plan };
+    let Some(longest) = other.setup.lone_test().map(|test| test.delay).filter(|_| seed % 4 != 1) else { return other };
+    if seed.is_multiple_of(2) && other.knobs.get(knobs::DELAY_PERCENT) > 0 {
+        other.knobs.set(knobs::DELAY, longest.max(other.knobs.get(knobs::DELAY)));
+        if other.knobs.get(knobs::SYNC_TIME).0 > 0 && seed.is_multiple_of(4) {
+            other.knobs.set(knobs::SYNC_TIME, longest);
+        }
+    } else {
+        other.knobs = Planner::new(&other.setup).plan(&other.scenario, seed, &GenerateOptions::default()).knobs;
+    }
+    other
 }

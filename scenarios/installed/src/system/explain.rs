@@ -39,7 +39,22 @@ pub fn lines(plan: &Plan<Installed>, calls: u64, depth: Depth) -> Vec<String> {
 /// Returns the lines that the user's own test printed, if that test failed the run.
 pub fn test_output(result: &RunResult) -> Vec<String> {
     let is_of_test = result.verdict.check == TEST_PASSES;
-    is_of_test.then(|| used::Notes::of(result).test).flatten().unwrap_or_default().lines
+    let notes = is_of_test.then(|| used::Notes::of(result).test).flatten().unwrap_or_default();
+    let stacks = notes.hang.map(|(_, stacks)| stacks).filter(|stacks| !stacks.is_empty());
+    [
+        notes.lines,
+        stacks.map(|stacks| [vec!["[the stacks of its threads]".to_owned()], stacks].concat()).unwrap_or_default(),
+    ]
+    .concat()
+}
+
+/// Returns sentences about what a pass of the user's own test does not show about an earlier failure.
+pub fn caveats(system: &SystemFile, result: &RunResult) -> Vec<String> {
+    let Some(test) = &system.test else { return Vec::new() };
+    let no_cases = "Reenact saw only the exit status of the test, and not whether the case that failed has run";
+    let delays = format!("threads stall for at most {}, so a sleep that is longer would pass, too", test.delay);
+    let has_delays = test.is_alone && test.delay.0 > 0;
+    result.cases.is_none().then(|| no_cases.to_owned()).into_iter().chain(has_delays.then_some(delays)).collect()
 }
 
 /// Returns the lines that name the unsynced writes whose loss reproduces the failure. A plan without a power loss has

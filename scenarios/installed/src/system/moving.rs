@@ -36,8 +36,12 @@ const NAMED: [&str; 4] = ["node", "admin", "workload", "role"];
 /// Returns the plan with the system file, and a sentence for each difference.
 pub fn moved(plan: &Plan<Installed>, file: &SystemFile) -> (Plan<Installed>, Vec<String>) {
     let (setup, mut differences) = choices::of_plan(file, &plan.setup);
-    let old = flat::of(&plan.setup.text);
-    let new = flat::of(&setup.text);
+    let [old, new] = [&plan.setup, &setup].map(|file| {
+        // Reenact has added these tables.
+        let mut keys = flat::of(&file.text);
+        keys.retain(|key, _| !key.starts_with("shell.") && !key.starts_with("baseline."));
+        keys
+    });
     for (key, value) in &old {
         match new.get(key) {
             None => differences.push(format!("the system file no longer has `{key}`")),

@@ -10,9 +10,11 @@ use std::path::Path;
 
 use harness::{
     Plan,
+    cases::has_passed,
     evidence::{AssertionResult, Evidence, Row, Term},
     failure::{Subject, SubjectKind},
     plan::{Nanos, Needs, RecordedFailure},
+    result::RunResult,
 };
 use histories::workload::Kind as Workload;
 
@@ -30,6 +32,7 @@ use crate::{
         settings::{Holds, Restart},
         steps::{Action, Kind},
         terms::{Need, Relaxed, Sort},
+        test::Surroundings,
         workloads,
     },
 };
@@ -57,13 +60,28 @@ pub fn add(plan: &Plan<Installed>, failure: &RecordedFailure, evidence: &Evidenc
     needs.check.take_if(|check| may_be_idle(check));
     needs.had.extend(of_file(plan).into_iter().filter(|term| matters(term, plan, failure)));
     needs.had.extend(of_run(evidence, failure));
+    // A name that was guessed from the output may be wrong, so only the number of cases counts there.
+    let has_results = system.test.as_ref().is_some_and(|test| test.surroundings != Surroundings::Released);
+    let subject = failure.about.as_ref().and_then(|about| about.subject.as_ref());
+    if let Some(case) = subject.filter(|subject| has_results && subject.kind == SubjectKind::TestCase) {
+        needs.had.retain(|term| Need::of_term(term) != Some(Need::TestCases));
+        needs.had.insert(Need::TestCase.with(&[&case.name]));
+    }
     needs.had.extend(workloads::drawn(plan).map(|table| Sort::Workload.with(&[table.kind.as_str()])));
     let allowed = allowed_excuses(plan, needs);
     needs.excused.extend(allowed);
     needs.excused.retain(|excuse| can_hide(excuse, failure));
 }
 
-/// Whether a run has had a need.
+/// Whether the run with this result has had a need.
+pub fn is_met(plan: &Plan<Installed>, result: &RunResult, term: &Term) -> bool {
+    match Need::of_term(term) {
+        Some(Need::TestCase) => has_passed(result.cases.as_deref().unwrap_or_default(), term.name(0)),
+        _ => has_had(plan, &result.evidence, term),
+    }
+}
+
+/// Whether a run has had a need, as far as its evidence shows that.
 pub fn has_had(plan: &Plan<Installed>, evidence: &Evidence, term: &Term) -> bool {
     let system = &plan.setup;
     let name = term.name(0);

@@ -26,6 +26,9 @@ fn the_action_installs_an_archive_and_leaves_the_failures() {
     action.env("RUNNER_TEMP", place.root()).env("GITHUB_PATH", place.root().join("path"));
     assert_contains(&expect(&mut action, 1), &["This host can run system files.", "4 runs"]);
     assert!(fs::read_dir(place.work().join("target/reenact")).is_ok_and(|files| files.count() > 0));
+    action.envs([("SYSTEM", ""), ("OPTIONS", "--seed 1 --results -"), ("TEST", "echo not ok 1 - saves")]);
+    assert_contains(&expect(&mut action, 1), &["test-passes/fails/saves"]);
+    assert_contains(&expect(action.env("TEST", ""), 2), &["`system` or `test`"]);
 }
 
 #[test]

@@ -93,16 +93,16 @@ fn each_kind_of_differing_line_is_a_failure() {
 fn each_failing_case_is_a_failure_and_the_saved_plan_records_the_first() {
     let folder = Folder::new("");
     folder.write("check.sh", "echo 'not ok 1 - saves'; echo 'ok 2 - lists'; echo 'not ok 3 - loads'; exit 4\n");
-    let json = folder.outcome(&["test", "--seed", "1", "--", "sh check.sh"]).json;
+    let json = folder.outcome(&["test", "--seed", "1", "--results", "-", "--", "sh check.sh"]).json;
     let run = &json["failures"][0];
     assert_eq!(run["failures"].as_array().map(Vec::len), Some(2), "{json:#}");
-    for (position, name) in ["saves", "loads"].into_iter().enumerate() {
+    for (position, name) in ["loads", "saves"].into_iter().enumerate() {
         let fields = json!({ "subject": { "kind": "test-case", "name": name }, "exit_status": 4 });
         assert_has(&run["failures"][position], &fields);
     }
     let plan = run["plan"].as_str().expect("the plan is saved");
     let text = std::fs::read_to_string(folder.path(plan)).unwrap();
-    assert!(text.contains("\nsubject = { kind = \"test-case\", name = \"saves\" }\n"), "{text}");
+    assert!(text.contains("\nsubject = { kind = \"test-case\", name = \"loads\" }\n"), "{text}");
     let replayed = &folder.outcome(&["replay", plan]).json["plans"][0];
     assert_eq!(replayed["as_recorded"], true);
     assert_eq!(replayed["runs"][0]["failures"], run["failures"]);

@@ -117,7 +117,9 @@ fn a_build_writes_only_to_its_cache_and_reaches_no_server() {
         cache.root().display(),
         mocks.knock.replace("/here/", "./"),
     );
-    for (name, text) in [("bin/go", &*go), ("program", "#!/bin/sh\n[ \"$*\" = -test.v ]\n")] {
+    for (name, text) in
+        [("bin/go", &*go), ("program", "#!/bin/sh\n[ \"$*\" = -test.v ] && echo '--- PASS: TestIt (0s)'\n")]
+    {
         folder.write(name, text);
         fs::set_permissions(folder.path(name), fs::Permissions::from_mode(0o755)).unwrap();
     }

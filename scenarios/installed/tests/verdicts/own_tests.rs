@@ -15,19 +15,19 @@ use crate::{
 /// It waits for a job with a sleep, so it fails on a busy host.
 const FLAKY: &str = "(cat input; cat input; echo done > result) &\nsleep 0.02\ncat result\n";
 
-const PASSES: Sign = Is("/test_verdict", "passes");
+pub const PASSES: Sign = Is("/test_verdict", "passes");
 const FAILS: Sign = Is("/test_verdict", "fails");
-const FLAKY_VERDICT: Sign = Is("/test_verdict", "flaky");
+pub const FLAKY_VERDICT: Sign = Is("/test_verdict", "flaky");
 
-const SIMULATED: &str = "[ $(uname -r) != 6.1.0-reenact ]";
+pub const SIMULATED: &str = "[ $(uname -r) != 6.1.0-reenact ]";
 
 /// Tests a line for the shell.
-fn test(folder: &Folder, options: &str, line: &str) -> Outcome {
+pub fn test(folder: &Folder, options: &str, line: &str) -> Outcome {
     let arguments = ["test"].into_iter().chain(options.split_whitespace()).chain(["--", line]);
     folder.outcome(&arguments.collect::<Vec<_>>())
 }
 
-fn project(script: &str) -> Folder {
+pub fn project(script: &str) -> Folder {
     let folder = Folder::new("");
     folder.write("input", "the input\n");
     folder.write("check.sh", script);
@@ -70,23 +70,22 @@ fn a_test_that_always_fails_says_whether_the_simulation_is_the_cause() {
     let folder = project("");
     for (options, line, status, sign) in [
         ("", "cat input", 0, All(&[PASSES, Passed(2)])),
-        ("", "echo '--- FAIL: TestIt (0s)'; exit 1", 1, All(&[FAILS, Fingerprint("test-passes/fails/TestIt")])),
+        ("--results -", "echo not ok 1 - it", 1, All(&[FAILS, Fingerprint("test-passes/fails/it")])),
         ("", "kill -SEGV $$", 1, Signal(11)),
-        ("--timeout 100ms", "sleep 1d", 1, All(&[Fingerprint("test-passes/fails"), Quotes("100ms")])),
+        ("--timeout 100ms", "sleep 1d", 1, All(&[FAILS, Fingerprint("test-passes/fails/timeout"), Quotes("100ms")])),
         ("", "trap 'kill 0' EXIT; exit 1", 1, FAILS),
-        ("", SIMULATED, 1, Is("/test_verdict", "fails-only-simulated")),
-        ("", "echo > /usr/file", 3, Says(wording::WRITES_ONLY_HOME)),
+        ("", SIMULATED, 3, Is("/test_verdict", "fails-only-simulated")),
+        ("", &format!("! {SIMULATED}"), 1, Is("/test_verdict", "fails-only-without-simulation")),
         ("", "no-such-program", 3, Says(wording::CANNOT_START_PROGRAM)),
-        ("", "echo 'test result: ok. 0 passed; 0 failed;'", 3, Says(wording::NO_CASE)),
+        ("--results -", "echo 1..0", 3, Says(wording::NO_CASE)),
         ("", "", 2, Says(wording::EMPTY_TEST)),
     ] {
         expect(test(&folder, &format!("--seeds 1..2 {options}"), line), status, &[sign]);
     }
-    expect(test(&folder, "--seeds 1..10", SIMULATED), 3, &[Is("/test_verdict", "fails-only-simulated")]);
 }
 
 #[test]
-fn a_test_sees_its_project_its_tools_and_only_the_variables_that_it_may_share() {
+fn an_isolated_test_sees_its_project_its_tools_and_only_the_variables_that_it_may_share() {
     let (folder, tools) = (project(""), Folder::new(""));
     folder.write("venv/pyvenv.cfg", "");
     folder.write("venv/lib/module", "module");
@@ -97,10 +96,17 @@ fn a_test_sees_its_project_its_tools_and_only_the_variables_that_it_may_share() 
          [ ! -e target/reenact ]; rm input; mkdir new; touch ~/a /tmp/b; [ /tmp/b -nt check.sh ]",
         folder.root().canonicalize().unwrap().display()
     );
-    let mut command = folder.command(&["test", "--json", "--seed", "1", "--env", "TOOLS", "--", &line]);
-    // The copy keeps the times of files.
-    command.env("TOOLS", tools.root()).env("SECRET", "hunter2").env_remove("REENACT_DATE");
-    expect(Folder::finish_json(&mut command), 0, &[PASSES]);
+    // A table without the key `surroundings` is isolated, too.
+    let mut command = folder.command(&["test", "--print", "--isolated", "--env", "TOOLS", "--", &line]);
+    let table = Folder::finish(command.env("TOOLS", tools.root())).1;
+    folder.write("released.toml", &table.replace("surroundings = \"isolated\"\n", ""));
+    folder.write("system.toml", &table);
+    for file in ["released.toml", "system.toml"] {
+        let mut command = folder.command(&["run", file, "--json", "--seed", "1"]);
+        expect(Folder::finish_json(command.env("SECRET", "hunter2")), 0, &[Passed(1)]);
+    }
+    let mut command = folder.command(&["test", "--json", "--isolated", "--seed", "1", "--", "[ $MODE ]"]);
+    expect(Folder::finish_json(command.env("MODE", "1")), 3, &[Is("/test_verdict", "fails-only-simulated")]);
     assert!(folder.path("input").exists() && !folder.path("new").exists());
     expect(test(&folder, "--env MISSING", "true"), 2, &[Prints("--env MISSING=VALUE")]);
 }
@@ -114,12 +120,12 @@ fn a_large_directory_keeps_its_times_and_an_empty_one_exists() {
     let built = fs::File::open(folder.path("large/program")).unwrap();
     built.set_modified(std::time::UNIX_EPOCH + std::time::Duration::from_secs(1_750_000_000)).unwrap();
     fs::create_dir(folder.path("logs")).unwrap();
-    let line = "[ large/source -nt large/program ] && echo > logs/run && [ -z \"$(ls ~)\" ]";
+    let line = "[ large/source -nt large/program ] && echo > logs/run";
     expect(test(&folder, "--seed 1", line), 0, &[PASSES]);
 }
 
 #[test]
-fn neither_a_known_case_nor_a_removed_one_hides_a_failure() {
+fn in_a_released_table_neither_a_known_case_nor_a_removed_one_hides_a_failure() {
     let script = "echo FAILED a.py::test_old; echo FAILED a.py::test_new; echo 2 failed, 1 passed in 0.1s; exit 1";
     let (folder, table) = (project(script), "[test]\ncommand = 'sh check.sh'\n");
     folder.write("system.toml", &format!("{table}[run]\nknown = ['test_old']"));
@@ -131,6 +137,9 @@ fn neither_a_known_case_nor_a_removed_one_hides_a_failure() {
     expect(folder.line(regression), 0, &[]);
     folder.write("system.toml", &table.replace("sh check.sh", "echo 3 passed in 0.1s"));
     expect(folder.line(regression), 3, &[Lacked(&["test-line", "sh check.sh"])]);
+    folder.write("system.toml", &format!("{table}[run]\nknown = ['test-passes/fails/a.py::test_old']"));
+    folder.write("check.sh", "echo FAILED a.py::test_old; sleep 1d");
+    expect(folder.line("run system.toml --seed 1"), 1, &[Fingerprint("test-passes/fails/timeout")]);
 }
 
 #[test]
@@ -218,13 +227,17 @@ fn cargo_test_is_compiled_once() {
         "mod made;\n#[test]\nfn saves() {{\nlet job = std::thread::spawn(|| std::fs::write(\"saved\", \"1\"));\n{racy}\n\
          assert_eq!(std::fs::read(\"saved\").unwrap(), b\"1\");\n}}\n"
     );
-    folder.write("src/lib.rs", &source.replace("fn saves() {", "fn saves() { std::env::var(\"MODE\").unwrap();"));
-    // The test gets cargo's variables, and never runs on the host.
-    folder.write(".cargo/config.toml", "[env]\nMODE = 'a'\n[target.x86_64-unknown-linux-gnu]\nrunner = 'env'\n");
+    folder.write(
+        "src/lib.rs",
+        &source.replace("fn saves() {", "fn saves() { [\"MODE\", \"RUNNER\"].map(|it| std::env::var(it).unwrap());"),
+    );
+    // The test gets cargo's variables, and the project's runner starts it.
+    folder
+        .write(".cargo/config.toml", "[env]\nMODE = 'a'\n[target.x86_64-unknown-linux-gnu]\nrunner = 'env RUNNER=1'\n");
     // Each build needs the file that the script writes into the project, and none may leave it there.
     let script = "println!(\"cargo::rerun-if-changed=build.rs\"); std::fs::write(\"src/made.rs\", \"\").unwrap();";
     folder.write("build.rs", &format!("fn main() {{ {script} }}"));
-    compiled_once(&folder, "cargo", &[], ("src/lib.rs", racy, "job.join().unwrap().unwrap();"), "saves");
+    compiled_once(&folder, "cargo", &[], ("src/lib.rs", racy, "job.join().unwrap().unwrap();"), "a saves");
     assert!(!folder.path("src/made.rs").exists() && !folder.path("Cargo.lock").exists());
 }
 
@@ -243,7 +256,7 @@ fn go_test_is_compiled_once() {
     let outputs = ["cover.out", "cpu.out"];
     outputs.iter().for_each(|name| folder.write(name, "precious"));
     let options = ["-coverprofile=cover.out", "-cpuprofile", "cpu.out", "-o", "program"];
-    compiled_once(&folder, "go", &options, ("a_test.go", racy, "<-done"), "TestSaves");
+    compiled_once(&folder, "go", &options, ("a_test.go", racy, "<-done"), "a.TestSaves");
     assert_eq!(outputs.map(|name| fs::read_to_string(folder.path(name)).unwrap()), ["precious"; 2]);
     assert!(!folder.path("program").exists());
 }

@@ -3,7 +3,9 @@
 //! A sequence begins with a project that has a bug. It then edits the project, fixes it rightly or wrongly, and gives
 //! commands. The sequence knows whether the bug is there, so it can judge each answer.
 //!
-//! | variable of the slow test | meaning |
+//! `project` and `commands` do that for a system under faults, and `own_test` for a team's own test.
+//!
+//! | variable of the slow tests | meaning |
 //! |---|---|
 //! | `REENACT_FIRST_SEQUENCE` | the first seed |
 //! | `REENACT_SEQUENCES` | the number of seeds |
@@ -11,6 +13,7 @@
 #![allow(clippy::print_stdout, reason = "the counts are the result")]
 
 mod commands;
+mod own_test;
 mod project;
 
 use std::{collections::BTreeMap, env, ops::Range};
@@ -27,18 +30,41 @@ const LENGTH: usize = 6;
 
 #[test]
 fn a_few_sequences_of_commands_get_the_right_answers() {
-    judge_all(1..4);
+    judge_all(1..4, of_system);
+}
+
+#[test]
+fn a_few_sequences_around_a_test_get_the_right_answers() {
+    judge_all(1..4, own_test::play);
 }
 
 #[test]
 #[ignore = "night: it runs many sequences"]
 fn many_sequences_of_commands_get_the_right_answers() {
-    let number = |name, default| env::var(name).map_or(default, |text| text.parse().expect("the variable is a number"));
-    let first: u64 = number("REENACT_FIRST_SEQUENCE", 100);
-    judge_all(first..first + number("REENACT_SEQUENCES", 30));
+    judge_all(many(), of_system);
 }
 
-fn judge_all(seeds: Range<u64>) {
+#[test]
+#[ignore = "night: it runs many sequences"]
+fn many_sequences_around_a_test_get_the_right_answers() {
+    judge_all(many(), own_test::play);
+}
+
+fn many() -> Range<u64> {
+    let number = |name, default| env::var(name).map_or(default, |text| text.parse().expect("the variable is a number"));
+    let first: u64 = number("REENACT_FIRST_SEQUENCE", 100);
+    first..first + number("REENACT_SEQUENCES", 30)
+}
+
+/// The answers of a sequence, its first wrong one, and its log.
+#[derive(Default)]
+struct Played {
+    answers: Vec<(&'static str, Judged)>,
+    wrong: Option<String>,
+    log: String,
+}
+
+fn judge_all(seeds: Range<u64>, play: fn(u64) -> Played) {
     let (mut counts, mut wrong) = (BTreeMap::new(), Vec::new());
     for seed in seeds {
         let session = play(seed);
@@ -55,7 +81,7 @@ fn judge_all(seeds: Range<u64>) {
     assert!(counts.keys().any(|(_, judged)| *judged == Judged::Red), "no sequence has found its bug");
 }
 
-fn play(seed: u64) -> Session {
+fn of_system(seed: u64) -> Played {
     let stream = &mut Seed::new(seed).stream();
     let mut session = Session::new(Project::draw(stream), stream.range(1..=1_000_000));
     session.find_the_bug();
@@ -73,5 +99,5 @@ fn play(seed: u64) -> Session {
         }
         session.any_command(stream);
     }
-    session
+    Played { answers: session.answers, wrong: session.wrong, log: session.log }
 }

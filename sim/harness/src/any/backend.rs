@@ -90,8 +90,28 @@ pub trait Backend: Sync {
     /// Adds what a failure needed, beside its steps and its checker.
     fn add_needs(&self, plan: &AnyPlan, failure: &RecordedFailure, evidence: &Evidence, needs: &mut Needs);
 
-    /// Returns the terms of `needs.had` that the run with this evidence lacked.
-    fn unmet_needs(&self, plan: &AnyPlan, evidence: &Evidence, needs: &Needs) -> Vec<Term>;
+    /// Returns the terms of `needs.had` that the run with this result lacked.
+    fn unmet_needs(&self, plan: &AnyPlan, result: &RunResult, needs: &Needs) -> Vec<Term>;
+
+    /// Returns the plan with which `confirm` tries another seed.
+    fn with_other_seed(&self, plan: &AnyPlan, seed: u64) -> AnyPlan {
+        AnyPlan { seed, ..plan.clone() }
+    }
+
+    /// Returns sentences about what the passing run of a saved plan does not show.
+    fn caveats(&self, _plan: &AnyPlan, _result: &RunResult) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Returns the simulated time at which a debugger can see the hang that has failed a run.
+    fn hangs_at_ns(&self, _result: &RunResult) -> Option<u64> {
+        None
+    }
+
+    /// Prepares the directory for the results of a command, before its first run.
+    fn prepare_out(&self, _setup: &AnyPlan, _out: &Path) -> std::io::Result<()> {
+        Ok(())
+    }
 
     /// Whether an excuse can hide this failure.
     fn can_hide(&self, excuse: &Term, failure: &RecordedFailure) -> bool;

@@ -122,7 +122,7 @@ impl AnyPlan {
     }
 
     /// Returns a plan without its type, for callers outside of the command line, which have no `AnySystem`.
-    pub(crate) fn of<S: System>(plan: &Plan<S>) -> Self {
+    pub fn of<S: System>(plan: &Plan<S>) -> Self {
         Self::new(AnySystem::of::<S>(), plan.clone())
     }
 

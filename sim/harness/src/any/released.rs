@@ -103,7 +103,7 @@ impl<S: System> Backend for Adapter<S> {
         external::of::<S>().add_needs(&plan.typed(), &failure.verdict, evidence, needs);
     }
 
-    fn unmet_needs(&self, plan: &AnyPlan, evidence: &Evidence, needs: &Needs) -> Vec<Term> {
+    fn unmet_needs(&self, plan: &AnyPlan, RunResult { evidence, .. }: &RunResult, needs: &Needs) -> Vec<Term> {
         let plan: Plan<S> = plan.typed();
         needs.had.iter().filter(|term| !external::of::<S>().has_had(&plan, evidence, term)).cloned().collect()
     }

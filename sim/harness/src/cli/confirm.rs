@@ -149,7 +149,7 @@ pub fn confirm(systems: Systems, args: Args) -> anyhow::Result<u8> {
     } else if let Some(done) = &answer.failure {
         report_failure(&new.plan, done, &recorded, &args.out)?;
     } else {
-        output::print(&(answer.reservations() + &answer.sentence(conclusion)));
+        output::print(&(answer.reservations() + &answer.sentence(conclusion) + &answer.caveats));
         output::print(if is_interrupted { "interrupted\n" } else { "" });
     }
     Ok(status)
@@ -204,7 +204,7 @@ impl Build {
         let mut waiting = BTreeMap::new();
         let mut next = seeds.iter().peekable();
         bar.set_message(format!("on the {} build", self.name));
-        let job = |seed: &u64| Job::new(*seed, &AnyPlan { seed: *seed, ..self.plan.clone() });
+        let job = |seed: &u64| Job::new(*seed, &with_seed(&self.plan, *seed));
         self.pool.run(seeds.iter().map(job), |done| {
             bar.inc(1);
             waiting.insert(done.number, done);
@@ -219,6 +219,11 @@ impl Build {
     }
 }
 
+/// Returns the plan that runs for a seed. Its own seed gives the plan as it is.
+fn with_seed(plan: &AnyPlan, seed: u64) -> AnyPlan {
+    if seed == plan.seed { plan.clone() } else { plan.system.backend.with_other_seed(plan, seed) }
+}
+
 /// The results so far.
 struct Answer {
     /// The plan with the new build. Its needs are only those that all failures of the old build have had.
@@ -230,11 +235,14 @@ struct Answer {
     failure: Option<Done>,
     /// For each build, the number of runs that prove nothing, and the first of them.
     void: BTreeMap<&'static str, (u64, Done)>,
+    /// Lines about what the passes of the new build do not show.
+    caveats: String,
 }
 
 impl Answer {
     fn new(kept: Kept) -> Self {
-        Self { kept, sightings: Sightings::default(), totals: Totals::default(), failure: None, void: BTreeMap::new() }
+        let (sightings, totals, void, caveats) = Default::default();
+        Self { kept, sightings, totals, failure: None, void, caveats }
     }
 
     /// Whether no number of passes could confirm a fix.
@@ -246,7 +254,7 @@ impl Answer {
         self.sightings.seeds += 1;
         if self.kept.is_repeated_by(&done.result.verdict) {
             self.sightings.failures += 1;
-            let needs = AnyPlan { seed: done.number, ..plan.clone() }.needs_of_run(&done.result);
+            let needs = with_seed(plan, done.number).needs_of_run(&done.result);
             self.kept.narrow(needs, self.sightings.failures == 1);
         }
         if done.result.verdict.class == Class::Harness {
@@ -265,7 +273,10 @@ impl Answer {
         self.kept.weigh(&mut done.result);
         self.totals.add(&Ran::new(&self.kept.plan, &done.result, false, &[]));
         match done.result.verdict.class {
-            Class::Pass => self.sightings.passes += 1,
+            Class::Pass => {
+                self.sightings.passes += 1;
+                self.caveats = self.kept.caveats(&done.result);
+            }
             class if class.is_violation() => self.failure = Some(done),
             _ if may_hide_failure(&done.result) => {
                 let earlier = self.void.remove("new").map_or(0, |(count, _)| count);
@@ -338,7 +349,7 @@ impl Answer {
     fn as_json(&self, conclusion: Conclusion, status: u8, out: &Path) -> anyhow::Result<Value> {
         let mut failures = Vec::new();
         if let Some(done) = &self.failure {
-            let plan = self.kept.with_seed(done.number);
+            let plan = with_seed(&self.kept.plan, done.number);
             let kept = keep::keep(out, &plan, done, &campaign::build()).map_err(input::not_kept)?;
             let mut run = output::json::run(&plan, &done.result);
             run["plan"] = json!(kept.plan);
@@ -355,6 +366,7 @@ impl Answer {
             "luck": self.sightings.luck(),
             "failures": failures,
             "not_counted": Vec::from_iter(not_counted),
+            "caveats": Vec::from_iter(self.caveats.lines()),
             "doubts": self.proof().doubt_kinds(),
             "status": status,
         }))
@@ -363,7 +375,7 @@ impl Answer {
 
 /// Keeps and prints a failure of the new build.
 fn report_failure(plan: &AnyPlan, done: &Done, recorded: &Recorded, out: &Path) -> anyhow::Result<()> {
-    let plan = AnyPlan { seed: done.number, ..plan.clone() };
+    let plan = with_seed(plan, done.number);
     let verdict = &done.result.verdict;
     output::print(&(any_failure::summary(&plan, &done.result, &done.stderr) + &any_failure::concerned(done)));
     let kept = keep::keep(out, &plan, done, &campaign::build()).map_err(input::not_kept)?;

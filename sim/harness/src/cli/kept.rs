@@ -95,6 +95,13 @@ impl Kept {
         AnyPlan { seed, ..self.plan.clone() }
     }
 
+    /// Returns a line for each thing that a passing run does not show about the recorded failure.
+    pub fn caveats(&self, result: &RunResult) -> String {
+        let counts = self.failure.is_some() && result.verdict.class == Class::Pass;
+        let all = if counts { self.plan.system.backend.caveats(&self.plan, result) } else { Vec::new() };
+        all.iter().map(|sentence| format!("{}\n", inline(sentence))).collect()
+    }
+
     /// Returns the seeds from 1 on, without that of the plan.
     pub fn other_seeds(&self) -> impl Iterator<Item = u64> + use<> {
         let own = self.plan.seed;
@@ -125,7 +132,7 @@ impl Kept {
             }
             Class::Pass => {
                 let excuses = self.new_excuses(failure, needs, result);
-                result.unmet_needs = self.plan.system.backend.unmet_needs(&self.plan, &result.evidence, needs);
+                result.unmet_needs = self.plan.system.backend.unmet_needs(&self.plan, result, needs);
                 let lacks = [self.lacks(needs, result), excuses.clone()].concat().join("; ");
                 if lacks.is_empty() {
                     return;

@@ -7,8 +7,10 @@
 //! | module | contents |
 //! |---|---|
 //! | `summary` | what the runs have shown, and the exit status |
+//! | `cases` | the failing cases of a team's own test, each with its seeds and its cause |
 //! | `print` | the summary as text, as JSON, and for CI servers |
 
+mod cases;
 mod print;
 mod summary;
 
@@ -36,7 +38,7 @@ use crate::{
             text,
         },
         seeds::Seeds,
-        test::Diagnosis,
+        test::Experiments,
         tested::{Paths, Tested},
     },
     plan::Nanos,
@@ -150,8 +152,8 @@ fn timeout(text: &str) -> Result<Nanos, String> {
 pub(super) enum Target<'a> {
     /// A system under faults.
     System,
-    /// A team's own test that has no system. The function finds out why it fails with every seed.
-    LoneTest(Diagnosis<'a>),
+    /// A team's own test that has no system.
+    LoneTest(&'a dyn Experiments),
 }
 
 /// The runs that a command asks for. The number of a job determines its plan, so plans are made when they are needed.
@@ -181,9 +183,10 @@ pub fn run(systems: Systems, args: Args) -> anyhow::Result<u8> {
 /// Runs all jobs, and returns what they have shown. It prints only progress.
 pub(super) fn run_scenarios(jobs: &Jobs<'_>) -> anyhow::Result<Summary> {
     let first = jobs.first();
-    let results = run_all(jobs, first)?;
+    let has_no_seeds = matches!(jobs.target, Target::LoneTest(test) if test.baseline().prevents_seeds.is_some());
+    let results = if has_no_seeds { Results::default() } else { run_all(jobs, first)? };
     let setup = jobs.plan(first).unwrap_or_else(|unplanned| unplanned.recording);
-    Ok(Summary::new(&setup, results, jobs.target))
+    Ok(Summary::new(&setup, results, jobs.target, &jobs.args.out))
 }
 
 impl<'a> Jobs<'a> {
@@ -201,6 +204,7 @@ impl<'a> Jobs<'a> {
         let seeds = args.seed.map_or(args.seeds, |seed| Seeds { first: seed, last: seed });
         let server = args.server.server()?;
         input::out_folder("--out", &args.out)?;
+        tested.setup().map_or(Ok(()), |setup| system.backend.prepare_out(setup, &args.out))?;
         interrupt::listen()?;
         Ok(Self { tested, args, target, scenarios, seeds, generate: GenerateOptions { defects }, server })
     }
@@ -265,6 +269,7 @@ fn run_all(jobs: &Jobs<'_>, first: u64) -> anyhow::Result<Results> {
         if number == first && system.needs_file && results.failures.is_empty() {
             bar.set_message(format!("{}: {}", plan.title(), any_failure::label(done.result.verdict.class)));
         }
+        results.test_cases.add(&done.result);
         if jobs.server.wants_all() {
             results.cases.insert(number, Case::any_quiet(&plan, &done.result));
         }

@@ -2,17 +2,23 @@
 //!
 //! For a test without a system, one sentence takes the place of the table: the test passes, is flaky, or fails always.
 
-use std::path::PathBuf;
+mod experiments;
 
+use std::{collections::BTreeMap, path::PathBuf, time::Duration};
+
+#[doc(hidden)]
+pub use self::experiments::{Baseline, Cause, Experiments, Finding, RACE_MAX};
 use crate::{
     any::{AnyPlan, AnySystem},
     cli::{
+        campaign::interrupt,
+        input,
         output::{counted, server, text::inline},
         run::{self, Jobs, PoolArgs, Target},
         seeds::Seeds,
         tested::{Paths, Tested},
     },
-    plan::Plan,
+    plan::{Nanos, Plan},
     result::RunResult,
     run::Outcome,
     system::System,
@@ -53,25 +59,49 @@ pub struct Args {
     server: server::Args,
 }
 
+impl Args {
+    /// Refuses wrong arguments, and lets Ctrl-C end the runs in order. Returns the real time that one run may take.
+    #[doc(hidden)]
+    pub fn prepare(&self, system: &'static AnySystem) -> anyhow::Result<Duration> {
+        self.server.server()?;
+        input::out_folder("--out", &self.out)?;
+        interrupt::listen()?;
+        Ok(self.pool.pool(system, false).run_timeout)
+    }
+}
+
 /// The reason why a test has failed with every seed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Always {
     /// The test passes in a run without delays, so it is flaky.
     CanPass,
-    /// The test fails on the real kernel, too.
+    /// The test fails without the simulation, too.
     Fails,
     /// The simulation lacks something, which the text names.
     Lacks(String),
-    /// The test passes on the real kernel, and nothing shows why.
+    /// The test passes without the simulation, and nothing shows why.
     OnlySimulated,
-    /// The run on the real kernel has no result, for this reason.
+    /// The run without the simulation has no result, for this reason.
     Unknown(String),
 }
 
-/// A function that finds out, from the first failing run, why a test has failed with every seed.
-#[doc(hidden)]
-pub type Diagnosis<'a> = &'a (dyn Fn(&AnyPlan, &RunResult) -> Always + Sync);
+/// The experiments of the released function [`run`], which has no baseline.
+struct Judge<S: System>(fn(&Plan<S>, &Outcome) -> Always, Baseline);
+
+impl<S: System> Experiments for Judge<S> {
+    fn baseline(&self) -> &Baseline {
+        &self.1
+    }
+
+    fn always(&self, plan: &AnyPlan, result: &RunResult) -> Option<Always> {
+        Some(self.0(&plan.typed(), &result.clone().into()))
+    }
+
+    fn delays(&self, _: &[&str], _: &[(&AnyPlan, &RunResult)]) -> BTreeMap<String, Nanos> {
+        BTreeMap::new()
+    }
+}
 
 /// Runs the plans of a setup, and prints the results. A test without a system has a function `judge`, which finds out
 /// why it fails with every seed.
@@ -80,14 +110,14 @@ pub fn run<S: System>(
     args: Args,
     judge: Option<fn(&Plan<S>, &Outcome) -> Always>,
 ) -> anyhow::Result<u8> {
-    let judge = judge.map(|it| move |plan: &AnyPlan, result: &RunResult| it(&plan.typed(), &result.clone().into()));
+    let judge = judge.map(|judge| Judge(judge, Baseline::default()));
     let setup = AnyPlan::of_setup::<S>(AnySystem::of::<S>(), setup);
-    run_setup(setup, args, judge.as_ref().map(|judge| judge as Diagnosis<'_>))
+    run_setup(setup, args, judge.as_ref().map(|judge| judge as &dyn Experiments))
 }
 
-/// Runs the plans of a setup, and prints the results. Only a test without a system has a `diagnosis`.
+/// Runs the plans of a setup, and prints the results. Only a test without a system has `experiments`.
 #[doc(hidden)]
-pub fn run_setup(setup: AnyPlan, args: Args, diagnosis: Option<Diagnosis<'_>>) -> anyhow::Result<u8> {
+pub fn run_setup(setup: AnyPlan, args: Args, experiments: Option<&dyn Experiments>) -> anyhow::Result<u8> {
     let Args { seed, seeds, pool, fail_fast, out, verbose, json, server } = args;
     let args = run::Args {
         scenarios: Vec::new(),
@@ -106,7 +136,7 @@ pub fn run_setup(setup: AnyPlan, args: Args, diagnosis: Option<Diagnosis<'_>>) -
         server,
     };
     let tested = Tested::of_setup(setup);
-    let jobs = Jobs::new(&tested, Vec::new(), &args, diagnosis.map_or(Target::System, Target::LoneTest))?;
+    let jobs = Jobs::new(&tested, Vec::new(), &args, experiments.map_or(Target::System, Target::LoneTest))?;
     jobs.announce();
     run::report(&jobs, run::run_scenarios(&jobs)?)
 }
@@ -120,6 +150,10 @@ pub(super) struct Conclusion {
     /// Why it failed with every seed, if it did.
     pub always: Option<Always>,
     pub is_interrupted: bool,
+    /// The number of cases that the runs cannot check.
+    pub open_cases: u64,
+    /// Whether a case has failed only without the simulation.
+    pub fails_in_baseline: bool,
 }
 
 impl Conclusion {
@@ -128,16 +162,23 @@ impl Conclusion {
     pub fn blames_simulation(&self) -> bool {
         match self.always {
             Some(Always::Lacks(_)) => true,
-            Some(Always::OnlySimulated) => self.failed.len() >= ALWAYS_MIN,
+            Some(Always::OnlySimulated) => self.failed.is_empty() || self.failed.len() >= ALWAYS_MIN,
             _ => false,
         }
+    }
+
+    /// Whether no failure is known, but the passes do not cover the whole test.
+    pub fn has_no_verdict(&self) -> bool {
+        self.blames_simulation() || self.failed.is_empty() && self.open_cases > 0
     }
 
     /// The conclusion as a word for `--json`.
     pub fn verdict(&self) -> &'static str {
         match self.always {
             _ if self.failed.is_empty() && self.is_interrupted => "interrupted",
-            _ if self.failed.is_empty() => "passes",
+            _ if self.failed.is_empty() && self.fails_in_baseline => "fails-only-without-simulation",
+            None if self.failed.is_empty() && self.open_cases > 0 => "passes-in-part",
+            None if self.failed.is_empty() => "passes",
             None | Some(Always::CanPass) => "flaky",
             Some(Always::Fails) => "fails",
             Some(Always::OnlySimulated) => "fails-only-simulated",
@@ -148,38 +189,42 @@ impl Conclusion {
 
     /// The conclusion for people.
     pub fn sentence(&self) -> String {
-        if self.failed.is_empty() && self.is_interrupted {
-            return format!("no verdict yet: {} passed so far", counted(self.passed, "seed"));
+        let Self { failed, always, open_cases, .. } = self;
+        let (count, passed) = (failed.len() as u64, counted(self.passed, "seed"));
+        let each = if count == 1 { format!("seed {}", failed[0]) } else { format!("all {count} seeds") };
+        match always {
+            _ if count == 0 && self.is_interrupted => format!("no verdict yet: {passed} passed so far"),
+            _ if count == 0 && self.fails_in_baseline => "the test fails without the simulation".to_owned(),
+            None if count == 0 && *open_cases > 0 => {
+                format!("no verdict for {}; the rest passes with {passed}", counted(*open_cases, "case"))
+            }
+            None if count == 0 => format!("the test passes with {passed}"),
+            None => {
+                let all = counted(count + self.passed, "seed");
+                format!("the test is flaky: it fails with {count} of {all} ({})", listed(failed))
+            }
+            Some(Always::CanPass) => {
+                format!("the test is flaky: it fails with {each}, but passes in a run without delays")
+            }
+            Some(Always::Fails) => format!("the test fails with {each}, without delays, and without the simulation"),
+            Some(Always::OnlySimulated) if !self.blames_simulation() => {
+                format!(
+                    "the test fails with {each}, and passes without the simulation; more seeds show whether it is flaky"
+                )
+            }
+            Some(Always::OnlySimulated) => {
+                "no verdict: the test fails in the simulation even without delays, but passes without it".to_owned()
+            }
+            Some(Always::Lacks(cause)) => format!("no verdict: {}", inline(cause)),
+            Some(Always::Unknown(why)) => {
+                format!("the test fails with {each}; the run without the simulation has no result: {}", inline(why))
+            }
         }
-        sentence(&self.failed, self.passed, self.always.as_ref())
     }
 }
 
-fn sentence(failed: &[u64], passed: u64, always: Option<&Always>) -> String {
-    let count = failed.len() as u64;
-    let all = count + passed;
-    let mut seeds: Vec<String> = failed.iter().take(SEEDS_SHOWN).map(u64::to_string).collect();
-    seeds.extend((failed.len() > SEEDS_SHOWN).then(|| "…".to_owned()));
-    let each = if count == 1 { format!("seed {}", failed[0]) } else { format!("all {count} seeds") };
-    match always {
-        _ if count == 0 => format!("the test passes with {}", counted(passed, "seed")),
-        None => format!("the test is flaky: it fails with {count} of {} ({})", counted(all, "seed"), seeds.join(", ")),
-        Some(Always::CanPass) => format!("the test is flaky: it fails with {each}, but passes in a run without delays"),
-        Some(Always::Fails) if failed.len() < ALWAYS_MIN => {
-            format!("the test fails with {each}, without delays, and on the real kernel")
-        }
-        Some(Always::Fails) => format!("the test fails always: with {each}, without delays, and on the real kernel"),
-        Some(Always::OnlySimulated) if failed.len() < ALWAYS_MIN => {
-            format!("the test fails with {each}, and passes on the real kernel; more seeds show whether it is flaky")
-        }
-        Some(Always::OnlySimulated) => {
-            "no verdict: the test fails in every simulated run, but passes on the real kernel; \
-             computing takes no simulated time, and docs/kernel.md lists the other differences"
-                .to_owned()
-        }
-        Some(Always::Lacks(cause)) => format!("no verdict: the test fails in every simulated run; {}", inline(cause)),
-        Some(Always::Unknown(why)) => {
-            format!("the test fails with {each}; the run on the real kernel has no result: {}", inline(why))
-        }
-    }
+/// The first of some seeds, with commas between them.
+pub(super) fn listed(seeds: &[u64]) -> String {
+    let first = seeds.iter().take(SEEDS_SHOWN).map(u64::to_string);
+    Vec::from_iter(first.chain((seeds.len() > SEEDS_SHOWN).then(|| "…".to_owned()))).join(", ")
 }

@@ -14,6 +14,7 @@ impl RunResult {
             failures: Vec::from_iter(Failure::of_verdict(&verdict)),
             evidence: Evidence::default(),
             unmet_needs: Vec::new(),
+            cases: None,
             notes: Notes::default(),
             verdict,
             triggers,

@@ -9,7 +9,11 @@ use std::{
 use machine::native::Confined;
 use serde::Deserialize;
 
-use super::{Build, RECORD, failure};
+use super::{Build, Call, RECORD, failure, runner};
+use crate::{
+    runners::{Part, program_of_rust},
+    spec::test::line,
+};
 
 /// The variables that name cargo's runner for a single target. They take precedence over the runner for all targets.
 const RUNNERS: [&str; 2] =
@@ -35,6 +39,12 @@ pub struct Metadata {
 #[derive(Deserialize)]
 struct Package {
     name: String,
+    targets: Vec<Target>,
+}
+
+#[derive(Deserialize)]
+struct Target {
+    doctest: bool,
 }
 
 impl Metadata {
@@ -63,6 +73,14 @@ impl Metadata {
         // Cargo writes `Cargo.lock` there.
         limits.scratch.push(metadata.workspace_root.canonicalize()?);
         Ok(metadata)
+    }
+
+    /// Returns the line that runs the doctests, if the user's command would run any.
+    pub fn doctests(&self, build: &Build<'_>) -> Option<String> {
+        let has_any = self.packages.iter().flat_map(|package| &package.targets).any(|target| target.doctest);
+        let (before, after) = build.test.words.split_at(build.at + 1);
+        (has_any && !has_target(build))
+            .then(|| format!("CARGO_NET_OFFLINE=true {} --doc {}", line(before), line(after)))
     }
 
     /// Lets cargo forget that it ran the build scripts of the workspace, if new files were discarded. Otherwise the
@@ -99,12 +117,50 @@ pub fn command(build: &Build<'_>, arguments: &[&str]) -> Command {
 
 /// Adds the options of `cargo test` with which the recorder takes the place of each test program.
 pub fn add_recorder(build: &Build<'_>, command: &mut Command) {
-    let has_target = build.options().filter_map(|word| word.split('=').next()).any(|option| TARGETS.contains(&option));
     command.envs(RUNNERS.map(|name| (name, RECORD)));
     // The build has no network, and cargo would try for a long time.
     command.env("CARGO_NET_OFFLINE", "true");
     command.arg("--config").arg(format!("target.'cfg(all())'.runner='{RECORD}'"));
-    command.args((!has_target).then_some("--tests"));
+    command.args((!has_target(build)).then_some("--tests"));
+}
+
+fn has_target(build: &Build<'_>) -> bool {
+    build.options().filter_map(|word| word.split('=').next()).any(|option| TARGETS.contains(&option))
+}
+
+/// Returns a part for each test program. One with a harness of its own counts as a single case.
+pub fn parts(build: &Build<'_>, calls: Vec<Call>) -> Vec<Part> {
+    let wrapper = runner::of(build);
+    let part = |mut call: Call| {
+        let package = call.variables.iter().find_map(|variable| variable.strip_prefix("CARGO_PKG_NAME="));
+        let file = name(Path::new(&call.words[0]));
+        let name =
+            program_of_rust(package.unwrap_or_default(), file.rsplit_once('-').map_or(file, |(target, _)| target));
+        let has_cases = call.record.join("libtest").exists();
+        if has_cases {
+            ask_for_events(&mut call);
+        }
+        call.words.splice(..0, wrapper.clone());
+        build.part(name, &call, has_cases)
+    };
+    calls.into_iter().map(part).collect()
+}
+
+/// Lets libtest print its events as JSON. It refuses an option that comes twice, so these replace the user's.
+fn ask_for_events(call: &mut Call) {
+    let mut words = call.words.split_off(1).into_iter();
+    call.words.extend(["-Zunstable-options", "--format=json"].map(str::to_owned));
+    while let Some(word) = words.next() {
+        match &*word {
+            "--format" | "-Z" => _ = words.next(),
+            _ if word.starts_with("--format=") || word.starts_with("-Z") => {}
+            _ => call.words.push(word),
+        }
+    }
+    // libtest accepts any value. For a compiler that a test starts, this one names a crate that does not exist.
+    if std::env::var_os("RUSTC_BOOTSTRAP").is_none() {
+        call.variables.push("RUSTC_BOOTSTRAP=reenact_asks_for_json".to_owned());
+    }
 }
 
 fn entries(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {

@@ -9,9 +9,12 @@ use crate::{
     spec::{knobs, test::part_of_delays},
 };
 
-/// The number of delays so far.
+/// The delays so far.
 #[derive(Default)]
-pub struct Delays(u64);
+pub struct Delays {
+    count: u64,
+    longest_ns: u64,
+}
 
 impl Delays {
     /// Prepares the delays of a run. Call it before the first program starts. In a system, only the threads of nodes
@@ -24,7 +27,11 @@ impl Delays {
     }
 
     pub fn count(&self) -> u64 {
-        self.0
+        self.count
+    }
+
+    pub fn longest_ns(&self) -> u64 {
+        self.longest_ns
     }
 
     /// Records the delays that have begun until a time.
@@ -34,7 +41,7 @@ impl Delays {
             let call = Text::from(delay.call);
             let fact = Fact::Delayed { thread, call, lasting_ns: delay.lasting_ns };
             core.record(delay.host as usize, delay.at_ns, Body::Node(fact));
-            self.0 += 1;
+            (self.count, self.longest_ns) = (self.count + 1, self.longest_ns.max(delay.lasting_ns));
         }
     }
 }

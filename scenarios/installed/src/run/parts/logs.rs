@@ -23,6 +23,7 @@ use crate::{
     },
     last_words::{self, CrashReport, CrashReports, LastWords, shown},
     run::core::{Core, LOOK, Phase, Stop, fail},
+    runners::plain,
 };
 
 /// The words for `EROFS`, whose first letter differs among languages.
@@ -97,7 +98,11 @@ impl Logs {
             core.excuse(Cause::FailedCall(Excused::Alarms), &[host]);
         }
         if alarm.is_none() || core.is_excused(host, Excused::Alarms) {
-            core.record(host, at_ns, Body::Node(Fact::Log { line: Text::from(shown(line)) }));
+            // Steps wait for the lines of servers without their tabs.
+            let is_of_test =
+                core.system.test.is_some() && !(core.system.has_servers() && core.machines.nodes().contains(&host));
+            let line = if is_of_test { plain(line) } else { shown(line) };
+            core.record(host, at_ns, Body::Node(Fact::Log { line: Text::from(line) }));
         }
         if let Some((alarm, at)) = alarm {
             let near = &line[line.floor_char_boundary(at.saturating_sub(BEFORE_ALARM))..];

@@ -235,7 +235,7 @@ fn give_disk(world: &mut World<'_>, host: usize, user: u32) -> Result<Reply<()>,
         return Ok(Ok(()));
     }
     let program = Program::shell(&format!("chown {user}:{user} ."), "");
-    let program = world.run_as_root(host, Owner::Harness, &program)?;
+    let program = world.run_as(host, 0, Owner::Harness, &program)?;
     let reply = world.wait_for(program, SETUP_MAX)?;
     Ok(reply.map(drop).map_err(|why| format!("cannot give the disk to its user: {why}")))
 }

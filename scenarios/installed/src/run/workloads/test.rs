@@ -1,10 +1,20 @@
 //! The table `[test]` as a workload. The test runs alone, or after the faults of a system.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `surroundings` | its files, its user and its variables |
+//! | `state` | its programs, its output and its failures |
+//! | `released` | guesses the failures of a table that does not ask its runner for results |
+//! | `stacks` | shows where a test hangs |
 
+mod released;
+mod stacks;
 pub mod state;
+pub mod surroundings;
 
-use harness::{Plan, event::Text, evidence::Row, plan::Nanos};
+use harness::{Plan, cases::TestCase, evidence::Row, plan::Nanos};
 use machine::{
-    Program, Workspace,
+    Program,
     cluster::{Cluster, HostId},
 };
 
@@ -12,7 +22,6 @@ use self::state::Test;
 use super::found_if;
 use crate::{
     check::TEST_CASES,
-    facts::{self, Fact},
     run::{
         core::{Stop, fail},
         parts::{clients::has_asked, programs::Owner},
@@ -21,11 +30,13 @@ use crate::{
             workload::{Happening, Printed, Stage, States, Status, Workload},
         },
     },
+    runners::Commands,
     spec::{
         Installed, Parsed, SystemFile,
         declared::Declared,
-        files,
+        knobs,
         obligations::{Obligation, Sort},
+        terms::Gap,
     },
 };
 
@@ -34,8 +45,8 @@ pub(super) const KIND: super::Kind =
 
 const NAME: &str = "test";
 
-/// The line that runs the compiled programs of the test, or the reason why they do not compile.
-pub struct Compiled(pub Result<String, String>);
+/// The commands of the test, or the reason why it does not compile.
+pub struct Compiled(pub Result<Commands, String>);
 
 #[derive(Debug)]
 struct OwnTest;
@@ -57,8 +68,8 @@ impl Declared for OwnTest {
 
 impl Workload for OwnTest {
     fn prepare(&self, plan: &Plan<Installed>, states: &mut States) -> Result<(), Stop> {
-        let compiled = states.find::<Compiled>().and_then(|compiled| compiled.0.as_deref().ok());
-        let test = Test::new(&plan.setup, compiled.unwrap_or_default());
+        let compiled = states.find::<Compiled>().and_then(|compiled| compiled.0.as_ref().ok());
+        let test = Test::new(&plan.setup, compiled);
         states.add(test.or_else(|error| fail("folder", format!("cannot open the project: {error}")))?);
         Ok(())
     }
@@ -86,8 +97,11 @@ impl Workload for OwnTest {
     }
 
     fn printed(&self, world: &mut World<'_>, printed: &Printed<'_>) -> Result<bool, Stop> {
-        world.state_mut::<Test>().printed(printed.line);
-        Ok(false)
+        let host = world.programs().place(printed.program).1;
+        world.state_mut::<Test>().note_output(printed.at_ns);
+        let lines = world.state_mut::<Test>().printed(printed.program, printed.line);
+        lines.iter().try_for_each(|line| world.log(host, line, printed.at_ns))?;
+        Ok(true)
     }
 
     fn note(&self, world: &mut World<'_>, happening: Happening<'_>) {
@@ -97,24 +111,30 @@ impl Workload for OwnTest {
     }
 
     fn evidence(&self, world: &mut World<'_>, _: bool) -> Vec<(Row, u64)> {
-        Vec::from_iter(world.state::<Test>().cases().map(|cases| (Row::Checked(TEST_CASES.to_owned()), cases)))
+        let test = world.state::<Test>();
+        let known = test.known().iter().map(|fingerprint| (Row::Known(fingerprint.clone()), 1));
+        known.chain(test.count().map(|cases| (Row::Checked(TEST_CASES.to_owned()), cases))).collect()
     }
 
     /// The machine notes no file of its own disk, on which the copy of the project lies.
-    fn used_files(&self) -> Vec<String> {
-        let copied = Workspace::copied(files::is_hidden_from_test).into_iter();
-        let copied = copied.map(|path| if path.is_dir() { path.join("**") } else { path });
-        copied.filter_map(|path| path.into_os_string().into_string().ok()).collect()
+    fn used_files(&self, world: &mut World<'_>) -> Vec<String> {
+        let (test, around) = world.lend::<Test>();
+        test.surroundings().used_files(around.core)
     }
 
-    fn shell(&self, world: &World<'_>, host: usize, line: &str) -> Option<Program> {
-        world.state::<Test>().command(world.machines(), host, line)
+    fn shell(&self, world: &World<'_>, host: usize, line: &str) -> Option<(Program, u32)> {
+        world.state::<Test>().surroundings().command(world.machines(), host, line)
     }
 }
 
 /// The notes about the test of a run, if it has begun.
 pub fn notes(world: &World<'_>) -> Option<state::Notes> {
     world.find_state::<Test>()?.notes()
+}
+
+/// The cases of the test of a run, if its runner has reported them.
+pub fn cases(world: &World<'_>) -> Option<Vec<TestCase>> {
+    world.find_state::<Test>()?.cases()
 }
 
 /// Runs the test of a system whose faults have ended.
@@ -134,41 +154,52 @@ fn run_after_faults(world: &mut World<'_>) -> Result<(), Stop> {
 
 fn run(world: &mut World<'_>, host: usize) -> Result<(), Stop> {
     let test = world.system().test.as_ref().expect("the system file has a test");
-    let line = match world.find_state::<Compiled>().map(|compiled| &compiled.0) {
-        Some(Ok(line)) => line.clone(),
+    let commands = match world.find_state::<Compiled>().map(|compiled| &compiled.0) {
+        Some(Ok(commands)) => commands.clone(),
         Some(Err(why)) => return fail("test-compiles", why.clone()),
-        None => test.line.clone(),
+        None => Commands::of_line(test.line.clone()),
     };
     let phase = format!("seed {} is in the test", world.plan().seed);
     world.cluster().set_phase(&phase);
     let (state, around) = world.lend::<Test>();
-    state.lay_out(around.core, host)?;
-    let program = state.command(&around.core.machines, host, &line).expect("the machine has the copy");
-    let id = world.run_as_root(host, Owner::Workload(NAME), &program)?;
-    let until_ns = world.after(test.timeout);
-    world.go_on(until_ns, &|world| world.programs().has_ended(id))?;
+    state.begin(around.core, host, &commands)?;
+    let has_ended = run_parts(world, host, &commands, test.timeout)?;
     world.end_all_lines()?;
+    let (state, around) = world.lend::<Test>();
+    state.conclude(around.core, around.programs, host);
+    if !has_ended && world.state::<Test>().asks_for_results() {
+        stacks::add(world, host)?;
+    }
     let known = &world.system().known;
-    let ended = world.programs().exit_status(id).map(facts::Status::from).unwrap_or_default();
-    let fact = match (world.programs().has_ended(id), ended.code) {
-        (true, Some(0)) if world.state_mut::<Test>().cases() == Some(0) => {
-            return fail("test-runs", "the test has run no case, so it proves nothing; correct its filter");
-        }
-        (true, Some(0)) => {
-            Fact::TestEnded { failure: Text::from(""), site: String::new(), status: ended, cases: Vec::new() }
-        }
-        (true, Some(status)) => {
-            world.state_mut::<Test>().failure(known, ended, &format!("exits with status {status}"), "exit")
-        }
-        (true, None) => world.state_mut::<Test>().failure(known, ended, "is ended by a signal", "signal"),
-        (false, _) => world.state_mut::<Test>().failure(
-            known,
-            ended,
-            &format!("has not ended after {} of simulated time", test.timeout),
-            "timeout",
-        ),
-    };
+    let fact = world.state_mut::<Test>().verdict(test, known)?;
+    if world.state::<Test>().count().is_none() {
+        world.gap(Gap::NoCases);
+    }
     world.witness().meet(Sort::OwnTest.named(""));
     world.fact(host, fact);
     world.pause(Nanos::ZERO)
+}
+
+/// Runs the programs of the test, as many at a time as it has threads. Returns whether all have ended in time.
+fn run_parts(world: &mut World<'_>, host: usize, commands: &Commands, timeout: Nanos) -> Result<bool, Stop> {
+    let parallel = commands.parallel_max.min(world.plan().knobs.get(knobs::TEST_THREADS)) as usize;
+    let (mut waiting, mut running, mut until_ns) = (commands.parts.iter(), Vec::new(), None);
+    loop {
+        running.retain(|id| !world.programs().has_ended(*id));
+        if until_ns.is_some_and(|until_ns| world.now_ns() >= until_ns) {
+            return Ok(running.is_empty() && waiting.len() == 0);
+        }
+        for part in waiting.by_ref().take(parallel - running.len()) {
+            let command = world.state::<Test>().surroundings().command(world.machines(), host, &part.line);
+            let (program, user) = command.expect("the machine has the copy");
+            let id = world.run_as(host, user, Owner::Workload(NAME), &program)?;
+            world.state_mut::<Test>().started(id);
+            running.push(id);
+        }
+        if running.is_empty() {
+            return Ok(true);
+        }
+        let until_ns = *until_ns.get_or_insert_with(|| world.after(timeout));
+        world.go_on(until_ns, &|world| running.iter().any(|id| world.programs().has_ended(*id)))?;
+    }
 }

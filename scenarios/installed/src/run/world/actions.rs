@@ -125,9 +125,14 @@ impl World<'_> {
         self.programs.run(&mut self.core, host, owner, program)
     }
 
-    /// Starts a program as root.
-    pub fn run_as_root(&mut self, host: usize, owner: Owner, program: &Program) -> Result<ProgramId, Stop> {
-        self.programs.run_as(&mut self.core, (host, 0), owner, program)
+    /// Starts a program as the user with this number.
+    pub fn run_as(&mut self, host: usize, user: u32, owner: Owner, program: &Program) -> Result<ProgramId, Stop> {
+        self.programs.run_as(&mut self.core, (host, user), owner, program)
+    }
+
+    /// Adds a line to the log of a machine.
+    pub fn log(&mut self, host: usize, line: &str, at_ns: u64) -> Result<(), Stop> {
+        self.logs.line(&mut self.core, host, line, at_ns)
     }
 
     /// Returns the output of a program of the harness, or its error. If it still runs after `time`, it is killed.

@@ -185,7 +185,9 @@ fn start(world: &mut World<'_>, machine: &str, line: &str) -> Result<ProgramId, 
     let host = host(world, machine)?;
     let nodes = world.core.system.nodes.len();
     let program = match host.checked_sub(nodes) {
-        _ if let Some(program) = world.workloads().find_map(|workload| workload.shell(world, host, line)) => program,
+        _ if let Some((program, user)) = world.workloads().find_map(|workload| workload.shell(world, host, line)) => {
+            return world.run_as(host, user, Owner::Harness, &program).map_err(OrderError::Start);
+        }
         None => world.servers.command(&world.core, host, line),
         Some(client) => {
             // A check may have left the clients standing.

@@ -83,12 +83,12 @@ pub trait Workload: Declared {
     }
 
     /// The files of the host that this workload has used, and that the machines have not noted.
-    fn used_files(&self) -> Vec<String> {
+    fn used_files(&self, _world: &mut World<'_>) -> Vec<String> {
         Vec::new()
     }
 
-    /// Returns the program for a line of `enter`, if this workload has its own surroundings on that machine.
-    fn shell(&self, _world: &World<'_>, _host: usize, _line: &str) -> Option<Program> {
+    /// Returns the program for a line of `enter` and its user, if this workload has its own surroundings on that machine.
+    fn shell(&self, _world: &World<'_>, _host: usize, _line: &str) -> Option<(Program, u32)> {
         None
     }
 }

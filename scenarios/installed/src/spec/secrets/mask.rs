@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, fs, path::Path};
 use harness::verdict::normal;
 use serde::{Deserialize, Serialize};
 
-use crate::spec::{SystemFile, container::Source};
+use crate::spec::{SystemFile, container::Source, test::Shell};
 
 /// Stands for a secret. In the pattern of a step and in an entry of `known`, it matches any text.
 const HIDDEN: &str = "*";
@@ -46,7 +46,8 @@ impl Mask {
         let variables = super::references(&system.text, folder).into_iter().flat_map(of_variable);
         // The plan shows such a value anyway, as with the password `postgres` for the image of that name.
         let is_public = |text: &str| system.text.contains(text);
-        Self::new(variables.chain(secret_files(system).into_iter().flat_map(with_pieces)), &is_public)
+        let of_shell = system.shell().map(Shell::secrets).unwrap_or_default();
+        Self::new(variables.chain(secret_files(system).into_iter().flat_map(with_pieces)).chain(of_shell), &is_public)
     }
 
     fn new(secrets: impl Iterator<Item = String>, is_public: &dyn Fn(&str) -> bool) -> Self {

@@ -136,7 +136,9 @@ pub const SUGGESTS_LEADER: &str = "did you mean `leader`";
 
 // For `own_tests`.
 pub const THREAD_DELAYED: &str = "<a thread";
-pub const WRITES_ONLY_HOME: &str = "it can write only to `$HOME`";
+pub const ONLY_EXIT_STATUS: &str = "saw only the exit status";
+pub const NOT_SET_HERE: &str = "are not set here: ";
+pub const DOCTEST_NOT_SIMULATED: &str = "1 doctest passed, but ran only without the simulation";
 pub const CANNOT_START_PROGRAM: &str = "it cannot start a program";
 pub const NO_CASE: &str = "has run no case";
 pub const EMPTY_TEST: &str = "would check nothing";

@@ -15,7 +15,7 @@ use anyhow::Context;
 use crate::{
     any::AnyPlan,
     cli::{campaign::pool::Done, output::any_failure, report},
-    plan::vocabulary::HAND_WRITTEN,
+    plan::{Nanos, vocabulary::HAND_WRITTEN},
     report::page::Others,
 };
 
@@ -33,6 +33,8 @@ pub struct FailureFiles {
     pub page: Option<PathBuf>,
     /// The state in which the run failed, if the system can start from it.
     pub state: Option<PathBuf>,
+    /// The time for `replay --stop-at`, if the failure is a hang.
+    pub hangs_at: Option<Nanos>,
 }
 
 /// Writes the files of a failure to a directory, and creates the directory if necessary. Files of the same plan are
@@ -46,7 +48,9 @@ pub fn keep(out: &Path, plan: &AnyPlan, done: &Done, build: &str) -> anyhow::Res
     let file = |extension: &str| out.join(format!("{stem}.{extension}"));
     let page = history.as_ref().map(|_| file("html"));
     let state = result.state.as_ref().filter(|_| plan.system.backend.can_open(plan)).map(|_| file("state"));
-    let kept = FailureFiles { plan: file("toml"), report: file("txt"), page, state };
+    let since_steps = |ns: u64| Nanos::millis(ns.saturating_sub(result.stats.began_ns) / Nanos::millis(1).0);
+    let hangs_at = plan.system.backend.hangs_at_ns(result).map(since_steps);
+    let kept = FailureFiles { plan: file("toml"), report: file("txt"), page, state, hangs_at };
     write(&kept.plan, &plan.kept(result, build))?;
     write(&kept.report, &any_failure::blamed_report(plan, done))?;
     if let (Some(page), Some(history)) = (&kept.page, history) {

@@ -3,11 +3,14 @@
 //! An entry is a part of a fingerprint. It may go on with a cause, as in `lost-write when kill, db count = 1`. It then
 //! accepts only runs that have all these *ingredients*, which are kinds of steps, crash points and choices. `kill` also
 //! stands for `kill of db`.
+//!
+//! An entry that begins like the fingerprint of a test's case names a whole case, and not the beginning of a name.
 
 use std::collections::BTreeMap;
 
 use crate::{
     any::AnyPlan,
+    cases,
     cli::output::{counted, text::inline},
     plan::field::quote,
     result::RunResult,
@@ -19,6 +22,9 @@ pub const KNOWN: &str = "known";
 
 /// Stands between the fingerprint and the cause in an entry.
 const WHEN: &str = " when ";
+
+/// An entry for a case also matches the cases within it: its parameters, its subtests, and the cases of a file or class.
+const WITHIN_A_CASE: [&str; 6] = ["", "[*", "/*", ":*", ".*", " > *"];
 
 /// The longest fingerprint for which the advice fits one line. For a longer one, it says that a part is enough.
 const SHORT_MAX: usize = 80;
@@ -55,8 +61,19 @@ fn causes<'a>(entry: &'a str, fingerprint: &'a str) -> impl Iterator<Item = &'a 
 /// Whether a part of the fingerprint matches the entry, in which `*` stands for any text. People copy entries from
 /// the output, which escapes some characters. An empty entry matches nothing.
 fn matches(entry: &str, fingerprint: &str) -> bool {
-    let is_in = |text: &str| events::wildcard::find(entry, text).is_some();
+    let is_in = |text: &str| match names_a_case(entry) {
+        true => WITHIN_A_CASE.iter().any(|rest| events::wildcard::matches(&format!("{entry}{rest}"), text)),
+        false => events::wildcard::find(entry, text).is_some(),
+    };
     !entry.trim().is_empty() && (is_in(fingerprint) || is_in(&inline(fingerprint)))
+}
+
+/// Whether an entry has the whole form `test-passes/RULE/CASE`. Entries that end in the middle of a name on purpose,
+/// and those for a failure outside of any case, match any part of a fingerprint.
+fn names_a_case(entry: &str) -> bool {
+    let site = entry.strip_prefix(cases::CHECKER).and_then(|rest| rest.splitn(3, '/').nth(2)).unwrap_or_default();
+    let is_of_test = ["exit: ", "signal: ", "timeout: "].iter().any(|way| site.starts_with(way));
+    !site.is_empty() && !site.ends_with(['_', '-', '/', ':', '.', '[', ' ']) && !is_of_test
 }
 
 /// Whether one entry is about both fingerprints, so that they may be two wordings of one failure.
@@ -104,7 +121,7 @@ pub fn entry(fingerprint: &str, cause: &[String]) -> String {
 /// The line that says how a team accepts a failure.
 pub fn advice(fingerprint: &str, cause: &[String]) -> String {
     let entry = quoted(&entry(fingerprint, cause));
-    if fingerprint.len() <= SHORT_MAX {
+    if fingerprint.len() <= SHORT_MAX || names_a_case(fingerprint) {
         return format!("Accept:    add {entry} to `known` in `[run]` of the system file\n");
     }
     let part = if cause.is_empty() { "a few of its words are" } else { "before `when`, a few of its words are" };
@@ -149,6 +166,22 @@ mod tests {
         ] {
             assert!(!is(entry), "{entry}");
         }
+    }
+
+    #[test]
+    fn an_entry_for_a_case_matches_whole_names() {
+        let is = |entry: &str, site: &str| {
+            matches(&format!("test-passes/fails/{entry}"), &format!("test-passes/fails/{site}"))
+        };
+        for (entry, site) in
+            [("save", "save"), ("save", "save[1]"), ("a.py", "a.py::b"), ("save*", "saves"), ("save_", "save_a")]
+        {
+            assert!(is(entry, site), "{entry} for {site}");
+        }
+        for (entry, site) in [("save", "save_and_close"), ("saves it", "saves it twice"), ("a[1", "a[10]")] {
+            assert!(!is(entry, site), "{entry} for {site}");
+        }
+        assert!(is("exit: cannot", "exit: cannot open") && matches("save", "test-passes/fails/save_and_close"));
     }
 
     #[test]

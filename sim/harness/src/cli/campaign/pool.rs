@@ -121,7 +121,7 @@ pub struct Done {
 }
 
 impl Done {
-    fn new(number: u64, mut result: RunResult, stderr: String) -> Self {
+    pub(crate) fn new(number: u64, mut result: RunResult, stderr: String) -> Self {
         let history = result.history.take();
         let concerned = history.as_deref().map_or_else(Vec::new, concerned::lines);
         Self { number, result, history, stderr, is_unconfirmed: false, blame: None, concerned, is_killed: false }

@@ -218,6 +218,10 @@ pub fn commands(system: &AnySystem, class: Class, kept: &FailureFiles) -> String
     let mut text = command("Reproduce:", "replay", &kept.plan);
     text.extend(class.is_violation().then(|| command("Shrink:", "shrink", &kept.plan)));
     text.extend((system.backend.can_enter() && class.is_violation()).then(|| command("Look:", "enter", &kept.plan)));
+    let debug = |time| {
+        format!("{} --stop-at {time}    # prints the gdb command\n", command("Debug:", "replay", &kept.plan).trim_end())
+    };
+    text.extend(kept.hangs_at.map(debug));
     text.extend(kept.state.as_ref().map(|state| command("Open:", "open", state)));
     text.extend(kept.page.as_ref().map(|_| format!("Details:   {}\n", inline(&kept.report.to_string_lossy()))));
     let report = kept.page.as_ref().unwrap_or(&kept.report);

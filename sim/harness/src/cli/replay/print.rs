@@ -69,7 +69,7 @@ impl Replayed<'_> {
         if known::accepts(&plan.body.known_failures, plan, &done.result) {
             text.push_str("  this is a known failure, so no command fails because of it\n");
         }
-        output::print(&text);
+        output::print(&(text + &kept.caveats(&done.result)));
     }
 
     /// Returns the lines about all that has changed since the plan was saved.

@@ -1,5 +1,7 @@
 //! Prints the summary of `run` or `test`: as text or as JSON, and for a CI server.
 
+use std::collections::BTreeMap;
+
 use serde_json::json;
 
 use super::{
@@ -7,6 +9,7 @@ use super::{
     summary::{FailedRun, Summary},
 };
 use crate::{
+    cases::CHECKER,
     cli::{
         campaign::{interrupt, known, planned::SETUP_FAILED, proof::Doubt, tally::Tally},
         exit, input,
@@ -33,11 +36,11 @@ remedy: report facts with `Env::emit`, and write a checker for them
 pub(in crate::cli) fn report(jobs: &Jobs<'_>, summary: Summary) -> anyhow::Result<u8> {
     let table = totals(jobs, &summary);
     if jobs.args.json {
-        output::print(&format!("{}\n", as_json(&summary)));
+        output::print(&format!("{}\n", as_json(jobs, &summary)));
     } else {
         print_text(jobs, &summary, &table);
     }
-    let cases = cases(&summary);
+    let cases = cases(jobs, &summary);
     // The explanation of a failure can take long, so the user may have interrupted it.
     let is_interrupted = interrupt::happened() && summary.status != exit::USAGE;
     let reported = jobs.server.report("Reenact", &table, &cases);
@@ -53,7 +56,9 @@ fn print_text(jobs: &Jobs<'_>, summary: &Summary, table: &str) {
     let is_of_system = matches!(jobs.target, Target::System);
     let has_file = is_of_system && system.needs_file;
     if has_file && *status == exit::PASSED && !jobs.args.verbose {
-        return output::print(&(brief::lines(system, &results.tally, &summary.obligations) + &known_lines(summary)));
+        return output::print(
+            &(brief::lines(system, &results.tally, &summary.obligations) + &known_lines(jobs, summary)),
+        );
     }
     output::print(&format!("{}{table}", if is_of_system { "\n" } else { "" }));
     if proof.doubts.contains(&Doubt::Silent) && *status == exit::VOID {
@@ -74,16 +79,35 @@ fn totals(jobs: &Jobs<'_>, summary: &Summary) -> String {
         text += &any_failure::summed_up(&summary.lines, "");
     }
     text.extend(summary.test.as_ref().map(|test| test.sentence() + "\n"));
-    text += &known_lines(summary);
+    text += &summary.listing.lines();
+    text.extend(notes(jobs).iter().map(|note| format!("{}\n", text::inline(note))));
+    text += &known_lines(jobs, summary);
     let never_held = summary.proof.doubts.iter().filter(|doubt| matches!(doubt, Doubt::NeverHeld(_)));
     text.extend(never_held.map(|doubt| format!("{}\n", doubt.line())));
     text.extend((summary.results.has_failed_setup && jobs.total() > 1).then(|| format!("{SETUP_FAILED}\n")));
     text
 }
 
-fn known_lines(summary: &Summary) -> String {
+/// The sentences that say what the runs of a test without a system have seen, and what they have left out.
+fn notes<'a>(jobs: &Jobs<'a>) -> &'a [String] {
+    match jobs.target {
+        Target::LoneTest(experiments) => &experiments.baseline().notes,
+        Target::System => &[],
+    }
+}
+
+fn known_lines(jobs: &Jobs<'_>, summary: &Summary) -> String {
     let totals = &summary.results.tally.totals;
-    known::lines(&summary.known_entries, &totals.known, totals.count(Class::Pass), totals.failed())
+    known::lines(&summary.known_entries, &known_met(jobs, summary), totals.count(Class::Pass), totals.failed())
+}
+
+/// The number of runs with each known failure. Some show only in the comparison with the baseline.
+fn known_met(jobs: &Jobs<'_>, summary: &Summary) -> BTreeMap<String, u64> {
+    let mut met = summary.results.tally.totals.known.clone();
+    if let Target::LoneTest(experiments) = jobs.target {
+        experiments.baseline().known.iter().for_each(|fingerprint| _ = met.entry(fingerprint.clone()).or_insert(1));
+    }
+    met
 }
 
 /// Shows the first failure of each fingerprint. Violations come before runs without a verdict. `has_file` says whether
@@ -135,9 +159,13 @@ fn commands(FailedRun { plan, done, kept }: &FailedRun) -> Option<String> {
 }
 
 /// The runs and the doubts as a CI server shows them.
-fn cases(summary: &Summary) -> Vec<Case> {
-    let mut cases = summary.results.cases.clone();
-    for (number, failure @ FailedRun { plan, done, .. }) in &summary.results.failures {
+fn cases(jobs: &Jobs<'_>, summary: &Summary) -> Vec<Case> {
+    let Summary { results, listing, .. } = summary;
+    // If the runner of a test reports its cases, they take the place of the runs that have a verdict.
+    let by_case = matches!(jobs.target, Target::LoneTest(_)) && !results.test_cases.is_empty();
+    let mut cases = if by_case { BTreeMap::new() } else { results.cases.clone() };
+    let is_shown = |(_, failure): &(&u64, &FailedRun)| !by_case || failure.done.result.verdict.check != CHECKER;
+    for (number, failure @ FailedRun { plan, done, .. }) in results.failures.iter().filter(is_shown) {
         let mut case = Case::any_failed(plan, &done.result, &done.stderr, commands(failure).unwrap_or_default());
         case.text = any_failure::blamed_report(plan, done);
         if summary.test.as_ref().is_some_and(Conclusion::blames_simulation) {
@@ -145,10 +173,12 @@ fn cases(summary: &Summary) -> Vec<Case> {
         }
         cases.insert(*number, if failure.is_known() { case.known() } else { case });
     }
-    cases.into_values().chain(summary.proof.cases()).collect()
+    let of_test = if by_case { listing.for_server(&results.test_cases) } else { listing.of_baseline_for_server() };
+    let has_runs = results.tally.total().drawn > 0 || of_test.is_empty();
+    cases.into_values().chain(of_test).chain(summary.proof.cases().filter(|_| has_runs)).collect()
 }
 
-fn as_json(summary: &Summary) -> serde_json::Value {
+fn as_json(jobs: &Jobs<'_>, summary: &Summary) -> serde_json::Value {
     let Summary { results, test, .. } = summary;
     let totals = &results.tally.totals;
     let (known, new): (Vec<_>, Vec<_>) = results.failures.values().partition(|failure| failure.is_known());
@@ -158,7 +188,7 @@ fn as_json(summary: &Summary) -> serde_json::Value {
         "failures": Vec::from_iter(new.into_iter().map(failed_run_as_json)),
         "known": Vec::from_iter(known.into_iter().map(failed_run_as_json)),
         "unarmed": Vec::from_iter(results.unarmed.values()),
-        "known_not_met": known::unmet(&summary.known_entries, &totals.known),
+        "known_not_met": known::unmet(&summary.known_entries, &known_met(jobs, summary)),
         "setup_failed": results.has_failed_setup,
         "evidence": output::json::evidence(&totals.evidence),
         "facts": totals.facts,
@@ -167,6 +197,8 @@ fn as_json(summary: &Summary) -> serde_json::Value {
         "summary": summary.lines,
         "test": test.as_ref().map(Conclusion::sentence),
         "test_verdict": test.as_ref().map(Conclusion::verdict),
+        "test_cases": summary.listing.as_json(),
+        "test_notes": notes(jobs),
         "doubts": summary.proof.doubt_kinds(),
         "status": summary.status,
     })

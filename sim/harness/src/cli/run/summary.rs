@@ -1,8 +1,11 @@
 //! The results of the runs of `run` or `test`, and the exit status that follows from them.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, path::Path};
 
-use super::Target;
+use super::{
+    Target,
+    cases::{Listing, Outcomes},
+};
 use crate::{
     any::AnyPlan,
     cli::{
@@ -14,7 +17,7 @@ use crate::{
         },
         exit,
         output::{case::Case, progress},
-        test::{Conclusion, Diagnosis},
+        test::{Always, Cause, Conclusion, Experiments},
     },
     explored::{self, Explored},
     obligations::{self, Obligation},
@@ -33,6 +36,8 @@ pub(in crate::cli) struct Summary {
     pub(super) known_entries: Vec<String>,
     /// The conclusion about a test without a system.
     pub(super) test: Option<Conclusion>,
+    /// The failing cases of such a test.
+    pub(super) listing: Listing,
     pub(super) status: u8,
 }
 
@@ -45,6 +50,8 @@ pub(super) struct Results {
     pub unarmed: BTreeMap<u64, serde_json::Value>,
     /// All runs, if a CI server wants them.
     pub cases: BTreeMap<u64, Case>,
+    /// The cases of a team's own test.
+    pub test_cases: Outcomes,
     /// Whether a failed set-up has ended the runs.
     pub has_failed_setup: bool,
 }
@@ -58,20 +65,22 @@ pub(super) struct FailedRun {
 }
 
 impl Summary {
-    /// Concludes from the results. `setup` is one of the plans.
-    pub(super) fn new(setup: &AnyPlan, results: Results, target: Target<'_>) -> Self {
+    /// Concludes from the results. `setup` is one of the plans, and `out` the directory for failures.
+    pub(super) fn new(setup: &AnyPlan, results: Results, target: Target<'_>, out: &Path) -> Self {
         let system = setup.system;
         let totals = &results.tally.totals;
         let proof = proof::Runs::new(system, totals).proof();
-        let test = match target {
-            Target::LoneTest(diagnosis) => conclude_test(&results, diagnosis),
-            Target::System => None,
+        let (test, listing) = match target {
+            Target::LoneTest(experiments) => conclude_test(&results, experiments, out),
+            Target::System => (None, Listing::default()),
         };
         let status = if results.failures.values().any(|failure| failure.kept.is_err()) {
             exit::USAGE
         } else if interrupt::happened() {
             exit::INTERRUPTED
-        } else if test.as_ref().is_some_and(Conclusion::blames_simulation) {
+        } else if listing.count(&[Cause::OnlyBaseline]) > 0 {
+            exit::VIOLATION
+        } else if test.as_ref().is_some_and(Conclusion::has_no_verdict) {
             exit::VOID
         } else {
             proof.status
@@ -81,7 +90,7 @@ impl Summary {
         let of_system = system.backend.summary(setup, &totals.coverage(), &totals.evidence);
         let lines = [of_system, explored::lines(&explored), obligations::lines(&obligations)].concat();
         let known_entries = setup.body.known_failures.clone();
-        Self { results, proof, obligations, explored, lines, known_entries, test, status }
+        Self { results, proof, obligations, explored, lines, known_entries, test, listing, status }
     }
 }
 
@@ -91,20 +100,34 @@ impl FailedRun {
     }
 }
 
-/// Concludes about a test without a system. Returns `None` if no run failed, and some have no verdict.
-fn conclude_test(results: &Results, diagnosis: Diagnosis<'_>) -> Option<Conclusion> {
+/// Concludes about a test without a system. There is no conclusion if no run failed, and some have no verdict.
+fn conclude_test(results: &Results, experiments: &dyn Experiments, out: &Path) -> (Option<Conclusion>, Listing) {
     let is_new = |failure: &&FailedRun| failure.done.result.verdict.class.is_violation() && !failure.is_known();
     let failed = Vec::from_iter(results.failures.values().filter(is_new));
     let passed = results.tally.totals.count(Class::Pass);
-    let is_interrupted = interrupt::happened();
-    if failed.is_empty() && !is_interrupted && (passed == 0 || passed < results.tally.total().drawn) {
-        return None;
-    }
-    let always = failed.first().filter(|_| passed == 0).map(|first| {
-        progress::during("running the test without delays, and on the real kernel", || {
-            diagnosis(&first.plan, &first.done.result)
-        })
+    let listing = progress::during("searching for the smallest delays", || {
+        Listing::new(&failed, passed + failed.len() as u64, experiments, out)
     });
-    let failed = failed.iter().map(|failure| failure.plan.seed).collect();
-    Some(Conclusion { failed, passed, always, is_interrupted })
+    let is_interrupted = interrupt::happened();
+    let prevented = experiments.baseline().prevents_seeds.clone();
+    let is_open = failed.is_empty() && !is_interrupted && (passed == 0 || passed < results.tally.total().drawn);
+    if is_open && prevented.is_none() {
+        return (None, listing);
+    }
+    let always = match failed.first().filter(|_| passed == 0) {
+        _ if listing.count(&[Cause::Always]) > 0 => Some(Always::Fails),
+        Some(first) => {
+            progress::during("running the test without delays", || experiments.always(&first.plan, &first.done.result))
+        }
+        None => prevented,
+    };
+    let conclusion = Conclusion {
+        failed: failed.iter().map(|failure| failure.plan.seed).collect(),
+        passed,
+        always,
+        is_interrupted,
+        open_cases: listing.count(&[Cause::OnlySimulated, Cause::Isolation]),
+        fails_in_baseline: listing.count(&[Cause::OnlyBaseline]) > 0,
+    };
+    (Some(conclusion), listing)
 }

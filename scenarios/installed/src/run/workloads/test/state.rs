@@ -1,49 +1,51 @@
-//! The test of the table `test`: its copy of the project, its command, and its output.
+//! The test of the table `test` during a run: its programs, its output, and its failures.
 
-use std::{
-    collections::BTreeSet,
-    io,
-    path::{Path, PathBuf},
+use std::{collections::BTreeSet, io, path::Path};
+
+use harness::{
+    cases::{CaseOutcome, TestCase},
+    event::Text,
+    plan::Nanos,
+    system::may_be_known,
 };
-
-use harness::{event::Text, system::may_be_known};
-use machine::{Program, Workspace, cluster::HostId, kernel::full::DESCRIPTORS};
+use machine::cluster::{HostId, ProgramId};
 use serde::{Deserialize, Serialize};
 
+use super::{
+    released,
+    surroundings::{RESULTS, Surroundings},
+};
 use crate::{
-    check::{FAILS, TEST_PASSES},
-    facts::{Fact, Status},
-    last_words::{self, LastWords, cases_run, failed_cases},
+    check::NO_CASE,
+    facts::{Fact, Status, TestFailure},
     run::{
-        core::{Core, Stop},
-        parts::commands::{PATH, add, client_variables, put_first},
+        core::{Core, Stop, fail},
+        parts::programs::Programs,
     },
-    spec::{
-        SystemFile, files, knobs,
-        machines::Machines,
-        test::{self, PROJECT},
-    },
+    runners::{self, Commands, Report, Results, plain},
+    spec::{SystemFile, secrets::Mask, test},
 };
 
-/// The number of lines that a report shows at the first failed case, and again at the end of the output.
-const LINES_SHOWN: usize = 40;
-
-/// The number of lines that a report shows before the first failed case. Some runners print the messages of a case
-/// before its name.
-const LINES_BEFORE: usize = 10;
-
-/// A machine has one CPU. These variables let runtimes use more threads nevertheless.
-const THREADS: [&str; 3] = ["GOMAXPROCS", "RUST_TEST_THREADS", "TOKIO_WORKER_THREADS"];
-
 /// The state of the test.
-#[derive(Default)]
 pub struct Test {
-    /// The copy that the machine has yet to make.
-    workspace: Option<Workspace>,
-    /// The machine with the copy, and its directory there.
-    place: Option<(usize, PathBuf)>,
-    output: String,
+    surroundings: Surroundings,
+    mask: Mask,
+    /// The program of each part that has started.
+    programs: Vec<ProgramId>,
+    stage: Stage,
+    /// The first exit status other than 0, or else the last one. `None` while a program runs.
+    ended: Option<Status>,
+    /// The fingerprints of the known failures that have not ended the run.
+    known: Vec<String>,
     notes: Notes,
+}
+
+enum Stage {
+    /// The runner is not asked for results.
+    Guessing(released::Output),
+    Asking(Results),
+    /// The test has its results. The lines are those that it has printed since.
+    Concluded(Report, Vec<String>),
 }
 
 /// The facts about a failed test that commands need later.
@@ -54,143 +56,188 @@ pub struct Notes {
     pub lines: Vec<String>,
     /// The system calls that the test has made, and that the machine does not have.
     pub missing: BTreeSet<String>,
-}
-
-/// Prepares the copy of the project. The machines hide the real paths, so this comes before them.
-pub fn workspace(system: &SystemFile, test: &test::Test, compiled: &str) -> io::Result<Workspace> {
-    let real = Path::new(&system.folder).canonicalize()?;
-    let texts = test.env.iter().map(|(_, value)| value.as_str()).chain([&test.line, compiled]);
-    let words = texts.flat_map(|text| text.split([' ', ':', '=', '\'', '"']));
-    // A machine has its own /tmp, but a virtual environment or a tool may lie in that of the host.
-    let in_tmp = words.filter_map(|word| Some(Path::new("/tmp").join(word.strip_prefix("/tmp/")?.split('/').next()?)));
-    let in_tmp: BTreeSet<PathBuf> = in_tmp.filter(|path| path != Path::new("/tmp") && path.is_dir()).collect();
-    let places = test.directory.iter().map(PathBuf::from).chain([real]).collect();
-    Workspace::open(places, &Vec::from_iter(in_tmp), files::is_hidden_from_test)
-}
-
-/// A command of the test. It runs in the copy of the project, which is at `directory`.
-pub fn program(machines: &Machines<'_>, directory: &Path, text: &str) -> Program {
-    let Machines { plan, system, .. } = machines;
-    let test = system.test.as_ref().expect("the system file has a test");
-    // Some tools give `NODE` another meaning, so a test without a system does not get it.
-    let mut all = if test.is_alone { system.choices.clone() } else { client_variables(machines, 0) };
-    let threads = plan.knobs.get(knobs::TEST_THREADS).to_string();
-    all.extend(THREADS.map(|name| (name.to_owned(), threads.clone())));
-    all.extend(
-        [
-            (PROJECT, directory.display().to_string()),
-            ("HOME", Workspace::HOME.to_owned()),
-            ("PYTHONUNBUFFERED", "1".to_owned()),
-        ]
-        .map(|(name, value)| (name.to_owned(), value)),
-    );
-    all.extend(test.is_alone.then(|| ("PATH".to_owned(), PATH.to_owned())));
-    add(&mut all, &test.env);
-    put_first(&mut all, system.paths.first.as_ref());
-    // A test may open files until it meets the hard limit, so it sees the one that the machine really has.
-    let line = format!("ulimit -n {DESCRIPTORS} 2>&-; cd \"${PROJECT}\" || exit; {text}");
-    Program { environment: all, ..Program::shell(&line, "") }
+    /// The errors that its isolation may have caused, and the ports at which it has found no server of its own.
+    pub barriers: (Vec<i32>, Vec<u16>),
+    /// The time of its last output.
+    pub printed_ns: u64,
+    /// The time at which it hangs, and the stacks of its threads.
+    pub hang: Option<(u64, Vec<String>)>,
 }
 
 impl Test {
-    pub fn new(system: &SystemFile, compiled: &str) -> io::Result<Self> {
-        let workspace = system.test.as_ref().map(|test| workspace(system, test, compiled)).transpose()?;
-        Ok(Self { workspace, ..Self::default() })
+    pub fn new(system: &SystemFile, commands: Option<&Commands>) -> io::Result<Self> {
+        let test = system.test.as_ref().expect("the system file has a test");
+        let lines = Vec::from_iter(commands.iter().flat_map(|commands| &commands.parts).map(|part| &*part.line));
+        Ok(Self {
+            surroundings: Surroundings::open(system, test, &lines)?,
+            mask: Mask::of(system),
+            programs: Vec::new(),
+            stage: Stage::Guessing(released::Output::default()),
+            ended: None,
+            known: Vec::new(),
+            notes: Notes::default(),
+        })
     }
 
-    /// Makes the copy of the project on a machine.
-    pub fn lay_out(&mut self, core: &mut Core<'_>, host: usize) -> Result<(), Stop> {
-        if let Some(workspace) = self.workspace.take() {
-            self.place = Some((host, core.cluster.add_workspace(host as HostId, workspace)?));
+    pub fn surroundings(&self) -> &Surroundings {
+        &self.surroundings
+    }
+
+    /// Prepares the machine of the test.
+    pub fn begin(&mut self, core: &mut Core<'_>, host: usize, commands: &Commands) -> Result<(), Stop> {
+        self.surroundings.lay_out(core, host)?;
+        let Some(test) = core.system.test.as_ref().filter(|test| test.surroundings != test::Surroundings::Released)
+        else {
+            return Ok(());
+        };
+        self.stage = Stage::Asking(Results::new(test, commands));
+        let directory = core.cluster.real_path(host as HostId, Path::new(RESULTS)).expect("it is on the disk");
+        runners::prepare(&directory).or_else(|error| fail("files", format!("cannot prepare the results: {error}")))
+    }
+
+    pub fn asks_for_results(&self) -> bool {
+        !matches!(self.stage, Stage::Guessing(_))
+    }
+
+    /// The next part has started.
+    pub fn started(&mut self, program: ProgramId) {
+        if let Stage::Asking(results) = &mut self.stage {
+            results.start(self.programs.len());
         }
-        Ok(())
+        self.programs.push(program);
     }
 
-    /// Returns a command with the directory and the variables of the test, if this machine has the copy.
-    pub fn command(&self, machines: &Machines<'_>, host: usize, line: &str) -> Option<Program> {
-        let (_, directory) = self.place.as_ref().filter(|(own, _)| *own == host)?;
-        Some(program(machines, directory, line))
+    /// Takes a line of a program. Returns the lines for the log.
+    pub fn printed(&mut self, program: ProgramId, line: &str) -> Vec<String> {
+        let part = self.programs.iter().position(|own| *own == program).expect("the test has started it");
+        match &mut self.stage {
+            Stage::Guessing(output) => output.add(line),
+            Stage::Asking(results) => {
+                return results.printed(part, line).iter().map(|line| self.mask.hide(line)).collect();
+            }
+            Stage::Concluded(_, late) => late.push(line.to_owned()),
+        }
+        vec![self.mask.hide(line)]
     }
 
-    pub fn printed(&mut self, line: &str) {
-        self.output.extend([&plain(line), "\n"]);
+    pub fn note_output(&mut self, at_ns: u64) {
+        if !matches!(self.stage, Stage::Concluded(..)) {
+            self.notes.printed_ns = at_ns;
+        }
     }
 
     /// A program on a machine has made a call that the machine does not have.
     pub fn misses(&mut self, host: usize, call: &str) {
-        self.notes.missing.extend(self.place.iter().filter(|(own, _)| *own == host).map(|_| call.to_owned()));
+        self.notes.missing.extend((self.surroundings.host() == Some(host)).then(|| call.to_owned()));
     }
 
-    /// The number of cases that have run, if the output says it.
-    pub fn cases(&self) -> Option<u64> {
-        cases_run(&Vec::from_iter(self.output.lines()))
-    }
-
-    /// Returns the fact for a test that has failed. `how` describes the failure for people, and `site` stands for it in
-    /// the fingerprint if the output names no case.
-    pub fn failure(&mut self, known: &[String], status: Status, how: &str, site: &str) -> Fact {
-        let lines: Vec<&str> = self.output.lines().collect();
-        let cases = failed_cases(&lines);
-        // A known case must not hide a new one.
-        let is_new = |(name, _): &&(String, usize)| !may_be_known(known, &format!("{TEST_PASSES}/{FAILS}/{name}"));
-        let case = cases.iter().find(is_new).or(cases.first()).cloned();
-        self.notes.lines = excerpt(&lines, case.as_ref().map(|(_, at)| *at));
-        let mut seen = BTreeSet::new();
-        let names = case.iter().chain(&cases).map(|(name, _)| name).filter(|name| seen.insert(*name));
-        let cases = names.cloned().collect();
-        let (failure, site) = match case {
-            Some((name, _)) => (format!("`{name}` fails, and the test {how}"), name),
-            None => {
-                let mut words = LastWords::default();
-                lines.iter().for_each(|line| words.note(0, line));
-                let clauses = words.error().map(|error| last_words::clauses(&error)).unwrap_or_default();
-                (format!("the test {how}"), format!("{site}{clauses}"))
+    /// Collects the results, when all programs have ended or the time is over.
+    pub fn conclude(&mut self, core: &mut Core<'_>, programs: &Programs, host: usize) {
+        let statuses = Vec::from_iter(self.programs.iter().map(|id| programs.exit_status(*id).map(Status::from)));
+        let all = statuses.iter().copied().collect::<Option<Vec<Status>>>();
+        self.ended = all.map(|all| {
+            all.iter().copied().find(|it| it.code != Some(0)).unwrap_or(Status { code: Some(0), signal: None })
+        });
+        self.notes.barriers = core.cluster.barriers();
+        let timeout = core.system.test.as_ref().map_or(Nanos::ZERO, |test| test.timeout);
+        self.stage = match std::mem::replace(&mut self.stage, Stage::Concluded(Report::default(), Vec::new())) {
+            Stage::Asking(mut results) => {
+                statuses
+                    .iter()
+                    .enumerate()
+                    .for_each(|(part, status)| _ = status.map(|status| results.end(part, status)));
+                let directory = core.cluster.real_path(host as HostId, Path::new(RESULTS)).expect("it is on the disk");
+                Stage::Concluded(results.conclude(&directory, &format!("{timeout} of simulated time")), Vec::new())
             }
+            other => other,
         };
-        Fact::TestEnded { failure: Text::from(failure), site, status, cases }
+    }
+
+    /// Takes the lines that the test has printed since its time was over.
+    pub fn take_late_output(&mut self) -> Vec<String> {
+        if let Stage::Concluded(_, late) = &mut self.stage { std::mem::take(late) } else { Vec::new() }
+    }
+
+    pub fn hangs(&mut self, at_ns: u64, stacks: &[String]) {
+        self.notes.hang = Some((at_ns, stacks.iter().map(|line| self.mask.hide(&plain(line))).collect()));
+    }
+
+    /// Returns the fact that ends the test.
+    pub fn verdict(&mut self, test: &test::Test, known: &[String]) -> Result<Fact, Stop> {
+        let mut failures = match &self.stage {
+            Stage::Concluded(Report { problem: Some(problem), .. }, _) if self.ended.is_some() => {
+                return fail("test-results", format!("the test has no results, because {problem}"));
+            }
+            Stage::Concluded(report, _) => report.failures.clone(),
+            Stage::Guessing(output) => output.failures(self.ended, test.timeout),
+            Stage::Asking(_) => unreachable!("the test has concluded"),
+        };
+        if failures.is_empty() && self.count() == Some(0) {
+            let remedy = if test.results.is_some() { "correct its filter, or `results`" } else { "correct its filter" };
+            return fail(NO_CASE, format!("the test has run no case, so it proves nothing; {remedy}"));
+        }
+        failures.retain(|failure| {
+            !test.differences.iter().any(|it| harness::event::wildcard::matches(it, &failure.fingerprint()))
+        });
+        // A known case must not hide a new one.
+        failures.sort_by_key(|failure| may_be_known(known, &failure.fingerprint()));
+        self.pass_over_known(&mut failures, known);
+        let Some(first) = failures.first() else {
+            let status = self.ended.unwrap_or_default();
+            return Ok(Fact::TestEnded { failure: Text::from(""), site: String::new(), status, failures });
+        };
+        let lines = match &self.stage {
+            Stage::Concluded(report, _) => report.lines(first),
+            Stage::Guessing(output) => output.shown(first),
+            Stage::Asking(_) => Vec::new(),
+        };
+        self.notes.lines = lines.iter().map(|line| self.mask.hide(line)).collect();
+        for TestFailure { message, text, site, .. } in &mut failures {
+            [message, text, site].into_iter().for_each(|text| *text = self.mask.hide(text));
+        }
+        let (failure, site) = (Text::from(&failures[0].message[..]), failures[0].site.clone());
+        Ok(Fact::TestEnded { failure, site, status: self.ended.unwrap_or_default(), failures })
+    }
+
+    /// Removes the known cases, if the runner has gone on after them and other cases have passed. Otherwise a known
+    /// failure ends the run, which then proves nothing.
+    fn pass_over_known(&mut self, failures: &mut Vec<TestFailure>, known: &[String]) {
+        let Stage::Concluded(report, _) = &self.stage else { return };
+        let has_passed = report.cases.iter().flatten().any(|case| case.outcome == CaseOutcome::Passed);
+        // An entry with a cause matches only some runs, and only the harness knows which.
+        let entries = Vec::from_iter(
+            known
+                .iter()
+                .filter(|entry| {
+                    !entry.contains(" when ") || report.failures.iter().any(|it| it.fingerprint() == **entry)
+                })
+                .cloned(),
+        );
+        if has_passed && !report.is_cut_short {
+            let passed_over = failures.extract_if(.., |failure| may_be_known(&entries, &failure.fingerprint()));
+            self.known = passed_over.map(|failure| failure.fingerprint()).collect();
+        }
+    }
+
+    pub fn known(&self) -> &[String] {
+        &self.known
+    }
+
+    /// The number of cases that have run, if it is known.
+    pub fn count(&self) -> Option<u64> {
+        match &self.stage {
+            Stage::Guessing(output) => output.count(),
+            Stage::Asking(_) => None,
+            Stage::Concluded(report, _) => report.count().map(|count| count as u64),
+        }
+    }
+
+    pub fn cases(&self) -> Option<Vec<TestCase>> {
+        if let Stage::Concluded(report, _) = &self.stage { report.cases.clone() } else { None }
     }
 
     /// The notes, if the test has begun.
     pub fn notes(&self) -> Option<Notes> {
-        self.place.as_ref().map(|_| self.notes.clone())
-    }
-}
-
-/// Returns the lines around the first failed case, and the last ones. One line stands for each gap.
-fn excerpt(lines: &[&str], case: Option<usize>) -> Vec<String> {
-    let last = lines.len().saturating_sub(LINES_SHOWN);
-    let first = case.map_or(last, |at| at.saturating_sub(LINES_BEFORE)).min(last.saturating_sub(LINES_SHOWN));
-    let gap = |count: usize| (count > 0).then(|| format!("[{count} more; `replay --log info` shows all lines]"));
-    let shown = |part: &[&str]| part.iter().map(|line| last_words::shown(line)).collect::<Vec<_>>();
-    let end_of_first = (first + LINES_SHOWN).min(last);
-    let parts =
-        [Vec::from_iter(gap(first)), shown(&lines[first..end_of_first]), Vec::from_iter(gap(last - end_of_first))];
-    [parts.concat(), shown(&lines[last..])].concat()
-}
-
-/// Returns a line with spaces for its tabs, and without the codes for colours.
-fn plain(line: &str) -> String {
-    let mut parts = line.split("\u{1b}[");
-    let first = parts.next().unwrap_or_default();
-    let rests = parts.map(|part| part.trim_start_matches(|c: char| c.is_ascii_digit() || c == ';'));
-    [first]
-        .into_iter()
-        .chain(rests.map(|rest| rest.strip_prefix('m').unwrap_or(rest)))
-        .collect::<String>()
-        .replace('\t', "    ")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_long_output_shows_its_first_failure_and_its_end() {
-        let lines: Vec<String> = (0..1000).map(|number| plain(&format!("\u{1b}[1;31m{number}\u{1b}[0m"))).collect();
-        let lines: Vec<&str> = lines.iter().map(String::as_str).collect();
-        let shown = excerpt(&lines, Some(500));
-        assert!(shown[0].starts_with("[490 more") && shown[1] == "490" && shown[41].starts_with("[430 more"));
-        assert_eq!((shown.len(), shown[42].as_str()), (82, "960"));
-        assert_eq!(excerpt(&lines[..70], Some(69)).len(), 70);
+        self.surroundings.host().map(|_| self.notes.clone())
     }
 }

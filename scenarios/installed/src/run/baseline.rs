@@ -1,0 +1,110 @@
+//! Runs a test without the simulation, with the user, the variables and the files of the present shell.
+//!
+//! The test must not harm real data there either. So it sees the host through overlays, and reaches none of its servers.
+
+use std::{fs, io, path::Path, process::Command, thread, time::Duration};
+
+use harness::plan::Nanos;
+use machine::native::Confined;
+
+use super::{commands::add, compile, workloads::test::surroundings};
+use crate::{
+    facts::Status,
+    runners::{self, Commands, DIRECTORY, Report, Results},
+    spec::{
+        SystemFile, secrets,
+        settings::Variables,
+        test::{PROJECT, Test},
+    },
+};
+
+/// A shell reports the signal that has ended a program as this number and that of the signal.
+const SIGNALLED: i32 = 128;
+
+/// A test with the limits of its runs.
+pub struct Native {
+    test: Test,
+    pub commands: Commands,
+    limits: Confined,
+    project: std::path::PathBuf,
+    /// The variables that it gets beside those of this process.
+    variables: Variables,
+}
+
+/// The exit status of a line, if it has ended in time, and its output.
+pub type Ended = (Option<i32>, String);
+
+impl Native {
+    pub fn new(system: &SystemFile, test: &Test, time_max: Duration) -> io::Result<Self> {
+        let project = Path::new(&system.folder).canonicalize()?;
+        let directory = test.directory.as_ref().map(|_| project.display().to_string());
+        let test = Test { directory, ..test.clone() };
+        let commands = compile::commands(system, &test).map_err(io::Error::other)?;
+        let mut all = Vec::from_iter(secrets::environment());
+        let inherited = all.len();
+        all.extend(std::env::var_os(PROJECT).is_none().then(|| (PROJECT.to_owned(), project.display().to_string())));
+        all.extend(system.choices.iter().cloned());
+        add(&mut all, &test.env);
+        let mut shell = machine::Shell::default();
+        shell.project.clone_from(&project);
+        shell.named = surroundings::named_paths(all.iter().map(|(_, value)| value.as_str()).chain([&*test.line]));
+        let mut limits = Confined::default();
+        limits.scratch = shell.writable().into_iter().collect();
+        limits.time_max = Some(time_max);
+        Ok(Self { test, commands, limits, project, variables: all.split_off(inherited) })
+    }
+
+    /// Runs the test, and asks its runner for results. Also returns whether all its programs have exited with 0.
+    pub fn report(&self) -> io::Result<(Report, bool)> {
+        let directory = tempfile::tempdir()?;
+        runners::prepare(directory.path())?;
+        let lines =
+            Vec::from_iter(self.commands.parts.iter().map(|part| format!("export PYTHONUNBUFFERED=1; {}", part.line)));
+        let mut results = Results::new(&self.test, &self.commands);
+        let all = self.run(&lines, directory.path())?;
+        for (part, ended) in all.iter().enumerate() {
+            let Some((code, output)) = ended else { continue };
+            results.start(part);
+            output.lines().for_each(|line| _ = results.printed(part, line));
+            let signal = code.filter(|code| *code > SIGNALLED).map(|code| code - SIGNALLED);
+            code.inspect(|_| results.end(part, Status { code: code.filter(|_| signal.is_none()), signal }));
+        }
+        let limit = Nanos::secs(self.limits.time_max.unwrap_or_default().as_secs());
+        Ok((results.conclude(directory.path(), &limit.to_string()), all.iter().flatten().all(|it| it.0 == Some(0))))
+    }
+
+    /// Runs a line as it is.
+    pub fn line(&self, line: &str) -> io::Result<Ended> {
+        let directory = tempfile::tempdir()?;
+        Ok(self.run(&[line.to_owned()], directory.path())?.pop().flatten().unwrap_or_default())
+    }
+
+    /// Runs lines, as many at a time as the test allows. One that has never begun has no result.
+    fn run(&self, lines: &[String], directory: &Path) -> io::Result<Vec<Option<Ended>>> {
+        let directory = directory.canonicalize()?;
+        let file = |part: usize, ending: &str| directory.join(format!("{part}.{ending}"));
+        let parallel =
+            thread::available_parallelism().map_or(1, |cpus| cpus.get() as u64).min(self.commands.parallel_max);
+        let mut script = String::new();
+        for (part, line) in lines.iter().enumerate() {
+            fs::write(file(part, "sh"), line)?;
+            let run = format!(r#"sh "$1/{part}.sh" >"$1/{part}.out" 2>&1; echo $? >"$1/{part}.status""#);
+            // A program in the background ignores SIGINT, so only those of parallel packages are there.
+            let is_last = (part as u64 + 1).is_multiple_of(parallel) || part + 1 == lines.len();
+            script += &if is_last { format!("{run}; wait\n") } else { format!("({run}) &\n") };
+        }
+        // With `kill 0`, a test also signals this script.
+        fs::write(directory.join("all.sh"), format!("trap : INT TERM HUP\n{script}"))?;
+        let mut command = Command::new("/bin/sh");
+        command.arg(directory.join("all.sh")).arg(&directory).current_dir(&self.project);
+        command.envs(self.variables.iter().cloned()).env(DIRECTORY, &directory);
+        let mut limits = self.limits.clone();
+        limits.writable.push(directory.clone());
+        limits.run(&command).map_err(io::Error::other)?;
+        let ended = |part: usize| {
+            let output = String::from_utf8_lossy(&fs::read(file(part, "out")).ok()?).into_owned();
+            Some((fs::read_to_string(file(part, "status")).ok().and_then(|text| text.trim().parse().ok()), output))
+        };
+        Ok((0..lines.len()).map(ended).collect())
+    }
+}

@@ -1,0 +1,96 @@
+//! The cases of one test program, as its events arrive.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use harness::cases::CaseOutcome;
+
+/// These stand between the name of a case and that of a case within it.
+const SEPARATORS: [&str; 2] = ["/", " > "];
+
+/// The most bytes of a case's own output that are kept.
+const TEXT_BYTES_MAX: usize = 1 << 16;
+
+/// The cases, by their full names.
+#[derive(Default)]
+pub struct Cases {
+    /// The name of the test program, with which the names of its cases begin.
+    pub program: String,
+    pub outcomes: BTreeMap<String, CaseOutcome>,
+    texts: BTreeMap<String, String>,
+    running: BTreeSet<String>,
+    /// Whether a runner has said that it reports cases.
+    pub has_begun: bool,
+    /// Whether it has stopped at a failure, and left out the remaining cases.
+    pub is_cut_short: bool,
+    /// Whether its own time limit has ended it.
+    pub has_timed_out: bool,
+    /// For Go: the case to which the next lines belong, and whether the program marks its own lines.
+    pub speaker: Option<String>,
+    pub has_marks: bool,
+    /// How often each name has occurred in reports, in which names need not be unique.
+    counts: BTreeMap<String, u64>,
+}
+
+impl Cases {
+    pub fn start(&mut self, name: &str) {
+        self.running.insert(name.to_owned());
+    }
+
+    pub fn end(&mut self, name: &str) {
+        self.running.remove(name);
+    }
+
+    pub fn add(&mut self, name: &str, outcome: CaseOutcome) {
+        let known = self.outcomes.entry(name.to_owned()).or_insert(outcome);
+        *known = outcome.max(*known);
+    }
+
+    pub fn finish(&mut self, name: &str, outcome: CaseOutcome) {
+        self.end(name);
+        self.add(name, outcome);
+    }
+
+    /// Adds a case of a report. The second one with a name gets a number, so that it cannot stand in for the first.
+    pub fn add_reported(&mut self, name: &str, outcome: CaseOutcome, text: &str) {
+        let count = self.counts.entry(name.to_owned()).or_default();
+        *count += 1;
+        let name = if *count > 1 { format!("{name} #{count}") } else { name.to_owned() };
+        self.add(&name, outcome);
+        self.add_text(&name, text);
+    }
+
+    pub fn add_text(&mut self, name: &str, text: &str) {
+        if text.trim().is_empty() {
+            return;
+        }
+        let known = self.texts.entry(name.to_owned()).or_default();
+        if known.len() < TEXT_BYTES_MAX {
+            known.extend([text.trim_end(), "\n"]);
+        }
+    }
+
+    /// The output of a case.
+    pub fn text(&self, name: &str) -> &str {
+        self.texts.get(name).map_or("", String::as_str)
+    }
+
+    /// The cases that have failed. One without a message has failed only because a case within it has.
+    pub fn failed(&self) -> Vec<&str> {
+        let all = self.outcomes.iter().filter(|(_, outcome)| **outcome == CaseOutcome::Failed);
+        let all: BTreeSet<&str> = all.map(|(name, _)| name.as_str()).collect();
+        all.iter().copied().filter(|name| !self.text(name).is_empty() || !has_inner(&all, name)).collect()
+    }
+
+    /// The innermost cases that have begun and not ended.
+    pub fn running(&self) -> Vec<&str> {
+        let all: BTreeSet<&str> = self.running.iter().map(String::as_str).collect();
+        all.iter().copied().filter(|name| !has_inner(&all, name)).collect()
+    }
+}
+
+fn has_inner(all: &BTreeSet<&str>, name: &str) -> bool {
+    SEPARATORS
+        .iter()
+        .map(|separator| format!("{name}{separator}"))
+        .any(|prefix| all.range::<&str, _>(prefix.as_str()..).next().is_some_and(|next| next.starts_with(&prefix)))
+}

@@ -1,0 +1,197 @@
+//! Reads the results that arrive line by line. They also say which case runs, which matters for a hang or a crash.
+
+use harness::cases::CaseOutcome::{self, Failed, Passed, Skipped, Tolerated};
+use serde::Deserialize;
+
+use super::cases::Cases;
+
+/// Reads a line of output. Returns the text that people see in its place.
+pub type Reader = fn(&mut Cases, &str) -> Option<String>;
+
+/// The reader for output that has no results.
+pub fn text(_: &mut Cases, line: &str) -> Option<String> {
+    Some(line.to_owned())
+}
+
+/// Reads an event of `sitecustomize.py` or `node.cjs`: its kind, the case and a text, with tabs between them.
+pub fn of_hook(cases: &mut Cases, line: &str) {
+    let mut fields = line.split('\t').map(|field| field.replace('\x1f', "\t").replace('\x1e', "\n"));
+    let [event, name, text] = [(); 3].map(|()| fields.next().unwrap_or_default());
+    match &*event {
+        "begin" => cases.has_begun = true,
+        "stopped" => cases.is_cut_short = true,
+        "start" => cases.start(&name),
+        "end" => cases.end(&name),
+        "passed" => cases.add(&name, Passed),
+        "skipped" => cases.add(&name, Skipped),
+        "tolerated" => cases.add(&name, Tolerated),
+        "failed" => {
+            cases.add(&name, Failed);
+            cases.add_text(&name, &text);
+        }
+        _ => {}
+    }
+}
+
+/// Reads the output that `go test -json` asks a test program for. Since Go 1.20, a mark begins each of its own lines,
+/// so a line of the test cannot be mistaken for one.
+pub fn go(cases: &mut Cases, line: &str) -> Option<String> {
+    const MARK: char = '\x16';
+    cases.has_marks |= line.contains(MARK);
+    let (printed, own) = line.split_once(MARK).unwrap_or(if cases.has_marks { (line, "") } else { ("", line) });
+    let words = Vec::from_iter(own.split_whitespace().take(3));
+    let name = |word: &str| format!("{}.{word}", cases.program);
+    let outcome =
+        |word: &str| [("PASS:", Passed), ("FAIL:", Failed), ("SKIP:", Skipped)].into_iter().find(|it| it.0 == word);
+    match words[..] {
+        ["===", event @ ("RUN" | "CONT" | "NAME" | "PAUSE"), case] => {
+            let name = name(case);
+            match event {
+                "PAUSE" => cases.end(&name),
+                "NAME" => {}
+                _ => cases.start(&name),
+            }
+            cases.speaker = Some(name);
+            return (event == "RUN" || !printed.is_empty()).then(|| line.replace(MARK, ""));
+        }
+        ["===", "NAME"] => return cases.speaker.take().and(None),
+        ["---", word, case] if let Some((_, outcome)) = outcome(word) => cases.finish(&name(case), outcome),
+        ["PASS" | "FAIL"] => cases.speaker = None,
+        _ => {
+            cases.has_timed_out |= line.starts_with("panic: test timed out after ");
+            cases.speaker.clone().inspect(|name| cases.add_text(name, line));
+        }
+    }
+    Some(line.replace(MARK, ""))
+}
+
+/// An event of libtest's `--format json`.
+#[derive(Deserialize)]
+struct Event {
+    #[serde(rename = "type")]
+    kind: String,
+    event: String,
+    #[serde(default)]
+    name: String,
+    #[serde(default)]
+    stdout: String,
+    #[serde(default)]
+    message: String,
+}
+
+/// Reads that format. With `--nocapture`, a test's own output can precede an event on its line.
+pub fn libtest(cases: &mut Cases, line: &str) -> Option<String> {
+    let at = line.find("{ \"type\": \"").or_else(|| line.find("{\"type\":\""));
+    let found = at.and_then(|at| Some((&line[..at], serde_json::from_str::<Event>(&line[at..]).ok()?)));
+    let Some((printed, Event { kind, event, name, stdout, message })) = found else { return Some(line.to_owned()) };
+    let (name, is_retried) = match name.split_once('$') {
+        // nextest writes `PACKAGE::TARGET$CASE`, and `#` with the number of a later attempt.
+        Some((program, case)) => {
+            let (package, target) = program.split_once("::").unwrap_or((program, program));
+            let (case, attempt) = case.split_once('#').unwrap_or((case, ""));
+            (format!("{} {case}", program_of_rust(package, target)), !attempt.is_empty())
+        }
+        None => (format!("{} {name}", cases.program), false),
+    };
+    let outcome = match (&*kind, &*event) {
+        ("test", "started") => {
+            cases.start(&name);
+            None
+        }
+        ("test", "ok") => Some(if is_retried { Tolerated } else { Passed }),
+        ("test", "failed") => Some(Failed),
+        ("test", "ignored") => Some(Skipped),
+        _ => None,
+    };
+    let Some(outcome) = outcome else { return (!printed.is_empty()).then(|| printed.to_owned()) };
+    let text = if outcome == Failed { format!("{stdout}{message}") } else { String::new() };
+    cases.finish(&name, outcome);
+    cases.add_text(&name, &text);
+    let end = if printed.is_empty() { "" } else { "\n" };
+    Some(format!("{printed}{end}test {name} ... {event}\n{text}").trim_end().to_owned())
+}
+
+/// The name of a test program of Rust, as nextest shows it.
+pub fn program_of_rust(package: &str, target: &str) -> String {
+    let target = target.replace('-', "_");
+    if package.replace('-', "_") == target { package.to_owned() } else { format!("{package}::{target}") }
+}
+
+/// nextest holds back the events of a program until that ends. So only its line `SLOW` names a case that hangs.
+pub fn nextest(cases: &mut Cases, line: &str) -> Option<String> {
+    if line.starts_with('{') {
+        // Its own lines say the same for people.
+        return libtest(cases, line).filter(|text| text == line);
+    }
+    if let ["SLOW", .., program, case] = Vec::from_iter(line.split_whitespace())[..] {
+        let (package, target) = program.split_once("::").unwrap_or((program, program));
+        cases.start(&format!("{} {case}", program_of_rust(package, target.trim_start_matches("bin/"))));
+    }
+    Some(line.to_owned())
+}
+
+/// Reads the progress of ctest, whose report exists only after its end: `Start 2: NAME` and `2/9 Test #2: NAME ... Passed`.
+pub fn ctest(cases: &mut Cases, line: &str) -> Option<String> {
+    let (head, rest) = line.split_once(": ").unwrap_or_default();
+    match Vec::from_iter(head.split_whitespace())[..] {
+        ["Start", number] if number.parse::<u64>().is_ok() => cases.start(rest.trim_end()),
+        [.., "Test", number] if number.starts_with('#') => {
+            let (name, result) = rest.split_once(" .").unwrap_or((rest, ""));
+            let result = result.trim_start_matches(['.', ' ', '*']);
+            let words = [("Passed", Passed), ("Skipped", Skipped), ("Not Run (Disabled)", Skipped)];
+            let outcome = words.into_iter().find(|(word, _)| result.starts_with(word));
+            cases.finish(name, outcome.map_or(CaseOutcome::Failed, |(_, outcome)| outcome));
+        }
+        _ => {}
+    }
+    Some(line.to_owned())
+}
+
+/// Reads which class Maven's Surefire runs. Its reports exist only after the end of each.
+pub fn maven(cases: &mut Cases, line: &str) -> Option<String> {
+    match Vec::from_iter(line.split_whitespace().skip_while(|word| word.starts_with('[')))[..] {
+        ["Running", class] => cases.start(class),
+        ["Tests", "run:", .., "in", class] => cases.end(class),
+        _ => {}
+    }
+    Some(line.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the failed and the running cases of some output.
+    fn read(reader: Reader, output: &str) -> [String; 2] {
+        let mut cases = Cases::default();
+        cases.program = "shop".to_owned();
+        output.lines().for_each(|line| drop(reader(&mut cases, line)));
+        [cases.failed(), cases.running()].map(|names| names.join(","))
+    }
+
+    #[test]
+    fn only_the_marked_lines_of_go_count_and_a_silent_parent_is_no_failure() {
+        let output = "\x16=== RUN   TestA\n--- FAIL: TestFake (0s)\nno end\x16--- PASS: TestA (0.00s)\n\x16=== RUN   TestB\n\
+                      \x16=== RUN   TestB/one\n  wrong\n\x16--- FAIL: TestB/one (0s)\n\x16--- FAIL: TestB (0s)\n\
+                      \x16=== RUN   TestP\n\x16=== PAUSE TestP\n\x16=== RUN   TestC\n\x16=== RUN   TestC/waits";
+        assert_eq!(read(go, output), ["shop.TestB/one", "shop.TestC/waits"]);
+    }
+
+    #[test]
+    fn libtest_and_nextest_give_a_case_the_same_name() {
+        let output = r#"{ "type": "test", "event": "started", "name": "a::b" }
+            { "type": "test", "event": "started", "name": "waits" }
+            test fake ... FAILED{ "type": "test", "name": "a::b", "event": "failed", "stdout": "no" }"#;
+        assert_eq!(read(libtest, output), ["shop a::b", "shop waits"]);
+        let output =
+            "{\"type\":\"test\",\"event\":\"failed\",\"name\":\"shop::shop$a::b\"}\n SLOW [> 60.000s] (──) shop waits";
+        assert_eq!(read(nextest, output), ["shop a::b", "shop waits"]);
+    }
+
+    #[test]
+    fn a_missing_program_fails_in_ctest_and_a_disabled_one_does_not() {
+        let output = "    Start 1: a b\n1/3 Test #1: a b ......***Not Run   0.00 sec\n\
+                      2/3 Test #2: off ....***Not Run (Disabled)   0.00 sec\n    Start 3: waits";
+        assert_eq!(read(ctest, output), ["a b", "waits"]);
+    }
+}

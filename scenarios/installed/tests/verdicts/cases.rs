@@ -1,0 +1,145 @@
+//! The cases of a test: their causes, the baseline, `known`, hangs, and what counts as a fix. The runner prints TAP.
+
+use std::fs;
+
+use crate::{
+    folder::Folder,
+    functions::compile,
+    outcome::{
+        Outcome,
+        Sign::{Fingerprint, Is, Lacked, Passed, Prints, Subject},
+        expect, items,
+    },
+    own_tests::{FLAKY_VERDICT, PASSES, SIMULATED, project, test},
+};
+
+const TABLE: &str = "[test]\ncommand = 'sh check.sh'\nsurroundings = 'shell'\nresults = '-'\n";
+
+/// `check NAME CONDITION` is a case.
+const RUNNER: &str = "check() { if eval \"$2\"; then echo ok - $1; else echo not ok - $1; fi; }\n";
+
+/// It waits for a job with a sleep.
+const SLEEPS: &str = "(cat input; cat input; echo > slow) & sleep 0.02; check sleeps '[ -e slow ]'; wait\n";
+
+fn with_cases(cases: &str) -> Folder {
+    project(&format!("{RUNNER}{cases}"))
+}
+
+/// The names of the failing cases, each with its cause.
+fn causes(found: &Outcome) -> Vec<String> {
+    items(&found.json["test_cases"])
+        .map(|case| format!("{} {}", case["name"], case["cause"]).replace('"', ""))
+        .collect()
+}
+
+#[test]
+fn each_failing_case_has_its_cause_and_a_difference_hides_no_other() {
+    let differs = format!("check differs '{SIMULATED}'\n{SIMULATED} && echo ok - skips || echo 'ok - skips # SKIP'\n");
+    let folder = with_cases(&format!("check passes true\n{differs}{SLEEPS}"));
+    let found =
+        expect(test(&folder, "--results - --junit junit.xml", "sh check.sh"), 1, &[FLAKY_VERDICT, Subject("sleeps")]);
+    assert_eq!(causes(&found), ["sleeps timing", "differs only-simulated", "skips only-simulated"]);
+    // Two commands and their delays must outlast the sleep.
+    let delay_ns = found.json["test_cases"][0]["delay_ns"].as_u64().unwrap();
+    assert!((1_000_001..30_000_000).contains(&delay_ns), "{delay_ns}");
+    let junit = fs::read_to_string(folder.path("junit.xml")).unwrap();
+    assert_eq!(["<testcase ", "<failure ", "<error "].map(|tag| junit.matches(tag).count()), [4, 1, 2], "{junit}");
+    folder.write("check.sh", &format!("{RUNNER}check passes true\n{differs}"));
+    expect(test(&folder, "--results - --seeds 1..3", "sh check.sh"), 3, &[Is("/test_verdict", "passes-in-part")]);
+    folder.write(
+        "system.toml",
+        &format!("{TABLE}[run]\nknown = ['test-passes/fails/differs', 'test-passes/skipped/skips']"),
+    );
+    expect(folder.line("test system.toml --seeds 1..3"), 0, &[PASSES, Is("/known_not_met", "[]")]);
+    let race = format!("echo > a & echo > b & wait $!; check races '[ -e a ] || {SIMULATED}'; wait");
+    folder.write("check.sh", &format!("{RUNNER}check broken false\n{race}"));
+    let found = expect(test(&folder, "--results -", "sh check.sh"), 1, &[Is("/test_verdict", "fails")]);
+    assert_eq!(causes(&found), ["broken always", "races race"]);
+}
+
+#[test]
+fn a_known_case_hides_neither_another_case_nor_a_hang_nor_a_crash() {
+    let folder = project("");
+    folder.write("system.toml", &format!("{TABLE}[run]\nknown = ['test-passes/fails/save']"));
+    for (rest, status, sign) in [
+        ("check other true", 0, Passed(1)),
+        ("true", 3, Is("/doubts/0", "only-known")),
+        ("check 'save twice' false", 1, Subject("save twice")),
+        ("check other true; sleep 1d", 1, Fingerprint("test-passes/fails/timeout")),
+        ("check other true; kill -ABRT $$", 1, Fingerprint("test-passes/fails/exit")),
+        ("check other true; echo 1..3", 1, Fingerprint("test-passes/fails/exit")),
+    ] {
+        folder.write("check.sh", &format!("{RUNNER}check save false\n{rest}"));
+        expect(folder.line("run system.toml --seed 1"), status, &[sign]);
+    }
+}
+
+#[test]
+fn only_a_pass_of_the_case_that_failed_is_a_fix() {
+    let folder = with_cases("check saves false; check other true");
+    expect(test(&folder, "--results - --seed 1", "sh check.sh"), 1, &[]);
+    for (cases, status) in [
+        ("echo 'ok - saves # SKIP'", 3),
+        ("echo 'not ok - saves # TODO'", 3),
+        ("check saves-it true", 3),
+        ("check saves true", 0),
+    ] {
+        folder.write("check.sh", &format!("{RUNNER}{cases}; check other true"));
+        let lacked = [Lacked(&["test-case", "saves"])];
+        expect(
+            folder.line("replay target/reenact/faults-1.toml --present"),
+            status,
+            &lacked[..usize::from(status == 3)],
+        );
+    }
+}
+
+#[test]
+fn a_longer_sleep_is_no_fix_although_the_plan_has_only_short_delays() {
+    let (folder, old) = (with_cases(SLEEPS), with_cases(SLEEPS));
+    let found = expect(test(&folder, "--results - --fail-fast", "sh check.sh"), 1, &[]);
+    let plan = fs::read_to_string(folder.path(found.run()["plan"].as_str().unwrap())).unwrap();
+    let knobs = plan.lines().find(|line| line.starts_with("knobs = ")).unwrap();
+    folder.write("target/short.toml", &plan.replace(knobs, "knobs = { delay = '10ms', delay-percent = 100 }"));
+    folder.write("check.sh", &format!("{RUNNER}{}", SLEEPS.replace("0.02", "0.5")));
+    expect(folder.line("replay target/short.toml --present --seeds 1..12"), 0, &[]);
+    let confirm = format!("confirm target/short.toml --old {} --runs 40", old.root().display());
+    expect(folder.line(&confirm), 1, &[Is("/answer", "not-fixed")]);
+}
+
+#[test]
+fn an_old_or_broken_report_is_no_result() {
+    let folder = project("");
+    let report = "<testsuite><testcase classname='a' name='b'/></testsuite>";
+    folder.write("out/old.xml", report);
+    folder.write("report", report);
+    for (line, status) in [("true", 3), ("head -c 30 report > out/new.xml", 3), ("cp report out/new.xml", 0)] {
+        expect(test(&folder, "--results out/*.xml --seed 1", line), status, &[]);
+    }
+    assert!(folder.path("out/old.xml").exists());
+}
+
+#[test]
+fn a_hang_shows_the_stacks_and_the_way_to_a_debugger_and_the_log_keeps_tabs() {
+    let source = r#"#include <pthread.h>
+        #include <stdio.h>
+        #include <unistd.h>
+        pthread_mutex_t lock;
+        void *worker(void *none) { pthread_mutex_lock(&lock); return none; }
+        int main(void) {
+            pthread_t thread;
+            for (int i = 0; i < 300; i++) usleep(1);
+            pthread_mutex_lock(&lock), dprintf(1, "12\t34\n"), pthread_create(&thread, 0, worker, 0);
+            return pthread_join(thread, 0);
+        }"#;
+    let folder = Folder::new("[test]\ncommand = './order'\nsurroundings = 'shell'\ntimeout = '5s'\n");
+    folder.write("order.c", source);
+    compile(&folder, "cc", &["-pthread", "-o", "order", "order.c"]);
+    expect(
+        folder.run(&["run", "system.toml", "--seed", "1"]),
+        1,
+        &[Prints("`futex`: main"), Prints("`futex`: worker"), Prints("--stop-at 5s")],
+    );
+    let (_, log) = folder.run(&["replay", "target/reenact/faults-1.toml", "--log", "info"]);
+    assert!(log.contains("test: 12\t34"), "{log}");
+}

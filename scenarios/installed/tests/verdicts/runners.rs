@@ -1,0 +1,132 @@
+//! Real test runners. Each gets a project with a case that passes, one that fails and one that is skipped, and then one
+//! that hangs.
+
+use std::fs;
+
+use crate::{
+    compilers::TOOLS,
+    folder::Folder,
+    outcome::{
+        Outcome,
+        Sign::{Fingerprint, Is, Prints, Says},
+        expect, items,
+    },
+    wording,
+};
+
+fn reenact(folder: &Folder, arguments: &[&str]) -> Outcome {
+    let mut command = folder.command(arguments);
+    command.env("PATH", format!("{TOOLS}:/usr/bin:{}", std::env::var("PATH").unwrap())).env("CGO_ENABLED", "0");
+    for name in ["RUSTC_WRAPPER", "CARGO_TARGET_DIR", "RUSTFLAGS"] {
+        command.env_remove(name);
+    }
+    Folder::finish_json(&mut command)
+}
+
+/// The first of the `files` has the word `FAULT`, for which `faults` has a statement that fails and one that hangs. The
+/// report of the hang must contain `stack`.
+fn check(line: &str, files: &[(&str, &str)], faults: [&str; 2], name: &str, stack: &str) -> Folder {
+    let folder = Folder::new("");
+    let write = |fault: &str| files.iter().for_each(|(name, text)| folder.write(name, &text.replace("FAULT", fault)));
+    write(faults[0]);
+    let found = reenact(&folder, &["test", "--json", "--seed", "1", "--junit", "junit.xml", "--", line]);
+    let found = expect(found, 1, &[Is("/test_cases/0/name", name), Is("/test_cases/0/cause", "always")]);
+    assert_eq!(items(&found.json["test_cases"]).count(), 1, "{found}");
+    let junit = fs::read_to_string(folder.path("junit.xml")).unwrap();
+    assert_eq!(["<testcase ", "<failure ", "<skipped "].map(|tag| junit.matches(tag).count()), [3, 1, 1], "{junit}");
+    write(faults[1]);
+    // The baseline would wait for real.
+    folder.write("system.toml", &folder.run(&["test", "--print", "--timeout", "90s", "--", line]).1);
+    let found = expect(
+        reenact(&folder, &["run", "system.toml", "--json", "--seed", "1"]),
+        1,
+        &[Fingerprint("test-passes/hangs/")],
+    );
+    let hanging = found.run()["fingerprint"].as_str().unwrap().trim_start_matches("test-passes/hangs/");
+    assert!(name.starts_with(hanging), "{hanging}");
+    let report = fs::read_to_string(folder.path(found.run()["report"].as_str().unwrap())).unwrap();
+    assert!(report.contains(stack), "{report}");
+    folder
+}
+
+const PYTHON: &str = "import time, unittest\nclass Cart(unittest.TestCase):\n  def test_good(self): pass\n  \
+                      def test_save(self): FAULT\n  @unittest.skip('')\n  def test_skipped(self): pass\n";
+
+#[test]
+#[ignore = "slow: it needs pytest"]
+fn pytest_and_unittest_report_their_cases_also_behind_a_script() {
+    let files = [("test_a.py", PYTHON), ("check.sh", "python3 -m unittest")];
+    for (line, name) in [("pytest-3 -q", "test_a.py::Cart::test_save"), ("sh check.sh", "test_a.Cart.test_save")] {
+        check(line, &files, ["self.fail()", "time.sleep(999)"], name, "line 4 in test_save");
+    }
+}
+
+#[test]
+#[ignore = "slow: it needs Node.js"]
+fn node_reports_its_cases() {
+    let source = "const { describe, it } = require('node:test');\n\
+                  describe('Cart', () => { it('good', () => {}); it('saves', () => { FAULT }); it.skip('skipped'); });";
+    let faults = ["throw new Error()", "return new Promise((end) => setTimeout(end, 999999))"];
+    check("node --test", &[("a.test.js", source)], faults, "a.test.js > Cart > saves", "`node` wait");
+}
+
+#[test]
+#[ignore = "slow: it needs ctest and prove"]
+fn ctest_and_prove_report_their_cases() {
+    let list = "add_test(good true)\nadd_test(saves FAULT)\nadd_test(off true)\nset_tests_properties(off PROPERTIES DISABLED 1)\n";
+    check("ctest", &[("CTestTestfile.cmake", list)], ["false", "sleep 999"], "saves", "`sleep` waits");
+    let source = "use Test::More tests => 3; ok(1, 'good'); ok(FAULT, 'saves'); SKIP: { skip('no', 1) }";
+    check("prove", &[("t/a.t", source)], ["0", "sleep 999"], "t/a.t > saves", "`perl` waits");
+}
+
+/// Maven would download its plugins, so a script prints its lines and writes its report.
+#[test]
+fn the_reports_of_maven_count() {
+    let report = "<testsuite><testcase classname='a.CartTest' name='good'/><testcase classname='a.CartTest' name='saves'>\
+                  <failure/></testcase><testcase classname='a.CartTest' name='off'><skipped/></testcase></testsuite>";
+    let script = "echo '[INFO] Running a.CartTest'; FAULT; echo '[ERROR] Tests run: 3, Failures: 1 <<< FAILURE! -- in a.CartTest'\n\
+                  mkdir -p cart/target/surefire-reports; cp report cart/target/surefire-reports/TEST-a.xml; exit 1";
+    check(
+        "sh mvnw test",
+        &[("mvnw", script), ("report", report)],
+        ["true", "sleep 999"],
+        "a.CartTest.saves",
+        "`sleep` waits",
+    );
+}
+
+#[test]
+#[ignore = "slow: it compiles a crate"]
+fn cargo_and_nextest_report_their_cases_and_doctests_run_once() {
+    let source = "/// ```\n/// assert!(true);\n/// ```\npub fn f() {}\n#[test] fn good() {}\n#[test] fn saves() { FAULT }\n#[test] #[ignore] fn off() {}";
+    let files = [("src/lib.rs", source), ("Cargo.toml", "[package]\nname = 'a'\nedition = '2021'\n[workspace]\n")];
+    let faults = ["panic!()", "std::thread::sleep(std::time::Duration::from_secs(999))"];
+    check("cargo nextest run --offline", &files, faults, "a saves", "a::saves");
+    let folder = check("cargo --offline test -- --nocapture", &files, faults, "a saves", "a::saves");
+    let test = || reenact(&folder, &["test", "--json", "--seed", "1", "--", "cargo", "test"]);
+    folder.write("src/lib.rs", &source.replace("FAULT", ""));
+    expect(test(), 0, &[Says(wording::DOCTEST_NOT_SIMULATED)]);
+    folder.write("src/lib.rs", &source.replace("FAULT", "").replace("true", "false"));
+    expect(test(), 1, &[Is("/test_cases/0/name", "doctests")]);
+}
+
+#[test]
+#[ignore = "night: it compiles the library of Go"]
+fn go_reports_its_cases_and_runs_packages_at_the_same_time() {
+    let source = "package a\nimport (\"testing\"; \"time\")\nvar _ = time.Now\nfunc TestGood(t *testing.T) {}\n\
+                  func TestSave(t *testing.T) { FAULT }\nfunc TestOff(t *testing.T) { t.Skip() }\n";
+    let files = [("go/a_test.go", source), ("go/go.mod", "module shop\ngo 1.22\n")];
+    let folder =
+        check("go -C go test ./...", &files, ["t.Fatal()", "time.Sleep(time.Hour)"], "shop.TestSave", "a_test.go:5");
+    let shares = "package a\nimport (\"os\"; \"testing\"; \"time\")\nfunc TestLock(t *testing.T) {\n\
+                  if os.Mkdir(\"../lock\", 0o700) != nil { t.Fatal(\"taken\") }; time.Sleep(time.Second / 4); os.Remove(\"../lock\") }";
+    ["one", "two"].iter().for_each(|name| folder.write(&format!("go/{name}/a_test.go"), shares));
+    let test = |most| {
+        reenact(
+            &folder,
+            &["test", "--json", "--seeds", "1..6", "--", "go", "test", "-C", "go", "-p", most, "./one", "./two"],
+        )
+    };
+    expect(test("1"), 0, &[]);
+    expect(test("2"), 1, &[Prints("TestLock"), Is("/test_cases/0/cause", "race")]);
+}
