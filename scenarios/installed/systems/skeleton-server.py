@@ -3,6 +3,7 @@
 import contextlib
 import os
 import socket
+import sys
 from pathlib import Path
 
 
@@ -22,14 +23,22 @@ def answer(key: str, value: str = "") -> str:
     return Path(key).read_text() if os.path.exists(key) else ""
 
 
-# A kill may have come between a rename and its sync.
-sync(".")
-server = socket.create_server(("", 8000))
-while True:
-    connection, _ = server.accept()
-    connection.settimeout(1)
-    with contextlib.suppress(OSError), connection:
-        request = connection.makefile().readline()
-        # A broken connection can end within a line.
-        if request.endswith("\n"):
-            connection.sendall(f"{answer(*request.split())}\n".encode())
+def serve() -> None:
+    # A kill may have come between a rename and its sync.
+    sync(".")
+    server = socket.create_server(("", 8000))
+    while True:
+        connection, _ = server.accept()
+        connection.settimeout(1)
+        with contextlib.suppress(OSError), connection:
+            request = connection.makefile().readline()
+            # A broken connection can end within a line.
+            if request.endswith("\n"):
+                connection.sendall(f"{answer(*request.split())}\n".encode())
+
+
+try:
+    serve()
+except OSError as error:
+    # Reenact lets single calls fail. A server may then exit, if it names the error.
+    sys.exit(f"cannot go on: {error}")
