@@ -63,6 +63,10 @@ pub struct Runner {
     failing: &'static [i32],
     /// The exit statuses by which it says that it has found no case.
     empty: &'static [i32],
+    /// The options with which it stops at the first failure, without saying so.
+    stopping: &'static [&'static str],
+    /// Whether it reports the end of each case that it has begun.
+    reports_ends: bool,
     /// Whether it reports cases whenever it runs some.
     always_reports: bool,
     /// Whether a failed case counts although the exit status is 0.
@@ -87,11 +91,13 @@ const OTHER: Runner = Runner {
     reports: &[],
     failing: &[],
     empty: &[5],
+    stopping: &[],
+    reports_ends: true,
     always_reports: false,
     ignores_status: false,
 };
 
-const KNOWN: Runner = Runner { variables: "", empty: &[], always_reports: true, ..OTHER };
+const KNOWN: Runner = Runner { variables: "", empty: &[], reports_ends: false, always_reports: true, ..OTHER };
 
 /// A command whose reports the key `results` names.
 const NAMED: Runner = Runner { ignores_status: true, ..KNOWN };
@@ -101,6 +107,8 @@ const TABLE: [Runner; 8] = [
         find: |words| subcommand(words, "go", &["test"]),
         tool: Some(Tool::Go),
         read: lines::go,
+        stopping: &["-test.failfast"],
+        reports_ends: true,
         failing: &[1],
         ..KNOWN
     },
@@ -108,6 +116,8 @@ const TABLE: [Runner; 8] = [
         find: |words| subcommand(words, "cargo", &["test", "t"]),
         tool: Some(Tool::Cargo),
         read: lines::libtest,
+        stopping: &["--fail-fast"],
+        reports_ends: true,
         failing: &[101],
         ..KNOWN
     },
@@ -127,6 +137,7 @@ const TABLE: [Runner; 8] = [
             }
         },
         read: lines::nextest,
+        stopping: &["--fail-fast", "--ff", "--max-fail"],
         failing: &[100],
         empty: &[4],
         ..KNOWN
@@ -142,6 +153,7 @@ const TABLE: [Runner; 8] = [
         find: |words| program(words, &["ctest"]),
         options: |_| r#"--output-junit "$REENACT_RESULTS/reports/ctest.xml""#,
         read: lines::ctest,
+        stopping: &["--stop-on-failure"],
         failing: &[8],
         ..KNOWN
     },
@@ -155,6 +167,7 @@ const TABLE: [Runner; 8] = [
     Runner {
         find: |words| program(words, &["prove"]),
         variables: r#"PERL_TEST_HARNESS_DUMP_TAP="$REENACT_RESULTS/reports""#,
+        read: lines::prove,
         failing: &[1],
         ..KNOWN
     },

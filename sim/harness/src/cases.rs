@@ -24,8 +24,8 @@ pub enum CaseOutcome {
     Skipped,
     /// It ran and passed.
     Passed,
-    /// It ran, but the runner would accept its failure: it is marked as one that may fail, or it passed only when it was
-    /// retried.
+    /// It ran, but the runner would accept its failure: it is marked as one that may fail, or it passed only when it
+    /// was retried.
     Tolerated,
     /// It failed, or never ended.
     Failed,
@@ -44,8 +44,13 @@ pub fn has_passed(cases: &[TestCase], name: &str) -> bool {
     if let Some(case) = cases.iter().find(|case| case.name == name) {
         return case.outcome == CaseOutcome::Passed;
     }
-    let is_within = |case: &&TestCase| case.name.strip_prefix(name).is_some_and(|rest| rest.starts_with([':', '.']));
-    cases.iter().filter(is_within).map(|case| case.outcome).max() == Some(CaseOutcome::Passed)
+    within(cases, name).map(|case| case.outcome).max() == Some(CaseOutcome::Passed)
+}
+
+/// Returns the cases within a file, a class, a suite or another case.
+pub fn within<'a>(cases: &'a [TestCase], name: &str) -> impl Iterator<Item = &'a TestCase> {
+    let is_inner = |rest: &str| ["::", ".", "/", " > "].iter().any(|separator| rest.starts_with(separator));
+    cases.iter().filter(move |case| case.name.strip_prefix(name).is_some_and(is_inner))
 }
 
 #[cfg(test)]

@@ -25,7 +25,7 @@ use harness::{
         input::Refused,
         output::{self, hint, progress},
     },
-    plan::{Nanos, field::quote},
+    plan::{Nanos, field::quoted},
 };
 
 use crate::{
@@ -75,7 +75,7 @@ const IN_HOME: [(&str, &str); 4] =
 #[command(after_help = HELP)]
 #[non_exhaustive]
 pub struct Args {
-    /// A system file or a compose file, after whose faults the test runs in its directory; or a file with a table `test`
+    /// A system or compose file, after whose faults the test runs in its directory; or a file with a table `test`
     #[arg(value_name = "SYSTEM.toml")]
     system: Option<PathBuf>,
     /// The test, such as `pytest -q`; a single word is a line for the shell
@@ -145,7 +145,7 @@ impl Args {
         SystemFile::parse(&text, &folder).map_err(|error| Refused(error.problem.to_string()))
     }
 
-    /// Returns the assignments at the beginning of the command, and its other words. A line that needs a shell has none.
+    /// Returns the assignments that begin the command, and its other words. A line that needs a shell has none.
     fn words(&self) -> (Vec<String>, Vec<String>) {
         let mut words = match &self.command[..] {
             [line] if is_plain(line) => compose::words::split(line).unwrap_or_default(),
@@ -240,10 +240,4 @@ fn relocated(value: &str, project: &str) -> String {
         _ => part.to_owned(),
     };
     value.split(':').map(part).collect::<Vec<_>>().join(":")
-}
-
-fn quoted(text: &str) -> String {
-    let mut out = String::new();
-    quote(text, &mut out);
-    out
 }

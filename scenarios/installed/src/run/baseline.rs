@@ -1,6 +1,6 @@
 //! Runs a test without the simulation, with the user, the variables and the files of the present shell.
 //!
-//! The test must not harm real data there either. So it sees the host through overlays, and reaches none of its servers.
+//! The test must not harm real data there either. So it sees the host through overlays, and reaches no server.
 
 use std::{fs, io, path::Path, process::Command, thread, time::Duration};
 
@@ -85,16 +85,17 @@ impl Native {
         let file = |part: usize, ending: &str| directory.join(format!("{part}.{ending}"));
         let parallel =
             thread::available_parallelism().map_or(1, |cpus| cpus.get() as u64).min(self.commands.parallel_max);
-        let mut script = String::new();
-        for (part, line) in lines.iter().enumerate() {
-            fs::write(file(part, "sh"), line)?;
-            let run = format!(r#"sh "$1/{part}.sh" >"$1/{part}.out" 2>&1; echo $? >"$1/{part}.status""#);
-            // A program in the background ignores SIGINT, so only those of parallel packages are there.
-            let is_last = (part as u64 + 1).is_multiple_of(parallel) || part + 1 == lines.len();
-            script += &if is_last { format!("{run}; wait\n") } else { format!("({run}) &\n") };
-        }
-        // With `kill 0`, a test also signals this script.
-        fs::write(directory.join("all.sh"), format!("trap : INT TERM HUP\n{script}"))?;
+        lines.iter().enumerate().try_for_each(|(part, line)| fs::write(file(part, "sh"), line))?;
+        // With `kill 0`, a test also signals these scripts.
+        let one = "trap : INT TERM HUP\nsh \"$1/$2.sh\" >\"$1/$2.out\" 2>&1 </dev/null\necho $? >\"$1/$2.status\"\n";
+        fs::write(directory.join("one.sh"), one)?;
+        let parts = Vec::from_iter((0..lines.len()).map(|part| part.to_string())).join(" ");
+        // A program that a shell starts with `&` would ignore SIGINT.
+        let all = match parallel.min(lines.len() as u64) {
+            0 | 1 => format!(r#"for part in {parts}; do sh "$1/one.sh" "$1" $part; done"#),
+            count => format!(r#"echo {parts} | xargs -n 1 -P {count} sh "$1/one.sh" "$1""#),
+        };
+        fs::write(directory.join("all.sh"), format!("trap : INT TERM HUP\n{all}\n"))?;
         let mut command = Command::new("/bin/sh");
         command.arg(directory.join("all.sh")).arg(&directory).current_dir(&self.project);
         command.envs(self.variables.iter().cloned()).env(DIRECTORY, &directory);

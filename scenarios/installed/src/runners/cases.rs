@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use harness::cases::CaseOutcome;
 
+use crate::facts::Way;
+
 /// These stand between the name of a case and that of a case within it.
 const SEPARATORS: [&str; 2] = ["/", " > "];
 
@@ -18,6 +20,10 @@ pub struct Cases {
     pub outcomes: BTreeMap<String, CaseOutcome>,
     texts: BTreeMap<String, String>,
     running: BTreeSet<String>,
+    /// The cases whose own process has crashed or hung, while the runner went on.
+    pub ways: BTreeMap<String, Way>,
+    /// The files, classes and suites that have failed outside of their cases.
+    groups: BTreeSet<String>,
     /// Whether a runner has said that it reports cases.
     pub has_begun: bool,
     /// Whether it has stopped at a failure, and left out the remaining cases.
@@ -57,6 +63,20 @@ impl Cases {
         let name = if *count > 1 { format!("{name} #{count}") } else { name.to_owned() };
         self.add(&name, outcome);
         self.add_text(&name, text);
+    }
+
+    pub fn fail_group(&mut self, name: &str, text: &str) {
+        self.groups.insert(name.to_owned());
+        self.add(name, CaseOutcome::Failed);
+        self.add_text(name, text);
+    }
+
+    /// Whether other cases can lie within this one.
+    pub fn is_group(&self, name: &str) -> bool {
+        let has_inner = |prefix: String| {
+            self.outcomes.range(prefix.clone()..).next().is_some_and(|(next, _)| next.starts_with(&prefix))
+        };
+        self.groups.contains(name) || SEPARATORS.iter().any(|separator| has_inner(format!("{name}{separator}")))
     }
 
     pub fn add_text(&mut self, name: &str, text: &str) {

@@ -25,6 +25,12 @@ pub fn read(cases: &mut Cases, text: &str) -> Result<(), String> {
         let text = match &event {
             Event::Start(tag) => {
                 depth += 1;
+                if open.is_none() && matches!(tag.name().as_ref(), b"error" | b"failure") {
+                    cases.fail_group(
+                        suites.last().filter(|name: &&String| !name.is_empty()).map_or("the suite", String::as_str),
+                        "",
+                    );
+                }
                 start(tag, &mut suites, &mut open)
             }
             Event::End(tag) => {
@@ -93,5 +99,6 @@ mod tests {
         assert_eq!(found, [("S.z", Skipped), ("S.z #2", Passed), ("a.B.x & y", Failed), ("c", Tolerated)]);
         assert_eq!(cases.text("a.B.x & y").trim(), "no\n1 < 2");
         assert!(read(&mut cases, &text[..120]).is_err());
+        assert!(read(&mut cases, "<testsuite name='T'><error/></testsuite>").is_ok() && cases.failed().contains(&"T"));
     }
 }

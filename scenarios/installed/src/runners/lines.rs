@@ -4,6 +4,7 @@ use harness::cases::CaseOutcome::{self, Failed, Passed, Skipped, Tolerated};
 use serde::Deserialize;
 
 use super::cases::Cases;
+use crate::facts::Way;
 
 /// Reads a line of output. Returns the text that people see in its place.
 pub type Reader = fn(&mut Cases, &str) -> Option<String>;
@@ -25,7 +26,9 @@ pub fn of_hook(cases: &mut Cases, line: &str) {
         "passed" => cases.add(&name, Passed),
         "skipped" => cases.add(&name, Skipped),
         "tolerated" => cases.add(&name, Tolerated),
-        "failed" => {
+        "group-failed" => cases.fail_group(&name, &text),
+        "failed" | "crashed" => {
+            cases.ways.extend((event == "crashed").then(|| (name.clone(), Way::Crashes)));
             cases.add(&name, Failed);
             cases.add_text(&name, &text);
         }
@@ -117,20 +120,30 @@ pub fn program_of_rust(package: &str, target: &str) -> String {
     if package.replace('-', "_") == target { package.to_owned() } else { format!("{package}::{target}") }
 }
 
-/// nextest holds back the events of a program until that ends. So only its line `SLOW` names a case that hangs.
+/// nextest holds back the events of a program until that ends. So only its lines name a case that hangs. They also
+/// tell a crash from a failure.
 pub fn nextest(cases: &mut Cases, line: &str) -> Option<String> {
     if line.starts_with('{') {
         // Its own lines say the same for people.
         return libtest(cases, line).filter(|text| text == line);
     }
-    if let ["SLOW", .., program, case] = Vec::from_iter(line.split_whitespace())[..] {
+    if let [word, time, .., program, case] = Vec::from_iter(line.split_whitespace())[..]
+        && time.starts_with('[')
+    {
         let (package, target) = program.split_once("::").unwrap_or((program, program));
-        cases.start(&format!("{} {case}", program_of_rust(package, target.trim_start_matches("bin/"))));
+        let name = format!("{} {case}", program_of_rust(package, target.trim_start_matches("bin/")));
+        match word {
+            "SLOW" if time.starts_with("[>") => cases.start(&name),
+            "TIMEOUT" => _ = cases.ways.insert(name, Way::Hangs),
+            _ if word.starts_with("SIG") || word == "ABORT" => _ = cases.ways.insert(name, Way::Crashes),
+            _ => {}
+        }
     }
     Some(line.to_owned())
 }
 
-/// Reads the progress of ctest, whose report exists only after its end: `Start 2: NAME` and `2/9 Test #2: NAME ... Passed`.
+/// Reads the progress of ctest, whose report exists only after its end. The lines are `Start 2: NAME` and
+/// `2/9 Test #2: NAME ... Passed`.
 pub fn ctest(cases: &mut Cases, line: &str) -> Option<String> {
     let (head, rest) = line.split_once(": ").unwrap_or_default();
     match Vec::from_iter(head.split_whitespace())[..] {
@@ -140,6 +153,10 @@ pub fn ctest(cases: &mut Cases, line: &str) -> Option<String> {
             let result = result.trim_start_matches(['.', ' ', '*']);
             let words = [("Passed", Passed), ("Skipped", Skipped), ("Not Run (Disabled)", Skipped)];
             let outcome = words.into_iter().find(|(word, _)| result.starts_with(word));
+            let way = [("Exception", Way::Crashes), ("Subprocess", Way::Crashes), ("Timeout", Way::Hangs)];
+            cases.ways.extend(
+                way.into_iter().find(|(word, _)| result.starts_with(word)).map(|(_, way)| (name.to_owned(), way)),
+            );
             cases.finish(name, outcome.map_or(CaseOutcome::Failed, |(_, outcome)| outcome));
         }
         _ => {}
@@ -152,7 +169,21 @@ pub fn maven(cases: &mut Cases, line: &str) -> Option<String> {
     match Vec::from_iter(line.split_whitespace().skip_while(|word| word.starts_with('[')))[..] {
         ["Running", class] => cases.start(class),
         ["Tests", "run:", .., "in", class] => cases.end(class),
+        // Maven leaves out the modules after one that has failed.
+        [.., dots, "SKIPPED"] if dots.starts_with("..") => cases.is_cut_short = true,
         _ => {}
+    }
+    Some(line.to_owned())
+}
+
+/// Reads the summary of prove, which names a file that has failed although all its cases have passed, such as
+/// `t/a.t (Wstat: 256 (exited 1) Tests: 2 Failed: 0)`.
+pub fn prove(cases: &mut Cases, line: &str) -> Option<String> {
+    if let Some((file, rest)) = line.split_once(" (Wstat: ")
+        && rest.ends_with(" Failed: 0)")
+        && !rest.starts_with("0 ")
+    {
+        cases.start(file.trim_end());
     }
     Some(line.to_owned())
 }
@@ -186,6 +217,19 @@ mod tests {
         let output =
             "{\"type\":\"test\",\"event\":\"failed\",\"name\":\"shop::shop$a::b\"}\n SLOW [> 60.000s] (──) shop waits";
         assert_eq!(read(nextest, output), ["shop a::b", "shop waits"]);
+    }
+
+    #[test]
+    fn a_crash_differs_from_a_failure() {
+        let mut cases = Cases::default();
+        ctest(&mut cases, "1/1 Test #1: a ......***Exception: SegFault  0.01 sec");
+        nextest(&mut cases, "     SIGABRT [   0.003s] (1/2) shop b");
+        nextest(&mut cases, "        FAIL [   0.003s] (2/2) shop c");
+        assert_eq!(Vec::from_iter(cases.ways), [("a".to_owned(), Way::Crashes), ("shop b".to_owned(), Way::Crashes)]);
+        assert_eq!(
+            read(prove, "t/a.t  (Wstat: 256 Tests: 1 Failed: 1)\nt/b.t (Wstat: 512 (exited 2) Tests: 1 Failed: 0)"),
+            ["", "t/b.t"]
+        );
     }
 
     #[test]

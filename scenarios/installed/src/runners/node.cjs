@@ -52,6 +52,9 @@ module.exports = async function* (events) {
       enter(reported, data);
     } else if (type === "test:pass" || type === "test:fail") {
       result(type, data);
+    } else if (type === "test:diagnostic" && data.message.includes("generated asynchronous activity")) {
+      // An error after the end of its case fails the file, but no case.
+      write("group-failed", relative(".", data.file ?? "."), data.message);
     }
   }
 };

@@ -67,13 +67,17 @@ pub struct Report {
 
 impl Results {
     pub fn new(test: &Test, commands: &Commands) -> Self {
+        let runner = Runner::of(test).0;
         let progress = |part: &super::Part| {
             let mut progress = Progress { is_one_case: !part.has_cases, ..Progress::default() };
             progress.cases.program.clone_from(&part.name);
+            // A script that starts runners may well stop after one that has failed.
+            let is_script = runner.failing.is_empty() && !runner.ignores_status;
+            progress.cases.is_cut_short =
+                is_script || part.line.split([' ', '=']).any(|word| runner.stopping.contains(&word));
             progress
         };
         let parts = commands.parts.iter().map(progress).collect();
-        let runner = Runner::of(test).0;
         Self { runner, has_tap_output: runner.ignores_status && test.results.as_deref() == Some(OUTPUT), parts }
     }
 
@@ -107,7 +111,14 @@ impl Results {
                 outcomes.entry(name.clone()).and_modify(|known| *known = outcome.max(*known)).or_insert(outcome);
             }
             report.parts.extend(failures.iter().map(|failure| (failure.fingerprint(), position)));
-            report.is_cut_short |= part.cases.is_cut_short || failures.iter().any(|it| !it.is_of_failed_case());
+            let has_gone_on = |it: &TestFailure| {
+                it.is_of_failed_case() || it.case.as_ref().is_some_and(|name| part.cases.ways.contains_key(name))
+            };
+            report.is_cut_short |= !failures.is_empty() && part.cases.is_cut_short || !failures.iter().all(has_gone_on);
+            if let Some(name) = part.cases.running().first().filter(|_| failures.is_empty() && self.runner.reports_ends)
+            {
+                report.problem.get_or_insert(format!("its runner exits with status 0 in the middle of `{name}`"));
+            }
             report.failures.extend(failures);
             if self.runner.always_reports || part.cases.has_begun {
                 report.cases = Some(Vec::new());
@@ -122,7 +133,7 @@ impl Results {
 
     /// Only a test that is a single command writes such files.
     fn read_files(&mut self, directory: &Path) -> Result<(), String> {
-        let [Progress { cases, output, is_incomplete, ended, .. }] = &mut self.parts[..] else { return Ok(()) };
+        let [Progress { cases, output, is_incomplete, .. }] = &mut self.parts[..] else { return Ok(()) };
         let text = |path: &Path| String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned();
         text(&directory.join(OF_HOOKS)).lines().for_each(|line| lines::of_hook(cases, line));
         *is_incomplete = self.has_tap_output && !tap::read(cases, "", &output.join("\n"));
@@ -136,7 +147,8 @@ impl Results {
             // `prove` keeps the output of each file under that file's name.
             let file = path.strip_prefix(&reports).unwrap_or(&path).to_string_lossy();
             let file = Some(&*file).filter(|file| !file.starts_with('.')).unwrap_or_default();
-            let is_whole = tap::read(cases, file, &text) && (ended.is_some() || text.contains("1.."));
+            let is_whole =
+                tap::read(cases, file, &text) && (file.is_empty() || text.lines().any(|line| line.starts_with("1..")));
             if !is_whole && !file.is_empty() {
                 cases.start(file);
             }
@@ -162,13 +174,20 @@ impl Progress {
         let of_case = |way: Way, name: &str| TestFailure {
             way,
             case: Some(name.to_owned()),
-            site: name.to_owned(),
+            // An entry of `known` for the name alone would also accept the cases within a group.
+            site: if way == Way::Fails && self.cases.is_group(name) {
+                format!("{name} as a whole")
+            } else {
+                name.to_owned()
+            },
             message: format!("`{name}` {}", way.as_str()),
             text: self.cases.text(name).to_owned(),
         };
         let failed = self.cases.failed();
         let running = self.cases.running();
-        let mut all = Vec::from_iter(failed.iter().map(|name| of_case(Way::Fails, name)));
+        let mut all = Vec::from_iter(
+            failed.iter().map(|name| of_case(self.cases.ways.get(*name).copied().unwrap_or(Way::Fails), name)),
+        );
         let whole = |kind: &str, how: String| {
             let (site, subject) = match &*program {
                 "" if kind == "timeout" => (kind.to_owned(), "the test".to_owned()),

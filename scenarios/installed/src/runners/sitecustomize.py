@@ -68,18 +68,24 @@ class Pytest:
 
     def pytest_runtest_logreport(self, report: Any) -> None:
         if report.failed:
-            events.write("failed", report.nodeid, str(report.longrepr))
+            # xdist makes up the report of a worker that has crashed, and knows no phase for it.
+            events.write("crashed" if report.when == "???" else "failed", report.nodeid, str(report.longrepr))
         elif hasattr(report, "wasxfail") or report.outcome == "rerun":
             events.write("tolerated", report.nodeid)
         elif report.skipped or report.when == "call":
             events.write(report.outcome, report.nodeid)
+
+    def pytest_runtest_makereport(self, item: Any, call: Any) -> None:
+        """A plugin that retries a case may never log the attempt that has failed."""
+        if call.excinfo is not None and not call.excinfo.typename.startswith("Skip"):
+            events.write("tolerated", item.nodeid)
 
     def pytest_runtest_logfinish(self, nodeid: str) -> None:
         events.write("end", nodeid)
 
     def pytest_collectreport(self, report: Any) -> None:
         if not report.passed:
-            events.write(report.outcome, report.nodeid, str(report.longrepr))
+            events.write("group-failed" if report.failed else "skipped", report.nodeid, str(report.longrepr))
 
     def pytest_sessionfinish(self, session: Any) -> None:
         events.end(bool(session.shouldfail or session.shouldstop))
@@ -115,7 +121,10 @@ def follow(result: Any, method: str, event: str) -> None:
         elif more[-1] is not None:
             import traceback
 
-            events.write(event, name_of(test), "".join(traceback.format_exception(*more[-1])))
+            is_group = type(test).__name__ in ("_ErrorHolder", "_FailedTest")
+            events.write(
+                "group-failed" if is_group else event, name_of(test), "".join(traceback.format_exception(*more[-1]))
+            )
         return original(test, *more) if original else None
 
     if original:
@@ -171,9 +180,9 @@ class Imports:
                 hook(module)
             except AttributeError:
                 # This release of the runner is built differently. Reenact then says that it saw only the exit status.
-                pass
+                return
 
-        spec.loader.exec_module = exec_module
+        vars(spec.loader)["exec_module"] = exec_module
         return spec
 
 
@@ -185,8 +194,10 @@ def print_stacks_on_demand() -> None:
     try:
         faulthandler.register(STACKS_SIGNAL, os.dup2(descriptor, STACKS_DESCRIPTOR, inheritable=False))
     except OSError:
-        pass
-    os.close(descriptor)
+        # The process may not have so many descriptors.
+        return
+    finally:
+        os.close(descriptor)
 
 
 def import_the_real_module() -> None:

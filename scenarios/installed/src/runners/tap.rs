@@ -52,7 +52,11 @@ fn point(line: &str, indent: usize) -> Option<Point> {
     let (is_ok, rest) = line.strip_prefix("not ").map_or((true, line), |rest| (false, rest));
     let rest = rest.strip_prefix("ok").filter(|rest| rest.is_empty() || rest.starts_with(' '))?.trim_start();
     let (number, rest) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len()));
-    let hash = rest.match_indices('#').map(|(at, _)| at).find(|at| !rest[..*at].ends_with('\\'));
+    let is_directive = |at: &usize| {
+        let word = rest[at + 1..].trim_start().to_ascii_lowercase();
+        !rest[..*at].ends_with('\\') && ["skip", "todo", "time="].iter().any(|start| word.starts_with(start))
+    };
+    let hash = rest.match_indices('#').map(|(at, _)| at).find(is_directive);
     let (name, directive) = hash.map_or((rest, ""), |at| (&rest[..at], &rest[at + 1..]));
     let outcome = match directive.trim().to_ascii_lowercase() {
         word if word.starts_with("skip") => Skipped,
@@ -70,13 +74,13 @@ mod tests {
 
     #[test]
     fn subtests_have_full_names_and_a_missing_point_is_noticed() {
-        let text = "1..4\r\nok 1 - a \\#1\n    not ok 1 - inner\n      ---\n      output: |\n        not ok 9 - fake\n      ...\n\
+        let text = "1..4\r\nok 1 - a \\#1 #2\n    not ok 1 - inner\n      ---\n      output: |\n        not ok 9 - fake\n      ...\n\
                     not ok 2 - outer\nokay\nok 3 # SKIP no\nnot ok 4 later # todo\n";
         let mut cases = Cases::default();
         assert!(read(&mut cases, "", text));
         let found = Vec::from_iter(cases.outcomes.iter().map(|(name, outcome)| (name.as_str(), *outcome)));
         let expected =
-            [("3", Skipped), ("a #1", Passed), ("later", Tolerated), ("outer", Failed), ("outer > inner", Failed)];
+            [("3", Skipped), ("a #1 #2", Passed), ("later", Tolerated), ("outer", Failed), ("outer > inner", Failed)];
         assert_eq!((found, cases.failed()), (expected.to_vec(), vec!["outer > inner"]));
         assert!(!read(&mut cases, "a.t", "1..2\nok 1") && !read(&mut cases, "", "ok 1\nBail out!"));
     }

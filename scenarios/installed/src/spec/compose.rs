@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, path::Path};
 use compose::{Condition, EXTENSION, Node, Place, Project, Service, Source, Value};
 use harness::{
     cli::{called::word, output::hint},
-    plan::{Context, Spot, Vocabulary, field::quote, read_file},
+    plan::{Context, Spot, Vocabulary, field::quoted, read_file},
 };
 use images::{Image, Store};
 
@@ -367,10 +367,4 @@ fn inline(node: &Node) -> String {
 fn name(key: &str) -> String {
     let is_bare = !key.is_empty() && key.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
     if is_bare { key.to_owned() } else { quoted(key) }
-}
-
-fn quoted(text: &str) -> String {
-    let mut out = String::new();
-    quote(text, &mut out);
-    out
 }

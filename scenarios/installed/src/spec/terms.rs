@@ -268,7 +268,7 @@ terms! {
         Alarm "alarm" "the entry `{0}` of `alarms`",
         Assertion "assertion" "the assertion `{0}`",
         TestCommand "test-line" "the test `{0}`",
-        TestCase "test-case" "a pass of the case `{0}`, which may be skipped, renamed or removed",
+        TestCase "test-case" "a pass of the case `{0}`, which may be skipped, retried, renamed or removed",
         TestCases "test-cases" "{0} cases that pass; one may be skipped or removed",
     }
 }

@@ -113,6 +113,10 @@ impl Backend for Installed {
         needs::add(&plan.typed(), failure, evidence, needs);
     }
 
+    fn add_needs_of_cases(&self, result: &RunResult, needs: &mut Needs) {
+        needs::add_cases(result, needs);
+    }
+
     fn unmet_needs(&self, plan: &AnyPlan, result: &RunResult, needs: &Needs) -> Vec<Term> {
         let plan: Plan<Self> = plan.typed();
         needs.had.iter().filter(|term| !needs::is_met(&plan, result, term)).cloned().collect()

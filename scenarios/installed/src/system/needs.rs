@@ -10,7 +10,7 @@ use std::path::Path;
 
 use harness::{
     Plan,
-    cases::has_passed,
+    cases::{CaseOutcome, has_passed, within},
     evidence::{AssertionResult, Evidence, Row, Term},
     failure::{Subject, SubjectKind},
     plan::{Nanos, Needs, RecordedFailure},
@@ -32,7 +32,6 @@ use crate::{
         settings::{Holds, Restart},
         steps::{Action, Kind},
         terms::{Need, Relaxed, Sort},
-        test::Surroundings,
         workloads,
     },
 };
@@ -60,17 +59,20 @@ pub fn add(plan: &Plan<Installed>, failure: &RecordedFailure, evidence: &Evidenc
     needs.check.take_if(|check| may_be_idle(check));
     needs.had.extend(of_file(plan).into_iter().filter(|term| matters(term, plan, failure)));
     needs.had.extend(of_run(evidence, failure));
-    // A name that was guessed from the output may be wrong, so only the number of cases counts there.
-    let has_results = system.test.as_ref().is_some_and(|test| test.surroundings != Surroundings::Released);
-    let subject = failure.about.as_ref().and_then(|about| about.subject.as_ref());
-    if let Some(case) = subject.filter(|subject| has_results && subject.kind == SubjectKind::TestCase) {
-        needs.had.retain(|term| Need::of_term(term) != Some(Need::TestCases));
-        needs.had.insert(Need::TestCase.with(&[&case.name]));
-    }
     needs.had.extend(workloads::drawn(plan).map(|table| Sort::Workload.with(&[table.kind.as_str()])));
     let allowed = allowed_excuses(plan, needs);
     needs.excused.extend(allowed);
     needs.excused.retain(|excuse| can_hide(excuse, failure));
+}
+
+/// Adds the case that has failed, and those within it that have run. They take the place of the number of all cases,
+/// which is all that counts if the runner has reported none.
+pub fn add_cases(result: &RunResult, needs: &mut Needs) {
+    let subject = result.about().and_then(|about| about.subject.as_ref()).filter(|it| it.kind == SubjectKind::TestCase);
+    let Some((Subject { name, .. }, cases)) = subject.zip(result.cases.as_deref()) else { return };
+    let inner = within(cases, name).filter(|case| matches!(case.outcome, CaseOutcome::Passed | CaseOutcome::Failed));
+    needs.had.retain(|term| Need::of_term(term) != Some(Need::TestCases));
+    needs.had.extend(inner.map(|case| &case.name).chain([name]).map(|name| Need::TestCase.with(&[name])));
 }
 
 /// Whether the run with this result has had a need.

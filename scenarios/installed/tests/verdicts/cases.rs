@@ -95,6 +95,17 @@ fn only_a_pass_of_the_case_that_failed_is_a_fix() {
 }
 
 #[test]
+fn a_case_that_is_skipped_whenever_it_would_fail_is_not_fixed() {
+    let (folder, old) = (with_cases(SLEEPS), with_cases(SLEEPS));
+    let found = expect(test(&folder, "--results - --fail-fast", "sh check.sh"), 1, &[]);
+    let skips =
+        SLEEPS.replace("check sleeps '[ -e slow ]'", "[ -e slow ] && echo ok - sleeps || echo 'ok - sleeps # SKIP'");
+    folder.write("check.sh", &format!("{RUNNER}{skips}"));
+    let confirm = format!("confirm {} --old {}", found.run()["plan"].as_str().unwrap(), old.root().display());
+    expect(folder.line(&confirm), 3, &[Is("/answer", "may-be-hidden")]);
+}
+
+#[test]
 fn a_longer_sleep_is_no_fix_although_the_plan_has_only_short_delays() {
     let (folder, old) = (with_cases(SLEEPS), with_cases(SLEEPS));
     let found = expect(test(&folder, "--results - --fail-fast", "sh check.sh"), 1, &[]);

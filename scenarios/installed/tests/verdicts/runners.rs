@@ -1,7 +1,7 @@
 //! Real test runners. Each gets a project with a case that passes, one that fails and one that is skipped, and then one
 //! that hangs.
 
-use std::fs;
+use std::{fs, process::Command};
 
 use crate::{
     compilers::TOOLS,
@@ -14,13 +14,20 @@ use crate::{
     wording,
 };
 
+const SECRET: &str = "sesame-opens";
+
 fn reenact(folder: &Folder, arguments: &[&str]) -> Outcome {
+    Folder::finish_json(&mut command(folder, arguments))
+}
+
+fn command(folder: &Folder, arguments: &[&str]) -> Command {
     let mut command = folder.command(arguments);
+    command.env("SHOP_TOKEN", SECRET).env("RUST_BACKTRACE", "0");
     command.env("PATH", format!("{TOOLS}:/usr/bin:{}", std::env::var("PATH").unwrap())).env("CGO_ENABLED", "0");
     for name in ["RUSTC_WRAPPER", "CARGO_TARGET_DIR", "RUSTFLAGS"] {
         command.env_remove(name);
     }
-    Folder::finish_json(&mut command)
+    command
 }
 
 /// The first of the `files` has the word `FAULT`, for which `faults` has a statement that fails and one that hangs. The
@@ -58,6 +65,27 @@ fn pytest_and_unittest_report_their_cases_also_behind_a_script() {
     let files = [("test_a.py", PYTHON), ("check.sh", "python3 -m unittest")];
     for (line, name) in [("pytest-3 -q", "test_a.py::Cart::test_save"), ("sh check.sh", "test_a.Cart.test_save")] {
         check(line, &files, ["self.fail()", "time.sleep(999)"], name, "line 4 in test_save");
+    }
+}
+
+#[test]
+#[ignore = "slow: it needs Python"]
+fn a_known_failure_hides_nothing_that_its_runner_has_left_out() {
+    let folder = Folder::new("");
+    let source =
+        |rest: &str| format!("import os, unittest\nclass Cart(unittest.TestCase):\n  def test_a(self): pass\n{rest}");
+    let known = "known = ['test-passes/fails/test_a.Cart.test_old', 'test-passes/fails/test_a.Cart as a whole']";
+    let (old, fixture) = ("  def test_old(self): self.fail()\n", "  @classmethod\n  def tearDownClass(cls): 1 / 0\n");
+    for (command, rest, status) in [
+        ("['python3', '-m', 'unittest']", format!("{old}{fixture}"), 0),
+        ("['python3', '-m', 'unittest']", format!("{fixture}  def test_new(self): self.fail()\n"), 1),
+        ("['python3', '-m', 'unittest', '-f']", old.to_owned(), 3),
+        ("'python3 -m unittest && false'", old.to_owned(), 3),
+        ("['python3', '-m', 'unittest']", "  def test_exits(self): os._exit(0)\n".to_owned(), 3),
+    ] {
+        folder.write("test_a.py", &source(&rest));
+        folder.write("system.toml", &format!("[test]\ncommand = {command}\nsurroundings = 'shell'\n[run]\n{known}\n"));
+        expect(reenact(&folder, &["run", "system.toml", "--json", "--seed", "1"]), status, &[]);
     }
 }
 
@@ -106,8 +134,11 @@ fn cargo_and_nextest_report_their_cases_and_doctests_run_once() {
     let test = || reenact(&folder, &["test", "--json", "--seed", "1", "--", "cargo", "test"]);
     folder.write("src/lib.rs", &source.replace("FAULT", ""));
     expect(test(), 0, &[Says(wording::DOCTEST_NOT_SIMULATED)]);
-    folder.write("src/lib.rs", &source.replace("FAULT", "").replace("true", "false"));
+    folder.write("src/lib.rs", &source.replace("FAULT", "").replace("true", r#"false, "is {}", env!("SHOP_TOKEN")"#));
     expect(test(), 1, &[Is("/test_cases/0/name", "doctests")]);
+    let (_, text) =
+        Folder::finish(&mut command(&folder, &["test", "--seed", "1", "--junit", "junit.xml", "--", "cargo", "test"]));
+    assert!(text.contains("a doctest fails") && !text.contains(SECRET), "{text}");
 }
 
 #[test]

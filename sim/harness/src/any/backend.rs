@@ -90,6 +90,9 @@ pub trait Backend: Sync {
     /// Adds what a failure needed, beside its steps and its checker.
     fn add_needs(&self, plan: &AnyPlan, failure: &RecordedFailure, evidence: &Evidence, needs: &mut Needs);
 
+    /// Adds what the failure of a team's own test needed of its cases.
+    fn add_needs_of_cases(&self, _result: &RunResult, _needs: &mut Needs) {}
+
     /// Returns the terms of `needs.had` that the run with this result lacked.
     fn unmet_needs(&self, plan: &AnyPlan, result: &RunResult, needs: &Needs) -> Vec<Term>;
 

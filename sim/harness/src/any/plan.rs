@@ -165,7 +165,9 @@ impl AnyPlan {
         };
         let steps = (1..=self.body.steps.len()).filter(|step| !is_idle(*step)).collect();
         let failure = RecordedFailure { verdict: Recorded::of(&result.verdict, ""), about: result.about().cloned() };
-        self.needs_with(steps, &failure, evidence)
+        let mut needs = self.needs_with(steps, &failure, evidence);
+        self.system.backend.add_needs_of_cases(result, &mut needs);
+        needs
     }
 
     /// Returns what the recorded failure has needed. If the plan has no table `[recorded.needs]`, the result has only

@@ -139,7 +139,9 @@ impl Kept {
                 }
                 let detail =
                     format!("the run passes, but proves nothing about the failure of its plan: {lacks}; {REMEDY}");
-                (detail, !excuses.is_empty())
+                // A case may be skipped or retried in just those runs in which it would fail.
+                let lacks_case = result.cases.is_some() && !result.unmet_needs.is_empty();
+                (detail, !excuses.is_empty() || lacks_case)
             }
             _ if self.is_repeated_by(&result.verdict) => return,
             _ if known::accepts(known, &self.plan, result) => {

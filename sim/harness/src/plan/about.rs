@@ -5,7 +5,7 @@
 use super::{
     Recorded, Vocabulary,
     error::PlanError,
-    field::{Fields, Spot, quote},
+    field::{Fields, Spot, quoted},
     parse::read_file,
 };
 use crate::failure::{About, Subject, SubjectKind};
@@ -84,12 +84,6 @@ fn subject_text(subject: &Subject) -> String {
     let (_, kind) = SubjectKind::NAMES.into_iter().find(|(kind, _)| *kind == subject.kind).expect("each has a name");
     let invariant = subject.invariant.as_deref().map(|name| format!(", invariant = {}", quoted(name)));
     format!("{{ kind = \"{kind}\", name = {}{} }}", quoted(&subject.name), invariant.unwrap_or_default())
-}
-
-pub(super) fn quoted(text: &str) -> String {
-    let mut out = String::new();
-    quote(text, &mut out);
-    out
 }
 
 #[cfg(test)]

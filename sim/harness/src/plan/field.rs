@@ -216,6 +216,14 @@ pub trait Field: Sized {
     fn draw(draw: &mut Draw<'_>) -> Self;
 }
 
+/// Returns a string as TOML, always on one line.
+#[doc(hidden)]
+pub fn quoted(text: &str) -> String {
+    let mut out = String::new();
+    quote(text, &mut out);
+    out
+}
+
 /// Appends a string as TOML, always on one line.
 pub fn quote(text: &str, out: &mut String) {
     out.push('"');

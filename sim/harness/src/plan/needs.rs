@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 use super::{
     Vocabulary,
-    about::quoted,
     error::PlanError,
+    field::quoted,
     field::{Field as _, Fields, Spot},
     parse::read_file,
 };

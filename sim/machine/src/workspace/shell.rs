@@ -66,7 +66,7 @@ struct Mount {
 }
 
 impl Shell {
-    /// Returns the topmost directories of the host in which the present user can write, as far as they are easy to find.
+    /// Returns the topmost directories of the host in which the user can write, as far as they are easy to find.
     /// An overlay cannot write below a directory of another user, so one for `/` would not do.
     pub fn writable(&self) -> BTreeSet<PathBuf> {
         let searched = SEARCHED.into_iter().flat_map(|top| fs::read_dir(top).into_iter().flatten().flatten());

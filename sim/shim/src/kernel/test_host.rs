@@ -13,7 +13,7 @@ const DAY_NS: u64 = 24 * 3600 * SECOND_NS;
 /// Files that are newer than the date get a time within this span before it.
 const SPAN_NS: u64 = 60 * SECOND_NS;
 
-/// So many real nanoseconds become one of that span, which then covers 19 years.
+/// The number of real nanoseconds that become one of that span, which then covers 19 years.
 const COMPRESSION: u64 = 10_000_000;
 
 /// A set of ports, with one bit for each.

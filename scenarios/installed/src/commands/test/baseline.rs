@@ -38,8 +38,8 @@ use crate::{
 /// The first seed of the runs without delays. Their plans must not replace those of the user's seeds.
 const FIRST_SEED: u64 = 1_000_001;
 
-/// A race can fail in many orders of threads, so a difference must show in this many runs. A test with more system calls
-/// than `CALLS_MAX` in all gets fewer, and so does a case that also fails without the simulation.
+/// A race can fail in many orders of threads, so a difference must show in this many runs. A test with more system
+/// calls than `CALLS_MAX` in all gets fewer, and so does a case that also fails without the simulation.
 const RUNS_MAX: usize = 10;
 const RUNS_MIN: usize = 3;
 const CALLS_MAX: u64 = 1_500_000;
@@ -101,7 +101,7 @@ pub fn compare(system: &SystemFile, limit: Duration) -> Compared {
                 suspects.retain(|key, _| again.contains_key(key));
             }
             compared.add_suspects(&runs, suspects, &real, test);
-            compared.add_doctests(&real, &system.known);
+            compared.add_doctests(&real, system);
             compared.baseline.notes.splice(..0, notes(&runs[0], &real));
         }
         Err(problem) => {
@@ -203,11 +203,12 @@ impl Compared {
     fn add_suspects(&mut self, runs: &[Calm], suspects: BTreeMap<Key, Finding>, real: &Real, test: &Test) {
         let (first, system) = (&runs[0], &runs[0].plan.setup);
         let notes = Notes::of(&first.result).test.unwrap_or_default();
+        let mask = Mask::of(system);
         let is_shared = |key: &Key| suspects.contains_key(key) && first.has_failure(key);
         for failure in real.report.failures.iter().filter(|failure| !is_shared(&failure.case)) {
             let what = failure.message.clone();
             let mut finding = Finding::new(Cause::OnlyBaseline, failure.case.as_deref(), &failure.fingerprint(), what);
-            finding.output = real.report.last_lines(failure).iter().map(|line| Mask::of(system).hide(line)).collect();
+            finding.output = real.report.last_lines(failure).iter().map(|line| mask.hide(line)).collect();
             match causes::of_overlays(&finding.output).filter(|_| !first.has_failure(&failure.case)) {
                 Some(why) => {
                     self.baseline.notes.push(format!("{} only without the simulation, where {why}", finding.what))
@@ -278,26 +279,24 @@ impl Compared {
     }
 
     /// rustdoc compiles each doctest when it runs, so they run only without the simulation.
-    fn add_doctests(&mut self, real: &Real, known: &[String]) {
+    fn add_doctests(&mut self, real: &Real, system: &SystemFile) {
         let Some(line) = &real.native.commands.doctests else { return };
         let (status, output) = real.native.line(line).unwrap_or_default();
-        let lines = Vec::from_iter(output.lines().map(plain));
+        let lines = Vec::from_iter(Mask::of(system).hide(&output).lines().map(plain));
         let note = match cases_run(&Vec::from_iter(lines.iter().map(String::as_str))) {
             Some(0) if status == Some(0) => return,
             Some(count) if status == Some(0) => {
                 format!("{} passed, but ran only without the simulation", counted(count, "doctest"))
             }
-            Some(1..) if status.is_some() => {
-                let fingerprint = format!("{CHECKER}/fails/doctests");
-                let mut finding =
-                    Finding::new(Cause::OnlyBaseline, Some("doctests"), &fingerprint, "a doctest fails".to_owned());
+            count if status.is_none() || count > Some(0) => {
+                let (rule, what) =
+                    if status.is_some() { ("fails", "a doctest fails") } else { ("hangs", "the doctests hang") };
+                let fingerprint = format!("{CHECKER}/{rule}/doctests");
+                let mut finding = Finding::new(Cause::OnlyBaseline, Some("doctests"), &fingerprint, what.to_owned());
                 finding.output = lines.into_iter().filter(|line| !line.is_empty()).collect();
-                return self.add(finding, known);
+                return self.add(finding, &system.known);
             }
-            _ => format!(
-                "the doctests are left out: {}",
-                lines.last().map_or("they did not end in time", String::as_str)
-            ),
+            _ => format!("the doctests are left out: {}", lines.last().map_or("cargo has failed", String::as_str)),
         };
         self.baseline.notes.push(note);
     }

@@ -87,7 +87,7 @@ pub trait Workload: Declared {
         Vec::new()
     }
 
-    /// Returns the program for a line of `enter` and its user, if this workload has its own surroundings on that machine.
+    /// Returns the program for a line of `enter` and its user, if this workload has its own surroundings there.
     fn shell(&self, _world: &World<'_>, _host: usize, _line: &str) -> Option<(Program, u32)> {
         None
     }

@@ -1,11 +1,11 @@
 //! The table `[shell]`: the user and the variables that a test has found in its shell.
 //!
-//! Reenact adds it to the system file in a plan, so that the plan repeats its run on another host. Any variable may be a
-//! secret. So the table has only the values that are clearly none, and a run takes the others from its environment.
+//! Reenact adds it to the system file in a plan, so that the plan repeats its run on another host. Any variable may be
+//! a secret. So the table has only the values that are clearly none, and a run takes the others from its environment.
 
 use std::{env, fmt::Write as _, fs, path::Path};
 
-use harness::plan::{Field, PlanError, Spot, field::quote};
+use harness::plan::{Field, PlanError, Spot, field::quoted};
 use rustix::process;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -258,12 +258,6 @@ fn user_name(id: u32) -> Option<String> {
         .map(str::to_owned)
         .or_else(|| env::var("USER").ok())
         .filter(|it| !it.contains([':', '\n']))
-}
-
-fn quoted(text: &str) -> String {
-    let mut out = String::new();
-    quote(text, &mut out);
-    out
 }
 
 #[cfg(test)]

@@ -180,7 +180,7 @@ impl Session {
         }
     }
 
-    /// Judges a command that says whether the saved failure is gone. With `may_miss`, its single run may pass by chance.
+    /// Judges a command that says whether the saved failure is gone. With `may_miss`, its one run may pass by chance.
     fn claim(&mut self, command: &'static str, line: &str, may_miss: bool) {
         let (status, text) = self.run(line);
         let is_fixed = self.has(Edit::TrueFix) && !self.is_hidden();

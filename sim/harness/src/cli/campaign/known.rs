@@ -23,7 +23,7 @@ pub const KNOWN: &str = "known";
 /// Stands between the fingerprint and the cause in an entry.
 const WHEN: &str = " when ";
 
-/// An entry for a case also matches the cases within it: its parameters, its subtests, and the cases of a file or class.
+/// An entry for a case also matches the cases within it: its parameters and subtests, or those of a file or class.
 const WITHIN_A_CASE: [&str; 6] = ["", "[*", "/*", ":*", ".*", " > *"];
 
 /// The longest fingerprint for which the advice fits one line. For a longer one, it says that a part is enough.

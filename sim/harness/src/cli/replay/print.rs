@@ -89,7 +89,11 @@ impl Replayed<'_> {
             text.push_str(&format!("  … and {} more files of `[recorded.files]`\n", changed.len() - CHANGES_SHOWN));
         }
         if differences.is_some_and(|all| !all.is_empty()) {
-            text.extend(plan.changed_listing().iter().take(CHANGES_SHOWN).map(|it| format!("  {}\n", inline(it))));
+            let listing = plan.changed_listing();
+            text.extend(listing.iter().take(CHANGES_SHOWN).map(|it| format!("  {}\n", inline(it))));
+            if plan.system.needs_file && changed.len() + outdated.len() + listing.len() == 0 {
+                text.push_str("  no file that the run used has changed, but a new one can change a run, such as a cache of Python\n");
+            }
         }
         if plan.recorded.as_ref().is_some_and(|it| it.class.is_violation()) && changed.len() + outdated.len() > 0 {
             text.push_str(&format!("  is it fixed? {} confirm {}\n", plan.system.command, inline(&called::word(file))));

@@ -48,7 +48,7 @@ pub struct Finding {
     pub case: Option<String>,
     /// The fingerprint, which an entry of `known` can match.
     pub fingerprint: String,
-    /// What happens, such as "`a` fails".
+    /// The observation, such as "`a` fails".
     pub what: String,
     /// A clause that explains it.
     pub why: Option<String>,

@@ -1,7 +1,7 @@
 //! Shows where the threads of a test hang.
 //!
 //! The harness reads the stacks of native code. Those of other runtimes would only show their interpreter or scheduler,
-//! so a signal asks them to print their own: Go and Java react to SIGQUIT, and the hook of Python to a signal of its own.
+//! so a signal asks them to print their own: Go and Java react to SIGQUIT, and the hook of Python to another one.
 
 use std::{fs, path::Path};
 

@@ -166,7 +166,7 @@ impl Test {
     pub fn verdict(&mut self, test: &test::Test, known: &[String]) -> Result<Fact, Stop> {
         let mut failures = match &self.stage {
             Stage::Concluded(Report { problem: Some(problem), .. }, _) if self.ended.is_some() => {
-                return fail("test-results", format!("the test has no results, because {problem}"));
+                return fail("test-results", format!("the results of the test are incomplete, because {problem}"));
             }
             Stage::Concluded(report, _) => report.failures.clone(),
             Stage::Guessing(output) => output.failures(self.ended, test.timeout),
