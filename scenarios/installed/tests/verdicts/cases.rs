@@ -131,6 +131,14 @@ fn an_old_or_broken_report_is_no_result() {
 }
 
 #[test]
+fn delays_do_not_use_up_the_timeout() {
+    for (last, status) in [("true", 0), ("sleep 1d", 1)] {
+        let folder = with_cases(&format!("for i in $(seq 60); do /bin/true; done; {last}; check ends true"));
+        expect(test(&folder, "--results - --seeds 2..6 --timeout 1s", "sh check.sh"), status, &[]);
+    }
+}
+
+#[test]
 fn a_hang_shows_the_stacks_and_the_way_to_a_debugger_and_the_log_keeps_tabs() {
     let source = r#"#include <pthread.h>
         #include <stdio.h>

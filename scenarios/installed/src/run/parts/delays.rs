@@ -14,6 +14,7 @@ use crate::{
 pub struct Delays {
     count: u64,
     longest_ns: u64,
+    total_ns: u64,
 }
 
 impl Delays {
@@ -34,6 +35,11 @@ impl Delays {
         self.longest_ns
     }
 
+    /// The sum over all threads.
+    pub fn total_ns(&self) -> u64 {
+        self.total_ns
+    }
+
     /// Records the delays that have begun until a time.
     pub fn take(&mut self, core: &mut Core<'_>, until_ns: u64) {
         for delay in core.cluster.take_delays(until_ns) {
@@ -42,6 +48,7 @@ impl Delays {
             let fact = Fact::Delayed { thread, call, lasting_ns: delay.lasting_ns };
             core.record(delay.host as usize, delay.at_ns, Body::Node(fact));
             (self.count, self.longest_ns) = (self.count + 1, self.longest_ns.max(delay.lasting_ns));
+            self.total_ns = self.total_ns.saturating_add(delay.lasting_ns);
         }
     }
 }

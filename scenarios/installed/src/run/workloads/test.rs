@@ -24,7 +24,7 @@ use crate::{
     check::TEST_CASES,
     run::{
         core::{Stop, fail},
-        parts::{clients::has_asked, programs::Owner},
+        parts::{clients::has_asked, delays, programs::Owner},
         world::{
             World,
             workload::{Happening, Printed, Stage, States, Status, Workload},
@@ -184,10 +184,18 @@ fn run(world: &mut World<'_>, host: usize) -> Result<(), Stop> {
 fn run_parts(world: &mut World<'_>, host: usize, commands: &Commands, timeout: Nanos) -> Result<bool, Stop> {
     let parallel = commands.parallel_max.min(world.plan().knobs.get(knobs::TEST_THREADS)) as usize;
     let (mut waiting, mut running, mut until_ns) = (commands.parts.iter(), Vec::new(), None);
+    // The plans of a table without results must end at their recorded time.
+    let mut may_catch_up = world.state::<Test>().asks_for_results() && !world.system().has_servers();
     loop {
         running.retain(|id| !world.programs().has_ended(*id));
         if until_ns.is_some_and(|until_ns| world.now_ns() >= until_ns) {
-            return Ok(running.is_empty() && waiting.len() == 0);
+            let lost = Nanos(world.delays().total_ns().min(timeout.0));
+            if !std::mem::take(&mut may_catch_up) || lost == Nanos::ZERO {
+                return Ok(running.is_empty() && waiting.len() == 0);
+            }
+            // Many delays can use up the timeout of a sound test. So they end, and it gets their time back.
+            delays::end(world.core_mut());
+            until_ns = Some(world.after(lost));
         }
         for part in waiting.by_ref().take(parallel - running.len()) {
             let command = world.state::<Test>().surroundings().command(world.machines(), host, &part.line);
