@@ -96,12 +96,13 @@ fn only_a_pass_of_the_case_that_failed_is_a_fix() {
 
 #[test]
 fn a_case_that_is_skipped_whenever_it_would_fail_is_not_fixed() {
-    let (folder, old) = (with_cases(SLEEPS), with_cases(SLEEPS));
+    let cases = format!("check other true\n{SLEEPS}");
+    let (folder, old) = (with_cases(&cases), with_cases(&cases));
     let found = expect(test(&folder, "--results - --fail-fast", "sh check.sh"), 1, &[]);
     let skips =
-        SLEEPS.replace("check sleeps '[ -e slow ]'", "[ -e slow ] && echo ok - sleeps || echo 'ok - sleeps # SKIP'");
+        cases.replace("check sleeps '[ -e slow ]'", "[ -e slow ] && echo ok - sleeps || echo 'ok - sleeps # SKIP'");
     folder.write("check.sh", &format!("{RUNNER}{skips}"));
-    let confirm = format!("confirm {} --old {}", found.run()["plan"].as_str().unwrap(), old.root().display());
+    let confirm = format!("confirm {} --old {} --runs 24", found.run()["plan"].as_str().unwrap(), old.root().display());
     expect(folder.line(&confirm), 3, &[Is("/answer", "may-be-hidden")]);
 }
 
