@@ -5,6 +5,9 @@ use serde::{Deserialize, Serialize};
 /// The checker that reports the failures of such a test. Their fingerprints are `test-passes/RULE/CASE`.
 pub const CHECKER: &str = "test-passes";
 
+/// These stand between the name of a file, a class, a suite or a case and that of a case within it.
+pub(crate) const SEPARATORS: [&str; 4] = ["::", ".", "/", " > "];
+
 /// One case in one run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -49,7 +52,7 @@ pub fn has_passed(cases: &[TestCase], name: &str) -> bool {
 
 /// Returns the cases within a file, a class, a suite or another case.
 pub fn within<'a>(cases: &'a [TestCase], name: &str) -> impl Iterator<Item = &'a TestCase> {
-    let is_inner = |rest: &str| ["::", ".", "/", " > "].iter().any(|separator| rest.starts_with(separator));
+    let is_inner = |rest: &str| SEPARATORS.iter().any(|separator| rest.starts_with(separator));
     cases.iter().filter(move |case| case.name.strip_prefix(name).is_some_and(is_inner))
 }
 

@@ -40,6 +40,9 @@ use crate::{
 
 #[doc(hidden)]
 pub use external::{Asked, External, PlannerWithEvidence, PlansFor, may_be_known};
+
+#[doc(hidden)]
+pub use crate::cli::campaign::known::{may_have_cause, released as released_entry};
 pub use named::Named;
 pub use planners::{FalliblePlanner, Planner, Unplanned};
 pub use setup::Setup;

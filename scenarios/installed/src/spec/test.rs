@@ -11,6 +11,7 @@ use harness::{
     Plan,
     cli::called::word,
     plan::{Field as _, Fields, Nanos, PlanError, Problem},
+    system::released_entry,
 };
 
 pub use self::shell::{Shell, is_secret, without_table};
@@ -136,6 +137,14 @@ impl Test {
     pub fn recorded(&self, text: &str, folder: &str) -> Option<String> {
         let is_wanted = self.surroundings == Surroundings::Shell && self.shell.is_none();
         is_wanted.then(|| format!("{}\n\n{}", text.trim_end(), shell::table(folder, self.is_alone)))
+    }
+}
+
+/// Returns the entries of `known` with the meaning that they have beside this test.
+pub fn known(test: Option<&Test>, entries: Vec<String>) -> Vec<String> {
+    match test.map(|test| test.surroundings) {
+        Some(Surroundings::Released) => entries.into_iter().map(released_entry).collect(),
+        _ => entries,
     }
 }
 

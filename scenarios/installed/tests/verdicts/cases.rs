@@ -58,6 +58,14 @@ fn each_failing_case_has_its_cause_and_a_difference_hides_no_other() {
 }
 
 #[test]
+fn a_case_that_the_overlays_of_the_baseline_may_have_failed_is_no_pass() {
+    let moves = format!("{SIMULATED} && printf 'not ok - moves\\n# Invalid cross-device link\\n' || echo ok - moves");
+    let folder = with_cases(&format!("check passes true\n{moves}"));
+    let found = expect(test(&folder, "--results - --seeds 1..2", "sh check.sh"), 3, &[]);
+    assert_eq!(causes(&found), ["moves isolation"]);
+}
+
+#[test]
 fn a_known_case_hides_neither_another_case_nor_a_hang_nor_a_crash() {
     let folder = project("");
     folder.write("system.toml", &format!("{TABLE}[run]\nknown = ['test-passes/fails/save']"));

@@ -143,6 +143,21 @@ fn in_a_released_table_neither_a_known_case_nor_a_removed_one_hides_a_failure() 
 }
 
 #[test]
+fn an_entry_of_a_released_table_may_end_in_a_word() {
+    let folder = project("");
+    let table = "[test]\ncommand = 'sh check.sh'\n[run]\nknown = ['test-passes/fails/test_sav']";
+    for (table, case, status) in [
+        (table, "test_save", 3),
+        (table, "test_sav_and_close", 1),
+        (&table.replace("[run]", "results = '-'\n[run]"), "test_save", 1),
+    ] {
+        folder.write("system.toml", table);
+        folder.write("check.sh", &format!("echo not ok 1 - {case}; exit 1"));
+        expect(folder.line("run system.toml --seed 1"), status, &[]);
+    }
+}
+
+#[test]
 fn with_a_system_the_test_runs_after_the_faults() {
     let client = "[client]\nsetup = '/here/keeper set db k v'\n[run]\ntime = '2s'\nfaults = ['kill']\nwithout = ['aimed-faults']\n";
     let system = |switch: &str| format!("[node.db]\ncommand = '/here/keeper serve log {switch}'\n{client}");

@@ -209,12 +209,10 @@ impl Compared {
             let what = failure.message.clone();
             let mut finding = Finding::new(Cause::OnlyBaseline, failure.case.as_deref(), &failure.fingerprint(), what);
             finding.output = real.report.last_lines(failure).iter().map(|line| mask.hide(line)).collect();
-            match causes::of_overlays(&finding.output).filter(|_| !first.has_failure(&failure.case)) {
-                Some(why) => {
-                    self.baseline.notes.push(format!("{} only without the simulation, where {why}", finding.what))
-                }
-                None => self.add(finding, &system.known),
+            if let Some(why) = causes::of_overlays(&finding.output).filter(|_| !first.has_failure(&failure.case)) {
+                (finding.cause, finding.why) = (Cause::Isolation, Some(why.to_owned()));
             }
+            self.add(finding, &system.known);
         }
         // The hooks, and the way in which Reenact starts compiled programs, are the same in both kinds of runs.
         let passes_as_typed = std::cell::LazyCell::new(|| {

@@ -1,7 +1,7 @@
 //! Says why a case fails only under Reenact.
 //!
-//! A cause needs two things: the machine has seen the call that failed, and the message of the case itself names that
-//! error. So a case that only mentions an error, or that handles one, hides no real failure.
+//! The message of the case must name the error. For the isolation of a simulated run, the machine must also have seen
+//! the call that failed. The other causes are guesses from the message alone. None of them gives the status 0.
 
 use std::fs;
 
@@ -68,7 +68,8 @@ pub fn of_isolation(notes: &Notes, output: &[String], status: Option<i32>) -> Op
 
 /// Returns the cause if only the overlays of the run without the simulation may have failed a case.
 pub fn of_overlays(output: &[String]) -> Option<&'static str> {
-    (mentions(output, OF_RENAMES) || mentions(output, OF_MOUNT_POINTS)).then_some("overlays protect your files")
+    let cause = "it fails only without the simulation, where overlays protect your files";
+    (mentions(output, OF_RENAMES) || mentions(output, OF_MOUNT_POINTS)).then_some(cause)
 }
 
 /// Returns a likely cause of a failure that only the simulation has.

@@ -23,8 +23,11 @@ pub const KNOWN: &str = "known";
 /// Stands between the fingerprint and the cause in an entry.
 const WHEN: &str = " when ";
 
-/// An entry for a case also matches the cases within it: its parameters and subtests, or those of a file or class.
-const WITHIN_A_CASE: [&str; 6] = ["", "[*", "/*", ":*", ".*", " > *"];
+/// Begins the parameters of a case.
+const PARAMETERS: &str = "[";
+
+/// Marks an entry that may also end in the middle of a word, as those of release 0.5.0 do. Output leaves it out.
+const MAY_END_IN_A_WORD: &str = "**";
 
 /// The longest fingerprint for which the advice fits one line. For a longer one, it says that a part is enough.
 const SHORT_MAX: usize = 80;
@@ -32,7 +35,7 @@ const SHORT_MAX: usize = 80;
 /// Whether one of the entries matches the failure of a run.
 pub fn accepts(entries: &[String], plan: &AnyPlan, result: &RunResult) -> bool {
     let verdict = &result.verdict;
-    let are_needed = verdict.class.is_violation() && entries.iter().any(|entry| entry.contains(WHEN));
+    let are_needed = verdict.class.is_violation() && entries.iter().any(|entry| may_have_cause(entry));
     let ingredients = are_needed.then(|| plan.ingredients(result)).flatten().unwrap_or_default();
     is_known(entries, verdict.class, &verdict.fingerprint, &ingredients)
 }
@@ -61,11 +64,32 @@ fn causes<'a>(entry: &'a str, fingerprint: &'a str) -> impl Iterator<Item = &'a 
 /// Whether a part of the fingerprint matches the entry, in which `*` stands for any text. People copy entries from
 /// the output, which escapes some characters. An empty entry matches nothing.
 fn matches(entry: &str, fingerprint: &str) -> bool {
+    let (may_end_in_a_word, entry) = (entry != as_written(entry), as_written(entry));
+    let is_whole = |text: &str| events::wildcard::matches(entry, text);
+    // An entry for a case also matches the cases within it: its parameters and subtests, or those of a file or class.
+    let may_follow = |rest: &str| {
+        cases::SEPARATORS.iter().chain([&PARAMETERS]).any(|separator| rest.starts_with(separator))
+            || may_end_in_a_word && !rest.starts_with(['_', ' '])
+    };
     let is_in = |text: &str| match names_a_case(entry) {
-        true => WITHIN_A_CASE.iter().any(|rest| events::wildcard::matches(&format!("{entry}{rest}"), text)),
+        true => is_whole(text) || text.char_indices().any(|(at, _)| may_follow(&text[at..]) && is_whole(&text[..at])),
         false => events::wildcard::find(entry, text).is_some(),
     };
     !entry.trim().is_empty() && (is_in(fingerprint) || is_in(&inline(fingerprint)))
+}
+
+/// Returns an entry of a file from release 0.5.0, so that it goes on matching the beginning of a word in a name.
+pub fn released(entry: String) -> String {
+    if names_a_case(&entry) { format!("{MAY_END_IN_A_WORD}{entry}") } else { entry }
+}
+
+fn as_written(entry: &str) -> &str {
+    entry.strip_prefix(MAY_END_IN_A_WORD).filter(|rest| names_a_case(rest)).unwrap_or(entry)
+}
+
+/// Whether an entry may have a cause, so that it accepts only some of the runs with its fingerprint.
+pub fn may_have_cause(entry: &str) -> bool {
+    entry.contains(WHEN)
 }
 
 /// Whether an entry has the whole form `test-passes/RULE/CASE`. Entries that end in the middle of a name on purpose,
@@ -87,8 +111,8 @@ fn is_about(entry: &str, fingerprint: &str) -> bool {
 }
 
 /// The entries that match none of the fingerprints in `met`.
-pub fn unmet<'a>(entries: &'a [String], met: &BTreeMap<String, u64>) -> Vec<&'a String> {
-    entries.iter().filter(|entry| !met.keys().any(|it| is_about(entry, it))).collect()
+pub fn unmet<'a>(entries: &'a [String], met: &BTreeMap<String, u64>) -> Vec<&'a str> {
+    entries.iter().filter(|entry| !met.keys().any(|it| is_about(entry, it))).map(|entry| as_written(entry)).collect()
 }
 
 /// Whether known failures have ended every run that might have passed.
@@ -182,6 +206,14 @@ mod tests {
             assert!(!is(entry, site), "{entry} for {site}");
         }
         assert!(is("exit: cannot", "exit: cannot open") && matches("save", "test-passes/fails/save_and_close"));
+    }
+
+    #[test]
+    fn a_released_entry_may_end_in_a_word_and_is_shown_as_it_was_written() {
+        let entries = [released("test-passes/fails/test_sav".to_owned())];
+        let is = |name: &str| is_known(&entries, Class::Safety, &format!("test-passes/fails/{name}"), &[]);
+        assert_eq!(["test_sav", "test_save", "test_sav[1]", "test_sav_it"].map(is), [true, true, true, false]);
+        assert_eq!(unmet(&entries, &BTreeMap::new()), ["test-passes/fails/test_sav"]);
     }
 
     #[test]

@@ -6,7 +6,7 @@ use harness::{
     cases::{CaseOutcome, TestCase},
     event::Text,
     plan::Nanos,
-    system::may_be_known,
+    system::{may_be_known, may_have_cause},
 };
 use machine::cluster::{HostId, ProgramId};
 use serde::{Deserialize, Serialize};
@@ -209,7 +209,7 @@ impl Test {
             known
                 .iter()
                 .filter(|entry| {
-                    !entry.contains(" when ") || report.failures.iter().any(|it| it.fingerprint() == **entry)
+                    !may_have_cause(entry) || report.failures.iter().any(|it| it.fingerprint() == **entry)
                 })
                 .cloned(),
         );
