@@ -23,25 +23,25 @@ const IN_MACHINE: &str = "/machine/proc/self/mountinfo";
 ///
 /// Returns each directory that has an overlay, with the directory in which that keeps the writes.
 pub fn seal(tree: &Path, layers: &Path) -> io::Result<Vec<(PathBuf, PathBuf)>> {
-    cover(tree, layers, &mask, &mask_all)
+    cover(&[tree], layers, &mask, &mask_all)
 }
 
-/// Gives a read-only mount and all mounts below it overlays where it can, and masks nothing.
-pub fn make_writable(tree: &Path, layers: &Path) -> io::Result<()> {
-    cover(tree, layers, &|_, _| Ok(()), &|_| Ok(())).map(drop)
+/// Gives read-only mounts and all mounts below them overlays where it can, and masks nothing.
+pub fn make_writable(trees: &[&Path], layers: &Path) -> io::Result<()> {
+    cover(trees, layers, &|_, _| Ok(()), &|_| Ok(())).map(drop)
 }
 
 /// Mounts the overlays. `mask` gets each file that none covers, and `mask_all` each directory that refuses one.
 fn cover(
-    tree: &Path,
+    trees: &[&Path],
     layers: &Path,
     mask: &dyn Fn(&Path, fs::FileType) -> io::Result<()>,
     mask_all: &dyn Fn(&Path) -> io::Result<()>,
 ) -> io::Result<Vec<(PathBuf, PathBuf)>> {
     let mut mounts = mount_points(&fs::read(IN_MACHINE).or_else(|_| fs::read("/proc/self/mountinfo"))?);
-    mounts.retain(|mount| mount.starts_with(tree));
+    mounts.retain(|mount| trees.iter().any(|tree| mount.starts_with(tree)));
     let mut overlays = Vec::new();
-    let mut pending = vec![tree.to_owned()];
+    let mut pending = Vec::from_iter(trees.iter().rev().map(|tree| tree.to_path_buf()));
     while let Some(path) = pending.pop() {
         // Programs cannot reach a file that this process cannot.
         let Ok(file) = path.symlink_metadata() else { continue };

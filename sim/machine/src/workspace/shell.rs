@@ -162,10 +162,15 @@ impl Opened {
             parts.iter().map(|(real, place)| Mount { real: real.clone(), source: None, place: place.clone() });
         let mut mounts = Mounts(of_machine.chain([on_disk("tmp", Path::new(TMP))]).collect());
         shown.sort_by_key(|(place, _)| place.iter().count());
+        let mut attached = Vec::new();
         for (place, outside) in shown {
             let real = new_place()?;
             outside.attach(&real)?;
-            seal::make_writable(&real, &layers())?;
+            attached.push((place, real));
+        }
+        // Reading the table of mounts takes long, so all trees share one reading.
+        seal::make_writable(&Vec::from_iter(attached.iter().map(|(_, real)| real.as_path())), &layers())?;
+        for (place, real) in attached {
             mounts.add(Mount { real: real.clone(), source: Some(real), place });
         }
         let source = new_place()?;
@@ -220,7 +225,7 @@ impl Mounts {
         let (above, real) = (above.ok_or(error)?, new_place()?);
         fs::create_dir(&real)?;
         mount_bind_recursive(self.find(above), &real)?;
-        seal::make_writable(&real, &layers())?;
+        seal::make_writable(&[&real], &layers())?;
         self.0.push(Mount { real: real.clone(), source: Some(real), place: above.to_owned() });
         make(self.find(path))
     }
