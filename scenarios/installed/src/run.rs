@@ -27,6 +27,8 @@
 //! | `failures` | adds the kind of machine and the step to the failures of a run |
 //! | `summary` | says what runs have checked and excused |
 //! | `used` | the state of a failing run, and the files that runs use |
+//! | `sharing` | the recording run that shows where threads of a test share memory |
+//! | `stalls` | says where the threads of a failing run have stalled |
 //! | `counts` | runs that count the entries of functions |
 //! | `halted` | names the processes of a run that a debugger can look at |
 
@@ -45,6 +47,8 @@ mod observed;
 mod once;
 mod parts;
 mod script;
+pub mod sharing;
+pub mod stalls;
 pub mod summary;
 pub mod used;
 mod users;
@@ -65,7 +69,7 @@ use harness::{
     result::RunResult,
     verdict::{Class, Verdict},
 };
-use machine::Watcher;
+use machine::{Watcher, cluster::PrivatePlaces};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use self::{
@@ -115,6 +119,8 @@ pub enum Purpose {
     Recording,
     /// To record the functions at which plans can hold threads.
     RecordingFunctions,
+    /// To record the places of a test that use only private memory.
+    RecordingPlaces,
     /// To learn the functions of the programs, and those that a plan reaches.
     Cover,
     /// To learn the files that the system uses.
@@ -158,6 +164,8 @@ pub struct Job {
     foresight: Foresight,
     /// The sites of the exits that a control has shown to be those of a watchdog.
     watchdogs: Vec<String>,
+    /// The places at which no thread stalls, or the reason why they are unknown.
+    private_places: Result<PrivatePlaces, String>,
 }
 
 impl Job {
@@ -177,6 +185,7 @@ impl Job {
             swept: None,
             foresight: Foresight::default(),
             watchdogs: Vec::new(),
+            private_places: sharing::private(plan, has_user, limit),
         };
         Self { foresight: foresight::of(plan, &job), ..job }
     }
@@ -193,6 +202,7 @@ impl Job {
             swept: None,
             foresight,
             watchdogs: self.watchdogs.clone(),
+            private_places: self.private_places.clone(),
             ..*self
         }
     }
@@ -231,6 +241,10 @@ impl Job {
         let limit = self.limit.filter(|_| plan.setup.test.is_none());
         world.cluster().limits.standstill = limit.map(|limit| (limit / STANDSTILL_SHARE).max(STANDSTILL_MIN));
         world.cluster().losses.wanted.clone_from(&options.losses);
+        match &self.private_places {
+            Ok(places) => world.cluster().leave_out_places(places.clone()),
+            Err(why) => return core::fail("machine", format!("the recording run of the test has no result: {why}")),
+        }
         world.allow_watchdogs(&self.watchdogs);
         if self.has_user {
             world.gap(Gap::Root);

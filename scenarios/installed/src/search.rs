@@ -313,6 +313,9 @@ impl Planner {
                 delays::draw_for_nodes(plan, &mut root.split("delays").stream());
             }
         }
+        if has_delays(system) && !self.is_of_costs && !matches!(turn.family, Family::Sweep | Family::Rotation) {
+            delays::draw_stalls_for_nodes(plan, &mut root.split("stalls").stream(), !turn.family.is_of_grammar());
+        }
     }
 
     /// Draws the choices of the system file, with its most or its fewest machines.

@@ -90,7 +90,7 @@ impl<'a> Elf<'a> {
 
     /// The addresses of functions, each with its symbols.
     pub fn entries(&self) -> BTreeMap<u64, Vec<&'a str>> {
-        let mut all: BTreeMap<u64, Vec<&str>> = self.unwound().into_iter().map(|at| (at, Vec::new())).collect();
+        let mut all: BTreeMap<u64, Vec<&str>> = self.unwound().into_iter().map(|(at, _)| (at, Vec::new())).collect();
         for symbol in self.file.symbols().chain(self.file.dynamic_symbols()) {
             // In assembly, a symbol without a size may mark data among the code.
             let is_function = symbol.size() > 0 || all.contains_key(&symbol.address());
@@ -101,7 +101,21 @@ impl<'a> Elf<'a> {
         all
     }
 
-    fn unwound(&self) -> Vec<u64> {
+    /// The address, the size and the name of each function that has a symbol.
+    pub fn sized(&self) -> impl Iterator<Item = (u64, u64, &'a [u8])> {
+        let all = self.file.symbols().chain(self.file.dynamic_symbols());
+        all.filter(|symbol| symbol.kind() == SymbolKind::Text && symbol.is_definition() && symbol.size() > 0)
+            .filter_map(|symbol| Some((symbol.address(), symbol.size(), symbol.name_bytes().ok()?)))
+    }
+
+    /// The address and the size of a function or a variable that the file exports.
+    pub fn exported(&self, name: &str) -> Option<(u64, u64)> {
+        let mut all = self.file.dynamic_symbols().chain(self.file.symbols());
+        all.find(|it| it.is_definition() && it.name_bytes() == Ok(name.as_bytes())).map(|it| (it.address(), it.size()))
+    }
+
+    /// The address and the size of each function that the unwind tables describe.
+    pub fn unwound(&self) -> Vec<(u64, u64)> {
         let Some(part) = self.section(".eh_frame") else { return Vec::new() };
         let (mut frames, mut all) = (EhFrame::new(part.bytes, LittleEndian), Vec::new());
         frames.set_address_size(8);
@@ -113,7 +127,7 @@ impl<'a> Elf<'a> {
                 && let Ok(function) = partial.parse(EhFrame::cie_from_offset)
                 && !function.is_signal_trampoline()
             {
-                all.push(function.initial_address());
+                all.push((function.initial_address(), function.len()));
             }
         }
         all

@@ -2,6 +2,7 @@
 //!
 //! No well-kept crate reads it. `runtime/symtab.go` and `debug/gosym` of Go describe its four layouts.
 
+mod bodies;
 mod modules;
 mod prologue;
 
@@ -91,12 +92,7 @@ impl<'a> Table<'a> {
 
     /// Puts the functions of Go in the place of those that symbols have shown at their addresses.
     pub fn add_functions(&self, all: &mut BTreeMap<u64, Function>) {
-        // Since Go 1.26, only `moduledata` has the beginning of the code.
-        let Some(text) = (if self.layout < Layout::Go18 { Some(0) } else { self.module_word(22) }) else { return };
-        let listed = (0..self.count).map_while(|position| self.record(position));
-        let listed: Vec<_> = listed.map(|(entry, record)| (text.wrapping_add(entry), record)).collect();
-        let record_of = |name: &str| listed.iter().map(|(_, record)| *record).find(|it| self.name(*it) == Some(name));
-        let modules = Modules::read(self, |name| self.source(record_of(name)?).map(|(file, _)| file));
+        let (listed, modules) = self.listed();
         // `FuncIDWrapper` has another value in most releases, but always the greatest.
         let wrapper = listed.iter().filter_map(|(_, record)| self.id(*record)).max();
         for (address, record) in listed {
@@ -104,6 +100,17 @@ impl<'a> Table<'a> {
             all.remove(&address);
             all.extend(self.function(address, record, role, &modules).map(|function| (address, function)));
         }
+    }
+
+    /// The entry and the record of each function, in order, and the modules that own them.
+    fn listed(&self) -> (Vec<(u64, usize)>, Modules<'a>) {
+        // Since Go 1.26, only `moduledata` has the beginning of the code.
+        let text = if self.layout < Layout::Go18 { Some(0) } else { self.module_word(22) };
+        let listed = (0..self.count).map_while(|position| self.record(position));
+        let listed: Vec<_> = listed.filter_map(|(entry, record)| Some((text?.wrapping_add(entry), record))).collect();
+        let record_of = |name: &str| listed.iter().map(|(_, record)| *record).find(|it| self.name(*it) == Some(name));
+        let modules = Modules::read(self, |name| self.source(record_of(name)?).map(|(file, _)| file));
+        (listed, modules)
     }
 
     fn function(&self, address: u64, record: usize, role: Role, modules: &Modules<'_>) -> Option<Function> {
@@ -204,11 +211,15 @@ impl<'a> Table<'a> {
     /// The markers of the linker, such as `go:buildid`, have no source.
     fn source(&self, record: usize) -> Option<(&'a str, u32)> {
         let first = |field| usize::try_from(self.series(self.field(record, field)?).next()?).ok();
-        let at = match self.layout {
-            Layout::Go2 => number(self.bytes, self.files + 4 * first(FILES)?, 4)?,
-            _ => self.files + number(self.bytes, self.units + 4 * (self.field(record, UNIT)? + first(FILES)?), 4)?,
-        };
-        Some((self.text(at)?, first(LINES)? as u32))
+        Some((self.file(record, first(FILES)?)?, first(LINES)? as u32))
+    }
+
+    /// The source file that has a position in the table of a record.
+    fn file(&self, record: usize, position: usize) -> Option<&'a str> {
+        self.text(match self.layout {
+            Layout::Go2 => number(self.bytes, self.files + 4 * position, 4)?,
+            _ => self.files + number(self.bytes, self.units + 4 * (self.field(record, UNIT)? + position), 4)?,
+        })
     }
 
     fn text(&self, at: usize) -> Option<&'a str> {
@@ -216,8 +227,13 @@ impl<'a> Table<'a> {
         std::str::from_utf8(&rest[..memchr::memchr(0, rest)?]).ok()
     }
 
-    /// The values that a table has for the instructions of a function. It has pairs of a change and a length.
+    /// The values that a table has for the instructions of a function.
     fn series(&self, offset: usize) -> impl Iterator<Item = i32> {
+        self.stretches(offset).map(|(value, _)| value)
+    }
+
+    /// The same, each with the number of bytes for which it holds. The table has pairs of a change and a length.
+    fn stretches(&self, offset: usize) -> impl Iterator<Item = (i32, u32)> {
         let mut bytes = self.bytes.get(self.values + offset..).filter(|_| offset != 0).unwrap_or_default().iter();
         let mut varint = move || {
             let mut sum = 0_u32;
@@ -234,7 +250,7 @@ impl<'a> Table<'a> {
         std::iter::from_fn(move || {
             let change = varint().filter(|change| std::mem::take(&mut is_first) | (*change != 0))?;
             value = value.wrapping_add(-((change & 1) as i32) ^ (change >> 1) as i32);
-            varint().map(|_| value)
+            varint().map(|length| (value, length))
         })
     }
 

@@ -10,10 +10,12 @@
 //! | `go` | Go's table of functions |
 //! | `dwarf` | source lines and inlined functions of C, C++ and Rust |
 //! | `pattern` | patterns of names, and advice for one that matches nothing |
+//! | `bodies` | the code of the functions in which threads stall, and the source line of an instruction |
 //! | `stack` | the function at a place of the code, and its caller |
 
 #![doc(hidden)]
 
+pub mod bodies;
 mod dwarf;
 mod elf;
 mod go;

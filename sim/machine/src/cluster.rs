@@ -22,6 +22,7 @@ mod rewind;
 mod roots;
 mod shares;
 mod stacks;
+mod stalls;
 mod witness;
 mod workspaces;
 
@@ -35,9 +36,9 @@ use std::{
 
 use seeds::Seed;
 
-#[doc(hidden)]
-pub use self::calls::Attempt;
 pub(crate) use self::limits::reached;
+#[doc(hidden)]
+pub use self::{calls::Attempt, stalls::*};
 pub use self::{
     delays::Delay,
     entries::Entry,

@@ -29,12 +29,13 @@ const WORD_BYTES: u64 = 8;
 pub type Stacks = BTreeMap<u32, Vec<String>>;
 
 /// A mapping of a file with code.
-struct Mapping {
-    addresses: Range<u64>,
-    offset: u64,
+pub struct Mapping {
+    pub addresses: Range<u64>,
+    pub offset: u64,
+    pub is_private: bool,
     /// The path on its host, and the one by which the harness reaches the file.
-    path: PathBuf,
-    real: PathBuf,
+    pub path: PathBuf,
+    pub real: PathBuf,
 }
 
 /// Returns the name for a process whose running thread waits with these registers.
@@ -94,7 +95,7 @@ pub fn waiting_frames(pid: u32, [rip, rsp, rbp]: Registers) -> Option<Vec<String
 }
 
 /// The program of a process, its mappings with code, and its memory.
-fn open(pid: u32) -> Option<(PathBuf, Vec<Mapping>, File)> {
+pub fn open(pid: u32) -> Option<(PathBuf, Vec<Mapping>, File)> {
     let process = root::real_folder(pid)?;
     let program = process.join("exe").read_link().ok()?;
     let maps = fs::read_to_string(process.join("maps")).ok()?;
@@ -140,6 +141,7 @@ impl Mapping {
         let path = &line[line.find('/').filter(|_| rights.contains('x'))?..];
         let is_program = Path::new(path) == program;
         let real = if is_program { process.join("exe") } else { process.join(format!("root{path}")) };
-        Some(Self { addresses: hex(start)?..hex(end)?, offset: hex(offset)?, path: path.into(), real })
+        let is_private = rights.ends_with('p');
+        Some(Self { addresses: hex(start)?..hex(end)?, offset: hex(offset)?, is_private, path: path.into(), real })
     }
 }

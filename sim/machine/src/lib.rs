@@ -39,6 +39,7 @@
 //! | `processor` | the features of the real processor |
 //! | `scan` | finds the instructions `cpuid` in a file |
 //! | `breakpoints` | chooses the functions of a file that get a breakpoint |
+//! | `places` | finds the instructions in front of which the threads of a process can stall |
 //! | `crash` | names the function in which a process dies |
 //! | `isolate` | namespaces, limits and processes |
 
@@ -60,6 +61,7 @@ mod memory;
 pub mod native;
 pub mod needs;
 mod output;
+mod places;
 mod processor;
 mod program;
 mod progress;

@@ -28,25 +28,29 @@ use crate::{
         lookups::Lookups,
         net::Net,
         outside::Outside,
+        places::Places,
         process::PROCESSES,
         processor::Processor,
         schedule::{
-            EXECUTES, HARNESS, LISTS_FUNCTIONS, LISTS_PAGES, NAMES_CRASH, SCANS, SharedThread, State, THREADS,
-            TRANSCRIBES, TURN,
+            EXECUTES, HARNESS, LISTS_FUNCTIONS, LISTS_PAGES, LISTS_PLACES, NAMES_CRASH, SCANS, SharedThread, State,
+            THREADS, TRANSCRIBES, TURN,
         },
+        sharing::Sharing,
+        stalls::Stalls,
         trace::{ENTRIES, Entry},
         transcript::Transcript,
         used::Used,
         user::Users,
     },
     mapped::MappedFiles,
+    places::Finder,
     root, scan,
     silence::{Action, Silence},
 };
 
 /// Memory that this process shares with the programs of the machine, the file for their transcript, the
-/// functions of their files, the files that they have mapped, and the stacks of crashed processes.
-pub struct Memory(*mut Shared, Option<io::Result<File>>, Lister, MappedFiles, crash::Stacks);
+/// functions of their files, the files that they have mapped, the stacks of crashed processes, and the places.
+pub struct Memory(*mut Shared, Option<io::Result<File>>, Lister, MappedFiles, crash::Stacks, Finder);
 
 // SAFETY: the pointer stays valid, and `&mut self` guards every access.
 unsafe impl Send for Memory {}
@@ -63,6 +67,7 @@ impl Memory {
             Lister::default(),
             MappedFiles::default(),
             crash::Stacks::new(),
+            Finder::default(),
         ))
     }
 
@@ -226,6 +231,10 @@ impl Memory {
                 self.list_pages();
                 false
             }
+            LISTS_PLACES => {
+                self.list_places();
+                false
+            }
             NAMES_CRASH => {
                 self.name_crash();
                 false
@@ -254,6 +263,14 @@ impl Memory {
         let ((slot, process, path), (key, _)) = (self.question(), self.processor().question);
         let (table, lister) = self.breakpoints();
         table.add_file(key, &lister.add(&process.join("exe"), &path));
+        self.wake(slot);
+    }
+
+    /// The threads of the running process can stall from now on, or it has mapped further code.
+    fn list_places(&mut self) {
+        let ((slot, pid), seed) = (self.asker(), self.kernel().settings.seed);
+        let (table, finder) = self.places();
+        finder.answer(table, pid, seed);
         self.wake(slot);
     }
 
@@ -318,6 +335,24 @@ impl Memory {
     pub fn delays(&mut self) -> &mut Delays {
         // SAFETY: as for `kernel`.
         unsafe { &mut (*self.0.cast::<Layout>()).delays }
+    }
+
+    /// The stalls of threads. No program of the machine may run.
+    pub fn stalls(&mut self) -> &mut Stalls {
+        // SAFETY: as for `kernel`.
+        unsafe { &mut (*self.0.cast::<Layout>()).stalls }
+    }
+
+    /// The memory that their places use. No program of the machine may run.
+    pub fn sharing(&mut self) -> &mut Sharing {
+        // SAFETY: as for `kernel`.
+        unsafe { &mut (*self.0.cast::<Layout>()).sharing }
+    }
+
+    /// The places of stalls, and their files. No program of the machine may run.
+    pub fn places(&mut self) -> (&mut Places, &mut Finder) {
+        // SAFETY: as for `kernel`.
+        (unsafe { &mut (*self.0.cast::<Layout>()).places }, &mut self.5)
     }
 
     /// Gives the files of a disk that was just laid out all blocks up to their lengths. A log that a program has filled

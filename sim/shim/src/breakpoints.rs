@@ -16,12 +16,13 @@ use crate::{
         processor::Key,
         schedule::LISTS_FUNCTIONS,
     },
-    patches,
+    patches, places,
     prelude::*,
     spins::{self, TRAP},
+    stalls,
 };
 
-const INT3: u8 = 0xcc;
+pub const INT3: u8 = 0xcc;
 const PUSHF: u8 = 0x9c;
 
 /// A mapping of a file with breakpoints.
@@ -65,6 +66,11 @@ impl Armed {
         self.stepping.is_some()
     }
 
+    /// Whether a step waits for a return to an address.
+    pub fn awaits_return(&self, address: usize) -> bool {
+        self.returns.has(address)
+    }
+
     /// A range of memory gets another content. Loaders replace the end of a mapping, never its middle.
     pub fn forget(&mut self, begin: usize, end: usize) {
         for position in (0..self.code_used).rev() {
@@ -97,7 +103,8 @@ impl Code {
     }
 }
 
-fn put(address: usize, byte: u8) {
+/// Changes a byte of the code.
+pub fn put(address: usize, byte: u8) {
     // SAFETY: the address is in the code of the program.
     let site = unsafe { Ptr::<u8>::at(address) };
     // A store of the same byte would copy a page that the process shares.
@@ -169,6 +176,26 @@ fn point_at(task: &Task, address: usize) -> Option<usize> {
 /// The thread has met `int3`. Returns false if it is the program's own.
 pub fn on_trap(task: &mut Task) -> bool {
     let address = task.program().registers.rip - 1;
+    let Some(place) = places::at(task, address) else { return at_function(task, address) };
+    (task.program().registers.rip, task.is_at_place) = (address, true);
+    stalls::at_place(task, place);
+    // As on Linux, a signal that has come during the stall arrives before the instruction.
+    frames::enter(task);
+    if delivery::deliver(task).is_some() {
+        return true;
+    }
+    at_function(task, address);
+    if !task.local.armed.is_stepping() && places::at(task, address) == Some(place) {
+        put(address, task.places.all[place].byte);
+        if places::is_needed(task, place) {
+            step_over(task, address);
+        }
+    }
+    true
+}
+
+/// Handles a breakpoint at the entry of a function or at its return. Returns false if the address has none.
+fn at_function(task: &mut Task, address: usize) -> bool {
     let Some(point) = point_at(task, address) else { return returns::on_trap(task, address) };
     task.program().registers.rip = address;
     if goroutines::is_entry(task, point) {

@@ -9,7 +9,7 @@ use crate::{
     delays,
     kernel::{call, record::Kind, trace::Entry},
     prelude::*,
-    spins,
+    spins, stalls,
 };
 
 /// Makes [`CALLS`], [`FAST`], [`LOOKS`] and `dispatch` of the table.
@@ -176,6 +176,9 @@ pub fn answer(task: &mut Task) -> usize {
     if task.lookups.began_ns != 0 {
         lookups::note_call(task);
     }
+    if stalls::are_on(task) {
+        stalls::before_call(task);
+    }
     let failure = if task.kernel.pace.failing.is_active() { failures::intercept(task) } else { None };
     let result = match failure.unwrap_or_else(|| table::dispatch(task)) {
         Err(ENOENT) if task.kernel.settings.cluster => libraries::retry(task),
@@ -204,6 +207,9 @@ pub fn answer(task: &mut Task) -> usize {
     }
     if task.schedule().preempts() {
         turn::pass(task);
+    }
+    if stalls::are_on(task) {
+        stalls::after_call(task);
     }
     delivery::deliver(task);
     result.word()

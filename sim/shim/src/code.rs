@@ -25,6 +25,7 @@ pub fn patch(task: &mut Task, fd: Fd, mapping: Bytes, offset: usize, protection:
         changes.for_each(|(at, byte)| _ = mapping.at.element(at).store(byte));
         let _ = protect(protection);
     }
+    task.local.places.notice_code();
     breakpoints::add(task, (key, fd), mapping, offset, protection);
 }
 

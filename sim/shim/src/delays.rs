@@ -77,7 +77,8 @@ unsafe extern "C" fn sleep_and_return() {
     )
 }
 
-fn is_spared(task: &Task) -> bool {
+/// Whether the host of the running thread gets no delays.
+pub fn is_spared(task: &Task) -> bool {
     task.delays.spared_hosts >> task.kernel.schedule.host() & 1 != 0
 }
 
@@ -95,10 +96,16 @@ fn draw(task: &mut Task, call: usize) -> u64 {
 }
 
 fn note(task: &mut Task, call: usize, delay_ns: u64) {
-    let (mut numbers, mut name) = ([0_u8; 48], [0_u8; 16]);
+    let (mut numbers, name) = ([0_u8; 48], thread_name());
     real::format(&mut numbers, format_args!("{call} {delay_ns} "));
-    // SAFETY: the call writes at most 16 bytes.
-    let _ = unsafe { sys!(__NR_prctl, PR_GET_NAME, lend(&raw mut name)) };
     let [numbers, name] = [&numbers[..], &name].map(|text| text.split(|byte| *byte == 0).next().unwrap_or_default());
     record::push_as_is(task, Kind::Note, [0; 3], &[DELAYED.as_bytes(), numbers, name]);
+}
+
+/// The name of the running thread, filled with zeroes.
+pub fn thread_name() -> [u8; 16] {
+    let mut name = [0; 16];
+    // SAFETY: the call writes at most 16 bytes.
+    let _ = unsafe { sys!(__NR_prctl, PR_GET_NAME, lend(&raw mut name)) };
+    name
 }

@@ -15,6 +15,7 @@ use core::{
 };
 
 use crate::{
+    kernel::stalls::Entry,
     prelude::*,
     start::{JUMP_BYTES, STACK_BYTES, STACKS},
 };
@@ -38,6 +39,12 @@ pub struct Own {
     pub reads: u64,
     /// The same for the counter of cycles and the number of the processor.
     pub counts: u64,
+    /// Whether it has made a thread since its last wait, and therefore does not stall.
+    pub hurries: bool,
+    /// Whether it has made no call yet, as far as `stalls` has seen.
+    pub is_new: bool,
+    /// The stall that begins once it has given up Python's interpreter, unless its length is zero.
+    pub owed: Entry,
 }
 
 /// A handler that runs inside of a call. It lies in the part of the stack that [`run`] keeps.
@@ -67,6 +74,7 @@ pub fn begin_thread(task: &mut Task, stack: u32) {
     let own = task.own(stack);
     (own.inner, own.jump_stack) = (null(), signal_stack(stack).ss_sp as usize);
     (own.reads, own.counts) = (0, 0);
+    (own.hurries, own.is_new, own.owed.lasting_ns) = (false, false, 0);
 }
 
 /// The memory of the running thread.
@@ -168,7 +176,8 @@ pub fn begin(task: &mut Task, signal: u32, action: &Sigaction, info: &Siginfo, b
 pub fn run(task: &mut Task, signal: u32, action: &Sigaction, info: &Siginfo, blocked: u64) {
     /// The frames of the next functions.
     const ROOM: usize = 1024;
-    let result = core::mem::replace(&mut task.program().registers.rax, Result::<()>::Err(EINTR).word());
+    let interrupted = Result::<()>::Err(EINTR).word();
+    let result = (!task.is_at_place).then(|| core::mem::replace(&mut task.program().registers.rax, interrupted));
     let (frame, alternate) = push(task, action, info, blocked);
     // This call keeps its part of the stack on which it is.
     let pointer: usize;
@@ -201,7 +210,9 @@ pub fn run(task: &mut Task, signal: u32, action: &Sigaction, info: &Siginfo, blo
     (running(task).inner, running(task).jump_stack) = (outer, jump_stack);
     use_jump_stack(task);
     take_back(task, frame);
-    task.program().registers.rax = result;
+    if let Some(result) = result {
+        task.program().registers.rax = result;
+    }
 }
 
 /// The handlers that run inside of calls of this thread, from the last one on.

@@ -28,6 +28,9 @@
 //! | `lookups` | the names that programs have looked up there, for a cache of results |
 //! | `processor` | the simulated processor |
 //! | `breakpoints` | the functions that steps wait for, or whose entries are counted |
+//! | `places` | the instructions in front of which a thread can stall |
+//! | `stalls` | the choice among them, and the lengths of stalls |
+//! | `sharing` | the places that use shared memory, in a recording run |
 //! | `pages` | the pages of a mapped file that may have changed |
 //! | `test_host` | the user and the times of files on the machine of a team's own test |
 //! | `crash` | the function in which a signal ends a process |
@@ -61,6 +64,8 @@ pub mod net;
 pub mod outside;
 pub mod pace;
 pub mod pages;
+#[doc(hidden)]
+pub mod places;
 mod pollers;
 pub mod process;
 pub mod processor;
@@ -68,7 +73,11 @@ mod queues;
 pub mod random;
 pub mod record;
 pub mod schedule;
+#[doc(hidden)]
+pub mod sharing;
 pub mod signal;
+#[doc(hidden)]
+pub mod stalls;
 pub mod test_host;
 pub mod timer;
 pub mod trace;
@@ -126,6 +135,15 @@ pub struct Layout {
     /// The allocated ranges of files.
     #[doc(hidden)]
     pub extents: extents::Extents,
+    /// The stalls of threads.
+    #[doc(hidden)]
+    pub stalls: stalls::Stalls,
+    /// Their places.
+    #[doc(hidden)]
+    pub places: places::Places,
+    /// The memory that these use.
+    #[doc(hidden)]
+    pub sharing: sharing::Sharing,
 }
 
 /// The released part of the [`Layout`]. It cannot get further fields.

@@ -24,6 +24,10 @@
 //! | `computing` | lets the goroutines of a test take turns while they only compute |
 //! | `busy` | lets time pass for a process that neither rests nor gets anywhere |
 //! | `delays` | keeps a thread in a call, as a busy host does |
+//! | `stalls` | keeps a thread in front of an instruction |
+//! | `places` | sets the breakpoints for that |
+//! | `interpreter` | lets a thread of Python stall between two bytecodes |
+//! | `deadlines` | lets threads stall until the timed wait of another one is over, and wakes threads spuriously |
 //! | `witness` | notes used files, and writes the transcript |
 //! | `start` | the beginning of a program |
 //! | `traps` | the signal handlers of the shim |
@@ -49,20 +53,24 @@ mod busy;
 mod calls;
 mod code;
 mod computing;
+mod deadlines;
 mod delays;
 mod delivery;
 mod fence;
 mod frames;
 mod guest;
+mod interpreter;
 #[deny(unsafe_code)]
 pub mod kernel;
 mod patches;
+mod places;
 mod prelude;
 mod processor;
 mod real;
 mod record;
 mod runtime;
 mod spins;
+mod stalls;
 mod start;
 mod task;
 mod traps;

@@ -17,6 +17,7 @@ use crate::{
     frames::RED_ZONE,
     kernel::{schedule::State, trace::mix},
     prelude::*,
+    stalls,
     task::Local,
 };
 
@@ -216,6 +217,7 @@ fn pass_after(task: &mut Task, steps: usize) {
     if steps == 0 {
         stop(task);
         task.kernel.spins += 1;
+        stalls::notice_spin(task);
         witness::spins(task);
         task.schedule().spin();
         turn::pass(task);

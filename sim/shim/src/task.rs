@@ -36,15 +36,19 @@ use crate::{
         net::Net,
         outside::Outside,
         pages::Pages,
+        places::Places,
         process::Process,
         processor::Processor,
         schedule::{Schedule, THREADS, Thread},
+        sharing::Sharing,
+        stalls::Stalls,
         trace::{ENTRIES, Entry},
         transcript::Transcript,
         used::Used,
         user::{Identity, Users},
     },
     patches::Patches,
+    places,
     prelude::*,
     spins::{STEPS_MAX, Stepping},
     start::{STACK_BYTES, STACKS},
@@ -70,7 +74,12 @@ pub struct Task<'a> {
     pub crash: Part<Crash, { offset_of!(Layout, crash) }>,
     pub delays: Part<Delays, { offset_of!(Layout, delays) }>,
     pub extents: Part<Extents, { offset_of!(Layout, extents) }>,
+    pub stalls: Part<Stalls, { offset_of!(Layout, stalls) }>,
+    pub places: Part<Places, { offset_of!(Layout, places) }>,
+    pub sharing: Part<Sharing, { offset_of!(Layout, sharing) }>,
     pub local: Private,
+    /// Whether the program has entered at a place, where `rax` is no result of a call.
+    pub is_at_place: bool,
     /// The call, as the program made it.
     number: usize,
     arguments: [usize; 6],
@@ -103,6 +112,7 @@ pub struct Local {
     pub unlocks: Unlocks,
     pub computing: Computing,
     pub armed: Armed,
+    pub places: places::Own,
     pub started: Started,
     /// The addresses of the known instructions of a loop, from the repeated registers on.
     pub round: [usize; STEPS_MAX],
@@ -150,7 +160,11 @@ impl<'a> Task<'a> {
             crash: Part::NEW,
             delays: Part::NEW,
             extents: Part::NEW,
+            stalls: Part::NEW,
+            places: Part::NEW,
+            sharing: Part::NEW,
             local,
+            is_at_place: false,
             number,
             arguments,
             program,
@@ -238,7 +252,7 @@ impl<'a> Task<'a> {
     /// The memory of the thread that uses a stack of the shim.
     pub fn own(&mut self, stack: u32) -> &mut Own {
         assert!((stack as usize) < THREADS, "each thread has one stack");
-        // SAFETY: `start` mapped the stacks, any bits are valid, and only a task reaches their low ends.
+        // SAFETY: `start` mapped the stacks, zeroes are valid, and only a task reaches their low ends.
         unsafe { &mut *((STACKS + stack as usize * STACK_BYTES) as *mut Own) }
     }
 }
@@ -291,11 +305,18 @@ static LOCAL: Guarded = Guarded(UnsafeCell::new(Local {
     unlocks: Unlocks::NONE,
     computing: Computing::NONE,
     armed: Armed::NONE,
+    places: places::Own::NONE,
     started: Started::NONE,
     round: Plain::ZERO,
     busy: Busy::NONE,
     clock_reads: (0, 0),
 }));
+
+/// Whether the thread that has the turn is doing the single step behind a breakpoint. It then has no task.
+pub fn is_stepping() -> bool {
+    // SAFETY: only the thread that has the turn uses the memory, and the reference ends at once.
+    unsafe { (*LOCAL.0.get()).armed.is_stepping() }
+}
 
 impl Deref for Private {
     type Target = Local;

@@ -8,7 +8,7 @@
 
 use core::arch::{asm, naked_asm};
 
-use crate::{breakpoints, calls, computing, guest, patches, prelude::*, processor, spins, start, unlocks};
+use crate::{breakpoints, calls, computing, guest, patches, prelude::*, processor, spins, start, task, unlocks};
 
 type Handler = unsafe extern "C" fn(u32, &Siginfo, &mut Context);
 
@@ -85,6 +85,10 @@ unsafe extern "C" fn on_fault(signal: u32, info: &Siginfo, context: &mut Context
 unsafe extern "C" fn on_loop(signal: u32, info: &Siginfo, context: &mut Context) {
     // The thread sleeps without the turn, answers a call, or reads a clock.
     if start::is_own(context.registers.rip) {
+        if signal == SIGTRAP && task::is_stepping() {
+            // SAFETY: the step was a call of the vDSO, which has not made its task yet.
+            breakpoints::end_step(&mut unsafe { Task::enter(Some(context)) });
+        }
         return;
     }
     // SAFETY: the program was running.

@@ -3,6 +3,7 @@
 use crate::{
     busy,
     calls::{net, timers},
+    deadlines,
     kernel::{
         pace::HELD,
         schedule::{Key, Wait, WaitKind},
@@ -39,6 +40,10 @@ pub fn wait(task: &mut Task, wait: Wait, until_ns: u64, signals: Signals) -> Res
     // The mask that lasts as long as the call may let a signal through.
     deliver(task)?;
     busy::notice_wait(task, until_ns);
+    frames::running(task).hurries = false;
+    if signals == Signals::End {
+        deadlines::notice_wait(task, until_ns);
+    }
     task.schedule().wait(wait, until_ns);
     turn::pass(task);
     match (task.thread().interrupted, task.thread().timed_out) {

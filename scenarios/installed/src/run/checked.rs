@@ -171,14 +171,17 @@ fn conclude(
 }
 
 /// The facts of the world about a failure, for later commands.
-fn notes(world: &World<'_>) -> Notes {
+fn notes(world: &mut World<'_>) -> Notes {
+    let (totals, stalls) = (world.cluster().stall_totals(), super::stalls::describe(world));
     let steps = 0..world.plan().steps.len();
     Notes {
         effective: steps.clone().filter(|position| world.core().has_had_effect(*position)).collect(),
         targets: steps.filter_map(|position| Some((position, world.core().target(position)?))).collect(),
         function: world.servers().crashed_in().map(str::to_owned),
-        delays: world.delays().count(),
-        longest_delay_ns: world.delays().longest_ns(),
+        delays: world.delays().count() + totals.count,
+        longest_delay_ns: world.delays().longest_ns().max(totals.longest_ns),
+        groups_of_delays: totals.groups,
+        stalls,
         test: workloads::test::notes(world),
         ..Notes::default()
     }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use harness::{Plan, RunOptions, System as _, plan::Nanos, result::RunResult};
-use machine::{HERE, disk::Image};
+use machine::{HERE, disk::Image, kernel::delays::GROUPINGS};
 use serde::{Deserialize, Serialize};
 
 use super::{Job, Purpose, script, users, workloads::test, world::World};
@@ -45,6 +45,9 @@ pub struct Notes {
     /// The number of the delays of threads.
     pub delays: u64,
     pub longest_delay_ns: u64,
+    /// The groups of those delays, as bits.
+    pub groups_of_delays: [u64; GROUPINGS],
+    pub stalls: super::stalls::Stalls,
     /// The power loss of a sweep that this run has repeated as an ordinary step.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub swept: Option<super::controls::sweeps::Moment>,

@@ -16,13 +16,21 @@ harness::knobs! {
     DELAY "delay": Nanos = Nanos::ZERO, Nanos::ZERO => Nanos::secs(60);
     /// The chance in percent that a slow thread gets a delay at its first system call of a kind. It then falls.
     DELAY_PERCENT "delay-percent": u64 = 0, 0 => 100;
-    /// `shrink` keeps only this part of the delays. Part 1 is all of them, and 2n and 2n + 1 are the halves of part n.
+    /// The longest stall of a thread in front of an instruction. With it, threads also outlast waits of up to `delay`.
+    STALL "stall": Nanos = Nanos::ZERO, Nanos::ZERO => Nanos::secs(60);
+    /// The groups of delays and stalls that `shrink` has left out, as bits. A group has some places or calls.
+    LEFT_OUT_1 "left-out-1": u64 = 0, 0 => 1 << 62;
+    /// The same for groups of single delays and stalls.
+    LEFT_OUT_2 "left-out-2": u64 = 0, 0 => 1 << 62;
+    /// The same for other such groups.
+    LEFT_OUT_3 "left-out-3": u64 = 0, 0 => 1 << 62;
+    /// Superseded by `left-out-1`. It keeps a part of the delays: 1 is all, and 2n and 2n + 1 are the halves of part n.
     DELAY_PART "delay-part": u64 = 1, 1 => 1 << 32;
-    /// The seed for which `delay-part` holds. Any other seed draws other delays, and has all of them.
+    /// The seed for which delays are left out. Any other seed draws other delays, and has all of them.
     DELAY_SEED "delay-seed": u64 = 0, 0 => 1 << 62;
-    /// Whether the threads of nodes may switch at each wake-up and each unlock of a mutex. Unlocks then get delays.
+    /// Superseded by `stall`. Whether the threads of nodes may switch at each wake-up and each unlock of a mutex.
     SWITCHES "switches": bool = false, false => true;
-    /// The number of threads that Go, tokio and the tests of Rust use, unless the test has its own variable for it.
+    /// The number of threads that Go, tokio and the tests of Rust use, in a test and on nodes with stalls.
     TEST_THREADS "test-threads": u64 = 1, 1 => 16;
     /// The mean number of operations between two pauses of a client.
     BURST "burst": u64 = 8, 1 => 1000;

@@ -10,9 +10,10 @@ use std::path::Path;
 use harness::{
     Plan,
     cli::called::word,
-    plan::{Field as _, Fields, Nanos, PlanError, Problem},
+    plan::{Field as _, Fields, Knob, Nanos, PlanError, Problem},
     system::released_entry,
 };
+use machine::kernel::delays::GROUPINGS;
 
 pub use self::shell::{Shell, is_secret, without_table};
 use super::{
@@ -160,6 +161,14 @@ fn refuse_parts_of_system(file: &Fields<'_, '_>) -> Result<(), PlanError> {
         Some(spot) => Err(spot.error(Problem::Conflict(format!("`{}` needs a system; add a `[node]`", spot.key)))),
         None => Ok(()),
     }
+}
+
+/// The knobs with the groups of delays that are left out.
+pub const LEFT_OUT: [Knob<u64>; GROUPINGS] = [knobs::LEFT_OUT_1, knobs::LEFT_OUT_2, knobs::LEFT_OUT_3];
+
+/// Returns the groups of delays that a plan leaves out. Another seed draws other delays, and so gets all of them.
+pub fn left_out(plan: &Plan<Installed>) -> [u64; GROUPINGS] {
+    LEFT_OUT.map(|knob| if plan.knobs.get(knobs::DELAY_SEED) == plan.seed { plan.knobs.get(knob) } else { 0 })
 }
 
 /// Returns the part of the delays that a plan has. Another seed draws other delays, and so gets all of them.

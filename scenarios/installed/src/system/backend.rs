@@ -127,7 +127,7 @@ impl Backend for Installed {
     }
 
     fn caveats(&self, plan: &AnyPlan, result: &RunResult) -> Vec<String> {
-        explain::caveats(file(plan), result)
+        explain::caveats(&plan.typed(), result)
     }
 
     fn hangs_at_ns(&self, result: &RunResult) -> Option<u64> {
@@ -165,7 +165,9 @@ impl Backend for Installed {
     }
 
     fn explain(&self, plan: &AnyPlan, result: &RunResult, depth: Depth) -> Vec<String> {
-        explain::lines(&plan.typed(), result.verdict.step, depth)
+        let plan = plan.typed();
+        let stalls = used::Notes::of(result).stalls.lines(!plan.steps.is_empty());
+        [stalls, explain::lines(&plan, result.verdict.step, depth)].concat()
     }
 
     fn script(&self, plan: &AnyPlan) -> Vec<String> {

@@ -16,7 +16,7 @@ use crate::{
     check::{ACKNOWLEDGED, PROCEDURES_END, SURVIVES, TEST_PASSES},
     facts::Operation,
     run::used,
-    spec::{Installed, SystemFile, faults::disk_of, knobs, steps::Action},
+    spec::{Installed, SystemFile, faults::disk_of, knobs, steps::Action, test::Test},
 };
 
 /// The most system calls that all runs of a search for lost writes may make together, unless the user asks for the
@@ -48,9 +48,14 @@ pub fn test_output(result: &RunResult) -> Vec<String> {
     .concat()
 }
 
-/// Returns sentences about what a pass of the user's own test does not show about an earlier failure.
-pub fn caveats(system: &SystemFile, result: &RunResult) -> Vec<String> {
-    let Some(test) = &system.test else { return Vec::new() };
+/// Returns sentences about what a pass does not show about an earlier failure.
+pub fn caveats(plan: &Plan<Installed>, result: &RunResult) -> Vec<String> {
+    let moved = "in a changed function, threads stall at other places, so only many seeds show that a race is gone";
+    let of_stalls = (plan.knobs.get(knobs::STALL).0 > 0).then(|| moved.to_owned());
+    plan.setup.test.iter().flat_map(|test| of_test(test, result)).chain(of_stalls).collect()
+}
+
+fn of_test(test: &Test, result: &RunResult) -> Vec<String> {
     let no_cases = "Reenact saw only the exit status of the test, and not whether the case that failed has run";
     let delays = format!("threads stall for at most {}, so a sleep that is longer would pass, too", test.delay);
     let has_delays = test.is_alone && test.delay.0 > 0;

@@ -23,7 +23,7 @@ pub fn all(plan: &Plan<Installed>, result: &RunResult) -> Vec<(String, Plan<Inst
     if let Some(ordinary) = sweeps::ordinary(plan, result) {
         return vec![("one power loss in the place of the sweep".to_owned(), ordinary)];
     }
-    let all = [operations::fewer, rounds::smaller, fewer_holds, delays::halves];
+    let all = [operations::fewer, rounds::smaller, fewer_holds, delays::fewer];
     all.into_iter().flat_map(|smaller| smaller(plan, result)).collect()
 }
 

@@ -54,6 +54,7 @@ mod search;
 mod sequences;
 mod setup;
 mod shrinking;
+mod stalls;
 mod steps;
 mod surroundings;
 mod survival;

@@ -47,14 +47,18 @@ fn a_flaky_test_is_a_plan_for_replay_shrink_enter_and_confirm() {
     assert!(fs::read_to_string(folder.path("target/junit.xml")).unwrap().contains("cat: result"));
     // A recorded failure gives the status 0 only if it repeats.
     expect(folder.run(&["replay", &plan]), 0, &[Prints("cat: result")]);
+    // These seeds have delays after calls. `stalls` shrinks the other kinds.
+    let mut busy =
+        [2, 5, 8, 14, 17, 20].into_iter().map(|seed| test(&folder, &format!("--seed {seed}"), "sh check.sh"));
+    let found = busy.find(|found| found.status == 1).expect("a busy host breaks the sleep");
+    let plan = found.run()["plan"].as_str().expect("it names the plan").to_owned();
     expect(folder.line(&format!("shrink {plan} -o target/small.toml")), 0, &[]);
     let delays = |plan: &str| {
         folder.line(&format!("replay {plan} --bisect --log info")).text.matches(wording::THREAD_DELAYED).count()
     };
-    // The host's programs decide which seed fails first. If its failure needs two delays from different halves,
-    // `shrink` cannot halve again, and a harmless delay may stay beside them.
+    // A stall alone may be left.
     let [before, after] = [&plan, "target/small.toml"].map(delays);
-    assert!(before > 2 && (1..=(before / 4).max(2)).contains(&after), "{before} delays, then {after}");
+    assert!(before > 2 && after <= 2, "{before} delays, then {after}");
     let (status, text) = folder.run(&["enter", "target/small.toml", "-c", ":wait 5s", "-c", "cat result"]);
     expect((status, text), 0, &[Prints("done")]);
     let confirm = format!("confirm target/small.toml --old {} --runs 40", old.root().display());

@@ -23,12 +23,13 @@ const CARGO: &str = r#"cargo() { test "$1" = reenact && shift && CARGO_MANIFEST_
 const DATE: &str = "2026-12-01T23:00:00Z";
 
 /// The pages that a test follows.
-const PAGES: [&str; 14] = [
+const PAGES: [&str; 15] = [
     "README.md",
     "docs/campaigns.md",
     "docs/clients.md",
     "docs/clusters.md",
     "docs/compose.md",
+    "docs/delays.md",
     "docs/fixes.md",
     "docs/functions.md",
     "docs/incident.md",
@@ -206,6 +207,11 @@ fn the_shop_goes_from_its_failure_to_a_confirmed_fix() {
 #[ignore = "slow: it needs pytest"]
 fn a_flaky_test_goes_from_its_failure_to_a_confirmed_fix() {
     follow("docs/tests.md");
+}
+
+#[test]
+fn a_race_shrinks_to_its_line() {
+    follow("docs/delays.md");
 }
 
 #[test]

@@ -32,6 +32,11 @@ impl<'a> Modules<'a> {
         }
     }
 
+    /// Whether a source file belongs to the standard library.
+    pub fn is_standard(&self, file: &str) -> bool {
+        self.standard.len() > 1 && file.starts_with(self.standard)
+    }
+
     /// The owner of the function with this name and this source file.
     pub fn owner(&self, name: &str, file: &str) -> Owner {
         let package = package(name).replace("%2e", ".");

@@ -4,7 +4,7 @@
 //! unwinders of C++ and Go read. Other threads that meet the breakpoint step over it.
 
 use super::{INT3, goroutines, put, step_over};
-use crate::{kernel::breakpoints::Entered, prelude::*, spins};
+use crate::{kernel::breakpoints::Entered, places, prelude::*, spins};
 
 /// The most calls of a process whose returns steps wait for.
 const CALLS: usize = 16;
@@ -36,6 +36,10 @@ enum Caller {
 impl Returns {
     pub const NONE: Self = Self([None; CALLS]);
 
+    pub fn has(&self, address: usize) -> bool {
+        self.at(address).is_some()
+    }
+
     fn at(&self, address: usize) -> Option<Call> {
         self.0.iter().flatten().copied().find(|call| call.address == address)
     }
@@ -53,7 +57,8 @@ pub fn expect(task: &mut Task, point: usize, watches: u64) {
     let Ok(address) = unsafe { Ptr::<usize>::at(stack) }.load() else { return };
     // SAFETY: the address comes from the program.
     let Ok(code) = unsafe { Ptr::<[u8; 2]>::at(address) }.load() else { return };
-    let byte = task.local.armed.returns.at(address).map_or(code[0], |other| other.byte);
+    let of_place = places::at(task, address).map_or(code[0], |place| task.places.all[place].byte);
+    let byte = task.local.armed.returns.at(address).map_or(of_place, |other| other.byte);
     let caller = caller(task, point, stack + size_of::<usize>());
     // No single step can pass the instructions that the shim answers.
     if byte != INT3

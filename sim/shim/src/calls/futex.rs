@@ -2,6 +2,7 @@
 
 use super::shared;
 use crate::{
+    deadlines,
     kernel::schedule::{Key, Wait, WaitKind},
     prelude::*,
 };
@@ -47,6 +48,9 @@ pub fn futex(
 fn wait(task: &mut Task, word: Ptr<u32>, value: u32, bits: u32, until_ns: u64) -> Result<u32> {
     let wait = Wait { kind: WaitKind::Futex, bits, key: key(task, word) };
     while word.load()? == value {
+        if deadlines::wakes_spuriously(task) {
+            return Ok(0);
+        }
         waits::wait(task, wait, until_ns, Signals::with_limit(until_ns))?;
         // A signal without a handler does not end the wait.
         if !task.thread().interrupted {

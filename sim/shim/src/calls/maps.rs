@@ -91,6 +91,7 @@ pub fn mmap(task: &mut Task, wanted: Bytes, protection: u32, flags: u32, fd: Fd,
         code::patch(task, fd, Bytes { at: unsafe { Ptr::at(address) }, length }, offset, protection);
     }
     if is_shared {
+        task.local.places.shares_memory |= protection & PROT_WRITE != 0;
         shared::add(task, address, length, file.map(|stat| (stat.st_dev, stat.st_ino)), offset);
     }
     if let Some(stat) = file.filter(|stat| record::is_on_disk(task, stat)) {
@@ -284,6 +285,7 @@ fn forget(task: &mut Task, range: Bytes) {
     let begin = range.at.address();
     let end = begin.wrapping_add(range.length.next_multiple_of(PAGE_SIZE));
     task.local.armed.forget(begin, end);
+    task.local.places.forget(begin, end);
     task.local.regions.forget(begin, end).unwrap_or_else(|| turn::full(task, Table::Regions));
     record_changes(task);
     note_changes_in(task, range);

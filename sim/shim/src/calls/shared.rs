@@ -117,6 +117,7 @@ pub fn shmat(task: &mut Task, segment: u32) -> Result {
     let address = task.forward()?;
     // SAFETY: the call writes a `struct shmid_ds`.
     let description: ShmidDs = unsafe { real::fetch(|out| sys!(__NR_shmctl, segment, IPC_STAT, out)) }?;
+    task.local.places.shares_memory = true;
     add(task, address, description.shm_segsz, Some((SEGMENTS, segment.into())), 0);
     Ok(address)
 }

@@ -44,6 +44,8 @@ fn make(task: &mut Task, wanted: CloneArgs) -> Result {
         task.local.own_epolls = 0;
         let (parent, child) = (task.schedule().process(), task.schedule().threads[slot as usize].process);
         task.used.inherit(parent, child);
+    } else {
+        task.local.places.notice_thread();
     }
     if wanted.flags & (CLONE_THREAD | CLONE_FILES) == CLONE_FILES {
         let schedule = task.schedule();
@@ -78,6 +80,7 @@ fn share_memory(task: &mut Task, slot: u32, wanted: CloneArgs) -> Result {
     }
     frames::begin_thread(task, child.stack);
     task.own(child.stack).birth = birth;
+    task.own(child.stack).is_new = task.stalls.longest_ns != 0;
     // The real kernel clears a word of the model. The model clears the program's.
     let real = CloneArgs {
         flags: wanted.flags & !CLONE_CHILD_SETTID | CLONE_CHILD_CLEARTID,
@@ -141,6 +144,8 @@ fn copy_memory(task: &mut Task, slot: u32, wanted: CloneArgs) -> Result {
     if pid == 0 {
         turn::wait(task, slot);
         task.local.owner = task.schedule().process();
+        task.local.places.has_threads = false;
+        frames::running(task).is_new = task.stalls.longest_ns != 0;
         turn::arm(task);
         maps::inherit(task);
     } else if wanted.flags & CLONE_PARENT_SETTID != 0 {

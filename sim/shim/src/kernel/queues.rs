@@ -137,11 +137,15 @@ impl Schedule {
                     break;
                 }
                 if self.queues.until_ns[word][bit] <= self.now_ns {
-                    let slot = (word * WORD + bit) as u32;
-                    self.update(slot, |thread| (thread.state, thread.timed_out) = (State::Ready, true));
+                    self.time_out((word * WORD + bit) as u32);
                 }
             }
         }
+    }
+
+    /// Ends the wait of a thread as if its time was over.
+    pub(crate) fn time_out(&mut self, slot: u32) {
+        self.update(slot, |thread| (thread.state, thread.timed_out) = (State::Ready, true));
     }
 }
 

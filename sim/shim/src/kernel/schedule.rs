@@ -64,6 +64,10 @@ pub const NAMES_CRASH: u32 = 6;
 /// The thread with the turn has filled the buffer of the transcript. Only the harness gets this value.
 pub const TRANSCRIBES: u32 = 8;
 
+/// The thread with the turn waits for the places of its process. Only the harness gets this value.
+#[doc(hidden)]
+pub const LISTS_PLACES: u32 = 9;
+
 /// The state of a thread.
 #[repr(u32)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -351,6 +355,14 @@ impl Schedule {
     pub(crate) fn has_ready_sibling(&self) -> bool {
         let mut ready = self.queue(Queue::Ready).chain(self.queue(Queue::Yielded));
         ready.any(|slot| slot != self.holder && self.threads[slot as usize].process == self.process())
+    }
+
+    /// The other threads of the running process.
+    pub(crate) fn siblings(&self) -> impl Iterator<Item = u32> {
+        (0..self.threads_used).filter(|slot| {
+            let Thread { process, state, .. } = self.threads[*slot as usize];
+            *slot != self.holder && process == self.process() && !matches!(state, State::Free | State::Ended)
+        })
     }
 
     /// The threads that exist or existed.

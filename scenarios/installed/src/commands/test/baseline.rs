@@ -56,13 +56,16 @@ pub struct Compared {
     baseline: Baseline,
     /// The fingerprints that the seeds leave out.
     differences: Vec<String>,
-    /// The fingerprints of each run without delays that has a verdict.
+    /// The fingerprints of each run without delays that has a verdict. Only the first run has no stalls either.
     calm: Vec<Vec<String>>,
     /// The reason why the run without the simulation has no result.
     problem: Option<String>,
     /// The real time that a simulated run may take.
     limit: Duration,
 }
+
+/// The longest stall in the further runs without delays. It is too short to break a timeout.
+const STALL: Nanos = Nanos(100_000);
 
 /// The case that a failure belongs to, or `None` for the test as a whole.
 type Key = Option<String>;
@@ -124,6 +127,11 @@ impl Calm {
             Planner::new(system).plan(Installed::swarm().name, FIRST_SEED + number, &GenerateOptions::default());
         let mut plan = without_faults(&drawn);
         plan.knobs.set(knobs::TEST_THREADS, [2, 4, 1][number as usize % 3]);
+        // A race that the first run has lost would otherwise look like a difference from Linux.
+        let delay = system.test.as_ref().map_or(Nanos::ZERO, |test| test.delay);
+        if number > 0 && delay > Nanos::ZERO {
+            plan.knobs.set(knobs::STALL, STALL.min(delay));
+        }
         Self { result: run::outside(&plan, &RunOptions::default(), Some(limit)), plan }
     }
 
@@ -343,6 +351,6 @@ impl Experiments for Compared {
     }
 
     fn delays(&self, fingerprints: &[&str], runs: &[(&AnyPlan, &RunResult)]) -> BTreeMap<String, Nanos> {
-        delays::smallest(fingerprints, runs, &self.calm.concat(), self.limit)
+        delays::smallest(fingerprints, runs, self.calm.first().map_or(&[], Vec::as_slice), self.limit)
     }
 }

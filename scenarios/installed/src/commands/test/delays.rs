@@ -58,6 +58,7 @@ pub fn smallest(
         };
         plan.knobs.set(knobs::SYNC_TIME, Nanos(limit_ns.unwrap_or(0)).min(plan.knobs.get(knobs::SYNC_TIME)));
         plan.knobs.set(knobs::DELAY, Nanos(limit_ns.unwrap_or(u64::MAX)).min(plan.knobs.get(knobs::DELAY)));
+        plan.knobs.set(knobs::STALL, Nanos(limit_ns.unwrap_or(u64::MAX)).min(plan.knobs.get(knobs::STALL)));
         let result = run::outside(&plan, &RunOptions::default(), Some(limit));
         (count, calls) = (count + 1, calls + result.stats.steps);
         if !result.failures.iter().any(|failure| failure.fingerprint == fingerprint) {

@@ -77,7 +77,7 @@ pub fn without_faults(plan: &Plan<Installed>) -> Plan<Installed> {
         plan.knobs = plan.default_knobs();
     }
     let of_network = [knobs::TCP_SEGMENT.name(), knobs::TCP_BREAKS.name(), knobs::UDP_DUPLICATES.name()];
-    for name in of_network.into_iter().chain([knobs::DELAY.name(), knobs::DELAY_PERCENT.name()]) {
+    for name in of_network.into_iter().chain([knobs::DELAY.name(), knobs::DELAY_PERCENT.name(), knobs::STALL.name()]) {
         plan.knobs.reset(name);
     }
     plan.steps.truncate(plan.steps.iter().rposition(is_kept).map_or(0, |last| last + 1));

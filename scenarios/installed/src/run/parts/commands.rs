@@ -18,6 +18,9 @@ pub const PYTHON: &str = "/machine/python";
 /// The directories in which machines look for programs.
 pub const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
+/// A machine has one CPU. In a plan with stalls, these variables let runtimes use more threads nevertheless.
+const THREADS: [&str; 2] = ["GOMAXPROCS", "TOKIO_WORKER_THREADS"];
+
 /// A command of a machine with a program.
 pub fn of_node(machines: &Machines<'_>, node: usize, text: &str) -> Program {
     // Python would keep its log in a buffer, where no alarm is seen.
@@ -25,7 +28,10 @@ pub fn of_node(machines: &Machines<'_>, node: usize, text: &str) -> Program {
     let login = &machines.system.nodes[node].login;
     let addresses = [("ADDRESS", vec![node]), ("PEER_ADDRESSES", machines.others(node))];
     let addresses = addresses.into_iter().filter_map(|(name, nodes)| with_addresses(machines, login, name, nodes));
-    let environment = variables(machines, login, own.into_iter().chain(addresses));
+    let has_stalls = machines.system.has_servers() && machines.plan.knobs.get(knobs::STALL) > Nanos::ZERO;
+    let count = machines.plan.knobs.get(knobs::TEST_THREADS);
+    let threads = THREADS.into_iter().filter(|_| has_stalls && count > 1).map(|name| (name, count.to_string()));
+    let environment = variables(machines, login, own.into_iter().chain(addresses).chain(threads));
     Program { environment, ..Program::shell(text, "") }
 }
 

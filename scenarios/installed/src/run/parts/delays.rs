@@ -1,4 +1,4 @@
-//! The delays of a busy host, and the further switches between threads.
+//! The delays of a busy host: after system calls, and as stalls in front of instructions.
 
 use harness::{Body, event::Text};
 
@@ -6,7 +6,10 @@ use crate::{
     facts::Fact,
     last_words,
     run::core::Core,
-    spec::{knobs, test::part_of_delays},
+    spec::{
+        knobs,
+        test::{left_out, part_of_delays},
+    },
 };
 
 /// The delays so far.
@@ -56,9 +59,12 @@ impl Delays {
 /// From now on, threads get the delays of the plan.
 pub fn begin(Core { plan, cluster, .. }: &mut Core<'_>) {
     cluster.set_delays(plan.knobs.get(knobs::DELAY).0, plan.knobs.get(knobs::DELAY_PERCENT), part_of_delays(plan));
+    cluster.set_stalls(plan.knobs.get(knobs::STALL).0);
+    cluster.leave_out_delays(left_out(plan));
 }
 
 /// No further delay begins.
 pub fn end(core: &mut Core<'_>) {
     core.cluster.set_delays(0, 0, 1);
+    core.cluster.set_stalls(0);
 }

@@ -189,7 +189,8 @@ fn run_parts(world: &mut World<'_>, host: usize, commands: &Commands, timeout: N
     loop {
         running.retain(|id| !world.programs().has_ended(*id));
         if until_ns.is_some_and(|until_ns| world.now_ns() >= until_ns) {
-            let lost = Nanos(world.delays().total_ns().min(timeout.0));
+            let stalled_ns = world.cluster().stall_totals().total_ns;
+            let lost = Nanos(world.delays().total_ns().saturating_add(stalled_ns).min(timeout.0));
             if !std::mem::take(&mut may_catch_up) || lost == Nanos::ZERO {
                 return Ok(running.is_empty() && waiting.len() == 0);
             }

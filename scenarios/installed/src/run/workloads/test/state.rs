@@ -208,9 +208,7 @@ impl Test {
         let entries = Vec::from_iter(
             known
                 .iter()
-                .filter(|entry| {
-                    !may_have_cause(entry) || report.failures.iter().any(|it| it.fingerprint() == **entry)
-                })
+                .filter(|entry| !may_have_cause(entry) || report.failures.iter().any(|it| it.fingerprint() == **entry))
                 .cloned(),
         );
         if has_passed && !report.is_cut_short {
