@@ -56,9 +56,8 @@ fn a_flaky_test_is_a_plan_for_replay_shrink_enter_and_confirm() {
     let delays = |plan: &str| {
         folder.line(&format!("replay {plan} --bisect --log info")).text.matches(wording::THREAD_DELAYED).count()
     };
-    // A stall alone may be left.
     let [before, after] = [&plan, "target/small.toml"].map(delays);
-    assert!(before > 2 && after <= 2, "{before} delays, then {after}");
+    assert!(before > 2 && (1..=2).contains(&after), "{before} delays, then {after}");
     let (status, text) = folder.run(&["enter", "target/small.toml", "-c", ":wait 5s", "-c", "cat result"]);
     expect((status, text), 0, &[Prints("done")]);
     let confirm = format!("confirm target/small.toml --old {} --runs 40", old.root().display());
