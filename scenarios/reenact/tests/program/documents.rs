@@ -1,10 +1,10 @@
 //! Documents that repeat what the program prints.
 
-use std::path::Path;
+use std::{collections::BTreeMap, path::Path};
 
 use serde_json::Value;
 
-use crate::{read, reenact, stdout};
+use crate::{read, reenact, stdout, write};
 
 /// The folder with the documents.
 pub fn repository() -> &'static Path {
@@ -19,7 +19,7 @@ fn table<'a>(page: &'a str, line: &str) -> Vec<&'a str> {
 }
 
 #[test]
-fn the_readme_has_the_exit_statuses_of_the_help() {
+fn the_manual_has_the_exit_statuses_of_the_help() {
     let help = stdout(&reenact(repository(), &["help"]), 0);
     let (_, statuses) = help.split_once("Exit status:\n").expect("the help has exit statuses");
     let row = |line: &str| {
@@ -27,22 +27,47 @@ fn the_readme_has_the_exit_statuses_of_the_help() {
         Some(format!("| {status} | {} |", meaning.trim_start()))
     };
     let printed: Vec<String> = statuses.lines().map_while(row).collect();
-    assert_eq!(table(&read(repository(), "README.md"), "## Exit status"), printed);
+    assert_eq!(table(&read(repository(), "docs/exit-status.md"), "# Exit status"), printed);
 }
 
 #[test]
 fn the_reference_is_what_the_program_prints() {
     let printed = stdout(&reenact(repository(), &["reference"]), 0);
-    for row in [
-        "### `reenact corpus merge ",
-        "| `--only-files` |",
-        "| `tombstone-store` |",
-        "| `slow-link` |",
-        "| `run.known` |",
-    ] {
+    for row in ["### `reenact corpus merge ", "| `--only-files` |", "| `tombstone-store` |", "| `slow-link` |"] {
         assert!(printed.contains(row), "`{row}` is missing in the reference");
     }
     assert!(read(repository(), "docs/reference.md") == printed, "run `cargo reenact reference > docs/reference.md`");
+}
+
+/// The pages of the keys are written by hand, but their rows come from the program.
+#[test]
+fn each_key_of_the_system_file_has_one_row_in_the_reference() {
+    const HEADER: &str = "| key | meaning | default |\n|---|---|---|\n";
+    let list = stdout(&reenact(repository(), &["list", "keys", "--json"]), 0);
+    let keys: Vec<Value> = serde_json::from_str(&list).expect("a JSON array");
+    let row = |key: &Value| {
+        let [name, meaning, default] =
+            [&key["name"], &key["doc"], &key["details"][0][1]].map(|it| it.as_str().unwrap_or_default());
+        (name.to_owned(), format!("| `{name}` | {meaning} | {default} |"))
+    };
+    let mut missing: BTreeMap<String, String> = keys.iter().map(row).collect();
+    for table in ["node", "client", "workload", "test", "admin", "invariant", "run"] {
+        let page = format!("docs/keys-{table}.md");
+        let text = read(repository(), &page);
+        let mut present = text.clone();
+        for shown in text.split(HEADER).skip(1).flat_map(|rest| rest.lines().take_while(|it| it.starts_with('|'))) {
+            let name = shown.split('`').nth(1).unwrap_or_default();
+            let row = missing.remove(name).unwrap_or_else(|| panic!("{page}: `{name}` is unknown or listed twice"));
+            present = present.replacen(shown, &row, 1);
+        }
+        if present != text {
+            let writes_pages = std::env::var_os("REENACT_WRITE_GUIDES").is_some();
+            assert!(writes_pages, "{page} has outdated rows; run this test with REENACT_WRITE_GUIDES=1");
+            write(repository(), &page, &present);
+        }
+    }
+    let rows: Vec<String> = missing.into_values().collect();
+    assert!(rows.is_empty(), "add these rows to the pages docs/keys-*.md:\n{}", rows.join("\n"));
 }
 
 #[test]

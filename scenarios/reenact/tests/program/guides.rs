@@ -23,7 +23,7 @@ const CARGO: &str = r#"cargo() { test "$1" = reenact && shift && CARGO_MANIFEST_
 const DATE: &str = "2026-12-01T23:00:00Z";
 
 /// The pages that a test follows.
-const PAGES: [&str; 15] = [
+const PAGES: [&str; 16] = [
     "README.md",
     "docs/campaigns.md",
     "docs/clients.md",
@@ -33,6 +33,7 @@ const PAGES: [&str; 15] = [
     "docs/fixes.md",
     "docs/functions.md",
     "docs/incident.md",
+    "docs/known-failures.md",
     "docs/operator.md",
     "docs/state.md",
     "docs/store.md",
@@ -93,17 +94,24 @@ impl Shell<'_> {
 }
 
 fn follow(page: &str) {
-    follow_with(page, &[]);
+    follow_with(&[page], &[]);
 }
 
-fn follow_with(page: &str, variables: &[(&str, &Path)]) {
-    assert!(PAGES.contains(&page), "add {page} to `PAGES`");
+/// Follows the pages in one directory, so a page can use the files of an earlier one.
+fn follow_with(pages: &[&str], variables: &[(&str, &Path)]) {
     let root = tempfile::tempdir().expect("a temporary directory");
     let (directory, programs) = (root.path().join("work"), root.path().join("bin"));
     [&directory, &programs].into_iter().for_each(|path| fs::create_dir(path).expect("the directory is writable"));
     symlink(env!("CARGO_BIN_EXE_reenact"), programs.join("reenact")).expect("the directory is writable");
     let writes_pages = std::env::var_os("REENACT_WRITE_GUIDES").is_some();
     let mut shell = Shell { directory, programs, variables, status: 0, writes_pages };
+    for page in pages {
+        follow_in(&mut shell, page);
+    }
+}
+
+fn follow_in(shell: &mut Shell<'_>, page: &str) {
+    assert!(PAGES.contains(&page), "add {page} to `PAGES`");
     let text = read(repository(), page);
     let mut present = text.clone();
     let parts: Vec<&str> = text.split("```").collect();
@@ -117,7 +125,7 @@ fn follow_with(page: &str, variables: &[(&str, &Path)]) {
             _ => {}
         }
     }
-    if writes_pages {
+    if shell.writes_pages {
         write(repository(), page, &present);
     }
 }
@@ -182,7 +190,7 @@ fn the_guide_for_an_incident_prints_what_it_shows() {
 #[test]
 #[ignore = "slow: it needs servers"]
 fn the_guide_for_clusters_prints_what_it_shows() {
-    follow("docs/clusters.md");
+    follow_with(&["docs/clusters.md", "docs/known-failures.md"], &[]);
 }
 
 #[test]
@@ -194,7 +202,7 @@ fn the_guide_for_compose_files_prints_what_it_shows() {
     save.arg(repository().join("scenarios/installed/tests/programs/save-image.sh")).current_dir(image.path());
     save.args(["debian-redis", "0", "/bin/sh", "/usr/bin/redis-server", "/usr/bin/redis-cli"]);
     assert!(save.status().expect("the shell starts").success());
-    follow_with("docs/compose.md", &[("REENACT_IMAGES", image.path()), ("REENACT_CACHE", cache.path())]);
+    follow_with(&["docs/compose.md"], &[("REENACT_IMAGES", image.path()), ("REENACT_CACHE", cache.path())]);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! `reference`: prints all commands, steps and keys of system files as Markdown.
+//! `reference`: prints all commands and steps as Markdown.
 
 use clap::{Arg, Command};
 
@@ -12,26 +12,26 @@ use crate::{
     registry::Entry,
 };
 
-/// The lists that the reference has, with their titles.
-const LISTS: [(&str, &str); 2] = [("steps", "Steps"), ("keys", "Keys of the system file")];
-
 /// Prints the reference of a command line.
 pub fn reference(systems: Systems, program: Command) -> u8 {
     let name = program.get_name().to_owned();
     let mut program = program.bin_name(&name);
     program.build();
-    let mut text = format!("# Reference\n\n`{name} reference` prints this page.\n\n## Commands\n{}", notes(&program));
+    let mut text = format!("# Commands and steps\n\n`{name} reference` prints this page.\n\n## Commands\n");
+    text.push_str(&notes(&program));
     let common: String = program.get_arguments().filter(|it| it.is_global_set()).map(argument).collect();
     text.push_str(&format!("\n| option of all commands | meaning |\n|---|---|\n{common}"));
     commands(&program, &mut text);
     developer_parts(&program, &mut text);
-    for (list, title) in LISTS {
-        for system in systems.iter() {
-            let Some(entries) = list::entries(system, list) else { continue };
-            let of = if system.name.is_empty() { String::new() } else { format!(": `{}`", system.name) };
-            text.push_str(&format!("\n## {title}{of}\n\n| name | meaning | details | example |\n|---|---|---|---|\n"));
-            text.extend(entries.iter().map(entry));
-        }
+    for system in systems.iter() {
+        let Some(entries) = list::entries(system, "steps") else { continue };
+        let of = if system.name.is_empty() { String::new() } else { format!(": `{}`", system.name) };
+        text.push_str(&format!("\n## Steps{of}\n\n| name | meaning | details | example |\n|---|---|---|---|\n"));
+        text.extend(entries.iter().map(entry));
+    }
+    if systems.iter().any(|system| list::entries(system, "keys").is_some()) {
+        text.push_str(&format!("\n## Keys of the system file\n\n`{name} list keys` prints them. "));
+        text.push_str("[The system file](system-file.md) lists them with their rules.\n");
     }
     output::print(&text);
     exit::PASSED
