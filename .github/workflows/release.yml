@@ -21,7 +21,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       - uses: ./.github/actions/prepare
-        with: { cache: archive }
+        with: { cache: archive, micromamba: true }
       - run: ci/jobs/archive 200
       - uses: actions/upload-artifact@v6
         with:

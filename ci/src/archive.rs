@@ -1,14 +1,17 @@
-//! Tries the archive of a release as a user does: with the lines of the README, in a directory with the user's files.
+//! Tries the archive of a release as a user does: with the lines of the manual, in a directory with the user's files.
 
 use std::{fs, path::Path, process::Command};
 
 use anyhow::{Context as _, ensure};
 
-/// The address of the archive in the README, without its name.
+/// The page that says how to install the archive.
+const PAGE: &str = "docs/install.md";
+
+/// The address of the archive on that page, without its name.
 const RELEASES: &str = "https://example.com";
 
-/// A further command that the unpacked program must pass, because the README's lines do not run the store.
-const STORE: &str = "./reenact run snapshot-gc --seeds 1..2";
+/// Further commands that must pass, because the page's lines neither run the store nor open the book.
+const FURTHER: &str = "./reenact run snapshot-gc --seeds 1..2\ntest -f book/index.html";
 
 /// Files of the user whose names the archive has, too.
 const OWN_FILES: [&str; 4] = ["CHANGELOG.md", "Dockerfile", "LICENSE", "README.md"];
@@ -23,16 +26,16 @@ pub fn check(root: &Path, program: &str) -> anyhow::Result<()> {
     let lines = install_lines(root)?.replace(RELEASES, "\"file://$RELEASES\"");
     let directory = std::env::temp_dir().join(format!("reenact-archive-{}", std::process::id()));
     fs::create_dir(&directory).with_context(|| format!("create {}", directory.display()))?;
-    let tried = try_in(&directory, releases, &format!("{lines}{STORE}"));
+    let tried = try_in(&directory, releases, &format!("{lines}{FURTHER}"));
     fs::remove_dir_all(&directory).with_context(|| format!("remove {}", directory.display()))?;
     tried
 }
 
-/// Returns the block of the README that downloads the archive.
+/// Returns the block of the manual that downloads the archive.
 fn install_lines(root: &Path) -> anyhow::Result<String> {
-    let readme = fs::read_to_string(root.join("README.md")).context("read README.md")?;
-    let lines = readme.split("```").filter_map(|block| block.strip_prefix("sh\n")).find(|it| it.contains(RELEASES));
-    lines.map(str::to_owned).with_context(|| format!("no block `sh` of README.md has `{RELEASES}`"))
+    let page = fs::read_to_string(root.join(PAGE)).with_context(|| format!("read {PAGE}"))?;
+    let lines = page.split("```").filter_map(|block| block.strip_prefix("sh\n")).find(|it| it.contains(RELEASES));
+    lines.map(str::to_owned).with_context(|| format!("no block `sh` of {PAGE} has `{RELEASES}`"))
 }
 
 fn try_in(directory: &Path, releases: &Path, lines: &str) -> anyhow::Result<()> {
@@ -41,10 +44,10 @@ fn try_in(directory: &Path, releases: &Path, lines: &str) -> anyhow::Result<()> 
     }
     let mut shell = Command::new("bash");
     shell.args(["-euxo", "pipefail", "-c", lines]).env("RELEASES", releases).current_dir(directory);
-    ensure!(shell.status().context("start bash")?.success(), "the README's lines for the archive fail");
+    ensure!(shell.status().context("start bash")?.success(), "the manual's lines for the archive fail");
     for name in OWN_FILES {
         let text = fs::read_to_string(directory.join(name)).with_context(|| format!("read {name}"))?;
-        ensure!(text == OWN_TEXT, "the README's lines replace the user's {name}; unpack into a new directory");
+        ensure!(text == OWN_TEXT, "the manual's lines replace the user's {name}; unpack into a new directory");
     }
     Ok(())
 }

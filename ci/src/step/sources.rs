@@ -81,6 +81,11 @@ pub fn workflows(root: &Path) -> anyhow::Result<Count> {
     Ok(count)
 }
 
+/// Builds the manual in `target/book`, and checks the links of all Markdown files.
+pub fn book(root: &Path) -> anyhow::Result<Count> {
+    tool(root, "ci/book.py", &[])
+}
+
 fn tool(root: &Path, program: &str, arguments: &[&str]) -> anyhow::Result<Count> {
     println!("$ {program} {}", arguments.join(" "));
     let status = Command::new(root.join(program)).args(arguments).current_dir(root).status();
