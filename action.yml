@@ -1,4 +1,4 @@
-# A GitHub action that tests a system file or runs a test. docs/hosts.md has an example, and ci/github/action.sh does the work.
+# A GitHub action that tests a system file or runs a test. docs/ci.md has an example. The scripts are in ci/github.
 name: Reenact
 description: Tests a cluster of installed programs on simulated machines, and keeps the failures
 
@@ -19,7 +19,9 @@ inputs:
     description: Options of the command, such as `--seeds 1..100` or `--minutes 30`
     default: ""
   archive:
-    description: The address of a release's archive. By default it has the version of the action, or the latest one.
+    description: >-
+      The URL of an archive with Reenact. By default, the action uses the published archive of its version. If there is
+      none, it builds Reenact from its own checkout, and caches the result.
     default: ""
   artifact:
     description: >-
@@ -30,6 +32,34 @@ inputs:
 runs:
   using: composite
   steps:
+    - name: Look for a published release
+      id: source
+      if: inputs.archive == ''
+      shell: bash
+      env:
+        REPOSITORY: ${{ github.action_repository || github.repository }}
+        VERSION: ${{ github.action_ref }}
+      run: bash "$GITHUB_ACTION_PATH/ci/github/archive.sh" locate
+    - name: Restore an earlier build
+      id: cache
+      if: steps.source.outputs.key != ''
+      uses: actions/cache/restore@v5
+      with:
+        path: ${{ steps.source.outputs.file }}
+        key: ${{ steps.source.outputs.key }}
+    - name: Build Reenact
+      if: steps.source.outputs.key != '' && steps.cache.outputs.cache-hit != 'true'
+      shell: bash
+      env:
+        FILE: ${{ steps.source.outputs.file }}
+      run: bash "$GITHUB_ACTION_PATH/ci/github/archive.sh" build "$FILE"
+    # `actions/cache` saves only after a successful job, so a job that finds a bug would build again each time.
+    - name: Save the build
+      if: steps.source.outputs.key != '' && steps.cache.outputs.cache-hit != 'true'
+      uses: actions/cache/save@v5
+      with:
+        path: ${{ steps.source.outputs.file }}
+        key: ${{ steps.source.outputs.key }}
     - name: Install Reenact, prepare the host, and run the system file or the test
       shell: bash
       # The inputs are variables, so that no shell reads them as commands.
@@ -39,9 +69,7 @@ runs:
         PACKAGES: ${{ inputs.packages }}
         COMMAND: ${{ inputs.command }}
         OPTIONS: ${{ inputs.options }}
-        ARCHIVE: ${{ inputs.archive }}
-        REPOSITORY: ${{ github.action_repository || github.repository }}
-        VERSION: ${{ github.action_ref }}
+        ARCHIVE: ${{ inputs.archive || steps.source.outputs.url }}
       run: bash "$GITHUB_ACTION_PATH/ci/github/action.sh"
     - name: Keep the failures
       if: failure()

@@ -1,5 +1,5 @@
 #!/bin/bash
-# The work of the GitHub action: installs a release, prepares the computer, and runs a system file or a test.
+# The work of the GitHub action: installs an archive, prepares the host, and runs a system file or a test.
 # action.yml describes the variables.
 # shellcheck disable=SC2153
 set -euo pipefail
@@ -8,13 +8,6 @@ as_root() { if [ "$(id -u)" = 0 ]; then "$@"; else sudo "$@"; fi; }
 if [ -z "${SYSTEM:-}${TEST:-}" ]; then
     echo "the action has nothing to run; give it the input \`system\` or \`test\`" >&2
     exit 2
-fi
-if [ -z "${ARCHIVE:-}" ]; then
-    case ${VERSION:-} in
-    v*.*.*) release=download/$VERSION ;;
-    *) release=latest/download ;;
-    esac
-    ARCHIVE=$GITHUB_SERVER_URL/$REPOSITORY/releases/$release/reenact-x86_64-unknown-linux-gnu.tgz
 fi
 folder=$(mktemp --directory --tmpdir="$RUNNER_TEMP")
 curl --fail --silent --show-error --location "$ARCHIVE" |
@@ -38,7 +31,7 @@ fi
 read -ra options <<<"${OPTIONS//$'\n'/ }"
 if [ -n "${TEST:-}" ]; then
     # The test gets the variables of the job, but not the inputs of the action.
-    exec env -u SYSTEM -u TEST -u PACKAGES -u COMMAND -u OPTIONS -u ARCHIVE -u REPOSITORY -u VERSION \
+    exec env -u SYSTEM -u TEST -u PACKAGES -u COMMAND -u OPTIONS -u ARCHIVE \
         "$folder/reenact" test ${SYSTEM:+"$SYSTEM"} "${options[@]}" -- "$TEST"
 fi
 exec "$folder/reenact" "$COMMAND" "$SYSTEM" "${options[@]}"
