@@ -61,6 +61,8 @@ mod memory;
 pub mod native;
 pub mod needs;
 mod output;
+#[doc(hidden)]
+pub mod payloads;
 mod places;
 mod processor;
 mod program;

@@ -11,7 +11,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::{cluster::Cluster, kernel::outside::REAL_PROC};
+use crate::{
+    cluster::{Cluster, ProgramId},
+    kernel::outside::REAL_PROC,
+};
 
 /// The beginning of such a line.
 pub const PREFIX: &str = "--- progress: ";
@@ -33,9 +36,32 @@ pub struct Reporter {
     last_ns: Cell<u64>,
     /// The CPU time that the busiest program has used since the simulated time last made headway.
     standstill: Cell<Duration>,
+    /// The thread that has ended the run by computing for too long.
+    pub(crate) endless_loop: Option<EndlessLoop>,
+}
+
+/// A thread that has computed for so long that the run has ended.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct EndlessLoop {
+    /// The program to which its process belongs.
+    pub program: Option<ProgramId>,
+    /// The name of its process.
+    pub process: String,
+    /// The function and the file in which it was last seen.
+    pub place: Option<String>,
+    /// Whether its process has further threads, and whether one of them is ready to run.
+    pub has_threads: bool,
+    pub has_ready_thread: bool,
 }
 
 impl Cluster {
+    /// The loop that has ended the run, if one has.
+    #[doc(hidden)]
+    pub fn endless_loop(&self) -> Option<&EndlessLoop> {
+        self.progress.endless_loop.as_ref()
+    }
+
     /// Names the phase that the lines of progress show from now on.
     pub fn set_phase(&mut self, phase: &str) {
         phase.clone_into(&mut self.progress.phase);

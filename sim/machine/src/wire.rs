@@ -54,7 +54,10 @@ use crate::kernel::{
     net::{FILL_BYTES, Kind, Protocol, Socket},
     random::Random,
 };
-use crate::memory::Memory;
+use crate::{
+    memory::Memory,
+    payloads::{Channel, Payloads},
+};
 
 /// Arrivals within this time happen together, as with a network card that collects them.
 const TOGETHER_NS: u64 = 90_000;
@@ -102,6 +105,8 @@ pub struct Wire {
     pub down: BTreeSet<u32>,
     /// Everything that the links carried, if the caller asks for it.
     pub log: Option<Vec<Carried>>,
+    /// The bytes of all messages and writes, if the caller asks for them.
+    pub(crate) payloads: Option<Payloads>,
     /// Bytes that arrived.
     pub bytes: u64,
     /// The number of messages between hosts, also of those that were lost, and their bytes.
@@ -146,6 +151,7 @@ impl Wire {
             hosts: 0,
             down: BTreeSet::new(),
             log: None,
+            payloads: None,
             bytes: 0,
             sent: [0; 2],
             contacts: [0; 64],
@@ -267,6 +273,9 @@ impl Wire {
         let from = socket.host;
         let to = socket.other_host().unwrap_or(socket.host);
         self.count(from, to, count, fate == MessageEnd::Delivered);
+        if let Some(payloads) = self.payloads.as_mut().filter(|_| from != to) {
+            payloads.add(ended_ns, to, Channel::From(from), bytes);
+        }
         if let Some(log) = &mut self.log {
             log.push(Carried { from, to, sent_ns, ended_ns, fate, bytes: count, text: printable(bytes) });
         }

@@ -13,8 +13,12 @@ use std::{
 use super::{Cluster, HostId};
 use crate::{
     CALLS, DISK, MachineError, SYSTEM, Support, crash, isolate,
-    kernel::{End, call, full, outside::REAL_PROC, schedule::HARNESS},
-    progress::Reporter,
+    kernel::{
+        End, call, full,
+        outside::REAL_PROC,
+        schedule::{HARNESS, State},
+    },
+    progress::{EndlessLoop, Reporter},
     root,
 };
 
@@ -97,7 +101,7 @@ impl Cluster {
     pub(super) fn exceeded(&mut self) -> MachineError {
         isolate::stop_all_others();
         if self.limits.is_standing_still(&self.progress) {
-            let place = self.place_of_loop().map(|place| format!(", last in {place}")).unwrap_or_default();
+            let place = self.note_loop().map(|place| format!(", last in {place}")).unwrap_or_default();
             let problem = format!(
                 "it has computed for {} CPU seconds{place}; computing takes no simulated time, so let it sleep if this \
                  loop waits for a timer, or raise --run-timeout if the work is needed",
@@ -146,7 +150,7 @@ impl Cluster {
     /// The error for a thread that keeps the turn and makes no call.
     pub(super) fn stuck(&mut self, thread: Option<u32>) -> MachineError {
         let real = fs::read_to_string(format!("{REAL_PROC}/{}/syscall", thread.unwrap_or(0))).unwrap_or_default();
-        let place = if real.trim() == "running" { self.place_of_loop() } else { None };
+        let place = if real.trim() == "running" { self.note_loop() } else { None };
         isolate::stop_all_others();
         let action = format!("{} makes no system call", self.holder());
         let problem = match real.trim() {
@@ -160,11 +164,30 @@ impl Cluster {
         MachineError { action, source: io::Error::other(problem) }
     }
 
-    /// The function and the file in which the last interrupt has found the thread that has the turn.
-    fn place_of_loop(&mut self) -> Option<String> {
+    /// Notes that the thread that has the turn is in an endless loop. Returns the function and the file in which the
+    /// last interrupt has found it.
+    fn note_loop(&mut self) -> Option<String> {
         let kernel = self.memory.kernel();
-        let (address, pid) = (kernel.end_details[0], kernel.schedule.processes[kernel.schedule.process() as usize].pid);
-        crash::place(pid, address)
+        let (holder, process) = (kernel.schedule.holder as usize, kernel.schedule.process());
+        let pid = kernel.schedule.processes[process as usize].pid;
+        let place = crash::place(pid, kernel.end_details[0]);
+        let others = kernel
+            .schedule
+            .threads
+            .iter()
+            .enumerate()
+            .filter(|(slot, thread)| *slot != holder && thread.process == process);
+        let states = Vec::from_iter(
+            others.map(|(_, thread)| thread.state).filter(|state| ![State::Free, State::Ended].contains(state)),
+        );
+        self.progress.endless_loop = Some(EndlessLoop {
+            program: self.owner(process),
+            process: processor_times(pid).map(|(name, _)| name).unwrap_or_default(),
+            place: place.clone(),
+            has_threads: !states.is_empty(),
+            has_ready_thread: states.iter().any(|state| *state != State::Waiting),
+        });
+        place
     }
 
     /// The error for a thread that has ended the run, because it needs more than the machine has.

@@ -115,7 +115,7 @@ impl Names {
     }
 
     /// A file keeps its last name after its removal. The root has none.
-    fn path(&self, inode: Inode) -> String {
+    pub(super) fn path(&self, inode: Inode) -> String {
         self.of_inodes.get(&inode).map(|name| self.path_of(name)).unwrap_or_default()
     }
 

@@ -54,6 +54,9 @@ impl Cluster {
                     self.note_removal(host, entry.process, entry.now_ns, &operation);
                     let names = &mut self.hosts[host as usize].names;
                     self.reported.follow(host, names, &operation);
+                    if let Some(payloads) = &mut self.wire.payloads {
+                        payloads.add_write(entry.now_ns, host, &operation, |inode| names.path(inode));
+                    }
                     names.follow(&operation);
                     let (id, costs, host) =
                         (host, &mut self.memory.kernel().costs[host as usize], &mut self.hosts[host as usize]);

@@ -32,6 +32,13 @@ impl Cluster {
         Some(Past { disk: own.disk.clone(), operations, zero_ns: self.date.for_disks(0) })
     }
 
+    /// The last operation on the disk of a host since its last power loss, and its simulated time.
+    #[doc(hidden)]
+    pub fn last_disk_operation(&mut self, host: HostId) -> Option<(u64, &Operation)> {
+        let (at_ns, operation) = self.hosts[host as usize].operations.last()?;
+        Some((at_ns.saturating_sub(self.date.for_disks(0)), operation))
+    }
+
     /// Kills the programs of a host, and gives it the disk that [`Cluster::lose_power_with`] would have left at an
     /// earlier time. The clocks go on.
     pub fn rewind(
