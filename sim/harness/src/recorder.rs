@@ -38,6 +38,7 @@ use crate::{
         MessageEnd, RunHistory,
         recording::{Describe, Recording},
     },
+    result::Story,
     run::RunOptions,
     system::{ClientEvent as _, Context as _, State as _, System},
     trigger::Triggers,
@@ -142,6 +143,8 @@ pub struct Record {
     pub evidence: Evidence,
     /// The failures that the checkers found.
     pub failures: Vec<Failure>,
+    /// The whole timeline, if the run of a system file has failed and is made for a report. The system adds the rest.
+    pub story: Option<Box<Story>>,
 }
 
 impl<S: System> Inner<S> {
@@ -217,6 +220,12 @@ impl<S: System> EventRecorder<S> {
         }
     }
 
+    /// Whether [`RunOptions::log`] asks for the timeline, and not for the logs of the processes.
+    #[doc(hidden)]
+    pub fn wants_timeline(&self) -> bool {
+        self.inner.lock().whole.as_ref().is_some_and(|whole| whole.is_asked)
+    }
+
     /// Whether the run is made for a report, which needs its messages.
     pub fn wants_messages(&self) -> bool {
         self.inner.lock().recording.is_some()
@@ -279,6 +288,9 @@ impl<S: System> EventRecorder<S> {
     pub fn hide_step(&self, position: usize) {
         let mut inner = self.inner.lock();
         inner.timeline.forget_step(position);
+        if S::NEEDS_SYSTEM_FILE {
+            inner.whole.iter_mut().for_each(|whole| whole.forget_step(position));
+        }
         if let Some(recording) = inner.recording() {
             recording.idle_steps.insert(position);
         }
@@ -445,6 +457,14 @@ impl<S: System> EventRecorder<S> {
         if inner.violation.is_some() {
             evidence.extend(idle_steps.drain(..).map(|idle| (Row::Needless(idle.step), 1)));
         }
+        let whole = inner.whole.take().map(|whole| (whole.is_asked, whole.lines(inner.violation.as_ref())));
+        let (asked, story) = match whole {
+            Some((true, lines)) => (Some(lines), None),
+            Some((false, timeline)) if inner.violation.is_some() => {
+                (None, Some(Box::new(Story { timeline, ..Story::default() })))
+            }
+            _ => (None, None),
+        };
         let reached = inner.checks.tallies().into_iter().filter(|tally| tally.reached > 0);
         let run = RecordedRun {
             violation: inner.violation.clone(),
@@ -458,8 +478,8 @@ impl<S: System> EventRecorder<S> {
             is_idle: inner.effects.prove_nothing(),
             coverage,
             last_events: inner.ring.lines(&inner.state, inner.timeline.began_ns.unwrap_or_default()),
-            timeline: match (inner.whole.take(), &inner.violation) {
-                (Some(whole), violation) => whole.lines(violation.as_ref()),
+            timeline: match (asked, &inner.violation) {
+                (Some(lines), _) => lines,
                 (None, Some(violation)) => inner.timeline.lines(violation, &inner.state, &inner.effects),
                 (None, None) => Vec::new(),
             },
@@ -470,7 +490,7 @@ impl<S: System> EventRecorder<S> {
                 .take()
                 .map(|recording| Box::new(recording.history(inner.violation.as_ref(), &inner.state))),
         };
-        Record { run, evidence, failures: inner.checks.failures().to_vec() }
+        Record { run, evidence, failures: inner.checks.failures().to_vec(), story }
     }
 
     /// Records an event that the simulator reports.

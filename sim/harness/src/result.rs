@@ -59,12 +59,31 @@ pub struct RunResult {
     /// The data of a report, if the options asked for it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<Box<RunHistory>>,
+    /// The parts of a report that only a failing run with [`RunOptions::report`](crate::RunOptions) collects.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub story: Option<Box<Story>>,
     /// The contents of the file from which the command `open` starts, if the system has that command.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<String>,
     /// The power losses, if the options have other choices for them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub losses: Vec<PowerLoss>,
+}
+
+/// The course of a failing run, and of the subject of its failure.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Story {
+    /// The timeline from the first step on, without gaps.
+    pub timeline: Vec<String>,
+    /// The subject in words, such as `job 14`. Empty if the run cannot follow it.
+    pub subject: String,
+    /// The events of the subject, and the faults among them.
+    pub lines: Vec<String>,
+    /// The positions of the steps that may have caused the failure, the most likely first.
+    pub suspects: Vec<usize>,
+    /// Whether the subject is missing, and the run suggests that it may still come.
+    pub may_be_late: bool,
 }
 
 /// The notes of a system about a failing run, for its own later use, such as the files that the run used. Only the
@@ -76,8 +95,8 @@ pub struct Notes(serde_json::Value);
 impl RunResult {
     /// The result of a run that has ended.
     pub fn new<S: System>(plan: &Plan<S>, ended: Ended, record: Record) -> Self {
-        let Record { run, evidence, failures } = record;
-        let mut result = Self { evidence, ..Self::with_fields_of(Outcome::new(plan, ended, run)) };
+        let Record { run, evidence, failures, story } = record;
+        let mut result = Self { evidence, story, ..Self::with_fields_of(Outcome::new(plan, ended, run)) };
         if !failures.is_empty() {
             result.failures = failures;
         }
@@ -106,6 +125,14 @@ impl RunResult {
     /// Keeps the state in which the run failed.
     pub fn keep_state(&mut self, state: &impl Serialize) {
         self.state = Some(crate::isolated::json_with_disks(state));
+    }
+
+    /// Whether another run of the same plan has ended in the same way. Only one of the two may have a story. A run that
+    /// real time has ended has no trace, and only its failure repeats.
+    pub(crate) fn is_repeated_by(&self, other: &Self) -> bool {
+        let plain = |result: &Self| Self { story: None, ..result.clone() };
+        let has_no_trace = self.trace_hash == 0 && other.trace_hash == 0;
+        has_no_trace && self.verdict.fingerprint == other.verdict.fingerprint || plain(self) == plain(other)
     }
 
     /// The details of the first failure.

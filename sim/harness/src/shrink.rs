@@ -138,7 +138,11 @@ impl<'a, S: System> Search<'a, S> {
         let mut attempts = Vec::new();
         for (place, reduction) in self.reductions().into_iter().enumerate().skip(self.place) {
             let is_for_own_seed = S::NEEDS_SYSTEM_FILE && reduction.plan.steps.len() == self.best.steps.len();
-            if round.only_steps && !reduction.is_single_step || round.seeds > 0 && is_for_own_seed {
+            // Other seeds could only show another failure, which needs no fault.
+            let is_without_faults = S::NEEDS_SYSTEM_FILE && reduction.plan.steps.is_empty();
+            if round.only_steps && (!reduction.is_single_step || is_without_faults)
+                || round.seeds > 0 && is_for_own_seed
+            {
                 continue;
             }
             let others = (1..=round.seeds + 1).filter(|seed| *seed != self.best.seed).take(round.seeds as usize);

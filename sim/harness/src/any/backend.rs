@@ -87,6 +87,12 @@ pub trait Backend: Sync {
     /// Moves a saved plan to another system file. Returns a sentence for each difference, too.
     fn moved(&self, plan: &AnyPlan, setup: &AnyPlan) -> (AnyPlan, Vec<String>);
 
+    /// Returns a term for each setting that differs between a saved plan and the moved one, and that may hide its
+    /// failure.
+    fn changed_settings(&self, _plan: &AnyPlan, _moved: &AnyPlan, _failure: &RecordedFailure) -> Vec<Term> {
+        Vec::new()
+    }
+
     /// Adds what a failure needed, beside its steps and its checker.
     fn add_needs(&self, plan: &AnyPlan, failure: &RecordedFailure, evidence: &Evidence, needs: &mut Needs);
 
@@ -125,6 +131,11 @@ pub trait Backend: Sync {
 
     /// Returns plans with fewer steps that shrinking tries first, each with its simplification in words.
     fn shortcuts(&self, plan: &AnyPlan, result: &RunResult) -> Vec<(String, AnyPlan)>;
+
+    /// Returns plans in which the faults of a shrunk plan wait for an event instead of a time, the best first.
+    fn anchored(&self, _plan: &AnyPlan, _result: &RunResult) -> Vec<(String, AnyPlan)> {
+        Vec::new()
+    }
 
     /// Returns a plan without its faults. Commands run it after a violation, to see whether the failure needs a fault.
     fn without_faults(&self, plan: &AnyPlan) -> Option<AnyPlan>;

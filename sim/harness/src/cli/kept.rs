@@ -7,7 +7,7 @@
 use crate::{
     any::AnyPlan,
     cli::{campaign::known, input::Refused, output::text::inline, tested::Paths},
-    evidence::Row,
+    evidence::{Row, Term},
     plan::{Needs, RecordedFailure},
     result::RunResult,
     verdict::{Class, Verdict},
@@ -24,6 +24,9 @@ pub const FURTHER_SEEDS: usize = 5;
 const REMEDY: &str =
     "adapt the plan, or remove what the failure does not need from its steps or its `[recorded.needs]`";
 
+/// The advice if the system file has changed a setting that may hide the failure.
+const REMEDY_FOR_SETTINGS: &str = "if the change cannot hide the failure, make it in the `system` of the plan, too";
+
 /// Whether `Kept::weigh` has found that a run may have had the failure of its plan, hidden by a new excuse or by an
 /// entry of `known`.
 pub fn may_hide_failure(result: &RunResult) -> bool {
@@ -39,6 +42,8 @@ pub struct Kept {
     pub failure: Option<(RecordedFailure, Needs)>,
     /// A sentence for each difference between the kept plan and this one.
     pub differences: Vec<String>,
+    /// The changed settings that may hide the failure.
+    pub changed_settings: Vec<Term>,
 }
 
 impl Kept {
@@ -46,7 +51,12 @@ impl Kept {
     pub fn pinned(plan: &AnyPlan) -> Self {
         let failure = Some(plan.failure()).filter(|failure| failure.verdict.class.is_violation());
         let failure = failure.map(|failure| (failure, plan.recorded_needs()));
-        Self { plan: AnyPlan { recorded: None, ..plan.clone() }, failure, differences: Vec::new() }
+        Self {
+            plan: AnyPlan { recorded: None, ..plan.clone() },
+            failure,
+            differences: Vec::new(),
+            changed_settings: Vec::new(),
+        }
     }
 
     /// Prepares a plan as a regression test for another build. Unlike `pinned`, it also gives needs to a plan without a
@@ -73,7 +83,10 @@ impl Kept {
         }
         let (moved, differences) = system.backend.moved(&kept.plan, setup);
         let plan = system.typed.parse(system, &moved.to_string()).map_err(|error| error.problem.to_string())?;
-        Ok(Self { plan, differences, ..kept })
+        let changes =
+            |(failure, _): &(RecordedFailure, Needs)| system.backend.changed_settings(&kept.plan, &plan, failure);
+        let changed_settings = kept.failure.as_ref().map(changes).unwrap_or_default();
+        Ok(Self { plan, differences, changed_settings, ..kept })
     }
 
     /// Keeps only the needs that another failure of the plan has had, too. Plans of earlier releases record no needed
@@ -133,12 +146,14 @@ impl Kept {
             Class::Pass => {
                 let excuses = self.new_excuses(failure, needs, result);
                 result.unmet_needs = self.plan.system.backend.unmet_needs(&self.plan, result, needs);
+                result.unmet_needs.extend(self.changed_settings.iter().cloned());
                 let lacks = [self.lacks(needs, result), excuses.clone()].concat().join("; ");
                 if lacks.is_empty() {
                     return;
                 }
+                let remedy = if self.changed_settings.is_empty() { REMEDY } else { REMEDY_FOR_SETTINGS };
                 let detail =
-                    format!("the run passes, but proves nothing about the failure of its plan: {lacks}; {REMEDY}");
+                    format!("the run passes, but proves nothing about the failure of its plan: {lacks}; {remedy}");
                 // A case may be skipped or retried in just those runs in which it would fail.
                 let lacks_case = result.cases.is_some() && !result.unmet_needs.is_empty();
                 (detail, !excuses.is_empty() || lacks_case)

@@ -76,7 +76,7 @@ pub struct Args {
     /// Shows the logs of the processes: a level such as `info`, or a filter such as `node=debug`
     #[arg(long, value_name = "FILTER", value_parser = log_filter, group = "lines")]
     log: Option<String>,
-    /// Shows the steps and the main facts of the whole run, even if it passes. For systems in Rust
+    /// Shows the steps and the main facts of the whole run, even if it passes
     #[arg(long, group = "lines")]
     timeline: bool,
     /// Shows only the facts about the region with this id, and then all rare ones; repeatable
@@ -136,11 +136,7 @@ pub fn replay(systems: Systems, mut args: Args) -> anyhow::Result<u8> {
     let with_build = |plan| if args.present { args.build.of(systems, plan) } else { Ok(Kept::pinned(plan)) };
     let mut kept = plans.iter().map(with_build).collect::<Result<Vec<_>, _>>()?;
     refuse_unknown_machines(&args.filter.only, &kept)?;
-    if args.timeline && plans.iter().any(|plan| plan.system.needs_file) {
-        return Err(
-            input::Refused("--timeline is for systems in Rust; for a system file, use `--log info`".into()).into()
-        );
-    }
+
     if args.present {
         args.build.give_hint(&kept);
     }

@@ -261,6 +261,7 @@ fn run_all(jobs: &Jobs<'_>, first: u64) -> anyhow::Result<Results> {
     let runs = Runs { pool, options, plan_of: &|number| jobs.plan(number), tries_setup: system.needs_file };
     // For each fingerprint, the first job so far, and the data of its page.
     let mut firsts = BTreeMap::new();
+    let mut cancellation = None;
     let mut numbers = (first..total).take(1).chain((0..total).filter(|number| *number != first));
     results.has_failed_setup = runs.run(&mut numbers, &mut |plan, mut done| {
         let number = done.number;
@@ -299,8 +300,10 @@ fn run_all(jobs: &Jobs<'_>, first: u64) -> anyhow::Result<Results> {
         let stops = args.fail_fast && !failure.is_known() || is_sought;
         results.failures.insert(number, failure);
         bar.set_message(format!("{} failed", results.failures.len()));
+        cancellation = stops.then(interrupt::Cancellation::begin);
         if stops { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })?;
+    drop(cancellation);
     bar.set_message("running the failures without their faults");
     // Only now is it known which failure is the first of its kind.
     for (number, history) in firsts.into_values() {

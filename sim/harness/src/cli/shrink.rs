@@ -8,6 +8,7 @@
 mod frequent;
 
 use std::{
+    collections::BTreeSet,
     ops::ControlFlow,
     path::{Path, PathBuf},
     sync::atomic::{AtomicU64, Ordering},
@@ -46,6 +47,9 @@ Exit status:
 /// The runs that a page compares with the failing one get half of the budget of the search, but at least this time.
 const PAGE_TIME_MIN: Duration = Duration::from_secs(20);
 
+/// The attempts that tie faults to events get the time that is left after the short cuts, divided by this number.
+const ANCHORS_SHARE: u32 = 5;
+
 /// The name in place of a checker if an interruption or the end of the budget has stopped a run.
 const STOPPED: &str = "interrupted";
 
@@ -81,7 +85,7 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let ends = began + args.budget.duration();
     let mut runner =
         Runner { pool: Pool { ends: Some(ends), ..args.pool.pool(plan.system, false).around(&plan) }, ends };
-    let (first, _) = progress::during("repeating the failure", || runner.run_confirmed(&plan))?;
+    let (first, _) = progress::during("repeating the failure", || runner.repeat(&plan))?;
     if interrupt::happened() {
         output::print(&format!("interrupted before the search began: {file}\n"));
         return Ok(exit::INTERRUPTED);
@@ -91,7 +95,7 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
         output::print("the time ran out after 0 attempts, and no step was removed; --budget gives more time\n");
         return Ok(exit::PASSED);
     }
-    // The result must repeat twice, which takes as long as the runs so far.
+    // The result must repeat in a fresh process, which takes at most as long as the runs so far.
     runner.ends -= (began.elapsed() * 5 / 4).min(ends.saturating_duration_since(Instant::now()) / 2);
     if !first.verdict.class.is_violation() {
         output::print(&format!("{}: {file}\n{}", first.verdict.class, why_not(plan.system, &first)));
@@ -216,11 +220,26 @@ impl Runner {
     /// Runs a plan in two processes. If the outcomes differ, or if an interruption prevents the
     /// run, the class is `harness`.
     pub fn run_confirmed(&self, plan: &AnyPlan) -> anyhow::Result<(RunResult, Option<Box<RunHistory>>)> {
+        self.run_for_report(plan, true)
+    }
+
+    /// Runs the plan to shrink. One run is enough if it has the recorded trace, which another process has computed.
+    fn repeat(&self, plan: &AnyPlan) -> anyhow::Result<(RunResult, Option<Box<RunHistory>>)> {
+        let Some(recorded) = &plan.recorded else { return self.run_confirmed(plan) };
+        let (result, history) = self.run_for_report(plan, false)?;
+        let is_sure = result.verdict.trace == recorded.trace || !result.verdict.class.is_violation();
+        if is_sure { Ok((result, history)) } else { self.run_confirmed(plan) }
+    }
+
+    /// Runs a plan in a fresh process, and with `confirm` a failing one in two. Also returns the data of its report.
+    fn run_for_report(&self, plan: &AnyPlan, confirm: bool) -> anyhow::Result<(RunResult, Option<Box<RunHistory>>)> {
         let mut confirmed = None;
-        let pool = Pool { confirm: true, report: true, jobs: 1, ..self.pool };
+        let pool = Pool { confirm, report: true, jobs: 1, ..self.pool };
         // An outcome may contain its plan, and the plans of the search have no record.
         let plan = AnyPlan { recorded: None, ..plan.clone() };
-        pool.run(std::iter::once(Job::new(0, &plan)), |done| {
+        let mut job = Job::new(0, &plan);
+        job.options.report = !confirm;
+        pool.run(std::iter::once(job), |done| {
             confirmed = Some((done.result, done.history));
             ControlFlow::Continue(())
         })?;
@@ -243,19 +262,15 @@ impl Runner {
         };
         let bar = progress::spinner();
         bar.set_message(format!("{} steps", plan.body.steps.len()));
-        loop {
-            let mut shortcuts = plan.system.backend.shortcuts(&best.plan, &best.result);
-            if shortcuts.is_empty() {
-                break;
-            }
-            let (found, tried) = self.first_that_fails(&shortcuts, &best.result, &bar)?;
-            best.attempts += tried;
-            let Some((position, result)) = found else { break };
-            let (what, plan) = shortcuts.swap_remove(position);
-            bar.set_message(format!("{} steps: {what}", plan.body.steps.len()));
-            (best.plan, best.result) = (plan, result);
+        let backend = plan.system.backend;
+        let mut rejected = BTreeSet::new();
+        while self.adopt_first(backend.shortcuts(&best.plan, &best.result), &mut best, &mut rejected, &bar)? {
             on_better(&best)?;
         }
+        // The last attempts tie the faults to events, and must not lose their time to the tidying.
+        let left = self.ends.saturating_duration_since(Instant::now());
+        let reserve = if plan.system.needs_file { left / ANCHORS_SHARE } else { Duration::ZERO };
+        let tidying = Self { pool: self.pool, ends: self.ends - reserve };
         let mut search = plan.system.typed.search(&best.plan);
         // The first plan that had as few steps as the best one.
         let mut untidy = (best.plan.clone(), best.result.clone());
@@ -265,7 +280,7 @@ impl Runner {
                 best.is_done = true;
                 break;
             }
-            let (found, tried) = self.first_that_fails(&attempts, &best.result, &bar)?;
+            let (found, tried) = tidying.first_that_fails(&attempts, &best.result, &bar)?;
             best.attempts += tried;
             match found {
                 Some((position, result)) => {
@@ -278,16 +293,17 @@ impl Runner {
                     (best.plan, best.result) = (plan, result);
                     on_better(&best)?;
                 }
-                None if Instant::now() >= self.ends || interrupt::happened() => break,
+                None if Instant::now() >= tidying.ends || interrupt::happened() => break,
                 None => search.answer(None),
             }
         }
         bar.set_message("comparing the rates of failure");
         // Without a system file, seeds are cheap for `confirm`, so the rate of failure does not matter.
         let has_choice = plan.system.needs_file && untidy.0.to_string() != best.plan.to_string();
-        if has_choice && self.fails_more_often(&untidy.0, &best.plan, &best.result)? {
+        if has_choice && tidying.fails_more_often(&untidy.0, &best.plan, &best.result)? {
             (best.plan, best.result) = untidy;
         }
+        self.adopt_first(backend.anchored(&best.plan, &best.result), &mut best, &mut rejected, &bar)?;
         bar.finish_and_clear();
         if interrupt::happened() {
             best.is_done = false;
@@ -295,11 +311,35 @@ impl Runner {
         }
         // Every attempt ran once, in a worker that had run others before. The result must repeat in
         // a fresh process.
-        match progress::during("repeating the smallest plan", || self.run_confirmed(&best.plan))? {
-            (result, history) if result == best.result => Ok(Shrunk { history, ..best }),
+        match progress::during("repeating the smallest plan", || self.run_for_report(&best.plan, false))? {
+            (result, history) if best.result.is_repeated_by(&result) => Ok(Shrunk { result, history, ..best }),
             _ if self.pool.is_over() => Ok(Shrunk { is_done: false, ..best }),
             _ => anyhow::bail!("the shrunk plan gives another trace in a fresh process:\n{}", best.plan),
         }
+    }
+
+    /// Makes the first of these plans that fails in the same way the best one, and returns whether there is one.
+    /// `rejected` has the texts of the plans that have passed, which do not run again.
+    fn adopt_first(
+        &self,
+        mut plans: Vec<(String, AnyPlan)>,
+        best: &mut Shrunk,
+        rejected: &mut BTreeSet<String>,
+        bar: &ProgressBar,
+    ) -> anyhow::Result<bool> {
+        let mut texts = BTreeSet::new();
+        plans.retain(|(_, plan)| {
+            let text = plan.to_string();
+            !rejected.contains(&text) && texts.insert(text)
+        });
+        let (found, tried) = self.first_that_fails(&plans, &best.result, bar)?;
+        best.attempts += tried;
+        let Some((position, result)) = found else { return Ok(false) };
+        rejected.extend(plans[..position].iter().map(|(_, plan)| plan.to_string()));
+        let (what, plan) = plans.swap_remove(position);
+        bar.set_message(format!("{} steps: {what}", plan.body.steps.len()));
+        (best.plan, best.result) = (plan, result);
+        Ok(true)
     }
 
     /// The first attempt that fails like `wanted`, and the number of attempts up to it. Later ones may have run, too,

@@ -154,6 +154,8 @@ pub(super) struct Conclusion {
     pub open_cases: u64,
     /// Whether a case has failed only without the simulation.
     pub fails_in_baseline: bool,
+    /// Whether a case has failed in some of the simulated runs before the seeds.
+    pub fails_before_seeds: bool,
 }
 
 impl Conclusion {
@@ -169,7 +171,7 @@ impl Conclusion {
 
     /// Whether no failure is known, but the passes do not cover the whole test.
     pub fn has_no_verdict(&self) -> bool {
-        self.blames_simulation() || self.failed.is_empty() && self.open_cases > 0
+        self.blames_simulation() || self.failed.is_empty() && self.open_cases > 0 && !self.fails_before_seeds
     }
 
     /// The conclusion as a word for `--json`.
@@ -177,6 +179,7 @@ impl Conclusion {
         match self.always {
             _ if self.failed.is_empty() && self.is_interrupted => "interrupted",
             _ if self.failed.is_empty() && self.fails_in_baseline => "fails-only-without-simulation",
+            None if self.fails_before_seeds => "flaky",
             None if self.failed.is_empty() && self.open_cases > 0 => "passes-in-part",
             None if self.failed.is_empty() => "passes",
             None | Some(Always::CanPass) => "flaky",
@@ -195,6 +198,9 @@ impl Conclusion {
         match always {
             _ if count == 0 && self.is_interrupted => format!("no verdict yet: {passed} passed so far"),
             _ if count == 0 && self.fails_in_baseline => "the test fails without the simulation".to_owned(),
+            None if count == 0 && self.fails_before_seeds => {
+                format!("the test is flaky: it passes with {passed}, but failed in a simulated run before them")
+            }
             None if count == 0 && *open_cases > 0 => {
                 format!("no verdict for {}; the rest passes with {passed}", counted(*open_cases, "case"))
             }

@@ -15,7 +15,10 @@ impl RunResult {
     /// Passes each text that a program may have written through `change`. The data of a report, the state and the notes
     /// stay as they are.
     pub fn change_texts(&mut self, change: &dyn Fn(&str) -> String) {
-        let Self { verdict, failures, evidence, last_events, timeline, stats, cases, .. } = self;
+        let Self { verdict, failures, evidence, last_events, timeline, stats, cases, story, .. } = self;
+        if let Some(crate::result::Story { timeline, subject, lines, .. }) = story.as_deref_mut() {
+            timeline.iter_mut().chain(lines).chain([subject]).for_each(|text| *text = change(text));
+        }
         let whys = stats.idle_steps.iter_mut().map(|idle| &mut idle.why);
         let names = cases.iter_mut().flatten().map(|case| &mut case.name);
         for text in last_events.iter_mut().chain(timeline).chain(whys).chain(names).chain([&mut verdict.detail]) {

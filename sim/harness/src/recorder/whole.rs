@@ -1,4 +1,4 @@
-//! The timeline of a whole run, for `replay --timeline`.
+//! The timeline of a whole run, for `replay --timeline` and for the text file of a failure of installed programs.
 //!
 //! It begins with the things that exist when the steps begin, such as the replicas of regions, so that a reader can
 //! tell what their numbers stand for. Its times are those of the plan.
@@ -24,6 +24,8 @@ pub(crate) const RARE_FACTS: &str = "timeline=debug";
 const RARE_MAX: u64 = 40;
 
 pub(super) struct WholeTimeline {
+    /// Whether the user has asked for it. Otherwise only a failure needs it.
+    pub(super) is_asked: bool,
     nodes: Vec<String>,
     facts: Arc<[FactSpec]>,
     /// Whether each kind of fact is one of the system's timeline, or one that the plan names.
@@ -35,6 +37,8 @@ pub(super) struct WholeTimeline {
     began_ns: Option<u64>,
     /// The lines, each with its kind of fact if it stays only as a rare one.
     lines: Vec<(Option<usize>, String)>,
+    /// The place in `lines` of each step, by its position.
+    steps: BTreeMap<usize, usize>,
 }
 
 impl WholeTimeline {
@@ -45,7 +49,8 @@ impl WholeTimeline {
         options: &RunOptions,
         facts: Arc<[FactSpec]>,
     ) -> Option<Self> {
-        let log = options.log.as_deref().filter(|log| [MAIN_FACTS, RARE_FACTS].contains(log))?;
+        let asked = options.log.as_deref().filter(|log| [MAIN_FACTS, RARE_FACTS].contains(log));
+        let log = asked.or((options.report && S::NEEDS_SYSTEM_FILE).then_some(MAIN_FACTS))?;
         let mut named: Vec<String> = plan.trigger.iter().flat_map(|name| trigger::parts(name)).collect();
         named.extend(plan.steps.iter().filter_map(|step| match &step.when {
             When::On(on) if on.nth == 1 && on.fields.is_empty() && on.node.is_none() => Some(on.fact.clone()),
@@ -54,6 +59,7 @@ impl WholeTimeline {
         let is_main =
             |fact: &FactSpec| S::timeline_facts().contains(&fact.name) || named.iter().any(|it| it == fact.name);
         Some(Self {
+            is_asked: asked.is_some(),
             nodes: header.nodes.clone(),
             is_main: facts.iter().map(is_main).collect(),
             counts: if log == RARE_FACTS { vec![0; facts.len()] } else { Vec::new() },
@@ -61,6 +67,7 @@ impl WholeTimeline {
             things: BTreeMap::new(),
             began_ns: None,
             lines: Vec::new(),
+            steps: BTreeMap::new(),
         })
     }
 
@@ -79,7 +86,15 @@ impl WholeTimeline {
     pub(super) fn step<S: System>(&mut self, now_ns: u64, position: usize, action: &S::Action) {
         let mut text = format!("step {}: {}", position + 1, action.kind());
         action.write(&mut text);
+        self.steps.extend(self.began_ns.map(|_| (position, self.lines.len())));
         self.push(now_ns, None, &text);
+    }
+
+    /// Removes the line of a step that has only waited or counted, or that did nothing.
+    pub(super) fn forget_step(&mut self, position: usize) {
+        if let Some(line) = self.steps.remove(&position) {
+            self.lines[line].1.clear();
+        }
     }
 
     /// Adds what becomes of a step that has begun earlier.
@@ -131,6 +146,6 @@ impl WholeTimeline {
             self.push(record.time_ns, None, &super::timeline::reports(record));
         }
         let shown = self.lines.into_iter().filter(|(rare, _)| rare.is_none_or(|kind| self.counts[kind] <= RARE_MAX));
-        shown.map(|(_, line)| line).collect()
+        shown.map(|(_, line)| line).filter(|line| !line.is_empty()).collect()
     }
 }

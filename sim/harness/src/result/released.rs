@@ -15,6 +15,7 @@ impl RunResult {
             evidence: Evidence::default(),
             unmet_needs: Vec::new(),
             cases: None,
+            story: None,
             notes: Notes::default(),
             verdict,
             triggers,

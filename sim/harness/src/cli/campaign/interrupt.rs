@@ -21,6 +21,7 @@ use crate::cli::exit;
 const TOGETHER: Duration = Duration::from_secs(1);
 
 static HAPPENED: AtomicBool = AtomicBool::new(false);
+static IS_CANCELLED: AtomicBool = AtomicBool::new(false);
 
 /// Listens for signals from now on.
 pub fn listen() -> std::io::Result<()> {
@@ -40,4 +41,26 @@ pub fn listen() -> std::io::Result<()> {
 /// Whether a signal has arrived.
 pub fn happened() -> bool {
     HAPPENED.load(Ordering::Relaxed)
+}
+
+/// Stops the recording runs that other threads make for further plans, until this is dropped.
+pub(crate) struct Cancellation(());
+
+impl Cancellation {
+    pub fn begin() -> Self {
+        IS_CANCELLED.store(true, Ordering::Relaxed);
+        Self(())
+    }
+}
+
+impl Drop for Cancellation {
+    fn drop(&mut self) {
+        IS_CANCELLED.store(false, Ordering::Relaxed);
+    }
+}
+
+/// Whether the command no longer needs the runs that this process is making.
+#[doc(hidden)]
+pub fn stops_runs() -> bool {
+    happened() || IS_CANCELLED.load(Ordering::Relaxed)
 }

@@ -123,7 +123,9 @@ pub struct Done {
 impl Done {
     pub(crate) fn new(number: u64, mut result: RunResult, stderr: String) -> Self {
         let history = result.history.take();
-        let concerned = history.as_deref().map_or_else(Vec::new, concerned::lines);
+        // The story of a subject includes its operations.
+        let has_story = result.story.as_ref().is_some_and(|story| !story.lines.is_empty());
+        let concerned = history.as_deref().filter(|_| !has_story).map_or_else(Vec::new, concerned::lines);
         Self { number, result, history, stderr, is_unconfirmed: false, blame: None, concerned, is_killed: false }
     }
 }
@@ -176,17 +178,23 @@ impl Pool {
                     while !self.is_stopped(stop) {
                         let next = jobs.lock().unwrap_or_else(PoisonError::into_inner).next();
                         let Some(job) = next else { break };
-                        let result = self.run_job(&mut worker, &job, stop).transpose();
+                        let Some(result) = self.run_job(&mut worker, &job, stop).transpose() else { continue };
+                        let may_stop = result.as_ref().is_ok_and(|done| is_failure(done.result.verdict.class));
+                        let (pending, handled) = mpsc::channel::<()>();
                         // The receiver is gone if `on_done` has stopped the pool.
-                        if result.is_some_and(|result| sender.send(result).is_err()) {
+                        if sender.send((result, pending)).is_err() {
                             break;
+                        }
+                        // The next job may need a long recording run, which is wasted if this failure stops the pool.
+                        if may_stop {
+                            let _ = handled.recv();
                         }
                     }
                     worker.map(Worker::wait);
                 });
             }
             drop(sender);
-            for result in done {
+            for (result, _pending) in done {
                 let flow = match result {
                     Ok(done) => on_done(done),
                     Err(error) => {
@@ -343,7 +351,8 @@ fn compared(first: Done, second: Done) -> Done {
         |limit: &&str| [a, b].iter().all(|run| (run.verdict.class, &*run.verdict.check) == (Class::Harness, limit));
     if ends_alike(a, b) && a.trace_hash == b.trace_hash || LIMITS.iter().any(reach) {
         let concerned = if second.history.is_some() { second.concerned } else { first.concerned };
-        return Done { history: second.history.or(first.history), concerned, ..first };
+        let result = RunResult { story: second.result.story.or(first.result.story), ..first.result };
+        return Done { result, history: second.history.or(first.history), concerned, ..first };
     }
     let describe = |RunResult { verdict, trace_hash, .. }: &RunResult| {
         let what =

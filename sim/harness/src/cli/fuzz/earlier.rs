@@ -51,9 +51,10 @@ pub(super) fn replay(campaign: &mut Campaign) -> anyhow::Result<()> {
         }
     }
     drop(lock);
+    let unknown = results.iter().filter(|result| **result == Replayed::Unknown).count();
     let failing: Vec<&Failure> = all.iter().zip(results).filter(|(_, it)| it.fails()).map(|(it, _)| it).collect();
     if !all.is_empty() {
-        campaign.reporter.replayed(all.len(), failing.len());
+        campaign.reporter.replayed(all.len(), failing.len(), unknown);
     }
     campaign.writer.state.used.add(used, &|name| campaign.source.place(name));
     campaign.writer.state.still_fail = failing.into_iter().map(Failure::key).collect();

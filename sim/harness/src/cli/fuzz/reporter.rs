@@ -87,10 +87,11 @@ impl Reporter {
     }
 
     /// Reports that the failures of earlier campaigns were repeated.
-    pub fn replayed(&self, known: usize, still_fail: usize) {
+    pub fn replayed(&self, known: usize, still_fail: usize, unknown: usize) {
+        let rest = if unknown > 0 { format!("; for {unknown} more, the replays prove nothing") } else { String::new() };
         match self.is_json {
             true => self.print_json(&json!({ "event": "replayed", "known": known, "still_fail": still_fail })),
-            false => self.print(&format!("{still_fail} of {known} known failures still exist\n")),
+            false => self.print(&format!("{still_fail} of {known} known failures still exist{rest}\n")),
         }
     }
 

@@ -71,7 +71,10 @@ pub fn short(system: &AnySystem, result: &RunResult, stderr: &str) -> String {
         true => ("last events", result.last_events[result.last_events.len().saturating_sub(EVENTS)..].to_vec()),
         false => ("what happened since the steps began", timeline::shortened(&result.timeline, EVENTS)),
     };
-    section(&mut text, title, &lines);
+    match result.story.as_ref().filter(|story| !story.lines.is_empty()) {
+        Some(story) => section(&mut text, &format!("what happened to {}", inline(&story.subject)), &story.lines),
+        None => section(&mut text, title, &lines),
+    }
     stderr_section(&mut text, stderr);
     text.push_str(&test_output(system, result));
     if verdict.class.is_violation() {
@@ -163,7 +166,11 @@ pub fn details(plan: &AnyPlan, result: &RunResult, stderr: &str) -> String {
     let faults: Vec<String> = result.stats.faults_fired.iter().map(|(kind, n)| format!("{kind} {n}")).collect();
     row("faults", &faults.join(", "));
     row("help", "`list steps` and `list knobs` explain the steps and the knobs of the plan");
-    section(&mut text, "what happened since the steps began", &result.timeline);
+    if let Some(story) = &result.story {
+        section(&mut text, &format!("what happened to {}", inline(&story.subject)), &story.lines);
+    }
+    let timeline = result.story.as_ref().map_or(&result.timeline, |story| &story.timeline);
+    section(&mut text, "what happened since the steps began", timeline);
     section(&mut text, "last events", &result.last_events);
     stderr_section(&mut text, stderr);
     text + &test_output(plan.system, result) + &script(plan, result)
@@ -189,8 +196,7 @@ pub fn explained(plan: &AnyPlan, result: &RunResult, depth: Depth) -> String {
     if !result.verdict.class.is_violation() || interrupt::happened() {
         return String::new();
     }
-    let lines =
-        progress::during("searching for the smallest loss", || plan.system.backend.explain(plan, result, depth));
+    let lines = progress::during("searching for the cause", || plan.system.backend.explain(plan, result, depth));
     lines.iter().map(|line| format!("  {}\n", inline(line))).collect::<String>() + &script(plan, result)
 }
 

@@ -17,10 +17,8 @@ const GAPS_SHOWN: usize = 2;
 const UNMET_SHOWN: usize = 3;
 
 pub(crate) fn lines(system: &AnySystem, tally: &Tally, obligations: &[Obligation]) -> String {
-    let runs = counted(tally.total().drawn, "run");
-    let classes = coverage::classes(&tally.totals);
     let evidence = &tally.totals.evidence;
-    let mut text = format!("{runs}: {classes}{}; `-v` shows more\n", operations(evidence));
+    let mut text = counts(tally);
     text.extend(explored::sentence(&tally.totals.explored()).map(|sentence| sentence + "\n"));
     let gap = |(row, _): (&Row, u64)| if let Row::Gap(gap) = row { Some(inline(&system.words(gap))) } else { None };
     let mut gaps: Vec<String> = evidence.rows().filter_map(gap).collect();
@@ -41,6 +39,13 @@ pub(crate) fn lines(system: &AnySystem, tally: &Tally, obligations: &[Obligation
         text += &format!("no run has tested {}; try more seeds\n", listed(&subjects));
     }
     text
+}
+
+/// Returns the line that counts the runs and their operations.
+pub(crate) fn counts(tally: &Tally) -> String {
+    let runs = counted(tally.total().drawn, "run");
+    let classes = coverage::classes(&tally.totals);
+    format!("{runs}: {classes}{}; `-v` shows more\n", operations(&tally.totals.evidence))
 }
 
 /// Says how many operations have succeeded. A pass with few of them has checked little.

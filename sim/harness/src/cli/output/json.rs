@@ -28,6 +28,7 @@ pub(crate) fn run(plan: &AnyPlan, result: &RunResult) -> Value {
         "failures": result.failures,
         "evidence": evidence(&result.evidence),
         "unmet_needs": result.unmet_needs,
+    "suspects": result.story.as_ref().map(|story| Vec::from_iter(story.suspects.iter().map(|position| position + 1))),
         "faults_fired": result.stats.faults_fired,
         "facts": result.stats.coverage.facts,
         "idle_steps": result.stats.idle_steps,

@@ -60,11 +60,18 @@ fn print_text(jobs: &Jobs<'_>, summary: &Summary, table: &str) {
             &(brief::lines(system, &results.tally, &summary.obligations) + &known_lines(jobs, summary)),
         );
     }
-    output::print(&format!("{}{table}", if is_of_system { "\n" } else { "" }));
-    if proof.doubts.contains(&Doubt::Silent) && *status == exit::VOID {
-        output::print(SILENT);
+    let failures = results.failures.values().filter(|failure| !failure.is_known()).collect();
+    if has_file && *status == exit::VIOLATION {
+        show(failures, has_file);
+        let short = || brief::counts(&results.tally) + &known_lines(jobs, summary);
+        output::print(&format!("\n{}", if jobs.args.verbose { table.to_owned() } else { short() }));
+    } else {
+        output::print(&format!("{}{table}", if is_of_system { "\n" } else { "" }));
+        if proof.doubts.contains(&Doubt::Silent) && *status == exit::VOID {
+            output::print(SILENT);
+        }
+        show(failures, has_file);
     }
-    show(results.failures.values().filter(|failure| !failure.is_known()).collect(), has_file);
     if interrupt::happened() {
         let finished = results.tally.total().drawn;
         output::print(&format!("interrupted after {finished} of {}\n", counted(jobs.total(), "run")));

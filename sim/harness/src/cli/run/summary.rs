@@ -82,6 +82,8 @@ impl Summary {
             exit::VIOLATION
         } else if test.as_ref().is_some_and(Conclusion::has_no_verdict) {
             exit::VOID
+        } else if matches!(target, Target::LoneTest(experiments) if experiments.baseline().has_race()) {
+            exit::VIOLATION
         } else {
             proof.status
         };
@@ -128,6 +130,7 @@ fn conclude_test(results: &Results, experiments: &dyn Experiments, out: &Path) -
         is_interrupted,
         open_cases: listing.count(&[Cause::OnlySimulated, Cause::Isolation]),
         fails_in_baseline: listing.count(&[Cause::OnlyBaseline]) > 0,
+        fails_before_seeds: experiments.baseline().has_race(),
     };
     (Some(conclusion), listing)
 }

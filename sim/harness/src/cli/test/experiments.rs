@@ -77,6 +77,13 @@ pub enum Cause {
     Isolation,
 }
 
+impl Baseline {
+    /// Whether a case has failed in some of the simulated runs, and passed in others.
+    pub(crate) fn has_race(&self) -> bool {
+        self.findings.iter().any(|finding| finding.cause == Cause::Race)
+    }
+}
+
 impl Finding {
     /// A finding without an explanation.
     pub fn new(cause: Cause, case: Option<&str>, fingerprint: &str, what: String) -> Self {
