@@ -12,6 +12,7 @@ mod forks;
 mod inputs;
 mod libraries;
 mod limits;
+mod loops;
 mod names;
 mod notes;
 mod pace;

@@ -412,6 +412,9 @@ impl Kernel {
     pub fn begin_call(&mut self) {
         self.schedule.work(CALL_NS);
         self.schedule.calls += 1;
+        if self.schedule.overdue == Some(self.schedule.holder) {
+            self.schedule.overdue = None;
+        }
         if let Some(costs) = self.own_costs() {
             costs.calls += 1;
         }

@@ -140,7 +140,11 @@ fn has_other_threads(task: &Task) -> bool {
 pub fn on_interrupt(task: &mut Task) {
     // Only the message for a stuck thread uses it, so it changes nothing in the run.
     task.kernel.end_details[0] = task.program().registers.rip as u64;
-    if has_other_threads(task) && task.local.stepping.known == 0 {
+    if task.kernel.schedule.overdue == Some(task.kernel.schedule.holder) {
+        stop(task);
+        task.program().registers.eflags |= TRAP;
+        pass_after(task, 1);
+    } else if has_other_threads(task) && task.local.stepping.known == 0 {
         let (now, is_released) = (Moment::of(task), task.program().registers.eflags & TRAP == 0);
         let counted = counted(&task.local);
         let state = &mut task.local.stepping;

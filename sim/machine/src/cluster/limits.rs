@@ -12,13 +12,9 @@ use std::{
 
 use super::{Cluster, HostId};
 use crate::{
-    CALLS, DISK, MachineError, SYSTEM, Support, crash, isolate,
-    kernel::{
-        End, call, full,
-        outside::REAL_PROC,
-        schedule::{HARNESS, State},
-    },
-    progress::{EndlessLoop, Reporter},
+    CALLS, DISK, MachineError, SYSTEM, Support, isolate,
+    kernel::{End, call, full, outside::REAL_PROC, schedule::HARNESS},
+    progress::Reporter,
     root,
 };
 
@@ -35,6 +31,9 @@ pub struct Limits {
     pub deadline: Option<Instant>,
     /// The CPU time after which the run ends if hardly any simulated time has passed meanwhile.
     pub standstill: Option<Duration>,
+    /// The simulated time for which all other threads run before a loop counts as endless. With 0, none does.
+    #[doc(hidden)]
+    pub loop_patience_ns: u64,
 }
 
 impl Limits {
@@ -99,17 +98,19 @@ impl Cluster {
 
     /// Stops all programs, and describes the limit that they have reached.
     pub(super) fn exceeded(&mut self) -> MachineError {
-        isolate::stop_all_others();
         if self.limits.is_standing_still(&self.progress) {
-            let place = self.note_loop().map(|place| format!(", last in {place}")).unwrap_or_default();
+            let (action, seconds) =
+                (format!("{} stops the clock", self.holder()), self.progress.standstill().as_secs());
+            let place = self.note_loop(true).map(|place| format!(", last in {place}")).unwrap_or_default();
+            isolate::stop_all_others();
             let problem = format!(
-                "it has computed for {} CPU seconds{place}; computing takes no simulated time, so let it sleep if this \
-                 loop waits for a timer, or raise --run-timeout if the work is needed",
-                self.progress.standstill().as_secs()
+                "it has computed for {seconds} CPU seconds{place}; computing takes no simulated time, so let it sleep if this \
+                 loop waits for a timer, or raise --run-timeout if the work is needed"
             );
             let source = io::Error::new(io::ErrorKind::TimedOut, problem);
-            return MachineError { action: format!("{} stops the clock", self.holder()), source };
+            return MachineError { action, source };
         }
+        isolate::stop_all_others();
         if self.limits.is_late() {
             let problem = format!("{}; raise --run-timeout if this work is needed", self.busiest());
             let source = io::Error::new(io::ErrorKind::TimedOut, problem);
@@ -150,9 +151,9 @@ impl Cluster {
     /// The error for a thread that keeps the turn and makes no call.
     pub(super) fn stuck(&mut self, thread: Option<u32>) -> MachineError {
         let real = fs::read_to_string(format!("{REAL_PROC}/{}/syscall", thread.unwrap_or(0))).unwrap_or_default();
-        let place = if real.trim() == "running" { self.note_loop() } else { None };
-        isolate::stop_all_others();
         let action = format!("{} makes no system call", self.holder());
+        let place = if real.trim() == "running" { self.note_loop(false) } else { None };
+        isolate::stop_all_others();
         let problem = match real.trim() {
             "running" => format!(
                 "it has computed for 10 CPU seconds{}; computing takes no simulated time, and other threads run only \
@@ -162,32 +163,6 @@ impl Cluster {
             call => format!("it is blocked in the real kernel, which reports `{call}`"),
         };
         MachineError { action, source: io::Error::other(problem) }
-    }
-
-    /// Notes that the thread that has the turn is in an endless loop. Returns the function and the file in which the
-    /// last interrupt has found it.
-    fn note_loop(&mut self) -> Option<String> {
-        let kernel = self.memory.kernel();
-        let (holder, process) = (kernel.schedule.holder as usize, kernel.schedule.process());
-        let pid = kernel.schedule.processes[process as usize].pid;
-        let place = crash::place(pid, kernel.end_details[0]);
-        let others = kernel
-            .schedule
-            .threads
-            .iter()
-            .enumerate()
-            .filter(|(slot, thread)| *slot != holder && thread.process == process);
-        let states = Vec::from_iter(
-            others.map(|(_, thread)| thread.state).filter(|state| ![State::Free, State::Ended].contains(state)),
-        );
-        self.progress.endless_loop = Some(EndlessLoop {
-            program: self.owner(process),
-            process: processor_times(pid).map(|(name, _)| name).unwrap_or_default(),
-            place: place.clone(),
-            has_threads: !states.is_empty(),
-            has_ready_thread: states.iter().any(|state| *state != State::Waiting),
-        });
-        place
     }
 
     /// The error for a thread that has ended the run, because it needs more than the machine has.
@@ -227,6 +202,6 @@ impl Cluster {
 }
 
 /// The name of a process, its processor time, and that of its children that have ended.
-fn processor_times(pid: u32) -> Option<(String, [Duration; 2])> {
+pub(super) fn processor_times(pid: u32) -> Option<(String, [Duration; 2])> {
     crate::progress::cpu_times(&root::real_folder(pid)?)
 }

@@ -219,6 +219,9 @@ pub struct Schedule {
     pub calls: u64,
     /// The number of the last spin among them.
     pub last_spin: u64,
+    /// The slot of a thread whose loop counts as one that waits, whatever its registers show, until it makes a call.
+    #[doc(hidden)]
+    pub overdue: Option<u32>,
     /// Whether a program waits for changes of files.
     pub watches_files: bool,
     /// The anonymous memory that processes have shared so far.
@@ -296,6 +299,7 @@ impl Schedule {
             last_tid: 1,
             calls: 0,
             last_spin: 0,
+            overdue: None,
             watches_files: false,
             shared_memories: 0,
             switches: 0,
