@@ -46,6 +46,10 @@ pub fn explain_within<S: System>(plan: &Plan<S>, roughest: DiskModel, steps_max:
     explain_with(plan, roughest, if steps_max == u64::MAX { Effort::Full } else { Effort::Calls(steps_max) })
 }
 
+/// The line for a failure after a power loss that does not depend on lost writes.
+#[doc(hidden)]
+pub const NOTHING_LOST: &str = "no disk has to lose anything: it is enough that the processes die";
+
 /// The limit of a search for the smallest set of lost writes, in addition to the fixed limit on its number of runs.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -201,7 +205,7 @@ fn lines(model: DiskModel, happened: &[PowerLoss], began_ns: u64) -> Vec<String>
         }
     }
     if lines.is_empty() {
-        lines.push("no disk has to lose anything: it is enough that the processes die".to_owned());
+        lines.push(NOTHING_LOST.to_owned());
     }
     lines.push(format!("the mildest disk model that shows the failure: {model}"));
     lines
