@@ -161,6 +161,7 @@ pub const TABLE: &[Row] = &[
     ),
     row(TEST_PASSES, "test run", Class::Safety, "the test passes", || Box::new(reports::Reports::TESTS)),
     row(SURVIVES, "state", Class::Safety, "only operations change the state", || Box::new(reports::Reports::STATES)),
+    row("jobs", "list", Class::Safety, "every accepted job is done exactly once", || Workload::of(Kind::Jobs)),
 ];
 
 /// The checkers of `TABLE`, in the form that the harness needs.

@@ -105,6 +105,14 @@ def run_set(add: Callable[[int], object], read: Callable[[], Iterable[Number]]) 
     _serve("set", add=add, read=lambda: list(read()))
 
 
+def run_jobs(submit: Callable[[int], object], completed: Callable[[], Iterable[Number]]) -> None:
+    """Serves `[workload.jobs]`. submit(job) returns once the job is accepted.
+
+    completed() lists the jobs that were done, in any order, and each as often as it was done.
+    """
+    _serve("jobs", submit=submit, completed=lambda: list(completed()))
+
+
 def run_counter(add: Callable[[int], object], read: Callable[[], Number | None]) -> None:
     """Serves `[workload.counter]`. add(amount) adds to a number that begins at 0, and read() returns it."""
     _serve("counter", add=add, read=read)

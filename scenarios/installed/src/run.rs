@@ -25,6 +25,7 @@
 //! | `cache` | keeps the disks of `once` and recording runs between commands |
 //! | `users` | an ordinary user for programs that refuse root |
 //! | `failures` | adds the kind of machine and the step to the failures of a run |
+//! | `story` | tells what happened to the item that a failure is about |
 //! | `summary` | says what runs have checked and excused |
 //! | `used` | the state of a failing run, and the files that runs use |
 //! | `sharing` | the recording run that shows where threads of a test share memory |
@@ -49,6 +50,7 @@ mod parts;
 mod script;
 pub mod sharing;
 pub mod stalls;
+mod story;
 pub mod summary;
 pub mod used;
 mod users;
@@ -102,7 +104,7 @@ const STANDSTILL_SHARE: u32 = 20;
 const STANDSTILL_MIN: Duration = Duration::from_secs(12);
 
 /// Lets commands show what an isolated process does, and stop it.
-const WATCHER: Watcher = Watcher::new(activity::set, interrupt::happened);
+const WATCHER: Watcher = Watcher::new(activity::set, interrupt::stops_runs);
 
 /// The purpose of a run.
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -162,6 +164,8 @@ pub struct Job {
     /// The power loss of a sweep that this run repeats as an ordinary step.
     swept: Option<sweeps::Moment>,
     foresight: Foresight,
+    /// The time of recovery, if a control has another one than the system file.
+    recovery_ns: Option<u64>,
     /// The sites of the exits that a control has shown to be those of a watchdog.
     watchdogs: Vec<String>,
     /// The places at which no thread stalls, or the reason why they are unknown.
@@ -184,6 +188,7 @@ impl Job {
             compiled: test.map(|test| compile::commands(&plan.setup, test)),
             swept: None,
             foresight: Foresight::default(),
+            recovery_ns: None,
             watchdogs: Vec::new(),
             private_places: sharing::private(plan, has_user, limit),
         };
@@ -278,6 +283,10 @@ fn with_secrets(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Dura
     let run_as = |plan: &Plan<Installed>, options: &RunOptions, swept: Option<&sweeps::Moment>, has_user| {
         let job = |plan: &_| Job { swept: swept.cloned(), ..Job::new(plan, Purpose::Test, has_user, limit) };
         let (mut finished, _) = with_watchdogs(plan, options, job);
+        if let Some(others) = foresight::with_other_draws(plan, &finished.result, &job) {
+            let varied = |plan: &_| foresight::with_others(plan, &others, &job);
+            (finished, _) = with_watchdogs(plan, options, varied);
+        }
         finished.write_events(options);
         suspect.replace(finished.open.suspect);
         (finished.result, finished.open.doubt)
@@ -302,6 +311,18 @@ fn with_secrets(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Dura
     let hint = date::hint(&outcome.verdict.detail, plan.setup.date_ns).filter(|_| is_void);
     hint.inspect(|hint| outcome.add_clause(hint));
     outcome
+}
+
+/// Runs a plan with another time of recovery, to see whether a missing item is only late.
+pub fn with_recovery(plan: &Plan<Installed>, recovery: Nanos) -> RunResult {
+    let run = |has_user| {
+        let job = |plan: &_| Job {
+            recovery_ns: Some(recovery.0),
+            ..Job::new(plan, Purpose::Test, has_user, Some(Installed::RUN_TIMEOUT))
+        };
+        (with_watchdogs(plan, &RunOptions::default(), job).0.result, ())
+    };
+    users::with_fit_user(run).0
 }
 
 /// Runs a plan, and again with each exit allowed that turns out to be that of a watchdog. Also returns their sites.
@@ -388,8 +409,10 @@ pub fn answer(result: &impl Serialize) -> ! {
 /// system file. [`is_complete`] has reported missing values.
 fn prepared(plan: &Plan<Installed>, job: &Job) -> Plan<Installed> {
     let mut plan = plan.clone();
+    secrets::reveal_operations(&mut plan);
     plan.setup = users::system_of_run(secrets::revealed(&plan.setup).unwrap_or(plan.setup), job.has_user);
     plan.setup.limits.time = plan.setup.limits.time.min(plan.knobs.get(knobs::TIME));
+    plan.setup.limits.recovery = job.recovery_ns.map_or(plan.setup.limits.recovery, Nanos);
     plan
 }
 

@@ -268,7 +268,7 @@ impl Planner {
         let mut plan = request.empty_plan(&system);
         let table = system.operator.operations.as_ref().filter(|_| turn == survival::Turn::Operations);
         let operations = table.map(|table| self.operations.of(table, &self.system, &system, request.root, number));
-        let operations = match operations.transpose() {
+        let (operations, mut evidence) = match operations.transpose() {
             Ok(operations) => operations.unwrap_or_default(),
             Err(error) => return (plan.clone(), Err(Box::new(Unplanned::new(plan, error.to_string())))),
         };
@@ -280,7 +280,8 @@ impl Planner {
         plan.trigger.extend(request.subject.map(trigger));
         // These plans follow no focus, and such a system has no others.
         let ignored = self.focus.iter().filter(|_| system.has_only_operations()).flat_map(|focus| &focus.words);
-        (plan, Ok(ignored.map(focus::Word::unknown).collect()))
+        evidence.extend(ignored.map(focus::Word::unknown));
+        (plan, Ok(evidence))
     }
 
     /// Returns the turn at a position. The largest system decides which families take part.

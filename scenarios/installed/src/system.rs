@@ -1,8 +1,11 @@
 //! Installed programs as a system for the harness.
 
+mod anchors;
 mod backend;
+mod culprit;
 mod delays;
 pub mod explain;
+mod faults;
 mod functions;
 pub mod ingredients;
 pub mod moving;
@@ -11,7 +14,9 @@ mod operations;
 mod rounds;
 mod scenarios;
 pub mod script;
+mod settings;
 pub mod shortcuts;
+mod suspects;
 mod sweeps;
 
 use std::{
@@ -39,7 +44,9 @@ use crate::{
     run,
     search::{self, FAULTS, Planner},
     spec::{
-        Installed, KEYS, SystemFile, defects, faults, file, knobs,
+        Installed, KEYS, SystemFile, defects,
+        faults::drawn,
+        file, knobs,
         steps::{Action, Kind},
     },
 };
@@ -186,7 +193,7 @@ pub fn releases(system: &SystemFile) -> [Option<PathBuf>; 2] {
 pub fn left_out_by(system: &SystemFile) -> Vec<LeftOut> {
     let reason = "the system file does not ask for it";
     let knobs = search::knobs_left_out(system).into_iter().map(|name| LeftOut { target: Target::Knob, name, reason });
-    left_out(&faults::drawn(system)).into_iter().chain(knobs).collect()
+    left_out(&drawn(system)).into_iter().chain(knobs).collect()
 }
 
 /// The keys of the system file.

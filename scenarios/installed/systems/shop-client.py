@@ -1,4 +1,8 @@
-"""The customers of the shop. They repeat a request until they get an answer."""
+"""The customers of the shop.
+
+They repeat a request until they get an answer. That is right here, because the API promises that a repeated order is
+shipped only once. A client must not repeat a request to a system that makes no such promise.
+"""
 
 import time
 from http.client import HTTPConnection, HTTPException
@@ -25,9 +29,8 @@ def order(number: int) -> None:
     raise TimeoutError(f"no answer to the order {number}")
 
 
-def shipments(after: int | None) -> list[tuple[int, int]]:
-    rows = [line.split() for line in ask("GET", f"/shipments/{after or 0}").splitlines()]
-    return [(int(position), int(number)) for position, number in rows]
+def shipments() -> list[int]:
+    return [int(number) for number in ask("GET", "/shipments").split()]
 
 
-reenact.run_log(order, shipments)
+reenact.run_jobs(order, shipments)

@@ -40,8 +40,7 @@ class Api(BaseHTTPRequestHandler):
         self.answer("")
 
     def do_GET(self) -> None:
-        rows = db.transaction("select number, id from shipments where number > %s order by 1", self.number())
-        self.answer("".join(f"{number} {order}\n" for number, order in rows))
+        self.answer("".join(f"{order}\n" for (order,) in db.transaction("select id from shipments")))
 
     def number(self) -> int:
         return int(self.path.rsplit("/", 1)[1])

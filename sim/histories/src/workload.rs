@@ -1,4 +1,4 @@
-//! Judges the workloads other than registers: transactions, logs, queues, sets, counters, banks and leases.
+//! Judges the workloads other than registers: transactions, logs, queues, sets, counters, banks, leases and jobs.
 //!
 //! A [`Checker`] takes the events one by one, from a file or from a run. It pairs each answer with its operation, and
 //! gives both to the model of the workload. Most models report an anomaly at the answer that shows it. Transactions
@@ -13,6 +13,7 @@
 //! | log | `append`, `follow` | the entry; the last known position | its position; `[[position, entry]]` |
 //! | queue | `enqueue`, `dequeue`, `drain`, `acknowledge` | the message | the message or messages |
 //! | set, counter | `add`, `read` | the element or amount | the elements or the sum |
+//! | jobs | `submit`, `completed` | the job | the jobs that were done, each as often as it was |
 //! | bank | `transfer`, `read` | `{from, to, amount}` | the balance of each account |
 //! | lease | `acquire`, `renew`, `release` | the holder | `false`, `true` or a fencing token |
 
@@ -279,6 +280,7 @@ fn model(kind: Kind, promise: &Promise) -> Box<dyn Model> {
         Kind::Log => Box::new(log::Log::default()),
         Kind::Queue => Box::new(queue::Queue::new(promise)),
         Kind::Set => Box::new(set::Set::new(promise)),
+        Kind::Jobs => Box::new(set::Set::of_jobs()),
         Kind::Counter => Box::new(counter::Counter::new(promise)),
         Kind::Bank => Box::new(bank::Bank::new(promise)),
         Kind::Lease => Box::new(lease::Lease::new(promise)),

@@ -31,6 +31,9 @@ pub const INVENTED: &str = "invented";
 /// The rule that an acknowledged write stays in effect.
 pub const LOST_WRITE: &str = "lost-write";
 
+/// The rule for a key that exists although its removal was acknowledged.
+pub const LOST_REMOVAL: &str = "lost-removal";
+
 /// The writes of all keys.
 #[derive(Default)]
 pub struct Ledger {
@@ -315,7 +318,7 @@ impl Ledger {
         };
         let Some(lost) = latest.filter(|latest| latest.began > until) else { return Ok(()) };
         let (rule, detail) = match (short(&lost.value), lost.value.is_empty(), found.is_empty()) {
-            (_, true, _) => ("lost-removal", format!("is {value}, although its removal was acknowledged")),
+            (_, true, _) => (LOST_REMOVAL, format!("is {value}, although its removal was acknowledged")),
             (lost, _, true) => (LOST_WRITE, format!("does not exist, although {lost} was acknowledged")),
             (lost, ..) => (LOST_WRITE, format!("is {value}, although the later value {lost} was acknowledged")),
         };

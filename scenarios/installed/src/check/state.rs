@@ -3,10 +3,13 @@
 //! The first word of a line is its *kind*, which fingerprints have. The first two words are its *key*, which pairs a
 //! lost line with the one in its place. A last word `until=SECONDS` is a deadline, from which the line may be missing.
 
+mod varying;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use harness::{cli::output::counted, event::path_matches, verdict::normal};
 
+pub use self::varying::Varying;
 use super::SURVIVES;
 use crate::{
     facts::{Change, WrongLines},
@@ -37,6 +40,8 @@ struct Occurrence {
     count: u64,
     /// The deadline, in seconds of Unix.
     until: f64,
+    /// In the union of several parts, the first node that has the line.
+    node: Option<usize>,
 }
 
 /// A line that is wrong.
@@ -70,10 +75,30 @@ impl Lines {
                 ignored.insert(kind(line));
                 continue;
             }
-            let known = lines.entry(line.to_owned()).or_insert(Occurrence { count: 0, until });
-            *known = Occurrence { count: known.count + 1, until: known.until.min(until) };
+            let known = lines.entry(line.to_owned()).or_insert(Occurrence { count: 0, until, node: None });
+            *known = Occurrence { count: known.count + 1, until: known.until.min(until), node: None };
         }
         (Self(lines), ignored)
+    }
+
+    /// Adds the lines of a node that holds a part of the data. Parts may have copies, so equal lines count once.
+    pub fn add_part(&mut self, node: usize, part: Self) {
+        for (line, new) in part.0 {
+            let known = self.0.entry(line).or_insert(Occurrence { node: Some(node), ..new });
+            *known = Occurrence { count: known.count.max(new.count), until: known.until.min(new.until), ..*known };
+        }
+    }
+
+    /// In a union of parts, returns the node that has the expected or the found line of a difference.
+    pub fn holder(&self, difference: &Difference) -> Option<usize> {
+        difference.expected.iter().chain(&difference.found).find_map(|line| self.0.get(line)?.node)
+    }
+
+    /// The kinds of the lines that must still be there at this time.
+    pub fn kinds(&self, now: f64) -> impl Iterator<Item = String> {
+        let words =
+            self.0.iter().filter(move |(_, it)| it.until > now).filter_map(|(line, _)| line.split_whitespace().next());
+        BTreeSet::from_iter(words).into_iter().map(kind)
     }
 
     pub fn count(&self) -> u64 {

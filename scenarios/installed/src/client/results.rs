@@ -25,6 +25,7 @@ pub fn shape(workload: Kind, function: Function, argument: &Value, result: &Valu
         (Function::Follow, _) => (pairs(result).map(entries), "pairs of a position and a number"),
         (Function::Take, _) => (one(result), "the number of a message, or nothing"),
         (Function::Read, Kind::Set) => (numbers(result).map(Value::from), "the numbers in the set"),
+        (Function::Completed, _) => (numbers(result).map(Value::from), "the numbers of the jobs that were done"),
         (Function::Read, Kind::Counter) => (one(result), "one number"),
         (Function::Read, _) => (balances(result), "each account with its balance"),
         (Function::Acquire | Function::Renew, _) => (Some(grant(result)), ""),

@@ -138,9 +138,9 @@ impl External<Self> for Installed {
 
     fn explain(&self, plan: &Plan<Self>, asked: Asked<'_>) -> Vec<String> {
         match asked {
-            Asked::No(outcome) => explain::lines(&private(plan), outcome.verdict.step, Depth::IfCheap),
-            Asked::Until(ends) => explain::lines(&private(plan), 0, Depth::Until(ends)),
-            _ => explain::lines(&private(plan), 0, Depth::Full),
+            Asked::No(outcome) => explain::without_story(&private(plan), outcome.verdict.step, Depth::IfCheap),
+            Asked::Until(ends) => explain::without_story(&private(plan), 0, Depth::Until(ends)),
+            _ => explain::without_story(&private(plan), 0, Depth::Full),
         }
     }
 

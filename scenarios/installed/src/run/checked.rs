@@ -17,7 +17,7 @@ use super::{
     core::{Doubt, Stop, fail},
     failures, prepared,
     script::{self, Props, evidence::Releases},
-    summary,
+    story, summary,
     used::{self, Notes, State},
     users, visit,
     workloads::{self, operations::Reading},
@@ -93,6 +93,9 @@ pub fn run(kept: &Plan<Installed>, options: &RunOptions, job: &Job) -> Result<Fi
     let visit = visit.or_else(|error| fail("files", format!("cannot reach the user: {error}")))?;
     let mut world = job.world(plan, options)?;
     world.admit(visit);
+    if plan.setup.has_servers() {
+        world.cluster().limits.loop_patience_ns = script::loops::PATIENCE.0;
+    }
     trace.into_iter().for_each(|file| world.cluster().transcribe(file));
     let ending = play(&mut world, job.props(options));
     if world.has_visit() {
@@ -112,7 +115,10 @@ fn play(world: &mut World<'_>, props: Props<'_>) -> Ending {
         Ok(suspect) => ending.suspect = suspect,
         Err(Stop::Violated | Stop::Observed) => {}
         Err(Stop::Doubted(doubt)) => ending.doubt = Some(doubt).filter(|_| world.recorder().has_violation()),
-        Err(Stop::Failed(failure)) => ending.failure = Some(users::blame_root(world, failure)),
+        Err(Stop::Failed(failure)) => {
+            ending.failure =
+                script::loops::report(world, failure).err().map(|failure| users::blame_root(world, failure));
+        }
     }
     ending
 }
@@ -140,6 +146,7 @@ fn conclude(
     world.recorder().finish(stamp);
     let mut record = world.recorder().take_record();
     failures::complete(world.core(), &mut record);
+    story::tell(world.core(), &mut record);
     record.run.operations += world.unrecorded_operations();
     let used = [used::of_run(world, job), mounted].concat();
     record.evidence.extend(script::evidence::rows(world, &releases, is_whole));
@@ -153,12 +160,18 @@ fn conclude(
     let ended = Ended { steps: stamp.step, trace_hash, simulated_ns: stamp.time_ns, failure };
     let mut result = RunResult::new(kept, ended, record);
     result.cases = workloads::test::cases(world);
+    // Real time decides where a loop is stopped, so two runs agree only in their failure.
+    if world.cluster().endless_loop().is_some() {
+        (result.verdict.step, result.verdict.trace, result.trace_hash) = (0, 0, 0);
+    }
     if result.verdict.class.is_violation() {
         let notes = Notes { used, listing, swept: job.swept.clone(), ..notes(world) };
         result.notes = result::Notes::new(&notes);
         let failed = failed_node.and_then(|node| world.system().nodes.get(usize::from(node))).map(|it| it.name.clone());
         let disks = world.machines().nodes().map(|node| (world.name(node), world.cluster().image(node as HostId)));
         result.keep_state(&State { plan: kept.to_string(), disks: disks.collect(), failed, notes });
+    } else if let compared @ [_, ..] = &workloads::operations::compared_lines(world)[..] {
+        result.notes = result::Notes::new(&Notes { compared: compared.to_vec(), ..Notes::default() });
     }
     result.losses = std::mem::take(&mut world.cluster().losses.happened);
     let open = Open {
@@ -174,9 +187,13 @@ fn conclude(
 fn notes(world: &mut World<'_>) -> Notes {
     let (totals, stalls) = (world.cluster().stall_totals(), super::stalls::describe(world));
     let steps = 0..world.plan().steps.len();
+    let now = world.core_mut().stamp();
     Notes {
         effective: steps.clone().filter(|position| world.core().has_had_effect(*position)).collect(),
         targets: steps.filter_map(|position| Some((position, world.core().target(position)?))).collect(),
+        timings: world.core().timings().collect(),
+        has_lost_writes: world.core().journal.has_lost_writes(),
+        recovery: world.core().journal.recovery(now),
         function: world.servers().crashed_in().map(str::to_owned),
         delays: world.delays().count() + totals.count,
         longest_delay_ns: world.delays().longest_ns().max(totals.longest_ns),

@@ -1,5 +1,7 @@
 //! The core of a run: the cluster, the recorder and the agenda. It knows none of the parts.
 
+mod journal;
+
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     fmt,
@@ -20,6 +22,8 @@ use machine::{
     cluster::{Cluster, HostId, Inputs, Lineage},
 };
 
+use self::journal::Journal;
+pub use self::journal::{Entry, Timing};
 use crate::{
     check::evidence::Witness,
     facts::{
@@ -40,6 +44,7 @@ pub struct Core<'a> {
     pub cluster: Cluster,
     pub recorder: Arc<EventRecorder<Installed>>,
     pub witness: Witness,
+    pub journal: Journal,
     /// The observer of a recording run. It sees each event from [`Phase::Work`] on.
     pub observer: Option<Observer<'a>>,
     phase: Phase,
@@ -193,6 +198,11 @@ impl<'a> Core<'a> {
         let seen = Arc::new(Seen::default());
         recorder.set_runner(Arc::downgrade(&seen) as Weak<dyn StepRunner>);
         cluster.wire.log = recorder.wants_messages().then(Vec::new);
+        let is_for_report = recorder.wants_messages() && system.has_servers();
+        if is_for_report {
+            cluster.keep_payloads();
+        }
+        let has_log = options.log.is_some() && !recorder.wants_timeline();
         let (observer, agenda, subjects, excuses, reservations) = Default::default();
         Ok(Self {
             plan,
@@ -201,6 +211,7 @@ impl<'a> Core<'a> {
             cluster,
             recorder,
             witness: Witness::new(system),
+            journal: Journal::new(is_for_report),
             observer,
             phase: Phase::Start,
             began_ns: 0,
@@ -215,7 +226,7 @@ impl<'a> Core<'a> {
             lineages: Default::default(),
             excuses,
             reservations,
-            has_log: options.log.is_some(),
+            has_log,
         })
     }
 
@@ -359,6 +370,11 @@ impl<'a> Core<'a> {
         self.effective.iter().filter(move |(_, at_ns)| *at_ns <= time_ns).map(|(position, _)| *position)
     }
 
+    /// The steps that have had an effect, in that order.
+    pub fn timings(&self) -> impl Iterator<Item = Timing> {
+        self.effective.iter().map(|(position, at_ns)| self.journal.timing(*position, *at_ns, self.began_ns))
+    }
+
     /// Notes the machine of a step, or why it did nothing. The steps after it begin to wait.
     pub fn end_step(&mut self, position: usize, done: Reply<Option<usize>>) {
         let now_ns = self.cluster.now_ns();
@@ -495,6 +511,7 @@ impl<'a> Core<'a> {
         }
         self.witness.on(host, &body, self.phase >= Phase::Work);
         self.excuses.on(host as NodeId, &body);
+        self.journal.on(host, Stamp { time_ns, ..now }, &body);
         let starts = self.starts.get(host).map_or(1, |(starts, _)| *starts);
         let is_operation = matches!(body, Body::Client(_));
         self.recorder.record(host as NodeId, starts, Stamp { time_ns, ..now }, body);

@@ -45,7 +45,7 @@ pub fn learn_inside(plan: &Plan<Installed>, job: &Job) -> Computed<Output> {
     cache::note_inputs(world.cluster());
     let (_, learn) = commands(&plan.setup);
     let output = script::start_all(&mut world, &job.disks).and_then(|()| run(&mut world, ("learn", learn), ""));
-    let value = output.map(|output| job.mask.hide(&output)).map_err(|stop| match stop {
+    let value = output.map(|output| job.mask.hide(&job.mask.with_references(&output))).map_err(|stop| match stop {
         Stop::Failed(failure) => users::blame_root(&world, failure).into(),
         _ => {
             let violation = world.recorder().recorded().violation.map(|record| record.violation.detail);
@@ -56,14 +56,15 @@ pub fn learn_inside(plan: &Plan<Installed>, job: &Job) -> Computed<Output> {
     Computed { inputs: world.cluster().inputs().filter(|_| value.is_ok()), value }
 }
 
-/// Returns the output of `generate` for the seed of a plan without steps.
+/// Returns the output of `generate` for the seed of a plan without steps. It may contain secrets.
 pub fn generate(plan: &Plan<Installed>, learned: &str) -> Output {
     images::fetch(&plan.setup).map_err(RunError::of_images)?;
     let revealed = Plan { setup: secrets::revealed(&plan.setup).map_err(RunError::of_variables)?, ..plan.clone() };
-    let work = Work::Generate(Order { plan: revealed.to_string(), learned: learned.to_owned() });
+    let work =
+        Work::Generate(Order { plan: revealed.to_string(), learned: secrets::in_plain_text(learned, &plan.setup) });
     let (output, _): (Output, _) = machine::ask_watched(&work, &[], &[], WATCHER).map_err(RunError::Machine)?;
     let mask = secrets::Mask::of(&plan.setup);
-    output.map(|output| mask.hide(&output)).map_err(|error| error.masked(&mask))
+    output.map_err(|error| error.masked(&mask))
 }
 
 /// Runs `generate` in this isolated process, and answers with its output.

@@ -51,7 +51,7 @@ struct Recipe {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Machine {
     /// The only machine of a cluster, with a limit for the bytes of all files.
-    Alone { user: u32, disk_space: u64, kernel: u32, has_epoll_wakes: bool },
+    Alone { user: u32, disk_space: u64, kernel: u32, has_epoll_wakes: bool, date_ns: u64 },
     /// A node with an image. It sees the names of the other machines and shares volumes with them, so it needs the
     /// whole system, which is that of a plan without steps.
     InImage { plan: String, node: usize },
@@ -97,6 +97,7 @@ pub fn disks(plan: &Plan<Installed>, has_user: bool, limit: Option<Duration>) ->
                 disk_space: system.limits.disk_space.0,
                 kernel: kernel::version(&knobs),
                 has_epoll_wakes: kernel::has_epoll_wakes(&knobs),
+                date_ns: if kernel::once_has_date(&knobs) { system.date_ns } else { 0 },
             };
             (system.clone(), machine)
         };
@@ -146,10 +147,11 @@ fn make(Order { recipe, here, limit }: Order) -> Result<Made, Stop> {
     let Recipe { arguments, environment, machine } = recipe;
     let mut program = Program { arguments, environment, ..Program::shell("", "") };
     let (mut cluster, user) = match machine {
-        Machine::Alone { user, disk_space, kernel, has_epoll_wakes } => {
+        Machine::Alone { user, disk_space, kernel, has_epoll_wakes, date_ns } => {
             let mut cluster = Cluster::new(BootOptions::default(), &here)?;
             cluster.limits.space = Some(disk_space);
             cluster.set_kernel_version(kernel);
+            cluster.set_date(date_ns);
             if has_epoll_wakes {
                 cluster.wake_at_epoll_ctl();
             }

@@ -17,6 +17,7 @@
 //! | `recovery` | last phase: reads all data |
 //! | `last_calls` | demands that a function still works after the faults |
 //! | `last_start` | gives the last start of each program the time to fail |
+//! | `loops` | reports a server in an endless loop |
 //! | `sweep` | checks power losses at earlier moments, after all else has passed |
 //! | `proof` | decides whether a run has proved anything |
 //! | `evidence` | gathers the evidence for obligations that no event has |
@@ -33,6 +34,7 @@ mod invariants;
 pub mod last_calls;
 mod last_start;
 mod load;
+pub mod loops;
 pub mod loss;
 mod patience;
 mod procedures;

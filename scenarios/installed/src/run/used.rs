@@ -9,6 +9,7 @@ use harness::{Plan, RunOptions, System as _, plan::Nanos, result::RunResult};
 use machine::{HERE, disk::Image, kernel::delays::GROUPINGS};
 use serde::{Deserialize, Serialize};
 
+pub use super::core::Timing;
 use super::{Job, Purpose, script, users, workloads::test, world::World};
 use crate::spec::{Installed, SystemFile, container::Source, files, knobs};
 
@@ -39,6 +40,15 @@ pub struct Notes {
     pub effective: Vec<usize>,
     /// For some positions, the node that the step has hit.
     pub targets: BTreeMap<usize, usize>,
+    /// The same steps with their times, in the order in which they took effect.
+    pub timings: Vec<Timing>,
+    /// Whether a power loss has lost a write.
+    pub has_lost_writes: bool,
+    /// The system calls and the simulated time since the faults ended.
+    pub recovery: (u64, u64),
+    /// The kinds of lines that a passing run has compared, each after the name of its invariant.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub compared: Vec<(String, String)>,
     /// The function in which the program crashed, if that has failed the run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub function: Option<String>,
@@ -63,7 +73,7 @@ impl Notes {
 }
 
 /// The names of the files that the runs of a system use: those of a start without steps, and those that the system file
-/// names for later, such as the scripts of admin commands and the other release.
+/// names for later, such as the scripts of admin commands, the files of operations and the other release.
 pub fn of_system(system: &SystemFile) -> Vec<String> {
     let mut plan = Plan::<Installed>::new(Installed::swarm().name, 0, system.clone());
     plan.knobs.set(knobs::TIME, Nanos::millis(1));
@@ -80,7 +90,10 @@ pub fn of_system(system: &SystemFile) -> Vec<String> {
     let named = here.chain(released).filter_map(|path| path.into_os_string().into_string().ok());
     let is_own = |name: &String| name.starts_with(HERE) || system.paths.all().any(|folder| name.starts_with(folder));
     let named = named.filter(|name| is_own(name) && place(system, name).is_file());
-    list(false).or_else(|| list(true)).into_iter().flatten().chain(named).collect()
+    let table = system.operator.operations.as_ref();
+    let inputs = table.and_then(|table| table.files(Path::new(&system.folder)).ok()).unwrap_or_default();
+    let inputs = inputs.into_iter().filter_map(|name| Path::new(HERE).join(name).into_os_string().into_string().ok());
+    list(false).or_else(|| list(true)).into_iter().flatten().chain(named).chain(inputs).collect()
 }
 
 /// Answers for [`of_system`] in the isolated process. `None` if the system refuses root.

@@ -3,17 +3,19 @@
 use std::{
     fs,
     io::{self, Read as _},
-    path::{Path, PathBuf},
+    path::Path,
     sync::OnceLock,
 };
 
-use harness::{Plan, Seed, event::path_matches, plan::vocabulary::HAND_WRITTEN};
+use harness::{Plan, Seed, evidence::Row, plan::vocabulary::HAND_WRITTEN};
 
 use crate::{
     run::{RunError, generator},
     spec::{
         Installed, SystemFile,
         operations::{Line, Source, Table},
+        secrets::Mask,
+        terms::{Sort, Why},
     },
 };
 
@@ -41,6 +43,8 @@ pub enum Error {
     Empty { origin: String },
     #[error("{origin} has only operations that `avoid` names")]
     AllAvoided { origin: String },
+    #[error("{origin} contains a secret that is not a variable, and plans would show it; let `apply` add it")]
+    Secret { origin: String },
 }
 
 /// The source of the operations of one system file.
@@ -52,7 +56,7 @@ pub struct Operations {
 
 impl Operations {
     /// Returns the operations of the plan with this number. `file` is the system file, and `drawn` has the choices of
-    /// the plan.
+    /// the plan. Also returns the evidence for the files of operations.
     pub fn of(
         &self,
         table: &Table,
@@ -60,7 +64,8 @@ impl Operations {
         drawn: &SystemFile,
         root: Seed,
         number: u64,
-    ) -> Result<Vec<Line>, Error> {
+    ) -> Result<(Vec<Line>, Vec<Row>), Error> {
+        let mut evidence = Vec::new();
         let (origin, text) = match &table.source {
             Source::Generator { learn, .. } => {
                 let learn = || match learn {
@@ -72,43 +77,26 @@ impl Operations {
                 let plan = Plan::<Installed>::new(HAND_WRITTEN, root.split("operations").value() >> 33, drawn.clone());
                 ("the output of `generate`".to_owned(), generator::generate(&plan, learned).map_err(Error::Command)?)
             }
-            Source::Files(patterns) => {
-                let all = files(Path::new(&file.folder), patterns)?;
-                let path = &all[(number % all.len() as u64) as usize];
-                (path.display().to_string(), read(path)?)
+            Source::Files(_) => {
+                let folder = Path::new(&file.folder);
+                let all = table.files(folder).map_err(|pattern| Error::NoFile { pattern: pattern.to_owned() })?;
+                let own = &all[(number % all.len() as u64) as usize];
+                // The obligation of the workload stands for a single file.
+                for name in all.iter().filter(|_| all.len() > 1) {
+                    let term = Sort::Input.with(&[&name.to_string_lossy()]);
+                    evidence.push(if name == own { Row::Met(term) } else { Row::Lacking(term, Why::NotDrawn.into()) });
+                }
+                let path = folder.join(own);
+                (path.display().to_string(), read(&path)?)
             }
         };
-        lines(origin, &text, table)
-    }
-}
-
-/// Returns the files that match the patterns. Each pattern must match one.
-fn files(folder: &Path, patterns: &[String]) -> Result<Vec<PathBuf>, Error> {
-    let mut all = Vec::new();
-    for pattern in patterns {
-        let mut found = vec![folder.to_owned()];
-        for part in Path::new(pattern).iter() {
-            found = found.iter().flat_map(|parent| children(parent, &part.to_string_lossy())).collect();
+        let mask = Mask::of(file);
+        let text = mask.with_references(&text);
+        if mask.has_secret(&text) {
+            return Err(Error::Secret { origin });
         }
-        found.retain(|path| path.is_file());
-        if found.is_empty() {
-            return Err(Error::NoFile { pattern: pattern.clone() });
-        }
-        all.extend(found);
+        Ok((lines(origin, &text, table)?, evidence))
     }
-    all.sort();
-    all.dedup();
-    Ok(all)
-}
-
-/// The entries of a directory whose names match. As in a shell, `*` matches no hidden file.
-fn children(parent: &Path, pattern: &str) -> Vec<PathBuf> {
-    if !pattern.contains('*') {
-        return vec![parent.join(pattern)];
-    }
-    let is_meant = |name: &str| path_matches(pattern, name) && (!name.starts_with('.') || pattern.starts_with('.'));
-    let entries = fs::read_dir(parent).into_iter().flatten().flatten();
-    entries.filter(|entry| is_meant(&entry.file_name().to_string_lossy())).map(|entry| entry.path()).collect()
 }
 
 fn read(path: &Path) -> Result<String, Error> {

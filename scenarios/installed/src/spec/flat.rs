@@ -34,7 +34,9 @@ fn value(spot: &Spot<'_, '_>) -> String {
     if let Ok(items) = spot.items("") {
         return format!("[{}]", items.map(|item| value(&item)).collect::<Vec<_>>().join(", "));
     }
-    let Ok(table) = spot.fields("") else { return word(spot).unwrap_or_default() };
+    // A date is not a word.
+    let as_written = |_| spot.context.text[spot.value.span()].to_owned();
+    let Ok(table) = spot.fields("") else { return word(spot).unwrap_or_else(as_written) };
     let mut flat = Flat::new();
     add(&table, "", &mut flat);
     format!("{flat:?}")

@@ -63,6 +63,11 @@ pub fn has_long_holds(set: &Knobs) -> bool {
     version(set) >= Fix::LongHolds.version()
 }
 
+/// Whether `once` runs at the date of the system file. Up to release 0.5.0, it did so only in an image.
+pub fn once_has_date(set: &Knobs) -> bool {
+    version(set) > Fix::EpollWakes.version()
+}
+
 /// The size of the longest value. Up to release 0.5.0, a hand-written plan ignored that of its system file.
 pub fn value_size(plan: &Plan<Installed>) -> Size {
     let is_of_file = plan.scenario == HAND_WRITTEN && version(&plan.knobs) > Fix::EpollWakes.version();

@@ -90,7 +90,7 @@ pub const KEYS: &[(&str, &str, &str, &str)] = &[
     ("images", "NAME", "the present one", "the digest of the image with this name; each plan has this table"),
     ("choices", "NAME", "", "a list of values for a variable of all commands; each run draws one"),
     ("role", "NAME", "", "prints the name of the machine that has this role now, or nothing; steps can name the role"),
-    ("admin", "command", "", "does something to `$NODE`; it runs once, and again at the end if it has failed"),
+    ("admin", "command", "", "does something to `$NODE`; it runs once, and again at the end if it has failed; exit status 99 is an objection"),
     ("admin", "steps", "", "a procedure, in place of `command`: steps that the operator carries out one after the other"),
     ("admin", "node", "any with data", "the machine, the kind of machine or the role that it works on"),
     ("admin", "local", "`false`", "`true`: the command runs on that machine"),

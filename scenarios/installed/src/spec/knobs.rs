@@ -59,7 +59,7 @@ harness::knobs! {
     /// Whether the run has only the operations on keys, although the system file has workloads, too.
     ONLY_KEYS "only-keys": bool = false, false => true;
     /// The workload of the run, by its position among those of the system file, from 1 on. With 0, the seed draws one.
-    WORKLOAD "workload": u64 = 0, 0 => 7;
+    WORKLOAD "workload": u64 = 0, 0 => 8;
     /// The time by which the operations and faults may outlast `time`, if steps are left and the clients take orders.
     OVERTIME "overtime": Nanos = Nanos::ZERO, Nanos::ZERO => Nanos::secs(86_400);
     /// The faults end early if a step of a procedure has kept failing for this time, although no fault lasted.

@@ -41,7 +41,7 @@ impl Obligation {
     pub fn lack(&self) -> Why {
         match self.sort {
             Sort::Workload if self.name == operations::NAME => Why::NoChange,
-            Sort::Workload => Why::NotDrawn,
+            Sort::Workload | Sort::Input => Why::NotDrawn,
             Sort::Function => Why::NoLaterSuccess,
             Sort::Exclusion => Why::NeverHeld,
             Sort::Pair => Why::NotTogether,

@@ -1,5 +1,10 @@
 //! The table `[workload.operations]`: operations without a model, and their lists in the steps of plans.
 
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
 use harness::{
     event::path_matches,
     plan::{Field, Fields, Nanos, PlanError, Problem, Spot, field::quote, vocabulary::Draw},
@@ -74,6 +79,27 @@ impl Table {
         }))
     }
 
+    /// Returns the files of operations, relative to the directory of the system file. The error is a pattern that matches
+    /// none.
+    pub fn files(&self, folder: &Path) -> Result<Vec<PathBuf>, &str> {
+        let Source::Files(patterns) = &self.source else { return Ok(Vec::new()) };
+        let mut all = Vec::new();
+        for pattern in patterns {
+            let mut found = vec![folder.to_owned()];
+            for part in Path::new(pattern).iter() {
+                found = found.iter().flat_map(|parent| children(parent, &part.to_string_lossy())).collect();
+            }
+            found.retain(|path| path.is_file());
+            if found.is_empty() {
+                return Err(pattern);
+            }
+            all.extend(found);
+        }
+        all.sort();
+        all.dedup();
+        Ok(all.iter().map(|path| path.strip_prefix(folder).unwrap_or(path).to_owned()).collect())
+    }
+
     pub fn is_atomic(&self, operation: &str) -> bool {
         !self.not_atomic.iter().any(|pattern| path_matches(pattern, operation))
     }
@@ -81,6 +107,16 @@ impl Table {
     pub fn is_avoided(&self, operation: &str) -> bool {
         self.avoid.iter().any(|pattern| path_matches(pattern, operation))
     }
+}
+
+/// The entries of a directory whose names match. As in a shell, `*` matches no hidden file.
+fn children(parent: &Path, pattern: &str) -> Vec<PathBuf> {
+    if !pattern.contains('*') {
+        return vec![parent.join(pattern)];
+    }
+    let is_meant = |name: &str| path_matches(pattern, name) && (!name.starts_with('.') || pattern.starts_with('.'));
+    let entries = fs::read_dir(parent).into_iter().flatten().flatten();
+    entries.filter(|entry| is_meant(&entry.file_name().to_string_lossy())).map(|entry| entry.path()).collect()
 }
 
 /// One operation, which is one line.

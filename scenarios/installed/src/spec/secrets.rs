@@ -7,9 +7,9 @@ mod mask;
 use std::{env, path::Path};
 
 use compose::{Reference, Variables};
-use harness::plan::field::quote;
+use harness::{Plan, plan::field::quote};
 
-use super::{SystemError, SystemFile};
+use super::{Installed, SystemError, SystemFile, operations::Lines, steps::Action};
 
 pub use self::mask::Mask;
 
@@ -43,6 +43,31 @@ pub fn revealed(system: &SystemFile) -> Result<SystemFile, SystemError> {
     }
     let read = SystemFile::read_text(&text, &system.folder, false);
     read.map_err(|error| SystemError::WrongVariable(Box::new(error.problem)))
+}
+
+/// Returns a text that is not TOML with the present values in place of its references.
+pub fn in_plain_text(text: &str, system: &SystemFile) -> String {
+    replaced(text, &references(text, Path::new(&system.folder)))
+}
+
+fn replaced(text: &str, references: &[Reference]) -> String {
+    let known = references.iter().filter_map(|reference| Some((&reference.text, reference.value.as_ref()?)));
+    known.fold(text.to_owned(), |text, (reference, value)| text.replace(reference, value))
+}
+
+/// Puts the present values in place of the references in the operations of a plan.
+pub fn reveal_operations(plan: &mut Plan<Installed>) {
+    let lines = plan.steps.iter().flat_map(|step| step.action.operations());
+    let text: String = lines.flat_map(|line| [&line.0, "\n"]).collect();
+    let all = references(&text, Path::new(&plan.setup.folder));
+    for step in plan.steps.iter_mut().filter(|_| !all.is_empty()) {
+        let lines = match &mut step.action {
+            Action::Apply { operations: Lines(lines) } => &mut lines[..],
+            Action::Begin { operation } => std::slice::from_mut(operation),
+            _ => continue,
+        };
+        lines.iter_mut().for_each(|line| line.0 = replaced(&line.0, &all));
+    }
 }
 
 /// Returns a text with `*` in the place of each reference, as a fingerprint has it for a secret.

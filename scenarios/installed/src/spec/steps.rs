@@ -342,6 +342,53 @@ impl Action {
         *Kind::ALL.iter().find(|kind| kind.as_str() == self.kind()).expect("each action has its kind")
     }
 
+    /// Returns the step with this machine in place of the role or the other name by which it has chosen one.
+    pub fn aimed_at(&self, machine: &str) -> Self {
+        use Action::*;
+        let mut action = self.clone();
+        match &mut action {
+            Kill { node, .. }
+            | Restart { node, .. }
+            | Upgrade { node, .. }
+            | Pause { node, .. }
+            | PowerLoss { node, .. }
+            | Clock { node, .. }
+            | DiskFault { node, .. }
+            | DiskFull { node, .. }
+            | Isolate { node, .. }
+            | Stall { node, .. }
+            | KillProcess { node, .. }
+            | Damage { node, .. }
+            | Admin { node: Some(node), .. } => *node = Target::new(machine),
+            _ => {}
+        }
+        action
+    }
+
+    /// The time for which the effect of the step lasts, if it has one.
+    pub fn lasting_mut(&mut self) -> Option<&mut Nanos> {
+        use Action::*;
+        match self {
+            Kill { down, .. } | Restart { down, .. } | PowerLoss { down, .. } => Some(down),
+            Pause { lasting, .. }
+            | Partition { lasting, .. }
+            | Cut { lasting, .. }
+            | SlowLink { lasting, .. }
+            | DiskFull { lasting, .. }
+            | Isolate { lasting, .. }
+            | Stall { lasting, .. }
+            | Hold { lasting } => Some(lasting),
+            _ => None,
+        }
+    }
+
+    /// The kind of the step and its fields, as timelines show them.
+    pub fn in_words(&self) -> String {
+        let mut text = self.kind().to_owned();
+        self.write(&mut text);
+        text
+    }
+
     /// The machine that the step names, if it is about one.
     pub fn target(&self) -> Option<&Target> {
         use Action::*;

@@ -49,6 +49,8 @@ terms! {
         Exclusion "exclusion" "the exclusion in the workload `{0}`",
         /// The workload was checked in a run with this admin table, or with an upgrade.
         Pair "pair" "`{1}` with the workload `{0}`",
+        /// A plan has had the operations in this file.
+        Input "input" "the file of operations `{0}`",
         /// A `cas` with a wrong value was refused, in a history whose order was checked.
         Comparison "comparison" "the comparison of `cas`",
         /// The output of `dump` was compared with the operations.
@@ -120,6 +122,7 @@ terms! {
         NoTwoNumbers "no-two-numbers" "no machine gave two numbers",
         NoTwoAnswers "no-two-answers" "no two machines answered at rest",
         NoTwoStates "no-two-states" "no run compared a line of it across a fault or an admin table",
+        NoLine "no-line" "it printed no line, even after operations; a state is what the command prints to standard output",
         NoChange "no-change" "no run had operations that changed the state",
         NoClaim "no-claim" "no machine printed a claim while another one answered",
         NoMachine "no-machine" "no step found its machine",
@@ -208,6 +211,7 @@ terms! {
         UnfinishedCheck "unfinished-check"
             "the state after some faults: a check ended before all machines gave the right answers",
         FailedApply "failed-apply" "the state after some operations: `apply` failed, or a fault came before it was read",
+        VaryingWords "varying-words" "the random values and times in the result of an interrupted operation",
         UnknownResult "unknown-result" "the state after a crash in an operation that also fails without the crash",
         ExpiredLines "expired-lines"
             "some lines of `{0}`: they were missing before their deadlines, which passed within the time of recovery",
@@ -267,6 +271,8 @@ terms! {
         Guarantee "guarantee" "the earlier value of `{1}` in the workload `{0}`",
         Alarm "alarm" "the entry `{0}` of `alarms`",
         Assertion "assertion" "the assertion `{0}`",
+        Lines "lines" "a comparison of lines `{1}` of the invariant `{0}`",
+        Setting "setting" "the earlier value of `{0}`",
         TestCommand "test-line" "the test `{0}`",
         TestCase "test-case" "a pass of the case `{0}`, which may be skipped, retried, renamed or removed",
         TestCases "test-cases" "{0} cases that pass; one may be skipped or removed",

@@ -44,6 +44,8 @@ pub enum Function {
     Acquire,
     Renew,
     Release,
+    Submit,
+    Completed,
 }
 
 impl Function {
@@ -55,6 +57,7 @@ impl Function {
             Kind::Queue => &[Self::Put, Self::Take, Self::Acknowledge],
             Kind::Bank => &[Self::Transfer, Self::Read],
             Kind::Lease => &[Self::Acquire, Self::Renew, Self::Release],
+            Kind::Jobs => &[Self::Submit, Self::Completed],
             _ => &[Self::Add, Self::Read],
         }
     }
@@ -74,6 +77,8 @@ impl Function {
             Self::Acquire => "acquire",
             Self::Renew => "renew",
             Self::Release => "release",
+            Self::Submit => "submit",
+            Self::Completed => "completed",
         }
     }
 }

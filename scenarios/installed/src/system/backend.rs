@@ -18,7 +18,7 @@ use harness::{
     verdict::Verdict,
 };
 
-use super::{delays, explain, ingredients, moving, needs, rounds, script, shortcuts};
+use super::{anchors, delays, explain, ingredients, moving, needs, rounds, script, settings, shortcuts};
 use crate::{
     run::{self, summary, used},
     search::Planner,
@@ -109,6 +109,10 @@ impl Backend for Installed {
         (plan.of_same_system(moved), differences)
     }
 
+    fn changed_settings(&self, plan: &AnyPlan, moved: &AnyPlan, failure: &RecordedFailure) -> Vec<Term> {
+        settings::changed(&plan.typed(), file(moved), failure)
+    }
+
     fn add_needs(&self, plan: &AnyPlan, failure: &RecordedFailure, evidence: &Evidence, needs: &mut Needs) {
         needs::add(&plan.typed(), failure, evidence, needs);
     }
@@ -152,6 +156,11 @@ impl Backend for Installed {
         all.map(|(what, smaller)| (what, plan.of_same_system(smaller))).collect()
     }
 
+    fn anchored(&self, plan: &AnyPlan, result: &RunResult) -> Vec<(String, AnyPlan)> {
+        let all = anchors::all(&plan.typed(), result).into_iter();
+        all.map(|(what, other)| (what, plan.of_same_system(other))).collect()
+    }
+
     fn without_faults(&self, plan: &AnyPlan) -> Option<AnyPlan> {
         Some(plan.of_same_system(run::without_faults(&plan.typed())))
     }
@@ -167,7 +176,7 @@ impl Backend for Installed {
     fn explain(&self, plan: &AnyPlan, result: &RunResult, depth: Depth) -> Vec<String> {
         let plan = plan.typed();
         let stalls = used::Notes::of(result).stalls.lines(!plan.steps.is_empty());
-        [stalls, explain::lines(&plan, result.verdict.step, depth)].concat()
+        [stalls, explain::lines(&plan, result, depth)].concat()
     }
 
     fn script(&self, plan: &AnyPlan) -> Vec<String> {

@@ -1,5 +1,7 @@
-//! Explains a failure: the smallest set of unsynced writes whose loss reproduces it, and the things that its page is
-//! about.
+//! Explains a failure: the fault that triggers it, the smallest set of unsynced writes whose loss reproduces it, and the
+//! things that its page is about.
+
+use std::time::Instant;
 
 use harness::{
     Body, Event, Plan,
@@ -12,11 +14,18 @@ use harness::{
 };
 use machine::disk::DiskModel;
 
+use super::{anchors, culprit};
 use crate::{
     check::{ACKNOWLEDGED, PROCEDURES_END, SURVIVES, TEST_PASSES},
     facts::Operation,
     run::used,
-    spec::{Installed, SystemFile, faults::disk_of, knobs, steps::Action, test::Test},
+    spec::{
+        Installed, SystemFile,
+        faults::disk_of,
+        knobs,
+        steps::{Action, Kind},
+        test::Test,
+    },
 };
 
 /// The most system calls that all runs of a search for lost writes may make together, unless the user asks for the
@@ -26,8 +35,35 @@ pub const CALLS_MAX: u64 = 1_000_000;
 /// A search for lost writes needs about this many runs, even if a power loss has lost only a few writes.
 const RUNS_MIN: u64 = 20;
 
-/// Explains the failure of a plan whose run made this number of system calls.
-pub fn lines(plan: &Plan<Installed>, calls: u64, depth: Depth) -> Vec<String> {
+/// `shrink` may spend this many times as much as a report to wait for a late item.
+const SHRINK_EFFORT: u64 = 10;
+
+/// Explains the failure of a run.
+pub fn lines(plan: &Plan<Installed>, result: &RunResult, depth: Depth) -> Vec<String> {
+    let mut lines = deliveries(plan);
+    match depth {
+        Depth::IfCheap => {
+            let found = culprit::find(plan, result);
+            lines.extend(found.lines.into_iter().chain(culprit::lateness(plan, result, 1)));
+            let has_power_loss = result.stats.faults_fired.iter().any(|(kind, _)| kind == Kind::PowerLoss.as_str());
+            match used::Notes::of(result).has_lost_writes {
+                _ if found.needs_no_power_loss => {}
+                true => lines.extend(losses_if_cheap(plan, result.verdict.step)),
+                false => lines.extend(has_power_loss.then(|| losses::NOTHING_LOST.to_owned())),
+            }
+        }
+        Depth::Until(ends) => {
+            lines.extend(anchors::warning(plan, result));
+            lines.extend((Instant::now() < ends).then(|| culprit::lateness(plan, result, SHRINK_EFFORT)).flatten());
+            lines.extend(losses(plan, Effort::Until(ends)));
+        }
+        Depth::Full => lines.extend(losses(plan, Effort::Full)),
+    }
+    lines
+}
+
+/// Explains the failure of a plan if only the number of its system calls is known, as in the released crate.
+pub fn without_story(plan: &Plan<Installed>, calls: u64, depth: Depth) -> Vec<String> {
     let losses = match depth {
         Depth::IfCheap => losses_if_cheap(plan, calls),
         Depth::Until(ends) => losses(plan, Effort::Until(ends)),

@@ -1,8 +1,8 @@
 //! Says what a failure has needed beside its steps, and whether a later run has had the same.
 //!
-//! A need is something that a change of the system file can take away without fixing the bug: a workload, a release, a
-//! choice, or a key that the failed check depends on. Only those that can matter for that check count, so that a
-//! harmless edit leaves a regression test green.
+//! A pass must have checked the subject of the failure: its kind of operation, its kind of line or its test case. It
+//! also needs the settings whose values have an order or a meaning, such as enough time and enough machines. `settings`
+//! has the rule for all other keys.
 
 mod released;
 
@@ -21,8 +21,11 @@ use histories::workload::Kind as Workload;
 use crate::{
     check::{
         ACKNOWLEDGED, ASSERTIONS, CLIENT_AGREES, COMES_BACK, INVARIANTS, LINEARIZABLE, MACHINES_AGREE, NO_ALARMS,
-        PROCEDURES_END, PROGRAMS_GO_ON, SURVIVES, TEST_CASES, TEST_PASSES, parts::LOST_COPY,
+        PROCEDURES_END, PROGRAMS_GO_ON, SURVIVES, TEST_CASES, TEST_PASSES, evidence::KEYS, ledger::LOST_REMOVAL,
+        parts::LOST_COPY,
     },
+    facts::Change,
+    run::used::Notes,
     spec::{
         Installed, SystemFile,
         choices::{self, Of},
@@ -59,6 +62,7 @@ pub fn add(plan: &Plan<Installed>, failure: &RecordedFailure, evidence: &Evidenc
     needs.check.take_if(|check| may_be_idle(check));
     needs.had.extend(of_file(plan).into_iter().filter(|term| matters(term, plan, failure)));
     needs.had.extend(of_run(evidence, failure));
+    needs.had.extend(of_subject(plan, evidence, failure));
     needs.had.extend(workloads::drawn(plan).map(|table| Sort::Workload.with(&[table.kind.as_str()])));
     let allowed = allowed_excuses(plan, needs);
     needs.excused.extend(allowed);
@@ -79,6 +83,7 @@ pub fn add_cases(result: &RunResult, needs: &mut Needs) {
 pub fn is_met(plan: &Plan<Installed>, result: &RunResult, term: &Term) -> bool {
     match Need::of_term(term) {
         Some(Need::TestCase) => has_passed(result.cases.as_deref().unwrap_or_default(), term.name(0)),
+        Some(Need::Lines) => Notes::of(result).compared.contains(&(term.name(0).to_owned(), term.name(1).to_owned())),
         _ => has_had(plan, &result.evidence, term),
     }
 }
@@ -96,6 +101,8 @@ pub fn has_had(plan: &Plan<Installed>, evidence: &Evidence, term: &Term) -> bool
         Some(Need::Assertion) => evidence
             .rows()
             .any(|(row, _)| matches!(row, Row::Assertion(own, AssertionResult::Held) if own.name == name)),
+        // The evidence has no kinds of lines.
+        Some(Need::Lines) => evidence.count(&Row::Checked(SURVIVES.to_owned())) > 0,
         Some(_) => of_file(plan).contains(term),
         None => evidence.count(&Row::Met(term.clone())) > 0,
     }
@@ -159,7 +166,11 @@ fn is_ready_of(kind: &str, failure: &RecordedFailure) -> bool {
 }
 
 /// Whether a failure is about the thing of this kind with this name. Lines count for their invariant, too.
-fn is_about(kind: SubjectKind, name: &str, RecordedFailure { verdict, about, .. }: &RecordedFailure) -> bool {
+pub(super) fn is_about(
+    kind: SubjectKind,
+    name: &str,
+    RecordedFailure { verdict, about, .. }: &RecordedFailure,
+) -> bool {
     let Some(about) = about else { return released::is_named(name, &verdict.fingerprint) };
     about.subject.as_ref().is_some_and(|subject| match &subject.invariant {
         Some(invariant) => kind == SubjectKind::Invariant && invariant == name,
@@ -239,6 +250,28 @@ fn matters(term: &Term, plan: &Plan<Installed>, failure: &RecordedFailure) -> bo
         }
         _ => true,
     }
+}
+
+/// Returns the kind of line or of operation that has failed.
+fn of_subject(plan: &Plan<Installed>, evidence: &Evidence, failure: &RecordedFailure) -> Option<Term> {
+    let about = failure.about.as_ref()?;
+    let (subject, rule) = (about.subject.as_ref()?, about.rule.as_deref()?);
+    let function = match subject.kind {
+        // A sound system may have no line of a kind that a broken one adds.
+        SubjectKind::Line if rule != Change::Added.as_str() => {
+            return Some(Need::Lines.with(&[subject.invariant.as_ref()?, &subject.name]));
+        }
+        SubjectKind::Key if failure.verdict.check == ACKNOWLEDGED => {
+            Sort::Function.of(if rule == LOST_REMOVAL { "remove" } else { "write" }, KEYS)
+        }
+        SubjectKind::Key | SubjectKind::Element => {
+            let kind =
+                workloads::drawn(plan).map(|table| table.kind).filter(|kind| kind.as_str() == failure.verdict.check)?;
+            Sort::Function.of(workloads::Function::of(kind)[0].as_str(), kind.as_str())
+        }
+        _ => return None,
+    };
+    Some(function.term()).filter(|term| evidence.count(&Row::Met(term.clone())) > 0)
 }
 
 /// Returns the needs that only the evidence of the failing run shows.

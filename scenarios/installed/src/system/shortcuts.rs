@@ -5,7 +5,7 @@
 
 use harness::{Plan, plan::Nanos, result::RunResult, shrink::without_step};
 
-use super::{delays, operations, rounds, sweeps};
+use super::{delays, operations, rounds, suspects, sweeps};
 use crate::{
     run::used,
     spec::{
@@ -23,7 +23,7 @@ pub fn all(plan: &Plan<Installed>, result: &RunResult) -> Vec<(String, Plan<Inst
     if let Some(ordinary) = sweeps::ordinary(plan, result) {
         return vec![("one power loss in the place of the sweep".to_owned(), ordinary)];
     }
-    let all = [operations::fewer, rounds::smaller, fewer_holds, delays::fewer];
+    let all = [suspects::first, operations::fewer, rounds::smaller, fewer_holds, suspects::further, delays::fewer];
     all.into_iter().flat_map(|smaller| smaller(plan, result)).collect()
 }
 

@@ -42,3 +42,12 @@ fn init_writes_the_present_day() {
     expect(Folder::finish(folder.command(&["init", "skeleton"]).env("REENACT_DATE", "2030-01-01")), 0, &[]);
     assert!(std::fs::read_to_string(folder.path("skeleton.toml")).unwrap().contains("\ndate = 2026-12-01T23:00:00Z"));
 }
+
+#[test]
+fn once_runs_at_the_date() {
+    let system = "[node.db]\nonce = 'date +%F > day'\ncommand = 'grep $(date +%F) day && exec sleep 1d'\n\
+                  [run]\ntime = '2s'\ndate = 2031-05-06\n";
+    Folder::with_newest_kernel().expect(system, POWER_LOSS, 0, All(&[]));
+    // The plans of earlier releases keep their disks.
+    Folder::new("").expect(system, POWER_LOSS, 3, All(&[]));
+}

@@ -203,3 +203,16 @@ fn a_node_with_a_grace_period_stops_as_a_container_does() {
         folder.expect(&system, restart, status, if status == 0 { Passed(1) } else { Subject(alarm) });
     }
 }
+
+#[test]
+fn a_service_that_opens_its_port_late_is_not_a_job() {
+    let text = |serves: &str| {
+        format!(
+            "services:\n  db: {{image: target/db.tar}}\n  api:\n    image: target/db.tar\n    \
+             entrypoint: [sh, -c, 'sleep 3; {serves} sleep 1']\nx-reenact: {{run: {{time: 5s}}}}"
+        )
+    };
+    let (folder, step) = (crate::image::folder(&[]), "{ at = '1s', do = 'pause', node = 'db' }");
+    expect(folder.compose(&text(""), step), 0, &[crate::outcome::Sign::Gap(&["job", "api"])]);
+    expect(folder.compose(&text("keeper serve log &"), step), 1, &[Fingerprint("programs-go-on/")]);
+}

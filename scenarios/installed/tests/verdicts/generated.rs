@@ -12,6 +12,7 @@
 #![allow(clippy::print_stdout, reason = "the counts are the result")]
 
 mod features;
+mod shards;
 mod switches;
 mod text;
 
@@ -25,9 +26,12 @@ use self::{
 };
 use crate::folder::Folder;
 
+/// One of this many seeds gives a sharded system.
+const SHARDED: u64 = 4;
+
 #[test]
 fn a_few_generated_files_get_the_right_verdict() {
-    judge_all(1..4, false);
+    judge_all(1..5, false);
 }
 
 #[test]
@@ -67,6 +71,9 @@ fn judge_all(seeds: Range<u64>, has_python: bool) {
 fn judge(seed: u64, has_switch: bool, has_python: bool) -> (Verdict, String) {
     let name = format!("{seed}-{}", if has_switch { "broken" } else { "sound" });
     let stream = &mut Seed::new(seed).split(u64::from(has_switch)).stream();
+    if seed.is_multiple_of(SHARDED) {
+        return shards::judge(stream, has_switch);
+    }
     let mut features = Features::draw(stream, has_python);
     let switch = has_switch.then(|| Switch::draw(stream, &mut features));
     features.settle();

@@ -1,5 +1,6 @@
-// Loops that make hardly any system call. Each one ends on Linux, except for `computes` and `rarely`.
+// Loops that make hardly any system call. Each one ends on Linux, except for `computes`, `beside` and `rarely`.
 #define _GNU_SOURCE
+#include <pthread.h>
 #include <sched.h>
 #include <signal.h>
 #include <string.h>
@@ -37,11 +38,26 @@ __attribute__((noinline)) void count_with_rare_calls(void) {
     }
 }
 
+static void *ring_later(void *unused) {
+    sleep(1);
+    rang = 1;
+    return unused;
+}
+
+// The other thread is ready to run when the loop begins.
+__attribute__((noinline)) void count_beside_thread(int waits) {
+    pthread_t thread;
+    pthread_create(&thread, 0, ring_later, 0);
+    for (volatile unsigned long count = 0; !(waits && rang); count++) {}
+    pause();
+}
+
 int main(int count, char **words) {
     const char *loop = words[count - 1];
     if (!strcmp(loop, "calibrates")) return calibrates();
     if (!strcmp(loop, "computes")) count_for_ever();
     if (!strcmp(loop, "rarely")) count_with_rare_calls();
+    if (!strcmp(loop, "beside") || !strcmp(loop, "waits")) count_beside_thread(loop[0] == 'w');
     signal(SIGALRM, ring);
     alarm(1);
     for (long round = 0; !rang && round < 3000000; round++) {

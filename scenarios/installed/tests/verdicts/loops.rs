@@ -5,7 +5,7 @@ use crate::{
     folder::Folder,
     functions::compile,
     outcome::{
-        Sign::{Is, Passed, Quotes, Says},
+        Sign::{All, Class, Fingerprint, Is, Passed, Quotes, Says},
         expect,
     },
     wording,
@@ -13,7 +13,11 @@ use crate::{
 
 fn with_program() -> Folder {
     let folder = Folder::new("");
-    compile(&folder, "cc", &["-O1", "-o", "loops", concat!(env!("CARGO_MANIFEST_DIR"), "/tests/verdicts/loops.c")]);
+    compile(
+        &folder,
+        "cc",
+        &["-O1", "-pthread", "-o", "loops", concat!(env!("CARGO_MANIFEST_DIR"), "/tests/verdicts/loops.c")],
+    );
     folder
 }
 
@@ -47,7 +51,27 @@ fn a_loop_with_rare_calls_that_stops_the_clock_is_named() {
     let folder = with_program();
     folder.write("system.toml", "[node.db]\ncommand = 'sleep 3; exec /here/loops rarely'\n[run]\nfaults = []\n");
     let found = folder.outcome(&["run", "system.toml", "--seed", "1", "--run-timeout", "4m"]);
+    expect(found, 1, &[Fingerprint("comes-back/silent/"), Quotes("`count_with_rare_calls`")]);
+    // Before it is ready, the loop may be a mistake of the set-up.
+    folder.write("system.toml", "[node.db]\ncommand = 'exec /here/loops rarely'\n[run]\nfaults = []\n");
+    let found = folder.outcome(&["run", "system.toml", "--seed", "1", "--run-timeout", "4m"]);
     expect(found, 3, &[Says(wording::STOPS_CLOCK), Quotes("`count_with_rare_calls`")]);
+}
+
+#[test]
+#[ignore = "slow: it computes for twenty seconds"]
+fn a_server_that_loops_for_ever_after_it_was_ready_is_a_failure() {
+    with_program().expect(&looping("beside"), "", 1, All(&[Class("liveness"), Quotes("`count_beside_thread`")]));
+}
+
+#[test]
+#[ignore = "night: it computes for twenty seconds"]
+fn a_loop_that_another_thread_would_end_has_no_verdict() {
+    with_program().expect(&looping("waits"), "", 3, All(&[Class("harness"), Quotes("`count_beside_thread`")]));
+}
+
+fn looping(name: &str) -> String {
+    format!("[node.db]\ncommand = 'sleep 3; exec /here/loops {name}'\n[run]\ntime = '5s'\n")
 }
 
 /// A goroutine computes until the main one has slept. The count shows how far it has got.

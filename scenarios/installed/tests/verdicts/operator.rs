@@ -194,3 +194,19 @@ fn a_damaged_machine_may_refuse_to_work_but_not_lie() {
     folder.expect(&system("exec /here/keeper serve empty"), step, 1, LOST);
     folder.expect(&system("exit 1"), &step.replace("co*", "none"), 3, All(&[Class("unarmed"), Idle(1)]));
 }
+
+#[test]
+fn status_99_of_an_admin_command_is_an_objection() {
+    let command = |status: u8| {
+        format!("command = 'mkdir seen || exit 0; echo the table is corrupt; exit {status}', local = true")
+    };
+    let step = "{ at = '1s', do = 'admin', name = 'verify' }";
+    for (status, wanted, sign) in [(99, 1, Fingerprint("invariants/check-fails/verify: ")), (1, 0, All(&[]))] {
+        for table in
+            [format!("{{ {} }}", command(status)), format!("{{ steps = [{{ do = 'run', {} }}] }}", command(status))]
+        {
+            let system = format!("admin.verify = {table}\n[node.db]\ncommand = 'exec sleep 1d'\n[run]\ntime = '2s'\n");
+            Folder::new("").expect(&system, step, wanted, sign);
+        }
+    }
+}

@@ -69,6 +69,17 @@ fn a_flaky_test_is_a_plan_for_replay_shrink_enter_and_confirm() {
 }
 
 #[test]
+fn a_failure_in_a_run_before_the_seeds_is_not_a_pass() {
+    let folder = project("");
+    // Each simulated run draws one of these numbers. So one of the tests fails in the first run, which has no seed.
+    let with_number = |number: u8| {
+        test(&folder, "--seed 1", &format!("{SIMULATED} || [ $(($(od -An -N1 -tu1 /dev/urandom) % 8)) != {number} ]"))
+    };
+    let found = (0..8).map(with_number).find(|found| found.status != 0 && found.has(Passed(1)));
+    expect(found.expect("the failure is reported"), 1, &[FLAKY_VERDICT]);
+}
+
+#[test]
 fn a_test_that_always_fails_says_whether_the_simulation_is_the_cause() {
     let folder = project("");
     for (options, line, status, sign) in [

@@ -1,12 +1,14 @@
 //! The first verdict comes early, and a signal ends a long run.
 
 use std::{
+    fs,
     io::{BufRead as _, BufReader},
+    path::Path,
     process::{Command, Stdio},
 };
 
 use crate::{
-    folder::Folder,
+    folder::{CLIENT, Folder},
     outcome::{Outcome, Sign::Is, expect},
 };
 
@@ -35,4 +37,28 @@ fn an_interrupted_test_has_no_verdict() {
     lines.for_each(drop);
     let output = child.wait_with_output().expect("the program was started");
     expect(Outcome::of_json(&output), 130, &[Is("/test_verdict", "interrupted"), Is("/runs", "0")]);
+}
+
+#[test]
+fn fail_fast_starts_no_recording_run_after_the_failure() {
+    let folder =
+        Folder::new(&format!("[node.db]\ncommand = '/here/keeper serve log --loses'\n{CLIENT}faults = ['kill']\n"));
+    // The cache keeps the result of each recording run.
+    let cached = |name: &str, seeds: &str| {
+        let mut command =
+            folder.command(&["run", "system.toml", "--json", "--fail-fast", "--jobs", "1", "--seeds", seeds]);
+        let found = Folder::finish_json(command.env("REENACT_CACHE", folder.path(name)));
+        expect(found, 1, &[Is("/runs", "1")]);
+        files_below(&folder.path(name))
+    };
+    assert_eq!(cached("target/many", "1..20"), cached("target/one", "1..1"));
+    Folder::finish(
+        folder.command(&["run", "system.toml", "--seeds", "1..2"]).env("REENACT_CACHE", folder.path("target/two")),
+    );
+    assert!(files_below(&folder.path("target/two")) > files_below(&folder.path("target/one")));
+}
+
+fn files_below(path: &Path) -> usize {
+    let entries = fs::read_dir(path).into_iter().flatten().flatten();
+    entries.map(|entry| if entry.path().is_dir() { files_below(&entry.path()) } else { 1 }).sum()
 }

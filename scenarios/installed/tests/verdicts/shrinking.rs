@@ -31,12 +31,12 @@ fn shrinking_begins_with_the_last_round() {
     folder.write_plan(&system("touch armed"), &steps);
     let (status, text) = folder.run(&["shrink", "plan.toml", "--jobs", "1"]);
     expect((status, text.clone()), 0, &[Says(wording::ONE_STEP_LEFT), Prints("do = \"kill\"")]);
-    // A plan with the kill alone needs only the one attempt of the short cut less.
+    // One attempt finds the kill, and one takes back the early end of its run.
     let attempts = |text: &str| -> u64 {
         text.split(wording::BEFORE_ATTEMPTS).nth(1).and_then(|rest| rest.split(' ').next()?.parse().ok()).expect(text)
     };
     folder.write_plan(&system("touch armed"), "{ at = '2s', do = 'kill', node = 'db' }");
-    assert_eq!(attempts(&text), attempts(&folder.run(&["shrink", "plan.toml", "--jobs", "1"]).1) + 1, "{text}");
+    assert_eq!(attempts(&text), attempts(&folder.run(&["shrink", "plan.toml", "--jobs", "1"]).1) + 2, "{text}");
 }
 
 #[test]

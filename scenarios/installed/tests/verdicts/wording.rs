@@ -311,7 +311,7 @@ fn a_report_shows_the_events_of_its_key_and_a_way_into_the_run() {
     let (status, text) = folder.run(&["run", "system.toml", "--seed", "1"]);
     let line = text.lines().find_map(|line| line.strip_prefix("Look:")).expect(&text);
     let words: Vec<&str> = line.split_whitespace().skip_while(|word| *word != "enter").collect();
-    shows((status, one_line(&text)), 1, &["the operations concerned", "client: writes", "it prints an entry for"]);
+    shows((status, one_line(&text)), 1, &["what happened to the value", "client sends it", "it prints an entry for"]);
     shows(folder.run(&[&words[..], &["-c", "echo in $NODE"]].concat()), 0, &["in db"]);
 }
 

@@ -23,12 +23,14 @@ pub enum Kind {
     Bank,
     /// A lock that ends unless its holder renews it.
     Lease,
+    /// Background jobs, each of which must be done exactly once, in any order.
+    Jobs,
 }
 
 impl Kind {
     /// All kinds.
     pub const ALL: &[Kind] =
-        &[Kind::Transactions, Kind::Log, Kind::Queue, Kind::Set, Kind::Counter, Kind::Bank, Kind::Lease];
+        &[Kind::Transactions, Kind::Log, Kind::Queue, Kind::Set, Kind::Counter, Kind::Bank, Kind::Lease, Kind::Jobs];
 
     /// The name in files and messages.
     pub const fn as_str(self) -> &'static str {
@@ -40,6 +42,7 @@ impl Kind {
             Kind::Counter => "counter",
             Kind::Bank => "bank",
             Kind::Lease => "lease",
+            Kind::Jobs => "jobs",
         }
     }
 
@@ -59,6 +62,7 @@ impl Kind {
             Kind::Set | Kind::Counter => &[("add", Add), ("read", Read)],
             Kind::Bank => &[("transfer", Transfer), ("read", Read)],
             Kind::Lease => &[("acquire", Acquire), ("renew", Renew), ("release", Release)],
+            Kind::Jobs => &[("submit", Add), ("completed", Read)],
         }
     }
 

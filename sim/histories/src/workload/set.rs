@@ -1,15 +1,21 @@
 //! A set has every element that was confirmed or read, and none that no client added.
 //!
+//! Background jobs have the same rules in other words: the set is the list of the jobs that were done.
+//!
 //! After a loss, only the elements of the kept reads surely exist. A fresh read shows which others have survived. A
 //! read that may be stale does not, because its copy may still have the state from before the loss.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+mod words;
+
+use self::words::Words;
 use super::{Call, Draft, End, Findings, Fits, Function, Model, Promise, elements};
 use crate::{event::Phase, explain::shortened, value::Value};
 
 #[derive(Default)]
 pub struct Set {
+    words: Words,
     are_reads_fresh: bool,
     elements: BTreeMap<Value, Element>,
     /// The elements that surely exist, in the order in which that became known.
@@ -47,6 +53,10 @@ impl Set {
         Self { are_reads_fresh: promise.are_reads_fresh, ..Self::default() }
     }
 
+    pub fn of_jobs() -> Self {
+        Self { words: Words::Jobs, ..Self::default() }
+    }
+
     fn learn(&mut self, element: &Value, call: &Call, event: usize) {
         let state = self.elements.get_mut(element).expect("the element was added");
         if !std::mem::replace(&mut state.is_known, true) {
@@ -56,20 +66,23 @@ impl Set {
 
     fn read(&mut self, call: &Call, end: End<'_>, findings: &mut Findings) -> Fits {
         let mut found = BTreeSet::new();
+        let words = self.words;
         let is_fresh = self.are_reads_fresh && !call.may_lag;
         for element in elements(end.result, "elements")? {
-            let read = || [(call.id, format!("reads a set with {}", shortened(element)))];
+            let read = || [(call.id, words.reads_with(&shortened(element)))];
             if !found.insert(element.clone()) {
-                let sentence = || format!("a read has the element {} twice", shortened(element));
-                findings.add("doubled", || Draft::new(sentence(), read()).about(element));
+                let sentence = || words.doubled(&shortened(element));
+                findings.add("doubled", || {
+                    Draft::new(sentence(), [(call.id, words.reads_twice(&shortened(element)))]).about(element)
+                });
             }
             let Some(state) = self.elements.get_mut(element) else {
-                let sentence = || format!("a read has the element {}, which no client has added", shortened(element));
+                let sentence = || words.invented(&shortened(element));
                 findings.add("invented", || Draft::new(sentence(), read()).about(element));
                 continue;
             };
             state.read.get_or_insert(call.id);
-            state.judge(element, findings);
+            state.judge(element, words, findings);
             if call.is_kept {
                 self.kept.insert(element.clone(), call.id);
             }
@@ -78,7 +91,8 @@ impl Set {
                 && (is_fresh && state.is_excused && !state.is_known && state.possible == 1)
             {
                 let known = Known { element: element.clone(), by: (add, Function::Add), event: 0 };
-                findings.add("stale-read", || known.lacked_by(earlier, "it has survived a loss, and a later read"));
+                findings
+                    .add("stale-read", || known.lacked_by(words, earlier, "it has survived a loss, and a later read"));
             }
             // A copy may have an element before the fresh reads do.
             if is_fresh || !(self.are_reads_fresh || state.is_excused) {
@@ -88,7 +102,7 @@ impl Set {
         self.first_fresh = self.first_fresh.or(is_fresh.then_some(call.id));
         findings.report.judged += u64::from(!self.elements.is_empty());
         if let Some(known) = is_fresh.then(|| self.missing(&found, call.invoked.event)).flatten() {
-            findings.add("stale-read", || known.lacked_by(call.id, "a later read"));
+            findings.add("stale-read", || known.lacked_by(words, call.id, "a later read"));
         }
         if let Some(copy) = &call.copy
             && self.finals.get(copy).is_none_or(|(last, _)| *last < call.id)
@@ -109,7 +123,7 @@ impl Set {
         self.finals.values().find_map(|(read, found)| {
             let (element, by) = survivors.iter().find(|(element, _)| !found.contains(**element))?;
             let known = Known { element: (*element).clone(), by: (*by, Function::Read), event: 0 };
-            Some(known.lacked_by(*read, "the final read of another copy"))
+            Some(known.lacked_by(self.words, *read, "the final read of another copy"))
         })
     }
 
@@ -120,31 +134,28 @@ impl Set {
 }
 
 impl Element {
-    fn judge(&self, element: &Value, findings: &mut Findings) {
+    fn judge(&self, element: &Value, words: Words, findings: &mut Findings) {
         if let (0, Some(refusal), Some(read)) = (self.possible, self.refusal, self.read) {
             findings.add("refused-write", || {
                 let subject = element;
                 let element = shortened(element);
                 let operations = [
-                    (refusal, format!("adds {element}, which is refused")),
-                    (read, format!("reads a set with {element}")),
+                    (refusal, format!("{}, which is refused", words.adds(&element))),
+                    (read, words.reads_with(&element)),
                 ];
-                Draft::new(format!("a read has the element {element}, although its addition was refused"), operations)
-                    .about(subject)
+                Draft::new(words.refused(&element), operations).about(subject)
             });
         }
     }
 }
 
 impl Known {
-    fn lacked_by(&self, read: usize, which: &str) -> Draft {
+    fn lacked_by(&self, words: Words, read: usize, which: &str) -> Draft {
         let element = shortened(&self.element);
-        let (how, words) = match self.by.1 {
-            Function::Add => ("acknowledged", format!("adds {element}")),
-            _ => ("read", format!("reads a set with {element}")),
-        };
-        let operations = [(self.by.0, words), (read, format!("reads a set without {element}"))];
-        Draft::new(format!("the element {element} was {how}, but {which} lacks it"), operations).about(&self.element)
+        let was_read = self.by.1 != Function::Add;
+        let first = if was_read { words.reads_with(&element) } else { words.adds(&element) };
+        let operations = [(self.by.0, first), (read, words.reads_without(&element))];
+        Draft::new(words.missing(&element, was_read, which), operations).about(&self.element)
     }
 }
 
@@ -167,7 +178,7 @@ impl Model for Set {
             (Function::Add, Phase::Fail) => {
                 let state = self.elements.get_mut(&call.argument).expect("the addition has begun");
                 (state.possible, state.refusal) = (state.possible - 1, Some(call.id));
-                state.judge(&call.argument, findings);
+                state.judge(&call.argument, self.words, findings);
             }
             _ => {}
         }
@@ -176,7 +187,11 @@ impl Model for Set {
 
     fn lost(&self, findings: &Findings) -> Option<Draft> {
         let lacked = self.finals.values().find_map(|(read, found)| {
-            Some(self.missing(found, findings.spans[*read].invoked.event)?.lacked_by(*read, "the final read"))
+            Some(self.missing(found, findings.spans[*read].invoked.event)?.lacked_by(
+                self.words,
+                *read,
+                "the final read",
+            ))
         });
         lacked.or_else(|| self.survivor_lacked())
     }

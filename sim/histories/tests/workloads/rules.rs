@@ -87,6 +87,21 @@ fn a_set_keeps_its_elements() {
 }
 
 #[test]
+fn each_accepted_job_is_done_once_in_any_order() {
+    expect(
+        Kind::Jobs,
+        |_| {},
+        &[
+            ("", "submit 1 nil; submit 2 nil; submit 3 info; completed nil [2]; completed! nil [2 1]"),
+            ("lost", "submit 1 nil; completed! nil []"),
+            ("doubled", "submit 1 info; completed nil [1 1]"),
+            ("invented", "completed nil [1]"),
+            ("refused-write", "submit 1 fail; completed nil [1]"),
+        ],
+    );
+}
+
+#[test]
 fn a_counter_stays_within_its_bounds() {
     expect(
         Kind::Counter,

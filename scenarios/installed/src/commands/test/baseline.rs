@@ -103,7 +103,9 @@ pub fn compare(system: &SystemFile, limit: Duration) -> Compared {
                 let again = runs[runs.len() - 1].suspects(&real);
                 suspects.retain(|key, _| again.contains_key(key));
             }
+            let lasting = Vec::from_iter(suspects.keys().cloned());
             compared.add_suspects(&runs, suspects, &real, test);
+            compared.add_races(&runs, &lasting, &real);
             compared.add_doctests(&real, system);
             compared.baseline.notes.splice(..0, notes(&runs[0], &real));
         }
@@ -257,6 +259,21 @@ impl Compared {
             self.add(finding, &system.known);
         }
         self.leave_out_seeds(first);
+    }
+
+    /// Reports the failures that only some of these runs have. No seed may repeat them. `lasting` are the cases that
+    /// have differed in all runs.
+    fn add_races(&mut self, runs: &[Calm], lasting: &[Key], real: &Real) {
+        for calm in runs {
+            for (key, mut finding) in calm.suspects(real) {
+                let is_new = self.baseline.findings.iter().all(|known| known.fingerprint != finding.fingerprint);
+                if is_new && calm.has_failure(&key) && !lasting.contains(&key) {
+                    finding.cause = Cause::Race;
+                    finding.run = Some(Box::new((AnyPlan::of(&calm.plan), calm.result.clone())));
+                    self.add(finding, &calm.plan.setup.known);
+                }
+            }
+        }
     }
 
     fn add(&mut self, mut finding: Finding, known: &[String]) {

@@ -10,11 +10,13 @@ use machine::cluster::ProgramId;
 
 use super::{
     commands::of_client,
+    invariants::OBJECTION,
     programs::{Owner, Programs},
     servers::Servers,
 };
 use crate::{
     facts::Fact,
+    last_words::cause_with_files,
     run::core::{Core, Reply, Stop},
     spec::operator::Command,
 };
@@ -135,6 +137,9 @@ impl Operator {
                     self.note_success(admin, 1, node);
                     core.fact(node, Fact::AdminEnded { name });
                 }
+                Err(why) if programs.status(running.program) == Some(OBJECTION) => {
+                    return objects(core, admin, node, &why);
+                }
                 Err(why) => {
                     core.log(Some(node), || format!("<`{name}` fails> {why}"));
                     self.failed.insert((admin, node), running.errand);
@@ -172,4 +177,14 @@ impl Operator {
         program.environment.extend(own.map(|(name, value)| (name.to_owned(), value)));
         programs.run(core, host, Owner::Harness, &program).map(Ok)
     }
+}
+
+/// Records that a command of the admin table at a position has exited with [`OBJECTION`], and ends the run. Another
+/// attempt might cover up what it has seen.
+pub fn objects<T>(core: &mut Core<'_>, admin: usize, node: usize, why: &str) -> Result<T, Stop> {
+    let name = &core.system.operator.admins[admin].name;
+    let site = format!("{name}: {}", cause_with_files(why));
+    let why = format!("for {}: {why}", core.name(node)).into();
+    core.fact(node, Fact::AdminFailed { name: Text::from(&name[..]), why, site, is_check: true });
+    Err(Stop::Violated)
 }

@@ -34,7 +34,7 @@ use super::{
 };
 use crate::{
     facts::{Fact, excuse::Cause},
-    run::core::{Core, Phase, Reply, Stop, Task, fail},
+    run::core::{Core, LOOK, Phase, Reply, Stop, Task, fail},
     spec::settings::Variables,
 };
 
@@ -69,6 +69,8 @@ pub struct Servers {
     watchdogs: Vec<String>,
     /// The exit during a long hold that fails the run.
     stall: Option<Stall>,
+    /// The time of the last search for the ports of programs that had none.
+    looked_ns: u64,
 }
 
 #[derive(Default)]
@@ -89,6 +91,8 @@ struct Server {
     is_done: bool,
     /// The ports on which the program has listened before its first fault.
     ports: Vec<u16>,
+    /// Whether the program was ever seen to listen on a port, which no job does.
+    has_listened: bool,
     /// A crash during the first start. It counts if the system then works, and otherwise the set-up is wrong.
     early_crash: Option<End>,
     /// Whether the program counted as ready before `early_crash`.
@@ -131,6 +135,7 @@ impl Servers {
             crashed_in: None,
             watchdogs: Vec::new(),
             stall: None,
+            looked_ns: 0,
         }
     }
 
@@ -330,6 +335,23 @@ impl Servers {
 
     pub fn has_ports(&self, node: usize) -> bool {
         !self.all[node].ports.is_empty()
+    }
+
+    /// Notices the programs that open their first port long after their start.
+    pub fn watch_ports(&mut self, core: &mut Core<'_>) {
+        let now_ns = core.now_ns();
+        if now_ns < self.looked_ns + LOOK.0 {
+            return;
+        }
+        self.looked_ns = now_ns;
+        for (node, server) in self.all.iter_mut().enumerate().filter(|(_, server)| server.ports.is_empty()) {
+            server.has_listened = server.has_listened || !core.cluster.listens(node as HostId).is_empty();
+        }
+    }
+
+    /// Whether a program has never listened on a port, so that it may be a job.
+    fn may_be_job(&self, node: usize) -> bool {
+        !self.has_ports(node) && !self.all[node].has_listened
     }
 
     /// Notes further ports of a program. Returns whether it has some.

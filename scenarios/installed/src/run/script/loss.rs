@@ -78,7 +78,10 @@ impl Losses {
         }
         world.play(Stage::Interrupt)?;
         world.data().try_for_each(|data| data.excuse_loss(world, name, &kept))?;
-        world.tell(Happening::Loss { has_copy: survivor.is_some() || self.remembered.is_some() });
+        // One part is no copy of another.
+        let is_copy = |node: usize| world.system().nodes[node].holds != Holds::Part;
+        let has_copy = survivor.is_some_and(is_copy) || self.remembered.is_some();
+        world.tell(Happening::Loss { has_copy });
         self.last = Some(kept.clone());
         let others: Vec<usize> = world.machines().nodes().filter(|node| Some(*node) != survivor).collect();
         world.fact(node, Fact::MayLose { kept: None, has_excuse: true });

@@ -22,7 +22,12 @@ use crate::{
     last_words::{cause_with_files, names_a_mistake},
     run::{
         core::{Doubt, Phase, Reply, Stop},
-        parts::{disks::Disks, operator::Errand, servers::demand_data},
+        parts::{
+            disks::Disks,
+            invariants::OBJECTION,
+            operator::{Errand, objects},
+            servers::demand_data,
+        },
         world::{
             World,
             targets::role,
@@ -339,7 +344,12 @@ fn attempt(
         world.forget_contacts();
     }
     let reply = match world.start_command(command, node)? {
-        Ok(program) => world.wait_for(program, procedure.admin.timeout)?,
+        Ok(program) => match world.wait_for(program, procedure.admin.timeout)? {
+            Err(why) if world.programs().status(program) == Some(OBJECTION) => {
+                return objects(world.core_mut(), procedure.number, node, &why);
+            }
+            reply => reply,
+        },
         Err(why) => Err(why),
     };
     // An operator who changes the files of a stopped program lets them reach the disk.

@@ -115,6 +115,14 @@ pub fn foreseen(world: &mut World<'_>) -> Option<Reading> {
     foresight.results.remove(&foresight.wanted?)
 }
 
+/// The kinds of lines that the run has compared, each after the name of its invariant.
+pub fn compared_lines(world: &World<'_>) -> Vec<(String, String)> {
+    let compared = world.find_state::<Survival>().into_iter().flat_map(Survival::compared);
+    compared
+        .map(|(state, kind)| (world.system().operator.states[*state].invariant.name.clone(), kind.clone()))
+        .collect()
+}
+
 fn survival<'w>(world: &'w World<'_>) -> &'w Survival {
     world.state()
 }

@@ -60,6 +60,7 @@ pub fn take(world: &mut World<'_>) -> Result<(), Stop> {
     world.faults.throttle(&mut world.core, begun);
     world.pairs.follow_clients(&world.core, &world.faults, &world.servers, begun);
     world.traffic.follow(&mut world.core);
+    world.servers.watch_ports(&mut world.core);
     report_messages(world);
     world.calls.take(&mut world.core, &world.programs);
     take_file_changes(&mut world.core);

@@ -49,6 +49,9 @@ pub fn step(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
     if world.core.phase() != Phase::Work {
         return Ok(());
     }
+    if let Ok(Some(node)) = node {
+        world.core.journal.before_step(position, &mut world.core.cluster, node);
+    }
     begin_step(world, position);
     let done = match node {
         _ if world.faults.are_suspended(world.core.now_ns()) => Err("a program has stopped faults".to_owned()),

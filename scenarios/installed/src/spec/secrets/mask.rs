@@ -27,9 +27,14 @@ const OTHER_MIN: usize = 6;
 /// The fewest characters at which a secret is recognised at the end of a text that was cut.
 const CUT_MIN: usize = 5;
 
-/// The texts to hide, the longest first.
+/// The secrets of a system.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Mask(Vec<String>);
+pub struct Mask {
+    /// The texts to hide, the longest first.
+    texts: Vec<String>,
+    /// The hidden values of variables, the longest first, each with the reference that stands for it.
+    references: Vec<(String, String)>,
+}
 
 impl Mask {
     /// The mask for the present values of the variables and the secret files of a system.
@@ -43,11 +48,19 @@ impl Mask {
                 false => vec![value],
             }
         };
-        let variables = super::references(&system.text, folder).into_iter().flat_map(of_variable);
+        let references = super::references(&system.text, folder);
+        let variables = references.clone().into_iter().flat_map(of_variable);
         // The plan shows such a value anyway, as with the password `postgres` for the image of that name.
         let is_public = |text: &str| system.text.contains(text);
         let of_shell = system.shell().map(Shell::secrets).unwrap_or_default();
-        Self::new(variables.chain(secret_files(system).into_iter().flat_map(with_pieces)).chain(of_shell), &is_public)
+        let mut mask = Self::new(
+            variables.chain(secret_files(system).into_iter().flat_map(with_pieces)).chain(of_shell),
+            &is_public,
+        );
+        let values = references.into_iter().filter_map(|reference| Some((reference.value?, reference.text)));
+        mask.references = values.filter(|(value, _)| mask.has_secret(value)).collect();
+        mask.references.sort_by_key(|(value, _)| std::cmp::Reverse(value.len()));
+        mask
     }
 
     fn new(secrets: impl Iterator<Item = String>, is_public: &dyn Fn(&str) -> bool) -> Self {
@@ -57,23 +70,32 @@ impl Mask {
         }
         let mut texts = Vec::from_iter(texts.into_iter().filter(|it| it.len() >= DECLARED_MIN && !is_public(it)));
         texts.sort_by_key(|text| std::cmp::Reverse(text.len()));
-        Self(texts)
+        Self { texts, references: Vec::new() }
     }
 
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.texts.is_empty()
+    }
+
+    pub fn has_secret(&self, text: &str) -> bool {
+        self.texts.iter().any(|secret| text.contains(secret))
+    }
+
+    /// Returns a text with a reference in place of each hidden value of a variable, so that a run can put it back.
+    pub fn with_references(&self, text: &str) -> String {
+        self.references.iter().fold(text.to_owned(), |text, (value, reference)| text.replace(value, reference))
     }
 
     /// Returns a text without the secrets.
     pub fn hide(&self, text: &str) -> String {
-        let whole = self.0.iter().fold(text.to_owned(), |text, secret| text.replace(secret, HIDDEN));
+        let whole = self.texts.iter().fold(text.to_owned(), |text, secret| text.replace(secret, HIDDEN));
         whole.split_inclusive(['…', '\n']).map(|part| self.hide_at_end(part)).collect()
     }
 
     /// Hides the beginning of a secret with which a text ends.
     fn hide_at_end(&self, text: &str) -> String {
         let kept = text.trim_end_matches(['…', '\n']);
-        let beginnings = self.0.iter().flat_map(|secret| secret.char_indices().rev().map(|(at, _)| &secret[..at]));
+        let beginnings = self.texts.iter().flat_map(|secret| secret.char_indices().rev().map(|(at, _)| &secret[..at]));
         match beginnings.filter(|it| it.len() >= CUT_MIN).find_map(|beginning| kept.strip_suffix(beginning)) {
             Some(before) => format!("{before}{HIDDEN}{}", &text[kept.len()..]),
             None => text.to_owned(),

@@ -14,6 +14,8 @@ enum Bug {
     Panics,
     Exits,
     LosesWrites,
+    /// The system has operations without a model, and loses one kind of line.
+    LosesLines,
 }
 
 /// The file that has the bug.
@@ -32,6 +34,8 @@ pub enum Edit {
     Rebuild,
     MoreChoices,
     LongerTime,
+    /// The file of operations gets a further line.
+    MoreRequests,
     TrueFix,
     /// A wrong fix that makes the bug four times rarer.
     Rarer,
@@ -41,7 +45,11 @@ pub enum Edit {
     NoKills,
     Restart,
     NoClient,
-    /// Takes back the four edits above, which hide the bug and leave it there.
+    /// The server no longer knows the request whose result it loses.
+    RenameRequest,
+    /// The state no longer has the lines that the server loses.
+    ShorterDump,
+    /// Takes back the six edits above, which hide the bug and leave it there.
     Unhide,
 }
 
@@ -49,9 +57,9 @@ impl Edit {
     /// Draws any edit but the true fix.
     pub fn draw(stream: &mut Stream) -> Self {
         use Edit::*;
-        let harmless = [Comment, Notes, Rebuild, MoreChoices, LongerTime, Unhide];
-        let wrong = [Rarer, Reword, ShorterTime, NoKills, Restart, NoClient];
-        *stream.pick(&[harmless, wrong].concat()).expect("there are edits")
+        let harmless = [Comment, Notes, Rebuild, MoreChoices, LongerTime, MoreRequests, Unhide];
+        let wrong = [Rarer, Reword, ShorterTime, NoKills, Restart, NoClient, RenameRequest, ShorterDump];
+        *stream.pick(&[&harmless[..], &wrong].concat()).expect("there are edits")
     }
 }
 
@@ -70,7 +78,7 @@ impl Project {
         let is_compose = stream.ratio(1, 3);
         let places = [Place::Script, Place::SystemFile, Place::Image];
         Self {
-            bug: *stream.pick(&[Bug::Panics, Bug::Exits, Bug::LosesWrites]).expect("there are bugs"),
+            bug: *stream.pick(&[Bug::Panics, Bug::Exits, Bug::LosesWrites, Bug::LosesLines]).expect("there are bugs"),
             place: *stream.pick(&places[..if is_compose { 3 } else { 2 }]).expect("there are places"),
             is_compose,
             one_in: *stream.pick(&[1, 1, 3, 8]).expect("there are rates"),
@@ -103,7 +111,11 @@ impl Project {
 
     /// Whether the system file no longer offers what the failure needs, so that no pass of its plan is luck.
     pub fn is_blind(&self) -> bool {
-        self.has(Edit::ShorterTime) || self.has(Edit::NoClient) && self.bug == Bug::LosesWrites
+        match self.bug {
+            // The steps of a plan have its operations, and outlast any `time`.
+            Bug::LosesLines => self.has(Edit::RenameRequest) || self.has(Edit::ShorterDump),
+            bug => self.has(Edit::ShorterTime) || self.has(Edit::NoClient) && bug == Bug::LosesWrites,
+        }
     }
 
     /// Whether `confirm` needs a copy of the earlier files.
@@ -128,14 +140,19 @@ impl Project {
             Bug::Panics => format!("echo panic: the {what} of $TOKEN is damaged; exit 2"),
             Bug::Exits => format!("echo cannot read the {what} of $TOKEN; exit 1"),
             Bug::LosesWrites => "switch=--loses".to_owned(),
+            Bug::LosesLines => "switch=restart".to_owned(),
         };
         let builds = "# built again\n".repeat(self.count(Edit::Rebuild));
         let recover = format!("{builds}if {keeper} one-in {}; then {wrong}; fi\n", rate(Place::Script));
         folder.write("app/recover", &recover);
         let app = if self.is_compose { "/app" } else { "/here/app" };
+        let (file, server) = if self.bug == Bug::LosesLines { ("records", "records") } else { ("log", "serve log") };
         let serve = format!(
-            "echo starting with token $TOKEN\n[ ! -e log ] || . {app}/recover\nexec {keeper} serve log $switch\n"
+            "echo starting with token $TOKEN\n[ ! -e {file} ] || . {app}/recover\nexec {keeper} {server} $switch\n"
         );
+        if self.bug == Bug::LosesLines {
+            self.write_operations(folder);
+        }
         folder.write("app/serve", &serve);
         if self.has(Edit::Notes) {
             folder.write("notes.txt", &"to do\n".repeat(self.count(Edit::Notes)));
@@ -149,6 +166,21 @@ impl Project {
         } else {
             folder.write(self.file(), &(comments + &self.system_file()));
         }
+    }
+
+    fn write_operations(&self, folder: &Folder) {
+        let requests =
+            (0..4 + self.count(Edit::MoreRequests)).map(|number| format!("put r{number} size=1 colour=red\n"));
+        folder.write("requests.txt", &requests.collect::<String>());
+        let filter = |edit, script| if self.has(edit) { script } else { "" };
+        folder.write("apply", &format!("sed '{}' | ./keeper apply db", filter(Edit::RenameRequest, "s/ colour=red//")));
+        folder.write(
+            "dump",
+            &format!(
+                "lines=$(./keeper fields db) && echo \"$lines\" | sed '{}'",
+                filter(Edit::ShorterDump, "/^colour/d")
+            ),
+        );
     }
 
     fn rate_in(&self, place: Place) -> u64 {
@@ -185,7 +217,9 @@ impl Project {
             text += if keys.is_empty() { "" } else { head };
             text.extend(keys.iter().map(|(key, value)| format!("{key} = {value}\n")));
         }
-        text
+        let operations = "[workload.operations]\nfiles = 'requests.txt'\napply = 'sh apply'\n\
+                          [invariant.state]\ncommand = 'sh dump'\nholds = 'survives'\n";
+        text + if self.bug == Bug::LosesLines { operations } else { "" }
     }
 
     fn compose_file(&self) -> String {
@@ -193,7 +227,13 @@ impl Project {
             .tables()
             .map(|keys| Vec::from_iter(keys.iter().map(|(key, value)| format!("{key}: {value}"))).join(", "));
         let rate = if self.place == Place::SystemFile { format!(", RATE={}", self.one_in) } else { String::new() };
-        let client = if client.is_empty() { client } else { format!("  client: {{{client}}}\n") };
+        let operations = "  workload: {operations: {files: requests.txt, apply: sh apply}}\n  \
+                          invariant: {state: {command: sh dump, holds: survives}}\n";
+        let client = match self.bug {
+            Bug::LosesLines => operations.to_owned(),
+            _ if client.is_empty() => client,
+            _ => format!("  client: {{{client}}}\n"),
+        };
         format!(
             "services:\n  db:\n    image: target/db.tar\n    command: [sh, /app/serve]\n    volumes: ['./app:/app']\n    \
              environment: [TOKEN{rate}]\n    x-reenact: {{{node}}}\n\
@@ -203,4 +243,5 @@ impl Project {
 }
 
 /// The edits that hide the bug.
-const HIDING: [Edit; 4] = [Edit::ShorterTime, Edit::NoKills, Edit::Restart, Edit::NoClient];
+const HIDING: [Edit; 6] =
+    [Edit::ShorterTime, Edit::NoKills, Edit::Restart, Edit::NoClient, Edit::RenameRequest, Edit::ShorterDump];

@@ -209,3 +209,17 @@ pub const FORM_OF_TOKEN: &str = "`acquire` gives no number";
 pub const NO_SUCCESSES: &str = "while no fault lasted, only 0 of";
 pub const TAKE_MAY_REMOVE: &str = "may have removed (1); add `acknowledge`";
 pub const ADD_TALKS_TO_NO_ONE: &str = "`add` succeeds, although it talks to no machine";
+pub const STORY: [&str; 5] = [
+    "what happened to the element ",
+    "sends it",
+    "db receives it from client",
+    "db writes it to `log`",
+    "it is last seen intact",
+];
+pub const TRIGGERING_FAULT: &str = "the fault that triggers it";
+pub const LOST_WRITES_HINT: &str = "unsynced writes are the cause";
+pub const ONLY_LATE: &str = "it is only late";
+pub const STILL_MISSING: &str = "it is still missing";
+pub const WAITED: &str = "Reenact waited 4";
+pub const WORKER_LOGS: &str = "worker logs `took ";
+pub const JOB_NOT_DONE: &str = "was accepted, but";

@@ -108,7 +108,7 @@ impl Servers {
         }
         let is_awaited = core.system.after.iter().flatten().any(|awaited| *awaited == (node, State::Done));
         let is_job =
-            programs.has_image(node) && !self.has_ports(node) && core.system.nodes[node].restart != Restart::Always;
+            programs.has_image(node) && self.may_be_job(node) && core.system.nodes[node].restart != Restart::Always;
         let has_crashed = logs.crash_report(node, now_ns, status).is_some();
         if !status.success() || has_crashed || !self.is_up(node) || !(is_job || is_awaited && is_start) {
             return Ok(false);
@@ -240,7 +240,7 @@ impl Servers {
 
     /// Counts an exit of a program with the key `restart`.
     fn count_exit(&mut self, around: &mut Around<'_, '_>, node: usize, status: ExitStatus, has_error: bool) {
-        let may_be_job = status.success() && !has_error && !self.has_ports(node);
+        let may_be_job = status.success() && !has_error && self.may_be_job(node);
         let server = &mut self.all[node];
         let life = Nanos(around.core.now_ns() - server.started_ns);
         server.exits.note(life, may_be_job, around.faults.first_ns());

@@ -21,6 +21,7 @@ use crate::{
     spec::{
         obligations::Sort,
         operator::{Property, State},
+        settings::Holds,
         steps::Action,
         terms::{Gap, Relaxed},
     },
@@ -46,6 +47,8 @@ type Silence = (usize, String);
 /// Wrong lines of a node, and the words for what they were compared with.
 struct Finding {
     node: usize,
+    /// If the lines are those of all parts together, the node that had the first wrong one.
+    holder: Option<usize>,
     against: String,
     differences: Vec<Difference>,
 }
@@ -160,8 +163,19 @@ pub fn is_mixed(world: &World<'_>, reads: &[Read], expected: &Expected) -> bool 
     reads.len() > 1 && expected.allowed.len() > 1 && !wrong_nodes(0).is_disjoint(&wrong_nodes(1))
 }
 
+fn is_part(core: &Core<'_>, node: usize) -> bool {
+    core.system.nodes[node].holds == Holds::Part
+}
+
+/// Returns the node under which the parts of a sharded system count as one copy. Lines may move among the parts. If
+/// all machines must give the same answer, the state is not sharded.
+fn union_of_parts(core: &Core<'_>, state: &State) -> Option<usize> {
+    core.machines.nodes().find(|node| is_part(core, *node)).filter(|_| !state.has_equal_copies())
+}
+
 /// Reads the answers to an invariant.
 pub fn parse(core: &mut Core<'_>, state: &State, answers: &Answers) -> Copies {
+    let union = union_of_parts(core, state);
     let mut copies = Copies::new();
     for (node, text) in answers {
         let (lines, ignored) = Lines::parse(text, &state.ignore);
@@ -169,7 +183,17 @@ pub fn parse(core: &mut Core<'_>, state: &State, answers: &Answers) -> Copies {
         if text.contains(char::REPLACEMENT_CHARACTER) {
             core.gap(Gap::NoText.with(&[&state.invariant.name]));
         }
-        copies.insert(*node, lines);
+        match union.filter(|_| is_part(core, *node)) {
+            Some(key) => copies.entry(key).or_default().add_part(*node, lines),
+            None => drop(copies.insert(*node, lines)),
+        }
+    }
+    // The other parts would seem to have lost the lines of one that does not answer.
+    if nodes_to_ask(&core.machines, &state.invariant)
+        .iter()
+        .any(|node| is_part(core, *node) && !answers.contains_key(node))
+    {
+        copies.retain(|node, _| Some(*node) != union);
     }
     copies
 }
@@ -261,16 +285,26 @@ fn findings(
     let leeway = Leeway { now, keys: survival(world).known_keys(number).unwrap_or(&none) };
     let mut all = Vec::new();
     for ((node, lines), expected) in copies.iter().filter_map(|copy| Some((copy, expected?))) {
-        let allowed = expected.of(number, *node, state.has_equal_copies()).unwrap_or_default();
+        let mut allowed = expected.of(number, *node, state.has_equal_copies()).unwrap_or_default();
+        let adapted = expected
+            .varying
+            .get(&(number, *node))
+            .zip(allowed.last())
+            .map(|(varying, last)| varying.adapt(last, lines));
+        if let Some((last, adapted)) = allowed.last_mut().zip(adapted.as_ref()) {
+            *last = adapted;
+        }
         let mut differences = lines.differences(&allowed, leeway);
         differences.iter_mut().filter(|_| expected.has_part).for_each(|it| it.how = Change::HalfDone);
-        all.push(Finding { node: *node, against: expected.origin.clone(), differences });
+        let holder =
+            differences.first().and_then(|first| allowed.iter().chain([&lines]).find_map(|it| it.holder(first)));
+        all.push(Finding { node: *node, holder, against: expected.origin.clone(), differences });
     }
     let reference = survival(world).reference().and_then(|node| copies.get_key_value(&node));
     if let Some((first, own)) = reference.or(copies.first_key_value()).filter(|_| state.has_equal_copies()) {
         for (node, lines) in copies.iter().filter(|(node, _)| *node != first) {
             let against = format!("the copy on {}", world.name(*first));
-            all.push(Finding { node: *node, against, differences: lines.differences(&[own], leeway) });
+            all.push(Finding { node: *node, holder: None, against, differences: lines.differences(&[own], leeway) });
         }
     }
     all.retain(|finding| !finding.differences.is_empty());
@@ -289,7 +323,11 @@ fn report(world: &mut World<'_>, state: &State, finding: &Finding, alike: &[Diff
     let (name, Difference { kind, how, .. }) = (&state.invariant.name, &alike[0]);
     let fingerprint = alike[0].fingerprint(name);
     let known = &world.system().known;
-    let machine = world.name(finding.node);
+    let node = finding.holder.unwrap_or(finding.node);
+    let machine = match finding.holder {
+        Some(_) => format!("all parts together, first on {},", world.name(node)),
+        None => world.name(node),
+    };
     let against = &finding.against;
     let detail = match how {
         Change::HalfDone => format!("`{name}` of {machine} has only a part of an operation; compared with {against}"),
@@ -310,9 +348,9 @@ fn report(world: &mut World<'_>, state: &State, finding: &Finding, alike: &[Diff
     if may_be_known(&without_cause, &fingerprint) {
         survival_mut(world).note_known(fingerprint);
     } else if may_be_known(known, &fingerprint) {
-        survival_mut(world).defer(fingerprint, finding.node, fact);
+        survival_mut(world).defer(fingerprint, node, fact);
     } else {
-        world.fact(finding.node, fact);
+        world.fact(node, fact);
         return Err(Stop::Violated);
     }
     Ok(())
@@ -324,6 +362,7 @@ fn note_success(world: &mut World<'_>, number: usize, read: &Read, expected: Opt
     let name = &state.invariant.name;
     let has_copies = state.has_equal_copies() && read.copies.len() > 1;
     let is_tested = expected.is_some_and(|expected| expected.events != Some(events(world)));
+    survival_mut(world).note_reading(number, &read.copies);
     for (node, lines) in &read.copies {
         let is_known = expected.map(|expected| expected.of(number, *node, state.has_equal_copies()).is_some());
         if is_known == Some(false) {
@@ -333,6 +372,10 @@ fn note_success(world: &mut World<'_>, number: usize, read: &Read, expected: Opt
         for (property, _) in met.into_iter().filter(|(_, is_met)| *is_met && lines.has_any_after(read.now)) {
             world.witness().meet(Sort::Invariant.of(name, property.as_str()));
         }
+        // After an interrupted operation, the lines of both allowed states were looked for.
+        let allowed = expected.filter(|_| is_tested).and_then(|it| it.of(number, *node, state.has_equal_copies()));
+        let compared = allowed.into_iter().flatten().chain(has_copies.then_some(lines));
+        survival_mut(world).note_compared(number, compared.flat_map(|lines| lines.kinds(read.now)));
         if is_known == Some(true) || has_copies {
             world.fact(*node, Fact::StateSurvived { name: Text::from(&name[..]), lines: lines.count() });
         }

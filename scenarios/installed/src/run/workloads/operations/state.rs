@@ -6,7 +6,7 @@ use harness::evidence::{Ending, Row};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    check::state::Lines,
+    check::state::{Lines, Varying},
     facts::Fact,
     run::core::Core,
     spec::{obligations::Sort, operations, operator::Admin, terms::Relaxed},
@@ -26,6 +26,10 @@ pub type Copies = BTreeMap<usize, Lines>;
 pub struct Foresight {
     /// The states after the operation of each step, by its position, if no fault interrupts it.
     pub results: BTreeMap<usize, Reading>,
+    /// The same in controls with other random numbers and other times, if the run has failed without them.
+    pub others: BTreeMap<usize, Reading>,
+    /// Whether this run is such a control, whose operation begins later.
+    pub is_late: bool,
     /// The position of the step whose result this run is to find. It then ends.
     pub wanted: Option<usize>,
 }
@@ -55,6 +59,10 @@ pub struct Survival {
     /// The last error of `apply` that no fault explains.
     error: Option<String>,
     foresight: Foresight,
+    /// The kinds of lines that were compared across a fault or among copies, each after the position of its invariant.
+    compared: BTreeSet<(usize, String)>,
+    /// The positions of the invariants that have ever printed a line.
+    with_lines: BTreeSet<usize>,
     /// The number of admin tables that have begun.
     admins: u64,
 }
@@ -73,6 +81,8 @@ pub struct Expected {
     pub emptied: BTreeSet<usize>,
     /// Whether a part of an interrupted operation has shown, so that each difference is a missing part of it.
     pub has_part: bool,
+    /// For each invariant and node, the words that may vary in the result of an interrupted operation.
+    pub varying: BTreeMap<(usize, usize), Varying>,
 }
 
 impl Survival {
@@ -143,6 +153,24 @@ impl Survival {
         }
     }
 
+    /// Notes that lines of these kinds were compared for the invariant at the position `state`.
+    pub fn note_compared(&mut self, state: usize, kinds: impl Iterator<Item = String>) {
+        self.compared.extend(kinds.map(|kind| (state, kind)));
+    }
+
+    pub fn compared(&self) -> &BTreeSet<(usize, String)> {
+        &self.compared
+    }
+
+    /// Notes the copies of the invariant at the position `state`.
+    pub fn note_reading(&mut self, state: usize, copies: &Copies) {
+        self.with_lines.extend(copies.values().any(|lines| lines.count() > 0).then_some(state));
+    }
+
+    pub fn has_had_lines(&self, state: usize) -> bool {
+        self.with_lines.contains(&state)
+    }
+
     pub fn has_changed(&self) -> bool {
         self.has_changed
     }
@@ -209,7 +237,7 @@ impl Expected {
     pub fn only(&self, position: usize) -> Self {
         let origin = self.origin.clone();
         let emptied = self.emptied.clone();
-        Self { allowed: vec![self.allowed[position].clone()], origin, emptied, ..*self }
+        Self { allowed: vec![self.allowed[position].clone()], origin, emptied, varying: self.varying.clone(), ..*self }
     }
 
     /// The allowed lines of a node for the invariant at this position. A node with a new disk must have what all copies

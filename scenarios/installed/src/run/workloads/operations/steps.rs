@@ -3,15 +3,18 @@
 //! From a reading of the states until their comparison, the clients stand still. So nothing may change the states, and
 //! no model of the operations is needed.
 
+use std::collections::BTreeMap;
+
 use harness::plan::Nanos;
 use machine::cluster::ProgramId;
 
 use super::{
     readings::{self, Read, events},
-    state::{Copies, Expected, Survival, are_alike},
+    state::{Copies, Expected, Reading, Survival, are_alike},
     survival, survival_mut,
 };
 use crate::{
+    check::{evidence::Evidence::Against, state::Varying},
     facts::Fact,
     last_words::{cause_with_files, shown},
     run::{
@@ -22,8 +25,9 @@ use crate::{
     },
     spec::{
         operations::{Line, Table},
+        operator::Property,
         steps::Action,
-        terms::{Gap, Relaxed},
+        terms::{Gap, Relaxed, Sort, Why},
     },
 };
 
@@ -35,6 +39,9 @@ const IDLE_MAX: u64 = 10;
 
 /// A control has no faults for this time after its operation has begun.
 const CALM: Nanos = Nanos::secs(86_400);
+
+/// The second control begins its operation this much later, so that times in seconds differ.
+const LATER: Nanos = Nanos::secs(2);
 
 /// Carries out the step at a position.
 pub fn carry_out(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
@@ -98,6 +105,13 @@ pub fn look_last(world: &mut World<'_>) -> Result<(), Stop> {
 
 /// Ends a run whose operations have tested nothing.
 pub fn demand_proof(world: &mut World<'_>) -> Result<(), Stop> {
+    for (number, state) in world.system().operator.states.iter().enumerate() {
+        let was_compared = survival(world).compared().iter().any(|(own, _)| *own == number);
+        if survival(world).applied() > 0 && !survival(world).has_had_lines(number) && !was_compared {
+            let obligation = Sort::Invariant.of(&state.invariant.name, Property::Survives.as_str());
+            world.witness().show(obligation, Against(Why::NoLine.into()));
+        }
+    }
     let survival = survival(world);
     match survival.error() {
         Some(why) if survival.applied() == 0 => fail("apply-works", format!("`apply` never succeeded: {why}")),
@@ -159,7 +173,14 @@ fn expect(world: &mut World<'_>, states: Vec<Copies>) {
     let at = Nanos::millis((world.now_ns() - world.core().began_ns()) / 1_000_000);
     let origin = format!("what it was at {at}");
     let events = Some(events(world));
-    let expected = Expected { allowed: vec![states], origin, events, emptied: Default::default(), has_part: false };
+    let expected = Expected {
+        allowed: vec![states],
+        origin,
+        events,
+        emptied: Default::default(),
+        has_part: false,
+        varying: BTreeMap::new(),
+    };
     survival_mut(world).expect(Some(expected));
 }
 
@@ -207,6 +228,10 @@ fn apply(world: &mut World<'_>, position: usize, operations: &[Line]) -> Result<
 
 /// Begins an operation. If a fault interrupts it, the states before it and those after it are allowed.
 fn begin(world: &mut World<'_>, position: usize, operation: &Line) -> Result<(), Stop> {
+    let foresight = survival_mut(world).foresight();
+    if foresight.is_late && foresight.wanted == Some(position) {
+        world.pause(LATER)?;
+    }
     let started = start(world, position, std::slice::from_ref(operation))?;
     let node = survival(world).reference();
     world.core_mut().end_step(position, started.clone().map(|_| node));
@@ -225,8 +250,12 @@ fn begin(world: &mut World<'_>, position: usize, operation: &Line) -> Result<(),
         world.gap(Gap::UnknownResult);
         return Ok(());
     };
-    let states = world.system().operator.states.iter().zip(&result);
-    let after: Vec<Copies> = states.map(|(state, answers)| readings::parse(world.core_mut(), state, answers)).collect();
+    let after = parsed(world, &result);
+    let other = survival_mut(world).foresight().others.remove(&position).filter(|_| reply.is_err());
+    let varying = other.map(|other| varying(&before, &after, &parsed(world, &other))).unwrap_or_default();
+    if !varying.is_empty() {
+        world.gap(Gap::VaryingWords);
+    }
     let origin = format!("the state after `{}`", shown(&operation.0));
     let allowed = match reply {
         Ok(()) => vec![after],
@@ -243,9 +272,25 @@ fn begin(world: &mut World<'_>, position: usize, operation: &Line) -> Result<(),
         events: None,
         emptied: before.emptied,
         has_part: false,
+        varying,
     }));
     note_effect(world);
     Ok(())
+}
+
+fn parsed(world: &mut World<'_>, reading: &Reading) -> Vec<Copies> {
+    let states = world.system().operator.states.iter().zip(reading);
+    states.map(|(state, answers)| readings::parse(world.core_mut(), state, answers)).collect()
+}
+
+/// Returns the words of an operation's result that differ between two controls, for each invariant and node.
+fn varying(before: &Expected, after: &[Copies], other: &[Copies]) -> BTreeMap<(usize, usize), Varying> {
+    let copies = after.iter().enumerate().flat_map(|(state, copies)| copies.iter().map(move |copy| (state, copy)));
+    let of_copy = |(state, (node, lines)): (usize, (&usize, _))| {
+        let varying = Varying::new(before.allowed.last()?[state].get(node)?, lines, other[state].get(node)?);
+        (!varying.is_empty()).then_some(((state, *node), varying))
+    };
+    copies.filter_map(of_copy).collect()
 }
 
 /// Ends a control with the states after its operation. The run itself reports their differences.

@@ -43,7 +43,11 @@ pub fn judge_workload(world: &mut World<'_>) -> Result<Option<Failure>, Stop> {
     }
     write_and_read_at_last(world)?;
     // A message whose acknowledgement had no effect may come again long after the queue was empty.
-    if table.kind == Kind::Queue && table.promise.is_once {
+    // So may a job that a worker has done just before a fault.
+    let may_repeat_jobs = table.kind == Kind::Jobs
+        && world.faults().has_faulted()
+        && !workers(world).judge().is_some_and(Judge::lacks_something);
+    if table.kind == Kind::Queue && table.promise.is_once || may_repeat_jobs {
         stop(world);
         world.pause(world.system().limits.recovery)?;
         write_and_read_at_last(world)?;

@@ -58,14 +58,16 @@ pub fn use_function(world: &mut World<'_>, worker: usize, function: Function) ->
     for node in world.machines().holders() {
         let workers = workers(world);
         let what = match function {
-            Function::Read | Function::Follow | Function::Take => workers.rounds().read(),
+            Function::Read | Function::Completed | Function::Follow | Function::Take => workers.rounds().read(),
             Function::Release => What::Release { crashes: false },
             _ => workers.rounds().write(),
         };
         let is_set = workers.table().kind == Kind::Set;
         let shows_nothing = |result: &Value| match function {
             Function::Transact => result[1][2].as_array().is_none_or(|list| !list.contains(&result[0][2])),
-            Function::Follow | Function::Take | Function::Acquire | Function::Renew => !has_content(result),
+            Function::Completed | Function::Follow | Function::Take | Function::Acquire | Function::Renew => {
+                !has_content(result)
+            }
             Function::Read => {
                 if is_set {
                     !has_content(result)

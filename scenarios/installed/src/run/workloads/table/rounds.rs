@@ -133,6 +133,7 @@ impl Rounds {
         match self.kind {
             Kind::Log => What::Follow { anew: false },
             Kind::Queue => What::Take { crashes: false },
+            Kind::Jobs => What::Call { f: Function::Completed, value: Value::Null },
             _ => What::Call { f: Function::Read, value: Value::Null },
         }
     }

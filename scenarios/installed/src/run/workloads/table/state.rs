@@ -471,7 +471,7 @@ pub fn counted(function: Function) -> clients::Function {
         workload: NAME,
         position: function as u8,
         name: function.as_str(),
-        is_write: !matches!(function, Function::Read | Function::Follow | Function::Take),
+        is_write: !matches!(function, Function::Read | Function::Completed | Function::Follow | Function::Take),
         // A transfer may find too little money.
         may_refuse: function == Function::Transfer,
     }
