@@ -218,12 +218,13 @@ class _Worker:
     def call(self, f: str, value: object, operation: Callable[[], Any] | None = None) -> Any:
         _say(reenact="calls", f=f, value=value)
         try:
-            result = operation() if operation else self.functions[f](*[] if f == "read" else [value])
+            result = operation() if operation else self.functions[f](*[] if f in ("read", "completed") else [value])
         except Exception as error:
             _say(reenact="returns", answer="fail" if isinstance(error, Refused) else "info", value=_describe(error))
             return _UNKNOWN
         shown = result[0] if f == "take" and isinstance(result, tuple) else result
-        _say(reenact="returns", answer="ok", value=None if f in ("put", "acknowledge", "add", "release") else shown)
+        has_no_result = f in ("put", "acknowledge", "add", "release", "submit")
+        _say(reenact="returns", answer="ok", value=None if has_no_result else shown)
         return result
 
     def follow(self, anew: bool) -> None:

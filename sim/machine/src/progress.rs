@@ -50,8 +50,7 @@ pub struct EndlessLoop {
     pub process: String,
     /// The function and the file in which it was last seen.
     pub place: Option<String>,
-    /// Whether its process has further threads.
-    pub has_threads: bool,
+
     /// Whether the loop went on although all other threads and timers got their turn.
     pub is_endless: bool,
 }

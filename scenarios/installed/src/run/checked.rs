@@ -146,7 +146,7 @@ fn conclude(
     world.recorder().finish(stamp);
     let mut record = world.recorder().take_record();
     failures::complete(world.core(), &mut record);
-    story::tell(world.core(), &mut record);
+    story::tell(world.core(), &job.mask, &mut record);
     record.run.operations += world.unrecorded_operations();
     let used = [used::of_run(world, job), mounted].concat();
     record.evidence.extend(script::evidence::rows(world, &releases, is_whole));

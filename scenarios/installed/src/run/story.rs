@@ -1,7 +1,7 @@
 //! Tells what happened to the item that a failure is about: a value of a key, an element, a message or a job.
 //!
-//! The story has the acknowledgement of the item, the machines that got its bytes, the last read that was right, and the
-//! faults between that read and the first wrong one. These faults are the suspects with which `shrink` begins.
+//! The story has the acknowledgement of the item, the machines that got its bytes, the last read that was right, and
+//! the faults between that read and the first wrong one. These faults are the suspects with which `shrink` begins.
 //!
 //! | module | contents |
 //! |---|---|
@@ -19,7 +19,10 @@ use self::item::Item;
 use super::core::Core;
 use crate::{
     facts::Fact,
-    spec::steps::{Action, Kind},
+    spec::{
+        secrets::Mask,
+        steps::{Action, Kind},
+    },
 };
 
 /// The most faults that a story shows.
@@ -53,13 +56,13 @@ enum Distance {
 }
 
 /// Completes the story in the record of a run for a report, if the failure is about an item.
-pub fn tell(core: &Core<'_>, record: &mut Record) {
+pub fn tell(core: &Core<'_>, mask: &Mask, record: &mut Record) {
     let (Some(story), Some(found), Some(failure)) = (&mut record.story, &record.run.violation, record.failures.first())
     else {
         return;
     };
     let Some(item) = Item::of(core, failure, &found.violation) else { return };
-    let (mut lines, mut holders) = trail::follow(core, &item);
+    let (mut lines, mut holders) = trail::follow(core, mask, &item);
     if holders.is_empty() {
         holders.extend(core.machines.holders());
     }

@@ -79,8 +79,8 @@ impl Table {
         }))
     }
 
-    /// Returns the files of operations, relative to the directory of the system file. The error is a pattern that matches
-    /// none.
+    /// Returns the files of operations, relative to the directory of the system file. The error is a pattern that
+    /// matches none.
     pub fn files(&self, folder: &Path) -> Result<Vec<PathBuf>, &str> {
         let Source::Files(patterns) = &self.source else { return Ok(Vec::new()) };
         let mut all = Vec::new();

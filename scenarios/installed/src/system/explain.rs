@@ -1,5 +1,5 @@
-//! Explains a failure: the fault that triggers it, the smallest set of unsynced writes whose loss reproduces it, and the
-//! things that its page is about.
+//! Explains a failure: the fault that triggers it, the smallest set of unsynced writes whose loss reproduces it, and
+//! the things that its page is about.
 
 use std::time::Instant;
 

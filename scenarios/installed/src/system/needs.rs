@@ -158,7 +158,7 @@ fn is_of_machine(kind: &str, RecordedFailure { verdict, about, .. }: &RecordedFa
 }
 
 /// Whether the command `ready` of this kind of machine may have reported a failure of `comes-back`.
-fn is_ready_of(kind: &str, failure: &RecordedFailure) -> bool {
+pub(super) fn is_ready_of(kind: &str, failure: &RecordedFailure) -> bool {
     match failure.about {
         Some(_) => is_of_machine(kind, failure),
         None => released::is_named(kind, &failure.verdict.fingerprint),

@@ -6,9 +6,9 @@ use std::path::Path;
 
 use harness::{Plan, evidence::Term, failure::SubjectKind, plan::RecordedFailure};
 
-use super::needs::is_about;
+use super::needs::{is_about, is_ready_of};
 use crate::{
-    check::{ASSERTIONS, INVARIANTS, NO_ALARMS, PROGRAMS_GO_ON, SURVIVES, TEST_PASSES},
+    check::{ASSERTIONS, COMES_BACK, INVARIANTS, NO_ALARMS, PROCEDURES_END, PROGRAMS_GO_ON, SURVIVES, TEST_PASSES},
     spec::{Installed, SystemFile, flat, operations, secrets, steps::Kind, terms::Need, workloads},
 };
 
@@ -40,6 +40,7 @@ impl Change<'_> {
         let has_step = |is_meant: fn(Kind) -> bool| plan.steps.iter().any(|step| is_meant(step.action.sort()));
         let drawn = workloads::drawn(plan).map(|table| table.kind);
         match key.split('.').collect::<Vec<_>>()[..] {
+            ["node", kind, "ready"] if !is_new => !(check == COMES_BACK && is_ready_of(kind, failure)),
             // These describe the system under test, so a fix may change them.
             ["node" | "images" | "path", ..] | ["client", "setup" | "image" | "user"] => true,
             // These decide only which plans new seeds give, or how much a run may write.
@@ -69,8 +70,10 @@ impl Change<'_> {
             ["invariant", name, ..] => {
                 !([INVARIANTS, SURVIVES].contains(&check) && is_about(SubjectKind::Invariant, name, failure))
             }
-            // A fix may change a procedure, but not the one whose check has failed.
-            ["admin", name, ..] => !(check == INVARIANTS && is_about(SubjectKind::Admin, name, failure)),
+            // A fix may change a procedure, but not the one that has failed.
+            ["admin", name, ..] => {
+                !([INVARIANTS, PROCEDURES_END].contains(&check) && is_about(SubjectKind::Admin, name, failure))
+            }
             _ => false,
         }
     }

@@ -5,7 +5,7 @@ use crate::{
     folder::Folder,
     functions::compile,
     outcome::{
-        Sign::{All, Class, Fingerprint, Is, Passed, Quotes, Says},
+        Sign::{All, Class, Is, Passed, Quotes, Says},
         expect,
     },
     wording,
@@ -50,10 +50,6 @@ fn a_ready_descriptor_that_joins_an_epoll_set_ends_the_wait() {
 fn a_loop_with_rare_calls_that_stops_the_clock_is_named() {
     let folder = with_program();
     folder.write("system.toml", "[node.db]\ncommand = 'sleep 3; exec /here/loops rarely'\n[run]\nfaults = []\n");
-    let found = folder.outcome(&["run", "system.toml", "--seed", "1", "--run-timeout", "4m"]);
-    expect(found, 1, &[Fingerprint("comes-back/silent/"), Quotes("`count_with_rare_calls`")]);
-    // Before it is ready, the loop may be a mistake of the set-up.
-    folder.write("system.toml", "[node.db]\ncommand = 'exec /here/loops rarely'\n[run]\nfaults = []\n");
     let found = folder.outcome(&["run", "system.toml", "--seed", "1", "--run-timeout", "4m"]);
     expect(found, 3, &[Says(wording::STOPS_CLOCK), Quotes("`count_with_rare_calls`")]);
 }

@@ -35,6 +35,14 @@ fn lines_may_move_between_shards_but_not_vanish() {
 }
 
 #[test]
+fn a_wiped_shard_is_noticed_beside_a_machine_with_all_data() {
+    let more = "[node.index]\ncommand = 'exec /here/keeper records'\n\
+                [admin.wipe]\nnode = 'shard-1'\nsteps = [{ do = 'wipe', may-lose = false }, { do = 'start' }]\n[run]";
+    let steps = format!("{APPLY}, {{ after = 1, do = 'admin', name = 'wipe' }}");
+    project("cat").expect(&SYSTEM.replace("[run]", more), &steps, 1, Fingerprint("survives/lost/state: size"));
+}
+
+#[test]
 fn an_operation_on_two_shards_must_be_atomic() {
     let steps = |shards: &str| {
         format!(

@@ -101,7 +101,7 @@ impl Cluster {
         if self.limits.is_standing_still(&self.progress) {
             let (action, seconds) =
                 (format!("{} stops the clock", self.holder()), self.progress.standstill().as_secs());
-            let place = self.note_loop(true).map(|place| format!(", last in {place}")).unwrap_or_default();
+            let place = self.note_loop().map(|place| format!(", last in {place}")).unwrap_or_default();
             isolate::stop_all_others();
             let problem = format!(
                 "it has computed for {seconds} CPU seconds{place}; computing takes no simulated time, so let it sleep if this \
@@ -152,7 +152,7 @@ impl Cluster {
     pub(super) fn stuck(&mut self, thread: Option<u32>) -> MachineError {
         let real = fs::read_to_string(format!("{REAL_PROC}/{}/syscall", thread.unwrap_or(0))).unwrap_or_default();
         let action = format!("{} makes no system call", self.holder());
-        let place = if real.trim() == "running" { self.note_loop(false) } else { None };
+        let place = if real.trim() == "running" { self.note_loop() } else { None };
         isolate::stop_all_others();
         let problem = match real.trim() {
             "running" => format!(

@@ -15,22 +15,18 @@ const TURNS_MAX: u32 = 1_000_000;
 
 impl Cluster {
     /// Notes the loop of the thread that has the turn, and returns the function and the file in which the last
-    /// interrupt has found it. `makes_calls` says that the loop may contain calls, although no time passes.
-    pub(super) fn note_loop(&mut self, makes_calls: bool) -> Option<String> {
+    /// interrupt has found it.
+    pub(super) fn note_loop(&mut self) -> Option<String> {
         let kernel = self.memory.kernel();
         let (slot, process) = (kernel.schedule.holder, kernel.schedule.process());
         let pid = kernel.schedule.processes[process as usize].pid;
         let place = crash::place(pid, kernel.end_details[0]);
-        let threads = kernel.schedule.threads.iter().filter(|thread| thread.process == process && lives(thread.state));
-        let has_threads = threads.count() > 1;
+
         let (program, name) = (self.owner(process), processor_times(pid).map(|(name, _)| name).unwrap_or_default());
         // A second loop within the experiment starts no further one.
         let patience_ns = std::mem::take(&mut self.limits.loop_patience_ns);
-        let is_endless = patience_ns > 0
-            && slot != HARNESS
-            && (makes_calls && !has_threads || self.outlasts(slot, patience_ns).unwrap_or(false));
-        self.progress.endless_loop =
-            Some(EndlessLoop { program, process: name, place: place.clone(), has_threads, is_endless });
+        let is_endless = patience_ns > 0 && slot != HARNESS && self.outlasts(slot, patience_ns).unwrap_or(false);
+        self.progress.endless_loop = Some(EndlessLoop { program, process: name, place: place.clone(), is_endless });
         place
     }
 

@@ -23,10 +23,15 @@ impl Varying {
     /// Compares the lines that an operation has added to `before` with those in `other`, the second control.
     pub fn new(before: &Lines, after: &Lines, other: &Lines) -> Self {
         let own = after.0.keys().filter(|line| before.count_of(line) == 0 && other.count_of(line) == 0);
+        // An id from a line that the operation replaces also differs between the controls, but it was drawn earlier.
+        let replaced = before.0.keys().filter(|line| after.count_of(line) == 0);
+        let kept = BTreeSet::from_iter(replaced.flat_map(|line| line.split_whitespace()));
         let with_variation = |line: &String| {
             let candidates = other.0.keys().filter(|twin| after.count_of(twin) == 0);
             let variations = candidates.filter_map(|twin| differing_words(line, twin));
-            Some((line.clone(), variations.min_by_key(|varies| varies.iter().filter(|it| **it).count())?))
+            let varies = variations.min_by_key(|varies| varies.iter().filter(|it| **it).count())?;
+            let is_drawn = line.split_whitespace().zip(varies).map(|(word, varies)| varies && !kept.contains(word));
+            Some((line.clone(), is_drawn.collect()))
         };
         let lines = Vec::from_iter(own.take(LINES_MAX).filter_map(with_variation));
         let earlier = before.0.keys().filter(|_| !lines.is_empty()).cloned().collect();
@@ -84,5 +89,8 @@ mod tests {
             assert!(!accepts(wrong), "{wrong}");
         }
         assert!(!accepts("order a 7, order b 3, order b 4, index 3"));
+        let (before, after) = (parse("order a 7 open"), parse("order a 7 paid"));
+        let (varying, found) = (Varying::new(&before, &after, &parse("order a 8 paid")), parse("order a 9 paid"));
+        assert!(!varying.adapt(&after, &found).has_lines_of(&found));
     }
 }

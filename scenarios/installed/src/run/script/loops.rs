@@ -14,14 +14,14 @@ use crate::{
 /// A loop counts as endless once the other threads have run for this time without ending it.
 pub const PATIENCE: Nanos = Nanos::secs(10);
 
-/// Takes the error that has ended a run. If it is the endless loop of a server that was ready, this records a violation.
-/// Otherwise it returns the error.
+/// Takes the error that has ended a run. If it is the endless loop of a server that was ready, this records a
+/// violation. Otherwise it returns the error.
 pub fn report(world: &mut World<'_>, error: Failure) -> Result<(), Failure> {
     let Some(found) = world.cluster().endless_loop().cloned() else { return Err(error) };
     let Some((Owner::Server(node), _)) = found.program.map(|program| world.programs().place(program)) else {
         return Err(error);
     };
-    let may_wait_for_fault = found.has_threads && world.faults().lasts();
+    let may_wait_for_fault = world.faults().lasts();
     if !found.is_endless || may_wait_for_fault || world.phase() == Phase::Start || world.recorder().has_violation() {
         return Err(error);
     }

@@ -10,7 +10,7 @@ use harness::Body;
 use machine::payloads::Channel;
 
 use super::{Line, item::Item};
-use crate::{facts::Fact, run::core::Core};
+use crate::{facts::Fact, run::core::Core, spec::secrets::Mask};
 
 /// The most lines of a trail.
 const LINES_MAX: usize = 12;
@@ -26,11 +26,11 @@ enum Place {
 }
 
 /// Returns a line for the first time that each node has received, written and logged an item, and all these nodes.
-pub fn follow(core: &Core<'_>, item: &Item) -> (Vec<Line>, BTreeSet<usize>) {
+pub fn follow(core: &Core<'_>, mask: &Mask, item: &Item) -> (Vec<Line>, BTreeSet<usize>) {
     let mut holders = BTreeSet::from([item.write.client]);
     let (mut ambiguous, mut told) = (BTreeSet::new(), BTreeSet::new());
     let mut lines = Vec::new();
-    for (at_ns, host, place, quoted) in sightings(core, &item.text) {
+    for (at_ns, host, place, quoted) in sightings(core, mask, &item.text) {
         if at_ns < item.write.began_ns {
             ambiguous.insert((host, place));
             continue;
@@ -51,7 +51,7 @@ pub fn follow(core: &Core<'_>, item: &Item) -> (Vec<Line>, BTreeSet<usize>) {
 }
 
 /// Returns the time, the machine and the place of each occurrence of a text, and for a log the words around it.
-fn sightings(core: &Core<'_>, text: &str) -> Vec<(u64, usize, Place, String)> {
+fn sightings(core: &Core<'_>, mask: &Mask, text: &str) -> Vec<(u64, usize, Place, String)> {
     if text.is_empty() {
         return Vec::new();
     }
@@ -60,7 +60,9 @@ fn sightings(core: &Core<'_>, text: &str) -> Vec<(u64, usize, Place, String)> {
         of_bytes.into_iter().map(|it| (it.at_ns, it.host as usize, Place::Channel(it.channel), String::new()));
     let of_logs = core.journal.entries().iter().filter_map(|entry| {
         let Body::Node(Fact::Log { line }) = &entry.body else { return None };
-        Some((entry.at_ns, entry.host, Place::Log, around(line, text)?))
+        // The mask would not recognise a secret whose beginning is cut off.
+        let line = line.contains(text).then(|| mask.hide(line))?;
+        Some((entry.at_ns, entry.host, Place::Log, around(&line, text)?))
     });
     let mut all = Vec::from_iter(of_bytes.chain(of_logs).filter(|(_, host, place, _)| is_known(core, *host, place)));
     all.sort_by_key(|(at_ns, ..)| *at_ns);

@@ -32,6 +32,7 @@ use crate::{
         declared::Declared,
         obligations::{Obligation, Sort},
         operations::NAME,
+        settings::Holds,
     },
 };
 
@@ -97,7 +98,10 @@ impl Workload for Operations {
         let (survival, around) = world.lend::<Survival>();
         match happening {
             Happening::Admin(admin) => survival.note_admin(around.core, admin),
-            Happening::EmptyDisk(node) => survival.note_empty_disk(node),
+            // The parts together must keep their lines, whichever of them loses its disk.
+            Happening::EmptyDisk(node) if around.core.system.nodes[node].holds != Holds::Part => {
+                survival.note_empty_disk(node)
+            }
             Happening::Loss { has_copy } => survival.allow_loss(has_copy),
             _ => {}
         }

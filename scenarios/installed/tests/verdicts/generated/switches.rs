@@ -229,6 +229,8 @@ impl Switch {
         }
         terms.extend(match (self.defect, self.subject) {
             ("forgets", Subject::Keys) => Some(vec!["last-write"]),
+            // Only a dump shows the invented key.
+            ("invents", Subject::Keys) => Some(vec!["unknown-keys"]),
             ("shares", _) => Some(vec!["exclusion", "lease"]),
             ("same-token", _) => Some(vec!["tokens"]),
             _ => None,
