@@ -274,7 +274,8 @@ impl Wire {
         let to = socket.other_host().unwrap_or(socket.host);
         self.count(from, to, count, fate == MessageEnd::Delivered);
         if let Some(payloads) = self.payloads.as_mut().filter(|_| from != to) {
-            payloads.add(ended_ns, to, Channel::From(from), bytes);
+            // The bytes may arrive early, and must come before whatever the receiver does with them.
+            payloads.add(ended_ns.saturating_sub(TOGETHER_NS).max(sent_ns), to, Channel::From(from), bytes);
         }
         if let Some(log) = &mut self.log {
             log.push(Carried { from, to, sent_ns, ended_ns, fate, bytes: count, text: printable(bytes) });
