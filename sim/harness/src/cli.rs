@@ -16,6 +16,7 @@
 //! | `input`, `seeds`, `exit` | plan files, ranges of seeds, exit statuses |
 //! | `present` | the arguments that name the present build |
 //! | `kept` | a kept plan as the test of a later build |
+//! | `known`, `focus` | the options `--known`, `--focus` and `--until` |
 //! | `fixed` | the statistics behind "is it fixed?" |
 //! | `help` | the groups of commands in `--help` |
 //! | `tested` | tells system files from scenarios |
@@ -44,6 +45,7 @@ mod fuzz;
 mod help;
 pub mod input;
 mod kept;
+mod known;
 mod list;
 #[doc(hidden)]
 pub mod meter;

@@ -174,7 +174,7 @@ impl<S: System> EventRecorder<S> {
             inner: Mutex::new(Inner {
                 seq: 0,
                 checks,
-                triggers: Triggers::new(&plan.trigger, &facts),
+                triggers: Triggers::among(&plan.trigger, &facts, &header.nodes),
                 waiting: waiting::steps(plan, header, &facts),
                 state: S::State::new(header),
                 ring: LogRing::new(header.nodes.clone(), facts.clone()),
@@ -425,6 +425,14 @@ impl<S: System> EventRecorder<S> {
         {
             inner.violation = Some(ViolationRecord { violation, step: at.step, time_ns: at.time_ns });
         }
+    }
+
+    /// Ends the run with a violation that no checker can see, such as a missed expectation of the plan.
+    #[doc(hidden)]
+    pub fn violate(&self, violation: Violation, at: Stamp) {
+        let violation = Violation { time_ns: at.time_ns, ..violation };
+        self.inner.lock().violation.get_or_insert(ViolationRecord { violation, step: at.step, time_ns: at.time_ns });
+        self.violated.notify_waiters();
     }
 
     /// Adds to a cost of the run, such as the number of messages.

@@ -4,13 +4,14 @@
 //! code. It shows that the run reached a dangerous state, not that the system failed. A correct
 //! system reaches it too.
 //!
-//! A trigger can demand an order, as in `snapshot-sent then merge-prepared`. Only events since the beginning of the
-//! steps count, because the start of a cluster has elections and snapshots of its own.
+//! A trigger can demand an order, as in `snapshot-sent then merge-prepared`, and a process, as in `elected on store-1`.
+//! Only events since the beginning of the steps count, because the start of a cluster has elections and snapshots of
+//! its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
-    event::{Body, Event},
+    event::{Body, Event, NodeId},
     plan::FactSpec,
     system::System,
 };
@@ -40,6 +41,14 @@ pub(crate) fn parts(trigger: &str) -> Vec<String> {
     words.split(|word| *word == THEN).map(|name| name.join(" ")).collect()
 }
 
+/// The text between a fact and the process that must report it.
+pub(crate) const ON: &str = " on ";
+
+/// Splits one part of a trigger into its name and the process that it demands.
+pub(crate) fn name_and_node(part: &str) -> (&str, Option<&str>) {
+    part.split_once(ON).map_or((part, None), |(name, node)| (name, Some(node)))
+}
+
 /// The triggers of one plan.
 pub struct Triggers<S: System> {
     watched: Vec<Watched<S>>,
@@ -59,17 +68,23 @@ struct Watched<S: System> {
 
 enum Watch<S: System> {
     Pattern(Box<dyn EventPattern<S>>),
-    /// A fact, by its position in the list of facts.
-    Fact(usize),
+    /// A fact, by its position in the list of facts, and the process that must report it.
+    Fact(usize, Option<NodeId>),
     /// A coverage mark. It is no event, so the processes count it.
     Mark(String),
 }
 
 impl<S: System> Watch<S> {
-    fn new(name: String, facts: &[FactSpec]) -> Self {
-        match S::patterns().iter().find(|spec| spec.name == name) {
-            Some(spec) => Self::Pattern((spec.make)()),
-            None => facts.iter().position(|fact| fact.name == name).map_or(Self::Mark(name), Self::Fact),
+    fn new(part: String, facts: &[FactSpec], nodes: &[String]) -> Self {
+        if let Some(spec) = S::patterns().iter().find(|spec| spec.name == part) {
+            return Self::Pattern((spec.make)());
+        }
+        let (name, node) = name_and_node(&part);
+        // A process that the run does not have reports nothing.
+        let number = |node| nodes.iter().position(|own| own == node).map_or(NodeId::MAX, |at| at as NodeId);
+        match facts.iter().position(|fact| fact.name == name) {
+            Some(index) => Self::Fact(index, node.map(number)),
+            None => Self::Mark(part),
         }
     }
 
@@ -77,8 +92,10 @@ impl<S: System> Watch<S> {
     fn matches(&mut self, event: &Event<S>) -> bool {
         match (self, &event.body) {
             (Self::Pattern(pattern), _) => pattern.on(event),
-            (Self::Fact(index), Body::Node(fact)) => *index == S::fact_index(fact),
-            (Self::Fact(_) | Self::Mark(_), _) => false,
+            (Self::Fact(index, node), Body::Node(fact)) => {
+                *index == S::fact_index(fact) && node.is_none_or(|node| node == event.node)
+            }
+            (Self::Fact(..) | Self::Mark(_), _) => false,
         }
     }
 }
@@ -98,8 +115,13 @@ impl<S: System> Watched<S> {
 impl<S: System> Triggers<S> {
     /// Watches triggers. Each name is a pattern of the system's table, a fact or a coverage mark.
     pub fn new(names: &[String], facts: &[FactSpec]) -> Self {
+        Self::among(names, facts, &[])
+    }
+
+    /// Watches triggers that may name one of these processes.
+    pub(crate) fn among(names: &[String], facts: &[FactSpec], nodes: &[String]) -> Self {
         let watch = |name: &String| {
-            let mut before: Vec<_> = parts(name).into_iter().map(|part| Watch::new(part, facts)).collect();
+            let mut before: Vec<_> = parts(name).into_iter().map(|part| Watch::new(part, facts, nodes)).collect();
             let last = before.pop().expect("every text has a part");
             let earlier_hits = before.is_empty().then_some(0);
             Watched { name: name.clone(), count: 0, before, seen: 0, last, earlier_hits }
@@ -157,7 +179,7 @@ impl<S: System> Triggers<S> {
             Watch::Mark(name) => {
                 points.get(name).zip(watched.earlier_hits).map_or(0, |(all, earlier)| all.saturating_sub(earlier))
             }
-            Watch::Pattern(_) | Watch::Fact(_) => watched.count,
+            Watch::Pattern(_) | Watch::Fact(..) => watched.count,
         };
         self.watched.iter().map(|watched| (watched.name.clone(), count(watched))).collect()
     }

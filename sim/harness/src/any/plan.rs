@@ -42,6 +42,7 @@ pub struct AnyPlan {
 const RECORDING: &str = "recording run";
 
 /// The part of a plan that only its system can change.
+#[derive(Clone)]
 pub(crate) struct Body {
     /// The kind of each step.
     pub steps: Vec<&'static str>,
@@ -51,7 +52,7 @@ pub(crate) struct Body {
     pub known_failures: Vec<String>,
     /// The [`Plan`] with its type. Where [`AnyPlan`] has a field of the same name, that field overrides the one in
     /// here.
-    typed: Box<dyn Any + Send + Sync>,
+    typed: Arc<dyn Any + Send + Sync>,
 }
 
 /// The plan of a seed, or the reason why it has none.
@@ -81,7 +82,7 @@ impl AnyPlan {
                 steps: plan.steps.iter().map(|step| step.action.kind()).collect(),
                 endpoints: plan.setup.endpoints(),
                 known_failures: plan.setup.known_failures().to_vec(),
-                typed: Box::new(plan),
+                typed: Arc::new(plan),
             }),
             is_recording: false,
             of_planner: Vec::new(),
@@ -221,6 +222,19 @@ impl AnyPlan {
     /// The [ingredients](super::Backend::ingredients) of a failure.
     pub(crate) fn ingredients(&self, result: &RunResult) -> Option<Vec<String>> {
         result.verdict.class.is_violation().then(|| self.system.backend.ingredients(self, result))?
+    }
+
+    /// The kinds of the plan's steps, sorted and each once.
+    pub(crate) fn kinds_of_steps(&self) -> Vec<String> {
+        BTreeSet::from_iter(&self.body.steps).into_iter().map(|kind| (*kind).to_owned()).collect()
+    }
+
+    /// Adds known failures to those of the plan's setup. The text of the plan does not contain them.
+    pub(crate) fn with_known(mut self, entries: &[String]) -> Self {
+        if !entries.is_empty() {
+            Arc::make_mut(&mut self.body).known_failures.extend_from_slice(entries);
+        }
+        self
     }
 
     /// Returns a copy of the plan with another setup.

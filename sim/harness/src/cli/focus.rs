@@ -1,19 +1,26 @@
 //! The options with which a user says where the search should look, and for what.
 
+use std::sync::Arc;
+
 use crate::{
-    any::AnyPlan,
+    GenerateOptions, Seed,
+    any::{AnyPlan, AnyPlanner, AnySystem},
     cli::{
         campaign::{known, pool::Done},
+        input::{self, Refused},
         output::{any_failure, text::BAR},
     },
     event::wildcard,
 };
 
+/// A focus is refused if this many random plans do not include one that suits it.
+const PLANS_TRIED: usize = 2_000;
+
 /// The words of `--focus`.
 #[derive(clap::Args, Clone, Default)]
 pub(super) struct Focus {
     /// Concentrates the search on an admin table, a situation, a kind of fault, or the files and functions whose names
-    /// contain this text; repeatable
+    /// contain this text; for the store, runs only random plans with this kind of step; repeatable
     #[arg(long = "focus", value_name = "WORD", value_parser = text)]
     words: Vec<String>,
 }
@@ -39,6 +46,24 @@ impl Focus {
         words.dedup();
         words
     }
+}
+
+/// Returns a planner for a system without a system file. For each seed, it draws random plans until one has all these
+/// kinds of steps. So its plans keep every rule of the system's generator.
+pub(super) fn on_steps(system: &'static AnySystem, kinds: &[String], named: &[&str]) -> Result<AnyPlanner, Refused> {
+    if let Some(other) = named.iter().find(|name| **name != system.swarm()) {
+        return Err(Refused(format!("`--focus` chooses among random plans; leave out the scenario `{other}`")));
+    }
+    let kinds = input::names("kind of step", kinds, system.steps.iter().map(|kind| kind.name))?;
+    let refused = Refused(format!("--focus: hardly any random plan has `{}`", kinds.join("` and `")));
+    let search = move |seed: u64, options: &GenerateOptions, tries: usize| {
+        let mut seeds = Seed::new(seed).split("focus").stream();
+        let draw = || system.typed.generate(system, (system.swarm(), None, seeds.next_u64()), options);
+        let suits = |plan: &AnyPlan| kinds.iter().all(|kind| plan.body.steps.contains(&kind.as_str()));
+        std::iter::repeat_with(draw).take(tries).find(suits).map(|plan| AnyPlan { seed, ..plan })
+    };
+    search(0, &GenerateOptions::default(), PLANS_TRIED).ok_or(refused)?;
+    Ok(Arc::new(move |_, seed, options| Ok(search(seed, options, usize::MAX).expect("some plans suit the focus"))))
 }
 
 impl Until {

@@ -62,6 +62,7 @@ use crate::{
         exit,
         focus::{Focus, Until},
         input::{self, Refused},
+        known::Known,
         output::server::{self, Server},
         run::PoolArgs,
         seeds::Seeds,
@@ -135,6 +136,8 @@ pub struct Args {
     #[command(flatten)]
     focus: Focus,
     #[command(flatten)]
+    known: Known,
+    #[command(flatten)]
     until: Until,
     #[command(flatten)]
     pool: PoolArgs,
@@ -171,7 +174,7 @@ fn minutes(text: &str) -> Result<Duration, String> {
 pub fn fuzz(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let shard = shard(args.shard.as_deref())?;
     let source = Source::new(systems, args.system.as_deref(), &args.paths, &args.plan, &args.defect)?;
-    let source = source.with_focus(&args.focus)?;
+    let source = source.with_focus(&args.focus)?.with_known(systems, &args.known)?;
     let system = source.tested.system;
     let server = args.server.server()?;
     let baseline = args.baseline.open(&source, shard)?;

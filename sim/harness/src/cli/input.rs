@@ -88,7 +88,8 @@ pub(crate) fn plan_files(arguments: &[PathBuf]) -> Result<Vec<PathBuf>, Refused>
     Ok(all)
 }
 
-fn plans_in(folder: &Path) -> Result<Vec<PathBuf>, Refused> {
+/// The plans in a directory and below it.
+pub(super) fn plans_in(folder: &Path) -> Result<Vec<PathBuf>, Refused> {
     let cannot = |error| Refused(format!("cannot read the directory {}: {error}", folder.display()));
     let entries = std::fs::read_dir(folder).map_err(cannot)?.map(|entry| entry.map(|entry| entry.path()));
     let (mut paths, mut plans) = (entries.collect::<Result<Vec<_>, _>>().map_err(cannot)?, Vec::new());

@@ -39,7 +39,7 @@ pub struct Args {
 pub fn plan(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let names: Vec<String> = [args.scenario].into_iter().chain(args.of_file).collect();
     let (tested, scenarios) = Tested::of_names(systems, &names, &args.paths)?;
-    let tested = tested.with_focus(&args.focus)?;
+    let tested = tested.with_focus(&args.focus, &scenarios)?;
     if scenarios.len() > 1 {
         return Err(input::Refused("a plan has one scenario; name only that".to_owned()).into());
     }

@@ -30,6 +30,7 @@ use crate::{
         exit,
         focus::{Focus, Until},
         input,
+        known::Known,
         output::{
             self, any_failure,
             case::Case,
@@ -83,6 +84,8 @@ pub struct Args {
     pub(super) paths: Paths,
     #[command(flatten)]
     pub(super) focus: Focus,
+    #[command(flatten)]
+    pub(super) known: Known,
     #[command(flatten)]
     pub(super) pool: PoolArgs,
     /// Stops at the first failure that is not known
@@ -170,7 +173,7 @@ pub(super) struct Jobs<'a> {
 /// Runs the plans and prints the results.
 pub fn run(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let (tested, named) = Tested::of_names(systems, &args.scenarios, &args.paths)?;
-    let tested = tested.with_focus(&args.focus)?;
+    let tested = tested.with_focus(&args.focus, &named)?.with_known(systems, &args.known)?;
     let jobs = Jobs::new(&tested, named, &args, Target::System)?;
     jobs.announce();
     let status = report(&jobs, run_scenarios(&jobs)?)?;

@@ -126,6 +126,7 @@ pub fn run_setup(setup: AnyPlan, args: Args, experiments: Option<&dyn Experiment
         paths: Paths::default(),
         focus: <_>::default(),
         until: <_>::default(),
+        known: <_>::default(),
         seed,
         seeds,
         pool,

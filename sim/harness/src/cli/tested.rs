@@ -5,8 +5,9 @@ use std::path::{Path, PathBuf};
 use crate::{
     any::{AnyPlan, AnyPlanner, AnySystem, Planned, Systems},
     cli::{
-        focus::Focus,
+        focus::{self, Focus},
         input::{self, Refused},
+        known::Known,
         output::text::continued,
         seeds::Seeds,
     },
@@ -67,26 +68,41 @@ pub struct Tested {
     planner: Option<AnyPlanner>,
     /// The words of `--focus`.
     focus: Vec<String>,
+    /// The entries of `--known`.
+    known: Vec<String>,
 }
 
 impl Tested {
     /// A system without a system file.
     pub fn of_system(system: &'static AnySystem) -> Self {
-        Self { system, setup: None, own: Vec::new(), planner: None, focus: Vec::new() }
+        Self { system, setup: None, own: Vec::new(), planner: None, focus: Vec::new(), known: Vec::new() }
     }
 
     pub(super) fn of_setup(setup: AnyPlan) -> Self {
         let planner = setup.system.backend.planner(&setup, PlansFor::Failures);
         // A command reads few files, and the names of other scenarios last as long as the program, too.
         let own = setup.system.typed.scenarios(&setup).into_iter().map(|name| &*name.leak()).collect();
-        Self { system: setup.system, setup: Some(setup), own, planner, focus: Vec::new() }
+        Self { system: setup.system, setup: Some(setup), own, planner, focus: Vec::new(), known: Vec::new() }
     }
 
-    /// Applies `--focus`. Call it after `with_paths`.
-    pub(super) fn with_focus(self, focus: &Focus) -> Result<Self, Refused> {
+    /// Applies `--known`. Call it after `with_paths`.
+    pub(super) fn with_known(self, systems: Systems, known: &Known) -> Result<Self, Refused> {
+        Ok(Self { known: known.entries(systems, self.system)?, ..self })
+    }
+
+    /// The entries of `--known`.
+    pub(super) fn known(&self) -> &[String] {
+        &self.known
+    }
+
+    /// Applies `--focus` to a command that names these scenarios. Call it after `with_paths`.
+    pub(super) fn with_focus(self, focus: &Focus, scenarios: &[&str]) -> Result<Self, Refused> {
         let focus = focus.words();
         if focus.is_empty() {
             return Ok(self);
+        }
+        if !self.system.needs_file && self.setup.is_none() {
+            return Ok(Self { planner: Some(focus::on_steps(self.system, &focus, scenarios)?), focus, ..self });
         }
         let planner = self.setup().and_then(|setup| self.system.backend.focused_planner(setup, &focus));
         let refused = || Refused("`--focus` needs a system file with servers and faults; name one".to_owned());
@@ -173,10 +189,11 @@ impl Tested {
 
     /// The plan of a seed, or the recording run that has failed.
     pub fn planned(&self, scenario: &str, seed: u64, options: &GenerateOptions) -> Planned {
-        match &self.planner {
-            Some(plan) => plan(scenario, seed, options),
-            None => Ok(self.system.typed.generate(self.system, (scenario, self.setup(), seed), options)),
-        }
+        let plan = match &self.planner {
+            Some(plan) => plan(scenario, seed, options)?,
+            None => self.system.typed.generate(self.system, (scenario, self.setup(), seed), options),
+        };
+        Ok(plan.with_known(&self.known))
     }
 
     /// The plan of a seed. The error gives a command the status 3.

@@ -12,13 +12,17 @@ use super::{
     field::{Context, Fields, Spot},
     kernel,
     knobs::Knobs,
+    name::Node,
     old_names,
     recorded::Recorded,
     spaces,
     step::Step,
     vocabulary::Vocabulary,
 };
-use crate::system::{Setup, System};
+use crate::{
+    system::{Setup, System},
+    trigger,
+};
 
 /// Keys that every plan may have, in the order of printing.
 pub(super) const KEYS: &[&str] =
@@ -172,18 +176,46 @@ fn names(fields: &Fields<'_, '_>, key: &str, what: &'static str, allowed: &[&str
     distinct(fields, key, |item| Ok(item.word(what, allowed)?.to_owned()))
 }
 
-/// Reads the triggers. Each is one name, or several with `then` between them.
+/// Reads the triggers. Each is one name, or several with `then` between them. A fact may go on with `on` and a process.
 fn triggers<S: System>(fields: &Fields<'_, '_>, allowed: &[&str]) -> Result<Vec<String>, PlanError> {
+    let Context { vocabulary, nodes, .. } = fields.context;
+    let facts: Vec<&str> = vocabulary.facts.iter().map(|fact| fact.name).collect();
     distinct(fields, "trigger", |item| {
-        let parts = crate::trigger::parts(item.text("the name of a trigger")?);
-        if let Some(unknown) = parts.iter().find(|part| !allowed.contains(&part.as_str())) {
-            return Err(item.unknown("trigger", unknown, allowed.iter().map(|name| (*name).to_owned()).collect()));
+        if let Ok(table) = item.fields("a trigger") {
+            return trigger_table(&table, &facts);
+        }
+        let parts = trigger::parts(item.text("the name of a trigger")?);
+        for (name, node) in parts.iter().map(|part| trigger::name_and_node(part)) {
+            if !allowed.contains(&name) {
+                return Err(item.unknown("trigger", name, allowed.iter().map(|name| (*name).to_owned()).collect()));
+            }
+            let Some(node) = node else { continue };
+            if !facts.contains(&name) || vocabulary.patterns.contains(&name) {
+                return Err(item.wrong_value(format!("only a fact can name a process, and `{name}` is not a fact")));
+            }
+            if !nodes.iter().any(|own| own == node) {
+                return Err(item.unknown("node", node, nodes.clone()));
+            }
         }
         let is_mark = |part: &&String| super::vocabulary::marks::<S>().any(|mark| mark.name() == *part);
         match parts.iter().rev().skip(1).find(is_mark) {
             Some(mark) => Err(item.wrong_value(format!("`{mark}` is a coverage mark, which can only come last"))),
             None => Ok(parts.join(" then ")),
         }
+    })
+}
+
+/// Reads a trigger that is written like the `on` of a step, and returns it as text.
+fn trigger_table(table: &Fields<'_, '_>, facts: &[&str]) -> Result<String, PlanError> {
+    table.only(&["fact", "node"])?;
+    let Some(fact) = table.spot("fact") else {
+        let example = Some(r#"trigger = [{ fact = "NAME", node = "NAME" }]"#);
+        return Err(table.error(Problem::Missing { what: table.inside.clone(), key: "fact", example }));
+    };
+    let fact = fact.word("fact", facts)?;
+    Ok(match table.optional::<Node>("node")? {
+        Some(node) => [fact, trigger::ON, node.as_str()].concat(),
+        None => fact.to_owned(),
     })
 }
 

@@ -51,7 +51,8 @@ impl WholeTimeline {
     ) -> Option<Self> {
         let asked = options.log.as_deref().filter(|log| [MAIN_FACTS, RARE_FACTS].contains(log));
         let log = asked.or((options.report && S::NEEDS_SYSTEM_FILE).then_some(MAIN_FACTS))?;
-        let mut named: Vec<String> = plan.trigger.iter().flat_map(|name| trigger::parts(name)).collect();
+        let parts = plan.trigger.iter().flat_map(|name| trigger::parts(name));
+        let mut named: Vec<String> = parts.map(|part| trigger::name_and_node(&part).0.to_owned()).collect();
         named.extend(plan.steps.iter().filter_map(|step| match &step.when {
             When::On(on) if on.nth == 1 && on.fields.is_empty() && on.node.is_none() => Some(on.fact.clone()),
             _ => None,

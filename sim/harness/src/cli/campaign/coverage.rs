@@ -80,7 +80,7 @@ impl Ran {
             is_twice,
             is_known: known::accepts(known, plan, result),
             is_lacking: verdict.check == NEEDS_MET,
-            ingredients: plan.ingredients(result),
+            ingredients: known::ingredients(known, plan, result),
             steps: plan.body.steps.iter().map(|kind| (*kind).to_owned()).collect(),
             stats: result.stats.clone(),
             evidence,

@@ -29,15 +29,42 @@ const PARAMETERS: &str = "[";
 /// Marks an entry that may also end in the middle of a word, as those of release 0.5.0 do. Output leaves it out.
 const MAY_END_IN_A_WORD: &str = "**";
 
+/// Marks an entry that matches only a whole fingerprint. Output leaves it out.
+const WHOLE: &str = "==";
+
+/// Begins an entry that accepts all failures of one class.
+const EVERY: &str = "every failure of the class ";
+
 /// The longest fingerprint for which the advice fits one line. For a longer one, it says that a part is enough.
 const SHORT_MAX: usize = 80;
 
 /// Whether one of the entries matches the failure of a run.
 pub fn accepts(entries: &[String], plan: &AnyPlan, result: &RunResult) -> bool {
     let verdict = &result.verdict;
-    let are_needed = verdict.class.is_violation() && entries.iter().any(|entry| may_have_cause(entry));
-    let ingredients = are_needed.then(|| plan.ingredients(result)).flatten().unwrap_or_default();
+    let ingredients = have_causes(entries).then(|| ingredients(entries, plan, result)).flatten().unwrap_or_default();
     is_known(entries, verdict.class, &verdict.fingerprint, &ingredients)
+}
+
+/// The ingredients of a failure. For a system whose fingerprints usually tell failures apart, such as the store, they
+/// are the kinds of its steps if an entry has a cause, and `None` otherwise.
+pub fn ingredients(entries: &[String], plan: &AnyPlan, result: &RunResult) -> Option<Vec<String>> {
+    let needs_steps = result.verdict.class.is_violation() && have_causes(entries);
+    plan.ingredients(result).or_else(|| needs_steps.then(|| plan.kinds_of_steps()))
+}
+
+/// Whether one of the entries accepts only some of the runs with its fingerprint.
+pub fn have_causes(entries: &[String]) -> bool {
+    entries.iter().any(|entry| may_have_cause(entry))
+}
+
+/// The entry that accepts failures with exactly this fingerprint, in plans with all kinds of steps that `plan` has.
+pub fn of_plan(fingerprint: &str, plan: &AnyPlan) -> String {
+    entry(&format!("{WHOLE}{fingerprint}"), &plan.kinds_of_steps())
+}
+
+/// The entry that accepts all failures of a class.
+pub fn of_class(class: Class) -> String {
+    format!("{EVERY}{class}")
 }
 
 /// Whether one of the entries matches a failure with this class, fingerprint and ingredients. Only a violation can be
@@ -47,7 +74,9 @@ pub fn is_known(entries: &[String], class: Class, fingerprint: &str, ingredients
     let all = kinds.filter(|kind| !kind.contains(' ')).chain(ingredients.iter().map(String::as_str));
     let has = |wanted: &str| all.clone().any(|own| inline(own) == inline(wanted.trim()));
     let is_its = |entry: &String| {
-        matches(entry, fingerprint) || causes(entry, fingerprint).any(|cause| cause.split(',').all(has))
+        entry.strip_prefix(EVERY) == Some(class.as_str())
+            || matches(entry, fingerprint)
+            || causes(entry, fingerprint).any(|cause| cause.split(',').all(has))
     };
     class.is_violation() && entries.iter().any(is_its)
 }
@@ -64,6 +93,9 @@ fn causes<'a>(entry: &'a str, fingerprint: &'a str) -> impl Iterator<Item = &'a 
 /// Whether a part of the fingerprint matches the entry, in which `*` stands for any text. People copy entries from
 /// the output, which escapes some characters. An empty entry matches nothing.
 fn matches(entry: &str, fingerprint: &str) -> bool {
+    if let Some(whole) = entry.strip_prefix(WHOLE).filter(|whole| *whole == fingerprint) {
+        return !whole.is_empty();
+    }
     let (may_end_in_a_word, entry) = (entry != as_written(entry), as_written(entry));
     let is_whole = |text: &str| events::wildcard::matches(entry, text);
     // An entry for a case also matches the cases within it: its parameters and subtests, or those of a file or class.
@@ -112,7 +144,8 @@ fn is_about(entry: &str, fingerprint: &str) -> bool {
 
 /// The entries that match none of the fingerprints in `met`.
 pub fn unmet<'a>(entries: &'a [String], met: &BTreeMap<String, u64>) -> Vec<&'a str> {
-    entries.iter().filter(|entry| !met.keys().any(|it| is_about(entry, it))).map(|entry| as_written(entry)).collect()
+    let unmet = entries.iter().filter(|entry| !entry.starts_with(EVERY) && !met.keys().any(|it| is_about(entry, it)));
+    unmet.map(|entry| entry.strip_prefix(WHOLE).unwrap_or(as_written(entry))).collect()
 }
 
 /// Whether known failures have ended every run that might have passed.
@@ -190,6 +223,17 @@ mod tests {
         ] {
             assert!(!is(entry), "{entry}");
         }
+    }
+
+    #[test]
+    fn entries_for_a_whole_fingerprint_or_a_class_match_nothing_else() {
+        let is = |entry: String, class, fingerprint| is_known(&[entry], class, fingerprint, &["lose".to_owned()]);
+        let whole = |cause: &str| format!("{WHOLE}a/late{cause}");
+        assert!(is(whole(""), Class::Liveness, "a/late") && is(whole(" when lose"), Class::Liveness, "a/late"));
+        assert!(!is(whole(""), Class::Liveness, "a/later") && !is(whole(" when wipe"), Class::Liveness, "a/late"));
+        assert!(is(of_class(Class::Liveness), Class::Liveness, "a/late"));
+        assert!(!is(of_class(Class::Liveness), Class::Safety, "a/late"));
+        assert_eq!(unmet(&[whole(""), of_class(Class::Crash)], &BTreeMap::new()), ["a/late"]);
     }
 
     #[test]

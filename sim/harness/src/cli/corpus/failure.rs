@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    folder::Identity,
+    folder::{Header, Identity},
     reader::{self, FORMAT, Form, Reader},
 };
 use crate::{
@@ -213,6 +213,15 @@ impl Failure {
         paths.into_iter().flatten().zip(self.shrunk.iter().chain(&self.original))
     }
 
+    /// Gives a failure that was kept without ingredients the kinds of its steps, so that an entry with a cause can
+    /// accept it.
+    pub fn complete_ingredients(&mut self) {
+        if self.record.ingredients.is_none() {
+            self.record.ingredients = self.plans().last().map(|(_, plan)| plan.kinds_of_steps());
+            self.record.cause = self.shrunk.as_ref().map(AnyPlan::kinds_of_steps);
+        }
+    }
+
     /// The command that repeats the failure.
     pub fn reproduce(&self) -> String {
         let is_outdated = self.record.replay.as_ref().is_some_and(|it| it.result == Replayed::OnlyOriginalFails);
@@ -224,10 +233,10 @@ impl Failure {
 }
 
 impl Record {
-    /// The record of a run.
-    pub fn new(plan: &AnyPlan, done: &Done, build: &str, campaign: u64) -> Self {
-        let verdict = &done.result.verdict;
-        let ingredients = plan.ingredients(&done.result);
+    /// The record of a run of a campaign.
+    pub fn new(plan: &AnyPlan, done: &Done, header: &Header) -> Self {
+        let (verdict, campaign) = (&done.result.verdict, header.number);
+        let ingredients = known::ingredients(&header.identity.known, plan, &done.result);
         Self {
             reenact_failure: FORMAT,
             fingerprint: verdict.fingerprint.clone(),
@@ -236,7 +245,7 @@ impl Record {
             detail: verdict.detail.clone(),
             first_campaign: campaign,
             campaign,
-            build: build.to_owned(),
+            build: header.identity.build.clone(),
             scenario: plan.scenario.clone(),
             seed: plan.seed.to_string(),
             defects: plan.defects.clone(),

@@ -418,14 +418,14 @@ impl Folder {
 
     /// Whether [`Folder::keep`] would keep this run now.
     pub fn wants(&self, plan: &AnyPlan, done: &Done, header: &Header) -> anyhow::Result<bool> {
-        let record = Record::new(plan, done, &header.identity.build, header.number);
+        let record = Record::new(plan, done, header);
         Ok(!matches!(self.place(&record, &header.identity.known, &mut Reader::read_only())?, Place::Like(_)))
     }
 
     /// Keeps a failure if it may be a new one, or if its plan is better than the kept one.
     pub fn keep(&self, plan: &AnyPlan, done: &Done, header: &Header) -> anyhow::Result<SavedFailure> {
         let lock = self.lock()?;
-        let mut record = Record::new(plan, done, &header.identity.build, header.number);
+        let mut record = Record::new(plan, done, header);
         let mut reader = Reader::repairing();
         let (folder, novelty) = match self.place(&record, &header.identity.known, &mut reader)? {
             Place::Free(folder) => {
@@ -473,6 +473,9 @@ impl Folder {
             false => format!("belongs to build {}, and this is build {}", known.build, wanted.build),
             true if known.tests == wanted.tests && known.setup != wanted.setup => {
                 "belongs to another system file, or to an earlier text, image, variable or program of it".to_owned()
+            }
+            true if known.describe() == wanted.describe() && known.known != wanted.known => {
+                "accepts other known failures".to_owned()
             }
             true => format!("runs {}, and this one would run {}", known.describe(), wanted.describe()),
         };

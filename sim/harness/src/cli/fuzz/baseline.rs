@@ -38,13 +38,15 @@ impl BaselineArgs {
     pub(super) fn open(&self, source: &Source, shard: Shard) -> Result<Baseline, Refused> {
         let system = source.tested.system;
         let path = self.baseline.as_deref().unwrap_or(Path::new(DEFAULT));
+        let is_focused = !source.tested.focus().is_empty();
         if self.update_baseline {
-            return match self.baseline.is_none() && system.needs_file {
-                true => Err(Refused("a system file has no default baseline; name one with --baseline".to_owned())),
+            let what = if system.needs_file { "a system file" } else { "a campaign with --focus" };
+            return match self.baseline.is_none() && (system.needs_file || is_focused) {
+                true => Err(Refused(format!("{what} has no default baseline; name one with --baseline"))),
                 false => Ok(Baseline::Update(path.to_owned())),
             };
         }
-        let has_default = path.exists() && source.is_random() && shard.count == 1 && !system.needs_file;
+        let has_default = path.exists() && source.is_random() && !is_focused && shard.count == 1 && !system.needs_file;
         if self.baseline.is_none() && !has_default {
             return Ok(Baseline::Ignore);
         }

@@ -7,7 +7,11 @@ use std::{ops::ControlFlow, time::Instant};
 
 use crate::{
     any::AnyPlan,
-    cli::{campaign::pool::Pool, shrink::Shrunk, worker::Job},
+    cli::{
+        campaign::{known, pool::Pool},
+        shrink::Shrunk,
+        worker::Job,
+    },
 };
 
 /// The seeds with which another value of a choice may show the failure.
@@ -20,11 +24,12 @@ pub fn find(
     pool: Pool,
     shrunk: &Shrunk,
     setup: Option<&AnyPlan>,
+    entries: &[String],
     ends: Instant,
 ) -> std::io::Result<Option<Vec<String>>> {
     let plan = &shrunk.plan;
     let wanted = &shrunk.result.verdict.fingerprint;
-    let Some(mut cause) = plan.ingredients(&shrunk.result) else { return Ok(None) };
+    let Some(mut cause) = known::ingredients(entries, plan, &shrunk.result) else { return Ok(None) };
     let pool = Pool { confirm: false, repeat_one_of: 0, ..pool };
     for (choice, others) in setup.map_or_else(Vec::new, |setup| plan.system.typed.other_choices(plan, setup)) {
         let mut is_needless = cause.contains(&choice);

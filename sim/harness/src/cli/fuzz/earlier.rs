@@ -10,7 +10,7 @@ use crate::{
     any::AnyPlan,
     cli::{
         campaign::{
-            interrupt,
+            interrupt, known,
             pool::{Done, Pool},
         },
         corpus::{
@@ -47,6 +47,9 @@ pub(super) fn replay(campaign: &mut Campaign) -> anyhow::Result<()> {
         let now = Failure::read(folder.systems, &failure.folder, reader)?;
         if let Some(mut now) = now.filter(|now| now.record.campaign == failure.record.campaign) {
             now.record.replay = Some(Replay { with: header.identity.digest(), result: *result });
+            if known::have_causes(&header.identity.known) && !campaign.source.tested.system.needs_file {
+                now.complete_ingredients();
+            }
             now.save()?;
         }
     }

@@ -46,7 +46,8 @@ pub(super) fn shrink(campaign: &Campaign, budget: Duration, most: usize) -> anyh
         let build = campaign.header.identity.build.clone();
         let setup = campaign.source.setup();
         let ends = Instant::now() + budget / 2;
-        let cause = result.as_ref().ok().map(|shrunk| cause::find(campaign.pool, shrunk, setup, ends)).transpose()?;
+        let find = |shrunk| cause::find(campaign.pool, shrunk, setup, &campaign.header.identity.known, ends);
+        let cause = result.as_ref().ok().map(find).transpose()?;
         failure.record.shrunk = Some(match result {
             Ok(shrunk) => Shrunk {
                 plan_steps: shrunk.plan.body.steps.len(),

@@ -19,6 +19,7 @@ use crate::{
         focus::Focus,
         input::{self, Refused},
         kept::Kept,
+        known::Known,
         output::progress,
         tested::{Paths, Tested},
     },
@@ -81,7 +82,12 @@ impl Source {
         if !self.is_random() && !focus.words().is_empty() {
             return Err(Refused("`--plan` replaces the search; leave out `--focus`".to_owned()));
         }
-        Ok(Self { tested: self.tested.with_focus(focus)?, ..self })
+        Ok(Self { tested: self.tested.with_focus(focus, &[])?, ..self })
+    }
+
+    /// Applies `--known`.
+    pub(in crate::cli) fn with_known(self, systems: Systems, known: &Known) -> Result<Self, Refused> {
+        Ok(Self { tested: self.tested.with_known(systems, known)?, ..self })
     }
 
     /// The options `--focus` as text, which is empty without any.
@@ -162,11 +168,12 @@ impl Source {
             false => format!("{} plans {:016x}", self.plans.len(), corpus::hash(&text)),
         };
         let setups = self.plans.iter().chain(self.tested.setup().filter(|_| self.is_random()));
-        let known: BTreeSet<String> = setups.flat_map(|plan| plan.body.known_failures.clone()).collect();
+        let known: BTreeSet<&String> =
+            setups.flat_map(|plan| &plan.body.known_failures).chain(self.tested.known()).collect();
         Identity {
             tests: system.name.to_owned(),
             setup: self.setup.clone(),
-            known: known.into_iter().collect(),
+            known: known.into_iter().cloned().collect(),
             build: campaign::build(),
             source,
             defects: self.defects.clone(),
