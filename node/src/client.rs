@@ -19,7 +19,7 @@ use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 
-use crate::{env::Env, pd};
+use crate::{env::Env, pd, region::StoreId};
 use cache::RouteCache;
 use connections::Connections;
 
@@ -91,6 +91,8 @@ struct Inner {
     pd: pd::Client,
     cache: Mutex<RouteCache>,
     connections: Connections,
+    /// The store that gets all requests, even if it does not lead.
+    only_store: Option<StoreId>,
 }
 
 impl Client {
@@ -98,8 +100,18 @@ impl Client {
     /// the first request.
     pub fn new(env: &Env, pd_address: &str, options: Options) -> Client {
         let pd = pd::Client::new(env, pd_address, options.pd.clone());
+        Client::with(env, pd, options, None)
+    }
+
+    /// Returns a client that sends all requests to one store, and follows no redirect.
+    #[doc(hidden)]
+    pub fn through(&self, store: StoreId) -> Client {
+        Client::with(&self.0.env, self.0.pd.clone(), self.0.options.clone(), Some(store))
+    }
+
+    fn with(env: &Env, pd: pd::Client, options: Options, only_store: Option<StoreId>) -> Client {
         let connections = Connections::new(env, pd.clone(), options.connect, options.reconnect_min);
-        Client(Arc::new(Inner { env: env.clone(), options, pd, cache: Mutex::default(), connections }))
+        Client(Arc::new(Inner { env: env.clone(), options, pd, cache: Mutex::default(), connections, only_store }))
     }
 
     /// Returns the client of the placement driver.

@@ -9,7 +9,7 @@ mod options;
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -52,6 +52,8 @@ pub struct Cluster {
     plan: Arc<Plan>,
     recorder: Arc<Recorder>,
     members: SortedVectorMap<String, Arc<Member>>,
+    /// The number of steps that pause the clients at the moment.
+    pub(crate) client_pauses: Arc<AtomicUsize>,
 }
 
 /// One process, with all state that outlives an incarnation.
@@ -111,7 +113,7 @@ impl Cluster {
             })
             .collect();
         sim.fabric().set_default_link(link(&plan.knobs));
-        Arc::new(Self { sim, plan, recorder, members })
+        Arc::new(Self { sim, plan, recorder, members, client_pauses: Arc::default() })
     }
 
     pub fn sim(&self) -> &Simulation {
@@ -128,7 +130,7 @@ impl Cluster {
 
     /// Records an event about a process that the runner itself causes.
     pub fn record(&self, process: ProcessId, event: SimulatorEvent) {
-        self.recorder.simulator(self.sim.stamp(), process, 0, event);
+        self.recorder.simulator(self.sim.stamp_now(), process, 0, event);
     }
 
     /// The process of this name. The parser refuses plans with other names.

@@ -107,6 +107,8 @@ impl Topic {
                 | raft::Fact::ReadAdmitted { .. }
                 | raft::Fact::ReadServed { .. }
                 | raft::Fact::LeaseReadWaits { .. }
+                | raft::Fact::RoundBegun { .. }
+                | raft::Fact::RoundConfirmed { .. }
                 | raft::Fact::ReadIndexAnswered { .. } => Topic::Serving,
                 _ => Topic::Raft,
             },

@@ -5,18 +5,20 @@
 //! cooperation, such as a split, go to the operator, a process of its own that no fault reaches.
 
 mod damage;
+mod expectations;
 mod fault;
 mod filter;
 mod operator;
 mod restore;
 pub(crate) mod settle;
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 
 use futures::future::{Either, select};
 
 pub use operator::{AdminClient, AdminCommand, Latencies, Unanswered, ValueBytes};
 
+use self::expectations::Expectations;
 use crate::{
     Store,
     cluster::{Cluster, OPERATOR},
@@ -29,6 +31,7 @@ use crate::{
 pub struct Nemesis {
     cluster: Arc<Cluster>,
     admin: AdminClient,
+    pub(crate) expectations: Expectations,
 }
 
 impl sim_env::Actor<Store> for Nemesis {
@@ -105,7 +108,27 @@ pub fn finish(steps: &Steps, cluster: &Cluster) {
 impl Nemesis {
     /// The nemesis of a cluster.
     pub fn new(cluster: Arc<Cluster>, admin: AdminClient) -> Self {
-        Self { cluster, admin }
+        Self { expectations: Expectations::new(cluster.clone()), cluster, admin }
+    }
+
+    /// Lets the operator write, read or wait for a leader. The run and the steps `after` this one wait for the result.
+    fn request(&self, action: &Action, steps: &Steps) {
+        let (position, action) = (steps.acting(), action.clone());
+        let (admin, expectations, recorder) =
+            (self.admin.clone(), self.expectations.clone(), self.cluster.recorder().clone());
+        steps.postpone_followers();
+        steps.later(Nanos::ZERO, move |steps| {
+            let (busy, steps, is_expected) = (steps.hold(), Arc::downgrade(steps), action.is_expectation());
+            admin.request(action, position, move |result| {
+                match result {
+                    Ok(()) => expectations.met(position),
+                    Err(why) if is_expected => expectations.missed(position, &why),
+                    Err(why) => recorder.step_did_nothing(position, why),
+                }
+                steps.upgrade().inspect(|steps| steps.release_followers(position));
+                drop(busy);
+            });
+        });
     }
 
     /// Restarts the first `stores` stores as another release, with a pause of `every` between them.
@@ -170,6 +193,14 @@ impl Nemesis {
                 });
             }
             Action::Restore {} => self.restore(steps),
+            Action::Write { .. } | Action::Read { .. } | Action::ExpectLeader { .. } => self.request(action, steps),
+            Action::Expect {} => self.expectations.met(steps.acting()),
+            Action::PauseClients { lasting } => {
+                let pauses = self.cluster.client_pauses.clone();
+                pauses.fetch_add(1, Ordering::Relaxed);
+                let resume = move || _ = pauses.fetch_sub(1, Ordering::Relaxed);
+                return (vec![ActiveFault::Other(Box::new(resume))], *lasting);
+            }
             Action::Stop { node } => {
                 // At the end of the run, stopped processes start again, so the run waits for this one.
                 let (busy, cluster, name) = (steps.hold(), self.cluster.clone(), node.as_str().to_owned());

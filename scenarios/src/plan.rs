@@ -14,7 +14,7 @@ pub use harness::plan::{
 pub use self::{
     action::{Action, Actor, Effect, NodeChange},
     builder::PlanBuilder,
-    name::{DiskFault, FilterAction, Keep, Key, Keys, MessageKind, Release, Task},
+    name::{DiskFault, FilterAction, Keep, Key, Keys, MessageKind, ReadKind, Release, Task},
     setup::{Cluster, DEFAULT_CONVERGE_WITHIN, Mix, Setup, Workload},
 };
 

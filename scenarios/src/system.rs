@@ -26,7 +26,7 @@ use crate::{
     cluster_state::ClusterState,
     event::{ClientEvent, Topic},
     forks, mutations, pattern,
-    plan::{Action, Plan, Setup, knobs},
+    plan::{Action, Plan, Setup, Workload, knobs, setup::WORKLOAD_KEYS},
     program, run, sim_env,
     sim_env::ContentHash,
     site, subjects, swarm,
@@ -230,7 +230,9 @@ impl System for Store {
     }
 
     fn may_shrink(original: &Plan, smaller: &Plan) -> bool {
-        Excess::of(smaller).is_within(&Excess::of(original))
+        // An expectation is about its whole plan. Another plan can miss it without any bug.
+        let expects = smaller.steps.iter().any(|step| step.action.is_expectation());
+        !expects && Excess::of(smaller).is_within(&Excess::of(original))
     }
 
     fn try_defects(plan: &Plan, defects: &[String]) -> Option<Vec<defects::Tried>> {
@@ -281,5 +283,8 @@ fn releases() -> Vec<Entry> {
 fn workloads() -> Vec<Entry> {
     let line = |name: &str| format!("workload = {{ kind = \"{name}\", clients = 3, rate = 40, keys = 128 }}");
     let doc = "Clients read, write and compare single keys. All values are different.";
-    WORKLOADS.iter().map(|name| Entry::new(*name, doc, line(name))).collect()
+    let with_key = |entry: Entry, (key, doc): &(&str, &str)| {
+        entry.with(*key, format!("default {}: {doc}", Workload::default_of(key)))
+    };
+    WORKLOADS.iter().map(|name| WORKLOAD_KEYS.iter().fold(Entry::new(*name, doc, line(name)), with_key)).collect()
 }

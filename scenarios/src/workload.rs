@@ -10,7 +10,7 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -50,22 +50,24 @@ pub fn start(cluster: &Arc<Cluster>, over: &Arc<AtomicBool>) {
     let plan = cluster.plan();
     for (number, name) in (1..).zip(plan.setup.workload.client_names()) {
         let (plan, recorder, over) = (plan.clone(), cluster.recorder().clone(), over.clone());
+        let pauses = cluster.client_pauses.clone();
         cluster.start_other(&name, move |handle, env| {
             let client = Client::new(&env, PD_ADDRESS, client_options(&plan.knobs));
             let draw = Draw::new(number, plan.setup.workload.clone(), handle.stream("operations"));
             let log = Log::new(handle, recorder.clone(), number as u32, &plan.knobs);
-            work(client, draw, log, env, over.clone(), |_| {})
+            work(client, draw, log, env, (over.clone(), pauses.clone()), |_| {})
         });
     }
 }
 
-/// Runs the operations of one client. `done` gets the duration of each.
+/// Runs the operations of one client until `over` is set, and none while `pauses` is above 0. `done` gets the duration
+/// of each.
 pub(crate) async fn work(
     client: Client,
     mut draw: Draw,
     mut log: Log,
     env: node::env::Env,
-    over: Arc<AtomicBool>,
+    (over, pauses): (Arc<AtomicBool>, Arc<AtomicUsize>),
     done: impl Fn(Duration),
 ) {
     // The newest timestamp that this client has seen of each key. A compare-and-swap expects it.
@@ -78,6 +80,9 @@ pub(crate) async fn work(
         if over.load(Ordering::Relaxed) {
             return;
         }
+        if pauses.load(Ordering::Relaxed) > 0 {
+            continue;
+        }
         let began = env.now();
         carry_out(&client, draw.operation(), &mut log, &mut known).await;
         done(env.now().since(began));
@@ -87,19 +92,19 @@ pub(crate) async fn work(
 async fn carry_out(client: &Client, operation: Operation, log: &mut Log, known: &mut BTreeMap<Bytes, u64>) {
     match operation {
         Operation::Get { key, by } => {
-            get(client, key, by, log, known).await;
+            drop(get(client, key, by, log, known).await);
         }
         Operation::Scan { start, end } => scan(client, start, end, log).await,
         Operation::SnapshotScan { start, end, by, pause } => snapshot_scan(client, start, end, by, pause, log).await,
-        Operation::Put { key, value } => write(client, vec![set(key, Some(value), None)], log, known).await,
-        Operation::Delete { key } => write(client, vec![set(key, None, None)], log, known).await,
+        Operation::Put { key, value } => drop(put(client, key, value, log, known).await),
+        Operation::Delete { key } => drop(write(client, vec![set(key, None, None)], log, known).await),
         Operation::Cas { key, value } => {
             let expect = known.get(&key).copied().unwrap_or(0);
-            write(client, vec![set(key, Some(value), Some(expect))], log, known).await;
+            drop(write(client, vec![set(key, Some(value), Some(expect))], log, known).await);
         }
         Operation::Batch { pairs } => {
             let changes = pairs.into_iter().map(|(key, value)| set(key, Some(value), None));
-            write(client, changes.collect(), log, known).await;
+            drop(write(client, changes.collect(), log, known).await);
         }
     }
 }
@@ -120,26 +125,25 @@ fn seen(key: Bytes, got: &Got) -> SeenVersion {
     SeenVersion { key, timestamp: got.timestamp, value: got.value.as_deref().map(value_digest) }
 }
 
-/// Reads a key and records the result. Returns the length of the value, or `None` if the cluster
-/// does not answer.
+/// Reads a key and records the result. Returns the length of the value.
 pub(crate) async fn get(
     client: &Client,
     key: Bytes,
     by: ReadBy,
     log: &mut Log,
     known: &mut BTreeMap<Bytes, u64>,
-) -> Option<u64> {
+) -> Result<u64, Error> {
     let op = log.invoked(Request::Get { key: key.clone(), by: by_name(by).into() });
     match client.get(key.clone(), by).await {
         Ok(got) => {
             let expected = if got.value.is_some() { got.timestamp } else { 0 };
             known.insert(key.clone(), expected);
             log.returned(op, OpOutcome::Got(seen(key, &got)));
-            Some(got.value.map_or(0, |value| value.len() as u64))
+            Ok(got.value.map_or(0, |value| value.len() as u64))
         }
         Err(error) => {
             log.returned(op, failed(&error));
-            None
+            Err(error)
         }
     }
 }
@@ -193,7 +197,23 @@ async fn scan_regions(
     log.returned(op, OpOutcome::Scanned { parts: parts.into() });
 }
 
-async fn write(client: &Client, changes: Vec<Change>, log: &mut Log, known: &mut BTreeMap<Bytes, u64>) {
+/// Writes a key and records the result.
+pub(crate) async fn put(
+    client: &Client,
+    key: Bytes,
+    value: Bytes,
+    log: &mut Log,
+    known: &mut BTreeMap<Bytes, u64>,
+) -> Result<(), Error> {
+    write(client, vec![set(key, Some(value), None)], log, known).await
+}
+
+async fn write(
+    client: &Client,
+    changes: Vec<Change>,
+    log: &mut Log,
+    known: &mut BTreeMap<Bytes, u64>,
+) -> Result<(), Error> {
     let edits = changes.iter().map(|change| Edit {
         key: change.key.clone(),
         value: change.value.as_deref().map(value_digest),
@@ -207,12 +227,14 @@ async fn write(client: &Client, changes: Vec<Change>, log: &mut Log, known: &mut
                 known.insert(key, if has_value { timestamp } else { 0 });
             }
             log.returned(op, OpOutcome::Written { timestamp });
+            Ok(())
         }
         Err(error) => {
             if let Error::Unexpected { found } = &error {
                 known.insert(written[0].0.clone(), *found);
             }
             log.returned(op, failed(&error));
+            Err(error)
         }
     }
 }

@@ -528,6 +528,12 @@ impl Fabric {
         ])
     }
 
+    /// Whether no frame gets from one process to another at the moment.
+    #[doc(hidden)]
+    pub fn is_blocked(&self, from: ProcessId, to: ProcessId) -> bool {
+        self.core.fabric.chain.lock().0.is_blocked(from, to)
+    }
+
     /// Resets all current connections between a process and others. Both sides get the reset after
     /// the frames that were sent before it, and may connect again. Returns the number of
     /// connections.

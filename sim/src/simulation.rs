@@ -230,6 +230,12 @@ impl Simulation {
         self.core.stamp()
     }
 
+    /// The newest step of the trace, with the present time. That is later if only a timer of the test has fired since.
+    #[doc(hidden)]
+    pub fn stamp_now(&self) -> Stamp {
+        Stamp { true_ns: self.true_ns(), ..self.stamp() }
+    }
+
     /// The trace so far: its hash, its length and the last steps, but not the full record.
     pub fn trace(&self) -> Trace {
         self.core.tracer.snapshot(false)

@@ -20,6 +20,9 @@ events::facts! { component "engine";
     DebtMeasured "engine-debt" { level_zero: u64, dead_per_million: u64 }
     /// The block cache has blocks of this size, and room for `capacity` bytes.
     BlocksCached "engine-blocks-cached" { bytes: u64, capacity: u64 }
+    /// An edit has dropped a table or a blob file, or the oldest segment of the write-ahead log. The edit ends at
+    /// offset `end` of `manifest`, and has to be durable by now.
+    FileDropped "engine-file-dropped" { path: Text, manifest: Text, end: u64 }
     /// The engine is about to delete a file that it no longer needs.
     Removing "engine-removing" { path: Text }
     /// The engine finished a blob file with this header version.

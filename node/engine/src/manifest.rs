@@ -255,9 +255,22 @@ impl Manifest {
         self.log.write().await?;
         self.log.sync().await?;
         emit_blob_facts(env, self.log.path(), edit, &self.formats);
+        self.emit_dropped_files(env, dir, edit);
         self.log_number = edit.log_number.unwrap_or(self.log_number);
         self.sequence = edit.sequence.unwrap_or(self.sequence);
         Ok(())
+    }
+
+    /// Emits a fact for each file that the last edit has made obsolete.
+    fn emit_dropped_files(&self, env: &Env, dir: &str, edit: &Edit) {
+        let is_flush = edit.log_number.is_some_and(|number| number > self.log_number);
+        let segment = is_flush.then(|| files::segment(dir, self.log_number));
+        let tables = edit.removed.iter().map(|&(_, _, number)| files::table(dir, number));
+        let blobs = edit.blobs_removed.iter().map(|&number| files::blob(dir, number));
+        for path in tables.chain(blobs).chain(segment) {
+            let manifest = self.log.path().to_owned().into();
+            env.emit(Fact::FileDropped { path: path.into(), manifest, end: self.log.len() });
+        }
     }
 
     /// The number in the file name.

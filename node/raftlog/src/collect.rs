@@ -11,7 +11,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use failpoints::defect;
 use raft::eraftpb::Entry;
+use release::test_defects;
 
 use super::{
     EntrySource, Error, Inner, LogBatch, Writer, fact::Fact, memory::Segment, read_exact_at, record::Op, take_entry,
@@ -34,8 +36,12 @@ pub(super) async fn collect(inner: &Inner) -> Result<u64, Error> {
                 LiveRecord::Entries(found) => (region, peer, Op::Move(read(found).await?)),
             });
         }
-        inner.guarded(&mut writer, Some(&batch), true).await?;
+        let sync = !defect!(inner.env.points, test_defects::SEGMENTS_GO_EARLY);
+        inner.guarded(&mut writer, Some(&batch), sync).await?;
         let path = segment.path;
+        if let Some(active) = &writer.active {
+            inner.env.emit(Fact::Rewritten { path: path.clone(), file: active.path.clone(), end: writer.end });
+        }
         inner.env.emit(Fact::Removing { path: path.clone() });
         inner.memory.lock().segments.remove(&number);
         // If the deletion fails, the next start reads the file again. A later segment has the same

@@ -31,6 +31,9 @@ events::facts! { component "raft-log";
     Moving "raft-log-moving" { from: Text, to: Text, release: Text }
     /// The log moved to another directory, and the old directory is deleted.
     Moved "raft-log-moved" { from: Text, to: Text, release: Text, regions: u64 }
+    /// The log no longer needs the segment `path`. The copies of its live records, and the records that made the others
+    /// obsolete, end at offset `end` of `file` or before.
+    Rewritten "log-segment-rewritten" { path: Text, file: Text, end: u64 }
     /// The log is about to delete a segment without live records.
     Removing "log-segment-removing" { path: Text }
 }

@@ -37,6 +37,10 @@ failpoints::defects! {
         HUNG_DISKS_LEAD: "hung-disks-lead" from "injected" = "a store whose disk hangs keeps its leaders";
         /// A load of the region cache never ends.
         LOADS_NEVER_END: "loads-never-end" from "injected" = "a load that has copied its data waits for ever";
+        /// A lease counts from the end of the read-index round that earned it.
+        LEASE_STARTS_LATE: "lease-starts-late" from "injected" = "a lease counts from the moment the answers arrive";
+        /// The raft log deletes a segment before the rewrite of its live records is durable.
+        SEGMENTS_GO_EARLY: "segments-go-early" from "injected" = "the raft log deletes a segment without a sync";
     }
 }
 

@@ -94,7 +94,11 @@ impl Inner {
             _ => None,
         };
         let (by_replica, began) = (by == Some(ReadBy::Replica), self.env.now());
-        let peer = if by_replica { cached.any_peer(self.env.rng.next_u64()) } else { cached.peer() };
+        let peer = match self.only_store {
+            Some(store) => cached.region.peer_on(store).copied(),
+            None if by_replica => cached.any_peer(self.env.rng.next_u64()),
+            None => cached.peer(),
+        };
         let Some(peer) = peer else {
             self.cache.lock().forget(cached.region.id);
             return Attempt::RetryLater(format!("region {} has no peer to ask", cached.region.id));

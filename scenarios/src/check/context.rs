@@ -45,6 +45,7 @@ pub struct CheckContext {
     header: Header,
     clocks: Vec<Option<ClockSegment>>,
     knobs: Option<Knobs>,
+    has_historic_defect: bool,
     files: Files,
     processes: Processes,
     records: Records,
@@ -72,6 +73,7 @@ impl harness::system::Context<Store> for CheckContext {
         CheckContext {
             clocks: vec![None; header.nodes.len()],
             knobs: None,
+            has_historic_defect: false,
             files: Files::default(),
             processes: Processes::default(),
             records: Records::default(),
@@ -87,6 +89,7 @@ impl harness::system::Context<Store> for CheckContext {
 
     fn configure(&mut self, plan: &Plan) {
         self.knobs = Some(plan.knobs.clone());
+        self.has_historic_defect = !plan.defects.is_empty();
         self.health = Health::of(plan);
     }
 
@@ -158,6 +161,12 @@ impl CheckContext {
     /// The knobs of the plan. Event files have none, so the rules that need them judge only runs.
     pub fn knobs(&self) -> Option<&Knobs> {
         self.knobs.as_ref()
+    }
+
+    /// The knobs, unless the plan switches on a historic defect. A rule that reports a mistake before it does harm uses
+    /// this, because a re-enactment has to go on until it shows the harm that the upstream issue describes.
+    pub(crate) fn knobs_unless_historic(&self) -> Option<&Knobs> {
+        self.knobs.as_ref().filter(|_| !self.has_historic_defect)
     }
 
     pub fn processes(&self) -> &Processes {

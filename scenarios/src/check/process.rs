@@ -1,6 +1,7 @@
 //! Checkers of panics, exits, disk errors and memory.
 
 mod caches_keep_their_limits;
+mod durable_before_deleted;
 mod engine_work_has_reasons;
 mod errors_match_faults;
 mod failed_log_ends_process;
@@ -9,6 +10,7 @@ mod no_crash_loop;
 mod no_panic;
 
 pub use caches_keep_their_limits::CACHES_KEEP_THEIR_LIMITS;
+pub use durable_before_deleted::DURABLE_BEFORE_DELETED;
 pub use engine_work_has_reasons::ENGINE_WORK_HAS_REASONS;
 pub use errors_match_faults::ERRORS_MATCH_FAULTS;
 pub use failed_log_ends_process::FAILED_LOG_ENDS_PROCESS;

@@ -9,6 +9,7 @@ mod hard_state_monotone;
 mod leader_completeness;
 mod log_matches_model;
 mod log_matching;
+mod state_durable_before_log_cut;
 mod state_machine_safety;
 mod votes_durable;
 
@@ -21,5 +22,6 @@ pub use hard_state_monotone::HARD_STATE_MONOTONE;
 pub use leader_completeness::LEADER_COMPLETENESS;
 pub use log_matches_model::LOG_MATCHES_MODEL;
 pub use log_matching::LOG_MATCHING;
+pub use state_durable_before_log_cut::STATE_DURABLE_BEFORE_LOG_CUT;
 pub use state_machine_safety::STATE_MACHINE_SAFETY;
 pub use votes_durable::VOTES_DURABLE;

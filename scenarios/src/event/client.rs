@@ -42,6 +42,9 @@ pub enum Request {
     Write { edits: Arc<[Edit]> },
 }
 
+/// The number of the client that the first step of a plan uses to write or read. Each step has a client of its own.
+pub(crate) const FIRST_CLIENT_OF_STEPS: u32 = 1_000_000;
+
 /// The kind of a read that sees the state as of a timestamp.
 pub const SNAPSHOT: &str = "snapshot";
 
@@ -129,7 +132,11 @@ impl harness::system::ClientEvent for ClientEvent {
 
 /// The name of an operation in reports: its client, and its number there.
 pub fn operation_name(op: u64) -> String {
-    format!("operation {}-{}", op >> 40, op & ((1 << 40) - 1))
+    let (client, number) = (op >> 40, op & ((1 << 40) - 1));
+    match client.checked_sub(FIRST_CLIENT_OF_STEPS.into()) {
+        Some(position) => format!("operation {number} of step {}", position + 1),
+        None => format!("operation {client}-{number}"),
+    }
 }
 
 fn request_in_words(ask: &Request) -> String {

@@ -4,6 +4,8 @@
 //! The cluster may refuse a command while faults are active, and the operator does not repeat
 //! those.
 
+mod requests;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
@@ -118,6 +120,8 @@ enum Answer {
     Waiting(oneshot::Sender<Result<(), String>>),
     /// The recorder, about the step at this position.
     Step(usize),
+    /// The steps, which wait for the request of the step at this position.
+    Request(usize, Box<dyn FnOnce(Result<(), String>) + Send + Sync>),
 }
 
 /// Sends commands to the operator.
@@ -148,7 +152,13 @@ impl AdminClient {
                         recorder.asked(kind);
                         let (sim, usual_ns) = (cluster.sim().clone(), usual_ns(&command, &cluster.plan().knobs));
                         let began_ns = sim.true_ns();
-                        let result = Operator::new(cluster, handle, env).carry_out(command).await;
+                        let operator = Operator::new(cluster, handle, env);
+                        let result = match (command, &answer) {
+                            (AdminCommand::Step(action), Answer::Request(position, _)) => {
+                                operator.request(&action, *position).await
+                            }
+                            (command, _) => operator.carry_out(command).await,
+                        };
                         let took_ns = sim.true_ns() - began_ns;
                         if result.is_ok() {
                             recorder.succeeded(kind);
@@ -161,6 +171,7 @@ impl AdminClient {
                                 recorder.step_was_late(position, sim.true_ns(), took_ns);
                             }
                             (Answer::Step(_), Ok(())) => {}
+                            (Answer::Request(_, ended), result) => ended(result),
                         }
                     });
                 }
@@ -184,6 +195,16 @@ impl AdminClient {
     /// Carries out the step at this position and does not wait for it.
     pub(super) fn step(&self, action: Action, position: usize) {
         let _ = self.give(AdminCommand::Step(action), Answer::Step(position));
+    }
+
+    /// Carries out the `write`, `read` or `expect-leader` at this position, and passes its result to `ended`.
+    pub(super) fn request(
+        &self,
+        action: Action,
+        position: usize,
+        ended: impl FnOnce(Result<(), String>) + Send + Sync + 'static,
+    ) {
+        let _ = self.give(AdminCommand::Step(action), Answer::Request(position, Box::new(ended)));
     }
 
     /// Sends a command and waits for its end. The error says why it failed.
@@ -446,8 +467,8 @@ impl Operator {
                         let answer = read.await;
                         let lasted = self.env.now().since(began);
                         mark!(self.env.points, site::CLIENTS_WOULD_ASK_AGAIN, lasted > attempt);
-                        mark!(self.env.points, site::FINAL_READ_FAILS, answer.is_none());
-                        if let Some(bytes) = answer {
+                        mark!(self.env.points, site::FINAL_READ_FAILS, answer.is_err());
+                        if let Ok(bytes) = answer {
                             break bytes;
                         }
                         unanswered.lock().insert(name(key));
@@ -495,7 +516,7 @@ impl Operator {
                 mark!(self.env.points, site::CLIENTS_WOULD_ASK_AGAIN, lasted > options.attempt);
                 mark!(self.env.points, site::CLIENTS_WOULD_GIVE_UP, lasted > options.deadline);
             };
-            workload::work(self.client.clone(), draw, log, self.env.clone(), over.clone(), done)
+            workload::work(self.client.clone(), draw, log, self.env.clone(), (over.clone(), Arc::default()), done)
         });
         let ends = async {
             self.handle.clock().sleep(lasting).await;

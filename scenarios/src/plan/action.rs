@@ -3,11 +3,12 @@
 //! A new kind of step needs a row in the table, a line in [`Action::effect`], and an arm in the
 //! nemesis or in its operator.
 
-use std::slice;
+mod effect;
 
 use harness::plan::{Endpoint, Nanos, Node, Nodes, PointAction, Ratio, Sides, SignedNanos, Site};
 
-use super::name::{DiskFault, FilterAction, Keep, Key, Keys, MessageKind, Release, Task};
+pub use self::effect::{Actor, Effect, NodeChange};
+use super::name::{DiskFault, FilterAction, Keep, Key, Keys, MessageKind, ReadKind, Release, Task};
 
 harness::actions! {
     /// A process loses power. Its disk keeps all synced data and some of the rest.
@@ -426,119 +427,45 @@ harness::actions! {
         /// A key of the region.
         key "key": Key,
     }
-}
 
-/// How a step affects the cluster. Other modules ask for the effect and never list kinds of steps.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Effect<'a> {
-    pub actor: Actor,
-    /// The processes that the step is aimed at. Steps that are aimed at regions or links have none.
-    pub nodes: &'a [Node],
-    /// How the step changes these processes.
-    pub change: Option<NodeChange>,
-    /// The store on which a region gets a replica.
-    pub adds_replica_to: Option<&'a Node>,
-    /// The store on which a region loses its replica.
-    pub removes_replica_from: Option<&'a Node>,
-}
-
-/// The component that carries out a step.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Actor {
-    /// The simulator changes processes, disks, clocks and the network at once.
-    Simulator,
-    /// The operator sends a command to the cluster, which may refuse it.
-    Operator,
-}
-
-/// How a step changes a process or its place in the cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NodeChange {
-    /// The process ends. Its disk stays.
-    Stop,
-    /// The process starts.
-    Start,
-    /// The store comes back with an empty disk, as a new store.
-    Replace,
-    /// The store never comes back.
-    Lose,
-    /// The placement driver moves all regions off the store.
-    Drain,
-    /// The placement driver takes a drained store back.
-    Return,
-    /// Unsafe recovery gives up the store.
-    GiveUp,
-}
-
-impl Action {
-    /// Whether the step is a fault, and not a command, a note or the end of a fault.
-    pub fn is_fault(&self) -> bool {
-        let ends_fault = matches!(self, Self::Heal {} | Self::Lift { .. } | Self::Resume { .. } | Self::Restart { .. });
-        self.effect().actor == Actor::Simulator && !ends_fault && !matches!(self, Self::Note {} | Self::Settle {})
+    /// A client writes a new value to a key. Steps `after` this one wait until the write succeeds or times out.
+    Write "write", r#"{ at = "2s", do = "write", key = "k0042", node = "store-2", deadline = "1s" }"# {
+        /// The key.
+        key "key": Key,
+        /// The only store that gets the request. Without it, the client finds the leader.
+        node "node": Option<Node> = None,
+        /// The run fails if the write has not succeeded after this time. Without it, the write may fail.
+        deadline "deadline": Option<Nanos> = None,
     }
 
-    /// The effect of the step.
-    pub fn effect(&self) -> Effect<'_> {
-        use NodeChange::*;
-        let on =
-            |actor, nodes| Effect { actor, nodes, change: None, adds_replica_to: None, removes_replica_from: None };
-        let simulator = |node| on(Actor::Simulator, slice::from_ref(node));
-        let operator = |node| on(Actor::Operator, slice::from_ref(node));
-        let region = on(Actor::Operator, &[]);
-        match self {
-            Self::Crash { node, .. } | Self::Bounce { node, .. } | Self::Stop { node } => {
-                Effect { change: Some(Stop), ..simulator(node) }
-            }
-            Self::Restart { node, .. } => Effect { change: Some(Start), ..simulator(node) },
-            Self::Wipe { node } => Effect { change: Some(Replace), ..simulator(node) },
-            Self::Lose { node } => Effect { change: Some(Lose), ..simulator(node) },
-            Self::Pause { node, .. }
-            | Self::Resume { node }
-            | Self::Isolate { node, .. }
-            | Self::ResetConnections { node, .. }
-            | Self::ForgetConnections { node, .. }
-            | Self::Clock { node, .. }
-            | Self::HoldTask { node, .. }
-            | Self::DiskFault { node, .. }
-            | Self::HangDisk { node, .. }
-            | Self::DamageFile { node, .. }
-            | Self::UnreadableStats { node, .. }
-            | Self::RemoveFiles { node, .. }
-            | Self::Failpoint { node, .. } => simulator(node),
-            Self::Restore {}
-            | Self::Upgrade { .. }
-            | Self::Partition { .. }
-            | Self::Clog { .. }
-            | Self::SlowLink { .. }
-            | Self::Lossy { .. }
-            | Self::Filter { .. }
-            | Self::DamageSnapshot { .. }
-            | Self::Lift { .. }
-            | Self::Note {}
-            | Self::Settle {}
-            | Self::Heal {} => on(Actor::Simulator, &[]),
+    /// A client reads a key. Steps `after` this one wait until the read succeeds or times out.
+    Read "read", r#"{ at = "2s", do = "read", key = "k0042", node = "store-2", by = "replica" }"# {
+        /// The key.
+        key "key": Key,
+        /// The only store that gets the request. Without it, the client chooses one.
+        node "node": Option<Node> = None,
+        /// How the store makes sure that the value is current. Followers serve only `replica`.
+        by "by": ReadKind = ReadKind::Lease,
+        /// The run fails if the read has not succeeded after this time. Without it, the read may fail.
+        deadline "deadline": Option<Nanos> = None,
+    }
 
-            Self::TombstoneStore { node } => Effect { change: Some(Lose), ..operator(node) },
-            Self::RemoveStore { node, .. } => Effect { change: Some(Drain), ..operator(node) },
-            Self::UpStore { node } => Effect { change: Some(Return), ..operator(node) },
-            Self::UnsafeRecover { stores, .. } => Effect { change: Some(GiveUp), ..on(Actor::Operator, &stores.0) },
-            Self::AddPeer { store, .. } => Effect { adds_replica_to: Some(store), ..region },
-            Self::RemovePeer { store, .. } => Effect { removes_replica_from: Some(store), ..region },
-            Self::ReplacePeer { from, to, .. } => {
-                Effect { adds_replica_to: Some(to), removes_replica_from: Some(from), ..region }
-            }
-            Self::Flush { node }
-            | Self::Compact { node }
-            | Self::CompactLog { node, .. }
-            | Self::GcSnapshots { node } => operator(node),
-            Self::CacheLoad { node, .. } | Self::CacheEvict { node, .. } => on(Actor::Operator, node.as_slice()),
-            Self::Split { .. }
-            | Self::BatchSplit { .. }
-            | Self::Merge { .. }
-            | Self::TransferLeader { .. }
-            | Self::RemoveTombstone {}
-            | Self::SetTiflashReplica { .. }
-            | Self::ComputeHash { .. } => region,
-        }
+    /// The clients of the workload finish their current operations and begin no new ones.
+    PauseClients "pause-clients", r#"{ at = "2s", do = "pause-clients", for = "3s" }"# {
+        /// How long they pause. Without it, until `heal`.
+        lasting "for": Option<Nanos> = None,
+    }
+
+    /// The run fails if the fact in this step's `on` is not reported `within` its time.
+    Expect "expect", r#"{ on = { fact = "elected", node = "store-2" }, within = "2s", do = "expect" }"# {}
+
+    /// The run fails unless a region gets a leader that can reach a majority. Steps `after` this one wait for that.
+    ExpectLeader "expect-leader", r#"{ at = "5s", do = "expect-leader", key = "k0042", deadline = "2s" }"# {
+        /// A key of the region.
+        key "key": Key,
+        /// The store that must lead. Without it, any store may.
+        node "node": Option<Node> = None,
+        /// How long the region may take.
+        deadline "deadline": Nanos,
     }
 }

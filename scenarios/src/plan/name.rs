@@ -120,6 +120,17 @@ harness::closed_list! {
         Hold = "hold",
     }
 
+    /// How a store makes sure that a read sees the newest value.
+    #[non_exhaustive]
+    ReadKind, "kind of read", "lease|read-index|replica" {
+        /// The leader trusts its lease, if it has one.
+        Lease = "lease",
+        /// The leader asks a quorum.
+        ReadIndex = "read-index",
+        /// Any peer asks the leader for its commit index.
+        Replica = "replica",
+    }
+
     /// A task of a store.
     #[non_exhaustive]
     Task, "task",

@@ -56,6 +56,27 @@ impl harness::system::Setup for Setup {
         self.cluster.nodes().into_iter().chain(self.workload.client_names()).collect()
     }
 
+    fn check_steps(&self, steps: &[Fields<'_, '_>]) -> Result<(), PlanError> {
+        for step in steps {
+            let text = |key| step.spot(key).and_then(|spot| spot.text("").ok());
+            match (text("do"), step.spot("node")) {
+                (Some("expect"), _) if step.spot("on").is_none() => {
+                    let example = Some(r#"on = { fact = "elected" }, within = "2s""#);
+                    return Err(step.error(Problem::Missing {
+                        what: "an `expect` step".to_owned(),
+                        key: "on",
+                        example,
+                    }));
+                }
+                (Some("write" | "read" | "expect-leader"), Some(node)) if text("node") == Some(Cluster::PD) => {
+                    return Err(node.wrong_value("it should be a store"));
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
     fn simpler(&self) -> Vec<(String, Self)> {
         let mut all = Vec::new();
         let mut fewer = |what: &str, least: u64, count: fn(&mut Self) -> &mut u64| {
@@ -147,6 +168,42 @@ pub struct Workload {
     pub lasting: Nanos,
     /// How often each operation occurs.
     pub mix: Mix,
+}
+
+/// Each key of the section `workload`, with its meaning.
+pub(crate) const WORKLOAD_KEYS: [(&str, &str); 16] = [
+    ("kind", "The name of the workload."),
+    ("clients", "The number of clients, from `client-1` on. With 0, only steps read and write."),
+    ("rate", "Operations per simulated second, for all clients together."),
+    ("keys", "The number of keys, from `k0000` on."),
+    ("value-bytes", "The least and the greatest length of a value."),
+    ("for", "How long the clients work. All faults end after that, once no step is left."),
+    ("read", "The weight of reads that the leader serves from its lease."),
+    ("read-index", "The weight of reads that the leader confirms with a quorum."),
+    ("follower-read", "The weight of reads that any replica serves."),
+    ("put", "The weight of writes of one key."),
+    ("cas", "The weight of compare-and-swap operations."),
+    ("delete", "The weight of deletions of one key."),
+    ("scan", "The weight of scans of up to six keys."),
+    ("batch", "The weight of atomic writes of up to six neighbouring keys."),
+    ("wide-scan", "The weight of scans across regions."),
+    ("snapshot-scan", "The weight of scans across regions as of one timestamp."),
+];
+
+impl Workload {
+    /// The default of a key, as a plan would write it.
+    pub(crate) fn default_of(key: &str) -> String {
+        let Self { kind, clients, rate, keys, value_bytes, lasting, mut mix } = Self::default();
+        match key {
+            "kind" => format!("{kind:?}"),
+            "clients" => clients.to_string(),
+            "rate" => rate.to_string(),
+            "keys" => keys.to_string(),
+            "value-bytes" => format!("{value_bytes:?}"),
+            "for" => format!("\"{lasting}\""),
+            _ => mix.weight(key).expect("the other keys are weights").to_string(),
+        }
+    }
 }
 
 impl Default for Workload {
@@ -280,8 +337,7 @@ impl Cluster {
 impl Workload {
     fn read(fields: &Fields<'_, '_>) -> Result<Self, PlanError> {
         let mix = Mix::KEYS;
-        let own = ["kind", "clients", "rate", "keys", "value-bytes", "for"];
-        fields.only(&own.iter().chain(mix).copied().collect::<Vec<_>>())?;
+        fields.only(&WORKLOAD_KEYS.map(|(key, _)| key))?;
         let default = Self::default();
         let number = |key, default, least, most| {
             in_range(fields, key, fields.optional::<u64>(key)?.unwrap_or(default), least, most)

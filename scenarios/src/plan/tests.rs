@@ -61,6 +61,16 @@ fn the_example_of_every_kind_of_step_is_valid() {
 }
 
 #[test]
+fn every_key_of_the_workload_is_listed_with_its_default() {
+    let keys = setup::WORKLOAD_KEYS.map(|(key, _)| format!("{key} = {}", Workload::default_of(key)));
+    assert_eq!(
+        parsed(&plan_with(&format!("workload = {{ {} }}", keys.join(", ")))).setup.workload,
+        Workload::default()
+    );
+    assert!(Mix::KEYS.iter().all(|key| setup::WORKLOAD_KEYS.iter().any(|(listed, _)| listed == key)));
+}
+
+#[test]
 fn the_default_of_every_knob_is_in_its_range() {
     for knob in knobs::TABLE {
         let plan = parsed(&plan_with(&format!("knobs = {{ \"{}\" = {} }}", knob.name, knob.default)));
@@ -82,6 +92,11 @@ fn an_invalid_section_is_refused_with_the_reason() {
         ("converge-within = \"-1s\"", "`converge-within` is \"-1s\": it is negative"),
         ("steps = [{ at = \"1s\", do = \"split\", key = \"\" }]", "`key` is \"\""),
         ("steps = [{ at = \"1s\", do = \"crash\", node = \"store-5\" }]", "unknown node `store-5`"),
+        ("steps = [{ at = \"1s\", do = \"expect\" }]", "an `expect` step needs `on`"),
+        ("steps = [{ at = \"1s\", do = \"read\", key = \"a\", node = \"pd\" }]", "it should be a store"),
+        ("trigger = [\"elected on store-5\"]", "unknown node `store-5`"),
+        ("trigger = [\"leader-with-hung-disk on store-1\"]", "only a fact can name a process"),
+        ("trigger = [{ fact = \"elected\", region = 4 }]", "unknown key `region` in a trigger"),
     ] {
         let error = parse(&plan_with(lines)).expect_err(lines).to_string();
         assert!(error.contains(message), "{lines}: {error}");

@@ -65,16 +65,19 @@ pub async fn phases(run: Run) -> Result<(), Failure> {
     let cluster = Cluster::new(&run);
     let admin = AdminClient::start(&cluster);
     boot(&cluster, &admin).await?;
-    let steps = Steps::new(run, Nemesis::new(cluster.clone(), admin.clone()));
+    let nemesis = Nemesis::new(cluster.clone(), admin.clone());
+    let expectations = nemesis.expectations.clone();
+    let steps = Steps::new(run, nemesis);
     let over = Arc::new(AtomicBool::new(false));
     workload::start(&cluster, &over);
     steps.begin();
+    expectations.watch();
     sim.sleep(cluster.plan().setup.workload.lasting.duration()).await;
     steps.finished().await;
     over.store(true, Ordering::Relaxed);
     nemesis::finish(&steps, &cluster);
     converge(&cluster, &admin).await;
-    Ok(())
+    expectations.all_checked()
 }
 
 /// Starts all processes and waits until every region of the plan has all its replicas.

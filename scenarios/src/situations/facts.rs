@@ -9,7 +9,7 @@ use crate::{
 
 /// Facts that occur in less than a tenth of the plans, or that say nothing about the state of a
 /// process. Groups that wait for a random fact leave them out.
-pub const RARE: [&str; 43] = [
+pub const RARE: [&str; 48] = [
     "cache-collection-held",
     "cache-historical-removed",
     "cache-load-failed",
@@ -18,11 +18,13 @@ pub const RARE: [&str; 43] = [
     "election-delayed",
     "engine-corruption",
     "engine-debt",
+    "engine-file-dropped",
     "engine-format-unknown",
     "engine-stopped",
     "format-refused",
     "frame-not-understood",
     "log-conflict",
+    "log-segment-rewritten",
     "merge-counters",
     "messages-left-behind",
     "placement-commanded",
@@ -38,6 +40,8 @@ pub const RARE: [&str; 43] = [
     "raft-log-moved",
     "raft-log-moving",
     "read-admitted",
+    "read-round-begun",
+    "read-round-confirmed",
     "recovery-plan-refused",
     "recovery-report-ignored",
     "refusal-received",
@@ -52,6 +56,7 @@ pub const RARE: [&str; 43] = [
     "snapshot-statistics-unreadable",
     "store-restoring",
     "store-stopping",
+    "vote-embargo-waived",
     "vote-taken-over",
 ];
 

@@ -38,6 +38,11 @@ pub const EXCLUDED: &[(&str, &str)] = &[
     ("remove-files", "only a person deletes files, and an operator has to replace the store"),
     ("resume", "suspended processes continue by themselves"),
     ("note", "it has no effect"),
+    ("write", "the clients of the workload write all the time"),
+    ("read", "the clients of the workload read all the time"),
+    ("pause-clients", "some workloads are slow enough for regions to become idle"),
+    ("expect", "only the author of a plan knows what to expect"),
+    ("expect-leader", "the deadline of elections covers it"),
 ];
 
 /// Knobs that no plan sets, with the reasons.

@@ -11,6 +11,7 @@ mod cache;
 mod client;
 mod deadlines;
 mod decisions;
+mod deletions;
 mod durability;
 mod format;
 mod models;
@@ -23,6 +24,7 @@ mod recovery;
 mod region;
 mod run_builder;
 mod snapshot;
+mod time_bounds;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -101,6 +103,8 @@ fn cases() -> Vec<Case> {
         peers::cases(),
         deadlines::cases(),
         models::cases(),
+        deletions::cases(),
+        time_bounds::cases(),
     ];
     all.into_iter().flatten().collect()
 }

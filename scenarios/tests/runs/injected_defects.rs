@@ -2,7 +2,7 @@
 //! passes.
 
 use harness::{RunOptions, plan::Vocabulary, verdict::Class};
-use scenarios::{Store, plan::Plan, run};
+use scenarios::{Store, plan::Plan, run, swarm};
 
 /// Plans with an injected defect, and the checker that must report it.
 const PLANS: &[(&str, &str)] = &[
@@ -19,7 +19,25 @@ const PLANS: &[(&str, &str)] = &[
     (include_str!("apply-dawdles.toml"), "converges"),
     (include_str!("drained-stores-stay.toml"), "work-ends-in-time"),
     (include_str!("hung-disks-lead.toml"), "work-ends-in-time"),
+    (include_str!("lease-starts-late.toml"), "lease-begins-with-round"),
+    (include_str!("segments-go-early.toml"), "durable-before-deleted"),
 ];
+
+/// Defects that random plans must find, the checker that must report each, and the most seeds that it may take. Only a
+/// quarter of the plans delete a segment of the raft log.
+const FOUND_BY_THE_SWARM: &[(&str, &str, u64)] =
+    &[("lease-starts-late", "lease-begins-with-round", 4), ("segments-go-early", "durable-before-deleted", 32)];
+
+#[test]
+fn the_swarm_finds_late_leases_and_early_deletions() {
+    for &(defect, check, seeds) in FOUND_BY_THE_SWARM {
+        let is_found = (1..=seeds).any(|seed| {
+            let plan = Plan { test_defects: vec![defect.to_owned()], ..swarm::generate(seed) };
+            run::run(&plan, &RunOptions::default()).verdict.check == check
+        });
+        assert!(is_found, "{check} does not find {defect} in {seeds} seeds");
+    }
+}
 
 #[test]
 fn every_injected_defect_is_caught_by_its_checker() {

@@ -202,6 +202,12 @@ impl Chain {
         self.rules.iter().find(cuts).map(|active| active.hits.fetch_add(1, Ordering::Relaxed)).is_some()
     }
 
+    /// Whether a rule cuts the link between these processes, or stalls all of its frames. Asking is not a hit.
+    pub(crate) fn is_blocked(&self, from: ProcessId, to: ProcessId) -> bool {
+        let blocks = |rule: &Rule| matches!(rule.action, RuleAction::Cut | RuleAction::Stall) && rule.filter.is_none();
+        self.rules.iter().any(|active| blocks(&active.rule) && active.rule.concerns(from, to))
+    }
+
     /// The frames that the first willing rule puts in place of this one.
     pub(crate) fn rewrite(&mut self, frame: &Frame<'_>) -> Option<Vec<Bytes>> {
         self.rules.iter_mut().filter(|active| active.rule.concerns(frame.from, frame.to)).find_map(|active| {

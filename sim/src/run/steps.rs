@@ -223,7 +223,7 @@ impl<S: System> Steps<S> {
         for process in self.actor.sufferers(action) {
             let kind = format!("{change}: {}", action.kind());
             let event = SimulatorEvent::FaultInjected { kind: kind.as_str().into() };
-            self.run.recorder.simulator(self.run.sim.stamp(), process, 0, event);
+            self.run.recorder.simulator(self.run.sim.stamp_now(), process, 0, event);
         }
     }
 
@@ -239,7 +239,12 @@ impl<S: System> Steps<S> {
         recorder.fault(action.kind());
         recorder.step_done(position, action, sim.true_ns());
         if let Some(process) = self.actor.process(action) {
-            recorder.simulator(sim.stamp(), process, 0, SimulatorEvent::FaultInjected { kind: action.kind().into() });
+            recorder.simulator(
+                sim.stamp_now(),
+                process,
+                0,
+                SimulatorEvent::FaultInjected { kind: action.kind().into() },
+            );
         }
         self.state.lock().acting.push(position);
         let (faults, lasting) = self.actor.act(action, self);

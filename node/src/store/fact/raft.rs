@@ -42,6 +42,9 @@ events::facts! { component "raft";
     /// A peer withholds its vote or pre-vote, because its store started less than an election
     /// timeout ago.
     VoteWithheld "vote-withheld" { region: RegionId, peer: PeerId, term: u64, to: PeerId }
+    /// A peer considers a request for its vote although its store has just started, because the request follows a
+    /// transfer of leadership.
+    EmbargoWaived "vote-embargo-waived" { region: RegionId, peer: PeerId, term: u64, to: PeerId }
     /// A peer is about to acknowledge entries up to `index`, which have to be durable by now. A
     /// leader acknowledges its own entries to itself.
     Acknowledged "append-acknowledged" { region: RegionId, peer: PeerId, term: u64, index: u64 }
@@ -67,6 +70,10 @@ events::facts! { component "raft";
     /// A leader may serve a read by its lease, and does so as soon as it has applied the entries up to
     /// `index`, which were committed before.
     LeaseReadWaits "lease-read-waits" { region: RegionId, peer: PeerId, index: u64 }
+    /// A leader begins a read-index round: it is about to ask a quorum whether it still leads.
+    RoundBegun "read-round-begun" { region: RegionId, peer: PeerId, round: u64 }
+    /// A quorum has confirmed a leader's read-index round. If that renews the lease, `lease-renewed` follows at once.
+    RoundConfirmed "read-round-confirmed" { region: RegionId, peer: PeerId, round: u64 }
     /// A leader has received a replica's read index request. `round` is the replica's number for it.
     ReadIndexAsked "read-index-asked" { region: RegionId, peer: PeerId, term: u64, from: PeerId, round: u64 }
     /// A leader answers a read index request with its commit index. `committed_in_term` says

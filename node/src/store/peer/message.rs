@@ -128,6 +128,9 @@ impl Peer {
                     ctx.env.emit(Fact::VoteWithheld { region, peer, term, to });
                     return;
                 }
+                if embargo && sound {
+                    ctx.env.emit(Fact::EmbargoWaived { region, peer, term, to });
+                }
             }
             MessageType::MsgReadIndex if self.is_leader() && !self.raw.raft.commit_to_current_term() => {
                 self.emit_read_index_early(ctx);

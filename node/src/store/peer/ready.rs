@@ -33,6 +33,7 @@ use crate::{
         site,
         state::{ApplyState, Merges, RegionState, SnapshotData, SnapshotRaftState, Stage, encode},
     },
+    test_defects,
 };
 
 fn role_name(role: StateRole) -> &'static str {
@@ -358,6 +359,9 @@ impl Peer {
             return;
         }
         let round = self.reads.begin_round(ctx.now);
+        if self.is_leader() {
+            ctx.env.emit(Fact::RoundBegun { region: self.region.id, peer: self.me.id, round });
+        }
         self.raw.read_index(round.to_be_bytes().to_vec());
     }
 
@@ -367,10 +371,13 @@ impl Peer {
         if self.is_leader() {
             self.emit_read_index_answered(ctx, state.index);
         }
-        if let Some(began) = self.reads.confirm(u64::from_be_bytes(*round), state.index)
+        let round = u64::from_be_bytes(*round);
+        if let Some(began) = self.reads.confirm(round, state.index)
             && self.is_leader()
         {
-            let renewed = self.lease.renew(began);
+            ctx.env.emit(Fact::RoundConfirmed { region: self.region.id, peer: self.me.id, round });
+            let from = if defect!(ctx.env.points, test_defects::LEASE_STARTS_LATE) { ctx.now } else { began };
+            let renewed = self.lease.renew(from);
             self.emit_lease_renewed(ctx, renewed);
         }
     }

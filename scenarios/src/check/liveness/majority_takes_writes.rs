@@ -18,7 +18,9 @@ use harness::verdict::Class;
 
 use super::super::{Check, CheckContext, CheckSpec, Judged, Store, Violation};
 use crate::{
-    event::{Body, ClientEvent, Event, NodeId, OpOutcome, Request, SimulatorEvent, Topic},
+    event::{
+        Body, ClientEvent, Event, NodeId, OpOutcome, Request, SimulatorEvent, Topic, client::FIRST_CLIENT_OF_STEPS,
+    },
     plan::knobs,
 };
 
@@ -132,6 +134,12 @@ impl Check<Store> for MajorityTakesWrites {
                 }
                 Ok(())
             }
+            // A step may send its write to a store that does not lead.
+            Body::Client(ClientEvent::Returned {
+                client: FIRST_CLIENT_OF_STEPS..,
+                outcome: OpOutcome::Failed { .. } | OpOutcome::Unknown,
+                ..
+            }) => Ok(()),
             Body::Client(ClientEvent::Returned { op, outcome, .. }) => {
                 let Some(Request::Write { edits }) = context.client_ops().ended(*op).map(|op| &op.ask) else {
                     return Ok(());

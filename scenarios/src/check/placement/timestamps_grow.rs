@@ -3,7 +3,11 @@
 //! A client gets a timestamp after it has asked for it. So the timestamp must be above all those
 //! that any client had got before the question. This also holds if the placement driver restarts or
 //! its clock steps back between the two.
+//!
+//! A restart continues above the saved bound. So no client may get a timestamp above that bound, even in a run in which
+//! the placement driver never restarts.
 
+use node::{fact::Fact, pd::fact};
 use sorted_vector_map::SortedVectorMap;
 
 use harness::verdict::Class;
@@ -17,7 +21,7 @@ pub const TIMESTAMPS_GROW: CheckSpec<Store> = CheckSpec {
     class: Class::Safety,
     property: "A new timestamp is above all timestamps that clients had before they asked for it.",
     source: "Peng and Dabek 2010, section 2.3",
-    topics: &[Topic::Client],
+    topics: &[Topic::Client, Topic::Placement],
     make: || Box::new(TimestampsGrow::default()),
 };
 
@@ -27,11 +31,13 @@ struct TimestampsGrow {
     newest: u64,
     /// For each operation, the newest timestamp when it began or got its last timestamp.
     floors: SortedVectorMap<u64, u64>,
+    /// The greatest bound that the placement driver has saved, or 0 before the first one.
+    reserved: u64,
     judged: u64,
 }
 
 impl Check<Store> for TimestampsGrow {
-    fn on(&mut self, event: &Event, _context: &CheckContext) -> Judged {
+    fn on(&mut self, event: &Event, context: &CheckContext) -> Judged {
         match &event.body {
             Body::Client(ClientEvent::Invoked { op, .. }) => drop(self.floors.insert(*op, self.newest)),
             Body::Client(ClientEvent::Returned { op, .. }) => drop(self.floors.remove(op)),
@@ -46,7 +52,15 @@ impl Check<Store> for TimestampsGrow {
                     );
                     return Err(Violation::new("not-above-earlier", detail));
                 }
+                if (1..*timestamp).contains(&self.reserved) && context.knobs_unless_historic().is_some() {
+                    let bound = self.reserved;
+                    let detail = format!("operation {op} gets timestamp {timestamp}, but the saved bound is {bound}");
+                    return Err(Violation::new("above-saved-bound", detail));
+                }
             }
+            Body::Node(Fact::Placement(
+                fact::Fact::TimestampsReserved { upto } | fact::Fact::Recovered { timestamps: upto, .. },
+            )) => self.reserved = self.reserved.max(*upto),
             Body::Node(_) | Body::Simulator(_) => {}
         }
         Ok(())

@@ -1,0 +1,137 @@
+//! How each kind of step affects the cluster.
+
+use std::slice;
+
+use harness::plan::Node;
+
+use super::Action;
+
+/// How a step affects the cluster. Other modules ask for the effect and never list kinds of steps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Effect<'a> {
+    pub actor: Actor,
+    /// The processes that the step is aimed at. Steps that are aimed at regions or links have none.
+    pub nodes: &'a [Node],
+    /// How the step changes these processes.
+    pub change: Option<NodeChange>,
+    /// The store on which a region gets a replica.
+    pub adds_replica_to: Option<&'a Node>,
+    /// The store on which a region loses its replica.
+    pub removes_replica_from: Option<&'a Node>,
+}
+
+/// The component that carries out a step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Actor {
+    /// The simulator changes processes, disks, clocks and the network at once.
+    Simulator,
+    /// The operator sends a command to the cluster, which may refuse it.
+    Operator,
+}
+
+/// How a step changes a process or its place in the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NodeChange {
+    /// The process ends. Its disk stays.
+    Stop,
+    /// The process starts.
+    Start,
+    /// The store comes back with an empty disk, as a new store.
+    Replace,
+    /// The store never comes back.
+    Lose,
+    /// The placement driver moves all regions off the store.
+    Drain,
+    /// The placement driver takes a drained store back.
+    Return,
+    /// Unsafe recovery gives up the store.
+    GiveUp,
+}
+
+impl Action {
+    /// Whether the step is a fault, and not a command, a note or the end of a fault.
+    pub fn is_fault(&self) -> bool {
+        let ends_fault = matches!(self, Self::Heal {} | Self::Lift { .. } | Self::Resume { .. } | Self::Restart { .. });
+        let is_harmless = matches!(self, Self::Note {} | Self::Settle {} | Self::PauseClients { .. } | Self::Expect {});
+        self.effect().actor == Actor::Simulator && !ends_fault && !is_harmless
+    }
+
+    /// Whether the run fails if the cluster does not do what the step expects.
+    pub(crate) fn is_expectation(&self) -> bool {
+        match self {
+            Self::Write { deadline, .. } | Self::Read { deadline, .. } => deadline.is_some(),
+            other => matches!(other, Self::Expect {} | Self::ExpectLeader { .. }),
+        }
+    }
+
+    /// The effect of the step.
+    pub fn effect(&self) -> Effect<'_> {
+        use NodeChange::*;
+        let on =
+            |actor, nodes| Effect { actor, nodes, change: None, adds_replica_to: None, removes_replica_from: None };
+        let simulator = |node| on(Actor::Simulator, slice::from_ref(node));
+        let operator = |node| on(Actor::Operator, slice::from_ref(node));
+        let region = on(Actor::Operator, &[]);
+        match self {
+            Self::Crash { node, .. } | Self::Bounce { node, .. } | Self::Stop { node } => {
+                Effect { change: Some(Stop), ..simulator(node) }
+            }
+            Self::Restart { node, .. } => Effect { change: Some(Start), ..simulator(node) },
+            Self::Wipe { node } => Effect { change: Some(Replace), ..simulator(node) },
+            Self::Lose { node } => Effect { change: Some(Lose), ..simulator(node) },
+            Self::Pause { node, .. }
+            | Self::Resume { node }
+            | Self::Isolate { node, .. }
+            | Self::ResetConnections { node, .. }
+            | Self::ForgetConnections { node, .. }
+            | Self::Clock { node, .. }
+            | Self::HoldTask { node, .. }
+            | Self::DiskFault { node, .. }
+            | Self::HangDisk { node, .. }
+            | Self::DamageFile { node, .. }
+            | Self::UnreadableStats { node, .. }
+            | Self::RemoveFiles { node, .. }
+            | Self::Failpoint { node, .. } => simulator(node),
+            Self::Restore {}
+            | Self::Upgrade { .. }
+            | Self::Partition { .. }
+            | Self::Clog { .. }
+            | Self::SlowLink { .. }
+            | Self::Lossy { .. }
+            | Self::Filter { .. }
+            | Self::DamageSnapshot { .. }
+            | Self::Lift { .. }
+            | Self::Note {}
+            | Self::Settle {}
+            | Self::PauseClients { .. }
+            | Self::Expect {}
+            | Self::Heal {} => on(Actor::Simulator, &[]),
+
+            Self::TombstoneStore { node } => Effect { change: Some(Lose), ..operator(node) },
+            Self::RemoveStore { node, .. } => Effect { change: Some(Drain), ..operator(node) },
+            Self::UpStore { node } => Effect { change: Some(Return), ..operator(node) },
+            Self::UnsafeRecover { stores, .. } => Effect { change: Some(GiveUp), ..on(Actor::Operator, &stores.0) },
+            Self::AddPeer { store, .. } => Effect { adds_replica_to: Some(store), ..region },
+            Self::RemovePeer { store, .. } => Effect { removes_replica_from: Some(store), ..region },
+            Self::ReplacePeer { from, to, .. } => {
+                Effect { adds_replica_to: Some(to), removes_replica_from: Some(from), ..region }
+            }
+            Self::Flush { node }
+            | Self::Compact { node }
+            | Self::CompactLog { node, .. }
+            | Self::GcSnapshots { node } => operator(node),
+            Self::CacheLoad { node, .. }
+            | Self::CacheEvict { node, .. }
+            | Self::Write { node, .. }
+            | Self::Read { node, .. }
+            | Self::ExpectLeader { node, .. } => on(Actor::Operator, node.as_slice()),
+            Self::Split { .. }
+            | Self::BatchSplit { .. }
+            | Self::Merge { .. }
+            | Self::TransferLeader { .. }
+            | Self::RemoveTombstone {}
+            | Self::SetTiflashReplica { .. }
+            | Self::ComputeHash { .. } => region,
+        }
+    }
+}
