@@ -6,6 +6,7 @@
 #![allow(clippy::disallowed_methods, reason = "the tests start a program and read its files")]
 
 mod baseline;
+mod campaigns;
 mod documents;
 mod guides;
 mod released;
@@ -74,6 +75,15 @@ fn a_recorded_trace_has_frames_disk_calls_timers_and_facts() {
             assert!(line.contains(word), "`{word}` is missing in: {line}");
         }
     }
+}
+
+#[test]
+fn the_times_of_a_timeline_never_fall() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    write(folder.path(), "cut.toml", &format!("{QUIET}steps = [{{ at = '100ms', do = 'isolate', node = 'store-1' }}]"));
+    let text = stdout(&reenact(folder.path(), &["replay", "cut.toml", "--timeline"]), 0);
+    let times: Vec<f64> = text.lines().filter_map(|line| line.trim().split_once("s  ")?.0.parse().ok()).collect();
+    assert!(times.len() > 3 && times.is_sorted() && text.contains("2.000s  all faults end"), "{text}");
 }
 
 #[test]
