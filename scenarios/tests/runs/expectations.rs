@@ -102,6 +102,9 @@ fn a_trigger_counts_only_the_facts_of_the_store_that_it_names() {
         ("{ fact = 'elected', node = 'store-2' }", Class::Pass),
         ("'leader-transfer-started on store-1 then elected on store-2'", Class::Pass),
         ("'elected on store-3'", Class::Unarmed),
+        // Replicas hash their content only after the faults.
+        ("'content-hashed'", Class::Pass),
+        ("'content-hashed on store-2'", Class::Unarmed),
         ("{ fact = 'elected', node = 'store-3' }", Class::Unarmed),
         ("'elected on store-2 then elected on store-1'", Class::Unarmed),
     ] {

@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
-    event::{Body, Event, NodeId},
+    event::{Body, Event, NodeId, SimulatorEvent},
     plan::FactSpec,
     system::System,
 };
@@ -43,6 +43,9 @@ pub(crate) fn parts(trigger: &str) -> Vec<String> {
 
 /// The text between a fact and the process that must report it.
 pub(crate) const ON: &str = " on ";
+
+/// A process that reports nothing.
+const NOBODY: NodeId = NodeId::MAX;
 
 /// Splits one part of a trigger into its name and the process that it demands.
 pub(crate) fn name_and_node(part: &str) -> (&str, Option<&str>) {
@@ -80,8 +83,7 @@ impl<S: System> Watch<S> {
             return Self::Pattern((spec.make)());
         }
         let (name, node) = name_and_node(&part);
-        // A process that the run does not have reports nothing.
-        let number = |node| nodes.iter().position(|own| own == node).map_or(NodeId::MAX, |at| at as NodeId);
+        let number = |node| nodes.iter().position(|own| own == node).map_or(NOBODY, |at| at as NodeId);
         match facts.iter().position(|fact| fact.name == name) {
             Some(index) => Self::Fact(index, node.map(number)),
             None => Self::Mark(part),
@@ -94,6 +96,11 @@ impl<S: System> Watch<S> {
             (Self::Pattern(pattern), _) => pattern.on(event),
             (Self::Fact(index, node), Body::Node(fact)) => {
                 *index == S::fact_index(fact) && node.is_none_or(|node| node == event.node)
+            }
+            // A plan names a process to describe its incident. What happens during the recovery is not part of that.
+            (Self::Fact(_, Some(node)), Body::Simulator(SimulatorEvent::Healed {})) => {
+                *node = NOBODY;
+                false
             }
             (Self::Fact(..) | Self::Mark(_), _) => false,
         }
