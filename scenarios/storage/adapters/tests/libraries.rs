@@ -2,6 +2,8 @@
 
 #[path = "adapter/command.rs"]
 mod command;
+#[path = "adapter/raft_engine_alone.rs"]
+mod raft_engine_alone;
 
 use std::ops::RangeInclusive;
 
@@ -115,4 +117,24 @@ fn rkv_damages_committed_data() {
 #[test]
 fn pickledb_never_opens_after_a_power_loss() {
     fails(env!("CARGO_BIN_EXE_pickledb"), "ext4", "expected value at line 1 column 1");
+}
+
+#[test]
+fn raft_engine_never_opens_after_a_full_disk() {
+    fails_with(env!("CARGO_BIN_EXE_raft-engine"), "faults", 194..=194, "cannot open the store: Corruption");
+}
+
+#[test]
+fn raft_engine_brings_back_a_cleaned_region() {
+    fails_with(env!("CARGO_BIN_EXE_raft-engine"), "faults", 355..=355, "was cleaned, but is back");
+}
+
+#[test]
+fn raft_engine_survives_power_losses_only_if_syncs_work() {
+    let (program, folder) = (env!("CARGO_BIN_EXE_raft-engine"), folder());
+    let (status, text) = run(program, &["run", "ext4", "--seeds", "1..20"], folder.path());
+    assert_eq!(status, Some(0), "{text}");
+    let without_syncs = ["run", "ext4", "--seeds", "1..20", "--fail-fast", "--defect", "syncs-do-nothing"];
+    let (status, text) = run(program, &without_syncs, folder.path());
+    assert_eq!(status, Some(1), "{text}");
 }
