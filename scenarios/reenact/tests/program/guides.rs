@@ -23,8 +23,9 @@ const CARGO: &str = r#"cargo() { test "$1" = reenact && shift && CARGO_MANIFEST_
 const DATE: &str = "2026-12-01T23:00:00Z";
 
 /// The pages that a test follows.
-const PAGES: [&str; 16] = [
+const PAGES: [&str; 19] = [
     "README.md",
+    "docs/application.md",
     "docs/campaigns.md",
     "docs/clients.md",
     "docs/clusters.md",
@@ -35,8 +36,10 @@ const PAGES: [&str; 16] = [
     "docs/incident.md",
     "docs/known-failures.md",
     "docs/operator.md",
+    "docs/reproduce.md",
     "docs/state.md",
     "docs/store.md",
+    "docs/test-faults.md",
     "docs/tests.md",
     "docs/tutorial.md",
     "docs/workloads.md",
@@ -244,4 +247,22 @@ fn the_guide_for_operations_prints_what_it_shows() {
 #[ignore = "slow: it needs redis"]
 fn the_guide_for_states_prints_what_it_shows() {
     follow("docs/state.md");
+}
+
+#[test]
+#[ignore = "slow: it needs PostgreSQL"]
+fn the_guide_for_applications_prints_what_it_shows() {
+    follow("docs/application.md");
+}
+
+#[test]
+#[ignore = "slow: it needs redis"]
+fn the_guide_for_bug_reports_prints_what_it_shows() {
+    follow("docs/reproduce.md");
+}
+
+#[test]
+#[ignore = "slow: it needs redis and pytest"]
+fn the_guide_for_faults_from_a_test_prints_what_it_shows() {
+    follow("docs/test-faults.md");
 }
