@@ -194,7 +194,7 @@ impl Nemesis {
             }
             Action::Restore {} => self.restore(steps),
             Action::Write { .. } | Action::Read { .. } | Action::ExpectLeader { .. } => self.request(action, steps),
-            Action::Expect {} => self.expectations.met(steps.acting()),
+            Action::Expect {} | Action::Forbid {} => self.expectations.decide(steps.acting(), true),
             Action::PauseClients { lasting } => {
                 let pauses = self.cluster.client_pauses.clone();
                 pauses.fetch_add(1, Ordering::Relaxed);

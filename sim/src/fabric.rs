@@ -528,10 +528,10 @@ impl Fabric {
         ])
     }
 
-    /// Whether no frame gets from one process to another at the moment.
+    /// Whether no frame with this content gets from one process to another at the moment. Filters see such a frame.
     #[doc(hidden)]
-    pub fn is_blocked(&self, from: ProcessId, to: ProcessId) -> bool {
-        self.core.fabric.chain.lock().0.is_blocked(from, to)
+    pub fn is_blocked(&self, from: ProcessId, to: ProcessId, bytes: &Bytes) -> bool {
+        self.core.fabric.chain.lock().0.is_blocked(&Frame { from, to, delivery: Delivery::Lossy, bytes })
     }
 
     /// Resets all current connections between a process and others. Both sides get the reset after

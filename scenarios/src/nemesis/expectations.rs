@@ -4,12 +4,18 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use harness::{check::Violation, plan::Action as _, recorder::Stamp, run::Failure, verdict::Class};
+use harness::{
+    check::Violation,
+    plan::Action as _,
+    recorder::{IdleStep, Stamp},
+    run::Failure,
+    verdict::Class,
+};
 use parking_lot::Mutex;
 
 use crate::{
     cluster::Cluster,
-    plan::{Action, On, When},
+    plan::{Action, FactValue, When},
 };
 
 /// The name that reports show in place of a checker.
@@ -33,16 +39,17 @@ impl Expectations {
         Self { cluster, open: Arc::new(Mutex::new(open)) }
     }
 
-    /// Watches the steps that wait for an expected fact. Call it after the steps have begun.
+    /// Watches the steps `expect` and `forbid`. Call it after the steps have begun.
     pub(crate) fn watch(&self) {
         for (position, step) in self.cluster.plan().steps.iter().enumerate() {
-            if let (Action::Expect {}, When::On(on)) = (&step.action, &step.when) {
-                self.cluster.sim().spawn(self.clone().wait_for(position, on.clone()));
+            if matches!(step.action, Action::Expect {} | Action::Forbid {}) {
+                self.cluster.recorder().step_is_command(position);
+                self.cluster.sim().spawn(self.clone().wait_out(position));
             }
         }
     }
 
-    async fn wait_for(self, position: usize, on: On) {
+    async fn wait_out(self, position: usize) {
         let (sim, recorder) = (self.cluster.sim(), self.cluster.recorder());
         let until_ns = loop {
             match recorder.step_waits_until(position) {
@@ -52,22 +59,45 @@ impl Expectations {
         };
         sim.sleep(Duration::from_nanos((until_ns + 1).saturating_sub(sim.true_ns()))).await;
         if self.open.lock().contains(&position) {
-            let reporter =
-                on.node.map_or_else(|| "no process reported".to_owned(), |node| format!("{node} did not report"));
-            let number = if on.nth > 1 { format!(" {} times", on.nth) } else { String::new() };
-            let fields = if on.fields.is_empty() { "" } else { " with these fields" };
-            self.missed(position, &format!("{reporter} `{}`{fields}{number} within {}", on.fact, on.within));
+            self.decide(position, false);
         }
+    }
+
+    /// Decides a step `expect` or `forbid`, because its fact has come or its time is up.
+    pub(super) fn decide(&self, position: usize, has_come: bool) {
+        let step = &self.cluster.plan().steps[position];
+        let When::On(on) = &step.when else { unreachable!("the parser requires `on`") };
+        if has_come == matches!(step.action, Action::Expect {}) {
+            return self.met(position);
+        }
+        let verb = match (&on.node, has_come) {
+            (Some(node), true) => format!("{node} reported"),
+            (Some(node), false) => format!("{node} did not report"),
+            (None, true) => "a process reported".to_owned(),
+            (None, false) => "no process reported".to_owned(),
+        };
+        let field = |(name, value): (&String, &FactValue)| match value {
+            FactValue::Number(number) => format!(", {name} = {number}"),
+            FactValue::Text(text) => format!(", {name} = {text:?}"),
+            FactValue::Flag(flag) => format!(", {name} = {flag}"),
+        };
+        let fields: String = on.fields.iter().map(field).collect();
+        let number = if on.nth > 1 { format!(" {} times", on.nth) } else { String::new() };
+        self.missed(position, &format!("{verb} `{}{fields}`{number} within {}", on.fact, on.within));
     }
 
     pub(super) fn met(&self, position: usize) {
         self.open.lock().remove(&position);
     }
 
-    /// Ends the run with a violation.
+    /// Ends the run with a violation. It names the steps that did nothing, because they are often the reason.
     pub(super) fn missed(&self, position: usize, why: &str) {
         let kind = self.cluster.plan().steps[position].action.kind();
-        let violation = Violation::new("missed", format!("step {}: {why}", position + 1)).at(kind);
+        let mut detail = format!("step {}: {why}", position + 1);
+        for IdleStep { step, kind, why } in self.cluster.recorder().refused_steps() {
+            detail += &format!("; step {step} (`{kind}`) did nothing: {why}");
+        }
+        let violation = Violation::new("missed", detail).at(kind);
         let violation = Violation { check: CHECK.to_owned(), class: Class::Liveness, ..*violation };
         self.cluster.recorder().violate(violation, self.now());
     }

@@ -106,6 +106,27 @@ impl Selection {
     }
 }
 
+/// Whether a leader's messages reach a follower of a region, and its answers come back. Either heartbeats or appends
+/// are enough for that.
+pub(super) fn can_lead(cluster: &Cluster, region: RegionId, leader: ProcessId, follower: ProcessId) -> bool {
+    use MessageType::*;
+    let passes = |from, to, kind| !cluster.sim().fabric().is_blocked(from, to, &frame(&[(region, kind)]));
+    let exchanges = [(MsgHeartbeat, MsgHeartbeatResponse), (MsgAppend, MsgAppendResponse)];
+    exchanges.into_iter().any(|(ask, answer)| passes(leader, follower, ask) && passes(follower, leader, answer))
+}
+
+/// A frame with an empty message of each region and kind.
+fn frame(all: &[(RegionId, MessageType)]) -> Bytes {
+    let mut body = Vec::new();
+    for (region, kind) in all {
+        let mut raft = eraftpb::Message::default();
+        raft.set_msg_type(*kind);
+        let raft = Some(raft.write_to_bytes().expect("the message is valid").into());
+        peer::put_framed(&PeerMessage { region: *region, raft, ..Default::default() }.encode_to_vec(), &mut body);
+    }
+    rpc::one_way(rpc::RAFT, body.into())
+}
+
 fn body(frame: &Bytes, service: u32) -> Option<Bytes> {
     rpc::parse(frame.clone()).filter(|envelope| envelope.service == service).map(|envelope| envelope.body)
 }
@@ -148,17 +169,6 @@ fn kind_of(message: &PeerMessage) -> MessageKind {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn frame(all: &[(RegionId, MessageType)]) -> Bytes {
-        let mut body = Vec::new();
-        for (region, kind) in all {
-            let mut raft = eraftpb::Message::default();
-            raft.set_msg_type(*kind);
-            let raft = Some(raft.write_to_bytes().expect("the message is valid").into());
-            peer::put_framed(&PeerMessage { region: *region, raft, ..Default::default() }.encode_to_vec(), &mut body);
-        }
-        rpc::one_way(rpc::RAFT, body.into())
-    }
 
     #[test]
     fn a_filter_takes_only_its_kind_and_region_out_of_a_frame() {

@@ -17,7 +17,7 @@ use std::{
 
 use bytes::Bytes;
 use failpoints::mark;
-use harness::plan::Action as _;
+use harness::{plan::Action as _, system::State as _};
 use node::{
     client::Client,
     env::Env,
@@ -159,6 +159,7 @@ impl AdminClient {
                             }
                             (command, _) => operator.carry_out(command).await,
                         };
+                        let result = result.map_err(|error| operator.with_names(&error));
                         let took_ns = sim.true_ns() - began_ns;
                         if result.is_ok() {
                             recorder.succeeded(kind);
@@ -292,6 +293,19 @@ impl Operator {
             }
             other => unreachable!("`{}` is not a step of the operator", other.kind()),
         }
+    }
+
+    /// Replaces the ids of stores in a message with the names that plans use. `store 4` may be `store-3`.
+    fn with_names(&self, message: &str) -> String {
+        let mut parts = message.split("store ");
+        let mut text = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            let (id, rest) = part.split_at(part.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(part.len()));
+            let name = |id| self.cluster.recorder().with_state(|state| state.process_name(id).map(str::to_owned));
+            text += &id.parse().ok().and_then(name).unwrap_or_else(|| format!("store {id}"));
+            text += rest;
+        }
+        text
     }
 
     /// The id of the store that a process runs.

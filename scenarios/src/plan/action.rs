@@ -459,6 +459,9 @@ harness::actions! {
     /// The run fails if the fact in this step's `on` is not reported `within` its time.
     Expect "expect", r#"{ on = { fact = "elected", node = "store-2" }, within = "2s", do = "expect" }"# {}
 
+    /// The run fails if the fact in this step's `on` is reported `within` its time.
+    Forbid "forbid", r#"{ on = { fact = "elected", node = "store-2" }, within = "2s", do = "forbid" }"# {}
+
     /// The run fails unless a region gets a leader that can reach a majority. Steps `after` this one wait for that.
     ExpectLeader "expect-leader", r#"{ at = "5s", do = "expect-leader", key = "k0042", deadline = "2s" }"# {
         /// A key of the region.

@@ -60,13 +60,20 @@ impl harness::system::Setup for Setup {
         for step in steps {
             let text = |key| step.spot(key).and_then(|spot| spot.text("").ok());
             match (text("do"), step.spot("node")) {
-                (Some("expect"), _) if step.spot("on").is_none() => {
+                (Some(kind @ ("expect" | "forbid")), _) if step.spot("on").is_none() => {
                     let example = Some(r#"on = { fact = "elected" }, within = "2s""#);
                     return Err(step.error(Problem::Missing {
-                        what: "an `expect` step".to_owned(),
+                        what: format!("the step `{kind}`"),
                         key: "on",
                         example,
                     }));
+                }
+                (Some("write" | "read" | "expect-leader"), _)
+                    if let (Some(within), None) = (step.spot("within"), step.spot("on")) =>
+                {
+                    return Err(
+                        within.wrong_value("`within` belongs to `on`; the time limit of this step is `deadline`")
+                    );
                 }
                 (Some("write" | "read" | "expect-leader"), Some(node)) if text("node") == Some(Cluster::PD) => {
                     return Err(node.wrong_value("it should be a store"));

@@ -42,6 +42,7 @@ pub const EXCLUDED: &[(&str, &str)] = &[
     ("read", "the clients of the workload read all the time"),
     ("pause-clients", "some workloads are slow enough for regions to become idle"),
     ("expect", "only the author of a plan knows what to expect"),
+    ("forbid", "only the author of a plan knows what to expect"),
     ("expect-leader", "the deadline of elections covers it"),
 ];
 

@@ -40,8 +40,16 @@ const ISOLATE: &str = "{ at = '500ms', do = 'isolate', node = 'store-1', for = '
 fn a_leader_counts_only_if_it_can_reach_a_majority() {
     passes(&[ISOLATE, "{ after = 3, do = 'expect-leader', key = 'k0000', deadline = '5s' }"]);
     misses(&[ISOLATE, "{ after = 3, do = 'expect-leader', key = 'k0000', deadline = '200ms' }"], "expect-leader");
-    let pause = "{ at = '500ms', do = 'pause', node = 'store-1', for = '6s' }";
-    misses(&[pause, "{ after = 3, do = 'expect-leader', key = 'k0000', deadline = '200ms' }"], "expect-leader");
+    let soon = "{ after = 3, do = 'expect-leader', key = 'k0000', deadline = '200ms' }";
+    for fault in [
+        "'pause', node = 'store-1', for = '6s'",
+        "'stop', node = 'store-1'",
+        "'filter', action = 'drop', from = 'store-1'",
+        "'filter', action = 'hold', key = 'k0000', to = 'store-1'",
+    ] {
+        misses(&[&format!("{{ at = '500ms', do = {fault} }}"), soon], "expect-leader");
+    }
+    passes(&["{ at = '500ms', do = 'filter', action = 'drop', from = 'store-1', to = 'store-2' }", soon]);
     misses(&["{ after = 2, do = 'expect-leader', key = 'k0000', node = 'store-2', deadline = '1s' }"], "expect-leader");
 }
 
@@ -70,11 +78,33 @@ fn an_expected_fact_must_come_in_time() {
 }
 
 #[test]
+fn a_forbidden_fact_must_not_come_in_time() {
+    passes(&["{ after = 2, on = { fact = 'elected' }, within = '2s', do = 'forbid' }"]);
+    misses(&[ISOLATE, "{ after = 3, on = { fact = 'elected' }, within = '5s', do = 'forbid' }"], "forbid");
+}
+
+#[test]
+fn a_missed_expectation_names_the_commands_that_were_refused() {
+    let refused = "{ after = 2, do = 'add-peer', key = 'k0000', store = 'store-3' }";
+    let expected = "{ after = 3, on = { fact = 'conf-changed' }, within = '1s', do = 'expect' }";
+    let detail = outcome("", &[refused, expected]).verdict.detail;
+    assert!(detail.contains("step 3 (`add-peer`) did nothing") && detail.contains("store-3"), "{detail}");
+}
+
+#[test]
+fn the_store_survives_the_conditions_of_tikv_5852() {
+    let plan = Plan::parse(include_str!("tikv-5852.toml"), &Vocabulary::of::<Store>()).expect("the plan is valid");
+    let verdict = run::run(&plan, &RunOptions::default()).verdict;
+    assert_eq!(verdict.class, Class::Pass, "{verdict:?}");
+}
+
+#[test]
 fn an_expectation_that_never_begins_does_not_pass() {
     let never = "{ on = { fact = 'merge-prepared' }, within = '1s', do = 'note' }";
     for expectation in [
         "{ after = 3, do = 'expect-leader', key = 'k0000', deadline = '1s' }",
         "{ after = 3, on = { fact = 'elected' }, within = '1s', do = 'expect' }",
+        "{ after = 3, on = { fact = 'elected' }, within = '1s', do = 'forbid' }",
     ] {
         let verdict = outcome("", &[never, expectation]).verdict;
         assert_eq!((verdict.class, &verdict.check[..]), (Class::Unarmed, "expectations-met"), "{verdict:?}");

@@ -435,6 +435,13 @@ impl<S: System> EventRecorder<S> {
         self.violated.notify_waiters();
     }
 
+    /// The steps so far that have begun, and did nothing.
+    #[doc(hidden)]
+    pub fn refused_steps(&self) -> Vec<IdleStep> {
+        let effects = &self.inner.lock().effects;
+        effects.idle().into_iter().filter(|idle| effects.steps[idle.step - 1].has_begun).collect()
+    }
+
     /// Adds to a cost of the run, such as the number of messages.
     pub fn add_cost(&self, name: &str, amount: u64) {
         *self.inner.lock().costs.entry(name.to_owned()).or_default() += amount;

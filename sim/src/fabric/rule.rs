@@ -202,10 +202,15 @@ impl Chain {
         self.rules.iter().find(cuts).map(|active| active.hits.fetch_add(1, Ordering::Relaxed)).is_some()
     }
 
-    /// Whether a rule cuts the link between these processes, or stalls all of its frames. Asking is not a hit.
-    pub(crate) fn is_blocked(&self, from: ProcessId, to: ProcessId) -> bool {
-        let blocks = |rule: &Rule| matches!(rule.action, RuleAction::Cut | RuleAction::Stall) && rule.filter.is_none();
-        self.rules.iter().any(|active| blocks(&active.rule) && active.rule.concerns(from, to))
+    /// Whether a rule stops every frame like this one. Asking is not a hit.
+    pub(crate) fn is_blocked(&mut self, frame: &Frame<'_>) -> bool {
+        self.rules.iter_mut().any(|Active { rule, .. }| {
+            let is_unlimited = rule.times > u64::MAX / 2 && rule.ratio.0 >= rule.ratio.1;
+            matches!(rule.action, RuleAction::Cut | RuleAction::Stall | RuleAction::Drop)
+                && is_unlimited
+                && rule.concerns(frame.from, frame.to)
+                && rule.filter.as_mut().is_none_or(|filter| filter(frame))
+        })
     }
 
     /// The frames that the first willing rule puts in place of this one.

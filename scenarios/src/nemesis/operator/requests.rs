@@ -18,12 +18,15 @@ use super::{Operator, done};
 use crate::{
     cluster,
     event::client::FIRST_CLIENT_OF_STEPS,
+    nemesis::filter,
     plan::{Action, Key, Node, ReadKind},
     workload::{self, Log},
 };
 
 /// The pause between two attempts to meet an expectation.
 const AGAIN: Duration = Duration::from_millis(10);
+
+const MOMENT: Duration = Duration::from_millis(1);
 
 impl Operator {
     /// Carries out the step at this position. With a deadline, it tries until then. The error says what went wrong.
@@ -48,7 +51,8 @@ impl Operator {
         match select(pin!(attempts), pin!(self.cluster.sim().sleep(deadline.duration()))).await {
             Either::Left(_) => Ok(()),
             Either::Right(_) => {
-                let why = last_error.lock().take().map(|error| format!(": {error}")).unwrap_or_default();
+                let why = self.as_follower(action).or(last_error.lock().take());
+                let why = why.map(|why| format!(": {why}")).unwrap_or_default();
                 Err(format!("{} within {deadline}{why}", failure_in_words(action)))
             }
         }
@@ -70,7 +74,11 @@ impl Operator {
                 };
                 done(workload::get(&self.client_of(node.as_ref())?, key.bytes(), by, log, known).await)
             }
-            Action::ExpectLeader { key, node, .. } => self.has_leader(key, node.as_ref()),
+            Action::ExpectLeader { key, node, .. } => {
+                // Steps of the same moment take effect first.
+                self.cluster.sim().sleep(MOMENT).await;
+                self.has_leader(key, node.as_ref())
+            }
             other => unreachable!("`{}` is not a request", other.kind()),
         }
     }
@@ -93,21 +101,32 @@ impl Operator {
         let names = cluster::names(self.cluster.plan());
         let is_lost = |peer: &Peer| {
             let node = self.cluster.recorder().with_state(|state| state.node_of(peer.store));
-            node.is_none_or(|node| !self.can_talk(&leader, &names[usize::from(node)]))
+            let Some(name) = node.map(|node| &names[usize::from(node)]) else { return true };
+            let (from, to) = (self.cluster.id(&leader), self.cluster.id(name));
+            !self.is_working(name) || from != to && !filter::can_lead(&self.cluster, region.id, from, to)
         };
-        match has_majority(region, is_lost, false) {
+        match self.is_working(&leader) && has_majority(region, is_lost, false) {
             true => Ok(()),
             false => Err(format!("{leader} believes that it leads, but cannot reach a majority")),
         }
     }
 
-    /// Whether both processes run, and messages pass between them in both directions.
-    fn can_talk(&self, one: &str, other: &str) -> bool {
-        let [one, other] = [one, other].map(|name| (&self.cluster.member(name).process, self.cluster.id(name)));
-        let is_blocked = |from, to| from != to && self.cluster.sim().fabric().is_blocked(from, to);
-        [one.0, other.0].iter().all(|process| process.is_running() && !process.is_paused())
-            && !is_blocked(one.1, other.1)
-            && !is_blocked(other.1, one.1)
+    /// Whether a process runs, and is neither paused nor shutting down.
+    fn is_working(&self, name: &str) -> bool {
+        let member = self.cluster.member(name);
+        !member.process.is_paused() && member.live().is_some_and(|live| !live.handle.is_stop_requested())
+    }
+
+    /// Explains why a store cannot serve a request, if it is a follower.
+    fn as_follower(&self, action: &Action) -> Option<String> {
+        let (key, node, advice) = match action {
+            Action::Read { by: ReadKind::Replica, .. } => return None,
+            Action::Read { key, node, .. } => (key, node, ", and a follower serves only `by = \"replica\"`"),
+            Action::Write { key, node, .. } => (key, node, ""),
+            _ => return None,
+        };
+        let (node, leader) = (node.as_ref()?, self.leader(&key.bytes())?);
+        (leader != node.as_str()).then(|| format!("{leader} leads the region{advice}"))
     }
 }
 

@@ -52,7 +52,10 @@ impl Action {
     /// Whether the step is a fault, and not a command, a note or the end of a fault.
     pub fn is_fault(&self) -> bool {
         let ends_fault = matches!(self, Self::Heal {} | Self::Lift { .. } | Self::Resume { .. } | Self::Restart { .. });
-        let is_harmless = matches!(self, Self::Note {} | Self::Settle {} | Self::PauseClients { .. } | Self::Expect {});
+        let is_harmless = matches!(
+            self,
+            Self::Note {} | Self::Settle {} | Self::PauseClients { .. } | Self::Expect {} | Self::Forbid {}
+        );
         self.effect().actor == Actor::Simulator && !ends_fault && !is_harmless
     }
 
@@ -60,7 +63,7 @@ impl Action {
     pub(crate) fn is_expectation(&self) -> bool {
         match self {
             Self::Write { deadline, .. } | Self::Read { deadline, .. } => deadline.is_some(),
-            other => matches!(other, Self::Expect {} | Self::ExpectLeader { .. }),
+            other => matches!(other, Self::Expect {} | Self::Forbid {} | Self::ExpectLeader { .. }),
         }
     }
 
@@ -105,6 +108,7 @@ impl Action {
             | Self::Settle {}
             | Self::PauseClients { .. }
             | Self::Expect {}
+            | Self::Forbid {}
             | Self::Heal {} => on(Actor::Simulator, &[]),
 
             Self::TombstoneStore { node } => Effect { change: Some(Lose), ..operator(node) },

@@ -55,7 +55,8 @@ pub(super) fn on_steps(system: &'static AnySystem, kinds: &[String], named: &[&s
         return Err(Refused(format!("`--focus` chooses among random plans; leave out the scenario `{other}`")));
     }
     let kinds = input::names("kind of step", kinds, system.steps.iter().map(|kind| kind.name))?;
-    let refused = Refused(format!("--focus: hardly any random plan has `{}`", kinds.join("` and `")));
+    let all = kinds.join("` and `");
+    let refused = Refused(format!("--focus: hardly any random plan has `{all}`; write a plan, and use `fuzz --plan`"));
     let search = move |seed: u64, options: &GenerateOptions, tries: usize| {
         let mut seeds = Seed::new(seed).split("focus").stream();
         let draw = || system.typed.generate(system, (system.swarm(), None, seeds.next_u64()), options);

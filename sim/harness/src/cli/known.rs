@@ -38,6 +38,11 @@ impl Known {
                 entries.push(known::of_class(*class));
                 continue;
             }
+            if !value.exists() {
+                let value = value.display();
+                let forms = "a saved plan, a directory of plans, or `liveness`, `crash` or `safety`";
+                return Err(Refused(format!("--known: there is no file `{value}`; name {forms}")));
+            }
             // A directory is empty when all bugs are fixed.
             let files = if value.is_dir() { input::plans_in(value)? } else { vec![value.clone()] };
             for file in files {
