@@ -12,17 +12,17 @@ pub mod test;
 /// The commands.
 #[derive(clap::Subcommand)]
 pub enum Commands {
-    /// Runs a test that you already have, such as `pytest`, with other orders of threads and the delays of a busy host
+    /// Finds flaky tests: runs your test command, such as `pytest`, with different thread schedules and delays
     Test(Box<test::Args>),
-    /// Writes a system file that comes with the program, and its client, into this directory
+    /// Creates a system file and its client from a built-in template
     Init(init::Args),
     /// Measures the runs, operations and faults of a CPU second, and compares the machines with the real kernel
     Bench(bench::Args),
-    /// Runs the plans of a system file, and says which functions of its programs they never reach
+    /// Reports which functions of your programs the runs never reach
     Coverage(coverage::Args),
     /// Replays a plan up to a time, and runs commands on its machines
     Enter(enter::Args),
-    /// Starts a real program on the disk that a failure has left
+    /// Starts the real program on the disk contents that a failure left behind
     Open(open::Args),
     /// Checks that this host can run system files, and says how to fix what is missing
     Doctor,

@@ -179,7 +179,7 @@ fn a_store_that_waits_for_the_placement_driver_stops_as_asked() {
         })
         .collect()
     };
-    assert_eq!(second_process("{ at = '1s', do = 'stop', node = 'pd' },"), ["starts", "stops as asked"]);
+    assert_eq!(second_process("{ at = '1s', do = 'stop', node = 'pd' },"), ["starts", "shuts down cleanly"]);
     // With the placement driver, the start ends before the request.
-    assert_eq!(second_process(""), ["starts", "serves", "stops as asked"]);
+    assert_eq!(second_process(""), ["starts", "serves", "shuts down cleanly"]);
 }

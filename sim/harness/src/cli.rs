@@ -93,7 +93,7 @@ impl Commands for NoCommands {
     }
 }
 
-/// Finds bugs in a simulated system. Saves each failure as a plan that repeats it exactly
+/// Finds bugs in a simulated system. Saves each failure as a plan that reproduces it exactly
 #[derive(Parser)]
 #[command(name = "reenact", version, after_help = exit::HELP)]
 struct Cli {
@@ -103,31 +103,31 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Runs scenarios with many seeds, and keeps the plans that fail
+    /// Tests a system under faults with many seeds, and saves each failure as a plan
     Run(run::Args),
-    /// Runs plans from files, and compares the outcomes with the recorded ones
+    /// Reruns saved plans, and compares each outcome with the recorded one
     Replay(replay::Args),
     /// Finds a smaller plan that fails in the same way
     Shrink(shrink::Args),
-    /// Says whether the failure of a plan is fixed, and how sure that is
+    /// Checks whether a plan's failure is fixed, and reports the confidence
     Confirm(confirm::Args),
-    /// Writes a page that explains the run of a plan, or a page of all failures of a corpus
+    /// Writes an HTML report for a plan, or for all failures in a corpus
     Report(report::Args),
-    /// Finds the time after which a plan always fails, and shows it on the page
+    /// Finds the point after which a failure is inevitable, and marks it in the HTML report
     Explain(explain::Args),
-    /// Runs random plans until it is stopped, and keeps, groups and shrinks the failures
+    /// Runs random plans until you stop it, and saves, groups and shrinks the failures
     Fuzz(fuzz::Args),
-    /// Shows, cleans and merges the failures that `fuzz` has kept
+    /// Shows, prunes and merges the failures that `fuzz` saved
     Corpus(corpus::Args),
-    /// Lists scenarios, checkers, steps and other names, each with a line to copy
+    /// Lists scenarios, checkers, steps and other names, each with an example
     List(list::Args),
     /// Prints the plan of a seed without running it
     Plan(plan::Args),
-    /// Checks recorded files: events of a run, or histories of operations
+    /// Checks recorded event files or operation histories
     Check(check::Args),
     /// Runs each plan in two processes, and compares the traces
     Determinism(determinism::Args),
-    /// Compares what runs cost with two builds, or with two system files
+    /// Compares the cost of runs between two builds or two system files
     Compare(compare::Args),
     /// Measures how fast random plans find each historic defect
     Defects(defects::Args),

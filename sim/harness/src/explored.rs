@@ -34,7 +34,7 @@ const KINDS: [(bool, Target, &str); 5] = [
 
 /// The caveat that reports print with the numbers of crash points and pairs that runs have hit.
 pub(crate) const NO_PROOF: &str =
-    "this is no proof: the runs try each crash point in only a few states, and Reenact may not know all points";
+    "a pass is not a proof: each crash point is tested in only a few states, and there may be other crash points";
 
 /// One attempt of a run to hit a crash point or a pair.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -174,10 +174,10 @@ impl Explored {
     /// The numbers of all situations, as a sentence.
     pub fn headline(&self) -> String {
         if [PAIR, COMBINATION].contains(&self.kind) {
-            return format!("the runs tried {}", self.share());
+            return format!("tried {}", self.share());
         }
         let ways = self.situations.values().flat_map(|own| own.hit.values()).map(|ways| ways.len() as u64).sum();
-        format!("the runs aimed {} at {}", counted(ways, "fault"), self.share())
+        format!("injected {} at {}", counted(ways, "fault"), self.share())
     }
 
     /// Says in words how many of the crash points or pairs the runs have hit. All conditions have the same activities,
@@ -203,10 +203,10 @@ impl Explored {
         match self.situations_untried {
             0 => String::new(),
             untried if self.kind == PAIR => {
-                format!("; more seeds will reach {}", counted(untried, "further condition"))
+                format!("; more seeds will reach {}", counted(untried, "more state"))
             }
-            _ if self.kind == COMBINATION => "; more seeds will add further combinations".to_owned(),
-            untried => format!("; more seeds will add the points of {}", counted(untried, "further situation")),
+            _ if self.kind == COMBINATION => "; more seeds will add more combinations".to_owned(),
+            untried => format!("; more seeds will add the points of {}", counted(untried, "more situation")),
         }
     }
 }
@@ -218,9 +218,9 @@ pub(crate) fn sentence(all: &[Explored]) -> Option<String> {
     let list = if shares.is_empty() { last } else { format!("{}, and {last}", shares.join(", ")) };
     let is_open = |explored: &Explored| explored.kind != PAIR && explored.situations_untried > 0;
     let rest = match () {
-        () if all.iter().any(is_open) => "more seeds try the others, and record further situations",
-        () if all.iter().any(Explored::lacks_some) => "more seeds try the others",
-        () => "more seeds try other faults and moments",
+        () if all.iter().any(is_open) => "run more seeds to cover the rest and to discover more",
+        () if all.iter().any(Explored::lacks_some) => "run more seeds to cover the rest",
+        () => "run more seeds to vary the faults and their timing",
     };
     Some(format!("tried {list}; {rest}"))
 }
@@ -241,7 +241,7 @@ pub(crate) fn lines(all: &[Explored]) -> Vec<String> {
         }
         let (kind, list) = (explored.kind, inline(&names.join(", ")));
         let stars = if list.contains('*') { " (`*` stands for any text)" } else { "" };
-        let line = format!("runs waited in vain for these {kind}s, which is no failure: {list}{stars}");
+        let line = format!("these {kind}s were not reached, which is not a failure: {list}{stars}");
         lines.extend((!names.is_empty() && kind == CRASH_POINT).then_some(line));
     }
     lines.extend(all.iter().any(|explored| explored.kind != PAIR).then(|| NO_PROOF.to_owned()));
@@ -266,7 +266,7 @@ mod tests {
         assert_eq!(
             lines[0],
             "the runs aimed 2 faults at 1 of 5 crash points (start: 1 of 5); \
-             more seeds will add the points of 2 further situations"
+             more seeds will add the points of 2 more situations"
         );
         assert!(lines[1].contains("which is no failure: `b") && lines[1].lines().count() == 1 && lines[2] == NO_PROOF);
         assert_eq!((all.len(), all[0].situations["start"].untried()), (1, 3));

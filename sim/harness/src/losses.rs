@@ -21,7 +21,7 @@ const RUNS: u64 = 80;
 
 /// The line in place of an explanation that would cost more than the user has asked for.
 #[doc(hidden)]
-pub const LEFT_TO_SHRINK: &str = "if lost unsynced writes are the cause, `shrink` names the smallest set of them";
+pub const LEFT_TO_SHRINK: &str = "`shrink` also checks whether lost unsynced writes are the cause";
 
 /// The advice for a search that has ended early because it was not allowed more runs.
 const MORE: &str = "shrink the plan, or replay it with --smallest-loss";
@@ -48,7 +48,7 @@ pub fn explain_within<S: System>(plan: &Plan<S>, roughest: DiskModel, steps_max:
 
 /// The line for a failure after a power loss that does not depend on lost writes.
 #[doc(hidden)]
-pub const NOTHING_LOST: &str = "no disk has to lose anything: it is enough that the processes die";
+pub const NOTHING_LOST: &str = "no unsynced write needs to be lost: killing the processes is enough";
 
 /// The limit of a search for the smallest set of lost writes, in addition to the fixed limit on its number of runs.
 #[doc(hidden)]
@@ -92,7 +92,7 @@ pub fn explain_with<S: System>(plan: &Plan<S>, roughest: DiskModel, effort: Effo
             Effort::Until(_) if search.time_left().is_zero() => "replay the plan with --smallest-loss",
             Effort::Until(_) => "a plan with a shorter `time` has fewer writes to search",
         };
-        lines.push(format!("the search has ended early, so less may be enough; {more}"));
+        lines.push(format!("the search ended early, so a smaller set may be enough; {more}"));
     }
     lines
 }
@@ -207,6 +207,6 @@ fn lines(model: DiskModel, happened: &[PowerLoss], began_ns: u64) -> Vec<String>
     if lines.is_empty() {
         lines.push(NOTHING_LOST.to_owned());
     }
-    lines.push(format!("the mildest disk model that shows the failure: {model}"));
+    lines.push(format!("the mildest disk model that reproduces the failure: {model}"));
     lines
 }

@@ -130,7 +130,7 @@ pub(crate) fn lines(all: &[Obligation]) -> Vec<String> {
     }
     let asked = counted(all.len() as u64, "thing");
     let sum = format!(
-        "the runs tested {met} of {asked} that this system can test, such as kinds of faults and admin commands"
+        "tested {met} of {asked} that this system supports, such as fault types and admin commands"
     );
     lines.extend((!all.is_empty()).then_some(sum));
     lines

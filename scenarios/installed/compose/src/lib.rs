@@ -233,7 +233,7 @@ fn text_of(path: &Path) -> Result<String, Error> {
     }
     let text = str::from_utf8(&bytes).map_err(|cause| {
         let line = 1 + bytes[..cause.valid_up_to()].iter().filter(|byte| **byte == b'\n').count();
-        error(line, "the file is not text in UTF-8; save it in this encoding".to_owned())
+        error(line, "the file is not valid UTF-8; save it as UTF-8".to_owned())
     })?;
     let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n");
     Ok(if text.ends_with('\n') { text } else { text + "\n" })

@@ -39,8 +39,8 @@ const SEEDS: u64 = 20;
 
 const HELP: &str = "\
 Exit status:
-  0    the report is written, also if runs have failed
-  2    wrong usage
+  0    the report was written, even if runs failed
+  2    usage error
   3    there is no report: no run has a verdict, or the nodes run no compiled program with names
   130  interrupted; the report has the runs so far";
 
@@ -58,7 +58,7 @@ pub struct Args {
     /// Seeds to run, both ends included [default: 1..20, or as many as fit into --budget]
     #[arg(long, value_name = "A..B")]
     seeds: Option<Seeds>,
-    /// Real time after which no further run begins
+    /// Starts no new runs after this much wall-clock time
     #[arg(long, value_name = "TIME")]
     budget: Option<Nanos>,
     /// Also covers the shared libraries whose file names match this pattern, such as `librocksdb*`; repeatable
@@ -69,10 +69,10 @@ pub struct Args {
     matching: Option<String>,
     #[command(flatten)]
     paths: Paths,
-    /// Number of runs at a time [default: number of CPUs]
+    /// Number of parallel runs [default: number of CPUs]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     jobs: Option<u16>,
-    /// Directory for the page and the file in the format LCOV [default: target/reenact/coverage/SYSTEM]
+    /// Directory for the HTML report and the LCOV file [default: target/reenact/coverage/SYSTEM]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
     /// Prints one JSON object

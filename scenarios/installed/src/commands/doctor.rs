@@ -34,7 +34,7 @@ pub fn examine() -> Result<u8, Refused> {
     }
     output::print(&match &result {
         Ok(()) => {
-            "ok       a run with a power loss, twice with the same trace\nThis host can run system files.\n".into()
+            "ok       a test run with a power loss gave the same trace twice\nThis host can run system files.\n".into()
         }
         Err(problem) => format!("failed   {problem}\n"),
     });
@@ -49,9 +49,9 @@ enum Unfit {
     Need(String),
     #[error("cannot create a directory: {0}; set TMPDIR")]
     NoDirectory(std::io::Error),
-    #[error("a small run does not pass: {}", .0.detail)]
+    #[error("a small test run failed: {}", .0.detail)]
     Fails(Box<Verdict>),
-    #[error("a small run does not repeat; report this, with the output of `uname -a`")]
+    #[error("a small test run was not reproducible; report this, with the output of `uname -a`")]
     Diverges,
 }
 

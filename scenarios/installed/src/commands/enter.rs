@@ -26,10 +26,10 @@ Each line of the input is a command for the shell of the machine. Simulated time
 `:wait TIME` lets time pass, and `:on MACHINE` goes to another machine. Commands get no input and no terminal.
 
 Exit status:
-  0    every command has succeeded
-  1    a command has failed
-  2    wrong usage, or a plan that cannot be read
-  3    the simulation cannot go on";
+  0    every command succeeded
+  1    a command failed
+  2    usage error, or a plan that cannot be read
+  3    the simulation cannot continue";
 
 /// Arguments of `enter`.
 #[derive(clap::Args)]
@@ -44,7 +44,7 @@ pub struct Args {
     /// The time since the first step, as in reports and logs [default: the failure, or the end of the run]
     #[arg(long, value_name = "TIME")]
     at: Option<Nanos>,
-    /// Takes this line in place of the input; repeatable
+    /// Runs this command instead of reading standard input; repeatable
     #[arg(short, long, value_name = "LINE")]
     command: Vec<String>,
 }

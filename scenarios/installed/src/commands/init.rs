@@ -85,7 +85,7 @@ const SYSTEMS: &[Shipped] = &[
     ),
     (
         "skeleton",
-        "a commented beginning for a system of your own",
+        "a commented starting point for your own system",
         files!["skeleton.toml", "skeleton-server.py", "skeleton-client.py"],
     ),
     ("valkey", "valkey with a replica, or alone", REDIS),
@@ -101,7 +101,7 @@ const SYSTEMS: &[Shipped] = &[
 /// Arguments of `init`.
 #[derive(clap::Args)]
 pub struct Args {
-    /// The system [default: lists them]
+    /// The template [default: lists them]
     #[arg(value_name = "NAME")]
     name: Option<String>,
 }
@@ -120,7 +120,7 @@ impl Args {
         let name = &name.trim_end_matches(".toml").to_lowercase().replace("postgresql", "postgres");
         let Some((_, _, files)) = SYSTEMS.iter().find(|(known, ..)| known == name) else {
             let names: Vec<&str> = SYSTEMS.iter().map(|(name, ..)| *name).collect();
-            return Err(Refused(format!("no system `{name}` comes with the program; these do: {}", names.join(", "))));
+            return Err(Refused(format!("there is no built-in template `{name}`; the templates are: {}", names.join(", "))));
         };
         let mut files = adapted(name, files);
         files[0].1 = with_date(&files[0].1, &fs::read_to_string(&files[0].0).unwrap_or_default());
@@ -129,7 +129,7 @@ impl Args {
         };
         if let Some((file, _)) = files.iter().find(differs) {
             return Err(Refused(format!(
-                "{file} exists, with other contents; move it away, or use an empty directory"
+                "{file} already exists with different contents; move it, or use an empty directory"
             )));
         }
         for (file, text) in files.iter().filter(|(file, _)| !Path::new(file).exists()) {

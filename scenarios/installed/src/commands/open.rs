@@ -35,21 +35,21 @@ const SHELL: &str = r#"export HISTFILE=/dev/null PS1="$NODE# "; test -x /bin/bas
 /// Arguments of `open`.
 #[derive(clap::Args)]
 pub struct Args {
-    /// The file `.state` beside the plan of a failure
+    /// The `.state` file next to the failing plan
     #[arg(value_name = "FILE.state")]
     state: PathBuf,
-    /// The machine [default: the one that has shown the failure, or else the first one]
+    /// The machine [default: the one that failed, or else the first one]
     node: Option<String>,
     /// Directory for its files [default: the name of the state, with that of the machine]
     #[arg(long, short, value_name = "DIR")]
     out: Option<PathBuf>,
-    /// Only lays out the files
+    /// Only extracts the files
     #[arg(long)]
     only_files: bool,
-    /// Gives a shell on the machine, also if the input is no terminal
+    /// Opens a shell on the machine, even if standard input is not a terminal
     #[arg(long, conflicts_with_all = ["only_files", "no_shell"])]
     shell: bool,
-    /// Gives no shell, and exits when the program does
+    /// Opens no shell, and exits when the program does
     #[arg(long)]
     no_shell: bool,
 }

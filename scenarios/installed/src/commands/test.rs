@@ -43,9 +43,9 @@ from pytest, unittest, `go test`, `cargo test`, nextest, `node --test`, ctest, M
 Exit status:
   0    the test passed with every seed
   1    it failed with a seed, or without the simulation
-  2    wrong usage, a test that does not compile, or a failure that cannot be kept
+  2    usage error, a test that does not compile, or a failure that cannot be saved
   3    no case ran, a case fails or is skipped only under Reenact, or a run has no verdict
-  130  interrupted; the failures so far are kept";
+  130  interrupted; the failures so far are saved";
 
 /// The variables that an isolated test gets without being asked. Plans contain them, so none of them is for secrets.
 const VARIABLES: [&str; 14] = [
@@ -75,25 +75,25 @@ const IN_HOME: [(&str, &str); 4] =
 #[command(after_help = HELP)]
 #[non_exhaustive]
 pub struct Args {
-    /// A system or compose file, after whose faults the test runs in its directory; or a file with a table `test`
+    /// A system or compose file: the test runs in its directory, after the faults. Or a file with a `[test]` table
     #[arg(value_name = "SYSTEM.toml")]
     system: Option<PathBuf>,
-    /// The test, such as `pytest -q`; a single word is a line for the shell
+    /// The test, such as `pytest -q`; a single argument is run by the shell
     #[arg(value_name = "COMMAND", last = true, required_unless_present = "system")]
     command: Vec<String>,
-    /// Gives the test a further variable, which plans then contain; repeatable
+    /// Sets an environment variable for the test; its value is saved in plans; repeatable
     #[arg(long, value_name = "NAME[=VALUE]")]
     env: Vec<String>,
-    /// For another runner: its reports in JUnit's XML or in TAP, such as `out/*.xml`, or `-` for TAP in its output
+    /// JUnit XML or TAP reports of an unsupported runner, such as `out/*.xml`, or `-` for TAP in its output
     #[arg(long, value_name = "FILE", allow_hyphen_values = true)]
     results: Option<String>,
-    /// Runs the test as root, with an empty home directory and only the variables that say where programs are
+    /// Runs the test as root, with an empty home directory and only the variables that locate programs
     #[arg(long)]
     isolated: bool,
-    /// Simulated time after which the test has failed [default: 15m]
+    /// Timeout for the test, in simulated time [default: 15m]
     #[arg(long, value_name = "TIME")]
     timeout: Option<Nanos>,
-    /// Longest time for which a thread waits, as on a busy host [default: 300ms]
+    /// Maximum delay of a thread, as on a busy host [default: 300ms]
     #[arg(long, value_name = "TIME", conflicts_with = "system")]
     delay: Option<Nanos>,
     /// Prints the system file with this test, for `fuzz` and `replay --system`, and runs nothing
@@ -135,7 +135,7 @@ impl Args {
                 ));
             }
             Some(_) if self.command.is_empty() => {
-                return Err(Refused("name the command of the test behind `--`".to_owned()));
+                return Err(Refused("give the test command after `--`".to_owned()));
             }
             Some(system) => (system.text.clone(), system.folder.clone()),
             None => (format!("[run]\ndate = {}", date::today()), ".".to_owned()),

@@ -35,7 +35,7 @@ pub enum Error {
     Unreadable { origin: String, source: io::Error },
     #[error("{origin} has more than {COUNT_MAX} operations or {} MiB; give each plan fewer", BYTES_MAX >> 20)]
     TooMany { origin: String },
-    #[error("{origin}:{line}: the file is not text in UTF-8; save it in this encoding")]
+    #[error("{origin}:{line}: the file is not valid UTF-8; save it as UTF-8")]
     NotText { origin: String, line: usize },
     #[error("{origin}:{line}: the line has a zero byte; write operations as text in UTF-8")]
     ZeroByte { origin: String, line: usize },

@@ -19,7 +19,7 @@ pub enum SystemError {
     Unreadable { path: PathBuf, error: io::Error },
     #[error("{} has more than {bytes_max} bytes; put long files beside it, and read them from /here", .path.display())]
     TooLong { path: PathBuf, bytes_max: u64 },
-    #[error("{}:{line}: the file is not text in UTF-8; save it in this encoding", .path.display())]
+    #[error("{}:{line}: the file is not valid UTF-8; save it as UTF-8", .path.display())]
     NotText { path: PathBuf, line: usize },
     #[error(
         "{} is a plan; name the system file that it was made from, or run `{program} replay {}`",

@@ -4,21 +4,21 @@
 use harness::plan::{Nanos, Ratio, Size};
 
 harness::knobs! {
-    /// The time with operations and faults, if it is shorter than that of the system file.
+    /// The length of the fault phase, if it is shorter than the system file's.
     TIME "time": Nanos = Nanos::secs(86_400), Nanos::millis(1) => Nanos::secs(86_400);
-    /// The time for which a run goes on after its steps and faults. Steps in its last hundredth move with its end.
+    /// How long a run continues after its steps and faults. Steps in its last hundredth move with its end.
     REST "rest": Nanos = Nanos::secs(86_400), Nanos::ZERO => Nanos::secs(86_400);
-    /// The mean time that a sync takes while faults go on.
+    /// The mean duration of a sync during the fault phase.
     SYNC_TIME "sync-time": Nanos = Nanos::ZERO, Nanos::ZERO => Nanos::secs(60);
-    /// Whether everything that the first start has written is durable when the faults begin.
+    /// Whether everything written during the first startup is durable when the faults begin.
     SETTLED "settled": bool = false, false => true;
-    /// The longest delay of a thread of a node or of a test, as on a busy host.
+    /// The maximum delay of a thread in a node or a test, as on a busy host.
     DELAY "delay": Nanos = Nanos::ZERO, Nanos::ZERO => Nanos::secs(60);
-    /// The chance in percent that a slow thread gets a delay at its first system call of a kind. It then falls.
+    /// The chance in percent that a slow thread is delayed at its first system call of each kind. It then decreases.
     DELAY_PERCENT "delay-percent": u64 = 0, 0 => 100;
-    /// The longest stall of a thread in front of an instruction. With it, threads also outlast waits of up to `delay`.
+    /// The maximum stall of a thread before an instruction. If set, threads also outlast waits of up to `delay`.
     STALL "stall": Nanos = Nanos::ZERO, Nanos::ZERO => Nanos::secs(60);
-    /// The groups of delays and stalls that `shrink` has left out, as bits. A group has some places or calls.
+    /// A bit mask of the groups of delays and stalls that `shrink` removed. A group covers some locations or calls.
     LEFT_OUT_1 "left-out-1": u64 = 0, 0 => 1 << 62;
     /// The same for groups of single delays and stalls.
     LEFT_OUT_2 "left-out-2": u64 = 0, 0 => 1 << 62;
@@ -26,7 +26,7 @@ harness::knobs! {
     LEFT_OUT_3 "left-out-3": u64 = 0, 0 => 1 << 62;
     /// Superseded by `left-out-1`. It keeps a part of the delays: 1 is all, and 2n and 2n + 1 are the halves of part n.
     DELAY_PART "delay-part": u64 = 1, 1 => 1 << 32;
-    /// The seed for which delays are left out. Any other seed draws other delays, and has all of them.
+    /// The seed whose delays were removed. Any other seed generates different delays, and keeps all of them.
     DELAY_SEED "delay-seed": u64 = 0, 0 => 1 << 62;
     /// Superseded by `stall`. Whether the threads of nodes may switch at each wake-up and each unlock of a mutex.
     SWITCHES "switches": bool = false, false => true;
@@ -36,44 +36,44 @@ harness::knobs! {
     BURST "burst": u64 = 8, 1 => 1000;
     /// The share of removals among the operations on keys.
     REMOVALS "removals": Ratio = Ratio::percent(10), Ratio::percent(10) => Ratio::percent(50);
-    /// The size of the longest value. A hand-written plan without this knob has that of the system file.
+    /// The maximum value size. A hand-written plan without this knob uses the system file's.
     VALUE_SIZE "value-size": Size = Size(0), Size(0) => Size::kib(64);
-    /// Whether the scripts of clients and of the operator start by `fork` from a Python that has their libraries.
+    /// Whether client and admin scripts are forked from a Python process that has already loaded their libraries.
     FORKS "forks": bool = false, false => true;
     /// Superseded by the key `kernel`. If a plan sets it, it decides whether machines have a name server.
     NAME_SERVER "name-server": bool = false, false => true;
     /// Superseded by the key `kernel`. If a plan sets it, it decides whether `epoll_ctl` wakes `epoll_wait`.
     EPOLL_WAKES "epoll-wakes": bool = false, false => true;
-    /// While faults go on, a longer write to TCP is cut into pieces at multiples of this size. With 0, none is.
+    /// During the fault phase, longer TCP writes are split at multiples of this size. 0 disables splitting.
     TCP_SEGMENT "tcp-segment": Size = Size(0), Size(0) => Size::kib(64);
     /// The share of the gaps between such pieces in which a connection over a slow link breaks.
     TCP_BREAKS "tcp-breaks": Ratio = Ratio::percent(0), Ratio::percent(0) => Ratio::percent(100);
-    /// The share of UDP datagrams that arrive twice while faults go on.
+    /// The share of UDP datagrams that arrive twice during the fault phase.
     UDP_DUPLICATES "udp-duplicates": Ratio = Ratio::percent(0), Ratio::percent(0) => Ratio::percent(100);
     /// Whether all links get 5 ms slower while programs send thousands of messages a second without a reason.
     THROTTLE "throttle": bool = false, false => true;
-    /// Whether clients in Python avoid a machine for a while if it has let them wait.
+    /// Whether Python clients avoid a machine for a while after it kept them waiting.
     IMPATIENT "impatient": bool = false, false => true;
-    /// The time for which the clients stand still when an admin command begins.
+    /// How long the clients pause when an admin command starts.
     QUIET "quiet": Nanos = Nanos::ZERO, Nanos::ZERO => Nanos::secs(10);
-    /// Whether the run has only the operations on keys, although the system file has workloads, too.
+    /// Whether the run uses only key operations, even though the system file also defines workloads.
     ONLY_KEYS "only-keys": bool = false, false => true;
-    /// The workload of the run, by its position among those of the system file, from 1 on. With 0, the seed draws one.
+    /// The workload to run, by its position in the system file, starting at 1. With 0, the seed picks one.
     WORKLOAD "workload": u64 = 0, 0 => 8;
     /// The time by which the operations and faults may outlast `time`, if steps are left and the clients take orders.
     OVERTIME "overtime": Nanos = Nanos::ZERO, Nanos::ZERO => Nanos::secs(86_400);
-    /// The faults end early if a step of a procedure has kept failing for this time, although no fault lasted.
+    /// The fault phase ends early if a procedure's step keeps failing for this long while no fault is active.
     PATIENCE "patience": Nanos = Nanos::secs(86_400), Nanos::ZERO => Nanos::secs(86_400);
-    /// From 1 on, clients begin bursts together and so many times as often, and ask only machines that they reach.
+    /// If not 0, clients start bursts together and this many times as often, and query only reachable machines.
     PACE "pace": u64 = 0, 0 => 100;
-    /// With `pace`, so many keys take turns to get most operations of all clients.
+    /// With `pace`, the number of keys that take turns receiving most of the operations.
     HOT_KEYS "hot-keys": u64 = 0, 0 => 1000;
-    /// The number of programs that share the work of each client, if the system file has several in Python.
+    /// The number of processes that share each client's work, if the system file has several Python clients.
     CROWD "crowd": u64 = 1, 1 => 4;
-    /// The clients of keys first make so many writes of the longest values, and hardly anything else.
+    /// The number of maximum-size writes that key clients make first, with almost no other operations.
     FILL "fill": u64 = 0, 0 => 100_000;
-    /// From 1 on, only every nth `check` and the steps `ask` ask the invariants while faults go on.
+    /// If not 0, only every nth `check` and the `ask` steps query the invariants during the fault phase.
     INVARIANTS_EVERY "invariants-every": u64 = 0, 0 => 1000;
-    /// From 1 on, the clients stand still after so many operations while a step `work` only waits for other steps.
+    /// If not 0, the clients pause after this many operations while a `work` step is only waiting for other steps.
     LOAD "load": u64 = 0, 0 => 1000;
 }

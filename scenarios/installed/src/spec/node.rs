@@ -82,7 +82,7 @@ fn read_table(spot: &Spot<'_, '_>, fields: &Fields<'_, '_>) -> Result<Vec<Node>,
     if name == "localhost"
         || !is_of_compose && (name.is_empty() || !name.chars().all(is_plain) || name.starts_with("client"))
     {
-        let why = "a machine's name has letters, digits and `-`, and does not begin with `client`";
+        let why = "a machine's name may contain only letters, digits and `-`, and must not begin with `client`";
         return Err(spot.wrong_value(why));
     }
     fields.only(&keys::of("node"))?;

@@ -157,16 +157,16 @@ fn read_tables(text: &str, folder: &str, file: &Fields<'_, '_>) -> Result<Parsed
 fn check_machines(system: &Parsed, table: &Spot<'_, '_>, wanted: u64) -> Result<(), PlanError> {
     let clients = system.client.count;
     if system.members().next().is_none() {
-        return Err(table.wrong_value("all machines have `spare`, so none would start"));
+        return Err(table.wrong_value("every machine sets `spare`, so none would start"));
     }
     let is_taken = |name: &str| {
         clients > 0 && name.starts_with("client") && name[6..].trim_start_matches('-').chars().all(char::is_numeric)
     };
     if let Some((_, spot)) = table.fields("the table of nodes")?.spots().find(|(_, spot)| is_taken(spot.key)) {
-        return Err(spot.wrong_value("a machine of the client has this name; choose another one"));
+        return Err(spot.wrong_value("a client machine already uses this name; choose another one"));
     }
     if system.members().all(|node| system.nodes[node].is_kept_up) {
-        return Err(table.wrong_value("all machines have `keep-up`, so faults have no target"));
+        return Err(table.wrong_value("every machine sets `keep-up`, so faults have no target"));
     }
     if system.nodes.len() as u64 + clients > MACHINES_MAX {
         let why = format!("{wanted} nodes and {clients} clients are more than {MACHINES_MAX} machines");

@@ -95,53 +95,53 @@ harness::checked_names! {
 }
 
 harness::actions! {
-    /// All processes of a machine are killed, and start again later.
+    /// Kills all processes on a machine, and restarts them later.
     Kill "kill", r#"{ at = "1s", do = "kill", node = "server", down = "2s" }"# {
         /// The machine.
         node "node": Target,
         /// How long it stays down.
         down "down": Nanos = Nanos::millis(500),
     }
-    /// A program is asked to stop, and starts again when it has stopped.
+    /// Stops a program cleanly, and then starts it again. You can also write `clean-restart`.
     Restart "restart", r#"{ at = "1s", do = "restart", node = "server" }"# {
         /// The machine.
         node "node": Target,
         /// How long it stays down.
         down "down": Nanos = Nanos::millis(500),
     }
-    /// A program is asked to stop, and the other release starts on the same data.
+    /// Stops a program cleanly, and starts the other release on the same data.
     Upgrade "upgrade", r#"{ at = "1s", do = "upgrade", node = "server" }"# {
         /// The machine.
         node "node": Target,
-        /// Whether the first release returns.
+        /// Whether to roll back to the first release.
         back "back": bool = false,
     }
-    /// A machine makes no progress for a while. Its clocks go on.
+    /// Pauses a machine for a while. Its clocks keep running.
     Pause "pause", r#"{ at = "1s", do = "pause", node = "server", for = "3s" }"# {
         /// The machine.
         node "node": Target,
         /// How long.
         lasting "for": Nanos = Nanos::secs(1),
     }
-    /// A machine loses power, and starts again later.
+    /// Cuts a machine's power, and restarts it later.
     PowerLoss "power-loss", r#"{ at = "1s", do = "power-loss", node = "server" }"# {
         /// The machine.
         node "node": Target,
         /// How long it stays down.
         down "down": Nanos = Nanos::secs(1),
-        /// The rules for what survives. By default those of the system file.
+        /// The disk model, which decides what survives. Defaults to the system file's.
         disk "disk": Option<DiskModel> = None,
-        /// Each number lets other unsynced writes survive. A sweep names the one that has failed.
+        /// Selects which unsynced writes survive. A sweep reports the number that failed.
         draw "draw": u64 = 0,
     }
-    /// Machines of different sides cannot reach each other.
+    /// Partitions the network: machines on different sides cannot reach each other.
     Partition "partition", r#"{ at = "1s", do = "partition", sides = [["server"], ["client"]], for = "5s" }"# {
         /// The sides.
         sides "sides": Sides,
         /// How long.
         lasting "for": Nanos = Nanos::secs(5),
     }
-    /// A machine cannot reach another one. The other direction works.
+    /// Blocks traffic from one machine to another. The other direction still works.
     Cut "cut", r#"{ at = "1s", do = "cut", from = "server", to = "client", for = "5s" }"# {
         /// The sender.
         from "from": Endpoint,
@@ -150,7 +150,7 @@ harness::actions! {
         /// How long.
         lasting "for": Nanos = Nanos::secs(5),
     }
-    /// A link gets slow or loses messages.
+    /// Makes a link slow or lossy.
     SlowLink "slow-link", r#"{ at = "1s", do = "slow-link", from = "server", to = "client", delay = "80ms" }"# {
         /// The sender.
         from "from": Endpoint,
@@ -160,26 +160,26 @@ harness::actions! {
         delay "delay": Nanos = Nanos::ZERO,
         /// The share of messages that are lost.
         loss "loss": Ratio = Ratio::ZERO,
-        /// The bytes per second. By default there is no limit.
+        /// The bandwidth in bytes per second. Unlimited by default.
         rate "rate": Option<Size> = None,
         /// How long.
         lasting "for": Nanos = Nanos::secs(5),
     }
-    /// All connections between two machines break.
+    /// Resets all connections between two machines.
     Reset "reset", r#"{ at = "1s", do = "reset", from = "server", to = "client" }"# {
         /// One machine.
         from "from": Endpoint,
         /// The other machine.
         to "to": Endpoint,
     }
-    /// A firewall forgets all connections between two machines. Nothing passes on them, and new ones work.
+    /// Silently drops existing connections between two machines, as a firewall might. New connections work.
     Forget "forget", r#"{ at = "1s", do = "forget", from = "server", to = "client" }"# {
         /// One machine.
         from "from": Endpoint,
         /// The other machine.
         to "to": Endpoint,
     }
-    /// The wall clock of a machine jumps.
+    /// Makes a machine's wall clock jump.
     Clock "clock", r#"{ at = "1s", do = "clock", node = "server", by = "-2s" }"# {
         /// The machine.
         node "node": Target,
@@ -188,25 +188,25 @@ harness::actions! {
         /// How much faster its clocks run from now on, in parts per million.
         drift "drift-ppm": i64 = 0,
     }
-    /// Some calls for the disk of a machine fail or take long.
+    /// Makes some of a machine's disk calls fail or run slowly.
     DiskFault "disk-fault", r#"{ at = "1s", do = "disk-fault", node = "server", kind = "sync-eio" }"# {
         /// The machine.
         node "node": Target,
         /// The kind of fault.
         kind "kind": DiskFault,
-        /// The calls that it does not affect at first.
+        /// The number of calls to skip first.
         skip "skip": u64 = 0,
-        /// The calls that it then affects.
+        /// The number of calls to affect after that.
         count "count": u64 = 1,
     }
-    /// The disk of a machine is full.
+    /// Fills a machine's disk.
     DiskFull "disk-full", r#"{ at = "1s", do = "disk-full", node = "server", for = "5s" }"# {
         /// The machine.
         node "node": Target,
         /// How long.
         lasting "for": Nanos = Nanos::secs(5),
     }
-    /// A machine is cut off from the other machines. Clients still reach it.
+    /// Cuts a machine off from the other machines. Clients can still reach it.
     Isolate "isolate", r#"{ at = "1s", do = "isolate", node = "leader", for = "5s" }"# {
         /// The machine.
         node "node": Target,
@@ -215,63 +215,63 @@ harness::actions! {
         /// `with-clients`: clients reach only it. `deaf` still sends, `mute` still hears. `one-link`: from one peer.
         how "how": Isolation = Isolation::Alone,
     }
-    /// The disk of a machine stands still: syncs end only after this time. Other calls go on.
+    /// Stalls a machine's disk: syncs block until this time has passed. Other calls still work.
     Stall "stall", r#"{ at = "1s", do = "stall", node = "server", for = "8s" }"# {
         /// The machine.
         node "node": Target,
         /// How long.
         lasting "for": Nanos = Nanos::secs(5),
     }
-    /// The thread that caused the awaited file operation, call, message, log line, entry or return waits. Others go on.
+    /// Suspends only the thread that caused the awaited file operation, call, message, log line, entry or return.
     Hold "hold", r#"{ on = { fact = "file-renamed", to = "*.snap" }, within = "9s", do = "hold", for = "1s" }"# {
-        /// The longest time. A step `heal` ends the hold earlier.
+        /// The maximum duration. A `heal` step ends the hold earlier.
         lasting "for": Nanos = Nanos::secs(1),
     }
-    /// A machine is killed, one of its files is damaged, and it starts again. It may then refuse to work.
+    /// Kills a machine, corrupts one of its files, and restarts it. It may then refuse to work.
     Damage "damage", r#"{ at = "1s", do = "damage", node = "server", path = "data/*.log", place = "50%" }"# {
         /// The machine.
         node "node": Target,
-        /// The files. `*` stands for any text in a name.
+        /// The files. `*` matches any text in a name.
         path "path": String,
-        /// The place, in all these files together, without the zeros at their ends.
+        /// The position within all these files together, not counting trailing zeros.
         place "place": Ratio = Ratio::percent(50),
         /// The kind of damage.
         kind "kind": Damage = Damage::Bit,
     }
-    /// The operator begins a command or a procedure of the system file, once no procedure runs.
+    /// Starts an admin command or procedure from the system file, as soon as no procedure is running.
     Admin "admin", r#"{ at = "1s", do = "admin", name = "compact" }"# {
         /// The name of its table.
         name "name": String,
         /// The machine that it works on. By default the first one that the table allows.
         node "node": Option<Target> = None,
     }
-    /// Nothing happens. Later steps can count their time from this one.
+    /// Does nothing. Later steps can be timed relative to this one.
     Mark "mark", r#"{ on = { fact = "log", line = "*snapshot*" }, within = "9s", do = "mark" }"# {}
-    /// The clients stand still until all machines return the right data, and answer the invariants.
+    /// Pauses the clients until all machines return the correct data and answer the invariants.
     Check "check", r#"{ after = 1, do = "check" }"# {
         /// The longest time. By default, only a fault or the end of the faults releases the clients.
         lasting "for": Option<Nanos> = None,
     }
-    /// A machine gets the questions of the invariants. The step does not wait for the answers.
+    /// Queries the invariants on a machine, without waiting for the answers.
     Ask "ask", r#"{ at = "1s", do = "ask", node = "server" }"# {
         /// The machine.
         node "node": Target,
     }
-    /// The clients work until no step waits for an event or a `wait` and no command runs, and then for more writes.
+    /// Runs the clients until no step waits for an event or a `wait` and no command runs, and then for more writes.
     Work "work", r#"{ after = 1, do = "work", writes = 20 }"# {
         /// The number of writes that must succeed.
         writes "writes": u64 = 0,
-        /// The longest time for those.
+        /// The time limit for those writes.
         lasting "for": Nanos = Nanos::secs(15),
     }
-    /// The system has no clients and no questions for a while.
+    /// Leaves the system idle for a while, with no client operations or invariant queries.
     Idle "idle", r#"{ after = 1, do = "idle", for = "2m" }"# {
         /// How long.
         lasting "for": Nanos = Nanos::secs(60),
     }
-    /// All faults that last end, and the machines that faults keep down start.
+    /// Ends all ongoing faults, and starts the machines that they kept down.
     Heal "heal", r#"{ after = 1, do = "heal" }"# {
-        /// The only machine whose faults end. Those of links that name no `node` go on.
+        /// Ends only this machine's faults. Link faults that name no `node` continue.
         node "node": Option<Target> = None,
     }
     /// Plans of earlier releases count a crash point or a pair as hit, if the two steps before have had an effect.
@@ -291,39 +291,39 @@ harness::actions! {
         /// The number of situations.
         situations "situations": u64 = 1,
     }
-    /// Like `mark`, but if its event does not come, it takes effect at the end of `within`. So no later step is lost.
+    /// Like `mark`, but if the event never occurs, it takes effect when `within` expires, so later steps still run.
     Await "await", r#"{ on = { fact = "file-renamed" }, within = "2s", do = "await" }"# {}
-    /// The time of operations and faults ends, and the last checks begin.
+    /// Ends the fault phase, and starts the final checks.
     Finish "finish", r#"{ after = 1, do = "finish" }"# {}
-    /// One process of a program is killed, as when memory is short. If the program then exits, it starts again.
+    /// Kills one process of a program, as the OOM killer would. If the program then exits, it is restarted.
     KillProcess "kill-process", r#"{ at = "1s", do = "kill-process", node = "server" }"# {
         /// The machine.
         node "node": Target,
-        /// The number of younger processes, counted round and round. The oldest one takes all others with it.
+        /// Which process, counting from the youngest and wrapping around. Killing the oldest kills all the others.
         younger "younger": u64 = 0,
     }
-    /// After the last checks, the run goes back to moments before this step, and checks a power loss at each.
+    /// After the final checks, rewinds to crash points before this step, and tests a power loss at each.
     Sweep "sweep", r#"{ after = 1, do = "sweep", states = 20 }"# {
-        /// The number of moments. They lie after the last start of any program.
+        /// The number of crash points. They all follow the last start of any program.
         states "states": u64 = 20,
         /// The only machine that loses power. The others are killed.
         node "node": Option<Target> = None,
     }
-    /// The operator compares the state, applies operations, and reads the state that must survive from now on.
+    /// Compares the state, applies operations, and reads the state that must survive from now on.
     Apply "apply", r#"{ at = "0s", do = "apply", operations = ["SET a 1"] }"# {
         /// The lines for the command `apply`.
         operations "operations": Lines,
     }
-    /// One operation begins, and later steps do not wait for it. A crash must leave the state before it or after it.
+    /// Starts one operation without waiting for it. A crash must leave the state from either before or after it.
     Begin "begin", r#"{ after = 1, do = "begin", operation = "MSET a 1 b 2" }"# {
         /// The line for the command `apply`.
         operation "operation": Line,
     }
-    /// The clients stand still, and the operator reads the state that must survive the next steps.
+    /// Pauses the clients, and reads the state that must survive the next steps.
     ReadState "read-state", r#"{ at = "1s", do = "read-state" }"# {}
-    /// When the faults have ended, the state must be the one that was read last. The clients then go on.
+    /// Once the faults end, checks that the state matches the last one read. The clients then resume.
     CompareState "compare-state", r#"{ after = 1, do = "compare-state" }"# {}
-    /// The awaited call fails with an error that Linux can return there, and has no effect.
+    /// Fails the awaited call with an error that Linux could return there. The call has no effect.
     FailedCall "failed-call", r#"{ on = { fact = "calls", call = "sync" }, within = "5s", do = "failed-call" }"# {}
 }
 

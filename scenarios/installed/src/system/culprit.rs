@@ -71,10 +71,10 @@ fn sentences(faults: &Faults<'_>, least: usize, enough: usize) -> Vec<String> {
     let title = match enough {
         0 => return vec!["the failure also occurs without any step, so the knobs of the plan cause it".to_owned()],
         _ if least >= enough => {
-            "the fault that triggers it; if the faults stop just before this one, it does not occur:"
+            "the fault that triggers the failure (it does not occur if the faults stop just before this one):"
         }
         _ if enough == faults.count() => return Vec::new(),
-        _ => "it also occurs if the faults stop after this one; `shrink` finds out which ones it needs:",
+        _ => "the failure also occurs if the faults stop after this one; `shrink` finds the faults that it requires:",
     };
     [title.to_owned()].into_iter().chain(faults.steps(enough - 1).map(line)).collect()
 }

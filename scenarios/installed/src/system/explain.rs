@@ -79,7 +79,7 @@ pub fn test_output(result: &RunResult) -> Vec<String> {
     let stacks = notes.hang.map(|(_, stacks)| stacks).filter(|stacks| !stacks.is_empty());
     [
         notes.lines,
-        stacks.map(|stacks| [vec!["[the stacks of its threads]".to_owned()], stacks].concat()).unwrap_or_default(),
+        stacks.map(|stacks| [vec!["[thread stacks]".to_owned()], stacks].concat()).unwrap_or_default(),
     ]
     .concat()
 }

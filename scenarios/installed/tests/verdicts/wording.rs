@@ -299,7 +299,7 @@ fn a_green_run_says_what_it_has_covered() {
     let mut command = std::process::Command::new(crate::tested::program());
     command.args(["run", "system.toml", "--seeds", "1..2", "--no-cache"]).current_dir(folder.root());
     let (status, text) = Folder::finish(&mut command);
-    let wanted = [" crash points, and ", " of 6 pairs of a condition and an activity; more seeds try the others"];
+    let wanted = [" crash points, and ", " of 6 pairs of a condition and an activity; run more seeds to cover the rest"];
     shows((status, one_line(&text)), 0, &wanted);
 }
 

@@ -35,7 +35,7 @@ pub fn size() -> Result<u64, Refused> {
 
 /// Returns the option `--no-cache`, which all commands have.
 pub(super) fn option() -> Arg {
-    let help = "Computes recording runs and the disks of `once` anew, and leaves the cache as it is";
+    let help = "Ignores the cache: redoes recording runs and `once` commands, and does not store the results";
     Arg::new(OPTION).long("no-cache").global(true).action(ArgAction::SetTrue).display_order(usize::MAX).help(help)
 }
 

@@ -31,7 +31,7 @@ const HELP: &str = "\
 Exit status:
   0    no violation; every history is valid
   1    a violation was found
-  2    wrong usage, or a file that cannot be read
+  2    usage error, or a file that cannot be read
   3    the budget ended before a history was decided, or Reenact itself failed
   4    a file has nothing to check
 If files have different results, the status is the first of 2, 3, 1, 4 and 0 that applies.";
@@ -40,10 +40,10 @@ If files have different results, the status is the first of 2, 3, 1, 4 and 0 tha
 #[derive(clap::Args)]
 #[command(after_help = HELP)]
 pub struct Args {
-    /// Files of events, or histories of Jepsen, Elle, Knossos and Porcupine
+    /// Event files, or histories from Jepsen, Elle, Knossos and Porcupine
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// Leaves out a checker; repeatable
+    /// Disables a checker; repeatable
     #[arg(long, value_name = "NAME")]
     without_check: Vec<String>,
     /// Shows every checker with the number of events that it saw

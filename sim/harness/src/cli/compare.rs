@@ -37,7 +37,7 @@ Two system files compare versions or settings of installed programs, with the sa
 Exit status:
   0  no cost has grown by more than the limit
   1  a cost has grown, or a plan that passed before fails now
-  2  wrong usage
+  2  usage error
   3  too few plans pass, or the runs prove nothing for another reason";
 
 /// Arguments of `compare`.
@@ -55,7 +55,7 @@ pub struct Args {
     /// Counts the costs for each of these facts, not for each operation of a client
     #[arg(long, value_name = "FACT")]
     per: Option<String>,
-    /// The growth that is accepted, in percent
+    /// Maximum allowed increase, in percent
     #[arg(long, value_name = "PERCENT", default_value_t = 5)]
     limit: u32,
     #[command(flatten)]

@@ -51,7 +51,7 @@ const IN_VAIN_MAX: u64 = 20;
 
 /// The last line of the answer `fixed`, which names its limit. A wrong fix often moves the bug to a timing that this
 /// plan does not hit.
-const SCOPE: &str = "only the steps of this plan have run; a fix can move a bug, so search again with `run`";
+const SCOPE: &str = "only this plan's steps were tested; a fix can move a bug elsewhere, so search again with `run`";
 
 const HELP: &str = "\
 The old build is the one that the plan pins: its images, its system file and its release directories. The new build has
@@ -62,26 +62,26 @@ The old build runs until seven seeds fail. The new one then gets all of --runs a
 Exit status:
   0    fixed: no seed fails on the new build, and the chance of that without a fix is at most 1 in 128
   1    the new build fails, in this way or in another
-  2    wrong usage, or a plan without a recorded failure
-  3    not sure: too few seeds fail on the old build, there is no old build, or the passes lack what the failure needed
+  2    usage error, or a plan without a recorded failure
+  3    unsure: too few seeds fail on the old build, there is no old build, or the passes miss the failure's conditions
   130  interrupted";
 
 /// Arguments of `confirm`.
 #[derive(clap::Args)]
 #[command(after_help = HELP)]
 pub struct Args {
-    /// The plan of a failure; a shrunk one needs fewer seeds
+    /// The failing plan; a shrunk plan needs fewer seeds
     #[arg(value_name = "FILE.toml")]
     file: PathBuf,
-    /// A copy of the directory of the system file from before the fix, or an earlier build of this program
+    /// A copy of the system file's directory from before the fix, or an earlier build of this program
     #[arg(long, value_name = "DIR|PROGRAM")]
     old: Option<PathBuf>,
     #[command(flatten)]
     present: Present,
-    /// The most seeds for each build
+    /// Maximum number of seeds for each build
     #[arg(long, value_name = "N", default_value_t = 200)]
     runs: usize,
-    /// Real time for the whole command
+    /// Wall-clock time limit for the whole command
     #[arg(long, value_name = "TIME", default_value = "20m", value_parser = |text: &str| text.parse::<Nanos>())]
     budget: Nanos,
     /// Directory for the plan and the report if the new build fails
@@ -320,7 +320,7 @@ impl Answer {
     fn sentence(&self, conclusion: Conclusion) -> String {
         let sightings @ Sightings { failures, seeds, passes } = self.sightings;
         let seeds = counted(seeds, "seed");
-        let counts = format!("the old build fails with {failures} of {seeds}, and the new one passes all of {passes}");
+        let counts = format!("the old build fails with {failures} of {seeds}, and the new build passes all {passes}");
         let remedy = match () {
             () if interrupt::happened() => "let the command end",
             () if !self.void.is_empty() => "see the runs that were not counted",

@@ -81,9 +81,9 @@ pub struct Args {
 enum Command {
     /// Lists all failures: new, ongoing, known, rare and resolved ones
     List(ListArgs),
-    /// Shows one failure with commands that repeat it
+    /// Shows one failure and the commands that reproduce it
     Show(ShowArgs),
-    /// Removes resolved failures and damaged files, but keeps the last plan of a cause until its fix is sure
+    /// Removes resolved failures and damaged files, but keeps the last plan of a cause until its fix is confirmed
     Prune(prune::Args),
     /// Copies the failures and finished seeds of other corpora into one
     Merge(merge::Args),
@@ -129,7 +129,7 @@ struct ListArgs {
 
 #[derive(clap::Args)]
 struct ShowArgs {
-    /// The directory or the fingerprint of the failure, or the beginning of either
+    /// The failure's directory or fingerprint, or a prefix of either
     #[arg(value_name = "FAILURE")]
     name: String,
     #[command(flatten)]

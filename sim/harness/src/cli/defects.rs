@@ -30,7 +30,7 @@ const HELP: &str = "\
 Exit status:
   0  the searches are complete; with --compare, every defect was found again
   1  a plan fails even without a defect; with --compare, a defect was not found again
-  2  wrong usage, or a file that cannot be read
+  2  usage error, or a file that cannot be read
   3  a search failed; with --compare, the time was too short
   4  nothing ran";
 

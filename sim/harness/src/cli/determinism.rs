@@ -41,7 +41,7 @@ const RECORDINGS: usize = 4;
 const HELP: &str = "\
 Exit status:
   0  all traces are equal
-  2  wrong usage
+  2  usage error
   3  traces differ, or runs have no verdict";
 
 /// Arguments of `determinism`.
@@ -54,7 +54,7 @@ pub struct Args {
     /// Seeds to run, both ends included
     #[arg(long, alias = "seed", value_name = "A..B", default_value = "1..20")]
     seeds: Seeds,
-    /// Switches on a historic defect; repeatable
+    /// Enables a historic defect; repeatable
     #[arg(long, value_name = "ID")]
     defect: Vec<String>,
     #[command(flatten)]

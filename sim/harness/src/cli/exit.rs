@@ -25,7 +25,7 @@ pub const HELP: &str = "\
 Exit status:
   0    no violation
   1    a violation was found, even if other runs prove nothing
-  2    wrong usage, a file that cannot be read, or a failure that cannot be kept
+  2    usage error, a file that cannot be read, or a failure that cannot be saved
   3    the runs prove nothing: they tested too little, or reached no verdict
   4    nothing ran
   130  interrupted

@@ -28,8 +28,8 @@ const MOMENTS_MAX: usize = 40;
 
 const HELP: &str = "\
 Exit status:
-  0    the page was written
-  2    wrong usage, or a plan that cannot be read
+  0    the report was written
+  2    usage error, or a plan that cannot be read
   3    the plan does not fail, or its run has no verdict
   130  interrupted";
 
@@ -40,7 +40,7 @@ pub struct Args {
     /// A plan that fails
     #[arg(value_name = "PLAN.toml")]
     file: PathBuf,
-    /// File for the page [default: PLAN.html]
+    /// File for the HTML report [default: PLAN.html]
     #[arg(short, long, value_name = "OUT.html")]
     out: Option<PathBuf>,
     /// Runs for each point in time

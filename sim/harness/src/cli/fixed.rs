@@ -41,7 +41,7 @@ impl Sightings {
     pub fn ruled_out(self) -> String {
         let rate = 1.0 - MISSED.powf(1.0 / self.passes.max(1) as f64);
         match (1.0 / rate) as u64 {
-            0 | 1 => "so few passes rule out no rate of failure".to_owned(),
+            0 | 1 => "there are too few passes to estimate a failure rate".to_owned(),
             one_in => {
                 format!("with 95% confidence, fewer than 1 in {one_in} seeds still fail; a rarer bug is not ruled out")
             }

@@ -19,7 +19,7 @@ const PLANS_TRIED: usize = 2_000;
 /// The words of `--focus`.
 #[derive(clap::Args, Clone, Default)]
 pub(super) struct Focus {
-    /// Concentrates the search on an admin table, a situation, a kind of fault, or the files and functions whose names
+    /// Focuses the search on an admin command, a situation, a fault type, or the files and functions whose names
     /// contain this text; for the store, runs only random plans with this kind of step; repeatable
     #[arg(long = "focus", value_name = "WORD", value_parser = text)]
     words: Vec<String>,
@@ -28,7 +28,7 @@ pub(super) struct Focus {
 /// The text of `--until`.
 #[derive(clap::Args, Clone, Default)]
 pub(super) struct Until {
-    /// Stops at the first failure that is not known and whose report contains this text; `*` stands for any text
+    /// Stops at the first new failure whose report contains this text; `*` matches any text
     #[arg(long = "until", value_name = "TEXT", value_parser = text)]
     text: Option<String>,
 }

@@ -97,7 +97,7 @@ Exit status, for all runs of the campaign so far:
   0    every run passed, or ended in a known failure
   1    a run failed, or a saved failure still fails: a checker reported a violation that is not known;
        or a kind of fact has vanished, or is far rarer than in the baseline
-  2    wrong usage, or a corpus that cannot be used
+  2    usage error, or a corpus that cannot be used
   3    no run failed, but the campaign proves nothing: a run has no verdict, the canary passed, too many runs were
        unarmed, none passed, a used file has changed, or something that the system file declares cannot be checked;
        or 200 runs of random plans never reached some knob, fault, kind of step or assertion, for which the shards of a
@@ -112,7 +112,7 @@ pub struct Args {
     /// Tests the installed programs of this system file
     #[arg(value_name = "SYSTEM.toml")]
     system: Option<PathBuf>,
-    /// Real time after which no further run begins [default: until interrupted]
+    /// Starts no new runs after this much wall-clock time [default: until interrupted]
     #[arg(long, value_name = "M", value_parser = minutes, conflicts_with = "seeds")]
     minutes: Option<Duration>,
     /// Seeds to run, both ends included [default: all after the previous campaign]
@@ -125,7 +125,7 @@ pub struct Args {
     /// Directory for failures and finished seeds [default: target/reenact/corpus, or target/reenact/corpus-of/SYSTEM]
     #[arg(long, value_name = "DIR")]
     corpus: Option<PathBuf>,
-    /// Switches on a historic defect; repeatable
+    /// Enables a historic defect; repeatable
     #[arg(long, value_name = "ID")]
     defect: Vec<String>,
     /// Runs this plan with every seed instead of random plans; repeatable
@@ -141,7 +141,7 @@ pub struct Args {
     until: Until,
     #[command(flatten)]
     pool: PoolArgs,
-    /// Begins a new campaign if the corpus belongs to another build, system file, image, used file or other plans
+    /// Starts a new campaign if the build, system file, images, input files or plans have changed
     #[arg(long)]
     new_build: bool,
     #[command(flatten)]
@@ -149,10 +149,10 @@ pub struct Args {
     /// Does not shrink failures
     #[arg(long)]
     no_shrink: bool,
-    /// Real time for shrinking one failure, in seconds
+    /// Wall-clock time limit for shrinking one failure, in seconds
     #[arg(long, value_name = "S", default_value_t = 60, conflicts_with = "no_shrink")]
     shrink_seconds: u64,
-    /// Prints one JSON object a line
+    /// Prints one JSON object per line
     #[arg(long)]
     json: bool,
     #[command(flatten)]

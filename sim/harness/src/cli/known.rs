@@ -20,8 +20,8 @@ const CAUSE: &str = "cause:";
 /// The values of `--known`.
 #[derive(clap::Args, Clone, Default)]
 pub(super) struct Known {
-    /// Reports failures like that of this saved plan, or of the plans in this directory, but does not fail because of
-    /// them; `liveness`, `crash` or `safety` does that for a whole class; repeatable
+    /// Reports, but tolerates, failures that match this saved plan or the plans in this directory; `liveness`, `crash`
+    /// or `safety` tolerates a whole class; repeatable
     #[arg(long = "known", value_name = "PLAN|DIR|CLASS")]
     known: Vec<PathBuf>,
 }

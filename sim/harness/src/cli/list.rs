@@ -24,7 +24,7 @@ pub struct Args {
     /// Shows the list for this system file or plan [default: for every system of the program]
     #[arg(value_name = "SYSTEM.toml")]
     system: Option<PathBuf>,
-    /// Shows only the rows whose names match this pattern, in which `*` stands for any text
+    /// Shows only the rows whose names match this pattern; `*` matches any text
     #[arg(long, value_name = "PATTERN")]
     matching: Option<String>,
     /// Prints a JSON array, for one system

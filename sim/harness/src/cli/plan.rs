@@ -14,7 +14,7 @@ use crate::{
 /// Arguments of `plan`.
 #[derive(clap::Args)]
 pub struct Args {
-    /// The scenario that makes the plan, or a system file
+    /// The scenario that generates the plan, or a system file
     #[arg(value_name = "SCENARIO|SYSTEM.toml")]
     scenario: String,
     /// A scenario of the system file [default: faults]
@@ -26,7 +26,7 @@ pub struct Args {
     /// Prints the plan of the system file's first recording run whose failure is not known
     #[arg(long, conflicts_with_all = ["seed", "of_file", "defect"])]
     failed_recording: bool,
-    /// Switches on a historic defect; repeatable
+    /// Enables a historic defect; repeatable
     #[arg(long, value_name = "ID")]
     defect: Vec<String>,
     #[command(flatten)]

@@ -18,7 +18,7 @@ use crate::{
 /// The arguments that name the present build.
 #[derive(clap::Args)]
 pub struct Present {
-    /// Takes this system file or compose file in place of the one in the plan, and keeps the plan's releases
+    /// Uses this system file or compose file instead of the one in the plan, but keeps the plan's releases
     #[arg(long, value_name = "FILE")]
     system: Option<PathBuf>,
     #[command(flatten)]
@@ -35,7 +35,7 @@ impl Present {
     /// do not know the path of the file, so its changes would otherwise go unnoticed.
     pub fn give_hint(&self, plans: &[Kept]) {
         if self.system.is_none() && plans.iter().any(|kept| kept.plan.system.needs_file) {
-            hint("the settings and image tags are those in the plan; if your file has others, add --system FILE");
+            hint("using the settings and image tags saved in the plan; to use your current ones, add --system FILE");
         }
     }
 

@@ -37,13 +37,13 @@ const HELP: &str = "\
 Exit status:
   0    the outcome is the recorded one; or nothing was recorded and the run passed
   1    nothing was recorded, and a checker reported a violation that is not known
-  2    wrong usage, or a plan that cannot be read
-  3    the run proves nothing, for one of the reasons that `run` has
+  2    usage error, or a plan that cannot be read
+  3    the run proves nothing, for the same reasons as with `run`
   5    the outcome differs from the recorded one
-With several plans, the status is 5 if any has it, then 1, then 3.
+With several plans, status 5 takes precedence, then 1, then 3.
 
 With --present, --system, --path or several seeds:
-  0    no run failed, and each plan passed with all that its recorded failure needed
+  0    no run failed, and each plan passed under the conditions of its recorded failure
   1    a run failed: a checker reported a violation that is not known
   3    no run failed, but the runs of some plan prove nothing
 
@@ -68,7 +68,7 @@ pub struct Args {
     /// Plans to run, or directories of plans
     #[arg(required = true, value_name = "FILE.toml")]
     files: Vec<PathBuf>,
-    /// Runs the plans as regression tests: with the present images, and without their recorded outcomes
+    /// Runs the plans as regression tests: uses the current images, and ignores the recorded outcomes
     #[arg(long)]
     present: bool,
     #[command(flatten)]
@@ -84,20 +84,20 @@ pub struct Args {
     region: Vec<u64>,
     #[command(flatten)]
     filter: LogFilter,
-    /// Searches for the smallest set of unsynced writes whose loss shows the failure, even if that takes long
+    /// Searches for the smallest set of unsynced writes whose loss reproduces the failure, however long it takes
     #[arg(long, conflicts_with_all = ["bisect", "log", "record"])]
     smallest_loss: bool,
-    /// Writes the whole trace to a file, one event a line. For a single plan
+    /// Writes the whole trace to a file, one event per line. Requires a single plan
     #[arg(long, value_name = "FILE")]
     record: Option<PathBuf>,
-    /// Halts at this simulated time, and says how to attach a debugger. For a single plan
+    /// Halts at this simulated time, and prints how to attach a debugger. Requires a single plan
     #[arg(long, value_name = "TIME")]
     stop_at: Option<Nanos>,
     /// Exits with the statuses that `git bisect run` expects
     #[arg(long)]
     bisect: bool,
-    /// Runs the plan with these seeds, and says how many fail. With several seeds or --present, the seed of a recorded
-    /// failure runs, too. For a single plan, or with --present
+    /// Runs the plan with these seeds, and reports how many fail. With several seeds or --present, it also runs the
+    /// seed of the recorded failure. Requires a single plan, or --present
     #[arg(long, value_name = "A..B")]
     seeds: Option<Seeds>,
     /// Stops at the first failure

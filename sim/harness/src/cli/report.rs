@@ -28,8 +28,8 @@ use crate::{
 
 const HELP: &str = "\
 Exit status:
-  0    the page was written
-  2    wrong usage, or a plan that cannot be read
+  0    the report was written
+  2    usage error, or a plan that cannot be read
   3    the plan could not run
   130  interrupted";
 
@@ -40,7 +40,7 @@ pub struct Args {
     /// A plan, or the directory of a corpus
     #[arg(value_name = "PLAN.toml|CORPUS")]
     file: PathBuf,
-    /// File for the page [default: PLAN.html, CORPUS/index.html]
+    /// File for the HTML report [default: PLAN.html, CORPUS/index.html]
     #[arg(short, long, value_name = "OUT.html")]
     out: Option<PathBuf>,
     #[command(flatten)]

@@ -55,11 +55,11 @@ const HELP: &str = "\
 Exit status:
   0    every run passed, or ended in a known failure
   1    a run failed: a checker reported a violation that is not known
-  2    wrong usage, or a failure that cannot be kept
+  2    usage error, or a failure that cannot be saved
   3    no run failed, but some prove nothing: they were unarmed or silent, or have no verdict; none passed;
        or something that the system file declares cannot be checked
   4    nothing ran
-  130  interrupted; the failures so far are kept";
+  130  interrupted; the failures so far are saved";
 
 /// Arguments of `run`.
 #[derive(clap::Args)]
@@ -74,10 +74,10 @@ pub struct Args {
     /// Seeds to run, both ends included
     #[arg(long, value_name = "A..B", default_value = "1..20")]
     pub(super) seeds: Seeds,
-    /// Switches on a historic defect; repeatable. Without scenarios, runs those that re-enact it
+    /// Enables a historic defect; repeatable. Without scenarios, runs those that re-enact it
     #[arg(long, value_name = "ID")]
     pub(super) defect: Vec<String>,
-    /// Leaves out a checker; repeatable
+    /// Disables a checker; repeatable
     #[arg(long, value_name = "NAME")]
     pub(super) without_check: Vec<String>,
     #[command(flatten)]
@@ -88,7 +88,7 @@ pub struct Args {
     pub(super) known: Known,
     #[command(flatten)]
     pub(super) pool: PoolArgs,
-    /// Stops at the first failure that is not known
+    /// Stops at the first failure, ignoring known failures
     #[arg(long)]
     pub(super) fail_fast: bool,
     #[command(flatten)]
@@ -112,7 +112,7 @@ pub struct PoolArgs {
     /// Number of worker processes [default: number of CPUs]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     jobs: Option<u16>,
-    /// Real time after which a run is stopped and reported [default: 2m; for installed programs, 10m]
+    /// Wall-clock timeout for each run [default: 2m; for installed programs, 10m]
     #[arg(long, value_name = "TIME", value_parser = timeout)]
     run_timeout: Option<Nanos>,
 }
@@ -293,7 +293,7 @@ fn run_all(jobs: &Jobs<'_>, first: u64) -> anyhow::Result<Results> {
             && !failure.is_known()
             && !firsts.contains_key(fingerprint)
         {
-            let line = format!("failed with {}, kept as {}\n", text::inline(fingerprint), kept.plan.display());
+            let line = format!("failed with {}, saved as {}\n", text::inline(fingerprint), kept.plan.display());
             bar.suspend(|| output::print_error(&line));
         }
         if !failure.is_known() && firsts.get(fingerprint).is_none_or(|(first, _)| number < *first) {

@@ -40,7 +40,7 @@ use crate::{
 const HELP: &str = "\
 Exit status:
   0    the smallest plan that was found is written, or the plan passes
-  2    wrong usage, a plan that cannot be read, or a result that cannot be written
+  2    usage error, a plan that cannot be read, or a result that cannot be written
   3    the plan does not fail in the same way twice, or does not fail because of the system
   130  interrupted; the smallest plan so far is written";
 
@@ -63,7 +63,7 @@ pub struct Args {
     /// File for the smaller plan [default: FILE.shrunk.toml]
     #[arg(short, long, value_name = "OUT.toml")]
     out: Option<PathBuf>,
-    /// Real time for the whole command
+    /// Wall-clock time limit for the whole command
     #[arg(long, value_name = "TIME", default_value = "5m", value_parser = |text: &str| text.parse::<Nanos>())]
     budget: Nanos,
     #[command(flatten)]
@@ -85,7 +85,7 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let ends = began + args.budget.duration();
     let mut runner =
         Runner { pool: Pool { ends: Some(ends), ..args.pool.pool(plan.system, false).around(&plan) }, ends };
-    let (first, _) = progress::during("repeating the failure", || runner.repeat(&plan))?;
+    let (first, _) = progress::during("reproducing the failure", || runner.repeat(&plan))?;
     if interrupt::happened() {
         output::print(&format!("interrupted before the search began: {file}\n"));
         return Ok(exit::INTERRUPTED);
@@ -103,7 +103,7 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
     }
     let shrunk = runner.search(&plan, first, |best| keep::write(&out, &best.text()).map_err(input::not_kept))?;
     keep::write(&out, &shrunk.text()).map_err(input::not_kept)?;
-    let page = progress::during("writing the page", || shrunk.write_page(&runner.pool, &out, args.budget.duration()))?;
+    let page = progress::during("writing the HTML report", || shrunk.write_page(&runner.pool, &out, args.budget.duration()))?;
     let Shrunk { plan: small, result, attempts, is_done, .. } = &shrunk;
     let before = plan.body.steps.len();
     let after = small.body.steps.len();
@@ -201,7 +201,7 @@ impl Shrunk {
             text.push_str(&format!("defect {}: {}\n", defect.id(), defect.doc().trim()));
         }
         if !self.result.timeline.is_empty() {
-            text.push_str(&format!("\nWhat happened since the steps began:\n{}\n", self.result.timeline.join("\n")));
+            text.push_str(&format!("\nTimeline since the first step:\n{}\n", self.result.timeline.join("\n")));
         }
         text
     }
@@ -297,7 +297,7 @@ impl Runner {
                 None => search.answer(None),
             }
         }
-        bar.set_message("comparing the rates of failure");
+        bar.set_message("comparing failure rates");
         // Without a system file, seeds are cheap for `confirm`, so the rate of failure does not matter.
         let has_choice = plan.system.needs_file && untidy.0.to_string() != best.plan.to_string();
         if has_choice && tidying.fails_more_often(&untidy.0, &best.plan, &best.result)? {
@@ -311,7 +311,7 @@ impl Runner {
         }
         // Every attempt ran once, in a worker that had run others before. The result must repeat in
         // a fresh process.
-        match progress::during("repeating the smallest plan", || self.run_for_report(&best.plan, false))? {
+        match progress::during("verifying the smallest plan", || self.run_for_report(&best.plan, false))? {
             (result, history) if best.result.is_repeated_by(&result) => Ok(Shrunk { result, history, ..best }),
             _ if self.pool.is_over() => Ok(Shrunk { is_done: false, ..best }),
             _ => anyhow::bail!("the shrunk plan gives another trace in a fresh process:\n{}", best.plan),

@@ -43,13 +43,13 @@ pub struct Args {
     seeds: Seeds,
     #[command(flatten)]
     pool: PoolArgs,
-    /// Stops at the first failure that is not known
+    /// Stops at the first failure, ignoring known failures
     #[arg(long)]
     fail_fast: bool,
     /// Directory for the plans and reports of failures
     #[arg(long, value_name = "DIR", default_value = "target/reenact")]
     out: PathBuf,
-    /// Also shows what the runs have done and checked
+    /// Also shows what the runs did and checked
     #[arg(short, long)]
     verbose: bool,
     /// Prints one JSON object

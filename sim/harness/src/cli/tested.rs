@@ -19,10 +19,10 @@ use crate::{
 #[derive(clap::Args, Clone, Default)]
 #[non_exhaustive]
 pub struct Paths {
-    /// Puts a directory first in the `PATH` of all machines of a system file, to test the release in it
+    /// Tests the release in this directory, by putting it first in every machine's `PATH`
     #[arg(long, value_name = "DIR")]
     path: Option<PathBuf>,
-    /// Names the directory with the release to which the machines upgrade
+    /// Directory that contains the release to upgrade to
     #[arg(long, value_name = "DIR")]
     upgrade_path: Option<PathBuf>,
 }
@@ -140,7 +140,7 @@ impl Tested {
     pub fn of_file(systems: Systems, file: Option<&Path>) -> Result<Self, Refused> {
         match file {
             Some(file) => {
-                Self::read(systems, file)?.ok_or_else(|| Refused(format!("{} is no system file", file.display())))
+                Self::read(systems, file)?.ok_or_else(|| Refused(format!("{} is not a system file", file.display())))
             }
             None if systems.first().needs_file => Err(Refused(format!(
                 "name a system file, such as `{0} run redis.toml`; `{0} list steps` shows the faults",

@@ -185,7 +185,7 @@ impl SimulatorEvent {
             Self::ProcessStarted { release } if release.is_empty() => "starts".to_owned(),
             Self::ProcessStarted { release } => format!("starts as {release}"),
             Self::ProcessExited { cause } => match cause {
-                Exit::Stopped => "stops as asked".to_owned(),
+                Exit::Stopped => "shuts down cleanly".to_owned(),
                 Exit::Killed => "is killed".to_owned(),
                 // These are the words of `ExitStatus`.
                 Exit::Exited(why) if let Some(rest) = why.strip_prefix("exit status: ") => {
@@ -205,7 +205,7 @@ impl SimulatorEvent {
                 let back = back.iter().map(|path| format!("{path} exists again"));
                 let changes: Vec<_> = gone.chain(back).chain(kept).collect();
                 match changes.is_empty() {
-                    true => "loses power, but no data".to_owned(),
+                    true => "loses power; no data is lost".to_owned(),
                     false => format!("loses power: {}", changes.join(", ")),
                 }
             }

@@ -113,8 +113,8 @@ impl Course {
         let millis = last.rows[0].time_ns.saturating_sub(began_ns) / 1_000_000;
         let until = format!("{}.{:03}s", millis / 1_000, millis % 1_000);
         let words = match repeats.len() {
-            1 => "starts again, and ends alike".to_owned(),
-            starts => format!("starts {starts} more times until {until}, and ends alike each time"),
+            1 => "restarts and exits the same way".to_owned(),
+            starts => format!("starts {starts} more times until {until}, and exits the same way each time"),
         };
         self.words.insert(first.rows[0].position, Some(words));
     }

@@ -30,7 +30,7 @@ fn run_prints_a_line_for_each_scenario_and_details_of_failures() {
             "crashes, events of counter-1: 5 failed\n",
             "safety: crashes seed 1\n",
             "  Expected: a crash loses no addition. Instead, at ",
-            "5 runs failed in this way.\nReproduce: counter replay target/reenact/crashes-1-counter-1.toml\n",
+            "5 runs failed the same way.\nReproduce: counter replay target/reenact/crashes-1-counter-1.toml\n",
         ],
     );
 }
@@ -76,7 +76,7 @@ fn a_shrunk_plan_has_a_comment_and_repeats() {
     assert_contains(&text, &["2 of 3 steps left after ", "Reproduce: counter replay small.toml\n"]);
     let small = read(folder.path(), "small.toml");
     assert!(small.starts_with("# safety: no-lost-addition\n# property: a crash loses no addition ("), "{small}");
-    assert_contains(&small, &["# What happened since the steps began:\n", "do = \"add\"", "do = \"crash\""]);
+    assert_contains(&small, &["# Timeline since the first step:\n", "do = \"add\"", "do = \"crash\""]);
     assert!(output(folder.path(), &["replay", "small.toml"], 0).starts_with("safety, as recorded: "));
 
     assert_contains(
@@ -256,7 +256,7 @@ fn a_failure_that_cannot_be_kept_is_printed_with_its_plan() {
     let run = Command::new("sh").args(["-c", &limited]).current_dir(folder.path()).output().expect("there is a shell");
     assert_contains(&String::from_utf8_lossy(&run.stderr), &["cannot write kept/"]);
     let text = String::from_utf8_lossy(&run.stdout);
-    assert_contains(&text, &["2 runs: 2 safety", "This failure could not be kept."]);
+    assert_contains(&text, &["2 runs: 2 safety", "This failure could not be saved."]);
     let plan = &text[text.find("reenact = 1").expect("the plan follows")..];
     Plan::<Counter>::parse(plan, &Vocabulary::of::<Counter>()).expect("the plan can be copied");
     assert_eq!(run.status.code(), Some(2));

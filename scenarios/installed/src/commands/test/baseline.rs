@@ -347,7 +347,7 @@ fn notes(calm: &Calm, real: &Real) -> Option<String> {
     };
     Some(match (&calm.result.cases, &real.report.cases) {
         (Some(own), Some(other)) if counts(own) == counts(other) => {
-            format!("{}, as without the simulation", counts(own))
+            format!("{}, the same as without the simulation", counts(own))
         }
         (Some(own), Some(other)) => format!("{}; without the simulation, {}", counts(own), counts(other)),
         (None, None) => {

@@ -190,7 +190,7 @@ impl Item {
         let client = core.name(self.write.client);
         let answer = match self.write.succeeded_ns {
             Some(at_ns) => (at_ns, format!("{client} gets the acknowledgement")),
-            None => (self.write.began_ns, format!("{client} will get no acknowledgement")),
+            None => (self.write.began_ns, format!("{client} never gets an acknowledgement")),
         };
         let mut lines = vec![(self.write.began_ns, format!("{client} sends it")), answer];
         let mut add = |call: Option<&Call>, text: &str| {
@@ -202,10 +202,10 @@ impl Item {
                 add(Some(twice), "a read returns it twice");
             }
             None => {
-                add(self.reads_with_it().next_back(), "it is last seen intact");
+                add(self.reads_with_it().next_back(), "last seen intact");
                 add(
                     self.loss().map(|(_, without)| without).filter(|call| call.succeeded_ns < Some(failed_ns)),
-                    "the next read lacks it",
+                    "missing from the next read",
                 );
                 lines.push((failed_ns, "the check fails".to_owned()));
             }

@@ -24,7 +24,7 @@ pub const PROCESS_CRASHES: &str = "one of its processes crashes: fatal error: un
 // For `command_line`.
 pub const NO_SYSTEM_FILE: &str = "name a system file";
 pub const SHRINK_FIRST: &str = "run `shrink`; it prints an entry for `known`";
-pub const KNOWN_NOT_MET: &str = "no run met the known failure \"mended*long ago\"";
+pub const KNOWN_NOT_MET: &str = "no run hit the known failure \"mended*long ago\"";
 pub const KNOWN_ON_PAGE: &str = "Known: the system file lists them";
 pub const OTHER_SYSTEM_FILE: &str = "another system file";
 pub const FOUR_SEEDS_MERGED: &str = "2 of them new; 4 seeds added";
@@ -214,7 +214,7 @@ pub const STORY: [&str; 5] = [
     "sends it",
     "db receives it from client",
     "db writes it to `log`",
-    "it is last seen intact",
+    "last seen intact",
 ];
 pub const TRIGGERING_FAULT: &str = "the fault that triggers it";
 pub const LOST_WRITES_HINT: &str = "unsynced writes are the cause";

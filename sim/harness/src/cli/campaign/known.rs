@@ -160,11 +160,11 @@ pub fn lines(entries: &[String], met: &BTreeMap<String, u64>, passed: u64, faile
         text.push_str(&format!("known failure: {} ({})\n", inline(fingerprint), counted(*runs, "run")));
     }
     for entry in unmet(entries, met) {
-        text.push_str(&format!("no run met the known failure {}; if it is fixed, remove the entry\n", quoted(entry)));
+        text.push_str(&format!("no run hit the known failure {}; if it is fixed, remove the entry\n", quoted(entry)));
     }
     if hide_everything(met, passed, failed) {
         text.push_str(
-            "known failures have ended all runs, so nothing else was tested; leave out the faults that cause them\n",
+            "every run ended in a known failure, so nothing else was tested; leave out the faults that cause them\n",
         );
     }
     text

@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// The message of a command that has ended early because the set-up failed in its first run.
-pub const SETUP_FAILED: &str = "the set-up failed in the first run, so the other seeds were not tried";
+pub const SETUP_FAILED: &str = "setup failed in the first run, so the other seeds were not tried";
 
 /// The runs of a command.
 pub struct Runs<'a> {

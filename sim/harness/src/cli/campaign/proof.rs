@@ -221,7 +221,7 @@ impl Doubt {
         match self {
             Self::NoVerdict(_) => "they prove nothing",
             Self::Unarmed(_) => "too many runs did not reach their trigger, so they prove nothing",
-            Self::OnlyKnown => "known failures have ended all runs, so nothing else was tested",
+            Self::OnlyKnown => "every run ended in a known failure, so nothing else was tested",
             Self::NoPass => "no run has tested what its plan is about, so the runs prove nothing",
             Self::Hidden(_) => "the failure of the plan may be behind it, so the other passes prove nothing",
             Self::Silent => "no process reported a fact, and no checker had anything to check",

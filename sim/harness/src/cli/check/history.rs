@@ -32,10 +32,10 @@ pub struct Args {
     /// Allows negative balances in a bank
     #[arg(long)]
     negative_balances: bool,
-    /// Demands that a queue delivers no message twice, or after its acknowledgement
+    /// Requires that a queue never delivers a message twice, or after its acknowledgement
     #[arg(long, alias = "once")]
     no_redelivery: bool,
-    /// Gives up on a history after this many states of the search; 1,000,000 need about 100 MB
+    /// Gives up on a history after searching this many states; 1,000,000 need about 100 MB. Alias: --budget
     #[arg(long, value_name = "STATES", default_value_t = 5_000_000)]
     budget: u64,
     /// The value of every key before the history, such as 0; without it, reads see nil or ""
@@ -44,7 +44,7 @@ pub struct Args {
     /// Ignores reads that return nil, like the registers of Knossos
     #[arg(long)]
     ignore_nil_reads: bool,
-    /// Writes a page that shows why a history is not valid
+    /// Writes an HTML report that shows why a history is invalid
     #[arg(long, value_name = "OUT.html")]
     html: Option<PathBuf>,
 }

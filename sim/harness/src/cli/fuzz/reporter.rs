@@ -156,7 +156,7 @@ impl Reporter {
             let known = if ran.is_known { "known " } else { "" };
             let what = headline(verdict.class, [&verdict.check, &verdict.fingerprint, &verdict.detail]);
             let blame = blame::lines(done.blame.as_ref());
-            self.print(&format!("{known}{what} (seed {seed}){doubt}\n{blame}  kept in {folder}\n"));
+            self.print(&format!("{known}{what} (seed {seed}){doubt}\n{blame}  saved in {folder}\n"));
         }
         self.bar.borrow().set_message(format!("{} failed", self.failed.get()));
     }
@@ -172,7 +172,7 @@ impl Reporter {
                 "failures": done.result.failures,
                 "plan": plan.to_string(),
             })),
-            false => self.print(&guarded(&format!("{text}This failure could not be kept. Its plan:\n\n{plan}\n"))),
+            false => self.print(&guarded(&format!("{text}This failure could not be saved. Its plan:\n\n{plan}\n"))),
         }
     }
 

@@ -69,7 +69,7 @@ pub fn short(system: &AnySystem, result: &RunResult, stderr: &str) -> String {
     // A run without a timeline failed outside of the plan's steps. Its last events say more.
     let (title, lines) = match result.timeline.is_empty() {
         true => ("last events", result.last_events[result.last_events.len().saturating_sub(EVENTS)..].to_vec()),
-        false => ("what happened since the steps began", timeline::shortened(&result.timeline, EVENTS)),
+        false => ("timeline since the first step", timeline::shortened(&result.timeline, EVENTS)),
     };
     match result.story.as_ref().filter(|story| !story.lines.is_empty()) {
         Some(story) => section(&mut text, &format!("what happened to {}", inline(&story.subject)), &story.lines),
@@ -94,7 +94,7 @@ fn time(result: &RunResult) -> Nanos {
 /// The operations that a failure concerns.
 pub fn concerned(done: &Done) -> String {
     let mut text = String::new();
-    section(&mut text, "the operations concerned", &done.concerned);
+    section(&mut text, "the operations involved", &done.concerned);
     text
 }
 
@@ -170,7 +170,7 @@ pub fn details(plan: &AnyPlan, result: &RunResult, stderr: &str) -> String {
         section(&mut text, &format!("what happened to {}", inline(&story.subject)), &story.lines);
     }
     let timeline = result.story.as_ref().map_or(&result.timeline, |story| &story.timeline);
-    section(&mut text, "what happened since the steps began", timeline);
+    section(&mut text, "timeline since the first step", timeline);
     section(&mut text, "last events", &result.last_events);
     stderr_section(&mut text, stderr);
     text + &test_output(plan.system, result) + &script(plan, result)

@@ -36,7 +36,7 @@ pub(crate) fn lines(system: &AnySystem, tally: &Tally, obligations: &[Obligation
         faults.retain(|kind| unmet.iter().all(|obligation| obligation.term != Term::new(Term::FAULT, &[kind])));
         text.extend((!faults.is_empty()).then(|| format!("faults injected: {}; ", inline(&faults.join(", ")))));
         let subjects = Vec::from_iter(unmet.iter().map(|obligation| inline(&obligation.subject)));
-        text += &format!("no run has tested {}; try more seeds\n", listed(&subjects));
+        text += &format!("not tested yet: {}; try more seeds\n", listed(&subjects));
     }
     text
 }

@@ -27,7 +27,7 @@ const OPERATIONS: usize = 5;
 /// Explains the columns `unarmed` and `errors`, if they have a run.
 const LEGEND: [&str; 2] = [
     "An unarmed run proves nothing, because the faults or the events that it tests did not occur.\n",
-    "`errors` counts the runs without a verdict. Mostly, their set-up has a mistake.\n",
+    "`errors` counts the runs without a verdict. The usual cause is a mistake in the setup.\n",
 ];
 
 /// The totals by scenario. Histories follow if their runs failed or were unarmed, and with

@@ -8,10 +8,10 @@ pub struct LogFilter {
     /// Shows only the lines of this machine, or of this kind of machine; repeatable
     #[arg(long, value_name = "MACHINE", requires = "lines")]
     pub only: Vec<String>,
-    /// Shows no line before this time
+    /// Hides lines before this time
     #[arg(long, value_name = "TIME", requires = "lines")]
     from: Option<Nanos>,
-    /// Shows no line after this time
+    /// Hides lines after this time
     #[arg(long, value_name = "TIME", requires = "lines")]
     until: Option<Nanos>,
 }

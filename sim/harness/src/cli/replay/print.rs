@@ -67,7 +67,7 @@ impl Replayed<'_> {
         summary.extend(obligations::impossible(&obligations::of(plan.system, evidence)).map(Obligation::line));
         text.push_str(&any_failure::summed_up(&summary, "  "));
         if known::accepts(&plan.body.known_failures, plan, &done.result) {
-            text.push_str("  this is a known failure, so no command fails because of it\n");
+            text.push_str("  this is a known failure, so it does not fail the command\n");
         }
         output::print(&(text + &kept.caveats(&done.result)));
     }
@@ -98,7 +98,7 @@ impl Replayed<'_> {
         if plan.recorded.as_ref().is_some_and(|it| it.class.is_violation()) && changed.len() + outdated.len() > 0 {
             text.push_str(&format!("  is it fixed? {} confirm {}\n", plan.system.command, inline(&called::word(file))));
             text.extend(
-                outdated.is_empty().then_some("  for a sure answer, add --old with a copy of the earlier files\n"),
+                outdated.is_empty().then_some("  for a definite answer, add --old with a copy of the old files\n"),
             );
         }
         text

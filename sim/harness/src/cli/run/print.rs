@@ -145,8 +145,8 @@ fn show(mut failures: Vec<&FailedRun>, has_file: bool) {
         // The explanation can take many runs, so the failure comes first.
         output::print(&format!("\n{}", blame::around(done.blame.as_ref(), &text)));
         text = if position < SHOWN { any_failure::blamed_explanation(plan, done) } else { String::new() };
-        text.extend((count > 1).then(|| format!("{count} runs failed in this way.\n")));
-        let not_kept = || text::guarded(&format!("This failure could not be kept. Its plan:\n\n{plan}\n"));
+        text.extend((count > 1).then(|| format!("{count} runs failed the same way.\n")));
+        let not_kept = || text::guarded(&format!("This failure could not be saved. Its plan:\n\n{plan}\n"));
         text.push_str(&commands(failure).unwrap_or_else(not_kept));
         if class.is_violation() && has_file {
             let is_vague = plan.ingredients(result).is_some_and(|all| !all.is_empty());

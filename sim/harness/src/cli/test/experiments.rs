@@ -109,11 +109,11 @@ impl Cause {
     pub(crate) fn heading(self) -> &'static str {
         match self {
             Self::Always => "failures in every run, also without the simulation",
-            Self::Race => "races, which need no long delay",
-            Self::Timing => "timing assumptions, which a busy host can break",
-            Self::OnlyBaseline => "failures without the simulation, which no seed repeats",
+            Self::Race => "races that need no long delay",
+            Self::Timing => "timing assumptions that a busy host can break",
+            Self::OnlyBaseline => "failures outside the simulation that no seed reproduces",
             Self::OnlySimulated => "differences between the simulation and Linux, which docs/kernel.md lists",
-            Self::Isolation => "failures that the isolation from this host causes",
+            Self::Isolation => "failures caused by the isolation from this host",
         }
     }
 }
