@@ -155,7 +155,8 @@ impl Fact {
             Self::Log { line } => format!("prints `{line}`"),
             Self::Alarm { text, line, .. } => format!("prints a line with the alarm `{text}`: {line}"),
             Self::PowerLost { changes, lost } => {
-                format!("loses power; that takes {lost} of {}", counted(*changes, "unsynced write"))
+                let verb = if *changes == 1 { "is" } else { "are" };
+                format!("loses power; {lost} of {} {verb} lost", counted(*changes, "unsynced write"))
             }
             Self::Contents { entries, .. } => format!("returns {}", counted(entries.len() as u64, "key")),
             Self::Differences { copies } if copies.iter().all(|(_, copy)| copy.is_empty()) => {

@@ -174,20 +174,20 @@ impl Explored {
     /// The numbers of all situations, as a sentence.
     pub fn headline(&self) -> String {
         if [PAIR, COMBINATION].contains(&self.kind) {
-            return format!("tried {}", self.share());
+            return format!("tried {}", self.share(""));
         }
         let ways = self.situations.values().flat_map(|own| own.hit.values()).map(|ways| ways.len() as u64).sum();
-        format!("injected {} at {}", counted(ways, "fault"), self.share())
+        format!("injected {} at {}", counted(ways, "fault"), self.share(""))
     }
 
     /// Says in words how many of the crash points or pairs the runs have hit. All conditions have the same activities,
-    /// so the total of pairs includes the conditions that no run has tried.
-    fn share(&self) -> String {
+    /// so the total of pairs includes the conditions that no run has tried. `example` explains the conditions.
+    fn share(&self, example: &str) -> String {
         let hit: usize = self.situations.values().map(|own| own.hit.len()).sum();
         let totals = || self.situations.values().map(|own| own.total);
         if self.kind == PAIR {
             let total = totals().sum::<u64>() + self.situations_untried * totals().max().unwrap_or(0);
-            return format!("{hit} of {} of a condition and an activity", counted(total, PAIR));
+            return format!("{hit} of {} of system state{example} and activity", counted(total, COMBINATION));
         }
         let whose = if self.kind == COMBINATION { " in the focus" } else { "" };
         format!("{hit} of {}{whose}", counted(totals().sum(), self.kind))
@@ -213,7 +213,7 @@ impl Explored {
 
 /// One sentence about what some runs have covered, and what they have not.
 pub(crate) fn sentence(all: &[Explored]) -> Option<String> {
-    let mut shares: Vec<String> = all.iter().map(Explored::share).collect();
+    let mut shares: Vec<String> = all.iter().map(|explored| explored.share(" (such as a machine being down)")).collect();
     let last = shares.pop()?;
     let list = if shares.is_empty() { last } else { format!("{}, and {last}", shares.join(", ")) };
     let is_open = |explored: &Explored| explored.kind != PAIR && explored.situations_untried > 0;
@@ -265,10 +265,10 @@ mod tests {
         let (all, lines) = (of(&Evidence::of(&marks)), lines(&of(&Evidence::of(&marks))));
         assert_eq!(
             lines[0],
-            "the runs aimed 2 faults at 1 of 5 crash points (start: 1 of 5); \
+            "injected 2 faults at 1 of 5 crash points (start: 1 of 5); \
              more seeds will add the points of 2 more situations"
         );
-        assert!(lines[1].contains("which is no failure: `b") && lines[1].lines().count() == 1 && lines[2] == NO_PROOF);
+        assert!(lines[1].contains("which is not a failure: `b") && lines[1].lines().count() == 1 && lines[2] == NO_PROOF);
         assert_eq!((all.len(), all[0].situations["start"].untried()), (1, 3));
         assert!(of(&Evidence::default()).is_empty());
     }

@@ -124,7 +124,7 @@ pub(crate) fn lines(all: &[Obligation]) -> Vec<String> {
         if alike.len() <= APART_MAX {
             lines.extend(alike.iter().map(Obligation::line));
         } else {
-            let subject = alike.iter().map(|own| &own.subject[..]).collect::<Vec<_>>().join(", ");
+            let subject = joined(alike.iter().map(|own| &own.subject[..]));
             lines.push(Obligation { subject, ..alike[0].clone() }.line());
         }
     }
@@ -134,6 +134,18 @@ pub(crate) fn lines(all: &[Obligation]) -> Vec<String> {
     );
     lines.extend((!all.is_empty()).then_some(sum));
     lines
+}
+
+/// Lists subjects. Neighbouring faults share their noun, as in "the faults `cut`, `kill`".
+pub(crate) fn joined<'a>(subjects: impl Iterator<Item = &'a str>) -> String {
+    const FAULT: &str = "the fault ";
+    let subjects = Vec::from_iter(subjects);
+    let groups = subjects.chunk_by(|one, next| one.starts_with(FAULT) && next.starts_with(FAULT));
+    let words = |group: &[&str]| match group {
+        [one] => (*one).to_owned(),
+        faults => format!("the faults {}", Vec::from_iter(faults.iter().map(|it| &it[FAULT.len()..])).join(", ")),
+    };
+    Vec::from_iter(groups.map(words)).join(", ")
 }
 
 #[cfg(test)]
@@ -164,7 +176,7 @@ mod tests {
             ("c", against("never")),
         ]);
         let sum_line =
-            "the runs tested 1 of 3 things that this system can test, such as kinds of faults and admin commands";
+            "tested 1 of 3 things that this system supports, such as fault types and admin commands";
         assert_eq!(lines(&all), ["cannot be checked: c: never", "not checked: b: frequent", sum_line]);
         assert_eq!((impossible(&all).count(), all[2].runs_met), (1, 1));
         assert!(lines(&sum(&[])).is_empty());

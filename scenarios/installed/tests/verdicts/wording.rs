@@ -54,7 +54,7 @@ fn a_wrong_file_gets_the_remedy() {
     fs::write(folder.0.path().join("wide.toml"), b"\xff\xfe[\0").expect("the folder is writable");
     for (arguments, message) in [
         ("run empty.toml", "empty.toml:1:1: the system file needs `node`"),
-        ("run wide.toml", "wide.toml:1: the file is not text in UTF-8"),
+        ("run wide.toml", "wide.toml:1: the file is not valid UTF-8"),
         ("fuzz MISSING.TOML", "cannot read the system file MISSING.TOML: no such file"),
         ("run plan.toml", "replay plan.toml`"),
         ("replay system.toml", "run system.toml` tests it"),
@@ -216,7 +216,7 @@ fn a_lost_write_names_the_change_of_the_file_that_had_to_be_lost() {
     let (status, text) = explain(&Folder::new(""), &with_keys("lazy"), POWER_LOSS);
     assert_eq!(status, 1, "{text}");
     for wanted in
-        ["unsynced writes on db whose loss at 2.500s reproduces this (1 of", "of /log", "that shows the failure: ext4"]
+        ["unsynced writes on db whose loss at 2.500s reproduces this (1 of", "of /log", "that reproduces the failure: ext4"]
     {
         assert!(text.contains(wanted), "`{wanted}` is missing: {text}");
     }
@@ -225,7 +225,7 @@ fn a_lost_write_names_the_change_of_the_file_that_had_to_be_lost() {
 #[test]
 fn a_failure_of_every_restart_blames_no_disk() {
     let (status, text) = explain(&Folder::new(""), &with_keys("loses"), POWER_LOSS);
-    assert!(status == 1 && text.contains("no disk has to lose anything"), "{text}");
+    assert!(status == 1 && text.contains("no unsynced write needs to be lost"), "{text}");
 }
 
 #[test]
@@ -299,7 +299,7 @@ fn a_green_run_says_what_it_has_covered() {
     let mut command = std::process::Command::new(crate::tested::program());
     command.args(["run", "system.toml", "--seeds", "1..2", "--no-cache"]).current_dir(folder.root());
     let (status, text) = Folder::finish(&mut command);
-    let wanted = [" crash points, and ", " of 6 pairs of a condition and an activity; run more seeds to cover the rest"];
+    let wanted = [" crash points, and ", " of 6 combinations of system state (such as a machine being down) and activity; run more seeds to cover the rest"];
     shows((status, one_line(&text)), 0, &wanted);
 }
 
@@ -364,7 +364,7 @@ fn a_passing_run_prints_its_result_and_what_it_has_not_checked() {
     assert!(lines[1].starts_with("3 runs: ") && lines[1].contains("`-v` shows"), "{text}");
     assert!(lines[2].starts_with("tried "), "{text}");
     assert_eq!(lines[3], "not checked: the data: the system file has no client");
-    assert_eq!(lines[4], "faults injected: kill; no run has tested the fault `disk-full`; try more seeds");
+    assert_eq!(lines[4], "faults injected: kill; not tested yet: the fault `disk-full`; try more seeds");
 }
 
 #[test]
@@ -382,7 +382,7 @@ fn a_crash_loop_shows_its_fault_and_its_first_error_once() {
         "1.100s  db exits with status 1: Error: locked by ",
         "<- the first error",
         "2.100s  db starts 10",
-        "ends alike each time",
+        "exits the same way each time",
     ];
     let places = lines.map(|line| text.find(line));
     assert!(status == 1 && places[0].is_some() && places.is_sorted(), "{text}");
@@ -392,7 +392,7 @@ fn a_crash_loop_shows_its_fault_and_its_first_error_once() {
     let page = fs::read_to_string(folder.path("plan.html")).expect("the command has written it");
     let (_, last) = page.split_once("The last events that matter").expect("the page has this list");
     let (last, _) = last.split_once("</ol>").expect("the list ends");
-    assert!(["step 1: kill", "Error: locked", "ends alike each time"].iter().all(|it| last.contains(it)), "{last}");
+    assert!(["step 1: kill", "Error: locked", "exits the same way each time"].iter().all(|it| last.contains(it)), "{last}");
     assert!(!last.contains("step 2"), "the second kill has done nothing: {last}");
     assert!(!last.contains("step 3"), "a mark only orders other steps: {last}");
 }
@@ -405,7 +405,7 @@ fn only_shrink_searches_for_the_smallest_loss_of_a_long_run() {
         format!("if [ -e file ]; then grep -q whole file || exit 1; else >file; sync; {busy}; echo whole >file; fi");
     let system = format!("[node.db]\ncommand = '{server}; exec sleep 1000'\n[run]\ntime = '1s'\n");
     let (status, text) = explain(&folder, &system, "{ at = '0s', do = 'power-loss', node = 'db', disk = 'ext4' }");
-    assert!(status == 1 && text.contains("`shrink` names the smallest set") && !text.contains("of /file"), "{text}");
+    assert!(status == 1 && text.contains("`shrink` also checks whether") && !text.contains("of /file"), "{text}");
     shows(folder.run(&["shrink", "plan.toml"]), 0, &["smallest set of unsynced writes on db", "of /file"]);
 }
 

@@ -215,10 +215,10 @@ fn a_campaign_keeps_a_failure_with_the_hash_of_its_trace() {
     write(folder.path(), "plan.toml", include_str!("../../../tests/runs/compaction-drops-a-key.toml"));
     let fuzz = ["fuzz", "--plan", "plan.toml", "--seeds", "1..2", "--no-shrink", "--corpus", "c"];
     let text = stdout(&reenact(folder.path(), &fuzz), 1);
-    let kept = text.lines().find_map(|line| line.strip_prefix("  kept in ")).expect("a failure is kept");
+    let kept = text.lines().find_map(|line| line.strip_prefix("  saved in ")).expect("a failure is kept");
     let plan = format!("{kept}/original.toml");
     let replayed = stdout(&reenact(folder.path(), &["replay", &plan]), 0);
-    assert!(replayed.starts_with("safety, as recorded: "), "{replayed}");
+    assert!(replayed.starts_with("safety violation, as recorded: "), "{replayed}");
     let (_, hash) = replayed.split_once(", trace ").expect("the report has the hash");
     assert!(read(folder.path(), &plan).contains(&format!("trace = \"{}\"", &hash[..16])), "{replayed}");
 }

@@ -41,7 +41,7 @@ fn plans_stay_readable() {
     }
     assert_eq!(recorded.len(), 3);
     let args: Vec<&str> = recorded.iter().map(String::as_str).collect();
-    assert_eq!(stdout(&reenact(folder.path(), &args), 0).matches("safety, as recorded").count(), 2);
+    assert_eq!(stdout(&reenact(folder.path(), &args), 0).matches("safety violation, as recorded").count(), 2);
 }
 
 #[test]

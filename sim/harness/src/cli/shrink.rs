@@ -119,8 +119,8 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
     };
     let losses = any_failure::explained(small, result, Depth::Until(ends));
     output::print_guarded(&format!(
-        "{small}\n{}: {}\n{losses}{progress}\nReproduce: {} replay {}\n{page}",
-        result.verdict.class,
+        "{small}\n{}. {}\n{losses}{progress}\nReproduce: {} replay {}\n{page}",
+        any_failure::outcome(result.verdict.class, &result.verdict.check),
         text::continued(&plan.system.sentence(result), ""),
         plan.system.command,
         called::word(&out)

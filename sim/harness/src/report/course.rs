@@ -142,7 +142,7 @@ mod tests {
         let again = |pid| [(0, "starts"), (1, "votes"), (0, pid)];
         let events = [again("exits: 1 has the lock"), again("exits: 22 has the lock"), again("exits: 3 has the lock")];
         let (lines, first_error) = shortened(&[events.concat(), vec![(0, "starts"), (0, "exits: no log")]].concat());
-        let folded = "starts 2 more times until 6.000s, and ends alike each time";
+        let folded = "starts 2 more times until 6.000s, and exits the same way each time";
         assert_eq!(
             lines,
             ["starts", "votes", "exits: 1 has the lock", folded, "votes", "votes", "starts", "exits: no log"]

@@ -17,7 +17,7 @@ fn calm_runs(script: &Script) -> Vec<String> {
 fn a_report_begins_with_a_failure_that_needs_no_fault() {
     let script = Script::new("loses");
     let text = script.output("run s --seeds 1..4 --jobs 3 --out o --junit j.xml", 1);
-    assert_contains(&text, &[&format!("\n\n{SAME}safety: faults seed 1\n")]);
+    assert_contains(&text, &[&format!("\n\n{SAME}safety violation with seed 1 (scenario faults)\n")]);
     assert!(!text.contains(LOSS), "{text}");
     assert_eq!(calm_runs(&script), ["1"]);
     assert!(script.read("o/faults-1.txt").starts_with(SAME));
@@ -32,7 +32,7 @@ fn a_report_begins_with_a_failure_that_needs_no_fault() {
 #[test]
 fn another_failure_without_faults_is_named() {
     let script = Script::new("loses-after-fault hangs");
-    let other = "a run without faults fails in another way: live: no <i>answer</i>\n  look at `live`\nsafety: ";
+    let other = "a run without faults fails in another way: live: no <i>answer</i>\n  look at `live`\nsafety violation ";
     assert_contains(&script.output("run s --seed 1 --out o", 1), &[other, LOSS]);
     assert_contains(&script.read("o/faults-1.html"), &["another way: live: no &lt;i&gt;answer"]);
     let object: Value = serde_json::from_str(&script.output("run s --seed 1 --json", 1)).expect("JSON");
@@ -49,7 +49,7 @@ fn a_run_without_faults_that_has_no_violation_gets_one_line() {
         ("loses-after-fault void-without-faults", "  a run without faults has no verdict: client: "),
     ] {
         let text = Script::new(words).output("run s --seed 1", 1);
-        assert_contains(&text, &["\n\nsafety: faults seed 1\n", line, LOSS]);
+        assert_contains(&text, &["\n\nsafety violation with seed 1 (scenario faults)\n", line, LOSS]);
         assert!(!text.contains("look at"), "{text}");
     }
 }
@@ -68,7 +68,7 @@ fn replay_runs_without_faults_unless_it_bisects() {
     assert!(!script.output("replay p.toml --bisect", 1).contains("without"));
     assert!(calm_runs(&script).is_empty());
     let text = script.output("replay p.toml", 1);
-    assert!(text.starts_with(&format!("safety: p.toml\n  {SAME}")) && !text.contains(LOSS), "{text}");
+    assert!(text.starts_with(&format!("safety violation: p.toml\n  {SAME}")) && !text.contains(LOSS), "{text}");
     assert!(script.output("replay p.toml --seeds 1..2", 1).starts_with(SAME));
 }
 
@@ -78,7 +78,7 @@ fn a_campaign_runs_the_plan_that_it_keeps_without_faults() {
     let text = script.output("fuzz s --seeds 3..4 --jobs 1 --no-shrink --corpus c", 1);
     assert_contains(&text, &[&format!("(seed 3)\n  {SAME}"), &format!("(2 seeds)\n  {SAME}")]);
     assert_eq!(calm_runs(&script), ["3"]);
-    assert_contains(&script.output("corpus show durable --corpus c", 0), &[&format!("{SAME}safety: ")]);
+    assert_contains(&script.output("corpus show durable --corpus c", 0), &[&format!("{SAME}safety violation ")]);
     script.output("report c", 0);
     assert_contains(&script.read("c/index.html"), &["without any fault"]);
 

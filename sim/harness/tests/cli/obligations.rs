@@ -9,11 +9,11 @@ const CANNOT: &str = "cannot be checked: the pattern `<b>`: it matches nothing\n
 #[test]
 fn an_unmet_obligation_is_named_and_keeps_the_status() {
     let script = Script::new("lacking");
-    let lines = "\nnot checked: the pattern `<b>`: no run drew it\nthe runs tested 1 of 2 things";
+    let lines = "\nnot checked: the pattern `<b>`: no run drew it\ntested 1 of 2 things";
     for command in ["run -v", "fuzz"] {
         assert_contains(&script.output(&format!("{command} s --seeds 1..3"), 0), &[lines]);
     }
-    assert_contains(&script.output("run s --seeds 1..3", 0), &["no run has tested the pattern `<b>`; try more seeds"]);
+    assert_contains(&script.output("run s --seeds 1..3", 0), &["not tested yet: the pattern `<b>`; try more seeds"]);
     let object: Value = serde_json::from_str(&script.output("run s --seeds 1..3 --json", 0)).expect("JSON");
     let expected = json!([
         { "subject": "the pattern `<b>`", "term": ["words", "the pattern `<b>`"], "state": "unmet", "runs_met": 0, "why": "no run drew it" },

@@ -28,7 +28,7 @@ fn run_prints_a_line_for_each_scenario_and_details_of_failures() {
         &failed,
         &[
             "crashes, events of counter-1: 5 failed\n",
-            "safety: crashes seed 1\n",
+            "safety violation with seed 1 (scenario crashes)\n",
             "  Expected: a crash loses no addition. Instead, at ",
             "5 runs failed the same way.\nReproduce: counter replay target/reenact/crashes-1-counter-1.toml\n",
         ],
@@ -40,7 +40,7 @@ fn a_kept_failure_repeats_and_passes_without_its_defect() {
     let folder = folder();
     let found = output(folder.path(), &["run", "--defect", "counter-1", "--seed", "3", "--out", "kept"], 1);
     let again = output(folder.path(), &["replay", "kept/crashes-3-counter-1.toml"], 0);
-    assert!(again.starts_with("safety, as recorded: kept/crashes-3-counter-1.toml\n"), "{again}");
+    assert!(again.starts_with("safety violation, as recorded: kept/crashes-3-counter-1.toml\n"), "{again}");
     let place = found.lines().find(|line| line.starts_with("  at: ")).expect("a failure has a place");
     assert_contains(&again, &[place]);
 
@@ -58,10 +58,10 @@ fn a_kept_failure_repeats_and_passes_without_its_defect() {
 fn a_plan_can_be_tried_with_other_seeds() {
     let folder = folder();
     let text = output(folder.path(), &["replay", "fails.toml", "--seeds", "1..3"], 1);
-    assert!(text.starts_with("safety: hand-written seed 1\n"), "{text}");
+    assert!(text.starts_with("safety violation with seed 1 (scenario hand-written)\n"), "{text}");
     assert!(text.ends_with("3 of 3 seeds fail: 1, 2, 3\n"), "{text}");
     let one = output(folder.path(), &["replay", "fails.toml", "--seeds", "2"], 1);
-    assert_contains(&one, &["safety: fails.toml\n", "seed 2\n"]);
+    assert_contains(&one, &["safety violation: fails.toml\n", "seed 2\n"]);
 
     let text = output(folder.path(), &["replay", "passes.toml", "--seeds", "1..3"], 0);
     assert_eq!(text, "0 of 3 seeds fail\n");
@@ -77,7 +77,7 @@ fn a_shrunk_plan_has_a_comment_and_repeats() {
     let small = read(folder.path(), "small.toml");
     assert!(small.starts_with("# safety: no-lost-addition\n# property: a crash loses no addition ("), "{small}");
     assert_contains(&small, &["# Timeline since the first step:\n", "do = \"add\"", "do = \"crash\""]);
-    assert!(output(folder.path(), &["replay", "small.toml"], 0).starts_with("safety, as recorded: "));
+    assert!(output(folder.path(), &["replay", "small.toml"], 0).starts_with("safety violation, as recorded: "));
 
     assert_contains(
         &output(folder.path(), &["shrink", "passes.toml"], 0),

@@ -64,10 +64,10 @@ pub const ONE_PART: &str = "on db, \"k";
 pub const CAS_SAYS_NO: &str = "says no, although the key had";
 
 // For `crash_points`.
-pub const NO_PROOF: &str = "this is no proof";
+pub const NO_PROOF: &str = "a pass is not a proof";
 pub const EMPTY_LIST: &str = "needs a value";
 pub const HITS_IN_SUMMARY: &str = " crash points (";
-pub const CRASH_POINTS_ON_PAGE: [&str; 3] = ["db: file-renamed state", "kill of one 4 times", "no proof"];
+pub const CRASH_POINTS_ON_PAGE: [&str; 3] = ["db: file-renamed state", "kill of one 4 times", "not a proof"];
 
 // For `dates`.
 pub const FORM_OF_DATE: &str = "write a date such as";
@@ -216,7 +216,7 @@ pub const STORY: [&str; 5] = [
     "db writes it to `log`",
     "last seen intact",
 ];
-pub const TRIGGERING_FAULT: &str = "the fault that triggers it";
+pub const TRIGGERING_FAULT: &str = "the fault that triggers the failure";
 pub const LOST_WRITES_HINT: &str = "unsynced writes are the cause";
 pub const ONLY_LATE: &str = "it is only late";
 pub const STILL_MISSING: &str = "it is still missing";

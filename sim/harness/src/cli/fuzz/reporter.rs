@@ -271,7 +271,7 @@ pub struct Conclusion<'a> {
 fn headline(class: Class, [check, fingerprint, detail]: [&str; 3]) -> String {
     match class {
         Class::Harness => format!("{}: {}: {}", any_failure::label(class), inline(check), continued(detail, "  ")),
-        _ => format!("{class}: {}", inline(fingerprint)),
+        _ => format!("{}: {}", any_failure::outcome(class, check), inline(fingerprint)),
     }
 }
 

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use crate::{
     any::{AnyPlan, AnySystem, Depth},
+    cases::CHECKER,
     cli::{
         called,
         campaign::{interrupt, keep::FailureFiles, pool::Done},
@@ -33,7 +34,8 @@ const EVENTS: usize = 10;
 
 /// The report of a failed run. The first line says which run it was; see [`details`] for the rest.
 pub fn report(plan: &AnyPlan, result: &RunResult, stderr: &str) -> String {
-    format!("{}: {}\n{}", result.verdict.class, plan.title(), details(plan, result, stderr))
+    let title = violation(plan, result).unwrap_or_else(|| format!("{}: {}", result.verdict.class, plan.title()));
+    format!("{title}\n{}", details(plan, result, stderr))
 }
 
 /// Returns the long report of a failed run, together with the result of its plan without faults.
@@ -43,8 +45,29 @@ pub fn blamed_report(plan: &AnyPlan, done: &Done) -> String {
 
 /// The short report of a failed run. The first line says which run it was.
 pub fn summary(plan: &AnyPlan, result: &RunResult, stderr: &str) -> String {
-    let class = label(result.verdict.class);
-    format!("{class}: {}\n{}", plan.title(), short(plan.system, result, stderr))
+    let title = violation(plan, result).unwrap_or_else(|| format!("{}: {}", label(result.verdict.class), plan.title()));
+    format!("{title}\n{}", short(plan.system, result, stderr))
+}
+
+/// Returns the first line of the report of a violation: what went wrong, and in which run.
+fn violation(plan: &AnyPlan, result: &RunResult) -> Option<String> {
+    let verdict = &result.verdict;
+    let what = outcome(verdict.class, &verdict.check);
+    verdict.class.is_violation().then(|| match () {
+        () if plan.is_recording => format!("{what} in a recording run"),
+        () if verdict.check == CHECKER => format!("{what} with seed {}", plan.seed),
+        () => format!("{what} with seed {} (scenario {})", plan.seed, plan.scenario),
+    })
+}
+
+/// Says how a run ended, at the beginning of a headline. `check` is the checker of its verdict.
+pub(crate) fn outcome(class: Class, check: &str) -> &'static str {
+    match class {
+        _ if class.is_violation() && check == CHECKER => "test failed",
+        Class::Safety => "safety violation",
+        Class::Liveness => "liveness violation",
+        _ => class.as_str(),
+    }
 }
 
 /// Returns the name of a class for people. `harness` becomes `no verdict`, because most such runs have a mistake in

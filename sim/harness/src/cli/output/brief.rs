@@ -8,7 +8,7 @@ use crate::{
     },
     evidence::{Ending, Evidence, Row, Term},
     explored,
-    obligations::{Obligation, State},
+    obligations::{self, Obligation, State},
 };
 
 /// The most unchecked things that get a line each.
@@ -57,17 +57,12 @@ fn operations(evidence: &Evidence) -> String {
     }
 }
 
-/// Lists the first subjects. Neighbours of one kind name it once, as in "the fault `cut`, `kill` and 2 more".
+/// Lists the first subjects, as in "the faults `cut`, `kill` and 2 more".
 fn listed(subjects: &[String]) -> String {
-    let mut names = Vec::new();
-    let mut last_kind = None;
-    for subject in subjects.iter().take(UNMET_SHOWN) {
-        let (kind, name) = subject.split_at(subject.find('`').unwrap_or(0));
-        names.push(if last_kind.replace(kind) == Some(kind) { name } else { subject });
-    }
-    match subjects.len() - names.len() {
-        0 => names.join(", "),
-        more => format!("{} and {more} more", names.join(", ")),
+    let names = obligations::joined(subjects.iter().take(UNMET_SHOWN).map(String::as_str));
+    match subjects.len().saturating_sub(UNMET_SHOWN) {
+        0 => names,
+        more => format!("{names} and {more} more"),
     }
 }
 
@@ -78,8 +73,8 @@ fn more(all: usize, shown: usize) -> String {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn subjects_of_one_kind_name_it_once() {
+    fn neighbouring_faults_share_their_noun() {
         let all = ["a role", "the fault `cut`", "the fault `kill`", "the fault `pause`"].map(str::to_owned);
-        assert_eq!(super::listed(&all), "a role, the fault `cut`, `kill` and 1 more");
+        assert_eq!(super::listed(&all), "a role, the faults `cut`, `kill` and 1 more");
     }
 }

@@ -36,8 +36,8 @@ impl Replayed<'_> {
             Some([]) => ", as recorded",
             Some(_) => ", not as recorded",
         };
-        let class = done.result.verdict.class;
-        output::print(&format!("{class}{comparison}: {}\n", inline(&self.file.to_string_lossy())));
+        let what = any_failure::outcome(done.result.verdict.class, &done.result.verdict.check);
+        output::print(&format!("{what}{comparison}: {}\n", inline(&self.file.to_string_lossy())));
     }
 
     /// Prints the failure with its explanation, and what the run checked.

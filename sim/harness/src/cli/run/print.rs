@@ -134,7 +134,10 @@ fn show(mut failures: Vec<&FailedRun>, has_file: bool) {
         let class = done.result.verdict.class;
         let mut text = match position < SHOWN {
             true => any_failure::summary(plan, result, &done.stderr) + &any_failure::concerned(done),
-            false if class.is_violation() => format!("{class}: {}\n", text::inline(&result.verdict.fingerprint)),
+            false if class.is_violation() => {
+                let what = any_failure::outcome(class, &result.verdict.check);
+                format!("{what}: {}\n", text::inline(&result.verdict.fingerprint))
+            }
             false => format!(
                 "{}: seed {}\n{}",
                 any_failure::label(class),
