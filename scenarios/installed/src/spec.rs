@@ -3,6 +3,7 @@
 //! `read` parses the text once into a [`SystemFile`], which plans, runs and commands share. The other modules read
 //! single tables or keys, and define the steps and knobs of plans.
 
+mod aliases;
 pub mod calls;
 pub mod choices;
 mod client;

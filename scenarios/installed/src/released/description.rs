@@ -165,6 +165,7 @@ pub(super) fn view(file: SystemFile) -> Description {
 impl Setup for Description {
     const KEYS: &'static [&'static str] = SystemFile::KEYS;
     const KERNELS: Option<Kernels> = SystemFile::KERNELS;
+    const STEP_ALIASES: &'static [(&'static str, &'static str)] = SystemFile::STEP_ALIASES;
 
     fn read(plan: &Fields<'_, '_>) -> Result<Self, PlanError> {
         SystemFile::read(plan).map(view)

@@ -74,7 +74,7 @@ fn translate(path: &Path, folder: &Path, inner: &Path, own: Option<Node>) -> Res
     let services: Vec<&Service> = project.services.iter().filter(|service| service.replicas > 0).collect();
     let images = find_images(&services, &file, (path, folder))?;
     hide(&mut file, &tables(&hidden, inner, own.as_ref()), folder, &mut exposed);
-    let mut whole = Node::new(file.place.clone(), Value::Map(defaults(&project, &images)));
+    let mut whole = Node::new(file.place.clone(), Value::Map(defaults(&project, &images, &file)));
     merge(&mut whole, &file);
     give_hints(path, &project, &exposed);
     parse(&whole, folder)
@@ -166,8 +166,8 @@ fn find_images<'a>(
     if errors.is_empty() { Ok(all) } else { Err(SystemError::Compose(errors)) }
 }
 
-/// The keys that follow from the images and from the other services.
-fn defaults(project: &Project, images: &[(&Service, Image)]) -> Table {
+/// The keys that follow from the images and from the other services. `file` has the keys that the user wrote.
+fn defaults(project: &Project, images: &[(&Service, Image)], file: &Node) -> Table {
     let is_job = |service: &Service| {
         project.services.iter().any(|other| other.depends_on.get(&service.name) == Some(&Condition::Completed))
     };
@@ -193,7 +193,10 @@ fn defaults(project: &Project, images: &[(&Service, Image)]) -> Table {
         // Workloads that were written for Antithesis keep their state in files that they do not sync.
         if is_job(service) || has_templates(own) && has_plain_server {
             node.insert("keep-up".to_owned(), at(Value::Literal("true".to_owned())));
-            node.insert("holds".to_owned(), at(Value::Text("nothing".to_owned())));
+            // A default under the other name would conflict with the user's key.
+            if file.get("node").and_then(|nodes| nodes.get(&service.name)?.get("stores")).is_none() {
+                node.insert("holds".to_owned(), at(Value::Text("nothing".to_owned())));
+            }
         }
         nodes.insert(service.name.clone(), at(Value::Map(node)));
     }

@@ -3,7 +3,7 @@
 use harness::plan::{Field as _, Fields, Nanos, PlanError, Problem, Spot};
 
 use super::{
-    MACHINES_MAX, choices, container, keys, names,
+    MACHINES_MAX, aliases, choices, container, keys, names,
     settings::{Holds, Login, Restart, texts},
     test::{self, Test},
 };
@@ -122,7 +122,7 @@ impl Node {
             setup: None,
             ready: None,
             files: Vec::new(),
-            holds: table.optional("holds")?.unwrap_or(Holds::All),
+            holds: aliases::spot(table, aliases::STORES)?.map_or(Ok(Holds::All), |spot| Holds::read(&spot))?,
             is_spare: table.optional("spare")?.unwrap_or(false),
             login: Login::read(table)?,
             logs: texts(table.spot("logs"))?,

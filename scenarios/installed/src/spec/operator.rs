@@ -4,7 +4,7 @@ use harness::plan::{Field as _, Fields, Nanos, PlanError, Problem, Spot};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Node, choices, keys, operations,
+    Node, aliases, choices, keys, operations,
     settings::{Variables, environment, texts},
 };
 
@@ -256,7 +256,8 @@ fn read_invariant(spot: &Spot<'_, '_>, names: &[String]) -> Result<Invariant, Pl
         let word = spot.word("property", &PROPERTIES.map(|(word, _)| word))?;
         Ok(PROPERTIES.iter().find(|(known, _)| *known == word).expect("it was just found").1)
     };
-    let holds = fields.spot("holds").map(|spot| choices::values(spot)?.into_iter().map(property).collect());
+    let holds = aliases::spot(&fields, aliases::PROPERTY)?
+        .map(|spot| choices::values(spot)?.into_iter().map(property).collect());
     Ok(Invariant {
         name: spot.key.to_owned(),
         command: command(&fields)?,

@@ -6,12 +6,12 @@ use harness::plan::{Field, Fields, Nanos, PlanError, Problem, Size, Spot, Vocabu
 use machine::disk::DiskModel;
 
 use super::{
-    Client, Installed, Limits, MACHINES_MAX, Parsed, SystemFile, choices, client, container, date,
+    Client, Installed, Limits, MACHINES_MAX, Parsed, SystemFile, aliases, choices, client, container, date,
     declared::Registry,
     faults, keys, node, operations,
     operator::Operator,
     paths::Paths,
-    settings::{SearchPart, list, texts},
+    settings::{list, texts},
     steps,
     test::{self, Test},
     workloads,
@@ -62,7 +62,8 @@ impl SystemFile {
             }
             Ok(system)
         })?;
-        match system.test.as_ref().and_then(|test| test.recorded(text, folder)) {
+        let recorded = || system.test.as_ref().and_then(|test| test.recorded(text, folder));
+        match aliases::released_text(text).or_else(recorded) {
             Some(text) => Self::read_text(&text, folder, draws_plans),
             None => Ok(system),
         }
@@ -129,7 +130,7 @@ fn read_tables(text: &str, folder: &str, file: &Fields<'_, '_>) -> Result<Parsed
         template: of_run("template").map(|spot| String::read(&spot)).transpose()?,
         operator: Operator::read(file, &nodes)?,
         has_faults: !is_lone_test && (of_run("faults").is_none() || !texts(of_run("faults"))?.is_empty()),
-        without: list(of_run("without"), SearchPart::read)?,
+        without: list(of_run("without"), aliases::search_part)?,
         known: test::known(test.as_ref(), texts(of_run("known"))?),
         date_ns: date::read(of_run("date"))?,
         nodes,
@@ -146,7 +147,7 @@ fn read_tables(text: &str, folder: &str, file: &Fields<'_, '_>) -> Result<Parsed
     }
     check_machines(&system, &table, wanted)?;
     if system.client.count > 0 && system.holders().is_empty() {
-        let problem = "the client has no machine to ask: all have `holds = \"nothing\"`";
+        let problem = "the client has no machine to ask: all have `stores = \"nothing\"`";
         return Err(of_client.as_ref().unwrap_or(file).error(Problem::Conflict(problem.to_owned())));
     }
     system.workloads = <Installed as Registry>::read(&system, file)?;
@@ -191,7 +192,8 @@ fn read_limits(run: Option<&Fields<'_, '_>>) -> Result<Limits, PlanError> {
     }
     if let Some(spot) = of_run("faults") {
         for item in spot.items("a list of steps")? {
-            limits.faults.push(item.word("kind of step", &steps::kinds())?.to_owned());
+            let released = aliases::released_word(&item, aliases::STEPS);
+            limits.faults.push(released.map_or_else(|| item.word("kind of step", &steps::kinds()), Ok)?.to_owned());
         }
     }
     Ok(limits)

@@ -7,11 +7,12 @@ use harness::{
     system::Setup,
 };
 
-use super::{SystemFile, calls, choices, entries, files, kernel, operator, paths, present, secrets, test};
+use super::{SystemFile, aliases, calls, choices, entries, files, kernel, operator, paths, present, secrets, test};
 
 impl Setup for SystemFile {
     const KEYS: &'static [&'static str] = &["folder", "system"];
     const KERNELS: Option<Kernels> = Some(kernel::KERNELS);
+    const STEP_ALIASES: &'static [(&'static str, &'static str)] = aliases::STEPS;
 
     fn read(plan: &Fields<'_, '_>) -> Result<Self, PlanError> {
         let folder: String = plan.optional("folder")?.unwrap_or_else(|| ".".to_owned());

@@ -234,8 +234,9 @@ fn commands_keep_their_options_defaults_and_statuses() {
 
 fn compare_helps(commit: &str) {
     let folder = files_of(commit);
-    // The help hides the alias `--once`. The tests of `check` show that it works.
+    // The help hides the aliases `--once` and `--budget` of `check`. The tests of `check` show that they work.
     let helps = read(folder.path(), "help.txt").replace("--once ", "--no-redelivery ");
+    let helps = helps.replace("--budget <STATES>", "--max-states <STATES>");
     // Only the reference lists the options of the baseline of facts. The tests in `baseline` show that they work.
     let is_listed = |line: &&str| !["--baseline <", "--update-baseline "].iter().any(|it| line.trim().starts_with(it));
     let helps = helps.lines().filter(is_listed).collect::<Vec<_>>().join("\n");

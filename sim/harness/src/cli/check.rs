@@ -32,7 +32,7 @@ Exit status:
   0    no violation; every history is valid
   1    a violation was found
   2    usage error, or a file that cannot be read
-  3    the budget ended before a history was decided, or Reenact itself failed
+  3    --max-states was reached before a history was decided, or Reenact itself failed
   4    a file has nothing to check
 If files have different results, the status is the first of 2, 3, 1, 4 and 0 that applies.";
 

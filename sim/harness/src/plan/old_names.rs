@@ -53,6 +53,12 @@ pub(super) fn replace<S: System>(plan: &mut DeTable<'_>) -> Vec<(usize, &'static
         let Some(word) = word else { return };
         let position = word.span().start;
         if let DeValue::String(name) = word.get_mut()
+            && kind == NameKind::Step
+            && let Some((_, step)) = S::Setup::STEP_ALIASES.iter().find(|(alias, _)| *alias == *name)
+        {
+            *name = Cow::Borrowed(step);
+        }
+        if let DeValue::String(name) = word.get_mut()
             && let Some(renamed) = all().find(|renamed| renamed.kind == kind && renamed.old == *name)
         {
             *name = Cow::Borrowed(renamed.new);

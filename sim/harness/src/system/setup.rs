@@ -13,6 +13,10 @@ pub trait Setup: Clone + fmt::Debug + PartialEq + Eq + Send + Sync + 'static {
     #[doc(hidden)]
     const KERNELS: Option<crate::plan::Kernels> = None;
 
+    /// Other names that plans may use for steps, each with the name that Reenact writes. They cause no hint.
+    #[doc(hidden)]
+    const STEP_ALIASES: &'static [(&'static str, &'static str)] = &[];
+
     /// Reads the sections from the top level of a plan.
     fn read(plan: &Fields<'_, '_>) -> Result<Self, PlanError>;
 

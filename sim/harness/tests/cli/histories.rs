@@ -34,7 +34,12 @@ fn a_history_is_judged_and_a_violation_is_explained() {
     assert!(!page.contains("<i>&"), "names are escaped");
 
     assert_contains(&check(&["open.jsonl"], 4), &["nothing to check"]);
-    assert_contains(&check(&["good.jsonl", "--budget", "0"], 3), &["not decided", "after 0 states; raise --budget"]);
+    for option in ["--max-states", "--budget"] {
+        assert_contains(
+            &check(&["good.jsonl", option, "0"], 3),
+            &["not decided", "after 0 states; raise --max-states"],
+        );
+    }
     assert_contains(&check(&["bad.jsonl", "--initial", "7"], 1), &["not linearizable"]);
     write(folder.path(), "read.jsonl", &with_read(7).lines().skip(4).collect::<Vec<_>>().join("\n"));
     assert_contains(&check(&["read.jsonl"], 1), &["reads 7"]);

@@ -25,7 +25,7 @@ const OPERATIONS: &str =
 /// The table, its keys, and their proof.
 const ROWS: &[(&str, &[&str], Proof)] = &[
     ("node", &["command", "setup", "once", "ready", "files", "after", "image"], SET_UP),
-    ("node", &["holds", "env", "user", "entrypoint", "folder", "groups", "literal-env", "mounts"], SETTING),
+    ("node", &["stores", "holds", "env", "user", "entrypoint", "folder", "groups", "literal-env", "mounts"], SETTING),
     ("node", &["hostname", "aliases", "address", "srv", "stop-signal", "stop-grace", "stdin-open"], SETTING),
     ("node", &["count", "keep-up"], SEARCH),
     ("node", &["restart"], EXCUSE),
@@ -76,7 +76,11 @@ const ROWS: &[(&str, &[&str], Proof)] = &[
         OF_ADMIN,
     ),
     ("invariant", &["command"], Proof::Declared(Sort::Invariant, "[invariant.a]\ncommand = 'x'")),
-    ("invariant", &["holds"], Proof::Declared(Sort::Invariant, "[invariant.a]\ncommand = 'x'\nholds = 'at-most-one'")),
+    (
+        "invariant",
+        &["property", "holds"],
+        Proof::Declared(Sort::Invariant, "[invariant.a]\ncommand = 'x'\nholds = 'at-most-one'"),
+    ),
     ("invariant", &["node", "local", "every"], SETTING),
     ("invariant", &["ignore"], EXCUSE),
     ("admin", &["changes-state"], EXCUSE),

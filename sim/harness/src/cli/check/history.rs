@@ -36,8 +36,8 @@ pub struct Args {
     #[arg(long, alias = "once")]
     no_redelivery: bool,
     /// Gives up on a history after searching this many states; 1,000,000 need about 100 MB. Alias: --budget
-    #[arg(long, value_name = "STATES", default_value_t = 5_000_000)]
-    budget: u64,
+    #[arg(long, alias = "budget", value_name = "STATES", default_value_t = 5_000_000)]
+    max_states: u64,
     /// The value of every key before the history, such as 0; without it, reads see nil or ""
     #[arg(long, value_name = "VALUE")]
     initial: Option<Value>,
@@ -128,7 +128,7 @@ fn registers(name: &str, mut recorded: Recorded, args: &Args) -> anyhow::Result<
         operation.action = Action::Read(None);
     }
     let history = &recorded.history;
-    let settings = Settings { budget: args.budget, initial: args.initial.clone() };
+    let settings = Settings { budget: args.max_states, initial: args.initial.clone() };
     let verdict = verdict::judge(history, &settings);
     let (status, result) = match &verdict {
         Verdict::Nothing => (exit::NOTHING, "nothing to check: no read or compare-and-set has a result".to_owned()),
@@ -140,8 +140,8 @@ fn registers(name: &str, mut recorded: Recorded, args: &Args) -> anyhow::Result<
                 (Some(key), 1) => format!(" for key {key}"),
                 (_, count) => format!(" for {}", counted(count as u64, "key")),
             };
-            let budget = args.budget;
-            (exit::VOID, format!("not decided{keys}: the search ended after {budget} states; raise --budget"))
+            let budget = args.max_states;
+            (exit::VOID, format!("not decided{keys}: the search ended after {budget} states; raise --max-states"))
         }
     };
     let mut text = format!("{name}: {}: {result}\n", contents(&recorded));
