@@ -88,7 +88,7 @@ pub const TABLE: &[Row] = &[
         COMES_BACK,
         "answer",
         Class::Liveness,
-        "every program recovers soon after the faults end",
+        "once all faults have ended, each program can soon be used again",
         || Box::new(reports::Reports::SILENCE),
     ),
     row(ACKNOWLEDGED, "value", Class::Safety, "every acknowledged write and removal is still in effect", || {
@@ -125,7 +125,7 @@ pub const TABLE: &[Row] = &[
         "set",
         "read",
         Class::Safety,
-        "the set contains every acknowledged element, and only elements that clients added",
+        "the set contains every acknowledged element, and only ones that clients added",
         || Workload::of(Kind::Set),
     ),
     row("counter", "read", Class::Safety, "the counter is a sum that the additions can give", || {
@@ -135,7 +135,7 @@ pub const TABLE: &[Row] = &[
     row("lease", "answer", Class::Safety, "the lease has one holder at a time, for its whole time to live", || {
         Workload::of(Kind::Lease)
     }),
-    row(CLIENT_AGREES, "verdict", Class::Safety, "the client's own checks pass", || {
+    row(CLIENT_AGREES, "verdict", Class::Safety, "the client's checks succeed", || {
         Box::new(reports::Reports::VERDICTS)
     }),
     row(

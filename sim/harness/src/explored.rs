@@ -213,7 +213,8 @@ impl Explored {
 
 /// One sentence about what some runs have covered, and what they have not.
 pub(crate) fn sentence(all: &[Explored]) -> Option<String> {
-    let mut shares: Vec<String> = all.iter().map(|explored| explored.share(" (such as a machine being down)")).collect();
+    let mut shares: Vec<String> =
+        all.iter().map(|explored| explored.share(" (such as a machine being down)")).collect();
     let last = shares.pop()?;
     let list = if shares.is_empty() { last } else { format!("{}, and {last}", shares.join(", ")) };
     let is_open = |explored: &Explored| explored.kind != PAIR && explored.situations_untried > 0;
@@ -268,7 +269,9 @@ mod tests {
             "injected 2 faults at 1 of 5 crash points (start: 1 of 5); \
              more seeds will add the points of 2 more situations"
         );
-        assert!(lines[1].contains("which is not a failure: `b") && lines[1].lines().count() == 1 && lines[2] == NO_PROOF);
+        assert!(
+            lines[1].contains("which is not a failure: `b") && lines[1].lines().count() == 1 && lines[2] == NO_PROOF
+        );
         assert_eq!((all.len(), all[0].situations["start"].untried()), (1, 3));
         assert!(of(&Evidence::default()).is_empty());
     }

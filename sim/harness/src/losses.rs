@@ -207,6 +207,6 @@ fn lines(model: DiskModel, happened: &[PowerLoss], began_ns: u64) -> Vec<String>
     if lines.is_empty() {
         lines.push(NOTHING_LOST.to_owned());
     }
-    lines.push(format!("the mildest disk model that reproduces the failure: {model}"));
+    lines.push(format!("the mildest disk model that shows the failure: {model}"));
     lines
 }

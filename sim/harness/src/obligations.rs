@@ -129,9 +129,7 @@ pub(crate) fn lines(all: &[Obligation]) -> Vec<String> {
         }
     }
     let asked = counted(all.len() as u64, "thing");
-    let sum = format!(
-        "tested {met} of {asked} that this system supports, such as fault types and admin commands"
-    );
+    let sum = format!("tested {met} of {asked} that this system supports, such as fault types and admin commands");
     lines.extend((!all.is_empty()).then_some(sum));
     lines
 }
@@ -175,8 +173,7 @@ mod tests {
             ("c", lacking("later")),
             ("c", against("never")),
         ]);
-        let sum_line =
-            "tested 1 of 3 things that this system supports, such as fault types and admin commands";
+        let sum_line = "tested 1 of 3 things that this system supports, such as fault types and admin commands";
         assert_eq!(lines(&all), ["cannot be checked: c: never", "not checked: b: frequent", sum_line]);
         assert_eq!((impossible(&all).count(), all[2].runs_met), (1, 1));
         assert!(lines(&sum(&[])).is_empty());

@@ -120,7 +120,10 @@ impl Args {
         let name = &name.trim_end_matches(".toml").to_lowercase().replace("postgresql", "postgres");
         let Some((_, _, files)) = SYSTEMS.iter().find(|(known, ..)| known == name) else {
             let names: Vec<&str> = SYSTEMS.iter().map(|(name, ..)| *name).collect();
-            return Err(Refused(format!("there is no built-in template `{name}`; the templates are: {}", names.join(", "))));
+            return Err(Refused(format!(
+                "there is no built-in template `{name}`; the templates are: {}",
+                names.join(", ")
+            )));
         };
         let mut files = adapted(name, files);
         files[0].1 = with_date(&files[0].1, &fs::read_to_string(&files[0].0).unwrap_or_default());

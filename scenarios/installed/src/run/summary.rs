@@ -39,7 +39,8 @@ pub(super) fn rows(world: &mut World<'_>) -> Vec<(Row, u64)> {
 pub fn lines(system: &SystemFile, coverage: &Coverage, evidence: &Evidence) -> Vec<String> {
     let [succeeded, failed, unknown] =
         [Ending::Succeeded, Ending::Failed, Ending::Unknown].map(|ending| evidence.count(&Row::Operations(ending)));
-    let mut lines = vec![format!("operations: {succeeded} succeeded, {failed} failed, {unknown} with an unknown outcome")];
+    let mut lines =
+        vec![format!("operations: {succeeded} succeeded, {failed} failed, {unknown} with an unknown outcome")];
     let has_work = |name: &str| name != check::NO_ALARMS || !system.alarms.is_empty();
     for row in check::TABLE.iter().filter(|row| has_work(row.name)) {
         let checked = evidence.count(&Row::Checked(row.name.to_owned()));

@@ -77,11 +77,8 @@ pub fn test_output(result: &RunResult) -> Vec<String> {
     let is_of_test = result.verdict.check == TEST_PASSES;
     let notes = is_of_test.then(|| used::Notes::of(result).test).flatten().unwrap_or_default();
     let stacks = notes.hang.map(|(_, stacks)| stacks).filter(|stacks| !stacks.is_empty());
-    [
-        notes.lines,
-        stacks.map(|stacks| [vec!["[thread stacks]".to_owned()], stacks].concat()).unwrap_or_default(),
-    ]
-    .concat()
+    [notes.lines, stacks.map(|stacks| [vec!["[thread stacks]".to_owned()], stacks].concat()).unwrap_or_default()]
+        .concat()
 }
 
 /// Returns sentences about what a pass does not show about an earlier failure.

@@ -216,7 +216,7 @@ fn a_lost_write_names_the_change_of_the_file_that_had_to_be_lost() {
     let (status, text) = explain(&Folder::new(""), &with_keys("lazy"), POWER_LOSS);
     assert_eq!(status, 1, "{text}");
     for wanted in
-        ["unsynced writes on db whose loss at 2.500s reproduces this (1 of", "of /log", "that reproduces the failure: ext4"]
+        ["unsynced writes on db whose loss at 2.500s reproduces this (1 of", "of /log", "that shows the failure: ext4"]
     {
         assert!(text.contains(wanted), "`{wanted}` is missing: {text}");
     }
@@ -299,7 +299,10 @@ fn a_green_run_says_what_it_has_covered() {
     let mut command = std::process::Command::new(crate::tested::program());
     command.args(["run", "system.toml", "--seeds", "1..2", "--no-cache"]).current_dir(folder.root());
     let (status, text) = Folder::finish(&mut command);
-    let wanted = [" crash points, and ", " of 6 combinations of system state (such as a machine being down) and activity; run more seeds to cover the rest"];
+    let wanted = [
+        " crash points, and ",
+        " of 6 combinations of system state (such as a machine being down) and activity; run more seeds to cover the rest",
+    ];
     shows((status, one_line(&text)), 0, &wanted);
 }
 
@@ -392,7 +395,10 @@ fn a_crash_loop_shows_its_fault_and_its_first_error_once() {
     let page = fs::read_to_string(folder.path("plan.html")).expect("the command has written it");
     let (_, last) = page.split_once("The last events that matter").expect("the page has this list");
     let (last, _) = last.split_once("</ol>").expect("the list ends");
-    assert!(["step 1: kill", "Error: locked", "exits the same way each time"].iter().all(|it| last.contains(it)), "{last}");
+    assert!(
+        ["step 1: kill", "Error: locked", "exits the same way each time"].iter().all(|it| last.contains(it)),
+        "{last}"
+    );
     assert!(!last.contains("step 2"), "the second kill has done nothing: {last}");
     assert!(!last.contains("step 3"), "a mark only orders other steps: {last}");
 }

@@ -87,6 +87,6 @@ mod tests {
     fn more_passes_rule_out_a_lower_rate() {
         assert!(sightings(7, 7, 200).ruled_out().contains("fewer than 1 in 67 seeds"));
         assert!(sightings(7, 7, 8).ruled_out().contains("fewer than 1 in 3 seeds"));
-        assert!(sightings(7, 7, 0).ruled_out().contains("no rate"));
+        assert!(sightings(7, 7, 0).ruled_out().contains("too few passes"));
     }
 }

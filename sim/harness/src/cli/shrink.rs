@@ -103,7 +103,8 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
     }
     let shrunk = runner.search(&plan, first, |best| keep::write(&out, &best.text()).map_err(input::not_kept))?;
     keep::write(&out, &shrunk.text()).map_err(input::not_kept)?;
-    let page = progress::during("writing the HTML report", || shrunk.write_page(&runner.pool, &out, args.budget.duration()))?;
+    let page =
+        progress::during("writing the HTML report", || shrunk.write_page(&runner.pool, &out, args.budget.duration()))?;
     let Shrunk { plan: small, result, attempts, is_done, .. } = &shrunk;
     let before = plan.body.steps.len();
     let after = small.body.steps.len();

@@ -32,7 +32,8 @@ fn a_report_begins_with_a_failure_that_needs_no_fault() {
 #[test]
 fn another_failure_without_faults_is_named() {
     let script = Script::new("loses-after-fault hangs");
-    let other = "a run without faults fails in another way: live: no <i>answer</i>\n  look at `live`\nsafety violation ";
+    let other =
+        "a run without faults fails in another way: live: no <i>answer</i>\n  look at `live`\nsafety violation ";
     assert_contains(&script.output("run s --seed 1 --out o", 1), &[other, LOSS]);
     assert_contains(&script.read("o/faults-1.html"), &["another way: live: no &lt;i&gt;answer"]);
     let object: Value = serde_json::from_str(&script.output("run s --seed 1 --json", 1)).expect("JSON");
