@@ -415,7 +415,7 @@ mod tests {
         let peers: Vec<_> = voters.chain(learners.iter().map(|&id| peer(id, Role::Learner))).collect();
         let leader = peers.first().copied();
         let region = Region { id: 1, start: "".into(), end: "".into(), epoch: Epoch { conf_ver, version }, peers };
-        RegionInfo { leader, pending: pending.to_vec(), ..RegionInfo::new(Arc::new(region)) }
+        RegionInfo { leader, pending: pending.to_vec(), keys: 2, ..RegionInfo::new(Arc::new(region)) }
     }
 
     fn describe((next, ended): (Option<Next>, Option<Fact>)) -> String {

@@ -41,10 +41,10 @@ impl RegionInfo {
         self.down.iter().any(|down| down.peer == peer.id && down.destroyed)
     }
 
-    /// Whether the region may have a place to split at. It has none within a key, however many bytes its
-    /// versions have.
+    /// Whether the region may have a place to split at, which is between two keys. Even a region without keys can be
+    /// large, because a compaction drops the values of deleted keys later than the keys.
     pub(super) fn has_border(&self) -> bool {
-        self.keys != 1
+        self.keys > 1
     }
 }
 

@@ -163,7 +163,8 @@ pub(super) fn next_repair(info: &RegionInfo, view: &ClusterView<'_>) -> Option<R
     }
     let too_large = |limit: Option<u64>, is: u64| limit.is_some_and(|limit| is > limit);
     let splits = too_large(view.options.split_bytes, info.size) || too_large(view.options.split_keys, info.keys);
-    mark!(view.points, site::LARGE_REGION_HAS_ONE_KEY, splits && !info.has_border());
+    mark!(view.points, site::LARGE_REGION_HAS_ONE_KEY, splits && info.keys == 1);
+    mark!(view.points, site::LARGE_REGION_HAS_NO_KEY, splits && info.keys == 0);
     (splits && info.has_border()).then(|| Repair::Split(vec![]))
 }
 
@@ -329,7 +330,7 @@ pub(super) mod tests {
         }
         info.leader = peers.first().copied();
         Arc::make_mut(&mut info.region).peers = peers;
-        info.size = size;
+        (info.size, info.keys) = (size, 2);
         info
     }
 
@@ -425,8 +426,8 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_region_with_one_key_cannot_be_split() {
-        for (keys, expected) in [(0, "split"), (1, "nothing"), (2, "split")] {
+    fn only_a_region_with_two_keys_can_be_split() {
+        for (keys, expected) in [(0, "nothing"), (1, "nothing"), (2, "split")] {
             let info = RegionInfo { keys, ..region("1 2 3", 1001) };
             assert_eq!(with_view("1 2 3", |view| describe(next_repair(&info, view))), expected, "{keys} keys");
         }

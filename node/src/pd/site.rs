@@ -66,6 +66,8 @@ failpoints::sites! {
         STORE_JOINS_A_RECOVERY: Mark = "store-joins-a-recovery";
         /// A region is too large, but has only one key.
         LARGE_REGION_HAS_ONE_KEY: Mark = "large-region-has-one-key";
+        /// A region is too large, but has only the values of keys that were deleted.
+        LARGE_REGION_HAS_NO_KEY: Mark = "large-region-has-no-key";
         /// PD admits a store as a release for which the store exports its raft log.
         ADMITTED_FOR_AN_EXPORT: Mark = "admitted-for-an-export";
         /// The driver moves no more replicas for the balance, because earlier moves have timed out.
