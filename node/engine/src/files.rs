@@ -3,9 +3,9 @@
 //! The owner of the last reference to a file adds its path to [`ObsoleteFiles`], and one task
 //! deletes the files. After a crash, the next start deletes the files that were left over.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
-use failpoints::{defect, point};
+use failpoints::{defect, mark, point};
 use parking_lot::Mutex;
 use release::test_defects;
 use tokio::sync::Notify;
@@ -110,13 +110,24 @@ pub(crate) async fn remove(env: &Env, path: String) {
     let _ = env.disk.remove(&shared).await;
 }
 
-/// Deletes obsolete files until the engine stops.
+/// How long a stopping engine goes on with its deletions. On a slow disk, the whole backlog can take minutes.
+const STOP_LIMIT: Duration = Duration::from_secs(1);
+
+/// Deletes obsolete files until the engine stops. The next start deletes those that are left.
 pub(crate) async fn run(shared: Arc<Shared>) {
+    let mut stopping_since = None;
     loop {
         for path in shared.obsolete_files.take() {
             // Keep the files of a failed engine: they may show why it failed.
             if shared.failure().is_some() {
                 return;
+            }
+            if shared.stop_cause().is_some() {
+                let now = shared.env.now();
+                if now.since(*stopping_since.get_or_insert(now)) > STOP_LIMIT {
+                    mark!(shared.env.points, site::STOP_LEAVES_OBSOLETE_FILES);
+                    return;
+                }
             }
             if !defect!(shared.env.points, test_defects::OBSOLETE_FILES_STAY) {
                 remove(&shared.env, path).await;

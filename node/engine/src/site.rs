@@ -37,6 +37,8 @@ failpoints::sites! {
         MANIFESTS_FOLLOW_EACH_OTHER: Mark = "manifests-follow-each-other";
         /// A directory has the empty log segment of a first start that did not finish.
         FIRST_START_WAS_INTERRUPTED: Mark = "first-start-was-interrupted";
+        /// The engine stops before it has deleted all obsolete files.
+        STOP_LEAVES_OBSOLETE_FILES: Mark = "stop-leaves-obsolete-files";
     }
 }
 
