@@ -81,7 +81,8 @@ pub(super) struct Driver {
     options: Options,
     is_bootstrapped: bool,
     ids: Sequence,
-    /// PD has given out all ids above this one since it started.
+    /// PD has given out all ids above this one since it started and since the last unsafe recovery began. Only those
+    /// can belong to a split that is still in progress.
     ids_before: u64,
     timestamps: Sequence,
     safe_point: u64,

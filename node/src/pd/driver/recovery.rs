@@ -58,6 +58,8 @@ impl Driver {
         let live = live.into_iter().map(|(id, entry)| (id, entry.is_tiflash()));
         self.recovery.begin(&failed, live, now, Duration::from_millis(request.timeout_ms));
         self.recovery_request = request.id;
+        // A split that only the failed stores had committed is lost, so no leader will ever report its new region.
+        self.ids_before = self.ids.last();
         self.effects.changes.push(StorageChange::FinishedRecovery(0));
         self.apply_recovery_effects();
         Ok(done())

@@ -452,6 +452,24 @@ fn regions_are_unknown_after_a_restart_and_during_a_recovery() {
 }
 
 #[test]
+fn a_recovery_gives_up_earlier_splits_that_nobody_has_reported() {
+    let mut driver = TestDriver::bootstrapped(options());
+    let about = |driver: &mut TestDriver, id| reason(driver.ask(Ask::GetRegionById(Id { id })));
+    let new_id = |driver: &mut TestDriver| driver.driver.ids.allocate(1, 0).expect("a valid count").first;
+    let earlier = new_id(&mut driver);
+    driver.advance(3600);
+    let lost = RemoveFailedStores { stores: vec![3], timeout_ms: 60_000, id: 7 };
+    driver.ask(Ask::RemoveFailedStores(lost)).expect("the store is silent");
+    let later = new_id(&mut driver);
+    driver.advance(61);
+    let region = region(&[(101, 1)], 1);
+    let heartbeat = RegionHeartbeat { leader: region.peers[0], region, term: 6, ..Default::default() };
+    driver.ask(Ask::RegionHeartbeat(heartbeat)).expect("the recovery has ended");
+    assert_eq!(about(&mut driver, earlier), Some(Reason::RegionNotFound));
+    assert_eq!(about(&mut driver, later), Some(Reason::RegionsUnknown));
+}
+
+#[test]
 fn outdated_regions_are_reported_only_when_certain() {
     let mut driver = TestDriver::bootstrapped(options());
     driver.region_heartbeat(region(&[(101, 1), (102, 2)], 7), &[]);
