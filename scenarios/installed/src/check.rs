@@ -84,13 +84,9 @@ pub const TABLE: &[Row] = &[
     row(NO_ALARMS, "log line", Class::Crash, "no log has a line that the system file calls a failure", || {
         Box::new(reports::Reports::ALARMS)
     }),
-    row(
-        COMES_BACK,
-        "answer",
-        Class::Liveness,
-        "once all faults have ended, each program can soon be used again",
-        || Box::new(reports::Reports::SILENCE),
-    ),
+    row(COMES_BACK, "answer", Class::Liveness, "every program becomes usable again soon after the faults end", || {
+        Box::new(reports::Reports::SILENCE)
+    }),
     row(ACKNOWLEDGED, "value", Class::Safety, "every acknowledged write and removal is still in effect", || {
         Box::new(acknowledged::Acknowledged::default())
     }),
@@ -125,7 +121,7 @@ pub const TABLE: &[Row] = &[
         "set",
         "read",
         Class::Safety,
-        "the set contains every acknowledged element, and only ones that clients added",
+        "the set contains every acknowledged element, and nothing that no client added",
         || Workload::of(Kind::Set),
     ),
     row("counter", "read", Class::Safety, "the counter is a sum that the additions can give", || {

@@ -79,7 +79,7 @@ impl Obligation {
 
     /// Returns the state, the subject and the reason of the obligation, as one line.
     pub fn line(&self) -> String {
-        format!("{}: {}", self.title(), inline(self.why.as_deref().unwrap_or_default()))
+        format!("{} ({})", self.title(), inline(self.why.as_deref().unwrap_or_default()))
     }
 }
 
@@ -174,7 +174,7 @@ mod tests {
             ("c", against("never")),
         ]);
         let sum_line = "tested 1 of 3 things that this system supports, such as fault types and admin commands";
-        assert_eq!(lines(&all), ["cannot be checked: c: never", "not checked: b: frequent", sum_line]);
+        assert_eq!(lines(&all), ["cannot be checked: c (never)", "not checked: b (frequent)", sum_line]);
         assert_eq!((impossible(&all).count(), all[2].runs_met), (1, 1));
         assert!(lines(&sum(&[])).is_empty());
     }

@@ -75,7 +75,7 @@ impl External<Self> for Installed {
     }
 
     fn words(&self, term: &Term) -> Option<String> {
-        Private.words(term)
+        Private.released_words(term)
     }
 
     fn summary(&self, system: &Description, coverage: &Coverage) -> Vec<String> {

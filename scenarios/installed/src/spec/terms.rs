@@ -1,7 +1,9 @@
 //! The names of everything that the evidence of a run is about, with their words.
 //!
-//! Plans and corpora keep the kind of a term and its names, so a kind never changes. Its words may, because commands
-//! make them only for printing. In the words, `{0}` stands for the first name, and so on.
+//! Plans and corpora keep the kind of a term and its names, so a kind never changes. Its words may, if the earlier
+//! ones move to `released`. In the words, `{0}` stands for the first name, and so on.
+
+mod released;
 
 use harness::evidence::Term;
 
@@ -99,139 +101,147 @@ terms! {
 
     /// The reason why a run has not met an obligation.
     Why {
-        NotDrawn "not-drawn" "no run drew it",
-        NoResult "no-result" "no run checked a result of it",
+        NotDrawn "not-drawn" "no plan included it",
+        NoResult "no-result" "none of its results was checked",
         FailsEarly "fails-early" "it fails before the first step",
-        NoLaterSuccess "no-success" "it never succeeded after the trial",
-        FewSuccesses "few-successes" "hardly any of its calls among the faults succeeded",
+        NoLaterSuccess "no-success" "it never succeeded after the initial trial",
+        FewSuccesses "few-successes" "almost none of its calls succeeded during the faults",
         FailsAfterTrial "fails-after-trial"
-            "it kept failing after the trial, also while no fault lasted; let the client reconnect",
-        NeverHeld "never-held" "no `acquire` found it held",
-        NotTogether "not-together" "no run had both",
-        NoRefusal "no-refusal" "no `cas` with a wrong value was refused",
-        NotLinearizable "not-linearizable" "`linearizable = true` checks that",
-        NotCompared "not-compared" "no run compared its output with operations on keys",
-        NotReached "not-reached" "no run got to it",
+            "it kept failing after the initial trial, even with no fault active; make the client reconnect",
+        NeverHeld "never-held" "no `acquire` found the lease taken",
+        NotTogether "not-together" "no run included both",
+        NoRefusal "no-refusal" "no `cas` with a wrong value was rejected",
+        NotLinearizable "not-linearizable" "set `linearizable = true` to check it",
+        NotCompared "not-compared" "its output was never compared with operations on keys",
+        NotReached "not-reached" "no run got that far",
         TestEndsEarly "test-ends-early"
-            "it reached no machine after the first fault; let it work for `$SECONDS_TO_RUN`, or move its writes to \
-             `setup` and its checks to `verify`",
+            "it contacted no machine after the first fault; keep it running for `$SECONDS_TO_RUN`, or move its writes \
+             to `setup` and its checks to `verify`",
         DriverEndsEarly "driver-ends-early"
-            "its driver ended before the first fault; let it work for longer, or add a command `eventually_`",
-        NotFinished "not-finished" "no run carried it out to its end",
-        NoAnswer "no-answer" "no machine answered after the steps began",
-        NoTwoNumbers "no-two-numbers" "no machine gave two numbers",
-        NoTwoAnswers "no-two-answers" "no two machines answered at rest",
-        NoTwoStates "no-two-states" "no run compared a line of it across a fault or an admin table",
-        NoLine "no-line" "it printed no line, even after operations; a state is what the command prints to standard output",
-        NoChange "no-change" "no run had operations that changed the state",
-        NoClaim "no-claim" "no machine printed a claim while another one answered",
-        NoMachine "no-machine" "no step found its machine",
-        NoFile "no-file" "no run found one",
+            "its driver finished before the first fault; make it run longer, or add an `eventually_` command",
+        NotFinished "not-finished" "no run completed it",
+        NoAnswer "no-answer" "no machine answered after the first step",
+        NoTwoNumbers "no-two-numbers" "no machine answered with a number twice",
+        NoTwoAnswers "no-two-answers" "fewer than two machines answered after the faults",
+        NoTwoStates "no-two-states" "none of its lines was compared across a fault or an admin command",
+        NoLine "no-line"
+            "it printed nothing, even after operations; the command must print the state to standard output",
+        NoChange "no-change" "no operation changed the state",
+        NoClaim "no-claim" "no machine claimed the role while another one was answering",
+        NoMachine "no-machine" "no step found a machine with it",
+        NoFile "no-file" "no matching file was found",
         NotSearched "not-searched" "no run looked for its files",
-        NoMatch "no-match" "it matches no file with data; correct it, or let the program write more",
+        NoMatch "no-match" "it matches no file that contains data; correct it, or make the program write more",
         NotDamaged "not-damaged" "no run damaged such a file",
-        FewCopies "few-copies" "plans damage only systems with three copies or more",
+        FewCopies "few-copies" "plans damage files only in systems with at least three copies",
         NotStarted "not-started" "no procedure started it",
-        NeverReady "never-ready" "it was never ready",
-        NoRollback "no-rollback" "no machine came back to the first release",
+        NeverReady "never-ready" "it never became ready",
+        NoRollback "no-rollback" "no machine was rolled back to the first release",
         NotUpgraded "not-upgraded" "no machine was upgraded",
         OnlyClients "only-clients"
-            "only clients or the set-up have run its programs; let `command` name its program without a path",
+            "only clients or the setup ran its programs; name the program in `command` without a path",
         NeverRun "never-run"
-            "no machine has run a program from this directory; let `command` name its program without a path",
+            "no machine ran a program from this directory; name the program in `command` without a path",
         OnlyTools "only-tools"
-            "nodes have run only tools from this directory, and no server; add the server, or set `PATH` in `env`",
+            "nodes ran only tools from this directory, but no server; add the server, or set `PATH` in `env`",
         ServerElsewhere "server-elsewhere"
-            "the server was {0}, although this directory has one; let `command` name it without a path",
+            "the server was {0}, although this directory contains one; name it in `command` without a path",
         SameRelease "same-release"
-            "it has the programs and the command of the first release, so the upgrade is only a restart",
-        NoEnd "no-end" "no command ended",
+            "its programs and its command are the same as in the first release, so the upgrade is only a restart",
+        NoEnd "no-end" "no command finished",
         NoEndInTime "no-end-in-time"
-            "no command ended within `time` and `recovery`; raise `time`, or let the commands end sooner",
-        Unfinished "unfinished" "it never ran to its end",
-        NoEffect "no-effect" "no run had such a fault take effect",
-        NoFailedCall "no-failed-call" "it never let a call fail",
+            "no command finished within `time` and `recovery`; increase `time`, or make the commands finish sooner",
+        Unfinished "unfinished" "it never ran to completion",
+        NoEffect "no-effect" "no such fault took effect in any run",
+        NoFailedCall "no-failed-call" "it never made a call fail",
         RecordingFails "recording-fails"
             "it fails with `{0}`; replay the plan that `plan SYSTEM.toml --failed-recording` prints, or add the \
              failure to `known`",
         RecordingCut "recording-cut" "its recording run ended early, with `{0}`",
         NothingToFocus "nothing-to-focus"
-            "it names no admin table, situation or allowed fault, and no file or function that a recording run used",
+            "it matches no admin table, situation or allowed fault, and no file or function that a recording run used",
         FewMachines "few-machines" "it needs more machines",
-        NoKey "no-key" "no node has `{0}`; add it, or remove this fault",
+        NoKey "no-key" "no node sets `{0}`; add it, or remove this fault",
     }
 
     /// Something that a run could not check.
     Gap {
         Root "as-root"
-            "the programs as root: they fail to start, so they ran as `user`; the key `user` saves that attempt",
-        SharedVolume "shared-volume" "lost writes in {0} while a machine that shares it runs",
+            "the programs as root (they fail to start, so they ran as `user`; set `user` to skip that attempt)",
+        SharedVolume "shared-volume" "lost writes in {0} while another machine that shares it is running",
         ClientEndedEarly "client-ended-early"
-            "the effects of faults: the client ended before the first one; add `verify`",
-        NoCommand "no-command" "`{0}`: its name is not that of a command",
-        BrokenLink "broken-link" "the template `{0}` of `{1}`: its link leads nowhere",
-        NoSetup "no-setup" "whether the system was set up: no program sent `antithesis_setup`",
-        Job "job" "`{0}` after its end with the status 0: it had no port",
-        ServerElsewhere "other-server" "the release on the nodes that run {0}: they name their server by its path",
-        RepeatedJob "repeated-job" "whether `{0}` stays up: it has no port and exits with 0, so it counts as a job",
-        NoCases "no-cases" "the cases of the test: Reenact saw only its exit status; `results` names its JUnit or TAP output",
-        NoClient "no-client" "the data: the system file has no client",
-        NoOperations "no-operations" "the data: the client prints no operations, so only its own verdict counts",
-        NoWrites "no-writes" "writes: the client makes none",
-        UnknownKeys "unknown-keys" "whether keys exist that no client has written; a command `dump` in `[client]` would show them",
-        ReadBack "read-back" "whether clients find the keys that the parts have: that needs `read` after `verify`",
-        StaleReads "stale-reads" "whether reads during the run are stale: `linearizable = true` checks that",
-        ReplacedCommands "replaced-commands" "`write` and `remove` of the file: `command` replaces them",
+            "the effects of faults (the client finished before the first one; add `verify`)",
+        NoCommand "no-command" "`{0}` (its name does not match any kind of command)",
+        BrokenLink "broken-link" "the template `{0}` of `{1}` (its link is broken)",
+        NoSetup "no-setup" "whether the setup completed (no program sent `antithesis_setup`)",
+        Job "job" "`{0}` after it exited with status 0 (it never opened a port)",
+        ServerElsewhere "other-server" "the release on the nodes that run {0} (they name their server with a path)",
+        RepeatedJob "repeated-job" "whether `{0}` stays up (it opens no port and exits with 0, so it counts as a job)",
+        NoCases "no-cases"
+            "individual test cases (Reenact saw only the exit status; point `results` at the JUnit or TAP output)",
+        NoClient "no-client" "the data (the system file has no client)",
+        NoOperations "no-operations" "the data (the client prints no operations, so only its own checks count)",
+        NoWrites "no-writes" "writes (the client makes none)",
+        UnknownKeys "unknown-keys" "keys that no client wrote (add a `dump` command to `[client]` to detect them)",
+        ReadBack "read-back"
+            "whether clients can find the keys in each shard (this requires `read` as well as `verify`)",
+        StaleReads "stale-reads" "stale reads during the run (set `linearizable = true` to check for them)",
+        ReplacedCommands "replaced-commands" "the file's `write` and `remove` (`command` replaces them)",
         FailedCas "failed-cas"
-            "whether a `cas` fails rightly: a program adds `\"mismatch\": true`, and a command prints no error",
-        Appends "appends" "the order of appends, and their keys during the run: `linearizable = true` checks that",
-        FirstValue "first-value" "whether the first value that a read finds is one of `setup`: `dump` shows these",
-        LastWrite "last-write" "whether the write at the end stays: the program makes it, and it is not read",
-        AfterFaults "after-faults" "whether `{0}` works after the faults: its last calls failed",
-        LastCalls "last-calls" "whether `{0}` works after the faults: no client can work after the last checks",
-        OnlyKeys "only-keys" "the workloads, in runs with only keys",
-        Recording "recording-ended" "the events after `{0}` in a recording run, which has ended there",
-        NoFaults "no-faults" "faults: the plan has none",
-        SilentLog "silent-log" "alarms of `{0}`: it printed nothing; let it flush its output, or set `logs`",
-        OneClient "one-client" "operations at the same time: the workload has one client",
+            "whether a `cas` was right to fail (a program must add `\"mismatch\": true`, and a command must print no \
+             error)",
+        Appends "appends"
+            "the order of appends, and their keys during the run (set `linearizable = true` to check them)",
+        FirstValue "first-value"
+            "whether the first value that a read returns comes from `setup` (add `dump` to check it)",
+        LastWrite "last-write" "whether the final write persists (the program makes it, and nothing reads it back)",
+        AfterFaults "after-faults" "whether `{0}` works after the faults (its last calls failed)",
+        LastCalls "last-calls" "whether `{0}` works after the faults (no client can run after the final checks)",
+        OnlyKeys "only-keys" "the workloads, in runs that used only keys",
+        Recording "recording-ended" "anything after `{0}` in a recording run, which ended there",
+        NoFaults "no-faults" "faults (the plan has none)",
+        SilentLog "silent-log"
+            "alarms in the log of `{0}` (it printed nothing; make it flush its output, or set `logs`)",
+        OneClient "one-client" "concurrent operations (the workload has only one client)",
         StaleWorkloadReads "stale-workload-reads"
-            "whether reads of the workload are stale: its `linearizable = true` checks that",
-        Redelivery "redelivery" "messages that come again: `no-redelivery = true` checks that",
-        Tokens "tokens" "fencing tokens: `tokens = true` checks them",
-        CopyNotAsked "copy-not-asked" "the copy on `{0}`: `{1}` does not talk to it; use `$NODE`, or set `holds`",
-        CopyWithoutTake "copy-without-take" "the copy on `{0}`: `take` fails there",
-        CopyWithoutWorkload "copy-without-workload" "the copy on `{0}`: the workload `{1}` does not talk to it",
+            "stale reads in the workload (set its `linearizable = true` to check for them)",
+        Redelivery "redelivery" "redelivered messages (set `no-redelivery = true` to check for them)",
+        Tokens "tokens" "fencing tokens (set `tokens = true` to check them)",
+        CopyNotAsked "copy-not-asked" "the copy on `{0}` (`{1}` never contacts it; use `$NODE`, or set `stores`)",
+        CopyWithoutTake "copy-without-take" "the copy on `{0}` (`take` fails there)",
+        CopyWithoutWorkload "copy-without-workload" "the copy on `{0}` (the workload `{1}` never contacts it)",
         DamagedCopy "damaged-copy" "the copy on `{0}`, in runs where it was damaged and refused a request",
-        OpenCall "open-call" "a `{0}` that did not end; give its connection a timeout",
+        OpenCall "open-call" "a `{0}` that never returned (give its connection a timeout)",
         CounterAfterLoss "counter-after-loss"
-            "whether the counter rises after a loss, in runs where `add` or `read` kept failing",
+            "whether the counter increases after a loss, in runs where `add` or `read` kept failing",
         UnfinishedSweep "unfinished-sweep"
-            "some moments of a sweep: it ended at a state that failed, but an ordinary power loss there passes",
-        SweepAfterChange "sweep-after-change" "the moments of a sweep: the members had changed by the end of the run",
+            "some crash points of a sweep (it stopped at a failing state, but an ordinary power loss there passes)",
+        SweepAfterChange "sweep-after-change"
+            "the crash points of a sweep (the membership had changed by the end of the run)",
         UnfinishedCheck "unfinished-check"
-            "the state after some faults: a check ended before all machines gave the right answers",
-        FailedApply "failed-apply" "the state after some operations: `apply` failed, or a fault came before it was read",
+            "the state after some faults (a check ended before all machines answered correctly)",
+        FailedApply "failed-apply"
+            "the state after some operations (`apply` failed, or a fault occurred before the state was read)",
         VaryingWords "varying-words" "the random values and times in the result of an interrupted operation",
-        UnknownResult "unknown-result" "the state after a crash in an operation that also fails without the crash",
+        UnknownResult "unknown-result" "the state after a crash during an operation that also fails without the crash",
         ExpiredLines "expired-lines"
-            "some lines of `{0}`: they were missing before their deadlines, which passed within the time of recovery",
-        NoText "no-text" "bytes of `{0}` that are not UTF-8: they all look alike, so print them in hexadecimal",
-        StateOfNewDisk "state-of-new-disk" "`{0}` of a machine with a new disk: the copies had differed before",
+            "some lines of `{0}` (they disappeared before their deadlines, which passed during the recovery time)",
+        NoText "no-text" "bytes of `{0}` that are not UTF-8 (they cannot be told apart, so print them in hexadecimal)",
+        StateOfNewDisk "state-of-new-disk" "`{0}` on a machine with a new disk (the copies already differed)",
         WorkloadAfterLoss "workload-after-loss"
             "the workload after `{0}`, in runs whose copies did not agree before the faults ended",
         WorkloadInLaterSteps "workload-in-later-steps"
-            "the workload in the later steps of `{0}`: its workers stop at a step that may lose writes; give these \
-             steps a table of their own",
+            "the workload during the later steps of `{0}` (its workers stop at a step that may lose writes; move \
+             these steps to their own table)",
         KeptWithoutDump "kept-without-dump"
-            "the writes that `{0}` must keep: that needs `dump`, and a survivor or the step `remember`",
+            "the writes that `{0}` must keep (this requires `dump`, and a surviving machine or a `remember` step)",
         KeptNothing "kept-nothing" "the writes that `{0}` must keep, in runs where `dump` showed none before the loss",
         KeptUnreadable "kept-unreadable"
-            "the writes of the workload before `{0}`, for the {1}: no read shows what a copy has",
+            "the workload's writes before `{0}`, for the {1} (no read shows the contents of one copy)",
         KeptWithoutReads "kept-without-reads"
-            "the writes of the workload before `{0}`, for the {1}: that needs reads that ask only `$NODE`: at \
-             `remember`, or of one survivor that answers alone",
-        KeptNoWrite "kept-no-write"
-            "the writes of the workload before `{0}`, in runs where no read of the {1} showed one",
+            "the workload's writes before `{0}`, for the {1} (this requires reads that query only `$NODE`, either at \
+             `remember` or from a single surviving machine)",
+        KeptNoWrite "kept-no-write" "the workload's writes before `{0}`, in runs where no read of the {1} returned one",
     }
 
     /// An excuse. The name of its term is that of the admin table, or the kind of the machine. The term of `restart`
@@ -281,7 +291,16 @@ terms! {
 
 /// Returns the words for a term of any table.
 pub fn words(term: &Term) -> Option<String> {
-    let (_, words) = ROWS.iter().find(|(kind, _)| *kind == term.kind())?;
+    words_in(ROWS, term)
+}
+
+/// Returns the words that `--json` has for a term in its released keys.
+pub fn released_words(term: &Term) -> Option<String> {
+    words_in(released::ROWS, term).or_else(|| words(term))
+}
+
+fn words_in(rows: &[(&str, &str)], term: &Term) -> Option<String> {
+    let (_, words) = rows.iter().find(|(kind, _)| *kind == term.kind())?;
     // A name may look like the place of another one, so each part of the words is read once.
     let mut parts = words.split('{');
     let mut text = parts.next()?.to_owned();
@@ -302,6 +321,9 @@ mod tests {
             assert!(ROWS[..position].iter().all(|(other, _)| other != kind), "two rows have the kind `{kind}`");
             assert!(words(&Term::new(kind, &[])).is_some(), "the words of `{kind}` have a wrong place");
         }
+        assert!(released::ROWS.iter().all(|(kind, _)| ROWS.iter().any(|(own, _)| own == kind)));
+        let no_client = released_words(&Gap::NoClient.into());
+        assert_eq!(no_client.as_deref(), Some("the data: the system file has no client"));
         assert_eq!(words(&Sort::Pair.with(&["{1}", "a"])).as_deref(), Some("`a` with the workload `{1}`"));
     }
 }

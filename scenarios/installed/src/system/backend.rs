@@ -80,6 +80,10 @@ impl Backend for Installed {
         terms::words(term)
     }
 
+    fn released_words(&self, term: &Term) -> Option<String> {
+        terms::released_words(term)
+    }
+
     fn summary(&self, setup: &AnyPlan, coverage: &Coverage, evidence: &Evidence) -> Vec<String> {
         summary::lines(file(setup), coverage, evidence)
     }

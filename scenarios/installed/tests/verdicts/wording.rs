@@ -366,7 +366,7 @@ fn a_passing_run_prints_its_result_and_what_it_has_not_checked() {
     assert!(status == 0 && lines.len() == 5, "{text}");
     assert!(lines[1].starts_with("3 runs: ") && lines[1].contains("`-v` shows"), "{text}");
     assert!(lines[2].starts_with("tried "), "{text}");
-    assert_eq!(lines[3], "not checked: the data: the system file has no client");
+    assert_eq!(lines[3], "not checked: the data (the system file has no client)");
     assert_eq!(lines[4], "faults injected: kill; not tested yet: the fault `disk-full`; try more seeds");
 }
 

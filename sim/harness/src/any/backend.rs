@@ -66,6 +66,11 @@ pub trait Backend: Sync {
     /// Returns the text that commands print for a term of this system's evidence.
     fn words(&self, term: &Term) -> Option<String>;
 
+    /// Returns the text for a term in the released keys of `--json`, which a rewording does not change.
+    fn released_words(&self, term: &Term) -> Option<String> {
+        self.words(term)
+    }
+
     /// Returns lines that say what some runs checked, and what they did not. The arguments are the sums of these runs.
     fn summary(&self, setup: &AnyPlan, coverage: &Coverage, evidence: &Evidence) -> Vec<String>;
 

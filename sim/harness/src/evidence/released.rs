@@ -99,13 +99,13 @@ pub(crate) fn marks(system: &AnySystem, evidence: &Evidence, is_shown: fn(&Row) 
 }
 
 fn mark(system: &AnySystem, row: &Row) -> Option<String> {
-    let old_words = |term| REWORDED.iter().fold(system.words(term), |it, (old, new)| it.replace(new, old));
-    let obligation =
-        |state, subject, why: String| format!("{OBLIGATION}{}", json!([state, system.words(subject), why]));
+    let words = |term: &Term| system.backend.released_words(term).unwrap_or_else(|| term.plain_words());
+    let old_words = |term| REWORDED.iter().fold(words(term), |it, (old, new)| it.replace(new, old));
+    let obligation = |state, subject, why: String| format!("{OBLIGATION}{}", json!([state, words(subject), why]));
     Some(match row {
         Row::Met(subject) => obligation("met", subject, String::new()),
-        Row::Lacking(subject, why) => obligation("lacking", subject, system.words(why)),
-        Row::Against(subject, why) => obligation("against", subject, system.words(why)),
+        Row::Lacking(subject, why) => obligation("lacking", subject, words(why)),
+        Row::Against(subject, why) => obligation("against", subject, words(why)),
         Row::Gap(gap) => format!("{GAP}{}", old_words(gap)),
         Row::Excuse(excuse) => format!("{EXCUSE}{}", old_words(excuse)),
         Row::Checked(check) => format!("{CHECKED}{check}"),

@@ -4,12 +4,12 @@ use serde_json::{Value, json};
 
 use crate::program::{Script, assert_contains, report};
 
-const CANNOT: &str = "cannot be checked: the pattern `<b>`: it matches nothing\n";
+const CANNOT: &str = "cannot be checked: the pattern `<b>` (it matches nothing)\n";
 
 #[test]
 fn an_unmet_obligation_is_named_and_keeps_the_status() {
     let script = Script::new("lacking");
-    let lines = "\nnot checked: the pattern `<b>`: no run drew it\ntested 1 of 2 things";
+    let lines = "\nnot checked: the pattern `<b>` (no run drew it)\ntested 1 of 2 things";
     for command in ["run -v", "fuzz"] {
         assert_contains(&script.output(&format!("{command} s --seeds 1..3"), 0), &[lines]);
     }

@@ -36,21 +36,21 @@ impl Words {
 
     pub fn doubled(self, element: &str) -> String {
         match self {
-            Self::Set => format!("a read has the element {element} twice"),
+            Self::Set => format!("a read contains element {element} twice"),
             Self::Jobs => format!("job {element} was done twice"),
         }
     }
 
     pub fn invented(self, element: &str) -> String {
         match self {
-            Self::Set => format!("a read has the element {element}, which no client has added"),
+            Self::Set => format!("a read contains element {element}, which no client added"),
             Self::Jobs => format!("job {element} was done, although no client submitted it"),
         }
     }
 
     pub fn refused(self, element: &str) -> String {
         match self {
-            Self::Set => format!("a read has the element {element}, although its addition was refused"),
+            Self::Set => format!("a read contains element {element}, although adding it was rejected"),
             Self::Jobs => format!("job {element} was done, although it was refused"),
         }
     }
@@ -58,8 +58,8 @@ impl Words {
     /// Says that the read which `which` names lacks an element. `was_read` tells a read of it from its addition.
     pub fn missing(self, element: &str, was_read: bool, which: &str) -> String {
         match (self, was_read) {
-            (Self::Set, false) => format!("the element {element} was acknowledged, but {which} lacks it"),
-            (Self::Set, true) => format!("the element {element} was read, but {which} lacks it"),
+            (Self::Set, false) => format!("element {element} was acknowledged, but is missing from {which}"),
+            (Self::Set, true) => format!("element {element} was read earlier, but is missing from {which}"),
             (Self::Jobs, false) => format!("job {element} was accepted, but {which} does not show it as done"),
             (Self::Jobs, true) => format!("job {element} was done, but {which} no longer shows that"),
         }
