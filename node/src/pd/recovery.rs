@@ -103,6 +103,8 @@ pub(super) struct Recovery {
     /// Learners that the recovery destroyed because they had the newest log, by region. A force
     /// leader may have such a learner in its log without having applied it yet.
     destroyed: Destroyed,
+    /// The reasons for which this recovery could not plan a stage, and collected the reports again.
+    obstacles: Vec<plans::Error>,
     deadline: Instant,
     error: Option<String>,
     effects: Effects,
@@ -125,6 +127,7 @@ impl Recovery {
             dispatched: SortedVectorMap::new(),
             plans: Plans::new(),
             destroyed: Destroyed::new(),
+            obstacles: Vec::new(),
             deadline: Instant(0),
             error: None,
             effects: Effects::default(),
@@ -161,6 +164,7 @@ impl Recovery {
         self.stores = StoreSets { failed: failed.iter().copied().collect(), ..StoreSets::default() };
         self.reports.clear();
         self.destroyed.clear();
+        self.obstacles.clear();
         live.for_each(|(store, is_tiflash)| self.wait_for(store, is_tiflash));
         self.deadline = now + limit;
         self.error = None;
@@ -263,6 +267,14 @@ impl Recovery {
                     self.record_destroyed(&plans);
                 }
                 self.enter_stage(stage, plans);
+            }
+            // Stores report at different times, and healthy regions go on splitting and moving in between. So the
+            // reports can describe a state that never existed. Only an obstacle that is seen again is real.
+            Err(obstacle) if !self.obstacles.contains(&obstacle) => {
+                mark!(self.points, site::RECOVERY_LOOKS_AGAIN);
+                self.reports = reports;
+                self.obstacles.push(obstacle);
+                self.enter_stage(Stage::CollectReport, Plans::new());
             }
             Err(error) => {
                 self.reports = reports;

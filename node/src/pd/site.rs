@@ -58,6 +58,8 @@ failpoints::sites! {
         /// An unsafe recovery finds a gap that a split may fill, because a peer still has to apply
         /// its log.
         GAP_WAITS_FOR_A_SPLIT: Mark = "gap-waits-for-a-split";
+        /// An unsafe recovery cannot plan a stage, and collects the reports again before it gives up.
+        RECOVERY_LOOKS_AGAIN: Mark = "recovery-looks-again";
         /// A merge removes several replicas of its source, and one without data comes first.
         MERGE_REMOVES_EMPTY_REPLICA_FIRST: Mark = "merge-removes-empty-replica-first";
         /// An unsafe recovery begins, and an earlier one or the administrator has given up other stores.

@@ -496,13 +496,24 @@ fn a_stuck_peer_does_not_keep_its_range() {
             "2 3 4",
             "collect-report demote-failed-voter create-empty-region finished",
         ),
-        ("other voters may still be alive", "2 5 3", "collect-report exit-force-leader failed"),
+        ("other voters may still be alive", "2 5 3", "collect-report collect-report exit-force-leader failed"),
     ] {
         let mut peers: Vec<_> = [1, 6, 7].map(|store| peer(&left, store, 6, 20)).into();
         peers.push(peer(&region(1, "", "", 1, words), 2, 5, 12));
         let mut cluster = TestCluster::new(peers, &[3, 4], &[1, 2, 5, 6, 7], &[]);
         assert_eq!(cluster.run(), expected, "{name}");
     }
+}
+
+#[test]
+fn a_split_between_two_reports_does_not_fail_the_recovery() {
+    let whole = region(1, "", "", 1, "1");
+    let (left, right) = (region(2, "", "m", 2, "1 2:learner"), region(1, "m", "", 2, "1"));
+    let mut cluster = TestCluster::new(vec![peer(&whole, 1, 5, 9), peer(&left, 2, 5, 9)], &[3], &[1, 2], &[]);
+    let early = cluster.report(1, cluster.recovery.step);
+    cluster.heartbeat(1, Some(early));
+    cluster.peers.insert(1, vec![peer(&left, 1, 5, 9).1, peer(&right, 1, 5, 10).1]);
+    assert_eq!(cluster.run(), "collect-report collect-report finished");
 }
 
 #[test]
