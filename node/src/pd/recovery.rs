@@ -13,7 +13,7 @@
 //! | stage | what the stores do |
 //! |---|---|
 //! | collect-report | apply their logs as far as they can, and report |
-//! | tombstone-tiflash-learner | destroy TiFlash learners with the newest log: they cannot lead |
+//! | tombstone-tiflash-learner | destroy TiFlash learners and removed peers with the newest log: they cannot lead |
 //! | force-leader-for-commit-merge, force-leader | make a peer leader without a majority |
 //! | demote-failed-voter | make lost voters learners, remove lost learners, destroy stale peers |
 //! | create-empty-region | create empty regions for ranges that no region covers |

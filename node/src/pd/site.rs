@@ -60,6 +60,8 @@ failpoints::sites! {
         GAP_WAITS_FOR_A_SPLIT: Mark = "gap-waits-for-a-split";
         /// An unsafe recovery cannot plan a stage, and collects the reports again before it gives up.
         RECOVERY_LOOKS_AGAIN: Mark = "recovery-looks-again";
+        /// The surviving peer with the newest log has applied its own removal, and no other survivor knows of that.
+        BEST_PEER_WAS_REMOVED: Mark = "best-peer-was-removed";
         /// A merge removes several replicas of its source, and one without data comes first.
         MERGE_REMOVES_EMPTY_REPLICA_FIRST: Mark = "merge-removes-empty-replica-first";
         /// An unsafe recovery begins, and an earlier one or the administrator has given up other stores.

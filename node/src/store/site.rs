@@ -127,7 +127,7 @@ failpoints::sites! {
         MERGE_TARGET_GOES_FIRST: Mark = "merge-target-goes-first";
         /// A removed voter gets a message while it has more entries for apply than the queue takes.
         REMOVED_VOTER_WITH_A_BACKLOG: Mark = "removed-voter-with-a-backlog";
-        /// A removed voter with committed entries after its removal is asked to become a force leader.
+        /// A removed voter is asked to become a force leader.
         REMOVED_VOTER_IS_ASKED_TO_LEAD: Mark = "removed-voter-is-asked-to-lead";
         /// The ids for a split arrive after the peer that asked for them was replaced.
         SPLIT_OF_A_REPLACED_PEER: Mark = "split-of-a-replaced-peer";

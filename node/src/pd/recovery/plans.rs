@@ -35,18 +35,19 @@ fn leaderless_regions<'s, 'a: 's>(
     let without_leader = regions.filter(move |region| {
         let (can_elect, do_voters_lag) = (survey.can_elect(region, false), survey.do_voters_lag(region));
         mark!(survey.points, site::ONLY_A_LEARNER_HAS_A_MAJORITY, can_elect && do_voters_lag);
-        (!can_elect || do_voters_lag) && survey.force_leader(region.id).is_none()
+        (!can_elect || do_voters_lag || survey.is_vote_refused(region)) && survey.force_leader(region.id).is_none()
     });
     without_leader.map(move |region| Ok((region, survey.best_peer(region).ok_or(Error::NoPeer(region.id))?)))
 }
 
-/// Destroys TiFlash learners that have the newest log. They cannot lead, and they would keep other
-/// peers from being elected.
+/// Destroys peers that have the newest log but cannot lead: TiFlash learners, and peers that have applied their own
+/// removal. They would keep other peers from being elected. As in TiKV, the entries of a removed peer are lost with it.
 pub(super) fn tombstone_learners(survey: &Survey<'_>) -> Result<Plans, Error> {
     let mut plans = Plans::new();
     for entry in leaderless_regions(survey) {
         let (region, best) = entry?;
-        if survey.is_tiflash(best.store) {
+        mark!(survey.points, site::BEST_PEER_WAS_REMOVED, !best.is_member());
+        if !survey.can_lead(&best) {
             plans.entry(best.store).or_default().tombstones.push(region.id);
         }
     }
@@ -70,7 +71,7 @@ pub(super) fn force_leaders(
         // A TiFlash store may be the first to report a new region. The next survey finds its other
         // peers.
         mark!(survey.points, site::COLUMNAR_STORE_REPORTS_FIRST, survey.is_tiflash(best.store));
-        if (for_commit_merge && !best.report.has_commit_merge) || survey.is_tiflash(best.store) {
+        if (for_commit_merge && !best.report.has_commit_merge) || !survey.can_lead(&best) {
             continue;
         }
         let empty = || ForceLeader { failed_stores: failed.to_vec(), ..ForceLeader::default() };

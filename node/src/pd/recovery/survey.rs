@@ -29,7 +29,7 @@ impl<'a> ReportedPeer<'a> {
 
     /// Whether the peer has a range and is still a member of its region. A removed leader may stay
     /// for a while.
-    fn is_member(&self) -> bool {
+    pub(super) fn is_member(&self) -> bool {
         self.report.is_initialized() && self.region().peer(self.report.peer.id).is_some()
     }
 }
@@ -134,6 +134,12 @@ impl<'a> Survey<'a> {
         self.stores.tiflash.contains(&store)
     }
 
+    /// Whether the peer can become a force leader. raft-rs cannot elect a peer that has applied its own removal, even
+    /// if the other survivors still count it as a member.
+    pub(super) fn can_lead(&self, peer: &ReportedPeer<'_>) -> bool {
+        peer.is_member() && !self.is_tiflash(peer.store)
+    }
+
     fn is_failed(&self, peer: &Peer) -> bool {
         self.stores.failed.contains(&peer.store)
     }
@@ -190,6 +196,17 @@ impl<'a> Survey<'a> {
         };
         let voters = self.peers.get(&region.id).into_iter().flatten().filter(can_campaign);
         voters.max_by_key(|reported| reported.epoch()).is_some_and(|newest| !self.can_elect(newest.region(), false))
+    }
+
+    /// Whether the region has no majority without peers that have applied their own removal and have a newer log than
+    /// every member. They cannot lead, and they vote for nobody.
+    pub(super) fn is_vote_refused(&self, region: &Region) -> bool {
+        let peers = || self.peers.get(&region.id).into_iter().flatten().filter(|peer| peer.report.is_initialized());
+        let log = |reported: &ReportedPeer<'_>| (reported.report.last_term, reported.report.last_index);
+        let best_of_members = peers().filter(|reported| reported.is_member()).map(log).max();
+        let refuses =
+            |peer: &Peer| peers().any(|other| other.report.peer.id == peer.id && Some(log(other)) > best_of_members);
+        !has_majority(region, |peer| self.is_lost(region.id, peer) || refuses(peer), false)
     }
 
     /// Returns the member with the best log.

@@ -517,6 +517,20 @@ fn a_split_between_two_reports_does_not_fail_the_recovery() {
 }
 
 #[test]
+fn a_removed_peer_with_the_newest_log_is_destroyed_and_another_one_leads() {
+    // With three voters, the removed one seems to complete a majority.
+    for (before, after) in [("1 2 3 4", "2 3 4"), ("1 2 4", "2 4")] {
+        let (before, after) = (region(1, "", "", 1, before), region(1, "", "", 1, after));
+        let removed = PeerReport { region: after, ..peer(&before, 1, 5, 12).1 };
+        let mut cluster = TestCluster::new(vec![(1, removed), peer(&before, 4, 5, 9)], &[2, 3], &[1, 4], &[]);
+        cluster.round();
+        cluster.gone.insert(1, vec![Gone { region: 1, peer: 11 }]);
+        assert_eq!(cluster.run(), "collect-report tombstone-tiflash-learner force-leader demote-failed-voter finished");
+        assert!(cluster.peers[&1].is_empty());
+    }
+}
+
+#[test]
 fn a_voter_is_lost_if_its_store_has_a_newer_peer() {
     let old = region(1, "", "", 1, "1 2 3");
     let newcomer = Peer { id: 29, store: 2, role: 0 };

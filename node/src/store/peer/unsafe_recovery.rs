@@ -244,8 +244,8 @@ impl Peer {
         if self.leader_id() != 0 && self.raw.raft.promotable() {
             return self.refuse_force_leader(ctx, "follows");
         }
-        // A removed voter applies nothing more, so it would wait for ever.
-        if self.is_removed_voter() && self.raw.raft.raft_log.committed > self.state.applied_index {
+        // A removed voter applies nothing more, and raft-rs panics if it wins an election.
+        if self.is_removed_voter() {
             mark!(ctx.env.points, site::REMOVED_VOTER_IS_ASKED_TO_LEAD);
             return self.refuse_force_leader(ctx, "removed");
         }
