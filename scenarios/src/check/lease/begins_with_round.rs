@@ -31,7 +31,7 @@ pub const LEASE_BEGINS_WITH_ROUND: CheckSpec<Store> = CheckSpec {
 struct LeaseBeginsWithRound {
     /// The rounds that no quorum has confirmed, by their numbers.
     rounds: BTreeMap<(NodeId, PeerId, u64), Round>,
-    /// What the last fact of each process has earned, and for which peer.
+    /// For each process, the peer that its last fact entitles to a lease, and the cause.
     earned: SortedVectorMap<NodeId, Option<(PeerId, Cause)>>,
     judged: u64,
 }

@@ -240,7 +240,7 @@ fn padding(stream: &mut Stream) -> Vec<Vec<u8>> {
     (0..count).map(value).collect()
 }
 
-/// What the log of a region must look like.
+/// The expected contents of the log of a region.
 struct State {
     term: u64,
     /// The first entry that the region needs. Earlier ones may still wait for their compaction.
