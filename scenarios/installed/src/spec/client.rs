@@ -112,7 +112,7 @@ fn copies(client: &Fields<'_, '_>, nodes: &[Node]) -> Result<u64, PlanError> {
     let holders = nodes.iter().filter(|node| node.holds != Holds::Nothing && !node.is_spare).count() as u64;
     match u64::read(&spot)? {
         _ if nodes.iter().all(|node| node.holds != Holds::Part) => {
-            Err(spot.wrong_value("no node has `holds = \"part\"`, so each one must have every key; remove this key"))
+            Err(spot.wrong_value("no node has `stores = \"part\"`, so each one must have every key; remove this key"))
         }
         _ if client.spot("dump").is_none() => Err(spot.wrong_value("only `dump` shows the copies; add it")),
         copies if (1..=holders).contains(&copies) => Ok(copies),

@@ -67,7 +67,7 @@ impl Table {
             (None, false) => Source::Files(files),
         };
         if !has_state {
-            return conflict("nothing would check these operations; add an invariant with `holds = \"survives\"`");
+            return conflict("nothing would check these operations; add an invariant with `property = \"survives\"`");
         }
         Ok(Some(Self {
             apply,

@@ -30,7 +30,7 @@ impl Words {
     pub fn reads_without(self, element: &str) -> String {
         match self {
             Self::Set => format!("reads a set without {element}"),
-            Self::Jobs => format!("does not find job {element} completed"),
+            Self::Jobs => format!("does not see job {element} as done"),
         }
     }
 
