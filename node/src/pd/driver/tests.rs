@@ -461,6 +461,8 @@ fn a_recovery_gives_up_earlier_splits_that_nobody_has_reported() {
     let lost = RemoveFailedStores { stores: vec![3], timeout_ms: 60_000, id: 7 };
     driver.ask(Ask::RemoveFailedStores(lost)).expect("the store is silent");
     let later = new_id(&mut driver);
+    // No store reports, so the recovery times out, and then its last stage does.
+    driver.advance(61);
     driver.advance(61);
     let region = region(&[(101, 1)], 1);
     let heartbeat = RegionHeartbeat { leader: region.peers[0], region, term: 6, ..Default::default() };
