@@ -7,6 +7,7 @@
 //! This file opens the files on disk, starts the tasks, serves requests and stops everything.
 //! `recovery` describes what a store reads at start, and how it repairs a crash between two writes.
 
+mod admission;
 pub mod apply;
 pub mod disk_watch;
 pub mod fact;

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use super::{
+    admission::Admission,
     fact,
     msg::{Mailbox, StoreMsg},
     peer_wire,
@@ -65,13 +66,8 @@ impl rpc::Handler for Handler {
     fn take_over(&self, service: u32, first: &Bytes, connection: Connection) -> Result<Session, Connection> {
         let (mailbox, store) = (self.mailbox.clone(), self.store);
         if service == rpc::RAFT {
-            let (env, limit) = (self.env.clone(), self.limits.mailbox);
-            let deliver = move |message: Box<PeerMessage>| {
-                if message.to.store == store && !is_full(&env, "mailbox", mailbox.waiting(), limit) {
-                    mailbox.send(StoreMsg::PeerMessage(message));
-                }
-            };
-            return Ok(Box::pin(peer_wire::session(self.env.clone(), self.wire, first.clone(), connection, deliver)));
+            let admission = Admission::new(self.env.clone(), store, mailbox, self.limits.mailbox);
+            return Ok(Box::pin(peer_wire::session(self.env.clone(), self.wire, first.clone(), connection, admission)));
         }
         if service != rpc::SNAPSHOT {
             return Err(connection);

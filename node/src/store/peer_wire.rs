@@ -10,22 +10,16 @@
 use bytes::Bytes;
 use prost::Message as _;
 
-use super::fact::lifecycle::Fact;
+use super::{admission::Admission, fact::lifecycle::Fact};
 use crate::{
     env::{Connection, Env},
     release::WIRE_BATCHED,
     rpc,
-    wire::peer::{Greeting, MessageReader, PeerMessage, framed},
+    wire::peer::{Greeting, MessageReader, framed},
 };
 
 /// Delivers the messages of a connection from a peer store, until the connection ends.
-pub(super) async fn session(
-    env: Env,
-    own: u8,
-    first: Bytes,
-    mut connection: Connection,
-    deliver: impl Fn(Box<PeerMessage>) + Send,
-) {
+pub(super) async fn session(env: Env, own: u8, first: Bytes, mut connection: Connection, mut admission: Admission) {
     // If the connection is already broken, the next read fails.
     let _ = connection.sender.send(rpc::one_way(rpc::RAFT, Greeting { wire: u32::from(own) }.encode_to_vec().into()));
     let mut reader = MessageReader::default();
@@ -33,7 +27,9 @@ pub(super) async fn session(
     while let Some(body) = next {
         // If a message does not parse, the rest of the frame is lost.
         if own >= WIRE_BATCHED || framed(body.clone()).nth(1).is_none() {
-            reader.framed(body).for_each(&deliver);
+            for message in reader.framed(body) {
+                admission.deliver(message).await;
+            }
         } else {
             env.emit(Fact::FrameNotUnderstood { messages: framed(body).count() as u64 });
         }

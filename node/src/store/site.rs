@@ -73,6 +73,10 @@ failpoints::sites! {
         HIBERNATED_LEADER_LOSES_FOLLOWER: Mark = "hibernated-leader-loses-a-follower";
         /// The region of a hibernated peer has changed without it.
         HIBERNATED_PEER_IS_OUTDATED: Mark = "hibernated-peer-is-outdated";
+        /// A raft message finds the mailbox full, and waits a moment for the raft loop.
+        BURST_WAITS_FOR_THE_MAILBOX: Mark = "burst-waits-for-the-mailbox";
+        /// A leader sends a heartbeat to a peer that was destroyed because its region had removed it.
+        REMOVED_PEER_GETS_A_HEARTBEAT: Mark = "removed-peer-gets-a-heartbeat";
 
         /// A removed voter starts again.
         REMOVED_VOTER_RESTARTS: Mark = "removed-voter-restarts";

@@ -196,7 +196,7 @@ pub enum ExtraMessage {
     /// The region of the receiver was merged into another one.
     #[prost(message, tag = "14")]
     RegionMerged(RegionMerged),
-    /// An unsafe recovery has destroyed the sender, although its region may still list it.
+    /// The sender was destroyed, although its region may still list it after an unsafe recovery.
     #[prost(message, tag = "15")]
     PeerDestroyed(Nothing),
 }

@@ -13,12 +13,15 @@
 
 use std::sync::Arc;
 
-use ::raft::eraftpb::{Entry, Message};
+use ::raft::eraftpb::{Entry, Message, MessageType};
 use failpoints::{defect, mark, point};
 use protobuf::Message as _;
 use sorted_vector_map::SortedVectorMap;
 
-use super::{RaftLoop, lifecycle::range_difference};
+use super::{
+    RaftLoop,
+    lifecycle::{raft_type, range_difference},
+};
 use crate::{
     cache, defects,
     engine::Family,
@@ -460,7 +463,7 @@ impl RaftLoop {
     }
 
     /// Tells the sender of a message that this store has no peer of the region any more: the region was merged,
-    /// or an unsafe recovery has destroyed the peer.
+    /// or the peer was destroyed.
     pub(super) fn reply_gone(&mut self, message: &PeerMessage) {
         let extra = match self.tombstones.get(&message.region) {
             // The sender has removed its peer, too.
@@ -469,6 +472,11 @@ impl RaftLoop {
                 Some(ExtraMessage::RegionMerged(RegionMerged { target: merged.target.clone() }))
             }
             Some(tombstone) if tombstone.by_recovery && message.raft.is_some() => {
+                Some(ExtraMessage::PeerDestroyed(Nothing {}))
+            }
+            // An unsafe recovery may have lost the entry that removed the peer. Then its leader still counts on it.
+            _ if raft_type(message) == Some(MessageType::MsgHeartbeat) => {
+                mark!(self.ctx.env.points, site::REMOVED_PEER_GETS_A_HEARTBEAT);
                 Some(ExtraMessage::PeerDestroyed(Nothing {}))
             }
             _ => return,
