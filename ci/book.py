@@ -69,6 +69,7 @@ def build(mdbook: str, output: Path) -> list[str]:
     """Builds the book, and returns mdBook's warnings."""
     with tempfile.TemporaryDirectory() as directory:
         shutil.copy(DOCS / "book.toml", directory)
+        shutil.copy(DOCS / "book.css", directory)
         for page in [SUMMARY, *chapters()]:
             copy_page(page, Path(directory, "src"))
         command = [mdbook, "build", "--dest-dir", str(output), directory]
