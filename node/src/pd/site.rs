@@ -62,6 +62,8 @@ failpoints::sites! {
         RECOVERY_LOOKS_AGAIN: Mark = "recovery-looks-again";
         /// The surviving peer with the newest log has applied its own removal, and no other survivor knows of that.
         BEST_PEER_WAS_REMOVED: Mark = "best-peer-was-removed";
+        /// An unsafe recovery keeps the source of a merge, because a split may still create its target on that store.
+        MERGE_TARGET_AWAITS_A_SPLIT: Mark = "merge-target-awaits-a-split";
         /// A merge removes several replicas of its source, and one without data comes first.
         MERGE_REMOVES_EMPTY_REPLICA_FIRST: Mark = "merge-removes-empty-replica-first";
         /// An unsafe recovery begins, and an earlier one or the administrator has given up other stores.

@@ -3,10 +3,11 @@
 //!
 //! The survey only reads the reports. Module `plans` decides what to do.
 
-use failpoints::Points;
+use failpoints::{Points, mark};
 use sorted_vector_map::{SortedVectorMap, SortedVectorSet};
 
 use crate::{
+    pd::site,
     region::{Peer, PeerId, Region, RegionId, Role, StoreId, has_majority},
     wire::recovery::{PeerReport, Removed, Report},
 };
@@ -178,7 +179,23 @@ impl<'a> Survey<'a> {
             here.map(ReportedPeer::epoch).any(|(version, _)| version < newest.region().epoch.version)
         };
         let mut targets = self.newest.iter().filter(|newest| newest.report.merged.contains(&stale.region().id));
-        targets.any(|target| lags(&target))
+        targets.any(|target| lags(&target) || self.may_be_split_off(target.region(), stale))
+    }
+
+    /// Whether a split may still create the peer of `target` on the store of `stale`. That peer would apply its log
+    /// from the start, with all merges. The parent is unknown, so any other peer that lags behind counts.
+    fn may_be_split_off(&self, target: &Region, stale: &ReportedPeer<'_>) -> bool {
+        let removed = self.removed.get(&(target.id, stale.store));
+        let is_expected = target.peer_on(stale.store).is_some_and(|peer| removed.is_none_or(|&id| id < peer.id));
+        let is_current = |region: &Region| {
+            let mut newest = self.newest.iter().map(ReportedPeer::region);
+            newest.any(|newest| newest.id == region.id && newest.epoch.version == region.epoch.version)
+        };
+        let here = self.peers.values().flatten().filter(|peer| peer.store == stale.store);
+        let mut others = here.map(ReportedPeer::region).filter(|region| region.id != stale.region().id);
+        let may_split = is_expected && others.any(|region| region.is_initialized() && !is_current(region));
+        mark!(self.points, site::MERGE_TARGET_AWAITS_A_SPLIT, may_split);
+        may_split
     }
 
     /// Whether the remaining voters can elect a leader. `only_incoming` ignores the outgoing half

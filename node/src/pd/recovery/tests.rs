@@ -450,6 +450,19 @@ fn a_stale_merge_source_stays_while_its_target_lags_behind() {
 }
 
 #[test]
+fn a_stale_merge_source_stays_while_a_split_may_create_its_target() {
+    // On the other stores, region 3 was split off from region 1, and has merged region 2. Store 4 knows of neither.
+    let (source, parent) = (region(2, "", "g", 2, "1 2 4"), region(1, "g", "", 2, "1 2 4"));
+    let (target, rest) = (region(3, "", "m", 5, "1 2 4"), region(1, "m", "", 3, "1 2 4"));
+    let mut peers = vec![peer(&target, 1, 6, 9), peer(&rest, 1, 6, 20), peer(&source, 4, 6, 9), peer(&parent, 4, 6, 9)];
+    peers[0].1.merged.push(source.id);
+    let mut cluster = TestCluster::new(peers, &[2], &[1, 4], &[]);
+    cluster.gone.insert(1, vec![Gone { region: source.id, peer: 21 }]);
+    assert_eq!(cluster.run(), "collect-report finished");
+    assert!(cluster.regions().contains("4:2["), "{}", cluster.regions());
+}
+
+#[test]
 fn a_stale_peer_does_not_block_the_snapshot_of_a_region_that_was_split_off() {
     // The lost stores had applied the split. Store 1 got the left region in a snapshot, and store 2
     // needs one, too. Its peer of the whole region covers the same range.
