@@ -22,6 +22,18 @@ pub fn cases() -> Vec<Case> {
 /// Region 1 has three peers. All have entry 6, and the first two have entry 7. Both writes are
 /// acknowledged.
 fn two_writes(run: &mut RunBuilder) {
+    one_write_and_an_entry(run);
+    run.applied(1, 7, 6, put(1, "a", 11, Some("y"))).put("a", 11, "y");
+}
+
+/// Like [`two_writes`], but the second write deletes the key.
+fn write_and_deletion(run: &mut RunBuilder) {
+    one_write_and_an_entry(run);
+    let deletion = run.invoke_write(11, &[("a", None, None)]);
+    run.applied(1, 7, 6, put(1, "a", 11, None)).returned(deletion, OpOutcome::Written { timestamp: 11 });
+}
+
+fn one_write_and_an_entry(run: &mut RunBuilder) {
     let whole = region(1, "", "", 1);
     run.bootstrapped().changed(2, &whole, "snapshot", 5).changed(3, &whole, "snapshot", 5);
     for store in 1..=3 {
@@ -33,7 +45,6 @@ fn two_writes(run: &mut RunBuilder) {
     }
     run.applied(1, 6, 6, put(1, "a", 10, Some("x"))).put("a", 10, "x");
     run.appended(1, 7, 7, 6, 200).appended(2, 7, 7, 6, 200);
-    run.applied(1, 7, 6, put(1, "a", 11, Some("y"))).put("a", 11, "y");
 }
 
 fn stores_lost(run: &mut RunBuilder, stores: &[u16]) {
@@ -115,6 +126,19 @@ fn losses() -> Vec<Case> {
             stores_lost(run, &[1, 2]);
             force_leader_entered(run);
             run.returned(read, OpOutcome::Got(seen("a", 11, Some("y")))).get("a", 10, Some("x"));
+        }),
+        passes("linearizable", "a read that began before the recovery shows a lost deletion", |run| {
+            write_and_deletion(run);
+            let read = run.invoke_get("a");
+            stores_lost(run, &[1, 2]);
+            force_leader_entered(run);
+            run.returned(read, OpOutcome::Got(seen("a", 0, None))).get("a", 10, Some("x"));
+        }),
+        violates("linearizable", "deleted-and-back", "a read after the recovery shows a lost deletion", |run| {
+            write_and_deletion(run);
+            stores_lost(run, &[1, 2]);
+            force_leader_entered(run);
+            run.get("a", 0, None).get("a", 10, Some("x"));
         }),
         passes("log-terms-agree-with-snapshot", "an entry of another term replaces a lost one", |run| {
             two_writes(run);

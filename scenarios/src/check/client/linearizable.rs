@@ -20,8 +20,8 @@
 //! one, and it needs no search.
 //!
 //! If unsafe recovery loses writes, keys go back to the versions that survive. An operation that
-//! began before the loss may still show a lost version, for example a scan that had to wait for its
-//! next region.
+//! began before the loss may still show a lost version or a lost deletion, for example a scan that
+//! had to wait for its next region.
 
 mod key;
 
@@ -108,6 +108,15 @@ impl Linearizable {
     fn nothing_seen(&mut self, span: Span, key: &[u8], context: &CheckContext) -> Judged {
         self.judged += 1;
         let Some(number) = context.client_ops().keys().number(key) else { return Ok(()) };
+        self.absent(span, key, number, context)
+    }
+
+    /// Judges an answer that lacks a key which a client has tried to write.
+    fn absent(&mut self, span: Span, key: &[u8], number: usize, context: &CheckContext) -> Judged {
+        let deletions = || context.client_ops().keys().deletions(key, ..);
+        if !self.lost.is_empty() && deletions().any(|deletion| self.began_before_loss(span, deletion)) {
+            return Ok(());
+        }
         self.keys.at(number).read_nothing(key, span, context)
     }
 
@@ -124,7 +133,7 @@ impl Linearizable {
         for (name, number) in context.client_ops().keys().between(&part.start, &part.end) {
             if part.seen.binary_search_by(|seen| seen.key.cmp(name)).is_err() {
                 self.judged += 1;
-                self.keys.at(number).read_nothing(name, moment, context)?;
+                self.absent(moment, name, number, context)?;
             }
         }
         Ok(())
