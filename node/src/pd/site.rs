@@ -64,6 +64,8 @@ failpoints::sites! {
         BEST_PEER_WAS_REMOVED: Mark = "best-peer-was-removed";
         /// An unsafe recovery keeps the source of a merge, because a split may still create its target on that store.
         MERGE_TARGET_AWAITS_A_SPLIT: Mark = "merge-target-awaits-a-split";
+        /// Only a merged region covers a range in the reports of an unsafe recovery, because its target has split since.
+        MERGED_REGION_COVERS_A_GAP: Mark = "merged-region-covers-a-gap";
         /// A merge removes several replicas of its source, and one without data comes first.
         MERGE_REMOVES_EMPTY_REPLICA_FIRST: Mark = "merge-removes-empty-replica-first";
         /// An unsafe recovery begins, and an earlier one or the administrator has given up other stores.

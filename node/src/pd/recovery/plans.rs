@@ -147,7 +147,8 @@ pub(super) fn demotions(survey: &Survey<'_>, destroyed: &Destroyed, with_orphans
 
 /// Creates an empty region in each range that no region covers. Returns `None` while a peer that
 /// will still catch up covers such a range: its log may contain the split that creates the missing
-/// region. `ids` allocates the ids of a region and its peer.
+/// region. The same goes for the source of a merge whose target will catch up. `ids` allocates the
+/// ids of a region and its peer.
 pub(super) fn empty_regions(
     survey: &Survey<'_>,
     stores: &[StoreId],
@@ -162,7 +163,8 @@ pub(super) fn empty_regions(
         regions.push((store, Region { id: 0, start, end, epoch, peers: Vec::new() }));
     }
     let covering: Vec<ReportedPeer<'_>> = regions.iter().flat_map(|(_, region)| survey.overlapping(region)).collect();
-    if let Some(other) = covering.iter().find(|peer| !survey.will_catch_up(peer)) {
+    let moves_on = |peer: &ReportedPeer<'_>| survey.will_catch_up(peer) || survey.is_pending_merge_source(peer);
+    if let Some(other) = covering.iter().find(|peer| !moves_on(peer)) {
         return Err(Error::Overlap { region: other.region().id, store: other.store });
     }
     if !covering.is_empty() {

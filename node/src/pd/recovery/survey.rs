@@ -33,6 +33,11 @@ impl<'a> ReportedPeer<'a> {
     pub(super) fn is_member(&self) -> bool {
         self.report.is_initialized() && self.region().peer(self.report.peer.id).is_some()
     }
+
+    /// Whether the peer regards itself as a voter.
+    fn can_campaign(&self) -> bool {
+        self.region().peer(self.report.peer.id).is_some_and(|own| own.role() != Role::Learner)
+    }
 }
 
 /// The failed stores and the TiFlash stores.
@@ -95,12 +100,17 @@ impl<'a> Survey<'a> {
         // The sort is stable, so regions with equal epochs stay in the order of their ids.
         all.sort_by_key(|reported| std::cmp::Reverse(reported.epoch()));
         let mut tree: SortedVectorMap<&[u8], ReportedPeer<'a>> = SortedVectorMap::new();
+        let mut merged = SortedVectorSet::new();
         for reported in all {
             let region = &reported.report.region;
             let before = tree.range::<&[u8], _>(..=&region.start[..]).next_back();
             let after = tree.range::<&[u8], _>(&region.start[..]..).next();
             let taken = before.into_iter().chain(after).any(|(_, other)| other.region().overlaps(region));
-            if !taken {
+            // After a split, the target of a merge may no longer overlap its source.
+            let is_merged = !taken && merged.contains(&region.id);
+            mark!(self.points, site::MERGED_REGION_COVERS_A_GAP, is_merged);
+            if !taken && !is_merged {
+                merged.extend(reported.report.merged.iter().copied());
                 tree.insert(&region.start, reported);
             }
         }
@@ -207,22 +217,20 @@ impl<'a> Survey<'a> {
     /// Whether no voter knows of a membership that has a majority, although the newest one has. A learner does not
     /// campaign, so it never tells the voters that a change is committed.
     pub(super) fn do_voters_lag(&self, region: &Region) -> bool {
-        let can_campaign = |reported: &&ReportedPeer<'_>| {
-            let id = reported.report.peer.id;
-            region.peer(id).is_some() && reported.region().peer(id).is_some_and(|own| own.role() != Role::Learner)
-        };
+        let can_campaign =
+            |reported: &&ReportedPeer<'_>| region.peer(reported.report.peer.id).is_some() && reported.can_campaign();
         let voters = self.peers.get(&region.id).into_iter().flatten().filter(can_campaign);
         voters.max_by_key(|reported| reported.epoch()).is_some_and(|newest| !self.can_elect(newest.region(), false))
     }
 
     /// Whether the region has no majority without peers that have applied their own removal and have a newer log than
-    /// every member. They cannot lead, and they vote for nobody.
+    /// every voter. They cannot lead, and they vote for nobody.
     pub(super) fn is_vote_refused(&self, region: &Region) -> bool {
         let peers = || self.peers.get(&region.id).into_iter().flatten().filter(|peer| peer.report.is_initialized());
         let log = |reported: &ReportedPeer<'_>| (reported.report.last_term, reported.report.last_index);
-        let best_of_members = peers().filter(|reported| reported.is_member()).map(log).max();
-        let refuses =
-            |peer: &Peer| peers().any(|other| other.report.peer.id == peer.id && Some(log(other)) > best_of_members);
+        let best_of_voters = peers().filter(|reported| reported.can_campaign()).map(log).max();
+        let is_ahead = |other: &ReportedPeer<'_>| !other.is_member() && Some(log(other)) > best_of_voters;
+        let refuses = |peer: &Peer| peers().any(|other| other.report.peer.id == peer.id && is_ahead(other));
         !has_majority(region, |peer| self.is_lost(region.id, peer) || refuses(peer), false)
     }
 

@@ -215,6 +215,7 @@ impl Peer {
         self.is_leader()
             && self.region.epoch == expected
             && self.merging.is_none()
+            && !self.recovery.is_under_way()
             && self.admin.is_none()
             && !self.raw.raft.has_pending_conf()
             && self.raw.raft.apply_to_current_term()
@@ -279,7 +280,7 @@ impl Peer {
         // Lost voters agree with a force leader.
         let mut rollback_votes = merging.rollback_votes.clone();
         rollback_votes.extend(self.lost_voters().map(|lost| (lost.id, false)));
-        if ready && should_roll_back(&self.region, &rollback_votes) {
+        if ready && (self.gives_up_merge() || should_roll_back(&self.region, &rollback_votes)) {
             let rollback = RollbackMerge { commit: merging.state.commit };
             self.admin(ctx, "rollback-merge", Body::RollbackMerge(rollback), Responder::none());
         }

@@ -216,11 +216,11 @@ impl Peer {
 
     /// Proposes an admin command, unless another one is in progress.
     pub(super) fn admin(&mut self, ctx: &mut PollContext, kind: &'static str, body: Body, responder: Responder) {
-        let ends_merge = matches!(body, Body::RollbackMerge(_) | Body::CommitMerge(_));
-        if self.recovery.is_under_way() && !ends_merge {
+        let is_rollback = matches!(body, Body::RollbackMerge(_));
+        if self.recovery.is_under_way() && !is_rollback {
             return responder.refuse(Reason::ServerIsBusy, "an unsafe recovery of the region is in progress");
         }
-        if self.merging.is_some() && !matches!(body, Body::RollbackMerge(_)) {
+        if self.merging.is_some() && !is_rollback {
             return responder.refuse(Reason::Merging, "the region is prepared for a merge");
         }
         if self.admin.is_some() || self.raw.raft.has_pending_conf() {

@@ -10,7 +10,10 @@
 //! (`WaitForceCompact`). Here a peer applies only entries that are durable in its own log, so that
 //! state cannot occur.
 //!
-//! The placement driver selects the force leaders, from the reports of all stores.
+//! The placement driver selects the force leaders, from the reports of all stores. The module `merges` has
+//! the rules for unfinished merges.
+
+mod merges;
 
 use std::sync::Arc;
 
@@ -18,7 +21,7 @@ use sorted_vector_map::{SortedVectorMap, SortedVectorSet};
 
 use failpoints::{defect, mark, point_sync};
 use raft::{
-    StateRole, Storage as _,
+    StateRole,
     eraftpb::{Message, MessageType},
 };
 
@@ -28,7 +31,7 @@ use crate::{
     region::{Peer as PeerMeta, PeerId, RegionId, Role, StoreId, has_majority},
     store::{fact::recovery::Fact, poll_context::PollContext, service::Responder, site},
     wire::{
-        command::{Body, ChangeKind, Command, PeerChange},
+        command::{ChangeKind, PeerChange},
         recovery::PeerReport,
     },
 };
@@ -101,6 +104,8 @@ pub(super) struct Recovery {
     failed: bool,
     /// Whether the last demotion named all other peers: their stores are lost, or the recovery has destroyed them.
     is_alone: bool,
+    /// A merge in the log that a force leader must not commit.
+    rolled_back_merge: Option<merges::PendingMerge>,
 }
 
 impl Recovery {
@@ -167,24 +172,9 @@ impl Peer {
             commit: self.raw.raft.raft_log.committed,
             applied: self.state.applied_index,
             is_force_leader: self.is_force_leader(),
-            has_commit_merge: self.has_commit_merge(),
+            has_commit_merge: !self.pending_merges().is_empty(),
             merged: self.sources.all.iter().map(|source| source.region).collect(),
         }
-    }
-
-    /// Whether the log holds a `CommitMerge` that is not applied.
-    fn has_commit_merge(&self) -> bool {
-        let (low, high) = (self.state.applied_index + 1, self.log().last_index() + 1);
-        if low >= high || !self.region.is_initialized() || self.awaits_snapshot() {
-            return false;
-        }
-        let is_one = |entry: &raft::eraftpb::Entry| {
-            let command = <Command as prost::Message>::decode(entry.data.clone());
-            matches!(command, Ok(Command { body: Some(Body::CommitMerge(_)), .. }))
-        };
-        // Entries that are not applied are in memory.
-        let entries = self.log().entries(low, high, None, raft::GetEntriesContext::empty(false));
-        entries.is_ok_and(|entries| entries.iter().any(is_one))
     }
 
     /// Starts to turn this peer into a force leader. The peer succeeds or refuses within a few
@@ -304,7 +294,7 @@ impl Peer {
             // raft-rs accepts the vote, because it has the term of the election.
             let _ = self.raw.raft.step(vote);
             if self.is_leader() {
-                return;
+                return self.drop_rolled_back_merge(ctx);
             }
         }
         self.exit_force_leader(ctx, "not-elected");

@@ -89,17 +89,21 @@ impl RaftLoop {
         let (state, reading) = (merging.state.clone(), merging.reading);
         let expected = state.target.epoch;
         let has_target = || self.peers.get(&state.target.id).is_some_and(|target| target.region.is_initialized());
+        // The target had the same stores as the source. So if only this peer survives, no other store has a peer of
+        // both, and none can commit the merge. The recovery has applied all splits before it demotes.
+        let gives_up = peer.gives_up_merge() || (peer.is_sole_survivor() && !has_target());
         match merge::check_target(expected, self.target_state(state.target.id, expected)) {
-            // The target had the same stores as the source. So no other store has a peer of both, and none can commit
-            // the merge. The recovery has applied all splits before it demotes.
-            TargetCheck::Wait if peer.is_sole_survivor() && !has_target() => {
-                mark!(self.ctx.env.points, site::MERGE_TARGET_IS_LOST);
+            TargetCheck::Wait | TargetCheck::Propose if gives_up => {
+                mark!(self.ctx.env.points, site::MERGE_TARGET_IS_LOST, !has_target());
+                mark!(self.ctx.env.points, site::RECOVERY_GIVES_UP_A_MERGE, has_target());
                 self.peers.get_mut(&source).expect("it was found above").request_rollback(&mut self.ctx, true);
                 self.busy.push_back(source);
             }
             TargetCheck::Wait => {}
             TargetCheck::Propose => {
-                let ready = self.peers.get(&state.target.id).is_some_and(|target| target.can_commit_merge(expected));
+                // After an unsafe recovery, the target can reach the expected epoch with other members.
+                let target = self.peers.get(&state.target.id).filter(|it| it.region.has_same_placement(&state.target));
+                let ready = target.is_some_and(|target| target.can_commit_merge(expected));
                 if ready && !reading {
                     self.read_merge_entries(source, &state);
                 }
