@@ -11,6 +11,8 @@ failpoints::sites! {
         MERGE_IS_FORGOTTEN: Mark = "merge-is-forgotten";
         /// A region that was merged into another one continues on its own.
         MERGE_SOURCE_COMES_BACK: Mark = "merge-source-comes-back";
+        /// A force leader commits a merge that only lost stores had rolled back.
+        ROLLBACK_IS_LOST: Mark = "rollback-is-lost";
         /// A force leader has committed nothing for 10 s, because a fault is still active.
         FORCE_LEADER_IS_CUT_OFF: Mark = "force-leader-is-cut-off";
         /// Only lost stores knew a replica of a region.

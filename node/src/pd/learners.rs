@@ -2,9 +2,8 @@
 //! the placement rules ask for.
 //!
 //! PD adds missing replicas. It replaces a replica on a lost or offline store if another store can
-//! take one. Otherwise it keeps the replica, as PD upstream does, even if an unsafe recovery gave
-//! up the store. That recovery must therefore remove lost learners itself (tikv#18458).
-//! Only a replica on a store that PD or the administrator removed goes away without a replacement.
+//! take one. Otherwise it keeps the replica, unless its store will never come back. With tikv#18458,
+//! it also keeps one on a store that an unsafe recovery gave up, as PD upstream does.
 //!
 //! PD removes surplus replicas, the worst first, but only once all the others have caught up. Until
 //! then, the worst replica may hold the best copy.
@@ -58,7 +57,11 @@ pub(super) fn next_repair(info: &RegionInfo, view: &ClusterView<'_>) -> Option<R
         // A removed store never comes back, but a change that was proposed before may add a replica.
         None => {
             mark!(view.points, site::REPLICA_ON_A_REMOVED_STORE, view.was_removed(replaced.store));
-            view.was_removed(replaced.store).then_some(Repair::Remove(replaced))
+            // A recovery removes lost learners only from the regions that lost their majority.
+            let is_given_up = view.is_tombstone(replaced.store) && !view.was_removed(replaced.store);
+            mark!(view.points, site::REPLICA_ON_A_FAILED_STORE, is_given_up);
+            let goes = view.was_removed(replaced.store) || (is_given_up && !defect!(view.points, defects::TIKV_18458));
+            goes.then_some(Repair::Remove(replaced))
         }
     }
 }
@@ -111,7 +114,7 @@ mod tests {
                 "learner 8 for 7",
             ),
             ("a dead store, and no free one", "1 2 3 8:tiflash-down", "1 2 3 8:learner-down", 1, "nothing"),
-            ("a tombstone store, and no free one", "1 2 3 8:tiflash-tombstone", "1 2 3 8:learner-down", 1, "nothing"),
+            ("a tombstone store, and no free one", "1 2 3 8:tiflash-tombstone", "1 2 3 8:learner-down", 1, "remove 8"),
             ("a removed store, and no free one", "1 2 3 8:tiflash-removed", "1 2 3 8:learner-down", 1, "remove 8"),
             (
                 "an offline store, and a free one",

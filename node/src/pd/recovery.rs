@@ -19,8 +19,10 @@
 //! | create-empty-region | create empty regions for ranges that no region covers |
 //! | exit-force-leader | return to normal raft |
 //!
-//! `survey` evaluates the reports of a step. `plans` turns the result into plans.
+//! `survey` evaluates the reports of a step. `plans` turns the result into plans, and `merges` decides
+//! the outcome of unfinished merges.
 
+mod merges;
 mod plans;
 mod survey;
 

@@ -33,6 +33,8 @@ failpoints::sites! {
         REPLICA_IS_ON_ITS_WAY: Mark = "replica-is-on-its-way";
         /// A region has a TiFlash replica on a removed store, and no other store can take it.
         REPLICA_ON_A_REMOVED_STORE: Mark = "replica-on-a-removed-store";
+        /// A region kept its majority in an unsafe recovery, and still has a TiFlash replica on a failed store.
+        REPLICA_ON_A_FAILED_STORE: Mark = "replica-on-a-failed-store";
         /// In an unsafe recovery, only a TiFlash store has reported a region.
         COLUMNAR_STORE_REPORTS_FIRST: Mark = "columnar-store-reports-first";
         /// In an unsafe recovery, only a learner knows of the membership change that leaves the region a majority.
@@ -66,6 +68,8 @@ failpoints::sites! {
         MERGE_TARGET_AWAITS_A_SPLIT: Mark = "merge-target-awaits-a-split";
         /// Only a merged region covers a range in the reports of an unsafe recovery, because its target has split since.
         MERGED_REGION_COVERS_A_GAP: Mark = "merged-region-covers-a-gap";
+        /// A region gets no force leader yet, because another region is about to merge it.
+        MERGE_SOURCE_GETS_NO_LEADER: Mark = "merge-source-gets-no-leader";
         /// A merge removes several replicas of its source, and one without data comes first.
         MERGE_REMOVES_EMPTY_REPLICA_FIRST: Mark = "merge-removes-empty-replica-first";
         /// An unsafe recovery begins, and an earlier one or the administrator has given up other stores.

@@ -119,10 +119,8 @@ failpoints::sites! {
         MERGE_TARGET_IS_LOST: Mark = "merge-target-is-lost";
         /// An unsafe recovery rolls back a merge whose target survives, but has no commit of it in its log.
         RECOVERY_GIVES_UP_A_MERGE: Mark = "recovery-gives-up-a-merge";
-        /// A force leader drops the commit of a merge from its log, because the source has rolled back.
+        /// A force leader drops the commit of a merge from its log, because the source has moved on.
         FORCE_LEADER_DROPS_A_MERGE: Mark = "force-leader-drops-a-merge";
-        /// One step of an unsafe recovery names both the source and the target of a merge as force leaders.
-        MERGE_SOURCE_IS_ASKED_TO_LEAD: Mark = "merge-source-is-asked-to-lead";
         /// The target of a merge was merged into another region first.
         MERGE_TARGET_MERGED_FIRST: Mark = "merge-target-merged-first";
         /// The target commits a merge, but an unsafe recovery has removed the source's peer on this store.

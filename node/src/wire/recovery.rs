@@ -85,6 +85,27 @@ pub struct ForceLeader {
     /// their votes, too.
     #[prost(message, repeated, tag = "4")]
     pub removed: Vec<Removed>,
+    /// The merges that these regions must drop from their logs, at most one for each region.
+    #[prost(message, repeated, tag = "5")]
+    pub dropped_merges: Vec<PendingMerge>,
+}
+
+/// A `CommitMerge` in the log of a peer that has not applied it.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+#[non_exhaustive]
+pub struct PendingMerge {
+    #[prost(uint64, tag = "1")]
+    pub target: RegionId,
+    /// The index and the term of the entry.
+    #[prost(uint64, tag = "2")]
+    pub index: u64,
+    #[prost(uint64, tag = "3")]
+    pub term: u64,
+    #[prost(uint64, tag = "4")]
+    pub source: RegionId,
+    /// The version of the source after its `PrepareMerge`.
+    #[prost(uint64, tag = "5")]
+    pub source_version: u64,
 }
 
 /// A removed peer. Its store will never have it again, nor a peer of the region with a smaller id.
@@ -158,6 +179,9 @@ pub struct PeerReport {
     /// The regions that were merged into this one.
     #[prost(uint64, repeated, tag = "9")]
     pub merged: Vec<RegionId>,
+    /// The merges into this region that are not applied, in the order of the log.
+    #[prost(message, repeated, tag = "10")]
+    pub pending_merges: Vec<PendingMerge>,
 }
 
 impl PeerReport {

@@ -182,7 +182,22 @@ fn unknown_to_survivors() -> Vec<Case> {
         let (region, source) = (1, 2);
         region::Fact::MergeCommitted { region, peer: 10 + index % 10, source, source_peer: 20, index, commit: 8 }
     };
+    // Region 1 rolls a merge back in entry 7. The force leader of region 2 commits that merge all the same.
+    let commits_after_a_rollback = |run: &mut RunBuilder, lost: &[u16]| {
+        two_writes(run);
+        run.fact(1, region::Fact::MergeRolledBack { region: 1, peer: 11, target: 2, index: 7 });
+        stores_lost(run, lost);
+        run.fact(3, Fact::ForceLeaderEntered { region: 2, peer: 23, term: 7, last_index: 8, last_term: 6 });
+        let (source, source_peer) = (1, 13);
+        run.fact(3, region::Fact::MergeCommitted { region: 2, peer: 23, source, source_peer, index: 8, commit: 6 });
+    };
     vec![
+        passes("acknowledged-writes-survive", "only lost stores knew of the rollback", move |run| {
+            commits_after_a_rollback(run, &[1, 2]);
+        }),
+        violates("acknowledged-writes-survive", "lost-though-held", "a survivor knew of the rollback", move |run| {
+            commits_after_a_rollback(run, &[1]);
+        }),
         passes("peers-have-stores", "only lost stores knew of the peer on the deleted store", |run| {
             let put = |store: u64, state: &'static str| {
                 let (address, release) = ("a".into(), "8.1.0".into());

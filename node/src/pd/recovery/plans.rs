@@ -3,7 +3,10 @@
 use failpoints::mark;
 use sorted_vector_map::SortedVectorMap;
 
-use super::survey::{Destroyed, ReportedPeer, Survey};
+use super::{
+    merges::Merges,
+    survey::{Destroyed, ReportedPeer, Survey},
+};
 use crate::{
     pd::site,
     region::{Epoch, Peer, PeerId, Region, RegionId, StoreId},
@@ -66,17 +69,24 @@ pub(super) fn force_leaders(
     drops_idle_stores: impl FnOnce() -> bool,
 ) -> Result<Plans, Error> {
     let mut plans = Plans::new();
-    for entry in leaderless_regions(survey) {
-        let (region, best) = entry?;
+    let leaderless: Vec<_> = leaderless_regions(survey).collect::<Result<_, _>>()?;
+    let elected = survey.newest.iter().filter_map(|newest| survey.force_leader(newest.region().id));
+    let merges = Merges::of(survey, leaderless.iter().map(|(_, best)| *best).chain(elected));
+    for (region, best) in leaderless {
         // A TiFlash store may be the first to report a new region. The next survey finds its other
         // peers.
         mark!(survey.points, site::COLUMNAR_STORE_REPORTS_FIRST, survey.is_tiflash(best.store));
         if (for_commit_merge && !best.report.has_commit_merge) || !survey.can_lead(&best) {
             continue;
         }
+        if merges.sources.contains(&region.id) {
+            mark!(survey.points, site::MERGE_SOURCE_GETS_NO_LEADER);
+            continue;
+        }
         let empty = || ForceLeader { failed_stores: failed.to_vec(), ..ForceLeader::default() };
         let force_leader = plans.entry(best.store).or_default().force_leader.get_or_insert_with(empty);
         force_leader.regions.push(region.id);
+        force_leader.dropped_merges.extend(merges.dropped.get(&region.id));
         force_leader.removed.extend(survey.removed_peers(region.id));
         let mut gone = best.region().peers.iter().filter(|peer| survey.is_removed(region.id, peer));
         let is_newer =

@@ -35,7 +35,7 @@ impl<'a> ReportedPeer<'a> {
     }
 
     /// Whether the peer regards itself as a voter.
-    fn can_campaign(&self) -> bool {
+    pub(super) fn can_campaign(&self) -> bool {
         self.region().peer(self.report.peer.id).is_some_and(|own| own.role() != Role::Learner)
     }
 }

@@ -10,8 +10,8 @@
 //! (`WaitForceCompact`). Here a peer applies only entries that are durable in its own log, so that
 //! state cannot occur.
 //!
-//! The placement driver selects the force leaders, from the reports of all stores. The module `merges` has
-//! the rules for unfinished merges.
+//! The placement driver selects the force leaders, from the reports of all stores. The module `merges` handles
+//! unfinished merges.
 
 mod merges;
 
@@ -32,7 +32,7 @@ use crate::{
     store::{fact::recovery::Fact, poll_context::PollContext, service::Responder, site},
     wire::{
         command::{ChangeKind, PeerChange},
-        recovery::PeerReport,
+        recovery::{PeerReport, PendingMerge},
     },
 };
 
@@ -105,7 +105,7 @@ pub(super) struct Recovery {
     /// Whether the last demotion named all other peers: their stores are lost, or the recovery has destroyed them.
     is_alone: bool,
     /// A merge in the log that a force leader must not commit.
-    rolled_back_merge: Option<merges::PendingMerge>,
+    merge_to_drop: Option<PendingMerge>,
 }
 
 impl Recovery {
@@ -129,6 +129,11 @@ impl Peer {
         };
         let voters = self.region.peers.iter().filter(|peer| peer.role() != Role::Learner);
         voters.filter(move |peer| lost.is_some_and(|lost| lost.contains(self.id(), peer)))
+    }
+
+    /// Whether a living store has destroyed a voter of this force leader's region.
+    fn is_destroyed_voter(&self, voter: &PeerMeta) -> bool {
+        matches!(&self.recovery.force_leader, ForceLeader::Leading { lost } if lost.has_removed(self.id(), voter))
     }
 
     /// Whether the peer is about to become a force leader.
@@ -164,6 +169,7 @@ impl Peer {
 
     /// The peer's part of the store's report.
     pub fn recovery_report(&self) -> PeerReport {
+        let pending_merges = self.pending_merges();
         PeerReport {
             region: (*self.region).clone(),
             peer: self.me,
@@ -172,8 +178,9 @@ impl Peer {
             commit: self.raw.raft.raft_log.committed,
             applied: self.state.applied_index,
             is_force_leader: self.is_force_leader(),
-            has_commit_merge: !self.pending_merges().is_empty(),
+            has_commit_merge: !pending_merges.is_empty(),
             merged: self.sources.all.iter().map(|source| source.region).collect(),
+            pending_merges,
         }
     }
 
@@ -283,7 +290,9 @@ impl Peer {
             return;
         }
         let (region, peer) = (self.id(), self.me.id);
-        let (last_index, last_term) = (self.log().last_index(), self.log().last_term());
+        let dropped = self.take_merge_to_drop();
+        let last_index = dropped.map_or(self.log().last_index(), |index| index - 1);
+        let last_term = self.raw.raft.raft_log.term(last_index).unwrap_or(self.log().last_term());
         ctx.env.emit(Fact::ForceLeaderEntered { region, peer, term, last_index, last_term });
         self.recovery.force_leader = ForceLeader::Leading { lost: lost.clone() };
         self.recovery.failed = false;
@@ -294,7 +303,10 @@ impl Peer {
             // raft-rs accepts the vote, because it has the term of the election.
             let _ = self.raw.raft.step(vote);
             if self.is_leader() {
-                return self.drop_rolled_back_merge(ctx);
+                if let Some(index) = dropped {
+                    self.drop_merge(ctx, index);
+                }
+                return;
             }
         }
         self.exit_force_leader(ctx, "not-elected");
@@ -428,11 +440,14 @@ impl Peer {
         }
         let mut changes = self.demotion_changes(ctx, &demotion.failed);
         // Without a change of voters, only one learner can be removed at a time.
-        let continues = membership::hides_joint(&self.region, &changes);
-        if continues {
+        let is_one_by_one = membership::hides_joint(&self.region, &changes);
+        if is_one_by_one {
             mark!(ctx.env.points, site::LEARNERS_REMOVED_ONE_BY_ONE);
             changes.truncate(1);
         }
+        // A voter that its store has destroyed must leave the region. If a merge destroyed it, that store would
+        // otherwise go on telling the leader that the region no longer exists.
+        let continues = is_one_by_one || self.lost_voters().any(|voter| self.is_destroyed_voter(voter));
         if changes.is_empty() {
             // The region only had to leave a joint configuration.
             ctx.env.emit(Fact::Demoted { region: self.region.clone(), peer: self.me.id });

@@ -68,45 +68,18 @@ impl RaftLoop {
                 let stores = force.failed_stores.into_iter().collect();
                 let removed = force.removed.iter().map(|removed| ((removed.region, removed.store), removed.peer));
                 let lost = Arc::new(LostPeers { stores, removed: removed.collect() });
-                self.start_force_leaders(&force.regions, &lost);
+                for id in &force.regions {
+                    if let Some(peer) = self.peers.get_mut(id).filter(|peer| peer.closing.is_none()) {
+                        peer.set_merge_to_drop(force.dropped_merges.iter().find(|merge| merge.target == *id).copied());
+                        peer.start_force_leader(&mut self.ctx, lost.clone());
+                        self.busy.push_back(*id);
+                    }
+                }
                 Phase::ForceLeaders(force.regions.into_iter().collect())
             }
             None => self.carry_out(plan),
         };
         self.recovery_step = RecoveryStep { number: step, phase };
-    }
-
-    /// Starts the force leaders of a plan. It leaves out a region that another one is about to merge: as a leader, it
-    /// would overwrite the entries of that merge. If the merge fails, a later step names the region again.
-    fn start_force_leaders(&mut self, regions: &[RegionId], lost: &Arc<LostPeers>) {
-        let mut sources = SortedVectorSet::new();
-        for id in regions {
-            let mut rolled_back = None;
-            for merge in self.peers.get(id).map(Peer::pending_merges).unwrap_or_default() {
-                if self.has_rolled_back(&merge.source) {
-                    rolled_back = Some(merge);
-                    break;
-                }
-                sources.insert(merge.source.id);
-            }
-            if let Some(peer) = self.peers.get_mut(id) {
-                peer.set_rolled_back_merge(rolled_back);
-            }
-        }
-        for id in regions {
-            mark!(self.ctx.env.points, site::MERGE_SOURCE_IS_ASKED_TO_LEAD, sources.contains(id));
-            if let Some(peer) = self.peers.get_mut(id).filter(|peer| peer.closing.is_none() && !sources.contains(id)) {
-                peer.start_force_leader(&mut self.ctx, lost.clone());
-                self.busy.push_back(*id);
-            }
-        }
-    }
-
-    /// Whether this store knows a later state of a prepared source. Only a rollback changes such a region.
-    fn has_rolled_back(&self, source: &Region) -> bool {
-        let living = self.peers.get(&source.id).map(|peer| peer.region.epoch);
-        let removed = self.tombstones.get(&source.id).map(|tombstone| tombstone.epoch);
-        living.into_iter().chain(removed).any(|epoch| epoch.version > source.epoch.version)
     }
 
     fn carry_out(&mut self, plan: Plan) -> Phase {
@@ -224,10 +197,7 @@ impl RaftLoop {
         match &mut self.recovery_step.phase {
             Phase::Idle => {}
             Phase::ForceLeaders(regions) => {
-                // Until a merge is applied, the report would show its source as a region that needs a leader.
-                let merges = |peer: &Peer| peer.is_force_leader() && !peer.pending_merges().is_empty();
-                let is_busy = |peer: &Peer| peer.is_becoming_force_leader() || (peer.closing.is_none() && merges(peer));
-                regions.retain(|id| peers.get(id).is_some_and(is_busy));
+                regions.retain(|id| peers.get(id).is_some_and(|peer| peer.is_becoming_force_leader()));
                 if regions.is_empty() {
                     self.report_step();
                 }

@@ -24,7 +24,7 @@ pub const ACKNOWLEDGED_WRITES_SURVIVE: CheckSpec<Store> = CheckSpec {
     class: Class::Safety,
     property: "An acknowledged write has been applied, and every later leader has it.",
     source: "Ongaro's thesis, section 8.2; tikv#994",
-    topics: &[Topic::Client, Topic::Raft, Topic::Recovery],
+    topics: &[Topic::Client, Topic::Raft, Topic::Region, Topic::Recovery],
     make: || Box::new(AcknowledgedWrites::default()),
 };
 

@@ -51,7 +51,7 @@ pub const LINEARIZABLE: CheckSpec<Store> = CheckSpec {
     class: Class::Safety,
     property: "Every key behaves like a register: each operation takes effect once between its start and its end.",
     source: "Herlihy and Wing 1990; tikv#9208",
-    topics: &[Topic::Client, Topic::Recovery],
+    topics: &[Topic::Client, Topic::Region, Topic::Recovery],
     make: || Box::new(Linearizable::default()),
 };
 

@@ -24,7 +24,7 @@ pub const SNAPSHOT_SCANS: CheckSpec<Store> = CheckSpec {
     class: Class::Safety,
     property: "A scan as of a timestamp returns the newest version at or below it of every key.",
     source: "Peng and Dabek 2010, section 2.2; tikv#17282",
-    topics: &[Topic::Client, Topic::Recovery],
+    topics: &[Topic::Client, Topic::Region, Topic::Recovery],
     make: || Box::new(SnapshotScans::default()),
 };
 

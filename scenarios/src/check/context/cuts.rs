@@ -8,6 +8,9 @@
 //! report of the loss does not count, because it may be wrong. A store that was declared failed has
 //! nothing any more, and neither has a wiped disk.
 //!
+//! A force leader can also commit a merge that only lost stores had rolled back. That cuts the log of
+//! the source at the rollback.
+//!
 //! If no store has a peer of a region any more, unsafe recovery creates an empty region in its
 //! range. The whole history of the old region is then lost.
 
@@ -48,6 +51,8 @@ pub struct Cuts {
     /// The processes of failed stores. They may still run, but their data does not count.
     failed_nodes: SortedVectorSet<NodeId>,
     had_force_leader: SortedVectorSet<RegionId>,
+    /// The indexes of the entries that rolled back a merge, by source.
+    rollbacks: SortedVectorSet<(RegionId, u64)>,
 }
 
 /// The loss of the newest entries of a region.
@@ -85,7 +90,7 @@ struct Committed {
 }
 
 impl Cuts {
-    /// The cut that the current event made.
+    /// The cut that the current event made. The event has the topic `Recovery`, or `Region` if it commits a merge.
     pub fn new_cut(&self) -> Option<&Cut> {
         self.new_cut.as_ref()
     }
@@ -198,6 +203,18 @@ impl Cuts {
                     self.fail(node);
                 }
             }
+            Body::Node(Fact::Region(region::Fact::MergeCommitted { region, source, commit, .. }))
+                if self.had_force_leader(*region) =>
+            {
+                let rollback = self.rollbacks.range((*source, *commit)..(*source, u64::MAX)).next();
+                if let Some(&(_, index)) = rollback {
+                    mark!(points, site::ROLLBACK_IS_LOST);
+                    self.cut(event.node, *source, Some(index), (*commit, 0), reference);
+                }
+            }
+            Body::Node(Fact::Region(region::Fact::MergeRolledBack { region, index, .. })) if survives => {
+                self.rollbacks.insert((*region, *index));
+            }
             Body::Node(Fact::Recovery(fact)) => self.recovery(event.node, fact, reference, points),
             Body::Simulator(SimulatorEvent::DiskWiped {}) => {
                 self.failed_nodes.remove(&event.node);
@@ -225,25 +242,13 @@ impl Cuts {
         match fact {
             recovery::Fact::ForceLeaderEntered { region, peer, term, last_index, .. } => {
                 self.had_force_leader.insert(*region);
+                mark!(
+                    points,
+                    site::MERGE_SOURCE_COMES_BACK,
+                    reference.as_ref().is_some_and(|it| it.is_merged(*region))
+                );
                 let from = self.first_lost(*region, *peer);
-                let known = self.surviving.get(&(node, *region)).map(|(_, region)| region.clone());
-                let held_by = from.and_then(|from| self.holder(*region, from, known.as_deref()));
-                let from = from.unwrap_or(last_index + 1);
-                if let Some(committed) = self.committed.get_mut(region) {
-                    committed.terms.truncate(from);
-                    committed.last = committed.last.min(from - 1);
-                }
-                let (mut lost, mut is_certain) = (Vec::new(), true);
-                if let Some(reference) = reference {
-                    mark!(points, site::MERGE_SOURCE_COMES_BACK, reference.is_merged(*region));
-                    lost = reference.undo_from(*region, from);
-                    is_certain = reference.is_certain(*region);
-                }
-                let epoch = known.as_ref().map_or_else(Epoch::default, |region| region.epoch);
-                let lost_range = known.filter(|_| !is_certain);
-                let (region, last_index, term) = (*region, *last_index, *term);
-                self.new_cut = Some(Cut { region, from, last_index, term, epoch, held_by, lost, lost_range });
-                self.newest.retain(|id, known| *id != region || known.epoch.version <= epoch.version);
+                self.cut(node, *region, from, (*last_index, *term), reference);
             }
             recovery::Fact::EmptyRegionCreated { region, .. } => {
                 let survives = |id: RegionId| self.surviving.keys().any(|(_, other)| *other == id);
@@ -262,6 +267,34 @@ impl Cuts {
             }
             _ => {}
         }
+    }
+
+    /// Makes a cut. The log on `node` continues after `last_index` in `term`, and `from` is the first lost entry.
+    fn cut(
+        &mut self,
+        node: NodeId,
+        region: RegionId,
+        from: Option<u64>,
+        (last_index, term): (u64, u64),
+        reference: Option<&mut Reference>,
+    ) {
+        let known = self.surviving.get(&(node, region)).map(|(_, region)| region.clone());
+        let held_by = from.and_then(|from| self.holder(region, from, known.as_deref()));
+        let from = from.unwrap_or(last_index + 1);
+        self.rollbacks.retain(|(id, index)| *id != region || *index < from);
+        if let Some(committed) = self.committed.get_mut(&region) {
+            committed.terms.truncate(from);
+            committed.last = committed.last.min(from - 1);
+        }
+        let (mut lost, mut is_certain) = (Vec::new(), true);
+        if let Some(reference) = reference {
+            lost = reference.undo_from(region, from);
+            is_certain = reference.is_certain(region);
+        }
+        let epoch = known.as_ref().map_or_else(Epoch::default, |region| region.epoch);
+        let lost_range = known.filter(|_| !is_certain);
+        self.new_cut = Some(Cut { region, from, last_index, term, epoch, held_by, lost, lost_range });
+        self.newest.retain(|id, known| *id != region || known.epoch.version <= epoch.version);
     }
 
     /// The first committed entry that is not in the log of a peer.
