@@ -72,7 +72,7 @@ fn an_explanation_names_the_least_that_disks_have_to_lose() {
     let lines = explanation("tikv-11746");
     assert!(lines.iter().any(|line| line.starts_with("smallest set of unsynced writes on store-")), "{lines:?}");
     assert!(lines.iter().any(|line| line.contains(" of /engine/")), "{lines:?}");
-    assert_eq!(lines.last().map(String::as_str), Some("the mildest disk model that shows the failure: ext4"));
+    assert_eq!(lines.last().map(String::as_str), Some("the safest disk model that reproduces the failure: ext4"));
     // This one fails before any power loss.
     assert_eq!(explanation("tikv-994"), Vec::<String>::new());
 }

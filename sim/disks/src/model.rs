@@ -9,7 +9,7 @@ use std::fmt;
 use seeds::Stream;
 use serde::{Deserialize, Serialize};
 
-/// The file system, and the ways in which it may fail a program. The mildest comes first.
+/// The file system, and the ways in which it may fail a program. The safest comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum DiskModel {
@@ -25,7 +25,7 @@ pub enum DiskModel {
 }
 
 impl DiskModel {
-    /// Every model, from the mildest on.
+    /// Every model, from the safest on.
     pub const ALL: &[Self] = &[Self::Kill, Self::Ext4, Self::Rough, Self::Posix];
 
     /// The name in plans.

@@ -1,4 +1,4 @@
-//! Finds the mildest disk model that shows a failure, and the smallest set of unsynced writes whose loss reproduces it.
+//! Finds the safest disk model that shows a failure, and the smallest set of unsynced writes whose loss reproduces it.
 //!
 //! The search runs the plan again and again with other choices for the power losses. This makes a report
 //! readable: most of what a random power loss loses does not matter.
@@ -78,7 +78,7 @@ pub fn explain_with<S: System>(plan: &Plan<S>, roughest: DiskModel, effort: Effo
         }
     }
     search.fingerprint = Some(first.verdict.fingerprint);
-    let (model, losses, happened) = search.mildest(roughest, first.losses);
+    let (model, losses, happened) = search.safest(roughest, first.losses);
     let happened = search.least(model, losses, happened);
     let mut lines = lines(model, &happened, first.stats.began_ns);
     if search.is_cut_short {
@@ -138,8 +138,8 @@ impl<S: System> Search<'_, S> {
         (Some(outcome.verdict.fingerprint) == self.fingerprint).then_some(outcome.losses)
     }
 
-    /// The mildest model that shows the failure, with choices that do.
-    fn mildest(&mut self, roughest: DiskModel, happened: Vec<PowerLoss>) -> (DiskModel, OtherLosses, Vec<PowerLoss>) {
+    /// The safest model that shows the failure, with choices that do.
+    fn safest(&mut self, roughest: DiskModel, happened: Vec<PowerLoss>) -> (DiskModel, OtherLosses, Vec<PowerLoss>) {
         for model in DiskModel::ALL.iter().copied().take_while(|model| *model < roughest) {
             let draws = if model == DiskModel::Kill { 1 } else { DRAWS };
             for draw in 0..draws {
@@ -207,6 +207,6 @@ fn lines(model: DiskModel, happened: &[PowerLoss], began_ns: u64) -> Vec<String>
     if lines.is_empty() {
         lines.push(NOTHING_LOST.to_owned());
     }
-    lines.push(format!("the mildest disk model that shows the failure: {model}"));
+    lines.push(format!("the safest disk model that reproduces the failure: {model}"));
     lines
 }

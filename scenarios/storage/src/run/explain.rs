@@ -1,4 +1,4 @@
-//! Finds the least that a power loss has to lose for a failure to appear, and the mildest disk
+//! Finds the least that a power loss has to lose for a failure to appear, and the safest disk
 //! model that shows the failure.
 //!
 //! The search starts the incarnation after the power loss again and again, each time from another
@@ -61,7 +61,7 @@ struct Moment {
 pub fn explain(losses: &[Incident], machine: &mut Machine, failed: &str) -> Result<Vec<String>, MachineError> {
     for incident in losses {
         let mut search = Search { incident, machine, failed, attempts: 0, calls: 0 };
-        if let Some((moment, kept)) = search.mildest()? {
+        if let Some((moment, kept)) = search.safest()? {
             let kept = search.least(&moment, kept)?;
             return Ok(incident.lines(&moment, &kept));
         }
@@ -107,7 +107,7 @@ impl Incident {
                 .push(format!("smallest set of unsynced writes whose loss reproduces this ({} of {all}):", lost.len()));
             lines.extend(lost);
         }
-        lines.push(format!("the mildest disk model that shows the failure: {}", moment.model));
+        lines.push(format!("the safest disk model that reproduces the failure: {}", moment.model));
         lines
     }
 }
@@ -155,8 +155,8 @@ impl Search<'_> {
         Ok(violation.is_some_and(|violation| violation.rule == self.failed))
     }
 
-    /// Finds the mildest model that shows the failure, with a choice of survivors that does.
-    fn mildest(&mut self) -> Result<Option<(Moment, Vec<bool>)>, MachineError> {
+    /// Finds the safest model that shows the failure, with a choice of survivors that does.
+    fn safest(&mut self) -> Result<Option<(Moment, Vec<bool>)>, MachineError> {
         for model in DiskModel::ALL.iter().copied().take_while(|model| *model < self.incident.model) {
             let moment = self.incident.moment(model);
             let draws = if model == DiskModel::Kill { 1 } else { DRAWS };

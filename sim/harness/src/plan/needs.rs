@@ -62,7 +62,7 @@ impl Needs {
 
     /// Appends the table to a plan that ends with `[recorded]`.
     pub(crate) fn write(&self, out: &mut String) {
-        out.push_str("\n[recorded.needs] # a later pass counts only if it has all of this, and no other excuse\n");
+        out.push_str("\n[recorded.needs] # a later pass counts only if the run meets these conditions\n");
         let steps: Vec<String> = self.steps.iter().map(usize::to_string).collect();
         out.push_str(&format!("steps = [{}]\n", steps.join(", ")));
         if let Some(check) = &self.check {

@@ -85,7 +85,7 @@ fn read_first_contents(world: &mut World<'_>, question: Question) -> Result<(), 
     let is_known_empty = world.recorder().with_state(|ledger| ledger.first().is_some());
     let name = question.name();
     let what = "although no fault occurred";
-    let remedy = "if a machine has only a part of the data or none, say so with `holds`";
+    let remedy = "if a machine stores only part of the data or none, say so with `stores`";
     let copies = match read_all(world, &question)? {
         Ok(copies) => copies,
         Err((node, why)) => {
