@@ -7,8 +7,8 @@
 //! are returned; facts and the step to save go out as [`Effects`]. Each stage begins a new step.
 //! Step numbers are never reused, not even after a restart, and PD ignores reports for another
 //! step. A restart of PD ends the recovery, and the administrator must start it again. The same is
-//! true if a region has no leader afterwards: a membership change that was in progress can commit
-//! after the reports, and take a majority away. Upstream PD has the same gap.
+//! true if a region has no leader afterwards: a membership change that is proposed after the last
+//! reports can take a majority away. The recovery only waits for the changes that are in the logs.
 //!
 //! | stage | what the stores do |
 //! |---|---|
@@ -343,6 +343,10 @@ impl Recovery {
                         return Ok((Stage::CollectReport, Plans::new()));
                     }
                 },
+                Stage::ExitForceLeader if self.error.is_none() && survey.may_lose_a_majority() => {
+                    mark!(points, site::RECOVERY_WAITS_FOR_A_CONF_CHANGE);
+                    return Ok((Stage::CollectReport, Plans::new()));
+                }
                 Stage::ExitForceLeader => {
                     let final_stage = if self.error.is_some() { Stage::Failed } else { Stage::Finished };
                     (plans::exits(&survey), final_stage)

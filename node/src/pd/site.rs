@@ -66,10 +66,14 @@ failpoints::sites! {
         BEST_PEER_WAS_REMOVED: Mark = "best-peer-was-removed";
         /// An unsafe recovery keeps the source of a merge, because a split may still create its target on that store.
         MERGE_TARGET_AWAITS_A_SPLIT: Mark = "merge-target-awaits-a-split";
-        /// Only a merged region covers a range in the reports of an unsafe recovery, because its target has split since.
+        /// Only a merged region covers a range in the reports of an unsafe recovery, because its target has split.
         MERGED_REGION_COVERS_A_GAP: Mark = "merged-region-covers-a-gap";
         /// A region gets no force leader yet, because another region is about to merge it.
         MERGE_SOURCE_GETS_NO_LEADER: Mark = "merge-source-gets-no-leader";
+        /// An unsafe recovery keeps a stale region, because a force leader is about to merge it.
+        STALE_REGION_IS_ABOUT_TO_MERGE: Mark = "stale-region-is-about-to-merge";
+        /// An unsafe recovery waits for a membership change, which may take the majority of a region away.
+        RECOVERY_WAITS_FOR_A_CONF_CHANGE: Mark = "recovery-waits-for-a-conf-change";
         /// A merge removes several replicas of its source, and one without data comes first.
         MERGE_REMOVES_EMPTY_REPLICA_FIRST: Mark = "merge-removes-empty-replica-first";
         /// An unsafe recovery begins, and an earlier one or the administrator has given up other stores.

@@ -121,6 +121,8 @@ failpoints::sites! {
         RECOVERY_GIVES_UP_A_MERGE: Mark = "recovery-gives-up-a-merge";
         /// A force leader drops the commit of a merge from its log, because the source has moved on.
         FORCE_LEADER_DROPS_A_MERGE: Mark = "force-leader-drops-a-merge";
+        /// A force leader commits a merge without a surviving voter, because that voter has no data yet.
+        MERGE_WITHOUT_AN_EMPTY_VOTER: Mark = "merge-without-an-empty-voter";
         /// The target of a merge was merged into another region first.
         MERGE_TARGET_MERGED_FIRST: Mark = "merge-target-merged-first";
         /// The target commits a merge, but an unsafe recovery has removed the source's peer on this store.

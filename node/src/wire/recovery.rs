@@ -106,6 +106,12 @@ pub struct PendingMerge {
     /// The version of the source after its `PrepareMerge`.
     #[prost(uint64, tag = "5")]
     pub source_version: u64,
+    /// The index of that `PrepareMerge`.
+    #[prost(uint64, tag = "6")]
+    pub commit: u64,
+    /// Whether this is an earlier merge into the entry's source, which comes with the entries of that source.
+    #[prost(bool, tag = "7")]
+    pub is_nested: bool,
 }
 
 /// A removed peer. Its store will never have it again, nor a peer of the region with a smaller id.
@@ -179,9 +185,22 @@ pub struct PeerReport {
     /// The regions that were merged into this one.
     #[prost(uint64, repeated, tag = "9")]
     pub merged: Vec<RegionId>,
-    /// The merges into this region that are not applied, in the order of the log.
-    #[prost(message, repeated, tag = "10")]
-    pub pending_merges: Vec<PendingMerge>,
+    #[prost(message, required, tag = "10")]
+    pub pending: Pending,
+}
+
+/// The commands in the log of a peer that it has not applied, and that can change the course of a recovery.
+#[derive(Clone, PartialEq, prost::Message)]
+#[non_exhaustive]
+pub struct Pending {
+    /// The merges into this region, in the order of the log.
+    #[prost(message, repeated, tag = "1")]
+    pub merges: Vec<PendingMerge>,
+    /// The merges of this region that are rolled back, each as the index of its `PrepareMerge`.
+    #[prost(uint64, repeated, tag = "2")]
+    pub rollbacks: Vec<u64>,
+    #[prost(bool, tag = "3")]
+    pub has_conf_change: bool,
 }
 
 impl PeerReport {

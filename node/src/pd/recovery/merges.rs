@@ -29,8 +29,8 @@ impl Merges {
     pub(super) fn of<'a>(survey: &Survey<'a>, leaders: impl Iterator<Item = ReportedPeer<'a>>) -> Merges {
         let mut merges = Merges::default();
         for leader in leaders {
-            for merge in &leader.report.pending_merges {
-                if !is_committed(survey, merge) && has_moved_on(survey, merge, &leader) {
+            for merge in &leader.report.pending.merges {
+                if !merge.is_nested && !is_committed(survey, merge) && has_moved_on(survey, merge, &leader) {
                     merges.dropped.insert(merge.target, *merge);
                     break;
                 }
@@ -52,8 +52,10 @@ fn is_committed(survey: &Survey<'_>, merge: &PendingMerge) -> bool {
 /// Whether the source is no longer prepared for the merge. Only a rollback lets a prepared region change its version,
 /// or lose a peer on a store that the target needs.
 fn has_moved_on(survey: &Survey<'_>, merge: &PendingMerge, leader: &ReportedPeer<'_>) -> bool {
-    let is_newer = |source: &ReportedPeer<'_>| source.region().epoch.version > merge.source_version;
-    let mut all_merges = survey.peers.values().flatten().flat_map(|peer| &peer.report.pending_merges);
+    let is_newer = |source: &ReportedPeer<'_>| {
+        source.region().epoch.version > merge.source_version || source.report.pending.rollbacks.contains(&merge.commit)
+    };
+    let mut all_merges = survey.peers.values().flatten().flat_map(|peer| &peer.report.pending.merges);
     let is_later = |other: &PendingMerge| other.source == merge.source && other.source_version > merge.source_version;
     // The recovery may have destroyed a learner of the source. The target's learner on that store then goes, too.
     let needs_source = |target: &&ReportedPeer<'_>| {

@@ -43,6 +43,12 @@ fn leaderless_regions<'s, 'a: 's>(
     without_leader.map(move |region| Ok((region, survey.best_peer(region).ok_or(Error::NoPeer(region.id))?)))
 }
 
+/// Decides on the merges in the logs of the force leaders, and of the peers that will become force leaders.
+fn merges(survey: &Survey<'_>) -> Merges {
+    let elected = survey.newest.iter().filter_map(|newest| survey.force_leader(newest.region().id));
+    Merges::of(survey, leaderless_regions(survey).flatten().map(|(_, best)| best).chain(elected))
+}
+
 /// Destroys peers that have the newest log but cannot lead: TiFlash learners, and peers that have applied their own
 /// removal. They would keep other peers from being elected. As in TiKV, the entries of a removed peer are lost with it.
 pub(super) fn tombstone_learners(survey: &Survey<'_>) -> Result<Plans, Error> {
@@ -69,10 +75,9 @@ pub(super) fn force_leaders(
     drops_idle_stores: impl FnOnce() -> bool,
 ) -> Result<Plans, Error> {
     let mut plans = Plans::new();
-    let leaderless: Vec<_> = leaderless_regions(survey).collect::<Result<_, _>>()?;
-    let elected = survey.newest.iter().filter_map(|newest| survey.force_leader(newest.region().id));
-    let merges = Merges::of(survey, leaderless.iter().map(|(_, best)| *best).chain(elected));
-    for (region, best) in leaderless {
+    let merges = merges(survey);
+    for entry in leaderless_regions(survey) {
+        let (region, best) = entry?;
         // A TiFlash store may be the first to report a new region. The next survey finds its other
         // peers.
         mark!(survey.points, site::COLUMNAR_STORE_REPORTS_FIRST, survey.is_tiflash(best.store));
@@ -135,8 +140,13 @@ pub(super) fn demotions(survey: &Survey<'_>, destroyed: &Destroyed, with_orphans
         site::PEER_WITHOUT_A_RANGE_IS_ALONE,
         survey.peers.values().flatten().filter(bare).any(is_alone)
     );
+    let merges = merges(survey);
     for peer in survey.peers.values().flatten().filter(|peer| peer.report.is_initialized()) {
         let region = peer.region();
+        if merges.sources.contains(&region.id) {
+            mark!(survey.points, site::STALE_REGION_IS_ABOUT_TO_MERGE, !survey.is_newest(peer));
+            continue;
+        }
         // Newer regions cover its range, and the peer cannot make progress on its own.
         let is_stuck = !survey.can_elect(region, false);
         let is_source = is_stuck && !survey.is_newest(peer) && survey.is_pending_merge_source(peer);

@@ -38,7 +38,7 @@ fn peer(region: &Region, store: StoreId, term: u64, last: u64) -> (StoreId, Peer
         is_force_leader: false,
         has_commit_merge: false,
         merged: Vec::new(),
-        pending_merges: Vec::new(),
+        pending: Default::default(),
     };
     (store, report)
 }

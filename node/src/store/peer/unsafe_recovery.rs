@@ -169,7 +169,7 @@ impl Peer {
 
     /// The peer's part of the store's report.
     pub fn recovery_report(&self) -> PeerReport {
-        let pending_merges = self.pending_merges();
+        let pending = self.pending_commands();
         PeerReport {
             region: (*self.region).clone(),
             peer: self.me,
@@ -178,9 +178,9 @@ impl Peer {
             commit: self.raw.raft.raft_log.committed,
             applied: self.state.applied_index,
             is_force_leader: self.is_force_leader(),
-            has_commit_merge: !pending_merges.is_empty(),
+            has_commit_merge: !pending.merges.is_empty(),
             merged: self.sources.all.iter().map(|source| source.region).collect(),
-            pending_merges,
+            pending,
         }
     }
 
@@ -320,7 +320,7 @@ impl Peer {
             let counts = match peer.role() {
                 // The defect also waits for learners, but a destroyed learner never answers.
                 Role::Learner => defect!(ctx.env.points, defects::TIKV_18197, progress.matched < index),
-                _ => true,
+                _ => !self.merges_without(ctx, progress),
             };
             if counts {
                 index = index.min(progress.matched);

@@ -3,38 +3,53 @@
 //! The module `pd/recovery/merges` has the rules that give each merge one outcome.
 
 use failpoints::mark;
-use raft::{Storage as _, eraftpb::Entry};
+use protobuf::Message as _;
+use raft::{
+    Progress, ProgressState, Storage as _,
+    eraftpb::{Entry, EntryType},
+};
 
 use super::{ForceLeader, Peer};
 use crate::{
     region::has_majority,
     store::{poll_context::PollContext, site},
     wire::{
-        command::{Body, Command},
-        recovery::PendingMerge,
+        command::{Body, Command, CommitMerge},
+        recovery::{Pending, PendingMerge},
     },
 };
 
 impl Peer {
-    /// Returns the merges into this region that its log contains and that it has not applied, in order.
-    pub(super) fn pending_merges(&self) -> Vec<PendingMerge> {
+    /// Returns the commands in the log that are not applied, and that matter to a recovery.
+    pub(super) fn pending_commands(&self) -> Pending {
+        let mut pending = Pending::default();
         let (low, high) = (self.state.applied_index + 1, self.log().last_index() + 1);
         if low >= high || !self.region.is_initialized() || self.awaits_snapshot() {
-            return Vec::new();
+            return pending;
         }
-        let merge_in = |entry: &Entry| match <Command as prost::Message>::decode(entry.data.clone()).ok()?.body? {
-            Body::CommitMerge(commit) => Some(PendingMerge {
-                target: self.id(),
-                index: entry.index,
-                term: entry.term,
-                source: commit.source.id,
-                source_version: commit.source.epoch.version,
-            }),
-            _ => None,
-        };
         // Entries that are not applied are in memory.
         let entries = self.log().entries(low, high, None, raft::GetEntriesContext::empty(false));
-        entries.unwrap_or_default().iter().filter_map(merge_in).collect()
+        for entry in entries.unwrap_or_default() {
+            pending.has_conf_change |= entry.get_entry_type() != EntryType::EntryNormal;
+            match body_of(&entry) {
+                Some(Body::CommitMerge(commit)) => {
+                    let (target, index, term) = (self.id(), entry.index, entry.term);
+                    add_merge(&mut pending.merges, PendingMerge { target, index, term, ..Default::default() }, &commit);
+                }
+                Some(Body::RollbackMerge(rollback)) => pending.rollbacks.push(rollback.commit),
+                _ => {}
+            }
+        }
+        pending
+    }
+
+    /// Whether a force leader commits without a voter that needs a snapshot. On the voter's store, the source of a
+    /// merge may be in the way of every snapshot that does not contain this merge.
+    pub(super) fn merges_without(&self, ctx: &PollContext, voter: &Progress) -> bool {
+        let is_empty = voter.matched == 0 && voter.state == ProgressState::Snapshot;
+        let merges = is_empty && !self.pending_commands().merges.is_empty();
+        mark!(ctx.env.points, site::MERGE_WITHOUT_AN_EMPTY_VOTER, merges);
+        merges
     }
 
     /// Records the merge that the peer must drop from its log if it becomes a force leader.
@@ -73,5 +88,26 @@ impl Peer {
     pub(crate) fn gives_up_merge(&self) -> bool {
         let ForceLeader::Leading { lost } = &self.recovery.force_leader else { return false };
         self.has_to_demote() && !has_majority(&self.region, |peer| lost.contains(self.id(), peer), false)
+    }
+}
+
+fn body_of(entry: &Entry) -> Option<Body> {
+    let is_normal = entry.get_entry_type() == EntryType::EntryNormal;
+    is_normal.then(|| <Command as prost::Message>::decode(entry.data.clone()).ok()?.body)?
+}
+
+/// Adds a merge at the place in the log that `place` names, and the merges among the entries that come with it.
+fn add_merge(merges: &mut Vec<PendingMerge>, place: PendingMerge, commit: &CommitMerge) {
+    let source = &commit.source;
+    merges.push(PendingMerge {
+        source: source.id,
+        source_version: source.epoch.version,
+        commit: commit.commit,
+        ..place
+    });
+    for entry in commit.entries.iter().filter_map(|bytes| Entry::parse_from_carllerche_bytes(bytes).ok()) {
+        if let Some(Body::CommitMerge(nested)) = body_of(&entry) {
+            add_merge(merges, PendingMerge { is_nested: true, ..place }, &nested);
+        }
     }
 }
