@@ -212,6 +212,10 @@ impl CheckContext {
 fn needs_reference(check: &str) -> bool {
     matches!(
         check,
-        "content-equals-reference" | "snapshot-equals-state" | "acknowledged-writes-survive" | "snapshot-scans"
+        "content-equals-reference"
+            | "snapshot-equals-state"
+            | "acknowledged-writes-survive"
+            | "snapshot-scans"
+            | "linearizable"
     )
 }
