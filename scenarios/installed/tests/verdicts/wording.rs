@@ -216,7 +216,7 @@ fn a_lost_write_names_the_change_of_the_file_that_had_to_be_lost() {
     let (status, text) = explain(&Folder::new(""), &with_keys("lazy"), POWER_LOSS);
     assert_eq!(status, 1, "{text}");
     for wanted in
-        ["unsynced writes on db whose loss at 2.500s reproduces this (1 of", "of /log", "that shows the failure: ext4"]
+        ["unsynced writes on db whose loss at 2.500s reproduces this (1 of", "of /log", "reproduces the failure: ext4"]
     {
         assert!(text.contains(wanted), "`{wanted}` is missing: {text}");
     }
