@@ -77,7 +77,7 @@ fn each_known_plan_of_the_store_still_fails() {
         if file.extension().is_some_and(|ending| ending == "toml") {
             let output = reenact(folder.path(), &["replay", file.to_str().expect("the path is text"), "--json"]);
             let run: Value = serde_json::from_slice(&output.stdout).expect("the output is JSON");
-            let fingerprint = format!("fingerprint = {}", run["fingerprint"]);
+            let fingerprint = format!("fingerprint = {}", run["plans"][0]["runs"][0]["fingerprint"]);
             let is_recorded = fs::read_to_string(&file).expect("it is readable").contains(&fingerprint);
             assert!(
                 is_recorded,
