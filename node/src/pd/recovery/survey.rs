@@ -224,7 +224,7 @@ impl<'a> Survey<'a> {
     }
 
     /// Whether the region has no majority without peers that have applied their own removal and have a newer log than
-    /// every voter. They cannot lead, and they vote for nobody.
+    /// every voter. They cannot lead, and they refuse every vote.
     pub(super) fn is_vote_refused(&self, region: &Region) -> bool {
         let peers = || self.peers.get(&region.id).into_iter().flatten().filter(|peer| peer.report.is_initialized());
         let log = |reported: &ReportedPeer<'_>| (reported.report.last_term, reported.report.last_index);
