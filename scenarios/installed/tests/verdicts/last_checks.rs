@@ -193,6 +193,29 @@ fn a_failed_read_does_not_skip_the_rise_of_a_counter() {
 }
 
 #[test]
+fn a_copy_that_lags_behind_a_restore_does_not_hide_the_rise_of_a_counter() {
+    // The restore loses additions. The first read on each `lagging` machine still gives the sum from before it.
+    let restore = |command: &str, lagging: &str| {
+        let system = format!(
+            "{}count = 2\n[workload.counter]\nadd = './keeper increase db-1 $VALUE'\nevery = '50ms'\n\
+             read = '''old=$(./keeper get db-1 old); case $NODE in {lagging}) ;; *) old=;; esac\n\
+             if [ -n \"$old\" ] && mkdir /tmp/$NODE; then echo $old; else ./keeper sum db-1; fi'''\n\
+             [admin.p]\nsteps = [{{ do = 'run', command = './keeper backup db-1 > /tmp/all' }}, \
+             {{ do = 'wait', for = '1s' }}, {{ do = 'run', command = './keeper sum db-1 > /tmp/old' }}, \
+             {{ do = 'wipe', node = 'all' }}, {{ do = 'start', node = 'all' }}, {{ do = 'run', command = \
+             './keeper restore db-1 \"$(cat /tmp/all)\" && ./keeper set db-1 old $(cat /tmp/old) && \
+             ./keeper {command} db-1' }}]\n",
+            member("forgets increase p")
+        );
+        replay(&system, "{ at = '1.2s', do = 'admin', name = 'p', node = 'db-1' }")
+    };
+    expect(restore("compact", "db-2"), 0, &[Checked("counter")]);
+    expect(restore("break", "db-2"), 1, &[Cause("the sum does not rise")]);
+    // No lag explains a sum that falls on all copies.
+    expect(restore("compact", "db-*"), 1, &[Cause("the sum does not rise")]);
+}
+
+#[test]
 fn the_summary_says_if_no_read_could_show_the_rise_of_a_counter() {
     let is_late = "{ [ -e /tmp/since ] || date +%s > /tmp/since; [ $(date +%s) -gt $(($(cat /tmp/since) + 4)) ]; }";
     let result = restore_counter("compact", &format!("{is_late} || exit 1"));

@@ -80,7 +80,7 @@ fn demand_rise(world: &mut World<'_>) -> Result<(), Stop> {
     let added = world.persist(|world, _| {
         let worker = start_worker(world, Seat::Client(0))?;
         if wait_for_worker(world, worker)?.is_ok()
-            && let Some(before) = highest_sum(world, worker)?
+            && let Some(before) = sums(world, worker)?
             && use_function(world, worker, Function::Add)?.is_ok()
         {
             return Ok(Ok((worker, before)));
@@ -90,11 +90,20 @@ fn demand_rise(world: &mut World<'_>) -> Result<(), Stop> {
     })?;
     let mut has_risen = false;
     let mut was_read = false;
-    if let Ok((worker, before)) = added {
+    if let Ok((worker, mut before)) = added {
         let rise = world.persist(|world, _| {
-            let sum = highest_sum(world, worker)?;
-            was_read = sum.is_some();
-            Ok(if sum > Some(before) { Ok(()) } else { Err(()) })
+            let now = sums(world, worker)?;
+            was_read = now.is_some();
+            let Some(now) = now else { return Ok(Err(())) };
+            if now.highest > before.highest {
+                return Ok(Ok(()));
+            }
+            // A copy that lagged still had the sum from before the loss, so another `add` must raise the new one.
+            let has_caught_up = (before.lowest..before.highest).contains(&now.highest);
+            if has_caught_up && use_function(world, worker, Function::Add)?.is_ok() {
+                before = now;
+            }
+            Ok(Err(()))
         })?;
         has_risen = rise.is_ok();
     }
@@ -108,15 +117,21 @@ fn demand_rise(world: &mut World<'_>) -> Result<(), Stop> {
     Ok(())
 }
 
-/// The highest sum of the counter on any machine with data, if all of them answer.
-fn highest_sum(world: &mut World<'_>, worker: usize) -> Result<Option<i64>, Stop> {
-    let mut highest = None;
+/// The sums of the counter on the machines with data.
+struct Sums {
+    lowest: i64,
+    highest: i64,
+}
+
+/// Reads the counter on each machine with data. Returns `None` if one of them does not answer.
+fn sums(world: &mut World<'_>, worker: usize) -> Result<Option<Sums>, Stop> {
+    let mut all = Vec::new();
     for node in world.machines().holders() {
         let read = workers(world).rounds().read();
         let Ok(sum) = request_one(world, worker_id(worker), read, node)? else { return Ok(None) };
-        highest = highest.max(Some(sum.as_i64().unwrap_or(0)));
+        all.push(sum.as_i64().unwrap_or(0));
     }
-    Ok(highest)
+    Ok(all.iter().min().zip(all.iter().max()).map(|(&lowest, &highest)| Sums { lowest, highest }))
 }
 
 /// Reads the whole log of a damaged node, outside of the history. Final reads that break off would lack entries.
