@@ -12,7 +12,7 @@ use std::{
 };
 
 use rustix::{
-    mm::{MapFlags, ProtFlags, mmap},
+    mm::{Advice, MapFlags, ProtFlags, madvise, mmap},
     thread::futex,
 };
 
@@ -438,6 +438,12 @@ impl Memory {
     pub fn restart(&mut self, settings: Settings, pid: u32) {
         // SAFETY: all zeroes are valid settings, which `configure` replaces.
         static NEW: Kernel = Kernel::new(unsafe { std::mem::zeroed() }, 0);
+        // One call costs less than a fault for each page. Linux before 5.14 refuses it, which does no harm.
+        // SAFETY: the mapping begins at a page, and this advice changes no contents.
+        let _ = unsafe {
+            let end = std::mem::offset_of!(Shared, kernel) + size_of::<Kernel>();
+            madvise(self.0.cast(), end, Advice::LinuxPopulateWrite)
+        };
         // SAFETY: the model is plain data.
         unsafe { std::ptr::copy_nonoverlapping(&NEW, self.kernel(), 1) };
         self.kernel().configure(settings, pid);

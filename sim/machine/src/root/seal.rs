@@ -99,10 +99,11 @@ pub fn overlay(from: &Path, to: &Path, layers: &Path, flags: MountFlags) -> io::
     Ok(upper)
 }
 
-/// Makes an empty directory below `layers`.
+/// Makes an empty directory below `layers`, which must be in a tmpfs.
 pub fn new_directory(layers: &Path) -> io::Result<PathBuf> {
     fs::create_dir_all(layers)?;
-    let own = layers.join(fs::read_dir(layers)?.count().to_string());
+    // A directory has two links, and one more for each directory in it. That is cheaper than to list it.
+    let own = layers.join((layers.metadata()?.nlink() - 2).to_string());
     fs::create_dir(&own).map(|()| own)
 }
 
