@@ -68,6 +68,12 @@ pub fn once_has_date(set: &Knobs) -> bool {
     version(set) > Fix::EpollWakes.version()
 }
 
+/// Whether a plan that compares states gets its overtime with any client. Up to release 0.5.0, the clients had to take
+/// orders.
+pub fn states_have_overtime(set: &Knobs) -> bool {
+    version(set) > Fix::EpollWakes.version()
+}
+
 /// The size of the longest value. Up to release 0.5.0, a hand-written plan ignored that of its system file.
 pub fn value_size(plan: &Plan<Installed>) -> Size {
     let is_of_file = plan.scenario == HAND_WRITTEN && version(&plan.knobs) > Fix::EpollWakes.version();

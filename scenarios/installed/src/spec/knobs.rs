@@ -60,7 +60,7 @@ harness::knobs! {
     ONLY_KEYS "only-keys": bool = false, false => true;
     /// The workload to run, by its position in the system file, starting at 1. With 0, the seed picks one.
     WORKLOAD "workload": u64 = 0, 0 => 8;
-    /// The time by which the operations and faults may outlast `time`, if steps are left and the clients take orders.
+    /// How long the remaining steps may outlast `time`, if the clients take orders or the plan compares states.
     OVERTIME "overtime": Nanos = Nanos::ZERO, Nanos::ZERO => Nanos::secs(86_400);
     /// The fault phase ends early if a procedure's step keeps failing for this long while no fault is active.
     PATIENCE "patience": Nanos = Nanos::secs(86_400), Nanos::ZERO => Nanos::secs(86_400);

@@ -52,7 +52,12 @@ impl Folder {
 
     /// An empty folder whose plans run on the newest kernel. Others count as those of the first release.
     pub fn with_newest_kernel() -> Self {
-        Self(Self::new("").0, "tests = 'installed'\n".to_owned())
+        Self::new("").on_newest_kernel()
+    }
+
+    /// Lets the plans of this folder run on the newest kernel.
+    pub fn on_newest_kernel(self) -> Self {
+        Self(self.0, format!("tests = 'installed'\n{}", self.1))
     }
 
     /// A system of one server.

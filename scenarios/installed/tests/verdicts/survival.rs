@@ -206,6 +206,25 @@ fn the_state_of_other_clients_survives_too() {
 }
 
 #[test]
+fn states_are_compared_after_a_client_that_takes_no_orders_has_exited() {
+    let system = |switch: &str| {
+        format!(
+            "[node.db]\ncommand = '/here/keeper serve log {switch}'\n\
+             [client]\ncommand = './keeper work'\nread = './keeper get db \"$KEY\"'\n\
+             [invariant.state]\ncommand = './keeper dump $NODE'\nholds = 'survives'\n\
+             [run]\ntime = '2s'\nrecovery = '3s'\n"
+        )
+    };
+    let steps = "{ at = '1s', do = 'read-state' }, { after = 1, wait = '5s', do = 'restart', node = 'db' }, \
+                 { after = 2, do = 'compare-state' }";
+    let folder = Folder::with_knobs("overtime = '30s'").on_newest_kernel();
+    folder.expect(&system(""), steps, 0, CheckedTimes("survives", 1));
+    folder.expect(&system("--invents"), steps, 1, Quotes("+ ghost ghost"));
+    // A plan of an earlier release still ends at `time`.
+    Folder::with_knobs("overtime = '30s'").expect(&system("--invents"), steps, 3, All(&[]));
+}
+
+#[test]
 fn copies_are_compared_line_by_line() {
     // The two servers know nothing of each other.
     let two = system("", "").replace("[node.db]", "[node.db]\ncount = 2");

@@ -5,7 +5,7 @@ use harness::plan::Nanos;
 use crate::{
     facts::excuse::Cause,
     run::{core::Task, world::World},
-    spec::knobs,
+    spec::{kernel, knobs},
 };
 
 /// The time between two checks whether the plan is over.
@@ -22,15 +22,28 @@ pub fn is_led_by_operations(world: &World<'_>) -> bool {
     !world.has_clients() && world.plan().steps.iter().any(|step| !step.action.operations().is_empty())
 }
 
+/// Whether the steps go on after `time`, although the clients exit by themselves then. A comparison of states pauses
+/// the clients anyway, so it tests as much without them.
+pub fn outlasts_clients(world: &World<'_>) -> bool {
+    let plan = world.plan();
+    plan.knobs.get(knobs::OVERTIME) > Nanos::ZERO
+        && kernel::states_have_overtime(&plan.knobs)
+        && !world.takes_orders()
+        && world.statuses().all(|status| status.unpausable.is_none())
+        && plan.steps.iter().any(|step| step.action.sort().is_of_state())
+}
+
 /// Brings the end forward if only the end is left. Returns the time of the next look.
 pub fn skip_idle_time(world: &mut World<'_>) -> u64 {
-    let may_skip = world.takes_orders() || world.core().observer.is_some();
+    let outlasts_clients = outlasts_clients(world);
+    let may_skip = world.takes_orders() || world.core().observer.is_some() || outlasts_clients;
     let is_led = is_led_by_operations(world);
     let is_busy = !world.operator().is_idle() || world.servers().is_any_stopping();
     let core = world.core_mut();
-    let rest = core.plan.knobs.get(knobs::REST);
     let time = core.time();
     let promised = core.system.limits.time;
+    // Clients that take no orders work for all of `time`.
+    let rest = if outlasts_clients { promised } else { core.plan.knobs.get(knobs::REST) };
     if rest >= time && time == promised || !may_skip {
         return u64::MAX;
     }

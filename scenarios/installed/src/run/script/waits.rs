@@ -5,7 +5,7 @@
 
 use harness::plan::{Nanos, When};
 
-use super::{invariants::hold_now, load::Load, start::check_ready};
+use super::{invariants::hold_now, load::Load, rest::outlasts_clients, start::check_ready};
 use crate::{
     facts::{Fact, excuse::Excused},
     run::{
@@ -102,7 +102,10 @@ fn work(world: &mut World<'_>, (writes, lasting): (u64, Nanos), operate: Operate
     let is_drawn = world.plan().knobs.get(knobs::OVERTIME) > Nanos::ZERO;
     let before = written(world);
     let lasting = if is_drawn { lasting.min(Nanos(world.core().time().0 / 8)) } else { lasting };
-    let until_ns = world.after(if before == 0 { lasting.min(WITHOUT_OPERATIONS) } else { lasting });
+    let mut until_ns = world.after(if before == 0 { lasting.min(WITHOUT_OPERATIONS) } else { lasting });
+    if outlasts_clients(world) {
+        until_ns = until_ns.min(world.core().began_ns() + world.system().limits.time.0);
+    }
     serve(world, until_ns, operate, &mut |world| written(world) >= before + writes)
 }
 

@@ -8,7 +8,7 @@ use machine::cluster::HostId;
 
 use super::{
     procedures::carry_out,
-    rest::{is_led_by_operations, skip_idle_time},
+    rest::{is_led_by_operations, outlasts_clients, skip_idle_time},
     waits,
 };
 use crate::{
@@ -37,7 +37,7 @@ const OPERATIONS_MAX: Nanos = Nanos::secs(3600);
 pub fn begin(world: &mut World<'_>, halt: Option<Nanos>) -> Result<(), Stop> {
     if is_led_by_operations(world) {
         world.core_mut().extend(OPERATIONS_MAX);
-    } else if world.takes_orders() || world.core().observer.is_some() {
+    } else if world.takes_orders() || world.core().observer.is_some() || outlasts_clients(world) {
         let overtime = world.plan().knobs.get(knobs::OVERTIME);
         world.core_mut().extend(overtime);
     }
