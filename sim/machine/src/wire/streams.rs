@@ -381,7 +381,8 @@ impl Wire {
         receiver.is_full = at < bytes.len();
         let socket = &mut memory.net().sockets[slot as usize];
         socket.unsent = socket.unsent.saturating_sub(at as u32);
-        self.write_down(socket, times, MessageEnd::Delivered, at as u64, &bytes[..at]);
+        // Bytes that have waited behind lost ones, or for room, arrive later than planned.
+        self.write_down(socket, [times[0], times[1].max(now_ns)], MessageEnd::Delivered, at as u64, &bytes[..at]);
         if at < bytes.len() {
             if let Some(end) = self.end(slot) {
                 end.parcels.push_front(([times[0], 0], Parcel::Rest(bytes[at..].to_vec())));

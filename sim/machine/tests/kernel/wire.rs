@@ -181,10 +181,15 @@ fn a_cut_loses_nothing_of_a_stream(stage: &mut Stage, [one, two]: [HostId; 2]) {
     let client = start(stage, one, "wire-client");
     stage.cluster.wire.link(one, two).cut = true;
     stage.cluster.wire.link(two, one).cut = true;
+    stage.cluster.wire.log = Some(Vec::new());
     pass(stage, 20);
     assert_eq!(stage.output(client), "", "nothing arrives while the links are cut");
     stage.cluster.wire.heal_all();
+    let healed_ns = stage.cluster.now_ns();
     pass(stage, 60);
+    let delivered = stage.cluster.wire.log.iter().flatten().filter(|carried| carried.fate == MessageEnd::Delivered);
+    let first_ns = delivered.map(|carried| carried.ended_ns).min();
+    assert!(first_ns >= Some(healed_ns), "the log dates an arrival at {first_ns:?}, before the heal at {healed_ns}");
     assert_eq!(stage.output(client), format!("{}\n", PIECES * PIECE));
 }
 
