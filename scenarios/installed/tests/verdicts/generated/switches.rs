@@ -255,10 +255,6 @@ impl Switch {
             ("drops", _) if self.subject == Subject::State => Vec::new(),
             // A machine that has lost writes before the procedure looks like one that lags.
             ("drops", Trigger::Restart) => [unknown, loss].concat(),
-            // The reads before the loss may come after the upgrade, and then return no write that it must keep.
-            ("drops", Trigger::Upgrade) if let Subject::Workload(kind, _) = self.subject => {
-                vec![vec!["kept-no-write", name, kind]]
-            }
             ("drops", Trigger::Admin(trigger)) if trigger == admin => unknown,
             // No machine survives a restore, so no number from before it counts.
             ("falls", Trigger::Restart | Trigger::Admin(Admin::Restore)) if admin == Admin::Restore => {
