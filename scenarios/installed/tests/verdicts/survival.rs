@@ -206,7 +206,7 @@ fn the_state_of_other_clients_survives_too() {
 }
 
 #[test]
-fn states_are_compared_after_a_client_that_takes_no_orders_has_exited() {
+fn a_comparison_of_states_outlasts_time_with_a_client_that_prints_its_history() {
     let system = |switch: &str| {
         format!(
             "[node.db]\ncommand = '/here/keeper serve log {switch}'\n\
