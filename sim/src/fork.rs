@@ -76,11 +76,16 @@ pub fn fork() -> io::Result<Side> {
         if libc::pipe2(pipe.as_mut_ptr(), libc::O_CLOEXEC) != 0 {
             return Err(io::Error::last_os_error());
         }
+        let parent = libc::getpid();
         match _Fork() {
             0 => {
                 libc::close(pipe[0]);
                 TO_PARENT.store(pipe[1], Relaxed);
                 libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL);
+                // The kernel sends no signal for a parent that died before the request.
+                if libc::getppid() != parent {
+                    libc::_exit(1);
+                }
                 for (resource, most) in [(libc::RLIMIT_CPU, SECONDS_MAX), (libc::RLIMIT_AS, MEMORY_MAX)] {
                     libc::setrlimit(resource, &libc::rlimit { rlim_cur: most, rlim_max: most });
                 }

@@ -22,6 +22,7 @@ use std::{
 use rustix::{
     event::{PollFd, PollFlags, poll},
     fs::{Mode, OFlags},
+    io::Errno,
     mm,
     mount::{mount_bind, mount_bind_recursive},
     net::{AddressFamily, SocketType},
@@ -43,27 +44,29 @@ fn text(path: &Path) -> CString {
 /// Starts a command as the first process of new namespaces for users, processes, mounts and the
 /// network. Its exit status is that of the command.
 pub fn isolate(command: &mut Command) {
+    let parent = process::getpid();
     // SAFETY: after `fork`, the closure only makes system calls, and allocates nothing.
-    unsafe { command.pre_exec(enter) };
+    unsafe { command.pre_exec(move || enter(parent)) };
 }
 
 /// Runs in the new process, before it becomes the command.
-fn enter() -> io::Result<()> {
+fn enter(parent: Pid) -> io::Result<()> {
     forget_caller()?;
     set_limits()?;
     enter_namespaces()?;
-    become_first()
+    become_first(parent)
 }
 
 /// Starts a command as [`isolate`] does, but with the limits of the user. Root keeps all users of the computer.
 pub fn isolate_for_user(command: &mut Command, has_network: bool) {
     let namespaces = if has_network { NAMESPACES.difference(UnshareFlags::NEWNET) } else { NAMESPACES };
+    let parent = process::getpid();
     let enter = move || {
         // SAFETY: the table of descriptors is not among them.
         if !process::getuid().is_root() || unsafe { thread::unshare_unsafe(namespaces) }.is_err() {
             become_user(0, namespaces)?;
         }
-        become_first()
+        become_first(parent)
     };
     // SAFETY: after `fork`, the closure only makes system calls, and allocates nothing.
     unsafe { command.pre_exec(enter) };
@@ -98,10 +101,16 @@ pub fn pretend_user(command: &mut Command, user: u32) {
     unsafe { command.pre_exec(move || become_user(user, UnshareFlags::empty())) };
 }
 
-/// Goes on as the first process of the new namespace.
-fn become_first() -> io::Result<()> {
+/// Continues as the first process of the new namespace. Fails if `parent`, which started this process, is dead.
+fn become_first(parent: Pid) -> io::Result<()> {
     // A new namespace for users would undo this.
     end_with_parent()?;
+    // The kernel sends no signal for a parent that died before the request.
+    if process::getppid() != Some(parent) {
+        return Err(Errno::SRCH.into());
+    }
+    // The child cannot check that with `getppid`, which returns 0 for a parent outside its namespace.
+    let waiter = Watched(process::pidfd_open(process::getpid(), PidfdFlags::empty())?);
     // Only a child is in the new namespace of processes. This process waits for it.
     // SAFETY: the process has one thread, and uses no descriptor after it has closed them.
     unsafe {
@@ -113,7 +122,8 @@ fn become_first() -> io::Result<()> {
         }
         checked(child)?;
     }
-    end_with_parent()
+    end_with_parent()?;
+    if waiter.ends_within(Duration::ZERO) { Err(Errno::SRCH.into()) } else { Ok(()) }
 }
 
 /// Writes a short text with one call, and without the allocator.

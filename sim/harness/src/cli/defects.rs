@@ -86,6 +86,9 @@ pub struct Args {
     /// Makes its searches accept this checker only
     #[arg(long, hide = true)]
     by: Option<String>,
+    /// The process that started this search
+    #[arg(long, hide = true)]
+    parent: Option<u32>,
     /// Gives the version of the results its name in the command `zoo`
     #[arg(skip)]
     is_zoo: bool,
@@ -149,7 +152,7 @@ pub(super) fn search_for(systems: Systems, args: Args) -> anyhow::Result<u8> {
     }
     let mut defects = input::defects_of(system, &args.defect)?;
     if let Some(first) = args.from {
-        worker::end_with_parent();
+        worker::end_with_parent(args.parent);
         for search in search::search(&tested, &defects, first, args.seconds, args.runs, args.by.as_deref())? {
             output::print(&format!("{}\n", serde_json::to_string(&search)?));
         }

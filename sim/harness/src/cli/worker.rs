@@ -74,6 +74,9 @@ pub struct Args {
     /// The system of the command, for a program that has several command lines
     #[arg(long, value_name = "NAME")]
     tests: Option<String>,
+    /// The process that started this worker
+    #[arg(long, value_name = "PID")]
+    parent: Option<u32>,
 }
 
 /// Serves jobs until the input ends.
@@ -81,7 +84,7 @@ pub fn serve(systems: Systems, args: Args) -> anyhow::Result<u8> {
     if args.leak_entropy {
         systems.iter().for_each(|system| system.typed.leak_entropy());
     }
-    end_with_parent();
+    end_with_parent(args.parent);
     set_limit(Resource::As, ADDRESS_SPACE_MAX);
     // Without core dumps: a night of aborts would fill the disk, and the plan repeats the failure.
     set_limit(Resource::Core, 0);
@@ -116,14 +119,22 @@ pub fn is_worker() -> bool {
 }
 
 /// Ends this process when its parent ends, even in the middle of an endless run.
-pub fn end_with_parent() {
-    let parent = parent_id();
+///
+/// The parent passes its PID, because it may die before this process can ask the kernel for it. Earlier releases start
+/// workers without it.
+pub fn end_with_parent(parent: Option<u32>) {
+    let parent = parent.unwrap_or_else(parent_id);
     std::thread::spawn(move || {
         while parent_id() == parent {
             std::thread::sleep(PARENT_CHECK);
         }
         std::process::exit(i32::from(exit::VOID));
     });
+}
+
+/// Returns the option that tells a child of this process which PID to watch.
+pub fn parent_option() -> String {
+    format!("--parent={}", std::process::id())
 }
 
 /// Lowers a resource limit of this process.

@@ -9,3 +9,4 @@ mod program;
 mod runs;
 mod setups;
 mod usage;
+mod workers;

@@ -71,7 +71,7 @@ fn search_together(tasks: &[Task]) -> Vec<anyhow::Result<Search>> {
 
 fn search_in_process(tasks: &[Task]) -> anyhow::Result<Vec<Search>> {
     let mut command = Command::new("/proc/self/exe");
-    command.arg("defects").args(tasks[0].arguments());
+    command.arg("defects").arg(crate::cli::worker::parent_option()).args(tasks[0].arguments());
     command.args(tasks.iter().flat_map(|task| ["--defect", &task.defect])).arg("--").args(&tasks[0].system);
     let output = command.stdin(Stdio::null()).output()?;
     let searches: Vec<Search> =

@@ -10,7 +10,10 @@ use std::{
 };
 
 use super::Pool;
-use crate::cli::{output, worker::Job};
+use crate::cli::{
+    output,
+    worker::{self, Job},
+};
 
 /// The size of the part of a worker's standard error that is kept, in bytes.
 const STDERR_KEPT: usize = 64 * 1024;
@@ -32,6 +35,8 @@ impl Worker {
         let mut child = Command::new(pool.program.unwrap_or(Path::new("/proc/self/exe")))
             .arg("worker")
             .args((!is_earlier).then(|| format!("--tests={}", system.name)))
+            // The workers of earlier releases reject this option.
+            .args((!is_earlier).then(worker::parent_option))
             .envs(system.backend.earlier_worker_variables().iter().filter(|_| is_earlier).map(|name| (name, "")))
             .envs(pool.surroundings)
             .args(pool.leak_entropy.then_some("--leak-entropy"))
