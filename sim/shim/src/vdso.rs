@@ -13,15 +13,32 @@ use crate::{
 
 macro_rules! functions {
     ($($family:ident::$name:ident($($parameter:ident: $kind:ty),*);)*) => {$(
-        unsafe extern "C" fn $name($($parameter: $kind),*) -> usize {
-            // SAFETY: the program calls this, so the thread has the turn, as in `traps`.
-            let task = &mut unsafe { Task::enter(None) };
-            let result = $family::$name(task, $($parameter),*).word();
-            if time::misses_signal(task) {
-                // SAFETY: the task does not go on.
-                unsafe { let_signals_arrive() };
+        /// Linux's vDSO accepts a stack that is not aligned to 16 bytes, and old Go runtimes rely on that. The handler
+        /// needs the alignment. A caller that follows the ABI jumps straight to it, and gets no extra stack frame.
+        #[unsafe(naked)]
+        unsafe extern "C" fn $name() {
+            unsafe extern "C" fn handler($($parameter: $kind),*) -> usize {
+                // SAFETY: the program calls this, so the thread has the turn, as in `traps`.
+                let task = &mut unsafe { Task::enter(None) };
+                let result = $family::$name(task, $($parameter),*).word();
+                if time::misses_signal(task) {
+                    // SAFETY: the task does not go on.
+                    unsafe { let_signals_arrive() };
+                }
+                result
             }
-            result
+            naked_asm!(
+                "lea rax, [rsp + 8]",
+                "test al, 15",
+                "jz {handler}",
+                "push rbp",
+                "mov rbp, rsp",
+                "and rsp, -16",
+                "call {handler}",
+                "leave",
+                "ret",
+                handler = sym handler,
+            )
         }
     )*};
 }

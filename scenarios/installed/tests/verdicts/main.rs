@@ -66,5 +66,6 @@ mod survival;
 mod sweeps;
 #[path = "../programs/tested.rs"]
 mod tested;
+mod vdso;
 mod wording;
 mod workloads;
