@@ -7,21 +7,28 @@ inputs:
     description: The system file
     default: ""
   test:
-    description: The command of a test, such as `pytest -q`. With a system file, it runs after the faults.
+    description: >-
+      The command of a test, such as `pytest -q`. Like a `run` step, it runs in `bash -e`. With a system file, it runs
+      after the faults.
     default: ""
+  working-directory:
+    description: The directory in which Reenact runs. Relative paths in the other inputs start there.
+    default: .
   packages:
     description: Packages of Ubuntu with the programs of the system, with spaces between them
     default: ""
   command:
-    description: "`run`, or `fuzz` for a campaign"
+    description: "`run`, or `fuzz` for a campaign. `fuzz` needs a system file, and cannot be combined with `test`."
     default: run
   options:
-    description: Options of the command, such as `--seeds 1..100` or `--minutes 30`
+    description: >-
+      Options of the command, such as `--seeds 1..100` or `--results 'out/*.xml'`. Quotes and backslashes keep words
+      together. Nothing is expanded.
     default: ""
   archive:
     description: >-
       The URL of an archive with Reenact. By default, the action uses the published archive of its version. If there is
-      none, it builds Reenact from its own checkout, and caches the result.
+      none, it builds Reenact from its own checkout, and caches the result. Without Rust, it downloads the latest release.
     default: ""
   artifact:
     description: >-
@@ -48,20 +55,24 @@ runs:
         path: ${{ steps.source.outputs.file }}
         key: ${{ steps.source.outputs.key }}
     - name: Build Reenact
+      id: build
       if: steps.source.outputs.key != '' && steps.cache.outputs.cache-hit != 'true'
       shell: bash
       env:
         FILE: ${{ steps.source.outputs.file }}
+        REPOSITORY: ${{ github.action_repository || github.repository }}
       run: bash "$GITHUB_ACTION_PATH/ci/github/archive.sh" build "$FILE"
     # `actions/cache` saves only after a successful job, so a job that finds a bug would build again each time.
     - name: Save the build
-      if: steps.source.outputs.key != '' && steps.cache.outputs.cache-hit != 'true'
+      if: steps.build.outputs.built == 'true'
       uses: actions/cache/save@v5
       with:
         path: ${{ steps.source.outputs.file }}
         key: ${{ steps.source.outputs.key }}
     - name: Install Reenact, prepare the host, and run the system file or the test
+      id: run
       shell: bash
+      working-directory: ${{ inputs.working-directory }}
       # The inputs are variables, so that no shell reads them as commands.
       env:
         SYSTEM: ${{ inputs.system }}
@@ -72,12 +83,12 @@ runs:
         ARCHIVE: ${{ inputs.archive || steps.source.outputs.url }}
       run: bash "$GITHUB_ACTION_PATH/ci/github/action.sh"
     - name: Keep the failures
-      if: failure()
+      if: failure() && steps.run.outputs.failures != ''
       uses: actions/upload-artifact@v6
       with:
         name: ${{ inputs.artifact }}
         # The disks of a failure may contain secrets. `run` with its seed makes them again.
         path: |
-          target/reenact/
-          !target/reenact/**/*.state
+          ${{ steps.run.outputs.failures }}/
+          !${{ steps.run.outputs.failures }}/**/*.state
         if-no-files-found: ignore

@@ -5,11 +5,41 @@
 set -euo pipefail
 as_root() { if [ "$(id -u)" = 0 ]; then "$@"; else sudo "$@"; fi; }
 
-if [ -z "${SYSTEM:-}${TEST:-}" ]; then
-    echo "the action has nothing to run; give it the input \`system\` or \`test\`" >&2
+refuse() {
+    echo "$*" >&2
     exit 2
+}
+
+# Whether a text is a single call of a program, which bash would only split into words. Reenact must get such a call as
+# it is, because it recognises the runner by its words, and compiles Go and Rust tests outside the simulation.
+is_single_call() {
+    local plain="[[:alnum:] _./:,+@=-]" single_quoted="'[^']*'" double_quoted=$'"[^"$`\\]*"' word words
+    [[ $1 =~ ^($plain|$single_quoted|$double_quoted)+$ ]] || return 1
+    read -ra words <<<"$1"
+    for word in "${words[@]}"; do
+        [[ $word = *=* ]] || break
+    done
+    [[ ! $(type -t -- "$word") =~ builtin|keyword ]]
+}
+
+# A block in YAML ends with a newline.
+test=${TEST:-}
+test=${test%"${test##*[![:space:]]}"}
+[ -n "${SYSTEM:-}$test" ] || refuse "the action has nothing to run; give it the input \`system\` or \`test\`"
+if [ -n "$test" ] && [[ ! ${COMMAND:-run} =~ ^(run|test)$ ]]; then
+    refuse "\`command: $COMMAND\` cannot be combined with \`test\`; save the output of" \
+        "\`reenact test --print -- COMMAND\` in your repository, and pass that file as \`system\`"
 fi
+
 folder=$(mktemp --directory --tmpdir="$RUNNER_TEMP")
+# xargs understands quotes and backslashes, but expands nothing and runs nothing from its input.
+xargs --no-run-if-empty printf '%s\0' <<<"${OPTIONS//$'\\\n'/}" >"$folder/options" ||
+    refuse "cannot split the input \`options\` into words; check its quotes"
+mapfile -d '' options <"$folder/options"
+rm "$folder/options"
+# The step that uploads the failures accepts no `.` or `..` in a path.
+echo "failures=$PWD/target/reenact" >>"${GITHUB_OUTPUT:-/dev/null}"
+
 curl --fail --silent --show-error --location "$ARCHIVE" |
     tar --extract --gzip --strip-components=1 --directory="$folder"
 echo "$folder" >>"$GITHUB_PATH"
@@ -28,10 +58,12 @@ if [ "${RUNNER_ENVIRONMENT:-}" = github-hosted ] && grep --quiet --no-messages 1
 fi
 "$folder/reenact" doctor
 
-read -ra options <<<"${OPTIONS//$'\n'/ }"
-if [ -n "${TEST:-}" ]; then
+if [ -n "$test" ]; then
+    command=("$test")
+    # GitHub runs a step with `bash -e`.
+    is_single_call "$test" || command=(bash --noprofile --norc -e -c "$TEST")
     # The test gets the variables of the job, but not the inputs of the action.
     exec env -u SYSTEM -u TEST -u PACKAGES -u COMMAND -u OPTIONS -u ARCHIVE \
-        "$folder/reenact" test ${SYSTEM:+"$SYSTEM"} "${options[@]}" -- "$TEST"
+        "$folder/reenact" test ${SYSTEM:+"$SYSTEM"} "${options[@]}" -- "${command[@]}"
 fi
 exec "$folder/reenact" "$COMMAND" "$SYSTEM" "${options[@]}"

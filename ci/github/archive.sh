@@ -2,12 +2,14 @@
 # Provides an archive for the GitHub action if the user has named none. action.yml describes the variables.
 #
 # `archive.sh locate` sets the step's output `url`. If no release is published, it also sets `file`, the path of the
-# archive to build, and `key`, its name in the cache. `archive.sh build FILE` builds it from this checkout.
+# archive to build, and `key`, its name in the cache. `archive.sh build FILE` builds it from this checkout, and
+# sets the output `built`. On a runner without Rust, it downloads the latest release instead.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
+archive=reenact-x86_64-unknown-linux-gnu.tgz
 
 locate() {
-    local url=$GITHUB_SERVER_URL/$REPOSITORY/releases/download/${VERSION:-}/reenact-x86_64-unknown-linux-gnu.tgz
+    local url=$GITHUB_SERVER_URL/$REPOSITORY/releases/download/${VERSION:-}/$archive
     if [[ ${VERSION:-} = v*.*.* ]] && curl --fail --silent --location --head --retry 2 "$url" >/dev/null; then
         echo "url=$url"
         return
@@ -24,10 +26,10 @@ locate() {
 build() {
     # A job can use the action twice, and may not be allowed to save to the cache.
     [ ! -f "$1" ] || return 0
-    command -v cargo >/dev/null || {
-        echo "cargo is missing, so the action cannot build Reenact; install Rust, or set the input \`archive\`" >&2
-        exit 2
-    }
+    if ! command -v cargo >/dev/null; then
+        download_latest "$1"
+        return
+    fi
     # The job's settings are meant for the user's project. RUSTFLAGS would replace the flags in .cargo/config.toml.
     unset RUSTFLAGS CARGO_ENCODED_RUSTFLAGS CARGO_BUILD_TARGET RUSTUP_TOOLCHAIN
     local target=$RUNNER_TEMP/reenact-target
@@ -35,6 +37,19 @@ build() {
     tar --create --gzip --file="$1.part" --directory="$target" sim/reenact
     mv "$1.part" "$1"
     rm --recursive --force "$target"
+    echo built=true >>"${GITHUB_OUTPUT:-/dev/null}"
+}
+
+# The release may differ from this checkout, so it must not be cached under the checkout's key.
+download_latest() {
+    local url=$GITHUB_SERVER_URL/$REPOSITORY/releases/latest/download/$archive
+    local remedy="install Rust, or set the input \`archive\`"
+    if ! curl --fail --silent --show-error --location --output "$1.part" "$url"; then
+        echo "cargo is missing, and the action cannot download $url; $remedy" >&2
+        exit 2
+    fi
+    mv "$1.part" "$1"
+    echo "::warning::cargo is missing, so the action uses the latest release instead of the pinned commit; $remedy"
 }
 
 case ${1:-} in

@@ -1,5 +1,6 @@
 //! The same run on every computer: machines see nothing of it, and a computer that refuses a run names the remedy.
 
+mod action;
 mod container;
 mod docker;
 mod examples;
