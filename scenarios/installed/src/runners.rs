@@ -69,7 +69,7 @@ pub struct Runner {
     reports_ends: bool,
     /// Whether it reports cases whenever it runs some.
     always_reports: bool,
-    /// Whether a failed case counts although the exit status is 0.
+    /// Whether its reports alone decide, so that exit status 0 excuses neither a retried case nor an incomplete report.
     ignores_status: bool,
 }
 

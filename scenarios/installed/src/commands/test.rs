@@ -148,7 +148,8 @@ impl Args {
     /// Returns the assignments that begin the command, and its other words. A line that needs a shell has none.
     fn words(&self) -> (Vec<String>, Vec<String>) {
         let mut words = match &self.command[..] {
-            [line] if is_plain(line) => compose::words::split(line).unwrap_or_default(),
+            // A block in YAML ends with a newline.
+            [line] if is_plain(line.trim()) => compose::words::split(line.trim()).unwrap_or_default(),
             [_] => Vec::new(),
             words => words.to_vec(),
         };

@@ -24,6 +24,8 @@ pub struct Cases {
     pub ways: BTreeMap<String, Way>,
     /// The files, classes and suites that have failed outside of their cases.
     groups: BTreeSet<String>,
+    /// The failed cases and groups that no later attempt has passed.
+    unresolved: BTreeMap<String, Unresolved>,
     /// Whether a runner has said that it reports cases.
     pub has_begun: bool,
     /// Whether it has stopped at a failure, and left out the remaining cases.
@@ -37,9 +39,26 @@ pub struct Cases {
     counts: BTreeMap<String, u64>,
 }
 
+/// The state of a failure that a retry may still resolve.
+#[derive(Clone, Copy, PartialEq)]
+enum Unresolved {
+    /// The latest attempt failed. A pass within that attempt belongs to another phase or subtest, and changes nothing.
+    Failed,
+    /// Another attempt has started, and has no result yet.
+    Retrying,
+}
+
 impl Cases {
     pub fn start(&mut self, name: &str) {
         self.running.insert(name.to_owned());
+        if let Some(state) = self.unresolved.get_mut(name) {
+            *state = Unresolved::Retrying;
+        }
+        // A group reports no pass of its own. If one of its cases starts, a retry has loaded it and set it up.
+        for (end, _) in name.match_indices(['.', ':', '/', ' ']).filter(|(end, _)| self.groups.contains(&name[..*end]))
+        {
+            self.unresolved.remove(&name[..end]);
+        }
     }
 
     pub fn end(&mut self, name: &str) {
@@ -49,9 +68,17 @@ impl Cases {
     pub fn add(&mut self, name: &str, outcome: CaseOutcome) {
         let known = self.outcomes.entry(name.to_owned()).or_insert(outcome);
         *known = outcome.max(*known);
+        if outcome == CaseOutcome::Failed {
+            self.unresolved.insert(name.to_owned(), Unresolved::Failed);
+        } else if outcome != CaseOutcome::Skipped && self.unresolved.get(name) == Some(&Unresolved::Retrying) {
+            self.unresolved.remove(name);
+        }
     }
 
+    /// Adds the result of a whole attempt.
     pub fn finish(&mut self, name: &str, outcome: CaseOutcome) {
+        // Some runners do not announce a retry.
+        self.start(name);
         self.end(name);
         self.add(name, outcome);
     }
@@ -99,6 +126,16 @@ impl Cases {
         let all = self.outcomes.iter().filter(|(_, outcome)| **outcome == CaseOutcome::Failed);
         let all: BTreeSet<&str> = all.map(|(name, _)| name.as_str()).collect();
         all.iter().copied().filter(|name| !self.text(name).is_empty() || !has_inner(&all, name)).collect()
+    }
+
+    /// Whether a case failed, and did not pass on a later attempt.
+    pub fn is_unresolved(&self, name: &str) -> bool {
+        self.unresolved.contains_key(name)
+    }
+
+    /// Notes that the runner itself expected or retried all failures so far.
+    pub fn resolve_all(&mut self) {
+        self.unresolved.clear();
     }
 
     /// The innermost cases that have begun and not ended.

@@ -59,7 +59,12 @@ pub fn go(cases: &mut Cases, line: &str) -> Option<String> {
         }
         ["===", "NAME"] => return cases.speaker.take().and(None),
         ["---", word, case] if let Some((_, outcome)) = outcome(word) => cases.finish(&name(case), outcome),
-        ["PASS" | "FAIL"] => cases.speaker = None,
+        ["PASS"] => {
+            // A test of a test helper can run inner tests that must fail. Go prints their results like any others.
+            cases.resolve_all();
+            cases.speaker = None;
+        }
+        ["FAIL"] => cases.speaker = None,
         _ => {
             cases.has_timed_out |= line.starts_with("panic: test timed out after ");
             cases.speaker.clone().inspect(|name| cases.add_text(name, line));
@@ -149,7 +154,8 @@ pub fn ctest(cases: &mut Cases, line: &str) -> Option<String> {
     match Vec::from_iter(head.split_whitespace())[..] {
         ["Start", number] if number.parse::<u64>().is_ok() => cases.start(rest.trim_end()),
         [.., "Test", number] if number.starts_with('#') => {
-            let (name, result) = rest.split_once(" .").unwrap_or((rest, ""));
+            // At least three dots follow the name. The lines of `ctest -N` have none, and no result.
+            let Some((name, result)) = rest.rsplit_once(" ...") else { return Some(line.to_owned()) };
             let result = result.trim_start_matches(['.', ' ', '*']);
             let words = [("Passed", Passed), ("Skipped", Skipped), ("Not Run (Disabled)", Skipped)];
             let outcome = words.into_iter().find(|(word, _)| result.starts_with(word));

@@ -1,6 +1,9 @@
 //! Decides from the cases and the exit statuses of a test what has failed.
 //!
 //! Each failed case is a failure, and so is each hang and each crash. So a known case cannot hide any of them.
+//!
+//! Exit status 0 does not excuse a failed case, because a pipe or a script can lose the runner's status. It only
+//! excuses a case that passed on a later attempt.
 
 use std::{
     collections::BTreeMap,
@@ -105,8 +108,10 @@ impl Results {
         let mut outcomes = BTreeMap::new();
         for (position, mut part) in self.parts.into_iter().enumerate() {
             let failures = if part.has_started { part.failures(self.runner, limit) } else { Vec::new() };
+            let excuses_retries = part.excuses_retries(self.runner);
             for (name, outcome) in &part.cases.outcomes {
-                let is_tolerated = *outcome == CaseOutcome::Failed && failures.is_empty();
+                let is_tolerated =
+                    *outcome == CaseOutcome::Failed && excuses_retries && !part.cases.is_unresolved(name);
                 let outcome = if is_tolerated { CaseOutcome::Tolerated } else { *outcome };
                 outcomes.entry(name.clone()).and_modify(|known| *known = outcome.max(*known)).or_insert(outcome);
             }
@@ -115,9 +120,11 @@ impl Results {
                 it.is_of_failed_case() || it.case.as_ref().is_some_and(|name| part.cases.ways.contains_key(name))
             };
             report.is_cut_short |= !failures.is_empty() && part.cases.is_cut_short || !failures.iter().all(has_gone_on);
-            if let Some(name) = part.cases.running().first().filter(|_| failures.is_empty() && self.runner.reports_ends)
-            {
-                report.problem.get_or_insert(format!("its runner exits with status 0 in the middle of `{name}`"));
+            if let Some(name) = part.cases.running().first().filter(|_| self.runner.reports_ends) {
+                report.is_cut_short |= excuses_retries;
+                if failures.is_empty() {
+                    report.problem.get_or_insert(format!("its runner exits with status 0 in the middle of `{name}`"));
+                }
             }
             report.failures.extend(failures);
             if self.runner.always_reports || part.cases.has_begun {
@@ -159,17 +166,23 @@ impl Results {
 }
 
 impl Progress {
+    fn is_success(&self) -> bool {
+        self.ended.is_some_and(|status| status.code == Some(0))
+    }
+
+    /// Whether the command accepted the cases that passed only on a retry.
+    fn excuses_retries(&self, runner: &Runner) -> bool {
+        self.is_success() && !runner.ignores_status
+    }
+
     /// Returns the failures of a part that has started. A case that hangs or crashes then counts as failed.
     fn failures(&mut self, runner: &Runner, limit: &str) -> Vec<TestFailure> {
-        let is_success = self.ended.is_some_and(|status| status.code == Some(0));
+        let is_success = self.is_success();
         let program = self.cases.program.clone();
         match self.ended {
             _ if !self.is_one_case => {}
             Some(_) => self.cases.add(&program, if is_success { CaseOutcome::Passed } else { CaseOutcome::Failed }),
             None => self.cases.start(&program),
-        }
-        if is_success && !runner.ignores_status {
-            return Vec::new();
         }
         let of_case = |way: Way, name: &str| TestFailure {
             way,
@@ -183,11 +196,16 @@ impl Progress {
             message: format!("`{name}` {}", way.as_str()),
             text: self.cases.text(name).to_owned(),
         };
-        let failed = self.cases.failed();
+        let excuses_retries = self.excuses_retries(runner);
+        let mut failed = self.cases.failed();
+        failed.retain(|name| !excuses_retries || self.cases.is_unresolved(name));
         let running = self.cases.running();
         let mut all = Vec::from_iter(
             failed.iter().map(|name| of_case(self.cases.ways.get(*name).copied().unwrap_or(Way::Fails), name)),
         );
+        if excuses_retries {
+            return all;
+        }
         let whole = |kind: &str, how: String| {
             let (site, subject) = match &*program {
                 "" if kind == "timeout" => (kind.to_owned(), "the test".to_owned()),

@@ -30,7 +30,13 @@ pub fn read(cases: &mut Cases, file: &str, text: &str) -> bool {
             count += usize::from(indent == 0);
             // Subtests come before the line of their parent.
             let first = points.iter().rposition(|inner| inner.indent <= indent).map_or(0, |at| at + 1);
-            points[first..].iter_mut().for_each(|inner| inner.name = format!("{} > {}", point.name, inner.name));
+            for inner in &mut points[first..] {
+                inner.name = format!("{} > {}", point.name, inner.name);
+                // The directive of a parent also covers its subtests.
+                if inner.outcome == Failed && matches!(point.outcome, Tolerated | Skipped) {
+                    inner.outcome = Tolerated;
+                }
+            }
             point.text.extend((first == points.len()).then_some(rest));
             points.push(point);
         } else if let Some(number) = rest.strip_prefix("1..").and_then(number).filter(|_| indent == 0) {

@@ -38,6 +38,7 @@ mod kernels;
 mod last_checks;
 mod loops;
 mod losses;
+mod lost_status;
 mod moments;
 mod needs;
 mod network;

@@ -1,0 +1,104 @@
+//! A case that failed is a failure even if the command exits with 0, unless a retry passed or the runner expected it.
+
+use std::{fs, os::unix::fs::PermissionsExt as _};
+
+use crate::{
+    folder::Folder,
+    outcome::{
+        Sign::{Is, Lacked, Passed, Subject},
+        expect,
+    },
+};
+
+/// A project whose test is this command, given in TOML.
+fn project(command: &str) -> Folder {
+    Folder::new(&format!("[test]\ncommand = {command}\nsurroundings = 'shell'\n"))
+}
+
+pub fn write_script(folder: &Folder, name: &str, text: &str) {
+    folder.write(name, &format!("#!/bin/sh\n{text}\n"));
+    fs::set_permissions(folder.path(name), fs::Permissions::from_mode(0o755)).unwrap();
+}
+
+/// Writes a mock of ctest that reports these results, each with the name of its case, and exits with 0.
+fn write_ctest(folder: &Folder, results: &[(&str, &str)]) {
+    let lines =
+        |(name, result): &(&str, &str)| format!("echo 'Start 1: {name}'; echo '1/2 Test #1: {name} ....{result}'\n");
+    write_script(folder, "ctest", &results.iter().map(lines).collect::<String>());
+}
+
+#[test]
+fn a_failed_case_counts_in_the_baseline_in_junit_and_in_a_replay_although_the_status_is_0() {
+    let folder = Folder::new("");
+    let other = ("reads the .env file", "   Passed");
+    write_ctest(&folder, &[other, ("saves", "***Failed")]);
+    // The newline must not hide the runner.
+    let found = folder.outcome(&["test", "--seed", "1", "--junit", "junit.xml", "--", "./ctest\n"]);
+    expect(found, 1, &[Is("/test_cases/0/name", "saves"), Is("/test_cases/0/cause", "always")]);
+    let junit = fs::read_to_string(folder.path("junit.xml")).unwrap();
+    assert_eq!(["<testcase ", "<failure "].map(|tag| junit.matches(tag).count()), [2, 1], "{junit}");
+    let replay = || folder.line("replay target/reenact/faults-1.toml --present");
+    expect(replay(), 1, &[Subject("saves")]);
+    write_ctest(&folder, &[other, ("saves", "***Failed"), ("saves", "   Passed")]);
+    expect(replay(), 3, &[Lacked(&["test-case", "saves"])]);
+}
+
+#[test]
+fn only_a_later_attempt_resolves_a_failure() {
+    let folder = project("'sh check.sh'");
+    // These are the events of the hooks for Python.
+    for (events, failed) in [
+        ("start a,failed a,end a,start a,passed a,end a", None),
+        ("start a,tolerated a,end a", None),
+        ("group-failed m,start m.a,passed m.a,end m.a", None),
+        ("start a,passed a,failed a,end a", Some("a")),
+        ("start a,failed a,passed a,end a", Some("a")),
+        ("start a,failed a,end a,start a,skipped a,end a", Some("a")),
+        ("start m.a,passed m.a,end m.a,group-failed m", Some("m")),
+        ("start a,failed a,end a,start b,failed b,end b,start a,passed a,end a", Some("b")),
+    ] {
+        folder.write("events", &format!("begin,{events},").replace(' ', "\t").replace(',', "\n"));
+        folder.write("check.sh", "cat events > $REENACT_RESULTS/cases");
+        let sign = failed.map_or(Passed(1), Subject);
+        expect(folder.line("run system.toml --seed 1"), i32::from(failed.is_some()), &[sign]);
+    }
+}
+
+#[test]
+fn go_and_tap_may_expect_an_inner_case_to_fail() {
+    let folder = project("['./go', 'test']");
+    write_script(
+        &folder,
+        "go",
+        "case $1 in\nenv) printf 'off\\noff\\noff\\n' ;;\ntest) cp program $TMPDIR/a.test; $3 $TMPDIR/a.test ;;\nesac",
+    );
+    for (summary, status) in [("PASS", 0), ("FAIL", 1)] {
+        write_script(
+            &folder,
+            "program",
+            &format!("echo '--- FAIL: TestA (0s)'; echo '--- PASS: TestB (0s)'; echo {summary}"),
+        );
+        expect(folder.line("run system.toml --seed 1"), status, &[]);
+    }
+    let folder = project("['./prove']");
+    for (directive, status) in [("# TODO", 0), ("", 1)] {
+        let report = format!("1..1\n    not ok 1 - inner\nnot ok 1 - outer {directive}");
+        write_script(&folder, "prove", &format!("echo '{report}' > $PERL_TEST_HARNESS_DUMP_TAP/a.t"));
+        expect(folder.line("run system.toml --seed 1"), status, &[]);
+    }
+}
+
+#[test]
+#[ignore = "slow: it needs Python"]
+fn unittest_fails_behind_a_pipe_but_not_after_a_retry() {
+    let source = "import os, unittest\nclass Cart(unittest.TestCase):\n  \
+                  @unittest.expectedFailure\n  def test_old(self): self.fail()\n  \
+                  def test_save(self): os.environ['AGAIN']\n";
+    for (rest, status, sign) in
+        [("| cat", 1, Subject("test_a.Cart.test_save")), ("|| AGAIN=1 python3 -m unittest", 0, Passed(1))]
+    {
+        let folder = project(&format!("'python3 -m unittest {rest}'"));
+        folder.write("test_a.py", source);
+        expect(folder.line("run system.toml --seed 1"), status, &[sign]);
+    }
+}
