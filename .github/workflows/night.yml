@@ -188,6 +188,15 @@ jobs:
       - *prepare
       - run: ci/jobs/seccomp 5
 
+  old-kernel:
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    container: *debian
+    steps:
+      - uses: actions/checkout@v5
+      - *prepare
+      - run: ci/jobs/old-kernel 3
+
   slurm:
     runs-on: ubuntu-latest
     timeout-minutes: 60

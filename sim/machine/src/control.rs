@@ -9,7 +9,7 @@ use std::{
 use rustix::event::{PollFd, PollFlags, poll};
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::{MachineError, Tried, isolate, needs, progress};
+use crate::{MachineError, Tried, isolate, needs, progress, root::disk_layers};
 
 /// How often the side that waits for an isolated process checks whether it was stopped.
 const STOP_CHECK: Duration = Duration::from_millis(100);
@@ -114,6 +114,7 @@ fn exchange(input: &[&[u8]], arguments: &[&str], watcher: Watcher) -> Result<Vec
     let _ = child.stdin.take().map(|mut pipe| input.iter().try_for_each(|part| pipe.write_all(part)));
     let mut output = watcher.read(&mut child).tried("read from the isolated process")?;
     let status = child.wait().tried("read from the isolated process")?;
+    disk_layers::remove_abandoned();
     match memchr::memmem::find(&output, ANSWER.as_bytes()) {
         Some(at) if status.success() => Ok(output.split_off(at + ANSWER.len())),
         _ => {

@@ -8,11 +8,13 @@
 //! | `sys` | `/sys` |
 //! | `own` | the parts that each machine of a cluster has for itself |
 //! | `seal` | keeps programs on the real kernel from the sockets, FIFOs and devices of the host |
+//! | `disk_layers` | keeps the writes to overlays on a disk, for Linux before 6.6 |
 //! | `host` | another root, for compilers: that of the host, sealed |
 //!
 //! The harness lives in this root, too. It finds the real `/proc` at [`REAL_PROC`].
 
 pub mod accounts;
+pub mod disk_layers;
 pub mod etc;
 pub mod host;
 pub mod own;

@@ -18,10 +18,10 @@ use rustix::time::{ClockId, clock_gettime};
 use self::copy::{Copier, Survey};
 pub use self::shell::Shell;
 use crate::{
-    DISK, HERE,
+    DISK, HERE, SYSTEM,
     cluster::Outside,
     kernel::{test_host::Dates, user::Identity},
-    root,
+    root::{self, disk_layers::DiskLayers},
 };
 
 /// The machine hides this directory of the host behind its own.
@@ -33,6 +33,8 @@ pub struct Workspace {
     pub(crate) copier: Copier,
     /// The real time before which the run has made no file.
     pub(crate) began_ns: u64,
+    /// `None` if the overlays keep their writes in memory.
+    pub(crate) disk_layers: Option<DiskLayers>,
 }
 
 enum Surroundings {
@@ -79,7 +81,8 @@ impl Workspace {
     fn new(surroundings: Surroundings, copier: Copier) -> Self {
         // File systems take their times from this clock.
         let now = clock_gettime(ClockId::RealtimeCoarse);
-        Self { surroundings, copier, began_ns: now.tv_sec as u64 * 1_000_000_000 + now.tv_nsec as u64 }
+        let began_ns = now.tv_sec as u64 * 1_000_000_000 + now.tv_nsec as u64;
+        Self { surroundings, copier, began_ns, disk_layers: DiskLayers::create() }
     }
 
     /// Returns the names in [`HERE`] whose contents a test gets as a copy.
@@ -105,7 +108,10 @@ impl Workspace {
         parts: &[(PathBuf, PathBuf)],
         date_ns: Option<u64>,
     ) -> io::Result<LaidOut> {
-        let Self { surroundings, mut copier, .. } = self;
+        let Self { surroundings, mut copier, disk_layers, .. } = self;
+        if let Some(disk_layers) = disk_layers {
+            disk_layers.attach(&layers())?;
+        }
         let [project, tmp] = ["project", "tmp"].map(|name| disk.join(name));
         [&project, &tmp, &disk.join("home")].into_iter().try_for_each(fs::create_dir)?;
         root::share(&tmp)?;
@@ -133,4 +139,9 @@ impl Workspace {
         let mounts = [(Path::new(DISK).join("tmp"), TMP.into())].into_iter().chain(of_project).collect();
         Ok(LaidOut { places, mounts, of_host, dates, identity: None })
     }
+}
+
+/// The directory with the layers of all overlays of a test.
+fn layers() -> PathBuf {
+    Path::new(SYSTEM).join("overlays")
 }

@@ -8,7 +8,10 @@ use harness::{
 };
 use machine::needs;
 
-use crate::{run, spec::Installed};
+use crate::{
+    run::{self, baseline},
+    spec::Installed,
+};
 
 /// A machine loses power and starts again. Its program uses a pipe, a second program and its disk.
 const PLAN: &str = r#"
@@ -29,6 +32,9 @@ pub fn examine() -> Result<u8, Refused> {
     let (met, result) = needs::try_all();
     met.iter().for_each(|need| output::print(&format!("ok       {need}\n")));
     let result = result.map_err(Unfit::Need).and_then(|()| run_twice());
+    if result.is_ok() {
+        output::print(&overlays());
+    }
     for difference in needs::differences() {
         output::print(&format!("warning  plans may run differently than elsewhere: {difference}\n"));
     }
@@ -39,6 +45,15 @@ pub fn examine() -> Result<u8, Refused> {
         Err(problem) => format!("failed   {problem}\n"),
     });
     Ok(if result.is_ok() { exit::PASSED } else { exit::VOID })
+}
+
+/// Returns the line about overlays. Only `reenact test` needs them, so a problem is a warning.
+fn overlays() -> String {
+    match baseline::can_replace_directories() {
+        Ok(true) => "ok       overlays in which a test can replace directories\n".to_owned(),
+        Ok(false) => format!("warning  `reenact test` cannot replace directories: {}\n", baseline::OVERLAY_REMEDY),
+        Err(error) => format!("warning  `reenact test` cannot run a baseline: {error}\n"),
+    }
 }
 
 /// The reason why runs do not work on this host.

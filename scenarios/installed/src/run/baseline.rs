@@ -21,6 +21,10 @@ use crate::{
 /// A shell reports the signal that has ended a program as this number and that of the signal.
 const SIGNALLED: i32 = 128;
 
+/// The remedy for a host on which [`can_replace_directories`] is false.
+pub const OVERLAY_REMEDY: &str =
+    "before Linux 6.6, overlays need a disk; set TMPDIR to a directory on ext4, XFS or btrfs";
+
 /// A test with the limits of its runs.
 pub struct Native {
     test: Test,
@@ -108,4 +112,16 @@ impl Native {
         };
         Ok((0..lines.len()).map(ended).collect())
     }
+}
+
+/// Whether a test can replace an existing directory through an overlay. Before Linux 6.6, that needs a suitable disk.
+pub fn can_replace_directories() -> io::Result<bool> {
+    let scratch = tempfile::tempdir()?;
+    let directory = scratch.path().canonicalize()?;
+    fs::create_dir(directory.join("old"))?;
+    let mut limits = Confined::default();
+    limits.scratch.push(directory.clone());
+    let mut command = Command::new("/bin/sh");
+    command.args(["-c", "command -p rmdir old && command -p mkdir old"]).current_dir(directory);
+    Ok(limits.run(&command).map_err(io::Error::other)?.is_success)
 }

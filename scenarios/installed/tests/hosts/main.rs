@@ -6,6 +6,7 @@ mod docker;
 mod examples;
 mod findings;
 mod open;
+mod overlays;
 mod place;
 mod refusals;
 #[path = "../programs/tested.rs"]

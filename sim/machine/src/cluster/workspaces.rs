@@ -43,6 +43,7 @@ impl Cluster {
         if !self.memory.kernel().schedule.has(Fix::CopiedHardLinks) {
             workspace.copier.links = None;
         }
+        self.memory.outside().test.set_reuses_inodes(workspace.disk_layers.is_some());
         let now_ns = self.now_ns();
         let began_ns = workspace.began_ns;
         let changed_ns = self.memory.net().clocks[host as usize].wall_ns(now_ns);

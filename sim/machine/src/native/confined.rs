@@ -87,6 +87,7 @@ impl Confined {
         isolate::handle_signals(&mut isolated);
         isolate::isolate_for_user(&mut isolated, self.has_network);
         let answer = isolated.stdin(Stdio::null()).stderr(Stdio::inherit()).output().map_err(control::refused)?;
+        root::disk_layers::remove_abandoned();
         let ended = |_| io::Error::other(format!("the isolated process ended with {}", answer.status));
         let finished = serde_json::from_slice::<Result<Finished, String>>(&answer.stdout).map_err(ended);
         finished.and_then(|finished| finished.map_err(io::Error::other)).tried("run the command in isolation")

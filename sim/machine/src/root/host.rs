@@ -9,7 +9,9 @@ use std::{
 use rustix::mount::{MountFlags, mount, mount_bind_recursive};
 
 use super::{
-    PLACE, begin, enter, inside, make_devices, mount_real_proc, protect_kernel,
+    PLACE, begin,
+    disk_layers::DiskLayers,
+    enter, inside, make_devices, mount_real_proc, protect_kernel,
     seal::{mask_all, seal},
     share, show_directories,
 };
@@ -26,7 +28,11 @@ const LAYERS: &str = ".reenact";
 /// Returns each overlay within `scratch`, with the directory in which it keeps the writes.
 pub fn make(writable: &[PathBuf], scratch: &[PathBuf]) -> io::Result<Vec<(PathBuf, PathBuf)>> {
     let sys = Outside::open(Path::new("/sys"))?;
+    let disk_layers = DiskLayers::create();
     begin()?;
+    if let Some(disk_layers) = disk_layers {
+        disk_layers.attach(&inside(LAYERS))?;
+    }
     ["dev", "dev/pts", "dev/shm", "proc"].into_iter().try_for_each(|name| fs::create_dir(inside(name)))?;
     share(&inside("dev/shm"))?;
     make_devices(false)?;

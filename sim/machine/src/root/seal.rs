@@ -16,6 +16,8 @@ use std::{
 
 use rustix::mount::{MountFlags, mount, mount_bind};
 
+use super::disk_layers;
+
 /// The table of mounts for a process in the root of a machine, whose `/proc` is synthetic.
 const IN_MACHINE: &str = "/machine/proc/self/mountinfo";
 
@@ -89,12 +91,33 @@ fn entries(directory: &Path) -> impl Iterator<Item = fs::DirEntry> + use<> {
 /// Shows the directory `from` at `to`. Returns the new directory below `layers` that receives all writes.
 pub fn overlay(from: &Path, to: &Path, layers: &Path, flags: MountFlags) -> io::Result<PathBuf> {
     let own = new_directory(layers)?;
+    let disk = layers.join(disk_layers::MOUNT_POINT);
+    if !disk.exists() {
+        return mount_overlay(from, to, &own, flags, false);
+    }
+    let own = disk.join(own.file_name().unwrap_or_default());
+    fs::create_dir(&own)?;
+    mount_overlay(from, to, &own, flags, true)
+}
+
+/// Mounts an overlay with its layers in the directory `own`. Returns the upper layer.
+pub(super) fn mount_overlay(
+    from: &Path,
+    to: &Path,
+    own: &Path,
+    flags: MountFlags,
+    is_on_disk: bool,
+) -> io::Result<PathBuf> {
     let [lower, upper, work] = ["lower", "upper", "work"].map(|name| own.join(name));
     [&upper, &work].into_iter().try_for_each(fs::create_dir)?;
     // The options have no way to quote a comma or a colon in a name.
     symlink(from, &lower)?;
-    let options =
+    let mut options =
         format!("userxattr,lowerdir={},upperdir={},workdir={}", lower.display(), upper.display(), work.display());
+    if is_on_disk {
+        // All writes are discarded, so neither `fsync` nor the unmount has to wait for the disk.
+        options += ",volatile";
+    }
     mount("overlay", to, "overlay", flags, &*CString::new(options)?)?;
     Ok(upper)
 }

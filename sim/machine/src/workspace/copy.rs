@@ -18,7 +18,7 @@ use rustix::{
     mount::{MountFlags, mount_bind_recursive},
 };
 
-use crate::{SYSTEM, kernel::test_host::Dates, root};
+use crate::{kernel::test_host::Dates, root};
 
 /// The most files and bytes that are copied for each run.
 const BUDGET: Budget = Budget { files: 4000, bytes: 32 << 20 };
@@ -175,7 +175,7 @@ impl Copier {
             symlink(fs::read_link(from)?, to)?;
             return self.dates.map_or(Ok(()), |_| set_time(to, 0));
         }
-        let layers = Path::new(SYSTEM).join("overlays");
+        let layers = super::layers();
         let overlay = |from: &Path, to: &Path| root::seal::overlay(from, to, &layers, MountFlags::empty());
         if from.is_dir() {
             fs::create_dir(to)?;

@@ -14,9 +14,10 @@ use rustix::{fs::Access, mount::mount_bind_recursive};
 use super::{
     LaidOut, TMP,
     copy::{Copier, Survey, set_time},
+    layers,
 };
 use crate::{
-    DISK, HERE, SYSTEM,
+    DISK, HERE,
     cluster::Outside,
     kernel::user::{GROUPS, Identity},
     root::{self, accounts, seal},
@@ -229,10 +230,6 @@ impl Mounts {
         self.0.push(Mount { real: real.clone(), source: Some(real), place: above.to_owned() });
         make(self.find(path))
     }
-}
-
-fn layers() -> PathBuf {
-    Path::new(SYSTEM).join("overlays")
 }
 
 /// Returns a path that does not exist yet, in a new directory.

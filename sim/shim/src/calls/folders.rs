@@ -76,7 +76,10 @@ pub fn renameat2(task: &mut Task, from: Path, to: Path, flags: Flags<RENAMES>) -
     let moved = find(task, from);
     let name = Name::of(task, to);
     let replaced = to.stat(AT_SYMLINK_NOFOLLOW);
+    let is_other_file = |target: &Stat| from.stat(AT_SYMLINK_NOFOLLOW).is_ok_and(|own| own.st_ino != target.st_ino);
+    let freed = overlays::last_name(task, to).filter(|target| flags.0 & RENAME_EXCHANGE == 0 && is_other_file(target));
     task.forward()?;
+    overlays::forget(task, freed);
     [from, to].into_iter().for_each(|path| overlays::touch_directory(task, path));
     // Renaming a file to another name of its own does nothing.
     if let Some(((from, moved), to)) = moved.zip(name)
@@ -99,7 +102,9 @@ pub use self::unlink as rmdir;
 pub fn unlinkat(task: &mut Task, path: Path) -> Result {
     rights::need_name(task, path)?;
     let removed = find(task, path);
+    let freed = overlays::last_name(task, path);
     task.forward()?;
+    overlays::forget(task, freed);
     overlays::touch_directory(task, path);
     removed.inspect(|(name, stat)| name.push(task, Kind::Remove, stat.st_ino, 0, &[]));
     Ok(0)

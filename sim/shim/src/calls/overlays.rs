@@ -48,6 +48,23 @@ pub fn touch(task: &mut Task, find: impl FnOnce() -> Result<Stat>) {
     }
 }
 
+/// Returns the file that loses its last name if a call removes or replaces this path, if its inode may be reused.
+#[inline(never)]
+pub fn last_name(task: &Task, path: Path) -> Option<Stat> {
+    let stat = task.outside.test.reuses_inodes.then(|| path.stat(AT_SYMLINK_NOFOLLOW))?.ok()?;
+    let is_own = [task.kernel.settings.disk, task.kernel.settings.system].contains(&stat.st_dev);
+    (!is_own && (stat.is(S_IFDIR) || stat.st_nlink == 1)).then_some(stat)
+}
+
+/// Forgets the inode of a removed file. Other processes of the host decide whether a new file gets the same one, so
+/// programs must not notice.
+pub fn forget(task: &mut Task, removed: Option<Stat>) {
+    if let Some(stat) = removed {
+        task.outside.forget_inode(stat.st_dev, stat.st_ino);
+        task.nameless.forget(stat.st_ino, stat.st_mode & S_IFMT);
+    }
+}
+
 /// A call has added or removed a name.
 #[inline(never)]
 pub fn touch_directory(task: &mut Task, path: Path) {

@@ -56,6 +56,13 @@ impl Nameless {
         self.all[place].owner = owner;
     }
 
+    /// Gives the next file with this real inode a new number.
+    pub(crate) fn forget(&mut self, real: u64, kind: u32) {
+        if let Ok(place) = self.find(key(real, kind)) {
+            self.all[place].number = 0;
+        }
+    }
+
     /// The place of a file, or the free one that it would get.
     fn find(&self, key: u64) -> Result<usize, usize> {
         let mut place = key as usize % PLACES;

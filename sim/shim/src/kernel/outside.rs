@@ -55,17 +55,34 @@ impl Outside {
 
     /// The inode that programs see. When the table is half full, further files show their real ones.
     pub fn inode(&mut self, device: u64, real: u64) -> u64 {
+        let place = self.place(device, real);
+        if self.inodes[place][2] == 0 {
+            if self.count as usize >= PLACES / 2 {
+                return real | 1 << 62;
+            }
+            self.count += 1;
+            self.inodes[place] = [device, real, self.count + 1];
+        }
+        self.inodes[place][2]
+    }
+
+    /// Gives the next file with this real inode a new number.
+    pub(crate) fn forget_inode(&mut self, device: u64, real: u64) {
+        const NO_DEVICE: u64 = u64::MAX;
+        // A used place stays used, because the search for other files may pass it.
+        let place = self.place(device, real);
+        self.inodes[place][0] = NO_DEVICE;
+    }
+
+    /// The place of a file in the table of inodes, or the free one that it would get.
+    fn place(&self, device: u64, real: u64) -> usize {
         let mut place = (super::trace::mix(device, real) >> 8) as usize % PLACES;
         loop {
-            match self.inodes[place] {
-                [_, _, 0] if self.count as usize >= PLACES / 2 => return real | 1 << 62,
-                [_, _, 0] => {
-                    self.count += 1;
-                    self.inodes[place] = [device, real, self.count + 1];
-                }
-                [known_device, known, number] if (known_device, known) == (device, real) => return number,
-                _ => place = (place + 1) % PLACES,
+            let [known_device, known, number] = self.inodes[place];
+            if number == 0 || (known_device, known) == (device, real) {
+                return place;
             }
+            place = (place + 1) % PLACES;
         }
     }
 }

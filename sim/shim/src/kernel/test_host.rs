@@ -25,6 +25,8 @@ pub struct TestHost {
     /// The number of the machine, and one.
     host: u32,
     has_user: bool,
+    /// Whether its overlays write to a real disk, which gives the inodes of removed files to new ones.
+    pub(crate) reuses_inodes: bool,
     user: Owner,
     dates: Dates,
     /// The errors that its calls have returned because of the isolation, with one bit for each.
@@ -64,6 +66,12 @@ impl TestHost {
     pub fn begin(&mut self, host: u32, dates: Dates, user: Option<Owner>) {
         (self.host, self.dates) = (host + 1, dates);
         (self.has_user, self.user) = (user.is_some(), user.unwrap_or_default());
+    }
+
+    /// Says whether the overlays write to a real disk.
+    #[doc(hidden)]
+    pub fn set_reuses_inodes(&mut self, reuses_inodes: bool) {
+        self.reuses_inodes = reuses_inodes;
     }
 
     pub(crate) fn is(&self, host: u32) -> bool {

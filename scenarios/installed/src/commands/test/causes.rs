@@ -8,7 +8,7 @@ use std::fs;
 use libc::{EBUSY, ECONNREFUSED, ENETUNREACH, EROFS, EXDEV};
 
 use crate::{
-    run::workloads::test::state::Notes,
+    run::{baseline, workloads::test::state::Notes},
     spec::test::{Surroundings, Test},
 };
 
@@ -26,6 +26,7 @@ const OF_NAMES: &[&str] =
 const OF_CONNECTIONS: &[&str] = &["refused", "connect", "docker"];
 const OF_RENAMES: &[&str] = &["cross-device", "exdev", "crossesdevices"];
 const OF_MOUNT_POINTS: &[&str] = &["resource busy", "ebusy"];
+const OF_IO_ERRORS: &[&str] = &["input/output error", "i/o error", "eio"];
 
 /// The errors that the isolation causes, each with words of its message.
 const OF_ERRORS: [(i32, &[&str], &str); 5] = [
@@ -63,13 +64,21 @@ pub fn of_isolation(notes: &Notes, output: &[String], status: Option<i32>) -> Op
         of_errors.chain(of_names).chain(of_servers).find(|(words, _)| output.is_empty() || mentions(output, words));
     let no_program = (status == Some(NOT_FOUND))
         .then_some("it cannot start a program; correct its name, or add its directory to `PATH`");
-    no_program.or(cause.map(|(_, cause)| cause)).map(str::to_owned)
+    no_program.or(cause.map(|(_, cause)| cause)).or_else(|| of_broken_overlays(output)).map(str::to_owned)
 }
 
 /// Returns the cause if only the overlays of the run without the simulation may have failed a case.
 pub fn of_overlays(output: &[String]) -> Option<&'static str> {
     let cause = "it fails only without the simulation, where overlays protect your files";
-    (mentions(output, OF_RENAMES) || mentions(output, OF_MOUNT_POINTS)).then_some(cause)
+    (mentions(output, OF_RENAMES) || mentions(output, OF_MOUNT_POINTS))
+        .then_some(cause)
+        .or_else(|| of_broken_overlays(output))
+}
+
+/// Returns the cause if a case failed with `EIO` on a host whose overlays return that error.
+fn of_broken_overlays(output: &[String]) -> Option<&'static str> {
+    let is_likely = mentions(output, OF_IO_ERRORS) && matches!(baseline::can_replace_directories(), Ok(false));
+    is_likely.then_some(baseline::OVERLAY_REMEDY)
 }
 
 /// Returns a likely cause of a failure that only the simulation has.

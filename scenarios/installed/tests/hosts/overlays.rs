@@ -1,0 +1,32 @@
+//! Overlays on a host whose tmpfs seems to have no `user.*` attributes. `ci/jobs/old-kernel` tests a real one.
+
+use std::{fs, path::Path, process::Command};
+
+use crate::place::{Place, succeed};
+
+/// Runs in the baseline and in the simulation. A real disk would give the same inode to several of the new files.
+const CHECK: &str = "set -ex; cd node_modules; rm -r out; mkdir out\n\
+                     [ $(uname -r) = 6.1.0-reenact ] || exec ls /.reenact/on-disk/*/upper\n\
+                     ls -d /machine/overlays/on-disk/*/upper/out\n\
+                     for round in 1 2 3; do echo > a; stat -c %i a; mv a b; echo > c; stat -c %i c; rm c; done > inodes\n\
+                     [ $(sort -u inodes | wc -l) = 6 ]";
+
+#[test]
+fn overlays_fall_back_to_a_disk_and_clean_up_after_a_killed_command() {
+    let place = Place::new();
+    fs::create_dir_all(place.work().join("node_modules/out")).unwrap();
+    place.write("node_modules/out/old", "");
+    place.write("check.sh", CHECK);
+    let abandoned = place.work().join("target/reenact/reenact-layers-1");
+    fs::create_dir_all(abandoned.join("0/upper")).unwrap();
+    let in_use = place.work().join("target/reenact/reenact-layers-2");
+    fs::create_dir(&in_use).unwrap();
+    let lock = fs::File::open(&in_use).unwrap();
+    lock.lock().unwrap();
+
+    let mut command = Command::new(place.compile("refuse"));
+    command.arg(libc::SYS_fsetxattr.to_string()).arg(place.program()).current_dir(place.work());
+    succeed(command.args(["test", "--seed", "1", "--delay", "0s", "--", "sh", "check.sh"]));
+    let old = place.work().join("node_modules/out/old");
+    assert_eq!([&*old, &abandoned, &in_use].map(Path::exists), [true, false, true]);
+}
