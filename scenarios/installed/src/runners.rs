@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::{
     lines::program_of_rust,
-    results::{Report, Results, excerpt, plain, whole_site, without_colours},
+    results::{Files, Report, Results, excerpt, plain, read_directory, whole_site, without_colours},
 };
 use crate::spec::test::{Surroundings, Test, line};
 

@@ -1,8 +1,15 @@
 //! Runs a test without the simulation, with the user, the variables and the files of the present shell.
 //!
-//! The test must not harm real data there either. So it sees the host through overlays, and reaches no server.
+//! The test must not harm real data there either. So it sees the host through overlays, and reaches no server. Its
+//! output and its reports may show secrets, so they stay in memory.
 
-use std::{fs, io, path::Path, process::Command, thread, time::Duration};
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+    process::Command,
+    thread,
+    time::Duration,
+};
 
 use harness::plan::Nanos;
 use machine::native::Confined;
@@ -10,7 +17,7 @@ use machine::native::Confined;
 use super::{commands::add, compile, workloads::test::surroundings};
 use crate::{
     facts::Status,
-    runners::{self, Commands, DIRECTORY, Report, Results},
+    runners::{self, Commands, DIRECTORY, Files, Report, Results},
     spec::{
         SystemFile, secrets,
         settings::Variables,
@@ -30,7 +37,7 @@ pub struct Native {
     test: Test,
     pub commands: Commands,
     limits: Confined,
-    project: std::path::PathBuf,
+    project: PathBuf,
     /// The variables that it gets beside those of this process.
     variables: Variables,
 }
@@ -65,7 +72,7 @@ impl Native {
         let lines =
             Vec::from_iter(self.commands.parts.iter().map(|part| format!("export PYTHONUNBUFFERED=1; {}", part.line)));
         let mut results = Results::new(&self.test, &self.commands);
-        let all = self.run(&lines, directory.path())?;
+        let (all, files) = self.run(&lines, directory.path())?;
         for (part, ended) in all.iter().enumerate() {
             let Some((code, output)) = ended else { continue };
             results.start(part);
@@ -74,22 +81,23 @@ impl Native {
             code.inspect(|_| results.end(part, Status { code: code.filter(|_| signal.is_none()), signal }));
         }
         let limit = Nanos::secs(self.limits.time_max.unwrap_or_default().as_secs());
-        Ok((results.conclude(directory.path(), &limit.to_string()), all.iter().flatten().all(|it| it.0 == Some(0))))
+        Ok((results.conclude(&files, &limit.to_string()), all.iter().flatten().all(|it| it.0 == Some(0))))
     }
 
     /// Runs a line as it is.
     pub fn line(&self, line: &str) -> io::Result<Ended> {
         let directory = tempfile::tempdir()?;
-        Ok(self.run(&[line.to_owned()], directory.path())?.pop().flatten().unwrap_or_default())
+        Ok(self.run(&[line.to_owned()], directory.path())?.0.pop().flatten().unwrap_or_default())
     }
 
-    /// Runs lines, as many at a time as the test allows. One that has never begun has no result.
-    fn run(&self, lines: &[String], directory: &Path) -> io::Result<Vec<Option<Ended>>> {
+    /// Runs lines, as many at a time as the test allows. One that has never begun has no result. The directory for
+    /// results starts as a copy of `directory`, and its files are returned.
+    fn run(&self, lines: &[String], directory: &Path) -> io::Result<(Vec<Option<Ended>>, Files)> {
         let directory = directory.canonicalize()?;
-        let file = |part: usize, ending: &str| directory.join(format!("{part}.{ending}"));
+        let file = |part: usize, ending: &str| PathBuf::from(format!("{part}.{ending}"));
         let parallel =
             thread::available_parallelism().map_or(1, |cpus| cpus.get() as u64).min(self.commands.parallel_max);
-        lines.iter().enumerate().try_for_each(|(part, line)| fs::write(file(part, "sh"), line))?;
+        lines.iter().enumerate().try_for_each(|(part, line)| fs::write(directory.join(file(part, "sh")), line))?;
         // With `kill 0`, a test also signals these scripts.
         let one = "trap : INT TERM HUP\nsh \"$1/$2.sh\" >\"$1/$2.out\" 2>&1 </dev/null\necho $? >\"$1/$2.status\"\n";
         fs::write(directory.join("one.sh"), one)?;
@@ -99,18 +107,23 @@ impl Native {
             0 | 1 => format!(r#"for part in {parts}; do sh "$1/one.sh" "$1" $part; done"#),
             count => format!(r#"echo {parts} | xargs -n 1 -P {count} sh "$1/one.sh" "$1""#),
         };
-        fs::write(directory.join("all.sh"), format!("trap : INT TERM HUP\n{all}\n"))?;
+        let copy = r#"command -p cp -pR "${0%/*}"/* "$1" || exit"#;
+        fs::write(directory.join("all.sh"), format!("trap : INT TERM HUP\n{copy}\n{all}\n"))?;
         let mut command = Command::new("/bin/sh");
-        command.arg(directory.join("all.sh")).arg(&directory).current_dir(&self.project);
-        command.envs(self.variables.iter().cloned()).env(DIRECTORY, &directory);
+        command.arg(directory.join("all.sh")).arg(Confined::MEMORY).current_dir(&self.project);
+        command.envs(self.variables.iter().cloned()).env(DIRECTORY, Confined::MEMORY);
         let mut limits = self.limits.clone();
-        limits.writable.push(directory.clone());
-        limits.run(&command).map_err(io::Error::other)?;
+        limits.writable.push(directory);
+        let mut files = limits.run(&command).map_err(io::Error::other)?.files;
+        if !files.contains_key(Path::new("one.sh")) {
+            return Err(io::Error::other(format!("cannot copy the scripts of the test to {}", Confined::MEMORY)));
+        }
         let ended = |part: usize| {
-            let output = String::from_utf8_lossy(&fs::read(file(part, "out")).ok()?).into_owned();
-            Some((fs::read_to_string(file(part, "status")).ok().and_then(|text| text.trim().parse().ok()), output))
+            let output = files.remove(&file(part, "out"))?;
+            Some((files.get(&file(part, "status")).and_then(|text| text.trim().parse().ok()), output))
         };
-        Ok((0..lines.len()).map(ended).collect())
+        let all = (0..lines.len()).map(ended).collect();
+        Ok((all, files))
     }
 }
 

@@ -16,6 +16,7 @@ mod go;
 mod runner;
 
 use std::{
+    collections::BTreeMap,
     fs::{self, File},
     io,
     os::unix::{fs::PermissionsExt as _, process::parent_id},
@@ -45,12 +46,17 @@ const AGE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 /// The name of the recorder, which the tools find in their `PATH`.
 const RECORD: &str = "reenact-record";
 
-/// Writes the directory, the arguments and the variables of a call into a new directory. Go removes its test programs
-/// afterwards, so they get a second name. Go reports the name of that directory as the output of a package.
+/// The names of the temporary directories with the records of a build start with this text.
+const RECORDS_PREFIX: &str = ".tmp";
+
+/// Writes the directory and the arguments of a call into a new directory. Go removes its test programs afterwards, so
+/// they get a second name. Go reports the name of that directory as the output of a package.
+///
+/// The variables include the user's secrets, so they go to a file of the same name in [`Confined::MEMORY`].
 const RECORDER: &str = r#"#!/bin/sh
 set -e
 record=$(mktemp -d "${0%/*}/calls/XXXXXX")
-env -0 >"$record/env"
+env -0 >"@MEMORY@/${record##*/}"
 printf '%s\0' "$(pwd -P)" "$@" >"$record/call"
 case $1 in *.test) ln "$1" "$record/program" 2>&- || cp "$1" "$record/program" ;; esac
 ! grep -qF RUST_TEST_TIME_UNIT "$1" || : >"$record/libtest"
@@ -125,22 +131,23 @@ impl<'a> Build<'a> {
         if let Some(option) = self.options().find(|word| REFUSED.contains(&word.split('=').next().unwrap_or(word))) {
             return Err(io::Error::other(format!("`{option}` leaves no test program for the runs; remove it")));
         }
-        let records = tempfile::tempdir_in(&self.directory)?;
+        let records = tempfile::TempDir::with_prefix_in(RECORDS_PREFIX, &self.directory)?;
         ["calls", "tmp"].into_iter().try_for_each(|name| fs::create_dir(records.path().join(name)))?;
-        fs::write(records.path().join(RECORD), RECORDER)?;
+        fs::write(records.path().join(RECORD), RECORDER.replace("@MEMORY@", Confined::MEMORY))?;
         fs::set_permissions(records.path().join(RECORD), fs::Permissions::from_mode(0o755))?;
         let command = self.command(records.path());
-        let (output, metadata) = self.build(&command, &records.path().join("calls"))?;
+        let (finished, metadata) = self.build(&command, &records.path().join("calls"))?;
         if self.tool == Tool::Nextest {
             return Ok(Commands::of_line(Runner::asking(self.test)));
         }
-        let calls = fs::read_dir(records.path().join("calls"))?.map(|record| self.call(record?.path(), &command));
+        let calls = fs::read_dir(records.path().join("calls"))?
+            .map(|record| self.call(record?.path(), &command, &finished.files));
         let calls = calls.collect::<io::Result<Vec<Call>>>()?;
         if self.test.surroundings == Surroundings::Released {
             return self.in_one_line(&calls).map(Commands::of_line);
         }
         let (mut parts, parallel_max, doctests) = match metadata {
-            None => (go::parts(self, calls, &output), go::parallel_max(self), None),
+            None => (go::parts(self, calls, &finished.output), go::parallel_max(self), None),
             Some(metadata) => (cargo::parts(self, calls), 1, metadata.doctests(self)),
         };
         parts.sort_by(|one, other| (&one.name, &one.line).cmp(&(&other.name, &other.line)));
@@ -177,8 +184,8 @@ impl<'a> Build<'a> {
         Part { name, line: self.line(call), has_cases }
     }
 
-    /// Runs the command of the build, whose recorder writes to the directory `calls`. Returns its output.
-    fn build(&self, command: &Command, calls: &Path) -> io::Result<(String, Option<cargo::Metadata>)> {
+    /// Runs the command of the build, whose recorder writes to the directory `calls`.
+    fn build(&self, command: &Command, calls: &Path) -> io::Result<(Finished, Option<cargo::Metadata>)> {
         let mut limits = Confined::default();
         limits.scratch.push(self.project.clone());
         limits.writable.push(self.directory.canonicalize()?);
@@ -201,14 +208,14 @@ impl<'a> Build<'a> {
         };
         let first = attempt()?;
         if first.is_success {
-            return Ok((first.output, metadata));
+            return Ok((first, metadata));
         }
         let downloaded = online(&limits).run(&download).map_err(io::Error::other)?;
         if !downloaded.is_success {
             return Err(io::Error::other(format!("{}\n{}", failure(&first), failure(&downloaded))));
         }
         let second = attempt()?;
-        if second.is_success { Ok((second.output, metadata)) } else { Err(failure(&second)) }
+        if second.is_success { Ok((second, metadata)) } else { Err(failure(&second)) }
     }
 
     /// Returns the user's command, with the recorder in the place of each test program.
@@ -281,25 +288,28 @@ impl<'a> Build<'a> {
     }
 
     /// Reads a recorded call. It has the variables that the tool has added to `given`.
-    fn call(&self, record: PathBuf, given: &Command) -> io::Result<Call> {
-        let parts = |name: &str| {
-            let text = String::from_utf8_lossy(&fs::read(record.join(name))?).into_owned();
-            io::Result::Ok(text.split_terminator('\0').map(str::to_owned).collect::<Vec<_>>())
-        };
-        let mut words = parts("call")?;
+    fn call(&self, record: PathBuf, given: &Command, environments: &BTreeMap<PathBuf, String>) -> io::Result<Call> {
+        let split = |text: &str| Vec::from_iter(text.split_terminator('\0').map(str::to_owned));
+        let mut words = split(&String::from_utf8_lossy(&fs::read(record.join("call"))?));
+        let environment = record.file_name().and_then(|name| environments.get(Path::new(name)));
+        let environment =
+            environment.ok_or_else(|| io::Error::other(format!("{} has no variables", record.display())))?;
         let directory = words.remove(0);
         if self.tool == Tool::Go {
             words[0] = self.keep(&record.join("program"), &words[0])?.display().to_string();
             words.retain(|word| !go::is_output(word));
         }
+        // The recorded text has lost its invalid bytes, so these must lose them too.
+        let inherited =
+            Vec::from_iter(std::env::vars_os().map(|(name, value)| format!("{}={}", name.display(), value.display())));
         let is_of_tool = |variable: &String| {
             let (name, value) = variable.split_once('=').unwrap_or((variable, ""));
             let is_given = given.get_envs().any(|(own, text)| own == name && text == Some(value.as_ref()));
             // Cargo may have started this program, too, with the same values.
-            let is_inherited = std::env::var(name).is_ok_and(|own| own == value) && !name.starts_with("CARGO_PKG_");
+            let is_inherited = inherited.contains(variable) && !test::describes_cargo_package(name);
             !is_given && !is_inherited && !OF_RECORDER.contains(&name)
         };
-        let mut variables: Vec<String> = parts("env")?.into_iter().filter(is_of_tool).collect();
+        let mut variables: Vec<String> = split(environment).into_iter().filter(is_of_tool).collect();
         variables.sort();
         Ok(Call { record, directory, variables, words })
     }
@@ -315,10 +325,12 @@ impl<'a> Build<'a> {
         File::open(&directory)?.set_modified(std::time::SystemTime::now()).map(|()| path)
     }
 
+    /// Also removes the records of interrupted builds, in which earlier releases left all variables. The caller holds
+    /// the lock, so no build is using them.
     fn remove_old_files(&self) {
         let is_old = |entry: &fs::DirEntry| {
             let age = entry.metadata().and_then(|file| file.modified()).ok().and_then(|time| time.elapsed().ok());
-            age.is_some_and(|age| age > AGE_MAX)
+            age.is_some_and(|age| age > AGE_MAX) || entry.file_name().to_string_lossy().starts_with(RECORDS_PREFIX)
         };
         for entry in fs::read_dir(&self.directory).into_iter().flatten().flatten().filter(is_old) {
             // A file that stays only takes space.

@@ -33,6 +33,9 @@ const LINE_MAX: usize = 500;
 /// From this exit status on, a shell says that it could not start a program, or that a signal has ended it.
 const OF_SHELL: i32 = 126;
 
+/// The texts of the files in the directory for results, by their paths within it.
+pub type Files = BTreeMap<PathBuf, String>;
+
 /// The results of a test that still runs.
 pub struct Results {
     runner: &'static Runner,
@@ -100,9 +103,9 @@ impl Results {
         self.parts[part].ended = Some(status);
     }
 
-    /// Reads the files in the directory for results, and concludes. `limit` names the time that the test had.
-    pub fn conclude(mut self, directory: &Path, limit: &str) -> Report {
-        let problem = self.read_files(directory).err();
+    /// Reads the files of the directory for results, and concludes. `limit` names the time that the test had.
+    pub fn conclude(mut self, files: &Files, limit: &str) -> Report {
+        let problem = self.read_files(files).err();
         let has_hung = self.parts.iter().any(|part| part.has_started && part.ended.is_none());
         let mut report = Report { problem, has_hung, ..Report::default() };
         let mut outcomes = BTreeMap::new();
@@ -139,20 +142,20 @@ impl Results {
     }
 
     /// Only a test that is a single command writes such files.
-    fn read_files(&mut self, directory: &Path) -> Result<(), String> {
+    fn read_files(&mut self, files: &Files) -> Result<(), String> {
         let [Progress { cases, output, is_incomplete, .. }] = &mut self.parts[..] else { return Ok(()) };
-        let text = |path: &Path| String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned();
-        text(&directory.join(OF_HOOKS)).lines().for_each(|line| lines::of_hook(cases, line));
+        let events = files.get(Path::new(OF_HOOKS)).map_or("", String::as_str);
+        events.lines().for_each(|line| lines::of_hook(cases, line));
         *is_incomplete = self.has_tap_output && !tap::read(cases, "", &output.join("\n"));
-        let reports = directory.join(REPORTS);
-        for path in files(&reports) {
-            let text = text(&path).replace('\u{feff}', "");
+        for (path, text) in files {
+            let Ok(path) = path.strip_prefix(REPORTS) else { continue };
+            let text = text.replace('\u{feff}', "");
             if text.trim_start().starts_with('<') {
                 junit::read(cases, &text).map_err(|why| format!("its report is no valid XML: {why}"))?;
                 continue;
             }
             // `prove` keeps the output of each file under that file's name.
-            let file = path.strip_prefix(&reports).unwrap_or(&path).to_string_lossy();
+            let file = path.to_string_lossy();
             let file = Some(&*file).filter(|file| !file.starts_with('.')).unwrap_or_default();
             let is_whole =
                 tap::read(cases, file, &text) && (file.is_empty() || text.lines().any(|line| line.starts_with("1..")));
@@ -321,16 +324,23 @@ pub fn without_colours(line: &str) -> String {
     [first].into_iter().chain(rests.map(|rest| rest.strip_prefix('m').unwrap_or(rest))).collect()
 }
 
-/// The files below a directory, in their order.
+/// Reads the files that runners have written to the directory for results.
+pub fn read_directory(directory: &Path) -> Files {
+    let read = |path: PathBuf| {
+        let text = String::from_utf8_lossy(&fs::read(&path).ok()?).into_owned();
+        Some((path.strip_prefix(directory).ok()?.to_owned(), text))
+    };
+    files(&directory.join(REPORTS)).into_iter().chain([directory.join(OF_HOOKS)]).filter_map(read).collect()
+}
+
+/// The files below a directory.
 fn files(directory: &Path) -> Vec<PathBuf> {
-    let mut entries = Vec::from_iter(fs::read_dir(directory).into_iter().flatten().flatten());
-    entries.sort_by_key(fs::DirEntry::file_name);
     let of_entry = |entry: fs::DirEntry| match entry.file_type() {
         Ok(kind) if kind.is_dir() => files(&entry.path()),
         Ok(kind) if kind.is_file() => vec![entry.path()],
         _ => Vec::new(),
     };
-    entries.into_iter().flat_map(of_entry).collect()
+    fs::read_dir(directory).into_iter().flatten().flatten().flat_map(of_entry).collect()
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 //! The text of a system has a reference for each. Only the process of a run and `open` see the values.
 
 mod mask;
+mod parts;
 
 use std::{env, path::Path};
 
@@ -11,7 +12,7 @@ use harness::{Plan, plan::field::quote};
 
 use super::{Installed, SystemError, SystemFile, operations::Lines, steps::Action};
 
-pub use self::mask::Mask;
+pub use self::{mask::Mask, parts::Secret};
 
 /// The variables of this process.
 pub fn environment() -> Variables {

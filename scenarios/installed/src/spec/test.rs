@@ -3,6 +3,7 @@
 //! Without any `[node]`, the test is the only program of its machine, and starts its own servers. Otherwise it runs on
 //! the machine of the first client, after the faults.
 
+mod harmless;
 mod shell;
 
 use std::path::Path;
@@ -15,7 +16,10 @@ use harness::{
 };
 use machine::kernel::delays::GROUPINGS;
 
-pub use self::shell::{Shell, is_secret, without_table};
+pub use self::{
+    harmless::describes_cargo_package,
+    shell::{Shell, is_secret, without_table},
+};
 use super::{
     Installed, keys, knobs,
     settings::{Variables, environment, texts},

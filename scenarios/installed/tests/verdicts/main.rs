@@ -54,6 +54,7 @@ mod reports;
 mod runners;
 mod sdk;
 mod search;
+mod secrets;
 mod sequences;
 mod setup;
 mod shards;

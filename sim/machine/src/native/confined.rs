@@ -4,6 +4,7 @@
 //! such as a build script. This protects the host from accidents. It does not contain a program that wants to escape.
 
 use std::{
+    collections::BTreeMap,
     ffi::OsString,
     fs,
     io::{self, Write as _},
@@ -55,6 +56,8 @@ pub struct Finished {
     pub errors: String,
     /// The files in [`Confined::scratch`] that it wrote in vain.
     pub discarded: Vec<PathBuf>,
+    /// The texts of the files that it left in [`Confined::MEMORY`], by their paths within that directory.
+    pub files: BTreeMap<PathBuf, String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -70,6 +73,9 @@ struct Job {
 }
 
 impl Confined {
+    /// The command's directory for files that may contain secrets. They never reach a disk, even if it is killed.
+    pub const MEMORY: &str = root::host::MEMORY;
+
     /// Runs a command in an isolated process of this program, which must call [`Confined::inside`].
     pub fn run(&self, command: &Command) -> Result<Finished, MachineError> {
         let job = Job {
@@ -127,7 +133,15 @@ impl Job {
         if let Some(time_max) = time_max {
             let child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().tried(&start)?;
             let is_success = succeeds_within(child.id(), *time_max);
-            return Ok(Finished { is_success, output: String::new(), errors: String::new(), discarded: Vec::new() });
+            isolate::end_all_others();
+            let files = files_in_memory();
+            return Ok(Finished {
+                is_success,
+                output: String::new(),
+                errors: String::new(),
+                discarded: Vec::new(),
+                files,
+            });
         }
         let output = command.output().tried(&start)?;
         let mut discarded = Vec::new();
@@ -137,6 +151,7 @@ impl Job {
             output: String::from_utf8_lossy(&output.stdout).into_owned(),
             errors: String::from_utf8_lossy(&output.stderr).into_owned(),
             discarded,
+            files: files_in_memory(),
         })
     }
 }
@@ -153,9 +168,21 @@ fn succeeds_within(pid: u32, time_max: Duration) -> bool {
     false
 }
 
-/// Adds the files in the upper directory of an overlay, with the paths that they have at its `place`.
-fn list_files(upper: &Path, place: &Path, files: &mut Vec<PathBuf>) {
-    for entry in fs::read_dir(upper).into_iter().flatten().flatten() {
+fn files_in_memory() -> BTreeMap<PathBuf, String> {
+    let memory = Path::new(Confined::MEMORY);
+    let mut names = Vec::new();
+    list_files(memory, Path::new(""), &mut names);
+    names.retain(|name| memory.join(name).is_file());
+    let read = |name: PathBuf| {
+        let bytes = fs::read(memory.join(&name)).ok()?;
+        Some((name, String::from_utf8_lossy(&bytes).into_owned()))
+    };
+    names.into_iter().filter_map(read).collect()
+}
+
+/// Adds the files below a directory, with the paths that they would have at `place`.
+fn list_files(directory: &Path, place: &Path, files: &mut Vec<PathBuf>) {
+    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
         let path = place.join(&*entry.file_name().to_string_lossy());
         if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
             list_files(&entry.path(), &path, files);

@@ -23,6 +23,9 @@ const OWN: [&str; 4] = ["dev", "proc", "sys", LAYERS];
 /// The directory with the writes that overlays keep from the host.
 const LAYERS: &str = ".reenact";
 
+/// A directory in memory that disappears with the command's namespace.
+pub const MEMORY: &str = "/.reenact/memory";
+
 /// Builds the file system and makes it the root of this process. All paths must exist, and contain no links.
 ///
 /// Returns each overlay within `scratch`, with the directory in which it keeps the writes.
@@ -33,6 +36,8 @@ pub fn make(writable: &[PathBuf], scratch: &[PathBuf]) -> io::Result<Vec<(PathBu
     if let Some(disk_layers) = disk_layers {
         disk_layers.attach(&inside(LAYERS))?;
     }
+    fs::create_dir_all(inside(MEMORY))?;
+    share(&inside(MEMORY))?;
     ["dev", "dev/pts", "dev/shm", "proc"].into_iter().try_for_each(|name| fs::create_dir(inside(name)))?;
     share(&inside("dev/shm"))?;
     make_devices(false)?;

@@ -6,6 +6,7 @@ use std::{collections::BTreeSet, fs, path::Path};
 use harness::verdict::normal;
 use serde::{Deserialize, Serialize};
 
+use super::Secret;
 use crate::spec::{SystemFile, container::Source, test::Shell};
 
 /// Stands for a secret. In the pattern of a step and in an entry of `known`, it matches any text.
@@ -34,6 +35,8 @@ pub struct Mask {
     texts: Vec<String>,
     /// The hidden values of variables, the longest first, each with the reference that stands for it.
     references: Vec<(String, String)>,
+    /// The values whose long parts are hidden too.
+    secrets: Vec<Secret>,
 }
 
 impl Mask {
@@ -53,10 +56,14 @@ impl Mask {
         // The plan shows such a value anyway, as with the password `postgres` for the image of that name.
         let is_public = |text: &str| system.text.contains(text);
         let of_shell = system.shell().map(Shell::secrets).unwrap_or_default();
-        let mut mask = Self::new(
-            variables.chain(secret_files(system).into_iter().flat_map(with_pieces)).chain(of_shell),
-            &is_public,
-        );
+        let files = secret_files(system);
+        let whole = variables.chain(files.iter().cloned().flat_map(with_pieces));
+        let mut mask = Self::new(whole.chain(of_shell.iter().map(|secret| secret.value.clone())), &is_public);
+        let of_compose = references
+            .iter()
+            .filter_map(|reference| reference.value.clone().filter(|value| compose::is_secret(&reference.name, value)));
+        let declared = of_compose.chain(files).map(|value| Secret { value, is_declared: true });
+        declared.chain(of_shell).filter(|secret| !is_public(&secret.value)).for_each(|secret| mask.add_parts(secret));
         let values = references.into_iter().filter_map(|reference| Some((reference.value?, reference.text)));
         mask.references = values.filter(|(value, _)| mask.has_secret(value)).collect();
         mask.references.sort_by_key(|(value, _)| std::cmp::Reverse(value.len()));
@@ -70,7 +77,15 @@ impl Mask {
         }
         let mut texts = Vec::from_iter(texts.into_iter().filter(|it| it.len() >= DECLARED_MIN && !is_public(it)));
         texts.sort_by_key(|text| std::cmp::Reverse(text.len()));
-        Self { texts, references: Vec::new() }
+        Self { texts, ..Self::default() }
+    }
+
+    /// Hides the long parts of a secret. Most of a URL is ordinary text, so only its password counts as declared.
+    fn add_parts(&mut self, Secret { value, is_declared }: Secret) {
+        if let Some(password) = password_in_url(&value) {
+            self.secrets.push(Secret { value: password.to_owned(), is_declared: true });
+        }
+        self.secrets.push(Secret { is_declared: is_declared && !value.contains("://"), value });
     }
 
     pub fn is_empty(&self) -> bool {
@@ -89,7 +104,23 @@ impl Mask {
     /// Returns a text without the secrets.
     pub fn hide(&self, text: &str) -> String {
         let whole = self.texts.iter().fold(text.to_owned(), |text, secret| text.replace(secret, HIDDEN));
-        whole.split_inclusive(['…', '\n']).map(|part| self.hide_at_end(part)).collect()
+        let rest: String = whole.split_inclusive(['…', '\n']).map(|part| self.hide_at_end(part)).collect();
+        self.hide_parts(&rest)
+    }
+
+    fn hide_parts(&self, text: &str) -> String {
+        let mut parts = Vec::from_iter(self.secrets.iter().flat_map(|secret| secret.parts_in(text)));
+        parts.sort_by_key(|part| part.start);
+        let mut hidden = String::new();
+        let mut done = 0;
+        for part in parts {
+            if part.start >= done {
+                hidden += &text[done..part.start];
+                hidden += HIDDEN;
+            }
+            done = done.max(part.end);
+        }
+        hidden + &text[done..]
     }
 
     /// Hides the beginning of a secret with which a text ends.
@@ -157,6 +188,31 @@ mod tests {
             ("a horse is no secret", "a horse is no secret"),
         ] {
             assert_eq!(hidden(&secrets, text), expected);
+        }
+    }
+
+    #[test]
+    fn long_parts_of_a_secret_are_hidden_but_ordinary_words_stay() {
+        let mut mask = Mask::default();
+        for (value, is_declared) in [
+            ("madeupa1b2c3d4e5f6g7h8i9j0k1l2m3", false),
+            ("correct-horse-battery-staple", true),
+            ("größere-schlüssel-öffnen-türen", true),
+            ("postgres://ann:sesame-opens-doors@localhost/test_checkout", true),
+            ("123-fix-test_checkout_flow", false),
+        ] {
+            mask.add_parts(Secret { value: value.to_owned(), is_declared });
+        }
+        for (text, expected) in [
+            ("assert 'madeupa1b2c3...h8i9j0k1l2m3' == 'dummy'", "assert '*...*' == 'dummy'"),
+            ("slice c3d4e5f6 of it", "slice * of it"),
+            ("'correct-h[10 chars]ry-staple' != ''", "'*[10 chars]*' != ''"),
+            ("<horse-battery> and <schlüssel-öffnen>", "<*> and <*>"),
+            ("login with sesame-opens failed", "login with * failed"),
+            ("a correct-horse-battery-s\ntaple", "a *\ntaple"),
+            ("test_checkout_flow on localhost is correct-", "test_checkout_flow on localhost is correct-"),
+        ] {
+            assert_eq!(mask.hide(text), expected);
         }
     }
 

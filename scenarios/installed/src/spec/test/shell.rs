@@ -1,7 +1,7 @@
 //! The table `[shell]`: the user and the variables that a test has found in its shell.
 //!
 //! Reenact adds it to the system file in a plan, so that the plan repeats its run on another host. Any variable may be
-//! a secret. So the table has only the values that are clearly none, and a run takes the others from its environment.
+//! a secret. So the table has only the values that `harmless` allows, and a run takes the others from its environment.
 
 use std::{env, fmt::Write as _, fs, path::Path};
 
@@ -9,8 +9,9 @@ use harness::plan::{Field, PlanError, Spot, field::quoted};
 use rustix::process;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::harmless::may_record;
 use crate::spec::{
-    secrets,
+    secrets::{self, Secret},
     settings::{Variables, list, variable},
 };
 
@@ -43,40 +44,6 @@ const OF_SECRETS: [&str; 19] = [
     "SECRET",
     "TOKEN",
 ];
-
-/// The beginnings of the names of settings that tools and libraries read.
-const OF_TOOLS: [&str; 27] = [
-    "CARGO_BUILD_",
-    "CARGO_TERM_",
-    "CC",
-    "CFLAGS",
-    "CGO_",
-    "COLORTERM",
-    "CONDA_DEFAULT_ENV",
-    "CXX",
-    "GO111MODULE",
-    "GODEBUG",
-    "GOEXPERIMENT",
-    "GOFLAGS",
-    "GOTOOLCHAIN",
-    "LANG",
-    "LC_",
-    "LOGNAME",
-    "NEXTEST_",
-    "NODE_ENV",
-    "NODE_OPTIONS",
-    "PYENV_",
-    "PYTEST_",
-    "PYTHON",
-    "RUSTFLAGS",
-    "RUSTUP_TOOLCHAIN",
-    "RUST_",
-    "TERM",
-    "TZ",
-];
-
-/// A value with at most so many bytes is a setting, such as `1` or `debug`, unless its name says otherwise.
-const SETTING_BYTES_MAX: usize = 5;
 
 /// From this length on, a word of letters and digits is hidden in the output, whatever its name is.
 const TOKEN_BYTES_MIN: usize = 12;
@@ -149,7 +116,7 @@ impl Shell {
     }
 
     /// The values that the output of a test must not show.
-    pub fn secrets(&self) -> Vec<String> {
+    pub fn secrets(&self) -> Vec<Secret> {
         let of_variable = |Withheld { name, .. }: &Withheld| {
             let value = env::var(name).ok()?;
             let is_token = value.len() >= TOKEN_BYTES_MIN
@@ -159,7 +126,11 @@ impl Shell {
                 && !value.split('/').any(|part| part.len() < TOKEN_BYTES_MIN && !value.contains("://"));
             let is_switch =
                 value.len() < 4 || ["true", "false", "none", "null", "test"].contains(&&*value.to_lowercase());
-            (is_secret(name) && !is_switch || is_token || value.contains("://") && value.contains('@')).then_some(value)
+            // A variable such as `KEY_FILE` only says where a secret is.
+            let is_path = value.starts_with('/') && Path::new(&value).exists();
+            let is_declared = is_secret(name) && !is_switch && !is_path;
+            let has_login = value.contains("://") && value.contains('@');
+            (is_declared || is_token || has_login).then_some(Secret { value, is_declared })
         };
         self.withheld.iter().filter_map(of_variable).collect()
     }
@@ -201,12 +172,12 @@ pub fn table(folder: &str, is_alone: bool) -> String {
             || is_proxy && !is_alone)
     };
     let mut all = Vec::from_iter(secrets::environment().into_iter().filter(is_wanted));
-    all.sort_by_key(|(own, value)| (!is_public(own, value, &name), own.clone()));
+    all.sort_by_key(|(own, value)| (!may_record(own, value), own.clone()));
     for (own, value) in all {
         let is_bare = own.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
         let key = if is_bare { own.clone() } else { quoted(&own) };
         let hash = if is_secret(&own) { String::new() } else { format!(", hash = \"{}\"", hash(&value)) };
-        match is_public(&own, &value, &name) {
+        match may_record(&own, &value) {
             true => writeln!(text, "env.{key} = {}", quoted(&value)),
             false => writeln!(text, "withheld.{key} = {{ bytes = {}{hash} }}", value.len()),
         }
@@ -228,24 +199,6 @@ pub fn is_secret(name: &str) -> bool {
         || compose::is_secret(&name, "")
 }
 
-/// Whether a value is clearly no secret: paths of this host, a short setting, or the setting of a tool.
-fn is_public(name: &str, value: &str, user: &str) -> bool {
-    let is_path = |part: &str| {
-        part.starts_with('/')
-            && Path::new(part).ancestors().nth(1).is_some_and(Path::is_dir)
-            && Path::new(part).exists()
-    };
-    let is_paths = match name.ends_with("PATH") && !is_secret(name) {
-        true => value.split(':').any(|part| Path::new(part).exists()),
-        false => name == "HOME" || value.split(':').all(is_path),
-    };
-    let has_secret = value.contains(['@', '$']) || value.contains("://") || is_secret(value);
-    let is_of_tool = OF_TOOLS.iter().any(|start| name == *start || start.len() > 3 && name.starts_with(start))
-        || name.starts_with("LC_");
-    let is_setting = value.len() <= SETTING_BYTES_MAX || value == user || is_of_tool && !has_secret;
-    is_paths && !value.contains('$') || is_setting && !is_secret(name)
-}
-
 fn hash(value: &str) -> String {
     format!("{:04x}", xxh3_64(value.as_bytes()) as u16)
 }
@@ -258,29 +211,4 @@ fn user_name(id: u32) -> Option<String> {
         .map(str::to_owned)
         .or_else(|| env::var("USER").ok())
         .filter(|it| !it.contains([':', '\n']))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_values_that_are_clearly_no_secrets_are_recorded() {
-        for (name, value) in
-            [("PATH", "/no/such:/bin"), ("KEY_FILE", "/etc/passwd"), ("MODE", "test"), ("LANG", "de_DE.UTF-8")]
-        {
-            assert!(is_public(name, value, "ann"), "{name}");
-        }
-        for (name, value) in [
-            ("SHOP", "sesame-opens"),
-            ("DB_PASSWORD", "1234"),
-            ("PGPASSWORD", "ann"),
-            ("HOOK", "/etc/T0/secret"),
-            ("HOOK_PATH", "/services/T0/secret"),
-            ("PYTEST_ADDOPTS", "--db-password=sesame"),
-            ("PYTHON_INDEX", "https://ann:sesame@host"),
-        ] {
-            assert!(!is_public(name, value, "ann"), "{name}");
-        }
-    }
 }

@@ -147,7 +147,8 @@ impl Test {
                     .enumerate()
                     .for_each(|(part, status)| _ = status.map(|status| results.end(part, status)));
                 let directory = core.cluster.real_path(host as HostId, Path::new(RESULTS)).expect("it is on the disk");
-                Stage::Concluded(results.conclude(&directory, &format!("{timeout} of simulated time")), Vec::new())
+                let files = runners::read_directory(&directory);
+                Stage::Concluded(results.conclude(&files, &format!("{timeout} of simulated time")), Vec::new())
             }
             other => other,
         };

@@ -1,0 +1,73 @@
+//! The environment variables whose values Reenact may write to disk.
+//!
+//! Neither a prefix of the name nor the look of the value shows that a variable holds no secret: `LANGFUSE_SK` starts
+//! like `LANG`, and a PIN is as short as a switch. So only the exact names in these lists qualify.
+
+/// Variables that name directories or programs.
+const PATHS: &str = "\
+    CARGO CARGO_HOME CARGO_TARGET_DIR CLASSPATH CONDA_PREFIX DOTNET_ROOT GEM_HOME GEM_PATH GOBIN GOCACHE GOMODCACHE \
+    GOPATH GOROOT HOME JAVA_HOME LD_LIBRARY_PATH LIBRARY_PATH NODE_PATH PATH PERL5LIB PKG_CONFIG_PATH PYENV_ROOT \
+    PYTHONHOME PYTHONPATH PYTHONPYCACHEPREFIX PYTHONUSERBASE RUSTUP_HOME SHELL SSL_CERT_DIR SSL_CERT_FILE TEMP TMP \
+    TMPDIR VIRTUAL_ENV XDG_CACHE_HOME XDG_CONFIG_HOME XDG_DATA_HOME XDG_RUNTIME_DIR XDG_STATE_HOME";
+
+/// Settings of the shell, the locale, compilers, runtimes and test runners.
+const SETTINGS: &str = "\
+    CI COLORTERM COLUMNS FORCE_COLOR GITHUB_ACTIONS LINES LOGNAME NO_COLOR TERM TZ USER \
+    LANG LANGUAGE LC_ADDRESS LC_ALL LC_COLLATE LC_CTYPE LC_IDENTIFICATION LC_MEASUREMENT LC_MESSAGES LC_MONETARY \
+    LC_NAME LC_NUMERIC LC_PAPER LC_TELEPHONE LC_TIME \
+    CC CFLAGS CXX CXXFLAGS OMP_NUM_THREADS \
+    CARGO_BUILD_JOBS CARGO_BUILD_RUSTFLAGS CARGO_BUILD_TARGET CARGO_INCREMENTAL CARGO_TERM_COLOR NEXTEST_PROFILE \
+    NEXTEST_RETRIES NEXTEST_TEST_THREADS RUSTFLAGS RUSTUP_TOOLCHAIN RUST_BACKTRACE RUST_LOG RUST_MIN_STACK \
+    RUST_TEST_NOCAPTURE RUST_TEST_THREADS TOKIO_WORKER_THREADS \
+    CGO_CFLAGS CGO_CXXFLAGS CGO_ENABLED CGO_LDFLAGS GO111MODULE GOAMD64 GOARCH GODEBUG GOEXPERIMENT GOFLAGS GOGC \
+    GOMAXPROCS GOOS GOTOOLCHAIN GOTRACEBACK \
+    NODE_ENV NODE_OPTIONS \
+    CONDA_DEFAULT_ENV PYENV_VERSION PYTEST_ADDOPTS PYTEST_DISABLE_PLUGIN_AUTOLOAD PYTEST_PLUGINS PYTHONASYNCIODEBUG \
+    PYTHONDEVMODE PYTHONDONTWRITEBYTECODE PYTHONFAULTHANDLER PYTHONHASHSEED PYTHONIOENCODING PYTHONNOUSERSITE \
+    PYTHONOPTIMIZE PYTHONUNBUFFERED PYTHONUTF8 PYTHONWARNINGS";
+
+/// The description of a package that cargo passes to its programs.
+const CARGO_PACKAGE: &str = "\
+    CARGO_PKG_AUTHORS CARGO_PKG_DESCRIPTION CARGO_PKG_HOMEPAGE CARGO_PKG_LICENSE CARGO_PKG_LICENSE_FILE CARGO_PKG_NAME \
+    CARGO_PKG_README CARGO_PKG_REPOSITORY CARGO_PKG_RUST_VERSION CARGO_PKG_VERSION CARGO_PKG_VERSION_MAJOR \
+    CARGO_PKG_VERSION_MINOR CARGO_PKG_VERSION_PATCH CARGO_PKG_VERSION_PRE";
+
+/// Whether a plan may contain the value of an inherited variable.
+pub fn may_record(name: &str, value: &str) -> bool {
+    // Options such as `--db-password=…` can put a secret into a harmless variable.
+    let may_hold_secret = || value.contains('@') || value.contains("://") || super::is_secret(value);
+    // A build would expand `$PROJECT` in a recorded value.
+    !value.contains('$') && (lists(PATHS, name) || lists(SETTINGS, name) && !may_hold_secret())
+}
+
+/// Whether cargo sets this variable from the manifest of a package.
+pub fn describes_cargo_package(name: &str) -> bool {
+    lists(CARGO_PACKAGE, name)
+}
+
+fn lists(names: &str, name: &str) -> bool {
+    names.split(' ').any(|listed| listed == name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_variables_with_a_listed_name_are_recorded() {
+        for (name, value) in [("PATH", "/no/such:/bin"), ("CI", "true"), ("LANG", "de_DE.UTF-8"), ("LC_ALL", "C")] {
+            assert!(may_record(name, value), "{name}");
+        }
+        for (name, value) in [
+            ("SHOP", "sesame-opens"),
+            ("SHOP_CODE", "1234"),
+            ("LANGFUSE_SK", "sesame-opens"),
+            ("LC_SHOP", "sesame-opens"),
+            ("HOOK_PATH", "/tmp:sesame-opens"),
+            ("PYTEST_ADDOPTS", "--db-password=sesame"),
+            ("PYTEST_ADDOPTS", "--db=postgres://ann:sesame@host"),
+        ] {
+            assert!(!may_record(name, value), "{name}={value}");
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! The values of inherited variables reach no file: no plan, no report, and no record of a build.
+
+use std::{
+    ffi::OsStr,
+    fs,
+    os::unix::ffi::OsStrExt as _,
+    path::{Path, PathBuf},
+};
+
+use crate::{folder::Folder, lost_status::write_script, outcome::expect};
+
+/// Returns the files below a directory that contain a text.
+fn files_with(directory: &Path, text: &str) -> Vec<PathBuf> {
+    let search = |path: PathBuf| match path.is_dir() {
+        true => files_with(&path, text),
+        false => Vec::from_iter(String::from_utf8_lossy(&fs::read(&path).unwrap()).contains(text).then_some(path)),
+    };
+    fs::read_dir(directory).unwrap().flat_map(|entry| search(entry.unwrap().path())).collect()
+}
+
+#[test]
+fn plans_and_reports_contain_neither_an_inherited_value_nor_a_long_part_of_a_secret() {
+    let folder = Folder::new("");
+    folder.write(
+        "check.sh",
+        "echo \"got ${SHOP_TOKEN%???????????????}...${SHOP_TOKEN#????????????????????} here\"; exit 1",
+    );
+    fs::create_dir(folder.path("target")).unwrap();
+    let mut command =
+        folder.command(&["test", "--json", "--seed", "1", "--junit", "target/junit.xml", "--", "sh check.sh"]);
+    command.envs([("LANGFUSE_SK", "sesame-opens"), ("SHOP_CODE", "#4711"), ("LANG", "xx_XX.UTF-8")]);
+    command.env("SHOP_TOKEN", "madeupa1b2c3d4e5f6g7h8i9j0k1l2m3");
+    expect(Folder::finish_json(&mut command), 1, &[]);
+    let target = folder.path("target");
+    for secret in ["sesame-opens", "\"#4711\"", "madeupa1b2c3", "h8i9j0k1l2m3"] {
+        assert_eq!(files_with(&target, secret), [Path::new(""); 0], "{secret}");
+    }
+    for harmless in ["xx_XX.UTF-8", "got *...* here"] {
+        assert!(!files_with(&target, harmless).is_empty(), "{harmless}");
+    }
+}
+
+#[test]
+fn a_build_never_writes_an_inherited_value_but_passes_on_the_variables_of_its_tool() {
+    let folder = Folder::new("[test]\ncommand = ['./go', 'test']\nsurroundings = 'shell'\n");
+    // This mock of Go searches the records while they exist. A kill at that moment would leave them behind.
+    let go = "case $1 in\nenv) printf 'off\\noff\\noff\\n' ;;\n\
+              test) cp program $TMPDIR/a.test; SHOP_MODE=of-tool $3 $TMPDIR/a.test; ! grep -r sesame target >&2 ;;\nesac";
+    write_script(&folder, "go", go);
+    write_script(&folder, "program", "[ $SHOP_MODE = of-tool ] && echo '--- PASS: TestIt (0s)'");
+    folder.write("target/reenact-tests/.tmpOLD/calls/a/env", "LEFT_BY_AN_EARLIER_RELEASE=sesame");
+    let mut command = folder.command(&["run", "system.toml", "--json", "--seed", "1"]);
+    command.envs([("SHOP_TOKEN", "sesame"), ("CARGO_PKG_SHOP", "sesame"), ("SHOP_MODE", "inherited")]);
+    command.env("SHOP_BYTES", OsStr::from_bytes(b"sesame\xff"));
+    expect(Folder::finish_json(&mut command), 0, &[]);
+    assert_eq!(files_with(&folder.path("target"), "sesame"), [Path::new(""); 0]);
+}
+
+#[test]
+fn the_baseline_keeps_the_output_of_a_test_in_memory() {
+    let folder = Folder::new("");
+    // The baseline's `/proc` shows the real file behind a descriptor.
+    let line = "[ $(uname -r) = 6.1.0-reenact ] || { readlink /proc/$$/fd/1 | grep ^/.reenact/memory/; }";
+    expect(folder.outcome(&["test", "--seed", "1", "--", line]), 0, &[]);
+}
