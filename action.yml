@@ -28,7 +28,8 @@ inputs:
   archive:
     description: >-
       The URL of an archive with Reenact. By default, the action uses the published archive of its version. If there is
-      none, it builds Reenact from its own checkout, and caches the result. Without Rust, it downloads the latest release.
+      none, it builds Reenact from its own checkout, and caches the result. Without Rust, it downloads the latest
+      release.
     default: ""
   artifact:
     description: >-
