@@ -1,6 +1,6 @@
 //! The lifetime of worker processes.
 
-use std::process::Stdio;
+use std::{process::Stdio, sync::mpsc, thread, time::Duration};
 
 use crate::program::{children, command, folder};
 
@@ -12,7 +12,10 @@ fn a_worker_exits_if_its_parent_died_before_it_started() {
     let mut worker = command(folder.path(), &["worker", &dead_parent]).stdin(Stdio::piped()).spawn().unwrap();
     // The end of its input would end the worker too.
     let _input = worker.stdin.take();
-    assert_eq!(worker.wait().unwrap().code(), Some(3));
+    let (sender, exited) = mpsc::channel();
+    thread::spawn(move || sender.send(worker.wait().unwrap()));
+    let status = exited.recv_timeout(Duration::from_secs(60)).expect("the worker exits");
+    assert_eq!(status.code(), Some(3));
 }
 
 #[test]
@@ -24,7 +27,7 @@ fn a_command_passes_its_pid_to_its_workers() {
         let command_line = |pid: i32| std::fs::read_to_string(format!("/proc/{pid}/cmdline")).ok();
         match children(parent.id()).into_iter().filter_map(command_line).find(|line| line.contains("\0worker\0")) {
             Some(arguments) => break arguments,
-            None => std::thread::sleep(std::time::Duration::from_millis(10)),
+            None => thread::sleep(Duration::from_millis(10)),
         }
     };
     parent.kill().unwrap();
