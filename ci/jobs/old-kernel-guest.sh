@@ -40,6 +40,7 @@ for directory in out node_modules/out ~/cache/out; do
     [ -z "$(ls "$directory")" ]
 done
 END
+    echo 'uname -r | grep -q reenact || ! echo baseline-got-here' >only-simulated.sh
     # This mock of Go replaces a directory during the build, and then hands its test program to the recorder.
     cat >go <<'END'
 #!/bin/sh
@@ -50,6 +51,7 @@ test) rm -r out; mkdir out; cp program "$TMPDIR/a.test"; $3 "$TMPDIR/a.test" ;;
 esac
 END
     printf '#!/bin/sh\necho "--- PASS: TestIt (0s)"\n' >program
+    printf '%s\n' '[test]' 'command = "sh replace.sh && cat node_modules/out/old"' 'surroundings = "shell"' >broken.toml
     chmod +x go program
     chown -R "$user:$user" "$HOME"
 }
@@ -67,8 +69,10 @@ for user in 0 1000; do
     expect 0 "doctor accepts the host" reenact doctor
     expect 0 "doctor accepts the overlays" grep "^ok .*overlays" /output
     expect 0 "a test replaces directories" reenact test --seeds "$seeds" -- sh replace.sh
+    expect 1 "a test fails only in the baseline" reenact test --seed 1 -- 'sh replace.sh && sh only-simulated.sh'
+    expect 0 "the baseline replaced the directories" grep baseline-got-here /output
     expect 0 "a build replaces a directory" reenact test --seeds "$seeds" -- ./go test
-    expect 1 "a broken test fails" reenact test --seed 1 -- 'sh replace.sh && cat node_modules/out/old'
+    expect 1 "a broken test fails" reenact run broken.toml --seed 1
     expect 0 "its failure replays" reenact replay target/reenact/faults-1.toml
     expect 0 "no real file changes" cat out/old node_modules/out/old ../cache/out/old
     expect 1 "no layers remain" sh -c 'ls /tmp /var/tmp target/reenact | grep reenact-layers'

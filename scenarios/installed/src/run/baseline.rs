@@ -107,7 +107,7 @@ impl Native {
             0 | 1 => format!(r#"for part in {parts}; do sh "$1/one.sh" "$1" $part; done"#),
             count => format!(r#"echo {parts} | xargs -n 1 -P {count} sh "$1/one.sh" "$1""#),
         };
-        let copy = r#"command -p cp -pR "${0%/*}"/* "$1" || exit"#;
+        let copy = r#"(umask 0; command -p cp -R "${0%/*}"/* "$1") || exit"#;
         fs::write(directory.join("all.sh"), format!("trap : INT TERM HUP\n{copy}\n{all}\n"))?;
         let mut command = Command::new("/bin/sh");
         command.arg(directory.join("all.sh")).arg(Confined::MEMORY).current_dir(&self.project);
@@ -115,8 +115,9 @@ impl Native {
         let mut limits = self.limits.clone();
         limits.writable.push(directory);
         let mut files = limits.run(&command).map_err(io::Error::other)?.files;
-        if !files.contains_key(Path::new("one.sh")) {
-            return Err(io::Error::other(format!("cannot copy the scripts of the test to {}", Confined::MEMORY)));
+        // Otherwise, a test that never started would look like one without failures.
+        if !lines.is_empty() && !files.contains_key(&file(0, "out")) {
+            return Err(io::Error::other("the test did not start; check that `sh`, `cp` and `xargs` are installed"));
         }
         let ended = |part: usize| {
             let output = files.remove(&file(part, "out"))?;

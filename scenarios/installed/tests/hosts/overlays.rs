@@ -2,11 +2,12 @@
 
 use std::{fs, path::Path, process::Command};
 
-use crate::place::{Place, succeed};
+use crate::place::{Place, assert_contains, expect};
 
-/// Runs in the baseline and in the simulation. A real disk would give the same inode to several of the new files.
-const CHECK: &str = "set -ex; cd node_modules; rm -r out; mkdir out\n\
-                     [ $(uname -r) = 6.1.0-reenact ] || exec ls /.reenact/on-disk/*/upper\n\
+/// Fails on purpose in the baseline, after its checks, to show that they ran. In the simulation, new files must get
+/// different inodes, although a real disk reuses them.
+const CHECK: &str = "set -e; cd node_modules; rm -r out; mkdir out\n\
+                     [ $(uname -r) = 6.1.0-reenact ] || { ls /.reenact/on-disk/*/upper >/dev/null; echo checked-$((6 * 7)); exit 1; }\n\
                      ls -d /machine/overlays/on-disk/*/upper/out\n\
                      for round in 1 2 3; do echo > a; stat -c %i a; mv a b; echo > c; stat -c %i c; rm c; done > inodes\n\
                      [ $(sort -u inodes | wc -l) = 6 ]";
@@ -26,7 +27,9 @@ fn overlays_fall_back_to_a_disk_and_clean_up_after_a_killed_command() {
 
     let mut command = Command::new(place.compile("refuse"));
     command.arg(libc::SYS_fsetxattr.to_string()).arg(place.program()).current_dir(place.work());
-    succeed(command.args(["test", "--seed", "1", "--delay", "0s", "--", "sh", "check.sh"]));
+    command.args(["test", "--seed", "1", "--delay", "0s", "--", "sh", "check.sh"]);
+    assert_contains(&expect(&mut command, 1), &["checked-42"]);
+    assert!(!place.work().join("target/reenact/faults-1.toml").exists(), "the simulated run passes");
     let old = place.work().join("node_modules/out/old");
     assert_eq!([&*old, &abandoned, &in_use].map(Path::exists), [true, false, true]);
 }
