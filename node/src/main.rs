@@ -15,15 +15,18 @@ use clap::{Parser, Subcommand};
 
 use command::{admin, client, pd, store, up};
 
-const VERSION: &str = if failpoints::PRESENT {
-    concat!(env!("CARGO_PKG_VERSION"), "\npoints: present")
-} else {
-    concat!(env!("CARGO_PKG_VERSION"), "\npoints: absent")
-};
+/// The release that `--version` reports. It differs from the version of this crate, which never changes.
+const RELEASE: &str = "0.7.0";
+
+/// Returns the text of `--version`, which also says whether this build contains failpoints.
+fn version() -> &'static str {
+    let points = if failpoints::PRESENT { "present" } else { "absent" };
+    format!("{RELEASE}\npoints: {points}").leak()
+}
 
 /// A TiKV-style store and its placement driver
 #[derive(Parser)]
-#[command(name = "reenact-node", version = VERSION)]
+#[command(name = "reenact-node", version = version())]
 struct Program {
     #[command(subcommand)]
     command: Command,

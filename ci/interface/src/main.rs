@@ -1,9 +1,9 @@
 //! Compares the public items of all libraries with those of the releases, so that programs of users go on compiling
 //! and nothing becomes public by accident.
 //!
-//! Hidden items count up to the release `LAST_WITH_HIDDEN`. Those added later are never promised, so no listing has
-//! them. An item is hidden if `cargo doc` does not show it: by its own `#[doc(hidden)]`, or by that of its type, its
-//! module or its crate.
+//! Hidden items count up to release 0.5.0 (57989555). Later listings leave them out, except for the types that
+//! `closed` names. An item is hidden if `cargo doc` does not show it: by its own `#[doc(hidden)]`, or by that of its
+//! type, its module or its crate.
 //!
 //! | module | job |
 //! |---|---|
@@ -14,6 +14,7 @@
 //! | `hidden` | leaves out what the documentation does not show |
 //! | `listing` | the text of the files in `listings/` |
 //! | `rules` | finds breaks and additions |
+//! | `closed` | keeps `accepted.txt` closed |
 //! | `page` | compares the documented items with `docs/stability.md` |
 //!
 //! `cargo-semver-checks` ignores hidden items and additions. Neither it nor `cargo-public-api` follows an item that has
@@ -24,6 +25,7 @@
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a program")]
 
+mod closed;
 mod hidden;
 mod listing;
 mod page;
@@ -48,10 +50,7 @@ use signatures::Interface;
 /// The released commits, the newest first. Each listing has only the lines that the newer ones lack.
 ///
 /// After a release, add its commit here, and run the commands `release` and `add`.
-const RELEASES: [&str; 5] = ["57989555", "377f2845", "d6043f4", "605ba12", "18c80a2"];
-
-/// The last release whose hidden items are promised.
-const LAST_WITH_HIDDEN: &str = "57989555";
+const RELEASES: [&str; 6] = ["bd0db542", "57989555", "377f2845", "d6043f4", "605ba12", "18c80a2"];
 
 const ADDED: &str = "ci/interface/listings/added.txt";
 const ACCEPTED: &str = "ci/interface/accepted.txt";
@@ -99,7 +98,9 @@ fn check(root: &Path, today: &Interface) -> anyhow::Result<bool> {
     let added = Listing::parse(&read(&root.join(ADDED))?).context(ADDED)?;
     let accepted = rules::parse_accepted(&read(&root.join(ACCEPTED))?).context(ACCEPTED)?;
     let mut problems = rules::check(today, &releases(root)?, &added, &accepted);
-    problems.extend(page::check(today, &read(&root.join(PAGE))?));
+    let page = read(&root.join(PAGE))?;
+    problems.extend(page::check(today, &page));
+    problems.extend(closed::check(&accepted, &page));
     for problem in &problems {
         println!("{problem}\n");
     }
@@ -125,8 +126,8 @@ fn list_release(root: &Path) -> anyhow::Result<()> {
     let [commit, older @ ..] = RELEASES;
     let (tree, json) = rustdoc::of_commit(root, commit)?;
     let interface = describe(&tree, &json)?;
-    let newest =
-        if commit == LAST_WITH_HIDDEN { interface.listing } else { interface.hidden.leave_out(&interface.listing) };
+    let mut newest = interface.hidden.leave_out(&interface.listing);
+    newest.extend(closed::grown_types(&interface.listing)?);
     write_listing(commit, "", &newest)?;
     for commit in older {
         let before = Listing::parse(&read(&file_of(root, commit))?)?;

@@ -74,10 +74,8 @@ pub fn check(today: &Interface, releases: &[Release], added: &Listing, accepted:
         Problem::of(
             "released items are gone or have changed",
             breaks.iter().filter(|case| !accepted.contains(*case)).cloned(),
-            &format!(
-                "restore them, with #[deprecated] if they are obsolete; an exhaustive type or a trait cannot get a \
-                 member that users must name; if releases contradict each other, copy the line to {ACCEPTED}"
-            ),
+            "restore them, with #[deprecated] if they are obsolete; an exhaustive type or a trait cannot get a member \
+             that users must name, so put that into a new type",
         ),
         Problem::of(
             "new public types cannot grow",
@@ -98,7 +96,7 @@ pub fn check(today: &Interface, releases: &[Release], added: &Listing, accepted:
         Problem::of(
             &format!("{ACCEPTED} has differences that do not exist"),
             accepted.iter().filter(|case| !breaks.contains(case)).cloned(),
-            "delete these lines",
+            "a released type changed again; restore it",
         ),
     ];
     problems.into_iter().flatten().collect()

@@ -8,7 +8,7 @@ use anyhow::Context;
 use crate::cargo;
 use crate::count::Count;
 use crate::finding::Finding;
-use crate::workspace::{File, Workspace};
+use crate::workspace::Workspace;
 use crate::{layers, style, version};
 
 /// The target directory of the steps `lints`, `interface` and `tools`.
@@ -31,8 +31,7 @@ pub fn layers(root: &Path) -> anyhow::Result<Count> {
 }
 
 pub fn version(root: &Path) -> anyhow::Result<Count> {
-    let [changelog, manifest, interface] = version::FILES.map(|path| File::read(root, path.to_owned()));
-    Ok(report(&version::check(&changelog?, &manifest?, &interface?)))
+    Ok(report(&version::check(root)?))
 }
 
 fn report(findings: &[Finding]) -> Count {

@@ -77,6 +77,9 @@ use crate::{
     system::System,
 };
 
+/// The release that `--version` and saved plans report. It differs from the version of this crate, which never changes.
+const RELEASE: &str = "0.7.0";
+
 /// Commands that only one system has.
 pub trait Commands: Subcommand {
     /// Runs the command and returns the exit status.
@@ -95,7 +98,7 @@ impl Commands for NoCommands {
 
 /// Finds bugs in a simulated system. Saves each failure as a plan that reproduces it exactly
 #[derive(Parser)]
-#[command(name = "reenact", version, after_help = exit::HELP)]
+#[command(name = "reenact", version = RELEASE, after_help = exit::HELP)]
 struct Cli {
     #[command(subcommand)]
     command: Command,

@@ -48,5 +48,5 @@ pub fn build() -> String {
             program.consume(length);
         }
     }
-    format!("{} {:016x}", env!("CARGO_PKG_VERSION"), hash.digest())
+    format!("{} {:016x}", super::RELEASE, hash.digest())
 }
