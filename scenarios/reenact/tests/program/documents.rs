@@ -36,7 +36,12 @@ fn the_reference_is_what_the_program_prints() {
     for row in ["### `reenact corpus merge ", "| `--only-files` |", "| `tombstone-store` |", "| `slow-link` |"] {
         assert!(printed.contains(row), "`{row}` is missing in the reference");
     }
-    assert!(read(repository(), "docs/reference.md") == printed, "run `cargo reenact reference > docs/reference.md`");
+    let (page, keys) = printed.split_once("\n## Keys of the system file: ").expect("the reference lists the keys");
+    assert!(keys.contains("| `run.known` |"), "{keys}");
+    if std::env::var_os("REENACT_WRITE_GUIDES").is_some() {
+        write(repository(), "docs/reference.md", page);
+    }
+    assert!(read(repository(), "docs/reference.md") == page, "run this test with REENACT_WRITE_GUIDES=1");
 }
 
 /// The pages of the keys are written by hand, but their rows come from the program.

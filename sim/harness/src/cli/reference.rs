@@ -1,9 +1,11 @@
-//! `reference`: prints all commands and steps as Markdown.
+//! `reference`: prints all commands, steps and keys of system files as Markdown.
+//!
+//! The manual has other pages for the keys, so they come last, and `docs/reference.md` ends before them.
 
 use clap::{Arg, Command};
 
 use crate::{
-    any::Systems,
+    any::{AnySystem, Systems},
     cli::{
         exit,
         help::{DEVELOPER_COMMANDS, DEVELOPER_OPTIONS},
@@ -24,17 +26,25 @@ pub fn reference(systems: Systems, program: Command) -> u8 {
     commands(&program, &mut text);
     developer_parts(&program, &mut text);
     for system in systems.iter() {
-        let Some(entries) = list::entries(system, "steps") else { continue };
-        let of = if system.name.is_empty() { String::new() } else { format!(": `{}`", system.name) };
-        text.push_str(&format!("\n## Steps{of}\n\n| name | meaning | details | example |\n|---|---|---|---|\n"));
-        text.extend(entries.iter().map(entry));
+        list_section(system, "steps", "Steps", &mut text);
     }
     if systems.iter().any(|system| list::entries(system, "keys").is_some()) {
         text.push_str(&format!("\n## Keys of the system file\n\n`{name} list keys` prints them. "));
         text.push_str("[The system file](system-file.md) lists them with their rules.\n");
     }
+    for system in systems.iter() {
+        list_section(system, "keys", "Keys of the system file", &mut text);
+    }
     output::print(&text);
     exit::PASSED
+}
+
+/// Appends a section with one of a system's lists, if it has that list.
+fn list_section(system: &'static AnySystem, list: &str, title: &str, text: &mut String) {
+    let Some(entries) = list::entries(system, list) else { return };
+    let of = if system.name.is_empty() { String::new() } else { format!(": `{}`", system.name) };
+    text.push_str(&format!("\n## {title}{of}\n\n| name | meaning | details | example |\n|---|---|---|---|\n"));
+    text.extend(entries.iter().map(entry));
 }
 
 /// Appends a section for each command below `parent`.
