@@ -1,18 +1,21 @@
 //! The words with which a user says where the search should look. The scenario of an admin table has a focus, too.
 
-use harness::{event::path_matches, evidence::Row};
+use harness::{Plan, event::path_matches, evidence::Row};
+use machine::DISK;
 
-use super::situation::Situation;
+use super::{recording::path_pattern, situation::Situation};
 use crate::spec::{
-    SystemFile,
+    Installed, SystemFile,
     steps::Kind,
     terms::{Sort, Why},
 };
 
-/// Words that reports use for kinds of faults, beside the names of the steps.
-const SYNONYMS: [(&str, &[Kind]); 5] = [
+/// Words that reports or `without` use for kinds of faults, beside the names of the steps.
+const SYNONYMS: [(&str, &[Kind]); 7] = [
     ("crash", &[Kind::Kill, Kind::PowerLoss]),
     ("race", &[Kind::Hold]),
+    ("thread-holds", &[Kind::Hold]),
+    ("failed-calls", &[Kind::FailedCall]),
     ("disk-fault", &[Kind::DiskFault, Kind::FailedCall]),
     ("disk-full", &[Kind::DiskFull, Kind::FailedCall]),
     ("partition", &[Kind::Partition, Kind::Isolate]),
@@ -36,8 +39,8 @@ pub struct Word {
 pub enum Meaning {
     Situation(Situation),
     Faults(Vec<Kind>),
-    /// A pattern in lower case, for the names of files, functions and admin tables.
-    Names(String),
+    /// Patterns in lower case, for the names of files, functions and admin tables. One must match.
+    Names(Vec<String>),
 }
 
 /// Some words of a focus, with one bit for each.
@@ -82,7 +85,8 @@ impl Focus {
 
     /// The words that match the name of a file or of a function.
     pub fn of_name(&self, name: &str) -> Words {
-        self.those(|meaning| matches!(meaning, Meaning::Names(pattern) if path_matches(pattern, &name.to_lowercase())))
+        let is_named = |pattern: &String| path_matches(pattern, &name.to_lowercase());
+        self.those(|meaning| matches!(meaning, Meaning::Names(patterns) if patterns.iter().any(is_named)))
     }
 
     /// The words that say where to look, and not with which fault.
@@ -115,11 +119,55 @@ fn meaning(system: &SystemFile, word: &str) -> Meaning {
     if let Some(situation) = situations.find(is_named) {
         return Meaning::Situation(situation);
     }
-    if let Some((_, kinds)) = SYNONYMS.iter().find(|(name, _)| *name == word) {
+    let step = Plan::<Installed>::step_name(word);
+    if let Some((_, kinds)) = SYNONYMS.iter().find(|(name, _)| *name == step) {
         return Meaning::Faults(kinds.to_vec());
     }
-    match Kind::ALL.iter().find(|kind| kind.as_str() == word && !kind.is_passive() && **kind != Kind::Admin) {
+    match Kind::ALL.iter().find(|kind| kind.as_str() == step && !kind.is_passive() && **kind != Kind::Admin) {
         Some(kind) => Meaning::Faults(vec![*kind]),
-        None => Meaning::Names(format!("*{word}*")),
+        None => Meaning::Names(name_patterns(word)),
+    }
+}
+
+/// Returns the patterns for a part of a name. Recordings keep a path relative to the disk and without its numbers, so a
+/// path as a program or a report shows it also matches in that form.
+fn name_patterns(word: &str) -> Vec<String> {
+    let on_disk = format!("{DISK}/");
+    let relative = [&on_disk[..], "./", "/"].into_iter().find_map(|start| word.strip_prefix(start));
+    let recorded = relative.map(|path| path_pattern(path.trim_end_matches('/')));
+    let recorded = recorded.filter(|pattern| pattern.contains(char::is_alphabetic));
+    [word.to_owned()].into_iter().chain(recorded).map(|part| format!("*{part}*")).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn focus(word: &str) -> Focus {
+        let system = SystemFile::parse("node.db.command = 'x'", ".").expect("the file is valid");
+        Focus::new(&system, &[word.to_owned()])
+    }
+
+    #[test]
+    fn each_name_of_a_fault_selects_it() {
+        for (word, kind) in [
+            ("restart", Kind::Restart),
+            ("clean-restart", Kind::Restart),
+            ("bounce", Kind::PowerLoss),
+            ("clog", Kind::Cut),
+            ("reset-connections", Kind::Reset),
+            ("thread-holds", Kind::Hold),
+        ] {
+            assert_eq!(focus(word).faults(Kind::ALL), [kind], "{word}");
+        }
+    }
+
+    #[test]
+    fn an_absolute_path_selects_its_file() {
+        for word in ["wal/log", "/disk/wal/log", "/wal/log", "./wal/log", "/disk/wal/", "/disk/wal/log-0017"] {
+            assert_ne!(focus(word).of_name("file-synced wal/log-*"), 0, "{word}");
+            assert_eq!(focus(word).of_name("file-synced journal"), 0, "{word}");
+        }
+        assert_eq!(focus("/disk/").of_name("file-synced journal"), 0);
     }
 }

@@ -186,7 +186,7 @@ fn awaited(body: &Body<Installed>, is_of_node: bool, mask: &Mask) -> Option<(&'s
 }
 
 /// A path with `*` in the place of each word that has a digit.
-fn path_pattern(path: &str) -> String {
+pub fn path_pattern(path: &str) -> String {
     let mut pattern = String::new();
     for part in path.split_inclusive(|c: char| !c.is_alphanumeric()) {
         let word = part.trim_end_matches(|c: char| !c.is_alphanumeric());

@@ -35,6 +35,20 @@ impl<S: System> Plan<S> {
         found.sort_by_key(|(position, _)| *position);
         found.into_iter().map(|(position, renamed)| (Place::of(text, position), renamed)).collect()
     }
+
+    /// Returns the present name of a kind of step, given any of its names.
+    #[doc(hidden)]
+    pub fn step_name(name: &str) -> &str {
+        let aliases = S::Setup::STEP_ALIASES.iter().copied();
+        let renamed = all_renamed::<S>().filter(|it| it.kind == NameKind::Step).map(|it| (it.old, it.new));
+        aliases.chain(renamed).find(|(other, _)| *other == name).map_or(name, |(_, present)| present)
+    }
+}
+
+/// Returns the old names of a system's steps and facts.
+fn all_renamed<S: System>() -> impl Iterator<Item = &'static Renamed> {
+    let has_step = |name| S::Action::KINDS.iter().any(|kind| kind.name == name);
+    S::renamed().iter().chain(STEPS.iter().filter(move |step| has_step(step.new) && !has_step(step.old)))
 }
 
 /// Replaces the old names, and returns each with its position.
@@ -47,8 +61,6 @@ pub(super) fn replace<S: System>(plan: &mut DeTable<'_>) -> Vec<(usize, &'static
             plan.insert(Spanned::new(key.span(), Cow::Borrowed(renamed.new)), value);
         }
     }
-    let has_step = |name| S::Action::KINDS.iter().any(|kind| kind.name == name);
-    let all = || S::renamed().iter().chain(STEPS.iter().filter(|step| has_step(step.new) && !has_step(step.old)));
     let mut replace_word = |kind: NameKind, word: Option<&mut Spanned<DeValue<'_>>>| {
         let Some(word) = word else { return };
         let position = word.span().start;
@@ -59,7 +71,7 @@ pub(super) fn replace<S: System>(plan: &mut DeTable<'_>) -> Vec<(usize, &'static
             *name = Cow::Borrowed(step);
         }
         if let DeValue::String(name) = word.get_mut()
-            && let Some(renamed) = all().find(|renamed| renamed.kind == kind && renamed.old == *name)
+            && let Some(renamed) = all_renamed::<S>().find(|renamed| renamed.kind == kind && renamed.old == *name)
         {
             *name = Cow::Borrowed(renamed.new);
             found.push((position, renamed));
