@@ -2,6 +2,7 @@
 
 pub mod action;
 pub mod builder;
+mod field_values;
 pub mod knobs;
 pub mod name;
 pub mod setup;

@@ -14,6 +14,7 @@ pub mod declared;
 pub mod entries;
 mod error;
 pub mod faults;
+mod field_values;
 pub mod file;
 pub mod files;
 pub mod flat;
@@ -96,8 +97,8 @@ pub struct Parsed {
     pub limits: Limits,
     /// Log lines with one of these texts are failures. `*` stands for any text.
     pub alarms: Vec<String>,
-    /// Parts of the fingerprints of known failures.
-    pub known: Vec<String>,
+    /// The known failures.
+    pub known: Vec<harness::system::KnownEntry>,
     /// Whether random plans have steps.
     pub has_faults: bool,
     /// The parts of the search that random plans leave out.

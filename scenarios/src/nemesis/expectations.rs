@@ -67,8 +67,15 @@ impl Expectations {
     pub(super) fn decide(&self, position: usize, has_come: bool) {
         let step = &self.cluster.plan().steps[position];
         let When::On(on) = &step.when else { unreachable!("the parser requires `on`") };
-        if has_come == matches!(step.action, Action::Expect {}) {
-            return self.met(position);
+        match (&step.action, has_come) {
+            (Action::Expect {}, true) => return self.met(position),
+            // The step stays open, because it could never have failed.
+            (Action::Forbid {}, false) if self.cluster.plan().awaits_impossible_value(position) => return,
+            (Action::Forbid {}, false) => {
+                self.cluster.recorder().step_waited_out(position);
+                return self.met(position);
+            }
+            _ => {}
         }
         let verb = match (&on.node, has_come) {
             (Some(node), true) => format!("{node} reported"),
@@ -107,7 +114,11 @@ impl Expectations {
         let Some(position) = self.open.lock().first().copied() else { return Ok(()) };
         // A violation at the end of the run comes first.
         self.cluster.recorder().finish(self.now());
-        let detail = format!("the expectation of step {} was not checked, because the step never began", position + 1);
+        let why = match self.cluster.plan().awaits_impossible_value(position) {
+            true => "it names a value that its fact can never have",
+            false => "the step never began",
+        };
+        let detail = format!("the expectation of step {} was not checked, because {why}", position + 1);
         Err(Failure { class: Class::Unarmed, check: CHECK, detail })
     }
 

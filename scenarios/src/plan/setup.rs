@@ -84,6 +84,10 @@ impl harness::system::Setup for Setup {
         Ok(())
     }
 
+    fn field_values(&self, fact: &str, field: &str) -> Option<Vec<String>> {
+        Some(super::field_values::of(fact, field)?.into_iter().map(str::to_owned).collect())
+    }
+
     fn simpler(&self) -> Vec<(String, Self)> {
         let mut all = Vec::new();
         let mut fewer = |what: &str, least: u64, count: fn(&mut Self) -> &mut u64| {

@@ -14,6 +14,7 @@
 //! | `quantity` | times, sizes and ratios |
 //! | `vocabulary` | the names that a plan may use |
 //! | `field`, `parse`, `print`, `error` | the text form |
+//! | `review` | mistakes and hints that the parser does not report |
 //! | `old_names` | reads the names of earlier versions |
 
 mod about;
@@ -30,6 +31,7 @@ mod parse;
 mod print;
 pub mod quantity;
 pub mod recorded;
+mod review;
 mod spaces;
 pub mod step;
 pub mod vocabulary;
@@ -51,7 +53,7 @@ pub use self::{
 #[doc(hidden)]
 pub use self::{kernel::Kernels, needs::Needs};
 
-pub(crate) use self::{parse::text_of, print::comment};
+pub(crate) use self::{parse::text_of, print::comment, review::Remark};
 use crate::system::{Setup as _, System};
 
 /// The version of the text form.

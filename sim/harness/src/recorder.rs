@@ -306,6 +306,12 @@ impl<S: System> EventRecorder<S> {
         self.inner.lock().effects.steps[position].is_fault = false;
     }
 
+    /// Notes that a step checked that its event did not occur, so that it does not count as a step that did nothing.
+    #[doc(hidden)]
+    pub fn step_waited_out(&self, position: usize) {
+        self.inner.lock().effects.steps[position].has_waited_out = true;
+    }
+
     /// Notes that a step of the plan takes effect.
     pub fn step_done(&self, position: usize, action: &S::Action, now_ns: u64) {
         let mut inner = self.inner.lock();

@@ -42,7 +42,7 @@ use crate::{
 pub use external::{Asked, External, PlannerWithEvidence, PlansFor, may_be_known};
 
 #[doc(hidden)]
-pub use crate::cli::campaign::known::{may_have_cause, released as released_entry};
+pub use crate::cli::campaign::known::{KnownEntry, always_accepts, may_accept};
 pub use named::Named;
 pub use planners::{FalliblePlanner, Planner, Unplanned};
 pub use setup::Setup;

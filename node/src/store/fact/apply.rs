@@ -15,7 +15,7 @@ events::facts! { component "apply";
     /// set.
     Persisted "applied-persisted" { region: RegionId, peer: PeerId, index: u64, synced: bool }
     /// A store has hashed a region's content as of `index`, by a scan of the engine. `why` is
-    /// `snapshot`, `split`, `merge`, `restart`, `compute-hash` or `converge`.
+    /// `snapshot`, `split`, `merge`, `restart` or `compute-hash`.
     Hashed "content-hashed" { region: RegionId, peer: PeerId, index: u64, digest: Digest, keys: u64, why: Text }
     /// A replica's hash differs from the leader's hash.
     HashMismatch "content-hash-mismatch" { region: RegionId, peer: PeerId, index: u64, expected: Digest, found: Digest }

@@ -126,7 +126,7 @@ impl Args {
 
     fn system(&self) -> Result<SystemFile, Refused> {
         let changes_test = !self.env.is_empty() || self.isolated || self.results.is_some() || self.timeout.is_some();
-        let (head, folder) = match self.system.as_deref().map(file::read).transpose()? {
+        let (head, folder, has_known) = match self.system.as_deref().map(file::read).transpose()? {
             Some(system) if system.test.is_some() && self.command.is_empty() && !changes_test => return Ok(system),
             Some(system) if system.test.is_some() => {
                 return Err(Refused(
@@ -137,11 +137,11 @@ impl Args {
             Some(_) if self.command.is_empty() => {
                 return Err(Refused("give the test command after `--`".to_owned()));
             }
-            Some(system) => (system.text.clone(), system.folder.clone()),
-            None => (format!("[run]\ndate = {}", date::today()), ".".to_owned()),
+            Some(system) => (system.text.clone(), system.folder.clone(), !system.known.is_empty()),
+            None => (format!("[run]\ndate = {}", date::today()), ".".to_owned(), false),
         };
         let project = Path::new(&folder).canonicalize().map_err(|error| Refused(format!("{folder}: {error}")))?;
-        let text = format!("{}\n\n{}", head.trim_end(), self.table(&project.to_string_lossy())?);
+        let text = format!("{}\n\n{}", head.trim_end(), self.table(&project.to_string_lossy(), has_known)?);
         SystemFile::parse(&text, &folder).map_err(|error| Refused(error.problem.to_string()))
     }
 
@@ -168,7 +168,7 @@ impl Args {
         }
     }
 
-    fn table(&self, project: &str) -> Result<String, Refused> {
+    fn table(&self, project: &str, has_known: bool) -> Result<String, Refused> {
         let (assignments, words) = self.words();
         let list = Vec::from_iter(words.iter().map(|word| quoted(word))).join(", ");
         let command = if words.is_empty() { quoted(&self.command[0]) } else { format!("[{list}]") };
@@ -178,6 +178,10 @@ impl Args {
             false => "surroundings = \"shell\"\n".to_owned(),
         };
         text.extend(self.results.iter().map(|pattern| format!("results = {}\n", quoted(pattern))));
+        // Release 0.5.0 did not have `--results`.
+        if has_known && self.results.is_none() {
+            text += &format!("{} = true\n", test::OLD_KNOWN_RULES);
+        }
         let times = [("timeout", self.timeout), ("delay", self.delay)];
         text.extend(times.into_iter().filter_map(|(key, time)| Some(format!("{key} = \"{}\"\n", time?))));
         let variables = self.variables(&assignments)?;

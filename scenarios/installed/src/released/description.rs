@@ -187,6 +187,14 @@ impl Setup for Description {
         self.file().known_failures()
     }
 
+    fn known_entries(&self) -> Vec<harness::system::KnownEntry> {
+        self.file().known_entries()
+    }
+
+    fn field_values(&self, fact: &str, field: &str) -> Option<Vec<String>> {
+        self.file().field_values(fact, field)
+    }
+
     fn identity(&self) -> String {
         self.file().identity()
     }

@@ -18,7 +18,7 @@ use harness::{
     Plan, Seed, Stream,
     evidence::Row,
     plan::{Nanos, vocabulary::HAND_WRITTEN},
-    system::{Unplanned, may_be_known},
+    system::{Unplanned, may_accept},
 };
 
 use super::{
@@ -232,7 +232,7 @@ impl Variant {
     fn failure(&self, observed: &Observed, why: &str, purpose: Purpose) -> Row {
         // A program may notice the breakpoints that count its functions.
         let is_violation = matches!((observed, purpose), (Observed::Violated(_), Purpose::Recording));
-        if is_violation && !may_be_known(&self.system.known, why) {
+        if is_violation && !may_accept(&self.system.known, why) {
             return Row::Against(Sort::Recording.into(), Why::RecordingFails.with(&[why]));
         }
         Row::Gap(Gap::Recording.with(&[why]))

@@ -13,6 +13,8 @@ use super::{Installed, knobs};
 
 pub const KERNELS: Kernels = Kernels {
     newest: NEWEST,
+    // The newest kernel of release 0.6.0. Never raise it.
+    default: 3,
     former_knobs: &["name-server", "epoll-wakes"],
     drawn_knobs: &["throttle", "forks", "test-threads"],
     of_release,

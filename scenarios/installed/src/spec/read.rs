@@ -131,7 +131,7 @@ fn read_tables(text: &str, folder: &str, file: &Fields<'_, '_>) -> Result<Parsed
         operator: Operator::read(file, &nodes)?,
         has_faults: !is_lone_test && (of_run("faults").is_none() || !texts(of_run("faults"))?.is_empty()),
         without: list(of_run("without"), aliases::search_part)?,
-        known: test::known(test.as_ref(), texts(of_run("known"))?),
+        known: test::known(test.as_ref(), &texts(of_run("known"))?),
         date_ns: date::read(of_run("date"))?,
         nodes,
         client,

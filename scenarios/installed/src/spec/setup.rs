@@ -4,7 +4,7 @@ use std::{fmt::Write as _, path::Path};
 
 use harness::{
     plan::{Fields, Kernels, PlanError, Problem, Spot, field::quote},
-    system::Setup,
+    system::{KnownEntry, Setup},
 };
 
 use super::{SystemFile, aliases, calls, choices, entries, files, kernel, operator, paths, present, secrets, test};
@@ -117,7 +117,15 @@ impl Setup for SystemFile {
     }
 
     fn known_failures(&self) -> Vec<String> {
+        self.known.iter().map(|entry| entry.text().to_owned()).collect()
+    }
+
+    fn known_entries(&self) -> Vec<KnownEntry> {
         self.known.clone()
+    }
+
+    fn field_values(&self, fact: &str, field: &str) -> Option<Vec<String>> {
+        super::field_values::of(self, fact, field)
     }
 }
 

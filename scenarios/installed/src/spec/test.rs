@@ -12,7 +12,7 @@ use harness::{
     Plan,
     cli::called::word,
     plan::{Field as _, Fields, Knob, Nanos, PlanError, Problem},
-    system::released_entry,
+    system::KnownEntry,
 };
 use machine::kernel::delays::GROUPINGS;
 
@@ -30,6 +30,10 @@ pub const MACHINE: &str = "test";
 
 /// The variable with the directory in which the test sees its project.
 pub const PROJECT: &str = "PROJECT";
+
+/// The key with which `reenact test` marks a table that it adds to a system file with `known` entries. That table
+/// always has `surroundings`, so nothing else shows that the entries may have been written for release 0.5.0.
+pub const OLD_KNOWN_RULES: &str = "old-known-rules";
 
 /// The default of `timeout`. It is longer than the ten minutes after which Go ends a test and prints its stacks.
 const TIMEOUT: Nanos = Nanos::secs(900);
@@ -64,6 +68,8 @@ pub struct Test {
     pub results: Option<String>,
     /// The fingerprints of the failures that the baseline has shown to be no fault of the test.
     pub differences: Vec<String>,
+    /// Whether `known` entries also match a prefix of a case's name, and its short name.
+    pub has_old_known_rules: bool,
 }
 
 /// The things that a test sees.
@@ -82,7 +88,7 @@ impl Test {
     pub fn read(file: &Fields<'_, '_>) -> Result<Option<Self>, PlanError> {
         let Some(spot) = file.spot("test") else { return Ok(None) };
         let (table, is_alone) = (spot.fields("the test")?, file.spot("node").is_none());
-        table.only(&keys::of("test"))?;
+        table.only(&[keys::of("test"), vec![OLD_KNOWN_RULES]].concat())?;
         let words = match table.spot("command").filter(|spot| spot.text("").is_err()) {
             Some(spot) => spot.items("a command")?.map(|word| String::read(&word)).collect::<Result<_, _>>()?,
             None => Vec::new(),
@@ -123,6 +129,7 @@ impl Test {
         baseline.iter().try_for_each(|table| table.only(&["differences"]))?;
         let differences = texts(baseline.and_then(|table| table.spot("differences")))?;
         let env = environment(&table)?;
+        let has_old_known_rules = table.optional(OLD_KNOWN_RULES)?.unwrap_or(surroundings == Surroundings::Released);
         Ok(Some(Self {
             line,
             words,
@@ -135,6 +142,7 @@ impl Test {
             shell,
             results,
             differences,
+            has_old_known_rules,
         }))
     }
 
@@ -145,12 +153,11 @@ impl Test {
     }
 }
 
-/// Returns the entries of `known` with the meaning that they have beside this test.
-pub fn known(test: Option<&Test>, entries: Vec<String>) -> Vec<String> {
-    match test.map(|test| test.surroundings) {
-        Some(Surroundings::Released) => entries.into_iter().map(released_entry).collect(),
-        _ => entries,
-    }
+/// Parses the entries of `known`. They follow the rules of release 0.5.0 if they may have been written for it.
+pub fn known(test: Option<&Test>, entries: &[String]) -> Vec<KnownEntry> {
+    let has_old_rules = test.is_some_and(|test| test.has_old_known_rules);
+    let entries = entries.iter().map(|text| KnownEntry::parse(text));
+    if has_old_rules { entries.map(KnownEntry::with_old_rules).collect() } else { entries.collect() }
 }
 
 /// Returns the line for the shell that has these words.

@@ -9,7 +9,7 @@ use harness::{Plan, evidence::Term, failure::SubjectKind, plan::RecordedFailure}
 use super::needs::{is_about, is_ready_of};
 use crate::{
     check::{ASSERTIONS, COMES_BACK, INVARIANTS, NO_ALARMS, PROCEDURES_END, PROGRAMS_GO_ON, SURVIVES, TEST_PASSES},
-    spec::{Installed, SystemFile, flat, operations, secrets, steps::Kind, terms::Need, workloads},
+    spec::{Installed, SystemFile, flat, operations, secrets, steps::Kind, terms::Need, test, workloads},
 };
 
 /// Returns a need for each key that `now` sets differently than the plan, and that may hide the failure.
@@ -54,6 +54,8 @@ impl Change<'_> {
             ["workload", _, name] if drawn.is_some_and(|kind| workloads::guarantees(kind).contains(&name)) => true,
             // Reenact has added these tables.
             ["shell" | "baseline", ..] => true,
+            // Like `known` itself, this cannot hide the failure unnoticed.
+            ["test", test::OLD_KNOWN_RULES] => true,
             // A further check hides nothing.
             ["client", "read" | "dump" | "verify" | "copies"] if is_new => true,
             ["client", ..] if is_new && !plan.setup.client.has_program() && drawn.is_none() => true,

@@ -43,6 +43,7 @@ fn each_failing_case_has_its_cause_and_a_difference_hides_no_other() {
     let delay_ns = found.json["test_cases"][0]["delay_ns"].as_u64().unwrap();
     assert!((1_000_001..30_000_000).contains(&delay_ns), "{delay_ns}");
     let junit = fs::read_to_string(folder.path("junit.xml")).unwrap();
+    let (_, junit) = junit.split_once("<testsuite name=\"test\"").unwrap();
     assert_eq!(["<testcase ", "<failure ", "<error "].map(|tag| junit.matches(tag).count()), [4, 1, 2], "{junit}");
     folder.write("check.sh", &format!("{RUNNER}check passes true\n{differs}"));
     expect(test(&folder, "--results - --seeds 1..3", "sh check.sh"), 3, &[Is("/test_verdict", "passes-in-part")]);

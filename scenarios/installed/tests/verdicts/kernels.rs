@@ -35,9 +35,9 @@ fn parse(text: &str) -> Plan<Installed> {
 fn a_plan_without_the_key_gets_the_kernel_of_its_author() {
     let both = "knobs = { forks = true, name-server = true, epoll-wakes = true }\n";
     for (head, tail, version) in [
-        (HAND_WRITTEN.to_owned(), "", NEWEST),
-        (format!("{HAND_WRITTEN}knobs = {{ forks = true }}\n"), "", NEWEST),
-        (format!("{DRAWN}knobs = {{ time = '1s' }}\n"), "", NEWEST),
+        (HAND_WRITTEN.to_owned(), "", 3),
+        (format!("{HAND_WRITTEN}knobs = {{ forks = true }}\n"), "", 3),
+        (format!("{DRAWN}knobs = {{ time = '1s' }}\n"), "", 3),
         (HAND_WRITTEN.to_owned(), RECORDED, 1),
         ("scenario = 'faults'\n".to_owned(), "", 1),
         (format!("{DRAWN}knobs = {{ throttle = true }}\n"), "", 1),
@@ -65,7 +65,7 @@ fn a_kernel_that_the_program_lacks_is_refused() {
 fn shrink_resets_the_knobs_and_keeps_the_kernel() {
     // The failure of the last plan does not need `epoll-wakes`.
     for (choice, alarm, version, kept) in [
-        ("knobs = { burst = 2 }", "with names", NEWEST, vec![]),
+        ("knobs = { burst = 2 }", "with names", 3, vec![]),
         ("kernel = 1\nknobs = { burst = 2 }", "without names", 1, vec![]),
         ("kernel = 1\nknobs = { burst = 2, epoll-wakes = true }", "without names", 1, vec!["epoll-wakes"]),
     ] {

@@ -162,7 +162,7 @@ fn an_entry_of_a_released_table_may_end_in_a_word() {
     let table = "[test]\ncommand = 'sh check.sh'\n[run]\nknown = ['test-passes/fails/test_sav']";
     for (table, case, status) in [
         (table, "test_save", 3),
-        (table, "test_sav_and_close", 1),
+        (table, "test_sav_and_close", 3),
         (&table.replace("[run]", "results = '-'\n[run]"), "test_save", 1),
     ] {
         folder.write("system.toml", table);

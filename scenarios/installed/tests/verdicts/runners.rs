@@ -40,6 +40,7 @@ fn check(line: &str, files: &[(&str, &str)], faults: [&str; 2], name: &str, stac
     let found = expect(found, 1, &[Is("/test_cases/0/name", name), Is("/test_cases/0/cause", "always")]);
     assert_eq!(items(&found.json["test_cases"]).count(), 1, "{found}");
     let junit = fs::read_to_string(folder.path("junit.xml")).unwrap();
+    let (_, junit) = junit.split_once("<testsuite name=\"test\"").unwrap();
     assert_eq!(["<testcase ", "<failure ", "<skipped "].map(|tag| junit.matches(tag).count()), [3, 1, 1], "{junit}");
     write(faults[1]);
     // The baseline would wait for real.

@@ -8,7 +8,7 @@ use crate::{
     failure::About,
     plan::{Action as _, Needs, Plan, PlanError, Recorded, RecordedFailure, files::UsedFiles},
     result::RunResult,
-    system::{PlannerWithEvidence, Setup as _, System},
+    system::{KnownEntry, PlannerWithEvidence, Setup as _, System},
     verdict::Verdict,
 };
 
@@ -49,7 +49,7 @@ pub(crate) struct Body {
     /// The processes and the clients.
     pub endpoints: Vec<String>,
     /// See [`Setup::known_failures`](crate::system::Setup::known_failures).
-    pub known_failures: Vec<String>,
+    pub known_failures: Vec<KnownEntry>,
     /// The [`Plan`] with its type. Where [`AnyPlan`] has a field of the same name, that field overrides the one in
     /// here.
     typed: Arc<dyn Any + Send + Sync>,
@@ -81,7 +81,7 @@ impl AnyPlan {
             body: Arc::new(Body {
                 steps: plan.steps.iter().map(|step| step.action.kind()).collect(),
                 endpoints: plan.setup.endpoints(),
-                known_failures: plan.setup.known_failures().to_vec(),
+                known_failures: plan.setup.known_entries(),
                 typed: Arc::new(plan),
             }),
             is_recording: false,
@@ -230,7 +230,7 @@ impl AnyPlan {
     }
 
     /// Adds known failures to those of the plan's setup. The text of the plan does not contain them.
-    pub(crate) fn with_known(mut self, entries: &[String]) -> Self {
+    pub(crate) fn with_known(mut self, entries: &[KnownEntry]) -> Self {
         if !entries.is_empty() {
             Arc::make_mut(&mut self.body).known_failures.extend_from_slice(entries);
         }

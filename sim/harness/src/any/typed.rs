@@ -11,7 +11,7 @@ use crate::{
         defects::{Ended, Mutations, Tried},
     },
     event::{Event, Header, readable},
-    plan::{Place, Plan, PlanError},
+    plan::{Place, Plan, PlanError, Remark},
     registry::{self, List},
     renamed::Renamed,
     run::LeftOut,
@@ -25,6 +25,9 @@ use crate::{
 pub(crate) trait Typed: Sync {
     fn parse(&self, system: &'static AnySystem, text: &str) -> Result<AnyPlan, PlanError>;
     fn old_names(&self, text: &str) -> Vec<(Place, &'static Renamed)>;
+    fn review(&self, plan: &AnyPlan, text: &str) -> Result<Vec<Remark>, PlanError>;
+    /// Returns the present name of a kind of step.
+    fn step_name<'a>(&self, name: &'a str) -> &'a str;
     fn text(&self, plan: &AnyPlan) -> String;
     /// Each step as text.
     fn steps(&self, plan: &AnyPlan) -> Vec<String>;
@@ -72,6 +75,14 @@ impl<S: System> Typed for PhantomData<S> {
 
     fn old_names(&self, text: &str) -> Vec<(Place, &'static Renamed)> {
         Plan::<S>::old_names(text)
+    }
+
+    fn review(&self, plan: &AnyPlan, text: &str) -> Result<Vec<Remark>, PlanError> {
+        plan.typed::<S>().review(text)
+    }
+
+    fn step_name<'a>(&self, name: &'a str) -> &'a str {
+        Plan::<S>::step_name(name)
     }
 
     fn text(&self, plan: &AnyPlan) -> String {

@@ -54,7 +54,8 @@ pub(super) fn on_steps(system: &'static AnySystem, kinds: &[String], named: &[&s
     if let Some(other) = named.iter().find(|name| **name != system.swarm()) {
         return Err(Refused(format!("`--focus` chooses among random plans; leave out the scenario `{other}`")));
     }
-    let kinds = input::names("kind of step", kinds, system.steps.iter().map(|kind| kind.name))?;
+    let kinds: Vec<String> = kinds.iter().map(|kind| system.typed.step_name(kind).to_owned()).collect();
+    let kinds = input::names("kind of step", &kinds, system.steps.iter().map(|kind| kind.name))?;
     let all = kinds.join("` and `");
     let refused = Refused(format!("--focus: hardly any random plan has `{all}`; write a plan, and use `fuzz --plan`"));
     let search = move |seed: u64, options: &GenerateOptions, tries: usize| {
@@ -70,7 +71,7 @@ pub(super) fn on_steps(system: &'static AnySystem, kinds: &[String], named: &[&s
 impl Until {
     /// Whether a run has shown the failure that the user is looking for. A failure that matches an entry of `known`
     /// never counts, because the command would then pass without its other runs.
-    pub(super) fn is_reached(&self, known: &[String], plan: &AnyPlan, done: &Done) -> bool {
+    pub(super) fn is_reached(&self, known: &[known::KnownEntry], plan: &AnyPlan, done: &Done) -> bool {
         let Some(text) = self.text.as_ref().filter(|_| done.result.verdict.class.is_violation()) else { return false };
         let reports = [any_failure::summary(plan, &done.result, &done.stderr), any_failure::blamed_report(plan, done)];
         reports.iter().any(|report| wildcard::find(&unwrapped(text), &unwrapped(report)).is_some())

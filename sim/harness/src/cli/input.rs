@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use crate::{
     any::{AnyPlan, AnySystem, Systems},
     cli::{output, seeds::Seeds},
-    plan::{Place, Plan, PlanError, Vocabulary, error::nearest, text_of, vocabulary},
+    plan::{Place, Plan, PlanError, Remark, Vocabulary, error::nearest, text_of, vocabulary},
     renamed::Renamed,
     scenario::{self, GenerateOptions, Scenario},
     system::System,
@@ -54,15 +54,18 @@ pub fn is_same(one: &Path, other: &Path) -> bool {
 
 /// Reads a plan from a file. Prints a hint for each old name in it.
 pub fn plan_file<S: System>(path: &Path, vocabulary: &Vocabulary) -> Result<Plan<S>, Refused> {
-    read_plan(path, |text| Ok((Plan::parse(text, vocabulary)?, Plan::<S>::old_names(text))))
+    read_plan(path, |text| {
+        let plan = Plan::<S>::parse(text, vocabulary)?;
+        Ok(Read { old_names: Plan::<S>::old_names(text), remarks: plan.review(text)?, plan })
+    })
 }
 
 /// Reads a plan of any of the systems from a file. Prints a hint for each old name in it.
 pub(crate) fn any_plan_file(systems: Systems, path: &Path) -> Result<AnyPlan, Refused> {
     read_plan(path, |text| {
         let plan = systems.parse(text)?;
-        let old_names = plan.system.typed.old_names(text);
-        Ok((plan, old_names))
+        let typed = &plan.system.typed;
+        Ok(Read { old_names: typed.old_names(text), remarks: typed.review(&plan, text)?, plan })
     })
     .map_err(|refused| match super::tested::Tested::read(systems, path) {
         Ok(Some(tested)) if path.is_file() => {
@@ -118,19 +121,29 @@ fn has_foreign_system_file(systems: Systems, path: &Path) -> bool {
     !is_read && std::fs::read_to_string(path).is_ok_and(|text| matches!(has_key(&text), Ok(true)))
 }
 
-fn read_plan<P>(
-    path: &Path,
-    parse: impl FnOnce(&str) -> Result<(P, Vec<(Place, &'static Renamed)>), PlanError>,
-) -> Result<P, Refused> {
+/// A plan from a file, with everything that the user should be told about it.
+struct Read<P> {
+    plan: P,
+    old_names: Vec<(Place, &'static Renamed)>,
+    remarks: Vec<Remark>,
+}
+
+fn read_plan<P>(path: &Path, parse: impl FnOnce(&str) -> Result<Read<P>, PlanError>) -> Result<P, Refused> {
     let file = path.display().to_string();
     let bytes = std::fs::read(path).map_err(|error| Refused(format!("cannot read the plan {file}: {error}")))?;
     let refused = |error: PlanError| Refused(error.render(&file, &String::from_utf8_lossy(&bytes)));
-    let (plan, old_names) = text_of(&bytes).and_then(parse).map_err(refused)?;
+    let Read { plan, old_names, remarks } = text_of(&bytes).and_then(parse).map_err(refused)?;
     let mut hinted = Vec::new();
     for (place, renamed) in old_names {
         if !hinted.contains(&renamed) {
             output::hint(&format!("{file}:{place}: {renamed}"));
             hinted.push(renamed);
+        }
+    }
+    for remark in remarks {
+        match remark {
+            Remark::Hint(hint) => output::hint(&format!("{file}: {hint}")),
+            Remark::Mistake(mistake) => output::print_error(&format!("warning: {}", refused(mistake).0)),
         }
     }
     Ok(plan)

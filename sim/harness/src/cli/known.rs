@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use crate::{
     any::{AnySystem, Systems},
     cli::{
-        campaign::known,
+        campaign::known::KnownEntry,
         input::{self, Refused},
     },
     verdict::Class,
@@ -28,14 +28,14 @@ pub(super) struct Known {
 
 impl Known {
     /// Reads the plans, and returns the entries.
-    pub(super) fn entries(&self, systems: Systems, system: &AnySystem) -> Result<Vec<String>, Refused> {
+    pub(super) fn entries(&self, systems: Systems, system: &AnySystem) -> Result<Vec<KnownEntry>, Refused> {
         if system.needs_file && !self.known.is_empty() {
             return Err(Refused("--known: a system file lists its known failures in `known` of `[run]`".to_owned()));
         }
         let mut entries = Vec::new();
         for value in &self.known {
             if let Some(class) = Class::ALL.iter().find(|class| class.is_violation() && value == class.as_str()) {
-                entries.push(known::of_class(*class));
+                entries.push(KnownEntry::class(*class));
                 continue;
             }
             if !value.exists() {
@@ -53,7 +53,7 @@ impl Known {
     }
 }
 
-fn entry(systems: Systems, system: &AnySystem, file: &Path) -> Result<String, Refused> {
+fn entry(systems: Systems, system: &AnySystem, file: &Path) -> Result<KnownEntry, Refused> {
     let refused = |why: &str| Refused(format!("--known: {} {why}", file.display()));
     let plan = input::any_plan_file(systems, file)?;
     if !plan.system.is(system) {
@@ -66,7 +66,7 @@ fn entry(systems: Systems, system: &AnySystem, file: &Path) -> Result<String, Re
     if !text.trim_start_matches('\u{feff}').lines().any(explains) {
         return Err(refused("does not explain its failure; add a comment that begins with `# Cause:`"));
     }
-    Ok(known::of_plan(&recorded.fingerprint, &plan))
+    Ok(KnownEntry::exact(&recorded.fingerprint, plan.kinds_of_steps()))
 }
 
 /// Whether a line is a comment that states a cause.

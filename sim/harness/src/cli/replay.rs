@@ -19,7 +19,7 @@ use self::{print::Replayed, seeds::Trial};
 use crate::{
     any::{AnyPlan, AnySystem, Systems},
     cli::{
-        campaign::{self, interrupt, pool::Pool, proof::Proof},
+        campaign::{self, interrupt, known, pool::Pool, proof::Proof},
         exit, input,
         kept::Kept,
         output::{self, progress, text::inline},
@@ -203,6 +203,7 @@ fn run_seeds(
             true => entries.push(entry(file, None, trial.take_json(), &trial.proof())),
             false => trial.report(true)?,
         }
+        trial.warn_about_prefixes();
         proofs.push(trial.proof());
     }
     Ok((Proof::together(&proofs), entries))
@@ -254,6 +255,9 @@ fn run_once(
         if !args.json {
             ran.print_headline(&done);
         }
+        let known = &kept.plan.body.known_failures;
+        let accepted = known::accepts(known, &kept.plan, &done.result).then_some(&verdict.fingerprint);
+        known::warn_about_prefixes(known, done.result.evidence.known().chain(accepted));
         if !args.bisect {
             let calm = Pool { log_filter: None, run_timeout: args.pool.pool(system, false).run_timeout, ..pool };
             let find = || campaign::blame::find(&calm, plan, verdict, &[]);

@@ -12,7 +12,7 @@ use crate::{
         seeds::Seeds,
     },
     scenario::GenerateOptions,
-    system::{PlansFor, Setup},
+    system::{KnownEntry, PlansFor, Setup},
 };
 
 /// The directories with the releases to test.
@@ -69,7 +69,7 @@ pub struct Tested {
     /// The words of `--focus`.
     focus: Vec<String>,
     /// The entries of `--known`.
-    known: Vec<String>,
+    known: Vec<KnownEntry>,
 }
 
 impl Tested {
@@ -91,7 +91,7 @@ impl Tested {
     }
 
     /// The entries of `--known`.
-    pub(super) fn known(&self) -> &[String] {
+    pub(super) fn known(&self) -> &[KnownEntry] {
         &self.known
     }
 

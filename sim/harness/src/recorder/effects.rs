@@ -36,6 +36,8 @@ pub(super) struct Effect {
     /// Why the step never begins, if it does not.
     pub(super) not_begun: String,
     pub(super) has_begun: bool,
+    /// Whether the step checked that its event did not occur. Such a step is neither idle nor has an effect.
+    pub(super) has_waited_out: bool,
     pub(super) is_fault: bool,
     /// Why the step did nothing.
     pub(super) idle: Option<String>,
@@ -53,6 +55,7 @@ impl Effects {
                 When::On(on) => never_came(on),
             },
             has_begun: false,
+            has_waited_out: false,
             is_fault: true,
             idle: None,
             late_ms: 0,
@@ -66,7 +69,8 @@ impl Effects {
             let why = if effect.has_begun { effect.idle.clone()? } else { effect.not_begun.clone() };
             Some(IdleStep { step: position + 1, kind: effect.kind.to_owned(), why })
         };
-        self.steps.iter().enumerate().filter(|_| self.are_reported).filter_map(idle).collect()
+        let counted = self.steps.iter().enumerate().filter(|(_, effect)| self.are_reported && !effect.has_waited_out);
+        counted.filter_map(idle).collect()
     }
 
     /// The steps that took effect late, each with its delay in milliseconds.
@@ -79,7 +83,8 @@ impl Effects {
     /// count instead.
     pub(super) fn prove_nothing(&self) -> bool {
         let has_faults = self.steps.iter().any(|effect| effect.is_fault);
-        let mut counted = self.steps.iter().filter(|effect| effect.is_fault == has_faults).peekable();
+        let mut counted =
+            self.steps.iter().filter(|effect| effect.is_fault == has_faults && !effect.has_waited_out).peekable();
         self.are_reported
             && counted.peek().is_some()
             && counted.all(|effect| !effect.has_begun || effect.idle.is_some())
@@ -102,6 +107,7 @@ mod tests {
             kind: "kind",
             not_begun: "never".to_owned(),
             has_begun,
+            has_waited_out: false,
             is_fault,
             idle: idle.map(str::to_owned),
             late_ms: 0,

@@ -158,7 +158,8 @@ pub type PlannerWithEvidence<S> =
 
 /// Whether an entry of `known` matches this fingerprint, with any cause.
 pub fn may_be_known(entries: &[String], fingerprint: &str) -> bool {
-    known::unmet(entries, &[(fingerprint.to_owned(), 1)].into()).len() < entries.len()
+    let entries: Vec<_> = entries.iter().map(|text| known::KnownEntry::parse(text)).collect();
+    known::may_accept(&entries, fingerprint)
 }
 
 /// The purpose of a planner.

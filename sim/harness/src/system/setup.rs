@@ -37,6 +37,19 @@ pub trait Setup: Clone + fmt::Debug + PartialEq + Eq + Send + Sync + 'static {
         Vec::new()
     }
 
+    /// The known failures as matchers.
+    #[doc(hidden)]
+    fn known_entries(&self) -> Vec<super::KnownEntry> {
+        self.known_failures().iter().map(|text| super::KnownEntry::parse(text)).collect()
+    }
+
+    /// Returns all values that a text field of a fact can have, or `None` if it holds free text.
+    #[doc(hidden)]
+    fn field_values(&self, fact: &str, field: &str) -> Option<Vec<String>> {
+        let _ = (fact, field);
+        None
+    }
+
     /// Everything that the setup says about the system under test, but not where its file lies. A campaign goes on only
     /// while this text stays the same.
     #[doc(hidden)]

@@ -20,7 +20,7 @@ use harness::{
     },
     plan::{Nanos, field::quote},
     result::RunResult,
-    system::may_be_known,
+    system::{KnownEntry, may_accept},
     verdict::Class,
 };
 
@@ -147,7 +147,7 @@ impl Calm {
 
     /// Returns its failures, and the cases that pass without the simulation and have not run here.
     fn suspects(&self, real: &Real) -> BTreeMap<Key, Finding> {
-        let is_new = |fingerprint: &str| !may_be_known(&self.plan.setup.known, fingerprint);
+        let is_new = |fingerprint: &str| !may_accept(&self.plan.setup.known, fingerprint);
         let mut all = BTreeMap::new();
         for failure in self.result.failures.iter().filter(|it| it.check == CHECKER && is_new(&it.fingerprint)) {
             let mut finding = Finding::of(failure, Cause::OnlySimulated);
@@ -276,12 +276,12 @@ impl Compared {
         }
     }
 
-    fn add(&mut self, mut finding: Finding, known: &[String]) {
+    fn add(&mut self, mut finding: Finding, known: &[KnownEntry]) {
         // Some runners begin with the message, and some end with it.
         if finding.output.len() > 2 * LINES_SHOWN + 1 {
             finding.output.splice(LINES_SHOWN..finding.output.len() - LINES_SHOWN, ["…".to_owned()]);
         }
-        match may_be_known(known, &finding.fingerprint) {
+        match may_accept(known, &finding.fingerprint) {
             true => self.baseline.known.push(finding.fingerprint),
             false => self.baseline.findings.push(finding),
         }

@@ -68,7 +68,7 @@ pub struct Ran {
 
 impl Ran {
     /// The run of a plan.
-    pub(crate) fn new(plan: &AnyPlan, result: &RunResult, is_twice: bool, known: &[String]) -> Self {
+    pub(crate) fn new(plan: &AnyPlan, result: &RunResult, is_twice: bool, known: &[known::KnownEntry]) -> Self {
         let verdict = &result.verdict;
         let mut evidence = result.evidence.clone();
         evidence.take_used_files();

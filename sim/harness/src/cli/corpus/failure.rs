@@ -279,7 +279,7 @@ impl Record {
     }
 
     /// Whether one of the entries of `known` matches.
-    pub fn is_accepted(&self, entries: &[String]) -> bool {
+    pub fn is_accepted(&self, entries: &[known::KnownEntry]) -> bool {
         known::is_known(entries, self.class, &self.fingerprint, self.ingredients.as_deref().unwrap_or_default())
     }
 
@@ -308,7 +308,7 @@ impl Record {
 
     /// The fingerprint with the cause, if that is known.
     pub fn label(&self) -> String {
-        known::entry(&self.fingerprint, self.cause.as_deref().unwrap_or_default())
+        known::with_cause(&self.fingerprint, self.cause.as_deref().unwrap_or_default())
     }
 
     /// Writes the files of a run to an existing directory, which will be called `name` in the end.

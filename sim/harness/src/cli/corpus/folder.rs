@@ -36,6 +36,7 @@ use crate::{
         input::Refused,
     },
     plan::files::{self, UsedFiles},
+    system::KnownEntry,
 };
 
 /// Everything that determines the plan of a seed.
@@ -49,7 +50,7 @@ pub struct Identity {
     pub setup: String,
     /// The failures that the team knows.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub known: Vec<String>,
+    pub known: Vec<KnownEntry>,
     /// The build.
     pub build: String,
     /// The source of the plans.
@@ -522,6 +523,13 @@ impl Identity {
     /// A hash of all fields.
     pub fn digest(&self) -> String {
         format!("{:016x}", super::hash(&serde_json::to_string(self).expect("it is plain data")))
+    }
+
+    /// Returns the known failures with the rules of the build that ran the campaign.
+    pub fn known_as_written(&self) -> Vec<KnownEntry> {
+        // Releases 0.3.0 to 0.5.0 all reported this version.
+        let has_old_rules = self.build.split(' ').next() == Some("0.3.0");
+        self.known.iter().cloned().map(|entry| if has_old_rules { entry.with_old_rules() } else { entry }).collect()
     }
 
     /// The system that the campaign tests. Earlier versions name only the scenario of its random plans.

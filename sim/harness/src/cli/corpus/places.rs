@@ -12,6 +12,7 @@ use super::{
     folder::Folder,
     reader::{self, Reader},
 };
+use crate::system::KnownEntry;
 
 /// The most plans that a campaign keeps which have all ingredients of one cause. Further plans mostly have that cause,
 /// too.
@@ -53,7 +54,7 @@ impl Folder {
     }
 
     /// Decides whether the corpus keeps a failing run, and where. `entries` are the failures that the team knows.
-    pub fn place(&self, record: &Record, entries: &[String], reader: &mut Reader) -> anyhow::Result<Place> {
+    pub fn place(&self, record: &Record, entries: &[KnownEntry], reader: &mut Reader) -> anyhow::Result<Place> {
         let kin = self.kin(&record.fingerprint, reader)?;
         Ok(match standing_for(record, &kin, entries) {
             None => Place::Free(self.free_place(record, &kin)),
@@ -64,7 +65,7 @@ impl Folder {
 }
 
 /// The kept failure that stands for a run, and whether the run may replace it.
-fn standing_for<'a>(record: &Record, kin: &'a [Failure], entries: &[String]) -> Option<(&'a Failure, bool)> {
+fn standing_for<'a>(record: &Record, kin: &'a [Failure], entries: &[KnownEntry]) -> Option<(&'a Failure, bool)> {
     if record.ingredients.is_none() {
         return Some((kin.first()?, true));
     }

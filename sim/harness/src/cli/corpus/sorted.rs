@@ -149,7 +149,7 @@ fn sort(mut failures: Vec<Failure>, now: Option<&Summary>, earlier: &[Summary]) 
 
 fn status(failure: &Failure, kin: &[&Failure], sightings: Sightings, now: &Summary, earlier: &[Summary]) -> Status {
     let (record, exists) = (&failure.record, exists(failure, now));
-    if (exists || seeds_with(failure, now) > 0) && record.is_accepted(&now.campaign.identity.known) {
+    if (exists || seeds_with(failure, now) > 0) && record.is_accepted(&now.campaign.identity.known_as_written()) {
         return Status::Known;
     }
     if exists {

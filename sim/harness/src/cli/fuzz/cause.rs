@@ -24,7 +24,7 @@ pub fn find(
     pool: Pool,
     shrunk: &Shrunk,
     setup: Option<&AnyPlan>,
-    entries: &[String],
+    entries: &[known::KnownEntry],
     ends: Instant,
 ) -> std::io::Result<Option<Vec<String>>> {
     let plan = &shrunk.plan;

@@ -212,6 +212,7 @@ impl Reporter {
     pub fn report(&self, conclusion: &Conclusion<'_>, shard: Shard) {
         let Conclusion { overview, totals, gaps, obligations, summary, known, has_failed_setup, status, .. } =
             *conclusion;
+        known::warn_about_prefixes(known, totals.known.keys());
         if self.is_json {
             // Obligations and aims have fields of their own.
             let is_shown = |row: &Row| !matches!(row, Row::Met(_) | Row::Lacking(..) | Row::Against(..) | Row::Aim(_));
@@ -261,7 +262,7 @@ pub struct Conclusion<'a> {
     /// The lines in which the system sums up the runs.
     pub summary: &'a [String],
     /// The failures that the team knows.
-    pub known: &'a [String],
+    pub known: &'a [known::KnownEntry],
     /// Whether a failed set-up has ended the runs.
     pub has_failed_setup: bool,
     pub status: u8,

@@ -26,6 +26,7 @@ use crate::{
     evidence::Row,
     result::RunResult,
     scenario::GenerateOptions,
+    system::KnownEntry,
 };
 
 /// Makes the plan of a seed.
@@ -168,7 +169,7 @@ impl Source {
             false => format!("{} plans {:016x}", self.plans.len(), corpus::hash(&text)),
         };
         let setups = self.plans.iter().chain(self.tested.setup().filter(|_| self.is_random()));
-        let known: BTreeSet<&String> =
+        let known: BTreeSet<&KnownEntry> =
             setups.flat_map(|plan| &plan.body.known_failures).chain(self.tested.known()).collect();
         Identity {
             tests: system.name.to_owned(),

@@ -40,8 +40,20 @@ impl Server {
 
     /// Reports all cases. `table` is the text of the totals.
     pub fn report(&self, title: &str, table: &str, cases: &[Case]) -> anyhow::Result<()> {
+        self.report_with_runs(title, table, cases, Vec::new())
+    }
+
+    /// Reports the cases of a test. The JUnit file also lists `runs`, which would only repeat the job's annotations.
+    pub(crate) fn report_with_runs(
+        &self,
+        title: &str,
+        table: &str,
+        cases: &[Case],
+        runs: Vec<Case>,
+    ) -> anyhow::Result<()> {
         if let Some(path) = &self.junit {
-            keep::write(path, &junit::text(cases)?)?;
+            let all: Vec<Case> = cases.iter().cloned().chain(runs).collect();
+            keep::write(path, &junit::text(&all)?)?;
         }
         self.job.report(title, table, cases)
     }

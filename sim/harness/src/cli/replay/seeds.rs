@@ -14,6 +14,7 @@ use crate::{
         campaign::{
             self,
             coverage::{Ran, Totals},
+            known,
             pool::{Done, Pool},
             proof::{Proof, Runs},
         },
@@ -136,6 +137,11 @@ impl<'a> Trial<'a> {
         })?;
         bar.finish_and_clear();
         Ok(())
+    }
+
+    /// Warns about the known failures of the runs that only a prefix accepts.
+    pub fn warn_about_prefixes(&self) {
+        known::warn_about_prefixes(&self.kept.plan.body.known_failures, self.totals.known.keys());
     }
 
     /// Adds a run that [`Kept::weigh`] has seen. Its number is its seed.

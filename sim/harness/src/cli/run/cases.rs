@@ -19,7 +19,7 @@ use crate::{
     failure::Failure,
     plan::Nanos,
     result::RunResult,
-    system::may_be_known,
+    system::may_accept,
     verdict::Class,
 };
 
@@ -68,8 +68,7 @@ impl Listing {
     pub fn new(failed: &[&FailedRun], runs: u64, experiments: &dyn Experiments, out: &Path) -> Self {
         let mut all = BTreeMap::<&str, Entry>::new();
         for run @ FailedRun { plan, done, .. } in failed.iter().copied() {
-            let is_new =
-                |it: &&Failure| it.check == CHECKER && !may_be_known(&plan.body.known_failures, &it.fingerprint);
+            let is_new = |it: &&Failure| it.check == CHECKER && !may_accept(&plan.body.known_failures, &it.fingerprint);
             for failure in done.result.failures.iter().filter(is_new) {
                 all.entry(&failure.fingerprint).or_insert_with(|| Entry::of_run(failure, run)).seeds.push(plan.seed);
             }

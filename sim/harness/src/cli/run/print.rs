@@ -40,10 +40,11 @@ pub(in crate::cli) fn report(jobs: &Jobs<'_>, summary: Summary) -> anyhow::Resul
     } else {
         print_text(jobs, &summary, &table);
     }
-    let cases = cases(jobs, &summary);
+    known::warn_about_prefixes(&summary.known_entries, known_met(jobs, &summary).keys());
+    let (cases, further_runs) = cases(jobs, &summary);
     // The explanation of a failure can take long, so the user may have interrupted it.
     let is_interrupted = interrupt::happened() && summary.status != exit::USAGE;
-    let reported = jobs.server.report("Reenact", &table, &cases);
+    let reported = jobs.server.report_with_runs("Reenact", &table, &cases, further_runs);
     match summary.results.failures.into_values().find_map(|failure| failure.kept.err()) {
         Some(error) => Err(input::not_kept(error)),
         None => reported.map(|()| if is_interrupted { exit::INTERRUPTED } else { summary.status }),
@@ -168,24 +169,28 @@ fn commands(FailedRun { plan, done, kept }: &FailedRun) -> Option<String> {
     Some(any_failure::commands(plan.system, done.result.verdict.class, kept.as_ref().ok()?))
 }
 
-/// The runs and the doubts as a CI server shows them.
-fn cases(jobs: &Jobs<'_>, summary: &Summary) -> Vec<Case> {
+/// Returns the runs and the doubts as a CI server shows them. If the runner of a test reports its cases, they take the
+/// place of the runs that have a verdict, and those runs are returned separately.
+fn cases(jobs: &Jobs<'_>, summary: &Summary) -> (Vec<Case>, Vec<Case>) {
     let Summary { results, listing, .. } = summary;
-    // If the runner of a test reports its cases, they take the place of the runs that have a verdict.
     let by_case = matches!(jobs.target, Target::LoneTest(_)) && !results.test_cases.is_empty();
-    let mut cases = if by_case { BTreeMap::new() } else { results.cases.clone() };
-    let is_shown = |(_, failure): &(&u64, &FailedRun)| !by_case || failure.done.result.verdict.check != CHECKER;
-    for (number, failure @ FailedRun { plan, done, .. }) in results.failures.iter().filter(is_shown) {
+    let mut runs = results.cases.clone();
+    for (number, failure @ FailedRun { plan, done, .. }) in &results.failures {
         let mut case = Case::any_failed(plan, &done.result, &done.stderr, commands(failure).unwrap_or_default());
         case.text = any_failure::blamed_report(plan, done);
         if summary.test.as_ref().is_some_and(Conclusion::blames_simulation) {
             case.class = Class::Harness;
         }
-        cases.insert(*number, if failure.is_known() { case.known() } else { case });
+        runs.insert(*number, if failure.is_known() { case.known() } else { case });
     }
+    let is_outside_of_cases =
+        |number: &u64| results.failures.get(number).is_some_and(|failure| failure.done.result.verdict.check != CHECKER);
+    let (shown, replaced): (BTreeMap<_, _>, BTreeMap<_, _>) =
+        runs.into_iter().partition(|(number, _)| !by_case || is_outside_of_cases(number));
     let of_test = if by_case { listing.for_server(&results.test_cases) } else { listing.of_baseline_for_server() };
     let has_runs = results.tally.total().drawn > 0 || of_test.is_empty();
-    cases.into_values().chain(of_test).chain(summary.proof.cases().filter(|_| has_runs)).collect()
+    let cases = shown.into_values().chain(of_test).chain(summary.proof.cases().filter(|_| has_runs)).collect();
+    (cases, replaced.into_values().collect())
 }
 
 fn as_json(jobs: &Jobs<'_>, summary: &Summary) -> serde_json::Value {

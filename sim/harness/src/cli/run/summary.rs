@@ -33,7 +33,7 @@ pub(in crate::cli) struct Summary {
     /// The lines that say what the runs checked.
     pub(super) lines: Vec<String>,
     /// The entries of `known` in the system file.
-    pub(super) known_entries: Vec<String>,
+    pub(super) known_entries: Vec<known::KnownEntry>,
     /// The conclusion about a test without a system.
     pub(super) test: Option<Conclusion>,
     /// The failing cases of such a test.

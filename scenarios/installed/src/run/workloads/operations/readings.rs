@@ -2,7 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use harness::{event::Text, plan::Nanos, system::may_be_known};
+use harness::{
+    event::Text,
+    plan::Nanos,
+    system::{always_accepts, may_accept},
+};
 
 use super::{
     settler::{Activity, FIRST_PAUSE, Grade, Next, Observation, STILL, Settler},
@@ -314,7 +318,7 @@ fn findings(
 fn are_known(core: &Core<'_>, state: &State, findings: &[Finding]) -> bool {
     let all = findings.iter().flat_map(|finding| &finding.differences);
     let fingerprints: BTreeSet<String> = all.map(|it| it.fingerprint(&state.invariant.name)).collect();
-    fingerprints.iter().all(|fingerprint| may_be_known(&core.system.known, fingerprint))
+    fingerprints.iter().all(|fingerprint| may_accept(&core.system.known, fingerprint))
 }
 
 /// Ends the run with differences that have one fingerprint, unless that is known. Only the whole run shows whether an
@@ -344,10 +348,9 @@ fn report(world: &mut World<'_>, state: &State, finding: &Finding, alike: &[Diff
         lines,
         others,
     };
-    let without_cause: Vec<String> = known.iter().filter(|entry| !entry.contains(" when ")).cloned().collect();
-    if may_be_known(&without_cause, &fingerprint) {
+    if always_accepts(known, &fingerprint) {
         survival_mut(world).note_known(fingerprint);
-    } else if may_be_known(known, &fingerprint) {
+    } else if may_accept(known, &fingerprint) {
         survival_mut(world).defer(fingerprint, node, fact);
     } else {
         world.fact(node, fact);

@@ -6,7 +6,7 @@ use harness::{
     cases::{CaseOutcome, TestCase},
     event::Text,
     plan::Nanos,
-    system::{may_be_known, may_have_cause},
+    system::{KnownEntry, always_accepts, may_accept},
 };
 use machine::cluster::{HostId, ProgramId};
 use serde::{Deserialize, Serialize};
@@ -164,7 +164,7 @@ impl Test {
     }
 
     /// Returns the fact that ends the test.
-    pub fn verdict(&mut self, test: &test::Test, known: &[String]) -> Result<Fact, Stop> {
+    pub fn verdict(&mut self, test: &test::Test, known: &[KnownEntry]) -> Result<Fact, Stop> {
         let mut failures = match &self.stage {
             Stage::Concluded(Report { problem: Some(problem), .. }, _) if self.ended.is_some() => {
                 return fail("test-results", format!("the results of the test are incomplete, because {problem}"));
@@ -181,7 +181,7 @@ impl Test {
             !test.differences.iter().any(|it| harness::event::wildcard::matches(it, &failure.fingerprint()))
         });
         // A known case must not hide a new one.
-        failures.sort_by_key(|failure| may_be_known(known, &failure.fingerprint()));
+        failures.sort_by_key(|failure| may_accept(known, &failure.fingerprint()));
         self.pass_over_known(&mut failures, known);
         let Some(first) = failures.first() else {
             let status = self.ended.unwrap_or_default();
@@ -202,18 +202,12 @@ impl Test {
 
     /// Removes the known cases, if the runner has gone on after them and other cases have passed. Otherwise a known
     /// failure ends the run, which then proves nothing.
-    fn pass_over_known(&mut self, failures: &mut Vec<TestFailure>, known: &[String]) {
+    fn pass_over_known(&mut self, failures: &mut Vec<TestFailure>, known: &[KnownEntry]) {
         let Stage::Concluded(report, _) = &self.stage else { return };
         let has_passed = report.cases.iter().flatten().any(|case| case.outcome == CaseOutcome::Passed);
-        // An entry with a cause matches only some runs, and only the harness knows which.
-        let entries = Vec::from_iter(
-            known
-                .iter()
-                .filter(|entry| !may_have_cause(entry) || report.failures.iter().any(|it| it.fingerprint() == **entry))
-                .cloned(),
-        );
         if has_passed && !report.is_cut_short {
-            let passed_over = failures.extract_if(.., |failure| may_be_known(&entries, &failure.fingerprint()));
+            // An entry with a cause matches only some runs, and only the harness knows which.
+            let passed_over = failures.extract_if(.., |failure| always_accepts(known, &failure.fingerprint()));
             self.known = passed_over.map(|failure| failure.fingerprint()).collect();
         }
     }

@@ -1,0 +1,135 @@
+//! The rules by which entries match.
+
+use super::*;
+
+fn case(name: &str) -> String {
+    format!("test-passes/fails/{name}")
+}
+
+fn accepts_case(entry: KnownEntry, name: &str) -> bool {
+    is_known(&[entry], Class::Safety, &case(name), &[])
+}
+
+fn old(name: &str) -> KnownEntry {
+    KnownEntry::parse(&case(name)).with_old_rules()
+}
+
+#[test]
+fn an_entry_with_a_cause_needs_all_its_ingredients() {
+    let ingredients = ["kill of db", "db count = 1", "at log * when *"].map(String::from);
+    let is = |entry: &str| is_known(&[KnownEntry::parse(entry)], Class::Safety, "a/lost when read", &ingredients);
+    for entry in
+        ["lost when kill of db", "lost when read", "lost when kill,db count = 1", "lost when read when at log * when *"]
+    {
+        assert!(is(entry), "{entry}");
+    }
+    for entry in [
+        "lost when kill of api",
+        "lost when kill, pause",
+        "lost when db count = ",
+        "other when kill",
+        " when kill",
+        "a/ when ",
+    ] {
+        assert!(!is(entry), "{entry}");
+    }
+}
+
+#[test]
+fn entries_for_a_whole_fingerprint_or_a_class_match_nothing_else() {
+    let is = |entry, class, fingerprint| is_known(&[entry], class, fingerprint, &["lose".to_owned()]);
+    let exact = |cause: &[&str]| KnownEntry::exact("a/late", cause.iter().map(|it| (*it).to_owned()).collect());
+    assert!(is(exact(&[]), Class::Liveness, "a/late") && is(exact(&["lose"]), Class::Liveness, "a/late"));
+    assert!(!is(exact(&[]), Class::Liveness, "a/later") && !is(exact(&["wipe"]), Class::Liveness, "a/late"));
+    assert!(is(KnownEntry::class(Class::Liveness), Class::Liveness, "a/late"));
+    assert!(!is(KnownEntry::class(Class::Liveness), Class::Safety, "a/late"));
+    assert_eq!(unmet(&[exact(&[]), KnownEntry::class(Class::Crash)], &BTreeMap::new()), ["a/late"]);
+}
+
+#[test]
+fn the_entries_in_a_corpus_of_release_0_6_0_keep_their_meaning_and_their_text() {
+    let stored = r#"["==a/late when lose","every failure of the class crash","**test-passes/fails/sav","==1==ERROR"]"#;
+    let entries: Vec<KnownEntry> = serde_json::from_str(stored).unwrap();
+    assert_eq!(serde_json::to_string(&entries).unwrap(), stored);
+    let made = [KnownEntry::exact("a/late", vec!["lose".to_owned()]), KnownEntry::class(Class::Crash), old("sav")];
+    assert_eq!(entries[..3], made);
+    let is = |class, fingerprint: &str| is_known(&entries, class, fingerprint, &["lose".to_owned()]);
+    assert!(is(Class::Liveness, "a/late") && !is(Class::Liveness, "a/later") && is(Class::Crash, "b"));
+    assert!(is(Class::Safety, &case("save")) && is(Class::Safety, "alarm: ==1==ERROR: overflow"));
+}
+
+#[test]
+fn an_entry_for_a_case_matches_whole_names() {
+    let is = |entry: &str, name: &str| accepts_case(KnownEntry::parse(&case(entry)), name);
+    for (entry, name) in
+        [("save", "save"), ("save", "save[1]"), ("a.py", "a.py::b"), ("save*", "saves"), ("save_", "save_a")]
+    {
+        assert!(is(entry, name), "{entry} for {name}");
+    }
+    for (entry, name) in
+        [("save", "save_and_close"), ("saves it", "saves it twice"), ("a[1", "a[10]"), ("save", "cart.Cart.save")]
+    {
+        assert!(!is(entry, name), "{entry} for {name}");
+    }
+    assert!(is("exit: cannot", "exit: cannot open") && accepts_case(KnownEntry::parse("save"), "save_and_close"));
+}
+
+#[test]
+fn an_old_entry_matches_the_short_name_from_each_runner() {
+    for (entry, name) in [
+        ("test_total", "tests.test_cart.Cart.test_total"),
+        ("TestTotal", "example.com/shop/cart.TestTotal"),
+        ("TestTotal", "example.com/shop/cart.TestTotal/empty"),
+        ("TestTotal/v1.2", "cart.TestTotal/v1.2"),
+        ("tests::total", "shop tests::total"),
+        ("total", "shop::cart total"),
+        ("adds it up", "test/cart.js > cart > adds it up"),
+    ] {
+        assert!(accepts_case(old(entry), name), "{entry} for {name}");
+        assert!(accepts_case(KnownEntry::parse(&format!("fails/{entry}")).with_old_rules(), name), "{entry}");
+        assert_eq!(old(entry).replacement(&case(name)), None, "{entry} for {name}");
+    }
+    for (entry, name) in [
+        ("test_total", "test_cart.py::test_total"),
+        ("total", "cart.Cart.test_total"),
+        ("total", "shop tests::total"),
+        ("up", "test/cart.js > adds it up"),
+        ("total", "exit: cannot open cart.total"),
+    ] {
+        assert!(!accepts_case(old(entry), name), "{entry} for {name}");
+    }
+    assert!(!is_known(&[old("test_total")], Class::Safety, "test-passes/hangs/cart.Cart.test_total", &[]));
+}
+
+#[test]
+fn an_old_entry_matches_a_prefix_with_a_warning_that_names_the_exact_entry() {
+    for (entry, name) in [("save", "save_all"), ("sav", "save"), ("saves", "saves it"), ("save", "cart.save_all")] {
+        assert!(accepts_case(old(entry), name), "{entry} for {name}");
+        assert_eq!(old(entry).replacement(&case(name)), Some(case(name)));
+    }
+    assert_eq!(old("save when kill").replacement(&case("save_all")), Some(case("save_all when kill")));
+    let count = |entries: &[KnownEntry]| prefix_warnings(entries, &case("save_all")).len();
+    assert_eq!(count(&[old("save"), old("other")]), 1);
+    assert_eq!([count(&[old("save*")]), count(&[old("save_")]), count(&[old("save"), old("save_all")])], [0; 3]);
+    assert_eq!(unmet(&[old("save")], &BTreeMap::new()), [case("save")]);
+}
+
+#[test]
+fn the_advice_for_a_long_fingerprint_says_that_a_part_is_enough() {
+    assert!(advice("a/lost", &[]).starts_with("Accept:    add \"a/lost\" to `known`"));
+    let long = advice(&"word ".repeat(20), &["kill".to_owned()]);
+    assert!(long.contains("a few of its words are enough:\n") && long.ends_with(" when kill\"\n"), "{long}");
+}
+
+#[test]
+fn an_entry_matches_a_part_of_the_fingerprint_of_a_violation() {
+    let fingerprint = "programs-go-on/ended/db: bad\tfile\r";
+    let is = |entry: &str, class| is_known(&[KnownEntry::parse(entry)], class, fingerprint, &[]);
+    for entry in ["ended/db", "programs*db*file", "*", "**", "*bad*", "file\\r"] {
+        assert!(is(entry, Class::Crash), "{entry}");
+        assert!(!is(entry, Class::Harness) && !is(entry, Class::Inconclusive) && !is(entry, Class::Unarmed));
+    }
+    for entry in ["", " ", "db*ended", "ended/dc", "file*file"] {
+        assert!(!is(entry, Class::Crash), "{entry}");
+    }
+}
