@@ -8,7 +8,11 @@
 mod baseline;
 mod campaigns;
 mod documents;
+mod field_values;
 mod guides;
+mod old_kernels;
+mod old_known;
+mod release_0_6;
 mod released;
 mod servers;
 mod systems;

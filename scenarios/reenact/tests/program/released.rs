@@ -203,7 +203,7 @@ pub fn missing_fields(before: &Value, now: &Value) -> Vec<String> {
 
 #[test]
 fn the_list_of_a_corpus_keeps_its_fields() {
-    ["d6043f4", "377f2845", "57989555"].into_iter().for_each(compare_lists);
+    ["d6043f4", "377f2845", "57989555", "bd0db542"].into_iter().for_each(compare_lists);
 }
 
 fn compare_lists(commit: &str) {
@@ -229,7 +229,7 @@ fn guarantees(help: &str) -> BTreeSet<String> {
 
 #[test]
 fn commands_keep_their_options_defaults_and_statuses() {
-    ["d6043f4", "377f2845", "57989555"].into_iter().for_each(compare_helps);
+    ["d6043f4", "377f2845", "57989555", "bd0db542"].into_iter().for_each(compare_helps);
 }
 
 fn compare_helps(commit: &str) {
