@@ -71,7 +71,8 @@ fn the_saved_plans_of_each_kernel_show_their_failures() {
         (KERNEL_3, "acknowledged/lost-write"),
     ] {
         let files = files_of(release);
-        let output = reenact(&files.path().join(directory), &["replay", file, "--present", "--json"]);
+        // `--bisect` skips the runs that explain a failure.
+        let output = reenact(&files.path().join(directory), &["replay", file, "--bisect", "--json"]);
         let json: serde_json::Value = stdout(&output, 1).parse().expect("the output is JSON");
         let found = json["plans"][0]["runs"][0]["fingerprint"].as_str().unwrap_or_default();
         assert!(found.starts_with(fingerprint), "{release}: {found}");
