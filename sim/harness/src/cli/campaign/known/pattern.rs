@@ -45,7 +45,7 @@ impl Pattern {
         // People copy entries from the output, which escapes some characters.
         let mut forms = vec![fingerprint.to_owned(), inline(fingerprint)];
         if has_old_rules {
-            forms = forms.iter().flat_map(|form| with_short_names(form)).collect();
+            forms = forms.iter().flat_map(|form| with_old_forms(form)).collect();
         }
         let matches_a_part = || forms.iter().any(|form| wildcard::find(pattern, form).is_some());
         if matches!(self, Self::Part(_)) {
@@ -78,9 +78,13 @@ fn matches_whole_name(pattern: &str, fingerprint: &str) -> bool {
     ends.chain([fingerprint.len()]).any(|end| wildcard::matches(pattern, &fingerprint[..end]))
 }
 
-/// Returns a fingerprint, and the ones that release 0.5.0 may have given the same failed case.
-fn with_short_names(fingerprint: &str) -> Vec<String> {
+/// Returns a fingerprint, and the ones that release 0.5.0 may have given the same failure.
+fn with_old_forms(fingerprint: &str) -> Vec<String> {
     let start = format!("{}/fails/", cases::CHECKER);
+    // That release did not know which case hangs.
+    if fingerprint.starts_with(&format!("{}/hangs/", cases::CHECKER)) {
+        return vec![fingerprint.to_owned(), format!("{start}timeout")];
+    }
     let name = fingerprint.strip_prefix(&start).filter(|site| !is_of_whole_test(site));
     let short = name.into_iter().flat_map(short_names).map(|short| format!("{start}{short}"));
     std::iter::once(fingerprint.to_owned()).chain(short).collect()

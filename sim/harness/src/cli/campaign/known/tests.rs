@@ -102,6 +102,14 @@ fn an_old_entry_matches_the_short_name_from_each_runner() {
 }
 
 #[test]
+fn only_an_old_entry_for_a_timeout_accepts_a_case_that_hangs() {
+    let accepts = |entry, fingerprint| is_known(&[entry], Class::Safety, fingerprint, &[]);
+    assert!(accepts(old("timeout"), "test-passes/hangs/cart.test_total"));
+    assert!(!accepts(old("timeout"), "test-passes/crashes/cart.test_total"));
+    assert!(!accepts(KnownEntry::parse(&case("timeout")), "test-passes/hangs/cart.test_total"));
+}
+
+#[test]
 fn an_old_entry_matches_a_prefix_with_a_warning_that_names_the_exact_entry() {
     for (entry, name) in [("save", "save_all"), ("sav", "save"), ("saves", "saves it"), ("save", "cart.save_all")] {
         assert!(accepts_case(old(entry), name), "{entry} for {name}");
