@@ -7,6 +7,7 @@ use std::{
     process::Command,
 };
 
+use machine::kernel::version::NEWEST;
 use tempfile::TempDir;
 
 /// The kinds of `disguise.sh`, besides `plain`.
@@ -45,7 +46,7 @@ impl Place {
 
     /// Writes `plan.toml`.
     pub fn write_plan(&self, system: &str, steps: &str) {
-        let head = "reenact = 1\nscenario = 'faults'\nseed = '1'";
+        let head = format!("reenact = 1\nkernel = {NEWEST}\nscenario = 'faults'\nseed = '1'");
         self.write("plan.toml", &format!("{head}\nsystem = '''\n{system}'''\nsteps = [{steps}]\n"));
     }
 

@@ -11,7 +11,7 @@ use crate::{
 
 /// A folder with the program `saver`.
 pub fn with_saver() -> Folder {
-    let folder = Folder::with_newest_kernel();
+    let folder = Folder::new("");
     folder.write("saver.c", include_str!("saver.c"));
     compile(&folder, "cc", &["-pthread", "-o", "saver", "saver.c"]);
     folder

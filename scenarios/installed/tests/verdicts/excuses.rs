@@ -134,7 +134,9 @@ fn the_summary_counts_the_exits_that_are_excused() {
     expect(replay(&system("never"), &kill("1s", "db", "100ms")), 1, &[Fingerprint("programs-go-on/")]);
 
     let full = "{ at = '1s', do = 'disk-full', node = 'db', for = '500ms' }";
-    expect(replay(&format!("{SERVER}{CLIENT}every = '20ms'\n{RUN}"), full), 0, &[Excuse(&["disk-error", "db"])]);
+    // A full disk refuses only the writes that need a new block.
+    let folder = Folder::with_knobs("value-size = '8KiB', fill = 1000");
+    folder.expect(&format!("{SERVER}{CLIENT}every = '20ms'\n{RUN}"), full, 0, Excuse(&["disk-error", "db"]));
 }
 
 #[test]

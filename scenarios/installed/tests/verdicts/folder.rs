@@ -6,6 +6,7 @@ use std::{
     process::Command,
 };
 
+use machine::kernel::version::NEWEST;
 use tempfile::TempDir;
 
 use crate::outcome::{Outcome, Sign};
@@ -30,13 +31,18 @@ pub fn one_line(text: &str) -> String {
     text.split_whitespace().filter(|word| *word != "|").collect::<Vec<_>>().join(" ")
 }
 
-/// The folder, and further lines of its plans.
-pub struct Folder(TempDir, String);
+/// A temporary directory, and the settings of the plans that a test writes into it.
+pub struct Folder {
+    directory: TempDir,
+    kernel: u32,
+    knobs: String,
+}
 
 impl Folder {
-    /// A folder with this text as `system.toml`.
+    /// A folder with this text as `system.toml`. Its plans run on the newest kernel, as the plans of users do.
     pub fn new(system: &str) -> Self {
-        let folder = Self(tempfile::tempdir().expect("a folder can be made"), String::new());
+        let directory = tempfile::tempdir().expect("a folder can be made");
+        let folder = Self { directory, kernel: NEWEST, knobs: String::new() };
         for (name, program) in [("keeper", env!("CARGO_BIN_EXE_keeper")), ("prisoner", env!("CARGO_BIN_EXE_prisoner"))]
         {
             std::os::unix::fs::symlink(program, folder.path(name)).expect("the folder is writable");
@@ -47,17 +53,12 @@ impl Folder {
 
     /// An empty folder whose plans have these knobs.
     pub fn with_knobs(knobs: &str) -> Self {
-        Self(Self::new("").0, format!("knobs = {{ {knobs} }}\n"))
+        Self { knobs: format!("knobs = {{ {knobs} }}\n"), ..Self::new("") }
     }
 
-    /// An empty folder whose plans run on the newest kernel. Others count as those of the first release.
-    pub fn with_newest_kernel() -> Self {
-        Self::new("").on_newest_kernel()
-    }
-
-    /// Lets the plans of this folder run on the newest kernel.
-    pub fn on_newest_kernel(self) -> Self {
-        Self(self.0, format!("tests = 'installed'\n{}", self.1))
+    /// Makes the plans of this folder run on an older kernel. Only tests of that version need this.
+    pub fn on_kernel(self, kernel: u32) -> Self {
+        Self { kernel, ..self }
     }
 
     /// A system of one server.
@@ -134,7 +135,7 @@ impl Folder {
     /// Writes a plan with a system file and steps as `plan.toml`.
     pub fn write_plan(&self, system: &str, steps: &str) {
         let system = serde_json::to_string(system).expect("a text is plain data");
-        let head = format!("reenact = 1\nscenario = 'faults'\nseed = '1'\n{}", self.1);
+        let head = format!("reenact = 1\nkernel = {}\nscenario = 'faults'\nseed = '1'\n{}", self.kernel, self.knobs);
         self.write("plan.toml", &format!("{head}system = {system}\nsteps = [{steps}]\n"));
     }
 
@@ -157,6 +158,6 @@ impl Folder {
     }
 
     pub fn root(&self) -> &Path {
-        self.0.path()
+        self.directory.path()
     }
 }

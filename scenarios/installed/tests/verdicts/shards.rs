@@ -17,7 +17,7 @@ const SYSTEM: &str = "[node.shard]\ncount = 2\nholds = 'part'\ncommand = 'exec /
 const APPLY: &str = "{ at = '0s', do = 'apply', operations = ['1 a size=1', '2 b size=2', '2 c colour=red'] }";
 
 fn project(filter: &str) -> Folder {
-    let folder = Folder::with_newest_kernel();
+    let folder = Folder::new("");
     folder.write("route", "while read -r shards name field; do for shard in $(echo $shards | tr , ' '); do ./keeper put shard-$shard $name$shard $field || exit; done; done");
     let put = "[ -z \"$field\" ] || ./keeper put shard-1 $name $field=$value || exit";
     folder
@@ -65,7 +65,7 @@ fn a_server_may_finish_an_interrupted_operation_with_other_random_values() {
         )
     };
     let order = |name: &str| format!("echo order {name} $(od -An -N4 -tu4 /dev/urandom) >> orders");
-    let folder = Folder::with_newest_kernel();
+    let folder = Folder::new("");
     let serve = format!(
         "until [ -e taken ] || /here/keeper fields queue | grep -q size; do sleep 0.1; done\n[ -e taken ] || {{ mkdir taken; echo > intent; {}; rm intent; }}; exec sleep 1d",
         order("a")

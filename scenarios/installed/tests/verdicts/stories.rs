@@ -19,7 +19,7 @@ const SYSTEM: &str = "[node.db]\ncommand = 'exec /here/keeper services log --los
 
 /// Returns a directory whose plan kills `db` as step 3, among 32 power losses of the other machine.
 fn with_plan() -> Folder {
-    let folder = Folder::with_newest_kernel();
+    let folder = Folder::new("");
     let step = |number: u64| match number {
         3 => "{ at = '1s', do = 'kill', node = 'db', down = '10ms' }".to_owned(),
         _ => format!("{{ at = '{}ms', do = 'power-loss', node = 'bystander', down = '1ms' }}", 790 + 70 * number),
@@ -76,7 +76,7 @@ fn a_shrunk_fault_waits_for_an_event_and_survives_a_change_of_timing() {
     let serve = |pause: &str| {
         format!("[ ! -e busy ] || exit 1; sleep {pause}; : > new; mv new busy; sleep 0.01; rm busy; exec sleep 1d")
     };
-    let folder = Folder::with_newest_kernel();
+    let folder = Folder::new("");
     folder.write("serve", &serve("2.5"));
     // The window is 10 ms long, and its place depends on the time that the start takes.
     let hits =

@@ -217,11 +217,11 @@ fn a_comparison_of_states_outlasts_time_with_a_client_that_prints_its_history() 
     };
     let steps = "{ at = '1s', do = 'read-state' }, { after = 1, wait = '5s', do = 'restart', node = 'db' }, \
                  { after = 2, do = 'compare-state' }";
-    let folder = Folder::with_knobs("overtime = '30s'").on_newest_kernel();
+    let folder = Folder::with_knobs("overtime = '30s'");
     folder.expect(&system(""), steps, 0, CheckedTimes("survives", 1));
     folder.expect(&system("--invents"), steps, 1, Quotes("+ ghost ghost"));
     // A plan of an earlier release still ends at `time`.
-    Folder::with_knobs("overtime = '30s'").expect(&system("--invents"), steps, 3, All(&[]));
+    folder.on_kernel(2).expect(&system("--invents"), steps, 3, All(&[]));
 }
 
 #[test]
