@@ -48,6 +48,21 @@ pub fn tests(command: &mut Command) -> anyhow::Result<Count> {
     Ok(count)
 }
 
+/// Whether a test binary reported exactly one passed test. A test that exits the process with status 0 reports none.
+pub fn ran_one_test(output: &str) -> bool {
+    output.lines().rev().find_map(test_result) == Some(Count::one(true))
+}
+
+/// Returns the count that a queued step printed as its last line. Its exit status decides whether it passed.
+pub fn of_step(succeeded: bool, output: &str) -> Count {
+    let parse = |line: &str| {
+        let (passed, failed) = line.strip_suffix(" failed")?.split_once(" passed, ")?;
+        Some(Count { passed: passed.parse().ok()?, failed: failed.parse().ok()? })
+    };
+    let printed = output.lines().next_back().and_then(parse);
+    printed.filter(|count| succeeded == (count.failed == 0)).unwrap_or(Count::one(false))
+}
+
 /// Parses a line such as `test result: ok. 5 passed; 0 failed; …`.
 fn test_result(line: &str) -> Option<Count> {
     let (_, numbers) = line.strip_prefix("test result: ")?.split_once(". ")?;
@@ -68,5 +83,16 @@ mod tests {
         assert_eq!(test_result(line), Some(Count { passed: 12, failed: 3 }));
         assert_eq!(test_result("running 5 tests"), None);
         assert_eq!(test_result("test result: odd"), None);
+    }
+
+    #[test]
+    fn a_job_passes_only_if_it_says_so() {
+        assert!(ran_one_test("running 1 test\ntest result: ok. 1 passed; 0 failed; 0 ignored\n\n"));
+        assert!(!ran_one_test("running 0 tests\ntest result: ok. 0 passed; 0 failed; 1 ignored\n"));
+        assert!(!ran_one_test("running 1 test\n"));
+        assert_eq!(of_step(true, "text\n3 passed, 0 failed\n"), Count { passed: 3, failed: 0 });
+        assert_eq!(of_step(false, "2 passed, 1 failed\n"), Count { passed: 2, failed: 1 });
+        assert_eq!(of_step(false, "3 passed, 0 failed\n"), Count::one(false));
+        assert_eq!(of_step(true, ""), Count::one(false));
     }
 }

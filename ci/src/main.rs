@@ -4,12 +4,17 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `step` | the steps of the check |
-//! | `summary` | the table of their results and costs |
-//! | `cpu` | counts the CPU time of a step |
+//! | `step` | the table of steps |
+//! | `check` | runs the selected steps |
+//! | `changed` | selects the steps and tests that a diff can affect |
+//! | `queue` | runs jobs in parallel |
+//! | `suite` | builds the test binaries, and lists their tests |
+//! | `summary` | the report of results and costs |
+//! | `cpu` | measures the CPU time of a job |
 //! | `quick` | the tests of the README's test command |
 //! | `night` | the tests that run only at night |
 //! | `test` | calls of `cargo test` that use the build of `cargo reenact` |
+//! | `metadata` | the crates of the workspace |
 //! | `program` | builds and runs the program `reenact` |
 //! | `count` | counts the checks that pass and fail |
 //! | `style` | rules for single source files |
@@ -27,17 +32,22 @@
 
 mod archive;
 mod cargo;
+mod changed;
+mod check;
 mod count;
 mod cpu;
 mod finding;
 mod layers;
 mod lockfile;
+mod metadata;
 mod night;
 mod production;
 mod program;
+mod queue;
 mod quick;
 mod step;
 mod style;
+mod suite;
 mod summary;
 mod test;
 mod tokens;
@@ -48,6 +58,9 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
+
+use crate::changed::Affected;
+use crate::step::{Step, Tier};
 
 /// Checks this repository
 #[derive(Parser)]
@@ -67,7 +80,11 @@ enum Command {
         /// Runs the steps of the night instead, which search many seeds and replay the bugs of other programs
         #[arg(long, conflicts_with_all = ["only", "slow"])]
         night: bool,
-        /// Runs only these steps
+        /// Runs the steps and tests of CI that your changes since this commit can affect, including uncommitted ones
+        #[arg(long, value_name = "COMMIT", num_args = 0..=1, default_missing_value = "@{upstream}")]
+        #[arg(conflicts_with_all = ["slow", "night"])]
+        changed: Option<String>,
+        /// Runs only these steps, and the builds that they need
         #[arg(long, value_delimiter = ',', value_name = "STEP")]
         only: Vec<step::Name>,
         /// Leaves these steps out
@@ -85,6 +102,9 @@ enum Command {
         /// Runs only the tests with this text in their names, also ignored ones
         filter: Option<String>,
     },
+    /// Runs one step as a job of the queue
+    #[command(hide = true)]
+    Step { name: step::Name },
 }
 
 fn main() -> anyhow::Result<ExitCode> {
@@ -96,14 +116,20 @@ fn main() -> anyhow::Result<ExitCode> {
             step::print_list();
             true
         }
-        Command::Check { slow, night, only, except, .. } => {
-            let tier = match (slow, night) {
-                (true, _) => step::Tier::Slow,
-                (_, true) => step::Tier::Night,
-                _ => step::Tier::Quick,
+        Command::Check { slow, night, changed, only, except, .. } => {
+            let (tiers, affected) = match &changed {
+                Some(base) => (&[Tier::Quick, Tier::Slow][..], Affected::since(root, base)?),
+                None if slow => (&[Tier::Slow][..], Affected::Everything),
+                None if night => (&[Tier::Night][..], Affected::Everything),
+                None => (&[Tier::Quick][..], Affected::Everything),
             };
-            step::run(root, &only, &except, tier)?
+            let is_named =
+                |step: &Step| if only.is_empty() { tiers.contains(&step.tier) } else { only.contains(&step.name) };
+            let steps = step::STEPS.iter().filter(|step| is_named(step) && !except.contains(&step.name));
+            let selected: Vec<_> = steps.filter(|step| affected.includes_step(step)).map(|step| step.name).collect();
+            check::run(root, &selected, &affected)?
         }
+        Command::Step { name } => check::run_queued_step(root, name)?,
         Command::Test { name, filter } => {
             let count = test::of_crate(root, &name, filter.as_deref())?;
             println!("{count}");

@@ -1,7 +1,6 @@
 //! Finds the tests that run only at night: those with `#[ignore = "night: REASON"]`.
 //!
-//! A test program cannot select tests by the reason of `ignore`, so this module reads their names from the sources. The
-//! slow steps skip these names, and the steps of the night ask for the same ones. So each test runs in one of the two.
+//! A test binary does not list the reason of `ignore`, so this module reads the names from the sources.
 
 use std::path::Path;
 
@@ -11,15 +10,10 @@ use crate::workspace::Workspace;
 /// The beginning of the reason of such a test.
 pub const REASON: &str = "night: ";
 
-/// Returns the names of these tests, as arguments that select them.
+/// Returns the names of these tests.
 pub fn tests(root: &Path) -> anyhow::Result<Vec<String>> {
     let workspace = Workspace::read(root)?;
     Ok(workspace.rust_files().filter(|file| file.text.contains(REASON)).flat_map(|file| names(&file.text)).collect())
-}
-
-/// Returns the arguments that leave these tests out.
-pub fn skipped(root: &Path) -> anyhow::Result<Vec<String>> {
-    Ok(tests(root)?.into_iter().flat_map(|name| ["--skip".to_owned(), name]).collect())
 }
 
 fn names(text: &str) -> Vec<String> {

@@ -3,6 +3,8 @@
 //! They are chosen by what they show: each checker notices a broken system, and each command works once. A new test
 //! belongs here only if it is the first one of a checker or of a command, so the command stays quick.
 
+use crate::suite::Test;
+
 /// The test programs that run as a whole.
 pub const PROGRAMS: [&str; 9] = [
     // Each checker of the store reports a broken list of events, and accepts a sound one.
@@ -74,3 +76,14 @@ pub const OF_VERDICTS: [&str; 26] = [
     // `list`.
     "command_line::the_list_of_calls_says_how_far_each_is_supported",
 ];
+
+/// Fails if a test in [`OF_VERDICTS`] was renamed or ignored, because it would silently leave the test command.
+pub fn check_names(tests: &[Test]) -> anyhow::Result<()> {
+    let verdicts: Vec<&Test> = tests.iter().filter(|test| test.binary.target == VERDICTS).collect();
+    let exists = |name: &&str| verdicts.iter().any(|test| test.name == *name && !test.is_ignored);
+    match OF_VERDICTS.into_iter().find(|name| !exists(name)) {
+        // With `--changed`, the binary may not be selected.
+        Some(name) if !verdicts.is_empty() => anyhow::bail!("there is no test `{name}`; correct ci/src/quick.rs"),
+        _ => Ok(()),
+    }
+}

@@ -1,29 +1,24 @@
-//! The steps of `cargo check-all check`.
-//!
-//! Fast steps come first. If a step fails, the next ones run nevertheless, so one run reports all
-//! problems.
+//! The table of the steps of `cargo check-all check`.
 //!
 //! | module | contents |
 //! |---|---|
 //! | `sources` | steps that only read the sources |
 //! | `runs` | steps that run the program of `cargo reenact` |
-//! | `tests` | steps that run tests with the build of that program |
+//! | `tests` | assigns each test to its step |
 //! | `builds` | steps that need a further build |
 
 mod builds;
 mod runs;
 mod sources;
-mod tests;
+pub mod tests;
 
 use std::fmt;
 use std::path::Path;
-use std::time::Instant;
 
 use clap::ValueEnum;
 
 use crate::count::Count;
-use crate::cpu::CpuTime;
-use crate::summary::{self, Row};
+use crate::production;
 
 /// The name of a step, for the option `--only`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -33,15 +28,18 @@ pub enum Name {
     Layers,
     Version,
     Build,
+    BuildTests,
     Tests,
     Scenarios,
     Lints,
     MoreTests,
     SlowTests,
+    DocTests,
     Profiles,
     Production,
     #[value(alias = "absent")]
     ProductionTests,
+    ProductionSystem,
     Libraries,
     Systems,
     Hosts,
@@ -81,236 +79,346 @@ pub enum Tier {
     Night,
 }
 
-struct Step {
-    name: Name,
+pub struct Step {
+    pub name: Name,
     /// The property that the step checks.
     property: &'static str,
-    tier: Tier,
-    /// The CPU seconds that the step should need in a fresh clone, on the host of docs/speed.md.
-    share: u64,
-    run: fn(&Path) -> anyhow::Result<Count>,
+    pub tier: Tier,
+    pub work: Work,
+    /// The steps whose output this one uses. Each runs before the queue, or holds the same lock earlier.
+    requires: &'static [Name],
+    pub inputs: Inputs,
 }
 
-const STEPS: &[Step] = &[
+impl fmt::Display for Step {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{}: {}", self.name, self.property)
+    }
+}
+
+/// Checks something in the repository at this path.
+pub type Function = fn(&Path) -> anyhow::Result<Count>;
+
+/// How a step runs. A `lock` names the cargo build directory that its jobs use.
+#[derive(Clone, Copy)]
+pub enum Work {
+    /// Runs before the queue starts.
+    First(Function),
+    /// Builds the binaries that the selected `Tests` steps need.
+    BuildTests,
+    /// Runs as one job in the queue.
+    Queued { work: Function, lock: Option<&'static str> },
+    /// Runs each test that [`tests::step_of`] assigns to the step as one job in the queue.
+    Tests { lock: Option<&'static str> },
+}
+
+/// The changes for which `--changed` selects a step.
+#[derive(Clone, Copy)]
+pub enum Inputs {
+    AnyFile,
+    AnyCrate,
+    /// A change in one of these crates, or in their dependencies.
+    Crates(&'static [&'static str]),
+    /// Like `Crates`, but also a change in another file that their tests read.
+    TestsOf(&'static [&'static str]),
+    AnyCrateOrTestsOf(&'static str),
+}
+
+/// The build directory of `cargo reenact`.
+const MAIN: &str = "target/sim";
+
+pub const STEPS: &[Step] = &[
     Step {
         name: Name::Format,
         property: "`cargo fmt` changes no file",
         tier: Tier::Quick,
-        share: 5,
-        run: sources::format,
+        work: Work::First(sources::format),
+        requires: &[],
+        inputs: Inputs::AnyCrate,
     },
     Step {
         name: Name::Style,
         property: "source files follow the rules for style",
         tier: Tier::Quick,
-        share: 5,
-        run: sources::style,
+        work: Work::First(sources::style),
+        requires: &[],
+        inputs: Inputs::AnyCrate,
     },
     Step {
         name: Name::Layers,
         property: "crates and modules use only what they may",
         tier: Tier::Quick,
-        share: 5,
-        run: sources::layers,
+        work: Work::First(sources::layers),
+        requires: &[],
+        inputs: Inputs::AnyFile,
     },
     Step {
         name: Name::Version,
         property: "the changelog, the manifest and the list of releases agree",
         tier: Tier::Quick,
-        share: 1,
-        run: sources::version,
+        work: Work::First(sources::version),
+        requires: &[],
+        inputs: Inputs::AnyFile,
     },
     Step {
         name: Name::Build,
         property: "the program of `cargo reenact` builds",
         tier: Tier::Quick,
-        share: 550,
-        run: runs::build,
+        work: Work::First(runs::build),
+        requires: &[],
+        inputs: Inputs::Crates(&["reenact"]),
+    },
+    Step {
+        name: Name::BuildTests,
+        property: "the test binaries build",
+        tier: Tier::Quick,
+        work: Work::BuildTests,
+        requires: &[Name::Build],
+        inputs: Inputs::Crates(&[]),
     },
     Step {
         name: Name::Tests,
         property: "each checker notices a broken system, and each command works once",
         tier: Tier::Quick,
-        share: 200,
-        run: tests::quick,
+        work: Work::Tests { lock: None },
+        requires: &[Name::Build, Name::BuildTests],
+        inputs: Inputs::AnyFile,
     },
     Step {
         name: Name::Scenarios,
         property: "scenarios pass with four fixed seeds and the seed of this commit",
         tier: Tier::Quick,
-        share: 10,
-        run: runs::scenarios,
+        work: Work::Queued { work: runs::scenarios, lock: None },
+        requires: &[Name::Build],
+        inputs: Inputs::Crates(&["reenact"]),
     },
-    Step { name: Name::Lints, property: "clippy has no warnings", tier: Tier::Slow, share: 200, run: sources::lints },
+    Step {
+        name: Name::Lints,
+        property: "clippy has no warnings",
+        tier: Tier::Slow,
+        work: Work::Queued { work: sources::lints, lock: Some(sources::LINTS) },
+        requires: &[],
+        inputs: Inputs::AnyCrate,
+    },
     Step {
         name: Name::MoreTests,
         property: "all other tests pass that are not ignored",
         tier: Tier::Slow,
-        share: 500,
-        run: tests::more,
+        work: Work::Tests { lock: None },
+        requires: &[Name::Build, Name::BuildTests],
+        inputs: Inputs::AnyFile,
     },
     Step {
         name: Name::SlowTests,
         property: "the slow tests pass that need no server",
         tier: Tier::Slow,
-        share: 60,
-        run: tests::slow,
+        work: Work::Tests { lock: None },
+        requires: &[Name::Build, Name::BuildTests],
+        inputs: Inputs::AnyFile,
+    },
+    Step {
+        name: Name::DocTests,
+        property: "the examples in doc comments pass",
+        tier: Tier::Slow,
+        work: Work::Queued { work: builds::doc_tests, lock: Some(MAIN) },
+        requires: &[],
+        inputs: Inputs::AnyCrate,
     },
     Step {
         name: Name::Profiles,
         property: "code gives equal traces with and without optimisation",
         tier: Tier::Slow,
-        share: 70,
-        run: builds::profiles,
+        work: Work::Queued { work: builds::profiles, lock: Some(MAIN) },
+        requires: &[Name::Build],
+        inputs: Inputs::Crates(&["reenact"]),
     },
     Step {
         name: Name::Production,
         property: "the production program contains no failpoint and no defect",
         tier: Tier::Slow,
-        share: 170,
-        run: builds::production,
+        work: Work::Queued { work: builds::production, lock: Some(production::TARGET) },
+        requires: &[],
+        inputs: Inputs::Crates(&["node"]),
     },
     Step {
         name: Name::ProductionTests,
         property: "tests pass without failpoints, and checkers accept the events of a real cluster",
         tier: Tier::Slow,
-        share: 90,
-        run: builds::production_tests,
+        work: Work::Queued { work: builds::production_tests, lock: Some(production::TARGET) },
+        requires: &[Name::Build],
+        inputs: Inputs::Crates(&["node", "scenarios"]),
+    },
+    Step {
+        name: Name::ProductionSystem,
+        property: "the production program keeps acknowledged writes on simulated machines",
+        tier: Tier::Slow,
+        work: Work::Tests { lock: Some(production::TARGET) },
+        requires: &[Name::Build, Name::BuildTests, Name::Production],
+        inputs: Inputs::Crates(&["node", "installed"]),
     },
     Step {
         name: Name::Libraries,
         property: "SQLite and LMDB survive power losses on the simulated machine",
         tier: Tier::Slow,
-        share: 100,
-        run: builds::libraries,
+        work: Work::Queued { work: builds::libraries, lock: Some(MAIN) },
+        requires: &[],
+        inputs: Inputs::Crates(&["adapters"]),
     },
     Step {
         name: Name::Systems,
         property: "installed servers keep their guarantees, broken ones fail, and the guides are true",
         tier: Tier::Slow,
-        share: 480,
-        run: tests::systems,
+        work: Work::Tests { lock: None },
+        requires: &[Name::Build, Name::BuildTests],
+        inputs: Inputs::TestsOf(&["installed", "reenact"]),
     },
     Step {
         name: Name::Hosts,
         property: "a finding has the same trace on disguised hosts and in containers; needs Docker",
         tier: Tier::Slow,
-        share: 50,
-        run: tests::hosts,
+        work: Work::Tests { lock: None },
+        requires: &[Name::Build, Name::BuildTests],
+        inputs: Inputs::TestsOf(&["installed"]),
     },
     Step {
         name: Name::Users,
         property: "users and permissions on the simulated machine agree with the real kernel; needs root",
         tier: Tier::Slow,
-        share: 5,
-        run: tests::users,
+        work: Work::Tests { lock: None },
+        requires: &[Name::Build, Name::BuildTests],
+        inputs: Inputs::TestsOf(&["machine"]),
     },
     Step {
         name: Name::Histories,
         property: "public histories of Jepsen and Porcupine get their known verdicts",
         tier: Tier::Slow,
-        share: 5,
-        run: tests::histories,
+        work: Work::Tests { lock: None },
+        requires: &[Name::Build, Name::BuildTests],
+        inputs: Inputs::TestsOf(&["histories"]),
     },
     Step {
         name: Name::Compose,
         property: "compose files mean the same as for Docker Compose",
         tier: Tier::Slow,
-        share: 5,
-        run: tests::compose,
+        work: Work::Tests { lock: None },
+        requires: &[Name::Build, Name::BuildTests],
+        inputs: Inputs::TestsOf(&["compose"]),
     },
     Step {
         name: Name::Pages,
         property: "Chromium shows the reports without an error",
         tier: Tier::Slow,
-        share: 20,
-        run: tests::pages,
+        work: Work::Tests { lock: None },
+        requires: &[Name::Build, Name::BuildTests],
+        inputs: Inputs::TestsOf(&["harness"]),
     },
     Step {
         name: Name::Outside,
         property: "the program of the guide and programs for released crates build and run",
         tier: Tier::Slow,
-        share: 20,
-        run: builds::outside,
+        work: Work::Tests { lock: Some(MAIN) },
+        requires: &[Name::Build, Name::BuildTests],
+        inputs: Inputs::AnyCrateOrTestsOf("ci"),
     },
     Step {
         name: Name::Interface,
         property: "the public items are those of the releases, and the listed additions",
         tier: Tier::Slow,
-        share: 110,
-        run: sources::interface,
+        work: Work::Queued { work: sources::interface, lock: Some(sources::LINTS) },
+        requires: &[],
+        inputs: Inputs::AnyCrateOrTestsOf("interface"),
     },
     Step {
         name: Name::Tools,
         property: "the tests of `interface` and `mutator` pass",
         tier: Tier::Slow,
-        share: 50,
-        run: builds::tools,
+        work: Work::Queued { work: builds::tools, lock: Some(sources::LINTS) },
+        requires: &[],
+        inputs: Inputs::Crates(&["interface", "mutator"]),
     },
     Step {
         name: Name::Python,
         property: "ruff and mypy have no warnings",
         tier: Tier::Slow,
-        share: 5,
-        run: sources::python,
+        work: Work::Queued { work: sources::python, lock: None },
+        requires: &[],
+        inputs: Inputs::AnyFile,
     },
     Step {
         name: Name::Workflows,
         property: "actionlint and shellcheck have no warnings",
         tier: Tier::Slow,
-        share: 5,
-        run: sources::workflows,
+        work: Work::Queued { work: sources::workflows, lock: None },
+        requires: &[],
+        inputs: Inputs::AnyFile,
     },
     Step {
         name: Name::Book,
         property: "mdBook builds the manual without a warning, and no link is broken",
         tier: Tier::Slow,
-        share: 5,
-        run: sources::book,
+        work: Work::Queued { work: sources::book, lock: None },
+        requires: &[],
+        inputs: Inputs::AnyFile,
     },
     Step {
         name: Name::Packages,
         property: "cargo packs all crates, and the manual's lines install the archive of a release",
         tier: Tier::Slow,
-        share: 40,
-        run: runs::packages,
+        work: Work::Queued { work: runs::packages, lock: Some(MAIN) },
+        requires: &[Name::Build],
+        inputs: Inputs::AnyFile,
     },
     Step {
         name: Name::WithoutMachine,
         property: "for other architectures, the program builds without the simulated Linux machine, and says so",
         tier: Tier::Slow,
-        share: 5,
-        run: builds::without_machine,
+        work: Work::Queued { work: builds::without_machine, lock: Some(MAIN) },
+        requires: &[],
+        inputs: Inputs::Crates(&["reenact"]),
     },
     Step {
         name: Name::Searches,
         property: "searches over many seeds find their bugs, and the bugs of other programs show their causes",
         tier: Tier::Night,
-        share: 650,
-        run: tests::searches,
+        work: Work::Tests { lock: None },
+        requires: &[Name::Build, Name::BuildTests],
+        inputs: Inputs::AnyFile,
     },
     Step {
         name: Name::MoreSeeds,
         property: "scenarios, property tests and the comparison with the real kernel pass with more seeds",
         tier: Tier::Night,
-        share: 150,
-        run: runs::more_seeds,
+        work: Work::Queued { work: runs::more_seeds, lock: Some(MAIN) },
+        requires: &[Name::Build],
+        inputs: Inputs::AnyFile,
     },
     Step {
         name: Name::AllLibraries,
         property: "the other storage libraries fail as their findings say",
         tier: Tier::Night,
-        share: 430,
-        run: builds::all_libraries,
+        work: Work::Queued { work: builds::all_libraries, lock: None },
+        requires: &[],
+        inputs: Inputs::AnyFile,
     },
     Step {
         name: Name::NewestCrates,
         property: "crates outside of this repository build with the newest dependencies, and run",
         tier: Tier::Night,
-        share: 380,
-        run: builds::newest_crates,
+        work: Work::Tests { lock: Some("target/outside") },
+        requires: &[Name::Build, Name::BuildTests],
+        inputs: Inputs::AnyFile,
     },
 ];
+
+pub fn named(name: Name) -> &'static Step {
+    &STEPS[name as usize]
+}
+
+/// Returns these steps and those that they require, in the order of the table.
+pub fn with_requirements(names: &[Name]) -> Vec<&'static Step> {
+    let is_required = |step: &Step| names.iter().any(|name| named(*name).requires.contains(&step.name));
+    STEPS.iter().filter(|step| names.contains(&step.name) || is_required(step)).collect()
+}
 
 pub fn print_list() {
     for step in STEPS {
@@ -323,34 +431,9 @@ pub fn print_list() {
     }
 }
 
-/// Runs the steps in `only`, or those of `tier` if `only` is empty. Prints a summary and returns whether all passed.
-pub fn run(root: &Path, only: &[Name], except: &[Name], tier: Tier) -> anyhow::Result<bool> {
-    let is_selected = |step: &&Step| if only.is_empty() { step.tier == tier } else { only.contains(&step.name) };
-    let steps = STEPS.iter().filter(is_selected).filter(|step| !except.contains(&step.name));
-    let rows: Vec<Row> = steps.map(|step| run_step(root, step)).collect();
-    let total = summary::total(&rows);
-    println!("\n{}\n{total}", summary::table(&rows));
-    Ok(total.failed == 0)
-}
-
-fn run_step(root: &Path, step: &Step) -> Row {
-    println!("== {}: {}", step.name, step.property);
-    let started = Instant::now();
-    let cpu_time = CpuTime::start();
-    let count = (step.run)(root).unwrap_or_else(|error| {
-        println!("error: {error:#}");
-        Count::one(false)
-    });
-    let cpu_seconds = cpu_time.and_then(CpuTime::seconds);
-    Row { name: step.name.to_string(), count, elapsed: started.elapsed(), cpu_seconds, share: step.share }
-}
-
 #[cfg(test)]
 mod table_tests {
     use super::*;
-
-    /// The CPU seconds of two cores in 45 minutes, which is half of the time after which CI gives up.
-    const BUDGET: u64 = 2 * 45 * 60;
 
     #[test]
     fn every_name_has_one_step() {
@@ -359,8 +442,9 @@ mod table_tests {
     }
 
     #[test]
-    fn the_shares_of_ci_fit_its_budget() {
-        let shares: u64 = STEPS.iter().filter(|step| step.tier != Tier::Night).map(|step| step.share).sum();
-        assert!(shares <= BUDGET, "the shares are {shares} CPU seconds; move a search to the night");
+    fn a_step_of_tests_builds_the_program_and_the_tests() {
+        for step in STEPS.iter().filter(|step| matches!(step.work, Work::Tests { .. })) {
+            assert!(step.requires.starts_with(&[Name::Build, Name::BuildTests]), "{}", step.name);
+        }
     }
 }

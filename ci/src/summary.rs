@@ -1,77 +1,173 @@
-//! The table at the end of `cargo check-all check`: the result of each step, and its CPU time beside its share.
+//! The report at the end of `cargo check-all check`: the result and the CPU time of each step, and the costliest tests.
 //!
-//! The times are a report and decide nothing, because hosts differ. They show which step has grown.
+//! Hosts differ in speed, so the times decide nothing. The report also gives each time as a multiple of the first build
+//! of the same clone. That ratio is comparable between hosts, and shows which step has grown.
 
+use std::cmp::Reverse;
+use std::fs;
+use std::path::Path;
 use std::time::Duration;
 
+use anyhow::Context;
+
 use crate::count::Count;
+use crate::cpu::Cost;
+use crate::step::Name;
 
-/// The result and the costs of one step.
-pub struct Row {
-    pub name: String,
-    pub count: Count,
-    pub elapsed: Duration,
-    /// `None` if the host cannot count it.
-    pub cpu_seconds: Option<u64>,
-    /// The step's share of the budget, in CPU seconds.
-    pub share: u64,
+/// Contains the CPU milliseconds of the clone's first build, if a check ran that build.
+const FIRST_BUILD: &str = "target/first-build-ms";
+
+/// Contains the cost of each test of the last check that ran tests.
+const TEST_COSTS: &str = "target/test-costs.tsv";
+
+/// The number of tests that the report lists by their cost.
+const COSTLIEST: usize = 10;
+
+pub struct Report {
+    steps: Vec<StepRow>,
+    tests: Vec<TestRow>,
 }
 
-/// Returns the table, with a last row for the sums.
-pub fn table(rows: &[Row]) -> String {
-    let all = Row {
-        name: "all".to_owned(),
-        count: total(rows),
-        elapsed: rows.iter().map(|row| row.elapsed).sum(),
-        cpu_seconds: rows.iter().map(|row| row.cpu_seconds).sum(),
-        share: rows.iter().map(|row| row.share).sum(),
-    };
-    let mut lines = vec![format!("{:<20}{:<8}{:>7}{:>7}{:>7}", "step", "result", "real s", "CPU s", "share")];
-    lines.extend(rows.iter().chain([&all]).map(line));
-    if all.cpu_seconds.is_none() {
-        lines.push("this host does not count CPU time; set kernel.perf_event_paranoid to 2, or run as root".to_owned());
+struct StepRow {
+    name: Name,
+    count: Count,
+    cpu: Option<Duration>,
+}
+
+struct TestRow {
+    step: Name,
+    name: String,
+    passed: bool,
+    cost: Cost,
+}
+
+impl Report {
+    pub fn new(steps: impl Iterator<Item = Name>) -> Self {
+        let row = |name| StepRow { name, count: Count::default(), cpu: Some(Duration::ZERO) };
+        Self { steps: steps.map(row).collect(), tests: Vec::new() }
     }
-    lines.join("\n")
+
+    pub fn add_step(&mut self, name: Name, count: Count, cost: Cost) {
+        let row = self.steps.iter_mut().find(|row| row.name == name).expect("only selected steps run");
+        row.count += count;
+        row.cpu = row.cpu.zip(cost.cpu).map(|(sum, cpu)| sum + cpu);
+    }
+
+    pub fn add_test(&mut self, step: Name, name: String, passed: bool, cost: Cost) {
+        self.add_step(step, Count::one(passed), cost);
+        let index = self.tests.partition_point(|row| Reverse(row.cost.cpu) <= Reverse(cost.cpu));
+        self.tests.insert(index, TestRow { step, name, passed, cost });
+    }
+
+    pub fn has_passed(&self, name: Name) -> bool {
+        self.steps.iter().any(|row| row.name == name && row.count.failed == 0)
+    }
+
+    pub fn cpu_of(&self, name: Name) -> Option<Duration> {
+        self.steps.iter().find(|row| row.name == name)?.cpu
+    }
+
+    /// Adds up the checks of all steps.
+    pub fn total(&self) -> Count {
+        let mut total = Count::default();
+        self.steps.iter().for_each(|row| total += row.count);
+        total
+    }
+
+    /// Writes one line for each test, the costliest first.
+    pub fn save_costs(&self, root: &Path) -> anyhow::Result<()> {
+        if self.tests.is_empty() {
+            return Ok(());
+        }
+        let mut text = "CPU s\treal s\tstep\ttest\n".to_owned();
+        for TestRow { step, name, cost, .. } in &self.tests {
+            text += &format!("{}\t{}\t{step}\t{name}\n", seconds(cost.cpu, 2), seconds(Some(cost.real), 2));
+        }
+        fs::write(root.join(TEST_COSTS), text).with_context(|| format!("write {TEST_COSTS}"))
+    }
+
+    /// Returns the text of the report. `whole` is the cost of the whole check.
+    pub fn render(&self, whole: Cost, first_build: Option<Duration>) -> String {
+        let mut lines = Vec::new();
+        if !self.tests.is_empty() && whole.cpu.is_some() {
+            lines.push(format!("  CPU s  test ({TEST_COSTS} lists all)"));
+            let costliest = self.tests.iter().take(COSTLIEST);
+            lines.extend(costliest.map(|test| format!("{:>7}  {}", seconds(test.cost.cpu, 0), test.name)));
+            lines.push(String::new());
+        }
+        let ratio_heading = if first_build.is_some() { "  first builds" } else { "" };
+        lines.push(format!("{:<20}{:<9}{:>7}{:>7}{ratio_heading}", "step", "result", "checks", "CPU s"));
+        lines.extend(self.steps.iter().map(|row| step_line(&row.name.to_string(), row.count, row.cpu, first_build)));
+        lines.push(step_line("all", self.total(), whole.cpu, first_build));
+        lines.push(format!("real time: {} s", whole.real.as_secs()));
+        if whole.cpu.is_none() {
+            lines.push("this host does not count CPU time; set kernel.perf_event_paranoid to 2, or run as root".into());
+        }
+        lines.extend(self.tests.iter().filter(|test| !test.passed).map(|test| format!("FAILED: {}", test.name)));
+        lines.join("\n")
+    }
 }
 
-/// Adds the checks of all steps.
-pub fn total(rows: &[Row]) -> Count {
-    let mut total = Count::default();
-    rows.iter().for_each(|row| total += row.count);
-    total
+fn step_line(name: &str, count: Count, cpu: Option<Duration>, first_build: Option<Duration>) -> String {
+    let result = match count {
+        Count { failed: 1.., .. } => "FAILED",
+        Count { passed: 0, .. } => "not run",
+        _ => "ok",
+    };
+    let ratio = match cpu.zip(first_build) {
+        Some((cpu, first_build)) => format!("{:>14.2}", cpu.div_duration_f64(first_build)),
+        None => String::new(),
+    };
+    format!("{name:<20}{result:<9}{:>7}{:>7}{ratio}", count.passed + count.failed, seconds(cpu, 0))
 }
 
-fn line(row: &Row) -> String {
-    let result = if row.count.failed == 0 { "ok" } else { "FAILED" };
-    let cpu = row.cpu_seconds.map_or("?".to_owned(), |seconds| seconds.to_string());
-    let excess = row.cpu_seconds.and_then(|seconds| seconds.checked_sub(row.share)).filter(|excess| *excess > 0);
-    let remark = excess.map_or(String::new(), |excess| format!("  {excess} over its share"));
-    format!("{:<20}{result:<8}{:>7}{cpu:>7}{:>7}{remark}", row.name, row.elapsed.as_secs(), row.share)
+fn seconds(time: Option<Duration>, decimals: usize) -> String {
+    time.map_or("?".to_owned(), |time| format!("{:.decimals$}", time.as_secs_f64()))
+}
+
+/// Saves the CPU time of the clone's first build, for the reports of this check and later ones.
+pub fn save_first_build(root: &Path, cpu: Duration) -> anyhow::Result<()> {
+    fs::write(root.join(FIRST_BUILD), cpu.as_millis().to_string()).with_context(|| format!("write {FIRST_BUILD}"))
+}
+
+pub fn first_build(root: &Path) -> Option<Duration> {
+    fs::read_to_string(root.join(FIRST_BUILD)).ok()?.parse().ok().map(Duration::from_millis)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn row(name: &str, passed: bool, cpu_seconds: Option<u64>) -> Row {
-        let (name, count) = (name.to_owned(), Count::one(passed));
-        Row { name, count, elapsed: Duration::from_secs(3), cpu_seconds, share: 10 }
+    fn cost(cpu_seconds: Option<u64>) -> Cost {
+        Cost { real: Duration::from_secs(3), cpu: cpu_seconds.map(Duration::from_secs) }
     }
 
     #[test]
-    fn a_step_over_its_share_is_marked_and_still_passes() {
-        let rows = [row("lints", true, Some(14)), row("tests", false, Some(6))];
-        let expected = "step                result   real s  CPU s  share\n\
-                        lints               ok            3     14     10  4 over its share\n\
-                        tests               FAILED        3      6     10\n\
-                        all                 FAILED        6     20     20";
-        assert_eq!(table(&rows), expected);
-        assert_eq!(total(&rows), Count { passed: 1, failed: 1 });
+    fn the_report_relates_costs_to_the_first_build_and_names_failed_tests() {
+        let mut report = Report::new([Name::Lints, Name::Tests, Name::Pages].into_iter());
+        report.add_step(Name::Lints, Count::one(true), cost(Some(50)));
+        report.add_test(Name::Tests, "cheap".to_owned(), false, cost(Some(2)));
+        report.add_test(Name::Tests, "costly".to_owned(), true, cost(Some(8)));
+        let expected = "  CPU s  test (target/test-costs.tsv lists all)
+      8  costly
+      2  cheap
+
+step                result    checks  CPU s  first builds
+lints               ok             1     50          0.50
+tests               FAILED         2     10          0.10
+pages               not run        0      0          0.00
+all                 FAILED         3     61          0.61
+real time: 3 s
+FAILED: cheap";
+        assert_eq!(report.render(cost(Some(61)), Some(Duration::from_secs(100))), expected);
+        assert_eq!(report.total(), Count { passed: 2, failed: 1 });
     }
 
     #[test]
     fn a_host_without_the_counter_gets_a_remedy() {
-        let table = table(&[row("lints", true, None)]);
-        assert!(table.contains("      ?     10\n") && table.contains("kernel.perf_event_paranoid"), "{table}");
+        let mut report = Report::new([Name::Lints].into_iter());
+        report.add_step(Name::Lints, Count::one(true), cost(None));
+        let text = report.render(cost(None), None);
+        assert!(text.contains("      1      ?\n") && text.contains("kernel.perf_event_paranoid"), "{text}");
     }
 }

@@ -8,13 +8,13 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::Context;
-use serde::Deserialize;
 
 use crate::count::{self, Count};
+use crate::metadata::{Metadata, Target};
 use crate::{cargo, program};
 
 /// The variable that tells the tests of `installed` which program they start.
-const TESTED: &str = "REENACT_TESTED_PROGRAM";
+pub const TESTED: &str = "REENACT_TESTED_PROGRAM";
 
 /// Crates that only the tests of storage libraries compile. A user who runs an adapter gets the level of the profile.
 const UNOPTIMISED: [&str; 3] = ["adapters", "libsqlite3-sys", "rusqlite"];
@@ -29,13 +29,12 @@ pub fn command(root: &Path) -> Command {
     command
 }
 
-/// Builds the program `reenact`, and returns a command that tests it. `selection` has further arguments.
-pub fn of_workspace(root: &Path, selection: &[&str]) -> anyhow::Result<Command> {
-    program::build(root)?;
+/// Returns a command that tests the program `reenact`, which must be built already. `selection` has further arguments.
+pub fn of_workspace(root: &Path, selection: &[&str]) -> Command {
     let mut command = command(root);
     // The tools `mutator` and `interface` are no default members, because they need other features.
     command.args(selection).env(TESTED, root.join(program::PATH));
-    Ok(command)
+    command
 }
 
 /// Runs the tests of one crate that have `filter` in their names. It builds no crate that depends on this one, and
@@ -51,60 +50,14 @@ pub fn of_crate(root: &Path, name: &str, filter: Option<&str>) -> anyhow::Result
     count::tests(&mut command)
 }
 
-#[derive(Deserialize)]
-struct Metadata {
-    packages: Vec<Package>,
-}
-
-impl Metadata {
-    fn read(root: &Path) -> anyhow::Result<Self> {
-        let output = cargo::command(root, &["metadata", "--no-deps", "--format-version=1"]).output();
-        let output = output.context("start `cargo metadata`")?;
-        serde_json::from_slice(&output.stdout)
-            .with_context(|| format!("`cargo metadata` fails: {}", String::from_utf8_lossy(&output.stderr)))
-    }
-}
-
-#[derive(Deserialize)]
-struct Package {
-    name: String,
-    targets: Vec<Target>,
-}
-
-#[derive(Deserialize)]
-struct Target {
-    name: String,
-    kind: Vec<String>,
-    test: bool,
-    #[serde(default, rename = "required-features")]
-    required_features: Vec<String>,
-}
-
-impl Target {
-    /// Whether plain `cargo test` runs it.
-    fn is_tested(&self) -> bool {
-        self.test && self.required_features.is_empty()
-    }
-}
-
-/// Returns the names of the programs in the directories `tests` that plain `cargo test` runs.
-pub fn programs(root: &Path) -> anyhow::Result<Vec<String>> {
-    let targets = Metadata::read(root)?.packages.into_iter().flat_map(|package| package.targets);
-    Ok(targets.filter(|target| target.is_tested() && target.kind == ["test"]).map(|target| target.name).collect())
-}
-
 /// The options of cargo that select the test programs of a crate.
 fn targets(root: &Path, name: &str) -> anyhow::Result<Vec<String>> {
-    let Metadata { packages } = Metadata::read(root)?;
+    let Metadata { packages, .. } = Metadata::read(root)?;
     let names = || packages.iter().map(|package| &package.name[..]).collect::<Vec<_>>().join(", ");
     let package = packages.iter().find(|package| package.name == name);
     let package = package.with_context(|| format!("there is no crate `{name}`; name one of {}", names()))?;
-    let option = |target: &Target| match target.kind.first().map(String::as_str) {
-        Some(kind @ ("test" | "bin" | "example")) => format!("--{kind}={}", target.name),
-        _ => "--lib".to_owned(),
-    };
     let tested = package.targets.iter().filter(|target| target.is_tested());
-    let options: Vec<String> = tested.map(option).collect();
+    let options: Vec<String> = tested.map(Target::option).collect();
     anyhow::ensure!(
         !options.is_empty(),
         "`{name}` has no tests that need only a clone; `check --list` shows the slow steps"

@@ -1,6 +1,5 @@
 //! The steps that need a further build, besides that of `cargo reenact` and its tests.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
@@ -10,17 +9,17 @@ use super::sources::LINTS;
 use crate::count::{self, Count};
 use crate::{cargo, production, program, test};
 
-/// Builds the program as for other processors, and with the store and its simulator unoptimised. One build serves
-/// two steps. Returns a copy, because all builds of the program have one path.
+/// Builds the program as for other architectures, and with the store and its simulator unoptimised. One build serves
+/// two steps.
 fn other_program(root: &Path) -> anyhow::Result<PathBuf> {
-    let mut build = cargo::command(root, &["build", "--profile", "sim", "-p", "reenact"]);
+    const TARGET: &str = "target/unoptimised";
+    let mut build = cargo::command(root, &["build", "--profile", "sim", "-p", "reenact", "--target-dir", TARGET]);
+    // It shares the libraries of `cargo reenact`, but must not replace the program that tests are running.
+    build.env("CARGO_BUILD_BUILD_DIR", root.join("target"));
     build.arg("--features=scenarios/without-machine");
     build.args(["node", "scenarios", "sim"].map(|name| format!("--config=profile.sim.package.{name}.opt-level=0")));
     ensure!(cargo::run(&mut build, |_| ())?, "the program does not build without the machine");
-    let copy = root.join("target/sim/reenact-unoptimised");
-    fs::copy(root.join(program::PATH), &copy).with_context(|| format!("write {}", copy.display()))?;
-    program::build(root)?;
-    Ok(copy)
+    Ok(root.join(TARGET).join("sim/reenact"))
 }
 
 fn output(root: &Path, program: &Path, arguments: &[&str]) -> anyhow::Result<Output> {
@@ -81,9 +80,8 @@ pub fn production_tests(root: &Path) -> anyhow::Result<Count> {
     let mut tests = cargo::command(root, &["test", "--release", "-p", "env", "-p", "failpoints", "-p", "node"]);
     tests.args(["--target-dir", production::TARGET, "--no-fail-fast", production::QUICK]);
     let mut count = count::tests(&mut tests)?;
-    // The tests have replaced the program that the step `systems` runs.
+    // The tests have replaced the program that the step `production-system` runs.
     ensure!(production::build(root)?, "the production program does not build");
-    program::build(root)?;
     for name in ["real-cluster", "real-storm"] {
         count += program::run(root, &["check", &format!("{}/tmp/{name}.jsonl", production::TARGET)])?;
     }
@@ -104,14 +102,8 @@ pub fn all_libraries(root: &Path) -> anyhow::Result<Count> {
     count::tests(tests.arg("--config=profile.sim.package.'*'.opt-level=0"))
 }
 
-/// Compiles programs of users with the libraries of this workspace, and runs them.
-pub fn outside(root: &Path) -> anyhow::Result<Count> {
-    count::tests(test::command(root).args(["--test", "outside"]))
-}
-
-/// Builds the same programs as their users do, with cargo and without the lock file.
-pub fn newest_crates(root: &Path) -> anyhow::Result<Count> {
-    count::tests(test::command(root).args(["--test", "outside", "--", "--ignored"]))
+pub fn doc_tests(root: &Path) -> anyhow::Result<Count> {
+    count::tests(test::command(root).arg("--doc"))
 }
 
 /// Tests the crates that are no default members.

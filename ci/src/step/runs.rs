@@ -13,7 +13,6 @@ pub fn build(root: &Path) -> anyhow::Result<Count> {
 /// Runs the scenarios with fixed seeds, so that a new failure comes from the change. The seed of
 /// the commit differs from commit to commit, so other seeds are tried over time.
 pub fn scenarios(root: &Path) -> anyhow::Result<Count> {
-    program::build(root)?;
     let mut count = program::run(root, &["run", "--seeds", "1..4", "--junit", "target/scenarios.xml"])?;
     if let Some(seed) = commit_seed(root) {
         count += program::run(root, &["run", "--seed", &seed.to_string()])?;
@@ -24,10 +23,10 @@ pub fn scenarios(root: &Path) -> anyhow::Result<Count> {
 /// Runs the scenarios and the comparison with the real kernel with more seeds, and the properties of the checkers with
 /// ten times as many cases.
 pub fn more_seeds(root: &Path) -> anyhow::Result<Count> {
-    let mut properties = test::of_workspace(root, &["--test", "event_files", "properties"])?;
+    let mut properties = test::of_workspace(root, &["--test", "event_files", "properties"]);
     let mut count = program::run(root, &["run", "--seeds", "5..20"])?;
     count += count::tests(properties.env("PROPTEST_CASES", "50000"))?;
-    count += count::tests(&mut test::of_workspace(root, &["--test", "kernel", "--", "--ignored"])?)?;
+    count += count::tests(&mut test::of_workspace(root, &["--test", "kernel", "--", "--ignored"]))?;
     Ok(count)
 }
 
@@ -45,7 +44,6 @@ fn seed_from_hash(hash: &str) -> Option<u64> {
 /// Packs the crates and the program. Other steps build the same sources, so cargo need not.
 pub fn packages(root: &Path) -> anyhow::Result<Count> {
     let mut count = Count::one(cargo::succeeds(root, &["package", "--workspace", "--no-verify", "--allow-dirty"])?);
-    program::build(root)?;
     archive::check(root, program::PATH)?;
     count += Count::one(true);
     Ok(count)

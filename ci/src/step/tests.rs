@@ -1,112 +1,88 @@
-//! The steps that run tests. They all use the build of `cargo reenact`.
-//!
-//! Together they run each test once: `quick` has the chosen ones, `more` the others that are not ignored, `searches`
-//! those of the night, and the remaining steps the slow ones.
+//! Assigns each test of the workspace to one step, so that no test runs twice and none is left out.
 
-use std::path::Path;
+use super::Name;
+use crate::metadata::Target;
+use crate::quick;
+use crate::suite::Test;
 
-use crate::count::{self, Count};
-use crate::{night, quick, test};
+/// The modules whose slow tests need servers or Python.
+const SERVER_MODULES: [&str; 4] = ["guides::", "python::", "races::", "servers::"];
 
-/// The modules with slow tests that need servers or Python.
-const OF_SYSTEMS: [&str; 4] = ["guides::", "python::", "races::", "servers::"];
+/// The binary whose tests call cargo, and so lock the main build directory.
+pub const OUTSIDE: &str = "outside";
 
-/// The modules with slow tests that need Docker, or other users.
-const OF_HOSTS: [&str; 4] = ["container::", "docker::", "examples::", "findings::"];
-
-/// The test program that compares the simulated machine with the real kernel. It ignores no test, but takes `--ignored`
-/// as the wish for more seeds.
-const KERNEL: &str = "kernel";
-
-pub fn quick(root: &Path) -> anyhow::Result<Count> {
-    let mut count = count::tests(test::of_workspace(root, &[])?.args(options(quick::PROGRAMS)))?;
-    let mut verdicts = test::of_workspace(root, &["--test", quick::VERDICTS, "--", "--exact"])?;
-    let chosen = count::tests(verdicts.args(quick::OF_VERDICTS))?;
-    if chosen.failed == 0 && chosen.passed != quick::OF_VERDICTS.len() {
-        println!("a chosen test has not run; remedy: correct its name in ci/src/quick.rs");
-        count += Count::one(false);
+/// Returns the step that runs a test. `night` lists the functions that are marked as nightly tests.
+///
+/// Returns `None` for the one test that `ci/jobs/hosts` runs.
+pub fn step_of(test: &Test, night: &[String]) -> Option<Name> {
+    let binary = if test.binary.is_integration_test { test.binary.target.as_str() } else { "" };
+    let function = test.name.rsplit("::").next().unwrap_or_default();
+    if test.is_ignored && night.iter().any(|name| name == function) {
+        return Some(if binary == OUTSIDE { Name::NewestCrates } else { Name::Searches });
     }
-    count += chosen;
-    Ok(count)
+    Some(match (binary, test.is_ignored) {
+        (OUTSIDE, _) => Name::Outside,
+        ("systems", _) if test.name.starts_with("production::") => Name::ProductionSystem,
+        ("systems", _) => Name::Systems,
+        ("public", _) => Name::Histories,
+        ("oracle", _) => Name::Compose,
+        ("browser", _) => Name::Pages,
+        ("kernel", true) => Name::Users,
+        ("hosts", true) if function.starts_with("nightly_") => return None,
+        ("hosts", true) => Name::Hosts,
+        (_, true) if SERVER_MODULES.iter().any(|module| test.name.starts_with(module)) => Name::Systems,
+        (_, true) => Name::SlowTests,
+        (_, false) if quick::PROGRAMS.contains(&binary) => Name::Tests,
+        (quick::VERDICTS, false) if quick::OF_VERDICTS.contains(&test.name.as_str()) => Name::Tests,
+        (_, false) => Name::MoreTests,
+    })
 }
 
-pub fn more(root: &Path) -> anyhow::Result<Count> {
-    let mut programs = test::programs(root)?;
-    programs.retain(|name| name != quick::VERDICTS && !quick::PROGRAMS.contains(&name.as_str()));
-    let mut count = count::tests(test::of_workspace(root, &["--lib", "--bin=ci"])?.args(options(programs)))?;
-    let mut verdicts = test::of_workspace(root, &["--test", quick::VERDICTS, "--", "--exact"])?;
-    count += count::tests(verdicts.args(skipped(quick::OF_VERDICTS)))?;
-    count += count::tests(&mut test::of_workspace(root, &["--doc"])?)?;
-    Ok(count)
+/// Whether a binary can contain tests of a step. A check compiles only the binaries that its steps need.
+pub fn may_contain(target: &Target, step: Name) -> bool {
+    let is_one_of = |binaries: &[&str]| target.is_integration_test() && binaries.contains(&target.name.as_str());
+    match step {
+        Name::Tests => is_one_of(&quick::PROGRAMS) || is_one_of(&[quick::VERDICTS]),
+        Name::Outside | Name::NewestCrates => is_one_of(&[OUTSIDE]),
+        Name::ProductionSystem => is_one_of(&["systems"]),
+        Name::Histories => is_one_of(&["public"]),
+        Name::Compose => is_one_of(&["oracle"]),
+        Name::Pages => is_one_of(&["browser"]),
+        Name::Users => is_one_of(&["kernel"]),
+        Name::Hosts => is_one_of(&["hosts"]),
+        _ => true,
+    }
 }
 
-/// Runs all slow tests that no other step has, so that none is left out.
-pub fn slow(root: &Path) -> anyhow::Result<Count> {
-    let others = skipped(OF_SYSTEMS.into_iter().chain(OF_HOSTS));
-    count::tests(ignored(root)?.args(others).args(night::skipped(root)?))
+/// Returns a key that sorts expensive tests first, so that the queue ends with tests that take milliseconds.
+pub fn queue_position(test: &Test) -> impl Ord + use<> {
+    let starts_servers = test.is_ignored || test.binary.target == "systems";
+    let simulates_programs = ["installed", "reenact"].contains(&test.binary.package.as_str());
+    (!starts_servers, !test.binary.is_integration_test, !simulates_programs)
 }
 
-/// Tests servers that are installed. One of them is the program that the step `production` builds.
-pub fn systems(root: &Path) -> anyhow::Result<Count> {
-    let mut count = count::tests(&mut test::of_workspace(root, &["--test", "systems"])?)?;
-    count += count::tests(ignored(root)?.args(OF_SYSTEMS).args(night::skipped(root)?))?;
-    Ok(count)
-}
+#[cfg(test)]
+mod assignment {
+    use super::*;
 
-/// The step `tests` has the other tests of this program, and `ci/jobs/hosts` the long one.
-pub fn hosts(root: &Path) -> anyhow::Result<Count> {
-    let selection = ["--test", "hosts", "--", "--ignored", "--skip", "nightly"];
-    count::tests(test::of_workspace(root, &selection)?.args(OF_HOSTS).args(night::skipped(root)?))
-}
-
-pub fn searches(root: &Path) -> anyhow::Result<Count> {
-    let mut count = count::tests(&mut test::of_workspace(root, &["--test", "systems", "--", "--ignored"])?)?;
-    count += count::tests(ignored(root)?.args(night::tests(root)?))?;
-    count += count::tests(oracle(root)?.args(["--", "--ignored"]))?;
-    Ok(count)
-}
-
-/// Runs the comparison with the real kernel that only root can run. Fails for other users.
-pub fn users(root: &Path) -> anyhow::Result<Count> {
-    count::tests(&mut test::of_workspace(root, &["--test", KERNEL, "--", "--ignored", "users"])?)
-}
-
-/// Checks histories that are not part of the project. Fails if they are missing.
-pub fn histories(root: &Path) -> anyhow::Result<Count> {
-    count::tests(&mut test::of_workspace(root, &["--test", "public"])?)
-}
-
-pub fn compose(root: &Path) -> anyhow::Result<Count> {
-    count::tests(&mut oracle(root)?)
-}
-
-/// Returns a command for the comparison with Docker Compose. Plain `cargo test` leaves that program out.
-fn oracle(root: &Path) -> anyhow::Result<std::process::Command> {
-    let compose = std::env::var_os("REENACT_COMPOSE").unwrap_or(root.join("target/tools/bin/docker-compose").into());
-    let mut command = test::of_workspace(root, &["--test", "oracle"])?;
-    command.env("REENACT_COMPOSE", compose);
-    Ok(command)
-}
-
-/// Opens reports in a browser.
-pub fn pages(root: &Path) -> anyhow::Result<Count> {
-    count::tests(&mut test::of_workspace(root, &["--test", "browser"])?)
-}
-
-/// Returns a command for the ignored tests of the workspace. Further arguments select among them.
-fn ignored(root: &Path) -> anyhow::Result<std::process::Command> {
-    let programs = test::programs(root)?.into_iter().filter(|name| name != KERNEL);
-    let mut command = test::of_workspace(root, &["--lib", "--bin=ci"])?;
-    command.args(options(programs)).args(["--", "--ignored"]);
-    Ok(command)
-}
-
-/// Returns the options of cargo that select these test programs.
-fn options(programs: impl IntoIterator<Item = impl AsRef<str>>) -> impl Iterator<Item = String> {
-    programs.into_iter().map(|name| format!("--test={}", name.as_ref()))
-}
-
-/// Returns the arguments of a test program that leave these tests out.
-fn skipped<'a>(tests: impl IntoIterator<Item = &'a str>) -> impl Iterator<Item = &'a str> {
-    tests.into_iter().flat_map(|name| ["--skip", name])
+    #[test]
+    fn a_test_belongs_to_the_step_of_its_binary_and_its_mark() {
+        let night = ["a_search".to_owned()];
+        for (binary, name, is_ignored, step) in [
+            ("program", "a_command", false, Some(Name::Tests)),
+            ("verdicts", quick::OF_VERDICTS[0], false, Some(Name::Tests)),
+            ("verdicts", "steps::a_replay", false, Some(Name::MoreTests)),
+            ("a_new_binary", "a_replay", false, Some(Name::MoreTests)),
+            ("a_new_binary", "a_replay", true, Some(Name::SlowTests)),
+            ("program", "guides::a_page", true, Some(Name::Systems)),
+            ("systems", "a_search", true, Some(Name::Searches)),
+            ("verdicts", "steps::a_search", true, Some(Name::Searches)),
+            // A similar name does not move a test to the night.
+            ("verdicts", "steps::a_search_is_replayed", true, Some(Name::SlowTests)),
+            ("verdicts", "steps::a_search", false, Some(Name::MoreTests)),
+            ("hosts", "findings::nightly_all", true, None),
+        ] {
+            assert_eq!(step_of(&Test::example(binary, name, is_ignored), &night), step, "{binary} {name}");
+        }
+    }
 }

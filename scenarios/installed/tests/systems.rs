@@ -14,6 +14,7 @@ use std::{
     process::{Command, Output},
 };
 
+use machine::kernel::version::NEWEST;
 use tempfile::TempDir;
 use tested::program;
 
@@ -130,7 +131,7 @@ impl System {
     fn replays(&self, steps: &[&str], status: i32, text: &str) {
         let system = fs::read_to_string(self.path(&self.file)).expect("the system file exists");
         let head = "reenact = 1\nscenario = 'hand-written'\nseed = '1'\nknobs = { time = '3s', settled = true }";
-        let plan = format!("{head}\nsystem = '''{system}'''\nsteps = [{}]\n", steps.join(", "));
+        let plan = format!("{head}\nkernel = {NEWEST}\nsystem = '''{system}'''\nsteps = [{}]\n", steps.join(", "));
         fs::write(self.path("plan.toml"), plan).expect("the directory is writable");
         let mut replay = Command::new(program());
         replay.env("REENACT_CACHE", self.path("target/cache"));
@@ -339,12 +340,18 @@ fn the_transactions_of_postgres_are_serializable() {
     System::new("postgres-transactions.toml").passes("--seed 1");
 }
 
-#[test]
-fn the_production_program_keeps_acknowledged_writes() {
-    let (system, program) = (System::new("store.toml"), repository().join("target/production/release/reenact-node"));
-    assert!(program.is_file(), "build it first: `cargo check-all check --only production`");
-    fs::copy(program, system.path("reenact-node")).expect("the directory is writable");
-    system.passes("--seed 1");
+/// The step `production-system` runs this module, after the step `production` has built the program.
+mod production {
+    use super::*;
+
+    #[test]
+    fn the_production_program_keeps_acknowledged_writes() {
+        let (system, program) =
+            (System::new("store.toml"), repository().join("target/production/release/reenact-node"));
+        assert!(program.is_file(), "build it first: `cargo check-all check --only production`");
+        fs::copy(program, system.path("reenact-node")).expect("the directory is writable");
+        system.passes("--seed 1");
+    }
 }
 
 /// Repeats a finding. It must fail, and its output must have the text of each line `# Shows:` of the plan.
