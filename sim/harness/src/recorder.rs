@@ -365,6 +365,16 @@ impl<S: System> EventRecorder<S> {
         self.inner.lock().waiting.iter().any(|step| step.is_waiting(now_ns) && step.fact() == fact)
     }
 
+    /// Calls `visit` with the name of each fact that a step still waits for. `visit` must not use the recorder.
+    #[doc(hidden)]
+    pub fn for_each_awaited_fact(&self, now_ns: u64, mut visit: impl FnMut(&str)) {
+        for step in &self.inner.lock().waiting {
+            if step.is_waiting(now_ns) {
+                visit(step.fact());
+            }
+        }
+    }
+
     /// Stops matching facts against a waiting step. The run itself then counts them, and calls
     /// [`EventRecorder::step_is_due`] at the awaited one.
     #[doc(hidden)]
@@ -548,7 +558,9 @@ impl<S: System> EventRecorder<S> {
                 }
                 body => {
                     for step in &mut inner.waiting {
-                        due.extend(step.is_due(node, body, at.time_ns));
+                        if let Some(position) = step.is_due(node, body, at.time_ns) {
+                            due.push(position);
+                        }
                     }
                 }
             }

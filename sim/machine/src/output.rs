@@ -11,6 +11,10 @@ impl Decoder {
     pub fn decode(&mut self, writer: usize, descriptor: u64, written: &[u8]) -> String {
         let mut bytes = self.0.remove(&(writer, descriptor)).unwrap_or_default();
         bytes.extend_from_slice(written);
+        let mut bytes = match String::from_utf8(bytes) {
+            Ok(text) => return text,
+            Err(error) => error.into_bytes(),
+        };
         let last = bytes.utf8_chunks().last().map_or(&[][..], |chunk| chunk.invalid());
         if str::from_utf8(last).is_err_and(|error| error.error_len().is_none()) {
             let at = bytes.len() - last.len();

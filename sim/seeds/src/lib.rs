@@ -108,6 +108,12 @@ impl Stream {
         (wide >> 64) as u64
     }
 
+    /// Returns `count` random lower-case letters.
+    #[doc(hidden)]
+    pub fn letters(&mut self, count: usize) -> String {
+        (0..count).map(|_| char::from(b'a' + self.below(26) as u8)).collect()
+    }
+
     /// A uniform number of the range, which includes both ends.
     ///
     /// # Panics

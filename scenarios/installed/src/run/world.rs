@@ -150,7 +150,7 @@ impl<'a> World<'a> {
     fn has_silent_work(&mut self) -> bool {
         let now_ns = self.core.now_ns();
         let system = self.core.system;
-        let awaits_ready = self.core.recorder.is_waiting_for("ready", now_ns) || !system.operator.invariants.is_empty();
+        let awaits_ready = !system.operator.invariants.is_empty() || self.core.recorder.is_waiting_for("ready", now_ns);
         system.nodes.iter().any(|node| !node.logs.is_empty())
             || self.faults.is_alert()
             || self.core.phase() != Phase::Work
@@ -245,8 +245,8 @@ impl<'a> World<'a> {
 
     /// Whether no fault lasts, no procedure runs, and all programs serve.
     fn is_calm(&self) -> bool {
-        let are_up = self.core.machines.members().into_iter().all(|node| self.servers.is_serving(node));
-        !self.faults.lasts() && !self.operator.is_busy() && are_up
+        let are_up = || self.core.machines.members().into_iter().all(|node| self.servers.is_serving(node));
+        !self.faults.lasts() && !self.operator.is_busy() && are_up()
     }
 
     fn for_servers(&mut self) -> (&mut Servers, servers::Around<'_, 'a>) {

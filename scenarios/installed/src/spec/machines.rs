@@ -18,6 +18,8 @@ pub struct Machines<'a> {
     pub addresses: Option<Vec<Ipv4Addr>>,
     /// For each node, whether it is no part of the system at present.
     absent: Vec<bool>,
+    /// The nodes that are not absent. A run asks for them after each operation.
+    members: Vec<usize>,
 }
 
 impl<'a> Machines<'a> {
@@ -26,8 +28,8 @@ impl<'a> Machines<'a> {
         let is_free = system.nodes.iter().all(|node| node.name != MACHINE);
         let operator = (system.operator.is_needed() || has_check(plan) && is_free).then(|| MACHINE.to_owned());
         let names = system.endpoints().into_iter().chain(operator).collect();
-        let absent = system.nodes.iter().map(|node| node.is_spare).collect();
-        Self { plan, system, names, addresses: None, absent }
+        let absent: Vec<bool> = system.nodes.iter().map(|node| node.is_spare).collect();
+        Self { plan, system, names, addresses: None, members: present(&absent), absent }
     }
 
     pub fn names(&self) -> &[String] {
@@ -63,11 +65,12 @@ impl<'a> Machines<'a> {
 
     pub fn set_absent(&mut self, node: usize, is_absent: bool) {
         self.absent[node] = is_absent;
+        self.members = present(&self.absent);
     }
 
     /// The nodes that are a part of the system at present.
     pub fn members(&self) -> Vec<usize> {
-        self.nodes().filter(|node| !self.absent[*node]).collect()
+        self.members.clone()
     }
 
     /// The members that have data.
@@ -92,4 +95,8 @@ impl<'a> Machines<'a> {
             None => self.nodes().filter(|node| self.system.nodes[*node].kind == name).collect(),
         }
     }
+}
+
+fn present(absent: &[bool]) -> Vec<usize> {
+    (0..absent.len()).filter(|node| !absent[*node]).collect()
 }

@@ -44,6 +44,8 @@ pub const ROUND_MAX: Nanos = Nanos::secs(1);
 pub struct Clients {
     all: BTreeMap<ClientId, Client>,
     counts: BTreeMap<Function, Counts>,
+    /// The sum of `begun` over all `counts`. A run reads it whenever a program has done something.
+    begun: u64,
     has_talked: bool,
     successes: Successes,
 }
@@ -240,7 +242,7 @@ impl Clients {
     /// Takes a line of a client. Returns `None` if the line belongs to its log.
     pub fn hear(&mut self, id: ClientId, line: &str, at_ns: u64) -> Option<Notice> {
         let client = self.own(id);
-        let notice = serde_json::from_str(line).ok();
+        let notice = if line.is_empty() { None } else { serde_json::from_str(line).ok() };
         match notice {
             None => client.words.note(at_ns, line),
             Some(Notice::Imported) => client.has_imported = true,
@@ -266,6 +268,7 @@ impl Clients {
     /// Counts an operation that begins. `is_calm` says whether no fault lasts.
     pub fn count_begin(&mut self, function: Function, is_calm: bool) {
         let counts = self.counts.entry(function).or_default();
+        self.begun += 1;
         (counts.begun, counts.calm) = (counts.begun + 1, counts.calm + u64::from(is_calm));
     }
 
@@ -276,6 +279,11 @@ impl Clients {
         counts.failed += u64::from(answer == Answer::Fail);
         counts.calm_succeeded += u64::from(is_calm && function.has_worked(answer));
         counts.error = error.or(counts.error.take());
+    }
+
+    /// The number of operations that have begun.
+    pub fn begun(&self) -> u64 {
+        self.begun
     }
 
     /// The counts of each function that has begun.

@@ -168,6 +168,9 @@ impl Faults {
 
     /// Ends the holds whose programs have ended.
     pub fn end_holds_of_ended(&mut self, core: &mut Core<'_>, runs: impl Fn(usize) -> bool) {
+        if self.lasting.is_empty() {
+            return;
+        }
         let has_ended = |hold: &Hold| !runs(hold.node) || core.starts(hold.node) != hold.start;
         let ended: Vec<usize> = self.holds().filter(|(_, hold)| has_ended(hold)).map(|(at, _)| at).collect();
         for position in ended.into_iter().filter(|_| kernel::has_long_holds(&core.plan.knobs)) {

@@ -84,6 +84,9 @@ impl Questions {
 
     /// Passes the answers on that have come.
     pub fn follow(&mut self, around: &mut Around<'_, '_>) -> Result<(), Stop> {
+        if self.open.is_empty() {
+            return Ok(());
+        }
         for ((number, node), (program, asked_ns)) in self.open.clone() {
             let Some(reply) = around.programs.reply(around.core, program, asked_ns + ANSWER_MAX.0)? else { continue };
             self.open.remove(&(number, node));

@@ -56,21 +56,34 @@ impl Pairs {
         if core.phase() != Phase::Work {
             return;
         }
-        let members = core.machines.members();
-        let down = members.iter().filter(|node| !servers.runs(**node) && !servers.is_done(**node)).count();
-        let upgradable = members.iter().filter(|node| core.system.nodes[**node].upgrade.is_some()).count();
-        let upgraded = members.iter().filter(|node| core.is_upgraded(**node)).count();
-        let states = [
-            (Condition::Down, down == 1),
-            (Condition::SeveralDown, down > 1),
-            (Condition::Mixed, upgraded > 0 && upgraded < upgradable),
-            (Condition::Upgraded, upgraded > 0 && upgraded == upgradable),
-        ];
-        let lasting = faults.lasting_steps().map(|position| Condition::Fault(core.plan.steps[position].action.sort()));
-        let mut all: Vec<Condition> = states.into_iter().filter(|(_, holds)| *holds).map(|(it, _)| it).collect();
-        all.extend(lasting);
-        all.extend(all.is_empty().then_some(Condition::Healthy));
-        self.seen.extend(all.into_iter().map(|condition| (condition, activity)));
+        let (mut down, mut upgradable, mut upgraded) = (0, 0, 0);
+        for node in core.machines.members() {
+            down += usize::from(!servers.runs(node) && !servers.is_done(node));
+            upgradable += usize::from(core.system.nodes[node].upgrade.is_some());
+            upgraded += usize::from(core.is_upgraded(node));
+        }
+        let mut is_healthy = true;
+        let mut note_condition = |condition| {
+            self.seen.insert((condition, activity));
+            is_healthy = false;
+        };
+        match down {
+            0 => {}
+            1 => note_condition(Condition::Down),
+            _ => note_condition(Condition::SeveralDown),
+        }
+        if upgraded > 0 && upgraded < upgradable {
+            note_condition(Condition::Mixed);
+        }
+        if upgraded > 0 && upgraded == upgradable {
+            note_condition(Condition::Upgraded);
+        }
+        for position in faults.lasting_steps() {
+            note_condition(Condition::Fault(core.plan.steps[position].action.sort()));
+        }
+        if is_healthy {
+            self.seen.insert((Condition::Healthy, activity));
+        }
     }
 
     /// Returns a row for each pair that has happened, as far as random plans can have it.

@@ -20,7 +20,7 @@ pub struct Load {
 
 impl Load {
     pub fn new(world: &World<'_>) -> Self {
-        Self { begun: begun(world), faults: world.faults().count(), holds_clients: false }
+        Self { begun: world.clients().begun(), faults: world.faults().count(), holds_clients: false }
     }
 
     /// Lets the clients stand still if they have made enough operations, or else go on.
@@ -35,9 +35,9 @@ impl Load {
             std::mem::replace(&mut self.faults, world.faults().count()) != self.faults && lasts(Kind::Hold);
         // A machine that is cut off must miss writes.
         if is_new_hold || lasts(Kind::Isolate) || awaits_work(world.core(), now_ns) {
-            self.begun = begun(world);
+            self.begun = world.clients().begun();
         }
-        if begun(world) >= self.begun + most {
+        if world.clients().begun() >= self.begun + most {
             self.holds_clients = true;
             world.hold_clients(true);
         } else {
@@ -51,10 +51,6 @@ impl Load {
             world.hold_clients(false);
         }
     }
-}
-
-fn begun(world: &World<'_>) -> u64 {
-    world.clients().counts().values().map(|counts| counts.begun).sum()
 }
 
 /// Whether a step waits for an event of normal work, which no fault and no admin command brings about.

@@ -42,11 +42,13 @@ pub struct News {
 pub fn watch(core: &mut Core<'_>) {
     let now_ns = core.cluster.now_ns();
     let mut watched = Watched::default();
-    if core.phase() == Phase::Work && core.recorder.is_waiting(now_ns) {
-        watched.files = OF_FILES.iter().any(|fact| core.recorder.is_waiting_for(fact, now_ns));
-        watched.output = core.recorder.is_waiting_for("log", now_ns);
-        watched.writes = core.recorder.is_waiting_for(FILE_WRITTEN, now_ns);
-        watched.messages = [MESSAGE_SENT, MESSAGE_RECEIVED].iter().any(|it| core.recorder.is_waiting_for(it, now_ns));
+    if core.phase() == Phase::Work {
+        core.recorder.for_each_awaited_fact(now_ns, |fact| match fact {
+            "log" => watched.output = true,
+            FILE_WRITTEN => watched.writes = true,
+            MESSAGE_SENT | MESSAGE_RECEIVED => watched.messages = true,
+            _ => watched.files |= OF_FILES.contains(&fact),
+        });
     }
     if core.observer.is_some() && core.phase() >= Phase::Work {
         (watched.files, watched.output) = (true, true);
@@ -56,7 +58,7 @@ pub fn watch(core: &mut Core<'_>) {
 
 /// Passes on everything since the last call.
 pub fn take(world: &mut World<'_>) -> Result<(), Stop> {
-    let begun = world.clients.counts().values().map(|counts| counts.begun).sum();
+    let begun = world.clients.begun();
     world.faults.throttle(&mut world.core, begun);
     world.pairs.follow_clients(&world.core, &world.faults, &world.servers, begun);
     world.traffic.follow(&mut world.core);

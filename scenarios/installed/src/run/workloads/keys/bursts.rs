@@ -182,8 +182,7 @@ impl Bursts {
             let halvings = self.stream.below(u64::from(self.value_size.ilog2()) + 1);
             let size = if self.values <= self.fill { self.value_size } else { self.value_size >> halvings };
             // Random letters cannot be compressed much.
-            let letter = |_| char::from(b'a' + self.stream.below(26) as u8);
-            value.extend((value.len() as u64..size).map(letter).collect::<Vec<_>>());
+            value += &self.stream.letters((size as usize).saturating_sub(value.len()));
         }
         value
     }
@@ -212,7 +211,7 @@ impl Bursts {
             Kind::Cas => 3,
             Kind::Remove => self.removals,
         };
-        let kinds: Vec<Kind> = kinds.iter().flat_map(|kind| [*kind].repeat(weight(kind))).collect();
+        let kinds = kinds.iter().map(|kind| [*kind].repeat(weight(kind))).collect::<Vec<_>>().concat();
         let pause_max = self.every.0.saturating_mul(2 * self.burst);
         // An order is drawn about one pause before its time.
         let passed = u128::from((now_ns - began_ns).saturating_add(pause_max));

@@ -295,13 +295,15 @@ pub fn dump_from(world: &mut World<'_>, host: usize, node: usize) -> Result<Repl
 pub fn parse_dump(world: &World<'_>, output: &str) -> Result<Contents, Stop> {
     world.recorder().with_state(|ledger| {
         let known = ledger.keys();
+        let key_len_max = known.iter().map(|key| key.len()).max().unwrap_or(0);
         let lines = || output.lines().filter(|line| !line.trim().is_empty());
         if ledger.has_long_value() && lines().any(|line| json_entry(line).is_none()) {
             let remedy = r#"let `dump` print lines `{"key": …, "value": …}`"#;
             return fail("client-works", format!("a line `KEY VALUE` cannot hold a value with a line break; {remedy}"));
         }
         let mut contents = Contents::new();
-        for (key, value) in lines().map(|line| json_entry(line).unwrap_or_else(|| text_entry(line, &known))) {
+        for line in lines() {
+            let (key, value) = json_entry(line).unwrap_or_else(|| text_entry(line, &known, key_len_max));
             // A key with two values has none that a client has written.
             let value = plain(&value);
             match contents.get_mut(&key) {
@@ -320,8 +322,31 @@ fn json_entry(line: &str) -> Option<(String, String)> {
 }
 
 /// Splits a line after the longest known key, because a key may have spaces, or else at its first space.
-fn text_entry(line: &str, known: &BTreeSet<&str>) -> (String, String) {
-    let spaces = || line.match_indices([' ', '\t']).map(|(at, _)| at).chain([line.len()]);
-    let end = spaces().rfind(|at| known.contains(&line[..*at])).or_else(|| spaces().next()).unwrap_or_default();
+///
+/// Values can be long, so it searches only the first `key_len_max` bytes for a known key.
+fn text_entry(line: &str, known: &BTreeSet<&str>, key_len_max: usize) -> (String, String) {
+    let ends_word = |at: usize| matches!(line.as_bytes().get(at), None | Some(b' ' | b'\t'));
+    let known_key_end = (0..=key_len_max.min(line.len())).rfind(|at| ends_word(*at) && known.contains(&line[..*at]));
+    let end = known_key_end.or_else(|| line.find([' ', '\t'])).unwrap_or(line.len());
     (line[..end].to_owned(), line[end..].to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_is_split_after_the_longest_known_key() {
+        let known = BTreeSet::from(["a", "a b", "é"]);
+        for (line, key, value) in [
+            ("a b c d", "a b", " c d"),
+            ("a bc", "a", " bc"),
+            ("a b", "a b", ""),
+            ("é\tx", "é", "\tx"),
+            ("unknown key x", "unknown", " key x"),
+            ("ééé", "ééé", ""),
+        ] {
+            assert_eq!(text_entry(line, &known, 3), (key.to_owned(), value.to_owned()), "{line}");
+        }
+    }
 }

@@ -378,25 +378,21 @@ impl Keys {
         (line, at_ns): (&str, u64),
         is_calm: bool,
     ) -> Result<bool, Stop> {
-        let event = match serde_json::from_str::<Line>(line) {
-            Ok(event) => event,
-            Err(error) if is_meant_as_event(line) => return wrong_line(line, &error.to_string()),
-            Err(_) => {
-                match clients.hear(client_id(client), line, at_ns) {
-                    None => return Ok(line.is_empty()),
-                    Some(Notice::Can { .. }) if self.takes_orders(client) => {
-                        return fail("client-events", "the client calls `reenact.run` twice");
-                    }
-                    Some(Notice::Can { kinds }) => {
-                        let known = &mut self.all[client];
-                        known.can = Some(kinds);
-                        known.is_judge |= known.is_further;
-                        known.is_recorded |= known.is_further;
-                    }
-                    Some(_) => {}
+        let Some(event) = parse_event(line)? else {
+            match clients.hear(client_id(client), line, at_ns) {
+                None => return Ok(line.is_empty()),
+                Some(Notice::Can { .. }) if self.takes_orders(client) => {
+                    return fail("client-events", "the client calls `reenact.run` twice");
                 }
-                return self.give_work(core, clients, client).map(|()| true);
+                Some(Notice::Can { kinds }) => {
+                    let known = &mut self.all[client];
+                    known.can = Some(kinds);
+                    known.is_judge |= known.is_further;
+                    known.is_recorded |= known.is_further;
+                }
+                Some(_) => {}
             }
+            return self.give_work(core, clients, client).map(|()| true);
         };
         let operation = match event.kind {
             Type::Invoke => {
@@ -510,6 +506,19 @@ pub fn counts(clients: &Clients) -> impl Iterator<Item = (Function, &Counts)> {
     [Function::Read, Function::Write, Function::Cas, Function::Append]
         .into_iter()
         .filter_map(|function| Some((function, clients.counts().get(&counted(function))?)))
+}
+
+/// Parses a line that a client printed. Returns `None` if the line is not meant as an event.
+fn parse_event(line: &str) -> Result<Option<Line>, Stop> {
+    // These lines are so frequent that the failed attempt to parse them would slow the run down.
+    if matches!(line, "" | r#"{"reenact": "done"}"# | r#"{"reenact":"done"}"#) {
+        return Ok(None);
+    }
+    match serde_json::from_str(line) {
+        Ok(event) => Ok(Some(event)),
+        Err(error) if is_meant_as_event(line) => wrong_line(line, &error.to_string()),
+        Err(_) => Ok(None),
+    }
 }
 
 /// Whether a line that is no event was meant as one. It may have begun in the middle of another line.
