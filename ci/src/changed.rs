@@ -21,7 +21,7 @@ const CHECKS: [&str; 6] =
 const READERS: [(&str, &[&str]); 12] = [
     ("docs/", &["ci", "interface", "reenact", "scenarios"]),
     ("README.md", &["reenact"]),
-    ("ARCHITECTURE.md", &["reenact"]),
+    ("ARCHITECTURE.md", &["ci", "reenact"]),
     ("CHANGELOG.md", &["reenact"]),
     ("CONTRIBUTING.md", &["reenact"]),
     ("FINDINGS.md", &["reenact"]),

@@ -17,6 +17,7 @@
 //! | `metadata` | the crates of the workspace |
 //! | `program` | builds and runs the program `reenact` |
 //! | `count` | counts the checks that pass and fail |
+//! | `clippy` | runs clippy |
 //! | `style` | rules for single source files |
 //! | `layers` | rules for dependencies between crates and between modules |
 //! | `lockfile` | rules for `Cargo.lock`, as part of the step `layers` |
@@ -34,6 +35,7 @@ mod archive;
 mod cargo;
 mod changed;
 mod check;
+mod clippy;
 mod count;
 mod cpu;
 mod finding;

@@ -5,9 +5,9 @@ use std::process::{Command, Output};
 
 use anyhow::{Context, ensure};
 
-use super::sources::LINTS;
+use super::sources::{OWN_TOOLS, TOOLS};
 use crate::count::{self, Count};
-use crate::{cargo, production, program, test};
+use crate::{cargo, clippy, production, program, test};
 
 /// Builds the program as for other architectures, and with the store and its simulator unoptimised. One build serves
 /// two steps.
@@ -106,12 +106,10 @@ pub fn doc_tests(root: &Path) -> anyhow::Result<Count> {
     count::tests(test::command(root).arg("--doc"))
 }
 
-/// Tests the crates that are no default members.
+/// Tests and lints the crates that are not default members.
 pub fn tools(root: &Path) -> anyhow::Result<Count> {
-    let mut count = Count::default();
-    for name in ["interface", "mutator"] {
-        count +=
-            count::tests(&mut cargo::command(root, &["test", cargo::UNOPTIMISED, "-p", name, "--target-dir", LINTS]))?;
-    }
+    let selection = [&[cargo::UNOPTIMISED, "--target-dir", TOOLS][..], &OWN_TOOLS].concat();
+    let mut count = count::tests(cargo::command(root, &["test", "--no-fail-fast"]).args(&selection))?;
+    count += Count::one(clippy::is_clean(root, &[&selection[..], &["--all-targets"]].concat())?);
     Ok(count)
 }

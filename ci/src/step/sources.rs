@@ -3,16 +3,19 @@
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 
-use crate::cargo;
 use crate::count::Count;
 use crate::finding::Finding;
 use crate::workspace::Workspace;
+use crate::{cargo, clippy};
 use crate::{layers, style, version};
 
-/// The target directory of the steps `lints`, `interface` and `tools`.
-pub const LINTS: &str = "target/lints";
+/// The target directory of the crates `interface` and `mutator`, whose dependencies have other features than ours.
+pub const TOOLS: &str = "target/own-tools";
+
+/// Selects both of these crates. Cargo compiles their dependencies only once if every command names both.
+pub const OWN_TOOLS: [&str; 4] = ["-p", "interface", "-p", "mutator"];
 
 pub fn format(root: &Path) -> anyhow::Result<Count> {
     let formatted = cargo::succeeds(root, &["fmt", "--all", "--check"])?;
@@ -41,19 +44,22 @@ fn report(findings: &[Finding]) -> Count {
     Count::one(findings.is_empty())
 }
 
+/// Checks the default members, which share their macros and build scripts with `cargo reenact`. The step `tools` checks
+/// the other two crates.
 pub fn lints(root: &Path) -> anyhow::Result<Count> {
     // This has the adapters without a library. The features of the others would take many minutes to compile.
-    let mut clippy = cargo::command(root, &["clippy", "--workspace", "--all-targets", "--profile", "sim"]);
-    // These test programs are not part of `--all-targets`. With a directory of its own, clippy waits for no other step.
-    clippy.args(["systems", "outside", "oracle", "browser", "public"].map(|name| format!("--test={name}")));
-    clippy.args(["--target-dir", LINTS, "--", "-D", "warnings"]);
-    Ok(Count::one(cargo::run(&mut clippy, |_| ())?))
+    let mut arguments = vec!["--all-targets", "--profile", "sim"];
+    // These test binaries are not part of `--all-targets`.
+    arguments.extend(["--test=systems", "--test=outside", "--test=oracle", "--test=browser", "--test=public"]);
+    Ok(Count::one(clippy::is_clean(root, &arguments)?))
 }
 
 pub fn interface(root: &Path) -> anyhow::Result<Count> {
-    let mut check = cargo::command(root, &["run", cargo::UNOPTIMISED, "-p", "interface", "--", "check"]);
-    // Rustdoc uses the dependencies that clippy has checked.
-    Ok(Count::one(cargo::run(check.env("CARGO_TARGET_DIR", root.join(LINTS)), |_| ())?))
+    let build = [&["build", cargo::UNOPTIMISED, "--target-dir", TOOLS][..], &OWN_TOOLS].concat();
+    ensure!(cargo::succeeds(root, &build)?, "the tools do not build");
+    let mut check = Command::new(root.join(TOOLS).join("debug/interface"));
+    let status = clippy::wrap(check.arg("check").current_dir(root)).status().context("start `interface`")?;
+    Ok(Count::one(status.success()))
 }
 
 /// Checks the Python files, and the types of the module for clients.
