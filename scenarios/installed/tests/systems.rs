@@ -100,7 +100,7 @@ impl System {
     fn run(&self, arguments: &str) -> Command {
         let mut command = Command::new(program());
         command.args(["run", "-v", &self.file]).args(arguments.split(' ')).current_dir(self.directory.path());
-        command.env("REENACT_CACHE", self.path("target/cache"));
+        command.env("REENACT_CACHE", self.path("target/cache")).env("REENACT_SKIP_EXPLANATIONS", "1");
         command
     }
 
@@ -233,7 +233,7 @@ fn memcached_is_linearizable() {
 
 #[test]
 fn nginx_returns_whole_pages() {
-    System::new("nginx.toml").passes("--seeds 1..2");
+    System::new("nginx.toml").passes("--seed 1");
 }
 
 #[test]

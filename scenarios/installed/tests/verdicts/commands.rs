@@ -11,7 +11,7 @@ use std::{
 use machine::kernel::version::NEWEST;
 
 use crate::{
-    folder::{CLIENT, Folder},
+    folder::{CLIENT, Folder, SERVER},
     outcome::{
         Sign::{All, Cause, Checked, Class, Fingerprint, Idle, Machine, NoVerdict, Prints, Quotes, Says},
         expect, items,
@@ -100,7 +100,7 @@ fn every_machine_is_asked_by_a_script_that_knows_its_name() {
 
 #[test]
 fn the_seed_decides_everything() {
-    let folder = Folder::with_server("log");
+    let folder = Folder::new(&format!("{SERVER}{CLIENT}").replace("10s", "2s"));
     let (status, text) = folder.run(&["determinism", "system.toml", "--seeds", "1..6"]);
     assert_eq!(status, 0, "{text}");
     assert!(text.contains(wording::SIX_EQUAL_TRACES), "{text}");
@@ -122,7 +122,8 @@ fn other_files_in_the_folder_change_nothing() {
 #[test]
 fn the_caller_changes_nothing() {
     let folder = Folder::new(&format!(
-        "[node.db]\ncommand = \"ls /proc/self/fd; umask; ulimit -s; nice; /here/keeper serve log\"\n{CLIENT}"
+        "[node.db]\ncommand = \"ls /proc/self/fd; umask; ulimit -s; nice; /here/keeper serve log\"\n{}",
+        CLIENT.replace("10s", "1s")
     ));
     let (status, plan) = folder.run(&["plan", "system.toml", "--seed", "3"]);
     assert_eq!(status, 0, "{plan}");

@@ -78,7 +78,7 @@ fn after_a_crash_the_other_commands_and_the_same_one_follow() {
 fn a_command_begins_while_a_thread_is_held_in_another_situation() {
     let with = |purge| {
         let start = "if [ -e log ]; then touch a.new; mv a.new a.tmp; mv a.tmp a || exit 1; fi";
-        system(start, &command("purge", purge)).line("run system.toml purge --seeds 1..20 --fail-fast")
+        system(start, &command("purge", purge)).line("run system.toml purge --seeds 1..20 --fail-fast --jobs 1")
     };
     expect(with("rm -f *.tmp"), 1, &[Fingerprint("programs-go-on/")]);
     expect(with("true"), 0, &[Met(&["fault", "hold"]), Explored("pair", "")]);

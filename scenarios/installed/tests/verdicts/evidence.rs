@@ -184,7 +184,7 @@ fn a_template_behind_a_link_runs_and_its_only_driver_must_meet_a_fault() {
 fn a_recording_goes_on_after_a_failure_and_reports_it() {
     let system = |known: &str| {
         format!(
-            "{SERVER}{KEYS}every = '20ms'\n[admin.backup]\nlocal = true\ncommand = 'kill -ABRT $(cat pid)'\n\
+            "{SERVER}{KEYS}every = '100ms'\n[admin.backup]\nlocal = true\ncommand = 'kill -ABRT $(cat pid)'\n\
              [admin.compact]\nlocal = true\ncommand = 'echo > a.tmp; sync a.tmp; mv a.tmp a'\n\
              {RUN}faults = ['kill']\n{known}"
         )

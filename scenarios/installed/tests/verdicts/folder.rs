@@ -36,13 +36,14 @@ pub struct Folder {
     directory: TempDir,
     kernel: u32,
     knobs: String,
+    explains: bool,
 }
 
 impl Folder {
     /// A folder with this text as `system.toml`. Its plans run on the newest kernel, as the plans of users do.
     pub fn new(system: &str) -> Self {
         let directory = tempfile::tempdir().expect("a folder can be made");
-        let folder = Self { directory, kernel: NEWEST, knobs: String::new() };
+        let folder = Self { directory, kernel: NEWEST, knobs: String::new(), explains: false };
         for (name, program) in [("keeper", env!("CARGO_BIN_EXE_keeper")), ("prisoner", env!("CARGO_BIN_EXE_prisoner"))]
         {
             std::os::unix::fs::symlink(program, folder.path(name)).expect("the folder is writable");
@@ -59,6 +60,12 @@ impl Folder {
     /// Makes the plans of this folder run on an older kernel. Only tests of that version need this.
     pub fn on_kernel(self, kernel: u32) -> Self {
         Self { kernel, ..self }
+    }
+
+    /// Makes commands search for the guilty fault and the lost writes of a failure, as they do for users. Other tests
+    /// skip that search, because it takes up to twenty runs.
+    pub fn explaining(self) -> Self {
+        Self { explains: true, ..self }
     }
 
     /// A system of one server.
@@ -97,6 +104,9 @@ impl Folder {
         let mut command = Command::new(crate::tested::program());
         command.env("REENACT_CACHE", self.path("target/cache")).env_remove("REENACT_CACHE_SIZE");
         command.env("REENACT_DATE", "2026-12-01T23:00:00Z");
+        if !self.explains {
+            command.env("REENACT_SKIP_EXPLANATIONS", "1");
+        }
         command.args(arguments).current_dir(self.root());
         command
     }

@@ -21,7 +21,7 @@ const KILL: &str =
 
 /// Returns a directory with a worker that takes each job, and then does it. `recover` runs at its restart.
 fn with_worker(recover: &str) -> Folder {
-    let folder = Folder::new("");
+    let folder = Folder::new("").explaining();
     let work = "work() { sleep 0.3; /here/keeper add results $1 && mkdir $1/done; }";
     let take = "for job in $(/here/keeper elements queue); do [ -e $job ] || { mkdir $job; echo took $job; work $job & }; done";
     let open = "open() { for job in *; do [ -e $job/done ] || echo $job; done; }";

@@ -210,7 +210,7 @@ fn a_corpus_resolves_and_prunes_a_failure_only_on_enough_passes_of_like_plans() 
 
 #[test]
 fn no_plan_or_report_for_ci_has_a_secret_that_a_program_prints() {
-    let folder = image::folder(&[]);
+    let folder = image::folder(&[]).explaining();
     let text = r#"
 services:
   db:

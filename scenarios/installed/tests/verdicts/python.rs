@@ -215,5 +215,5 @@ fn the_skeleton_passes_as_it_is_and_fails_without_its_syncs() {
     expect(folder.outcome(&["run", "skeleton.toml", "--seeds", "1..3"]), 0, &[Passed(3)]);
     let server = std::fs::read_to_string(folder.path("skeleton-server.py")).expect("`init` has written it");
     folder.write("skeleton-server.py", &server.replace("os.fsync(descriptor)", "pass"));
-    expect(folder.outcome(&["run", "skeleton.toml", "--fail-fast"]), 1, &[]);
+    expect(folder.outcome(&["run", "skeleton.toml", "--fail-fast", "--jobs", "1"]), 1, &[]);
 }

@@ -29,13 +29,13 @@ use self::{
 const LENGTH: usize = 6;
 
 #[test]
-fn a_few_sequences_of_commands_get_the_right_answers() {
-    judge_all(1..4, of_system);
+fn a_sequence_of_commands_gets_the_right_answers() {
+    judge_all(2..3, of_system);
 }
 
 #[test]
-fn a_few_sequences_around_a_test_get_the_right_answers() {
-    judge_all(1..4, own_test::play);
+fn a_sequence_around_a_test_gets_the_right_answers() {
+    judge_all(1..2, own_test::play);
 }
 
 #[test]

@@ -152,7 +152,7 @@ fn python_loses_an_update_between_two_bytecodes() {
 #[test]
 #[ignore = "slow: it needs Go"]
 fn a_stall_of_go_names_the_line_of_the_program() {
-    let folder = project("");
+    let folder = project("").explaining();
     compile(&folder, GO, &["build", "-ldflags=-s", "-o", "claim", &format!("{RACES}/claim.go")]);
     let plan = finds_a_race(&folder, "./claim");
     shrunk_stalls(&folder, &plan);

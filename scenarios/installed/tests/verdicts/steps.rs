@@ -120,7 +120,11 @@ fn a_delay_after_an_unlock_shows_a_race_without_a_system_call() {
         folder.outcome(command)
     };
     let seeds = ["replay", "plan.toml", "--seeds", "1..12"];
-    let found = expect(replay("", true, &seeds), 1, &[Fingerprint("acknowledged/lost-write")]);
+    let found = expect(
+        replay("", true, &[&seeds[..], &["--fail-fast", "--jobs", "1"]].concat()),
+        1,
+        &[Fingerprint("acknowledged/lost-write")],
+    );
     let seed =
         found.runs.iter().find(|run| run["class"] == "safety").and_then(|run| run["seed"].as_str()).expect("it failed");
     let log = replay("", true, &["replay", "plan.toml", "--bisect", "--log", "info", "--seeds", seed]);

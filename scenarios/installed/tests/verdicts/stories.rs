@@ -14,12 +14,12 @@ use crate::{
 /// A set that a restart empties, beside a machine that has nothing to do with it.
 const SYSTEM: &str = "[node.db]\ncommand = 'exec /here/keeper services log --loses'\n\
     [node.bystander]\ncommand = 'exec sleep 1d'\nready = 'true'\nholds = 'nothing'\n\
-    [workload.set]\nadd = './keeper add db $VALUE'\nread = './keeper elements db'\nevery = '100ms'\n\
+    [workload.set]\nadd = './keeper add db $VALUE'\nread = './keeper elements db'\nevery = '300ms'\n\
     [run]\ntime = '4s'\nrecovery = '3s'\n";
 
 /// Returns a directory whose plan kills `db` as step 3, among 32 power losses of the other machine.
 fn with_plan() -> Folder {
-    let folder = Folder::new("");
+    let folder = Folder::new("").explaining();
     let step = |number: u64| match number {
         3 => "{ at = '1s', do = 'kill', node = 'db', down = '10ms' }".to_owned(),
         _ => format!("{{ at = '{}ms', do = 'power-loss', node = 'bystander', down = '1ms' }}", 790 + 70 * number),
@@ -76,7 +76,7 @@ fn a_shrunk_fault_waits_for_an_event_and_survives_a_change_of_timing() {
     let serve = |pause: &str| {
         format!("[ ! -e busy ] || exit 1; sleep {pause}; : > new; mv new busy; sleep 0.01; rm busy; exec sleep 1d")
     };
-    let folder = Folder::new("");
+    let folder = Folder::new("").explaining();
     folder.write("serve", &serve("2.5"));
     // The window is 10 ms long, and its place depends on the time that the start takes.
     let hits =

@@ -213,7 +213,7 @@ fn with_keys(switch: &str) -> String {
 
 #[test]
 fn a_lost_write_names_the_change_of_the_file_that_had_to_be_lost() {
-    let (status, text) = explain(&Folder::new(""), &with_keys("lazy"), POWER_LOSS);
+    let (status, text) = explain(&Folder::new("").explaining(), &with_keys("lazy"), POWER_LOSS);
     assert_eq!(status, 1, "{text}");
     for wanted in
         ["unsynced writes on db whose loss at 2.500s reproduces this (1 of", "of /log", "reproduces the failure: ext4"]
@@ -224,7 +224,7 @@ fn a_lost_write_names_the_change_of_the_file_that_had_to_be_lost() {
 
 #[test]
 fn a_failure_of_every_restart_blames_no_disk() {
-    let (status, text) = explain(&Folder::new(""), &with_keys("loses"), POWER_LOSS);
+    let (status, text) = explain(&Folder::new("").explaining(), &with_keys("loses"), POWER_LOSS);
     assert!(status == 1 && text.contains("no unsynced write needs to be lost"), "{text}");
 }
 
@@ -405,7 +405,7 @@ fn a_crash_loop_shows_its_fault_and_its_first_error_once() {
 
 #[test]
 fn only_shrink_searches_for_the_smallest_loss_of_a_long_run() {
-    let folder = Folder::new("");
+    let folder = Folder::new("").explaining();
     let busy = "dd if=/dev/zero of=/dev/null bs=1 count=30000";
     let server =
         format!("if [ -e file ]; then grep -q whole file || exit 1; else >file; sync; {busy}; echo whole >file; fi");

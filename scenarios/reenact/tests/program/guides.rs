@@ -22,6 +22,14 @@ const CARGO: &str = r#"cargo() { test "$1" = reenact && shift && CARGO_MANIFEST_
 /// The date that `init` and `test` write. With the present one, the runs of a page would differ from day to day.
 const DATE: &str = "2026-12-01T23:00:00Z";
 
+/// Options in the pages, each with a cheaper one for the tests. A reader needs the larger budgets, but they change only
+/// numbers in the output. The tests use the options of the page when they write it.
+const CHEAPER: [(&str, &str); 3] = [
+    ("upgrade-rollback --fail-fast --jobs 1", "upgrade-rollback --fail-fast --jobs 1 --seeds 14..20"),
+    ("-o lost.toml --budget 1m", "-o lost.toml --budget 20s"),
+    ("--old ../before --runs 30", "--old ../before --runs 12"),
+];
+
 /// The pages that a test follows.
 const PAGES: [&str; 19] = [
     "README.md",
@@ -61,7 +69,8 @@ impl Shell<'_> {
         let mut text = String::new();
         for part in format!("\n{block}").split("\n$ ").skip(1) {
             let (command, shown) = part.split_once('\n').unwrap_or((part, ""));
-            let output = self.run(command);
+            let cheaper = CHEAPER.iter().fold(command.to_owned(), |line, (shown, used)| line.replace(shown, used));
+            let output = self.run(if self.writes_pages { command } else { &cheaper });
             let shows_output = shown.lines().any(|line| line != ELLIPSIS);
             assert!(self.status == 0 || shows_output || self.writes_pages, "`{command}` fails:\n{output}");
             let present = match refreshed(shown, &output) {
@@ -205,7 +214,12 @@ fn the_guide_for_compose_files_prints_what_it_shows() {
     save.arg(repository().join("scenarios/installed/tests/programs/save-image.sh")).current_dir(image.path());
     save.args(["debian-redis", "0", "/bin/sh", "/usr/bin/redis-server", "/usr/bin/redis-cli"]);
     assert!(save.status().expect("the shell starts").success());
-    follow_with(&["docs/compose.md"], &[("REENACT_IMAGES", image.path()), ("REENACT_CACHE", cache.path())]);
+    // The page shows nothing of the failure's explanation.
+    let unexplained = ("REENACT_SKIP_EXPLANATIONS", Path::new("1"));
+    follow_with(
+        &["docs/compose.md"],
+        &[("REENACT_IMAGES", image.path()), ("REENACT_CACHE", cache.path()), unexplained],
+    );
 }
 
 #[test]

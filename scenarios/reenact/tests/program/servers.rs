@@ -13,7 +13,7 @@ fn a_campaign_of_redis_goes_on_with_its_released_clients() {
     let folder = released.path().join("redis");
     let failure = "corpus/failures/acknowledged_lost-write-48ef26ad/original.toml";
     // Other versions of the programs give other times, so the plan gets several seeds.
-    let replayed = stdout(&reenact(&folder, &["replay", failure, "--seeds", "1..5", "--fail-fast"]), 1);
+    let replayed = stdout(&reenact(&folder, &["replay", failure, "--seeds", "1..5", "--fail-fast", "--jobs", "1"]), 1);
     assert!(replayed.contains("acknowledged/lost-write"), "{replayed}");
     let campaign =
         ["fuzz", "redis.toml", "--corpus", "corpus", "--new-build", "--seeds", "1..2", "--no-shrink", "--json"];

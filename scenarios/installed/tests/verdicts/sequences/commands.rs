@@ -53,7 +53,7 @@ pub struct Session {
 
 impl Session {
     pub fn new(project: Project, next_seed: u64) -> Self {
-        let (folder, old, log) = (Folder::new(""), Folder::new(""), format!("{project:?}\n"));
+        let (folder, old, log) = (Folder::new("").explaining(), Folder::new(""), format!("{project:?}\n"));
         project.write(&folder);
         project.write(&old);
         fs::create_dir_all(folder.path("target")).expect("the folder is writable");

@@ -208,9 +208,15 @@ fn script(plan: &AnyPlan, result: &RunResult) -> String {
     guarded(&text)
 }
 
+/// Reenact's own tests set this variable if they check only a verdict, which no explanation can change.
+const SKIP_EXPLANATIONS: &str = "REENACT_SKIP_EXPLANATIONS";
+
 /// The system's own explanation of a failure. It can take many runs, so only reports that a person
 /// reads have it.
 pub fn explanation(plan: &AnyPlan, result: &RunResult) -> String {
+    if std::env::var_os(SKIP_EXPLANATIONS).is_some() {
+        return script(plan, result);
+    }
     explained(plan, result, Depth::IfCheap)
 }
 
