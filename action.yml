@@ -18,7 +18,7 @@ inputs:
     description: Packages of Ubuntu with the programs of the system, with spaces between them
     default: ""
   command:
-    description: "`run`, or `fuzz` for a campaign. `fuzz` needs a system file, and cannot be combined with `test`."
+    description: "`run`, or `fuzz` for a campaign. `fuzz` needs a system file, and has no effect with `test`."
     default: run
   options:
     description: >-
