@@ -8,7 +8,7 @@ use crate::{read, reenact, stdout, write};
 const FAILING: &str =
     "echo 'FAILED io.py::test_upload_large - timeout'; echo 'not ok - io.py::test_upload_large'; exit 1";
 
-const WARNING: &str = "only by a prefix of its name; use \"test-passes/fails/io.py::test_upload_large\"";
+const WARNING: &str = "if that failure is known too, add \"test-passes/fails/io.py::test_upload_large\"";
 
 fn warns(output: &Output) -> bool {
     String::from_utf8_lossy(&output.stderr).contains(WARNING)
@@ -46,6 +46,16 @@ fn a_table_from_the_command_line_keeps_the_short_names_of_its_file() {
         write(folder.path(), "test.toml", &text);
         let json = stdout(&reenact(folder.path(), &["run", "test.toml", "--seed", "1", "--json"]), status);
         assert!(json.contains("test-passes/fails/cart.Cart.test_total"), "{json}");
+    }
+}
+
+#[test]
+fn a_full_name_is_no_prefix_under_the_old_rules() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let test = "[test]\ncommand = 'echo not ok - cart.Cart.test_save_all'\nresults = '-'\nold-known-rules = true";
+    for (name, status) in [("cart.Cart.test_save", 1), ("test_save", 3)] {
+        write(folder.path(), "test.toml", &format!("{test}\n[run]\nknown = ['test-passes/fails/{name}']"));
+        stdout(&reenact(folder.path(), &["run", "test.toml", "--seed", "1", "--json"]), status);
     }
 }
 

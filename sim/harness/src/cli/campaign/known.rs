@@ -76,8 +76,9 @@ pub fn unmet<'a>(entries: &'a [KnownEntry], met: &BTreeMap<String, u64>) -> Vec<
     entries.iter().filter(|entry| !is_met(entry)).map(KnownEntry::text).collect()
 }
 
-/// Warns about each of these known failures that is accepted only by a prefix of its name, because it may be a new bug.
-/// The warnings go to standard error, so that they also appear with `--json`.
+/// Warns about each of these known failures that is accepted only by a prefix of its name, or that is a hang for which
+/// no entry asks, because it may be a new bug. The warnings go to standard error, so that they also appear with
+/// `--json`.
 pub fn warn_about_prefixes<'a>(entries: &[KnownEntry], fingerprints: impl IntoIterator<Item = &'a String>) {
     for warning in fingerprints.into_iter().flat_map(|fingerprint| prefix_warnings(entries, fingerprint)) {
         output::print_error(&warning);
@@ -86,8 +87,12 @@ pub fn warn_about_prefixes<'a>(entries: &[KnownEntry], fingerprints: impl IntoIt
 
 fn prefix_warnings(entries: &[KnownEntry], fingerprint: &str) -> Vec<String> {
     let warning = |entry: &KnownEntry| {
-        let (old, exact) = (quoted(entry.text()), quoted(&entry.replacement(fingerprint)?));
-        Some(format!("warning: the `known` entry {old} accepts a case only by a prefix of its name; use {exact}"))
+        let (old, exact) = (quoted(entry.text()), quoted(&entry.exact_entry(fingerprint)?));
+        let how = match pattern::is_hang(fingerprint) {
+            true => "a case that hangs only by the rules of release 0.5.0",
+            false => "a case only by a prefix of its name",
+        };
+        Some(format!("warning: the `known` entry {old} accepts {how}; if that failure is known too, add {exact}"))
     };
     // If any entry names the case properly, the others do not matter.
     let warnings: Option<Vec<String>> =

@@ -7,13 +7,16 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{
     WHEN,
-    pattern::{Match, Pattern},
+    pattern::{Match, Pattern, Rules},
     with_cause,
 };
 use crate::{cli::output::text::inline, verdict::Class};
 
 /// Begins the stored form of an entry that follows the rules of release 0.5.0.
 const STORED_OLD_RULES: &str = "**";
+
+/// Begins the stored form of an entry that follows those rules only for the short names of cases.
+const STORED_SHORT_NAMES: &str = "old rules for short names: ";
 
 /// Begins the stored form of an entry that matches only a whole fingerprint.
 const STORED_EXACT: &str = "==";
@@ -30,7 +33,7 @@ pub struct KnownEntry {
     stored: String,
     matcher: Matcher,
     /// Whether the rules of release 0.5.0 also apply: a part of a case's name is enough, and so is its short name.
-    has_old_rules: bool,
+    rules: Rules,
 }
 
 #[derive(Clone, Debug)]
@@ -53,24 +56,24 @@ struct Reading {
 impl KnownEntry {
     /// Parses an entry from a system file or a corpus.
     pub fn parse(stored: &str) -> Self {
-        let entry = |text: &str, matcher, has_old_rules| Self {
-            text: text.to_owned(),
-            stored: stored.to_owned(),
-            matcher,
-            has_old_rules,
-        };
+        let entry =
+            |text: &str, matcher, rules| Self { text: text.to_owned(), stored: stored.to_owned(), matcher, rules };
         if let Some(class) = Class::ALL.iter().find(|class| stored.strip_prefix(STORED_CLASS) == Some(class.as_str())) {
-            return entry(stored, Matcher::Class(*class), false);
+            return entry(stored, Matcher::Class(*class), Rules::Current);
         }
-        let old_text = stored.strip_prefix(STORED_OLD_RULES).filter(|text| !text.trim().is_empty());
-        let text = old_text.unwrap_or(stored);
+        let after = |start| stored.strip_prefix(start).filter(|text| !text.trim().is_empty());
+        let (text, rules) = match (after(STORED_OLD_RULES), after(STORED_SHORT_NAMES)) {
+            (Some(text), _) => (text, Rules::Old),
+            (_, Some(text)) => (text, Rules::OldForShortNames),
+            _ => (stored, Rules::Current),
+        };
         let mut all = readings(text, Pattern::parse);
         let exact_text = text.strip_prefix(STORED_EXACT);
         // The other readings stay, because a part of a fingerprint may also begin like this, as in `==1==ERROR`.
         if let Some(text) = exact_text {
             all.extend(readings(text, |fingerprint| Pattern::Exact(fingerprint.to_owned())));
         }
-        entry(exact_text.unwrap_or(text), Matcher::Fingerprint(all), old_text.is_some())
+        entry(exact_text.unwrap_or(text), Matcher::Fingerprint(all), rules)
     }
 
     /// Returns the entry that accepts exactly this fingerprint, in runs with all ingredients of `cause`.
@@ -78,22 +81,33 @@ impl KnownEntry {
         let text = with_cause(fingerprint, &cause);
         let reading = Reading { pattern: Pattern::Exact(fingerprint.to_owned()), cause };
         let stored = format!("{STORED_EXACT}{text}");
-        Self { text, stored, matcher: Matcher::Fingerprint(vec![reading]), has_old_rules: false }
+        Self { text, stored, matcher: Matcher::Fingerprint(vec![reading]), rules: Rules::Current }
     }
 
     /// Returns the entry that accepts every failure of a class.
     pub(crate) fn class(class: Class) -> Self {
         let text = format!("{STORED_CLASS}{class}");
-        Self { stored: text.clone(), text, matcher: Matcher::Class(class), has_old_rules: false }
+        Self { stored: text.clone(), text, matcher: Matcher::Class(class), rules: Rules::Current }
     }
 
     /// Makes the entry also match what it matched in release 0.5.0.
     #[must_use]
     pub fn with_old_rules(self) -> Self {
-        if self.has_old_rules || self.is_class() || self.text.trim().is_empty() {
+        self.with_rules(Rules::Old, STORED_OLD_RULES)
+    }
+
+    /// Makes the entry also match what it matched in release 0.5.0, for a test whose cases now have full names.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_old_rules_for_short_names(self) -> Self {
+        self.with_rules(Rules::OldForShortNames, STORED_SHORT_NAMES)
+    }
+
+    fn with_rules(self, rules: Rules, stored_start: &str) -> Self {
+        if self.rules != Rules::Current || self.is_class() || self.text.trim().is_empty() {
             return self;
         }
-        Self { stored: format!("{STORED_OLD_RULES}{}", self.stored), has_old_rules: true, ..self }
+        Self { stored: format!("{stored_start}{}", self.stored), rules, ..self }
     }
 
     /// The entry as the user wrote it.
@@ -129,17 +143,17 @@ impl KnownEntry {
         self.readings().iter().any(|reading| !reading.cause.is_empty())
     }
 
-    /// Returns the exact entry for a case, if this entry accepts that case only by a prefix of its name.
-    pub(super) fn replacement(&self, fingerprint: &str) -> Option<String> {
+    /// Returns the exact entry for a case, if this entry accepts that case only loosely.
+    pub(super) fn exact_entry(&self, fingerprint: &str) -> Option<String> {
         let (reading, _) = self.matches(fingerprint).next()?;
-        let is_by_prefix = self.matches(fingerprint).all(|(_, how)| how == Match::ByPrefix);
-        is_by_prefix.then(|| with_cause(fingerprint, &reading.cause))
+        let is_loose = self.matches(fingerprint).all(|(_, how)| how == Match::Loose);
+        is_loose.then(|| with_cause(fingerprint, &reading.cause))
     }
 
     /// Returns the readings whose pattern matches a fingerprint.
     fn matches(&self, fingerprint: &str) -> impl Iterator<Item = (&Reading, Match)> {
         self.readings().iter().filter_map(move |reading| {
-            let how = reading.pattern.find(fingerprint, self.has_old_rules)?;
+            let how = reading.pattern.find(fingerprint, self.rules)?;
             Some((reading, how))
         })
     }

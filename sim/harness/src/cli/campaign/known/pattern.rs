@@ -10,6 +10,9 @@ const PARAMETERS: &str = "[";
 /// The sites of failures that belong to a whole test begin with one of these.
 const WHOLE_TEST: [&str; 3] = ["exit: ", "signal: ", "timeout: "];
 
+/// The site that release 0.5.0 gave to every hang.
+const TIMEOUT: &str = "timeout";
+
 /// A pattern for fingerprints.
 #[derive(Clone, Debug)]
 pub enum Pattern {
@@ -27,8 +30,21 @@ pub enum Pattern {
 pub enum Match {
     /// The pattern matched what it names.
     Proper,
-    /// The pattern names a case, and matched only the beginning of a longer name.
-    ByPrefix,
+    /// The pattern names a case, and matched only the beginning of a longer name. Or it matched a case that hangs
+    /// without naming a timeout. Either may be a new bug.
+    Loose,
+}
+
+/// The rules by which a pattern matches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Rules {
+    /// Only whole names match.
+    Current,
+    /// The rules of release 0.5.0, for cases that still have the names which that release gave them.
+    Old,
+    /// The same rules for cases with full names. A prefix matches only the short name, because release 0.5.0 never
+    /// had the full one.
+    OldForShortNames,
 }
 
 impl Pattern {
@@ -36,26 +52,44 @@ impl Pattern {
         if names_a_case(text) { Self::Case(text.to_owned()) } else { Self::Part(text.to_owned()) }
     }
 
-    /// Matches a fingerprint. With `has_old_rules`, it also matches as in release 0.5.0.
-    pub fn find(&self, fingerprint: &str, has_old_rules: bool) -> Option<Match> {
+    /// Matches a fingerprint.
+    pub fn find(&self, fingerprint: &str, rules: Rules) -> Option<Match> {
         let pattern = match self {
             Self::Exact(own) => return (own == fingerprint).then_some(Match::Proper),
             Self::Part(pattern) | Self::Case(pattern) => pattern,
         };
         // People copy entries from the output, which escapes some characters.
-        let mut forms = vec![fingerprint.to_owned(), inline(fingerprint)];
-        if has_old_rules {
-            forms = forms.iter().flat_map(|form| with_old_forms(form)).collect();
-        }
-        let matches_a_part = || forms.iter().any(|form| wildcard::find(pattern, form).is_some());
-        if matches!(self, Self::Part(_)) {
-            return matches_a_part().then_some(Match::Proper);
-        }
-        if forms.iter().any(|form| matches_whole_name(pattern, form)) {
+        let forms = [fingerprint.to_owned(), inline(fingerprint)];
+        let matches_a_part = |form: &String| wildcard::find(pattern, form).is_some();
+        let matches = |form: &String| match self {
+            Self::Case(_) => matches_whole_name(pattern, form),
+            _ => matches_a_part(form),
+        };
+        if forms.iter().any(matches) {
             return Some(Match::Proper);
         }
-        (has_old_rules && matches_a_part()).then_some(Match::ByPrefix)
+        if rules == Rules::Current {
+            return None;
+        }
+        let old_forms = Vec::from_iter(forms.iter().flat_map(|form| old_forms(form)));
+        if old_forms.iter().any(matches) {
+            let is_meant = !is_hang(fingerprint) || pattern.contains(TIMEOUT);
+            return Some(if is_meant { Match::Proper } else { Match::Loose });
+        }
+        let is_old_name = rules == Rules::Old || old_forms.is_empty() && fingerprint.starts_with(&start_of("fails"));
+        let is_prefix = old_forms.iter().any(matches_a_part) || is_old_name && forms.iter().any(matches_a_part);
+        is_prefix.then_some(Match::Loose)
     }
+}
+
+/// Whether a fingerprint is that of a case that hangs.
+pub fn is_hang(fingerprint: &str) -> bool {
+    fingerprint.starts_with(&start_of("hangs"))
+}
+
+/// Returns the beginning of the fingerprints of a rule.
+fn start_of(rule: &str) -> String {
+    format!("{}/{rule}/", cases::CHECKER)
 }
 
 /// Whether a text has the form `test-passes/RULE/CASE`. A text that ends in the middle of a name on purpose does not,
@@ -78,16 +112,15 @@ fn matches_whole_name(pattern: &str, fingerprint: &str) -> bool {
     ends.chain([fingerprint.len()]).any(|end| wildcard::matches(pattern, &fingerprint[..end]))
 }
 
-/// Returns a fingerprint, and the ones that release 0.5.0 may have given the same failure.
-fn with_old_forms(fingerprint: &str) -> Vec<String> {
-    let start = format!("{}/fails/", cases::CHECKER);
+/// Returns the other fingerprints that release 0.5.0 may have given the same failure.
+fn old_forms(fingerprint: &str) -> Vec<String> {
+    let start = start_of("fails");
     // That release did not know which case hangs.
-    if fingerprint.starts_with(&format!("{}/hangs/", cases::CHECKER)) {
-        return vec![fingerprint.to_owned(), format!("{start}timeout")];
+    if is_hang(fingerprint) {
+        return vec![format!("{start}{TIMEOUT}")];
     }
     let name = fingerprint.strip_prefix(&start).filter(|site| !is_of_whole_test(site));
-    let short = name.into_iter().flat_map(short_names).map(|short| format!("{start}{short}"));
-    std::iter::once(fingerprint.to_owned()).chain(short).collect()
+    name.into_iter().flat_map(short_names).map(|short| format!("{start}{short}")).collect()
 }
 
 /// Returns the name of a case without its leading parts. Release 0.5.0 took names from the runner's output, which

@@ -87,7 +87,7 @@ fn an_old_entry_matches_the_short_name_from_each_runner() {
     ] {
         assert!(accepts_case(old(entry), name), "{entry} for {name}");
         assert!(accepts_case(KnownEntry::parse(&format!("fails/{entry}")).with_old_rules(), name), "{entry}");
-        assert_eq!(old(entry).replacement(&case(name)), None, "{entry} for {name}");
+        assert_eq!(old(entry).exact_entry(&case(name)), None, "{entry} for {name}");
     }
     for (entry, name) in [
         ("test_total", "test_cart.py::test_total"),
@@ -113,13 +113,38 @@ fn only_an_old_entry_for_a_timeout_accepts_a_case_that_hangs() {
 fn an_old_entry_matches_a_prefix_with_a_warning_that_names_the_exact_entry() {
     for (entry, name) in [("save", "save_all"), ("sav", "save"), ("saves", "saves it"), ("save", "cart.save_all")] {
         assert!(accepts_case(old(entry), name), "{entry} for {name}");
-        assert_eq!(old(entry).replacement(&case(name)), Some(case(name)));
+        assert_eq!(old(entry).exact_entry(&case(name)), Some(case(name)));
     }
-    assert_eq!(old("save when kill").replacement(&case("save_all")), Some(case("save_all when kill")));
+    assert_eq!(old("save when kill").exact_entry(&case("save_all")), Some(case("save_all when kill")));
     let count = |entries: &[KnownEntry]| prefix_warnings(entries, &case("save_all")).len();
     assert_eq!(count(&[old("save"), old("other")]), 1);
     assert_eq!([count(&[old("save*")]), count(&[old("save_")]), count(&[old("save"), old("save_all")])], [0; 3]);
     assert_eq!(unmet(&[old("save")], &BTreeMap::new()), [case("save")]);
+}
+
+#[test]
+fn a_prefix_of_a_full_name_matches_only_if_release_0_5_0_had_that_name() {
+    let entry = |name: &str| KnownEntry::parse(&case(name)).with_old_rules_for_short_names();
+    for (own, name, is_accepted) in [
+        ("cart.Cart.test_save", "cart.Cart.test_save", true),
+        ("cart.Cart.test_save", "cart.Cart.test_save_all", false),
+        ("shop tests::save", "shop tests::save_all", false),
+        ("cart.js > saves", "cart.js > saves all", false),
+        ("test_save", "cart.Cart.test_save_all", true),
+        ("cart.py::test_save", "cart.py::test_save_all", true),
+    ] {
+        assert_eq!(accepts_case(entry(own), name), is_accepted, "{own} for {name}");
+        let stored = serde_json::to_string(&entry(own)).unwrap();
+        assert_eq!(accepts_case(serde_json::from_str(&stored).unwrap(), name), is_accepted, "{stored} for {name}");
+    }
+}
+
+#[test]
+fn an_old_entry_that_accepts_a_hang_without_naming_a_timeout_gets_a_warning() {
+    let hang = "test-passes/hangs/cart.test_total";
+    assert_eq!(old("*").exact_entry(hang).as_deref(), Some(hang));
+    let count = |entry| prefix_warnings(&[entry], hang).len();
+    assert_eq!([old("*"), old("timeout"), KnownEntry::parse("test-passes/*").with_old_rules()].map(count), [1, 0, 0]);
 }
 
 #[test]
