@@ -208,13 +208,14 @@ impl Args {
                 Some((name, value)) => (name.to_owned(), value.to_owned()),
                 None => (asked.clone(), env::var(asked).map_err(unset)?),
             };
-            if test::is_secret(&name) && !self.isolated {
-                // The test gets the variables of the shell anyway.
-                if env::var(&name).is_ok_and(|own| own == value) {
-                    continue;
-                }
+            // The test gets the variables of the shell anyway.
+            if test::is_secret(&name) && !self.isolated && env::var(&name).is_ok_and(|own| own == value) {
+                continue;
+            }
+            if test::is_secret(&name) || test::has_login(&value) {
+                let more = if self.isolated { ", and leave out `--isolated`" } else { "" };
                 hint(&format!(
-                    "plans will contain the value of `{name}`; if it is a secret, export it in your shell instead"
+                    "plans will contain the value of `{name}`; if it is a secret, export it in your shell instead{more}"
                 ));
             }
             all.retain(|(known, _)| *known != name);

@@ -18,7 +18,7 @@ use machine::kernel::delays::GROUPINGS;
 
 pub use self::{
     harmless::describes_cargo_package,
-    shell::{Shell, is_secret, without_table},
+    shell::{Shell, has_login, is_secret, without_table},
 };
 use super::{
     Installed, keys, knobs,
@@ -88,7 +88,7 @@ impl Test {
     pub fn read(file: &Fields<'_, '_>) -> Result<Option<Self>, PlanError> {
         let Some(spot) = file.spot("test") else { return Ok(None) };
         let (table, is_alone) = (spot.fields("the test")?, file.spot("node").is_none());
-        table.only(&[keys::of("test"), vec![OLD_KNOWN_RULES]].concat())?;
+        table.only(&keys::of("test"))?;
         let words = match table.spot("command").filter(|spot| spot.text("").is_err()) {
             Some(spot) => spot.items("a command")?.map(|word| String::read(&word)).collect::<Result<_, _>>()?,
             None => Vec::new(),
@@ -155,9 +155,12 @@ impl Test {
 
 /// Parses the entries of `known`. They follow the rules of release 0.5.0 if they may have been written for it.
 pub fn known(test: Option<&Test>, entries: &[String]) -> Vec<KnownEntry> {
-    let has_old_rules = test.is_some_and(|test| test.has_old_known_rules);
     let entries = entries.iter().map(|text| KnownEntry::parse(text));
-    if has_old_rules { entries.map(KnownEntry::with_old_rules).collect() } else { entries.collect() }
+    match test.filter(|test| test.has_old_known_rules).map(|test| test.surroundings) {
+        None => entries.collect(),
+        Some(Surroundings::Released) => entries.map(KnownEntry::with_old_rules).collect(),
+        Some(_) => entries.map(KnownEntry::with_old_rules_for_short_names).collect(),
+    }
 }
 
 /// Returns the line for the shell that has these words.

@@ -7,7 +7,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::{folder::Folder, lost_status::write_script, outcome::expect};
+use crate::{
+    folder::Folder,
+    lost_status::write_script,
+    outcome::{Sign::CauseEnds, expect},
+};
 
 /// Returns the files below a directory that contain a text.
 fn files_with(directory: &Path, text: &str) -> Vec<PathBuf> {
@@ -54,6 +58,35 @@ fn a_build_never_writes_an_inherited_value_but_passes_on_the_variables_of_its_to
     command.env("SHOP_BYTES", OsStr::from_bytes(b"sesame\xff"));
     expect(Folder::finish_json(&mut command), 0, &[]);
     assert_eq!(files_with(&folder.path("target"), "sesame"), [Path::new(""); 0]);
+}
+
+#[test]
+fn a_build_and_its_test_get_variables_with_options_but_no_file_does() {
+    let folder = Folder::new("");
+    let go = "case $1 in\nenv) printf 'off\\noff\\noff\\n' ;;\n\
+              test) [ ${#GOFLAGS} = 12 ] && cp program $TMPDIR/a.test && $3 $TMPDIR/a.test ;;\nesac";
+    write_script(&folder, "go", go);
+    write_script(&folder, "program", "echo \"--- FAIL: Test${#PYTEST_ADDOPTS} (0s)\"; exit 1");
+    folder.write("system.toml", "[test]\ncommand = ['./go', 'test']\nsurroundings = 'shell'\n");
+    let mut command = folder.command(&["run", "system.toml", "--json", "--seed", "1"]);
+    command.envs([("GOFLAGS", "-tags=sesame"), ("PYTEST_ADDOPTS", "--db-pwd=sesame -q")]);
+    expect(Folder::finish_json(&mut command), 1, &[CauseEnds("Test18")]);
+    assert_eq!(files_with(&folder.path("target"), "sesame"), [Path::new(""); 0]);
+}
+
+#[test]
+fn a_hint_names_each_secret_that_env_copies_into_a_plan() {
+    let folder = Folder::new("");
+    for (options, name, value, has_hint) in [
+        (&["--isolated"][..], "SHOP_TOKEN", "sesame", true),
+        (&[], "SHOP_URL", "postgres://ann:sesame@db", true),
+        (&["--isolated"], "SHOP_URL", "postgres://db", false),
+    ] {
+        let mut command = folder.command(&[&["test", "--print", "--env", name], options, &["--", "true"]].concat());
+        let output = command.env(name, value).output().unwrap();
+        assert!(String::from_utf8_lossy(&output.stdout).contains(value), "{output:?}");
+        assert_eq!(String::from_utf8_lossy(&output.stderr).contains(name), has_hint, "{output:?}");
+    }
 }
 
 #[test]

@@ -57,6 +57,7 @@ const ROWS: &[(&str, &[&str], Proof)] = &[
     ("test", &["directory", "env", "timeout", "surroundings"], SETTING),
     ("test", &["results"], Proof::None("a run without the results of a case proves nothing, and fails as such")),
     ("test", &["delay"], SEARCH),
+    ("test", &["old-known-rules"], Proof::None("the summary names each failure that `known` has accepted")),
     ("run", &["faults"], Proof::Declared(Sort::Fault, "[run]\nfaults = ['disk-full']")),
     ("run", &["rollback"], Proof::Declared(Sort::Rollback, "upgrade = 'new'\n[run]\nrollback = true")),
     ("run", &["template"], Proof::OfRun(Sort::Command)),

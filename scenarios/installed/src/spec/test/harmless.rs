@@ -1,7 +1,8 @@
 //! The environment variables whose values Reenact may write to disk.
 //!
 //! Neither a prefix of the name nor the look of the value shows that a variable holds no secret: `LANGFUSE_SK` starts
-//! like `LANG`, and a PIN is as short as a switch. So only the exact names in these lists qualify.
+//! like `LANG`, and a PIN is as short as a switch. So only the exact names in these lists qualify. Variables
+//! for arbitrary options, such as `PYTEST_ADDOPTS`, `RUSTFLAGS` and `CC`, do not, because an option can be a secret.
 
 /// Variables that name directories or programs.
 const PATHS: &str = "\
@@ -15,14 +16,14 @@ const SETTINGS: &str = "\
     CI COLORTERM COLUMNS FORCE_COLOR GITHUB_ACTIONS LINES LOGNAME NO_COLOR TERM TZ USER \
     LANG LANGUAGE LC_ADDRESS LC_ALL LC_COLLATE LC_CTYPE LC_IDENTIFICATION LC_MEASUREMENT LC_MESSAGES LC_MONETARY \
     LC_NAME LC_NUMERIC LC_PAPER LC_TELEPHONE LC_TIME \
-    CC CFLAGS CXX CXXFLAGS OMP_NUM_THREADS \
-    CARGO_BUILD_JOBS CARGO_BUILD_RUSTFLAGS CARGO_BUILD_TARGET CARGO_INCREMENTAL CARGO_TERM_COLOR NEXTEST_PROFILE \
-    NEXTEST_RETRIES NEXTEST_TEST_THREADS RUSTFLAGS RUSTUP_TOOLCHAIN RUST_BACKTRACE RUST_LOG RUST_MIN_STACK \
+    OMP_NUM_THREADS \
+    CARGO_BUILD_JOBS CARGO_BUILD_TARGET CARGO_INCREMENTAL CARGO_TERM_COLOR NEXTEST_PROFILE \
+    NEXTEST_RETRIES NEXTEST_TEST_THREADS RUSTUP_TOOLCHAIN RUST_BACKTRACE RUST_LOG RUST_MIN_STACK \
     RUST_TEST_NOCAPTURE RUST_TEST_THREADS TOKIO_WORKER_THREADS \
-    CGO_CFLAGS CGO_CXXFLAGS CGO_ENABLED CGO_LDFLAGS GO111MODULE GOAMD64 GOARCH GODEBUG GOEXPERIMENT GOFLAGS GOGC \
+    CGO_ENABLED GO111MODULE GOAMD64 GOARCH GODEBUG GOEXPERIMENT GOGC \
     GOMAXPROCS GOOS GOTOOLCHAIN GOTRACEBACK \
-    NODE_ENV NODE_OPTIONS \
-    CONDA_DEFAULT_ENV PYENV_VERSION PYTEST_ADDOPTS PYTEST_DISABLE_PLUGIN_AUTOLOAD PYTEST_PLUGINS PYTHONASYNCIODEBUG \
+    NODE_ENV \
+    CONDA_DEFAULT_ENV PYENV_VERSION PYTEST_DISABLE_PLUGIN_AUTOLOAD PYTEST_PLUGINS PYTHONASYNCIODEBUG \
     PYTHONDEVMODE PYTHONDONTWRITEBYTECODE PYTHONFAULTHANDLER PYTHONHASHSEED PYTHONIOENCODING PYTHONNOUSERSITE \
     PYTHONOPTIMIZE PYTHONUNBUFFERED PYTHONUTF8 PYTHONWARNINGS";
 
@@ -34,7 +35,7 @@ const CARGO_PACKAGE: &str = "\
 
 /// Whether a plan may contain the value of an inherited variable.
 pub fn may_record(name: &str, value: &str) -> bool {
-    // Options such as `--db-password=…` can put a secret into a harmless variable.
+    // Some settings, such as the filters of `RUST_LOG`, can quote a secret.
     let may_hold_secret = || value.contains('@') || value.contains("://") || super::is_secret(value);
     // A build would expand `$PROJECT` in a recorded value.
     !value.contains('$') && (lists(PATHS, name) || lists(SETTINGS, name) && !may_hold_secret())
@@ -64,8 +65,12 @@ mod tests {
             ("LANGFUSE_SK", "sesame-opens"),
             ("LC_SHOP", "sesame-opens"),
             ("HOOK_PATH", "/tmp:sesame-opens"),
-            ("PYTEST_ADDOPTS", "--db-password=sesame"),
-            ("PYTEST_ADDOPTS", "--db=postgres://ann:sesame@host"),
+            ("PYTEST_ADDOPTS", "--db=sesame"),
+            ("NODE_OPTIONS", "--title=sesame"),
+            ("GOFLAGS", "-ldflags=-X=main.db=sesame"),
+            ("RUSTFLAGS", "--cfg sesame"),
+            ("CFLAGS", "-DDB=sesame"),
+            ("RUST_LOG", "[{url=postgres://ann:sesame@host}]"),
         ] {
             assert!(!may_record(name, value), "{name}={value}");
         }

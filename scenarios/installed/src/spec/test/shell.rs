@@ -129,8 +129,7 @@ impl Shell {
             // A variable such as `KEY_FILE` only says where a secret is.
             let is_path = value.starts_with('/') && Path::new(&value).exists();
             let is_declared = is_secret(name) && !is_switch && !is_path;
-            let has_login = value.contains("://") && value.contains('@');
-            (is_declared || is_token || has_login).then_some(Secret { value, is_declared })
+            (is_declared || is_token || has_login(&value)).then_some(Secret { value, is_declared })
         };
         self.withheld.iter().filter_map(of_variable).collect()
     }
@@ -197,6 +196,11 @@ pub fn is_secret(name: &str) -> bool {
     let name = name.to_ascii_uppercase();
     name.split(|c: char| !c.is_ascii_alphabetic()).any(|word| OF_SECRETS.contains(&word))
         || compose::is_secret(&name, "")
+}
+
+/// Whether a value looks like a URL with a user or a password.
+pub fn has_login(value: &str) -> bool {
+    value.contains("://") && value.contains('@')
 }
 
 fn hash(value: &str) -> String {
