@@ -5,6 +5,7 @@
 //! | `cases` | the cases of one test program |
 //! | `lines` | the formats that arrive line by line |
 //! | `junit`, `tap` | the two formats of reports |
+//! | `summaries` | recognises the failure of a runner that Reenact could not ask for results |
 //! | `results` | decides from the cases and the exit statuses what has failed |
 //!
 //! The variable [`DIRECTORY`] names a directory with the [`HOOKS`], to which runners write their results. So the same
@@ -14,6 +15,7 @@ mod cases;
 mod junit;
 mod lines;
 mod results;
+mod summaries;
 mod tap;
 
 use std::{fs, io, path::Path};
@@ -38,6 +40,9 @@ pub const STACKS: &str = "stacks";
 pub const STACKS_SIGNAL: i32 = 61;
 
 /// The code that runners load, so that they report each case when it begins and ends.
+///
+/// These files run inside the test, so any change to them moves the stalls of saved plans. Tie it to a new
+/// kernel version.
 const HOOKS: [(&str, &str); 2] =
     [("sitecustomize.py", include_str!("runners/sitecustomize.py")), ("node.cjs", include_str!("runners/node.cjs"))];
 

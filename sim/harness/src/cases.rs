@@ -5,6 +5,9 @@ use serde::{Deserialize, Serialize};
 /// The checker that reports the failures of such a test. Their fingerprints are `test-passes/RULE/CASE`.
 pub const CHECKER: &str = "test-passes";
 
+/// The kind of the excuse for a case that has passed only on a retry. The term names the case.
+pub(crate) const RETRIED: &str = "retried-case";
+
 /// These stand between the name of a file, a class, a suite or a case and that of a case within it.
 pub(crate) const SEPARATORS: [&str; 4] = ["::", ".", "/", " > "];
 

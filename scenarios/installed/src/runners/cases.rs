@@ -24,8 +24,15 @@ pub struct Cases {
     pub ways: BTreeMap<String, Way>,
     /// The files, classes and suites that have failed outside of their cases.
     groups: BTreeSet<String>,
-    /// The failed cases and groups that no later attempt has passed.
-    unresolved: BTreeMap<String, Unresolved>,
+    /// The failed cases and groups that no later attempt in the same suite has passed.
+    unresolved: BTreeMap<String, BTreeMap<Suite, Unresolved>>,
+    /// The cases with a failure that the runner did not count. If they then pass, the runner has retried them.
+    tolerated: BTreeSet<(String, Suite)>,
+    /// The cases and groups that have passed on a retry.
+    pub retried: BTreeSet<String>,
+    suite: Suite,
+    /// Whether a further call of a runner retries the earlier ones, instead of running another suite.
+    pub calls_are_retries: bool,
     /// Whether a runner has said that it reports cases.
     pub has_begun: bool,
     /// Whether it has stopped at a failure, and left out the remaining cases.
@@ -39,6 +46,10 @@ pub struct Cases {
     counts: BTreeMap<String, u64>,
 }
 
+/// Numbers the suites that one command runs. A pass in one suite says nothing about a case with the same name in
+/// another, which may run in another directory or with other settings.
+type Suite = u32;
+
 /// The state of a failure that a retry may still resolve.
 #[derive(Clone, Copy, PartialEq)]
 enum Unresolved {
@@ -49,15 +60,35 @@ enum Unresolved {
 }
 
 impl Cases {
+    /// Notes that the command has called a runner.
+    pub fn begin(&mut self) {
+        self.has_begun = true;
+        if !self.calls_are_retries {
+            self.suite += 1;
+        }
+    }
+
     pub fn start(&mut self, name: &str) {
         self.running.insert(name.to_owned());
-        if let Some(state) = self.unresolved.get_mut(name) {
+        if let Some(state) = self.state(name) {
             *state = Unresolved::Retrying;
         }
         // A group reports no pass of its own. If one of its cases starts, a retry has loaded it and set it up.
-        for (end, _) in name.match_indices(['.', ':', '/', ' ']).filter(|(end, _)| self.groups.contains(&name[..*end]))
-        {
-            self.unresolved.remove(&name[..end]);
+        for (end, _) in name.match_indices(['.', ':', '/', ' ']) {
+            if self.groups.contains(&name[..end]) {
+                self.resolve_by_retry(&name[..end]);
+            }
+        }
+    }
+
+    /// The state of a case's failure in the current suite.
+    fn state(&mut self, name: &str) -> Option<&mut Unresolved> {
+        self.unresolved.get_mut(name)?.get_mut(&self.suite)
+    }
+
+    fn resolve_by_retry(&mut self, name: &str) {
+        if self.unresolved.get_mut(name).and_then(|states| states.remove(&self.suite)).is_some() {
+            self.retried.insert(name.to_owned());
         }
     }
 
@@ -69,9 +100,15 @@ impl Cases {
         let known = self.outcomes.entry(name.to_owned()).or_insert(outcome);
         *known = outcome.max(*known);
         if outcome == CaseOutcome::Failed {
-            self.unresolved.insert(name.to_owned(), Unresolved::Failed);
-        } else if outcome != CaseOutcome::Skipped && self.unresolved.get(name) == Some(&Unresolved::Retrying) {
-            self.unresolved.remove(name);
+            self.unresolved.entry(name.to_owned()).or_default().insert(self.suite, Unresolved::Failed);
+        } else if outcome != CaseOutcome::Skipped && self.state(name).copied() == Some(Unresolved::Retrying) {
+            self.resolve_by_retry(name);
+        }
+        let key = (name.to_owned(), self.suite);
+        if outcome == CaseOutcome::Tolerated {
+            self.tolerated.insert(key);
+        } else if outcome == CaseOutcome::Passed && self.tolerated.contains(&key) {
+            self.retried.insert(name.to_owned());
         }
     }
 
@@ -84,12 +121,14 @@ impl Cases {
     }
 
     /// Adds a case of a report. The second one with a name gets a number, so that it cannot stand in for the first.
-    pub fn add_reported(&mut self, name: &str, outcome: CaseOutcome, text: &str) {
+    /// Returns the name that the case gets.
+    pub fn add_reported(&mut self, name: &str, outcome: CaseOutcome, text: &str) -> String {
         let count = self.counts.entry(name.to_owned()).or_default();
         *count += 1;
         let name = if *count > 1 { format!("{name} #{count}") } else { name.to_owned() };
         self.add(&name, outcome);
         self.add_text(&name, text);
+        name
     }
 
     pub fn fail_group(&mut self, name: &str, text: &str) {
@@ -130,7 +169,12 @@ impl Cases {
 
     /// Whether a case failed, and did not pass on a later attempt.
     pub fn is_unresolved(&self, name: &str) -> bool {
-        self.unresolved.contains_key(name)
+        self.unresolved.get(name).is_some_and(|states| !states.is_empty())
+    }
+
+    /// Notes that the runner itself expected the failure of a case.
+    pub fn resolve(&mut self, name: &str) {
+        self.unresolved.remove(name);
     }
 
     /// Notes that the runner itself expected or retried all failures so far.

@@ -37,7 +37,11 @@ pub fn read(cases: &mut Cases, text: &str) -> Result<(), String> {
                 depth -= 1;
                 suites.pop_if(|_| tag.name().as_ref() == b"testsuite");
                 if let Some(Open { name, outcome, text }) = open.take_if(|_| tag.name().as_ref() == b"testcase") {
-                    cases.add_reported(&name, outcome, if outcome == Failed { &text } else { "" });
+                    let name = cases.add_reported(&name, outcome, if outcome == Failed { &text } else { "" });
+                    // Only a retry gives this outcome.
+                    if outcome == Tolerated {
+                        cases.retried.insert(name);
+                    }
                 }
                 continue;
             }

@@ -19,7 +19,7 @@ pub fn of_hook(cases: &mut Cases, line: &str) {
     let mut fields = line.split('\t').map(|field| field.replace('\x1f', "\t").replace('\x1e', "\n"));
     let [event, name, text] = [(); 3].map(|()| fields.next().unwrap_or_default());
     match &*event {
-        "begin" => cases.has_begun = true,
+        "begin" => cases.begin(),
         "stopped" => cases.is_cut_short = true,
         "start" => cases.start(&name),
         "end" => cases.end(&name),
@@ -106,7 +106,11 @@ pub fn libtest(cases: &mut Cases, line: &str) -> Option<String> {
             cases.start(&name);
             None
         }
-        ("test", "ok") => Some(if is_retried { Tolerated } else { Passed }),
+        ("test", "ok") if is_retried => {
+            cases.retried.insert(name.clone());
+            Some(Tolerated)
+        }
+        ("test", "ok") => Some(Passed),
         ("test", "failed") => Some(Failed),
         ("test", "ignored") => Some(Skipped),
         _ => None,
@@ -223,6 +227,28 @@ mod tests {
         let output =
             "{\"type\":\"test\",\"event\":\"failed\",\"name\":\"shop::shop$a::b\"}\n SLOW [> 60.000s] (──) shop waits";
         assert_eq!(read(nextest, output), ["shop a::b", "shop waits"]);
+    }
+
+    #[test]
+    fn a_second_call_of_a_runner_retries_a_case_only_if_the_command_says_so() {
+        for (events, calls_are_retries, is_unresolved, is_retried) in [
+            ("begin start failed start passed", false, false, true),
+            ("begin start tolerated start passed", false, false, true),
+            ("begin start failed begin start passed", true, false, true),
+            ("begin start failed begin start passed", false, true, false),
+            ("begin start tolerated begin start passed", false, false, false),
+        ] {
+            let mut cases = Cases::default();
+            cases.calls_are_retries = calls_are_retries;
+            for event in events.split(' ') {
+                of_hook(&mut cases, &format!("{event}\tt"));
+            }
+            assert_eq!(
+                (cases.is_unresolved("t"), cases.retried.contains("t")),
+                (is_unresolved, is_retried),
+                "{events}"
+            );
+        }
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! Each failed case is a failure, and so is each hang and each crash. So a known case cannot hide any of them.
 //!
 //! Exit status 0 does not excuse a failed case, because a pipe or a script can lose the runner's status. It only
-//! excuses a case that passed on a later attempt.
+//! excuses a case that passed on a retry, or whose failure the runner expected.
 
 use std::{
     collections::BTreeMap,
@@ -13,7 +13,7 @@ use std::{
 
 use harness::cases::{CaseOutcome, TestCase};
 
-use super::{Commands, OF_HOOKS, OUTPUT, REPORTS, Runner, cases::Cases, junit, lines, tap};
+use super::{Commands, OF_HOOKS, OUTPUT, REPORTS, Runner, cases::Cases, junit, lines, summaries, tap};
 use crate::{
     facts::{Status, TestFailure, Way},
     last_words::{self, LastWords},
@@ -40,6 +40,8 @@ pub type Files = BTreeMap<PathBuf, String>;
 pub struct Results {
     runner: &'static Runner,
     has_tap_output: bool,
+    /// Whether the command may exit with 0 although a runner in it has failed, without the user asking for that.
+    may_lose_status: bool,
     parts: Vec<Progress>,
 }
 
@@ -61,6 +63,8 @@ pub struct Report {
     pub cases: Option<Vec<TestCase>>,
     /// The hangs and crashes come first.
     pub failures: Vec<TestFailure>,
+    /// The cases that count as no failure only because a retry has passed.
+    pub retried: Vec<String>,
     /// Whether a failure has kept further cases from running.
     pub is_cut_short: bool,
     /// The reason why a report cannot be read.
@@ -81,10 +85,14 @@ impl Results {
             let is_script = runner.failing.is_empty() && !runner.ignores_status;
             progress.cases.is_cut_short =
                 is_script || part.line.split([' ', '=']).any(|word| runner.stopping.contains(&word));
+            progress.cases.calls_are_retries = test.line.contains("||");
             progress
         };
         let parts = commands.parts.iter().map(progress).collect();
-        Self { runner, has_tap_output: runner.ignores_status && test.results.as_deref() == Some(OUTPUT), parts }
+        let has_tap_output = runner.ignores_status && test.results.as_deref() == Some(OUTPUT);
+        // A line such as `ctest || ctest --rerun-failed` handles the status itself.
+        let handles_status = test.line.contains("||") && !test.line.replace("||", "").contains('|');
+        Self { runner, has_tap_output, may_lose_status: !runner.always_reports && !handles_status, parts }
     }
 
     pub fn start(&mut self, part: usize) {
@@ -117,6 +125,18 @@ impl Results {
                     *outcome == CaseOutcome::Failed && excuses_retries && !part.cases.is_unresolved(name);
                 let outcome = if is_tolerated { CaseOutcome::Tolerated } else { *outcome };
                 outcomes.entry(name.clone()).and_modify(|known| *known = outcome.max(*known)).or_insert(outcome);
+            }
+            let has_failed = |name: &String| failures.iter().any(|failure| failure.case.as_ref() == Some(name));
+            report.retried.extend(part.cases.retried.iter().filter(|name| !has_failed(name)).cloned());
+            if self.may_lose_status
+                && part.is_success()
+                && !part.cases.has_begun
+                && let Some(runner) = summaries::failed_runner(&part.output)
+            {
+                report.problem.get_or_insert(format!(
+                    "its command exits with status 0 although the output shows a failure of {runner}; remove the pipe \
+                     or the script that hides the runner's status, or name its reports with `--results`"
+                ));
             }
             report.parts.extend(failures.iter().map(|failure| (failure.fingerprint(), position)));
             let has_gone_on = |it: &TestFailure| {
@@ -266,7 +286,7 @@ impl Report {
         self.parts = std::mem::take(&mut self.parts).into_iter().map(|(key, part)| (mask.hide(&key), part)).collect();
         let names = self.cases.iter_mut().flatten().map(|case| &mut case.name);
         let texts = self.failures.iter_mut().flat_map(|it| it.case.iter_mut().chain([&mut it.site, &mut it.message]));
-        names.chain(texts).for_each(|text| *text = mask.hide(text));
+        names.chain(texts).chain(&mut self.retried).for_each(|text| *text = mask.hide(text));
     }
 
     /// The output of the part in which a failure has occurred.

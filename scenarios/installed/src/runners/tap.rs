@@ -9,6 +9,8 @@ struct Point {
     name: String,
     outcome: CaseOutcome,
     text: String,
+    /// Whether the outermost point around this one has passed.
+    has_passed_parent: bool,
 }
 
 /// Adds the cases of a text, which is that of the test `file` unless that is empty. Returns whether it has as many as
@@ -32,6 +34,7 @@ pub fn read(cases: &mut Cases, file: &str, text: &str) -> bool {
             let first = points.iter().rposition(|inner| inner.indent <= indent).map_or(0, |at| at + 1);
             for inner in &mut points[first..] {
                 inner.name = format!("{} > {}", point.name, inner.name);
+                inner.has_passed_parent = point.outcome == Passed;
                 // The directive of a parent also covers its subtests.
                 if inner.outcome == Failed && matches!(point.outcome, Tolerated | Skipped) {
                     inner.outcome = Tolerated;
@@ -46,9 +49,13 @@ pub fn read(cases: &mut Cases, file: &str, text: &str) -> bool {
         }
         has_bailed_out |= rest.starts_with("Bail out!");
     }
-    for Point { name, outcome, text, .. } in points {
+    for Point { name, outcome, text, has_passed_parent, .. } in points {
         let name = if file.is_empty() { name } else { format!("{file} > {name}") };
-        cases.add_reported(&name, outcome, if outcome == Failed { &text } else { "" });
+        let name = cases.add_reported(&name, outcome, if outcome == Failed { &text } else { "" });
+        // prove counts only the outermost points, so a test of a test helper can have subtests that must fail.
+        if has_passed_parent {
+            cases.resolve(&name);
+        }
     }
     !has_bailed_out && planned.is_none_or(|planned| planned == count)
 }
@@ -71,7 +78,7 @@ fn point(line: &str, indent: usize) -> Option<Point> {
         _ => Failed,
     };
     let name = Some(name.trim().trim_start_matches('-').trim_start()).filter(|name| !name.is_empty()).unwrap_or(number);
-    Some(Point { indent, name: name.replace("\\#", "#"), outcome, text: String::new() })
+    Some(Point { indent, name: name.replace("\\#", "#"), outcome, text: String::new(), has_passed_parent: false })
 }
 
 #[cfg(test)]

@@ -124,6 +124,8 @@ pub fn can_hide(excuse: &Term, failure: &RecordedFailure) -> bool {
         Some(Relaxed::NotAtomic | Relaxed::ChangedState) => check == SURVIVES,
         // The plan's own knobs end the run early, with each build.
         Some(Relaxed::EarlyEnd) => false,
+        // The case that failed has a need of its own, which a retry does not meet.
+        Some(Relaxed::RetriedCase) => false,
         Some(Relaxed::Damage) | None => true,
     }
 }

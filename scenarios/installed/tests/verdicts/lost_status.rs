@@ -5,7 +5,7 @@ use std::{fs, os::unix::fs::PermissionsExt as _};
 use crate::{
     folder::Folder,
     outcome::{
-        Sign::{Is, Lacked, Passed, Subject},
+        Sign::{Excuse, Is, Lacked, NoVerdict, Passed, Subject},
         expect,
     },
 };
@@ -41,6 +41,29 @@ fn a_failed_case_counts_in_the_baseline_in_junit_and_in_a_replay_although_the_st
     expect(replay(), 1, &[Subject("saves")]);
     write_ctest(&folder, &[other, ("saves", "***Failed"), ("saves", "   Passed")]);
     expect(replay(), 3, &[Lacked(&["test-case", "saves"])]);
+}
+
+#[test]
+fn the_output_names_a_case_that_passed_only_on_a_retry() {
+    let folder = project("['./ctest']");
+    write_ctest(&folder, &[("loads", "   Passed"), ("saves", "***Failed"), ("saves", "   Passed")]);
+    for command in ["run", "test"] {
+        let (status, text) = folder.run(&[command, "system.toml", "--seed", "1"]);
+        assert!(status == 0 && text.contains("saves") && !text.contains("loads"), "{text}");
+    }
+}
+
+#[test]
+fn a_runner_that_fails_behind_a_pipe_leaves_no_verdict() {
+    for (command, status, sign) in [
+        ("sh runner 1 | cat", 3, NoVerdict("test-results")),
+        ("sh runner 0 | cat", 0, Passed(1)),
+        ("sh runner 1 || sh runner 0", 0, Passed(1)),
+    ] {
+        let folder = project(&format!("'{command}'"));
+        folder.write("runner", "echo \"# fail $1\"; exit $1");
+        expect(folder.line("run system.toml --seed 1"), status, &[sign]);
+    }
 }
 
 #[test]
@@ -81,8 +104,13 @@ fn go_and_tap_may_expect_an_inner_case_to_fail() {
         expect(folder.line("run system.toml --seed 1"), status, &[]);
     }
     let folder = project("['./prove']");
-    for (directive, status) in [("# TODO", 0), ("", 1)] {
-        let report = format!("1..1\n    not ok 1 - inner\nnot ok 1 - outer {directive}");
+    for (parents, status) in [
+        ("not ok 1 - outer # TODO", 0),
+        ("not ok 1 - outer", 1),
+        ("ok 1 - outer", 0),
+        ("  ok 1 - middle\nnot ok 1 - outer", 1),
+    ] {
+        let report = format!("1..1\n    not ok 1 - inner\n{parents}");
         write_script(&folder, "prove", &format!("echo '{report}' > $PERL_TEST_HARNESS_DUMP_TAP/a.t"));
         expect(folder.line("run system.toml --seed 1"), status, &[]);
     }
@@ -90,13 +118,17 @@ fn go_and_tap_may_expect_an_inner_case_to_fail() {
 
 #[test]
 #[ignore = "slow: it needs Python"]
-fn unittest_fails_behind_a_pipe_but_not_after_a_retry() {
+fn unittest_fails_behind_a_pipe_and_before_another_suite_but_not_after_a_retry() {
     let source = "import os, unittest\nclass Cart(unittest.TestCase):\n  \
                   @unittest.expectedFailure\n  def test_old(self): self.fail()\n  \
-                  def test_save(self): os.environ['AGAIN']\n";
-    for (rest, status, sign) in
-        [("| cat", 1, Subject("test_a.Cart.test_save")), ("|| AGAIN=1 python3 -m unittest", 0, Passed(1))]
-    {
+                  def test_save(self): os.stat('ready')\n";
+    let name = "test_a.Cart.test_save";
+    for (rest, status, sign) in [
+        ("| cat", 1, Subject(name)),
+        ("; mkdir b; cp test_a.py b; cd b; touch ready; python3 -m unittest", 1, Subject(name)),
+        ("; touch ready; DB=sqlite python3 -m unittest", 1, Subject(name)),
+        ("|| { touch ready; python3 -m unittest -v; }", 0, Excuse(&["retried-case", name])),
+    ] {
         let folder = project(&format!("'python3 -m unittest {rest}'"));
         folder.write("test_a.py", source);
         expect(folder.line("run system.toml --seed 1"), status, &[sign]);

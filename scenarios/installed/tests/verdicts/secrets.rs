@@ -37,7 +37,7 @@ fn plans_and_reports_contain_neither_an_inherited_value_nor_a_long_part_of_a_sec
     expect(Folder::finish_json(&mut command), 1, &[]);
     let target = folder.path("target");
     for secret in ["sesame-opens", "\"#4711\"", "madeupa1b2c3", "h8i9j0k1l2m3"] {
-        assert_eq!(files_with(&target, secret), [Path::new(""); 0], "{secret}");
+        assert_eq!(files_with(&target, secret), Vec::<PathBuf>::new(), "{secret}");
     }
     for harmless in ["xx_XX.UTF-8", "got *...* here"] {
         assert!(!files_with(&target, harmless).is_empty(), "{harmless}");
@@ -57,7 +57,7 @@ fn a_build_never_writes_an_inherited_value_but_passes_on_the_variables_of_its_to
     command.envs([("SHOP_TOKEN", "sesame"), ("CARGO_PKG_SHOP", "sesame"), ("SHOP_MODE", "inherited")]);
     command.env("SHOP_BYTES", OsStr::from_bytes(b"sesame\xff"));
     expect(Folder::finish_json(&mut command), 0, &[]);
-    assert_eq!(files_with(&folder.path("target"), "sesame"), [Path::new(""); 0]);
+    assert_eq!(files_with(&folder.path("target"), "sesame"), Vec::<PathBuf>::new());
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn a_build_and_its_test_get_variables_with_options_but_no_file_does() {
     let mut command = folder.command(&["run", "system.toml", "--json", "--seed", "1"]);
     command.envs([("GOFLAGS", "-tags=sesame"), ("PYTEST_ADDOPTS", "--db-pwd=sesame -q")]);
     expect(Folder::finish_json(&mut command), 1, &[CauseEnds("Test18")]);
-    assert_eq!(files_with(&folder.path("target"), "sesame"), [Path::new(""); 0]);
+    assert_eq!(files_with(&folder.path("target"), "sesame"), Vec::<PathBuf>::new());
 }
 
 #[test]

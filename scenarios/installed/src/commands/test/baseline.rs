@@ -107,6 +107,9 @@ pub fn compare(system: &SystemFile, limit: Duration) -> Compared {
             compared.add_suspects(&runs, suspects, &real, test);
             compared.add_races(&runs, &lasting, &real);
             compared.add_doctests(&real, system);
+            let retried = real.report.retried.iter();
+            let note = |name: &String| format!("without the simulation, `{name}` passed only on a retry");
+            compared.baseline.notes.extend(retried.map(note));
             compared.baseline.notes.splice(..0, notes(&runs[0], &real));
         }
         Err(problem) => {

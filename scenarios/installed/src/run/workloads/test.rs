@@ -36,7 +36,7 @@ use crate::{
         declared::Declared,
         knobs,
         obligations::{Obligation, Sort},
-        terms::Gap,
+        terms::{Gap, Relaxed},
     },
 };
 
@@ -174,6 +174,9 @@ fn run(world: &mut World<'_>, host: usize) -> Result<(), Stop> {
     let fact = world.state_mut::<Test>().verdict(test, known)?;
     if world.state::<Test>().count().is_none() {
         world.gap(Gap::NoCases);
+    }
+    for name in world.state::<Test>().retried() {
+        world.core_mut().relax(Relaxed::RetriedCase.with(&[&name]));
     }
     world.witness().meet(Sort::OwnTest.named(""));
     world.fact(host, fact);

@@ -9,14 +9,14 @@ use super::{
     summary::{FailedRun, Summary},
 };
 use crate::{
-    cases::CHECKER,
+    cases::{CHECKER, RETRIED},
     cli::{
         campaign::{interrupt, known, planned::SETUP_FAILED, proof::Doubt, tally::Tally},
         exit, input,
         output::{self, any_failure, brief, case::Case, counted, table, text},
         test::Conclusion,
     },
-    evidence::{Evidence, released},
+    evidence::{Evidence, Row, released},
     report::blame,
     result::RunResult,
     run::Outcome,
@@ -104,9 +104,18 @@ fn notes<'a>(jobs: &Jobs<'a>) -> &'a [String] {
     }
 }
 
+/// The lines about failures that do not count: those of cases that passed on a retry, and the known ones.
 fn known_lines(jobs: &Jobs<'_>, summary: &Summary) -> String {
     let totals = &summary.results.tally.totals;
-    known::lines(&summary.known_entries, &known_met(jobs, summary), totals.count(Class::Pass), totals.failed())
+    let mut lines = String::new();
+    for (row, runs) in totals.evidence.rows() {
+        if let Row::Excuse(excuse) = row
+            && excuse.kind() == RETRIED
+        {
+            lines += &format!("passed only on a retry: {} ({})\n", text::inline(excuse.name(0)), counted(runs, "run"));
+        }
+    }
+    lines + &known::lines(&summary.known_entries, &known_met(jobs, summary), totals.count(Class::Pass), totals.failed())
 }
 
 /// The number of runs with each known failure. Some show only in the comparison with the baseline.

@@ -212,6 +212,12 @@ impl Test {
         }
     }
 
+    /// The cases that have passed only on a retry.
+    pub fn retried(&self) -> Vec<String> {
+        let Stage::Concluded(report, _) = &self.stage else { return Vec::new() };
+        report.retried.iter().map(|name| self.mask.hide(name)).collect()
+    }
+
     pub fn known(&self) -> &[String] {
         &self.known
     }
