@@ -36,7 +36,8 @@ fn a_failed_case_counts_in_the_baseline_in_junit_and_in_a_replay_although_the_st
     let found = folder.outcome(&["test", "--seed", "1", "--junit", "junit.xml", "--", "./ctest\n"]);
     expect(found, 1, &[Is("/test_cases/0/name", "saves"), Is("/test_cases/0/cause", "always")]);
     let junit = fs::read_to_string(folder.path("junit.xml")).unwrap();
-    assert_eq!(["<testcase ", "<failure "].map(|tag| junit.matches(tag).count()), [2, 1], "{junit}");
+    // Beside the two cases, the file has the seed that failed.
+    assert_eq!(["<testcase ", "<failure "].map(|tag| junit.matches(tag).count()), [3, 2], "{junit}");
     let replay = || folder.line("replay target/reenact/faults-1.toml --present");
     expect(replay(), 1, &[Subject("saves")]);
     write_ctest(&folder, &[other, ("saves", "***Failed"), ("saves", "   Passed")]);
