@@ -54,8 +54,8 @@ impl Cluster {
     /// Starts a cluster with the data in this folder, if there is any.
     fn start_in(dir: tempfile::TempDir, number: u16, facts: &str) -> Cluster {
         remove_facts(facts);
-        // Other test processes use other ports.
-        let port = 21_000 + (std::process::id() % 1_000) as u16 * 32 + number * 8;
+        // Other test processes use other ports. All are below 32,768, from which Linux takes the ports of clients.
+        let port = 21_000 + (std::process::id() % 360) as u16 * 32 + number * 8;
         let metrics_port = port + 4;
         let mut up = Command::new(PROGRAM)
             .args(["up", "--port", &port.to_string(), "--metrics-port", &metrics_port.to_string()])

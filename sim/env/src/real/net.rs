@@ -86,7 +86,11 @@ impl Net for RealNet {
     }
 
     fn connect<'a>(&'a self, address: &'a str, delivery: Delivery) -> BoxFuture<'a, io::Result<Connection>> {
-        Box::pin(async move { connection(TcpStream::connect(address).await?, delivery) })
+        Box::pin(async move {
+            let stream = TcpStream::connect(address).await?;
+            refuse_self_connection(&SockRef::from(&stream))?;
+            connection(stream, delivery)
+        })
     }
 }
 
@@ -109,6 +113,17 @@ fn connection(stream: TcpStream, delivery: Delivery) -> io::Result<Connection> {
     let receiver = RealReceiver { frames: received, end: ErrorKind::UnexpectedEof, queue: Arc::clone(&queue) };
     let sender = RealSender { frames, queue, delivery };
     Ok(Connection { sender: Box::new(sender), receiver: Box::new(receiver) })
+}
+
+/// If no server listens on a local port, Linux may choose that same port for the client. The socket then connects to
+/// itself, and the client would read its own requests as answers.
+fn refuse_self_connection(socket: &SockRef<'_>) -> io::Result<()> {
+    if socket.local_addr()? != socket.peer_addr()? {
+        return Ok(());
+    }
+    // A reset frees the port for the server at once.
+    socket.set_linger(Some(Duration::ZERO))?;
+    Err(ErrorKind::ConnectionRefused.into())
 }
 
 /// Keepalives notice a connection that a firewall has forgotten. They do not run while data waits for
@@ -255,5 +270,21 @@ mod tests {
             assert_eq!(socket.tcp_keepalive_time().unwrap() + probes, SILENCE_MAX);
             assert_eq!(socket.tcp_user_timeout().unwrap(), Some(SILENCE_MAX));
         });
+    }
+
+    #[test]
+    fn a_socket_that_connected_to_itself_is_refused() {
+        use socket2::{Domain, Socket, Type};
+        let bound = || {
+            let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+            socket.bind(&std::net::SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();
+            socket
+        };
+        let (server, client, alone) = (bound(), bound(), bound());
+        server.listen(1).unwrap();
+        client.connect(&server.local_addr().unwrap()).unwrap();
+        alone.connect(&alone.local_addr().unwrap()).unwrap();
+        assert!(refuse_self_connection(&SockRef::from(&client)).is_ok());
+        assert_eq!(refuse_self_connection(&SockRef::from(&alone)).unwrap_err().kind(), ErrorKind::ConnectionRefused);
     }
 }
