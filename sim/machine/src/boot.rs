@@ -21,6 +21,7 @@ use crate::{
         outside::REAL_PROC,
         trace,
         user::{self, Identity},
+        version,
     },
     memory::Memory,
     processor,
@@ -76,6 +77,7 @@ pub struct Machine {
     pub(crate) real_etc: RealEtc,
     /// The files that do not belong to root, with their users.
     owners: Vec<(Inode, u32)>,
+    kernel_version: u32,
 }
 
 /// The settings of the kernel for one program on one machine.
@@ -154,7 +156,13 @@ impl Machine {
         memory.outside().errors = fs::metadata(system.join("errors")).tried("read a file's inode")?.ino();
         isolate::allow_descriptors().tried("raise the limit of open files")?;
         isolate::settle().tried("choose a processor")?;
-        Ok(Self { memory, real_etc, owners: Vec::new() })
+        Ok(Self { memory, real_etc, owners: Vec::new(), kernel_version: version::FIRST })
+    }
+
+    /// Selects the [version](crate::kernel::version) of the kernel for later boots. Storage libraries run on the first.
+    #[doc(hidden)]
+    pub fn set_kernel_version(&mut self, version: u32) {
+        self.kernel_version = version;
     }
 
     /// Puts a disk into the machine, in place of the one before. Its files get new inodes.
@@ -173,6 +181,7 @@ impl Machine {
         self.memory.clear_turns();
         self.memory.net().used = 0;
         self.memory.restart(settings, PID);
+        self.memory.kernel().schedule.set_version(self.kernel_version);
         self.memory.files().clear();
         self.memory.kernel().schedule.now_ns = options.now_ns;
         self.own_files(options.user)?;

@@ -46,7 +46,7 @@ const PROGRAMS: &[Row] = &[
     ("net-reconnect", loopback::reconnect),
     ("net-low-water", loopback::low_water),
     ("net-udp-shutdown", loopback::udp_shutdown),
-    // Only a cluster has the newest version of the kernel.
+    // These need the newest version of the kernel with every seed.
     ("net-early-times", files::early_times),
     ("net-memory-limits", files::memory_limits),
     // Only the hosts of a cluster have them.
