@@ -5,15 +5,12 @@
 
 mod search;
 
-use std::{
-    path::Path,
-    process::{Command, Stdio},
-};
+use std::{path::Path, process::Stdio};
 
 use anyhow::Context as _;
 use harness::cli::{
     defects::Mutations,
-    exit, input,
+    dependent_command, exit, input,
     output::{self, progress},
 };
 use serde::{Deserialize, Serialize};
@@ -113,14 +110,14 @@ fn run_build(wanted: &Mutations) -> anyhow::Result<u8> {
         let text = "--mutations compiles the store, so it needs a checkout: run `cargo reenact` in one";
         return Err(input::Refused(text.to_owned()).into());
     }
-    let mut command = Command::new("cargo");
+    let mut command = dependent_command("cargo".as_ref());
     command.args(["run", "--quiet", "--profile", "sim", "--package", "mutator", "--"]);
     command.arg(repository).arg(repository.join("target/mutations/copy"));
     command.args(["--count", &wanted.count.to_string(), "--seed", &wanted.seed.to_string()]);
     let output = command.current_dir(repository).stderr(Stdio::inherit()).output().context("cannot start cargo")?;
     anyhow::ensure!(output.status.success(), "the store with mutations was not built; the messages are above");
     let program = String::from_utf8(output.stdout)?;
-    let mut search = Command::new(program.trim());
+    let mut search = dependent_command(program.trim().as_ref());
     search.args(wanted.arguments());
     let status = search.status().with_context(|| format!("cannot start {}", program.trim()))?;
     Ok(status.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(exit::VOID))
@@ -130,7 +127,7 @@ fn run_build(wanted: &Mutations) -> anyhow::Result<u8> {
 fn search_all(wanted: &Mutations) -> anyhow::Result<Results> {
     let bar = progress::bar(wanted.jobs as u64);
     let start = |part: usize| {
-        let mut command = Command::new("/proc/self/exe");
+        let mut command = dependent_command("/proc/self/exe".as_ref());
         command.args(wanted.arguments()).args(["--part", &part.to_string()]);
         command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()
     };

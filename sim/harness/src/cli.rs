@@ -71,7 +71,13 @@ use std::{panic::AssertUnwindSafe, path::Path, process::ExitCode, sync::Arc};
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 #[doc(hidden)]
-pub use self::{campaign::interrupt, run::jobs, seeds::Seeds, tested::Paths, worker::is_worker};
+pub use self::{
+    campaign::interrupt,
+    run::jobs,
+    seeds::Seeds,
+    tested::Paths,
+    worker::{dependent_command, is_worker},
+};
 use crate::{
     any::{AnySystem, Systems},
     system::System,

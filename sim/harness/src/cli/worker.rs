@@ -7,13 +7,16 @@
 
 use std::{
     any::Any,
+    ffi::{OsStr, OsString},
     io::{BufRead, Write},
-    os::unix::process::parent_id,
+    os::unix::process::{CommandExt as _, parent_id},
     panic::{AssertUnwindSafe, catch_unwind},
+    process::Command,
     time::Duration,
 };
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use anyhow::Context as _;
+use rustix::process::{Resource, Rlimit, Signal, getrlimit, set_parent_process_death_signal, setrlimit};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -77,10 +80,16 @@ pub struct Args {
     /// The process that started this worker
     #[arg(long, value_name = "PID")]
     parent: Option<u32>,
+    /// A program to execute instead of serving jobs, with its arguments
+    #[arg(last = true, requires = "parent")]
+    program: Vec<OsString>,
 }
 
 /// Serves jobs until the input ends.
 pub fn serve(systems: Systems, args: Args) -> anyhow::Result<u8> {
+    if let (Some(parent), [program, arguments @ ..]) = (args.parent, &args.program[..]) {
+        return execute_until_parent_ends(parent, program, arguments);
+    }
     if args.leak_entropy {
         systems.iter().for_each(|system| system.typed.leak_entropy());
     }
@@ -135,6 +144,27 @@ pub fn end_with_parent(parent: Option<u32>) {
 /// Returns the option that tells a child of this process which PID to watch.
 pub fn parent_option() -> String {
     format!("--parent={}", std::process::id())
+}
+
+/// Returns a command for another program, which Linux kills when the thread that starts it ends.
+///
+/// Unlike a worker, such a program does not know which PID to watch. Asking for the signal between `fork` and `exec`
+/// would need `unsafe` code, so the command starts as a worker that asks for it and then executes the program.
+#[doc(hidden)]
+pub fn dependent_command(program: &OsStr) -> Command {
+    let mut command = Command::new("/proc/self/exe");
+    command.args(["worker", &parent_option(), "--"]).arg(program);
+    command
+}
+
+/// The child's side of [`dependent_command`].
+fn execute_until_parent_ends(parent: u32, program: &OsStr, arguments: &[OsString]) -> anyhow::Result<u8> {
+    set_parent_process_death_signal(Some(Signal::KILL))?;
+    // No signal comes if the parent died before that call.
+    if parent_id() != parent {
+        return Ok(exit::VOID);
+    }
+    Err(Command::new(program).args(arguments).exec()).with_context(|| format!("cannot start {}", program.display()))
 }
 
 /// Lowers a resource limit of this process.

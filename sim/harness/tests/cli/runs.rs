@@ -213,6 +213,25 @@ fn a_worker_ends_with_its_parent() {
     let mut parent =
         command(folder.path(), &["replay", "hangs.toml", "--jobs", "1"]).spawn().expect("the program starts");
     let worker = wait_for(|| children(parent.id()).first().copied());
+    expect_end_with_parent(&mut parent, worker);
+}
+
+#[test]
+fn the_worker_of_another_build_ends_with_its_parent() {
+    let folder = folder();
+    // Unlike a real worker, this one never looks at its parent.
+    let earlier = folder.path().join("earlier");
+    std::fs::write(&earlier, "#!/bin/sh\necho $$ >pid\nexec sleep 100\n").expect("the directory is writable");
+    std::fs::set_permissions(&earlier, std::os::unix::fs::PermissionsExt::from_mode(0o755)).expect("the file exists");
+    let mut parent = command(folder.path(), &["compare", "./earlier", "crashes", "--jobs", "1"])
+        .spawn()
+        .expect("the program starts");
+    let worker = wait_for(|| std::fs::read_to_string(folder.path().join("pid")).ok()?.trim().parse().ok());
+    expect_end_with_parent(&mut parent, worker);
+}
+
+/// Kills the parent, and waits until the worker has exited, too.
+fn expect_end_with_parent(parent: &mut std::process::Child, worker: i32) {
     parent.kill().expect("the program still runs");
     parent.wait().expect("the program was started");
     wait_for(|| {

@@ -3,7 +3,6 @@
 use std::{
     io::{BufRead, BufReader, Read, Write},
     os::unix::process::CommandExt,
-    path::Path,
     process::{Child, ChildStdin, Command, ExitStatus, Stdio},
     sync::{Arc, Mutex, PoisonError, mpsc},
     thread::JoinHandle,
@@ -32,7 +31,15 @@ impl Worker {
     pub(super) fn spawn(pool: &Pool) -> std::io::Result<Self> {
         let system = pool.system;
         let is_earlier = pool.program.is_some();
-        let mut child = Command::new(pool.program.unwrap_or(Path::new("/proc/self/exe")))
+        let mut command = match pool.program {
+            Some(program) => {
+                // Otherwise this error would look like the crash of a worker.
+                rustix::fs::access(program, rustix::fs::Access::EXEC_OK)?;
+                worker::dependent_command(program.as_os_str())
+            }
+            None => Command::new("/proc/self/exe"),
+        };
+        let mut child = command
             .arg("worker")
             .args((!is_earlier).then(|| format!("--tests={}", system.name)))
             // The workers of earlier releases reject this option.
