@@ -25,6 +25,7 @@ use serde::{Deserialize, Serialize};
 pub use self::{
     lines::program_of_rust,
     results::{Files, Report, Results, excerpt, plain, read_directory, whole_site, without_colours},
+    summaries::lost_failure,
 };
 use crate::spec::test::{Surroundings, Test, line};
 
@@ -214,6 +215,11 @@ impl Runner {
             _ if test.results.is_some() => (&NAMED, 0),
             _ => found.unwrap_or((&OTHER, 0)),
         }
+    }
+
+    /// Whether the command is a shell line or an unknown program, which may call any number of runners.
+    pub fn is_script(&self) -> bool {
+        self.failing.is_empty() && !self.ignores_status
     }
 
     /// Returns the user's command with all that asks its runner for results.

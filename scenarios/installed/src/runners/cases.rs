@@ -31,8 +31,6 @@ pub struct Cases {
     /// The cases and groups that have passed on a retry.
     pub retried: BTreeSet<String>,
     suite: Suite,
-    /// Whether a further call of a runner retries the earlier ones, instead of running another suite.
-    pub calls_are_retries: bool,
     /// Whether a runner has said that it reports cases.
     pub has_begun: bool,
     /// Whether it has stopped at a failure, and left out the remaining cases.
@@ -60,12 +58,11 @@ enum Unresolved {
 }
 
 impl Cases {
-    /// Notes that the command has called a runner.
+    /// Notes that the command called a runner. Each call is a new suite, because nothing tells a retry, as in
+    /// `pytest || pytest`, from a run with other settings.
     pub fn begin(&mut self) {
         self.has_begun = true;
-        if !self.calls_are_retries {
-            self.suite += 1;
-        }
+        self.suite += 1;
     }
 
     pub fn start(&mut self, name: &str) {

@@ -230,16 +230,14 @@ mod tests {
     }
 
     #[test]
-    fn a_second_call_of_a_runner_retries_a_case_only_if_the_command_says_so() {
-        for (events, calls_are_retries, is_unresolved, is_retried) in [
-            ("begin start failed start passed", false, false, true),
-            ("begin start tolerated start passed", false, false, true),
-            ("begin start failed begin start passed", true, false, true),
-            ("begin start failed begin start passed", false, true, false),
-            ("begin start tolerated begin start passed", false, false, false),
+    fn a_second_call_of_a_runner_is_no_retry() {
+        for (events, is_unresolved, is_retried) in [
+            ("begin start failed start passed", false, true),
+            ("begin start tolerated start passed", false, true),
+            ("begin start failed begin start passed", true, false),
+            ("begin start tolerated begin start passed", false, false),
         ] {
             let mut cases = Cases::default();
-            cases.calls_are_retries = calls_are_retries;
             for event in events.split(' ') {
                 of_hook(&mut cases, &format!("{event}\tt"));
             }

@@ -40,8 +40,6 @@ pub type Files = BTreeMap<PathBuf, String>;
 pub struct Results {
     runner: &'static Runner,
     has_tap_output: bool,
-    /// Whether the command may exit with 0 although a runner in it has failed, without the user asking for that.
-    may_lose_status: bool,
     parts: Vec<Progress>,
 }
 
@@ -82,17 +80,13 @@ impl Results {
             let mut progress = Progress { is_one_case: !part.has_cases, ..Progress::default() };
             progress.cases.program.clone_from(&part.name);
             // A script that starts runners may well stop after one that has failed.
-            let is_script = runner.failing.is_empty() && !runner.ignores_status;
             progress.cases.is_cut_short =
-                is_script || part.line.split([' ', '=']).any(|word| runner.stopping.contains(&word));
-            progress.cases.calls_are_retries = test.line.contains("||");
+                runner.is_script() || part.line.split([' ', '=']).any(|word| runner.stopping.contains(&word));
             progress
         };
         let parts = commands.parts.iter().map(progress).collect();
         let has_tap_output = runner.ignores_status && test.results.as_deref() == Some(OUTPUT);
-        // A line such as `ctest || ctest --rerun-failed` handles the status itself.
-        let handles_status = test.line.contains("||") && !test.line.replace("||", "").contains('|');
-        Self { runner, has_tap_output, may_lose_status: !runner.always_reports && !handles_status, parts }
+        Self { runner, has_tap_output, parts }
     }
 
     pub fn start(&mut self, part: usize) {
@@ -128,15 +122,14 @@ impl Results {
             }
             let has_failed = |name: &String| failures.iter().any(|failure| failure.case.as_ref() == Some(name));
             report.retried.extend(part.cases.retried.iter().filter(|name| !has_failed(name)).cloned());
-            if self.may_lose_status
+            // A script may call further runners, whose cases Reenact does not see.
+            let may_miss_cases = self.runner.is_script() || !(self.runner.always_reports || part.cases.has_begun);
+            if may_miss_cases
                 && part.is_success()
-                && !part.cases.has_begun
-                && let Some(runner) = summaries::failed_runner(&part.output)
+                && failures.is_empty()
+                && let Some(problem) = part.output.iter().find_map(|line| summaries::lost_failure(line))
             {
-                report.problem.get_or_insert(format!(
-                    "its command exits with status 0 although the output shows a failure of {runner}; remove the pipe \
-                     or the script that hides the runner's status, or name its reports with `--results`"
-                ));
+                report.problem.get_or_insert(problem);
             }
             report.parts.extend(failures.iter().map(|failure| (failure.fingerprint(), position)));
             let has_gone_on = |it: &TestFailure| {

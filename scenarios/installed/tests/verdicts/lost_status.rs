@@ -10,6 +10,9 @@ use crate::{
     },
 };
 
+/// A mock of `node --test`, whose argument is the number of failed cases.
+const RUNNER: &str = "echo \"# pass 1\"; echo \"# fail $1\"; exit $1";
+
 /// A project whose test is this command, given in TOML.
 fn project(command: &str) -> Folder {
     Folder::new(&format!("[test]\ncommand = {command}\nsurroundings = 'shell'\n"))
@@ -52,6 +55,7 @@ fn the_output_names_a_case_that_passed_only_on_a_retry() {
         let (status, text) = folder.run(&[command, "system.toml", "--seed", "1"]);
         assert!(status == 0 && text.contains("saves") && !text.contains("loads"), "{text}");
     }
+    expect(folder.line("run system.toml --seed 1"), 0, &[Excuse(&["retried-case", "saves"])]);
 }
 
 #[test]
@@ -59,10 +63,23 @@ fn a_runner_that_fails_behind_a_pipe_leaves_no_verdict() {
     for (command, status, sign) in [
         ("sh runner 1 | cat", 3, NoVerdict("test-results")),
         ("sh runner 0 | cat", 0, Passed(1)),
-        ("sh runner 1 || sh runner 0", 0, Passed(1)),
+        ("sh runner 1 || true", 3, NoVerdict("test-results")),
+        ("sh runner 1; cat events > $REENACT_RESULTS/cases", 3, NoVerdict("test-results")),
+        ("sh runner 0; cat events > $REENACT_RESULTS/cases", 0, Passed(1)),
     ] {
         let folder = project(&format!("'{command}'"));
-        folder.write("runner", "echo \"# fail $1\"; exit $1");
+        folder.write("runner", RUNNER);
+        // Python's hook reports one case that passed.
+        folder.write("events", "begin\nstart\ta\npassed\ta\nend\ta\n");
+        expect(folder.line("run system.toml --seed 1"), status, &[sign]);
+    }
+}
+
+#[test]
+fn a_table_without_surroundings_does_not_lose_the_failure_of_a_runner() {
+    for (failures, status, sign) in [(1, 3, NoVerdict("test-results")), (0, 0, Passed(1))] {
+        let folder = Folder::new(&format!("[test]\ncommand = 'sh runner {failures} | cat'\n"));
+        folder.write("runner", RUNNER);
         expect(folder.line("run system.toml --seed 1"), status, &[sign]);
     }
 }
@@ -119,7 +136,7 @@ fn go_and_tap_may_expect_an_inner_case_to_fail() {
 
 #[test]
 #[ignore = "slow: it needs Python"]
-fn unittest_fails_behind_a_pipe_and_before_another_suite_but_not_after_a_retry() {
+fn unittest_fails_behind_a_pipe_and_before_another_call() {
     let source = "import os, unittest\nclass Cart(unittest.TestCase):\n  \
                   @unittest.expectedFailure\n  def test_old(self): self.fail()\n  \
                   def test_save(self): os.stat('ready')\n";
@@ -128,7 +145,7 @@ fn unittest_fails_behind_a_pipe_and_before_another_suite_but_not_after_a_retry()
         ("| cat", 1, Subject(name)),
         ("; mkdir b; cp test_a.py b; cd b; touch ready; python3 -m unittest", 1, Subject(name)),
         ("; touch ready; DB=sqlite python3 -m unittest", 1, Subject(name)),
-        ("|| { touch ready; python3 -m unittest -v; }", 0, Excuse(&["retried-case", name])),
+        ("|| { touch ready; python3 -m unittest -v; }", 1, Subject(name)),
     ] {
         let folder = project(&format!("'python3 -m unittest {rest}'"));
         folder.write("test_a.py", source);

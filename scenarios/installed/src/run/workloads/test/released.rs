@@ -10,20 +10,28 @@ use harness::plan::Nanos;
 use crate::{
     facts::{Status, TestFailure, Way},
     last_words::{cases_run, failed_cases},
-    runners::{excerpt, whole_site, without_colours},
+    runners::{excerpt, lost_failure, whole_site, without_colours},
 };
 
 /// The output of the test.
 #[derive(Default)]
-pub struct Output(Vec<String>);
+pub struct Output {
+    lines: Vec<String>,
+    /// The reason to distrust exit status 0, if a line was the summary of a failed runner.
+    pub lost_failure: Option<String>,
+}
 
 impl Output {
     pub fn add(&mut self, line: &str) {
-        self.0.push(without_colours(line).replace('\t', "    "));
+        let line = without_colours(line);
+        if self.lost_failure.is_none() {
+            self.lost_failure = lost_failure(&line);
+        }
+        self.lines.push(line.replace('\t', "    "));
     }
 
     fn lines(&self) -> Vec<&str> {
-        self.0.iter().map(String::as_str).collect()
+        self.lines.iter().map(String::as_str).collect()
     }
 
     /// The number of cases that have run, if the output says it.
@@ -48,7 +56,7 @@ impl Output {
         let mut all = Vec::from_iter(names.map(of_case));
         // A failed case explains an exit status, but neither a hang nor a signal.
         if all.is_empty() || kind != "exit" {
-            let site = if all.is_empty() { whole_site(kind, &self.0) } else { kind.to_owned() };
+            let site = if all.is_empty() { whole_site(kind, &self.lines) } else { kind.to_owned() };
             all.push(failure(None, site, format!("the test {how}")));
         }
         all

@@ -22,7 +22,7 @@ use crate::{
         core::{Core, Stop, fail},
         parts::programs::Programs,
     },
-    runners::{self, Commands, Report, Results, plain},
+    runners::{self, Commands, Report, Results, Runner, plain},
     spec::{SystemFile, secrets::Mask, test},
 };
 
@@ -165,10 +165,10 @@ impl Test {
 
     /// Returns the fact that ends the test.
     pub fn verdict(&mut self, test: &test::Test, known: &[KnownEntry]) -> Result<Fact, Stop> {
+        if let Some(problem) = self.results_problem(test) {
+            return fail("test-results", format!("the results of the test are incomplete, because {problem}"));
+        }
         let mut failures = match &self.stage {
-            Stage::Concluded(Report { problem: Some(problem), .. }, _) if self.ended.is_some() => {
-                return fail("test-results", format!("the results of the test are incomplete, because {problem}"));
-            }
             Stage::Concluded(report, _) => report.failures.clone(),
             Stage::Guessing(output) => output.failures(self.ended, test.timeout),
             Stage::Asking(_) => unreachable!("the test has concluded"),
@@ -198,6 +198,18 @@ impl Test {
         }
         let (failure, site) = (Text::from(&failures[0].message[..]), failures[0].site.clone());
         Ok(Fact::TestEnded { failure, site, status: self.ended.unwrap_or_default(), failures })
+    }
+
+    /// Returns the reason why the results of a test that exited cannot be trusted.
+    fn results_problem(&self, test: &test::Test) -> Option<&str> {
+        let status = self.ended?;
+        match &self.stage {
+            Stage::Concluded(report, _) => report.problem.as_deref(),
+            Stage::Guessing(output) if status.code == Some(0) && Runner::of(test).0.is_script() => {
+                output.lost_failure.as_deref()
+            }
+            Stage::Guessing(_) | Stage::Asking(_) => None,
+        }
     }
 
     /// Removes the known cases, if the runner has gone on after them and other cases have passed. Otherwise a known
