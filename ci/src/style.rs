@@ -25,7 +25,7 @@ const GLOBAL_STATE: [&str; 14] = [
     "failpoints/src/watch.rs",
     "scenarios/src/forks.rs",
     "scenarios/installed/src/run/once.rs",
-    "scenarios/installed/src/run/sharing.rs",
+    "scenarios/installed/src/run/test/sharing.rs",
     "ci/",
     "sim/harness/src/cli/activity.rs",
     "sim/harness/src/cli/campaign/interrupt.rs",

@@ -19,8 +19,7 @@
 //! | `error` | the reasons why an isolated process gives no result |
 //! | `controls` | further runs that answer a question about a run |
 //! | `generator` | runs the commands that draw operations without a model |
-//! | `compile` | compiles `go test` and `cargo test` on the host |
-//! | `baseline` | runs a test without the simulation |
+//! | `test` | builds a team's own test, and runs it without the simulation |
 //! | `once` | prepares the disks of the key `once`, each for many runs |
 //! | `cache` | keeps the disks of `once` and recording runs between commands |
 //! | `users` | an ordinary user for programs that refuse root |
@@ -28,15 +27,12 @@
 //! | `story` | tells what happened to the item that a failure is about |
 //! | `summary` | says what runs have checked and excused |
 //! | `used` | the state of a failing run, and the files that runs use |
-//! | `sharing` | the recording run that shows where threads of a test share memory |
 //! | `stalls` | says where the threads of a failing run have stalled |
 //! | `counts` | runs that count the entries of functions |
 //! | `halted` | names the processes of a run that a debugger can look at |
 
-pub mod baseline;
 mod cache;
 mod checked;
-pub mod compile;
 pub mod controls;
 mod core;
 pub mod counts;
@@ -48,10 +44,10 @@ mod observed;
 mod once;
 mod parts;
 mod script;
-pub mod sharing;
 pub mod stalls;
 mod story;
 pub mod summary;
+pub mod test;
 pub mod used;
 mod users;
 pub mod workloads;
@@ -80,6 +76,7 @@ use self::{
     core::Stop,
     parts::disks::Disks,
     script::Props,
+    test::{compile, sharing},
     workloads::operations::Foresight,
     world::{World, workload::States},
 };

@@ -1,23 +1,12 @@
 //! Installed programs as a system for the harness.
 
-mod anchors;
 mod backend;
-mod culprit;
-mod delays;
 pub mod explain;
 mod faults;
 mod functions;
-pub mod ingredients;
-pub mod moving;
-pub mod needs;
-mod operations;
-mod rounds;
+pub mod regression;
 mod scenarios;
-pub mod script;
-mod settings;
-pub mod shortcuts;
-mod suspects;
-mod sweeps;
+pub mod shrink;
 
 use std::{
     path::{Path, PathBuf},
@@ -38,6 +27,7 @@ use harness::{
     system::{PlannerWithEvidence, PlansFor},
 };
 
+use self::shrink::{delays, holds};
 use crate::{
     check::{self, ledger::Ledger},
     facts::{Fact, Operation},
@@ -88,7 +78,7 @@ impl System for Installed {
     }
 
     fn may_shrink(original: &Plan<Self>, smaller: &Plan<Self>) -> bool {
-        shortcuts::longest_hold(smaller) <= shortcuts::longest_hold(original) && delays::has_no_more(smaller, original)
+        holds::longest_hold(smaller) <= holds::longest_hold(original) && delays::has_no_more(smaller, original)
     }
 
     fn swarm() -> &'static Scenario<Self> {

@@ -9,7 +9,7 @@ use harness::{
 use machine::needs;
 
 use crate::{
-    run::{self, baseline},
+    run::{self, test::baseline},
     spec::Installed,
 };
 

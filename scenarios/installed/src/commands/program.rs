@@ -44,7 +44,7 @@ fn control() -> ExitCode {
         Purpose::Cover => run::answer(&run::counts::inside(plan, job)),
         Purpose::Recording | Purpose::RecordingFunctions => run::answer(&recording::inside(plan, job)),
         Purpose::Learn => run::answer(&run::generator::learn_inside(plan, job)),
-        Purpose::RecordingPlaces => run::answer(&run::sharing::inside(plan, job)),
+        Purpose::RecordingPlaces => run::answer(&run::test::sharing::inside(plan, job)),
         Purpose::ListFiles => run::answer(&run::used::inside(plan, job)),
         _ => run::answer(&bench::inside(plan, job)),
     })

@@ -29,7 +29,7 @@ use harness::{
 };
 
 use crate::{
-    run::compile,
+    run::test::compile,
     spec::{
         Installed, SystemFile, date, file,
         test::{self, PROJECT},

@@ -21,7 +21,12 @@ use crate::{
     run::{self, summary, used},
     search::Planner,
     spec::Installed as Private,
-    system::{self, explain, ingredients, moving, needs, script, shortcuts},
+    system::{
+        self,
+        explain::{self, cause, script},
+        regression::{needs, rebase},
+        shrink,
+    },
 };
 
 /// Returns the result of an outcome. The state has a copy of the notes, and the message quotes the programs below its
@@ -67,7 +72,7 @@ impl External<Self> for Installed {
     }
 
     fn draws(&self, system: &Description) -> String {
-        moving::draws(&system.file())
+        rebase::draws(&system.file())
     }
 
     fn list(&self, system: &Description, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>> {
@@ -103,7 +108,7 @@ impl External<Self> for Installed {
     }
 
     fn moved(&self, plan: &Plan<Self>, system: &Description) -> (Plan<Self>, Vec<String>) {
-        let (moved, differences) = moving::moved(&private(plan), &system.file());
+        let (moved, differences) = rebase::moved(&private(plan), &system.file());
         (released(moved), differences)
     }
 
@@ -120,11 +125,11 @@ impl External<Self> for Installed {
     }
 
     fn ingredients(&self, plan: &Plan<Self>, outcome: &Outcome) -> Option<Vec<String>> {
-        Some(ingredients::of(&private(plan), &result(outcome)))
+        Some(cause::of(&private(plan), &result(outcome)))
     }
 
     fn shortcuts(&self, plan: &Plan<Self>, outcome: &Outcome) -> Vec<(String, Plan<Self>)> {
-        let all = shortcuts::all(&private(plan), &result(outcome)).into_iter();
+        let all = shrink::candidates(&private(plan), &result(outcome)).into_iter();
         all.map(|(what, smaller)| (what, released(smaller))).collect()
     }
 

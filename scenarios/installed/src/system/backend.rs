@@ -18,7 +18,11 @@ use harness::{
     verdict::Verdict,
 };
 
-use super::{anchors, delays, explain, ingredients, moving, needs, rounds, script, settings, shortcuts};
+use super::{
+    explain::{self, cause, script},
+    regression::{needs, rebase, settings},
+    shrink::{self, anchors, delays, rounds},
+};
 use crate::{
     run::{self, summary, used},
     search::Planner,
@@ -69,7 +73,7 @@ impl Backend for Installed {
     }
 
     fn draws(&self, setup: &AnyPlan) -> String {
-        moving::draws(file(setup))
+        rebase::draws(file(setup))
     }
 
     fn list(&self, setup: &AnyPlan, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>> {
@@ -109,7 +113,7 @@ impl Backend for Installed {
     }
 
     fn moved(&self, plan: &AnyPlan, setup: &AnyPlan) -> (AnyPlan, Vec<String>) {
-        let (moved, differences) = moving::moved(&plan.typed(), file(setup));
+        let (moved, differences) = rebase::moved(&plan.typed(), file(setup));
         (plan.of_same_system(moved), differences)
     }
 
@@ -152,11 +156,11 @@ impl Backend for Installed {
     }
 
     fn ingredients(&self, plan: &AnyPlan, result: &RunResult) -> Option<Vec<String>> {
-        Some(ingredients::of(&plan.typed(), result))
+        Some(cause::of(&plan.typed(), result))
     }
 
     fn shortcuts(&self, plan: &AnyPlan, result: &RunResult) -> Vec<(String, AnyPlan)> {
-        let all = shortcuts::all(&plan.typed(), result).into_iter();
+        let all = shrink::candidates(&plan.typed(), result).into_iter();
         all.map(|(what, smaller)| (what, plan.of_same_system(smaller))).collect()
     }
 

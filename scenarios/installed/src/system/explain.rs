@@ -1,6 +1,10 @@
 //! Explains a failure: the fault that triggers it, the smallest set of unsynced writes whose loss reproduces it, and
 //! the things that its page is about.
 
+pub mod cause;
+mod culprit;
+pub mod script;
+
 use std::time::Instant;
 
 use harness::{
@@ -14,7 +18,7 @@ use harness::{
 };
 use machine::disk::DiskModel;
 
-use super::{anchors, culprit};
+use super::shrink::anchors;
 use crate::{
     check::{ACKNOWLEDGED, PROCEDURES_END, SURVIVES, TEST_PASSES},
     facts::Operation,

@@ -29,7 +29,7 @@ use crate::{
     check::NO_CASE,
     facts::TestFailure,
     last_words::cases_run,
-    run::{self, baseline::Native, used::Notes, without_faults},
+    run::{self, test::baseline::Native, used::Notes, without_faults},
     runners::{Report, plain},
     search::Planner,
     spec::{Installed, SystemFile, knobs, secrets::Mask, test::Test},

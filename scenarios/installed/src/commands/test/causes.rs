@@ -8,7 +8,7 @@ use std::fs;
 use libc::{EBUSY, ECONNREFUSED, ENETUNREACH, EROFS, EXDEV};
 
 use crate::{
-    run::{baseline, workloads::test::state::Notes},
+    run::{test::baseline, workloads::test::state::Notes},
     spec::test::{Surroundings, Test},
 };
 

@@ -14,9 +14,10 @@ use std::{
 use harness::plan::Nanos;
 use machine::native::Confined;
 
-use super::{commands::add, compile, workloads::test::surroundings};
+use super::compile;
 use crate::{
     facts::Status,
+    run::{commands::add, workloads::test::surroundings},
     runners::{self, Commands, DIRECTORY, Files, Report, Results},
     spec::{
         SystemFile, secrets,

@@ -11,12 +11,13 @@ use harness::{
 use crate::{
     run::used,
     spec::{Installed, choices, steps::Action},
+    system::shrink::sweeps,
 };
 
 /// The kinds of the steps that have had an effect, the events for which they have waited, the function in which a
 /// program has crashed, and the choices.
 pub fn of(plan: &Plan<Installed>, result: &RunResult) -> Vec<String> {
-    let ordinary = super::sweeps::ordinary(plan, result);
+    let ordinary = sweeps::ordinary(plan, result);
     let plan = ordinary.as_ref().unwrap_or(plan);
     let notes = used::Notes::of(result);
     let nodes = &plan.setup.nodes;

@@ -12,7 +12,7 @@ use std::{
 use harness::{Plan, RunOptions, plan::Nanos};
 use machine::cluster::PrivatePlaces;
 
-use super::{Job, Purpose, script};
+use crate::run::{Job, Purpose, script};
 use crate::spec::{Installed, knobs};
 
 /// The recording run sees only some schedules. So one in so many seeds stalls at all places, as its own seed 0 does.
@@ -29,7 +29,7 @@ thread_local! {
 
 /// Returns the places that a run of this plan leaves out. If real time has decided about them, the run must have no
 /// verdict, because it would not repeat. The error says why.
-pub(super) fn private(
+pub(in crate::run) fn private(
     plan: &Plan<Installed>,
     has_user: bool,
     limit: Option<Duration>,

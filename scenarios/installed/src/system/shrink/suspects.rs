@@ -2,8 +2,10 @@
 
 use harness::{Plan, result::RunResult};
 
-use super::faults::Faults;
-use crate::spec::{Installed, steps::Kind};
+use crate::{
+    spec::{Installed, steps::Kind},
+    system::faults::Faults,
+};
 
 /// The most suspects that get a plan of their own.
 const SINGLES_MAX: usize = 2;

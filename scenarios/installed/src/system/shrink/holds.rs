@@ -5,7 +5,6 @@
 
 use harness::{Plan, plan::Nanos, result::RunResult, shrink::without_step};
 
-use super::{delays, operations, rounds, suspects, sweeps};
 use crate::{
     run::used,
     spec::{
@@ -18,17 +17,8 @@ use crate::{
 /// The seeds that each choice of holds gets, beside that of the plan.
 const OTHER_SEEDS: u64 = 4;
 
-/// Returns all plans that shrinking tries first, each with its simplification in words.
-pub fn all(plan: &Plan<Installed>, result: &RunResult) -> Vec<(String, Plan<Installed>)> {
-    if let Some(ordinary) = sweeps::ordinary(plan, result) {
-        return vec![("one power loss in the place of the sweep".to_owned(), ordinary)];
-    }
-    let all = [suspects::first, operations::fewer, rounds::smaller, fewer_holds, suspects::further, delays::fewer];
-    all.into_iter().flat_map(|smaller| smaller(plan, result)).collect()
-}
-
 /// Plans with fewer holds at functions than a failing one, the most promising first.
-fn fewer_holds(plan: &Plan<Installed>, result: &RunResult) -> Vec<(String, Plan<Installed>)> {
+pub fn fewer_holds(plan: &Plan<Installed>, result: &RunResult) -> Vec<(String, Plan<Installed>)> {
     let is_hold = |at: &usize| plan.steps[*at].action.sort() == Kind::Hold && awaited(&plan.steps[*at]).is_some();
     let holds: Vec<usize> = (0..plan.steps.len()).filter(is_hold).collect();
     if holds.len() < 2 {

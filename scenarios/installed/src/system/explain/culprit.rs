@@ -6,10 +6,10 @@
 
 use harness::{Plan, RunOptions, System as _, cli::interrupt, plan::Nanos, result::RunResult, verdict::Class};
 
-use super::faults::Faults;
 use crate::{
     run::{self, used::Notes},
     spec::{Installed, secrets, steps::Kind},
+    system::faults::Faults,
 };
 
 /// The most system calls of the runs that look for the fault, and of the one that waits for a late item. Calls stand

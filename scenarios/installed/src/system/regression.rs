@@ -1,0 +1,13 @@
+//! Uses a saved plan as a regression test for a later build or a changed system file.
+//!
+//! A pass counts only if the run could have shown the original failure.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `rebase` | applies a saved plan to the current system file |
+//! | `needs` | records the conditions of a failure, and checks that a later run met them |
+//! | `settings` | decides which changes to the system file may hide the failure |
+
+pub mod needs;
+pub mod rebase;
+pub mod settings;
