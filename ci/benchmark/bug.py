@@ -1,6 +1,6 @@
 """Public bugs, and the patterns that tell whether a run shows one.
 
-A bug is a table of a list such as ci/known-bugs.toml, or a directory below `bugs` with a small system file and a plan.
+A bug is a table of a list such as bugs/list.toml, or a directory below `bugs` with a small system file and a plan.
 """
 
 from __future__ import annotations
@@ -16,17 +16,20 @@ from trial import TrialError
 
 BUGS = Path(__file__).resolve().parent / "bugs"
 SETS = ("open", "sealed")
+LIST = BUGS / "list.toml"
+TUNING = "tuning"
 
 HINT_WORDS_MAX = 3
 
 
 @dataclass(frozen=True)
 class Bug:
-    """The head of known-bugs.toml explains the keys of a list, and README.md those of `bug.toml`."""
+    """The head of bugs/list.toml explains the keys of a list, and README.md those of `bug.toml`."""
 
     name: str
     source: str
     what: str
+    group: str = TUNING
     system: str = ""
     shows: str = ""
     fingerprint: str = ""
@@ -69,8 +72,13 @@ def fingerprint_in(output: str) -> str:
     return fingerprints[-1] if fingerprints else ""
 
 
-def read_list(file: Path) -> list[Bug]:
-    return [checked(Bug(**table), file) for table in tomllib.loads(file.read_text())["bug"]]
+def read_list(file: Path, group: str) -> list[Bug]:
+    """The bugs of one group in a list."""
+    bugs = [checked(Bug(**table), file) for table in tomllib.loads(file.read_text())["bug"]]
+    groups = sorted({bug.group for bug in bugs})
+    if group not in groups:
+        raise SystemExit(f"{file} has no group {group}; name one of {', '.join(groups)}")
+    return [bug for bug in bugs if bug.group == group]
 
 
 def names_in(group: str) -> list[str]:

@@ -79,7 +79,8 @@ def options() -> argparse.ArgumentParser:
     add("--planted", type=Path, default=HERE / "planted", metavar="DIR", help="another server with planted bugs")
     budget = f"the budget of an open or sealed bug and of `aimed-faults` (default: {CPU_SECONDS}), or of a planted bug"
     add("--cpu-seconds", type=float, metavar="S", help=budget)
-    add("--list", type=Path, metavar="FILE", help="the bugs of `public` (default: ci/known-bugs.toml)")
+    add("--list", type=Path, metavar="FILE", help="the bugs of `public` (default: ci/benchmark/bugs/list.toml)")
+    add("--group", default=bug.TUNING, metavar="NAME", help=f"the group within that list (default: {bug.TUNING})")
     add("--releases", type=Path, default=ROOT / "target/jobs/releases", metavar="DIR", help="gets the old releases")
     add("--cpu-minutes", type=float, default=10, metavar="M", help="the budget of a campaign of a list (default: 10)")
     add("--shrink", action="store_true", help="shrinks each find of a public bug")
@@ -118,7 +119,7 @@ def chosen_cases(parser: argparse.ArgumentParser, args: argparse.Namespace) -> l
     """The cases that the names select. Builds the server if one of them needs it."""
     servers = args.out / "servers"
     planted = planted_bugs.read(args.planted.resolve(), servers, args.cpu_seconds)
-    listed = bug.read_list(args.list or ROOT / "ci/known-bugs.toml")
+    listed = bug.read_list(args.list or bug.LIST, args.group)
     names = chosen_names(parser, args, {case.name for case in planted}, {one.name for one in listed})
     small = [bug.read_directory(name) for group in bug.SETS for name in bug.names_in(group) if name in names]
     if (args.hinted or args.check_plans) and (others := names - {one.name for one in small}):

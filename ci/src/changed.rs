@@ -137,7 +137,7 @@ mod tests {
             ("docs/stability.md", &[Name::Interface], &[Name::Production]),
             ("node/src/store.rs", &[Name::Production, Name::Profiles, Name::Lints], &[Name::Hosts, Name::Pages]),
             ("sim/shim/src/lib.rs", &[Name::Users, Name::Hosts, Name::Libraries], &[Name::Production, Name::Compose]),
-            ("ci/docker/Dockerfile", &[Name::Hosts, Name::Workflows], &[Name::Production]),
+            ("ci/deploy/docker/Dockerfile", &[Name::Hosts, Name::Workflows], &[Name::Production]),
             ("ci/mutator/src/main.rs", &[Name::Tools], &[Name::Production]),
         ] {
             let affected = Affected::by_paths(&[path], &metadata);

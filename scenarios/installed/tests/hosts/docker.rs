@@ -25,7 +25,7 @@ cp reenact root/reenact
 tar --create --directory=root . | docker import - "$name"
 "#;
 
-/// An image of `ci/docker/Dockerfile`, on a base with some programs of this computer.
+/// An image of `ci/deploy/docker/Dockerfile`, on a base with some programs of this computer.
 pub struct Image(String);
 
 impl Image {
@@ -39,7 +39,7 @@ impl Image {
         let context = place.root().join("context");
         fs::create_dir(&context).expect("the folder is writable");
         fs::hard_link(place.program(), context.join("reenact")).expect("the folder is writable");
-        let dockerfile = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../ci/docker/Dockerfile");
+        let dockerfile = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../ci/deploy/docker/Dockerfile");
         fs::copy(dockerfile, context.join("Dockerfile")).expect("the folder is writable");
         let mut build = Command::new("docker");
         build.args(["build", "--network=none", "--tag", &image.0, "--build-arg", &format!("BASE={base}")]);
@@ -108,7 +108,7 @@ fn a_container_needs_only_the_options_that_doctor_names() {
         assert_eq!(trace_of(image.command(user, true), REDIS), plain, "with {user:?}");
     }
     let profile =
-        concat!("--security-opt=seccomp=", env!("CARGO_MANIFEST_DIR"), "/../../ci/docker/reenact-seccomp.json");
+        concat!("--security-opt=seccomp=", env!("CARGO_MANIFEST_DIR"), "/../../ci/deploy/docker/reenact-seccomp.json");
     // The profile for AppArmor would have to be loaded on this host.
     let narrow = [profile, "--security-opt=apparmor=unconfined", "--user=1000", "--cap-drop=ALL"];
     assert_eq!(trace_of(image.command(&narrow, false), REDIS), plain, "with the seccomp profile");

@@ -35,7 +35,7 @@ fn the_action_installs_an_archive_and_leaves_the_failures() {
 #[ignore = "slow: it needs curl"]
 fn a_task_of_slurm_runs_a_campaign_of_a_system_file() {
     let place = Place::new();
-    let mut task = script(&place, "ci/slurm/campaign.sh");
+    let mut task = script(&place, "ci/deploy/slurm/campaign.sh");
     task.env("REENACT", place.program()).envs([("SLURM_ARRAY_TASK_ID", "2"), ("MINUTES", "0.05")]);
     expect(task.args(["my system.toml", "--no-shrink"]), 1);
     assert!(place.work().join("corpus/2/failures").is_dir());

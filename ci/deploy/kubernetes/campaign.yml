@@ -1,9 +1,9 @@
 # Runs a campaign as an Indexed Job: `kubectl apply -f campaign.yml`.
 #
-# Build the image with ci/docker/Dockerfile, and copy the folder of your system file to /work in it. SYSTEM names the
-# file. If it is empty, the campaign tests the store, which needs neither of the two profiles.
+# Build the image with ci/deploy/docker/Dockerfile, and copy the folder of your system file to /work in it. SYSTEM names
+# the file. If it is empty, the campaign tests the store, which needs neither of the two profiles.
 #
-# Each node needs the profiles of ci/docker. Copy `reenact-seccomp.json` to /var/lib/kubelet/seccomp, and load
+# Each node needs the profiles of ci/deploy/docker. Copy `reenact-seccomp.json` to /var/lib/kubelet/seccomp, and load
 # `reenact-apparmor`. If the nodes have no AppArmor, remove `appArmorProfile`. The Pod Security level `baseline` accepts
 # these pods.
 #
