@@ -161,8 +161,8 @@ fn operate(
         Ok(answer) if old.is_some() && !is_yes(answer) => event("fail", value, Some(no)),
         Ok(_) => event("ok", value, None),
         // A read without an answer changes nothing.
-        Err((status, error)) => {
-            event(if is_read || *status == Some(REFUSED) { "fail" } else { "info" }, value, Some(error))
+        Err(CommandFailure { status, message }) => {
+            event(if is_read || *status == Some(REFUSED) { "fail" } else { "info" }, value, Some(message))
         }
     }?;
     Ok(if result.is_ok() { Then::GoesOn } else { Then::MayStop })
@@ -184,13 +184,16 @@ struct Printed {
     has_errors: bool,
 }
 
-/// Runs a command. Returns its output if it has succeeded in time, and otherwise its exit status and the last lines of
-/// its output.
-fn run(
-    command: &str,
-    environment: &[(&str, &str)],
-    timeout: Duration,
-) -> io::Result<Result<Printed, (Option<i32>, String)>> {
+/// A command of the client that failed or timed out.
+struct CommandFailure {
+    /// The exit status. `None` after a timeout or a signal.
+    status: Option<i32>,
+    /// The error that the client reports for the operation. It quotes the end of the command's output.
+    message: String,
+}
+
+/// Runs a command, and kills it after `timeout`.
+fn run(command: &str, environment: &[(&str, &str)], timeout: Duration) -> io::Result<Result<Printed, CommandFailure>> {
     let child = start(command, environment)?;
     let group = rustix::process::Pid::from_child(&child);
     let (has_ended, end) = channel::<()>();
@@ -206,10 +209,13 @@ fn run(
     drop(has_ended);
     let is_late = watcher.join().unwrap_or(true);
     let [printed, errors] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
-    let words = || last_words::of_output(&format!("{printed}\n{errors}"));
+    let words =
+        || last_words::of_output(&format!("{printed}\n{errors}")).unwrap_or_else(|| "it printed nothing".to_owned());
     Ok(match (is_late, output.status.success()) {
-        (true, _) => Err((None, format!("it did not end within {timeout:?}; {}", words()))),
-        (false, false) => Err((output.status.code(), words())),
+        (true, _) => {
+            Err(CommandFailure { status: None, message: format!("it did not end within {timeout:?}; {}", words()) })
+        }
+        (false, false) => Err(CommandFailure { status: output.status.code(), message: words() }),
         (false, true) => Ok(Printed { output: printed.into_owned(), has_errors: !errors.trim().is_empty() }),
     })
 }

@@ -248,18 +248,18 @@ fn is_place_in_source(word: &str) -> bool {
     has_ending && line.starts_with(|c: char| c.is_ascii_digit())
 }
 
-/// The end of a command's output, on one line.
-pub fn of_output(output: &str) -> String {
+/// The end of a command's output, on one line. `None` if the command printed nothing.
+pub fn of_output(output: &str) -> Option<String> {
     let mut words = LastWords::default();
     output.lines().for_each(|line| words.note(0, line));
     let last: Vec<String> =
         words.lines.iter().skip(words.lines.len().saturating_sub(3)).map(|(_, line)| shown(line.trim())).collect();
-    match (words.error().map(|error| shown(error.trim())), last.last()) {
-        (_, None) => "it printed nothing".to_owned(),
-        (Some(error), Some(last)) if !error.contains(last) => format!("{error} / {last}"),
-        (Some(error), _) => error,
-        (None, _) => last.join(" / "),
-    }
+    let last_line = last.last()?;
+    Some(match words.error().map(|error| shown(error.trim())) {
+        Some(error) if !error.contains(last_line) => format!("{error} / {last_line}"),
+        Some(error) => error,
+        None => last.join(" / "),
+    })
 }
 
 /// A line as messages show it.

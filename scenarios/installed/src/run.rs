@@ -8,7 +8,7 @@
 //! | `script` | the course of a run: its phases, with their requests and waits |
 //! | `world` | the core with its parts, and the loop that lets time go on |
 //! | `parts` | servers, clients, operator, invariants, logs and others; each owns its state |
-//! | `core` | the cluster, the recorder and the agenda |
+//! | `core` | the cluster, the recorder and the agenda; the errors of commands, steps and isolated processes |
 //!
 //! The other modules work around a run.
 //!
@@ -16,7 +16,6 @@
 //! |---|---|
 //! | `checked` | a run that checks a plan, inside its isolated process |
 //! | `observed` | runs for an observer, and runs that measure costs |
-//! | `error` | the reasons why an isolated process gives no result |
 //! | `controls` | further runs that answer a question about a run |
 //! | `generator` | runs the commands that draw operations without a model |
 //! | `test` | builds a team's own test, and runs it without the simulation |
@@ -36,7 +35,6 @@ mod checked;
 pub mod controls;
 mod core;
 pub mod counts;
-mod error;
 mod failures;
 pub mod generator;
 mod halted;
@@ -77,7 +75,7 @@ use self::{
     parts::disks::Disks,
     script::Props,
     test::{compile, sharing},
-    workloads::operations::Foresight,
+    workloads::{operations::Foresight, test::compile_error::CompileError},
     world::{World, workload::States},
 };
 use crate::{
@@ -88,8 +86,7 @@ use crate::{
 pub use self::{
     cache::Computed,
     controls::blame::without_faults,
-    core::Observer,
-    error::RunError,
+    core::{Observer, RunError},
     observed::{Measured, Observed, measure, observe},
     parts::commands,
     script::{MODULE, finale},
@@ -157,7 +154,7 @@ pub struct Job {
     /// The functions that a run with `Purpose::Cover` counts and describes.
     counts: counts::Wish,
     /// The commands of the test, or the reason why it does not compile.
-    compiled: Option<Result<Commands, String>>,
+    compiled: Option<Result<Commands, CompileError>>,
     /// The power loss of a sweep that this run repeats as an ordinary step.
     swept: Option<sweeps::Moment>,
     foresight: Foresight,
@@ -166,7 +163,7 @@ pub struct Job {
     /// The sites of the exits that a control has shown to be those of a watchdog.
     watchdogs: Vec<String>,
     /// The places at which no thread stalls, or the reason why they are unknown.
-    private_places: Result<PrivatePlaces, String>,
+    private_places: Result<PrivatePlaces, sharing::RecordingError>,
 }
 
 impl Job {
@@ -229,7 +226,7 @@ impl Job {
         let work = &Work::Run(Box::new(Request::new(&plan, &RunOptions::default(), self)));
         let attached = &once::bytes(&disks);
         let question = cache::Question { system: &plan.setup, here: &plan.setup.here(), work, attached, limit };
-        question.answer(work).map(|(answer, _)| answer).map_err(RunError::Machine)
+        question.answer(work).map(|(answer, _)| answer)
     }
 
     /// Makes the machines of a plan, in the isolated process.

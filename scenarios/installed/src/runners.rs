@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::{
     lines::program_of_rust,
-    results::{Files, Report, Results, excerpt, plain, read_directory, whole_site, without_colours},
+    results::{Files, Report, Results, ResultsError, excerpt, plain, read_directory, whole_site, without_colours},
     summaries::lost_failure,
 };
 use crate::spec::test::{Surroundings, Test, line};

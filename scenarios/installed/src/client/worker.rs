@@ -91,8 +91,8 @@ impl<'a> Worker<'a> {
             (Ok(output), Function::Take) => (Answer::Ok, split(output).0.into()),
             (Ok(output), Function::Acquire | Function::Renew) if !is_yes(output) => (Answer::Ok, false.into()),
             (Ok(output), _) => (Answer::Ok, output[..].into()),
-            (Err((Some(REFUSED), words)), _) => (Answer::Fail, words[..].into()),
-            (Err((_, words)), _) => (Answer::Info, words[..].into()),
+            (Err(failure), _) if failure.status == Some(REFUSED) => (Answer::Fail, failure.message[..].into()),
+            (Err(failure), _) => (Answer::Info, failure.message[..].into()),
         };
         say(json!(Notice::Returns { answer, value }))?;
         Ok(ended.ok())

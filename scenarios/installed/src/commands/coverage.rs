@@ -138,7 +138,7 @@ impl Args {
             while let Some((scenario, seed)) = (!is_over()).then(|| locked(&plans).next()).flatten() {
                 let wish = Wish { further: self.library.clone(), known: locked(&sums).known(), ..Wish::default() };
                 let plan = planner.try_plan(scenario, seed, &GenerateOptions::default());
-                let covered = plan.map(|plan| counts::cover(&plan, &wish)).map_err(|unplanned| unplanned.why);
+                let covered = plan.map(|plan| counts::cover(&plan, &wish));
                 if !interrupt::happened() {
                     locked(&sums).add(&format!("{scenario} seed {seed}"), covered);
                 }

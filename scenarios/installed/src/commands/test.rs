@@ -112,7 +112,8 @@ impl Args {
             return Ok(exit::PASSED);
         }
         let test = system.test.clone().expect("the text has the table");
-        progress::during("compiling the tests", || compile::commands(&system, &test)).map_err(Refused)?;
+        progress::during("compiling the tests", || compile::commands(&system, &test))
+            .map_err(|error| Refused(error.to_string()))?;
         let setup = |system| AnyPlan::of_setup::<Installed>(AnySystem::of::<Installed>(), system);
         if !test.is_alone {
             return cli::test::run_setup(setup(system), self.runs, None);

@@ -27,7 +27,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use xxhash_rust::xxh3::xxh3_128;
 
 use self::store::Store;
-use super::{Work, core::Reply, parts::assertions};
+use super::{RunError, Work, parts::assertions};
 use crate::spec::{SystemFile, container::Source, files, secrets};
 
 /// The answer of an isolated process.
@@ -52,8 +52,11 @@ pub(super) struct Question<'a> {
 
 impl Question<'_> {
     /// Returns the answer and the bytes behind it. `request` has all parts of the work that the answer depends on.
-    pub fn answer<T: Serialize + DeserializeOwned>(&self, request: &impl Serialize) -> Reply<(T, Vec<u8>)> {
-        let compute = || machine::ask_watched::<Computed<T>>(self.work, self.attached, &[], super::WATCHER);
+    pub fn answer<T: Serialize + DeserializeOwned>(&self, request: &impl Serialize) -> Result<(T, Vec<u8>), RunError> {
+        let compute = || {
+            machine::ask_watched::<Computed<T>>(self.work, self.attached, &[], super::WATCHER)
+                .map_err(RunError::Machine)
+        };
         let cache = Store::of_user().and_then(|store| Some((store, self.snapshot()?)));
         let Some((store, before)) = cache else { return compute().map(|(computed, bytes)| (computed.value, bytes)) };
         let key = self.key(request, &before);

@@ -1,6 +1,9 @@
 //! The core of a run: the cluster, the recorder and the agenda. It knows none of the parts.
 
+mod command_error;
+mod error;
 mod journal;
+mod no_effect;
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -23,7 +26,12 @@ use machine::{
 };
 
 use self::journal::Journal;
-pub use self::journal::{Entry, Timing};
+pub use self::{
+    command_error::{CommandError, OutputTail, RoleError},
+    error::RunError,
+    journal::{Entry, Timing},
+    no_effect::NoEffect,
+};
 use crate::{
     check::evidence::Witness,
     facts::{
@@ -124,10 +132,6 @@ pub enum Task {
     /// A debugger wants to look at the machines.
     Halt,
 }
-
-/// The result of a command, an operation or a step. A failure here is an ordinary result of a run, and not an error of
-/// Reenact. Its text comes from the program, or says why the step did nothing, and only reports use it.
-pub type Reply<T> = Result<T, String>;
 
 /// Why a run ends early.
 #[derive(Debug)]
@@ -376,7 +380,7 @@ impl<'a> Core<'a> {
     }
 
     /// Notes the machine of a step, or why it did nothing. The steps after it begin to wait.
-    pub fn end_step(&mut self, position: usize, done: Reply<Option<usize>>) {
+    pub fn end_step(&mut self, position: usize, done: Result<Option<usize>, NoEffect>) {
         let now_ns = self.cluster.now_ns();
         match done {
             Ok(node) => {
@@ -385,7 +389,7 @@ impl<'a> Core<'a> {
                 self.observer.iter_mut().for_each(|observer| (observer.on_step)(position, now_ns - self.began_ns));
             }
             Err(why) => {
-                self.recorder.step_did_nothing(position, why);
+                self.recorder.step_did_nothing(position, why.to_string());
                 self.recorder.hide_step(position);
             }
         }

@@ -25,7 +25,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     Work,
     cache::{self, Computed, Question},
-    core::{Reply, Stop, fail},
+    core::{CommandError, OutputTail, RunError, Stop, fail},
     parts::{
         assertions, commands,
         disks::{Disks, Kept},
@@ -33,10 +33,7 @@ use super::{
     script::SETUP_MAX,
     world::{World, workload::States},
 };
-use crate::{
-    last_words,
-    spec::{Installed, SystemFile, kernel, machines::Machines, secrets, settings::Variables},
-};
+use crate::spec::{Installed, SystemFile, kernel, machines::Machines, secrets, settings::Variables};
 
 /// Everything that a disk depends on, besides the files of the host. It has the values of secret variables.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -108,7 +105,7 @@ pub fn disks(plan: &Plan<Installed>, has_user: bool, limit: Option<Duration>) ->
     (0..system.nodes.len()).filter(is_first).filter_map(disk).collect()
 }
 
-fn disk(system: &SystemFile, recipe: Recipe, limit: Duration) -> Reply<Kept> {
+fn disk(system: &SystemFile, recipe: Recipe, limit: Duration) -> Result<Kept, RunError> {
     static KNOWN: Mutex<BTreeMap<(Recipe, Vec<PathBuf>), Kept>> = Mutex::new(BTreeMap::new());
     let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
     let entry = match known.entry((recipe, system.here())) {
@@ -117,7 +114,8 @@ fn disk(system: &SystemFile, recipe: Recipe, limit: Duration) -> Reply<Kept> {
     };
     let (recipe, here) = entry.key();
     let work = &Work::Once(Order { recipe: recipe.clone(), here: here.clone(), limit });
-    let (told, bytes): (Reply<Usage>, _) = Question { system, here, work, attached: &[], limit }.answer(recipe)?;
+    let (told, bytes): (Result<Usage, RunError>, _) =
+        Question { system, here, work, attached: &[], limit }.answer(recipe)?;
     let (used, notes) = told?;
     Ok(entry.insert(Kept { length: bytes.len(), bytes: Arc::new(bytes), used, notes }).clone())
 }
@@ -138,7 +136,7 @@ pub fn receive(disks: &mut Disks) {
 pub fn answer(order: Order) -> ! {
     let (told, bytes) = match make(order) {
         Ok((Computed { value, inputs }, image)) => (Computed { value: Ok(value), inputs }, image.to_bytes()),
-        Err(stop) => (Computed { value: Err(stop.to_string()), inputs: None }, Vec::new()),
+        Err(stop) => (Computed { value: Err(RunError::from(stop)), inputs: None }, Vec::new()),
     };
     machine::answer_with(&serde_json::to_string(&told).expect("paths and texts are plain data"), &bytes)
 }
@@ -164,7 +162,7 @@ fn make(Order { recipe, here, limit }: Order) -> Result<Made, Stop> {
     let mut notes = Vec::new();
     prepare(&mut cluster, limit)?;
     for (program, user) in [(Program::shell(&format!("chown {user}:{user} ."), ""), 0), (program, user)] {
-        finish(&mut cluster, host, &program, user, &mut notes)?.or_else(|why| fail("node-setup", why))?;
+        finish(&mut cluster, host, &program, user, &mut notes)?;
     }
     cluster.kill(host);
     notes.extend(cluster.take_notes().into_iter().map(|note| note.line));
@@ -179,7 +177,7 @@ fn make_in_image(plan: &str, node: usize, program: &Program, limit: Duration) ->
     let plan = plan.or_else(|error| fail("plan", error.to_string()))?;
     let mut world = World::new(Machines::new(&plan), &RunOptions::default(), States::default())?;
     prepare(world.cluster(), limit)?;
-    world.ask(node, program, SETUP_MAX)?.or_else(|why| fail("node-setup", why))?;
+    world.ask(node, program, SETUP_MAX)?.or_else(|why| fail("node-setup", why.to_string()))?;
     let used = world.used_paths().into_iter().filter(|path| path.to_str().is_some()).collect();
     let cluster = world.cluster();
     cluster.kill(node as HostId);
@@ -192,14 +190,14 @@ fn prepare(cluster: &mut Cluster, limit: Duration) -> Result<(), Stop> {
     assertions::make_files().or_else(|error| fail("files", format!("cannot make the files for assertions: {error}")))
 }
 
-/// Runs a program to its end.
+/// Runs a program to its end. Stops the run if the program fails.
 fn finish(
     cluster: &mut Cluster,
     host: HostId,
     program: &Program,
     user: u32,
     notes: &mut Vec<String>,
-) -> Result<Reply<()>, Stop> {
+) -> Result<(), Stop> {
     let until_ns = cluster.now_ns() + SETUP_MAX.0;
     let mut output = String::new();
     let id = cluster.start_as(host, program, user)?;
@@ -210,11 +208,13 @@ fn finish(
         for event in cluster.take_events().into_iter().filter(|event| event.program == id) {
             match event.what {
                 Happened::Printed(text) | Happened::Complained(text) => output += &text,
-                Happened::Ended(status) if status.success() => return Ok(Ok(())),
-                Happened::Ended(status) => return Ok(Err(format!("{status}; {}", last_words::of_output(&output)))),
+                Happened::Ended(status) if status.success() => return Ok(()),
+                Happened::Ended(status) => {
+                    return fail("node-setup", format!("{status}; {}", OutputTail::new(&output)));
+                }
                 Happened::Missed(_) => {}
             }
         }
     }
-    Ok(Err(format!("it did not end within {SETUP_MAX}; {}", last_words::of_output(&output))))
+    fail("node-setup", CommandError::TimedOut { limit: SETUP_MAX, output: OutputTail::new(&output) }.to_string())
 }

@@ -32,7 +32,7 @@ use machine::{
 
 use self::{news::News, workload::States};
 use super::{
-    core::{Core, LOOK, Phase, Reply, Stop, Task, fail},
+    core::{CommandError, Core, LOOK, Phase, Stop, Task, fail},
     parts::{
         assertions::Assertions,
         calls::Calls,
@@ -220,13 +220,13 @@ impl<'a> World<'a> {
     }
 
     /// Runs a command to its end, at most for a time. Returns its output.
-    pub fn ask(&mut self, host: usize, program: &Program, time: Nanos) -> Result<Reply<String>, Stop> {
+    pub fn ask(&mut self, host: usize, program: &Program, time: Nanos) -> Result<Result<String, CommandError>, Stop> {
         let id = self.programs.run(&mut self.core, host, Owner::Harness, program)?;
         self.wait_for(id, time)
     }
 
     /// Waits for the end of a program of the harness, at most for a time. Returns its output.
-    pub fn wait_for(&mut self, id: ProgramId, time: Nanos) -> Result<Reply<String>, Stop> {
+    pub fn wait_for(&mut self, id: ProgramId, time: Nanos) -> Result<Result<String, CommandError>, Stop> {
         let until_ns = self.core.after(time);
         self.go_on(until_ns, &|world| world.programs.has_ended(id))?;
         self.result(id, time)

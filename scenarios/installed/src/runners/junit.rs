@@ -8,6 +8,15 @@ use quick_xml::{
 
 use super::cases::Cases;
 
+/// The reason why a report is not valid XML.
+#[derive(Debug, thiserror::Error)]
+pub enum XmlError {
+    #[error("at byte {position}: {source}")]
+    Syntax { position: u64, source: quick_xml::Error },
+    #[error("it ends within an element")]
+    Truncated,
+}
+
 /// The element `testcase` that is being read.
 struct Open {
     name: String,
@@ -15,13 +24,14 @@ struct Open {
     text: String,
 }
 
-/// Adds the cases of a report. The error says why the text is none.
-pub fn read(cases: &mut Cases, text: &str) -> Result<(), String> {
+/// Adds the cases of a report.
+pub fn read(cases: &mut Cases, text: &str) -> Result<(), XmlError> {
     let mut reader = Reader::from_str(text);
     reader.config_mut().expand_empty_elements = true;
     let (mut suites, mut open, mut depth) = (Vec::new(), None::<Open>, 0);
     loop {
-        let event = reader.read_event().map_err(|error| format!("at byte {}: {error}", reader.error_position()))?;
+        let event =
+            reader.read_event().map_err(|source| XmlError::Syntax { position: reader.error_position(), source })?;
         let text = match &event {
             Event::Start(tag) => {
                 depth += 1;
@@ -52,7 +62,7 @@ pub fn read(cases: &mut Cases, text: &str) -> Result<(), String> {
                 quick_xml::escape::unescape(&entity).unwrap_or_default().into_owned()
             }
             Event::Eof if depth == 0 => return Ok(()),
-            Event::Eof => return Err("it ends within an element".to_owned()),
+            Event::Eof => return Err(XmlError::Truncated),
             _ => continue,
         };
         open.iter_mut().for_each(|open| open.text += &text);
@@ -98,7 +108,7 @@ mod tests {
             <failure message="no">1 &lt; 2</failure></testcase><testcase name="z"><skipped/></testcase></testsuite>
             <?xml version="1.0"?><testsuite name="S"><testcase name="z"/><testcase classname="c" name="c"><flakyFailure/></testcase></testsuite>"#;
         let mut cases = Cases::default();
-        assert_eq!(read(&mut cases, text), Ok(()));
+        read(&mut cases, text).expect("the report is valid");
         let found = Vec::from_iter(cases.outcomes.iter().map(|(name, outcome)| (name.as_str(), *outcome)));
         assert_eq!(found, [("S.z", Skipped), ("S.z #2", Passed), ("a.B.x & y", Failed), ("c", Tolerated)]);
         assert_eq!(cases.text("a.B.x & y").trim(), "no\n1 < 2");

@@ -36,6 +36,20 @@ const OF_SHELL: i32 = 126;
 /// The texts of the files in the directory for results, by their paths within it.
 pub type Files = BTreeMap<PathBuf, String>;
 
+/// The reason why the results of a test cannot be trusted.
+#[derive(Debug, thiserror::Error)]
+pub enum ResultsError {
+    #[error("its report is no valid XML: {0}")]
+    InvalidXml(#[from] junit::XmlError),
+    #[error(
+        "its command exits with status 0 although the output shows a failure of {runner}; remove the pipe or the \
+         script that hides the runner's status, or name its reports with `--results`"
+    )]
+    HiddenFailure { runner: &'static str },
+    #[error("its runner exits with status 0 in the middle of `{case}`")]
+    UnfinishedCase { case: String },
+}
+
 /// The results of a test that still runs.
 pub struct Results {
     runner: &'static Runner,
@@ -66,7 +80,7 @@ pub struct Report {
     /// Whether a failure has kept further cases from running.
     pub is_cut_short: bool,
     /// The reason why a report cannot be read.
-    pub problem: Option<String>,
+    pub problem: Option<ResultsError>,
     has_hung: bool,
     /// The output of each part, and for each failure the position of its part.
     outputs: Vec<Vec<String>>,
@@ -139,7 +153,7 @@ impl Results {
             if let Some(name) = part.cases.running().first().filter(|_| self.runner.reports_ends) {
                 report.is_cut_short |= excuses_retries;
                 if failures.is_empty() {
-                    report.problem.get_or_insert(format!("its runner exits with status 0 in the middle of `{name}`"));
+                    report.problem.get_or_insert(ResultsError::UnfinishedCase { case: (*name).to_owned() });
                 }
             }
             report.failures.extend(failures);
@@ -155,7 +169,7 @@ impl Results {
     }
 
     /// Only a test that is a single command writes such files.
-    fn read_files(&mut self, files: &Files) -> Result<(), String> {
+    fn read_files(&mut self, files: &Files) -> Result<(), ResultsError> {
         let [Progress { cases, output, is_incomplete, .. }] = &mut self.parts[..] else { return Ok(()) };
         let events = files.get(Path::new(OF_HOOKS)).map_or("", String::as_str);
         events.lines().for_each(|line| lines::of_hook(cases, line));
@@ -164,7 +178,7 @@ impl Results {
             let Ok(path) = path.strip_prefix(REPORTS) else { continue };
             let text = text.replace('\u{feff}', "");
             if text.trim_start().starts_with('<') {
-                junit::read(cases, &text).map_err(|why| format!("its report is no valid XML: {why}"))?;
+                junit::read(cases, &text)?;
                 continue;
             }
             // `prove` keeps the output of each file under that file's name.

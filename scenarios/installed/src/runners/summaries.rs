@@ -3,6 +3,8 @@
 //! Only a runner's summary counts. The line of a single case does not, because the runner may expect or retry that
 //! failure, and because other programs print similar lines.
 
+use super::results::ResultsError;
+
 /// The beginnings of the lines with which runners sum up a failure, each with its runner.
 const FAILURES: [(&str, &str); 12] = [
     ("FAIL\t", "`go test`"),
@@ -20,12 +22,8 @@ const FAILURES: [(&str, &str); 12] = [
 ];
 
 /// If the line is the summary of a failed runner, returns why the command's exit status 0 cannot be trusted.
-pub fn lost_failure(line: &str) -> Option<String> {
-    let runner = runner_of_failure(line)?;
-    Some(format!(
-        "its command exits with status 0 although the output shows a failure of {runner}; remove the pipe or the \
-         script that hides the runner's status, or name its reports with `--results`"
-    ))
+pub fn lost_failure(line: &str) -> Option<ResultsError> {
+    runner_of_failure(line).map(|runner| ResultsError::HiddenFailure { runner })
 }
 
 /// Recognises pytest's last line, such as `=== 1 failed, 2 passed in 0.12s ===`. With `-q`, it has no `=` signs.

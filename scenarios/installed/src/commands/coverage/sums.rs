@@ -2,10 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use harness::system::Unplanned;
 use serde::Serialize;
 
 use super::texts;
-use crate::run::counts::{self, Covered, FileId, Function};
+use crate::{
+    run::counts::{self, Covered, FileId, Function},
+    spec::Installed,
+};
 
 /// The command ends if its first runs, up to this number, all have no verdict.
 const VOID_MAX: usize = 3;
@@ -102,11 +106,13 @@ impl Sums {
     }
 
     /// Adds a run, or the reason why it has no plan.
-    pub fn add(&mut self, run: &str, covered: Result<Covered, String>) {
+    pub fn add(&mut self, run: &str, covered: Result<Covered, Box<Unplanned<Installed>>>) {
         self.runs += 1;
         let covered = match covered {
             Ok(covered) => covered,
-            Err(why) => return self.void.push((run.to_owned(), format!("a recording run failed: {why}"))),
+            Err(unplanned) => {
+                return self.void.push((run.to_owned(), format!("a recording run failed: {}", unplanned.why)));
+            }
         };
         for (file, mut all) in covered.described {
             let is_same = |one: &Function, other: &Function| one.name == other.name && one.source == other.source;

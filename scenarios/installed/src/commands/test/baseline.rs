@@ -5,6 +5,7 @@
 
 use std::{
     collections::BTreeMap,
+    io,
     time::{Duration, Instant},
 };
 
@@ -30,7 +31,7 @@ use crate::{
     facts::TestFailure,
     last_words::cases_run,
     run::{self, test::baseline::Native, used::Notes, without_faults},
-    runners::{Report, plain},
+    runners::{Report, ResultsError, plain},
     search::Planner,
     spec::{Installed, SystemFile, knobs, secrets::Mask, test::Test},
 };
@@ -114,7 +115,7 @@ pub fn compare(system: &SystemFile, limit: Duration) -> Compared {
         }
         Err(problem) => {
             compared.baseline.notes.push(format!("the run without the simulation has no result: {problem}"));
-            compared.problem = Some(problem);
+            compared.problem = Some(problem.to_string());
         }
     }
     if interrupt::happened() {
@@ -182,9 +183,18 @@ impl Calm {
     }
 }
 
+/// The reason why the run of a test without the simulation has no result.
+#[derive(Debug, thiserror::Error)]
+enum NativeRunError {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Results(ResultsError),
+}
+
 impl Real {
     /// Runs the test. `spent` is the real time that the simulated run took.
-    fn run(calm: &Calm, test: &Test, spent: Duration) -> Result<Self, String> {
+    fn run(calm: &Calm, test: &Test, spent: Duration) -> Result<Self, NativeRunError> {
         let notes = Notes::of(&calm.result).test.unwrap_or_default();
         let has_hung =
             notes.hang.is_some() || calm.result.stats.simulated_ns > Nanos::secs(590).0 && notes.printed_ns > 0;
@@ -192,11 +202,14 @@ impl Real {
             Nanos(if has_hung { notes.printed_ns.min(Nanos::secs(30).0) } else { calm.result.stats.simulated_ns });
         let limit =
             2 * spent + (2 * simulated.duration() + MARGIN).min(test.timeout.duration() + Duration::from_secs(1));
-        let native = Native::new(&calm.plan.setup, test, limit).map_err(|error| error.to_string())?;
-        let (mut report, has_succeeded) = native.report().map_err(|error| error.to_string())?;
+        let native = Native::new(&calm.plan.setup, test, limit)?;
+        let (mut report, has_succeeded) = native.report()?;
         report.hide(&Mask::of(&calm.plan.setup));
         let outcomes = report.cases.iter().flatten().map(|case| (case.name.clone(), case.outcome)).collect();
-        report.problem.take().map_or(Ok(Self { native, report, has_succeeded, outcomes }), Err)
+        match report.problem.take() {
+            Some(problem) => Err(NativeRunError::Results(problem)),
+            None => Ok(Self { native, report, has_succeeded, outcomes }),
+        }
     }
 
     fn failure(&self, key: &Key) -> Option<&TestFailure> {

@@ -6,7 +6,7 @@ use machine::cluster::{Attempt, HostId};
 use super::programs::{Owner, Programs};
 use crate::{
     facts::Fact,
-    run::core::{Core, Phase, Reply},
+    run::core::{Core, NoEffect, Phase},
     spec::calls::{self, CALLS},
 };
 
@@ -106,10 +106,10 @@ impl Calls {
     }
 
     /// Lets the call fail before which a server stands.
-    pub fn fail(&mut self, core: &mut Core<'_>) -> Reply<()> {
+    pub fn fail(&mut self, core: &mut Core<'_>) -> Result<(), NoEffect> {
         let last = self.last.take().filter(|(node, _)| !core.system.nodes[*node].is_kept_up);
         let failed = last.filter(|(node, _)| core.cluster.fail_call(*node as HostId));
-        let (node, attempt) = failed.ok_or("no server was about to make a call; wait for the fact `calls`")?;
+        let (node, attempt) = failed.ok_or(NoEffect::NoPendingCall)?;
         let (call, of) = fields(&attempt);
         core.fact(node, Fact::CallFailed { call, of });
         Ok(())

@@ -1,6 +1,8 @@
 //! The programs of all workloads: their starts, their [orders](crate::client::orders), their exits, and the counts of
 //! their operations. Each workload says what the orders and the lines mean.
 
+mod errors;
+
 use std::{
     collections::BTreeMap,
     fs::{self, File},
@@ -15,6 +17,8 @@ use machine::{
 };
 use serde_json::Value;
 
+use self::errors::End;
+pub use self::errors::{ClientDown, OperationError};
 use super::{
     programs::{ClientId, Owner, Programs},
     successes::{Call, Successes},
@@ -23,7 +27,7 @@ use crate::{
     client::orders::{self, Notice, Order, Request, Start},
     facts::{Answer, Fact},
     last_words::{LastWords, names_a_mistake, shown},
-    run::core::{Core, Doubt, Reply, Stop, fail},
+    run::core::{Core, Doubt, Stop, fail},
     spec::obligations::Obligation,
 };
 
@@ -62,16 +66,9 @@ pub struct Client {
     /// The number of orders that the client has not carried out yet.
     unfinished: u32,
     /// The results of the client's operations since the last call of `Clients::ask`.
-    replies: Vec<Reply<Value>>,
+    replies: Vec<Result<Value, OperationError>>,
     words: LastWords,
     end: Option<End>,
-}
-
-#[derive(Clone, Copy)]
-enum End {
-    Exited(ExitStatus),
-    /// The run has killed the client.
-    Dismissed,
 }
 
 /// A function of any workload.
@@ -148,15 +145,8 @@ impl Client {
     }
 
     /// Says why the client does not work.
-    pub fn trouble(&self) -> String {
-        // Fingerprints have these words.
-        let it = if self.is_worker { "the program" } else { "the client" };
-        let end = match self.end {
-            None => format!("{it} does not answer"),
-            Some(End::Exited(status)) => format!("{it} ended with {status}"),
-            Some(End::Dismissed) => format!("{it} was killed"),
-        };
-        self.reason().map_or_else(|| end.clone(), |reason| format!("{end}: {}", shown(&reason)))
+    pub fn trouble(&self) -> ClientDown {
+        ClientDown { is_worker: self.is_worker, end: self.end, log_tail: self.reason().map(|line| shown(&line)) }
     }
 }
 
@@ -231,11 +221,11 @@ impl Clients {
     }
 
     /// Keeps the result of an operation that the run itself has asked for.
-    pub fn reply(&mut self, id: ClientId, reply: Reply<Value>) {
+    pub fn reply(&mut self, id: ClientId, reply: Result<Value, OperationError>) {
         self.own(id).replies.push(reply);
     }
 
-    pub fn take_replies(&mut self, id: ClientId) -> Vec<Reply<Value>> {
+    pub fn take_replies(&mut self, id: ClientId) -> Vec<Result<Value, OperationError>> {
         std::mem::take(&mut self.own(id).replies)
     }
 

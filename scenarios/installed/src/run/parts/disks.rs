@@ -8,7 +8,7 @@ use machine::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::run::core::{Core, Reply, Stop, fail};
+use crate::run::core::{Core, RunError, Stop, fail};
 
 /// The disk that a command has left.
 #[derive(Clone, Serialize, Deserialize)]
@@ -24,7 +24,7 @@ pub struct Kept {
 }
 
 /// The disks of a system, by the kind of machine.
-pub type Disks = BTreeMap<String, Reply<Kept>>;
+pub type Disks = BTreeMap<String, Result<Kept, RunError>>;
 
 /// Gives a node the files of `once`, if it has the key. Returns the lines that the command has sent through an SDK.
 pub fn copy<'d>(core: &mut Core<'_>, disks: &'d Disks, node: usize) -> Result<&'d [String], Stop> {

@@ -9,7 +9,7 @@ use super::{operator::Operator, programs::Programs, servers::Servers};
 use crate::{
     facts::Fact,
     last_words::cause_with_files,
-    run::core::{Core, Stop},
+    run::core::{CommandError, Core, Stop},
     spec::{
         knobs,
         machines::Machines,
@@ -160,9 +160,9 @@ pub fn answered(core: &mut Core<'_>, invariant: &Invariant, (node, asked_ns, val
 }
 
 /// Records that the command of an invariant has reported a violation, and ends the run.
-pub fn objects<T>(core: &mut Core<'_>, invariant: &Invariant, node: usize, why: &str) -> Result<T, Stop> {
+pub fn objects<T>(core: &mut Core<'_>, invariant: &Invariant, node: usize, why: &CommandError) -> Result<T, Stop> {
     let name = Text::from(&invariant.name[..]);
-    let site = format!("{}: {}", invariant.name, cause_with_files(why));
+    let site = format!("{}: {}", invariant.name, cause_with_files(&why.to_string()));
     core.fact(node, Fact::Objected { name, why: Text::from(format!("on {}: {why}", core.name(node))), site });
     Err(Stop::Violated)
 }

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fmt,
     fs::{self, File},
     io::{Read as _, Seek as _},
     os::unix::fs::{FileExt as _, MetadataExt as _},
@@ -72,6 +73,23 @@ impl Followed {
             let _ = self.file.rewind();
         }
         let _ = (&self.file).take(most.saturating_sub(self.seen.len() as u64)).read_to_end(&mut self.seen);
+    }
+}
+
+/// An error about a node, together with the line at the end of its log that probably names the cause.
+#[derive(Debug)]
+pub struct WithLogTail<E> {
+    pub error: E,
+    /// `None` if the log is empty.
+    log_tail: Option<String>,
+}
+
+impl<E: fmt::Display> fmt::Display for WithLogTail<E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.log_tail {
+            Some(line) => write!(f, "{}; its log ends with `{line}`", self.error),
+            None => self.error.fmt(f),
+        }
     }
 }
 
@@ -175,8 +193,8 @@ impl Logs {
     }
 
     /// The reason why a program cannot be used, with the end of its log.
-    pub fn with_last_words(&self, node: usize, why: String) -> String {
-        why + &self.last_reason(node).map(|line| format!("; its log ends with `{}`", shown(&line))).unwrap_or_default()
+    pub fn with_last_words<E>(&self, node: usize, error: E) -> WithLogTail<E> {
+        WithLogTail { error, log_tail: self.last_reason(node).map(|line| shown(&line)) }
     }
 
     /// The line at the end of a node's log that names a cause, or else the last one. A second line may follow.

@@ -17,7 +17,7 @@ use super::{
 use crate::{
     facts::Fact,
     last_words::cause_with_files,
-    run::core::{Core, Reply, Stop},
+    run::core::{CommandError, Core, Stop},
     spec::operator::Command,
 };
 
@@ -115,7 +115,7 @@ impl Operator {
     }
 
     /// Follows the command of a table, which has just been started or has failed to start.
-    pub fn watch(&mut self, errand: Errand, program: Reply<ProgramId>, until_ns: u64) {
+    pub fn watch(&mut self, errand: Errand, program: Result<ProgramId, CommandError>, until_ns: u64) {
         match program {
             Ok(program) => self.running.push(Running { program, errand, until_ns }),
             Err(_) => drop(self.failed.insert((errand.admin, errand.node), errand)),
@@ -162,9 +162,9 @@ impl Operator {
         servers: &Servers,
         command: &Command,
         node: usize,
-    ) -> Result<Reply<ProgramId>, Stop> {
+    ) -> Result<Result<ProgramId, CommandError>, Stop> {
         if command.is_local && servers.is_off(node) {
-            return Ok(Err(format!("{} has no power", core.name(node))));
+            return Ok(Err(CommandError::NoPower { machine: core.name(node) }));
         }
         let (host, mut program) = match command.is_local {
             true => (node, servers.command(core, node, &command.text)),
@@ -181,9 +181,9 @@ impl Operator {
 
 /// Records that a command of the admin table at a position has exited with [`OBJECTION`], and ends the run. Another
 /// attempt might cover up what it has seen.
-pub fn objects<T>(core: &mut Core<'_>, admin: usize, node: usize, why: &str) -> Result<T, Stop> {
+pub fn objects<T>(core: &mut Core<'_>, admin: usize, node: usize, why: &CommandError) -> Result<T, Stop> {
     let name = &core.system.operator.admins[admin].name;
-    let site = format!("{name}: {}", cause_with_files(why));
+    let site = format!("{name}: {}", cause_with_files(&why.to_string()));
     let why = format!("for {}: {why}", core.name(node)).into();
     core.fact(node, Fact::AdminFailed { name: Text::from(&name[..]), why, site, is_check: true });
     Err(Stop::Violated)

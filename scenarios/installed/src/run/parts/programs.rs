@@ -5,6 +5,7 @@ use std::{
     process::ExitStatus,
 };
 
+use harness::plan::Nanos;
 use machine::{
     Program,
     cluster::{HostId, ProgramId},
@@ -14,10 +15,7 @@ use super::{
     containers::Containers,
     forks::{Forks, Way},
 };
-use crate::{
-    last_words,
-    run::core::{Core, Reply, Stop, fail},
-};
+use crate::run::core::{CommandError, Core, OutputTail, Stop, fail};
 
 /// The part of the run to which a program belongs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -163,30 +161,43 @@ impl Programs {
     }
 
     /// The result of a program of the harness. `None` if it still runs, and may do so.
-    pub fn reply(&mut self, core: &mut Core<'_>, id: ProgramId, until_ns: u64) -> Result<Option<Reply<String>>, Stop> {
+    pub fn reply(
+        &mut self,
+        core: &mut Core<'_>,
+        id: ProgramId,
+        until_ns: u64,
+    ) -> Result<Option<Result<String, CommandError>>, Stop> {
         let is_over = self.has_ended(id) || core.now_ns() >= until_ns;
-        is_over.then(|| self.result(core, id, "in time")).transpose()
+        is_over.then(|| self.result(core, id, None)).transpose()
     }
 
     /// Returns the output of a program that the harness waits for, or its error. The program is killed if it still
-    /// runs.
-    pub fn result(&mut self, core: &mut Core<'_>, id: ProgramId, in_time: &str) -> Result<Reply<String>, Stop> {
+    /// runs. `limit` is the time that the caller waited, or `None` for a program in the background.
+    pub fn result(
+        &mut self,
+        core: &mut Core<'_>,
+        id: ProgramId,
+        limit: Option<Nanos>,
+    ) -> Result<Result<String, CommandError>, Stop> {
         let started = self.started.get_mut(&id).expect("it was just started");
         let [output, errors] = std::mem::take(&mut started.texts);
-        let words = || last_words::of_output(&format!("{output}\n{errors}"));
+        let tail = || OutputTail::new(&format!("{output}\n{errors}"));
         match started.ended {
             None => {
                 core.cluster.kill_program(id);
-                Ok(Err(format!("it did not end {in_time}; {}", words())))
+                Ok(Err(match limit {
+                    Some(limit) => CommandError::TimedOut { limit, output: tail() },
+                    None => CommandError::MissedDeadline(tail()),
+                }))
             }
             Some(status) if status.success() => {
                 self.worked.insert(started.command.clone());
                 Ok(Ok(output))
             }
             Some(status) if is_not_found(status) && !self.worked.contains(&started.command) => {
-                not_found("a command", &words())
+                not_found("a command", &tail().to_string())
             }
-            Some(_) => Ok(Err(words())),
+            Some(_) => Ok(Err(CommandError::Failed(tail()))),
         }
     }
 

@@ -6,6 +6,7 @@ mod crashes;
 mod ends;
 mod errors;
 mod exits;
+mod not_ready;
 
 use std::{collections::BTreeSet, process::ExitStatus};
 
@@ -26,6 +27,7 @@ use self::{
 pub use self::{
     ends::{Around, refuse_read_only},
     errors::Stall,
+    not_ready::NotReady,
 };
 use super::{
     commands,
@@ -34,7 +36,7 @@ use super::{
 };
 use crate::{
     facts::{Fact, excuse::Cause},
-    run::core::{Core, LOOK, Phase, Reply, Stop, Task, fail},
+    run::core::{Core, LOOK, Phase, Stop, Task, fail},
     spec::settings::Variables,
 };
 
@@ -390,17 +392,15 @@ impl Servers {
     }
 
     /// Whether a program listens on its ports. With the key `ready`, one of them is enough, or else some time.
-    pub fn is_listening(&self, core: &mut Core<'_>, node: usize) -> Reply<()> {
+    pub fn is_listening(&self, core: &mut Core<'_>, node: usize) -> Result<(), NotReady> {
         let server = &self.all[node];
         let listens = core.cluster.listens(node as HostId);
         match server.missing_port(&listens).filter(|_| core.system.nodes[node].ready.is_none()) {
             _ if server.is_done => Ok(()),
-            _ if server.program.is_none() => Err("the program has ended".to_owned()),
-            Some(port) => Err(format!(
-                "it does not listen on port {port}; if only some machines do, the key `ready` can say when it works"
-            )),
+            _ if server.program.is_none() => Err(NotReady::Exited),
+            Some(port) => Err(NotReady::MissingPort(port)),
             None if listens.is_empty() && core.cluster.now_ns() < server.started_ns + QUIET_START.0 => {
-                Err("it listens on no port".to_owned())
+                Err(NotReady::NoPort)
             }
             None => Ok(()),
         }

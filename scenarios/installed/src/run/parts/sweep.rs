@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::servers::Servers;
 use crate::{
-    run::core::{Core, Reply},
+    run::core::{Core, NoEffect},
     spec::steps::Kind,
 };
 
@@ -60,13 +60,19 @@ impl Sweep {
     }
 
     /// A step `sweep` takes effect. Returns the reason if it does nothing.
-    pub fn keep(&mut self, core: &mut Core<'_>, servers: &Servers, states: u64, only: Option<usize>) -> Reply<()> {
+    pub fn keep(
+        &mut self,
+        core: &mut Core<'_>,
+        servers: &Servers,
+        states: u64,
+        only: Option<usize>,
+    ) -> Result<(), NoEffect> {
         let (mut members, mut first_ns) = (Vec::new(), core.began_ns());
         for node in core.machines.members() {
             if !servers.is_up(node) {
-                return Err(format!("{} was down", core.name(node)));
+                return Err(NoEffect::MachineDown { machine: core.name(node) });
             }
-            let past = core.cluster.past(node as HostId).ok_or("machines share a volume")?;
+            let past = core.cluster.past(node as HostId).ok_or(NoEffect::SharedVolume)?;
             first_ns = first_ns.max(servers.started_ns(node));
             members.push(Member { node, is_upgraded: core.is_upgraded(node), past });
         }
@@ -75,7 +81,7 @@ impl Sweep {
         let stream = &mut Seed::new(core.plan.seed).split("sweep").split(self.kept.len() as u64).stream();
         let moments = moments(operations, states, stream);
         if moments.is_empty() {
-            return Err("no program had changed a file since the last start of one".to_owned());
+            return Err(NoEffect::NoFileOperations);
         }
         self.kept.push(Kept { members, only, moments });
         Ok(())

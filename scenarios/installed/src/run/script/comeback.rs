@@ -11,6 +11,7 @@ use crate::{
     facts::Fact,
     run::{
         core::{Stop, Task},
+        parts::servers::NotReady,
         world::World,
     },
 };
@@ -56,10 +57,10 @@ fn first_absence(world: &mut World<'_>) -> Result<Option<Absence>, Stop> {
         if let Err(why) = wait_until_ready_unless(world, node, until_ns, &has_loop)? {
             // The awaited program may need the one that fails.
             let (node, why) = match world.servers().crash_loop() {
-                Some(failing) => (failing, world.logs().with_last_words(failing, "the program has ended".to_owned())),
+                Some(failing) => (failing, world.logs().with_last_words(failing, NotReady::Exited)),
                 None => (node, why),
             };
-            let words = why.split([';', ':']).next().unwrap_or_default().to_owned();
+            let words = why.to_string().split([';', ':']).next().unwrap_or_default().to_owned();
             let why = format!("{recovery} after all faults had ended: {why}");
             return Ok(Some(Absence { node, why, words, until_ns }));
         }
@@ -81,7 +82,7 @@ pub fn report_loop(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
 }
 
 fn ends_again(world: &World<'_>, node: usize) -> String {
-    world.logs().with_last_words(node, format!("{ENDS_AGAIN}, although all faults have ended"))
+    world.logs().with_last_words(node, format!("{ENDS_AGAIN}, although all faults have ended")).to_string()
 }
 
 /// Whether the program of a node stays up. If it has exited with a failure, as `restart` allows, it must now run for

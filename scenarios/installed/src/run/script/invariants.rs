@@ -2,12 +2,12 @@
 
 use harness::plan::Nanos;
 
-use super::recovery::lose_if_damaged;
+use super::{recovery::lose_if_damaged, requests::QueryError};
 use crate::{
     check::number,
     last_words::shown,
     run::{
-        core::{Core, Phase, Stop, fail},
+        core::{CommandError, Core, Phase, Stop, fail},
         parts::invariants::{ANSWER_MAX, Answer, OBJECTION, answered, nodes_to_ask, objects},
         world::World,
     },
@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// The answers of all nodes, or the node without one and its error.
-type Round = Result<Vec<Answer>, (usize, String)>;
+type Round = Result<Vec<Answer>, QueryError<CommandError>>;
 
 /// Asks all nodes until all answer, and agree if they have to.
 pub fn ask_at_rest(world: &mut World<'_>) -> Result<(), Stop> {
@@ -33,9 +33,11 @@ fn settle(world: &mut World<'_>, invariant: &Invariant) -> Result<(), Stop> {
     })?;
     let is_first = world.phase() != Phase::Healed;
     let round = match last.clone().unwrap_or_else(|last| last) {
-        Err((node, why)) if is_first => return never_holds(world.core(), invariant, node, &format!("fails: {why}")),
-        Err((node, _)) if lose_if_damaged(world, node)? => return settle(world, invariant),
-        Err((node, why)) => return objects(world.core_mut(), invariant, node, &why),
+        Err(QueryError { node, error }) if is_first => {
+            return never_holds(world.core(), invariant, node, &format!("fails: {error}"));
+        }
+        Err(QueryError { node, .. }) if lose_if_damaged(world, node)? => return settle(world, invariant),
+        Err(QueryError { node, error }) => return objects(world.core_mut(), invariant, node, &error),
         Ok(round) => round,
     };
     if is_first && last.is_err() {
@@ -80,7 +82,7 @@ fn ask_round(world: &mut World<'_>, invariant: &Invariant) -> Result<Round, Stop
         };
         match reply {
             Ok(value) => round.push((node, asked_ns, value.trim().to_owned())),
-            Err(why) => return Ok(Err((node, why))),
+            Err(error) => return Ok(Err(QueryError { node, error })),
         }
     }
     Ok(Ok(round))

@@ -3,6 +3,8 @@
 //! `verify` or the end of a client may have removed the data by then. So a function is to blame only while a write
 //! works.
 
+use std::fmt::Display;
+
 use harness::plan::Nanos;
 
 use super::recovery::silent;
@@ -12,36 +14,39 @@ use crate::{
 };
 
 /// The reason why an attempt to call a function has failed.
-pub enum Failed {
+pub enum Failed<E> {
     /// The client does not get as far as the function.
     Before,
     /// The function fails with this error.
-    Itself(String),
+    Itself(E),
 }
 
 /// Repeats an attempt until it succeeds, at most for the time of recovery plus `further`.
-pub fn demand(
+pub fn demand<E: Display>(
     world: &mut World<'_>,
     name: &str,
     further: Nanos,
-    mut attempt: impl FnMut(&mut World<'_>, bool) -> Result<Result<(), Failed>, Stop>,
+    mut attempt: impl FnMut(&mut World<'_>, bool) -> Result<Result<(), Failed<E>>, Stop>,
 ) -> Result<(), Stop> {
     let time = Nanos(world.system().limits.recovery.0.saturating_add(further.0));
     let mut error = None;
     let last = world.persist_for(time, |world, is_late| {
-        let result = attempt(world, is_late)?;
-        if let Err(Failed::Itself(why)) = &result {
-            error = Some(why.clone());
-        }
-        Ok(result)
+        Ok(match attempt(world, is_late)? {
+            Ok(()) => Ok(()),
+            Err(Failed::Before) => Err(()),
+            Err(Failed::Itself(why)) => {
+                error = Some(why);
+                Err(())
+            }
+        })
     })?;
     match (last, error) {
         (Ok(()), _) => Ok(()),
-        (Err(_), Some(why)) => {
+        (Err(()), Some(why)) => {
             let first = world.machines().holders()[0];
-            silent(world, first, format!("no `{name}` works although all faults have ended: {why}"), &why)
+            silent(world, first, format!("no `{name}` works although all faults have ended: {why}"), &why.to_string())
         }
-        (Err(_), None) => {
+        (Err(()), None) => {
             world.gap(Gap::LastCalls.with(&[name]));
             Ok(())
         }

@@ -88,7 +88,7 @@ fn demand_ready(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
     }
     let until_ns = world.after(world.system().limits.recovery);
     wait_until_ready(world, node, until_ns)?.or_else(|why| {
-        let words = why.split([';', ':']).next().unwrap_or_default().to_owned();
+        let words = why.to_string().split([';', ':']).next().unwrap_or_default().to_owned();
         silent(world, node, format!("soon after its last start: {why}"), &words)
     })
 }

@@ -2,6 +2,8 @@
 //!
 //! Faults go on meanwhile, and end at their time. A step fails only if the time of recovery has passed after that.
 
+use std::fmt::Display;
+
 use harness::{
     event::{SimulatorEvent, Text},
     plan::Nanos,
@@ -21,7 +23,7 @@ use crate::{
     },
     last_words::{cause_with_files, names_a_mistake},
     run::{
-        core::{Doubt, Phase, Reply, Stop},
+        core::{CommandError, Doubt, Phase, RoleError, Stop},
         parts::{
             disks::Disks,
             invariants::OBJECTION,
@@ -42,6 +44,15 @@ use crate::{
 
 /// The pauses between the attempts of a step: the first one, and the longest.
 const PAUSES: [Nanos; 2] = [Nanos::millis(250), Nanos::secs(2)];
+
+/// The reason why a command failed that runs for the machine with a role.
+#[derive(Debug, thiserror::Error)]
+enum RoleCommandError {
+    #[error(transparent)]
+    Role(RoleError),
+    #[error(transparent)]
+    Command(CommandError),
+}
 
 /// A procedure that runs.
 struct Procedure<'a> {
@@ -184,9 +195,9 @@ fn make(world: &mut World<'_>, procedure: &mut Procedure<'_>, step: &Move) -> Re
         return insist_on(world, procedure, &mut node, |world, node| match role(world, name)? {
             Ok(found) => {
                 *node = found;
-                attempt(world, procedure, command, found)
+                Ok(attempt(world, procedure, command, found)?.map_err(RoleCommandError::Command))
             }
-            Err(why) => Ok(Err(why)),
+            Err(error) => Ok(Err(RoleCommandError::Role(error))),
         });
     }
     let nodes = match named(world, &step.node, (procedure.node, &procedure.others)) {
@@ -259,22 +270,22 @@ fn act(world: &mut World<'_>, procedure: &mut Procedure<'_>, step: &Move, nodes:
 }
 
 /// Makes attempts until one succeeds.
-fn insist<T>(
+fn insist<T, E: Display>(
     world: &mut World<'_>,
     procedure: &Procedure<'_>,
     mut node: usize,
-    mut attempt: impl FnMut(&mut World<'_>) -> Result<Reply<T>, Stop>,
+    mut attempt: impl FnMut(&mut World<'_>) -> Result<Result<T, E>, Stop>,
 ) -> Result<T, Stop> {
     insist_on(world, procedure, &mut node, |world, _| attempt(world))
 }
 
 /// Makes attempts until one succeeds. Each attempt may set `node` to the node that it is about, for the log and the
 /// report.
-fn insist_on<T>(
+fn insist_on<T, E: Display>(
     world: &mut World<'_>,
     procedure: &Procedure<'_>,
     node: &mut usize,
-    mut attempt: impl FnMut(&mut World<'_>, &mut usize) -> Result<Reply<T>, Stop>,
+    mut attempt: impl FnMut(&mut World<'_>, &mut usize) -> Result<Result<T, E>, Stop>,
 ) -> Result<T, Stop> {
     let began_ns = world.now_ns();
     let mut pause = PAUSES[0];
@@ -296,13 +307,13 @@ fn insist_on<T>(
 
 /// Reports a step that has failed for the whole time of recovery. If the step has never worked, a control tests the
 /// system file.
-fn give_up(world: &mut World<'_>, procedure: &Procedure<'_>, node: usize, why: &str) -> Stop {
+fn give_up(world: &mut World<'_>, procedure: &Procedure<'_>, node: usize, why: &impl Display) -> Stop {
     let Procedure { admin, errand, step, .. } = *procedure;
     let name = &admin.name;
     let machine = world.name(node);
     let does = &procedure.present().action;
     let words = if admin.is_command { String::new() } else { format!("step {step}, `{}`: ", does.word()) };
-    let site = format!("{name}: {}", cause_with_files(why));
+    let site = format!("{name}: {}", cause_with_files(&why.to_string()));
     let is_check = matches!(does, Do::Check(_));
     let fact = Fact::AdminFailed {
         name: Text::from(&name[..]),
@@ -322,7 +333,7 @@ fn give_up(world: &mut World<'_>, procedure: &Procedure<'_>, node: usize, why: &
     let is_start = matches!(does, Do::Start(_) | Do::Restart(_)) && world.servers().is_awaited(node);
     let has_worked = world.operator().has_worked(procedure.number, step, same_node)
         || is_start && world.servers().has_worked(world.core(), node);
-    if has_worked || (is_check || is_refused) && !names_a_mistake(why) {
+    if has_worked || (is_check || is_refused) && !names_a_mistake(&why.to_string()) {
         return Stop::Violated;
     }
     let table = (
@@ -339,7 +350,7 @@ fn attempt(
     procedure: &Procedure<'_>,
     command: &Command,
     node: usize,
-) -> Result<Reply<()>, Stop> {
+) -> Result<Result<(), CommandError>, Stop> {
     if procedure.is_later && world.phase() == Phase::Healed {
         world.forget_contacts();
     }

@@ -10,7 +10,7 @@ use crate::{
     facts::{Fact, excuse::Excused},
     last_words::{cause, clauses, files},
     run::{
-        core::{Reply, Stop},
+        core::Stop,
         parts::{disks::Disks, missing},
         world::{World, workload::Stage},
     },
@@ -47,12 +47,13 @@ pub fn recover(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
 }
 
 /// Takes the damaged machines out of the system that do not pass `probe` in time.
-pub fn lose_damaged(
-    world: &mut World<'_>,
-    probe: fn(&mut World<'_>, usize) -> Result<Reply<()>, Stop>,
-) -> Result<(), Stop> {
+pub fn lose_damaged(world: &mut World<'_>, probe: fn(&mut World<'_>, usize) -> Result<bool, Stop>) -> Result<(), Stop> {
     for node in world.machines().members() {
-        if world.core().is_excused(node, Excused::Silence) && world.persist(|world, _| probe(world, node))?.is_err() {
+        if !world.core().is_excused(node, Excused::Silence) {
+            continue;
+        }
+        let probed = world.persist(|world, _| Ok(if probe(world, node)? { Ok(()) } else { Err(()) }))?;
+        if probed.is_err() {
             lose_if_damaged(world, node)?;
         }
     }
@@ -60,14 +61,14 @@ pub fn lose_damaged(
 }
 
 /// Whether a damaged node is ready and gives its data, unless it is lost already.
-fn works(world: &mut World<'_>, node: usize) -> Result<Reply<()>, Stop> {
-    let mut reply = check_ready(world, node)?;
+fn works(world: &mut World<'_>, node: usize) -> Result<bool, Stop> {
+    let mut has_answered = check_ready(world, node)?.is_ok();
     for data in world.data() {
-        if reply.is_ok() && !world.machines().is_absent(node) {
-            reply = data.probe(world, node)?;
+        if has_answered && !world.machines().is_absent(node) {
+            has_answered = data.probe(world, node)?;
         }
     }
-    Ok(if world.machines().is_absent(node) { Ok(()) } else { reply })
+    Ok(has_answered || world.machines().is_absent(node))
 }
 
 /// Takes a node that refuses to answer out of the system, if damage to its files excuses that. Returns whether it has.

@@ -6,14 +6,28 @@ use serde_json::Value;
 use crate::{
     client::orders::{Request, What},
     run::{
-        core::{Reply, Stop},
-        parts::{clients::ANSWER_MAX, programs::ClientId},
+        core::Stop,
+        parts::{
+            clients::{ANSWER_MAX, OperationError},
+            programs::ClientId,
+        },
         world::World,
     },
 };
 
+/// The failure of a query that goes to several nodes in turn: the first node that gave no answer, and why.
+#[derive(Clone, Debug)]
+pub struct QueryError<E> {
+    pub node: usize,
+    pub error: E,
+}
+
 /// Lets a client make operations until one fails. Returns their results. A client that breaks off is killed.
-pub fn request(world: &mut World<'_>, id: ClientId, requests: Vec<Request>) -> Result<Vec<Reply<Value>>, Stop> {
+pub fn request(
+    world: &mut World<'_>,
+    id: ClientId,
+    requests: Vec<Request>,
+) -> Result<Vec<Result<Value, OperationError>>, Stop> {
     // A worker makes no operation for a lease that it does not have.
     let wanted = if world.clients().get(id).is_worker() { 0 } else { requests.len() };
     world.around().clients.ask(id, requests)?;
@@ -29,7 +43,7 @@ pub fn request(world: &mut World<'_>, id: ClientId, requests: Vec<Request>) -> R
     let client = world.clients().get(id);
     let is_short = replies.len() < wanted && replies.last().is_none_or(Result::is_ok);
     if is_short || client.is_gone() || !client.is_idle() {
-        replies.extend(replies.last().is_none_or(Result::is_ok).then(|| Err(client.trouble())));
+        replies.extend(replies.last().is_none_or(Result::is_ok).then(|| Err(client.trouble().into())));
         dismiss(world, id);
     }
     Ok(replies)
@@ -41,8 +55,13 @@ pub fn dismiss(world: &mut World<'_>, id: ClientId) {
 }
 
 /// Lets a client carry out one request for a node. Returns the result of its first operation, if all have succeeded.
-pub fn request_one(world: &mut World<'_>, id: ClientId, what: What, node: usize) -> Result<Reply<Value>, Stop> {
-    let replies: Reply<Vec<Value>> =
+pub fn request_one(
+    world: &mut World<'_>,
+    id: ClientId,
+    what: What,
+    node: usize,
+) -> Result<Result<Value, OperationError>, Stop> {
+    let replies: Result<Vec<Value>, OperationError> =
         request(world, id, vec![Request { what, node: world.name(node) }])?.into_iter().collect();
     Ok(replies.map(|results| results.into_iter().next().unwrap_or_default()))
 }

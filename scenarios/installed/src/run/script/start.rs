@@ -8,13 +8,14 @@ use machine::{Program, cluster::HostId};
 use crate::{
     last_words::shown,
     run::{
-        core::{Phase, Reply, Stop, fail},
+        core::{CommandError, Phase, Stop, fail},
         parts::{
             assertions,
             commands::{PYTHON, of_client},
             disks::{self, Disks},
+            logs::WithLogTail,
             programs::Owner,
-            servers::QUIET_START,
+            servers::{NotReady, QUIET_START},
         },
         world::{World, targets::role},
     },
@@ -35,6 +36,37 @@ const ANSWER_MAX: Nanos = Nanos::secs(10);
 
 /// The longest wait for further ports after `setup` of the client has failed.
 const MORE_PORTS_MAX: Nanos = Nanos::secs(20);
+
+/// The reason why a machine could not be prepared for the start of its program.
+#[derive(Debug, thiserror::Error)]
+pub enum SetupError {
+    #[error("cannot give the disk to its user: {0}")]
+    ChownDisk(#[source] CommandError),
+    /// A file from the node's `files` table could not be written.
+    #[error("cannot write `{path}`: {source}")]
+    WriteFile { path: String, source: CommandError },
+    #[error("`setup` of `{machine}` fails: {source}")]
+    SetupCommand { machine: String, source: CommandError },
+}
+
+/// A node that cannot start yet, because a node in its `after` key has not reached the required state.
+struct Blocked {
+    node: usize,
+    dependency: usize,
+    reason: DependencyError,
+}
+
+/// The reason why a node in an `after` key has not reached the required state.
+#[derive(Debug, thiserror::Error)]
+enum DependencyError {
+    /// The node is itself waiting for another node, so it is not the cause.
+    #[error("")]
+    Waiting,
+    #[error(transparent)]
+    NotReady(NotReady),
+    #[error("it has not ended with the status 0")]
+    Unfinished,
+}
 
 /// Starts all programs, and waits until they can be used.
 pub fn start_all(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
@@ -69,7 +101,7 @@ pub fn start_all(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
     }
     for number in 0..world.system().client.count as usize + usize::from(world.machines().has_operator()) {
         give_disk(world, world.machines().client(number), world.system().client.login.user)?
-            .or_else(|why| fail("files", why))?;
+            .or_else(|why| fail("files", why.to_string()))?;
     }
     set_up_client(world)
 }
@@ -103,28 +135,29 @@ fn start_in_order(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
     let mut until_ns = world.after(world.system().limits.recovery);
     while !waiting.is_empty() {
         let before = std::mem::take(&mut waiting);
-        let mut obstacle = None;
+        let mut obstacle: Option<Blocked> = None;
         for node in before.iter().copied() {
             match self::obstacle(world, node)? {
                 None => {
-                    prepare(world, disks, node)?.or_else(|why| fail("node-setup", why))?;
+                    prepare(world, disks, node)?.or_else(|why| fail("node-setup", why.to_string()))?;
                     world.start(node)?;
                 }
                 Some(found) => {
                     waiting.push(node);
-                    obstacle = obstacle
-                        .filter(|(_, (_, why)): &(usize, (usize, String))| !why.is_empty())
-                        .or(Some((node, found)));
+                    if obstacle.as_ref().is_none_or(|earlier| matches!(earlier.reason, DependencyError::Waiting)) {
+                        obstacle = Some(found);
+                    }
                 }
             }
         }
-        let Some((node, (other, why))) = obstacle.filter(|_| waiting.len() == before.len()) else {
+        let Some(Blocked { node, dependency: other, reason }) = obstacle.filter(|_| waiting.len() == before.len())
+        else {
             until_ns = world.after(world.system().limits.recovery);
             continue;
         };
         if world.now_ns() >= until_ns || !world.servers().runs(other) && !world.core().will_start(other) {
             blame_crash(world)?;
-            let why = world.logs().with_last_words(other, why);
+            let why = world.logs().with_last_words(other, reason);
             let node = world.name(node);
             let other = world.name(other);
             return fail("system-starts", format!("`{node}` waits in vain for `{other}`: {why}"));
@@ -134,18 +167,18 @@ fn start_in_order(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Returns a machine that `node` still waits for, and the reason. The reason is empty if that machine waits, too.
-fn obstacle(world: &mut World<'_>, node: usize) -> Result<Option<(usize, String)>, Stop> {
+/// Returns a machine that `node` still waits for, and the reason.
+fn obstacle(world: &mut World<'_>, node: usize) -> Result<Option<Blocked>, Stop> {
     for (other, state) in world.system().after[node].clone() {
         let why = match state {
             _ if world.machines().is_absent(other) => continue,
-            _ if world.core().starts(other) == 0 => Some(String::new()),
+            _ if world.core().starts(other) == 0 => Some(DependencyError::Waiting),
             State::Started => None,
-            State::Ready => check_ready(world, other)?.err(),
-            State::Done => Some("it has not ended with the status 0".to_owned()),
+            State::Ready => check_ready(world, other)?.err().map(DependencyError::NotReady),
+            State::Done => Some(DependencyError::Unfinished),
         };
-        if let Some(why) = why.filter(|_| !world.machines().is_absent(other)) {
-            return Ok(Some((other, why)));
+        if let Some(reason) = why.filter(|_| !world.machines().is_absent(other)) {
+            return Ok(Some(Blocked { node, dependency: other, reason }));
         }
     }
     Ok(None)
@@ -189,7 +222,7 @@ fn check_start(world: &mut World<'_>, node: usize, until_ns: u64) -> Result<(), 
     wait_until_ready(world, node, until_ns)?.or_else(|why| {
         blame_crash(world)?;
         let crash = world.servers().early_crash(node).map(|how| format!("; {how}")).unwrap_or_default();
-        let remedy = match world.programs().has_image(node) && why.contains("ermission denied") {
+        let remedy = match world.programs().has_image(node) && why.to_string().contains("ermission denied") {
             true => "; large folders of an image belong to root here, so make a volume of the one that it writes in",
             false => "",
         };
@@ -207,7 +240,7 @@ fn blame_crash(world: &mut World<'_>) -> Result<(), Stop> {
 }
 
 /// Writes the files of a machine, and runs its set-up.
-pub fn prepare(world: &mut World<'_>, disks: &Disks, node: usize) -> Result<Reply<()>, Stop> {
+pub fn prepare(world: &mut World<'_>, disks: &Disks, node: usize) -> Result<Result<(), SetupError>, Stop> {
     disks::copy(world.core_mut(), disks, node)?.iter().try_for_each(|line| world.noted(node, line))?;
     if let Err(why) = give_disk(world, node, world.system().nodes[node].login.user)? {
         return Ok(Err(why));
@@ -216,32 +249,36 @@ pub fn prepare(world: &mut World<'_>, disks: &Disks, node: usize) -> Result<Repl
     for (path, text) in &description.files {
         let write = r#"mkdir -p "$(dirname "$FILE")" && cat > "$FILE""#;
         let environment = vec![("FILE".to_owned(), path.clone())];
-        if let Err(why) = world.ask(node, &Program { environment, ..Program::shell(write, text) }, SETUP_MAX)? {
-            return Ok(Err(format!("cannot write `{path}`: {why}")));
+        if let Err(source) = world.ask(node, &Program { environment, ..Program::shell(write, text) }, SETUP_MAX)? {
+            return Ok(Err(SetupError::WriteFile { path: path.clone(), source }));
         }
     }
     if let Some(setup) = &description.setup
-        && let Err(why) = world.ask(node, &world.servers().command(world.core(), node, setup), SETUP_MAX)?
+        && let Err(source) = world.ask(node, &world.servers().command(world.core(), node, setup), SETUP_MAX)?
     {
-        return Ok(Err(format!("`setup` of `{}` fails: {why}", description.name)));
+        return Ok(Err(SetupError::SetupCommand { machine: description.name.clone(), source }));
     }
     world.cluster().sync_disk(node as HostId);
     Ok(Ok(()))
 }
 
 /// Gives the disk of a machine to its user.
-fn give_disk(world: &mut World<'_>, host: usize, user: u32) -> Result<Reply<()>, Stop> {
+fn give_disk(world: &mut World<'_>, host: usize, user: u32) -> Result<Result<(), SetupError>, Stop> {
     if user == 0 {
         return Ok(Ok(()));
     }
     let program = Program::shell(&format!("chown {user}:{user} ."), "");
     let program = world.run_as(host, 0, Owner::Harness, &program)?;
     let reply = world.wait_for(program, SETUP_MAX)?;
-    Ok(reply.map(drop).map_err(|why| format!("cannot give the disk to its user: {why}")))
+    Ok(reply.map(drop).map_err(SetupError::ChownDisk))
 }
 
 /// Waits until a program can be used.
-pub fn wait_until_ready(world: &mut World<'_>, node: usize, until_ns: u64) -> Result<Reply<()>, Stop> {
+pub fn wait_until_ready(
+    world: &mut World<'_>,
+    node: usize,
+    until_ns: u64,
+) -> Result<Result<(), WithLogTail<NotReady>>, Stop> {
     wait_until_ready_unless(world, node, until_ns, &|_| false)
 }
 
@@ -251,7 +288,7 @@ pub fn wait_until_ready_unless(
     node: usize,
     until_ns: u64,
     is_in_vain: &dyn Fn(&World<'_>) -> bool,
-) -> Result<Reply<()>, Stop> {
+) -> Result<Result<(), WithLogTail<NotReady>>, Stop> {
     loop {
         let Err(why) = check_ready(world, node)? else { return Ok(Ok(())) };
         let left_ns = until_ns.saturating_sub(world.now_ns());
@@ -263,12 +300,12 @@ pub fn wait_until_ready_unless(
 }
 
 /// Whether a program can be used now.
-pub fn check_ready(world: &mut World<'_>, node: usize) -> Result<Reply<()>, Stop> {
+pub fn check_ready(world: &mut World<'_>, node: usize) -> Result<Result<(), NotReady>, Stop> {
     let Some(ready) = world.system().nodes[node].ready.as_ref().filter(|_| world.servers().runs(node)) else {
         return Ok(world.is_listening(node));
     };
     let reply = world.ask(node, &world.servers().command(world.core(), node, ready), ANSWER_MAX)?;
-    Ok(reply.map(drop).map_err(|why| format!("`{}` fails: {why}", shown(ready))))
+    Ok(reply.map(drop).map_err(|source| NotReady::CommandFailed { command: shown(ready), source }))
 }
 
 /// Each role must have a machine before the first fault. Otherwise, steps that name it would test nothing.

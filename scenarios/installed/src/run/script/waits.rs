@@ -9,7 +9,7 @@ use super::{invariants::hold_now, load::Load, rest::outlasts_clients, start::che
 use crate::{
     facts::{Fact, excuse::Excused},
     run::{
-        core::{Core, Phase, Reply, Stop, Task},
+        core::{Core, NoEffect, Phase, Stop, Task},
         parts::{invariants::are_due, pairs::Activity},
         world::{
             World,
@@ -156,10 +156,10 @@ fn hold(world: &mut World<'_>, stand: bool) {
     world.hold_clients(stand);
 }
 
-fn check(world: &mut World<'_>, lasting: Option<Nanos>, has_invariants: bool) -> Result<Reply<()>, Stop> {
+fn check(world: &mut World<'_>, lasting: Option<Nanos>, has_invariants: bool) -> Result<Result<(), NoEffect>, Stop> {
     wait(world, u64::MAX, &|world| !world.operator().has_commands())?;
     if let Some(why) = obstacle(world) {
-        return Ok(Err(why.to_owned()));
+        return Ok(Err(why));
     }
     hold(world, true);
     // As at the end, syncs take no time.
@@ -178,7 +178,7 @@ fn check(world: &mut World<'_>, lasting: Option<Nanos>, has_invariants: bool) ->
 }
 
 /// The reason why the machines need not agree now.
-fn obstacle(world: &mut World<'_>) -> Option<&'static str> {
+fn obstacle(world: &mut World<'_>) -> Option<NoEffect> {
     let soon_ns = world.after(DOWN_MAX);
     let takes_orders = world.takes_orders();
     let core = world.core();
@@ -189,11 +189,11 @@ fn obstacle(world: &mut World<'_>) -> Option<&'static str> {
     let is_mixed =
         upgradable().any(|node| servers.wants_upgrade(node)) && !upgradable().all(|node| servers.wants_upgrade(node));
     let all = [
-        (core.phase() != Phase::Work, "the faults had ended"),
-        (!takes_orders || !core.machines.has_operator(), "the run cannot hold these clients"),
-        (world.faults().lasts() || is_down, "a fault lasted"),
-        (is_damaged, "a machine was damaged"),
-        (is_mixed && !core.system.has_rollback, "the two releases need not work together"),
+        (core.phase() != Phase::Work, NoEffect::FaultPhaseOver),
+        (!takes_orders || !core.machines.has_operator(), NoEffect::ClientsNotPausable),
+        (world.faults().lasts() || is_down, NoEffect::FaultActive),
+        (is_damaged, NoEffect::MachineDamaged),
+        (is_mixed && !core.system.has_rollback, NoEffect::MixedReleases),
     ];
     all.into_iter().find(|(applies, _)| *applies).map(|(_, why)| why)
 }
@@ -207,7 +207,7 @@ enum Round {
 }
 
 /// Makes rounds until one finds everything right, or until a fault makes them worthless.
-fn insist(world: &mut World<'_>, until_ns: u64, has_invariants: bool) -> Result<Reply<()>, Stop> {
+fn insist(world: &mut World<'_>, until_ns: u64, has_invariants: bool) -> Result<Result<(), NoEffect>, Stop> {
     let invariants = if has_invariants { &world.system().operator.invariants[..] } else { &[] };
     let faults = world.faults().count();
     let mut pause = LOOK;
@@ -231,7 +231,7 @@ fn insist(world: &mut World<'_>, until_ns: u64, has_invariants: bool) -> Result<
                 return Ok(Ok(()));
             }
             // The reader itself may be to blame, and no write hides that a machine is silent.
-            Round::Silent if world.now_ns() >= late_ns => return Ok(Err("a machine gave no data".to_owned())),
+            Round::Silent if world.now_ns() >= late_ns => return Ok(Err(NoEffect::NoData)),
             Round::Different if world.now_ns() >= late_ns && until_ns == u64::MAX => end_overtime(world.core_mut()),
             Round::Right | Round::Different | Round::Silent => {}
         }
@@ -239,7 +239,7 @@ fn insist(world: &mut World<'_>, until_ns: u64, has_invariants: bool) -> Result<
         world.go_on(next_ns, &|world| !is_calm(world))?;
         pause = PAUSE_MAX.min(Nanos(pause.0 * 2));
     }
-    Ok(Err("the machines had not agreed when it had to end".to_owned()))
+    Ok(Err(NoEffect::NoAgreement))
 }
 
 /// Ends the faults now if the plan has overtime. Minutes of waiting would only cost time.

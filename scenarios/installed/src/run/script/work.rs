@@ -14,7 +14,7 @@ use super::{
 use crate::{
     facts::Fact,
     run::{
-        core::{Core, Phase, Reply, Stop, Task},
+        core::{Core, NoEffect, Phase, Stop, Task},
         parts::{delays, disks::Disks, invariants, operator::Errand, pairs::Activity},
         world::{
             World,
@@ -146,12 +146,16 @@ fn operate(world: &mut World<'_>, disks: &Disks, position: usize) -> Result<(), 
     }
 }
 
-fn may_work_on(core: &Core<'_>, admin: &Admin, node: usize) -> Reply<usize> {
+fn may_work_on(core: &Core<'_>, admin: &Admin, node: usize) -> Result<usize, NoEffect> {
     if core.machines.is_absent(node) && !core.system.nodes[node].is_spare {
-        return Err(format!("{} was lost", core.name(node)));
+        return Err(NoEffect::MachineLost { machine: core.name(node) });
     }
     let has_enough = core.machines.members().len() as u64 >= admin.machines;
-    if has_enough { Ok(node) } else { Err(format!("`{}` needs {} machines", admin.name, admin.machines)) }
+    if has_enough {
+        Ok(node)
+    } else {
+        Err(NoEffect::TooFewMembers { admin: admin.name.clone(), needed: admin.machines })
+    }
 }
 
 /// Repeats the commands that have failed. Each must succeed now. Returns whether there were any.

@@ -30,6 +30,7 @@ use machine::native::{Confined, Finished};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::{
+    run::workloads::test::compile_error::CompileError,
     runners::{Commands, Part, Runner, Tool},
     spec::{
         SystemFile, files,
@@ -73,7 +74,7 @@ const OF_RECORDER: [&str; 6] = ["PATH", "PWD", "OLDPWD", "SHLVL", "_", "GOCOVERD
 const LINES_SHOWN: usize = 30;
 
 /// Returns the commands that run a test, and compiles it first if its runner needs that.
-pub fn commands(system: &SystemFile, test: &Test) -> Result<Commands, String> {
+pub fn commands(system: &SystemFile, test: &Test) -> Result<Commands, CompileError> {
     let (runner, at) = Runner::of(test);
     // Saved plans of these tables must repeat their runs, in which the tool may have compiled.
     let was_compiled = || test.words[at] == "test" && test.words[1..at].iter().all(|word| word.starts_with('+'));
@@ -81,7 +82,7 @@ pub fn commands(system: &SystemFile, test: &Test) -> Result<Commands, String> {
         return Ok(Commands::of_line(Runner::asking(test)));
     };
     let commands = Build::new(system, test, tool, at).and_then(|build| build.once());
-    commands.map_err(|error| format!("cannot compile the tests of `{}`: {error}", test.line))
+    commands.map_err(|error| CompileError { command: test.line.clone(), reason: error.to_string() })
 }
 
 /// A call of a test program that the recorder has seen.

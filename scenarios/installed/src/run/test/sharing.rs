@@ -11,9 +11,12 @@ use std::{
 
 use harness::{Plan, RunOptions, plan::Nanos};
 use machine::cluster::PrivatePlaces;
+use serde::{Deserialize, Serialize};
 
-use crate::run::{Job, Purpose, script};
-use crate::spec::{Installed, knobs};
+use crate::{
+    run::{Job, Purpose, RunError, script},
+    spec::{Installed, knobs},
+};
 
 /// The recording run sees only some schedules. So one in so many seeds stalls at all places, as its own seed 0 does.
 const UNAIMED_ONE_IN: u64 = 5;
@@ -21,6 +24,15 @@ const UNAIMED_ONE_IN: u64 = 5;
 /// The knobs of the recording run.
 const STALL: Nanos = Nanos::millis(1);
 const THREADS: u64 = 4;
+
+/// The reason why the recording run of a test has no result.
+#[derive(Clone, Debug, thiserror::Error, Serialize, Deserialize)]
+pub enum RecordingError {
+    #[error(transparent)]
+    Run(#[from] RunError),
+    #[error("it took too long; raise `--run-timeout`")]
+    TimedOut,
+}
 
 thread_local! {
     /// The results by the directory and the text of the system file.
@@ -33,7 +45,7 @@ pub(in crate::run) fn private(
     plan: &Plan<Installed>,
     has_user: bool,
     limit: Option<Duration>,
-) -> Result<PrivatePlaces, String> {
+) -> Result<PrivatePlaces, RecordingError> {
     let is_aimed = plan.knobs.get(knobs::STALL) > Nanos::ZERO && !plan.seed.is_multiple_of(UNAIMED_ONE_IN);
     if !is_aimed || plan.setup.lone_test().is_none() {
         return Ok(PrivatePlaces::default());
@@ -47,7 +59,7 @@ pub(in crate::run) fn private(
     recording.knobs.set(knobs::TEST_THREADS, THREADS);
     let job = Job::new(&recording, Purpose::RecordingPlaces, has_user, limit);
     let answer = job.ask::<Option<PrivatePlaces>>(&recording, &RunOptions::default());
-    let places = answer.map_err(|error| error.to_string())?.ok_or("it took too long; raise `--run-timeout`")?;
+    let places = answer?.ok_or(RecordingError::TimedOut)?;
     RECORDED.with_borrow_mut(|all| all.insert(key, places.clone()));
     Ok(places)
 }

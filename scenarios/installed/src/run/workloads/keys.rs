@@ -41,7 +41,7 @@ use crate::{
     check::{evidence::KEYS, ledger::Contents},
     facts::{Fact, excuse::Kept},
     run::{
-        core::{Reply, Stop},
+        core::{CommandError, Stop},
         parts::programs::ClientId,
         world::{
             World,
@@ -155,8 +155,8 @@ impl Workload for OfClient {
 }
 
 impl Data for OfClient {
-    fn probe(&self, world: &mut World<'_>, node: usize) -> Result<Reply<()>, Stop> {
-        if self.has_dump(world) { Ok(contents::dump(world, node)?.map(drop)) } else { Ok(Ok(())) }
+    fn probe(&self, world: &mut World<'_>, node: usize) -> Result<bool, Stop> {
+        Ok(!self.has_dump(world) || contents::dump(world, node)?.is_ok())
     }
 
     fn comparison(&self, world: &World<'_>, occasion: Occasion) -> Option<Box<dyn Comparison>> {
@@ -167,7 +167,7 @@ impl Data for OfClient {
         world.system().client.dump.is_some()
     }
 
-    fn dump(&self, world: &mut World<'_>, node: usize) -> Result<Reply<Contents>, Stop> {
+    fn dump(&self, world: &mut World<'_>, node: usize) -> Result<Result<Contents, CommandError>, Stop> {
         match contents::dump_from(world, world.machines().operator(), node)? {
             Ok(output) => contents::parse_dump(world, &output).map(Ok),
             Err(why) => Ok(Err(why)),

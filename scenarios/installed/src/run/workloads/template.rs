@@ -7,7 +7,7 @@ use std::process::ExitStatus;
 use harness::{evidence::Row, plan::Nanos};
 use machine::cluster::{HostId, ProgramId};
 
-use self::state::{Command, Kind, Template};
+use self::state::{Command, Kind, Template, TemplateCommandError};
 use super::found_if;
 use crate::{
     check::evidence::Evidence::Against,
@@ -162,7 +162,7 @@ fn run_alone(world: &mut World<'_>, command: Command) -> Result<(), Stop> {
     let until_ns = world.after(ALONE_MAX);
     world.go_on(until_ns, &has_no_command)?;
     if !has_no_command(world) {
-        state::judge(&mut world.around(), &command, Err(format!("it does not end within {ALONE_MAX}")));
+        state::judge(&mut world.around(), &command, Err(TemplateCommandError::TimedOut(ALONE_MAX)));
     }
     world.pause(Nanos::ZERO)
 }

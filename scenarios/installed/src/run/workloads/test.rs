@@ -6,7 +6,9 @@
 //! | `state` | its programs, its output and its failures |
 //! | `released` | guesses the failures of a table that does not ask its runner for results |
 //! | `stacks` | shows where a test hangs |
+//! | `compile_error` | the reasons why a test does not compile |
 
+pub mod compile_error;
 mod released;
 mod stacks;
 pub mod state;
@@ -18,7 +20,7 @@ use machine::{
     cluster::{Cluster, HostId},
 };
 
-use self::state::Test;
+use self::{compile_error::CompileError, state::Test};
 use super::found_if;
 use crate::{
     check::TEST_CASES,
@@ -46,7 +48,7 @@ pub(super) const KIND: super::Kind =
 const NAME: &str = "test";
 
 /// The commands of the test, or the reason why it does not compile.
-pub struct Compiled(pub Result<Commands, String>);
+pub struct Compiled(pub Result<Commands, CompileError>);
 
 #[derive(Debug)]
 struct OwnTest;
@@ -156,7 +158,7 @@ fn run(world: &mut World<'_>, host: usize) -> Result<(), Stop> {
     let test = world.system().test.as_ref().expect("the system file has a test");
     let commands = match world.find_state::<Compiled>().map(|compiled| &compiled.0) {
         Some(Ok(commands)) => commands.clone(),
-        Some(Err(why)) => return fail("test-compiles", why.clone()),
+        Some(Err(why)) => return fail("test-compiles", why.to_string()),
         None => Commands::of_line(test.line.clone()),
     };
     let phase = format!("seed {} is in the test", world.plan().seed);

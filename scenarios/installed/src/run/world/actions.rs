@@ -12,8 +12,8 @@ use machine::{
 use super::{World, visit::Visit};
 use crate::{
     run::{
-        core::{LOOK, Reply, Stop, Task},
-        parts::{pairs::Activity, programs::Owner, sweep::Kept},
+        core::{CommandError, LOOK, Stop, Task},
+        parts::{pairs::Activity, programs::Owner, servers::NotReady, sweep::Kept},
     },
     spec::{
         operator::{Command, USUAL_PERIOD},
@@ -87,7 +87,7 @@ impl World<'_> {
     }
 
     /// Whether the program of a node has all the ports of its first start.
-    pub fn is_listening(&mut self, node: usize) -> Reply<()> {
+    pub fn is_listening(&mut self, node: usize) -> Result<(), NotReady> {
         self.servers.is_listening(&mut self.core, node)
     }
 
@@ -136,12 +136,12 @@ impl World<'_> {
     }
 
     /// Returns the output of a program of the harness, or its error. If it still runs after `time`, it is killed.
-    pub fn result(&mut self, program: ProgramId, time: Nanos) -> Result<Reply<String>, Stop> {
-        self.programs.result(&mut self.core, program, &format!("within {time}"))
+    pub fn result(&mut self, program: ProgramId, time: Nanos) -> Result<Result<String, CommandError>, Stop> {
+        self.programs.result(&mut self.core, program, Some(time))
     }
 
     /// Starts a command of the operator about a node.
-    pub fn start_command(&mut self, command: &Command, node: usize) -> Result<Reply<ProgramId>, Stop> {
+    pub fn start_command(&mut self, command: &Command, node: usize) -> Result<Result<ProgramId, CommandError>, Stop> {
         self.operator.start(&mut self.core, &mut self.programs, &self.servers, command, node)
     }
 

@@ -22,7 +22,7 @@ use crate::{
         excuse::{Cause, Excused},
     },
     run::{
-        core::{Core, Reply, Stop, Task},
+        core::{Core, NoEffect, Stop, Task},
         parts::logs::matching,
     },
     spec::{obligations::Sort, steps::Damage},
@@ -37,7 +37,7 @@ pub fn damage(
     pattern: &str,
     place: Ratio,
     kind: Damage,
-) -> Result<Reply<()>, Stop> {
+) -> Result<Result<(), NoEffect>, Stop> {
     let copies = world
         .core
         .machines
@@ -46,13 +46,13 @@ pub fn damage(
         .filter(|other| !world.core.is_excused(*other, Excused::Silence))
         .count();
     if copies < 2 || world.operator.is_busy() {
-        return Ok(Err("no other machine had a safe copy".to_owned()));
+        return Ok(Err(NoEffect::NoSafeReplica));
     }
     let files = files(&world.core, node, pattern);
     let all: usize = files.iter().map(|(bytes, _)| bytes.len()).sum();
     let mut at = (all.saturating_sub(1) as u64 * u64::from(place.as_ppm()) / 1_000_000) as usize;
     let contains = |(bytes, _): &&(Vec<u8>, _)| at.checked_sub(bytes.len()).inspect(|rest| at = *rest).is_none();
-    let Some((bytes, path)) = files.iter().find(contains) else { return Ok(Err("no file matched".to_owned())) };
+    let Some((bytes, path)) = files.iter().find(contains) else { return Ok(Err(NoEffect::NoMatchingFile)) };
     let block = at / BLOCK * BLOCK..bytes.len().min((at / BLOCK + 1) * BLOCK);
     let stream = &mut Seed::new(world.core.plan.seed).split("damage").stream();
     let (offset, new): (usize, Vec<u8>) = match kind {

@@ -7,14 +7,14 @@ use super::World;
 use crate::{
     check::ledger::Contents,
     facts::excuse::Kept,
-    run::core::{Reply, Stop},
+    run::core::{CommandError, Stop},
 };
 
 /// The data of a workload. Each member has a default that reads nothing.
 pub trait Data {
     /// Whether a damaged node still gives its data.
-    fn probe(&self, _world: &mut World<'_>, _node: usize) -> Result<Reply<()>, Stop> {
-        Ok(Ok(()))
+    fn probe(&self, _world: &mut World<'_>, _node: usize) -> Result<bool, Stop> {
+        Ok(true)
     }
 
     /// Begins to compare the copies with what was acknowledged, if there is anything to compare.
@@ -28,7 +28,7 @@ pub trait Data {
     }
 
     /// Asks a node for all its keys. No other node takes part in the answer.
-    fn dump(&self, _world: &mut World<'_>, _node: usize) -> Result<Reply<Contents>, Stop> {
+    fn dump(&self, _world: &mut World<'_>, _node: usize) -> Result<Result<Contents, CommandError>, Stop> {
         Ok(Ok(Contents::new()))
     }
 

@@ -14,7 +14,7 @@ use super::{World, damage::damage, targets::target, workload::Happening};
 use crate::{
     facts::Fact,
     run::{
-        core::{Core, Phase, Reply, Stop, Task},
+        core::{Core, NoEffect, Phase, Stop, Task},
         parts::{
             delays,
             faults::{Hold, Lasting, Quality},
@@ -54,9 +54,9 @@ pub fn step(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
     }
     begin_step(world, position);
     let done = match node {
-        _ if world.faults.are_suspended(world.core.now_ns()) => Err("a program has stopped faults".to_owned()),
+        _ if world.faults.are_suspended(world.core.now_ns()) => Err(NoEffect::FaultsSuspended),
         Ok(Some(node)) if action.target().is_some() && world.core.machines.is_absent(node) => {
-            Err(format!("{} was no part of the system", world.core.name(node)))
+            Err(NoEffect::MachineAbsent { machine: world.core.name(node) })
         }
         Ok(node) => cause(world, position, action, node.unwrap_or(0))?.map(|()| node),
         Err(why) => Err(why),
@@ -179,11 +179,11 @@ fn isolation(world: &World<'_>, node: usize, how: Isolation) -> Vec<(usize, usiz
 }
 
 /// Carries out an action. `node` is the machine that it names, if any. Returns the reason if it does nothing.
-fn cause(world: &mut World<'_>, position: usize, action: &Action, node: usize) -> Result<Reply<()>, Stop> {
+fn cause(world: &mut World<'_>, position: usize, action: &Action, node: usize) -> Result<Result<(), NoEffect>, Stop> {
     let endpoints = world.core.system.endpoints();
     let machine = |name: &str| endpoints.iter().position(|known| known == name).expect("the parser knows the name");
     let name = &endpoints[node];
-    let is_down = || Ok(Err(format!("{name} was down")));
+    let is_down = || Ok(Err(NoEffect::MachineDown { machine: name.clone() }));
     match action {
         Action::Kill { down, .. } => {
             if !world.servers.runs(node) {
@@ -225,10 +225,10 @@ fn cause(world: &mut World<'_>, position: usize, action: &Action, node: usize) -
         }
         Action::Upgrade { back, .. } => {
             if world.core.system.nodes[node].upgrade.is_none() {
-                return Ok(Err(format!("{name} has no `upgrade` in the system file")));
+                return Ok(Err(NoEffect::NoOtherRelease { machine: name.clone() }));
             }
             if world.servers.wants_upgrade(node) != *back {
-                return Ok(Err(format!("{name} already runs this release")));
+                return Ok(Err(NoEffect::SameRelease { machine: name.clone() }));
             }
             world.note_activity(Activity::Upgrade);
             let system = world.core.system;
@@ -261,7 +261,7 @@ fn cause(world: &mut World<'_>, position: usize, action: &Action, node: usize) -
         Action::Cut { from, to, lasting } => {
             let link = (machine(from.as_str()), machine(to.as_str()));
             if link.0 == link.1 {
-                return Ok(Err("a machine always reaches itself".to_owned()));
+                return Ok(Err(NoEffect::LinkToItself));
             }
             world.faults.begin(&mut world.core, position, Lasting::Cuts(vec![link]), *lasting);
         }
@@ -278,14 +278,14 @@ fn cause(world: &mut World<'_>, position: usize, action: &Action, node: usize) -
             let from = machine(from.as_str()) as HostId;
             let to = machine(to.as_str()) as HostId;
             if world.core.cluster.reset(from, to) == 0 {
-                return Ok(Err("there was no connection".to_owned()));
+                return Ok(Err(NoEffect::NoConnection));
             }
         }
         Action::Forget { from, to } => {
             let from = machine(from.as_str()) as HostId;
             let to = machine(to.as_str()) as HostId;
             if world.core.cluster.forget(from, to) == 0 {
-                return Ok(Err("there was no connection".to_owned()));
+                return Ok(Err(NoEffect::NoConnection));
             }
         }
         Action::Clock { by, drift, .. } => {
@@ -311,7 +311,7 @@ fn cause(world: &mut World<'_>, position: usize, action: &Action, node: usize) -
         Action::Isolate { lasting, how, .. } => {
             let cuts = isolation(world, node, *how);
             if cuts.is_empty() {
-                return Ok(Err("there is no other machine".to_owned()));
+                return Ok(Err(NoEffect::NoOtherMachine));
             }
             world.faults.begin(&mut world.core, position, Lasting::Cuts(cuts), *lasting);
         }
@@ -323,17 +323,14 @@ fn cause(world: &mut World<'_>, position: usize, action: &Action, node: usize) -
         Action::Hold { lasting } => {
             let lasting_ns = end_of(&mut world.core, *lasting) - world.core.cluster.now_ns();
             if !is_at_event(&world.core, position) || !world.core.cluster.hold(lasting_ns) {
-                return Ok(Err(
-                    "no thread of a machine had just changed a file, used the network, printed or entered a function"
-                        .to_owned(),
-                ));
+                return Ok(Err(NoEffect::NoThreadToHold));
             }
             world.entries.note_hold(&mut world.core, position, lasting_ns);
             let hold = Hold::new(&mut world.core, node, lasting_ns);
             world.faults.begin(&mut world.core, position, Lasting::Hold(hold), *lasting);
         }
         Action::FailedCall {} if !is_at_event(&world.core, position) => {
-            return Ok(Err("it waits for no call; give it an `on` with the fact `calls`".to_owned()));
+            return Ok(Err(NoEffect::NotWaitingForCall));
         }
         Action::FailedCall {} => return Ok(world.calls.fail(&mut world.core)),
         Action::Damage { path, place, kind, .. } => return damage(world, node, path, *place, *kind),
@@ -348,7 +345,7 @@ fn cause(world: &mut World<'_>, position: usize, action: &Action, node: usize) -
             let hold = world.core.earlier(position).and_then(|admin| world.core.earlier(admin));
             let is_hold = |step: &usize| world.core.plan.steps[*step].action.sort() == Kind::Hold;
             if hold.filter(is_hold).is_some_and(|hold| !world.faults.still_lasts(hold)) {
-                return Ok(Err("the table began after the hold".to_owned()));
+                return Ok(Err(NoEffect::HoldAlreadyOver));
             }
         }
         Action::Mark {} | Action::Await {} | Action::Count { .. } => {}
@@ -380,7 +377,7 @@ fn end_of(core: &mut Core<'_>, lasting: Nanos) -> u64 {
     core.after(lasting).min(healed_ns).max(core.cluster.now_ns())
 }
 
-fn disk_fault(core: &mut Core<'_>, node: usize, effect: Effect, (skip, count): (u64, u64)) -> Reply<usize> {
+fn disk_fault(core: &mut Core<'_>, node: usize, effect: Effect, (skip, count): (u64, u64)) -> Result<usize, NoEffect> {
     let fault = Fault { effect, from_ns: core.cluster.now_ns(), skip, count };
-    Ok(core.cluster.add_disk_fault(node as HostId, fault).ok_or("8 disk faults are active already")?)
+    core.cluster.add_disk_fault(node as HostId, fault).ok_or(NoEffect::TooManyDiskFaults)
 }

@@ -6,7 +6,7 @@ use super::World;
 use crate::{
     last_words::shown,
     run::{
-        core::{Core, Phase, Reply, Stop},
+        core::{Core, NoEffect, Phase, RoleError, Stop},
         parts::commands::of_client,
     },
     spec::{
@@ -20,7 +20,7 @@ use crate::{
 const ROLE_MAX: Nanos = Nanos::secs(5);
 
 /// The machine that a step of the plan names.
-pub fn target(world: &mut World<'_>, position: usize, name: &str) -> Result<Reply<usize>, Stop> {
+pub fn target(world: &mut World<'_>, position: usize, name: &str) -> Result<Result<usize, NoEffect>, Stop> {
     if let Some(node) = world.core.machines.called(name).first() {
         return Ok(Ok(successor(&world.core, position, *node).unwrap_or(*node)));
     }
@@ -28,18 +28,13 @@ pub fn target(world: &mut World<'_>, position: usize, name: &str) -> Result<Repl
     if let Some(place) = BY_TRAFFIC.iter().position(|known| *known == name && !is_role) {
         let mut nodes = world.core.machines.members();
         nodes.retain(|node| world.servers.runs(*node) && !world.core.system.nodes[*node].is_kept_up);
-        return Ok(world
-            .traffic
-            .ranked(&world.core, nodes)
-            .get(place)
-            .copied()
-            .ok_or_else(|| "too many machines were down at that time".to_owned()));
+        return Ok(world.traffic.ranked(&world.core, nodes).get(place).copied().ok_or(NoEffect::TooFewMachinesUp));
     }
     if name != SAME {
-        return role(world, name);
+        return Ok(role(world, name)?.map_err(NoEffect::Role));
     }
     let subject = world.core.subject(position).filter(|node| !world.core.system.nodes[*node].is_kept_up);
-    Ok(subject.ok_or_else(|| "no fact or step before it names a machine that faults may strike".to_owned()))
+    Ok(subject.ok_or(NoEffect::NoEarlierMachine))
 }
 
 /// The spare machine that gets a fault in the place of a lost node, once all data has moved to spare machines. Random
@@ -59,19 +54,23 @@ fn successor(core: &Core<'_>, position: usize, node: usize) -> Option<usize> {
 }
 
 /// Asks which machine has a role.
-pub fn role(world: &mut World<'_>, name: &str) -> Result<Reply<usize>, Stop> {
+pub fn role(world: &mut World<'_>, name: &str) -> Result<Result<usize, RoleError>, Stop> {
     let (_, command) = world.core.system.operator.roles.iter().find(|(known, _)| known == name).expect("a role");
     let program = of_client(&world.core.machines, command, 0);
-    let printed = world.ask(world.core.machines.operator(), &program, ROLE_MAX)?;
-    let node = printed.map_err(|why| format!("the command of `{name}` fails: {why}")).and_then(|printed| {
-        let found = world.core.system.nodes.iter().position(|node| node.name == printed.trim());
-        found.ok_or_else(|| match printed.trim() {
-            "" => format!("no machine was `{name}`"),
-            other => format!("the command of `{name}` prints `{}`, which is no machine", shown(other)),
-        })
-    });
-    if node.is_ok() && world.core.phase() >= Phase::Work {
+    let output = match world.ask(world.core.machines.operator(), &program, ROLE_MAX)? {
+        Ok(output) => output,
+        Err(source) => return Ok(Err(RoleError::CommandFailed { role: name.to_owned(), source })),
+    };
+
+    let Some(node) = world.core.system.nodes.iter().position(|node| node.name == output.trim()) else {
+        let role = name.to_owned();
+        return Ok(Err(match output.trim() {
+            "" => RoleError::Vacant { role },
+            other => RoleError::UnknownMachine { role, printed: shown(other) },
+        }));
+    };
+    if world.core.phase() >= Phase::Work {
         world.core.witness.meet(Sort::Role.named(name));
     }
-    Ok(node)
+    Ok(Ok(node))
 }

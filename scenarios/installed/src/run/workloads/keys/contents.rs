@@ -13,12 +13,12 @@ use crate::{
     client::orders::{Kind, Request, What},
     facts::{Fact, text},
     run::{
-        core::{Phase, Reply, Stop, fail},
+        core::{CommandError, Phase, Stop, fail},
         parts::{
-            clients::{ANSWER_MAX, has_asked},
+            clients::{ANSWER_MAX, OperationError, has_asked},
             commands::of_client,
         },
-        script::requests::request,
+        script::requests::{QueryError, request},
         world::World,
     },
     spec::{obligations::Sort, settings::Holds, terms::Gap},
@@ -48,8 +48,16 @@ impl Question {
 /// The contents of the machines with data. A machine that holds only a part gets the keys of all parts.
 pub type Copies = Vec<(usize, Contents)>;
 
-/// The machine that gives no answer, with the error.
-pub type Silence = (usize, String);
+/// The reason why the keys of a machine could not be read.
+#[derive(Debug, thiserror::Error)]
+pub enum ReadError {
+    #[error(transparent)]
+    Dump(CommandError),
+    #[error(transparent)]
+    Operation(OperationError),
+    #[error("no client can read")]
+    NoReader,
+}
 
 /// The contents of a machine so far, and the keys that are still to be read.
 struct Reading {
@@ -80,7 +88,7 @@ pub enum Found {
 
 /// Asks all machines until they agree and have all that was acknowledged, or the time of recovery is over. Replicas may
 /// need this time to catch up. An answer that no lag explains ends the questions at once.
-pub fn read_all(world: &mut World<'_>, question: &Question) -> Result<Result<Copies, Silence>, Stop> {
+pub fn read_all(world: &mut World<'_>, question: &Question) -> Result<Result<Copies, QueryError<ReadError>>, Stop> {
     let mut readings = Readings::new(question, world.machines().holders());
     let last = world.persist(|world, is_late| {
         if let Err(silence) = readings.ask(world, question, Asker::Client { is_late })? {
@@ -110,10 +118,10 @@ impl Readings {
         world: &mut World<'_>,
         question: &Question,
         asker: Asker,
-    ) -> Result<Result<(), Silence>, Stop> {
+    ) -> Result<Result<(), QueryError<ReadError>>, Stop> {
         for (node, reading) in &mut self.0 {
-            if let Err(why) = read_machine(world, *node, question, reading, asker)? {
-                return Ok(Err((*node, why)));
+            if let Err(error) = read_machine(world, *node, question, reading, asker)? {
+                return Ok(Err(QueryError { node: *node, error }));
             }
         }
         Ok(Ok(()))
@@ -213,7 +221,7 @@ fn read_machine(
     question: &Question,
     reading: &mut Reading,
     asker: Asker,
-) -> Result<Reply<()>, Stop> {
+) -> Result<Result<(), ReadError>, Stop> {
     let is_of_client = asker != Asker::Operator;
     let machines = world.machines();
     let host = if is_of_client { machines.client(0) } else { machines.operator() };
@@ -226,7 +234,7 @@ fn read_machine(
                 reading.contents = parse_dump(world, &output)?;
                 Ok(())
             }
-            Err(why) => Err(why),
+            Err(error) => Err(ReadError::Dump(error)),
         },
         Question::Read(_) if reading.keys.is_empty() => return Ok(Ok(())),
         Question::Read(_) => read_keys(world, node, reading, asker)?,
@@ -243,7 +251,12 @@ fn read_machine(
     Ok(reply)
 }
 
-fn read_keys(world: &mut World<'_>, node: usize, reading: &mut Reading, asker: Asker) -> Result<Reply<()>, Stop> {
+fn read_keys(
+    world: &mut World<'_>,
+    node: usize,
+    reading: &mut Reading,
+    asker: Asker,
+) -> Result<Result<(), ReadError>, Stop> {
     let name = world.name(node);
     let mut failures = 0;
     while !reading.keys.is_empty() {
@@ -251,7 +264,7 @@ fn read_keys(world: &mut World<'_>, node: usize, reading: &mut Reading, asker: A
             Asker::Client { is_late } => answering(world, Kind::Read, is_late && failures > 0)?,
             Asker::Operator => keys(world).checker().filter(|it| !world.clients().get(client_id(*it)).is_gone()),
         };
-        let Some(reader) = reader else { return Ok(Err("no client can read".to_owned())) };
+        let Some(reader) = reader else { return Ok(Err(ReadError::NoReader)) };
         keys_mut(world).record(reader, false);
         let read = |key: &String| Request {
             what: What::Key { kind: Kind::Read, key: key.clone(), value: None, old: None },
@@ -268,7 +281,7 @@ fn read_keys(world: &mut World<'_>, node: usize, reading: &mut Reading, asker: A
                         reading.contents.insert(key, value)
                     };
                 }
-                Err(why) if failures == FAILURES_MAX => return Ok(Err(why)),
+                Err(error) if failures == FAILURES_MAX => return Ok(Err(ReadError::Operation(error))),
                 Err(_) => failures += 1,
             }
         }
@@ -279,12 +292,12 @@ fn read_keys(world: &mut World<'_>, node: usize, reading: &mut Reading, asker: A
 }
 
 /// The output of `dump` for a machine.
-pub fn dump(world: &mut World<'_>, node: usize) -> Result<Reply<String>, Stop> {
+pub fn dump(world: &mut World<'_>, node: usize) -> Result<Result<String, CommandError>, Stop> {
     dump_from(world, world.machines().client(0), node)
 }
 
 /// The output of `dump` for `node`. The command runs on the machine `host`.
-pub fn dump_from(world: &mut World<'_>, host: usize, node: usize) -> Result<Reply<String>, Stop> {
+pub fn dump_from(world: &mut World<'_>, host: usize, node: usize) -> Result<Result<String, CommandError>, Stop> {
     let command = world.system().client.dump.as_ref().expect("the system file has the command");
     let mut program = of_client(world.machines(), command, 0);
     program.environment.push(("NODE".to_owned(), world.name(node)));

@@ -10,7 +10,8 @@ use super::{
 use crate::{
     client::orders::{Kind, What},
     run::{
-        core::{Reply, Stop},
+        core::Stop,
+        parts::clients::OperationError,
         script::{
             last_calls::{Failed, demand},
             requests::request_one,
@@ -32,7 +33,7 @@ pub fn call_keys(world: &mut World<'_>) -> Result<(), Stop> {
 }
 
 /// Writes a key if the client can, and makes an operation of this kind on it.
-fn operate(world: &mut World<'_>, kind: Kind, is_late: bool) -> Result<Result<(), Failed>, Stop> {
+fn operate(world: &mut World<'_>, kind: Kind, is_late: bool) -> Result<Result<(), Failed<OperationError>>, Stop> {
     let client = answering(world, kind, is_late)?.filter(|client| keys(world).has(*client, kind));
     let Some(client) = client else { return Ok(Err(Failed::Before)) };
     let key = key(0);
@@ -49,7 +50,12 @@ fn operate(world: &mut World<'_>, kind: Kind, is_late: bool) -> Result<Result<()
 }
 
 /// Asks one node with data after the other, until a `cas` has replaced this value.
-fn replace(world: &mut World<'_>, client: usize, key: &str, old: Option<String>) -> Result<Reply<()>, Stop> {
+fn replace(
+    world: &mut World<'_>,
+    client: usize,
+    key: &str,
+    old: Option<String>,
+) -> Result<Result<(), OperationError>, Stop> {
     let mut reply = Ok(());
     for node in world.machines().holders() {
         let value = Some(keys_mut(world).bursts().value(client));

@@ -3,7 +3,7 @@
 use super::{
     bursts::key,
     client_id,
-    contents::{dump, parse_dump},
+    contents::{ReadError, dump, parse_dump},
     keys, keys_mut,
     programs::operations,
     proof::has_writes,
@@ -15,8 +15,8 @@ use crate::{
     client::orders::{Kind, What},
     facts::{Fact, Function},
     run::{
-        core::{Reply, Stop, fail},
-        parts::clients::ANSWER_MAX,
+        core::{Stop, fail},
+        parts::clients::{ANSWER_MAX, OperationError},
         script::{
             recovery::silent,
             requests::{dismiss, request_one},
@@ -26,25 +26,39 @@ use crate::{
     spec::obligations::Sort,
 };
 
+/// The reason why the write after the last fault did not work.
+#[derive(Debug, thiserror::Error)]
+enum LastWriteError {
+    #[error(transparent)]
+    Write(OperationError),
+    #[error(transparent)]
+    Read(ReadError),
+    /// The write was acknowledged, but reads return other values.
+    #[error("{} was confirmed, but no read returns it", quoted(.value))]
+    NotVisible { value: String },
+}
+
 /// Demands that a write succeeds, if the clients make any.
 pub fn write_again(world: &mut World<'_>) -> Result<(), Stop> {
     let reply = if keys(world).can(Kind::Write) {
         write_and_read(world)?
     } else if has_writes(world) {
-        run_program_again(world)?
+        run_program_again(world)?.map_err(LastWriteError::Write)
     } else {
         return Ok(());
     };
     let first = world.machines().holders()[0];
     match reply {
         Ok(()) => world.fact(first, Fact::Ready {}),
-        Err(why) => silent(world, first, format!("no write works although all faults have ended: {why}"), &why)?,
+        Err(why) => {
+            silent(world, first, format!("no write works although all faults have ended: {why}"), &why.to_string())?
+        }
     }
     if world.system().client.is_linearizable { try_wrong_cas(world) } else { Ok(()) }
 }
 
 /// Writes a value, and reads it.
-fn write_and_read(world: &mut World<'_>) -> Result<Reply<()>, Stop> {
+fn write_and_read(world: &mut World<'_>) -> Result<Result<(), LastWriteError>, Stop> {
     let key = key(0);
     let write = |world: &mut World<'_>, is_late| {
         let writer = answering(world, Kind::Write, is_late)?.expect("a client can write");
@@ -53,41 +67,47 @@ fn write_and_read(world: &mut World<'_>) -> Result<Reply<()>, Stop> {
     };
     let mut values = match world.persist(write)? {
         Ok(value) => vec![value],
-        Err(why) => return Ok(Err(why)),
+        Err(error) => return Ok(Err(LastWriteError::Write(error))),
     };
     let can_read = answering(world, Kind::Read, false)?.is_some();
     world.persist(|world, is_late| {
         let reader = if can_read { answering(world, Kind::Read, is_late)? } else { None };
         reader.into_iter().for_each(|reader| keys_mut(world).record(reader, false));
-        let mut why = String::new();
+        let mut last_error = None;
         let mut may_be_replaced = false;
         for node in world.machines().holders() {
-            why = match value_on(world, reader, &key, node)?.map(|found| plain(&found)) {
+            let error = match value_on(world, reader, &key, node)?.map(|found| plain(&found)) {
                 Ok(found) if values.contains(&found) => return Ok(Ok(())),
                 Ok(found) => {
                     let found = Contents::from([(key.clone(), found)]);
                     let judged = world.recorder().with_state(|ledger| ledger.judge(&found, ""));
                     may_be_replaced |= judged.iter().any(|(known, judged)| *known == key && judged.is_ok());
-                    format!("{} was confirmed, but no read returns it", quoted(&values[0]))
+                    LastWriteError::NotVisible { value: values[0].clone() }
                 }
-                Err(why) => why,
+                Err(error) => LastWriteError::Read(error),
             };
+            last_error = Some(error);
         }
         // An earlier write without an answer may have come last. It cannot do so twice.
         if may_be_replaced {
             values.extend(write(world, is_late)?);
         }
-        Ok(Err(why))
+        Ok(Err(last_error.expect("a machine has data")))
     })
 }
 
 /// The value of a key on a node. Without a client that reads, `dump` shows it.
-fn value_on(world: &mut World<'_>, reader: Option<usize>, key: &str, node: usize) -> Result<Reply<String>, Stop> {
+fn value_on(
+    world: &mut World<'_>,
+    reader: Option<usize>,
+    key: &str,
+    node: usize,
+) -> Result<Result<String, ReadError>, Stop> {
     match reader {
-        Some(reader) => request_key(world, reader, Kind::Read, key, node),
+        Some(reader) => Ok(request_key(world, reader, Kind::Read, key, node)?.map_err(ReadError::Operation)),
         None => match dump(world, node)? {
             Ok(output) => Ok(Ok(parse_dump(world, &output)?.remove(key).unwrap_or_default())),
-            Err(why) => Ok(Err(why)),
+            Err(error) => Ok(Err(ReadError::Dump(error))),
         },
     }
 }
@@ -115,7 +135,7 @@ fn try_wrong_cas(world: &mut World<'_>) -> Result<(), Stop> {
 
 /// Starts a program that chooses its own operations again, until it has written something. These operations are
 /// no part of the history, because the program may assume that it is the first one.
-fn run_program_again(world: &mut World<'_>) -> Result<Reply<()>, Stop> {
+fn run_program_again(world: &mut World<'_>) -> Result<Result<(), OperationError>, Stop> {
     let mut attempts = 0;
     let mut has_tried = false;
     let reply = world.persist(|world, _| {
@@ -131,7 +151,8 @@ fn run_program_again(world: &mut World<'_>) -> Result<Reply<()>, Stop> {
             world.clients().get(id).is_gone() || keys(world).last_write(client).is_some_and(Result::is_ok)
         })?;
         has_tried |= keys(world).last_write(client).is_some();
-        let reply = keys(world).last_write(client).cloned().unwrap_or_else(|| Err(world.clients().get(id).trouble()));
+        let reply =
+            keys(world).last_write(client).cloned().unwrap_or_else(|| Err(world.clients().get(id).trouble().into()));
         dismiss(world, id);
         Ok(reply)
     })?;

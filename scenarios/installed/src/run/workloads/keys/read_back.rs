@@ -12,11 +12,7 @@ use crate::{
     check::ledger::{Contents, entries, plain},
     client::orders::Kind,
     facts::Fact,
-    run::{
-        core::{Reply, Stop},
-        script::recovery::silent,
-        world::World,
-    },
+    run::{core::Stop, parts::clients::OperationError, script::recovery::silent, world::World},
     spec::{settings::Holds, terms::Gap},
 };
 
@@ -53,7 +49,9 @@ pub fn read_back(world: &mut World<'_>) -> Result<(), Stop> {
     world.fact(world.machines().client(0), Fact::ReadBack { entries: entries(&found) });
     match error {
         _ if world.recorder().has_violation() => Err(Stop::Violated),
-        Some(why) => silent(world, parts[0], format!("`read` fails although all faults have ended: {why}"), &why),
+        Some(why) => {
+            silent(world, parts[0], format!("`read` fails although all faults have ended: {why}"), &why.to_string())
+        }
         None => Ok(()),
     }
 }
@@ -75,12 +73,17 @@ fn right_keys(world: &mut World<'_>) -> Result<Option<Vec<String>>, Stop> {
 }
 
 /// Reads a key with each part as `$NODE`. A part may lack the key or refuse it, but must give no wrong value.
-fn read(world: &mut World<'_>, reader: usize, key: &str, parts: &[usize]) -> Result<Reply<String>, Stop> {
+fn read(
+    world: &mut World<'_>,
+    reader: usize,
+    key: &str,
+    parts: &[usize],
+) -> Result<Result<String, OperationError>, Stop> {
     let mut replies = Vec::new();
     for part in parts {
         replies.push(request_key(world, reader, Kind::Read, key, *part)?.map(|value| plain(&value)));
     }
-    let weight = |reply: &Reply<String>| match reply {
+    let weight = |reply: &Result<String, OperationError>| match reply {
         Ok(value) if !value.is_empty() => 2 + u8::from(!is_right(world, key, value)),
         Ok(_) => 1,
         Err(_) => 0,

@@ -20,7 +20,10 @@ use crate::{
             clients::{ANSWER_MAX, has_asked, judged},
             commands::of_client,
         },
-        script::recovery::{lose_if_damaged, silent},
+        script::{
+            recovery::{lose_if_damaged, silent},
+            requests::QueryError,
+        },
         world::World,
     },
     spec::obligations::Sort,
@@ -75,8 +78,10 @@ pub fn judge_contents(world: &mut World<'_>) -> Result<(), Stop> {
             }
             world.pause(Nanos::ZERO)
         }
-        Err((node, _)) if lose_if_damaged(world, node)? => judge_contents(world),
-        Err((node, why)) => silent(world, node, format!("`{name}` fails although all faults have ended: {why}"), &why),
+        Err(QueryError { node, .. }) if lose_if_damaged(world, node)? => judge_contents(world),
+        Err(QueryError { node, error }) => {
+            silent(world, node, format!("`{name}` fails although all faults have ended: {error}"), &error.to_string())
+        }
     }
 }
 

@@ -8,8 +8,8 @@ use crate::{
     client::orders::{Kind, What},
     facts::text,
     run::{
-        core::{Reply, Stop},
-        parts::clients::ANSWER_MAX,
+        core::Stop,
+        parts::clients::{ANSWER_MAX, OperationError},
         script::requests::request_one,
         world::World,
     },
@@ -23,14 +23,19 @@ pub fn request_key(
     kind: Kind,
     key: &str,
     node: usize,
-) -> Result<Reply<String>, Stop> {
+) -> Result<Result<String, OperationError>, Stop> {
     let value = (kind == Kind::Write).then(|| keys_mut(world).bursts().value(client));
     let what = What::Key { kind, key: key.to_owned(), value, old: None };
     Ok(request_one(world, client_id(client), what, node)?.map(|value| text(&value)))
 }
 
 /// Asks one node with data after the other, until an operation on a key succeeds. Replicas may refuse it.
-pub fn request_of_any(world: &mut World<'_>, client: usize, kind: Kind, key: &str) -> Result<Reply<String>, Stop> {
+pub fn request_of_any(
+    world: &mut World<'_>,
+    client: usize,
+    kind: Kind,
+    key: &str,
+) -> Result<Result<String, OperationError>, Stop> {
     let mut first = None;
     for node in world.machines().holders() {
         match request_key(world, client, kind, key, node)? {

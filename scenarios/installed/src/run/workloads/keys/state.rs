@@ -20,9 +20,9 @@ use crate::{
     facts::{Answer, Function, OTHER_VALUE, Operation, text},
     last_words::shown,
     run::{
-        core::{Core, Phase, Reply, Stop, fail},
+        core::{Core, Phase, Stop, fail},
         parts::{
-            clients::{self, Clients, Counts, judged},
+            clients::{self, Clients, Counts, OperationError, judged},
             programs::{is_not_found, not_found},
             successes::Call,
             traffic,
@@ -62,7 +62,7 @@ struct Client {
     /// The open operation of each of the client's processes.
     open: BTreeMap<String, Open>,
     /// The result of the client's last write, or that of its first write that has succeeded.
-    last_write: Option<Reply<()>>,
+    last_write: Option<Result<(), OperationError>>,
     /// Whether the client's operations are a part of the history.
     is_recorded: bool,
     has_operations: bool,
@@ -198,7 +198,7 @@ impl Keys {
         !self.all[client].open.is_empty()
     }
 
-    pub fn last_write(&self, client: usize) -> Option<&Reply<()>> {
+    pub fn last_write(&self, client: usize) -> Option<&Result<(), OperationError>> {
         self.all[client].last_write.as_ref()
     }
 
@@ -355,7 +355,7 @@ impl Keys {
             return Ok(());
         }
         let known = clients.get(client_id(client));
-        let end = known.trouble();
+        let end = known.trouble().to_string();
         let has_command = core.system.client.command.is_some();
         if is_not_found(status) && !has_worked {
             return not_found("`command` of the client", &end);
@@ -465,10 +465,11 @@ impl Keys {
         let value = event.value.unwrap_or_default();
         let error = (answer != Answer::Ok && !event.error.is_null()).then(|| shown(&text(&event.error)));
         if core.phase() != Phase::Work || self.checker == Some(client) {
-            let said =
-                || error.clone().or(clients.get(id).reason()).unwrap_or_else(|| "the client names no error".to_owned());
+            let said = || {
+                error.clone().or(clients.get(id).reason()).map_or(OperationError::Unexplained, OperationError::Reported)
+            };
             let reply = if answer == Answer::Ok { Ok(value.clone()) } else { Err(said()) };
-            if open.function != Function::Read && known.last_write != Some(Ok(())) {
+            if open.function != Function::Read && !matches!(known.last_write, Some(Ok(()))) {
                 known.last_write = Some(reply.clone().map(drop));
             }
             clients.reply(id, reply);

@@ -21,7 +21,7 @@ use crate::{
     run::{
         core::{LOOK, Stop, fail},
         parts::clients::Counts,
-        script::requests::request_one,
+        script::requests::{QueryError, request_one},
         world::World,
     },
     spec::settings::Holds,
@@ -88,9 +88,9 @@ fn read_first_contents(world: &mut World<'_>, question: Question) -> Result<(), 
     let remedy = "if a machine stores only part of the data or none, say so with `stores`";
     let copies = match read_all(world, &question)? {
         Ok(copies) => copies,
-        Err((node, why)) => {
+        Err(QueryError { node, error }) => {
             let remedy = if world.system().nodes.len() > 1 { format!("; {remedy}") } else { String::new() };
-            return fail("client-works", format!("`{name}` fails for `{}`, {what}: {why}{remedy}", world.name(node)));
+            return fail("client-works", format!("`{name}` fails for `{}`, {what}: {error}{remedy}", world.name(node)));
         }
     };
     let first = &copies[0].1;
@@ -182,18 +182,17 @@ fn try_cas(world: &mut World<'_>, client: usize) -> Result<(), Stop> {
     if !keys(world).has(client, Kind::Write) {
         return fail("client-works", "the client has `cas`, but no `write` that gives a key its first value");
     }
-    let mut reply = Err(String::new());
+    let mut last_error = None;
     for node in world.machines().holders() {
         let old = Some(try_once(world, client, Kind::Write, &key(0))?);
         let value = Some(keys_mut(world).bursts().value(client));
-        reply = request_one(world, client_id(client), What::Key { kind: Kind::Cas, key: key(0), value, old }, node)?;
-        if reply.is_ok() {
-            break;
+        match request_one(world, client_id(client), What::Key { kind: Kind::Cas, key: key(0), value, old }, node)? {
+            Ok(_) => return Ok(()),
+            Err(error) => last_error = Some(error),
         }
     }
-    reply
-        .map(drop)
-        .or_else(|why| fail("client-works", format!("no cas succeeded, although it expected the last value: {why}")))
+    let error = last_error.expect("a machine has data");
+    fail("client-works", format!("no cas succeeded, although it expected the last value: {error}"))
 }
 
 /// Checks that `dump` prints a new key in a form that the run understands, and nothing that changes with it.

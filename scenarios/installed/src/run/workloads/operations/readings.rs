@@ -17,9 +17,9 @@ use crate::{
     check::state::{Difference, Leeway, Lines, listing},
     facts::{Change, Fact, excuse::Excused},
     run::{
-        core::{Core, Phase, Stop, Task, fail},
+        core::{CommandError, Core, Phase, Stop, Task, fail},
         parts::invariants::{OBJECTION, nodes_to_ask, objects},
-        script::{comeback::await_programs, recovery::lose_if_damaged},
+        script::{comeback::await_programs, recovery::lose_if_damaged, requests::QueryError},
         world::World,
     },
     spec::{
@@ -45,9 +45,6 @@ pub struct Read {
     now: f64,
 }
 
-/// The node that has given no answer, and its error.
-type Silence = (usize, String);
-
 /// Wrong lines of a node, and the words for what they were compared with.
 struct Finding {
     node: usize,
@@ -62,10 +59,10 @@ pub fn try_out(world: &mut World<'_>) -> Result<(), Stop> {
     for state in &world.system().operator.states {
         match world.persist(|world, _| read(world, state))? {
             Ok(read) => survival_mut(world).note_first(read.copies),
-            Err((node, why)) => {
+            Err(QueryError { node, error }) => {
                 let name = &state.invariant.name;
                 let machine = world.name(node);
-                let problem = format!("before any fault, the invariant `{name}` of `{machine}` fails: {why}");
+                let problem = format!("before any fault, the invariant `{name}` of `{machine}` fails: {error}");
                 return fail("invariant-works", problem);
             }
         }
@@ -84,9 +81,9 @@ pub fn settle(world: &mut World<'_>, number: usize, expected: Option<&Expected>)
         let activity = Activity { disturbances: disturbances(world), events: events(world) };
         settler.begin_reading(world.now_ns(), activity);
         let pause = match read(world, state)? {
-            Err((node, why)) => match settler.after_silence(disturbances(world)) {
+            Err(failure) => match settler.after_silence(disturbances(world)) {
                 Some(pause) => pause,
-                None => return give_up(world, state, (node, &why)).and_then(|()| settle(world, number, expected)),
+                None => return give_up(world, state, &failure).and_then(|()| settle(world, number, expected)),
             },
             Ok(read) => {
                 let lines = grade(world, number, &read, expected, &mut first_wrong_at);
@@ -220,7 +217,7 @@ fn await_calm(world: &mut World<'_>) -> Result<(), Stop> {
 }
 
 /// Asks each node once. A damaged node need not answer.
-fn read(world: &mut World<'_>, state: &State) -> Result<Result<Read, Silence>, Stop> {
+fn read(world: &mut World<'_>, state: &State) -> Result<Result<Read, QueryError<CommandError>>, Stop> {
     let mut answers = Answers::new();
     for node in nodes_to_ask(world.machines(), &state.invariant) {
         let reply = match world.start_command(&state.invariant.command, node)? {
@@ -235,7 +232,7 @@ fn read(world: &mut World<'_>, state: &State) -> Result<Result<Read, Silence>, S
         match reply {
             Ok(text) => drop(answers.insert(node, text)),
             Err(_) if world.core().is_excused(node, Excused::Silence) && world.phase() == Phase::Work => {}
-            Err(why) => return Ok(Err((node, why))),
+            Err(error) => return Ok(Err(QueryError { node, error })),
         }
     }
     let copies = parse(world.core_mut(), state, &answers);
@@ -269,12 +266,12 @@ fn never_rests<T>(state: &State, changes: &str) -> Result<T, Stop> {
 
 /// Reports that a node gives no state, unless damage excuses that. A program that does not come back is the better
 /// explanation, so that check comes first.
-fn give_up(world: &mut World<'_>, state: &State, (node, why): (usize, &str)) -> Result<(), Stop> {
-    if lose_if_damaged(world, node)? {
+fn give_up(world: &mut World<'_>, state: &State, failure: &QueryError<CommandError>) -> Result<(), Stop> {
+    if lose_if_damaged(world, failure.node)? {
         return Ok(());
     }
     await_programs(world)?;
-    objects(world.core_mut(), &state.invariant, node, why)
+    objects(world.core_mut(), &state.invariant, failure.node, &failure.error)
 }
 
 /// Compares each copy with what it must be, and then the copies with each other. Deadlines up to `now` have passed.

@@ -1,6 +1,9 @@
 //! The states that must survive, and the counts of the operations without a model.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Display,
+};
 
 use harness::evidence::{Ending, Row};
 use serde::{Deserialize, Serialize};
@@ -188,8 +191,8 @@ impl Survival {
         self.applied
     }
 
-    pub fn note_error(&mut self, why: &str) {
-        self.error = Some(why.to_owned());
+    pub fn note_error(&mut self, error: &impl Display) {
+        self.error = Some(error.to_string());
     }
 
     pub fn error(&self) -> Option<&str> {

@@ -18,7 +18,7 @@ use crate::{
     facts::Fact,
     last_words::{cause_with_files, shown},
     run::{
-        core::{Phase, Reply, Stop, fail},
+        core::{NoEffect, Phase, Stop, fail},
         parts::{commands::of_client, invariants::OBJECTION, programs::Owner},
         script::{comeback::await_programs, proof::unarmed},
         world::{World, steps::begin_step, targets::target, workload::Stage},
@@ -49,7 +49,7 @@ pub fn carry_out(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
     let unpausable = world.statuses().find_map(|status| status.unpausable);
     if let Some(programs) = unpausable {
         begin_step(world, position);
-        world.core_mut().end_step(position, Err(format!("the run cannot hold {programs}")));
+        world.core_mut().end_step(position, Err(NoEffect::ProgramsNotPausable { programs }));
         return Ok(());
     }
     let was_expected = survival(world).expected().is_some();
@@ -65,7 +65,7 @@ pub fn carry_out(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
         Action::Apply { operations } => apply(world, position, &operations.0)?,
         Action::Begin { operation } => return begin(world, position, operation),
         Action::ReadState {} => read(world).map(Ok)?,
-        _ => release(world).map(|()| if was_expected { Ok(()) } else { Err("no state was known".to_owned()) })?,
+        _ => release(world).map(|()| if was_expected { Ok(()) } else { Err(NoEffect::NoExpectedState) })?,
     };
     world.core_mut().end_step(position, done.map(|()| None));
     Ok(())
@@ -208,7 +208,7 @@ fn table<'a>(world: &World<'a>) -> &'a Table {
 }
 
 /// Applies operations, and reads the states after them.
-fn apply(world: &mut World<'_>, position: usize, operations: &[Line]) -> Result<Reply<()>, Stop> {
+fn apply(world: &mut World<'_>, position: usize, operations: &[Line]) -> Result<Result<(), NoEffect>, Stop> {
     let program = match start(world, position, operations)? {
         Ok(program) => program,
         Err(why) => return Ok(Err(why)),
@@ -305,7 +305,7 @@ fn foresee(world: &mut World<'_>, position: usize, has_succeeded: bool) -> Resul
 }
 
 /// Starts the command `apply` with these operations, once the system has recovered from earlier steps.
-fn start(world: &mut World<'_>, position: usize, operations: &[Line]) -> Result<Reply<ProgramId>, Stop> {
+fn start(world: &mut World<'_>, position: usize, operations: &[Line]) -> Result<Result<ProgramId, NoEffect>, Stop> {
     // A reading waits for the system. It also shows that no request of a client is under way.
     if survival(world).expected().is_none() && (world.has_clients() || world.faults().has_faulted()) {
         read(world)?;
@@ -342,7 +342,7 @@ fn finish(
     program: ProgramId,
     count: usize,
     is_interrupted: &dyn Fn(&World<'_>) -> bool,
-) -> Result<Reply<()>, Stop> {
+) -> Result<Result<(), NoEffect>, Stop> {
     let timeout = table(world).timeout;
     let before = events(world);
     let until_ns = world.after(timeout);
@@ -352,7 +352,7 @@ fn finish(
     let Err(why) = reply else { return Ok(Ok(())) };
     if world.programs().status(program) == Some(OBJECTION) && world.phase() >= Phase::Work {
         let node = survival(world).reference().unwrap_or(0);
-        let site = format!("apply: {}", cause_with_files(&why));
+        let site = format!("apply: {}", cause_with_files(&why.to_string()));
         let why = format!("on {}: {why}", world.name(node)).into();
         world.fact(node, Fact::Objected { name: "apply".into(), why, site });
         return Err(Stop::Violated);
@@ -360,5 +360,5 @@ fn finish(
     if events(world) == before {
         survival_mut(world).note_error(&why);
     }
-    Ok(Err(format!("`apply` fails: {why}")))
+    Ok(Err(NoEffect::ApplyFailed(why)))
 }

@@ -5,23 +5,40 @@ use harness::{plan::Nanos, run::Failure, verdict::Class};
 use histories::workload::Kind;
 
 use super::{
-    requests::{note_accounts, read_copy, start_worker, stop, use_function, wait_for_worker},
+    requests::{CallError, note_accounts, read_copy, start_worker, stop, use_function, wait_for_worker},
     state::{Seat, Workers},
     worker_id, workers,
 };
 use crate::{
     check::judge::Judge,
     run::{
-        core::{Reply, Stop, fail},
-        parts::clients::has_asked,
+        core::{Stop, fail},
+        parts::clients::{ClientDown, has_asked},
         script::{
             recovery::{lose_if_damaged, silent},
-            requests::{dismiss, request_one},
+            requests::{QueryError, dismiss, request_one},
         },
         world::World,
     },
     spec::{terms::Gap, workloads::Function},
 };
+
+/// The reason why the write or the reads after the last fault did not work.
+#[derive(Debug, thiserror::Error)]
+enum FinalCallError {
+    #[error("the workload does not begin: {0}")]
+    WorkerDown(#[source] ClientDown),
+    /// No transfer is possible in the `bank` workload.
+    #[error("the accounts have no money")]
+    NoMoney,
+    #[error("no `{}` works: {source}", .function.as_str())]
+    Write { function: Function, source: CallError },
+    #[error("`{machine}` gives no data: {source}")]
+    Read { machine: String, source: CallError },
+    /// The queue could not be emptied.
+    #[error("`{machine}` gives no data (for an empty queue, `take` must return nothing): {source}")]
+    Drain { machine: String, source: CallError },
+}
 
 /// Waits for the last operations of the workers, and ends them. That frees their leases and their messages.
 pub fn end_rounds(world: &mut World<'_>) -> Result<(), Stop> {
@@ -135,14 +152,15 @@ fn sums(world: &mut World<'_>, worker: usize) -> Result<Option<Sums>, Stop> {
 }
 
 /// Reads the whole log of a damaged node, outside of the history. Final reads that break off would lack entries.
-pub fn probe_log(world: &mut World<'_>, node: usize) -> Result<Reply<()>, Stop> {
+/// Returns false if the node fails to return its log.
+pub fn probe_log(world: &mut World<'_>, node: usize) -> Result<bool, Stop> {
     if workers(world).table().kind != Kind::Log || !world.machines().holders().contains(&node) {
-        return Ok(Ok(()));
+        return Ok(true);
     }
     let probe = start_worker(world, Seat::Probe)?;
-    let reply = if wait_for_worker(world, probe)?.is_ok() { read_copy(world, probe, node)?.map(drop) } else { Ok(()) };
+    let has_failed = wait_for_worker(world, probe)?.is_ok() && read_copy(world, probe, node)?.is_err();
     dismiss(world, worker_id(probe));
-    Ok(reply)
+    Ok(!has_failed)
 }
 
 /// Lets a second worker ask for the lease that the last worker holds. That may never have happened in the rounds.
@@ -170,16 +188,16 @@ fn write_and_read_at_last(world: &mut World<'_>) -> Result<(), Stop> {
         } else {
             worker
         };
-        let mut reply = wait_for_worker(world, worker)?.map_err(|why| format!("the workload does not begin: {why}"));
+        let mut reply = wait_for_worker(world, worker)?.map_err(FinalCallError::WorkerDown);
         unread = None;
         if reply.is_ok() && !has_written {
             reply = write_at_last(world, worker)?;
             has_written = reply.is_ok();
         }
         if reply.is_ok() {
-            reply = read_at_last(world, worker)?.map_err(|(node, why)| {
+            reply = read_at_last(world, worker)?.map_err(|QueryError { node, error }| {
                 unread = Some(node);
-                why
+                error
             });
         }
         // The worker's connections may be dead. An attempt without an answer may also have left it the lease.
@@ -191,20 +209,23 @@ fn write_and_read_at_last(world: &mut World<'_>) -> Result<(), Stop> {
     })?;
     match (last, unread) {
         (Err(Some(_)), Some(node)) if lose_if_damaged(world, node)? => write_and_read_at_last(world),
-        (Err(Some(why)), _) => {
-            silent(world, world.machines().holders()[0], format!("although all faults have ended, {why}"), &why)
-        }
+        (Err(Some(why)), _) => silent(
+            world,
+            world.machines().holders()[0],
+            format!("although all faults have ended, {why}"),
+            &why.to_string(),
+        ),
         _ => Ok(()),
     }
 }
 
-fn write_at_last(world: &mut World<'_>, worker: usize) -> Result<Reply<()>, Stop> {
+fn write_at_last(world: &mut World<'_>, worker: usize) -> Result<Result<(), FinalCallError>, Stop> {
     let kind = workers(world).table().kind;
     if kind == Kind::Bank
         && let Ok(balances) = use_function(world, worker, Function::Read)?
         && !note_accounts(world, &balances)
     {
-        return Ok(Err("the accounts have no money".to_owned()));
+        return Ok(Err(FinalCallError::NoMoney));
     }
     let function = Function::of(kind)[0];
     world.cluster().wire.forget_contacts();
@@ -213,11 +234,11 @@ fn write_at_last(world: &mut World<'_>, worker: usize) -> Result<Reply<()>, Stop
     if reply.is_ok() && !world.machines().nodes().any(|node| has_asked(world.core(), node)) {
         return fail("client-works", format!("`{name}` succeeds, although it talks to no machine"));
     }
-    Ok(reply.map(drop).map_err(|why| format!("no `{name}` works: {why}")))
+    Ok(reply.map(drop).map_err(|source| FinalCallError::Write { function, source }))
 }
 
 /// Makes the final reads on each machine with data. An error names the node that gives no data.
-fn read_at_last(world: &mut World<'_>, worker: usize) -> Result<Result<(), (usize, String)>, Stop> {
+fn read_at_last(world: &mut World<'_>, worker: usize) -> Result<Result<(), QueryError<FinalCallError>>, Stop> {
     let kind = workers(world).table().kind;
     let mut replies = Vec::new();
     for node in world.machines().holders() {
@@ -225,9 +246,14 @@ fn read_at_last(world: &mut World<'_>, worker: usize) -> Result<Result<(), (usiz
         let copy = if kind == Kind::Queue { String::new() } else { world.name(node) };
         workers(world).read_copy(worker, copy);
         world.cluster().wire.forget_contacts();
-        let hint = if kind == Kind::Queue { " (for an empty queue, `take` must return nothing)" } else { "" };
-        let reply = read_copy(world, worker, node)?.map(drop);
-        let reply = reply.map_err(|why| (node, format!("`{}` gives no data{hint}: {why}", world.name(node))));
+        let reply = read_copy(world, worker, node)?.map(drop).map_err(|source| {
+            let machine = world.name(node);
+            let error = match kind {
+                Kind::Queue => FinalCallError::Drain { machine, source },
+                _ => FinalCallError::Read { machine, source },
+            };
+            QueryError { node, error }
+        });
         if reply.is_err() && kind != Kind::Queue {
             return Ok(reply);
         }

@@ -3,7 +3,7 @@
 use harness::plan::Nanos;
 
 use super::{
-    requests::{start_worker, wait_for_worker},
+    requests::{CallError, start_worker, wait_for_worker},
     state::Seat,
     worker_id, workers,
 };
@@ -44,7 +44,7 @@ fn use_lease(
     world: &mut World<'_>,
     holder: &mut Option<Holder>,
     function: Function,
-) -> Result<Result<(), Failed>, Stop> {
+) -> Result<Result<(), Failed<CallError>>, Stop> {
     if holder.is_none() {
         *holder = acquire(world)?;
     }
@@ -53,9 +53,11 @@ fn use_lease(
         Function::Release => What::Release { crashes: false },
         _ => workers(world).rounds().write(),
     };
-    let reply = request_one(world, worker, what, node)?;
-    let reply =
-        reply.and_then(|result| if result == false { Err("it says no to the holder".to_owned()) } else { Ok(()) });
+    let reply = match request_one(world, worker, what, node)? {
+        Ok(result) if result == false => Err(CallError::HolderRefused),
+        Ok(_) => Ok(()),
+        Err(error) => Err(CallError::Operation(error)),
+    };
     // After a "no" or a release, the next request of the worker would call `acquire`.
     if reply.is_err() || function == Function::Release {
         dismiss(world, worker);

@@ -14,7 +14,8 @@ use crate::{
     },
     last_words::shown,
     run::{
-        core::{Reply, Stop},
+        core::Stop,
+        parts::clients::{ClientDown, OperationError},
         script::requests::request_one,
         world::World,
     },
@@ -24,6 +25,22 @@ use crate::{
 /// A log or a queue that gives this many more results than were written counts as endless.
 const SURPLUS_MAX: u64 = 1000;
 
+/// The reason why a call to a function of the workload did not work.
+#[derive(Debug, thiserror::Error)]
+pub enum CallError {
+    #[error(transparent)]
+    Operation(OperationError),
+    /// The call succeeded, but its result shows no effect: for example, a read that finds nothing after a write.
+    #[error("it gives {result}")]
+    UselessResult { result: String },
+    /// A log or a queue returned far more entries than were written.
+    #[error("its results never end")]
+    EndlessResults,
+    /// The system refused to let the holder of a lease renew or release it.
+    #[error("it says no to the holder")]
+    HolderRefused,
+}
+
 /// Starts a worker. Returns its position.
 pub fn start_worker(world: &mut World<'_>, seat: Seat) -> Result<usize, Stop> {
     let (workers, mut around) = world.lend::<Workers>();
@@ -31,7 +48,7 @@ pub fn start_worker(world: &mut World<'_>, seat: Seat) -> Result<usize, Stop> {
 }
 
 /// Waits until a worker takes orders.
-pub fn wait_for_worker(world: &mut World<'_>, worker: usize) -> Result<Reply<()>, Stop> {
+pub fn wait_for_worker(world: &mut World<'_>, worker: usize) -> Result<Result<(), ClientDown>, Stop> {
     let until_ns = world.after(world.system().limits.recovery);
     world.go_on(until_ns, &|world| world.clients().get(worker_id(worker)).is_idle())?;
     let known = world.clients().get(worker_id(worker));
@@ -53,7 +70,11 @@ pub fn note_accounts(world: &mut World<'_>, balances: &Value) -> bool {
 }
 
 /// Asks one machine with data after the other, until a function succeeds and shows what it should.
-pub fn use_function(world: &mut World<'_>, worker: usize, function: Function) -> Result<Reply<Value>, Stop> {
+pub fn use_function(
+    world: &mut World<'_>,
+    worker: usize,
+    function: Function,
+) -> Result<Result<Value, CallError>, Stop> {
     let mut first = None;
     for node in world.machines().holders() {
         let workers = workers(world);
@@ -79,15 +100,15 @@ pub fn use_function(world: &mut World<'_>, worker: usize, function: Function) ->
         };
         match request_one(world, worker_id(worker), what, node)? {
             Ok(result) if !shows_nothing(&result) => return Ok(Ok(result)),
-            Ok(result) => first = first.or(Some(format!("it gives {}", shown(&result.to_string())))),
-            Err(why) => first = first.or(Some(why)),
+            Ok(result) => first = first.or(Some(CallError::UselessResult { result: shown(&result.to_string()) })),
+            Err(error) => first = first.or(Some(CallError::Operation(error))),
         }
     }
     Ok(Err(first.expect("a machine has data")))
 }
 
 /// Reads all that a node has. Returns the results, without the empty one at the end of a log or a queue.
-pub fn read_copy(world: &mut World<'_>, worker: usize, node: usize) -> Result<Reply<Vec<Value>>, Stop> {
+pub fn read_copy(world: &mut World<'_>, worker: usize, node: usize) -> Result<Result<Vec<Value>, CallError>, Stop> {
     let write = counted(Function::of(workers(world).table().kind)[0]);
     let most = world.clients().counts()[&write].begun + SURPLUS_MAX;
     let mut results = Vec::new();
@@ -95,10 +116,10 @@ pub fn read_copy(world: &mut World<'_>, worker: usize, node: usize) -> Result<Re
         let is_repeated = !matches!(what, What::Call { .. });
         loop {
             match request_one(world, worker_id(worker), what.clone(), node)? {
-                Err(why) => return Ok(Err(why)),
+                Err(error) => return Ok(Err(CallError::Operation(error))),
                 Ok(result) if is_repeated && !has_content(&result) => break,
                 Ok(_) if is_repeated && results.len() as u64 == most => {
-                    return Ok(Err("its results never end".to_owned()));
+                    return Ok(Err(CallError::EndlessResults));
                 }
                 Ok(result) => results.push(result),
             }

@@ -27,7 +27,7 @@ use crate::{
     run::{
         core::{Core, Phase, Stop, Task, fail},
         parts::{
-            clients::{self, AHEAD, ROUND_MAX},
+            clients::{self, AHEAD, OperationError, ROUND_MAX},
             commands::{of_client, own_client},
             programs::{is_not_found, not_found},
             successes::Call,
@@ -329,7 +329,7 @@ impl Workers {
         let name = self.table.kind.as_str();
         let worker = clients.get(worker_id(position));
         if is_not_found(status) && self.judge.is_none() {
-            not_found(&format!("`command` of the workload `{name}`"), &worker.trouble())
+            not_found(&format!("`command` of the workload `{name}`"), &worker.trouble().to_string())
         } else if worker.takes_orders() {
             fail("client-works", format!("in the workload `{name}`, {}", worker.trouble()))
         } else {
@@ -411,7 +411,7 @@ impl Workers {
         }
         let id = worker_id(position);
         if core.phase() != Phase::Work || !matches!(self.seat(position), Seat::Client(_)) {
-            clients.reply(id, reply.clone());
+            clients.reply(id, reply.clone().map_err(OperationError::Reported));
         }
         clients.count_end(counted(function), is_calm, answer, reply.clone().err());
         let call = Call { began_ns, is_calm, has_worked: counted(function).has_worked(answer) };

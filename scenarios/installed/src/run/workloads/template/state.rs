@@ -16,7 +16,7 @@ use crate::{
     facts::{COMMAND, Fact},
     last_words::{LastWords, shown},
     run::{
-        core::{Core, Phase, Reply, Stop, Task, fail},
+        core::{Core, Phase, Stop, Task, fail},
         parts::{commands::of_node, programs::Owner, servers::refuse_read_only},
         world::workload::Around,
     },
@@ -50,6 +50,15 @@ pub struct Command {
     pub kind: Kind,
     /// The name of the command, as `TEMPLATE/FILE`.
     pub name: String,
+}
+
+/// The way in which a command of the template failed.
+#[derive(Debug, thiserror::Error)]
+pub enum TemplateCommandError {
+    #[error("{status}{}", .log_tail.as_ref().map(|line| format!(": {line}")).unwrap_or_default())]
+    Exited { status: ExitStatus, log_tail: Option<String> },
+    #[error("it does not end within {0}")]
+    TimedOut(Nanos),
 }
 
 struct Running {
@@ -213,17 +222,25 @@ impl Template {
             self.was_cut = true;
             return Ok(());
         }
-        let words = words.reason().map(|line| format!(": {}", shown(&line))).unwrap_or_default();
-        if !status.success() {
-            refuse_read_only(around.core, around.programs, command.node, &words)?;
+        if status.success() {
+            judge(around, &command, Ok(()));
+            return Ok(());
         }
-        judge(around, &command, if status.success() { Ok(()) } else { Err(format!("{status}{words}")) });
+
+        let log_tail = words.reason().map(|line| shown(&line));
+        let quoted = log_tail.as_ref().map(|line| format!(": {line}")).unwrap_or_default();
+        refuse_read_only(around.core, around.programs, command.node, &quoted)?;
+        judge(around, &command, Err(TemplateCommandError::Exited { status, log_tail }));
         Ok(())
     }
 }
 
 /// Gives the result of a command to the checker.
-pub fn judge(Around { core, assertions, .. }: &mut Around<'_, '_>, command: &Command, result: Reply<()>) {
+pub fn judge(
+    Around { core, assertions, .. }: &mut Around<'_, '_>,
+    command: &Command,
+    result: Result<(), TemplateCommandError>,
+) {
     let property = assertions.property(COMMAND, &command.name, true);
     if result.is_ok() {
         property.held += 1;
@@ -234,7 +251,9 @@ pub fn judge(Around { core, assertions, .. }: &mut Around<'_, '_>, command: &Com
     let kind = Text::from(COMMAND);
     let fact = match result {
         Ok(()) => Fact::AssertionHeld { message, kind },
-        Err(why) => Fact::AssertionFailed { message, kind, place: Text::from(""), details: Text::from(why) },
+        Err(why) => {
+            Fact::AssertionFailed { message, kind, place: Text::from(""), details: Text::from(why.to_string()) }
+        }
     };
     core.fact(command.node, fact);
 }

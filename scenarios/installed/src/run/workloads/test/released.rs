@@ -10,7 +10,7 @@ use harness::plan::Nanos;
 use crate::{
     facts::{Status, TestFailure, Way},
     last_words::{cases_run, failed_cases},
-    runners::{excerpt, lost_failure, whole_site, without_colours},
+    runners::{ResultsError, excerpt, lost_failure, whole_site, without_colours},
 };
 
 /// The output of the test.
@@ -18,7 +18,7 @@ use crate::{
 pub struct Output {
     lines: Vec<String>,
     /// The reason to distrust exit status 0, if a line was the summary of a failed runner.
-    pub lost_failure: Option<String>,
+    pub lost_failure: Option<ResultsError>,
 }
 
 impl Output {

@@ -22,7 +22,7 @@ use crate::{
         core::{Core, Stop, fail},
         parts::programs::Programs,
     },
-    runners::{self, Commands, Report, Results, Runner, plain},
+    runners::{self, Commands, Report, Results, ResultsError, Runner, plain},
     spec::{SystemFile, secrets::Mask, test},
 };
 
@@ -201,12 +201,12 @@ impl Test {
     }
 
     /// Returns the reason why the results of a test that exited cannot be trusted.
-    fn results_problem(&self, test: &test::Test) -> Option<&str> {
+    fn results_problem(&self, test: &test::Test) -> Option<&ResultsError> {
         let status = self.ended?;
         match &self.stage {
-            Stage::Concluded(report, _) => report.problem.as_deref(),
+            Stage::Concluded(report, _) => report.problem.as_ref(),
             Stage::Guessing(output) if status.code == Some(0) && Runner::of(test).0.is_script() => {
-                output.lost_failure.as_deref()
+                output.lost_failure.as_ref()
             }
             Stage::Guessing(_) | Stage::Asking(_) => None,
         }

@@ -6,7 +6,7 @@ use harness::run::Failure;
 use machine::MachineError;
 use serde::{Deserialize, Serialize};
 
-use super::core::Stop;
+use super::Stop;
 use crate::spec::{SystemError, secrets::Mask};
 
 /// A job without a result. Errors travel between processes, so their causes are texts.
@@ -45,16 +45,16 @@ impl RunError {
         }
     }
 
-    pub(super) fn of_variables(error: SystemError) -> Self {
+    pub(in crate::run) fn of_variables(error: SystemError) -> Self {
         Self::Variables(error.to_string())
     }
 
-    pub(super) fn of_images(error: SystemError) -> Self {
+    pub(in crate::run) fn of_images(error: SystemError) -> Self {
         Self::Images(error.to_string())
     }
 
     /// Takes the secrets out of the texts that come from programs.
-    pub(super) fn masked(mut self, mask: &Mask) -> Self {
+    pub(in crate::run) fn masked(mut self, mask: &Mask) -> Self {
         if let Self::Stopped { detail, .. } | Self::ViolatedInLearn(detail) = &mut self {
             *detail = mask.hide(detail);
         }

@@ -1,0 +1,52 @@
+//! The ways in which a client fails to perform an operation that the run requested.
+
+use std::{fmt, process::ExitStatus};
+
+/// The reason why a client's operation did not succeed.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum OperationError {
+    /// The error that the client reported, or else the error in its log.
+    #[error("{0}")]
+    Reported(String),
+    /// The operation failed, but neither its result nor the client's log says why.
+    #[error("the client names no error")]
+    Unexplained,
+    #[error(transparent)]
+    ClientDown(#[from] ClientDown),
+}
+
+/// A client that exited, was killed, or does not answer.
+#[derive(Clone, Debug)]
+pub struct ClientDown {
+    /// Whether the client belongs to a workload table, such as `[queue]`, and not to `[client]`.
+    pub(super) is_worker: bool,
+    /// `None` if the client is still running.
+    pub(super) end: Option<End>,
+    /// The line of the client's log that names an error, or else its last line.
+    pub(super) log_tail: Option<String>,
+}
+
+/// The way in which a client's program stopped running.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum End {
+    Exited(ExitStatus),
+    /// The run killed the client.
+    Dismissed,
+}
+
+impl fmt::Display for ClientDown {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let subject = if self.is_worker { "the program" } else { "the client" };
+        match self.end {
+            None => write!(f, "{subject} does not answer")?,
+            Some(End::Exited(status)) => write!(f, "{subject} ended with {status}")?,
+            Some(End::Dismissed) => write!(f, "{subject} was killed")?,
+        }
+        match &self.log_tail {
+            Some(line) => write!(f, ": {line}"),
+            None => Ok(()),
+        }
+    }
+}
+
+impl std::error::Error for ClientDown {}
