@@ -86,7 +86,7 @@ use crate::{
 pub use self::{
     cache::Computed,
     controls::blame::without_faults,
-    core::{Observer, RunError},
+    core::{IoError, Observer, RunError},
     observed::{Measured, Observed, measure, observe},
     parts::commands,
     script::{MODULE, finale},
@@ -212,7 +212,7 @@ impl Job {
         let work = Work::Run(Box::new(Request::new(plan, options, self)));
         machine::ask_watched(&work, &once::bytes(&disks), &[], WATCHER)
             .map(|(answer, _)| answer)
-            .map_err(RunError::Machine)
+            .map_err(RunError::IsolatedProcess)
     }
 
     /// Returns the answer to the job from the cache, or else from an isolated process. That process must answer with a

@@ -15,7 +15,7 @@ use harness::{
 use machine::native::RealKernel;
 
 use crate::{
-    run::{self, Job, Measured, Purpose, RunError, commands, workloads::keys},
+    run::{self, IoError, Job, Measured, Purpose, RunError, commands, workloads::keys},
     search::{FAULTS, Planner},
     spec::{Installed, file, images, machines::Machines},
 };
@@ -112,7 +112,7 @@ fn real(plan: &Plan<Installed>) -> Result<f64, RunError> {
         clients.push(kernel.start(name, &keys::programs::operations_without_a_run(&machines, number))?);
     }
     for client in &mut clients {
-        let status = client.wait()?;
+        let status = client.wait().map_err(|error| RunError::WaitForClient(IoError::new(&error)))?;
         if !status.success() {
             return Err(RunError::ClientOnRealKernel { status: status.to_string() });
         }

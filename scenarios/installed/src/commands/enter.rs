@@ -11,6 +11,7 @@ use std::{
     thread,
 };
 
+use anyhow::anyhow;
 use harness::{
     cli::{exit, input, output},
     plan::{Nanos, Vocabulary},
@@ -71,7 +72,8 @@ impl Args {
             visit::Wish { socket: folder.path().join("user"), machine, at_ns: self.at.map(|at| at.0), has_prompt };
         let listener = UnixListener::bind(&wish.socket)?;
         let user = thread::spawn(move || talk(&listener, &self.command));
-        let has_failed = run::visit(&plan, &wish)?;
+        // The message already includes its source, which `anyhow` would print a second time.
+        let has_failed = run::visit(&plan, &wish).map_err(|error| anyhow!("{error}"))?;
         user.join().expect("the thread does not panic")?;
         Ok(if has_failed { exit::VIOLATION } else { exit::PASSED })
     }

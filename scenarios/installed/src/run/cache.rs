@@ -55,7 +55,7 @@ impl Question<'_> {
     pub fn answer<T: Serialize + DeserializeOwned>(&self, request: &impl Serialize) -> Result<(T, Vec<u8>), RunError> {
         let compute = || {
             machine::ask_watched::<Computed<T>>(self.work, self.attached, &[], super::WATCHER)
-                .map_err(RunError::Machine)
+                .map_err(RunError::IsolatedProcess)
         };
         let cache = Store::of_user().and_then(|store| Some((store, self.snapshot()?)));
         let Some((store, before)) = cache else { return compute().map(|(computed, bytes)| (computed.value, bytes)) };

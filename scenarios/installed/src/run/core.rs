@@ -2,6 +2,7 @@
 
 mod command_error;
 mod error;
+mod io_error;
 mod journal;
 mod no_effect;
 
@@ -29,6 +30,7 @@ use self::journal::Journal;
 pub use self::{
     command_error::{CommandError, OutputTail, RoleError},
     error::RunError,
+    io_error::{IoError, MachineFailure, WithPath},
     journal::{Entry, Timing},
     no_effect::NoEffect,
 };

@@ -62,7 +62,7 @@ pub fn generate(plan: &Plan<Installed>, learned: &str) -> Output {
     let revealed = Plan { setup: secrets::revealed(&plan.setup).map_err(RunError::of_variables)?, ..plan.clone() };
     let work =
         Work::Generate(Order { plan: revealed.to_string(), learned: secrets::in_plain_text(learned, &plan.setup) });
-    let (output, _): (Output, _) = machine::ask_watched(&work, &[], &[], WATCHER).map_err(RunError::Machine)?;
+    let (output, _): (Output, _) = machine::ask_watched(&work, &[], &[], WATCHER).map_err(RunError::IsolatedProcess)?;
     let mask = secrets::Mask::of(&plan.setup);
     output.map_err(|error| error.masked(&mask))
 }

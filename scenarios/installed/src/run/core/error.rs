@@ -1,26 +1,32 @@
 //! The reasons why an isolated process gives no result.
 
-use std::io;
+use std::sync::Arc;
 
 use harness::run::Failure;
 use machine::MachineError;
 use serde::{Deserialize, Serialize};
 
-use super::Stop;
+use super::{IoError, MachineFailure, Stop};
 use crate::spec::{SystemError, secrets::Mask};
 
-/// A job without a result. Errors travel between processes, so their causes are texts.
+/// The reason why a job for an isolated process has no result.
+///
+/// The isolated process sends such errors to its parent, so they must be serializable. Each message already includes
+/// the text of its source.
 #[derive(Clone, Debug, thiserror::Error, Serialize, Deserialize)]
 pub enum RunError {
-    /// The isolated process or its machines have failed.
+    /// The isolated process did not start, or gave no valid answer. The `machine` crate reports this only as text.
     #[error("{0}")]
-    Machine(String),
+    IsolatedProcess(String),
+    /// An operation on the machines failed, such as mounting a disk.
+    #[error(transparent)]
+    Machine(MachineFailure),
     /// This host lacks a variable of the plan.
-    #[error("{0}")]
-    Variables(String),
+    #[error(transparent)]
+    Variables(MissingInput),
     /// This host lacks an image of the plan.
-    #[error("{0}")]
-    Images(String),
+    #[error(transparent)]
+    Images(MissingInput),
     /// The run has ended without a verdict.
     #[error("{detail}")]
     Stopped { check: String, detail: String },
@@ -32,6 +38,26 @@ pub enum RunError {
     ImagesOnRealKernel,
     #[error("a client exits with {status} on the real kernel; do all programs have ports of their own?")]
     ClientOnRealKernel { status: String },
+    /// `bench` could not wait for a client on the real kernel.
+    #[error("{0}")]
+    WaitForClient(#[source] IoError),
+}
+
+/// A variable or an image that a plan needs, and that this host cannot provide.
+#[derive(Clone, Debug, thiserror::Error, Serialize, Deserialize)]
+#[error("{message}")]
+pub struct MissingInput {
+    message: String,
+    /// The original error, which is not serializable. It arises before an isolated process starts, so it is normally
+    /// never sent.
+    #[serde(skip)]
+    source: Option<Arc<SystemError>>,
+}
+
+impl From<SystemError> for MissingInput {
+    fn from(error: SystemError) -> Self {
+        Self { message: error.to_string(), source: Some(Arc::new(error)) }
+    }
 }
 
 impl RunError {
@@ -46,11 +72,11 @@ impl RunError {
     }
 
     pub(in crate::run) fn of_variables(error: SystemError) -> Self {
-        Self::Variables(error.to_string())
+        Self::Variables(error.into())
     }
 
     pub(in crate::run) fn of_images(error: SystemError) -> Self {
-        Self::Images(error.to_string())
+        Self::Images(error.into())
     }
 
     /// Takes the secrets out of the texts that come from programs.
@@ -79,12 +105,6 @@ impl From<Stop> for RunError {
 
 impl From<MachineError> for RunError {
     fn from(error: MachineError) -> Self {
-        Self::Machine(error.to_string())
-    }
-}
-
-impl From<io::Error> for RunError {
-    fn from(error: io::Error) -> Self {
-        Self::Machine(error.to_string())
+        Self::Machine(error.into())
     }
 }

@@ -18,7 +18,6 @@ mod runner;
 use std::{
     collections::BTreeMap,
     fs::{self, File},
-    io,
     os::unix::{fs::PermissionsExt as _, process::parent_id},
     path::{Path, PathBuf},
     process::Command,
@@ -30,7 +29,10 @@ use machine::native::{Confined, Finished};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::{
-    run::workloads::test::compile_error::CompileError,
+    run::{
+        core::{IoError, WithPath as _},
+        workloads::test::compile_error::{BuildError, CompileError},
+    },
     runners::{Commands, Part, Runner, Tool},
     spec::{
         SystemFile, files,
@@ -82,7 +84,7 @@ pub fn commands(system: &SystemFile, test: &Test) -> Result<Commands, CompileErr
         return Ok(Commands::of_line(Runner::asking(test)));
     };
     let commands = Build::new(system, test, tool, at).and_then(|build| build.once());
-    commands.map_err(|error| CompileError { command: test.line.clone(), reason: error.to_string() })
+    commands.map_err(|source| CompileError { command: test.line.clone(), source })
 }
 
 /// A call of a test program that the recorder has seen.
@@ -105,16 +107,17 @@ struct Build<'a> {
 }
 
 impl<'a> Build<'a> {
-    fn new(system: &SystemFile, test: &'a Test, tool: Tool, at: usize) -> io::Result<Self> {
-        let project = Path::new(&system.folder).canonicalize()?;
+    fn new(system: &SystemFile, test: &'a Test, tool: Tool, at: usize) -> Result<Self, BuildError> {
+        let project = Path::new(&system.folder).canonicalize().with_path(&system.folder)?;
         let directory = project.join(files::OUTPUT).join(DIRECTORY);
-        fs::create_dir_all(&directory)?;
+        fs::create_dir_all(&directory).with_path(&directory)?;
         Ok(Self { test, tool, at, project, directory })
     }
 
-    fn once(&self) -> io::Result<Commands> {
-        let lock = File::create(self.directory.join("lock"))?;
-        lock.lock()?;
+    fn once(&self) -> Result<Commands, BuildError> {
+        let lock_path = self.directory.join("lock");
+        let lock = File::create(&lock_path).with_path(&lock_path)?;
+        lock.lock().with_path(&lock_path)?;
         let Test { words, env, directory, surroundings, .. } = self.test;
         let key = format!("{:?}", (this_command()?, words, env, directory, surroundings, self.variables()));
         let stored = self.directory.join(format!("{:032x}.json", xxh3_128(key.as_bytes())));
@@ -124,26 +127,35 @@ impl<'a> Build<'a> {
         self.remove_old_files();
         let commands = self.compile()?;
         // Another run must not find a part of the file.
-        fs::write(stored.with_extension("new"), serde_json::to_string(&commands)?)?;
-        fs::rename(stored.with_extension("new"), stored).map(|()| commands)
+        let partial = stored.with_extension("new");
+        fs::write(&partial, serde_json::to_string(&commands)?).with_path(&partial)?;
+        fs::rename(&partial, &stored).with_path(&stored)?;
+        Ok(commands)
     }
 
-    fn compile(&self) -> io::Result<Commands> {
+    fn compile(&self) -> Result<Commands, BuildError> {
         if let Some(option) = self.options().find(|word| REFUSED.contains(&word.split('=').next().unwrap_or(word))) {
-            return Err(io::Error::other(format!("`{option}` leaves no test program for the runs; remove it")));
+            return Err(BuildError::UnsupportedOption { option: option.to_owned() });
         }
-        let records = tempfile::TempDir::with_prefix_in(RECORDS_PREFIX, &self.directory)?;
-        ["calls", "tmp"].into_iter().try_for_each(|name| fs::create_dir(records.path().join(name)))?;
-        fs::write(records.path().join(RECORD), RECORDER.replace("@MEMORY@", Confined::MEMORY))?;
-        fs::set_permissions(records.path().join(RECORD), fs::Permissions::from_mode(0o755))?;
+        let records =
+            tempfile::TempDir::with_prefix_in(RECORDS_PREFIX, &self.directory).map_err(|error| IoError::new(&error))?;
+        let calls_directory = records.path().join("calls");
+        for directory in [&calls_directory, &records.path().join("tmp")] {
+            fs::create_dir(directory).with_path(directory)?;
+        }
+        let recorder = records.path().join(RECORD);
+        fs::write(&recorder, RECORDER.replace("@MEMORY@", Confined::MEMORY)).with_path(&recorder)?;
+        fs::set_permissions(&recorder, fs::Permissions::from_mode(0o755)).with_path(&recorder)?;
+
         let command = self.command(records.path());
-        let (finished, metadata) = self.build(&command, &records.path().join("calls"))?;
+        let (finished, metadata) = self.build(&command, &calls_directory)?;
         if self.tool == Tool::Nextest {
             return Ok(Commands::of_line(Runner::asking(self.test)));
         }
-        let calls = fs::read_dir(records.path().join("calls"))?
-            .map(|record| self.call(record?.path(), &command, &finished.files));
-        let calls = calls.collect::<io::Result<Vec<Call>>>()?;
+        let mut calls = Vec::new();
+        for record in fs::read_dir(&calls_directory).with_path(&calls_directory)? {
+            calls.push(self.call(record.with_path(&calls_directory)?.path(), &command, &finished.files)?);
+        }
         if self.test.surroundings == Surroundings::Released {
             return self.in_one_line(&calls).map(Commands::of_line);
         }
@@ -156,10 +168,10 @@ impl<'a> Build<'a> {
     }
 
     /// Returns one line that makes all calls, for a table that does not ask for results.
-    fn in_one_line(&self, calls: &[Call]) -> io::Result<String> {
+    fn in_one_line(&self, calls: &[Call]) -> Result<String, BuildError> {
         let mut lines = Vec::from_iter(calls.iter().map(|call| format!("({})", self.line(call))));
         if lines.is_empty() {
-            return Err(io::Error::other("it has no test program; name a package that has tests"));
+            return Err(BuildError::NoTestProgram);
         }
         lines.sort();
         // A known failure of one program must not hide those of the others.
@@ -186,10 +198,10 @@ impl<'a> Build<'a> {
     }
 
     /// Runs the command of the build, whose recorder writes to the directory `calls`.
-    fn build(&self, command: &Command, calls: &Path) -> io::Result<(Finished, Option<cargo::Metadata>)> {
+    fn build(&self, command: &Command, calls: &Path) -> Result<(Finished, Option<cargo::Metadata>), BuildError> {
         let mut limits = Confined::default();
         limits.scratch.push(self.project.clone());
-        limits.writable.push(self.directory.canonicalize()?);
+        limits.writable.push(self.directory.canonicalize().with_path(&self.directory)?);
         let (download, metadata) = match self.tool {
             Tool::Go => {
                 go::add_caches(self, &mut limits)?;
@@ -201,19 +213,22 @@ impl<'a> Build<'a> {
                 (cargo::command(self, &["fetch"]), Some(cargo::Metadata::ask(self, &mut limits)?))
             }
         };
-        let attempt = || {
-            fs::remove_dir_all(calls).and_then(|()| fs::create_dir(calls))?;
-            let finished = limits.run(command).map_err(io::Error::other)?;
+        let attempt = || -> Result<Finished, BuildError> {
+            fs::remove_dir_all(calls).and_then(|()| fs::create_dir(calls)).with_path(calls)?;
+            let finished = limits.run(command)?;
             metadata.iter().for_each(|metadata| metadata.forget_scripts(&finished.discarded));
-            io::Result::Ok(finished)
+            Ok(finished)
         };
         let first = attempt()?;
         if first.is_success {
             return Ok((first, metadata));
         }
-        let downloaded = online(&limits).run(&download).map_err(io::Error::other)?;
+        let downloaded = online(&limits).run(&download)?;
         if !downloaded.is_success {
-            return Err(io::Error::other(format!("{}\n{}", failure(&first), failure(&downloaded))));
+            return Err(BuildError::DownloadFailed {
+                build_output: output_tail(&first),
+                download_output: output_tail(&downloaded),
+            });
         }
         let second = attempt()?;
         if second.is_success { Ok((second, metadata)) } else { Err(failure(&second)) }
@@ -289,12 +304,18 @@ impl<'a> Build<'a> {
     }
 
     /// Reads a recorded call. It has the variables that the tool has added to `given`.
-    fn call(&self, record: PathBuf, given: &Command, environments: &BTreeMap<PathBuf, String>) -> io::Result<Call> {
+    fn call(
+        &self,
+        record: PathBuf,
+        given: &Command,
+        environments: &BTreeMap<PathBuf, String>,
+    ) -> Result<Call, BuildError> {
         let split = |text: &str| Vec::from_iter(text.split_terminator('\0').map(str::to_owned));
-        let mut words = split(&String::from_utf8_lossy(&fs::read(record.join("call"))?));
+        let call_file = record.join("call");
+        let mut words = split(&String::from_utf8_lossy(&fs::read(&call_file).with_path(&call_file)?));
         let environment = record.file_name().and_then(|name| environments.get(Path::new(name)));
         let environment =
-            environment.ok_or_else(|| io::Error::other(format!("{} has no variables", record.display())))?;
+            environment.ok_or_else(|| BuildError::MissingVariables { record: record.display().to_string() })?;
         let directory = words.remove(0);
         if self.tool == Tool::Go {
             words[0] = self.keep(&record.join("program"), &words[0])?.display().to_string();
@@ -316,14 +337,17 @@ impl<'a> Build<'a> {
     }
 
     /// Stores a test program of Go under the hash of its contents, so that another build cannot replace it.
-    fn keep(&self, program: &Path, name: &str) -> io::Result<PathBuf> {
-        let directory = self.directory.join(format!("{:032x}", xxh3_128(&fs::read(program)?)));
-        fs::create_dir_all(&directory)?;
+    fn keep(&self, program: &Path, name: &str) -> Result<PathBuf, IoError> {
+        let directory = self.directory.join(format!("{:032x}", xxh3_128(&fs::read(program).with_path(program)?)));
+        fs::create_dir_all(&directory).with_path(&directory)?;
         let path = directory.join(Path::new(name).file_name().unwrap_or_default());
         if !path.exists() {
-            fs::rename(program, &path)?;
+            fs::rename(program, &path).with_path(&path)?;
         }
-        File::open(&directory)?.set_modified(std::time::SystemTime::now()).map(|()| path)
+        File::open(&directory)
+            .and_then(|file| file.set_modified(std::time::SystemTime::now()))
+            .with_path(&directory)?;
+        Ok(path)
     }
 
     /// Also removes the records of interrupted builds, in which earlier releases left all variables. The caller holds
@@ -348,23 +372,30 @@ fn online(limits: &Confined) -> Confined {
 }
 
 /// Creates a directory if it is missing, and returns its path without links.
-fn created(directory: &Path) -> io::Result<PathBuf> {
-    fs::create_dir_all(directory).and_then(|()| directory.canonicalize())
+fn created(directory: &Path) -> Result<PathBuf, IoError> {
+    fs::create_dir_all(directory).and_then(|()| directory.canonicalize()).with_path(directory)
 }
 
 /// Returns the last lines of a failed command as an error.
-fn failure(finished: &Finished) -> io::Error {
+fn failure(finished: &Finished) -> BuildError {
+    BuildError::ToolFailed { output: output_tail(finished) }
+}
+
+/// Returns the last lines that a tool printed, without those of the recorder.
+fn output_tail(finished: &Finished) -> String {
     let output = go::as_text(&finished.output);
     let lines: Vec<&str> =
         output.lines().chain(finished.errors.lines()).filter(|line| !line.starts_with(RECORD)).collect();
-    io::Error::other(lines[lines.len().saturating_sub(LINES_SHOWN)..].join("\n"))
+    lines[lines.len().saturating_sub(LINES_SHOWN)..].join("\n")
 }
 
 /// Returns a text that no other command has: the boot of the host, the process, and the time of its start.
-fn this_command() -> io::Result<String> {
+fn this_command() -> Result<String, IoError> {
     const START_TIME: usize = 19;
+    const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
     let pid = if is_worker() { parent_id() } else { std::process::id() };
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
+    let stat_path = format!("/proc/{pid}/stat");
+    let stat = fs::read_to_string(&stat_path).with_path(&stat_path)?;
     let started = stat.rsplit(')').next().and_then(|rest| rest.split_whitespace().nth(START_TIME)).unwrap_or_default();
-    Ok(format!("{} {pid} {started}", fs::read_to_string("/proc/sys/kernel/random/boot_id")?))
+    Ok(format!("{} {pid} {started}", fs::read_to_string(BOOT_ID).with_path(BOOT_ID)?))
 }

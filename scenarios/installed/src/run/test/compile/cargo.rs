@@ -1,7 +1,7 @@
 //! The parts of a build that are special to cargo: its directories, its options and its build scripts.
 
 use std::{
-    fs, io,
+    fs,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -11,6 +11,7 @@ use serde::Deserialize;
 
 use super::{Build, Call, RECORD, failure, runner};
 use crate::{
+    run::{core::WithPath as _, workloads::test::compile_error::BuildError},
     runners::{Part, program_of_rust},
     spec::test::line,
 };
@@ -49,7 +50,7 @@ struct Target {
 
 impl Metadata {
     /// Asks cargo for its directories, and adds them to the limits of the build.
-    pub fn ask(build: &Build<'_>, limits: &mut Confined) -> io::Result<Self> {
+    pub fn ask(build: &Build<'_>, limits: &mut Confined) -> Result<Self, BuildError> {
         for (name, default) in HOMES {
             let home = build.variable(name).map(PathBuf::from).or_else(|| Some(std::env::home_dir()?.join(default)));
             // A host may have no rustup.
@@ -57,8 +58,7 @@ impl Metadata {
             limits.writable.extend(home.and_then(|home| super::created(&home).ok()));
         }
         // Rustup may have to download the toolchain first.
-        let finished = super::online(limits).run(&command(build, &["metadata", "--no-deps", "--format-version=1"]));
-        let finished = finished.map_err(io::Error::other)?;
+        let finished = super::online(limits).run(&command(build, &["metadata", "--no-deps", "--format-version=1"]))?;
         if !finished.is_success {
             return Err(failure(&finished));
         }
@@ -71,7 +71,7 @@ impl Metadata {
             limits.writable.push(super::created(directory)?);
         }
         // Cargo writes `Cargo.lock` there.
-        limits.scratch.push(metadata.workspace_root.canonicalize()?);
+        limits.scratch.push(metadata.workspace_root.canonicalize().with_path(&metadata.workspace_root)?);
         Ok(metadata)
     }
 

@@ -1,13 +1,13 @@
 //! The parts of a build that are special to Go: its caches, its options and the names of its packages.
 
-use std::{collections::BTreeMap, io, path::Path, process::Command};
+use std::{collections::BTreeMap, path::Path, process::Command};
 
 use machine::native::Confined;
 
 use serde::Deserialize;
 
 use super::{Build, Call, RECORD, failure};
-use crate::{runners::Part, spec::test::Surroundings};
+use crate::{run::workloads::test::compile_error::BuildError, runners::Part, spec::test::Surroundings};
 
 /// The options of a test program that name its output files. Some of them point into Go's work directory, which no
 /// longer exists in a run. A run keeps no file, so it goes without all of them.
@@ -23,11 +23,11 @@ const OUTPUTS: [&str; 8] = [
 ];
 
 /// Asks Go for its caches, and lets the build write to them.
-pub fn add_caches(build: &Build<'_>, limits: &mut Confined) -> io::Result<()> {
+pub fn add_caches(build: &Build<'_>, limits: &mut Confined) -> Result<(), BuildError> {
     let mut command = build.tool();
     // Another toolchain has the same caches, and could not be downloaded yet.
     command.args(["env", "GOCACHE", "GOMODCACHE", "GOPATH"]).env("GOTOOLCHAIN", "local");
-    let finished = limits.run(&command).map_err(io::Error::other)?;
+    let finished = limits.run(&command)?;
     let lines: Vec<&str> = finished.output.lines().filter(|_| finished.is_success).collect();
     let [objects, modules, paths] = lines[..] else { return Err(failure(&finished)) };
     let checksums = Path::new(paths.split(':').next().unwrap_or_default()).join("pkg/sumdb");
