@@ -26,17 +26,10 @@ use self::{
     orders::{Kind, Notice, Order, Request, Start, What},
     worker::Worker,
 };
-use crate::{last_words, spec::workloads::Function};
+use crate::{facts::frozen, last_words, spec::workloads::Function};
 
 /// The exit status with which a command says that its operation had no effect, and never will.
 const REFUSED: i32 = 98;
-
-/// The error of a `cas` that has found another value. The module for Python has the same words.
-pub const MISMATCH: &str = "the key has another value";
-
-/// The error of a `cas` whose script reports a mismatch, but has also written to standard error. One of its programs
-/// may have failed, so the request may not have reached the system.
-const DOUBTFUL_NO: &str = "it says no, with an error";
 
 /// The commands of a client.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -155,7 +148,11 @@ fn operate(
     let value = old.as_ref().map_or_else(|| json!(value), |old| json!([old, value]));
     event("invoke", value.clone(), None)?;
     let result = run(command, &environment, job.timeout)?;
-    let no = if result.as_ref().is_ok_and(|printed| printed.has_errors) { DOUBTFUL_NO } else { MISMATCH };
+    let no = if result.as_ref().is_ok_and(|printed| printed.has_errors) {
+        frozen::DOUBTFUL_MISMATCH
+    } else {
+        frozen::MISMATCH
+    };
     match result.as_ref().map(|printed| printed.output.trim_end_matches(['\r', '\n'])) {
         Ok(found) if is_read => event("ok", json!(Some(found).filter(|found| !found.is_empty())), None),
         Ok(answer) if old.is_some() && !is_yes(answer) => event("fail", value, Some(no)),
@@ -188,7 +185,8 @@ struct Printed {
 struct CommandFailure {
     /// The exit status. `None` after a timeout or a signal.
     status: Option<i32>,
-    /// The error that the client reports for the operation. It quotes the end of the command's output.
+    /// The error that the client reports for the operation. It quotes the end of the command's output. The run cannot
+    /// tell it from the error of a user's client, so it can reach a fingerprint, and its wording is frozen.
     message: String,
 }
 
@@ -210,10 +208,10 @@ fn run(command: &str, environment: &[(&str, &str)], timeout: Duration) -> io::Re
     let is_late = watcher.join().unwrap_or(true);
     let [printed, errors] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
     let words =
-        || last_words::of_output(&format!("{printed}\n{errors}")).unwrap_or_else(|| "it printed nothing".to_owned());
+        || last_words::of_output(&format!("{printed}\n{errors}")).unwrap_or_else(|| frozen::NO_OUTPUT.to_owned());
     Ok(match (is_late, output.status.success()) {
         (true, _) => {
-            Err(CommandFailure { status: None, message: format!("it did not end within {timeout:?}; {}", words()) })
+            Err(CommandFailure { status: None, message: frozen::timed_out(format_args!("{timeout:?}"), &words()) })
         }
         (false, false) => Err(CommandFailure { status: output.status.code(), message: words() }),
         (false, true) => Ok(Printed { output: printed.into_owned(), has_errors: !errors.trim().is_empty() }),

@@ -1,6 +1,7 @@
 //! The events that programs and clients cause.
 
 pub mod excuse;
+pub mod frozen;
 
 use std::{os::unix::process::ExitStatusExt as _, process::ExitStatus};
 
@@ -38,11 +39,12 @@ pub const MESSAGE_RECEIVED: &str = "message-received";
 pub type Entries = Vec<(Text, Text)>;
 
 // `site` tells failures of one checker apart: it has the kind of machine and the cause, without numbers.
+// `headline` precedes `site` in the fingerprint. Event files of earlier releases lack it, and the `site` of `Judged`.
 harness::facts! {
     /// A program can be used.
     Ready "ready" {} {}
     /// A program could not be used in time, although everything was healed.
-    Silent "silent" { why: Text } { site: String, missing_file: Option<String> }
+    Silent "silent" { why: Text } { site: String, missing_file: Option<String>, headline: Option<String> }
     /// A program, or one of its processes, exited or crashed.
     Ended "ended" { how: Text } { site: String, status: Status, missing_file: Option<String> }
     /// A program printed a line.
@@ -64,7 +66,7 @@ harness::facts! {
     /// The operations of the workload are complete.
     WorkloadEnded "workload-ended" {} {}
     /// A client has checked the system.
-    Judged "judged" { objection: Text } {}
+    Judged "judged" { objection: Text } { site: Option<String> }
     /// The system has these keys before the first operation.
     FirstContents "first-contents" {} { entries: Option<Entries>, are_reads_fresh: bool }
     /// A program that was asked to stop did not, and is killed.
@@ -167,8 +169,8 @@ impl Fact {
             Self::HistoryEnded {} => "all operations of the clients are complete".to_owned(),
             Self::WorkloadBegan { name, .. } => format!("the workload `{name}` begins"),
             Self::WorkloadEnded {} => "all operations of the workload are complete".to_owned(),
-            Self::Judged { objection } if objection.is_empty() => "its own checks pass".to_owned(),
-            Self::Judged { objection } => format!("its own checks fail: {objection}"),
+            Self::Judged { objection, .. } if objection.is_empty() => "its own checks pass".to_owned(),
+            Self::Judged { objection, .. } => format!("its own checks fail: {objection}"),
             Self::FirstContents { .. } => "the run notes the data that exists before the first operation".to_owned(),
             Self::NotStopped {} => "does not stop in time, and is killed".to_owned(),
             Self::Upgraded {} => "runs the other release".to_owned(),
@@ -228,7 +230,7 @@ impl Fact {
             | Self::MessageReceived { from: text }
             | Self::Excused { from: text, .. }
             | Self::CommandBegan { name: text } => format!("<{}> {text}", self.name()),
-            Self::Judged { objection } => format!("<judged> {objection}"),
+            Self::Judged { objection, .. } => format!("<judged> {objection}"),
             Self::PowerLost { changes, lost } => format!("<loses power, and {lost} of {changes} unsynced writes>"),
             Self::AdminStep { name, step, does } => format!("<admin-step> {name} {step}: {does}"),
             Self::AdminBegan { name } | Self::AdminEnded { name } => format!("<{}> {name}", self.name()),

@@ -21,7 +21,7 @@
 //! | `run` | runs a plan |
 //! | `check` | the checkers and the evidence for obligations, which see only events |
 //! | `client` | the protocol of clients, and the client that runs the user's commands |
-//! | `facts` | the events that programs and clients cause, and excuses |
+//! | `facts` | the events that programs and clients cause, excuses, and the frozen phrases of fingerprints |
 //! | `spec` | the system file or compose file, its obligations, and the steps and knobs of plans |
 //! | `last_words` | finds the cause of an exit or a crash in a log |
 

@@ -9,7 +9,7 @@ use harness::{
 };
 
 use crate::{
-    facts::{COMMAND, Fact, Status, TestFailure, Way, WrongLines, excuse::Excuses},
+    facts::{COMMAND, Fact, Status, TestFailure, Way, WrongLines, excuse::Excuses, frozen},
     spec::Installed,
 };
 
@@ -27,27 +27,37 @@ impl Reports {
     /// No program exits or crashes by itself.
     pub const ENDS: Self = Self::new(|fact| match fact {
         Fact::Ready {} => Some(Ok(())),
-        Fact::Ended { how, site, .. } => broken("ended", format!("the program ended by itself: {how}"), site),
+        Fact::Ended { how, site, .. } => {
+            broken("ended", frozen::site(frozen::PROGRAM_ENDED, site), format!("the program ended by itself: {how}"))
+        }
         _ => None,
     });
     /// No log has an alarm.
     pub const ALARMS: Self = Self::new(|fact| match fact {
         Fact::Log { .. } => Some(Ok(())),
-        Fact::Alarm { text, line, site } => broken("alarm", format!("the log has a line with `{text}`: {line}"), site),
+        Fact::Alarm { text, line, site } => {
+            let site = frozen::site(&frozen::alarm(text, line), site);
+            broken("alarm", site, format!("the log has a line with `{text}`: {line}"))
+        }
         _ => None,
     });
     /// Each program comes back.
     pub const SILENCE: Self = Self::new(|fact| match fact {
         Fact::Ready {} => Some(Ok(())),
-        Fact::Silent { why, site, .. } => broken("silent", why.to_string(), site),
+        Fact::Silent { why, site, headline, .. } => {
+            // In the event files of earlier releases, the message is the frozen text.
+            let headline = headline.clone().unwrap_or_else(|| cause(why));
+            broken("silent", frozen::site(&headline, site), why.to_string())
+        }
         _ => None,
     });
     /// The client has no objection.
     pub const VERDICTS: Self = Self::new(|fact| match fact {
-        Fact::Judged { objection } if objection.is_empty() => Some(Ok(())),
-        Fact::Judged { objection } => {
-            let words = objection.split_once(": ").map_or("", |(_, words)| words);
-            broken("objection", objection.to_string(), &crate::last_words::cause_with_files(words))
+        Fact::Judged { objection, .. } if objection.is_empty() => Some(Ok(())),
+        Fact::Judged { objection, site } => {
+            // In the event files of earlier releases, the message is the frozen text.
+            let site = site.clone().unwrap_or_else(|| frozen::objection_site(objection));
+            broken("objection", site, objection.to_string())
         }
         _ => None,
     });
@@ -57,7 +67,7 @@ impl Reports {
         Fact::TestEnded { failure, .. } if failure.is_empty() => Some(Ok(())),
         Fact::TestEnded { failure, site, failures, .. } => {
             let rule = failures.first().map_or(Way::Fails, |first| first.way).as_str();
-            Some(Err(Box::new(Violation { site: site.clone(), ..*Violation::new(rule, failure.to_string()) })))
+            broken(rule, site.clone(), failure.to_string())
         }
         _ => None,
     });
@@ -66,8 +76,7 @@ impl Reports {
     pub const STATES: Self = Self::new(|fact| match fact {
         Fact::StateSurvived { .. } => Some(Ok(())),
         Fact::StateDiffers { name, kind, how, detail, .. } => {
-            let site = super::state::site(name, kind);
-            Some(Err(Box::new(Violation { site, ..*Violation::new(how.as_str(), detail.clone()) })))
+            broken(how.as_str(), super::state::site(name, kind), detail.clone())
         }
         _ => None,
     });
@@ -76,7 +85,8 @@ impl Reports {
     pub const PROCEDURES: Self = Self::new(|fact| match fact {
         Fact::AdminEnded { .. } => Some(Ok(())),
         Fact::AdminFailed { name, why, site, is_check: false } => {
-            broken("stuck", format!("the operator cannot finish: `{name}` fails {why}"), site)
+            let site = frozen::site(frozen::OPERATOR_STUCK, site);
+            broken("stuck", site, format!("the operator cannot finish: `{name}` fails {why}"))
         }
         _ => None,
     });
@@ -93,7 +103,7 @@ impl Reports {
             let part =
                 |before: &str, text: &str| if text.is_empty() { String::new() } else { format!("{before}{text}") };
             let detail = format!("`{message}` {what}{}{}", part(" at ", place), part(": ", details));
-            Some(Err(Box::new(Violation { site: message.to_string(), ..*Violation::new(rule, detail) })))
+            broken(rule, message.to_string(), detail)
         }
         _ => None,
     });
@@ -103,9 +113,8 @@ impl Reports {
     }
 }
 
-/// Returns a violation of `rule`. Its fingerprint has the first clause of `detail`, and then `site`.
-fn broken(rule: &'static str, detail: String, site: &str) -> Option<Judged> {
-    let site = if site.is_empty() { cause(&detail) } else { format!("{}: {site}", cause(&detail)) };
+/// Returns a violation. `rule` and `site` make its fingerprint, and `detail` is its message.
+fn broken(rule: &'static str, site: String, detail: String) -> Option<Judged> {
     Some(Err(Box::new(Violation { site, ..*Violation::new(rule, detail) })))
 }
 
@@ -137,7 +146,7 @@ pub(super) fn failures(reported: Failure, fact: &Fact) -> Vec<Failure> {
         }
         Fact::Silent { why, missing_file, .. } => reported.with_subject(file(missing_file)).quoting(why),
         Fact::Alarm { text, line, .. } => reported.with_subject(Subject::new(SubjectKind::Alarm, text)).quoting(line),
-        Fact::Judged { objection } => reported.quoting(objection),
+        Fact::Judged { objection, .. } => reported.quoting(objection),
         Fact::AdminFailed { name, why, .. } => {
             reported.with_subject(Subject::new(SubjectKind::Admin, name)).quoting(why)
         }
@@ -181,4 +190,34 @@ fn of_state(first: Failure, name: &str, others: &[WrongLines]) -> Vec<Failure> {
         first.further(&violation).with_subject(Subject::line(name, kind)).quoting(listing)
     };
     [first.clone()].into_iter().chain(others.iter().map(further)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn site(checker: &Reports, fact: serde_json::Value) -> String {
+        let fact = serde_json::from_value(fact).expect("the fact is valid");
+        (checker.judge)(&fact).expect("the checker knows the fact").expect_err("the fact is a violation").site
+    }
+
+    #[test]
+    fn a_reworded_message_does_not_change_the_site() {
+        let silent = json!({"fact": "silent", "why": "new words: x", "site": "db: x", "headline": "old words"});
+        assert_eq!(site(&Reports::SILENCE, silent), "old words: db: x");
+
+        let judged = json!({"fact": "judged", "objection": "new words: x", "site": "old words: x"});
+        assert_eq!(site(&Reports::VERDICTS, judged), "old words: x");
+    }
+
+    #[test]
+    fn facts_from_earlier_releases_keep_their_sites() {
+        let silent = json!({"fact": "silent", "why": "soon after its last start: x", "site": "db: x"});
+        assert_eq!(site(&Reports::SILENCE, silent), "soon after its last start: db: x");
+
+        let judged = json!({"fact": "judged", "objection": "`verify` fails: x"});
+        assert_eq!(site(&Reports::VERDICTS, judged), "verify fails: x");
+    }
 }

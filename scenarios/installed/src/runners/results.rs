@@ -15,7 +15,7 @@ use harness::cases::{CaseOutcome, TestCase};
 
 use super::{Commands, OF_HOOKS, OUTPUT, REPORTS, Runner, cases::Cases, junit, lines, summaries, tap};
 use crate::{
-    facts::{Status, TestFailure, Way},
+    facts::{Status, TestFailure, Way, frozen},
     last_words::{self, LastWords},
     spec::{secrets::Mask, test::Test},
 };
@@ -219,7 +219,7 @@ impl Progress {
             case: Some(name.to_owned()),
             // An entry of `known` for the name alone would also accept the cases within a group.
             site: if way == Way::Fails && self.cases.is_group(name) {
-                format!("{name} as a whole")
+                frozen::whole_group(name)
             } else {
                 name.to_owned()
             },
@@ -238,14 +238,14 @@ impl Progress {
         }
         let whole = |kind: &str, how: String| {
             let (site, subject) = match &*program {
-                "" if kind == "timeout" => (kind.to_owned(), "the test".to_owned()),
+                "" if kind == frozen::TEST_TIMEOUT => (kind.to_owned(), "the test".to_owned()),
                 "" => (whole_site(kind, &self.output), "the test".to_owned()),
                 _ => (format!("{kind}: {program}"), format!("the test program `{program}`")),
             };
             TestFailure { way: Way::Fails, case: None, site, message: format!("{subject} {how}"), text: String::new() }
         };
         match self.ended.filter(|_| !self.cases.has_timed_out) {
-            None if running.is_empty() => all.push(whole("timeout", format!("has not ended after {limit}"))),
+            None if running.is_empty() => all.push(whole(frozen::TEST_TIMEOUT, format!("has not ended after {limit}"))),
             None => all.extend(running.iter().map(|name| of_case(Way::Hangs, name))),
             Some(status) => {
                 let says_failed =
@@ -260,13 +260,13 @@ impl Progress {
                 }) || self.is_one_case;
                 match (Vec::from_iter(running.iter().filter(|name| !failed.contains(name))).as_slice(), status.code) {
                     ([], _) if self.is_incomplete => {
-                        all.push(whole("exit", "ends before its plan in TAP is complete".to_owned()))
+                        all.push(whole(frozen::TEST_EXIT, "ends before its plan in TAP is complete".to_owned()))
                     }
                     ([], _) if is_explained => {}
                     // Of several cases, any may have caused it.
                     ([name], _) => all.push(of_case(Way::Crashes, name)),
-                    (_, Some(code)) => all.push(whole("exit", format!("exits with status {code}"))),
-                    (_, None) => all.push(whole("signal", "is ended by a signal".to_owned())),
+                    (_, Some(code)) => all.push(whole(frozen::TEST_EXIT, format!("exits with status {code}"))),
+                    (_, None) => all.push(whole(frozen::TEST_SIGNAL, "is ended by a signal".to_owned())),
                 }
             }
         }

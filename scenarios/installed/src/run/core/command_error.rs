@@ -4,7 +4,10 @@ use std::fmt;
 
 use harness::plan::Nanos;
 
-use crate::last_words;
+use crate::{
+    facts::frozen::{self, FrozenText},
+    last_words,
+};
 
 /// A command that did not succeed. Faults often cause this, so it is an ordinary result and does not end the run.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -23,6 +26,17 @@ pub enum CommandError {
     NoPower { machine: String },
 }
 
+impl FrozenText for CommandError {
+    fn frozen_text(&self) -> String {
+        match self {
+            Self::Failed(output) => output.frozen_text(),
+            Self::TimedOut { limit, output } => frozen::timed_out(limit, &output.frozen_text()),
+            Self::MissedDeadline(output) => frozen::missed_deadline(&output.frozen_text()),
+            Self::NoPower { machine } => frozen::no_power(machine),
+        }
+    }
+}
+
 /// The part of a command's output that best explains its failure, as one line. `None` if there was no output.
 #[derive(Clone, Debug)]
 pub struct OutputTail(Option<String>);
@@ -39,6 +53,12 @@ impl fmt::Display for OutputTail {
     }
 }
 
+impl FrozenText for OutputTail {
+    fn frozen_text(&self) -> String {
+        self.0.as_deref().unwrap_or(frozen::NO_OUTPUT).to_owned()
+    }
+}
+
 /// The reason why a role, such as `leader`, could not be resolved to a machine.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum RoleError {
@@ -49,4 +69,14 @@ pub enum RoleError {
     Vacant { role: String },
     #[error("the command of `{role}` prints `{printed}`, which is no machine")]
     UnknownMachine { role: String, printed: String },
+}
+
+impl FrozenText for RoleError {
+    fn frozen_text(&self) -> String {
+        match self {
+            Self::CommandFailed { role, source } => frozen::role_command_fails(role, &source.frozen_text()),
+            Self::Vacant { role } => frozen::role_vacant(role),
+            Self::UnknownMachine { role, printed } => frozen::role_names_no_machine(role, printed),
+        }
+    }
 }

@@ -25,7 +25,10 @@ use super::{
 };
 use crate::{
     client::orders::{self, Notice, Order, Request, Start},
-    facts::{Answer, Fact},
+    facts::{
+        Answer, Fact,
+        frozen::{self, FrozenText},
+    },
     last_words::{LastWords, names_a_mistake, shown},
     run::core::{Core, Doubt, Stop, fail},
     spec::obligations::Obligation,
@@ -296,8 +299,12 @@ pub fn has_asked(core: &Core<'_>, node: usize) -> bool {
 
 /// Records the verdict of a client, or of `verify`. An objection that looks like a mistake of the set-up, such as a
 /// syntax error, needs a control.
-pub fn judged(core: &mut Core<'_>, host: usize, objection: String) -> Result<(), Stop> {
-    core.fact(host, Fact::Judged { objection: Text::from(&objection[..]) });
+pub fn judged(core: &mut Core<'_>, host: usize, verdict: Result<(), impl FrozenText>) -> Result<(), Stop> {
+    let (objection, site) = match verdict {
+        Ok(()) => (String::new(), None),
+        Err(error) => (error.to_string(), Some(frozen::objection_site(&error.frozen_text()))),
+    };
+    core.fact(host, Fact::Judged { objection: Text::from(&objection[..]), site });
     match names_a_mistake(&objection) && core.recorder.has_violation() {
         true => Err(Stop::Doubted(Doubt { table: None, mistake: objection })),
         false => Ok(()),

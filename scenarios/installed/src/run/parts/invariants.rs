@@ -7,7 +7,7 @@ use machine::cluster::ProgramId;
 
 use super::{operator::Operator, programs::Programs, servers::Servers};
 use crate::{
-    facts::Fact,
+    facts::{Fact, frozen::FrozenText as _},
     last_words::cause_with_files,
     run::core::{CommandError, Core, Stop},
     spec::{
@@ -162,7 +162,7 @@ pub fn answered(core: &mut Core<'_>, invariant: &Invariant, (node, asked_ns, val
 /// Records that the command of an invariant has reported a violation, and ends the run.
 pub fn objects<T>(core: &mut Core<'_>, invariant: &Invariant, node: usize, why: &CommandError) -> Result<T, Stop> {
     let name = Text::from(&invariant.name[..]);
-    let site = format!("{}: {}", invariant.name, cause_with_files(&why.to_string()));
+    let site = format!("{}: {}", invariant.name, cause_with_files(&why.frozen_text()));
     core.fact(node, Fact::Objected { name, why: Text::from(format!("on {}: {why}", core.name(node))), site });
     Err(Stop::Violated)
 }

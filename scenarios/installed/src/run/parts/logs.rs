@@ -21,6 +21,7 @@ use crate::{
     facts::{
         Fact,
         excuse::{Cause, Excused},
+        frozen::{self, FrozenText},
     },
     last_words::{self, CrashReport, CrashReports, LastWords, shown},
     run::core::{Core, LOOK, Phase, Stop, fail},
@@ -81,7 +82,7 @@ impl Followed {
 pub struct WithLogTail<E> {
     pub error: E,
     /// `None` if the log is empty.
-    log_tail: Option<String>,
+    pub log_tail: Option<String>,
 }
 
 impl<E: fmt::Display> fmt::Display for WithLogTail<E> {
@@ -90,6 +91,12 @@ impl<E: fmt::Display> fmt::Display for WithLogTail<E> {
             Some(line) => write!(f, "{}; its log ends with `{line}`", self.error),
             None => self.error.fmt(f),
         }
+    }
+}
+
+impl<E: FrozenText> FrozenText for WithLogTail<E> {
+    fn frozen_text(&self) -> String {
+        frozen::with_log_tail(&self.error.frozen_text(), self.log_tail.as_deref())
     }
 }
 

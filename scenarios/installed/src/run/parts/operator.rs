@@ -15,7 +15,7 @@ use super::{
     servers::Servers,
 };
 use crate::{
-    facts::Fact,
+    facts::{Fact, frozen::FrozenText as _},
     last_words::cause_with_files,
     run::core::{CommandError, Core, Stop},
     spec::operator::Command,
@@ -183,7 +183,7 @@ impl Operator {
 /// attempt might cover up what it has seen.
 pub fn objects<T>(core: &mut Core<'_>, admin: usize, node: usize, why: &CommandError) -> Result<T, Stop> {
     let name = &core.system.operator.admins[admin].name;
-    let site = format!("{name}: {}", cause_with_files(&why.to_string()));
+    let site = format!("{name}: {}", cause_with_files(&why.frozen_text()));
     let why = format!("for {}: {why}", core.name(node)).into();
     core.fact(node, Fact::AdminFailed { name: Text::from(&name[..]), why, site, is_check: true });
     Err(Stop::Violated)

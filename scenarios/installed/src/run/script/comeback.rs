@@ -8,7 +8,7 @@ use harness::plan::Nanos;
 
 use super::{recovery::silent, start::wait_until_ready_unless};
 use crate::{
-    facts::Fact,
+    facts::{Fact, frozen::NoRecovery},
     run::{
         core::{Stop, Task},
         parts::servers::NotReady,
@@ -19,16 +19,13 @@ use crate::{
 /// A program must stay up for this much longer than it did before any of its failures.
 pub const MARGIN: Nanos = Nanos::secs(2);
 
-/// The words for a program that never stays up.
-const ENDS_AGAIN: &str = "it ends again and again";
-
 /// A program that has not come back.
 struct Absence {
     node: usize,
     /// The sentence for the report.
     why: String,
-    /// The words that tell this failure from others.
-    words: String,
+    /// The description for the fingerprint.
+    frozen: NoRecovery,
     /// The end of the time that the program had.
     until_ns: u64,
 }
@@ -45,7 +42,7 @@ pub fn await_programs(world: &mut World<'_>) -> Result<(), Stop> {
         world.start(node)?;
         absence = first_absence(world)?;
     }
-    absence.map_or(Ok(()), |Absence { node, why, words, .. }| silent(world, node, why, &words))
+    absence.map_or(Ok(()), |Absence { node, why, frozen, .. }| silent(world, node, why, &frozen))
 }
 
 /// Waits for each program, at most for the time of recovery. A crash loop of any program ends the wait.
@@ -60,9 +57,9 @@ fn first_absence(world: &mut World<'_>) -> Result<Option<Absence>, Stop> {
                 Some(failing) => (failing, world.logs().with_last_words(failing, NotReady::Exited)),
                 None => (node, why),
             };
-            let words = why.to_string().split([';', ':']).next().unwrap_or_default().to_owned();
+            let frozen = NoRecovery::not_ready(recovery, why.error.frozen_summary());
             let why = format!("{recovery} after all faults had ended: {why}");
-            return Ok(Some(Absence { node, why, words, until_ns }));
+            return Ok(Some(Absence { node, why, frozen, until_ns }));
         }
         world.witness().serves(node);
         world.fact(node, Fact::Ready {});
@@ -70,7 +67,8 @@ fn first_absence(world: &mut World<'_>) -> Result<Option<Absence>, Stop> {
     for node in world.machines().nodes() {
         let until_ns = world.after(recovery);
         if !stays_up(world, node)? {
-            return Ok(Some(Absence { node, why: ends_again(world, node), words: ENDS_AGAIN.to_owned(), until_ns }));
+            let (why, frozen) = describe_crash_loop(world, node);
+            return Ok(Some(Absence { node, why, frozen, until_ns }));
         }
     }
     Ok(None)
@@ -78,11 +76,14 @@ fn first_absence(world: &mut World<'_>) -> Result<Option<Absence>, Stop> {
 
 /// Reports a program that never stays up.
 pub fn report_loop(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
-    silent(world, node, ends_again(world, node), ENDS_AGAIN)
+    let (why, frozen) = describe_crash_loop(world, node);
+    silent(world, node, why, &frozen)
 }
 
-fn ends_again(world: &World<'_>, node: usize) -> String {
-    world.logs().with_last_words(node, format!("{ENDS_AGAIN}, although all faults have ended")).to_string()
+/// Returns the message for a program that never stays up, and the description for its fingerprint.
+fn describe_crash_loop(world: &World<'_>, node: usize) -> (String, NoRecovery) {
+    let message = world.logs().with_last_words(node, "it ends again and again, although all faults have ended");
+    (message.to_string(), NoRecovery::crash_loop(message.log_tail.as_deref()))
 }
 
 /// Whether the program of a node stays up. If it has exited with a failure, as `restart` allows, it must now run for

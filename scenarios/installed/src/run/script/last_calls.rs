@@ -3,12 +3,11 @@
 //! `verify` or the end of a client may have removed the data by then. So a function is to blame only while a write
 //! works.
 
-use std::fmt::Display;
-
 use harness::plan::Nanos;
 
 use super::recovery::silent;
 use crate::{
+    facts::frozen::{FrozenText, NoRecovery},
     run::{core::Stop, world::World},
     spec::terms::Gap,
 };
@@ -22,7 +21,7 @@ pub enum Failed<E> {
 }
 
 /// Repeats an attempt until it succeeds, at most for the time of recovery plus `further`.
-pub fn demand<E: Display>(
+pub fn demand<E: FrozenText>(
     world: &mut World<'_>,
     name: &str,
     further: Nanos,
@@ -44,7 +43,8 @@ pub fn demand<E: Display>(
         (Ok(()), _) => Ok(()),
         (Err(()), Some(why)) => {
             let first = world.machines().holders()[0];
-            silent(world, first, format!("no `{name}` works although all faults have ended: {why}"), &why.to_string())
+            let frozen = NoRecovery::function_fails(name, why.frozen_text());
+            silent(world, first, format!("no `{name}` works although all faults have ended: {why}"), &frozen)
         }
         (Err(()), None) => {
             world.gap(Gap::LastCalls.with(&[name]));

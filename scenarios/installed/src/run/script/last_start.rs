@@ -11,6 +11,7 @@ use super::{
     start::wait_until_ready,
 };
 use crate::{
+    facts::frozen::NoRecovery,
     run::{core::Stop, world::World},
     spec::terms::Gap,
 };
@@ -88,7 +89,7 @@ fn demand_ready(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
     }
     let until_ns = world.after(world.system().limits.recovery);
     wait_until_ready(world, node, until_ns)?.or_else(|why| {
-        let words = why.to_string().split([';', ':']).next().unwrap_or_default().to_owned();
-        silent(world, node, format!("soon after its last start: {why}"), &words)
+        let frozen = NoRecovery::not_ready_after_last_start(why.error.frozen_summary());
+        silent(world, node, format!("soon after its last start: {why}"), &frozen)
     })
 }

@@ -6,7 +6,7 @@
 use harness::{event::Text, plan::Nanos, run::Failure};
 
 use crate::{
-    facts::Fact,
+    facts::{Fact, frozen},
     last_words::shown,
     run::{core::Phase, parts::programs::Owner, world::World},
 };
@@ -28,6 +28,14 @@ pub fn report(world: &mut World<'_>, error: Failure) -> Result<(), Failure> {
     let place = found.place.map(|place| format!(", and was last seen in {place}")).unwrap_or_default();
     let why = format!("the program is stuck in a loop: `{}` computes without end{place}", shown(&found.process));
     let site = world.core().kind(node);
-    world.fact(node, Fact::Silent { why: Text::from(why), site, missing_file: None });
+    world.fact(
+        node,
+        Fact::Silent {
+            why: Text::from(why),
+            site,
+            missing_file: None,
+            headline: Some(frozen::ENDLESS_LOOP.to_owned()),
+        },
+    );
     Ok(())
 }

@@ -2,8 +2,6 @@
 //!
 //! Faults go on meanwhile, and end at their time. A step fails only if the time of recovery has passed after that.
 
-use std::fmt::Display;
-
 use harness::{
     event::{SimulatorEvent, Text},
     plan::Nanos,
@@ -20,6 +18,7 @@ use crate::{
     facts::{
         Entries, Fact,
         excuse::{Cause, Kept},
+        frozen::FrozenText,
     },
     last_words::{cause_with_files, names_a_mistake},
     run::{
@@ -52,6 +51,15 @@ enum RoleCommandError {
     Role(RoleError),
     #[error(transparent)]
     Command(CommandError),
+}
+
+impl FrozenText for RoleCommandError {
+    fn frozen_text(&self) -> String {
+        match self {
+            Self::Role(error) => error.frozen_text(),
+            Self::Command(error) => error.frozen_text(),
+        }
+    }
 }
 
 /// A procedure that runs.
@@ -270,7 +278,7 @@ fn act(world: &mut World<'_>, procedure: &mut Procedure<'_>, step: &Move, nodes:
 }
 
 /// Makes attempts until one succeeds.
-fn insist<T, E: Display>(
+fn insist<T, E: FrozenText>(
     world: &mut World<'_>,
     procedure: &Procedure<'_>,
     mut node: usize,
@@ -281,7 +289,7 @@ fn insist<T, E: Display>(
 
 /// Makes attempts until one succeeds. Each attempt may set `node` to the node that it is about, for the log and the
 /// report.
-fn insist_on<T, E: Display>(
+fn insist_on<T, E: FrozenText>(
     world: &mut World<'_>,
     procedure: &Procedure<'_>,
     node: &mut usize,
@@ -307,13 +315,13 @@ fn insist_on<T, E: Display>(
 
 /// Reports a step that has failed for the whole time of recovery. If the step has never worked, a control tests the
 /// system file.
-fn give_up(world: &mut World<'_>, procedure: &Procedure<'_>, node: usize, why: &impl Display) -> Stop {
+fn give_up(world: &mut World<'_>, procedure: &Procedure<'_>, node: usize, why: &impl FrozenText) -> Stop {
     let Procedure { admin, errand, step, .. } = *procedure;
     let name = &admin.name;
     let machine = world.name(node);
     let does = &procedure.present().action;
     let words = if admin.is_command { String::new() } else { format!("step {step}, `{}`: ", does.word()) };
-    let site = format!("{name}: {}", cause_with_files(&why.to_string()));
+    let site = format!("{name}: {}", cause_with_files(&why.frozen_text()));
     let is_check = matches!(does, Do::Check(_));
     let fact = Fact::AdminFailed {
         name: Text::from(&name[..]),

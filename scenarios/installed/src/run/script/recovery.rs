@@ -1,13 +1,10 @@
 //! The end of a run: all data is read, and a write must succeed again.
 
-use harness::{
-    event::{SimulatorEvent, Text},
-    verdict,
-};
+use harness::event::{SimulatorEvent, Text};
 
 use super::{comeback::await_programs, invariants::ask_at_rest, start::check_ready, work::repeat_commands};
 use crate::{
-    facts::{Fact, excuse::Excused},
+    facts::{Fact, excuse::Excused, frozen::NoRecovery},
     last_words::{cause, clauses, files},
     run::{
         core::Stop,
@@ -82,15 +79,22 @@ pub fn lose_if_damaged(world: &mut World<'_>, node: usize) -> Result<bool, Stop>
     Ok(is_excused)
 }
 
-/// Reports that a machine has not recovered, and ends the run. `words` tell this failure from others.
-pub fn silent<T>(world: &mut World<'_>, node: usize, why: String, words: &str) -> Result<T, Stop> {
+/// Reports that a machine has not recovered, and ends the run. `message` is for the report, and `frozen` describes the
+/// same failure for the fingerprint.
+pub fn silent<T>(world: &mut World<'_>, node: usize, mut message: String, frozen: &NoRecovery) -> Result<T, Stop> {
     let ended = world.logs().last_reason(node).filter(|_| !world.servers().runs(node));
-    let ended = ended.map_or_else(|| files(words), |lines| clauses(&lines));
-    let site = format!("{}: {}{ended}", world.core().kind(node), cause(words));
-    // The fingerprint has the first clause of the text, so the explanation must not become a part of that.
-    let explained = why.clone() + &missing::explanation(world.core(), world.programs(), node, &why);
-    let missing_file = missing::removal(world.core(), node, &why).map(|removal| removal.path);
-    let why = if verdict::cause(&explained) == verdict::cause(&why) { explained } else { why };
-    world.fact(node, Fact::Silent { why: Text::from(why), site, missing_file });
+    let ended = ended.map_or_else(|| files(&frozen.reason), |lines| clauses(&lines));
+    let site = format!("{}: {}{ended}", world.core().kind(node), cause(&frozen.reason));
+
+    let explanation = missing::explanation(world.core(), world.programs(), node, &message);
+    let missing_file = missing::removal(world.core(), node, &message).map(|removal| removal.path);
+    // Earlier releases cut the headline from the message, and so left out an explanation that would have extended it.
+    // This keeps their messages.
+    if frozen.headline_ignores(&explanation) {
+        message += &explanation;
+    }
+
+    let headline = Some(frozen.headline());
+    world.fact(node, Fact::Silent { why: Text::from(message), site, missing_file, headline });
     Err(Stop::Violated)
 }

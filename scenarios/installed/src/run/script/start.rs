@@ -6,6 +6,7 @@ use harness::plan::Nanos;
 use machine::{Program, cluster::HostId};
 
 use crate::{
+    facts::frozen::{self, FrozenText},
     last_words::shown,
     run::{
         core::{CommandError, Phase, Stop, fail},
@@ -47,6 +48,16 @@ pub enum SetupError {
     WriteFile { path: String, source: CommandError },
     #[error("`setup` of `{machine}` fails: {source}")]
     SetupCommand { machine: String, source: CommandError },
+}
+
+impl FrozenText for SetupError {
+    fn frozen_text(&self) -> String {
+        match self {
+            Self::ChownDisk(source) => frozen::chown_fails(&source.frozen_text()),
+            Self::WriteFile { path, source } => frozen::write_file_fails(path, &source.frozen_text()),
+            Self::SetupCommand { machine, source } => frozen::setup_fails(machine, &source.frozen_text()),
+        }
+    }
 }
 
 /// A node that cannot start yet, because a node in its `after` key has not reached the required state.

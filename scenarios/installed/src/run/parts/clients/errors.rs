@@ -2,6 +2,8 @@
 
 use std::{fmt, process::ExitStatus};
 
+use crate::facts::frozen::{self, FrozenText};
+
 /// The reason why a client's operation did not succeed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum OperationError {
@@ -13,6 +15,16 @@ pub enum OperationError {
     Unexplained,
     #[error(transparent)]
     ClientDown(#[from] ClientDown),
+}
+
+impl FrozenText for OperationError {
+    fn frozen_text(&self) -> String {
+        match self {
+            Self::Reported(text) => text.clone(),
+            Self::Unexplained => frozen::NO_ERROR_REPORTED.to_owned(),
+            Self::ClientDown(error) => error.frozen_text(),
+        }
+    }
 }
 
 /// A client that exited, was killed, or does not answer.
@@ -50,3 +62,15 @@ impl fmt::Display for ClientDown {
 }
 
 impl std::error::Error for ClientDown {}
+
+impl FrozenText for ClientDown {
+    fn frozen_text(&self) -> String {
+        let client = if self.is_worker { frozen::WORKER } else { frozen::CLIENT };
+        let text = match self.end {
+            None => frozen::client_hangs(client),
+            Some(End::Exited(status)) => frozen::client_exited(client, status),
+            Some(End::Dismissed) => frozen::client_killed(client),
+        };
+        frozen::with_client_log(&text, self.log_tail.as_deref())
+    }
+}

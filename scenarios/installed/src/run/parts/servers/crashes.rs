@@ -8,7 +8,7 @@ use harness::{Body, event::Text};
 
 use super::{Around, QUIET_START, Servers, errors::Manner};
 use crate::{
-    facts::{Fact, Status, excuse::Excused},
+    facts::{Fact, Status, excuse::Excused, frozen},
     last_words::{self, CrashReport},
     run::{
         core::Core,
@@ -195,7 +195,7 @@ impl Servers {
     fn keep_survived_crash(&mut self, around: &mut Around<'_, '_>, node: usize, report: &CrashReport) {
         let is_damaged = around.core.is_excused(node, Excused::Silence);
         if !is_damaged && !report.gives_up() && self.error(around, node, Manner::Crash, report.error()).is_none() {
-            let end = End::new(around.core, node, ["one of its processes crashes", "exit"], Some(report.error()));
+            let end = End::new(around.core, node, ["one of its processes crashes", frozen::EXIT], Some(report.error()));
             self.keep_late_crash(around.core, node, end.with_report(Some(report)));
         }
         around.logs.settle_fatal_report(node);

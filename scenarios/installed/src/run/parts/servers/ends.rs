@@ -13,6 +13,7 @@ use crate::{
     facts::{
         Fact, Status,
         excuse::{Cause, Excused},
+        frozen,
     },
     last_words::{self, LastWords},
     run::{
@@ -148,7 +149,8 @@ impl Servers {
         let has_crashed = report.is_some() || around.logs.has_panic(node) && !status.success();
         if let Some(reason) = around.logs.with_report(node, reason, report.as_ref()).filter(|_| has_crashed) {
             self.excuse_error(around, node, Manner::Crash, &reason);
-            let end = End::new(around.core, node, ["it panics while it stops", "panic while it stops"], Some(&reason));
+            let end =
+                End::new(around.core, node, ["it panics while it stops", frozen::PANIC_DURING_STOP], Some(&reason));
             let end = end.with_status(self.all[node].status.map(Status::from).unwrap_or_default());
             self.report(around.core, node, end.with_report(report.as_ref()));
         }
@@ -171,7 +173,7 @@ impl Servers {
         }
         self.kill(core, node, Exit::Exited(Text::from(status.to_string())));
         // Without a reason in the log, only the status tells exits apart.
-        let kind = if reason.is_some() { "exit".to_owned() } else { format!("silent exit, {}", spelled(status)) };
+        let kind = if reason.is_some() { frozen::EXIT.to_owned() } else { frozen::silent_exit(&spelled(status)) };
         let end = End::new(core, node, [&status.to_string(), &kind], reason.as_deref()).with_report(report.as_ref());
         let end = end.with_status(status).with_missing(core, around.programs, node, reason.as_deref());
         let end = end.with_earlier_error(around.logs.earlier_fatal(node, core.now_ns()));
@@ -278,7 +280,7 @@ impl Servers {
         }
         let name = last_words::shown(&death.path.file_name().unwrap_or_default().to_string_lossy());
         let plain = name.replace(char::is_numeric, "");
-        let kind = format!("{signal} in {}", plain.trim_end_matches(['.', '-']));
+        let kind = frozen::killed_by_signal(signal, plain.trim_end_matches(['.', '-']));
         let end = End::new(around.core, node, [&format!("`{name}` dies of {signal}"), &kind], reason.as_deref());
         let end = end.with_status(ExitStatus::from_raw(death.signal));
         let end = end.with_function(death.function.as_deref()).with_report(report.as_ref());

@@ -1,6 +1,9 @@
 //! The reasons why a server cannot be used yet.
 
-use crate::run::core::CommandError;
+use crate::{
+    facts::frozen::{self, FrozenText},
+    run::core::CommandError,
+};
 
 /// The reason why a server does not count as ready.
 #[derive(Debug, thiserror::Error)]
@@ -16,4 +19,26 @@ pub enum NotReady {
     /// The node's `ready` command failed.
     #[error("`{command}` fails: {source}")]
     CommandFailed { command: String, source: CommandError },
+}
+
+impl NotReady {
+    /// Returns a shorter form of the frozen text, without the hint and without the output of the `ready` command.
+    pub fn frozen_summary(&self) -> String {
+        match self {
+            Self::Exited | Self::NoPort => self.frozen_text(),
+            Self::MissingPort(port) => frozen::missing_port(*port),
+            Self::CommandFailed { command, .. } => frozen::ready_command(command),
+        }
+    }
+}
+
+impl FrozenText for NotReady {
+    fn frozen_text(&self) -> String {
+        match self {
+            Self::Exited => frozen::SERVER_EXITED.to_owned(),
+            Self::MissingPort(port) => frozen::missing_port_with_hint(*port),
+            Self::NoPort => frozen::NO_PORT.to_owned(),
+            Self::CommandFailed { command, source } => frozen::command_fails(command, &source.frozen_text()),
+        }
+    }
 }

@@ -11,7 +11,11 @@ use crate::{
         parts::Parts,
     },
     client::orders::{Kind, Request, What},
-    facts::{Fact, text},
+    facts::{
+        Fact,
+        frozen::{self, FrozenText},
+        text,
+    },
     run::{
         core::{CommandError, Phase, Stop, fail},
         parts::{
@@ -57,6 +61,16 @@ pub enum ReadError {
     Operation(OperationError),
     #[error("no client can read")]
     NoReader,
+}
+
+impl FrozenText for ReadError {
+    fn frozen_text(&self) -> String {
+        match self {
+            Self::Dump(error) => error.frozen_text(),
+            Self::Operation(error) => error.frozen_text(),
+            Self::NoReader => frozen::NO_READER.to_owned(),
+        }
+    }
 }
 
 /// The contents of a machine so far, and the keys that are still to be read.

@@ -13,7 +13,10 @@ use super::{
 use crate::{
     check::ledger::{Contents, plain, quoted},
     client::orders::{Kind, What},
-    facts::{Fact, Function},
+    facts::{
+        Fact, Function,
+        frozen::{self, FrozenText, NoRecovery},
+    },
     run::{
         core::{Stop, fail},
         parts::clients::{ANSWER_MAX, OperationError},
@@ -38,6 +41,16 @@ enum LastWriteError {
     NotVisible { value: String },
 }
 
+impl FrozenText for LastWriteError {
+    fn frozen_text(&self) -> String {
+        match self {
+            Self::Write(error) => error.frozen_text(),
+            Self::Read(error) => error.frozen_text(),
+            Self::NotVisible { value } => frozen::write_not_visible(&quoted(value)),
+        }
+    }
+}
+
 /// Demands that a write succeeds, if the clients make any.
 pub fn write_again(world: &mut World<'_>) -> Result<(), Stop> {
     let reply = if keys(world).can(Kind::Write) {
@@ -51,7 +64,8 @@ pub fn write_again(world: &mut World<'_>) -> Result<(), Stop> {
     match reply {
         Ok(()) => world.fact(first, Fact::Ready {}),
         Err(why) => {
-            silent(world, first, format!("no write works although all faults have ended: {why}"), &why.to_string())?
+            let frozen = NoRecovery::write_fails(why.frozen_text());
+            silent(world, first, format!("no write works although all faults have ended: {why}"), &frozen)?
         }
     }
     if world.system().client.is_linearizable { try_wrong_cas(world) } else { Ok(()) }

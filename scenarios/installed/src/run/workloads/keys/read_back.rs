@@ -11,7 +11,10 @@ use super::{
 use crate::{
     check::ledger::{Contents, entries, plain},
     client::orders::Kind,
-    facts::Fact,
+    facts::{
+        Fact,
+        frozen::{FrozenText as _, NoRecovery},
+    },
     run::{core::Stop, parts::clients::OperationError, script::recovery::silent, world::World},
     spec::{settings::Holds, terms::Gap},
 };
@@ -50,7 +53,8 @@ pub fn read_back(world: &mut World<'_>) -> Result<(), Stop> {
     match error {
         _ if world.recorder().has_violation() => Err(Stop::Violated),
         Some(why) => {
-            silent(world, parts[0], format!("`read` fails although all faults have ended: {why}"), &why.to_string())
+            let frozen = NoRecovery::read_fails("read", why.frozen_text());
+            silent(world, parts[0], format!("`read` fails although all faults have ended: {why}"), &frozen)
         }
         None => Ok(()),
     }

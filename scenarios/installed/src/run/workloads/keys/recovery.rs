@@ -13,9 +13,12 @@ use super::{
 use crate::{
     check::ledger,
     client::orders::Kind,
-    facts::Fact,
+    facts::{
+        Fact,
+        frozen::{self, FrozenText, NoRecovery},
+    },
     run::{
-        core::{Stop, fail},
+        core::{CommandError, Stop, fail},
         parts::{
             clients::{ANSWER_MAX, has_asked, judged},
             commands::of_client,
@@ -31,6 +34,17 @@ use crate::{
 
 /// The most keys that are read at the end although no operation had them.
 const UNUSED_KEYS_MAX: u64 = 8;
+
+/// A failure of the `verify` command, which counts as a violation.
+#[derive(Debug, thiserror::Error)]
+#[error("`verify` fails: {0}")]
+struct VerifyError(#[source] CommandError);
+
+impl FrozenText for VerifyError {
+    fn frozen_text(&self) -> String {
+        frozen::command_fails("verify", &self.0.frozen_text())
+    }
+}
 
 /// Waits until the clients have done their work. A client that goes on for too long ends the run without a verdict.
 pub fn wait_for_clients(world: &mut World<'_>) -> Result<(), Stop> {
@@ -80,7 +94,8 @@ pub fn judge_contents(world: &mut World<'_>) -> Result<(), Stop> {
         }
         Err(QueryError { node, .. }) if lose_if_damaged(world, node)? => judge_contents(world),
         Err(QueryError { node, error }) => {
-            silent(world, node, format!("`{name}` fails although all faults have ended: {error}"), &error.to_string())
+            let frozen = NoRecovery::read_fails(name, error.frozen_text());
+            silent(world, node, format!("`{name}` fails although all faults have ended: {error}"), &frozen)
         }
     }
 }
@@ -104,10 +119,9 @@ pub fn finish(world: &mut World<'_>) -> Result<(), Stop> {
 pub fn verify(world: &mut World<'_>) -> Result<(), Stop> {
     let Some(verify) = &world.system().client.verify else { return Ok(()) };
     let program = of_client(world.machines(), verify, 0);
-    let verdict = world.ask(world.machines().client(0), &program, ANSWER_MAX)?;
-    let objection = verdict.err().map(|why| format!("`verify` fails: {why}")).unwrap_or_default();
+    let verdict = world.ask(world.machines().client(0), &program, ANSWER_MAX)?.map(drop).map_err(VerifyError);
     world.witness().meet(Sort::Verify.named(""));
     world.note_test(world.machines().nodes().any(|node| has_asked(world.core(), node)));
     let host = world.machines().client(0);
-    judged(world.core_mut(), host, objection)
+    judged(world.core_mut(), host, verdict)
 }

@@ -13,11 +13,8 @@ use serde_json::Value;
 use super::{bursts::Bursts, client_id, programs};
 use crate::{
     check::evidence::KEYS,
-    client::{
-        MISMATCH,
-        orders::{Kind, Notice, Start},
-    },
-    facts::{Answer, Function, OTHER_VALUE, Operation, text},
+    client::orders::{Kind, Notice, Start},
+    facts::{Answer, Function, OTHER_VALUE, Operation, frozen::MISMATCH, text},
     last_words::shown,
     run::{
         core::{Core, Phase, Stop, fail},
@@ -355,17 +352,17 @@ impl Keys {
             return Ok(());
         }
         let known = clients.get(client_id(client));
-        let end = known.trouble().to_string();
+        let end = known.trouble();
         let has_command = core.system.client.command.is_some();
         if is_not_found(status) && !has_worked {
-            return not_found("`command` of the client", &end);
+            return not_found("`command` of the client", &end.to_string());
         }
         // A client that never got to work has no opinion about the system.
         let never_worked = !has_talked || (known.has_imported() || self.has_operations(client)) && !has_worked;
         match status.success() {
-            false if never_worked || !has_command => fail("client-works", end),
+            false if never_worked || !has_command => fail("client-works", end.to_string()),
             _ if !has_command => Ok(()),
-            has_succeeded => judged(core, known.host(), if has_succeeded { String::new() } else { end }),
+            has_succeeded => judged(core, known.host(), if has_succeeded { Ok(()) } else { Err(end) }),
         }
     }
 

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     check::{evidence::Evidence::Against, state::Varying},
-    facts::Fact,
+    facts::{Fact, frozen::FrozenText as _},
     last_words::{cause_with_files, shown},
     run::{
         core::{NoEffect, Phase, Stop, fail},
@@ -352,7 +352,7 @@ fn finish(
     let Err(why) = reply else { return Ok(Ok(())) };
     if world.programs().status(program) == Some(OBJECTION) && world.phase() >= Phase::Work {
         let node = survival(world).reference().unwrap_or(0);
-        let site = format!("apply: {}", cause_with_files(&why.to_string()));
+        let site = format!("apply: {}", cause_with_files(&why.frozen_text()));
         let why = format!("on {}: {why}", world.name(node)).into();
         world.fact(node, Fact::Objected { name: "apply".into(), why, site });
         return Err(Stop::Violated);

@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     check::judge::Judge,
+    facts::frozen::{self, FrozenText, NoRecovery},
     run::{
         core::{Stop, fail},
         parts::clients::{ClientDown, has_asked},
@@ -38,6 +39,18 @@ enum FinalCallError {
     /// The queue could not be emptied.
     #[error("`{machine}` gives no data (for an empty queue, `take` must return nothing): {source}")]
     Drain { machine: String, source: CallError },
+}
+
+impl FrozenText for FinalCallError {
+    fn frozen_text(&self) -> String {
+        match self {
+            Self::WorkerDown(source) => frozen::worker_down(&source.frozen_text()),
+            Self::NoMoney => frozen::NO_MONEY.to_owned(),
+            Self::Write { function, source } => frozen::final_write_fails(function.as_str(), &source.frozen_text()),
+            Self::Read { machine, source } => frozen::final_read_fails(machine, &source.frozen_text()),
+            Self::Drain { machine, source } => frozen::drain_fails(machine, &source.frozen_text()),
+        }
+    }
 }
 
 /// Waits for the last operations of the workers, and ends them. That frees their leases and their messages.
@@ -129,7 +142,8 @@ fn demand_rise(world: &mut World<'_>) -> Result<(), Stop> {
     } else if !has_risen {
         let first = world.machines().holders()[0];
         let why = "an `add` was confirmed, but the sum does not rise";
-        return silent(world, first, format!("although all faults have ended, {why}"), why);
+        let frozen = NoRecovery::workload_fails(frozen::COUNTER_STUCK.to_owned());
+        return silent(world, first, format!("although all faults have ended, {why}"), &frozen);
     }
     Ok(())
 }
@@ -209,12 +223,10 @@ fn write_and_read_at_last(world: &mut World<'_>) -> Result<(), Stop> {
     })?;
     match (last, unread) {
         (Err(Some(_)), Some(node)) if lose_if_damaged(world, node)? => write_and_read_at_last(world),
-        (Err(Some(why)), _) => silent(
-            world,
-            world.machines().holders()[0],
-            format!("although all faults have ended, {why}"),
-            &why.to_string(),
-        ),
+        (Err(Some(why)), _) => {
+            let frozen = NoRecovery::workload_fails(why.frozen_text());
+            silent(world, world.machines().holders()[0], format!("although all faults have ended, {why}"), &frozen)
+        }
         _ => Ok(()),
     }
 }

@@ -12,6 +12,7 @@ use crate::{
         orders::What,
         results::{has_content, position},
     },
+    facts::frozen::{self, FrozenText},
     last_words::shown,
     run::{
         core::Stop,
@@ -39,6 +40,17 @@ pub enum CallError {
     /// The system refused to let the holder of a lease renew or release it.
     #[error("it says no to the holder")]
     HolderRefused,
+}
+
+impl FrozenText for CallError {
+    fn frozen_text(&self) -> String {
+        match self {
+            Self::Operation(error) => error.frozen_text(),
+            Self::UselessResult { result } => frozen::useless_result(result),
+            Self::EndlessResults => frozen::ENDLESS_RESULTS.to_owned(),
+            Self::HolderRefused => frozen::HOLDER_REFUSED.to_owned(),
+        }
+    }
 }
 
 /// Starts a worker. Returns its position.

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use harness::plan::Nanos;
 
 use crate::{
-    facts::{Status, TestFailure, Way},
+    facts::{Status, TestFailure, Way, frozen},
     last_words::{cases_run, failed_cases},
     runners::{ResultsError, excerpt, lost_failure, whole_site, without_colours},
 };
@@ -43,9 +43,9 @@ impl Output {
     pub fn failures(&self, ended: Option<Status>, timeout: Nanos) -> Vec<TestFailure> {
         let (kind, how) = match ended.map(|status| status.code) {
             Some(Some(0)) => return Vec::new(),
-            Some(Some(code)) => ("exit", format!("exits with status {code}")),
-            Some(None) => ("signal", "is ended by a signal".to_owned()),
-            None => ("timeout", format!("has not ended after {timeout} of simulated time")),
+            Some(Some(code)) => (frozen::TEST_EXIT, format!("exits with status {code}")),
+            Some(None) => (frozen::TEST_SIGNAL, "is ended by a signal".to_owned()),
+            None => (frozen::TEST_TIMEOUT, format!("has not ended after {timeout} of simulated time")),
         };
         let failure = |case, site, message| TestFailure { way: Way::Fails, case, site, message, text: String::new() };
         let mut seen = BTreeSet::new();
@@ -55,7 +55,7 @@ impl Output {
             |name: String| failure(Some(name.clone()), name.clone(), format!("`{name}` fails, and the test {how}"));
         let mut all = Vec::from_iter(names.map(of_case));
         // A failed case explains an exit status, but neither a hang nor a signal.
-        if all.is_empty() || kind != "exit" {
+        if all.is_empty() || kind != frozen::TEST_EXIT {
             let site = if all.is_empty() { whole_site(kind, &self.lines) } else { kind.to_owned() };
             all.push(failure(None, site, format!("the test {how}")));
         }
