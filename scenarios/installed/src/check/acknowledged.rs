@@ -57,9 +57,11 @@ impl Acknowledged {
         self.key = Some(key.clone());
         let place = self.parts.place(machine, &key);
         self.holder = (place != machine).then(|| place.to_owned());
-        // The detail begins with the place.
-        violation.detail = violation.detail.replacen(&format!("on {machine}"), &format!("on {place}"), 1);
-        violation.detail += &self.of_others(&key, place);
+        if place != machine {
+    // The message must name the part that holds the key.
+    violation = self.ledger.judge_key(found, &key, place).expect_err("the same key was just found wrong");
+}
+violation.detail += &self.of_others(&key, place);
         Err(violation)
     }
 

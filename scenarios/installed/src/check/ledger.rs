@@ -113,6 +113,11 @@ impl State<Installed> for Ledger {
     }
 }
 
+/// Returns the beginning of a message about a value that `machine` returned.
+fn place_on(machine: &str) -> String {
+    format!("on {machine}")
+}
+
 impl Ledger {
     /// Takes an event. Checks it if it is the answer of a read.
     pub fn follow(&mut self, event: &Event<Installed>) -> Judged {
@@ -273,22 +278,29 @@ impl Ledger {
         if self.keys.is_empty() {
             return Vec::new();
         }
-        let place = format!("on {machine}");
+        let place = place_on(machine);
         let mut keys = self.keys();
         keys.extend(found.keys().map(String::as_str));
-        let judge = |name: &str| {
-            let key = self.keys.get(name);
-            let found = found.get(name).map_or("", String::as_str);
-            let latest = key.and_then(|key| key.latest.as_ref());
-            match key.and_then(|key| Some((key, key.appends.as_ref()?))) {
-                Some((key, appends)) => {
-                    let first = self.first.as_ref().map(|first| first.get(name).map_or("", String::as_str));
-                    key.compare_appends(name, appends, first, found, &place)
-                }
-                None => self.compare(name, found, latest, &place).and_then(|()| self.keeps_first(name, found, &place)),
+        keys.into_iter().map(|key| (key.to_owned(), self.judge_at(found, key, &place))).collect()
+    }
+
+    /// Checks the value that `found` has for a single key. A violation's message names `machine`.
+    pub fn judge_key(&self, found: &Contents, name: &str, machine: &str) -> Judged {
+        self.judge_at(found, name, &place_on(machine))
+    }
+
+    /// Checks the value that `found` has for a single key. A violation's message begins with `place`.
+    fn judge_at(&self, found: &Contents, name: &str, place: &str) -> Judged {
+        let key = self.keys.get(name);
+        let found = found.get(name).map_or("", String::as_str);
+        let latest = key.and_then(|key| key.latest.as_ref());
+        match key.and_then(|key| Some((key, key.appends.as_ref()?))) {
+            Some((key, appends)) => {
+                let first = self.first.as_ref().map(|first| first.get(name).map_or("", String::as_str));
+                key.compare_appends(name, appends, first, found, place)
             }
-        };
-        keys.into_iter().map(|key| (key.to_owned(), judge(key))).collect()
+            None => self.compare(name, found, latest, place).and_then(|()| self.keeps_first(name, found, place)),
+        }
     }
 
     /// A key that was there at first must still exist, unless a client may have removed it.

@@ -30,7 +30,8 @@ pub fn of(plan: &Plan<Installed>) -> Vec<String> {
     let states: Vec<String> = operator.states.iter().map(reading).collect();
     let mut body = Vec::new();
     let mut is_disturbed = false;
-    let mut asks = false;
+    let mut has_applied = false;
+let mut asks = false;
     for step in &plan.steps {
         if let When::At(wait) | When::After { wait, .. } = step.when
             && wait.0 > 0
@@ -44,9 +45,11 @@ pub fn of(plan: &Plan<Installed>) -> Vec<String> {
             let words: Vec<String> = operations.iter().map(|line| quoted(&line.0)).collect();
             body.push(format!("apply {}", words.join(" \\\n      ")));
             body.push("state > before".to_owned());
+has_applied = true;
         } else if !step.action.sort().is_passive() {
             body.push(format!("by_hand {}", quoted(&in_words(&step.action))));
-            (is_disturbed, asks) = (body.iter().any(|line| line.starts_with("apply")), true);
+            is_disturbed = has_applied;
+asks = true;
         }
     }
     body.extend(is_disturbed.then(|| "state | diff before - || exit".to_owned()));
