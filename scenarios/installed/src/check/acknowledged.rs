@@ -58,10 +58,10 @@ impl Acknowledged {
         let place = self.parts.place(machine, &key);
         self.holder = (place != machine).then(|| place.to_owned());
         if place != machine {
-    // The message must name the part that holds the key.
-    violation = self.ledger.judge_key(found, &key, place).expect_err("the same key was just found wrong");
-}
-violation.detail += &self.of_others(&key, place);
+            // The message must name the part that holds the key.
+            violation = self.ledger.judge_key(found, &key, place).expect_err("the same key was just found wrong");
+        }
+        violation.detail += &self.of_others(&key, place);
         Err(violation)
     }
 

@@ -142,7 +142,7 @@ fn conclude(
     Ending { is_whole, failure, doubt, suspect }: Ending,
     OfHost { releases, mounted, listing }: OfHost,
 ) -> Result<Finished, Stop> {
-    let stamp = world.core_mut().stamp();
+    let stamp = world.stamp();
     world.recorder().finish(stamp);
     let mut record = world.recorder().take_record();
     failures::complete(world.core(), &mut record);
@@ -187,7 +187,7 @@ fn conclude(
 fn notes(world: &mut World<'_>) -> Notes {
     let (totals, stalls) = (world.cluster().stall_totals(), super::stalls::describe(world));
     let steps = 0..world.plan().steps.len();
-    let now = world.core_mut().stamp();
+    let now = world.stamp();
     Notes {
         effective: steps.clone().filter(|position| world.core().has_had_effect(*position)).collect(),
         targets: steps.filter_map(|position| Some((position, world.core().target(position)?))).collect(),

@@ -73,8 +73,7 @@ pub(super) fn ending(world: &mut World<'_>, failure: Option<Failure>) -> Observe
 
 /// Runs a plan for an observer on these machines. Returns the failure that ends the run without a verdict.
 pub(super) fn play_for<'a>(world: &mut World<'a>, job: &Job, observer: Observer<'a>) -> Option<Failure> {
-    world.core_mut().observer = Some(observer);
-    world.core_mut().show_phase();
+    world.attach_observer(observer);
     world.cluster().limits.deadline = Instant::now().checked_add(Installed::RUN_TIMEOUT);
     world.cluster().limits.standstill = Some(Installed::RUN_TIMEOUT / STANDSTILL_SHARE);
     cache::note_inputs(world.cluster());
@@ -84,7 +83,7 @@ pub(super) fn play_for<'a>(world: &mut World<'a>, job: &Job, observer: Observer<
         _ => None,
     };
     if failure.as_ref().is_none_or(|failure| !OF_THE_HOST.contains(&failure.check))
-        && let (Some(observer), Some(inputs)) = (world.core_mut().observer.take(), world.cluster().inputs())
+        && let (Some(observer), Some(inputs)) = (world.detach_observer(), world.cluster().inputs())
     {
         (observer.on_inputs)(inputs);
     }

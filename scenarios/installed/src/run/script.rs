@@ -73,7 +73,7 @@ pub struct Props<'a> {
 /// Runs all phases of a plan.
 pub fn play(world: &mut World<'_>, props: Props<'_>) -> Result<(), Stop> {
     if !world.system().has_servers() {
-        work::begin_alone(world.core_mut(), props.halt);
+        world.begin_lone_test(props.halt);
         return world.play(Stage::Alone);
     }
     play_faults(world, props)?;
@@ -94,8 +94,8 @@ pub fn play_faults(world: &mut World<'_>, props: Props<'_>) -> Result<(), Stop> 
     invariants::ask_at_rest(world)?;
     world.play(Stage::BeforeFaults)?;
     work::begin(world, props.halt)?;
-    let before = costs::costs(world.core_mut());
+    let before = costs::costs(world);
     work::work(world, props.disks)?;
-    costs::report_costs(world.core_mut(), before);
+    costs::report_costs(world, before);
     Ok(())
 }

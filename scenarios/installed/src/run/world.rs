@@ -4,6 +4,8 @@
 //! |---|---|
 //! | `access` | what the script and the workloads may see |
 //! | `actions` | the changes that they can make |
+//! | `phases` | begins the phases of a run, and changes its scheduled tasks |
+//! | `records` | records their results for the checkers and the report |
 //! | `workload` | the trait through which a workload takes part in a run |
 //! | `data` | the ways to read the data of a workload before the end |
 //! | `news` | passes what programs have done to the parts that it concerns |
@@ -17,6 +19,8 @@ mod actions;
 pub mod damage;
 pub mod data;
 mod news;
+mod phases;
+mod records;
 pub mod steps;
 pub mod targets;
 pub mod visit;

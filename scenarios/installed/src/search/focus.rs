@@ -113,10 +113,11 @@ fn meaning(system: &SystemFile, word: &str) -> Meaning {
     let admins = system.operator.admins.iter().enumerate().filter(|(_, admin)| admin.is_drawn);
     let mut situations = admins.map(|(position, _)| Situation::Admin(position)).chain(Situation::OWN);
     let is_named = |situation: &Situation| {
-        let is_admin_name = matches!(situation, Situation::Admin(admin) if system.operator.admins[*admin].name.to_lowercase() == word);
+        let is_admin_name =
+            matches!(situation, Situation::Admin(admin) if system.operator.admins[*admin].name.to_lowercase() == word);
         is_admin_name || situation.name(system).to_lowercase() == word
     };
-if let Some(situation) = situations.find(is_named) {
+    if let Some(situation) = situations.find(is_named) {
         return Meaning::Situation(situation);
     }
     let step = Plan::<Installed>::step_name(word);

@@ -37,7 +37,7 @@ fn control(plan: &Plan<Installed>, result: &RunResult) -> Option<Plan<Installed>
         return None;
     }
     // Unlike `wildcard::find`, this accepts the parts in any order, and ignores the spaces around them.
-let is_quoted = |pattern: &str| pattern.split('*').all(|part| result.quoted().contains(part.trim()));
+    let is_quoted = |pattern: &str| pattern.split('*').all(|part| result.quoted().contains(part.trim()));
     let mut control = plan.clone();
     let mut has_effect = false;
     for (number, step) in (1..).zip(&mut control.steps) {

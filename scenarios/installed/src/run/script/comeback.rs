@@ -9,11 +9,7 @@ use harness::plan::Nanos;
 use super::{recovery::silent, start::wait_until_ready_unless};
 use crate::{
     facts::{Fact, frozen::NoRecovery},
-    run::{
-        core::{Stop, Task},
-        parts::servers::NotReady,
-        world::World,
-    },
+    run::{core::Stop, parts::servers::NotReady, world::World},
 };
 
 /// A program must stay up for this much longer than it did before any of its failures.
@@ -37,7 +33,7 @@ pub fn await_programs(world: &mut World<'_>) -> Result<(), Stop> {
         && world.servers().crash_loop() == Some(node)
         && world.now_ns() < until_ns
     {
-        world.core_mut().cancel(|task| task == Task::Start(node));
+        world.cancel_start(node);
         world.go_on(until_ns, &|_| false)?;
         world.start(node)?;
         absence = first_absence(world)?;

@@ -5,7 +5,7 @@
 
 use machine::{cluster::HostId, kernel::costs::Costs};
 
-use crate::run::core::Core;
+use crate::run::world::World;
 
 /// A cost of the machines with programs, by name.
 type Count = (&'static str, fn(&Costs) -> u64);
@@ -20,16 +20,16 @@ const COUNTS: [Count; 6] = [
 ];
 
 /// The costs since the machines were made, with their names.
-pub fn costs(core: &mut Core<'_>) -> Vec<(&'static str, u64)> {
-    let hosts: Vec<Costs> = core.machines.nodes().map(|node| core.cluster.costs(node as HostId)).collect();
-    let [messages, message_bytes] = core.cluster.wire.sent;
+pub fn costs(world: &mut World<'_>) -> Vec<(&'static str, u64)> {
+    let hosts: Vec<Costs> = world.machines().nodes().map(|node| world.cluster().costs(node as HostId)).collect();
+    let [messages, message_bytes] = world.cluster().wire.sent;
     let of_hosts = COUNTS.iter().map(|(name, count)| (*name, hosts.iter().map(count).sum()));
     [("messages", messages), ("message bytes", message_bytes)].into_iter().chain(of_hosts).collect()
 }
 
 /// Reports the costs since `before`.
-pub fn report_costs(core: &mut Core<'_>, before: Vec<(&'static str, u64)>) {
-    for ((name, now), (_, before)) in costs(core).into_iter().zip(before) {
-        core.recorder.add_cost(name, now.saturating_sub(before));
+pub fn report_costs(world: &mut World<'_>, before: Vec<(&'static str, u64)>) {
+    for ((name, now), (_, before)) in costs(world).into_iter().zip(before) {
+        world.recorder().add_cost(name, now.saturating_sub(before));
     }
 }

@@ -6,7 +6,7 @@ use machine::cluster::HostId;
 use crate::{
     check::evidence::Evidence::{Against, Lacking, Met},
     run::{
-        core::{Core, Phase},
+        core::Phase,
         world::{World, damage},
     },
     spec::{faults, obligations::Sort, steps, terms::Why},
@@ -38,11 +38,11 @@ fn gather(world: &mut World<'_>, releases: &Releases, is_whole: bool) {
     for (node, pattern) in world.logs().found().clone() {
         world.witness().meet(Sort::Logs.of(&pattern, &system.nodes[node].kind));
     }
-    releases.show(world.core_mut(), is_whole);
+    releases.show(world, is_whole);
     let injected: Vec<_> = world.faults().kinds().collect();
-    kinds_of_faults(world.core_mut(), &injected);
+    kinds_of_faults(world, &injected);
     if is_whole {
-        patterns(world.core_mut());
+        patterns(world);
     }
 }
 
@@ -65,8 +65,8 @@ pub fn own_test(world: &mut World<'_>, why: Why) {
     }
 }
 
-fn kinds_of_faults(core: &mut Core<'_>, injected: &[&str]) {
-    let system = core.system;
+fn kinds_of_faults(world: &mut World<'_>, injected: &[&str]) {
+    let system = world.system();
     let suitable = faults::suitable(system);
     let has_patterns = system.nodes.iter().any(|node| !node.damage.is_empty());
     for kind in steps::Kind::ALL.iter().filter(|kind| !suitable.contains(kind)) {
@@ -76,26 +76,26 @@ fn kinds_of_faults(core: &mut Core<'_>, injected: &[&str]) {
             // Another run may draw more machines.
             _ => Lacking(Why::FewMachines.into()),
         };
-        core.witness.show(Sort::Fault.named(kind.as_str()), evidence);
+        world.witness().show(Sort::Fault.named(kind.as_str()), evidence);
     }
-    let has_failed = core.machines.nodes().any(|node| core.cluster.disk_error_ns(node as HostId).is_some());
+    let has_failed = world.machines().nodes().any(|node| world.cluster().disk_error_ns(node as HostId).is_some());
     for kind in injected.iter().copied() {
         let is_of_disk = [steps::Kind::DiskFault, steps::Kind::DiskFull].iter().any(|of_disk| of_disk.as_str() == kind);
         let evidence = if is_of_disk && !has_failed { Lacking(Why::NoFailedCall.into()) } else { Met };
-        core.witness.show(Sort::Fault.named(kind), evidence);
+        world.witness().show(Sort::Fault.named(kind), evidence);
     }
 }
 
 /// Adds the evidence for the patterns of `damage`. A pattern that matches nothing is probably misspelt.
-fn patterns(core: &mut Core<'_>) {
-    for node in core.machines.members() {
-        let own = &core.system.nodes[node];
+fn patterns(world: &mut World<'_>) {
+    for node in world.machines().members() {
+        let own = &world.system().nodes[node];
         for pattern in &own.damage {
             let evidence =
-                if damage::files(core, node, pattern).is_empty() { Against(Why::NoMatch.into()) } else { Met };
-            core.witness.show(Sort::Pattern.of(pattern, &own.kind), evidence);
-            if core.system.holders().len() <= 2 {
-                core.witness.show(Sort::Damage.of(pattern, &own.kind), Lacking(Why::FewCopies.into()));
+                if damage::files(world.core(), node, pattern).is_empty() { Against(Why::NoMatch.into()) } else { Met };
+            world.witness().show(Sort::Pattern.of(pattern, &own.kind), evidence);
+            if world.system().holders().len() <= 2 {
+                world.witness().show(Sort::Damage.of(pattern, &own.kind), Lacking(Why::FewCopies.into()));
             }
         }
     }

@@ -8,7 +8,7 @@ use crate::{
     last_words::shown,
     run::{
         core::{CommandError, Core, Phase, Stop, fail},
-        parts::invariants::{ANSWER_MAX, Answer, OBJECTION, answered, nodes_to_ask, objects},
+        parts::invariants::{ANSWER_MAX, Answer, OBJECTION, nodes_to_ask},
         world::World,
     },
     spec::operator::{Invariant, Property},
@@ -37,7 +37,7 @@ fn settle(world: &mut World<'_>, invariant: &Invariant) -> Result<(), Stop> {
             return never_holds(world.core(), invariant, node, &format!("fails: {error}"));
         }
         Err(QueryError { node, .. }) if lose_if_damaged(world, node)? => return settle(world, invariant),
-        Err(QueryError { node, error }) => return objects(world.core_mut(), invariant, node, &error),
+        Err(QueryError { node, error }) => return world.fail_invariant(invariant, node, &error),
         Ok(round) => round,
     };
     if is_first && last.is_err() {
@@ -48,11 +48,11 @@ fn settle(world: &mut World<'_>, invariant: &Invariant) -> Result<(), Stop> {
         if is_first {
             demand_form(world.core(), invariant, &answer)?;
         }
-        answered(world.core_mut(), invariant, answer, !is_first);
+        world.record_answer(invariant, answer, !is_first);
     }
     if invariant.holds.contains(&Property::AtMostOne) && !is_first {
         let again = ask_round(world, invariant)?.unwrap_or_default();
-        again.into_iter().for_each(|answer| answered(world.core_mut(), invariant, answer, false));
+        again.into_iter().for_each(|answer| world.record_answer(invariant, answer, false));
     }
     Ok(())
 }
@@ -62,7 +62,7 @@ fn settle(world: &mut World<'_>, invariant: &Invariant) -> Result<(), Stop> {
 pub fn hold_now(world: &mut World<'_>, invariant: &Invariant) -> Result<bool, Stop> {
     let Ok(round) = ask_round(world, invariant)? else { return Ok(false) };
     let is_equal = round.iter().all(|(_, _, value)| *value == round[0].2);
-    round.into_iter().for_each(|answer| answered(world.core_mut(), invariant, answer, false));
+    round.into_iter().for_each(|answer| world.record_answer(invariant, answer, false));
     Ok(is_equal || !invariant.holds.contains(&Property::EqualAtRest))
 }
 
@@ -74,7 +74,7 @@ fn ask_round(world: &mut World<'_>, invariant: &Invariant) -> Result<Round, Stop
         let reply = match program {
             Ok(program) => match world.wait_for(program, ANSWER_MAX)? {
                 Err(why) if world.programs().status(program) == Some(OBJECTION) && world.phase() >= Phase::Work => {
-                    return objects(world.core_mut(), invariant, node, &why);
+                    return world.fail_invariant(invariant, node, &why);
                 }
                 reply => reply,
             },

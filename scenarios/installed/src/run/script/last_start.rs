@@ -37,7 +37,7 @@ const LOOP_EXITS: u32 = 2;
 /// Waits until each program has stayed up for long enough, and reports the crashes that the run has survived.
 pub fn watch(world: &mut World<'_>) -> Result<(), Stop> {
     let recovery = world.system().limits.recovery;
-    let calls = world.core_mut().stamp().step;
+    let calls = world.stamp().step;
     let until_ns = world.after(recovery);
     let calls_max = calls + CHEAP_CALLS.max(calls / CHEAP_PARTS);
     let exits: Vec<u32> = world.machines().nodes().map(|node| world.servers().exits(node).0).collect();
@@ -45,7 +45,7 @@ pub fn watch(world: &mut World<'_>) -> Result<(), Stop> {
         world.report_late_crash();
         world.pause(Nanos::ZERO)?;
         let now_ns = world.now_ns();
-        let is_cheap = world.core_mut().stamp().step < calls_max;
+        let is_cheap = world.stamp().step < calls_max;
         let mut young = world.machines().members();
         young.retain(|node| is_young(world, *node, now_ns, is_cheap));
         let has_loop = |node: &usize| world.servers().exits(*node).0 >= exits[*node] + LOOP_EXITS;

@@ -85,7 +85,7 @@ impl Losses {
         self.last = Some(kept.clone());
         let others: Vec<usize> = world.machines().nodes().filter(|node| Some(*node) != survivor).collect();
         world.fact(node, Fact::MayLose { kept: None, has_excuse: true });
-        world.core_mut().excuse(Cause::Loss(name, kept), &others);
+        world.excuse(Cause::Loss(name, kept), &others);
         if world.recorder().has_violation() { Err(Stop::Violated) } else { Ok(()) }
     }
 }

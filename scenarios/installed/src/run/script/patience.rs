@@ -31,7 +31,7 @@ impl Patience {
         }
         let patience = world.plan().knobs.get(knobs::PATIENCE);
         if world.phase() == Phase::Work && world.now_ns() > self.calm_since_ns + patience.0 {
-            world.core_mut().finish();
+            world.end_fault_phase_early();
         }
     }
 }

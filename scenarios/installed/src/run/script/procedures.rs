@@ -2,10 +2,7 @@
 //!
 //! Faults go on meanwhile, and end at their time. A step fails only if the time of recovery has passed after that.
 
-use harness::{
-    event::{SimulatorEvent, Text},
-    plan::Nanos,
-};
+use harness::{event::Text, plan::Nanos};
 use machine::cluster::HostId;
 
 use super::{
@@ -15,20 +12,11 @@ use super::{
 };
 use crate::{
     check::ledger,
-    facts::{
-        Entries, Fact,
-        excuse::{Cause, Kept},
-        frozen::FrozenText,
-    },
+    facts::{Entries, Fact, excuse::Kept, frozen::FrozenText},
     last_words::{cause_with_files, names_a_mistake},
     run::{
         core::{CommandError, Doubt, Phase, RoleError, Stop},
-        parts::{
-            disks::Disks,
-            invariants::OBJECTION,
-            operator::{Errand, objects},
-            servers::demand_data,
-        },
+        parts::{disks::Disks, invariants::OBJECTION, operator::Errand, servers::demand_data},
         world::{
             World,
             targets::role,
@@ -303,7 +291,7 @@ fn insist_on<T, E: FrozenText>(
             Ok(result) => return Ok(result),
             Err(why) => why,
         };
-        world.core_mut().log(Some(*node), || format!("<`{}` tries again> {why}", procedure.admin.name));
+        world.print_log_line(*node, || format!("<`{}` tries again> {why}", procedure.admin.name));
         if !loss::has_time(world, began_ns) {
             return Err(give_up(world, procedure, *node, &why));
         }
@@ -365,7 +353,7 @@ fn attempt(
     let reply = match world.start_command(command, node)? {
         Ok(program) => match world.wait_for(program, procedure.admin.timeout)? {
             Err(why) if world.programs().status(program) == Some(OBJECTION) => {
-                return objects(world.core_mut(), procedure.number, node, &why);
+                return world.fail_admin_check(procedure.number, node, &why);
             }
             reply => reply,
         },
@@ -423,21 +411,13 @@ fn start_again(
 /// Gives a machine an empty disk with its files and its set-up. Its program stays down.
 fn renew(world: &mut World<'_>, procedure: &Procedure<'_>, node: usize) -> Result<(), Stop> {
     hold_down(world, node);
-    world.core_mut().machines.set_absent(node, false);
+    world.add_member(node);
     insist(world, procedure, node, |world| {
-        wipe(world, node)?;
+        world.wipe_disk(node)?;
         // The program is held, so this only brings back the power.
         world.start(node)?;
         prepare(world, procedure.disks, node)
     })
-}
-
-fn wipe(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
-    world.replace_disk(node, |cluster| cluster.wipe(node as HostId))?;
-    world.core_mut().excuse(Cause::EmptyDisk, &[node]);
-    world.tell(Happening::EmptyDisk(node));
-    world.core_mut().happened(node, SimulatorEvent::DiskWiped {});
-    Ok(())
 }
 
 /// Excuses the writes that the loss of these nodes may lose.

@@ -1,6 +1,6 @@
 //! The end of a run: all data is read, and a write must succeed again.
 
-use harness::event::{SimulatorEvent, Text};
+use harness::event::Text;
 
 use super::{comeback::await_programs, invariants::ask_at_rest, start::check_ready, work::repeat_commands};
 use crate::{
@@ -33,7 +33,7 @@ pub fn recover(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
     ask_at_rest(world)?;
     world.play(Stage::AtRest)?;
     world.end_all_lines()?;
-    world.core_mut().happened(0, SimulatorEvent::AtRest {});
+    world.record_at_rest();
     if !world.recorder().has_violation() {
         world.have_clients_talked();
         world.play(Stage::LastCalls)?;

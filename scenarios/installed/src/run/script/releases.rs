@@ -18,6 +18,7 @@ use crate::{
     run::{
         core::Core,
         parts::{commands::PATH, servers::LABELS},
+        world::World,
     },
     spec::{
         obligations::Sort,
@@ -66,28 +67,29 @@ impl Releases {
     }
 
     /// Gives the evidence for the directories, and refutes an upgrade to the same release.
-    pub(super) fn show(&self, core: &mut Core<'_>, is_whole: bool) {
-        let system = core.system;
-        let upgradable = || core.machines.nodes().filter(|node| system.nodes[*node].upgrade.is_some());
+    pub(super) fn show(&self, world: &mut World<'_>, is_whole: bool) {
+        let system = world.system();
+        let upgradable = || world.machines().nodes().filter(|node| system.nodes[*node].upgrade.is_some());
         if system.paths.first.is_none() && upgradable().next().is_none() {
             return;
         }
-        let (same, changed): (Vec<usize>, Vec<usize>) = upgradable().partition(|node| starts_the_same(core, *node));
-        let usages = [false, true].map(|is_upgraded| Usage::of(core, is_upgraded));
+        let (same, changed): (Vec<usize>, Vec<usize>) =
+            upgradable().partition(|node| starts_the_same(world.core(), *node));
+        let usages = [false, true].map(|is_upgraded| Usage::of(world, is_upgraded));
         let has_same_files = !same.is_empty() && !usages[1].living.is_empty() && !usages[1].differs_from(&usages[0]);
         for (position, folder) in [&system.paths.first, &system.paths.upgrade].into_iter().enumerate() {
             let (Some(folder), is_first) = (folder, position == 0) else { continue };
-            let evidence = match self.0[position].evidence(core, &usages[position], is_first, is_whole) {
+            let evidence = match self.0[position].evidence(world, &usages[position], is_first, is_whole) {
                 Some(Met) if !is_first && has_same_files && changed.is_empty() => Against(Why::SameRelease.into()),
                 Some(evidence) => evidence,
                 None => continue,
             };
-            core.witness.show(Sort::Folder.named(folder), evidence);
+            world.witness().show(Sort::Folder.named(folder), evidence);
         }
         // With `--upgrade-path`, all nodes restart, although the release may change only some kinds.
         for node in same.into_iter().filter(|_| system.paths.upgrade.is_none()) {
             if has_same_files || system.nodes[node].upgrade.as_ref() == Some(&system.nodes[node].command) {
-                core.witness.refute(Sort::Upgrade.named(&system.nodes[node].kind), Why::SameRelease.into());
+                world.witness().refute(Sort::Upgrade.named(&system.nodes[node].kind), Why::SameRelease.into());
             }
         }
     }
@@ -104,7 +106,7 @@ impl Directory {
         (!self.has(file)).then_some(*identity)
     }
 
-    fn evidence(&self, core: &mut Core<'_>, usage: &Usage, is_first: bool, is_whole: bool) -> Option<Evidence> {
+    fn evidence(&self, world: &mut World<'_>, usage: &Usage, is_first: bool, is_whole: bool) -> Option<Evidence> {
         let is_living = |file: &File| usage.living.iter().any(|lineage| lineage.files.contains(file));
         let is_serving = |file: &File| usage.servers.iter().any(|lineage| lineage.files.contains(file));
         // A file that was only opened may be the script of an interpreter.
@@ -118,7 +120,7 @@ impl Directory {
                 return Some(Against(Why::ServerElsewhere.with(&[&path])));
             }
             if !lineage.files.iter().any(|file| self.has(file)) {
-                core.gap(Gap::ServerElsewhere.with(&[&path]));
+                world.gap(Gap::ServerElsewhere.with(&[&path]));
             }
         }
         let has_one = |files: &[File]| files.iter().any(|file| self.has(file));
@@ -128,7 +130,7 @@ impl Directory {
         } else if has_one(&usage.all) {
             // A server that never became ready may have been the one from this directory.
             (is_whole && !usage.servers.is_empty()).then(|| Against(Why::OnlyTools.into()))
-        } else if is_first && !has_namesake && has_one(&core.cluster.files_with_labels(0)) {
+        } else if is_first && !has_namesake && has_one(&world.cluster().files_with_labels(0)) {
             Some(Lacking(Why::OnlyClients.into()))
         } else {
             (is_whole && !usage.all.is_empty()).then(|| Against(Why::NeverRun.into()))
@@ -137,10 +139,10 @@ impl Directory {
 }
 
 impl Usage {
-    fn of(core: &mut Core<'_>, is_upgraded: bool) -> Self {
-        let all = core.cluster.files_with_labels(LABELS[usize::from(is_upgraded)]);
-        let started: BTreeSet<Identity> = core.cluster.started_files().into_iter().collect();
-        let lineages = core.lineages(is_upgraded);
+    fn of(world: &mut World<'_>, is_upgraded: bool) -> Self {
+        let all = world.cluster().files_with_labels(LABELS[usize::from(is_upgraded)]);
+        let started: BTreeSet<Identity> = world.cluster().started_files().into_iter().collect();
+        let lineages = world.core().lineages(is_upgraded);
         let is_server = |(node, lineage): &&(usize, Lineage)| {
             lineage.uses_network || lineages.iter().all(|(other, lineage)| other != node || !lineage.uses_network)
         };

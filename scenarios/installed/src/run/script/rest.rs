@@ -39,15 +39,15 @@ pub fn skip_idle_time(world: &mut World<'_>) -> u64 {
     let may_skip = world.takes_orders() || world.core().observer.is_some() || outlasts_clients;
     let is_led = is_led_by_operations(world);
     let is_busy = !world.operator().is_idle() || world.servers().is_any_stopping();
-    let core = world.core_mut();
-    let time = core.time();
-    let promised = core.system.limits.time;
+    let time = world.core().time();
+    let promised = world.system().limits.time;
     // Clients that take no orders work for all of `time`.
-    let rest = if outlasts_clients { promised } else { core.plan.knobs.get(knobs::REST) };
+    let rest = if outlasts_clients { promised } else { world.plan().knobs.get(knobs::REST) };
     if rest >= time && time == promised || !may_skip {
         return u64::MAX;
     }
-    let now_ns = core.cluster.now_ns();
+    let now_ns = world.now_ns();
+    let core = world.core();
     let finale_ns = core.began_ns() + finale(time).0;
     let has_states = !core.system.operator.states.is_empty();
     let is_end = |at_ns: u64, task: Task| matches!(task, Task::Step(_) | Task::Heal) && at_ns >= finale_ns;
@@ -65,12 +65,12 @@ pub fn skip_idle_time(world: &mut World<'_>) -> u64 {
     let ends_ns = (now_ns + rest.0).min(promised_ns.max(now_ns));
     let skipped_ns = finale_ns.saturating_sub(ends_ns);
     if is_over && is_led && core.tasks().all(|(_, task)| !matches!(task, Task::Step(_))) {
-        core.finish();
+        world.end_fault_phase_early();
     } else if is_over && skipped_ns > 0 {
         if ends_ns < promised_ns {
-            core.excuse(Cause::EarlyEnd, &core.machines.members());
+            world.excuse(Cause::EarlyEnd, &world.machines().members());
         }
-        core.reschedule(|at_ns, task| at_ns - if is_end(at_ns, task) { skipped_ns } else { 0 });
+        world.advance_tasks(skipped_ns, is_end);
     }
-    core.after(LOOK)
+    world.after(LOOK)
 }

@@ -9,11 +9,11 @@ use crate::{
     facts::frozen::{self, FrozenText},
     last_words::shown,
     run::{
-        core::{CommandError, Phase, Stop, fail},
+        core::{CommandError, Stop, fail},
         parts::{
             assertions,
             commands::{PYTHON, of_client},
-            disks::{self, Disks},
+            disks::Disks,
             logs::WithLogTail,
             programs::Owner,
             servers::{NotReady, QUIET_START},
@@ -106,7 +106,7 @@ pub fn start_all(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
         check_start(world, node, until_ns)?;
         world.note_first_start(node);
     }
-    world.core_mut().enter(Phase::Trial);
+    world.begin_trial();
     for node in world.machines().nodes() {
         world.report_early_crash(node);
     }
@@ -252,7 +252,7 @@ fn blame_crash(world: &mut World<'_>) -> Result<(), Stop> {
 
 /// Writes the files of a machine, and runs its set-up.
 pub fn prepare(world: &mut World<'_>, disks: &Disks, node: usize) -> Result<Result<(), SetupError>, Stop> {
-    disks::copy(world.core_mut(), disks, node)?.iter().try_for_each(|line| world.noted(node, line))?;
+    world.copy_prepared_disk(disks, node)?;
     if let Err(why) = give_disk(world, node, world.system().nodes[node].login.user)? {
         return Ok(Err(why));
     }

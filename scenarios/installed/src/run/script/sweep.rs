@@ -11,7 +11,7 @@ use machine::{cluster::HostId, disk::DiskModel};
 use super::start::check_ready;
 use crate::{
     run::{
-        core::{Stop, Task},
+        core::Stop,
         parts::sweep::{Kept, Moment},
         world::{
             World,
@@ -54,7 +54,7 @@ pub fn check_all(world: &mut World<'_>) -> Result<Option<Moment>, Stop> {
 }
 
 fn passes(world: &mut World<'_>, kept: &Kept, at_ns: u64, draw: u64) -> Result<bool, Stop> {
-    world.core_mut().cancel(|task| matches!(task, Task::Start(_)));
+    world.cancel_all_starts();
     for member in &kept.members {
         let loses_power = kept.only.is_none_or(|node| node == member.node);
         let model = if loses_power { world.system().limits.disk } else { DiskModel::Kill };

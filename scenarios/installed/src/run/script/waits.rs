@@ -67,7 +67,7 @@ pub fn carry_out(world: &mut World<'_>, position: usize, operator: &Operator<'_>
         Action::Idle { lasting } => idle(world, lasting).map(Ok)?,
         _ => unreachable!("no other step waits for the operator"),
     };
-    world.core_mut().end_step(position, done.map(|()| None));
+    world.end_step(position, done.map(|()| None));
     Ok(())
 }
 
@@ -232,7 +232,7 @@ fn insist(world: &mut World<'_>, until_ns: u64, has_invariants: bool) -> Result<
             }
             // The reader itself may be to blame, and no write hides that a machine is silent.
             Round::Silent if world.now_ns() >= late_ns => return Ok(Err(NoEffect::NoData)),
-            Round::Different if world.now_ns() >= late_ns && until_ns == u64::MAX => end_overtime(world.core_mut()),
+            Round::Different if world.now_ns() >= late_ns && until_ns == u64::MAX => end_overtime(world),
             Round::Right | Round::Different | Round::Silent => {}
         }
         let next_ns = world.after(pause);
@@ -243,9 +243,9 @@ fn insist(world: &mut World<'_>, until_ns: u64, has_invariants: bool) -> Result<
 }
 
 /// Ends the faults now if the plan has overtime. Minutes of waiting would only cost time.
-fn end_overtime(core: &mut Core<'_>) {
-    if core.time() > core.system.limits.time && core.phase() == Phase::Work {
-        core.finish();
+fn end_overtime(world: &mut World<'_>) {
+    if world.core().time() > world.system().limits.time && world.phase() == Phase::Work {
+        world.end_fault_phase_early();
     }
 }
 

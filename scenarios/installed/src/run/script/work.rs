@@ -1,10 +1,6 @@
 //! The time of operations and faults, in which the operator carries out the admin steps and the checks.
 
-use harness::{
-    event::Text,
-    plan::{Nanos, When},
-};
-use machine::cluster::HostId;
+use harness::{event::Text, plan::Nanos};
 
 use super::{
     procedures::carry_out,
@@ -14,8 +10,8 @@ use super::{
 use crate::{
     facts::Fact,
     run::{
-        core::{Core, NoEffect, Phase, Stop, Task},
-        parts::{delays, disks::Disks, invariants, operator::Errand, pairs::Activity},
+        core::{Core, NoEffect, Phase, Stop},
+        parts::{disks::Disks, operator::Errand, pairs::Activity},
         world::{
             World,
             steps::begin_step,
@@ -36,43 +32,13 @@ const OPERATIONS_MAX: Nanos = Nanos::secs(3600);
 /// The steps of the plan begin, and the clients get their work.
 pub fn begin(world: &mut World<'_>, halt: Option<Nanos>) -> Result<(), Stop> {
     if is_led_by_operations(world) {
-        world.core_mut().extend(OPERATIONS_MAX);
+        world.extend_fault_phase(OPERATIONS_MAX);
     } else if world.takes_orders() || world.core().observer.is_some() || outlasts_clients(world) {
         let overtime = world.plan().knobs.get(knobs::OVERTIME);
-        world.core_mut().extend(overtime);
+        world.extend_fault_phase(overtime);
     }
-    let core = world.core_mut();
-    core.enter(Phase::Work);
-    core.cluster.set_sync_time(core.plan.knobs.get(knobs::SYNC_TIME).0);
-    delays::begin(core);
-    core.cluster.wire.set_segment_bytes(core.plan.knobs.get(knobs::TCP_SEGMENT).0);
-    core.cluster.wire.set_duplicate_ppm(core.plan.knobs.get(knobs::UDP_DUPLICATES).as_ppm());
-    if core.plan.knobs.get(knobs::SETTLED) {
-        core.machines.nodes().for_each(|node| core.cluster.sync_disk(node as HostId));
-    }
-    for (position, step) in core.plan.steps.iter().enumerate() {
-        if matches!(step.action, Action::Admin { .. }) || step.action.sort().is_passive() {
-            core.recorder.step_is_command(position);
-        }
-        if let When::At(at) = step.when {
-            core.at(at, Task::Step(position));
-        }
-    }
-    core.at(core.time(), Task::Heal);
-    let are_rare = invariants::are_rare(core);
-    for (number, invariant) in core.system.operator.invariants.iter().enumerate().filter(|_| !are_rare) {
-        core.at(invariant.every, Task::Ask(number));
-    }
-    halt.into_iter().for_each(|at| core.at(at, Task::Halt));
+    world.begin_fault_phase(halt);
     world.play(Stage::Work)
-}
-
-/// Begins the only phase of a file without servers.
-pub fn begin_alone(core: &mut Core<'_>, halt: Option<Nanos>) {
-    core.enter(Phase::Work);
-    core.cluster.set_sync_time(core.plan.knobs.get(knobs::SYNC_TIME).0);
-    delays::begin(core);
-    halt.into_iter().for_each(|at| core.at(at, Task::Halt));
 }
 
 /// Lets the time of operations and faults pass, and carries out the admin steps meanwhile.
@@ -123,7 +89,7 @@ fn operate(world: &mut World<'_>, disks: &Disks, position: usize) -> Result<(), 
         return Ok(());
     }
     begin_step(world, position);
-    world.core_mut().end_step(position, node.clone().map(Some));
+    world.end_step(position, node.clone().map(Some));
     let Ok(node) = node else { return Ok(()) };
     world.fact(node, Fact::AdminBegan { name: Text::from(&name[..]) });
     world.note_activity(Activity::Admin(number));
@@ -134,8 +100,7 @@ fn operate(world: &mut World<'_>, disks: &Disks, position: usize) -> Result<(), 
             let quiet = world.plan().knobs.get(knobs::QUIET);
             // The next write would cover the state that the command leaves.
             if quiet > Nanos::ZERO {
-                world.hold_clients(true);
-                world.core_mut().at(quiet, Task::Resume);
+                world.pause_clients_for(quiet);
             }
             world.tell(Happening::Admin(admin));
             let program = world.start_command(command, node)?;

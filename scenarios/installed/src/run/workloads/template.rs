@@ -12,7 +12,7 @@ use super::found_if;
 use crate::{
     check::evidence::Evidence::Against,
     run::{
-        core::{Stop, Task, fail},
+        core::{Stop, fail},
         script::evidence,
         world::{
             World,
@@ -58,7 +58,7 @@ impl Workload for OfImages {
         match stage {
             Stage::SetUp => begin(world)?,
             _ if world.find_state::<Template>().is_none() => {}
-            Stage::Work => world.core_mut().at(Nanos::ZERO, Task::Workload(NAME)),
+            Stage::Work => world.wake_workload(NAME),
             Stage::AtRest => end(world)?,
             _ => {}
         }

@@ -26,7 +26,7 @@ use crate::{
     check::TEST_CASES,
     run::{
         core::{Stop, fail},
-        parts::{clients::has_asked, delays, programs::Owner},
+        parts::{clients::has_asked, programs::Owner},
         world::{
             World,
             workload::{Happening, Printed, Stage, States, Status, Workload},
@@ -178,7 +178,7 @@ fn run(world: &mut World<'_>, host: usize) -> Result<(), Stop> {
         world.gap(Gap::NoCases);
     }
     for name in world.state::<Test>().retried() {
-        world.core_mut().relax(Relaxed::RetriedCase.with(&[&name]));
+        world.count_excuse(Relaxed::RetriedCase.with(&[&name]));
     }
     world.witness().meet(Sort::OwnTest.named(""));
     world.fact(host, fact);
@@ -200,7 +200,7 @@ fn run_parts(world: &mut World<'_>, host: usize, commands: &Commands, timeout: N
                 return Ok(running.is_empty() && waiting.len() == 0);
             }
             // Many delays can use up the timeout of a sound test. So they end, and it gets their time back.
-            delays::end(world.core_mut());
+            world.end_delays();
             until_ns = Some(world.after(lost));
         }
         for part in waiting.by_ref().take(parallel - running.len()) {

@@ -1,9 +1,14 @@
 //! The accessors through which the script and the workloads see the world.
 //!
-//! They can read every part, but change one only through `actions`. The exceptions are the core, which everything
-//! shares, and the operator, whose steps the script carries out.
+//! They can read the core and every part, but change them only through `actions`, `phases` and `records`. The
+//! exceptions are the cluster, the evidence for obligations, and the operator, whose steps the script carries out.
 
-use harness::{Plan, evidence::Term, plan::Nanos, recorder::EventRecorder};
+use harness::{
+    Plan,
+    evidence::Term,
+    plan::Nanos,
+    recorder::{EventRecorder, Stamp},
+};
 use machine::cluster::Cluster;
 
 use super::World;
@@ -24,10 +29,6 @@ use crate::{
 impl<'a> World<'a> {
     pub fn core(&self) -> &Core<'a> {
         &self.core
-    }
-
-    pub fn core_mut(&mut self) -> &mut Core<'a> {
-        &mut self.core
     }
 
     pub fn plan(&self) -> &'a Plan<Installed> {
@@ -61,6 +62,11 @@ impl<'a> World<'a> {
 
     pub fn now_ns(&mut self) -> u64 {
         self.core.now_ns()
+    }
+
+    /// The current position in the trace, and the current simulated time.
+    pub fn stamp(&mut self) -> Stamp {
+        self.core.stamp()
     }
 
     /// Returns the simulated time at which `time` will have passed.

@@ -2,18 +2,29 @@
 
 use std::path::PathBuf;
 
-use harness::{event::Exit, plan::Nanos};
+use harness::{
+    event::{Exit, SimulatorEvent},
+    plan::Nanos,
+};
 use machine::{
     MachineError, Program,
     cluster::{Cluster, HostId, ProgramId},
     disk::DiskModel,
 };
 
-use super::{World, visit::Visit};
+use super::{World, visit::Visit, workload::Happening};
 use crate::{
+    facts::excuse::Cause,
     run::{
-        core::{CommandError, LOOK, Stop, Task},
-        parts::{pairs::Activity, programs::Owner, servers::NotReady, sweep::Kept},
+        core::{CommandError, LOOK, Observer, Stop, Task},
+        parts::{
+            delays,
+            disks::{self, Disks},
+            pairs::Activity,
+            programs::Owner,
+            servers::NotReady,
+            sweep::Kept,
+        },
     },
     spec::{
         operator::{Command, USUAL_PERIOD},
@@ -84,6 +95,29 @@ impl World<'_> {
         replace(&mut self.core.cluster)?;
         self.logs.reopen_files(&self.core, node);
         Ok(())
+    }
+
+    /// Gives a stopped node an empty disk, and tells the checkers and the workloads that its data is gone.
+    pub fn wipe_disk(&mut self, node: usize) -> Result<(), Stop> {
+        self.replace_disk(node, |cluster| cluster.wipe(node as HostId))?;
+        self.core.excuse(Cause::EmptyDisk, &[node]);
+        self.tell(Happening::EmptyDisk(node));
+        self.core.happened(node, SimulatorEvent::DiskWiped {});
+        Ok(())
+    }
+
+    /// Gives a node the disk that its `once` command prepared, if it has one, and replays the lines that the command
+    /// sent through an SDK.
+    pub fn copy_prepared_disk(&mut self, disks: &Disks, node: usize) -> Result<(), Stop> {
+        for line in disks::copy(&mut self.core, disks, node)? {
+            self.noted(node, line)?;
+        }
+        Ok(())
+    }
+
+    /// Makes a spare or lost node a member of the system. Its program does not start yet.
+    pub fn add_member(&mut self, node: usize) {
+        self.core.machines.set_absent(node, false);
     }
 
     /// Whether the program of a node has all the ports of its first start.
@@ -206,6 +240,11 @@ impl World<'_> {
         self.faults.suspend(&mut self.core, time);
     }
 
+    /// Begins no further delays or stalls of threads.
+    pub fn end_delays(&mut self) {
+        delays::end(&mut self.core);
+    }
+
     /// Notes whether a test of the user is still at work. That counts if a fault has come.
     pub fn note_test(&mut self, has_worked: bool) {
         self.faults.note_test(has_worked);
@@ -228,5 +267,18 @@ impl World<'_> {
     /// Ends the run if a step waits for a function that no program has.
     pub fn demand_functions(&mut self) -> Result<(), Stop> {
         self.entries.demand_functions(&mut self.core)
+    }
+}
+
+/// Recording runs.
+impl<'a> World<'a> {
+    /// Makes this a recording run, whose events go to `observer`.
+    pub fn attach_observer(&mut self, observer: Observer<'a>) {
+        self.core.observer = Some(observer);
+        self.core.show_phase();
+    }
+
+    pub fn detach_observer(&mut self) -> Option<Observer<'a>> {
+        self.core.observer.take()
     }
 }

@@ -31,7 +31,7 @@ pub fn of(plan: &Plan<Installed>) -> Vec<String> {
     let mut body = Vec::new();
     let mut is_disturbed = false;
     let mut has_applied = false;
-let mut asks = false;
+    let mut asks = false;
     for step in &plan.steps {
         if let When::At(wait) | When::After { wait, .. } = step.when
             && wait.0 > 0
@@ -45,11 +45,11 @@ let mut asks = false;
             let words: Vec<String> = operations.iter().map(|line| quoted(&line.0)).collect();
             body.push(format!("apply {}", words.join(" \\\n      ")));
             body.push("state > before".to_owned());
-has_applied = true;
+            has_applied = true;
         } else if !step.action.sort().is_passive() {
             body.push(format!("by_hand {}", quoted(&in_words(&step.action))));
             is_disturbed = has_applied;
-asks = true;
+            asks = true;
         }
     }
     body.extend(is_disturbed.then(|| "state | diff before - || exit".to_owned()));

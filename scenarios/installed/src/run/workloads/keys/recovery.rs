@@ -20,7 +20,7 @@ use crate::{
     run::{
         core::{CommandError, Stop, fail},
         parts::{
-            clients::{ANSWER_MAX, has_asked, judged},
+            clients::{ANSWER_MAX, has_asked},
             commands::of_client,
         },
         script::{
@@ -123,5 +123,5 @@ pub fn verify(world: &mut World<'_>) -> Result<(), Stop> {
     world.witness().meet(Sort::Verify.named(""));
     world.note_test(world.machines().nodes().any(|node| has_asked(world.core(), node)));
     let host = world.machines().client(0);
-    judged(world.core_mut(), host, verdict)
+    world.record_verdict(host, verdict)
 }

@@ -18,7 +18,7 @@ use crate::{
     facts::{Change, Fact, excuse::Excused},
     run::{
         core::{CommandError, Core, Phase, Stop, Task, fail},
-        parts::invariants::{OBJECTION, nodes_to_ask, objects},
+        parts::invariants::{OBJECTION, nodes_to_ask},
         script::{comeback::await_programs, recovery::lose_if_damaged, requests::QueryError},
         world::World,
     },
@@ -175,24 +175,26 @@ fn union_of_parts(core: &Core<'_>, state: &State) -> Option<usize> {
 }
 
 /// Reads the answers to an invariant.
-pub fn parse(core: &mut Core<'_>, state: &State, answers: &Answers) -> Copies {
-    let union = union_of_parts(core, state);
+pub fn parse(world: &mut World<'_>, state: &State, answers: &Answers) -> Copies {
+    let union = union_of_parts(world.core(), state);
     let mut copies = Copies::new();
     for (node, text) in answers {
         let (lines, ignored) = Lines::parse(text, &state.ignore);
-        ignored.iter().for_each(|kind| core.relax(Relaxed::IgnoredLines.with(&[&state.invariant.name, kind])));
-        if text.contains(char::REPLACEMENT_CHARACTER) {
-            core.gap(Gap::NoText.with(&[&state.invariant.name]));
+        for kind in &ignored {
+            world.count_excuse(Relaxed::IgnoredLines.with(&[&state.invariant.name, kind]));
         }
-        match union.filter(|_| is_part(core, *node)) {
+        if text.contains(char::REPLACEMENT_CHARACTER) {
+            world.gap(Gap::NoText.with(&[&state.invariant.name]));
+        }
+        match union.filter(|_| is_part(world.core(), *node)) {
             Some(key) => copies.entry(key).or_default().add_part(*node, lines),
             None => drop(copies.insert(*node, lines)),
         }
     }
     // The other parts would seem to have lost the lines of one that does not answer.
-    if nodes_to_ask(&core.machines, &state.invariant)
+    if nodes_to_ask(world.machines(), &state.invariant)
         .iter()
-        .any(|node| is_part(core, *node) && !answers.contains_key(node))
+        .any(|node| is_part(world.core(), *node) && !answers.contains_key(node))
     {
         copies.retain(|node, _| Some(*node) != union);
     }
@@ -223,7 +225,7 @@ fn read(world: &mut World<'_>, state: &State) -> Result<Result<Read, QueryError<
         let reply = match world.start_command(&state.invariant.command, node)? {
             Ok(program) => match world.wait_for(program, ANSWER_MAX)? {
                 Err(why) if world.programs().status(program) == Some(OBJECTION) && world.phase() >= Phase::Work => {
-                    return objects(world.core_mut(), &state.invariant, node, &why);
+                    return world.fail_invariant(&state.invariant, node, &why);
                 }
                 reply => reply,
             },
@@ -235,13 +237,14 @@ fn read(world: &mut World<'_>, state: &State) -> Result<Result<Read, QueryError<
             Err(error) => return Ok(Err(QueryError { node, error })),
         }
     }
-    let copies = parse(world.core_mut(), state, &answers);
-    Ok(Ok(Read { answers, copies, now: latest_clock(world.core_mut()) }))
+    let copies = parse(world, state, &answers);
+    Ok(Ok(Read { answers, copies, now: latest_clock(world) }))
 }
 
 /// The time of Unix that no clock of a node has passed, in seconds.
-fn latest_clock(core: &mut Core<'_>) -> f64 {
-    let now_ns = core.now_ns();
+fn latest_clock(world: &mut World<'_>) -> f64 {
+    let now_ns = world.now_ns();
+    let core = world.core();
     let mut ahead_ns = EARLY.0 as f64;
     for (position, step) in core.plan.steps.iter().enumerate() {
         if let (Action::Clock { by, drift, .. }, true) = (&step.action, core.has_had_effect(position)) {
@@ -271,7 +274,7 @@ fn give_up(world: &mut World<'_>, state: &State, failure: &QueryError<CommandErr
         return Ok(());
     }
     await_programs(world)?;
-    objects(world.core_mut(), &state.invariant, failure.node, &failure.error)
+    world.fail_invariant(&state.invariant, failure.node, &failure.error)
 }
 
 /// Compares each copy with what it must be, and then the copies with each other. Deadlines up to `now` have passed.

@@ -49,7 +49,7 @@ pub fn carry_out(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
     let unpausable = world.statuses().find_map(|status| status.unpausable);
     if let Some(programs) = unpausable {
         begin_step(world, position);
-        world.core_mut().end_step(position, Err(NoEffect::ProgramsNotPausable { programs }));
+        world.end_step(position, Err(NoEffect::ProgramsNotPausable { programs }));
         return Ok(());
     }
     let was_expected = survival(world).expected().is_some();
@@ -67,7 +67,7 @@ pub fn carry_out(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
         Action::ReadState {} => read(world).map(Ok)?,
         _ => release(world).map(|()| if was_expected { Ok(()) } else { Err(NoEffect::NoExpectedState) })?,
     };
-    world.core_mut().end_step(position, done.map(|()| None));
+    world.end_step(position, done.map(|()| None));
     Ok(())
 }
 
@@ -234,7 +234,7 @@ fn begin(world: &mut World<'_>, position: usize, operation: &Line) -> Result<(),
     }
     let started = start(world, position, std::slice::from_ref(operation))?;
     let node = survival(world).reference();
-    world.core_mut().end_step(position, started.clone().map(|_| node));
+    world.end_step(position, started.clone().map(|_| node));
     let Ok(program) = started else { return Ok(()) };
     let is_control = survival_mut(world).foresight().wanted == Some(position);
     if is_control {
@@ -261,7 +261,7 @@ fn begin(world: &mut World<'_>, position: usize, operation: &Line) -> Result<(),
         Ok(()) => vec![after],
         Err(_) if table(world).is_atomic(&operation.0) => before.allowed.into_iter().chain([after]).collect(),
         Err(_) => {
-            world.core_mut().relax(Relaxed::NotAtomic.into());
+            world.count_excuse(Relaxed::NotAtomic.into());
             return Ok(());
         }
     };
@@ -280,7 +280,7 @@ fn begin(world: &mut World<'_>, position: usize, operation: &Line) -> Result<(),
 
 fn parsed(world: &mut World<'_>, reading: &Reading) -> Vec<Copies> {
     let states = world.system().operator.states.iter().zip(reading);
-    states.map(|(state, answers)| readings::parse(world.core_mut(), state, answers)).collect()
+    states.map(|(state, answers)| readings::parse(world, state, answers)).collect()
 }
 
 /// Returns the words of an operation's result that differ between two controls, for each invariant and node.

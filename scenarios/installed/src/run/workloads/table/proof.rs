@@ -6,11 +6,7 @@ use histories::workload::Kind;
 use super::{state::Workers, workers};
 use crate::{
     check::evidence::Evidence::{Lacking, Met},
-    run::{
-        core::{Core, Stop},
-        script::evidence,
-        world::World,
-    },
+    run::{core::Stop, script::evidence, world::World},
     spec::{
         obligations::Sort,
         steps,
@@ -54,11 +50,11 @@ pub fn evidence(world: &mut World<'_>, is_whole: bool) -> Vec<(Row, u64)> {
     }
     for (number, admin) in world.system().operator.admins.iter().enumerate() {
         if world.operator().has_worked(number, admin.moves.len() as u64, None) {
-            pair(world.core_mut(), &admin.name, drawn);
+            pair(world, &admin.name, drawn);
         }
     }
     if world.faults().kinds().any(|kind| kind == steps::Kind::Upgrade.as_str()) {
-        pair(world.core_mut(), steps::Kind::Upgrade.as_str(), drawn);
+        pair(world, steps::Kind::Upgrade.as_str(), drawn);
     }
     Vec::new()
 }
@@ -66,9 +62,11 @@ pub fn evidence(world: &mut World<'_>, is_whole: bool) -> Vec<(Row, u64)> {
 /// Declares that an admin table or an upgrade must meet each workload, and meets that obligation for the workload
 /// `judged`. A run has only one workload, so an operation that has passed with it may still destroy the data of
 /// another.
-fn pair(core: &mut Core<'_>, operation: &str, judged: Option<&str>) {
-    for table in &core.system.workload_tables {
-        core.witness.declare(Sort::Pair.of(table.kind.as_str(), operation));
+fn pair(world: &mut World<'_>, operation: &str, judged: Option<&str>) {
+    for table in &world.system().workload_tables {
+        world.witness().declare(Sort::Pair.of(table.kind.as_str(), operation));
     }
-    judged.into_iter().for_each(|workload| core.witness.meet(Sort::Pair.of(workload, operation)));
+    if let Some(workload) = judged {
+        world.witness().meet(Sort::Pair.of(workload, operation));
+    }
 }
