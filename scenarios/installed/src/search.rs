@@ -64,7 +64,12 @@ use self::{
     situation::Situation,
 };
 use crate::spec::{
-    Installed, SystemFile, choices::Of, faults::suitable, kernel, knobs, operator::UPGRADE, settings::SearchPart,
+    Installed, SystemFile,
+    choices::Of,
+    faults::suitable,
+    knobs::{self, Configuration},
+    operator::UPGRADE,
+    settings::SearchPart,
     steps::Kind,
 };
 
@@ -97,41 +102,35 @@ const OVERTIME_MAX: Nanos = Nanos::secs(3600);
 
 /// The knobs that a large campaign need not reach.
 pub fn knobs_left_out(system: &SystemFile) -> Vec<&'static str> {
+    let is_expected = |knob: &knobs::Usage| knob.expected_for.iter().any(|kind| has_configuration(system, *kind));
+    knobs::USAGES.iter().filter(|knob| !is_expected(knob)).map(|knob| knob.name).collect()
+}
+
+/// Whether a system file is of this kind.
+fn has_configuration(system: &SystemFile, configuration: Configuration) -> bool {
+    if let Some(test) = system.lone_test() {
+        return match configuration {
+            Configuration::AnyTest => true,
+            Configuration::TestWithDelays => test.delay > Nanos::ZERO,
+            _ => false,
+        };
+    }
+    if system.has_only_operations() {
+        return matches!(configuration, Configuration::OnlyOperations);
+    }
+
     let has_admin = system.operator.admins.iter().any(|admin| admin.is_drawn);
-    let is_drawn = |name: &str| match name {
-        _ if let Some(test) = system.lone_test() => delays::is_drawn(test, name),
-        _ if system.has_only_operations() => name == knobs::SETTLED.name(),
-        _ if delays::is_own(name) => false,
-        _ if name == knobs::FORKS.name() => system.searches_with(SearchPart::Forks),
-        _ if kernel::KERNELS.former_knobs.contains(&name) => false,
-        _ if [
-            knobs::OVERTIME.name(),
-            knobs::PATIENCE.name(),
-            knobs::FILL.name(),
-            knobs::TCP_BREAKS.name(),
-            knobs::INVARIANTS_EVERY.name(),
-            knobs::LOAD.name(),
-        ]
-        .contains(&name) =>
-        {
-            false
-        }
-        _ if name == knobs::WORKLOAD.name() => system.workload_tables.len() > 1,
-        _ if !system.has_faults => false,
-        _ if delays::is_of_nodes(name) => has_delays(system),
-        _ if name == knobs::SYNC_TIME.name() => system.searches_with(SearchPart::SlowSyncs),
-        _ if name == knobs::TCP_SEGMENT.name() => system.searches_with(SearchPart::SplitWrites),
-        _ if name == knobs::UDP_DUPLICATES.name() => system.searches_with(SearchPart::Duplicates),
-        _ if name == knobs::REST.name() => system.searches_with(SearchPart::EarlyEnds),
-        _ if name == knobs::VALUE_SIZE.name() => system.client.value_size.0 > 0,
-        _ if [knobs::PACE, knobs::HOT_KEYS, knobs::CROWD].iter().any(|knob| knob.name() == name) => {
-            system.searches_with(SearchPart::HotLoads)
-        }
-        _ if name == knobs::QUIET.name() => has_admin,
-        _ if name == knobs::ONLY_KEYS.name() => has_admin && !system.workload_tables.is_empty(),
-        _ => true,
-    };
-    knobs::TABLE.iter().map(|knob| knob.name).filter(|name| !is_drawn(name)).collect()
+    match configuration {
+        Configuration::AnyTest | Configuration::TestWithDelays | Configuration::OnlyOperations => false,
+        Configuration::Forks => system.searches_with(SearchPart::Forks),
+        Configuration::SeveralWorkloads => system.workload_tables.len() > 1,
+        Configuration::Faults => system.has_faults,
+        Configuration::Feature(part) => system.has_faults && system.searches_with(part),
+        Configuration::NodeDelays => system.has_faults && has_delays(system),
+        Configuration::LongValues => system.has_faults && system.client.value_size.0 > 0,
+        Configuration::Admin => system.has_faults && has_admin,
+        Configuration::AdminAndWorkloads => system.has_faults && has_admin && !system.workload_tables.is_empty(),
+    }
 }
 
 /// Whether plans may delay the threads of nodes. A delay is a short hold.

@@ -2,10 +2,7 @@
 
 use harness::{Plan, Stream, plan::Nanos};
 
-use crate::spec::{
-    Installed, knobs,
-    test::{LEFT_OUT, Test},
-};
+use crate::spec::{Installed, knobs, test::Test};
 
 /// The disturbances of a seed. Times are divisors of `--delay`.
 #[derive(Clone, Copy)]
@@ -60,17 +57,6 @@ const STALLS_OF_NODES: [Nanos; 3] = [Nanos::millis(2), Nanos::millis(5), Nanos::
 /// The threads that Go and tokio get on nodes with stalls. With one, a stall would stop all their tasks.
 const THREADS_OF_NODES: u64 = 4;
 
-/// Whether the knob `name` is set only by the plans of a test without a system, by `shrink`, or by earlier releases.
-pub fn is_own(name: &str) -> bool {
-    let own = [knobs::DELAY_PART, knobs::DELAY_SEED, knobs::TEST_THREADS];
-    name == knobs::SWITCHES.name() || own.iter().chain(&LEFT_OUT).any(|knob| knob.name() == name)
-}
-
-/// Whether [`draw_for_nodes`] or [`draw_stalls_for_nodes`] sets a knob in many plans.
-pub fn is_of_nodes(name: &str) -> bool {
-    [knobs::DELAY.name(), knobs::DELAY_PERCENT.name(), knobs::STALL.name()].contains(&name)
-}
-
 /// Draws the delays of a busy host for the nodes, in one of three plans.
 pub fn draw_for_nodes(plan: &mut Plan<Installed>, stream: &mut Stream) {
     if stream.ratio(1, 3) {
@@ -90,12 +76,6 @@ pub fn draw_stalls_for_nodes(plan: &mut Plan<Installed>, stream: &mut Stream, fo
     if !follows_recording {
         plan.knobs.set(knobs::TEST_THREADS, THREADS_OF_NODES);
     }
-}
-
-/// Whether random plans of a test reach a knob.
-pub fn is_drawn(test: &Test, name: &str) -> bool {
-    let of_delays = [knobs::DELAY.name(), knobs::DELAY_PERCENT.name(), knobs::SYNC_TIME.name(), knobs::STALL.name()];
-    name == knobs::TEST_THREADS.name() || test.delay > Nanos::ZERO && of_delays.contains(&name)
 }
 
 /// Draws the knobs of a plan.

@@ -3,77 +3,170 @@
 
 use harness::plan::{Nanos, Ratio, Size};
 
-harness::knobs! {
+use self::Configuration::{
+    Admin, AdminAndWorkloads, AnyTest, Faults, Feature, Forks, LongValues, NodeDelays, OnlyOperations,
+    SeveralWorkloads, TestWithDelays,
+};
+use super::settings::SearchPart::{self, Duplicates, EarlyEnds, HotLoads, SlowSyncs, SplitWrites};
+
+/// The columns of the knob table that only this crate uses.
+pub struct Usage {
+    pub name: &'static str,
+    /// Whether the knob injects faults. A control run without faults resets such knobs to their defaults.
+    pub is_fault: bool,
+    /// A large campaign should set the knob in some plan if the system file matches any of these. The list is empty if
+    /// no campaign has to, for example because only `shrink` or an earlier release sets the knob.
+    pub expected_for: &'static [Configuration],
+}
+
+/// A kind of system file for which random plans set a knob.
+#[derive(Clone, Copy)]
+pub enum Configuration {
+    /// A test without servers.
+    AnyTest,
+    /// A test without servers whose threads may be delayed.
+    TestWithDelays,
+    /// A system that only gets the operations of its `[operations]` table. No later variant matches such a system.
+    OnlyOperations,
+    /// A system whose search may fork Python scripts, with or without faults.
+    Forks,
+    /// A system with more than one workload table, with or without faults.
+    SeveralWorkloads,
+    /// A system with faults.
+    Faults,
+    /// A system with faults whose search has this feature enabled.
+    Feature(SearchPart),
+    /// A system with faults whose nodes' threads may be delayed.
+    NodeDelays,
+    /// A system with faults that sets `value-size`.
+    LongValues,
+    /// A system with faults, and with an admin table that random plans run.
+    Admin,
+    /// Like `Admin`, with a workload table as well.
+    AdminAndWorkloads,
+}
+
+/// Defines the knobs through `harness::knobs!`, and collects the additional columns of each row in [`USAGES`].
+macro_rules! knobs_with_usage {
+    ($(
+        #[doc = $doc:literal]
+        $id:ident $name:literal: $type:ident = $default:expr, $least:expr => $most:expr,
+            is_fault: $is_fault:literal, expected_for: $expected_for:expr;
+    )*) => {
+        harness::knobs! { $(#[doc = $doc] $id $name: $type = $default, $least => $most;)* }
+
+        /// The usage of every knob, in the order of [`TABLE`].
+        pub const USAGES: &[Usage] = &[$(Usage { name: $name, is_fault: $is_fault, expected_for: &$expected_for },)*];
+    };
+}
+
+knobs_with_usage! {
     /// The length of the fault phase, if it is shorter than the system file's.
-    TIME "time": Nanos = Nanos::secs(86_400), Nanos::millis(1) => Nanos::secs(86_400);
+    TIME "time": Nanos = Nanos::secs(86_400), Nanos::millis(1) => Nanos::secs(86_400),
+        is_fault: false, expected_for: [Faults];
     /// How long a run continues after its steps and faults. Steps in its last hundredth move with its end.
-    REST "rest": Nanos = Nanos::secs(86_400), Nanos::ZERO => Nanos::secs(86_400);
+    REST "rest": Nanos = Nanos::secs(86_400), Nanos::ZERO => Nanos::secs(86_400),
+        is_fault: false, expected_for: [Feature(EarlyEnds)];
     /// The mean duration of a sync during the fault phase.
-    SYNC_TIME "sync-time": Nanos = Nanos::ZERO, Nanos::ZERO => Nanos::secs(60);
+    SYNC_TIME "sync-time": Nanos = Nanos::ZERO, Nanos::ZERO => Nanos::secs(60),
+        is_fault: false, expected_for: [TestWithDelays, Feature(SlowSyncs)];
     /// Whether everything written during the first startup is durable when the faults begin.
-    SETTLED "settled": bool = false, false => true;
+    SETTLED "settled": bool = false, false => true,
+        is_fault: false, expected_for: [OnlyOperations, Faults];
     /// The maximum delay of a thread in a node or a test, as on a busy host.
-    DELAY "delay": Nanos = Nanos::ZERO, Nanos::ZERO => Nanos::secs(60);
+    DELAY "delay": Nanos = Nanos::ZERO, Nanos::ZERO => Nanos::secs(60),
+        is_fault: true, expected_for: [TestWithDelays, NodeDelays];
     /// The chance in percent that a slow thread is delayed at its first system call of each kind. It then decreases.
-    DELAY_PERCENT "delay-percent": u64 = 0, 0 => 100;
+    DELAY_PERCENT "delay-percent": u64 = 0, 0 => 100,
+        is_fault: true, expected_for: [TestWithDelays, NodeDelays];
     /// The maximum stall of a thread before an instruction. If set, threads also outlast waits of up to `delay`.
-    STALL "stall": Nanos = Nanos::ZERO, Nanos::ZERO => Nanos::secs(60);
+    STALL "stall": Nanos = Nanos::ZERO, Nanos::ZERO => Nanos::secs(60),
+        is_fault: true, expected_for: [TestWithDelays, NodeDelays];
     /// A bit mask of the groups of delays and stalls that `shrink` removed. A group covers some locations or calls.
-    LEFT_OUT_1 "left-out-1": u64 = 0, 0 => 1 << 62;
+    LEFT_OUT_1 "left-out-1": u64 = 0, 0 => 1 << 62,
+        is_fault: false, expected_for: [];
     /// The same for groups of single delays and stalls.
-    LEFT_OUT_2 "left-out-2": u64 = 0, 0 => 1 << 62;
+    LEFT_OUT_2 "left-out-2": u64 = 0, 0 => 1 << 62,
+        is_fault: false, expected_for: [];
     /// The same for other such groups.
-    LEFT_OUT_3 "left-out-3": u64 = 0, 0 => 1 << 62;
+    LEFT_OUT_3 "left-out-3": u64 = 0, 0 => 1 << 62,
+        is_fault: false, expected_for: [];
     /// Superseded by `left-out-1`. It keeps a part of the delays: 1 is all, and 2n and 2n + 1 are the halves of part n.
-    DELAY_PART "delay-part": u64 = 1, 1 => 1 << 32;
+    DELAY_PART "delay-part": u64 = 1, 1 => 1 << 32,
+        is_fault: false, expected_for: [];
     /// The seed whose delays were removed. Any other seed generates different delays, and keeps all of them.
-    DELAY_SEED "delay-seed": u64 = 0, 0 => 1 << 62;
+    DELAY_SEED "delay-seed": u64 = 0, 0 => 1 << 62,
+        is_fault: false, expected_for: [];
     /// Superseded by `stall`. Whether the threads of nodes may switch at each wake-up and each unlock of a mutex.
-    SWITCHES "switches": bool = false, false => true;
+    SWITCHES "switches": bool = false, false => true,
+        is_fault: false, expected_for: [];
     /// The number of threads that Go, tokio and the tests of Rust use, in a test and on nodes with stalls.
-    TEST_THREADS "test-threads": u64 = 1, 1 => 16;
+    TEST_THREADS "test-threads": u64 = 1, 1 => 16,
+        is_fault: false, expected_for: [AnyTest];
     /// The mean number of operations between two pauses of a client.
-    BURST "burst": u64 = 8, 1 => 1000;
+    BURST "burst": u64 = 8, 1 => 1000,
+        is_fault: false, expected_for: [Faults];
     /// The share of removals among the operations on keys.
-    REMOVALS "removals": Ratio = Ratio::percent(10), Ratio::percent(10) => Ratio::percent(50);
+    REMOVALS "removals": Ratio = Ratio::percent(10), Ratio::percent(10) => Ratio::percent(50),
+        is_fault: false, expected_for: [Faults];
     /// The maximum value size. A hand-written plan without this knob uses the system file's.
-    VALUE_SIZE "value-size": Size = Size(0), Size(0) => Size::kib(64);
+    VALUE_SIZE "value-size": Size = Size(0), Size(0) => Size::kib(64),
+        is_fault: false, expected_for: [LongValues];
     /// Whether client and admin scripts are forked from a Python process that has already loaded their libraries.
-    FORKS "forks": bool = false, false => true;
+    FORKS "forks": bool = false, false => true,
+        is_fault: false, expected_for: [Forks];
     /// Superseded by the key `kernel`. If a plan sets it, it decides whether machines have a name server.
-    NAME_SERVER "name-server": bool = false, false => true;
+    NAME_SERVER "name-server": bool = false, false => true,
+        is_fault: false, expected_for: [];
     /// Superseded by the key `kernel`. If a plan sets it, it decides whether `epoll_ctl` wakes `epoll_wait`.
-    EPOLL_WAKES "epoll-wakes": bool = false, false => true;
+    EPOLL_WAKES "epoll-wakes": bool = false, false => true,
+        is_fault: false, expected_for: [];
     /// During the fault phase, longer TCP writes are split at multiples of this size. 0 disables splitting.
-    TCP_SEGMENT "tcp-segment": Size = Size(0), Size(0) => Size::kib(64);
+    TCP_SEGMENT "tcp-segment": Size = Size(0), Size(0) => Size::kib(64),
+        is_fault: true, expected_for: [Feature(SplitWrites)];
     /// The share of the gaps between such pieces in which a connection over a slow link breaks.
-    TCP_BREAKS "tcp-breaks": Ratio = Ratio::percent(0), Ratio::percent(0) => Ratio::percent(100);
+    TCP_BREAKS "tcp-breaks": Ratio = Ratio::percent(0), Ratio::percent(0) => Ratio::percent(100),
+        is_fault: true, expected_for: [];
     /// The share of UDP datagrams that arrive twice during the fault phase.
-    UDP_DUPLICATES "udp-duplicates": Ratio = Ratio::percent(0), Ratio::percent(0) => Ratio::percent(100);
+    UDP_DUPLICATES "udp-duplicates": Ratio = Ratio::percent(0), Ratio::percent(0) => Ratio::percent(100),
+        is_fault: true, expected_for: [Feature(Duplicates)];
     /// Whether all links get 5 ms slower while programs send thousands of messages a second without a reason.
-    THROTTLE "throttle": bool = false, false => true;
+    THROTTLE "throttle": bool = false, false => true,
+        is_fault: false, expected_for: [Faults];
     /// Whether Python clients avoid a machine for a while after it kept them waiting.
-    IMPATIENT "impatient": bool = false, false => true;
+    IMPATIENT "impatient": bool = false, false => true,
+        is_fault: false, expected_for: [Faults];
     /// How long the clients pause when an admin command starts.
-    QUIET "quiet": Nanos = Nanos::ZERO, Nanos::ZERO => Nanos::secs(10);
+    QUIET "quiet": Nanos = Nanos::ZERO, Nanos::ZERO => Nanos::secs(10),
+        is_fault: false, expected_for: [Admin];
     /// Whether the run uses only key operations, even though the system file also defines workloads.
-    ONLY_KEYS "only-keys": bool = false, false => true;
+    ONLY_KEYS "only-keys": bool = false, false => true,
+        is_fault: false, expected_for: [AdminAndWorkloads];
     /// The workload to run, by its position in the system file, starting at 1. With 0, the seed picks one.
-    WORKLOAD "workload": u64 = 0, 0 => 8;
+    WORKLOAD "workload": u64 = 0, 0 => 8,
+        is_fault: false, expected_for: [SeveralWorkloads];
     /// How long the remaining steps may outlast `time`, if the clients take orders or the plan compares states.
-    OVERTIME "overtime": Nanos = Nanos::ZERO, Nanos::ZERO => Nanos::secs(86_400);
+    OVERTIME "overtime": Nanos = Nanos::ZERO, Nanos::ZERO => Nanos::secs(86_400),
+        is_fault: false, expected_for: [];
     /// The fault phase ends early if a procedure's step keeps failing for this long while no fault is active.
-    PATIENCE "patience": Nanos = Nanos::secs(86_400), Nanos::ZERO => Nanos::secs(86_400);
+    PATIENCE "patience": Nanos = Nanos::secs(86_400), Nanos::ZERO => Nanos::secs(86_400),
+        is_fault: false, expected_for: [];
     /// If not 0, clients start bursts together and this many times as often, and query only reachable machines.
-    PACE "pace": u64 = 0, 0 => 100;
+    PACE "pace": u64 = 0, 0 => 100,
+        is_fault: false, expected_for: [Feature(HotLoads)];
     /// With `pace`, the number of keys that take turns receiving most of the operations.
-    HOT_KEYS "hot-keys": u64 = 0, 0 => 1000;
+    HOT_KEYS "hot-keys": u64 = 0, 0 => 1000,
+        is_fault: false, expected_for: [Feature(HotLoads)];
     /// The number of processes that share each client's work, if the system file has several Python clients.
-    CROWD "crowd": u64 = 1, 1 => 4;
+    CROWD "crowd": u64 = 1, 1 => 4,
+        is_fault: false, expected_for: [Feature(HotLoads)];
     /// The number of maximum-size writes that key clients make first, with almost no other operations.
-    FILL "fill": u64 = 0, 0 => 100_000;
+    FILL "fill": u64 = 0, 0 => 100_000,
+        is_fault: false, expected_for: [];
     /// If not 0, only every nth `check` and the `ask` steps query the invariants during the fault phase.
-    INVARIANTS_EVERY "invariants-every": u64 = 0, 0 => 1000;
+    INVARIANTS_EVERY "invariants-every": u64 = 0, 0 => 1000,
+        is_fault: false, expected_for: [];
     /// If not 0, the clients pause after this many operations while a `work` step is only waiting for other steps.
-    LOAD "load": u64 = 0, 0 => 1000;
+    LOAD "load": u64 = 0, 0 => 1000,
+        is_fault: false, expected_for: [];
 }

@@ -76,9 +76,8 @@ pub fn without_faults(plan: &Plan<Installed>) -> Plan<Installed> {
     if plan.setup.lone_test().is_some() {
         plan.knobs = plan.default_knobs();
     }
-    let of_network = [knobs::TCP_SEGMENT.name(), knobs::TCP_BREAKS.name(), knobs::UDP_DUPLICATES.name()];
-    for name in of_network.into_iter().chain([knobs::DELAY.name(), knobs::DELAY_PERCENT.name(), knobs::STALL.name()]) {
-        plan.knobs.reset(name);
+    for knob in knobs::USAGES.iter().filter(|knob| knob.is_fault) {
+        plan.knobs.reset(knob.name);
     }
     plan.steps.truncate(plan.steps.iter().rposition(is_kept).map_or(0, |last| last + 1));
     plan.steps
