@@ -31,7 +31,10 @@ use harness::{check::CheckSpec, verdict::Class};
 use histories::workload::Kind;
 
 pub use self::invariants::number;
-use self::workload::Workload;
+use self::{
+    Tag::{AdminTables, Data, IgnoresLoss, IgnoresRecoveryTime, InvariantTables, Keys, MayBeIdle, OneMachine, Servers},
+    workload::Workload,
+};
 use crate::spec::Installed;
 
 /// The name of the checker of exits and crashes.
@@ -78,32 +81,59 @@ pub const TEST_CASES: &str = "test-cases";
 
 /// All checkers. Of several failures at the same time, the first one counts.
 pub const TABLE: &[Row] = &[
-    row(PROGRAMS_GO_ON, "program state", Class::Crash, "all programs keep running", || {
-        Box::new(reports::Reports::ENDS)
-    }),
-    row(NO_ALARMS, "log line", Class::Crash, "no log has a line that the system file calls a failure", || {
-        Box::new(reports::Reports::ALARMS)
-    }),
-    row(COMES_BACK, "answer", Class::Liveness, "every program becomes usable again soon after the faults end", || {
-        Box::new(reports::Reports::SILENCE)
-    }),
-    row(ACKNOWLEDGED, "value", Class::Safety, "every acknowledged write and removal is still in effect", || {
-        Box::new(acknowledged::Acknowledged::default())
-    }),
+    row(
+        PROGRAMS_GO_ON,
+        "program state",
+        Class::Crash,
+        &[Servers, OneMachine, IgnoresLoss, IgnoresRecoveryTime],
+        "all programs keep running",
+        || Box::new(reports::Reports::ENDS),
+    ),
+    row(
+        NO_ALARMS,
+        "log line",
+        Class::Crash,
+        &[OneMachine, MayBeIdle, IgnoresLoss, IgnoresRecoveryTime],
+        "no log has a line that the system file calls a failure",
+        || Box::new(reports::Reports::ALARMS),
+    ),
+    row(
+        COMES_BACK,
+        "answer",
+        Class::Liveness,
+        &[Servers, OneMachine, IgnoresLoss],
+        "every program becomes usable again soon after the faults end",
+        || Box::new(reports::Reports::SILENCE),
+    ),
+    row(
+        ACKNOWLEDGED,
+        "value",
+        Class::Safety,
+        &[Data, Keys],
+        "every acknowledged write and removal is still in effect",
+        || Box::new(acknowledged::Acknowledged::default()),
+    ),
     row(
         MACHINES_AGREE,
         "comparison",
         Class::Safety,
+        &[Data, Keys],
         "once all faults have ended, all machines return the same",
         || Box::new(agree::Agree::default()),
     ),
-    row(LINEARIZABLE, "operation", Class::Safety, "all operations have one order that explains their results", || {
-        Box::new(order::Order::default())
-    }),
+    row(
+        LINEARIZABLE,
+        "operation",
+        Class::Safety,
+        &[Data, Keys],
+        "all operations have one order that explains their results",
+        || Box::new(order::Order::default()),
+    ),
     row(
         "transactions",
         "read",
         Class::Safety,
+        &[Data],
         "transactions keep their isolation level, and those that committed stay",
         || Workload::of(Kind::Transactions),
     ),
@@ -111,33 +141,46 @@ pub const TABLE: &[Row] = &[
         "log",
         "received value",
         Class::Safety,
+        &[Data],
         "every follower gets each acknowledged entry once, in one order",
         || Workload::of(Kind::Log),
     ),
-    row("queue", "message", Class::Safety, "the queue delivers each acknowledged message, and no other", || {
-        Workload::of(Kind::Queue)
-    }),
+    row(
+        "queue",
+        "message",
+        Class::Safety,
+        &[Data],
+        "the queue delivers each acknowledged message, and no other",
+        || Workload::of(Kind::Queue),
+    ),
     row(
         "set",
         "read",
         Class::Safety,
+        &[Data],
         "the set contains every acknowledged element, and nothing that no client added",
         || Workload::of(Kind::Set),
     ),
-    row("counter", "read", Class::Safety, "the counter is a sum that the additions can give", || {
+    row("counter", "read", Class::Safety, &[Data], "the counter is a sum that the additions can give", || {
         Workload::of(Kind::Counter)
     }),
-    row("bank", "read", Class::Safety, "transfers keep the sum of all accounts", || Workload::of(Kind::Bank)),
-    row("lease", "answer", Class::Safety, "the lease has one holder at a time, for its whole time to live", || {
-        Workload::of(Kind::Lease)
-    }),
-    row(CLIENT_AGREES, "verdict", Class::Safety, "the client's checks succeed", || {
+    row("bank", "read", Class::Safety, &[Data], "transfers keep the sum of all accounts", || Workload::of(Kind::Bank)),
+    row(
+        "lease",
+        "answer",
+        Class::Safety,
+        &[Data],
+        "the lease has one holder at a time, for its whole time to live",
+        || Workload::of(Kind::Lease),
+    ),
+    row(CLIENT_AGREES, "verdict", Class::Safety, &[], "the client's checks succeed", || {
         Box::new(reports::Reports::VERDICTS)
     }),
     row(
         INVARIANTS,
         "answer",
         Class::Safety,
+        &[AdminTables, InvariantTables],
         "the invariants of the system file and the checks of its procedures hold",
         || Box::new(invariants::Invariants::default()),
     ),
@@ -145,6 +188,7 @@ pub const TABLE: &[Row] = &[
         PROCEDURES_END,
         "procedure",
         Class::Liveness,
+        &[AdminTables, IgnoresLoss],
         "once all faults have ended, each admin command soon succeeds",
         || Box::new(reports::Reports::PROCEDURES),
     ),
@@ -152,12 +196,17 @@ pub const TABLE: &[Row] = &[
         ASSERTIONS,
         "assertion",
         Class::Safety,
+        &[MayBeIdle, IgnoresLoss, IgnoresRecoveryTime],
         "the assertions inside of programs hold, and test commands succeed",
         || Box::new(reports::Reports::ASSERTIONS),
     ),
-    row(TEST_PASSES, "test run", Class::Safety, "the test passes", || Box::new(reports::Reports::TESTS)),
-    row(SURVIVES, "state", Class::Safety, "only operations change the state", || Box::new(reports::Reports::STATES)),
-    row("jobs", "list", Class::Safety, "every accepted job is done exactly once", || Workload::of(Kind::Jobs)),
+    row(TEST_PASSES, "test run", Class::Safety, &[IgnoresRecoveryTime], "the test passes", || {
+        Box::new(reports::Reports::TESTS)
+    }),
+    row(SURVIVES, "state", Class::Safety, &[Data, InvariantTables], "only operations change the state", || {
+        Box::new(reports::Reports::STATES)
+    }),
+    row("jobs", "list", Class::Safety, &[Data], "every accepted job is done exactly once", || Workload::of(Kind::Jobs)),
 ];
 
 /// The checkers of `TABLE`, in the form that the harness needs.
@@ -179,12 +228,48 @@ pub struct Row {
     /// The noun for what the checker checks, such as `read`. The summary counts these.
     pub thing: &'static str,
     class: Class,
+    tags: &'static [Tag],
     property: &'static str,
     make: Make,
 }
 
-const fn row(name: &'static str, thing: &'static str, class: Class, property: &'static str, make: Make) -> Row {
-    Row { name, thing, class, property, make }
+const fn row(
+    name: &'static str,
+    thing: &'static str,
+    class: Class,
+    tags: &'static [Tag],
+    property: &'static str,
+    make: Make,
+) -> Row {
+    Row { name, thing, class, tags, property, make }
+}
+
+/// A characteristic of a checker. It decides which conditions a saved plan must still meet for a pass to show a fix.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Tag {
+    /// It checks that servers keep running, or come back.
+    Servers,
+    /// It checks the data that the system stores.
+    Data,
+    /// It checks the operations on keys.
+    Keys,
+    /// Its failure belongs to the program of a single machine. Wrong data, in contrast, may come from any machine.
+    OneMachine,
+    /// Its failure can be about an admin table.
+    AdminTables,
+    /// Its failure can be about an invariant of the system file.
+    InvariantTables,
+    /// A correct system may give it nothing to check.
+    MayBeIdle,
+    /// An excused loss of writes cannot hide its failure.
+    IgnoresLoss,
+    /// A longer `recovery` time cannot hide its failure.
+    IgnoresRecoveryTime,
+}
+
+/// Whether the checker with this name has a tag. False if there is no such checker.
+pub fn has_tag(checker: &str, tag: Tag) -> bool {
+    TABLE.iter().any(|row| row.name == checker && row.tags.contains(&tag))
 }
 
 impl Row {

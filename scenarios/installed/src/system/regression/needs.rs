@@ -16,13 +16,11 @@ use harness::{
     plan::{Nanos, Needs, RecordedFailure},
     result::RunResult,
 };
-use histories::workload::Kind as Workload;
 
 use crate::{
     check::{
-        ACKNOWLEDGED, ASSERTIONS, CLIENT_AGREES, COMES_BACK, INVARIANTS, LINEARIZABLE, MACHINES_AGREE, NO_ALARMS,
-        PROCEDURES_END, PROGRAMS_GO_ON, SURVIVES, TEST_CASES, TEST_PASSES, evidence::KEYS, ledger::LOST_REMOVAL,
-        parts::LOST_COPY,
+        ACKNOWLEDGED, CLIENT_AGREES, COMES_BACK, INVARIANTS, NO_ALARMS, SURVIVES, TEST_CASES, TEST_PASSES, Tag,
+        evidence::KEYS, has_tag, ledger::LOST_REMOVAL, parts::LOST_COPY,
     },
     facts::Change,
     run::used::Notes,
@@ -39,13 +37,10 @@ use crate::{
     },
 };
 
-/// The checkers of the operations on keys.
-const OF_KEYS: [&str; 3] = [ACKNOWLEDGED, MACHINES_AGREE, LINEARIZABLE];
-
 /// Adds the needs of a failure.
 pub fn add(plan: &Plan<Installed>, failure: &RecordedFailure, evidence: &Evidence, needs: &mut Needs) {
     let system = &plan.setup;
-    let is_of_operator = [INVARIANTS, PROCEDURES_END].contains(&failure.verdict.check.as_str());
+    let is_of_operator = has_tag(&failure.verdict.check, Tag::AdminTables);
     let admins = system
         .operator
         .admins
@@ -57,7 +52,7 @@ pub fn add(plan: &Plan<Installed>, failure: &RecordedFailure, evidence: &Evidenc
     // the name of the checker of invariants, although a file may have none.
     let may_be_idle = |check: &str| match check {
         INVARIANTS => system.operator.invariants.is_empty(),
-        _ => [NO_ALARMS, ASSERTIONS].contains(&check),
+        _ => has_tag(check, Tag::MayBeIdle),
     };
     needs.check.take_if(|check| may_be_idle(check));
     needs.had.extend(of_file(plan).into_iter().filter(|term| matters(term, plan, failure)));
@@ -111,14 +106,14 @@ pub fn has_had(plan: &Plan<Installed>, evidence: &Evidence, term: &Term) -> bool
 /// Whether an excuse can hide a failure.
 pub fn can_hide(excuse: &Term, failure: &RecordedFailure) -> bool {
     let check = failure.verdict.check.as_str();
-    let is_of_programs = [PROGRAMS_GO_ON, COMES_BACK].contains(&check);
+    let is_of_programs = has_tag(check, Tag::Servers);
     match Relaxed::of_term(excuse) {
         Some(Relaxed::RestartPolicy | Relaxed::DiskError | Relaxed::Joining | Relaxed::KilledProcess) => {
             is_of_programs && (check == COMES_BACK || is_of_machine(excuse.name(0), failure))
         }
         Some(Relaxed::Watchdog) => is_of_programs,
         Some(Relaxed::FailedCall) => is_of_programs || check == NO_ALARMS,
-        Some(Relaxed::Loss) => !is_of_programs && ![NO_ALARMS, ASSERTIONS, PROCEDURES_END].contains(&check),
+        Some(Relaxed::Loss) => !has_tag(check, Tag::IgnoresLoss),
         Some(Relaxed::EmptyDisk) => check == INVARIANTS,
         Some(Relaxed::IgnoredLines) => check == SURVIVES && is_of_lines(excuse.name(0), excuse.name(1), failure),
         Some(Relaxed::NotAtomic | Relaxed::ChangedState) => check == SURVIVES,
@@ -156,7 +151,7 @@ fn is_admin(action: &Action, table: &str) -> bool {
 /// Whether a failure is that of a program on this kind of machine. Wrong data on a machine may come from any other.
 fn is_of_machine(kind: &str, RecordedFailure { verdict, about, .. }: &RecordedFailure) -> bool {
     let Some(about) = about else { return released::is_of_machine(kind, &verdict.fingerprint) };
-    [PROGRAMS_GO_ON, NO_ALARMS, COMES_BACK].contains(&&verdict.check[..]) && about.machine_kind.as_deref() == Some(kind)
+    has_tag(&verdict.check, Tag::OneMachine) && about.machine_kind.as_deref() == Some(kind)
 }
 
 /// Whether the command `ready` of this kind of machine may have reported a failure of `comes-back`.
@@ -231,8 +226,7 @@ fn of_file(plan: &Plan<Installed>) -> Vec<Term> {
 fn matters(term: &Term, plan: &Plan<Installed>, failure: &RecordedFailure) -> bool {
     let check = failure.verdict.check.as_str();
     let name = term.name(0);
-    let is_of_data =
-        OF_KEYS.contains(&check) || check == SURVIVES || Workload::ALL.iter().any(|kind| kind.as_str() == check);
+    let is_of_data = has_tag(check, Tag::Data);
     let mut actions = plan.steps.iter().map(|step| &step.action);
     match Need::of_term(term) {
         Some(Need::Disk) => actions.any(|action| matches!(action, Action::PowerLoss { disk: None, .. })),
@@ -244,7 +238,7 @@ fn matters(term: &Term, plan: &Plan<Installed>, failure: &RecordedFailure) -> bo
         Some(Need::Recovery) => check == COMES_BACK,
         Some(Need::Ready) => check == COMES_BACK && is_ready_of(name, failure),
         Some(Need::Invariant) => {
-            [INVARIANTS, SURVIVES].contains(&check) && is_about(SubjectKind::Invariant, name, failure)
+            has_tag(check, Tag::InvariantTables) && is_about(SubjectKind::Invariant, name, failure)
         }
         Some(Need::Alarm) => {
             let is_unclear = !alarms(plan).any(|alarm| is_about(SubjectKind::Alarm, &alarm, failure));
@@ -282,7 +276,7 @@ fn of_run(evidence: &Evidence, failure: &RecordedFailure) -> Vec<Term> {
     let is_needed = |met: &Term| match Sort::of_term(met) {
         Some(Sort::Upgrade | Sort::Rollback) => true,
         Some(Sort::Fault) => [Kind::DiskFault, Kind::DiskFull].iter().any(|kind| kind.as_str() == met.name(0)),
-        Some(Sort::Dump) => OF_KEYS.contains(&check),
+        Some(Sort::Dump) => has_tag(check, Tag::Keys),
         Some(Sort::Copies) => is_lost_copy(failure),
         Some(Sort::Verify) => check == CLIENT_AGREES,
         Some(Sort::Logs) => check == NO_ALARMS,

@@ -8,7 +8,7 @@ use harness::{Plan, evidence::Term, failure::SubjectKind, plan::RecordedFailure}
 
 use super::needs::{is_about, is_ready_of};
 use crate::{
-    check::{ASSERTIONS, COMES_BACK, INVARIANTS, NO_ALARMS, PROCEDURES_END, PROGRAMS_GO_ON, SURVIVES, TEST_PASSES},
+    check::{COMES_BACK, Tag, has_tag},
     spec::{Installed, SystemFile, flat, operations, secrets, steps::Kind, terms::Need, test, workloads},
 };
 
@@ -61,8 +61,7 @@ impl Change<'_> {
             ["client", ..] if is_new && !plan.setup.client.has_program() && drawn.is_none() => true,
             // A longer wait hides what is only late.
             ["run", "recovery"] => {
-                now.limits.recovery <= plan.setup.limits.recovery
-                    || [PROGRAMS_GO_ON, NO_ALARMS, ASSERTIONS, TEST_PASSES].contains(&check)
+                now.limits.recovery <= plan.setup.limits.recovery || has_tag(check, Tag::IgnoresRecoveryTime)
             }
             // The others matter only if the plan uses them.
             ["run", "rollback" | "rolling"] => !has_step(|kind| kind == Kind::Upgrade),
@@ -70,12 +69,10 @@ impl Change<'_> {
             ["workload", name, ..] => drawn.is_none_or(|kind| kind.as_str() != name),
             ["role", name] => plan.steps.iter().all(|step| step.action.target().is_none_or(|it| it.as_str() != name)),
             ["invariant", name, ..] => {
-                !([INVARIANTS, SURVIVES].contains(&check) && is_about(SubjectKind::Invariant, name, failure))
+                !(has_tag(check, Tag::InvariantTables) && is_about(SubjectKind::Invariant, name, failure))
             }
             // A fix may change a procedure, but not the one that has failed.
-            ["admin", name, ..] => {
-                !([INVARIANTS, PROCEDURES_END].contains(&check) && is_about(SubjectKind::Admin, name, failure))
-            }
+            ["admin", name, ..] => !(has_tag(check, Tag::AdminTables) && is_about(SubjectKind::Admin, name, failure)),
             _ => false,
         }
     }
