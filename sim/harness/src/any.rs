@@ -1,15 +1,16 @@
-//! Systems and plans without their types.
+//! Type-erased systems and plans.
 //!
-//! The command line works with [`AnySystem`] and [`AnyPlan`]. So one program serves several systems, and the commands
-//! are compiled only once. Only `typed` and `released` are generic.
+//! The commands work with [`AnySystem`] and [`AnyPlan`] instead of being generic over [`System`]. This lets one binary
+//! serve several systems, and the commands are compiled only once. The code that is compiled for each system is kept in
+//! `typed` and `released`.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `plan` | a plan of any system |
-//! | `systems` | the systems of a program, and the one to which a plan belongs |
-//! | `backend` | the interface through which commands run plans, and ask about a system file |
-//! | `released` | the backend of a system that implements only the released traits |
-//! | `typed` | parses, prints and shrinks plans and events, which needs their types |
+//! | `plan` | a type-erased plan |
+//! | `systems` | the systems in this binary, and which of them a plan file belongs to |
+//! | `backend` | the trait through which commands run plans and query system files |
+//! | `released` | the backend for systems that implement only the released traits |
+//! | `typed` | the operations that need a system's concrete types, such as parsing and shrinking |
 
 mod backend;
 mod plan;
@@ -25,7 +26,7 @@ pub use self::{
     backend::{AnyPlanner, Backend, Depth},
     plan::{AnyPlan, AnyUnplanned, Planned},
 };
-use self::{released::Adapter, typed::Typed};
+use self::{released::ReleasedBackend, typed::TypedOperations};
 use crate::{
     evidence::Term,
     plan::{Action as _, Kind, KnobSpec, Vocabulary, vocabulary},
@@ -33,43 +34,58 @@ use crate::{
     system::{Setup as _, System},
 };
 
-/// A system under test, as the command line sees it.
+/// A type-erased system under test: the constants and tables of a [`System`], and trait objects for its functions.
 pub struct AnySystem {
-    /// See [`System::NAME`].
+    /// The name that identifies this system in plans and corpora. See [`System::NAME`].
     pub(crate) name: &'static str,
-    /// See [`System::NEEDS_SYSTEM_FILE`].
+    // RENAME needs_file -> needs_system_file
+    /// Whether the system can generate plans only from a system file, as is the case for installed programs.
     pub(crate) needs_file: bool,
-    /// See [`System::RUN_TIMEOUT`].
+    /// The default real-time limit for one run (`--run-timeout`).
     pub(crate) run_timeout: Duration,
-    /// See [`System::command`].
+    /// The shell command that starts this binary, such as `cargo reenact`, for the commands that reports suggest.
     pub(crate) command: String,
-    /// The keys of plans that only this system has.
+    // RENAME keys -> setup_keys
+    /// The top-level plan keys that hold this system's setup. They identify the system of a plan that does not name
+    /// one.
     pub(crate) keys: &'static [&'static str],
+    /// The names that this system's plans may use, such as those of facts, failpoints and defects.
     pub(crate) vocabulary: Vocabulary,
-    /// The scenarios with their histories. The last one is that of random plans.
+    /// The name of each scenario, with the upstream issues that it re-enacts. The last scenario generates random plans.
     pub(crate) scenarios: Vec<(&'static str, &'static [History])>,
-    pub(crate) checks: Vec<Checker>,
+    // RENAME checks -> checkers
+    pub(crate) checks: Vec<CheckerInfo>,
+    /// The kinds of steps that plans may contain.
     pub(crate) steps: &'static [Kind],
+    /// The settings that plans may change.
     pub(crate) knobs: &'static [KnobSpec],
+    /// The historical bugs that `--defect` can enable.
     pub(crate) defects: Vec<&'static failpoints::Defect>,
+    /// The failpoints: named places in the system's code where a plan can inject delays and errors.
     pub(crate) sites: Vec<&'static failpoints::Site>,
+    /// The faults that the simulator injects on its own, without a step or a failpoint.
     pub(crate) faults: &'static [&'static str],
+    /// The text of a plan that must fail. A campaign runs it first, to verify that this build detects failures.
     pub(crate) canary: Option<&'static str>,
-    /// Runs the plans, and knows the system file.
+    /// Runs plans, and answers queries about system files.
     pub(crate) backend: &'static dyn Backend,
-    /// Everything else that needs the types of the system.
-    pub(crate) typed: &'static dyn Typed,
+    /// Parses, prints and shrinks plans, and does everything else that needs the system's concrete types.
+    pub(crate) typed: &'static dyn TypedOperations,
 }
 
-/// The name of a checker, its property, and the source of that property.
-pub(crate) struct Checker {
+/// The description of a checker that reports show: the parts of a [`CheckSpec`](crate::check::CheckSpec) that need no
+/// type parameter.
+pub(crate) struct CheckerInfo {
     pub name: &'static str,
+    /// The property that the checker tests, in one sentence.
     pub property: &'static str,
+    /// The paper, specification or upstream issue that the property comes from.
     pub source: &'static str,
 }
 
 impl AnySystem {
-    /// Returns the system `S` without its type. The value lasts as long as the program, so that plans can refer to it.
+    /// Erases the type of the system `S`. Each call leaks a new value, so that plans can hold a `'static` reference to
+    /// it.
     pub fn of<S: System>() -> &'static Self {
         let checks = S::checks().iter();
         Box::leak(Box::new(Self {
@@ -81,7 +97,7 @@ impl AnySystem {
             vocabulary: Vocabulary::of::<S>(),
             scenarios: scenario::all::<S>().map(|scenario| (scenario.name, scenario.histories)).collect(),
             checks: checks
-                .map(|spec| Checker { name: spec.name, property: spec.property, source: spec.source })
+                .map(|spec| CheckerInfo { name: spec.name, property: spec.property, source: spec.source })
                 .collect(),
             steps: S::Action::KINDS,
             knobs: S::knobs(),
@@ -89,37 +105,47 @@ impl AnySystem {
             sites: vocabulary::sites::<S>().collect(),
             faults: S::faults(),
             canary: S::canary(),
-            backend: S::backend().unwrap_or(&Adapter::<S>(PhantomData)),
+            backend: S::backend().unwrap_or(&ReleasedBackend::<S>(PhantomData)),
             typed: &PhantomData::<S>,
         }))
     }
 
-    /// The scenario of random plans.
+    /// Returns the name of the scenario that generates random plans.
     pub(crate) fn swarm(&self) -> &'static str {
         self.scenarios.last().expect("every system has random plans").0
     }
 
-    /// The scenarios that run without being named: those of the system, or random plans if it has none.
+    // RENAME catalog -> default_scenarios
+    /// Returns the scenarios to run if the user names none: the system's own scenarios, or random plans if it has none.
     pub(crate) fn catalog(&self) -> Vec<&'static str> {
-        self.scenarios[..(self.scenarios.len() - 1).max(1)].iter().map(|(name, _)| *name).collect()
+        // Leave out the last scenario, which generates random plans, unless it is the only one.
+        let count = (self.scenarios.len() - 1).max(1);
+        self.scenarios[..count].iter().map(|(name, _)| *name).collect()
     }
 
-    /// The scenario that re-enacts a defect, with its history.
+    // RENAME scenario_of -> scenario_for_defect
+    /// Returns the name of the scenario that re-enacts `defect`, and its description of the upstream issue.
     pub(crate) fn scenario_of(&self, defect: &str) -> Option<(&'static str, &'static History)> {
-        self.scenarios[..self.scenarios.len() - 1]
-            .iter()
-            .find_map(|(name, histories)| Some((*name, histories.iter().find(|history| history.name == defect)?)))
+        let without_swarm = &self.scenarios[..self.scenarios.len() - 1];
+        without_swarm.iter().find_map(|(name, histories)| {
+            let history = histories.iter().find(|history| history.name == defect)?;
+            Some((*name, history))
+        })
     }
 
-    /// Returns the text that commands print for a term of this system's evidence.
+    // RENAME words -> describe_term
+    /// Returns the text to print for a term, such as the name of an obligation. Falls back to the term's raw parts if
+    /// the system has no wording for it.
     pub(crate) fn words(&self, term: &Term) -> String {
         self.backend.words(term).unwrap_or_else(|| term.plain_words())
     }
 
-    pub(crate) fn checker(&self, name: &str) -> Option<&Checker> {
+    /// Looks up a checker by name.
+    pub(crate) fn checker(&self, name: &str) -> Option<&CheckerInfo> {
         self.checks.iter().find(|check| check.name == name)
     }
 
+    /// Whether both references point to the same value. Two calls of [`AnySystem::of`] never return the same one.
     pub(crate) fn is(&self, other: &AnySystem) -> bool {
         std::ptr::eq(self, other)
     }

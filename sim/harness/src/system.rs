@@ -1,7 +1,8 @@
 //! The interface between the harness and a system under test.
 //!
-//! [`System`] joins the tables of a system with the function that runs a plan. A small system uses
-//! `()` for every part that it does not need.
+//! A system implements [`System`], which lists its steps, events, checkers and scenarios, and provides the function
+//! that runs a plan. The other traits here describe its associated types. Most of them are implemented for `()`, so
+//! that a small system can leave out the parts that it does not need.
 
 pub(crate) mod external;
 mod named;
@@ -49,228 +50,232 @@ pub use setup::Setup;
 
 /// A system under test.
 pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
-    /// The command with which cargo starts the program: `cargo reenact`. If it is empty, lines to
-    /// copy have the path of the program instead.
+    /// The cargo command that starts this binary, such as `cargo reenact`. Reports use it in the commands that they
+    /// suggest. If it is empty, they use the binary's path.
     const COMMAND: &'static str;
 
-    /// The name by which plans and corpora say that they belong to this system. Only a program with several
-    /// systems needs it.
+    /// The name with which plans and corpora identify this system. Only a binary with several systems needs it.
     const NAME: &'static str = "";
 
-    /// Whether the system has no plans without a system file.
+    /// Whether the system can generate plans only from a system file, the TOML description of the programs to test.
     const NEEDS_SYSTEM_FILE: bool = false;
 
-    /// The default of `--run-timeout`.
+    /// The default real-time limit for one run (`--run-timeout`).
     const RUN_TIMEOUT: Duration = Duration::from_secs(120);
 
-    /// The command that started the program, for lines to copy.
+    /// Returns the command that started this binary, for the commands that reports suggest.
     fn command() -> String {
         called::command(Self::COMMAND)
     }
 
-    /// Whether the system itself reports the starts of its processes, and its checkers check how they end. Otherwise
+    /// Whether the system reports the starts of its processes itself, and its checkers examine how they exit. Otherwise
     /// the simulator reports the starts, and a process that panics or returns an error fails the run.
     const MANAGES_PROCESSES: bool = false;
 
-    /// The sections of a plan that only this system has, such as its processes and its workload.
+    /// The system-specific sections of a plan, such as its processes and its workload.
     type Setup: Setup;
-    /// The actions of steps. [`actions!`](crate::actions) makes this type.
+    /// The things that a step can do, such as injecting a fault. [`actions!`](crate::actions) defines this type.
     type Action: Action;
-    /// The events that processes report about themselves.
+    /// The events that processes report about themselves. Steps can wait for them.
     type Fact: Clone + fmt::Debug + PartialEq + Serialize + DeserializeOwned + Send + Sync + 'static;
     /// The events that clients report.
     type ClientEvent: ClientEvent;
-    /// Groups of events; a checker subscribes to some of them.
+    /// The groups of events that a checker can subscribe to.
     type Topic: Topic;
-    /// State that all checkers share.
+    /// The state that all checkers share.
     type Context: Context<Self>;
-    /// State that the run itself needs, such as the current leaders.
+    /// The state that the run itself derives from the events, such as the current leaders.
     type State: State<Self>;
 
-    /// Runs one plan. The outcome depends on the plan and on nothing else.
+    /// Runs one plan. The run must be deterministic: its outcome may depend on nothing but the plan and the options.
     fn run(plan: &Plan<Self>, options: &RunOptions) -> Outcome;
 
-    /// Runs one plan in a worker process. The run should end after the real time `limit`, and say what was busy. The
-    /// worker is killed a few seconds later.
+    /// Runs one plan in a worker process. The run should stop after `limit` in real time, and report what was busy.
+    /// Otherwise the worker is killed a few seconds later.
     fn run_within(plan: &Plan<Self>, options: &RunOptions, limit: Duration) -> Outcome {
         let _ = limit;
         Self::run(plan, options)
     }
 
-    /// The names of the processes, if the setup is [`Named`]. Steps can name them.
+    /// Returns the names of the processes that steps can refer to, if the setup is [`Named`].
     fn processes() -> &'static [&'static str] {
         &["node"]
     }
 
-    /// The names of processes that no step stops, such as clients, if the setup is [`Named`].
+    /// Returns the names of the processes that no step stops, such as clients, if the setup is [`Named`].
     fn clients() -> &'static [&'static str] {
         &[]
     }
 
-    /// The scenarios that commands run if none is named, in the order of lists. A system without
+    /// Returns the scenarios to run if the user names none, in the order in which `list` shows them. A system without
     /// any runs random plans.
     fn scenarios() -> &'static [&'static Scenario<Self>] {
         &[]
     }
 
-    /// The scenario of random plans, which the commands `fuzz` and `defects` run. Its generator can
-    /// be [`generate::random`](crate::generate::random).
+    /// Returns the scenario that generates random plans, which `fuzz` and `defects` run. It can use
+    /// [`generate::random`](crate::generate::random).
     fn swarm() -> &'static Scenario<Self>;
 
-    /// The checkers, in the order in which they see an event.
+    /// Returns the checkers, in the order in which they receive each event.
     fn checks() -> &'static [CheckSpec<Self>];
 
-    /// The kinds of facts. [`System::fact_index`] is a position in this list.
+    /// Returns the name and the fields of each kind of fact.
     fn facts() -> Vec<FactSpec>;
 
-    /// The kind of a fact, as a position in [`System::facts`].
+    /// Returns the index of a fact's kind in [`System::facts`].
     fn fact_index(fact: &Self::Fact) -> usize;
 
-    /// The name of a fact.
+    /// Returns the name of a fact's kind, as plans spell it.
     fn fact_name(fact: &Self::Fact) -> &'static str;
 
-    /// The value of a fact's field, for steps that wait for it.
+    /// Returns the value of the field `name`, so that a step can wait for a fact with a particular value.
     fn fact_field<'a>(fact: &'a Self::Fact, name: &str) -> Option<Value<'a>>;
 
-    /// A fact as a sentence, in place of its name and fields.
+    /// Returns a sentence for reports to show instead of a fact's name and fields.
     #[doc(hidden)]
     fn fact_in_words(fact: &Self::Fact) -> Option<String> {
         let _ = fact;
         None
     }
 
-    /// A hash of a fact, for the trace. It must not depend on addresses or on the build.
+    /// Hashes a fact for the trace. The hash must not depend on memory addresses or on the build.
     fn fact_digest(fact: &Self::Fact) -> u64 {
         xxhash_rust::xxh3::xxh3_64(format!("{fact:?}").as_bytes())
     }
 
-    /// The group that an event belongs to.
+    /// Returns the group that an event belongs to, which determines the checkers that receive it.
     fn topic(event: &Event<Self>) -> Self::Topic;
 
-    /// The knobs that a plan may set.
+    /// Returns the settings that a plan may change.
     fn knobs() -> &'static [KnobSpec] {
         &[]
     }
 
-    /// Patterns of several events that a plan can use as triggers.
+    /// Returns the patterns of several events that a plan can use as triggers, which a run must reach to count as a
+    /// pass.
     fn patterns() -> &'static [PatternSpec<Self>] {
         &[]
     }
 
-    /// The failpoints and historic defects of the processes.
+    /// Returns the failpoints in the system's code, and its defects (historical bugs that a plan can enable).
     fn failpoints() -> failpoints::Catalog {
         failpoints::Catalog { sites: &[], defects: &[] }
     }
 
-    /// Defects that only tests switch on.
+    /// Returns the names of the defects that only tests enable.
     fn test_defects() -> Vec<&'static str> {
         Vec::new()
     }
 
-    /// Further closed lists of names that plans use, such as releases.
+    /// Returns additional fixed lists of names that plans may use, such as the names of releases.
     fn words() -> Words {
         Words::new()
     }
 
-    /// A plan that must fail, as text. A campaign runs it first, to make sure that this build
-    /// notices failures.
+    /// Returns the text of a plan that must fail. A campaign runs it first, to verify that this build detects failures.
     fn canary() -> Option<&'static str> {
         None
     }
 
-    /// Faults that the simulator injects by itself, beside steps and failpoints. A large campaign
-    /// in which one of them never took effect counts as failed.
+    /// Returns the faults that the simulator injects on its own, without a step or a failpoint. A large campaign fails
+    /// if one of them never took effect.
     fn faults() -> &'static [&'static str] {
         &[]
     }
 
-    /// Steps, knobs, faults and so on that random plans leave out on purpose.
+    /// Returns the steps, knobs, faults and so on that random plans deliberately omit, so that campaigns do not report
+    /// them as gaps in coverage.
     fn left_out() -> Vec<LeftOut> {
         Vec::new()
     }
 
-    /// Names that have changed. Plans and event files may still have the old ones.
+    /// Returns the names that changed after a release. Plans and event files may still use the old ones.
     fn renamed() -> &'static [Renamed] {
         &[]
     }
 
-    /// Lists that only this system has, for the command `list`.
+    /// Returns the system's own lists for the `list` command, such as its releases.
     fn lists() -> Vec<List> {
         Vec::new()
     }
 
-    /// Whether shrinking may go from `original` to `smaller`. A system refuses plans that take away more than it
-    /// guarantees to survive, because they fail for another reason.
+    /// Whether shrinking may replace `original` with `smaller`. Return `false` for a plan that destroys more than the
+    /// system guarantees to survive, because it would fail for a different reason.
     fn may_shrink(original: &Plan<Self>, smaller: &Plan<Self>) -> bool {
         let _ = (original, smaller);
         true
     }
 
-    /// Explains the failure of a plan, with further runs if that helps. Reports show these lines.
+    /// Returns report lines that explain why a plan fails, and may perform more runs to find out. By default, they say
+    /// which lost writes cause the failure.
     fn explain(plan: &Plan<Self>) -> Vec<String> {
         losses::explain(plan)
     }
 
-    /// Runs a plan with each of these defects, one at a time, if the system has a faster way than separate runs.
+    /// Runs a plan once with each of `defects` enabled. Returns `None` unless the system has a faster way than separate
+    /// runs.
     fn try_defects(plan: &Plan<Self>, defects: &[String]) -> Option<Vec<defects::Tried>> {
         let _ = (plan, defects);
         None
     }
 
-    /// Searches for small wrong changes that a program has put into the system, for `defects --mutations`.
+    /// Runs `defects --mutations`: a mutation test, which checks whether plans detect small automatic changes to the
+    /// system's code.
     fn mutations(_: &Mutations) -> defects::Ended {
         Err(input::Refused("--mutations: this system has no build with mutations".to_owned()).into())
     }
 
-    /// Facts that the timeline of a failure shows.
+    /// Returns the names of the facts to show in the timeline of a failure.
     fn timeline_facts() -> &'static [&'static str] {
         &[]
     }
 
-    /// The things that an event concerns, with the fields that it changes, for reports. A store can
-    /// report the role of a replica in this way. `state` is the one at the end of the run.
+    /// Returns the objects that an event concerns, with the fields that it changes, for reports. For example, a store
+    /// can report a replica's new role. `state` is the state at the end of the run.
     fn subjects(event: &Event<Self>, state: &Self::State) -> Vec<Subject> {
         let _ = (event, state);
         Vec::new()
     }
 
-    /// Makes runs depend on the kernel's randomness from now on. The test of the command
-    /// `determinism` needs it.
+    /// Makes all later runs depend on the kernel's randomness, to test that the `determinism` command notices.
     #[doc(hidden)]
     fn leak_entropy() {}
 
-    /// The system's own interface to the commands. Without one, they call the members of this trait and of `External`.
+    /// Returns the system's own implementation of the interface that commands call. Without one, commands use the
+    /// members of this trait and of `External`.
     #[doc(hidden)]
     fn backend() -> Option<&'static dyn Backend> {
         None
     }
 
-    /// The interface of a system whose programs a system file describes.
+    /// Returns the released interface for systems that are described by a system file, if this is one.
     #[doc(hidden)]
     fn external() -> Option<&'static dyn External<Self>> {
         None
     }
 
-    // The members below come from earlier releases. The commands call them only if `external` returns `None`.
+    // The members below exist for compatibility with earlier releases. Commands call them only if `backend` and
+    // `external` both return `None`.
 
-    /// See [`External::earlier_worker_variables`].
+    /// The deprecated form of [`External::earlier_worker_variables`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     const EARLIER_WORKER_VARIABLES: &'static [&'static str] = &[];
 
-    /// See [`External::can_enter`].
+    /// The deprecated form of [`External::can_enter`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     const CAN_ENTER: bool = false;
 
-    /// See [`External::read`].
+    /// The deprecated form of [`External::read`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn read_setup(name: &Path) -> Option<Result<Self::Setup, input::Refused>> {
         Self::external()?.read(name)
     }
 
-    /// See [`External::plan`].
+    /// The deprecated form of [`External::plan`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn generate_for(
@@ -282,7 +287,7 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
         Plan { setup: setup.clone(), ..(scenario.generate)(seed, options) }
     }
 
-    /// Returns a planner that cannot fail.
+    /// The deprecated form of [`External::planner`], for a planner that cannot fail.
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn planner(setup: &Self::Setup) -> Option<Planner<Self>> {
@@ -290,7 +295,7 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
         None
     }
 
-    /// See [`External::planner`].
+    /// The deprecated form of [`External::planner`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     #[allow(deprecated, reason = "the default is released")]
@@ -298,112 +303,113 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
         if let Some(external) = Self::external() {
             return external.planner(setup, PlansFor::Failures);
         }
-        let plan = Self::planner(setup)?;
-        Some(Box::new(move |scenario, seed, options| Ok(plan(scenario, seed, options))))
+        let planner = Self::planner(setup)?;
+        Some(Box::new(move |scenario, seed, options| Ok(planner(scenario, seed, options))))
     }
 
-    /// See [`PlansFor::Costs`].
+    /// The deprecated form of [`External::planner`] with [`PlansFor::Costs`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     #[allow(deprecated, reason = "the default is released")]
     fn planner_of_costs(setup: &Self::Setup) -> Option<FalliblePlanner<Self>> {
-        Self::external().map_or_else(|| Self::fallible_planner(setup), |it| it.planner(setup, PlansFor::Costs))
+        Self::external()
+            .map_or_else(|| Self::fallible_planner(setup), |external| external.planner(setup, PlansFor::Costs))
     }
 
-    /// See [`External::left_out`].
+    /// The deprecated form of [`External::left_out`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn left_out_for(setup: &Self::Setup) -> Vec<LeftOut> {
-        Self::external().map_or_else(Self::left_out, |it| it.left_out(setup))
+        Self::external().map_or_else(Self::left_out, |external| external.left_out(setup))
     }
 
-    /// See [`External::list`].
+    /// The deprecated form of [`External::list`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn list_of(setup: &Self::Setup, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>> {
         Self::external()?.list(setup, list, pattern)
     }
 
-    /// See [`External::summary`].
+    /// The deprecated form of [`External::summary`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn summary(setup: &Self::Setup, coverage: &Coverage) -> Vec<String> {
-        Self::external().map_or_else(Vec::new, |it| it.summary(setup, coverage))
+        Self::external().map_or_else(Vec::new, |external| external.summary(setup, coverage))
     }
 
-    /// See [`External::used_files`].
+    /// The deprecated form of [`External::used_files`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn used_files(outcome: &Outcome) -> Vec<String> {
-        Self::external().map_or_else(Vec::new, |it| it.used_files(outcome))
+        Self::external().map_or_else(Vec::new, |external| external.used_files(outcome))
     }
 
-    /// See [`External::programs`].
+    /// The deprecated form of [`External::programs`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn programs(setup: &Self::Setup) -> Vec<String> {
-        Self::external().map_or_else(Vec::new, |it| it.programs(setup))
+        Self::external().map_or_else(Vec::new, |external| external.programs(setup))
     }
 
-    /// See [`External::place_of_file`].
+    /// The deprecated form of [`External::place_of_file`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn place_of_file(setup: &Self::Setup, name: &str) -> PathBuf {
-        Self::external().map_or_else(|| name.into(), |it| it.place_of_file(setup, name))
+        Self::external().map_or_else(|| name.into(), |external| external.place_of_file(setup, name))
     }
 
-    /// See [`External::listing`].
+    /// The deprecated form of [`External::listing`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn listing(setup: &Self::Setup, outcome: Option<&Outcome>) -> Vec<String> {
-        Self::external().map_or_else(Vec::new, |it| it.listing(setup, outcome))
+        Self::external().map_or_else(Vec::new, |external| external.listing(setup, outcome))
     }
 
-    /// See [`External::ingredients`].
+    /// The deprecated form of [`External::ingredients`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn ingredients(plan: &Plan<Self>, outcome: &Outcome) -> Option<Vec<String>> {
         Self::external()?.ingredients(plan, outcome)
     }
 
-    /// See [`External::shortcuts`].
+    /// The deprecated form of [`External::shortcuts`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn shortcuts(plan: &Plan<Self>, outcome: &Outcome) -> Vec<(String, Plan<Self>)> {
-        Self::external().map_or_else(Vec::new, |it| it.shortcuts(plan, outcome))
+        Self::external().map_or_else(Vec::new, |external| external.shortcuts(plan, outcome))
     }
 
-    /// See [`External::without_faults`].
+    /// The deprecated form of [`External::without_faults`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn without_faults(plan: &Plan<Self>) -> Option<Plan<Self>> {
         Self::external()?.without_faults(plan)
     }
 
-    /// See [`External::advice_without_faults`].
+    /// The deprecated form of [`External::advice_without_faults`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn advice_without_faults(setup: &Self::Setup, verdict: &Verdict) -> Option<String> {
         Self::external()?.advice_without_faults(setup, verdict)
     }
 
-    /// See [`Asked::Fully`].
+    /// The deprecated form of [`External::explain`] with [`Asked::Fully`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn explain_fully(plan: &Plan<Self>) -> Vec<String> {
-        Self::external().map_or_else(|| Self::explain(plan), |it| it.explain(plan, Asked::Fully))
+        Self::external().map_or_else(|| Self::explain(plan), |external| external.explain(plan, Asked::Fully))
     }
 }
 
-/// An event that a client reports.
+/// An event that a client reports, such as a request or its response.
 pub trait ClientEvent: Clone + fmt::Debug + PartialEq + Serialize + DeserializeOwned + Send + Sync + 'static {
-    /// The operation that this event begins, with its kind.
+    /// Returns the id and the kind of the operation that this event starts, if any.
     fn begins(&self) -> Option<(u64, &'static str)>;
 
-    /// The operation that this event ends, and whether it succeeded.
+    /// Returns the id of the operation that this event completes, if any, and whether it succeeded.
     fn ends(&self) -> Option<(u64, bool)>;
 
-    /// The event in words that follow the name of the client, for reports.
+    /// Returns a description for reports, which they print after the client's name.
     fn in_words(&self) -> Option<String> {
         None
     }
@@ -420,16 +426,16 @@ impl ClientEvent for () {
     }
 }
 
-/// A group of events.
+/// A group of events that checkers can subscribe to.
 pub trait Topic: Copy + fmt::Debug + Send + Sync + 'static {
     /// The number of groups.
     const COUNT: usize;
 
-    /// The group's number, below [`Topic::COUNT`].
+    /// Returns the group's index, which must be less than [`Topic::COUNT`].
     fn index(self) -> usize;
 }
 
-/// For systems with few events: one group for all.
+/// For systems with few events: all of them form one group.
 impl Topic for () {
     const COUNT: usize = 1;
 
@@ -438,12 +444,13 @@ impl Topic for () {
     }
 }
 
-/// State that all checkers share. The harness updates it before any checker sees an event.
+/// The state that all checkers share. The harness updates it with each event before any checker sees that event.
 pub trait Context<S: System>: Send {
-    /// The state before the first event. `checks` are the checkers of this run.
+    /// Creates the state before the first event. `checks` are the checkers that are enabled in this run.
     fn new(header: &Header, checks: &[&'static CheckSpec<S>]) -> Self;
 
-    /// Takes the settings of the plan, before the first event. An event file has no plan.
+    /// Reads the plan's settings, before the first event. This is not called when checking an event file, which has no
+    /// plan.
     fn configure(&mut self, plan: &Plan<S>) {
         let _ = plan;
     }
@@ -451,7 +458,7 @@ pub trait Context<S: System>: Send {
     /// Updates the state with an event.
     fn on(&mut self, event: &Event<S>);
 
-    /// The registry with the coverage marks of the checkers.
+    /// Returns the registry that counts the coverage marks in the checkers' own code.
     fn points(&self) -> Points {
         Points::none()
     }
@@ -464,20 +471,21 @@ impl<S: System> Context<S> for () {
     fn on(&mut self, _: &Event<S>) {}
 }
 
-/// State that the run itself needs.
+/// The state that the run itself derives from the events, such as the current leaders.
 pub trait State<S: System>: Send {
-    /// The state before the first event.
+    /// Creates the state before the first event.
     fn new(header: &Header) -> Self;
 
     /// Updates the state with an event.
     fn on(&mut self, event: &Event<S>);
 
-    /// Hashes of the abstract states seen since the last call. A campaign counts the new ones.
+    /// Returns hashes of the abstract system states seen since the last call. A campaign counts the distinct ones to
+    /// measure its coverage.
     fn take_abstract_states(&mut self) -> BTreeSet<u64> {
         BTreeSet::new()
     }
 
-    /// The name of the process that has this id, for fields of the kind
+    /// Returns the name of the process with this id, so that reports can print fields of the kind
     /// [`ProcessId`](crate::plan::FieldKind::ProcessId).
     fn process_name(&self, _id: u64) -> Option<&str> {
         None

@@ -1,8 +1,8 @@
-//! The one interface through which commands run the plans of a system, and ask about its system file.
+//! The trait through which commands run a system's plans and query its system file.
 //!
-//! `installed` implements it directly. Every other system gets the adapter in `released`, which calls the released
-//! traits [`System`](crate::System) and [`External`](crate::system::External). So a new hook is one method here, and no
-//! released trait grows.
+//! The `installed` crate implements [`Backend`] directly. Every other system uses the adapter in `released`, which
+//! forwards to the released traits [`System`](crate::System) and [`External`](crate::system::External). Add new hooks
+//! here, so that the released traits do not grow.
 
 use std::{
     path::{Path, PathBuf},
@@ -23,166 +23,210 @@ use crate::{
     verdict::Verdict,
 };
 
-/// The interface of a system for the commands, on untyped plans. A parameter `setup` is a plan that stands only for
-/// its setup.
+/// The system-specific operations that commands call on type-erased plans.
+///
+/// A `setup` parameter is a plan of which only the setup matters. For installed programs, the setup is the parsed
+/// system file.
 pub trait Backend: Sync {
-    /// Runs one plan. With a `limit`, the run should end after that real time, and say what was busy.
+    /// Runs one plan. If `limit` is set, the run should stop after that much real time, and report what was busy.
     fn run(&self, plan: &AnyPlan, options: &RunOptions, limit: Option<Duration>) -> RunResult;
 
-    /// Reads a system file, and returns a plan without steps. Returns `None` if `name` is not that of such a file.
+    // RENAME read -> read_system_file
+    /// Parses the system file at `name`, and returns it as the setup of a plan without steps. Returns `None` if this
+    /// command-line argument does not name a system file.
     fn read(&self, system: &'static AnySystem, name: &Path) -> Option<Result<AnyPlan, Refused>>;
 
-    /// Returns the function that makes the plans of a system file. One command has one planner, so it can keep what it
-    /// learns about the system. A plan must not depend on the plans before it.
+    /// Returns the function that generates plans for a system file, or `None` if the scenarios' own generators do that.
+    ///
+    /// A command creates one planner, so the planner can cache what it learns about the system. A plan must not depend
+    /// on which plans were generated before it.
     fn planner(&self, setup: &AnyPlan, plans: PlansFor) -> Option<AnyPlanner>;
 
-    /// Returns a planner that concentrates on the things that these words name, or `None` if the system has none.
+    /// Returns a planner that aims its faults at whatever the `--focus` words name, or `None` if this system or system
+    /// file does not support that.
     fn focused_planner(&self, _setup: &AnyPlan, _words: &[String]) -> Option<AnyPlanner> {
         None
     }
 
-    /// Returns the round in which a plan with many rounds has failed, as a plan of its own.
+    /// For a failing plan that chains many rounds of faults, returns a plan with only the round that failed.
     fn failing_round(&self, _plan: &AnyPlan, _result: &RunResult) -> Option<AnyPlan> {
         None
     }
 
-    /// Returns the position of the first of these scenarios and seeds whose plan needs no recording run. `run` begins
-    /// with that one, so that its user soon has a verdict.
-    fn first_at_hand(&self, setup: &AnyPlan, wanted: &[(&str, u64)], options: &GenerateOptions) -> Option<usize>;
+    // RENAME first_at_hand -> first_without_recording
+    /// Returns the index of the first scenario and seed in `candidates` whose plan can be generated without a recording
+    /// run (an extra run that finds places to inject faults). The `run` command starts with that plan, so that the user
+    /// gets a first verdict quickly.
+    fn first_at_hand(&self, setup: &AnyPlan, candidates: &[(&str, u64)], options: &GenerateOptions) -> Option<usize>;
 
-    /// Makes the recording runs, and returns the plan of the first one with a violation that is not known.
+    /// Performs the recording runs, which find places to inject faults. Returns the plan of the first one that ends in
+    /// a violation that is not a known failure.
     fn failed_recording(&self, setup: &AnyPlan) -> Option<AnyPlan>;
 
-    /// Returns the steps, knobs and faults that the random plans of a system file leave out on purpose.
+    /// Returns the steps, knobs and faults that random plans deliberately omit for this system file.
     fn left_out(&self, setup: &AnyPlan) -> Vec<LeftOut>;
 
-    /// Returns the parts of a system file that decide which plans the seeds give, as text. The rate of a failure says
-    /// nothing about a file for which this text differs.
+    // RENAME draws -> plan_generation_inputs
+    /// Returns, as text, the parts of a system file that determine which plan each seed generates. A failure rate
+    /// measured with one file does not apply to a file for which this text differs.
     fn draws(&self, setup: &AnyPlan) -> String;
 
-    /// Returns the rows of a list that depend on the system file, and whose names match the pattern.
+    // RENAME list -> list_entries
+    /// Returns the rows that the `list` command prints for the list named `list`, filtered by the name `pattern`.
+    /// Returns `None` if that list does not depend on the system file.
     fn list(&self, setup: &AnyPlan, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>>;
 
-    /// Returns the text that commands print for a term of this system's evidence.
+    // RENAME words -> describe_term
+    /// Returns the text to print for a term, such as the name of an obligation, or `None` if the system has no wording
+    /// for it.
     fn words(&self, term: &Term) -> Option<String>;
 
-    /// Returns the text for a term in the released keys of `--json`, which a rewording does not change.
+    // RENAME released_words -> describe_term_as_released
+    /// Returns a term's text for the released keys of `--json`, which stay the same when the printed text is reworded.
     fn released_words(&self, term: &Term) -> Option<String> {
         self.words(term)
     }
 
-    /// Returns lines that say what some runs checked, and what they did not. The arguments are the sums of these runs.
+    /// Returns summary lines that say what a set of runs checked and did not check. `coverage` and `evidence` are
+    /// totals over those runs.
     fn summary(&self, setup: &AnyPlan, coverage: &Coverage, evidence: &Evidence) -> Vec<String>;
 
-    /// Returns the names of the files that a failing run used. Its plan keeps their hashes.
+    /// Returns the names of the host files that a failing run used. The saved plan records their hashes, so that
+    /// `replay` can report which ones changed.
     fn used_files(&self, result: &RunResult) -> Vec<String>;
 
-    /// Returns the names of the files that the runs of a system file use, as far as that is known before the first one.
+    // RENAME programs -> expected_files
+    /// Returns the names of the host files, such as binaries and scripts, that runs of this system file will use, as
+    /// far as they are known before the first run.
     fn programs(&self, setup: &AnyPlan) -> Vec<String>;
 
-    /// Returns the path on this host of a file that `used_files` or `programs` named.
+    // RENAME place_of_file -> host_path
+    /// Converts a file name returned by `used_files` or `expected_files` to its path on this host.
     fn place_of_file(&self, setup: &AnyPlan, name: &str) -> PathBuf;
 
-    /// Returns the names that programs can see beside the system file: in the run with this result, or else now.
+    // RENAME listing -> directory_listing
+    /// Returns the file names that programs can see in the system file's directory: those that the run with `result`
+    /// saw, or the current ones if `result` is `None`.
     fn listing(&self, setup: &AnyPlan, result: Option<&RunResult>) -> Vec<String>;
 
-    /// Returns the directories that `--path` and `--upgrade-path` name, or the system file in their place.
+    // RENAME releases -> release_directories
+    /// Returns the directories of the release under test and of the release to upgrade to. They come from `--path` and
+    /// `--upgrade-path`, or else from the system file.
     fn releases(&self, setup: &AnyPlan) -> [Option<PathBuf>; 2];
 
-    /// Moves a saved plan to another system file. Returns a sentence for each difference, too.
+    // RENAME moved -> rebase
+    /// Returns a saved plan with its system file replaced by the one in `setup`, and a sentence for each difference.
     fn moved(&self, plan: &AnyPlan, setup: &AnyPlan) -> (AnyPlan, Vec<String>);
 
-    /// Returns a term for each setting that differs between a saved plan and the moved one, and that may hide its
-    /// failure.
-    fn changed_settings(&self, _plan: &AnyPlan, _moved: &AnyPlan, _failure: &RecordedFailure) -> Vec<Term> {
+    /// Returns a term for each setting that differs between a saved plan and its rebased copy, if the change could hide
+    /// the plan's recorded failure.
+    fn changed_settings(&self, _plan: &AnyPlan, _rebased: &AnyPlan, _failure: &RecordedFailure) -> Vec<Term> {
         Vec::new()
     }
 
-    /// Adds what a failure needed, beside its steps and its checker.
+    /// Adds the system-specific conditions of a failure to `needs`, such as its workload and its releases. A later pass
+    /// counts only if it meets them. The caller has already filled in the steps and the checker.
     fn add_needs(&self, plan: &AnyPlan, failure: &RecordedFailure, evidence: &Evidence, needs: &mut Needs);
 
-    /// Adds what the failure of a team's own test needed of its cases.
+    // RENAME add_needs_of_cases -> add_test_case_needs
+    /// After a failure of the user's own test suite, adds to `needs` which test cases a later run must pass to count.
     fn add_needs_of_cases(&self, _result: &RunResult, _needs: &mut Needs) {}
 
-    /// Returns the terms of `needs.had` that the run with this result lacked.
+    /// Returns the conditions of the original failure (`needs.had`) that the run with `result` did not meet.
     fn unmet_needs(&self, plan: &AnyPlan, result: &RunResult, needs: &Needs) -> Vec<Term>;
 
-    /// Returns the plan with which `confirm` tries another seed.
+    /// Returns the plan that `confirm` runs to try another seed. A system may vary more than the seed, such as delays.
     fn with_other_seed(&self, plan: &AnyPlan, seed: u64) -> AnyPlan {
         AnyPlan { seed, ..plan.clone() }
     }
 
-    /// Returns sentences about what the passing run of a saved plan does not show.
+    /// For a saved failing plan that now passes, returns sentences that say what this pass does not prove.
     fn caveats(&self, _plan: &AnyPlan, _result: &RunResult) -> Vec<String> {
         Vec::new()
     }
 
-    /// Returns the simulated time at which a debugger can see the hang that has failed a run.
+    /// If a run failed because it hung, returns the simulated time at which to halt it so that a debugger sees the
+    /// hang.
     fn hangs_at_ns(&self, _result: &RunResult) -> Option<u64> {
         None
     }
 
-    /// Prepares the directory for the results of a command, before its first run.
+    // RENAME prepare_out -> prepare_output_directory
+    /// Prepares the directory for a command's results before the first run, for example to hide it from the test.
     fn prepare_out(&self, _setup: &AnyPlan, _out: &Path) -> std::io::Result<()> {
         Ok(())
     }
 
-    /// Whether an excuse can hide this failure.
+    /// Whether an excuse (an event that relaxes one rule of a checker) could keep this failure from being reported.
     fn can_hide(&self, excuse: &Term, failure: &RecordedFailure) -> bool;
 
-    /// Returns the things in a failing plan that may have caused the failure, in words without commas: kinds of steps,
-    /// crash points and choices. Returns `None` if fingerprints tell all causes apart.
+    // RENAME ingredients -> possible_causes
+    /// Returns labels for the parts of a failing plan that may have caused the failure: kinds of steps, crash points
+    /// and choices. They distinguish failures with the same fingerprint, and contain no commas.
+    ///
+    /// Returns `None` if fingerprints alone distinguish this system's failures.
     fn ingredients(&self, plan: &AnyPlan, result: &RunResult) -> Option<Vec<String>>;
 
-    /// Returns plans with fewer steps that shrinking tries first, each with its simplification in words.
+    // RENAME shortcuts -> shrink_shortcuts
+    /// Returns plans with fewer steps that `shrink` tries before its general search, each with a description of the
+    /// change.
     fn shortcuts(&self, plan: &AnyPlan, result: &RunResult) -> Vec<(String, AnyPlan)>;
 
-    /// Returns plans in which the faults of a shrunk plan wait for an event instead of a time, the best first.
+    // RENAME anchored -> event_anchored_plans
+    /// Returns variants of a shrunk plan whose faults wait for an event instead of a fixed time, so that they survive
+    /// changes in timing. The most robust one comes first, and each comes with a description of the change.
     fn anchored(&self, _plan: &AnyPlan, _result: &RunResult) -> Vec<(String, AnyPlan)> {
         Vec::new()
     }
 
-    /// Returns a plan without its faults. Commands run it after a violation, to see whether the failure needs a fault.
+    /// Returns a copy of the plan without its faults. Commands run it after a violation, to see whether the failure
+    /// depends on a fault.
     fn without_faults(&self, plan: &AnyPlan) -> Option<AnyPlan>;
 
-    /// Returns the plan as release 0.5.0 would write it, if that release cannot read the plan as it is.
+    /// Returns the plan as release 0.5.0 would write it, because that release rejects the `kernel` key. `compare` falls
+    /// back to this form. Returns `None` if the system's plans never contain the key.
     fn without_kernel_key(&self, _plan: &AnyPlan) -> Option<AnyPlan> {
         None
     }
 
-    /// Returns a further line for the report, if the run without faults failed with this verdict.
+    /// Returns an extra line of advice for the report when the plan also fails without its faults, with this `verdict`.
     fn advice_without_faults(&self, setup: &AnyPlan, verdict: &Verdict) -> Option<String>;
 
-    /// Explains the failure of a run, with further runs if `depth` allows them.
+    /// Returns report lines that explain why a run failed. This may perform more runs, as far as `depth` allows.
     fn explain(&self, plan: &AnyPlan, result: &RunResult, depth: Depth) -> Vec<String>;
 
-    /// Returns the lines of a shell script that repeats the operations of a plan on a real server, if it has any.
+    // RENAME script -> reproduction_script
+    /// Returns the lines of a shell script that repeats the plan's operations on a real server. The result is empty if
+    /// the plan has no such operations.
     fn script(&self, plan: &AnyPlan) -> Vec<String>;
 
-    /// Returns the lines that the user's own test printed, if that test failed the run.
+    // RENAME output -> test_output
+    /// Returns the lines that the user's own test printed, if that test is why the run failed.
     fn output(&self, result: &RunResult) -> Vec<String>;
 
-    /// Whether the command `open` can start a program on the state of a failure.
+    /// Whether the `open` command can start a program on the state that a failing run of this system file leaves
+    /// behind.
     fn can_open(&self, setup: &AnyPlan) -> bool;
 
-    /// Whether the program has the command `enter`, which reports then suggest.
+    /// Whether this binary has the `enter` command, so that failure reports can suggest it.
     fn can_enter(&self) -> bool;
 
-    /// Returns the environment variables without which the workers of earlier builds do not serve this system. The
-    /// command `compare` sets them to an empty text.
+    /// Returns the environment variables that a worker process from an earlier Reenact build needs in order to serve
+    /// this system. `compare` sets them to the empty string.
     fn earlier_worker_variables(&self) -> &'static [&'static str];
 }
 
-/// Makes the plan of a scenario and a seed. [`AnyPlan::planner`] makes one from a planner with types.
+/// A type-erased function that generates the plan for a scenario name and a seed. [`AnyPlan::erase_planner`] creates
+/// one.
 pub type AnyPlanner = Arc<dyn Fn(&str, u64, &GenerateOptions) -> Planned + Send + Sync>;
 
-/// How much time the explanation of a failure may take.
+/// How much effort [`Backend::explain`] may spend on extra runs to explain a failure.
 #[derive(Clone, Copy, Debug)]
 pub enum Depth {
-    /// The user has not asked, so a report gets an explanation only if that is cheap.
+    /// The user did not ask for an explanation, so the report includes one only if it is cheap.
     IfCheap,
-    /// `shrink` asks for the explanation, and its budget ends at this time.
+    /// `shrink` asked for the explanation, and its time budget ends at this instant.
     Until(std::time::Instant),
-    /// The user waits for the explanation, however long it takes.
+    /// The user asked for the explanation, and waits however long it takes.
     Full,
 }

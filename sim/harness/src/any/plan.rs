@@ -1,4 +1,7 @@
-//! A plan of any system.
+//! A type-erased plan.
+//!
+//! [`AnyPlan`] exposes the fields that all systems share, and hides the typed [`Plan`] behind `dyn Any`. It also
+//! handles the `[recorded.*]` tables, in which a saved plan records the details and conditions of its failure.
 
 use std::{any::Any, collections::BTreeSet, fmt, sync::Arc};
 
@@ -12,60 +15,75 @@ use crate::{
     verdict::Verdict,
 };
 
-/// A plan of any system. Commands change its fields as they change those of a [`Plan`].
+/// A type-erased [`Plan`]. Commands can change the fields that it shares with `Plan`, and [`AnyPlan::typed`] applies
+/// those changes to the typed plan.
 #[derive(Clone)]
 pub struct AnyPlan {
     pub(crate) system: &'static AnySystem,
     pub(crate) scenario: String,
+    /// The name of the upstream issue that the plan re-enacts, if any.
     pub(crate) history: Option<String>,
     pub(crate) seed: u64,
+    /// The historical bugs that the plan enables.
     pub(crate) defects: Vec<String>,
+    /// The artificial bugs that the plan enables to test Reenact itself.
     pub(crate) test_defects: Vec<String>,
+    /// The `[recorded]` table: the verdict of the run from which the plan was saved.
     pub(crate) recorded: Option<Recorded>,
-    /// The table `[recorded.files]`: hashes of the files that the recorded run has used. Only [`AnyPlan::kept`] prints
-    /// it.
-    pub(crate) files: Arc<UsedFiles>,
-    /// The table `[recorded.failure]`. Plans of releases up to 0.5.0 lack it, and so do those that people write.
-    pub(crate) about: Option<Arc<About>>,
-    /// The table `[recorded.needs]`. Plans of releases up to 0.4.0 lack it, and so do those that people write.
+    /// The `[recorded.files]` table: the hashes of the files that the recorded run used. `Display` omits it, and only
+    /// [`AnyPlan::to_saved_text`] writes such a table.
+    pub(crate) used_files: Arc<UsedFiles>,
+    /// The `[recorded.failure]` table: the rule, subject, machine and step of the recorded failure. Hand-written plans
+    /// and those from releases up to 0.5.0 have none.
+    pub(crate) failure_details: Option<Arc<About>>,
+    /// The `[recorded.needs]` table: the conditions of the recorded failure, which a later pass must meet to count.
+    /// Hand-written plans and those from releases up to 0.4.0 have no such table, so parsing may infer the conditions.
     pub(crate) needs: Option<Arc<Needs>>,
-    pub(crate) body: Arc<Body>,
-    /// Whether this is a failed recording run, which takes the place of the plan of a seed. The user has asked for
-    /// neither its scenario nor its seed.
+    pub(crate) body: Arc<PlanBody>,
+    /// Whether this is the plan of a recording run (a run that finds places to inject faults) that failed, and is
+    /// reported in place of the requested plan. Reports omit its scenario and seed, because the user asked for neither.
     pub(crate) is_recording: bool,
-    /// The evidence of the recording runs that the planner needed for this plan. The text of the plan does not contain
-    /// it.
+    // RENAME of_planner -> planner_evidence
+    /// Evidence from generating this plan, such as the crash points that it aims at and what the recording runs missed.
+    /// It is added to the result of the run, and is not part of the plan's text.
     pub(crate) of_planner: Vec<Row>,
 }
 
-/// The name of a recording run in reports.
-const RECORDING: &str = "recording run";
+/// The label that reports show for a failed recording run, instead of a scenario and a seed.
+const RECORDING_RUN_LABEL: &str = "recording run";
 
-/// The part of a plan that only its system can change.
+/// Some editors put this character at the start of a UTF-8 file.
+const BYTE_ORDER_MARK: char = '\u{feff}';
+
+/// The system-specific part of an [`AnyPlan`]: the typed plan, and the values from it that commands read without
+/// knowing its type. Clones of the plan share it.
 #[derive(Clone)]
-pub(crate) struct Body {
-    /// The kind of each step.
+pub(crate) struct PlanBody {
+    /// The kind of each step, such as `kill`, in plan order.
     pub steps: Vec<&'static str>,
-    /// The processes and the clients.
+    /// The names of all processes and clients.
     pub endpoints: Vec<String>,
-    /// See [`Setup::known_failures`](crate::system::Setup::known_failures).
+    /// The failures that the user listed under `known`. Commands report them, but do not fail because of them.
     pub known_failures: Vec<KnownEntry>,
-    /// The [`Plan`] with its type. Where [`AnyPlan`] has a field of the same name, that field overrides the one in
-    /// here.
+    /// The `Plan<S>`. Where [`AnyPlan`] has a field with the same name, that field overrides the one in here.
     typed: Arc<dyn Any + Send + Sync>,
 }
 
-/// The plan of a seed, or the reason why it has none.
+// RENAME Planned -> PlanningResult
+/// The result of generating the plan for a seed. This fails if a recording run that the planner needs fails.
 pub type Planned = Result<AnyPlan, Box<AnyUnplanned>>;
 
-/// An [`Unplanned`](crate::system::Unplanned) of any system.
+/// A type-erased [`Unplanned`](crate::system::Unplanned): no plan could be generated for a seed, because a recording
+/// run (a run that finds places to inject faults) failed.
 pub struct AnyUnplanned {
+    /// The plan of the recording run that failed.
     pub(crate) recording: AnyPlan,
+    /// The error message of the recording run.
     pub(crate) why: String,
 }
 
 impl AnyPlan {
-    /// The plan without its type. `system` must be `S`.
+    /// Erases the type of `plan`. `system` must have been created from `S`.
     pub(crate) fn new<S: System>(system: &'static AnySystem, plan: Plan<S>) -> Self {
         Self {
             system,
@@ -75,10 +93,10 @@ impl AnyPlan {
             defects: plan.defects.clone(),
             test_defects: plan.test_defects.clone(),
             recorded: plan.recorded.clone(),
-            files: Arc::default(),
-            about: None,
+            used_files: Arc::default(),
+            failure_details: None,
             needs: None,
-            body: Arc::new(Body {
+            body: Arc::new(PlanBody {
                 steps: plan.steps.iter().map(|step| step.action.kind()).collect(),
                 endpoints: plan.setup.endpoints(),
                 known_failures: plan.setup.known_entries(),
@@ -89,129 +107,159 @@ impl AnyPlan {
         }
     }
 
-    /// A plan without steps that stands for a setup. `system` must be `S`.
+    // RENAME of_setup -> from_setup
+    /// Wraps a setup in a plan without steps, which is how commands pass a system file around. `system` must have been
+    /// created from `S`.
     pub fn of_setup<S: System>(system: &'static AnySystem, setup: S::Setup) -> Self {
         Self::new(system, Plan::<S>::new(system.swarm(), 0, setup))
     }
 
-    /// Returns another plan of this plan's system without its type.
+    // RENAME of_same_system -> erase_plan
+    /// Erases the type of another `plan` for the same system. `self` only supplies the [`AnySystem`].
     #[must_use]
     pub fn of_same_system<S: System>(&self, plan: Plan<S>) -> Self {
         Self::new(self.system, plan)
     }
 
-    /// Returns a planner of this plan's system without its type.
+    // RENAME planner -> erase_planner
+    /// Wraps a typed planner so that it returns type-erased plans. `self` only supplies the [`AnySystem`].
     pub fn planner<S: System>(&self, planner: PlannerWithEvidence<S>) -> AnyPlanner {
         let system = self.system;
         Arc::new(move |scenario, seed, options| match planner(scenario, seed, options) {
-            Ok((plan, of_planner)) => Ok(Self { of_planner, ..Self::new(system, plan) }),
-            Err(failed) => {
-                let recording = Self { is_recording: true, ..Self::new(system, failed.plan) };
-                Err(Box::new(AnyUnplanned { recording, why: failed.why }))
+            Ok((plan, planner_evidence)) => Ok(Self { of_planner: planner_evidence, ..Self::new(system, plan) }),
+            Err(unplanned) => {
+                let recording = Self { is_recording: true, ..Self::new(system, unplanned.plan) };
+                Err(Box::new(AnyUnplanned { recording, why: unplanned.why }))
             }
         })
     }
 
-    /// The name of the plan's run in reports, such as `faults seed 3`.
+    /// Returns the name of the plan's run in reports, such as `faults seed 3`.
     pub(crate) fn title(&self) -> String {
-        if self.is_recording { RECORDING.to_owned() } else { format!("{} seed {}", self.scenario, self.seed) }
+        if self.is_recording { RECORDING_RUN_LABEL.to_owned() } else { format!("{} seed {}", self.scenario, self.seed) }
     }
 
-    /// The name of the table row in which the plan's run counts: its scenario, or `recording run`.
+    // RENAME row -> summary_row_name
+    /// Returns the summary table row under which the plan's run is counted: its scenario, or `recording run`.
     pub(crate) fn row(&self) -> &str {
-        if self.is_recording { RECORDING } else { &self.scenario }
+        if self.is_recording { RECORDING_RUN_LABEL } else { &self.scenario }
     }
 
-    /// Returns a plan without its type, for callers outside of the command line, which have no `AnySystem`.
+    // RENAME of -> from_typed
+    /// Erases the type of `plan`, for callers outside the command line that have no [`AnySystem`]. Each call leaks a
+    /// new one.
     pub fn of<S: System>(plan: &Plan<S>) -> Self {
         Self::new(AnySystem::of::<S>(), plan.clone())
     }
 
-    /// Adds the tables below `[recorded]` from the text of the plan.
-    pub(super) fn with_tables_of(mut self, text: &str) -> Result<Self, PlanError> {
+    /// Fills in the `[recorded.files]`, `[recorded.failure]` and `[recorded.needs]` tables from the plan's source text.
+    /// The typed [`Plan`] has no fields for them.
+    pub(super) fn with_recorded_tables(mut self, text: &str) -> Result<Self, PlanError> {
         let mut needs = None;
         if self.recorded.is_some() {
-            self.files = Arc::new(UsedFiles::of_plan(text)?);
-            self.about = About::of_plan(text)?.map(Arc::new);
+            self.used_files = Arc::new(UsedFiles::of_plan(text)?);
+            self.failure_details = About::of_plan(text)?.map(Arc::new);
             needs = Needs::of_plan(text)?;
         }
-        let needs = needs.or_else(|| {
-            let steps = (1..=self.body.steps.len()).collect();
-            self.has_only_chosen_steps(text).then(|| self.needs_with(steps, &self.failure(), &Evidence::default()))
-        });
+
+        // Without a `[recorded.needs]` table, assume that a shrunk or hand-written plan needs all of its steps.
+        if needs.is_none() && self.is_shrunk_or_hand_written(text) {
+            let all_steps = (1..=self.body.steps.len()).collect();
+            needs = Some(self.build_needs(all_steps, &self.failure(), &Evidence::default()));
+        }
         Ok(Self { needs: needs.map(Arc::new), ..self })
     }
 
-    /// Whether each step is there for a reason: `shrink` has left it, or a person has written the plan. Random plans
-    /// have knobs, and many steps that do nothing.
-    fn has_only_chosen_steps(&self, text: &str) -> bool {
+    /// Guesses from the plan's source text whether `shrink` or a person produced it, in which case every step is there
+    /// for a reason. In a random plan, many steps do nothing.
+    fn is_shrunk_or_hand_written(&self, text: &str) -> bool {
         match &self.recorded {
-            Some(recorded) => text.trim_start_matches('\u{feff}').starts_with(&format!("# {}: ", recorded.class)),
+            // `shrink` starts the file with a comment that names the class of the failure.
+            Some(recorded) => text.trim_start_matches(BYTE_ORDER_MARK).starts_with(&format!("# {}: ", recorded.class)),
+            // Random plans set knobs.
             None => !text.lines().any(|line| line.trim_start_matches([' ', '[']).starts_with("knobs")),
         }
     }
 
-    /// Returns the recorded outcome of the plan. If it has none, returns a pass, whose checker and fingerprint are
-    /// empty.
+    // RENAME failure -> recorded_failure
+    /// Returns the outcome that was saved with the plan. If there is none, returns a pass with an empty checker name
+    /// and fingerprint.
     pub(crate) fn failure(&self) -> RecordedFailure {
         let verdict = self.recorded.clone().unwrap_or_else(|| Recorded::of(&Verdict::pass(0, 0, 0), ""));
-        RecordedFailure { verdict, about: self.recorded.as_ref().and(self.about.as_deref()).cloned() }
+        // Commands clear `recorded` to forget an outcome, and leave the details behind.
+        let details = if self.recorded.is_some() { self.failure_details.as_deref().cloned() } else { None };
+        RecordedFailure { verdict, about: details }
     }
 
-    /// Returns what the failure of a run has needed.
+    // RENAME needs_of_run -> needs_from_run
+    /// Returns the conditions under which a run of this plan failed, such as the steps that took effect. A later pass
+    /// counts only if it meets the same conditions.
     pub(crate) fn needs_of_run(&self, result: &RunResult) -> Needs {
         let evidence = &result.evidence;
-        let is_idle = |step: usize| {
+        let is_unneeded = |step: usize| {
             evidence.count(&Row::Needless(step)) > 0 || result.stats.idle_steps.iter().any(|idle| idle.step == step)
         };
-        let steps = (1..=self.body.steps.len()).filter(|step| !is_idle(*step)).collect();
+        let steps = (1..=self.body.steps.len()).filter(|step| !is_unneeded(*step)).collect();
+
         let failure = RecordedFailure { verdict: Recorded::of(&result.verdict, ""), about: result.about().cloned() };
-        let mut needs = self.needs_with(steps, &failure, evidence);
+        let mut needs = self.build_needs(steps, &failure, evidence);
         self.system.backend.add_needs_of_cases(result, &mut needs);
         needs
     }
 
-    /// Returns what the recorded failure has needed. If the plan has no table `[recorded.needs]`, the result has only
-    /// what the text of the plan shows.
+    /// Returns the conditions of the plan's recorded failure, which a later pass must meet to count. Without a
+    /// `[recorded.needs]` table, these are only what can be inferred from the plan itself.
     pub(crate) fn recorded_needs(&self) -> Needs {
-        self.needs
-            .as_deref()
-            .cloned()
-            .unwrap_or_else(|| self.needs_with(BTreeSet::new(), &self.failure(), &Evidence::default()))
+        match self.needs.as_deref() {
+            Some(needs) => needs.clone(),
+            None => self.build_needs(BTreeSet::new(), &self.failure(), &Evidence::default()),
+        }
     }
 
-    fn needs_with(&self, steps: BTreeSet<usize>, failure: &RecordedFailure, evidence: &Evidence) -> Needs {
+    /// Collects the conditions of a failure: the given steps (numbered from 1), the checker that reported it, the
+    /// excuses in `evidence`, and whatever the backend adds.
+    fn build_needs(&self, steps: BTreeSet<usize>, failure: &RecordedFailure, evidence: &Evidence) -> Needs {
         let check = self.system.checker(&failure.verdict.check).map(|checker| checker.name.to_owned());
         let mut needs = Needs { steps, check, excused: evidence.excuses().cloned().collect(), ..Needs::default() };
         self.system.backend.add_needs(self, failure, evidence, &mut needs);
         needs
     }
 
-    /// Returns the text of the plan with the verdict of its run, the data and the needs of its failure, and the hashes
-    /// of the used files.
+    // RENAME kept -> to_saved_text
+    /// Returns the text to save after a run: the plan, followed by the `[recorded]` tables. They hold the verdict, the
+    /// hashes of the files that the run used and, for a violation, its details and conditions.
     pub(crate) fn kept(&self, result: &RunResult, build: &str) -> String {
-        let mut text = Self { recorded: Some(Recorded::of(&result.verdict, build)), ..self.clone() }.to_string();
+        let recorded = Recorded::of(&result.verdict, build);
+        let mut text = Self { recorded: Some(recorded), ..self.clone() }.to_string();
+
         if result.verdict.class.is_violation() {
-            result.about().inspect(|about| about.write(&mut text));
+            if let Some(details) = result.about() {
+                details.write(&mut text);
+            }
             self.needs_of_run(result).write(&mut text);
         }
+
         let backend = self.system.backend;
         let used = UsedFiles::of(backend.used_files(result), &|name| backend.place_of_file(self, name));
-        used.with_listing(&backend.listing(self, Some(result))).write(&mut text);
+        let listing = backend.listing(self, Some(result));
+        used.with_listing(&listing).write(&mut text);
         text
     }
 
-    /// A sentence for each file of the recorded run that has changed.
+    /// Returns a sentence for each file that the recorded run used and that has changed since.
     pub(crate) fn changed_files(&self) -> Vec<String> {
-        self.files.changes(&|name| self.system.backend.place_of_file(self, name))
+        self.used_files.changes(&|name| self.system.backend.place_of_file(self, name))
     }
 
-    /// Returns a sentence for each file that is new in the directory of the system file, and one if files are gone.
+    /// Compares the system file's directory with what the recorded run saw. Returns a sentence for each new file, and
+    /// one more if any files were removed.
     pub(crate) fn changed_listing(&self) -> Vec<String> {
-        self.files.changes_of_listing(&self.system.backend.listing(self, None))
+        self.used_files.changes_of_listing(&self.system.backend.listing(self, None))
     }
 
-    /// The hashes of the files that the runs of this setup use, as text.
+    // RENAME programs -> expected_file_hashes
+    /// Hashes the binaries and other host files that runs of this setup are expected to use, and returns the hashes as
+    /// a TOML table.
     pub(crate) fn programs(&self) -> String {
         let backend = self.system.backend;
         let mut text = String::new();
@@ -219,17 +267,25 @@ impl AnyPlan {
         text
     }
 
-    /// The [ingredients](super::Backend::ingredients) of a failure.
+    // RENAME ingredients -> possible_causes
+    /// Returns labels for the parts of this plan that may have caused the failure in `result`. Returns `None` if the
+    /// run found no violation, or if the system does not [distinguish causes](super::Backend::possible_causes).
     pub(crate) fn ingredients(&self, result: &RunResult) -> Option<Vec<String>> {
-        result.verdict.class.is_violation().then(|| self.system.backend.ingredients(self, result))?
+        if !result.verdict.class.is_violation() {
+            return None;
+        }
+        self.system.backend.ingredients(self, result)
     }
 
-    /// The kinds of the plan's steps, sorted and each once.
+    // RENAME kinds_of_steps -> step_kinds
+    /// Returns the distinct kinds of the plan's steps, sorted by name.
     pub(crate) fn kinds_of_steps(&self) -> Vec<String> {
-        BTreeSet::from_iter(&self.body.steps).into_iter().map(|kind| (*kind).to_owned()).collect()
+        let kinds: BTreeSet<&str> = self.body.steps.iter().copied().collect();
+        kinds.into_iter().map(str::to_owned).collect()
     }
 
-    /// Adds known failures to those of the plan's setup. The text of the plan does not contain them.
+    // RENAME with_known -> with_known_failures
+    /// Adds known failures to those that the plan's setup lists. They do not become part of the plan's text.
     pub(crate) fn with_known(mut self, entries: &[KnownEntry]) -> Self {
         if !entries.is_empty() {
             Arc::make_mut(&mut self.body).known_failures.extend_from_slice(entries);
@@ -237,17 +293,18 @@ impl AnyPlan {
         self
     }
 
-    /// Returns a copy of the plan with another setup.
-    pub(super) fn with<S: System>(&self, setup: S::Setup) -> Self {
+    /// Returns a copy of the plan with another setup. The copy keeps only what a typed [`Plan`] holds.
+    pub(super) fn with_setup<S: System>(&self, setup: S::Setup) -> Self {
         Self::new(self.system, Plan::<S> { setup, ..self.typed() })
     }
 
-    /// The setup with its type.
+    /// Returns the typed setup. Panics if the plan does not belong to `S`.
     pub fn setup<S: System>(&self) -> &S::Setup {
         &self.body.typed.downcast_ref::<Plan<S>>().expect("a system gets only its own plans").setup
     }
 
-    /// The plan with its type.
+    /// Returns a typed copy of the plan, including any changes to the fields of `self`. Panics if the plan does not
+    /// belong to `S`.
     pub fn typed<S: System>(&self) -> Plan<S> {
         let plan: &Plan<S> = self.body.typed.downcast_ref().expect("a system gets only its own plans");
         let Self { scenario, history, seed, defects, test_defects, recorded, .. } = self.clone();
@@ -257,6 +314,6 @@ impl AnyPlan {
 
 impl fmt::Display for AnyPlan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.system.typed.text(self))
+        f.write_str(&self.system.typed.plan_text(self))
     }
 }

@@ -1,6 +1,7 @@
-//! Adapts the released traits [`System`] and [`External`](external::External) to [`Backend`].
+//! Implements [`Backend`] on top of the released traits [`System`] and [`External`](external::External).
 //!
-//! This is the edge at which the store and the systems of users get their typed plans and their [`Outcome`]s.
+//! The built-in store and users' own systems work with typed plans and [`Outcome`]s, while commands work with
+//! [`AnyPlan`] and [`RunResult`]. This adapter converts between the two.
 
 use std::{
     marker::PhantomData,
@@ -21,14 +22,16 @@ use crate::{
     verdict::Verdict,
 };
 
-/// The backend of a system that has none of its own.
-pub(super) struct Adapter<S>(pub PhantomData<S>);
+/// The [`Backend`] for a system that does not provide its own. It forwards each call to the released traits [`System`]
+/// and [`External`](external::External).
+pub(super) struct ReleasedBackend<S>(pub PhantomData<S>);
 
-fn outcome(result: &RunResult) -> Outcome {
+/// Copies a result into the released type that `External` methods take.
+fn to_outcome(result: &RunResult) -> Outcome {
     result.clone().into()
 }
 
-impl<S: System> Backend for Adapter<S> {
+impl<S: System> Backend for ReleasedBackend<S> {
     fn run(&self, plan: &AnyPlan, options: &RunOptions, limit: Option<Duration>) -> RunResult {
         match limit {
             Some(limit) => S::run_within(&plan.typed(), options, limit).into(),
@@ -37,125 +40,131 @@ impl<S: System> Backend for Adapter<S> {
     }
 
     fn read(&self, system: &'static AnySystem, name: &Path) -> Option<Result<AnyPlan, Refused>> {
-        Some(external::of::<S>().read(name)?.map(|setup| AnyPlan::of_setup::<S>(system, setup)))
+        let parsed = external::for_system::<S>().read(name)?;
+        Some(parsed.map(|setup| AnyPlan::of_setup::<S>(system, setup)))
     }
 
     fn planner(&self, setup: &AnyPlan, plans: PlansFor) -> Option<AnyPlanner> {
-        Some(setup.planner(external::of::<S>().planner_with_evidence(setup.setup::<S>(), plans)?))
+        let planner = external::for_system::<S>().planner_with_evidence(setup.setup::<S>(), plans)?;
+        Some(setup.planner(planner))
     }
 
-    fn first_at_hand(&self, setup: &AnyPlan, wanted: &[(&str, u64)], options: &GenerateOptions) -> Option<usize> {
-        external::of::<S>().first_at_hand(setup.setup::<S>(), wanted, options)
+    fn first_at_hand(&self, setup: &AnyPlan, candidates: &[(&str, u64)], options: &GenerateOptions) -> Option<usize> {
+        external::for_system::<S>().first_at_hand(setup.setup::<S>(), candidates, options)
     }
 
     fn failed_recording(&self, setup: &AnyPlan) -> Option<AnyPlan> {
-        Some(setup.of_same_system(external::of::<S>().failed_recording(setup.setup::<S>())?))
+        let recording = external::for_system::<S>().failed_recording(setup.setup::<S>())?;
+        Some(setup.of_same_system(recording))
     }
 
     fn left_out(&self, setup: &AnyPlan) -> Vec<LeftOut> {
-        external::of::<S>().left_out(setup.setup::<S>())
+        external::for_system::<S>().left_out(setup.setup::<S>())
     }
 
     fn draws(&self, setup: &AnyPlan) -> String {
-        external::of::<S>().draws(setup.setup::<S>())
+        external::for_system::<S>().draws(setup.setup::<S>())
     }
 
     fn list(&self, setup: &AnyPlan, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>> {
-        external::of::<S>().list(setup.setup::<S>(), list, pattern)
+        external::for_system::<S>().list(setup.setup::<S>(), list, pattern)
     }
 
     fn words(&self, term: &Term) -> Option<String> {
-        external::of::<S>().words(term)
+        external::for_system::<S>().words(term)
     }
 
     fn summary(&self, setup: &AnyPlan, coverage: &Coverage, evidence: &Evidence) -> Vec<String> {
+        // The released method expects the evidence among the failpoint counts.
         let mut coverage = coverage.clone();
         evidence.write(&mut coverage.points_reached);
-        external::of::<S>().summary(setup.setup::<S>(), &coverage)
+        external::for_system::<S>().summary(setup.setup::<S>(), &coverage)
     }
 
     fn used_files(&self, result: &RunResult) -> Vec<String> {
-        external::of::<S>().used_files(&outcome(result))
+        external::for_system::<S>().used_files(&to_outcome(result))
     }
 
     fn programs(&self, setup: &AnyPlan) -> Vec<String> {
-        external::of::<S>().programs(setup.setup::<S>())
+        external::for_system::<S>().programs(setup.setup::<S>())
     }
 
     fn place_of_file(&self, setup: &AnyPlan, name: &str) -> PathBuf {
-        external::of::<S>().place_of_file(setup.setup::<S>(), name)
+        external::for_system::<S>().place_of_file(setup.setup::<S>(), name)
     }
 
     fn listing(&self, setup: &AnyPlan, result: Option<&RunResult>) -> Vec<String> {
-        external::of::<S>().listing(setup.setup::<S>(), result.map(outcome).as_ref())
+        external::for_system::<S>().listing(setup.setup::<S>(), result.map(to_outcome).as_ref())
     }
 
     fn releases(&self, setup: &AnyPlan) -> [Option<PathBuf>; 2] {
-        external::of::<S>().releases(setup.setup::<S>())
+        external::for_system::<S>().releases(setup.setup::<S>())
     }
 
     fn moved(&self, plan: &AnyPlan, setup: &AnyPlan) -> (AnyPlan, Vec<String>) {
-        let (moved, differences) = external::of::<S>().moved(&plan.typed(), setup.setup::<S>());
-        (plan.of_same_system(moved), differences)
+        let (rebased, differences) = external::for_system::<S>().moved(&plan.typed(), setup.setup::<S>());
+        (plan.of_same_system(rebased), differences)
     }
 
     fn add_needs(&self, plan: &AnyPlan, failure: &RecordedFailure, evidence: &Evidence, needs: &mut Needs) {
-        external::of::<S>().add_needs(&plan.typed(), &failure.verdict, evidence, needs);
+        external::for_system::<S>().add_needs(&plan.typed(), &failure.verdict, evidence, needs);
     }
 
-    fn unmet_needs(&self, plan: &AnyPlan, RunResult { evidence, .. }: &RunResult, needs: &Needs) -> Vec<Term> {
+    fn unmet_needs(&self, plan: &AnyPlan, result: &RunResult, needs: &Needs) -> Vec<Term> {
         let plan: Plan<S> = plan.typed();
-        needs.had.iter().filter(|term| !external::of::<S>().has_had(&plan, evidence, term)).cloned().collect()
+        let is_met = |term: &Term| external::for_system::<S>().has_had(&plan, &result.evidence, term);
+        needs.had.iter().filter(|term| !is_met(term)).cloned().collect()
     }
 
     fn can_hide(&self, excuse: &Term, failure: &RecordedFailure) -> bool {
-        external::of::<S>().can_hide(excuse, &failure.verdict)
+        external::for_system::<S>().can_hide(excuse, &failure.verdict)
     }
 
     fn ingredients(&self, plan: &AnyPlan, result: &RunResult) -> Option<Vec<String>> {
-        external::of::<S>().ingredients(&plan.typed(), &outcome(result))
+        external::for_system::<S>().ingredients(&plan.typed(), &to_outcome(result))
     }
 
     fn shortcuts(&self, plan: &AnyPlan, result: &RunResult) -> Vec<(String, AnyPlan)> {
-        let all = external::of::<S>().shortcuts(&plan.typed(), &outcome(result)).into_iter();
-        all.map(|(what, smaller)| (what, plan.of_same_system(smaller))).collect()
+        let shortcuts = external::for_system::<S>().shortcuts(&plan.typed(), &to_outcome(result)).into_iter();
+        shortcuts.map(|(description, smaller)| (description, plan.of_same_system(smaller))).collect()
     }
 
     fn without_faults(&self, plan: &AnyPlan) -> Option<AnyPlan> {
-        Some(plan.of_same_system(external::of::<S>().without_faults(&plan.typed())?))
+        let fault_free = external::for_system::<S>().without_faults(&plan.typed())?;
+        Some(plan.of_same_system(fault_free))
     }
 
     fn advice_without_faults(&self, setup: &AnyPlan, verdict: &Verdict) -> Option<String> {
-        external::of::<S>().advice_without_faults(setup.setup::<S>(), verdict)
+        external::for_system::<S>().advice_without_faults(setup.setup::<S>(), verdict)
     }
 
     fn explain(&self, plan: &AnyPlan, result: &RunResult, depth: Depth) -> Vec<String> {
-        let outcome = outcome(result);
+        let outcome = to_outcome(result);
         let asked = match depth {
             Depth::IfCheap => Asked::No(&outcome),
-            Depth::Until(ends) => Asked::Until(ends),
+            Depth::Until(deadline) => Asked::Until(deadline),
             Depth::Full => Asked::Fully,
         };
-        external::of::<S>().explain(&plan.typed(), asked)
+        external::for_system::<S>().explain(&plan.typed(), asked)
     }
 
     fn script(&self, plan: &AnyPlan) -> Vec<String> {
-        external::of::<S>().script(&plan.typed())
+        external::for_system::<S>().script(&plan.typed())
     }
 
     fn output(&self, result: &RunResult) -> Vec<String> {
-        external::of::<S>().output(&outcome(result))
+        external::for_system::<S>().output(&to_outcome(result))
     }
 
     fn can_open(&self, setup: &AnyPlan) -> bool {
-        external::of::<S>().can_open(setup.setup::<S>())
+        external::for_system::<S>().can_open(setup.setup::<S>())
     }
 
     fn can_enter(&self) -> bool {
-        external::of::<S>().can_enter()
+        external::for_system::<S>().can_enter()
     }
 
     fn earlier_worker_variables(&self) -> &'static [&'static str] {
-        external::of::<S>().earlier_worker_variables()
+        external::for_system::<S>().earlier_worker_variables()
     }
 }

@@ -1,17 +1,19 @@
-//! The systems of a program, and the one to which a plan belongs.
+//! The systems that this binary can test, and the lookup of the system that a plan file belongs to.
 
 use super::{AnyPlan, AnySystem};
 use crate::plan::{Fields, PlanError, TESTS, Vocabulary, read_file};
 
-/// The systems of a program. A command that names no file is about the first one.
+/// The systems that this binary can test. The first one is the default, for commands that name no file.
 #[derive(Clone, Copy)]
 pub(crate) struct Systems(pub &'static [&'static AnySystem]);
 
 impl Systems {
-    pub fn new(all: &[&'static AnySystem]) -> Self {
-        Self(all.to_vec().leak())
+    /// Copies the list and leaks the copy, so that the result is `Copy` and `'static`.
+    pub fn new(systems: &[&'static AnySystem]) -> Self {
+        Self(systems.to_vec().leak())
     }
 
+    /// Returns the default system.
     pub fn first(self) -> &'static AnySystem {
         self.0.first().expect("a program has a system")
     }
@@ -20,22 +22,29 @@ impl Systems {
         self.0.iter().copied()
     }
 
+    /// Looks up a system by its [`System::NAME`](crate::System::NAME).
     pub fn named(self, name: &str) -> Option<&'static AnySystem> {
         self.iter().find(|system| system.name == name)
     }
 
-    /// Reads a plan of any of the systems.
+    /// Parses a plan for the system that it belongs to, or for the default system if its text does not identify one.
     pub fn parse(self, text: &str) -> Result<AnyPlan, PlanError> {
         let system = self.of_plan(text)?.unwrap_or(self.first());
         system.typed.parse(system, text)
     }
 
-    /// The system that a plan names. Without a name, it is the system whose own keys the plan has.
+    // RENAME of_plan -> find_for_plan
+    /// Returns the system that a plan's text belongs to: the one that its `tests` key names, or else the first one
+    /// whose setup keys appear in the plan.
     pub fn of_plan(self, text: &str) -> Result<Option<&'static AnySystem>, PlanError> {
         let names: Vec<&str> = self.iter().map(|system| system.name).filter(|name| !name.is_empty()).collect();
-        read_file(text, "the plan", &Vocabulary::default(), |plan: &Fields<'_, '_>| match plan.spot(TESTS) {
-            Some(name) if !names.is_empty() => Ok(self.named(name.word("system", &names)?)),
-            _ => Ok(self.iter().find(|system| system.keys.iter().any(|key| plan.spot(key).is_some()))),
+        read_file(text, "the plan", &Vocabulary::default(), |plan: &Fields<'_, '_>| {
+            if let Some(name) = plan.spot(TESTS)
+                && !names.is_empty()
+            {
+                return Ok(self.named(name.word("system", &names)?));
+            }
+            Ok(self.iter().find(|system| system.keys.iter().any(|key| plan.spot(key).is_some())))
         })
     }
 }

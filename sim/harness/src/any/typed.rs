@@ -1,6 +1,7 @@
-//! The object-safe trait that leads back to the types of a system: its plans, its setup and its events.
+//! The operations on a type-erased system that need its concrete plan, setup and event types.
 //!
-//! This file is compiled again for each system, so its methods only pass calls on.
+//! Each method recovers the typed plan, calls generic code, and erases the type of the result. This file is compiled
+//! once for each system, so keep its methods thin.
 
 use std::{marker::PhantomData, path::Path};
 
@@ -20,57 +21,102 @@ use crate::{
     system::{Setup as _, State, System, external},
 };
 
-/// The functions of a [`System`] and of its plans. `system` is always the owner of this value. A plan stands for
-/// its setup wherever a setup is needed.
-pub(crate) trait Typed: Sync {
+/// An object-safe wrapper around the generic functions of a [`System`] and its plans. `PhantomData<S>` implements it.
+///
+/// A `system` parameter must be the [`AnySystem`] that owns this object. A `setup` parameter is a plan of which only
+/// the setup matters.
+pub(crate) trait TypedOperations: Sync {
+    /// Parses the text of a plan, including the `[recorded.*]` tables that describe its earlier failure.
     fn parse(&self, system: &'static AnySystem, text: &str) -> Result<AnyPlan, PlanError>;
+    /// Finds the names in a plan's text that were renamed after a release, with their locations, so that commands can
+    /// print hints.
     fn old_names(&self, text: &str) -> Vec<(Place, &'static Renamed)>;
+    /// Checks a parsed plan for likely mistakes that the lenient parser accepts. `text` is the plan's source.
     fn review(&self, plan: &AnyPlan, text: &str) -> Result<Vec<Remark>, PlanError>;
-    /// Returns the present name of a kind of step.
+    // RENAME step_name -> current_step_name
+    /// Maps an old name or an alias of a kind of step to its current name. Returns any other name unchanged.
     fn step_name<'a>(&self, name: &'a str) -> &'a str;
-    fn text(&self, plan: &AnyPlan) -> String;
-    /// Each step as text.
+    /// Prints a plan as TOML.
+    fn plan_text(&self, plan: &AnyPlan) -> String;
+    // RENAME steps -> step_texts
+    /// Prints each step of a plan as it appears in the plan file.
     fn steps(&self, plan: &AnyPlan) -> Vec<String>;
-    /// See [`Setup::identity`](crate::system::Setup::identity).
+    /// Returns the text that identifies the system under test, regardless of where its file is. A campaign resumes only
+    /// if this text is unchanged.
     fn identity(&self, setup: &AnyPlan) -> String;
+    /// Returns a copy of the plan without the step at the zero-based `position`.
     fn without_step(&self, plan: &AnyPlan, position: usize) -> AnyPlan;
-    fn generate(&self, system: &'static AnySystem, wanted: Wanted<'_>, options: &GenerateOptions) -> AnyPlan;
+    /// Generates a plan with the scenario's own generator, without involving a planner. Panics if the scenario does not
+    /// exist.
+    fn generate(&self, system: &'static AnySystem, request: PlanRequest<'_>, options: &GenerateOptions) -> AnyPlan;
+    /// Returns a copy of `setup` that runs the programs in the `--path` and `--upgrade-path` directories.
     fn with_paths(&self, setup: &AnyPlan, path: Option<&Path>, upgrade: Option<&Path>) -> Result<AnyPlan, String>;
+    /// For each choice (a list of values in the system file `setup`, of which a plan picks one), returns a label for
+    /// the value that `plan` picked, and a copy of `plan` for each other value.
     fn other_choices(&self, plan: &AnyPlan, setup: &AnyPlan) -> Vec<(String, Vec<AnyPlan>)>;
+    // RENAME renewed -> with_current_releases
+    /// Returns a copy of a saved plan that runs the current container images instead of its pinned ones, and the
+    /// programs in the `--path` and `--upgrade-path` directories.
     fn renewed(&self, plan: &AnyPlan, path: Option<&Path>, upgrade: Option<&Path>) -> Result<AnyPlan, String>;
+    // RENAME outdated -> outdated_pins
+    /// Returns a sentence for each value that the plan pins and that has changed since, such as the digest of an image
+    /// tag.
     fn outdated(&self, plan: &AnyPlan) -> Vec<String>;
-    fn in_folder(&self, plan: &AnyPlan, folder: &Path) -> Option<AnyPlan>;
+    // RENAME in_folder -> in_directory
+    /// Returns a copy of the plan that reads its files from `directory` instead of the system file's directory, or
+    /// `None` if the system uses no files.
+    fn in_folder(&self, plan: &AnyPlan, directory: &Path) -> Option<AnyPlan>;
+    // RENAME surroundings -> worker_environment_variable
+    /// Returns the name and value of an environment variable to set for all workers. It gives them a snapshot of what
+    /// the command saw when it started, such as the files next to the system file.
     fn surroundings(&self, setup: &AnyPlan) -> Option<(&'static str, String)>;
+    // RENAME search -> start_shrinking
+    /// Starts a search for a smaller version of a failing plan.
     fn search(&self, plan: &AnyPlan) -> Box<dyn AnySearch>;
-    fn narrator<'a>(&self, header: &'a Header) -> Narrator<'a>;
+    // RENAME narrator -> event_narrator
+    /// Returns a function that describes the lines of the event file with this header in readable text.
+    fn narrator<'a>(&self, header: &'a Header) -> EventNarrator<'a>;
+    /// Runs a plan once with each of `defects` enabled. Returns `None` if the system has no faster way than separate
+    /// runs.
     fn try_defects(&self, plan: &AnyPlan, defects: &[String]) -> Option<Vec<Tried>>;
-    fn mutations(&self, wanted: &Mutations) -> Ended;
+    /// Runs `defects --mutations`, the system's mutation test.
+    fn mutations(&self, options: &Mutations) -> Ended;
+    /// Runs the `check` command, which checks recorded history files or event files.
     fn check(&self, args: cli::check::Args) -> Ended;
+    /// Returns all lists that the `list` command can print for this system.
     fn lists(&self) -> Vec<List>;
-    /// The scenarios that only this setup has.
+    /// Returns the names of the extra scenarios that this setup adds to those of the system.
     fn scenarios(&self, setup: &AnyPlan) -> Vec<String>;
+    /// Returns the steps, knobs and faults that the system's random plans deliberately omit.
     fn left_out(&self) -> Vec<LeftOut>;
+    /// Makes all later runs nondeterministic, to test that the `determinism` command notices.
     fn leak_entropy(&self);
 }
 
-/// The scenario, the setup if a system file gives it, and the seed of a plan.
-pub(crate) type Wanted<'a> = (&'a str, Option<&'a AnyPlan>, u64);
+/// Selects the plan to generate: the scenario's name, the setup from a system file (if any), and the seed.
+pub(crate) type PlanRequest<'a> = (&'a str, Option<&'a AnyPlan>, u64);
 
-/// Turns the lines of an event file into text. If the flag is `true`, the function applies the event to its state and
-/// returns `None`. If it is `false`, the function returns the time and the text of the event, and keeps its state.
-pub(crate) type Narrator<'a> = Box<dyn FnMut(&str, bool) -> serde_json::Result<Option<(u64, String)>> + 'a>;
+/// A function that takes one JSON line of an event file and a flag. It keeps the system's state, which it needs to show
+/// process names instead of ids.
+///
+/// If the flag is `true`, it applies the event to that state and returns `None`. Otherwise it leaves the state
+/// unchanged, and returns the event's time in nanoseconds and a readable description.
+pub(crate) type EventNarrator<'a> = Box<dyn FnMut(&str, bool) -> serde_json::Result<Option<(u64, String)>> + 'a>;
 
-/// A [`Search`] for a smaller plan.
+/// A type-erased [`Search`], which proposes smaller versions of a failing plan for `shrink` to run.
 pub(crate) trait AnySearch {
-    /// The next plans to try, each with its simplification in words.
+    /// Returns the next candidate plans, each with a description of its simplification. The list is empty once the
+    /// search is finished.
     fn attempts(&mut self) -> Vec<(String, AnyPlan)>;
-    /// Continues from the attempt at this position, or rejects them all.
+    // RENAME answer -> report_result
+    /// Reports which of the latest `attempts` reproduced the failure, by index, so that the search continues from that
+    /// plan. `None` means that none did.
     fn answer(&mut self, position: Option<usize>);
 }
 
-impl<S: System> Typed for PhantomData<S> {
+impl<S: System> TypedOperations for PhantomData<S> {
     fn parse(&self, system: &'static AnySystem, text: &str) -> Result<AnyPlan, PlanError> {
-        AnyPlan::new(system, Plan::<S>::parse(text, &system.vocabulary)?).with_tables_of(text)
+        AnyPlan::new(system, Plan::<S>::parse(text, &system.vocabulary)?).with_recorded_tables(text)
     }
 
     fn old_names(&self, text: &str) -> Vec<(Place, &'static Renamed)> {
@@ -85,13 +131,15 @@ impl<S: System> Typed for PhantomData<S> {
         Plan::<S>::step_name(name)
     }
 
-    fn text(&self, plan: &AnyPlan) -> String {
+    fn plan_text(&self, plan: &AnyPlan) -> String {
         plan.typed::<S>().to_string()
     }
 
     fn steps(&self, plan: &AnyPlan) -> Vec<String> {
         let mut texts = vec![String::new(); plan.body.steps.len()];
-        plan.typed::<S>().steps.iter().zip(&mut texts).for_each(|(step, text)| step.write(text));
+        for (step, text) in plan.typed::<S>().steps.iter().zip(&mut texts) {
+            step.write(text);
+        }
         texts
     }
 
@@ -111,33 +159,33 @@ impl<S: System> Typed for PhantomData<S> {
     fn generate(
         &self,
         system: &'static AnySystem,
-        (name, setup, seed): Wanted<'_>,
+        (name, setup, seed): PlanRequest<'_>,
         options: &GenerateOptions,
     ) -> AnyPlan {
         let scenario = scenario::find::<S>(name).expect("commands check the names of scenarios");
         let plan = match setup {
-            Some(setup) => external::of::<S>().plan(&setup.typed::<S>().setup, scenario, seed, options),
+            Some(setup) => external::for_system::<S>().plan(&setup.typed::<S>().setup, scenario, seed, options),
             None => (scenario.generate)(seed, options),
         };
         AnyPlan::new(system, plan)
     }
 
     fn other_choices(&self, plan: &AnyPlan, setup: &AnyPlan) -> Vec<(String, Vec<AnyPlan>)> {
-        let plans = |setups: Vec<S::Setup>| setups.into_iter().map(|setup| plan.with::<S>(setup)).collect();
+        let to_plans = |setups: Vec<S::Setup>| setups.into_iter().map(|setup| plan.with_setup::<S>(setup)).collect();
         let choices = setup.setup::<S>().other_choices(plan.setup::<S>());
-        choices.into_iter().map(|(choice, setups)| (choice, plans(setups))).collect()
+        choices.into_iter().map(|(choice, setups)| (choice, to_plans(setups))).collect()
     }
 
     fn renewed(&self, plan: &AnyPlan, path: Option<&Path>, upgrade: Option<&Path>) -> Result<AnyPlan, String> {
-        Ok(plan.with::<S>(plan.setup::<S>().renewed(path, upgrade)?))
+        Ok(plan.with_setup::<S>(plan.setup::<S>().renewed(path, upgrade)?))
     }
 
     fn outdated(&self, plan: &AnyPlan) -> Vec<String> {
         plan.setup::<S>().outdated()
     }
 
-    fn in_folder(&self, plan: &AnyPlan, folder: &Path) -> Option<AnyPlan> {
-        Some(plan.with::<S>(plan.setup::<S>().in_folder(folder)?))
+    fn in_folder(&self, plan: &AnyPlan, directory: &Path) -> Option<AnyPlan> {
+        Some(plan.with_setup::<S>(plan.setup::<S>().in_folder(directory)?))
     }
 
     fn surroundings(&self, setup: &AnyPlan) -> Option<(&'static str, String)> {
@@ -146,19 +194,22 @@ impl<S: System> Typed for PhantomData<S> {
 
     fn search(&self, plan: &AnyPlan) -> Box<dyn AnySearch> {
         let search = Search::new(&plan.typed::<S>(), &plan.system.vocabulary);
-        Box::new(Searching { system: plan.system, search, attempts: Vec::new() })
+        Box::new(ErasedSearch { system: plan.system, search, attempts: Vec::new() })
     }
 
-    fn narrator<'a>(&self, header: &'a Header) -> Narrator<'a> {
-        let (mut state, facts): (S::State, _) = (State::new(header), S::facts());
-        Box::new(move |line, follows| {
+    fn narrator<'a>(&self, header: &'a Header) -> EventNarrator<'a> {
+        let mut state: S::State = State::new(header);
+        let facts = S::facts();
+        Box::new(move |line, should_apply| {
             let event: Event<S> = serde_json::from_str(line)?;
-            if follows {
+            if should_apply {
                 state.on(&event);
                 return Ok(None);
             }
+
             let node = header.nodes.get(usize::from(event.node)).map_or("", String::as_str);
-            Ok(Some((event.time_ns, format!("{node}: {}", readable::event(&event.body, &facts, &state, false)))))
+            let description = readable::event(&event.body, &facts, &state, false);
+            Ok(Some((event.time_ns, format!("{node}: {description}"))))
         })
     }
 
@@ -166,8 +217,8 @@ impl<S: System> Typed for PhantomData<S> {
         S::try_defects(&plan.typed(), defects)
     }
 
-    fn mutations(&self, wanted: &Mutations) -> Ended {
-        S::mutations(wanted)
+    fn mutations(&self, options: &Mutations) -> Ended {
+        S::mutations(options)
     }
 
     fn check(&self, args: cli::check::Args) -> Ended {
@@ -191,18 +242,19 @@ impl<S: System> Typed for PhantomData<S> {
     }
 }
 
-struct Searching<S: System> {
+/// Implements [`AnySearch`] by converting the candidates of a typed shrinking [`Search`] to [`AnyPlan`]s.
+struct ErasedSearch<S: System> {
     system: &'static AnySystem,
     search: Search<'static, S>,
+    /// The latest candidates with their types, so that the caller can select one by index.
     attempts: Vec<Attempt<S>>,
 }
 
-impl<S: System> AnySearch for Searching<S> {
+impl<S: System> AnySearch for ErasedSearch<S> {
     fn attempts(&mut self) -> Vec<(String, AnyPlan)> {
         self.attempts = self.search.attempts();
-        let without_type =
-            |attempt: &Attempt<S>| (attempt.what.clone(), AnyPlan::new(self.system, attempt.plan.clone()));
-        self.attempts.iter().map(without_type).collect()
+        let erase_type = |attempt: &Attempt<S>| (attempt.what.clone(), AnyPlan::new(self.system, attempt.plan.clone()));
+        self.attempts.iter().map(erase_type).collect()
     }
 
     fn answer(&mut self, position: Option<usize>) {

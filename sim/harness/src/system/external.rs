@@ -1,7 +1,7 @@
-//! The released interface of a system whose programs a system file describes.
+//! The released interface for systems that are described by a system file.
 //!
-//! It stays as it is, for the programs that were written against it. Commands reach it only through the adapter
-//! `any/released`, and new hooks belong in [`Backend`](crate::any::Backend).
+//! [`External`] is frozen, so that code written against it keeps compiling. Commands reach it only through the adapter
+//! in `any/released`, and new hooks belong in [`Backend`](crate::any::Backend).
 
 use std::{
     marker::PhantomData,
@@ -20,180 +20,205 @@ use crate::{
     verdict::Verdict,
 };
 
-/// A system that a system file describes. Only Reenact's own crates implement it.
+/// The operations of a system that is described by a system file. Only Reenact's own crates implement this trait.
 pub trait External<S: System>: Sync {
-    /// Reads a system file. Returns `None` if a name on the command line is not that of such a file.
+    /// Parses the system file at `name`. Returns `None` if this command-line argument does not name a system file.
     fn read(&self, name: &Path) -> Option<Result<S::Setup, Refused>>;
 
-    /// Returns the function that makes the plans of a system file. One command has one planner, so it can keep what it
-    /// learns about the system. A plan must not depend on the plans before it.
+    /// Returns the function that generates plans for a system file, or `None` if the scenarios' own generators do that.
+    ///
+    /// A command creates one planner, so the planner can cache what it learns about the system. A plan must not depend
+    /// on which plans were generated before it.
     fn planner(&self, setup: &S::Setup, plans: PlansFor) -> Option<FalliblePlanner<S>>;
 
-    /// Returns a planner that gives each plan together with the evidence of the recording runs that it needed. The run
-    /// of the plan reports that evidence, too.
+    /// Returns a planner that also returns evidence from the recording runs that each plan needed. That evidence is
+    /// added to the result of the plan's run.
     fn planner_with_evidence(&self, setup: &S::Setup, plans: PlansFor) -> Option<PlannerWithEvidence<S>> {
         let planner = self.planner(setup, plans)?;
         Some(Box::new(move |scenario, seed, options| Ok((planner(scenario, seed, options)?, Vec::new()))))
     }
 
-    /// Returns the position of the first of these scenarios and seeds whose plan needs no recording run. `run` begins
-    /// with that one, so that its user soon has a verdict.
-    fn first_at_hand(&self, _setup: &S::Setup, _wanted: &[(&str, u64)], _options: &GenerateOptions) -> Option<usize> {
+    /// Returns the index of the first scenario and seed whose plan can be generated without a recording run (an extra
+    /// run that finds places to inject faults). The `run` command starts with that plan, so that the user gets a first
+    /// verdict quickly.
+    fn first_at_hand(
+        &self,
+        _setup: &S::Setup,
+        _candidates: &[(&str, u64)],
+        _options: &GenerateOptions,
+    ) -> Option<usize> {
         None
     }
 
-    /// Makes the recording runs, and returns the plan of the first one with a violation that is not known.
+    /// Performs the recording runs, which find places to inject faults. Returns the plan of the first one that ends in
+    /// a violation that is not a known failure.
     fn failed_recording(&self, _setup: &S::Setup) -> Option<Plan<S>> {
         None
     }
 
-    /// Makes the plan of a scenario and a seed, for a system without a planner.
+    /// Generates the plan for a scenario and a seed, for systems without a planner.
     fn plan(&self, setup: &S::Setup, scenario: &Scenario<S>, seed: u64, options: &GenerateOptions) -> Plan<S> {
         Plan { setup: setup.clone(), ..(scenario.generate)(seed, options) }
     }
 
-    /// Returns the steps, knobs and faults that the random plans of a system file leave out on purpose.
+    /// Returns the steps, knobs and faults that random plans deliberately omit for this system file.
     fn left_out(&self, setup: &S::Setup) -> Vec<LeftOut>;
 
-    /// Returns the parts of a system file that decide which plans the seeds give, as text. The rate of a failure says
-    /// nothing about a file for which this text differs.
+    /// Returns, as text, the parts of a system file that determine which plan each seed generates. A failure rate
+    /// measured with one file does not apply to a file for which this text differs.
     fn draws(&self, setup: &S::Setup) -> String {
         setup.identity()
     }
 
-    /// Returns the rows of a list that depend on the system file, and whose names match the pattern.
+    /// Returns the rows that the `list` command prints for the list named `list`, filtered by the name `pattern`.
+    /// Returns `None` if that list does not depend on the system file.
     fn list(&self, setup: &S::Setup, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>>;
 
-    /// Returns the text that commands print for a term of this system's evidence.
+    /// Returns the text to print for a term, such as the name of an obligation, or `None` if the system has no wording
+    /// for it.
     fn words(&self, term: &Term) -> Option<String> {
         let _ = term;
         None
     }
 
-    /// Returns lines that say what some runs have checked, and what they have not. `coverage` is their sum.
+    /// Returns summary lines that say what a set of runs checked and did not check. `coverage` is the total over those
+    /// runs.
     fn summary(&self, setup: &S::Setup, coverage: &Coverage) -> Vec<String>;
 
-    /// Returns the names of the files that a failing run has used. Its plan keeps their hashes.
+    /// Returns the names of the host files that a failing run used. The saved plan records their hashes.
     fn used_files(&self, outcome: &Outcome) -> Vec<String>;
 
-    /// Returns the names of the files that the runs of a system file use, as far as that is known before the first one.
+    /// Returns the names of the host files, such as binaries and scripts, that runs of this system file will use, as
+    /// far as they are known before the first run.
     fn programs(&self, setup: &S::Setup) -> Vec<String>;
 
-    /// Returns the path on this host of a file that `used_files` or `programs` has named.
+    /// Converts a file name returned by `used_files` or `programs` to its path on this host.
     fn place_of_file(&self, setup: &S::Setup, name: &str) -> PathBuf;
 
-    /// Returns the names that programs can see beside the system file: in the run with this outcome, or else now.
+    /// Returns the file names that programs can see in the system file's directory: those that the run with `outcome`
+    /// saw, or the current ones if `outcome` is `None`.
     fn listing(&self, setup: &S::Setup, outcome: Option<&Outcome>) -> Vec<String>;
 
-    /// Returns the directories that `--path` and `--upgrade-path` have named, or the system file in their place.
+    /// Returns the directories of the release under test and of the release to upgrade to. They come from `--path` and
+    /// `--upgrade-path`, or else from the system file.
     fn releases(&self, setup: &S::Setup) -> [Option<PathBuf>; 2] {
         let _ = setup;
         [None, None]
     }
 
-    /// Moves a kept plan to another system file. Returns a sentence for each difference, too.
+    /// Returns a saved plan with its system file replaced by `setup`, and a sentence for each difference.
     fn moved(&self, plan: &Plan<S>, setup: &S::Setup) -> (Plan<S>, Vec<String>) {
         (Plan { setup: setup.with_choices_of(&plan.setup), ..plan.clone() }, Vec::new())
     }
 
-    /// Adds what a failure has needed, beside its steps and its checker.
+    /// Adds the system-specific conditions of a failure to `needs`, such as its workload. A later pass counts only if
+    /// it meets them. The caller has already filled in the steps and the checker.
     fn add_needs(&self, plan: &Plan<S>, failure: &Recorded, evidence: &Evidence, needs: &mut Needs) {
         let _ = (plan, failure, evidence, needs);
     }
 
-    /// Whether a run has had a term of [`Needs::had`].
+    /// Whether the run with this `evidence` met `term`, one of the conditions of an earlier failure in [`Needs::had`].
     fn has_had(&self, plan: &Plan<S>, evidence: &Evidence, term: &Term) -> bool {
         let _ = (plan, evidence, term);
         true
     }
 
-    /// Whether an excuse can hide this failure.
+    /// Whether an excuse (an event that relaxes one rule of a checker) could keep this failure from being reported.
     fn can_hide(&self, excuse: &Term, failure: &Recorded) -> bool {
         let _ = (excuse, failure);
         true
     }
 
-    /// Returns the things in a failing plan that may have caused the failure, in words without commas: kinds of steps,
-    /// crash points and choices. Returns `None` if fingerprints tell all causes apart.
+    /// Returns labels for the parts of a failing plan that may have caused the failure: kinds of steps, crash points
+    /// and choices. They distinguish failures with the same fingerprint, and contain no commas.
+    ///
+    /// Returns `None` if fingerprints alone distinguish this system's failures.
     fn ingredients(&self, plan: &Plan<S>, outcome: &Outcome) -> Option<Vec<String>>;
 
-    /// Returns plans with fewer steps that shrinking tries first, each with its simplification in words.
+    /// Returns plans with fewer steps that `shrink` tries before its general search, each with a description of the
+    /// change.
     fn shortcuts(&self, plan: &Plan<S>, outcome: &Outcome) -> Vec<(String, Plan<S>)>;
 
-    /// Returns a plan without its faults. Commands run it after a violation, to see whether the failure needs a fault.
+    /// Returns a copy of the plan without its faults. Commands run it after a violation, to see whether the failure
+    /// depends on a fault.
     fn without_faults(&self, plan: &Plan<S>) -> Option<Plan<S>>;
 
-    /// Returns a further line for the report, if the run without faults has failed with this verdict.
+    /// Returns an extra line of advice for the report when the plan also fails without its faults, with this `verdict`.
     fn advice_without_faults(&self, setup: &S::Setup, verdict: &Verdict) -> Option<String>;
 
-    /// Explains the failure of a plan, with further runs if that helps.
+    /// Returns report lines that explain why a plan fails. This may perform more runs, as far as `asked` allows.
     fn explain(&self, plan: &Plan<S>, asked: Asked<'_>) -> Vec<String>;
 
-    /// Returns the lines of a shell script that repeats the operations of a plan on a real server, if it has any.
+    /// Returns the lines of a shell script that repeats the plan's operations on a real server. The result is empty if
+    /// the plan has no such operations.
     fn script(&self, _plan: &Plan<S>) -> Vec<String> {
         Vec::new()
     }
 
-    /// Returns the lines that the user's own test has printed, if that test has failed the run.
+    /// Returns the lines that the user's own test printed, if that test is why the run failed.
     fn output(&self, _outcome: &Outcome) -> Vec<String> {
         Vec::new()
     }
 
-    /// Whether the command `open` can start a program on the state of a failure.
+    /// Whether the `open` command can start a program on the state that a failing run of this system file leaves
+    /// behind.
     fn can_open(&self, _setup: &S::Setup) -> bool {
         true
     }
 
-    /// Whether the program has the command `enter`, which reports then suggest.
+    /// Whether this binary has the `enter` command, so that failure reports can suggest it.
     fn can_enter(&self) -> bool;
 
-    /// Returns the variables of the environment without which the workers of earlier builds do not serve this system.
-    /// The command `compare` sets them to an empty text.
+    /// Returns the environment variables that a worker process from an earlier Reenact build needs in order to serve
+    /// this system. `compare` sets them to the empty string.
     fn earlier_worker_variables(&self) -> &'static [&'static str];
 }
 
-/// A [`FalliblePlanner`] that also says what its recording runs have missed.
+/// A [`FalliblePlanner`] that returns rows of evidence with each plan, such as what its recording runs missed.
 pub type PlannerWithEvidence<S> =
     Box<dyn Fn(&str, u64, &GenerateOptions) -> Result<(Plan<S>, Vec<Row>), Box<Unplanned<S>>> + Send + Sync>;
 
-/// Whether an entry of `known` matches this fingerprint, with any cause.
+/// Whether any of the `known` entries of a system file matches this fingerprint, ignoring the cause that an entry may
+/// also require.
 pub fn may_be_known(entries: &[String], fingerprint: &str) -> bool {
     let entries: Vec<_> = entries.iter().map(|text| known::KnownEntry::parse(text)).collect();
     known::may_accept(&entries, fingerprint)
 }
 
-/// The purpose of a planner.
+/// The purpose for which a planner generates plans.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum PlansFor {
-    /// The plans are meant to find failures.
+    /// To find failures.
     Failures,
-    /// The plans are meant to compare costs. They must cause the same faults and the same load with another setup or
+    /// To compare costs with `compare`. The plans must cause the same faults and the same load with another setup or
     /// build.
     Costs,
 }
 
-/// Whether the user has asked for the explanation of a failure.
+/// Whether the user asked for the explanation of a failure, which determines how much time it may take.
 #[derive(Clone, Copy)]
 #[non_exhaustive]
 pub enum Asked<'a> {
-    /// The user has not asked. The report of the run with this outcome gets an explanation only if that is cheap.
+    /// The user did not ask. The report for the run with this outcome includes an explanation only if that is cheap.
     No(&'a Outcome),
-    /// `shrink` asks for the explanation, and its budget ends at this time.
+    /// `shrink` asked for the explanation, and its time budget ends at this instant.
     Until(Instant),
-    /// The user waits for the explanation, however long it takes.
+    /// The user asked for the explanation, and waits however long it takes.
     Fully,
 }
 
-/// Returns the `External` interface of a system. If it has none, the deprecated members of [`System`] stand in.
-pub(crate) fn of<S: System>() -> &'static dyn External<S> {
-    S::external().unwrap_or(&Released(PhantomData))
+/// Returns the system's own [`External`] implementation, or else one that calls the deprecated members of [`System`].
+pub(crate) fn for_system<S: System>() -> &'static dyn External<S> {
+    S::external().unwrap_or(&DeprecatedMembers(PhantomData))
 }
 
-struct Released<S>(PhantomData<S>);
+/// Implements [`External`] by calling the deprecated members of [`System`], for systems that provide no `External` of
+/// their own.
+struct DeprecatedMembers<S>(PhantomData<S>);
 
 #[allow(deprecated, reason = "systems of users implement these members")]
-impl<S: System> External<S> for Released<S> {
+impl<S: System> External<S> for DeprecatedMembers<S> {
     fn read(&self, name: &Path) -> Option<Result<S::Setup, Refused>> {
         S::read_setup(name)
     }
@@ -256,7 +281,7 @@ impl<S: System> External<S> for Released<S> {
     fn explain(&self, plan: &Plan<S>, asked: Asked<'_>) -> Vec<String> {
         match asked {
             Asked::No(_) => S::explain(plan),
-            // The report of the failure already had the explanation.
+            // The failure's report already included the explanation, so `shrink` does not repeat it.
             Asked::Until(_) => Vec::new(),
             Asked::Fully => S::explain_fully(plan),
         }

@@ -1,4 +1,4 @@
-//! The setup of a system whose processes are always the same.
+//! A ready-made setup and random scenario for systems whose processes are the same in every plan.
 
 use std::marker::PhantomData;
 
@@ -10,7 +10,10 @@ use crate::{
     seed::Seed,
 };
 
-/// The processes and clients of [`System::processes`] and [`System::clients`]. Plans have no section
+/// In the plans of [`Scenario::RANDOM`], a fault lasts 2^n milliseconds, where n is at most this.
+const DURATION_EXPONENT_MAX: u64 = 9;
+
+/// A [`Setup`] that takes its processes from [`System::processes`] and [`System::clients`], so plans need no section
 /// for them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Named<S>(PhantomData<S>);
@@ -40,17 +43,20 @@ impl<S: System> Setup for Named<S> {
 }
 
 impl<S: System<Setup = Named<S>>> Scenario<S> {
-    /// Random plans whose steps take effect within a second. Each fault lasts at most 512 ms.
+    /// A scenario that generates random plans whose steps take effect within a second. Each fault lasts at most 512 ms.
     pub const RANDOM: Self =
-        Self { name: "random", doc: "Random steps at random times.", histories: &[], generate: random };
+        Self { name: "random", doc: "Random steps at random times.", histories: &[], generate: generate_random };
 }
 
-fn random<S: System<Setup = Named<S>>>(seed: u64, options: &GenerateOptions) -> Plan<S> {
+/// Generates the plan for [`Scenario::RANDOM`]: random steps within one second, in which every duration is a power of
+/// two from 1 to 512 ms.
+fn generate_random<S: System<Setup = Named<S>>>(seed: u64, options: &GenerateOptions) -> Plan<S> {
     let mut plan: Plan<S> = generate::random("random", seed, Named::default(), Nanos::secs(1));
     plan.defects.clone_from(&options.defects);
-    let mut times = Seed::new(seed).split("times").stream();
+
+    let mut stream = Seed::new(seed).split("times").stream();
     for step in &mut plan.steps {
-        step.action.each_time(&mut |time| *time = Nanos::millis(1 << times.range(0..=9)));
+        step.action.each_time(&mut |time| *time = Nanos::millis(1 << stream.range(0..=DURATION_EXPONENT_MAX)));
     }
     plan
 }

@@ -1,9 +1,12 @@
-//! The functions that make the random plans of a system, and their failure.
+//! Planners: the functions that generate plans for a system file.
+//!
+//! Unlike a scenario's generator, a planner can keep state. It may first perform *recording runs* of the system to find
+//! places to inject faults, so it can also fail.
 
 use super::System;
 use crate::{GenerateOptions, Plan};
 
-/// Makes the plan of a scenario and a seed. The scenario is that of random plans, or one of
+/// Generates the plan for a scenario name and a seed. The scenario is the one for random plans, or one of
 /// [`Setup::scenarios`](super::Setup::scenarios).
 pub type Planner<S> = Box<dyn Fn(&str, u64, &GenerateOptions) -> Plan<S> + Send + Sync>;
 
@@ -11,18 +14,19 @@ pub type Planner<S> = Box<dyn Fn(&str, u64, &GenerateOptions) -> Plan<S> + Send 
 pub type FalliblePlanner<S> =
     Box<dyn Fn(&str, u64, &GenerateOptions) -> Result<Plan<S>, Box<Unplanned<S>>> + Send + Sync>;
 
-/// The reason why a seed has no plan: a recording run that the planner needs has failed.
+/// The error when no plan can be generated for a seed, because a recording run (a run that finds places to inject
+/// faults) failed.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Unplanned<S: System> {
-    /// The plan of the recording run.
+    /// The plan of the recording run that failed.
     pub plan: Plan<S>,
-    /// The reason why the recording run has failed.
+    /// The error message of the recording run.
     pub why: String,
 }
 
 impl<S: System> Unplanned<S> {
-    /// The recording run `plan` has failed because of `why`.
+    /// Creates the error for the recording run `plan`, which failed because of `why`.
     pub fn new(plan: Plan<S>, why: impl Into<String>) -> Self {
         Self { plan, why: why.into() }
     }

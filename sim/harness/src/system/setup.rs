@@ -1,130 +1,141 @@
-//! The sections of a plan that only one system has.
+//! The system-specific sections of a plan, which describe what the plan's steps run against.
+//!
+//! For the built-in store, that is its processes and its workload. For installed programs, it is the whole system file.
 
 use std::{fmt, path::Path};
 
 use crate::plan::{Fields, PlanError};
 
-/// The sections of a plan that only one system has.
+/// The system-specific sections of a plan, such as its processes and its workload.
 pub trait Setup: Clone + fmt::Debug + PartialEq + Eq + Send + Sync + 'static {
-    /// The keys of these sections, in the order of printing.
+    /// The top-level plan keys of these sections, in the order in which they are printed.
     const KEYS: &'static [&'static str];
 
-    /// The versions of the simulated kernel, if plans name one.
+    /// The versions of the simulated Linux kernel, if this system's plans specify one.
     #[doc(hidden)]
     const KERNELS: Option<crate::plan::Kernels> = None;
 
-    /// Other names that plans may use for steps, each with the name that Reenact writes. They cause no hint.
+    /// Alternative names for kinds of steps, as `(alias, name that Reenact writes)`. Unlike an old name, an alias
+    /// causes no hint.
     #[doc(hidden)]
     const STEP_ALIASES: &'static [(&'static str, &'static str)] = &[];
 
-    /// Reads the sections from the top level of a plan.
+    /// Parses the sections from the top level of a plan.
     fn read(plan: &Fields<'_, '_>) -> Result<Self, PlanError>;
 
-    /// Appends the value of one key as TOML. An empty value leaves the key out.
+    /// Appends the value of one of the [`Setup::KEYS`] to `out`, as TOML. If nothing is appended, the plan omits the
+    /// key.
     fn write(&self, key: &str, out: &mut String);
 
-    /// The processes that steps can name.
+    /// Returns the names of the processes that steps can refer to.
     fn nodes(&self) -> Vec<String>;
 
-    /// Everything with a network address: processes and clients.
+    /// Returns the names of everything with a network address: processes and clients.
     fn endpoints(&self) -> Vec<String> {
         self.nodes()
     }
 
-    /// Failures that the team knows. Each is a text that a part of the fingerprint matches, in which `*` stands for
-    /// any text. Commands report them as known, and do not fail because of them.
+    /// Returns the patterns for failures that the user already knows about. Each one matches part of a fingerprint, and
+    /// `*` stands for any text. Commands report these failures as known, and do not fail because of them.
     fn known_failures(&self) -> Vec<String> {
         Vec::new()
     }
 
-    /// The known failures as matchers.
+    /// Returns the [`Setup::known_failures`], parsed into matchers.
     #[doc(hidden)]
     fn known_entries(&self) -> Vec<super::KnownEntry> {
         self.known_failures().iter().map(|text| super::KnownEntry::parse(text)).collect()
     }
 
-    /// Returns all values that a text field of a fact can have, or `None` if it holds free text.
+    /// Returns all values that a text field of a fact can have, or `None` if it holds free text. Commands use this to
+    /// catch a step that waits for an impossible value.
     #[doc(hidden)]
     fn field_values(&self, fact: &str, field: &str) -> Option<Vec<String>> {
         let _ = (fact, field);
         None
     }
 
-    /// Everything that the setup says about the system under test, but not where its file lies. A campaign goes on only
-    /// while this text stays the same.
+    /// Returns text that covers everything that the setup says about the system under test, but not where its file is.
+    /// A campaign resumes only if this text is unchanged.
     #[doc(hidden)]
     fn identity(&self) -> String {
         let mut text = String::new();
-        Self::KEYS.iter().for_each(|key| self.write(key, &mut text));
+        for key in Self::KEYS {
+            self.write(key, &mut text);
+        }
         text
     }
 
-    /// The scenarios that only this setup has. The planner of the system makes their plans.
+    /// Returns the names of the extra scenarios that this setup adds. The system's planner generates their plans.
     fn scenarios(&self) -> Vec<String> {
         Vec::new()
     }
 
-    /// Refuses steps with names that this setup does not have, other than those of processes.
+    /// Rejects steps that refer to something that this setup does not define. The plan parser checks the names of
+    /// processes itself.
     fn check_steps(&self, steps: &[Fields<'_, '_>]) -> Result<(), PlanError> {
         let _ = steps;
         Ok(())
     }
 
-    /// The setup with the programs of the directories that `--path` and `--upgrade-path` name.
+    /// Returns a copy of the setup that runs the programs in the `--path` and `--upgrade-path` directories.
     fn with_paths(&self, path: Option<&Path>, upgrade: Option<&Path>) -> Result<Self, String> {
         let _ = (path, upgrade);
         Err("this system has no installed programs".to_owned())
     }
 
-    /// The setup with the values that have been drawn for `other`, wherever both leave a choice.
+    /// Returns a copy of the setup that takes the values that `other` picked, for each choice that both have. A choice
+    /// is a list of values in a system file, of which each plan picks one.
     #[must_use]
     fn with_choices_of(&self, other: &Self) -> Self {
         let _ = other;
         self.clone()
     }
 
-    /// Returns, for each choice that `drawn` has made, the text that names its value in a cause, and copies of `drawn`
-    /// with each other value that this setup allows.
+    /// For each choice (a list of values, of which a plan picks one) that `picked` made, returns the label for its
+    /// value in a failure's cause, and a copy of `picked` for each other value that this setup allows.
     #[doc(hidden)]
-    fn other_choices(&self, drawn: &Self) -> Vec<(String, Vec<Self>)> {
-        let _ = drawn;
+    fn other_choices(&self, picked: &Self) -> Vec<(String, Vec<Self>)> {
+        let _ = picked;
         Vec::new()
     }
 
-    /// The setup with the present images in place of the pinned ones, and with these directories of releases.
+    /// Returns a copy of the setup that runs the current container images instead of the pinned ones, and the programs
+    /// in the `--path` and `--upgrade-path` directories, if given.
     #[doc(hidden)]
     fn renewed(&self, path: Option<&Path>, upgrade: Option<&Path>) -> Result<Self, String> {
         if path.or(upgrade).is_some() { self.with_paths(path, upgrade) } else { Ok(self.clone()) }
     }
 
-    /// Returns a sentence for each pinned value that has changed, such as an image whose name stands for another one.
+    /// Returns a sentence for each pinned value that has changed since, such as an image tag that now refers to another
+    /// image.
     #[doc(hidden)]
     fn outdated(&self) -> Vec<String> {
         Vec::new()
     }
 
-    /// The setup with the files of another directory, if it has files.
+    /// Returns a copy of the setup that reads its files from `directory`, or `None` if it uses no files.
     #[doc(hidden)]
-    fn in_folder(&self, folder: &Path) -> Option<Self> {
-        let _ = folder;
+    fn in_folder(&self, directory: &Path) -> Option<Self> {
+        let _ = directory;
         None
     }
 
-    /// Returns an environment variable for all workers of a command, and its value. It tells them what the command has
-    /// seen at its start, such as the files beside the system file.
+    /// Returns the name and value of an environment variable to set for all of a command's workers. It gives them a
+    /// snapshot of what the command saw when it started, such as the files next to the system file.
     #[doc(hidden)]
     fn surroundings(&self) -> Option<(&'static str, String)> {
         None
     }
 
-    /// Simpler setups, each with the change in words. No change may undo another, or shrinking
-    /// would not end.
+    /// Returns simpler setups for shrinking to try, each with a description of the change. No change may undo another,
+    /// or shrinking would never end.
     fn simpler(&self) -> Vec<(String, Self)> {
         Vec::new()
     }
 }
 
-/// A setup without any section: one process, called `node`.
+/// A setup without any sections. It has one process, called `node`.
 impl Setup for () {
     const KEYS: &'static [&'static str] = &[];
 
