@@ -1,7 +1,9 @@
-//! Finds the safest disk model that shows a failure, and the smallest set of unsynced writes whose loss reproduces it.
+//! Explains a failure after a power loss. It finds the safest disk model that reproduces the failure, and the smallest
+//! set of unsynced writes that must be lost.
 //!
-//! The search runs the plan again and again with other choices for the power losses. This makes a report
-//! readable: most of what a random power loss loses does not matter.
+//! A random power loss drops many writes, most of which do not matter. To keep the report readable, the search reruns
+//! the plan many times, and overrides what each power loss drops. It first tries disk models that are safer than the
+//! plan's own, and then restores lost writes for as long as the run still fails in the same way.
 
 use std::{
     collections::BTreeSet,
@@ -16,182 +18,228 @@ use crate::{
     system::System,
 };
 
-/// The most runs of one search.
-const RUNS: u64 = 80;
+/// The maximum number of runs in one search for the lost writes that cause a failure.
+const RUNS_MAX: u64 = 80;
 
-/// The line in place of an explanation that would cost more than the user has asked for.
+/// The report line that replaces the search for lost writes when that search would be too expensive to run unasked.
 #[doc(hidden)]
 pub const LEFT_TO_SHRINK: &str = "`shrink` also checks whether lost unsynced writes are the cause";
 
-/// The advice for a search that has ended early because it was not allowed more runs.
-const MORE: &str = "shrink the plan, or replay it with --smallest-loss";
+/// The report line for a failure that follows a power loss, but also occurs if no unsynced write is lost.
+#[doc(hidden)]
+pub const NOTHING_LOST: &str = "no unsynced write needs to be lost: killing the processes is enough";
 
-/// The number of random power losses that the search tries with each milder disk model.
-const DRAWS: u64 = 10;
+/// The number of random sets of lost writes that the search tries for each disk model that is safer than the plan's.
+const ATTEMPTS_PER_MODEL: u64 = 10;
 
-/// The most lost file operations that an explanation lists for one power loss.
-const LISTED: usize = 20;
+/// The maximum number of lost writes that an explanation lists for one power loss.
+const LISTED_WRITES_MAX: usize = 20;
 
-/// The most lines that an explanation lists for all power losses together, if the search has ended early.
-const LISTED_UNFINISHED: usize = 6;
+/// If the search for lost writes ended early, the explanation is cut to this many lines for all power losses together.
+const UNFINISHED_LINES_MAX: usize = 6;
 
-/// Explains the failure of a plan by its power losses. Without any, there is nothing to say.
+/// Returns report lines that say which lost writes cause the plan's failure. The result is empty if the run passes or
+/// has no power loss.
 pub fn explain<S: System>(plan: &Plan<S>) -> Vec<String> {
     explain_within(plan, DiskModel::Posix, u64::MAX)
 }
 
-/// Explains the failure of a plan by its power losses, for a system whose runs are expensive. No power loss of the plan
-/// follows a rougher model than `roughest`. Apart from the first one, all runs together have at most `steps_max` steps.
+/// Returns report lines that say which lost writes cause the plan's failure, for a system whose runs are expensive.
+///
+/// `roughest` is the least safe disk model among the plan's power losses. All runs after the first may take `steps_max`
+/// trace steps in total.
 pub fn explain_within<S: System>(plan: &Plan<S>, roughest: DiskModel, steps_max: u64) -> Vec<String> {
-    explain_with(plan, roughest, if steps_max == u64::MAX { Effort::Full } else { Effort::Calls(steps_max) })
+    let effort = if steps_max == u64::MAX { Effort::Full } else { Effort::Calls(steps_max) };
+    explain_with(plan, roughest, effort)
 }
 
-/// The line for a failure after a power loss that does not depend on lost writes.
-#[doc(hidden)]
-pub const NOTHING_LOST: &str = "no unsynced write needs to be lost: killing the processes is enough";
-
-/// The limit of a search for the smallest set of lost writes, in addition to the fixed limit on its number of runs.
+/// The budget of a search for the smallest set of lost writes. A fixed limit on the number of runs always applies, too.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Effort {
-    /// There is no further limit, because the user waits for the result.
+    /// No further limit, because the user is waiting for the result.
     Full,
-    /// All runs but the first have at most this number of steps together. A search that would need more does not begin.
+    /// All runs after the first may take this many trace steps (system calls, for installed programs) in total. A
+    /// search that is estimated to need more does not start.
     Calls(u64),
-    /// No run goes on past this time.
+    /// No run continues past this real-time deadline.
     Until(Instant),
 }
 
-/// Explains the failure of a plan by its power losses, none of which follows a rougher model than `roughest`.
+/// Returns report lines that say which lost writes cause the plan's failure, within the budget `effort`. `roughest` is
+/// the least safe disk model among the plan's power losses.
 #[doc(hidden)]
 pub fn explain_with<S: System>(plan: &Plan<S>, roughest: DiskModel, effort: Effort) -> Vec<String> {
-    let mut search = Search { plan, effort, fingerprint: None, runs_left: RUNS, is_cut_short: false };
-    let first = search.run(OtherLosses::new());
-    if first.losses.is_empty() || !first.verdict.class.is_violation() {
+    let mut search = LossSearch { plan, effort, fingerprint: None, runs_left: RUNS_MAX, is_cut_short: false };
+
+    // Without overrides, this repeats the original run, and records what each of its power losses dropped.
+    let original = search.run(OtherLosses::new());
+    if original.losses.is_empty() || !original.verdict.class.is_violation() {
         return Vec::new();
     }
     if let Effort::Calls(steps_max) = effort {
-        search.runs_left = search.runs_left.min(steps_max / first.verdict.step.max(1));
-        if search.runs_left < runs_needed(&first.losses).min(RUNS - 1) {
+        search.runs_left = search.runs_left.min(steps_max / original.verdict.step.max(1));
+        if search.runs_left < estimated_runs(&original.losses).min(RUNS_MAX - 1) {
             return vec![LEFT_TO_SHRINK.to_owned()];
         }
     }
-    search.fingerprint = Some(first.verdict.fingerprint);
-    let (model, losses, happened) = search.safest(roughest, first.losses);
-    let happened = search.least(model, losses, happened);
-    let mut lines = lines(model, &happened, first.stats.began_ns);
+    search.fingerprint = Some(original.verdict.fingerprint);
+
+    let reproduction = search.find_safest_model(roughest, original.losses);
+    let model = reproduction.model;
+    let power_losses = search.minimize_lost_writes(reproduction);
+
+    let mut lines = describe(model, &power_losses, original.stats.began_ns);
     if search.is_cut_short {
-        if lines.len() > LISTED_UNFINISHED + 2 {
-            let left_out = lines.drain(LISTED_UNFINISHED..lines.len() - 1).count();
-            lines.insert(LISTED_UNFINISHED, format!("  and {left_out} more lines"));
+        // Keep the last line, which names the disk model, and never replace just one line with a count.
+        if lines.len() > UNFINISHED_LINES_MAX + 2 {
+            let left_out = lines.drain(UNFINISHED_LINES_MAX..lines.len() - 1).count();
+            lines.insert(UNFINISHED_LINES_MAX, format!("  and {left_out} more lines"));
         }
-        let more = match effort {
+        let advice = match effort {
             Effort::Full => "shrink the plan first",
-            Effort::Calls(_) => MORE,
+            Effort::Calls(_) => "shrink the plan, or replay it with --smallest-loss",
             Effort::Until(_) if search.time_left().is_zero() => "replay the plan with --smallest-loss",
             Effort::Until(_) => "a plan with a shorter `time` has fewer writes to search",
         };
-        lines.push(format!("the search ended early, so a smaller set may be enough; {more}"));
+        lines.push(format!("the search ended early, so a smaller set may be enough; {advice}"));
     }
     lines
 }
 
-/// Estimates the runs of a search: the draws of one milder model, and two runs for each halving of the lost writes.
-fn runs_needed(happened: &[PowerLoss]) -> u64 {
-    let halvings = happened.iter().map(|loss| u64::from((loss.lost.len() + 1).ilog2()));
-    DRAWS + 2 * halvings.sum::<u64>()
+/// Estimates how many runs it takes to minimize the lost writes: the attempts for one safer disk model, and two runs
+/// for each halving of a power loss's lost writes.
+fn estimated_runs(power_losses: &[PowerLoss]) -> u64 {
+    let halvings = power_losses.iter().map(|loss| u64::from((loss.lost.len() + 1).ilog2()));
+    ATTEMPTS_PER_MODEL + 2 * halvings.sum::<u64>()
 }
 
-struct Search<'a, S: System> {
+/// Reruns a failing plan with different outcomes for its power losses, and tracks the remaining budget.
+struct LossSearch<'a, S: System> {
     plan: &'a Plan<S>,
     effort: Effort,
-    /// The fingerprint of the failure.
+    /// The fingerprint that a run must have to count as the same failure. It is `None` until the first run has ended.
     fingerprint: Option<String>,
     runs_left: u64,
-    /// Whether a choice was not tried for lack of runs.
+    /// Whether the search ran out of runs or time, or was interrupted, so that its result may not be minimal.
     is_cut_short: bool,
 }
 
-impl<S: System> Search<'_, S> {
-    fn run(&mut self, losses: OtherLosses) -> Outcome {
+/// A way to reproduce a failure by controlling which unsynced writes its power losses drop.
+struct Reproduction {
+    /// The safest disk model that is known to reproduce the failure.
+    model: DiskModel,
+    /// The replacements for the plan's own random choices, by the index of the power loss.
+    overrides: OtherLosses,
+    /// The power losses of the failing run with these overrides, and the writes that each one dropped.
+    power_losses: Vec<PowerLoss>,
+}
+
+impl<S: System> LossSearch<'_, S> {
+    /// Runs the plan with `overrides` for what its power losses drop, and charges the run to the budget.
+    fn run(&mut self, overrides: OtherLosses) -> Outcome {
         self.runs_left -= 1;
-        S::run_within(self.plan, &RunOptions { losses: Some(losses), ..RunOptions::default() }, self.time_left())
+        let options = RunOptions { losses: Some(overrides), ..RunOptions::default() };
+        S::run_within(self.plan, &options, self.time_left())
     }
 
-    /// The real time that the next run may take.
+    /// Returns the real time that the next run may take.
     fn time_left(&self) -> Duration {
         match self.effort {
-            Effort::Until(ends) => ends.saturating_duration_since(Instant::now()).min(S::RUN_TIMEOUT),
+            Effort::Until(deadline) => deadline.saturating_duration_since(Instant::now()).min(S::RUN_TIMEOUT),
             Effort::Full | Effort::Calls(_) => S::RUN_TIMEOUT,
         }
     }
 
-    /// The power losses of the run with these choices, if it fails in the same way.
-    fn fails(&mut self, losses: &OtherLosses) -> Option<Vec<PowerLoss>> {
+    /// Runs the plan with `overrides` for what its power losses drop. Returns the run's power losses if it reproduces
+    /// the original failure, and `None` if it does not or if the budget is used up.
+    fn try_reproduce(&mut self, overrides: &OtherLosses) -> Option<Vec<PowerLoss>> {
         if interrupt::happened() || self.time_left().is_zero() {
             self.runs_left = 0;
         }
-        self.is_cut_short |= self.runs_left == 0;
-        let outcome = (self.runs_left > 0).then(|| self.run(losses.clone()))?;
-        self.is_cut_short |= self.time_left().is_zero();
-        (Some(outcome.verdict.fingerprint) == self.fingerprint).then_some(outcome.losses)
+        if self.runs_left == 0 {
+            self.is_cut_short = true;
+            return None;
+        }
+
+        let outcome = self.run(overrides.clone());
+        if self.time_left().is_zero() {
+            self.is_cut_short = true;
+        }
+        let is_same_failure = Some(outcome.verdict.fingerprint) == self.fingerprint;
+        is_same_failure.then_some(outcome.losses)
     }
 
-    /// The safest model that shows the failure, with choices that do.
-    fn safest(&mut self, roughest: DiskModel, happened: Vec<PowerLoss>) -> (DiskModel, OtherLosses, Vec<PowerLoss>) {
+    /// Tries random power losses under each disk model that is safer than `roughest`, safest first, until one
+    /// reproduces the failure. If none does, returns the original run, whose power losses are `original_losses`.
+    fn find_safest_model(&mut self, roughest: DiskModel, original_losses: Vec<PowerLoss>) -> Reproduction {
         for model in DiskModel::ALL.iter().copied().take_while(|model| *model < roughest) {
-            let draws = if model == DiskModel::Kill { 1 } else { DRAWS };
-            for draw in 0..draws {
-                let other = |position| (position as u32, OtherLoss { model, lost: Lost::Drawn(draw) });
-                // A run that survives a power loss can meet further ones. The model has to hold for them, too.
-                let mut count = happened.len();
+            // A kill loses nothing, so there is only one outcome to try.
+            let attempts = if model == DiskModel::Kill { 1 } else { ATTEMPTS_PER_MODEL };
+            for attempt in 0..attempts {
+                let random_loss = |position| (position as u32, OtherLoss { model, lost: Lost::Drawn(attempt) });
+
+                // A run that survives one power loss can reach more of them than the original did. Those must follow
+                // the model as well, so repeat the run until the overrides cover all of its power losses.
+                let mut count = original_losses.len();
                 loop {
-                    let losses: OtherLosses = (0..count).map(other).collect();
-                    match self.fails(&losses) {
-                        Some(happened) if happened.len() <= count => return (model, losses, happened),
-                        Some(happened) => count = happened.len(),
-                        None => break,
+                    let overrides: OtherLosses = (0..count).map(random_loss).collect();
+                    let Some(power_losses) = self.try_reproduce(&overrides) else { break };
+                    if power_losses.len() <= count {
+                        return Reproduction { model, overrides, power_losses };
                     }
+                    count = power_losses.len();
                 }
             }
         }
-        (roughest, OtherLosses::new(), happened)
+        Reproduction { model: roughest, overrides: OtherLosses::new(), power_losses: original_losses }
     }
 
-    /// Finds the smallest set of file operations that each power loss must lose for the run to fail. The earliest power
-    /// loss comes first, because all later ones depend on it.
-    fn least(&mut self, model: DiskModel, mut losses: OtherLosses, mut happened: Vec<PowerLoss>) -> Vec<PowerLoss> {
+    /// Returns the power losses of a failing run that loses as few unsynced writes as the search could find.
+    ///
+    /// For each power loss, it tries to keep all of the lost writes, then each half, each quarter and so on. The
+    /// earliest power loss is minimized first, because all later ones depend on it.
+    fn minimize_lost_writes(&mut self, reproduction: Reproduction) -> Vec<PowerLoss> {
+        let Reproduction { model, mut overrides, mut power_losses } = reproduction;
+
         let mut position = 0;
-        while position < happened.len() {
-            let mut lost: BTreeSet<u32> = happened[position].lost.iter().map(|(change, _)| *change).collect();
-            let mut size = lost.len();
-            while size > 0 {
-                let parts: Vec<Vec<u32>> =
-                    lost.iter().copied().collect::<Vec<_>>().chunks(size).map(<[u32]>::to_vec).collect();
-                for part in parts {
-                    let fewer = lost.iter().copied().filter(|change| !part.contains(change)).collect();
-                    let mut others = losses.clone();
-                    others.insert(position as u32, OtherLoss { model, lost: Lost::These(fewer) });
-                    // The choices do not hold for further power losses.
-                    let has_choices = |now: &Vec<PowerLoss>| (position + 1..=happened.len()).contains(&now.len());
-                    if let Some(now) = self.fails(&others).filter(has_choices) {
-                        lost = now[position].lost.iter().map(|(change, _)| *change).collect();
-                        (losses, happened) = (others, now);
+        while position < power_losses.len() {
+            let mut lost = lost_writes(&power_losses[position]);
+            let mut chunk_size = lost.len();
+            while chunk_size > 0 {
+                let candidates: Vec<u32> = lost.iter().copied().collect();
+                for chunk in candidates.chunks(chunk_size) {
+                    let still_lost = lost.iter().copied().filter(|write| !chunk.contains(write)).collect();
+                    let mut new_overrides = overrides.clone();
+                    new_overrides.insert(position as u32, OtherLoss { model, lost: Lost::These(still_lost) });
+                    let Some(new_losses) = self.try_reproduce(&new_overrides) else { continue };
+
+                    // The run must reach this power loss, and no additional ones, which the overrides would not cover.
+                    if (position + 1..=power_losses.len()).contains(&new_losses.len()) {
+                        lost = lost_writes(&new_losses[position]);
+                        overrides = new_overrides;
+                        power_losses = new_losses;
                     }
                 }
-                size /= 2;
+                chunk_size /= 2;
             }
             position += 1;
         }
-        happened
+        power_losses
     }
 }
 
-/// The explanation. Times count from the first step, as in the rest of a report.
-fn lines(model: DiskModel, happened: &[PowerLoss], began_ns: u64) -> Vec<String> {
+/// Returns the writes that a power loss dropped, as indices among those that were unsynced at the time.
+fn lost_writes(power_loss: &PowerLoss) -> BTreeSet<u32> {
+    power_loss.lost.iter().map(|(index, _)| *index).collect()
+}
+
+/// Returns the report lines that list the lost writes of each power loss, followed by the disk model. As in the rest of
+/// a report, times are relative to `began_ns`, when the plan's steps began.
+fn describe(model: DiskModel, power_losses: &[PowerLoss], began_ns: u64) -> Vec<String> {
     let mut lines = Vec::new();
-    for loss in happened.iter().filter(|loss| !loss.lost.is_empty()) {
+    for loss in power_losses.iter().filter(|loss| !loss.lost.is_empty()) {
         lines.push(format!(
             "smallest set of unsynced writes on {} whose loss at {:.3}s reproduces this ({} of {}):",
             loss.process,
@@ -199,11 +247,12 @@ fn lines(model: DiskModel, happened: &[PowerLoss], began_ns: u64) -> Vec<String>
             loss.lost.len(),
             loss.pending
         ));
-        lines.extend(loss.lost.iter().take(LISTED).map(|(_, change)| format!("  {change}")));
-        if loss.lost.len() > LISTED {
-            lines.push(format!("  and {} more", loss.lost.len() - LISTED));
+        lines.extend(loss.lost.iter().take(LISTED_WRITES_MAX).map(|(_, write)| format!("  {write}")));
+        if loss.lost.len() > LISTED_WRITES_MAX {
+            lines.push(format!("  and {} more", loss.lost.len() - LISTED_WRITES_MAX));
         }
     }
+
     if lines.is_empty() {
         lines.push(NOTHING_LOST.to_owned());
     }

@@ -1,16 +1,16 @@
 //! Finds a smaller plan that fails in the same way.
 //!
-//! [`Search`] proposes simpler plans. The caller runs them and reports which one fails with the
-//! same fingerprint; the search continues from that plan. The search is greedy and deterministic:
-//! the same answers lead to the same plan.
+//! [`Search`] proposes simpler plans. The caller runs them and reports which one fails with the same fingerprint, and
+//! the search continues from that plan. The search is greedy and deterministic: the same reports lead to the same plan.
 //!
-//! A change to a plan changes the whole schedule after it, so one seed may miss a race that another
-//! seed hits. The search tries the plan's own seed first, and other seeds when nothing more can be
-//! removed. It tries twenty seeds before it decides that a single step is needed.
+//! Any change to a plan changes the whole schedule after it, so one seed may miss a race that another seed hits. The
+//! search therefore works in rounds. It first uses the plan's own seed, and tries other seeds when that makes no more
+//! progress. It tries twenty seeds before it concludes that a single step is needed.
 //!
-//! The runs of a system file are expensive, so for those the search tries other seeds only to remove steps. A rounder
-//! time that fails with one of several seeds would also make the failure rarer. To save runs, the search tries rejected
-//! simplifications again only after it has removed a step.
+//! Runs of a system file are expensive, so two extra rules apply to them:
+//! * Other seeds are tried only for removing steps. Besides the cost, accepting a rounder time that fails with only one
+//!   of several seeds would make the failure rarer.
+//! * Rejected simplifications are retried only after a step was removed.
 
 pub mod settings;
 mod steps;
@@ -23,62 +23,82 @@ use crate::{
     system::System,
 };
 
-/// The rounds of a search, each with more seeds than the one before.
+/// The rounds of shrinking, each with more seeds than the one before. The search moves on when a round makes no
+/// progress, and ends after the last.
 const ROUNDS: [Round; 3] = [
-    Round { seeds: 0, only_steps: false },
-    Round { seeds: 4, only_steps: false },
-    Round { seeds: 20, only_steps: true },
+    Round { other_seeds: 0, only_single_steps: false },
+    Round { other_seeds: 4, only_single_steps: false },
+    Round { other_seeds: 20, only_single_steps: true },
 ];
 
+/// One stage of shrinking, which determines the simplifications to try and the seeds to run each one with.
 struct Round {
-    /// Further seeds to try. With 0, the plan's own seed is tried.
-    seeds: u64,
-    /// Whether the round only tries to leave out single steps.
-    only_steps: bool,
+    /// How many seeds other than the plan's own to try. If this is 0, only the plan's own seed is tried.
+    other_seeds: usize,
+    /// Whether the round tries nothing but removing one step at a time.
+    only_single_steps: bool,
 }
 
-/// A simpler plan to try.
+impl Round {
+    /// Returns the seeds with which this round runs each simplification: `own_seed` alone, or else the lowest seeds
+    /// from 1 on that differ from it.
+    fn seeds(&self, own_seed: u64) -> Vec<u64> {
+        if self.other_seeds == 0 {
+            return vec![own_seed];
+        }
+        (1..).filter(|seed| *seed != own_seed).take(self.other_seeds).collect()
+    }
+}
+
+/// A simpler plan that [`Search`] proposes, for the caller to run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Attempt<S: System> {
-    /// The simplification, in words.
+    /// A description of the simplification, such as `without steps 3 to 4`.
     pub what: String,
-    /// The plan.
+    /// The simplified plan, with the seed to try.
     pub plan: Plan<S>,
-    /// The position among the simplifications of the best plan.
-    place: usize,
+    /// The index of this simplification in the list that `Search::reductions` returned.
+    reduction_index: usize,
 }
 
-/// One way to simplify a plan.
+/// One way to simplify a plan during shrinking. It becomes one [`Attempt`] for each seed that is tried.
 struct Reduction<S: System> {
-    what: String,
+    /// The change, for the progress message.
+    description: String,
+    /// The plan after the change.
     plan: Plan<S>,
-    /// Whether the simplification leaves out exactly one step.
+    /// Whether the change removes exactly one step.
     is_single_step: bool,
 }
 
 impl<S: System> Reduction<S> {
-    fn new(what: impl Into<String>, plan: Plan<S>) -> Self {
-        Reduction { what: what.into(), plan, is_single_step: false }
+    /// Creates a simplification that is not the removal of a single step.
+    fn new(description: impl Into<String>, plan: Plan<S>) -> Self {
+        Reduction { description: description.into(), plan, is_single_step: false }
     }
 }
 
-/// The search for a smaller plan.
+/// The state of a search for a smaller failing plan. It only proposes plans, and the caller runs them.
 pub struct Search<'a, S: System> {
+    /// The names that plans may use, for checking that a simplified plan still parses.
     vocabulary: &'a Vocabulary,
-    /// The plan with which the search began.
+    /// The plan with which the search started.
     original: Plan<S>,
+    /// The smallest plan that is known to fail.
     best: Plan<S>,
-    /// Every plan that was the best one, without its seed. Two simplifications that undo each other
-    /// would otherwise repeat for ever.
+    /// Every plan that has been `best`, with its seed set to 0. Without this, two simplifications that undo each other
+    /// would alternate forever.
     seen: Vec<Plan<S>>,
+    /// The index of the current round in `ROUNDS`.
     round: usize,
-    /// The first simplification that this round has not tried.
-    place: usize,
+    /// The index of the first simplification of `best` that the current pass has not tried.
+    next_reduction: usize,
+    /// Whether the current pass over the simplifications made enough progress to start again from the first round.
     has_improved: bool,
 }
 
 impl<'a, S: System> Search<'a, S> {
-    /// Begins with a plan that fails.
+    /// Starts a search from a failing plan.
     pub fn new(plan: &Plan<S>, vocabulary: &'a Vocabulary) -> Self {
         let best = plan.without_record();
         Search {
@@ -87,88 +107,107 @@ impl<'a, S: System> Search<'a, S> {
             seen: vec![Plan { seed: 0, ..best.clone() }],
             best,
             round: 0,
-            place: 0,
+            next_reduction: 0,
             has_improved: false,
         }
     }
 
-    /// The smallest plan so far.
+    /// Returns the smallest failing plan so far.
     pub fn best(&self) -> &Plan<S> {
         &self.best
     }
 
-    /// The next plans to try, the most promising first. Empty when the search has ended.
+    /// Returns the next plans to try, most promising first. The list is empty once the search is finished.
     ///
-    /// Answer with [`Search::adopt`] for the first attempt that fails in the same way, or with
-    /// [`Search::reject`].
+    /// Then call [`Search::adopt`] with the first attempt that fails in the same way, or [`Search::reject`] if none
+    /// does.
     pub fn attempts(&mut self) -> Vec<Attempt<S>> {
         while let Some(round) = ROUNDS.get(self.round) {
-            let attempts = self.of_round(round);
+            let attempts = self.attempts_for_round(round);
             if !attempts.is_empty() {
                 return attempts;
             }
-            self.next_pass();
+            self.start_next_pass();
         }
         Vec::new()
     }
 
-    /// Makes an attempt the best plan.
+    /// Reports that `attempt` failed in the same way, so that the search continues from it.
     pub fn adopt(&mut self, attempt: Attempt<S>) {
-        self.has_improved |= !S::NEEDS_SYSTEM_FILE || attempt.plan.steps.len() < self.best.steps.len();
+        let removes_steps = attempt.plan.steps.len() < self.best.steps.len();
+        if removes_steps || !S::NEEDS_SYSTEM_FILE {
+            self.has_improved = true;
+        }
+
         self.best = attempt.plan;
         self.seen.push(Plan { seed: 0, ..self.best.clone() });
-        // Continue at the same position. The simplifications before it have just failed, and the
-        // next one has moved to it.
-        self.place = attempt.place;
+        // Resume at the same index. The simplifications before it were just rejected, and the one after it has moved
+        // into its place.
+        self.next_reduction = attempt.reduction_index;
     }
 
-    /// Reports that none of the attempts has failed in the same way.
+    /// Reports that none of the attempts failed in the same way.
     pub fn reject(&mut self) {
-        self.next_pass();
+        self.start_next_pass();
     }
 
-    fn next_pass(&mut self) {
-        self.place = 0;
-        // A simplification that failed before may work for a smaller plan.
+    /// Starts a new pass over all simplifications: in the first round if the last pass made progress, or else in the
+    /// next round.
+    fn start_next_pass(&mut self) {
+        self.next_reduction = 0;
+        // A simplification that was rejected earlier may work on the smaller plan, so progress restarts the rounds.
         self.round = if self.has_improved { 0 } else { self.round + 1 };
         self.has_improved = false;
     }
 
-    fn of_round(&self, round: &Round) -> Vec<Attempt<S>> {
+    /// Returns the plans to run in `round`: each remaining simplification that belongs in it, with each of its seeds.
+    fn attempts_for_round(&self, round: &Round) -> Vec<Attempt<S>> {
+        let seeds = round.seeds(self.best.seed);
         let mut attempts = Vec::new();
-        for (place, reduction) in self.reductions().into_iter().enumerate().skip(self.place) {
-            let is_for_own_seed = S::NEEDS_SYSTEM_FILE && reduction.plan.steps.len() == self.best.steps.len();
-            // Other seeds could only show another failure, which needs no fault.
-            let is_without_faults = S::NEEDS_SYSTEM_FILE && reduction.plan.steps.is_empty();
-            if round.only_steps && (!reduction.is_single_step || is_without_faults)
-                || round.seeds > 0 && is_for_own_seed
-            {
+        for (reduction_index, reduction) in self.reductions().into_iter().enumerate().skip(self.next_reduction) {
+            if !self.belongs_in_round(&reduction, round) {
                 continue;
             }
-            let others = (1..=round.seeds + 1).filter(|seed| *seed != self.best.seed).take(round.seeds as usize);
-            let own = (round.seeds == 0).then_some(self.best.seed);
-            for seed in own.into_iter().chain(others) {
+            for &seed in &seeds {
                 let plan = Plan { seed, ..reduction.plan.clone() };
-                attempts.push(Attempt { what: reduction.what.clone(), plan, place });
+                attempts.push(Attempt { what: reduction.description.clone(), plan, reduction_index });
             }
         }
         attempts
     }
 
-    /// Every simplification of the best plan, the most promising first.
+    /// Whether `round` should try this simplification. The rounds with more seeds try fewer kinds of simplifications.
+    fn belongs_in_round(&self, reduction: &Reduction<S>, round: &Round) -> bool {
+        if round.only_single_steps && !reduction.is_single_step {
+            return false;
+        }
+        if S::NEEDS_SYSTEM_FILE {
+            // Without any steps, other seeds could only find a different failure, one that needs no fault.
+            if round.only_single_steps && reduction.plan.steps.is_empty() {
+                return false;
+            }
+            // Other seeds are worth their expensive runs only for removing steps.
+            if round.other_seeds > 0 && reduction.plan.steps.len() == self.best.steps.len() {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Returns all valid simplifications of the best plan that lead to a plan not seen before, most promising first.
     fn reductions(&self) -> Vec<Reduction<S>> {
-        let mut all = steps::fewer(&self.best);
-        all.extend(settings::simpler(&self.best));
-        all.extend(steps::plainer(&self.best));
-        all.extend(times::shorter(&self.best));
-        // The parser refuses plans that name a removed process, or that have a number outside its
-        // range.
-        all.retain(|reduction| {
-            let is_new = !self.seen.contains(&Plan { seed: 0, ..reduction.plan.clone() });
-            is_new
-                && S::may_shrink(&self.original, &reduction.plan)
-                && Plan::<S>::parse(&reduction.plan.to_string(), self.vocabulary).is_ok()
+        let mut reductions = steps::removals(&self.best);
+        reductions.extend(settings::reductions(&self.best));
+        reductions.extend(steps::field_simplifications(&self.best));
+        reductions.extend(times::reductions(&self.best));
+
+        reductions.retain(|reduction| {
+            let plan = &reduction.plan;
+            let is_new = !self.seen.contains(&Plan { seed: 0, ..plan.clone() });
+            // The parser rejects plans that refer to a removed process, or that have a number outside its range.
+            let is_valid = || Plan::<S>::parse(&plan.to_string(), self.vocabulary).is_ok();
+            is_new && S::may_shrink(&self.original, plan) && is_valid()
         });
-        all
+        reductions
     }
 }

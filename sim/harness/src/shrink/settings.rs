@@ -1,4 +1,5 @@
-//! Simpler setups, defaults instead of knobs, and fewer defects.
+//! Proposes simplifications of everything in a plan except its steps: a simpler setup, knobs (settings) at their
+//! defaults, and fewer defects.
 
 use super::Reduction;
 use crate::{
@@ -6,45 +7,51 @@ use crate::{
     system::{Setup as _, System},
 };
 
-/// Every simplification except those of steps.
-pub(super) fn simpler<S: System>(plan: &Plan<S>) -> Vec<Reduction<S>> {
-    let setups = plan.setup.simpler().into_iter();
-    let mut all: Vec<_> = setups.map(|(what, setup)| Reduction::new(what, Plan { setup, ..plan.clone() })).collect();
-    all.extend(knobs(plan));
-    all.extend(defects(plan));
-    all
+/// Returns the simplifications of a plan's setup, knobs and enabled defects, in that order.
+pub(super) fn reductions<S: System>(plan: &Plan<S>) -> Vec<Reduction<S>> {
+    let mut reductions = Vec::new();
+    for (description, setup) in plan.setup.simpler() {
+        reductions.push(Reduction::new(description, Plan { setup, ..plan.clone() }));
+    }
+    reductions.extend(knob_resets(plan));
+    reductions.extend(defect_removals(plan));
+    reductions
 }
 
-/// Smaller values of a count: the least, half-way to it, and one less.
-pub fn smaller_counts(now: u64, least: u64) -> impl Iterator<Item = u64> {
-    let mut counts = vec![least, least + now.saturating_sub(least) / 2, now.saturating_sub(1)];
+/// Returns smaller values to try for a count such as the number of nodes: `minimum`, the value halfway to it, and
+/// `current - 1`. It returns nothing if `current` is already the minimum.
+pub fn smaller_counts(current: u64, minimum: u64) -> impl Iterator<Item = u64> {
+    let halfway = minimum + current.saturating_sub(minimum) / 2;
+    let mut counts = vec![minimum, halfway, current.saturating_sub(1)];
     counts.dedup();
-    counts.into_iter().filter(move |next| (least..now).contains(next))
+    counts.into_iter().filter(move |count| (minimum..current).contains(count))
 }
 
-fn knobs<S: System>(plan: &Plan<S>) -> Vec<Reduction<S>> {
+/// Proposes resetting all of a plan's knobs (settings) to their defaults at once, and then each one on its own.
+fn knob_resets<S: System>(plan: &Plan<S>) -> Vec<Reduction<S>> {
     let defaults = Plan { knobs: plan.default_knobs(), ..plan.clone() };
-    let mut all = vec![Reduction::new("all knobs at their defaults", defaults)];
+    let mut reductions = vec![Reduction::new("all knobs at their defaults", defaults)];
     for name in plan.resettable_knobs() {
         let mut plan = plan.clone();
         plan.knobs.reset(name);
-        all.push(Reduction::new(format!("`{name}` at its default"), plan));
+        reductions.push(Reduction::new(format!("`{name}` at its default"), plan));
     }
-    all
+    reductions
 }
 
-/// Leaves out defects. One of them stays, because a plan without defects would fail for another
-/// reason.
-fn defects<S: System>(plan: &Plan<S>) -> Vec<Reduction<S>> {
-    let mut all = Vec::new();
+/// Proposes disabling each of the plan's defects in turn. The last one always stays, because a plan without defects
+/// could only fail for a different reason.
+fn defect_removals<S: System>(plan: &Plan<S>) -> Vec<Reduction<S>> {
     if plan.defects.len() + plan.test_defects.len() < 2 {
-        return all;
+        return Vec::new();
     }
+
+    let mut reductions = Vec::new();
     for defect in plan.defects.iter().chain(&plan.test_defects) {
         let mut plan = plan.clone();
         plan.defects.retain(|other| other != defect);
         plan.test_defects.retain(|other| other != defect);
-        all.push(Reduction::new(format!("without the defect {defect}"), plan));
+        reductions.push(Reduction::new(format!("without the defect {defect}"), plan));
     }
-    all
+    reductions
 }

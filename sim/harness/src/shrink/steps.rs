@@ -1,7 +1,7 @@
-//! Proposes plans with fewer steps, or with simpler fields.
+//! Proposes plans with fewer steps, or with simpler fields in one step.
 //!
-//! If a step follows a removed step, it then follows that step's predecessor. This keeps the order
-//! of the remaining steps.
+//! A step can be scheduled relative to an earlier step. If that earlier step is removed, the later one inherits its
+//! schedule, which preserves the order of the remaining steps.
 
 use std::ops::Range;
 
@@ -11,110 +11,122 @@ use crate::{
     system::System,
 };
 
-/// Removes steps: all, each half, each quarter, and so on down to single steps.
-pub(super) fn fewer<S: System>(plan: &Plan<S>) -> Vec<Reduction<S>> {
+/// Proposes removing ranges of steps: all of them, then each half, each quarter, and so on down to single steps.
+pub(super) fn removals<S: System>(plan: &Plan<S>) -> Vec<Reduction<S>> {
     let count = plan.steps.len();
-    let mut all = Vec::new();
+    let mut reductions = Vec::new();
     let mut size = count;
     while size > 0 {
         for start in (0..count).step_by(size) {
             let range = start..(start + size).min(count);
-            let what = match &plan.steps[range.clone()] {
+            let description = match &plan.steps[range.clone()] {
                 [step] => format!("without step {}, `{}`", start + 1, step.action.kind()),
                 _ => format!("without steps {} to {}", start + 1, range.end),
             };
             let is_single_step = range.len() == 1;
-            all.push(Reduction { what, plan: without(plan, &range), is_single_step });
+            reductions.push(Reduction { description, plan: without_steps(plan, &range), is_single_step });
         }
         size = if size == 1 { 0 } else { size.div_ceil(2) };
     }
-    all
+    reductions
 }
 
-/// Gives one field of one step its default or a simpler value.
-pub(super) fn plainer<S: System>(plan: &Plan<S>) -> Vec<Reduction<S>> {
-    let mut all = Vec::new();
-    for (place, step) in plan.steps.iter().enumerate() {
-        let what = |what: &str| format!("step {}, `{}`: {what}", place + 1, step.action.kind());
-        let mut propose = |said: &str, step: Step<S::Action>| {
+/// Proposes simplifying one field of one step: giving it its default or a simpler value, or relaxing the event that the
+/// step waits for.
+pub(super) fn field_simplifications<S: System>(plan: &Plan<S>) -> Vec<Reduction<S>> {
+    let mut reductions = Vec::new();
+    for (position, step) in plan.steps.iter().enumerate() {
+        let mut propose = |change: &str, replacement: Step<S::Action>| {
             let mut plan = plan.clone();
-            plan.steps[place] = step;
-            all.push(Reduction::new(what(said), plan));
+            plan.steps[position] = replacement;
+            let description = format!("step {}, `{}`: {change}", position + 1, step.action.kind());
+            reductions.push(Reduction::new(description, plan));
         };
+
         for (field, action) in step.action.plainer() {
             propose(&format!("without `{field}`"), Step { action, ..step.clone() });
         }
-        for (said, action) in step.action.simpler() {
-            propose(&said, Step { action, ..step.clone() });
+        for (change, action) in step.action.simpler() {
+            propose(&change, Step { action, ..step.clone() });
         }
+
         if let When::On(on) = &step.when {
             for field in on.fields.keys() {
-                let mut on = on.clone();
-                on.fields.remove(field);
-                propose(&format!("waits for any `{field}`"), Step { when: When::On(on), ..step.clone() });
+                let mut any_value = on.clone();
+                any_value.fields.remove(field);
+                propose(&format!("waits for any `{field}`"), Step { when: When::On(any_value), ..step.clone() });
             }
-            let mut first = on.clone();
-            first.nth = 1;
-            propose("waits for the first fact", Step { when: When::On(first), ..step.clone() });
-            let mut any = on.clone();
-            any.node = None;
-            propose("waits for any node", Step { when: When::On(any), ..step.clone() });
+
+            let mut first_fact = on.clone();
+            first_fact.nth = 1;
+            propose("waits for the first fact", Step { when: When::On(first_fact), ..step.clone() });
+
+            let mut any_node = on.clone();
+            any_node.node = None;
+            propose("waits for any node", Step { when: When::On(any_node), ..step.clone() });
         }
     }
-    all
+    reductions
 }
 
-/// The plan without the step at this position, counted from 0.
+/// Returns a copy of the plan without the step at the zero-based `position`. Steps that were scheduled relative to it
+/// inherit its schedule.
 pub fn without_step<S: System>(plan: &Plan<S>, position: usize) -> Plan<S> {
-    without(plan, &(position..position + 1))
+    without_steps(plan, &(position..position + 1))
 }
 
-/// Removes the steps at these positions, counted from 0.
-fn without<S: System>(plan: &Plan<S>, gone: &Range<usize>) -> Plan<S> {
-    let mut steps = Vec::with_capacity(plan.steps.len() - gone.len());
-    for (place, step) in plan.steps.iter().enumerate() {
-        if gone.contains(&place) {
+/// Returns a copy of the plan without the steps at the zero-based positions `removed`, and fixes up the references
+/// between the remaining steps.
+fn without_steps<S: System>(plan: &Plan<S>, removed: &Range<usize>) -> Plan<S> {
+    let mut steps = Vec::with_capacity(plan.steps.len() - removed.len());
+    for (position, step) in plan.steps.iter().enumerate() {
+        if removed.contains(&position) {
             continue;
         }
         let mut step = step.clone();
-        step.when = renumbered(relinked(step.when, plan, gone), gone);
+        let when = bypass_removed_steps(step.when, plan, removed);
+        step.when = renumber(when, removed);
         steps.push(step);
     }
     Plan { steps, ..plan.clone() }
 }
 
-/// Replaces a reference to a removed step by that step's own condition.
-fn relinked<S: System>(mut when: When, plan: &Plan<S>, gone: &Range<usize>) -> When {
+/// Rewrites a step's schedule until it no longer refers to a removed step. Each such reference is replaced by the
+/// removed step's own schedule, and fixed delays are added up. The result still uses the old step numbers.
+fn bypass_removed_steps<S: System>(mut when: When, plan: &Plan<S>, removed: &Range<usize>) -> When {
+    // References count steps from 1.
+    let position = |number: u64| usize::try_from(number).expect("a plan is in memory") - 1;
     loop {
-        let earlier = |number: u64| usize::try_from(number).expect("a plan is in memory") - 1;
         when = match when {
-            When::After { step, wait } if gone.contains(&earlier(step)) => match &plan.steps[earlier(step)].when {
+            When::After { step, wait } if removed.contains(&position(step)) => match &plan.steps[position(step)].when {
                 When::At(at) => When::At(Nanos(at.0 + wait.0)),
-                When::After { step, wait: before } => When::After { step: *step, wait: Nanos(before.0 + wait.0) },
+                When::After { step, wait: earlier_wait } => {
+                    When::After { step: *step, wait: Nanos(earlier_wait.0 + wait.0) }
+                }
                 When::On(on) => When::On(on.clone()),
             },
-            When::On(mut on) if on.after.is_some_and(|step| gone.contains(&earlier(step))) => {
+            When::On(mut on) if on.after.is_some_and(|step| removed.contains(&position(step))) => {
                 let step = on.after.expect("it was just found");
-                on.after = match &plan.steps[earlier(step)].when {
+                on.after = match &plan.steps[position(step)].when {
                     When::At(_) => None,
                     When::After { step, .. } => Some(*step),
-                    When::On(before) => before.after,
+                    When::On(earlier) => earlier.after,
                 };
                 When::On(on)
             }
-            settled => return settled,
+            unaffected => return unaffected,
         };
     }
 }
 
-/// Adjusts a reference to the new numbers of the steps.
-fn renumbered(when: When, gone: &Range<usize>) -> When {
-    let number = |number: u64| if number > gone.end as u64 { number - gone.len() as u64 } else { number };
+/// Lowers the step number that a schedule refers to, if that step comes after the `removed` ones.
+fn renumber(when: When, removed: &Range<usize>) -> When {
+    let new_number = |number: u64| if number > removed.end as u64 { number - removed.len() as u64 } else { number };
     match when {
         When::At(at) => When::At(at),
-        When::After { step, wait } => When::After { step: number(step), wait },
+        When::After { step, wait } => When::After { step: new_number(step), wait },
         When::On(mut on) => {
-            on.after = on.after.map(number);
+            on.after = on.after.map(new_number);
             When::On(on)
         }
     }

@@ -1,99 +1,113 @@
-//! Shorter times and rounder numbers, as a person would write them.
+//! Proposes shorter times and rounder numbers, so that a shrunk plan looks as if a person wrote it.
 
 use super::Reduction;
 use crate::{
-    plan::{Action as _, Nanos, Plan, When},
+    plan::{Action, Nanos, Plan, When},
     system::System,
 };
 
-/// Shrinking halves a time only if it is longer than this.
-const SHORT: Nanos = Nanos::millis(100);
+/// Shrinking tries to halve a time only if it is longer than this.
+const HALVING_THRESHOLD: Nanos = Nanos::millis(100);
 
-/// Every way to make one time shorter or rounder.
-pub(super) fn shorter<S: System>(plan: &Plan<S>) -> Vec<Reduction<S>> {
-    let mut all = Vec::new();
-    for (place, step) in plan.steps.iter().enumerate() {
-        let now = match &step.when {
-            When::At(at) => *at,
-            When::After { wait, .. } => *wait,
-            When::On(on) => on.within,
+/// Proposes making one time in one step shorter or rounder: either the time in its schedule, or a duration in its
+/// action.
+pub(super) fn reductions<S: System>(plan: &Plan<S>) -> Vec<Reduction<S>> {
+    let mut reductions = Vec::new();
+    for (position, step) in plan.steps.iter().enumerate() {
+        let describe =
+            |label: &str, time: Nanos| format!("step {}, `{}`: {label} {time}", position + 1, step.action.kind());
+
+        let (label, scheduled) = match &step.when {
+            When::At(at) => ("at", *at),
+            When::After { wait, .. } => ("waits", *wait),
+            When::On(on) => ("within", on.within),
         };
-        let mut propose = |what: &str, time: Nanos, change: &dyn Fn(&mut Plan<S>)| {
-            let mut plan = plan.clone();
-            change(&mut plan);
-            all.push(Reduction::new(format!("step {}, `{}`: {what} {time}", place + 1, step.action.kind()), plan));
-        };
-        let at_once = (!matches!(step.when, When::On(_)) && now != Nanos::ZERO).then_some(Nanos::ZERO);
-        for time in at_once.into_iter().chain(simpler(now)) {
-            let word = match &step.when {
-                When::At(_) => "at",
-                When::After { .. } => "waits",
-                When::On(_) => "within",
-            };
-            propose(word, time, &|plan| match &mut plan.steps[place].when {
-                When::At(at) => *at = time,
-                When::After { wait, .. } => *wait = time,
-                When::On(on) => on.within = time,
-            });
+        let mut candidates = simpler(scheduled);
+        // For a step that waits for an event, the time is a timeout, so zero is not tried.
+        if !matches!(step.when, When::On(_)) && scheduled != Nanos::ZERO {
+            candidates.insert(0, Nanos::ZERO);
         }
-        let mut times = Vec::new();
-        step.action.clone().each_time(&mut |time| times.push(*time));
-        for (number, now) in times.into_iter().enumerate() {
-            for time in simpler(now) {
-                propose("for", time, &|plan| {
-                    let mut count = 0;
-                    plan.steps[place].action.each_time(&mut |found| {
-                        if count == number {
-                            *found = time;
-                        }
-                        count += 1;
-                    });
-                });
+        for time in candidates {
+            let mut plan = plan.clone();
+            set_scheduled_time(&mut plan.steps[position].when, time);
+            reductions.push(Reduction::new(describe(label, time), plan));
+        }
+
+        let mut durations = Vec::new();
+        step.action.clone().each_time(&mut |duration| durations.push(*duration));
+        for (index, duration) in durations.into_iter().enumerate() {
+            for time in simpler(duration) {
+                let mut plan = plan.clone();
+                set_duration(&mut plan.steps[position].action, index, time);
+                reductions.push(Reduction::new(describe("for", time), plan));
             }
         }
     }
-    all
+    reductions
 }
 
-/// The action of a failpoint with one of its numbers rounded.
+/// Sets the one time in a step's schedule: its start time, its delay after another step, or its timeout for an event.
+fn set_scheduled_time(when: &mut When, time: Nanos) {
+    match when {
+        When::At(at) => *at = time,
+        When::After { wait, .. } => *wait = time,
+        When::On(on) => on.within = time,
+    }
+}
+
+/// Sets the duration field of `action` that [`Action::each_time`] visits at position `index`.
+fn set_duration(action: &mut impl Action, index: usize, time: Nanos) {
+    let mut visited = 0;
+    action.each_time(&mut |duration| {
+        if visited == index {
+            *duration = time;
+        }
+        visited += 1;
+    });
+}
+
+/// Returns variants of a failpoint action such as `1*sleep(4333ms)`, each with one of its numbers rounded down to one
+/// significant digit.
 pub fn rounder(action: &str) -> Vec<String> {
-    let mut all = Vec::new();
+    let mut variants = Vec::new();
     let mut from = 0;
-    while let Some(start) = action[from..].find(|c: char| c.is_ascii_digit()).map(|start| from + start) {
+    while let Some(offset) = action[from..].find(|c: char| c.is_ascii_digit()) {
+        let start = from + offset;
         let end = action[start..].find(|c: char| !c.is_ascii_digit()).map_or(action.len(), |length| start + length);
         if let Ok(number) = action[start..end].parse::<u64>()
-            && rounded(number, 1) != number
+            && round_down(number, 1) != number
         {
-            all.push(format!("{}{}{}", &action[..start], rounded(number, 1), &action[end..]));
+            variants.push(format!("{}{}{}", &action[..start], round_down(number, 1), &action[end..]));
         }
         from = end;
     }
-    all
+    variants
 }
 
-/// Simpler times: half as long in a round number, and the same time with fewer digits.
+/// Returns simpler times to try in place of `time`: a round number near half of it, and `time` rounded down to one or
+/// two significant digits.
 ///
-/// Each has fewer digits or is at most half as long, so repeated simplification ends.
+/// Each result has fewer significant digits or is at most half as long, so repeated simplification terminates.
 pub fn simpler(time: Nanos) -> Vec<Nanos> {
     let mut times = Vec::new();
-    if time > SHORT {
-        times.push(rounded(time.0 / 2, 1));
+    if time > HALVING_THRESHOLD {
+        times.push(round_down(time.0 / 2, 1));
     }
-    times.extend([rounded(time.0, 1), rounded(time.0, 2)]);
-    times.retain(|next| *next <= time.0 / 2 || digits(*next) < digits(time.0));
+    times.extend([round_down(time.0, 1), round_down(time.0, 2)]);
+    times.retain(|next| *next <= time.0 / 2 || significant_digits(*next) < significant_digits(time.0));
     times.dedup();
     times.into_iter().map(Nanos).collect()
 }
 
-/// The number with `keep` significant digits, rounded down.
-fn rounded(number: u64, keep: u32) -> u64 {
+/// Rounds `number` down to `digits` significant digits.
+fn round_down(number: u64, digits: u32) -> u64 {
     let length = number.checked_ilog10().map_or(1, |log| log + 1);
-    let unit = 10_u64.pow(length.saturating_sub(keep));
+    let unit = 10_u64.pow(length.saturating_sub(digits));
     number / unit * unit
 }
 
-/// How many significant digits a number has.
-fn digits(number: u64) -> usize {
+/// Returns the number of decimal digits in `number`, not counting trailing zeros.
+fn significant_digits(number: u64) -> usize {
     number.to_string().trim_end_matches('0').len()
 }
 
@@ -103,10 +117,10 @@ mod tests {
 
     #[test]
     fn times_become_shorter_and_rounder() {
-        let say = |ns| simpler(Nanos(ns)).into_iter().map(|time| time.to_string()).collect::<Vec<_>>();
-        assert_eq!(say(4_333_000_000), ["2s", "4s", "4.3s"]);
-        assert_eq!(say(4_000_000_000), ["2s"]);
-        assert_eq!(say(70_000_000), [""; 0]);
+        let simplify = |ns| simpler(Nanos(ns)).into_iter().map(|time| time.to_string()).collect::<Vec<_>>();
+        assert_eq!(simplify(4_333_000_000), ["2s", "4s", "4.3s"]);
+        assert_eq!(simplify(4_000_000_000), ["2s"]);
+        assert_eq!(simplify(70_000_000), [""; 0]);
         assert_eq!(rounder("1*sleep(4333ms)->25%return"), ["1*sleep(4000ms)->25%return", "1*sleep(4333ms)->20%return"]);
         assert_eq!(rounder("pause"), [""; 0]);
     }
