@@ -1,51 +1,61 @@
-//! The cases of a team's own test, as its runner reports them.
+//! The results of the individual test cases in a user's test suite, as its test runner (such as pytest) reports them.
+//!
+//! A saved plan uses them to require that the case that failed really runs and passes, and is not just skipped.
 
 use serde::{Deserialize, Serialize};
 
-/// The checker that reports the failures of such a test. Their fingerprints are `test-passes/RULE/CASE`.
+// RENAME CHECKER -> TEST_CHECKER
+/// The name of the checker that reports failures of the user's own test. Their fingerprints have the form
+/// `test-passes/RULE/CASE`.
 pub const CHECKER: &str = "test-passes";
 
-/// The kind of the excuse for a case that has passed only on a retry. The term names the case.
+// RENAME RETRIED -> RETRIED_CASE
+/// The kind of the evidence term that records a test case whose failure was excused because it passed on a retry. The
+/// term's first name is that of the case.
 pub(crate) const RETRIED: &str = "retried-case";
 
-/// These stand between the name of a file, a class, a suite or a case and that of a case within it.
+/// The separators that test runners put between the name of a file, class, suite or case and the name of a case nested
+/// in it.
 pub(crate) const SEPARATORS: [&str; 4] = ["::", ".", "/", " > "];
 
-/// One case in one run.
+/// The name and result of one test case in one run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct TestCase {
-    /// Its full name, with its file, class or package.
+    /// The full name, including the file, class or package.
     pub name: String,
-    /// Its result.
+    /// The result that the runner reported.
     pub outcome: CaseOutcome,
 }
 
-/// The result of a case. If a case runs several times, the latest of these in this order counts.
+/// The result of a test case. If a case runs several times, the greatest of its results counts, so the order of the
+/// variants matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum CaseOutcome {
-    /// It did not run.
+    /// The case did not run.
     Skipped,
-    /// It ran and passed.
+    /// The case ran and passed.
     Passed,
-    /// It ran, but the runner would accept its failure: it is marked as one that may fail, or it passed only when it
-    /// was retried.
+    /// The case ran, but the runner would accept its failure: it is marked as allowed to fail, or it passed only on a
+    /// retry.
     Tolerated,
-    /// It failed, or never ended.
+    /// The case failed, or never finished.
     Failed,
 }
 
 impl TestCase {
-    /// A case with its result.
+    /// Creates the record of the case `name`.
     pub fn new(name: &str, outcome: CaseOutcome) -> Self {
         Self { name: name.to_owned(), outcome }
     }
 }
 
-/// Whether the case with this name has run and passed. A failure can also belong to a whole file or class, for example
-/// if that cannot be loaded. Some of its cases must then pass, and none may fail.
+/// Whether the test case `name` ran and passed.
+///
+/// A failure can also be attributed to a whole file or class, for example if it cannot be loaded. Such a name passes if
+/// at least one of its cases passed, and all others were skipped.
 pub fn has_passed(cases: &[TestCase], name: &str) -> bool {
     if let Some(case) = cases.iter().find(|case| case.name == name) {
         return case.outcome == CaseOutcome::Passed;
@@ -53,10 +63,11 @@ pub fn has_passed(cases: &[TestCase], name: &str) -> bool {
     within(cases, name).map(|case| case.outcome).max() == Some(CaseOutcome::Passed)
 }
 
-/// Returns the cases within a file, a class, a suite or another case.
+// RENAME within -> nested_cases
+/// Returns the test cases nested in the file, class, suite or case called `name`.
 pub fn within<'a>(cases: &'a [TestCase], name: &str) -> impl Iterator<Item = &'a TestCase> {
-    let is_inner = |rest: &str| SEPARATORS.iter().any(|separator| rest.starts_with(separator));
-    cases.iter().filter(move |case| case.name.strip_prefix(name).is_some_and(is_inner))
+    let starts_with_separator = |rest: &str| SEPARATORS.iter().any(|separator| rest.starts_with(separator));
+    cases.iter().filter(move |case| case.name.strip_prefix(name).is_some_and(starts_with_separator))
 }
 
 #[cfg(test)]
@@ -64,9 +75,9 @@ mod tests {
     use super::{CaseOutcome::*, *};
 
     #[test]
-    fn only_the_case_itself_or_the_cases_of_a_group_prove_a_pass() {
-        let all = [("a.py::one", Passed), ("a.py::two", Skipped), ("b.py::one", Passed), ("b.py::two", Tolerated)];
-        let cases = all.map(|(name, outcome)| TestCase::new(name, outcome));
+    fn a_name_passes_only_if_its_case_or_its_nested_cases_passed() {
+        let results = [("a.py::one", Passed), ("a.py::two", Skipped), ("b.py::one", Passed), ("b.py::two", Tolerated)];
+        let cases = results.map(|(name, outcome)| TestCase::new(name, outcome));
         let names = ["a.py::one", "a.py", "a.py::two", "a.py::on", "b.py", "b.py::two", "c.py"];
         assert_eq!(names.map(|name| has_passed(&cases, name)), [true, true, false, false, false, false, false]);
     }

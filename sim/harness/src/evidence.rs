@@ -1,10 +1,13 @@
-//! The record of what runs have done and checked.
+//! Evidence: counters for what runs did, checked and left unchecked.
 //!
-//! A run adds typed [`Row`]s, each with a count, and the rows of many runs add up over shards and merges. No row has a
-//! sentence. A system names its things with [`Term`]s, and gives the words for a term only when a command prints it.
+//! A run reports typed [`Row`]s, each with a count. The counts of many runs add up, also across the shards of a
+//! campaign and merged corpora. Commands use the totals to decide what a pass proves.
 //!
-//! Released functions and the corpora of earlier releases have the rows among the counts of failpoints. The module
-//! `released` converts from and to that form.
+//! Rows hold data, not sentences, so that rewording a message does not break a stored corpus. A system identifies
+//! things such as its workloads by [`Term`]s, and turns a term into text only when a command prints it.
+//!
+//! The released API and the corpora of earlier releases store the rows among the failpoint counts. The `released`
+//! module converts to and from that form.
 
 pub(crate) mod released;
 mod texts;
@@ -16,28 +19,33 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 pub use self::texts::change_texts;
 use crate::explored::Aim;
 
-/// The kind of a term that is only a sentence: one of an earlier release, or of a library that has no terms.
-const WORDS: &str = "words";
+/// The kind of a [`Term`] that only wraps a piece of text. Such terms come from earlier releases, and from systems that
+/// define no terms.
+const FREE_TEXT_KIND: &str = "words";
 
-/// A thing that a system names: its kind, and then the names that tell it from others of this kind, as in
-/// `["workload", "log"]`. Plans and corpora keep terms, so a kind never changes.
+/// A structured identifier for something that a system refers to in its evidence, such as a workload, a fault or a
+/// reason. It consists of a kind, followed by the names that distinguish it from others of that kind, as in
+/// `["workload", "log"]`.
+///
+/// Plans and corpora store terms, so a kind must never be renamed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 #[non_exhaustive]
 pub struct Term(pub(crate) Vec<String>);
 
 impl Term {
-    /// The kind of the obligation that a kind of fault has an effect. Its name is that kind.
+    /// The kind of the term for the obligation that a kind of fault takes effect in some run. The term's only name is
+    /// the fault's, as in `["fault", "kill"]`.
     pub const FAULT: &str = "fault";
 
-    /// The thing of this kind with these names.
+    /// Creates a term from its kind and its names.
     pub fn new(kind: &str, names: &[&str]) -> Self {
         Self([kind].iter().chain(names).map(|part| (*part).to_owned()).collect())
     }
 
-    /// A term that is only this sentence.
+    /// Creates a term that only wraps a piece of text, and prints as that text.
     pub fn of_words(words: &str) -> Self {
-        Self::new(WORDS, &[words])
+        Self::new(FREE_TEXT_KIND, &[words])
     }
 
     /// Returns the kind of the term, such as `workload`.
@@ -45,78 +53,82 @@ impl Term {
         self.0.first().map_or("", String::as_str)
     }
 
-    /// Returns the name at this position among those after the kind, or an empty text.
+    /// Returns the name at `position`, where 0 is the first name after the kind. Returns an empty string if there is
+    /// none.
     pub fn name(&self, position: usize) -> &str {
         self.0.get(position + 1).map_or("", String::as_str)
     }
 
-    /// Returns a default text for the term, for use if its system has no words for it.
+    /// Returns the text to print if the system has no wording for this term: the wrapped text, or else all parts
+    /// separated by spaces.
     pub fn plain_words(&self) -> String {
-        if self.kind() == WORDS { self.name(0).to_owned() } else { self.0.join(" ") }
+        if self.kind() == FREE_TEXT_KIND { self.name(0).to_owned() } else { self.0.join(" ") }
     }
 }
 
-/// Something that runs have done, checked, or left unchecked.
+/// One thing that a run did, checked or left unchecked. [`Evidence`] keeps a count for each row.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Row {
-    /// Runs have met this obligation of the system file.
+    /// The run met this obligation, which means that it exercised something that the system file declares.
     Met(Term),
-    /// Runs have not met this obligation, for this reason. Another run may meet it.
+    /// The run did not meet the obligation (first term) for a reason (second term), but another run may.
     Lacking(Term, Term),
-    /// Runs have shown that this obligation cannot be met, for this reason.
+    /// The run showed that the obligation (first term) cannot be met, for a reason (second term).
     Against(Term, Term),
-    /// Runs could not check the thing that this term names.
+    /// The run could not check what this term names.
     Gap(Term),
-    /// An event has relaxed a checker.
+    /// The event that this term names relaxed a rule of a checker. For example, a server may exit while its disk is
+    /// full.
     Excuse(Term),
-    /// The checker with this name has checked something.
+    /// The checker with this name had something to check.
     Checked(String),
-    /// Operations of clients have ended in this way.
+    /// Counts the client operations that ended in this way.
     Operations(Ending),
-    /// Runs have aimed at a crash point, or at a pair of a cluster condition and an activity.
+    /// The run tried to hit a crash point or another fault target. The [`Aim`] says whether it did.
     Aim(Aim),
-    /// Runs have had this result of an assertion.
+    /// An assertion in a program under test had this result.
     Assertion(Assertion, AssertionResult),
-    /// Runs have used the file of the host with this name.
+    /// The run used the host file with this name.
     Used(String),
-    /// The violation that has ended a run does not need the step with this number, mostly because it did nothing.
+    /// The violation that ended the run does not depend on the step with this number (from 1), usually because the step
+    /// did nothing.
     Needless(usize),
-    /// Runs of a kept plan may have had its failure, hidden by a new excuse or by an entry of `known`.
+    /// The run of a saved plan may have reproduced the plan's failure, but a new excuse or a `known` entry hid it.
     Hidden,
-    /// Runs of the kept plan at this position of `fuzz --plan` have counted (`true`), or have proved nothing (`false`).
+    /// A run of the saved plan at this index in `fuzz --plan` counted as a test (`true`), or proved nothing (`false`).
     OfPlan(usize, bool),
-    /// The command of the step with this number has taken effect late. The count is the delay in milliseconds.
+    /// The command of the step with this number (from 1) took effect late. The count is the delay in milliseconds.
     Late(usize),
-    /// Passing runs have reported the fact with this name at least this often.
+    /// A passing run reported the fact (a kind of event) with this name at least this many times.
     Reported(String, u64),
-    /// Runs have gone on after the known failure with this fingerprint.
+    /// The run hit the known failure with this fingerprint, and continued.
     Known(String),
 }
 
-/// The way in which an operation has ended.
+/// How a client operation ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Ending {
-    /// The system has acknowledged the operation.
+    /// The system acknowledged the operation.
     Succeeded,
-    /// The operation has had no effect.
+    /// The operation definitely had no effect.
     Failed,
-    /// The operation may have had an effect.
+    /// The operation may or may not have taken effect.
     Unknown,
 }
 
-/// An assertion inside of a program.
+/// An assertion that a program under test makes about itself.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Assertion {
-    /// The message of the assertion.
+    /// The assertion's message, which identifies it.
     pub name: String,
-    /// One word, such as `always` or `sometimes`.
+    /// The type of assertion in one word, such as `always` or `sometimes`.
     pub kind: String,
-    /// Whether the assertion must hold in some run.
+    /// Whether the assertion must hold in at least one run.
     pub is_needed: bool,
 }
 
@@ -125,21 +137,21 @@ pub struct Assertion {
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum AssertionResult {
-    /// A program has the assertion.
+    /// A program contains the assertion, whether or not the run reached it.
     Declared,
-    /// The assertion has held.
+    /// The run reached the assertion, and it held.
     Held,
-    /// The assertion has ended the run as a failure.
+    /// The assertion failed the run.
     Failed,
 }
 
-/// The rows of some runs.
+/// Counters for what one or more runs did and checked. It stores no row with a count of zero.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Evidence(BTreeMap<Row, u64>);
 
 impl Evidence {
-    /// Returns the count of a row.
+    /// Returns the count of a row, or zero if it is absent.
     pub fn count(&self, row: &Row) -> u64 {
         self.0.get(row).copied().unwrap_or(0)
     }
@@ -150,12 +162,13 @@ impl Evidence {
         self.extend([(row, count)]);
     }
 
-    /// Adds the rows of other runs.
+    /// Adds the counts of other runs to these.
     pub(crate) fn add(&mut self, other: &Self) {
         self.extend(other.rows().map(|(row, count)| (row.clone(), count)));
     }
 
-    /// Removes the names of the used files, and returns them. They are many, and most runs have the same ones.
+    /// Removes the [`Row::Used`] rows, and returns their file names. There are many of them, and most runs use the same
+    /// files, so they are not worth keeping for each run.
     pub(crate) fn take_used_files(&mut self) -> Vec<String> {
         let mut names = Vec::new();
         self.0.retain(|row, _| {
@@ -171,12 +184,13 @@ impl Evidence {
         self.0.iter().map(|(row, count)| (row, *count))
     }
 
-    /// Returns the fingerprints of the known failures after which runs have gone on.
+    // RENAME known -> known_fingerprints
+    /// Returns the fingerprints of the known failures that the runs hit and continued past.
     pub(crate) fn known(&self) -> impl Iterator<Item = &String> {
         self.0.keys().filter_map(|row| if let Row::Known(fingerprint) = row { Some(fingerprint) } else { None })
     }
 
-    /// Returns the excuses.
+    /// Returns the terms of the events that relaxed a checker in these runs.
     pub fn excuses(&self) -> impl Iterator<Item = &Term> {
         self.0.keys().filter_map(|row| if let Row::Excuse(excuse) = row { Some(excuse) } else { None })
     }
@@ -190,17 +204,17 @@ impl Extend<(Row, u64)> for Evidence {
     }
 }
 
-// The keys of a JSON object are texts, so the rows are a list of pairs.
+// JSON object keys must be strings, so the map is serialized as a list of `[row, count]` pairs.
 impl Serialize for Evidence {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.collect_seq(&self.0)
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(&self.0)
     }
 }
 
 impl<'de> Deserialize<'de> for Evidence {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let mut evidence = Self::default();
-        evidence.extend(Vec::<(Row, u64)>::deserialize(from)?);
+        evidence.extend(Vec::<(Row, u64)>::deserialize(deserializer)?);
         Ok(evidence)
     }
 }
@@ -210,10 +224,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_keep_any_name_and_leave_failpoints_alone() {
-        let odd = Term::new("workload", &["a: \"b\", c]\n"]);
+    fn rows_with_any_name_round_trip_and_leave_failpoint_counts_alone() {
+        let awkward_term = Term::new("workload", &["a: \"b\", c]\n"]);
         let mut evidence = Evidence::default();
-        evidence.extend([(Row::Met(odd.clone()), 2), (Row::Met(odd.clone()), 1), (Row::Used("/bin/sh".into()), 1)]);
+        evidence.extend([
+            (Row::Met(awkward_term.clone()), 2),
+            (Row::Met(awkward_term.clone()), 1),
+            (Row::Used("/bin/sh".into()), 1),
+        ]);
         let mut counts = BTreeMap::from([("evidence of a failpoint".to_owned(), 7)]);
         evidence.write(&mut counts);
         assert_eq!(Evidence::of(&counts), evidence);
@@ -221,6 +239,6 @@ mod tests {
         assert_eq!(counts.len(), 1);
         assert_eq!(serde_json::from_value(serde_json::json!(evidence)).ok().as_ref(), Some(&evidence));
         assert_eq!(evidence.take_used_files(), ["/bin/sh"]);
-        assert_eq!(Vec::from_iter(evidence.rows()), [(&Row::Met(odd), 3)]);
+        assert_eq!(evidence.rows().collect::<Vec<_>>(), [(&Row::Met(awkward_term), 3)]);
     }
 }

@@ -1,8 +1,11 @@
-//! The places and the pairs that runs have aimed at, and whether they have hit them.
+//! Sums up which fault targets the runs tried to hit, and which ones they did hit.
 //!
-//! A *pair* is an activity during a condition of the cluster, and an *aim* is one attempt to hit a place or a pair.
-//! Each run reports its aims as evidence, so shards and merged corpora add them up. A run also says how many aims
-//! exist. So the sum shows how many no run has tried, although it cannot name them.
+//! A target is a crash point, a call that can fail, a place at which to hold (suspend) a thread, or a *pair*: an
+//! activity during a cluster condition, such as an admin command while a machine is down. An [`Aim`] is one attempt to
+//! hit a target.
+//!
+//! Each run reports its aims as evidence, so they add up across shards and merged corpora. An aim also says how many
+//! targets exist. The totals therefore show how many targets no run tried, although they cannot name them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,237 +18,348 @@ use crate::{
     verdict::Class,
 };
 
-/// The most names in a line of the summary.
-const NAMES_MAX: usize = 4;
+/// The number of unreached crash points that the summary names before it abbreviates the rest as "and N more".
+const LISTED_NAMES_MAX: usize = 4;
 
-/// The word in reports for an activity during a condition of the cluster.
-const PAIR: &str = "pair";
-const CRASH_POINT: &str = "crash point";
-const COMBINATION: &str = "combination";
-
-/// The kinds of aims: whether they are pairs, their target, and their word in reports.
-const KINDS: [(bool, Target, &str); 5] = [
-    (false, Target::CrashPoint, CRASH_POINT),
-    (false, Target::Call, "failable call"),
-    (false, Target::Hold, "hold point"),
-    (true, Target::CrashPoint, PAIR),
-    (false, Target::Combination, COMBINATION),
-];
-
-/// The caveat that reports print with the numbers of crash points and pairs that runs have hit.
+// RENAME NO_PROOF -> COVERAGE_CAVEAT
+/// The warning that reports print next to crash point coverage, so that users do not mistake full coverage for a proof.
 pub(crate) const NO_PROOF: &str =
     "a pass is not a proof: each crash point is tested in only a few states, and there may be other crash points";
 
-/// One attempt of a run to hit a crash point or a pair.
+/// One attempt by a run to hit a fault target, such as a crash point. It also carries the number of targets that exist,
+/// so that summaries can report coverage.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Aim {
-    /// Whether the run aims at a pair: an activity during a condition of the cluster. Otherwise it aims at a crash
-    /// point.
+    /// Whether the target is a pair: an activity during a cluster condition. Otherwise `target` gives its kind.
     pub is_pair: bool,
-    /// The situation of the crash point, such as `start`, or the condition of the pair.
+    /// The phase that the system is in, such as `start` or an admin command. For a pair, this is the cluster condition.
     pub situation: String,
-    /// The number of situations that have crash points, or of conditions that have pairs.
+    /// The total number of situations that have crash points, or of cluster conditions that have pairs.
     pub situations: u64,
-    /// The crash point, or the activity of the pair. If it is empty, the aim only gives the two numbers.
+    /// The name of the crash point, or the activity of the pair. If it is empty, this aim only reports the totals
+    /// `situations` and `subjects`.
     pub subject: String,
-    /// The number of crash points or activities in this situation.
+    /// The total number of crash points or activities in this situation.
     pub subjects: u64,
-    /// The fault.
+    /// The fault that the plan injects at the target, such as `kill of one`.
     pub way: String,
-    /// Whether the run has hit the crash point or the pair.
+    /// Whether the run hit the target.
     pub is_hit: bool,
-    /// The kind of the subject, unless it is a pair.
+    /// The kind of target. Pairs leave this at its default.
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Target::is_crash_point")]
     pub target: Target,
-    /// The steps of the plan that decide whether the aim is hit, until the run has ended.
+    /// The steps of the plan that decide whether the target was hit. The planner sets this, and it is cleared once
+    /// `is_hit` is known.
     #[doc(hidden)]
     #[serde(skip)]
     pub steps: Option<Steps>,
 }
 
-/// A kind of thing at which plans aim.
+/// The kind of place at which a plan tries to inject a fault.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Target {
-    /// A file operation at which a program crashes.
+    /// A file operation right after which a program is crashed.
     #[default]
     CrashPoint,
-    /// A call that fails.
+    /// A system call that is made to fail.
     Call,
-    /// A function or a file operation at which a thread is held.
+    /// A function or file operation at which one thread is suspended while the others keep running.
     Hold,
-    /// A place with a fault and an activity, of which one is in the user's focus.
+    /// A combination of a place, a fault and an activity, at least one of which matches a `--focus` word.
     Combination,
 }
 
-/// The numbers of the step that brings a situation about, and of the fault in it. Zero stands for the run's beginning.
+// RENAME Steps -> AimSteps
+/// The two steps of a plan that must take effect for a run to hit a fault target. Steps are numbered from 1, and 0
+/// stands for the start of the run.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Steps {
-    /// The step from which on the fault waits for its place.
+    /// The step that brings about the situation, after which the fault waits for its target.
     pub begin: usize,
-    /// The step of the fault.
+    /// The step that injects the fault.
     pub fault: usize,
 }
 
 impl Target {
+    /// Whether this is the default, which serialization omits.
     fn is_crash_point(&self) -> bool {
         *self == Self::CrashPoint
     }
 }
 
-/// Adds a row of the planner to the evidence of a run. An aim counts only if the run has reached its situation.
+// RENAME add_planned -> add_planner_row
+/// Adds a row of evidence from the planner to the result of the plan's run.
+///
+/// If the row is an [`Aim`] that depends on steps of the plan, the run decides its outcome. The aim is dropped unless
+/// the run reached its situation, and it is a hit if its fault took effect.
 pub(crate) fn add_planned(row: &Row, result: &mut RunResult) {
-    let Row::Aim(aim @ Aim { steps: Some(steps), .. }) = row else { return result.evidence.set(row.clone(), 1) };
-    let has_effect = |step: usize| {
+    let Row::Aim(aim @ Aim { steps: Some(steps), .. }) = row else {
+        result.evidence.set(row.clone(), 1);
+        return;
+    };
+
+    let took_effect = |step: usize| {
         result.evidence.count(&Row::Needless(step)) == 0 && result.stats.idle_steps.iter().all(|idle| idle.step != step)
     };
-    if result.verdict.class != Class::Harness && has_effect(steps.begin) {
-        let aim = Aim { is_hit: has_effect(steps.fault), steps: None, ..aim.clone() };
+    if result.verdict.class != Class::Harness && took_effect(steps.begin) {
+        let aim = Aim { is_hit: took_effect(steps.fault), steps: None, ..aim.clone() };
         result.evidence.extend([(Row::Aim(aim), 1)]);
     }
 }
 
 impl Aim {
-    /// Returns the key of the aim in `Coverage::points_reached`.
+    /// Returns the key under which `Coverage::points_reached` stores this aim.
     pub fn mark(&self) -> String {
         Row::Aim(self.clone()).key()
     }
 }
 
-/// The crash points of some runs, or their pairs.
-#[derive(Debug, Default, Serialize)]
-pub(crate) struct Explored {
-    /// The word for the things in reports, such as `crash point` or `pair`.
-    pub kind: &'static str,
-    pub situations_untried: u64,
-    pub situations: BTreeMap<String, Situation>,
+/// The categories of fault targets for which reports show separate totals.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Category {
+    CrashPoint,
+    FailableCall,
+    HoldPoint,
+    /// An activity during a cluster condition.
+    Pair,
+    /// A combination of a place, a fault and an activity that involves a `--focus` word.
+    FocusCombination,
 }
 
-/// The crash points of one situation, or the activities of one condition, and which of them runs have hit.
+impl Category {
+    /// All categories, in the order in which reports list them.
+    const ALL: [Self; 5] = [Self::CrashPoint, Self::FailableCall, Self::HoldPoint, Self::Pair, Self::FocusCombination];
+
+    /// Returns the singular noun for a target of this category in reports and in `--json`.
+    fn noun(self) -> &'static str {
+        match self {
+            Self::CrashPoint => "crash point",
+            Self::FailableCall => "failable call",
+            Self::HoldPoint => "hold point",
+            Self::Pair => "pair",
+            Self::FocusCombination => "combination",
+        }
+    }
+
+    /// Whether `aim` tried to hit a target of this category.
+    fn includes(self, aim: &Aim) -> bool {
+        let target = match self {
+            // A pair leaves `Aim::target` at its default.
+            Self::CrashPoint | Self::Pair => Target::CrashPoint,
+            Self::FailableCall => Target::Call,
+            Self::HoldPoint => Target::Hold,
+            Self::FocusCombination => Target::Combination,
+        };
+        aim.target == target && aim.is_pair == (self == Self::Pair)
+    }
+}
+
+/// How well a set of runs covered one category of fault targets, such as crash points. `--json` prints this under
+/// `explored`.
+#[derive(Debug, Serialize)]
+pub(crate) struct Explored {
+    #[serde(skip)]
+    category: Category,
+    /// The noun for the category's targets, such as `crash point` or `pair`.
+    pub kind: &'static str,
+    /// The number of situations that no run tried, and whose targets are therefore unknown.
+    pub situations_untried: u64,
+    /// The coverage in each situation (what the system was doing, such as `start`), by name. For pairs, the keys are
+    /// cluster conditions.
+    pub situations: BTreeMap<String, SituationCoverage>,
+}
+
+/// Which of the fault targets in one situation, such as the crash points during startup, the runs hit.
 #[derive(Debug, Default, Serialize)]
-pub(crate) struct Situation {
+pub(crate) struct SituationCoverage {
+    /// The number of targets that exist in this situation.
     pub total: u64,
-    /// For each crash point or activity that a run has hit, the number of hits with each fault.
+    /// For each target that a run hit, the number of hits with each kind of fault.
     pub hit: BTreeMap<String, BTreeMap<String, u64>>,
-    /// The crash points or activities that runs have waited for, but that none has hit.
+    /// The targets that some run waited for, but that no run reached.
     pub never_came: BTreeSet<String>,
 }
 
-impl Situation {
-    /// Returns the number of crash points or activities at which no run has aimed.
+impl SituationCoverage {
+    /// Returns the number of targets in this situation that no run tried to hit.
     pub fn untried(&self) -> u64 {
-        self.total.saturating_sub((self.hit.len() + self.never_came.len()) as u64)
+        self.total.saturating_sub(self.tried())
+    }
+
+    /// Returns the number of targets in this situation that some run hit or waited for.
+    fn tried(&self) -> u64 {
+        (self.hit.len() + self.never_came.len()) as u64
     }
 }
 
-/// The crash points and the pairs in the evidence of some runs, as far as it has any.
+// RENAME of -> from_evidence
+/// Sums up which crash points and other fault targets the runs hit. Returns one entry for each category that has any
+/// targets.
 pub(crate) fn of(evidence: &Evidence) -> Vec<Explored> {
-    let aim = |(row, runs): (&Row, u64)| if let Row::Aim(aim) = row { Some((aim.clone(), runs)) } else { None };
-    let aims: Vec<(Aim, u64)> = evidence.rows().filter_map(aim).collect();
-    let sum = |(is_pair, target, kind)| {
-        let (mut situations, mut total) = (BTreeMap::<String, Situation>::new(), 0);
-        for (aim, runs) in aims.iter().filter(|(aim, _)| (aim.is_pair, aim.target) == (is_pair, target)) {
-            let own = situations.entry(aim.situation.clone()).or_default();
-            (own.total, total) = (own.total.max(aim.subjects), total.max(aim.situations));
-            if aim.is_hit {
-                *own.hit.entry(aim.subject.clone()).or_default().entry(aim.way.clone()).or_default() += runs;
-            } else if !aim.subject.is_empty() {
-                own.never_came.insert(aim.subject.clone());
-            }
-        }
-        for own in situations.values_mut() {
-            own.never_came.retain(|subject| !own.hit.contains_key(subject));
-            // Each choice of the system file can add its own.
-            own.total = own.total.max((own.hit.len() + own.never_came.len()) as u64);
-        }
-        let situations_untried = total.saturating_sub(situations.len() as u64);
-        situations.retain(|_, own| own.total > 0);
-        Explored { kind, situations_untried, situations }
-    };
-    KINDS.map(sum).into_iter().filter(|sum| !sum.situations.is_empty()).collect()
+    let categories = Category::ALL.into_iter().map(|category| Explored::new(category, evidence));
+    categories.filter(|explored| !explored.situations.is_empty()).collect()
 }
 
 impl Explored {
-    /// The numbers of all situations, as a sentence.
-    pub fn headline(&self) -> String {
-        if [PAIR, COMBINATION].contains(&self.kind) {
-            return format!("tried {}", self.share(""));
-        }
-        let ways = self.situations.values().flat_map(|own| own.hit.values()).map(|ways| ways.len() as u64).sum();
-        format!("injected {} at {}", counted(ways, "fault"), self.share(""))
-    }
-
-    /// Says in words how many of the crash points or pairs the runs have hit. All conditions have the same activities,
-    /// so the total of pairs includes the conditions that no run has tried. `example` explains the conditions.
-    fn share(&self, example: &str) -> String {
-        let hit: usize = self.situations.values().map(|own| own.hit.len()).sum();
-        let totals = || self.situations.values().map(|own| own.total);
-        if self.kind == PAIR {
-            let total = totals().sum::<u64>() + self.situations_untried * totals().max().unwrap_or(0);
-            return format!("{hit} of {} of system state{example} and activity", counted(total, COMBINATION));
-        }
-        let whose = if self.kind == COMBINATION { " in the focus" } else { "" };
-        format!("{hit} of {}{whose}", counted(totals().sum(), self.kind))
-    }
-
-    /// Whether runs have left out some of the things.
-    fn lacks_some(&self) -> bool {
-        self.situations_untried > 0 || self.situations.values().any(|own| (own.hit.len() as u64) < own.total)
-    }
-
-    /// The situations that no run has tried, as a clause.
-    pub fn untried(&self) -> String {
-        match self.situations_untried {
-            0 => String::new(),
-            untried if self.kind == PAIR => {
-                format!("; more seeds will reach {}", counted(untried, "more state"))
+    /// Sums up the attempts in `evidence` to hit targets of one category.
+    fn new(category: Category, evidence: &Evidence) -> Self {
+        let mut situations: BTreeMap<String, SituationCoverage> = BTreeMap::new();
+        let mut situations_total = 0;
+        for (row, runs) in evidence.rows() {
+            let Row::Aim(aim) = row else { continue };
+            if !category.includes(aim) {
+                continue;
             }
-            _ if self.kind == COMBINATION => "; more seeds will add more combinations".to_owned(),
-            untried => format!("; more seeds will add the points of {}", counted(untried, "more situation")),
+
+            situations_total = situations_total.max(aim.situations);
+            let situation = situations.entry(aim.situation.clone()).or_default();
+            situation.total = situation.total.max(aim.subjects);
+            if aim.is_hit {
+                let hits_by_fault = situation.hit.entry(aim.subject.clone()).or_default();
+                *hits_by_fault.entry(aim.way.clone()).or_default() += runs;
+            } else if !aim.subject.is_empty() {
+                situation.never_came.insert(aim.subject.clone());
+            }
+        }
+
+        for situation in situations.values_mut() {
+            situation.never_came.retain(|subject| !situation.hit.contains_key(subject));
+            // Each value of a choice in the system file can add targets, so all runs together may have tried more
+            // than any one of them counted.
+            situation.total = situation.total.max(situation.tried());
+        }
+
+        let situations_untried = situations_total.saturating_sub(situations.len() as u64);
+        situations.retain(|_, situation| situation.total > 0);
+        Self { category, kind: category.noun(), situations_untried, situations }
+    }
+
+    /// Returns the totals over all situations, such as `injected 6 faults at 4 of 9 crash points`.
+    pub fn headline(&self) -> String {
+        if matches!(self.category, Category::Pair | Category::FocusCombination) {
+            return format!("tried {}", self.hit_ratio(""));
+        }
+
+        // Each kind of fault counts once per target, however many runs injected it.
+        let hit_targets = self.situations.values().flat_map(|situation| situation.hit.values());
+        let faults = hit_targets.map(|hits_by_fault| hits_by_fault.len() as u64).sum();
+        format!("injected {} at {}", counted(faults, "fault"), self.hit_ratio(""))
+    }
+
+    /// Returns a phrase such as `4 of 9 crash points`. For pairs, `state_example` is inserted after `system state` to
+    /// explain those words.
+    fn hit_ratio(&self, state_example: &str) -> String {
+        let hit: usize = self.situations.values().map(|situation| situation.hit.len()).sum();
+        let totals = || self.situations.values().map(|situation| situation.total);
+
+        if self.category == Category::Pair {
+            // All cluster conditions have the same activities, so the total can include the untried conditions.
+            let total = totals().sum::<u64>() + self.situations_untried * totals().max().unwrap_or(0);
+            return format!("{hit} of {} of system state{state_example} and activity", counted(total, "combination"));
+        }
+        let scope = if self.category == Category::FocusCombination { " in the focus" } else { "" };
+        format!("{hit} of {}{scope}", counted(totals().sum(), self.kind))
+    }
+
+    /// Whether any situation is untried, or has a target that no run hit.
+    fn is_incomplete(&self) -> bool {
+        self.situations_untried > 0
+            || self.situations.values().any(|situation| (situation.hit.len() as u64) < situation.total)
+    }
+
+    /// Returns a clause to append to the headline, which says that more seeds will reach the untried situations. It is
+    /// empty if the runs tried all of them.
+    pub fn untried(&self) -> String {
+        let untried = self.situations_untried;
+        if untried == 0 {
+            return String::new();
+        }
+        match self.category {
+            Category::Pair => format!("; more seeds will reach {}", counted(untried, "more state")),
+            Category::FocusCombination => "; more seeds will add more combinations".to_owned(),
+            Category::CrashPoint | Category::FailableCall | Category::HoldPoint => {
+                format!("; more seeds will add the points of {}", counted(untried, "more situation"))
+            }
         }
     }
-}
 
-/// One sentence about what some runs have covered, and what they have not.
-pub(crate) fn sentence(all: &[Explored]) -> Option<String> {
-    let mut shares: Vec<String> =
-        all.iter().map(|explored| explored.share(" (such as a machine being down)")).collect();
-    let last = shares.pop()?;
-    let list = if shares.is_empty() { last } else { format!("{}, and {last}", shares.join(", ")) };
-    let is_open = |explored: &Explored| explored.kind != PAIR && explored.situations_untried > 0;
-    let rest = match () {
-        () if all.iter().any(is_open) => "run more seeds to cover the rest and to discover more",
-        () if all.iter().any(Explored::lacks_some) => "run more seeds to cover the rest",
-        () => "run more seeds to vary the faults and their timing",
-    };
-    Some(format!("tried {list}; {rest}"))
-}
+    /// Returns the headline followed by the hits in each situation, as one line of the verbose summary.
+    fn detail_line(&self) -> String {
+        let per_situation: Vec<String> = self
+            .situations
+            .iter()
+            .map(|(name, situation)| format!("{name}: {} of {}", situation.hit.len(), situation.total))
+            .collect();
+        let per_situation = per_situation.join(", ");
+        inline(&format!("{} ({per_situation}){}", self.headline(), self.untried())).to_string()
+    }
 
-/// Lines for the summary of some runs.
-pub(crate) fn lines(all: &[Explored]) -> Vec<String> {
-    let mut lines = Vec::new();
-    for explored in all {
-        let shares =
-            explored.situations.iter().map(|(name, own)| format!("{name}: {} of {}", own.hit.len(), own.total));
-        let shares = shares.collect::<Vec<_>>().join(", ");
-        lines.push(inline(&format!("{} ({shares}){}", explored.headline(), explored.untried())).to_string());
-        let missed = explored.situations.iter().flat_map(|(name, own)| own.never_came.iter().map(move |it| (name, it)));
-        let mut names: Vec<String> = missed.map(|(name, subject)| format!("`{subject}` in {name}")).collect();
-        if names.len() > NAMES_MAX + 1 {
-            let more = names.split_off(NAMES_MAX).len();
+    /// Returns the summary line that names the targets that runs waited for but never reached, if there are any.
+    fn unreached_line(&self) -> Option<String> {
+        let mut names = Vec::new();
+        for (name, situation) in &self.situations {
+            names.extend(situation.never_came.iter().map(|subject| format!("`{subject}` in {name}")));
+        }
+        if names.is_empty() {
+            return None;
+        }
+
+        // A single extra name is printed rather than replaced by "and 1 more".
+        if names.len() > LISTED_NAMES_MAX + 1 {
+            let more = names.split_off(LISTED_NAMES_MAX).len();
             names.push(format!("and {more} more"));
         }
-        let (kind, list) = (explored.kind, inline(&names.join(", ")));
-        let stars = if list.contains('*') { " (`*` stands for any text)" } else { "" };
-        let line = format!("these {kind}s were not reached, which is not a failure: {list}{stars}");
-        lines.extend((!names.is_empty() && kind == CRASH_POINT).then_some(line));
+        let kind = self.kind;
+        let list = inline(&names.join(", "));
+        let wildcard_note = if list.contains('*') { " (`*` stands for any text)" } else { "" };
+        Some(format!("these {kind}s were not reached, which is not a failure: {list}{wildcard_note}"))
     }
-    lines.extend(all.iter().any(|explored| explored.kind != PAIR).then(|| NO_PROOF.to_owned()));
+}
+
+// RENAME sentence -> brief_summary
+/// Returns one sentence that says how many fault targets of each category the runs hit, and what more seeds would add.
+/// Returns `None` if there are no targets.
+pub(crate) fn sentence(categories: &[Explored]) -> Option<String> {
+    let mut ratios: Vec<String> =
+        categories.iter().map(|explored| explored.hit_ratio(" (such as a machine being down)")).collect();
+    let last = ratios.pop()?;
+    let list = if ratios.is_empty() { last } else { format!("{}, and {last}", ratios.join(", ")) };
+
+    let has_unknown_targets =
+        |explored: &Explored| explored.category != Category::Pair && explored.situations_untried > 0;
+    let advice = if categories.iter().any(has_unknown_targets) {
+        "run more seeds to cover the rest and to discover more"
+    } else if categories.iter().any(Explored::is_incomplete) {
+        "run more seeds to cover the rest"
+    } else {
+        "run more seeds to vary the faults and their timing"
+    };
+    Some(format!("tried {list}; {advice}"))
+}
+
+// RENAME lines -> summary_lines
+/// Returns the detailed summary of fault coverage: the hits per category and situation, the crash points that were
+/// never reached, and a warning that coverage is not proof.
+pub(crate) fn lines(categories: &[Explored]) -> Vec<String> {
+    let mut lines = Vec::new();
+    for explored in categories {
+        lines.push(explored.detail_line());
+        if explored.category == Category::CrashPoint
+            && let Some(line) = explored.unreached_line()
+        {
+            lines.push(line);
+        }
+    }
+
+    if categories.iter().any(|explored| explored.category != Category::Pair) {
+        lines.push(NO_PROOF.to_owned());
+    }
     lines
 }
 
@@ -254,16 +368,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_point_that_one_run_hits_has_come() {
-        let mut marks = BTreeMap::from([("aim of a failpoint".to_owned(), 1)]);
+    fn a_point_that_any_run_hits_is_not_listed_as_unreached() {
+        let mut counts = BTreeMap::from([("aim of a failpoint".to_owned(), 1)]);
         for (subject, way, is_hit) in
             [("a", "kill", false), ("a", "kill", true), ("a", "stop", true), ("b\n", "", false)]
         {
-            let (situation, subject, way) = ("start".to_owned(), subject.to_owned(), way.to_owned());
+            let situation = "start".to_owned();
+            let subject = subject.to_owned();
+            let way = way.to_owned();
             let aim = Aim { situation, situations: 3, subject, subjects: 5, way, is_hit, ..Aim::default() };
-            marks.insert(aim.mark(), 2);
+            counts.insert(aim.mark(), 2);
         }
-        let (all, lines) = (of(&Evidence::of(&marks)), lines(&of(&Evidence::of(&marks))));
+        let explored = of(&Evidence::of(&counts));
+        let lines = lines(&explored);
         assert_eq!(
             lines[0],
             "injected 2 faults at 1 of 5 crash points (start: 1 of 5); \
@@ -272,7 +389,7 @@ mod tests {
         assert!(
             lines[1].contains("which is not a failure: `b") && lines[1].lines().count() == 1 && lines[2] == NO_PROOF
         );
-        assert_eq!((all.len(), all[0].situations["start"].untried()), (1, 3));
+        assert_eq!((explored.len(), explored[0].situations["start"].untried()), (1, 3));
         assert!(of(&Evidence::default()).is_empty());
     }
 }

@@ -1,8 +1,10 @@
-//! Notices work that has vanished: compares how many runs report each kind of fact with a baseline.
+//! Detects features that silently stopped working, by comparing how many runs report each fact with a baseline.
 //!
-//! A feature can stop while all checkers pass, because a cache that never loads gives no wrong answer. But its facts
-//! then stop, too. A single run can have thousands of one fact, so sums would vary too much. The baseline therefore has
-//! the shares of runs that report a fact at least once, ten times, a hundred times and a thousand times.
+//! A fact is an event that a process reports about itself, such as loading a cache. A feature can stop working while
+//! all checkers pass: a cache that never loads returns no wrong answers. But the feature's facts then disappear, too.
+//!
+//! A single run can report one fact thousands of times, so totals would vary too much to compare. The baseline instead
+//! records the share of runs that report each fact at least 1, 10, 100 and 1,000 times.
 
 use std::collections::BTreeMap;
 
@@ -11,70 +13,85 @@ use crate::{
     run::Coverage,
 };
 
-/// The numbers of facts in one run for which runs are counted.
-const LEVELS: [u64; 4] = [1, 10, 100, 1_000];
+/// For each fact (a kind of event), the baseline counts the runs that reported it at least this many times.
+const THRESHOLDS: [u64; 4] = [1, 10, 100, 1_000];
 
-/// A kind is far rarer if its share has fallen below this part of the baseline's.
-const FAR_RARER: f64 = 0.5;
+/// A fact is flagged as far rarer if the share of runs that report it falls below this fraction of the baseline's
+/// share.
+const FAR_RARER_RATIO: f64 = 0.5;
 
-/// The greatest chance with which one comparison reports a share that is not far rarer. A baseline has some hundred.
-const FALSE_ALARM: f64 = 1e-6;
+/// The maximum probability that one comparison flags a fact that did not really become far rarer. It is this small
+/// because a baseline involves several hundred comparisons.
+const FALSE_ALARM_PROBABILITY: f64 = 1e-6;
 
-/// The fewest runs for a baseline. With fewer, its own shares would be uncertain.
+/// The minimum number of passing runs for writing a baseline. With fewer, the baseline's own shares would be too
+/// uncertain.
 pub(crate) const RUNS_MIN: u64 = 1_000;
 
-/// The numbers of passing runs that have reported each kind of fact.
+/// How many of a set of passing runs reported each fact (a kind of event). It represents both a baseline and the runs
+/// that are compared with one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FactShares {
+    /// The total number of passing runs.
     runs: u64,
-    /// For each fact, the runs at each of the levels.
-    facts: BTreeMap<String, [u64; LEVELS.len()]>,
+    /// For each fact, the number of runs that reported it at least as often as each of the [`THRESHOLDS`].
+    facts: BTreeMap<String, [u64; THRESHOLDS.len()]>,
 }
 
-/// The form of the file.
+/// The TOML format of a baseline file, such as `facts-baseline.toml`. It stores a [`FactShares`].
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
-struct File {
+struct BaselineFile {
+    /// The name of the system that the baseline belongs to.
     tests: String,
     runs: u64,
-    facts: BTreeMap<String, [u64; LEVELS.len()]>,
+    facts: BTreeMap<String, [u64; THRESHOLDS.len()]>,
 }
 
 impl FactShares {
-    /// Adds a passing run.
+    /// Counts the facts of one passing run.
     pub fn add(&mut self, coverage: &Coverage) {
         self.runs += 1;
-        rows(coverage).for_each(|row| self.count(&row, 1));
+        for row in rows(coverage) {
+            self.add_row(&row, 1);
+        }
     }
 
-    /// Reads the shares from the evidence of a campaign with this number of passing runs.
+    // RENAME of -> from_evidence
+    /// Collects the counts from the total evidence of a campaign that had `runs` passing runs.
     pub(crate) fn of(evidence: &Evidence, runs: u64) -> Self {
         let mut shares = Self { runs, facts: BTreeMap::new() };
-        evidence.rows().for_each(|(row, runs)| shares.count(row, runs));
+        for (row, count) in evidence.rows() {
+            shares.add_row(row, count);
+        }
         shares
     }
 
-    fn count(&mut self, row: &Row, runs: u64) {
-        if let Row::Reported(fact, level) = row
-            && let Some(position) = LEVELS.iter().position(|known| known == level)
+    /// Records that `runs` more runs reported a fact at least as often as a [`Row::Reported`] says. Ignores other rows.
+    fn add_row(&mut self, row: &Row, runs: u64) {
+        if let Row::Reported(fact, threshold) = row
+            && let Some(position) = THRESHOLDS.iter().position(|known| known == threshold)
         {
             self.facts.entry(fact.clone()).or_default()[position] += runs;
         }
     }
 
-    /// Reads a baseline. Returns the name of its system, too.
+    /// Parses a baseline file. Returns the name of the system that it belongs to, and its counts.
     pub fn parse(text: &str) -> Result<(String, Self), String> {
-        let File { tests, runs, facts } =
+        let BaselineFile { tests, runs, facts } =
             toml::from_str(text).map_err(|error| error.to_string().trim_end().to_owned())?;
-        match facts.iter().find(|(_, levels)| levels.iter().any(|level| *level > runs)) {
-            Some((fact, _)) => Err(format!("`{fact}` is in more than all {runs} runs")),
-            None if facts.is_empty() || runs == 0 => Err("it has no facts".to_owned()),
-            None => Ok((tests, Self { runs, facts })),
+
+        if let Some((fact, _)) = facts.iter().find(|(_, counts)| counts.iter().any(|count| *count > runs)) {
+            return Err(format!("`{fact}` is in more than all {runs} runs"));
         }
+        if facts.is_empty() || runs == 0 {
+            return Err("it has no facts".to_owned());
+        }
+        Ok((tests, Self { runs, facts }))
     }
 
-    /// Returns the text of a baseline for the system with this name.
+    /// Prints these counts as a baseline file for the named system.
     pub(crate) fn to_text(&self, system: &str) -> String {
         let mut text = format!(
             "# The runs that report each fact at least 1, 10, 100 and 1,000 times. `fuzz --update-baseline` writes it.\n\
@@ -85,43 +102,59 @@ impl FactShares {
         text
     }
 
-    /// Returns each kind of fact that has vanished or become far rarer than in the baseline, with a sentence about it.
+    /// Returns the name of each fact that vanished or became far rarer than in `baseline`, with a sentence that gives
+    /// the numbers.
     pub fn rarer_than(&self, baseline: &Self) -> Vec<(String, String)> {
-        let compare = |(fact, before): (&String, &[u64; LEVELS.len()])| {
-            let now = self.facts.get(fact).copied().unwrap_or_default();
-            let share = |level: usize| before[level] as f64 / baseline.runs as f64;
-            let level = (0..LEVELS.len()).find(|level| is_below(now[*level], self.runs, FAR_RARER * share(*level)))?;
-            let often = if level == 0 { String::new() } else { format!(" at least {} times", LEVELS[level]) };
-            let change = if now[0] == 0 { "has vanished" } else { "is far rarer" };
-            let (found, runs, expected) = (now[level], self.runs, (share(level) * self.runs as f64).round());
-            Some((
-                fact.clone(),
-                format!("`{fact}` {change}: {found} of {runs} runs report it{often}, not about {expected}"),
-            ))
-        };
-        baseline.facts.iter().filter_map(compare).collect()
+        let mut rarer = Vec::new();
+        for (fact, baseline_counts) in &baseline.facts {
+            let counts = self.facts.get(fact).copied().unwrap_or_default();
+            let baseline_share = |level: usize| baseline_counts[level] as f64 / baseline.runs as f64;
+            let is_far_rarer = |level: &usize| {
+                is_significantly_below(counts[*level], self.runs, FAR_RARER_RATIO * baseline_share(*level))
+            };
+            let Some(level) = (0..THRESHOLDS.len()).find(is_far_rarer) else { continue };
+
+            let how_often = if level == 0 { String::new() } else { format!(" at least {} times", THRESHOLDS[level]) };
+            let change = if counts[0] == 0 { "has vanished" } else { "is far rarer" };
+            let found = counts[level];
+            let runs = self.runs;
+            let expected = (baseline_share(level) * runs as f64).round();
+            let sentence =
+                format!("`{fact}` {change}: {found} of {runs} runs report it{how_often}, not about {expected}");
+            rarer.push((fact.clone(), sentence));
+        }
+        rarer
     }
 }
 
-/// Returns the rows that a passing run adds to the evidence of its campaign.
+// RENAME rows -> evidence_rows
+/// Returns the evidence that one passing run adds to its campaign: a [`Row::Reported`] for each fact and each threshold
+/// (1, 10, 100 or 1,000 occurrences) that it reached.
 pub(crate) fn rows(coverage: &Coverage) -> impl Iterator<Item = Row> {
     coverage.facts.iter().flat_map(|(fact, count)| {
-        LEVELS.into_iter().filter(move |level| level <= count).map(|level| Row::Reported(fact.clone(), level))
+        THRESHOLDS
+            .into_iter()
+            .filter(move |threshold| threshold <= count)
+            .map(|threshold| Row::Reported(fact.clone(), threshold))
     })
 }
 
-/// Whether so few of the runs are too unlikely if the true share is `share`. This is the bound of Chernoff.
-fn is_below(found: u64, runs: u64, share: f64) -> bool {
-    let seen = found as f64 / runs.max(1) as f64;
-    let term = |seen: f64, expected: f64| if seen > 0.0 { seen * (seen / expected).ln() } else { 0.0 };
-    seen < share && runs as f64 * (term(seen, share) + term(1.0 - seen, 1.0 - share)) > -FALSE_ALARM.ln()
+/// Whether `found` successes in `runs` trials are too few to be chance if the true success rate is `share`.
+///
+/// By the Chernoff bound, the probability of so few is at most `exp(-runs * D)`, where `D` is the Kullback-Leibler
+/// divergence between the observed rate and `share`.
+fn is_significantly_below(found: u64, runs: u64, share: f64) -> bool {
+    let observed = found as f64 / runs.max(1) as f64;
+    let term = |observed: f64, expected: f64| if observed > 0.0 { observed * (observed / expected).ln() } else { 0.0 };
+    let divergence = term(observed, share) + term(1.0 - observed, 1.0 - share);
+    observed < share && runs as f64 * divergence > -FALSE_ALARM_PROBABILITY.ln()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// The shares of these numbers of runs, each with its number of loads.
+    /// Counts groups of runs, each given as `(number of runs, times that each one reported the fact "load")`.
     fn shares(runs: &[(u64, u64)]) -> FactShares {
         let mut shares = FactShares::default();
         for loads in runs.iter().flat_map(|(runs, loads)| (0..*runs).map(|_| *loads)) {
@@ -131,21 +164,23 @@ mod tests {
     }
 
     #[test]
-    fn a_fact_is_reported_if_it_is_in_far_fewer_runs_or_far_fewer_times() {
+    fn a_fact_is_flagged_if_it_occurs_in_far_fewer_runs_or_far_less_often() {
         let baseline = shares(&[(400, 50), (600, 0)]);
         let compared = |runs| shares(runs).rarer_than(&baseline).pop().map(|(_, sentence)| sentence);
         assert_eq!(
             compared(&[(100, 0)]).as_deref(),
             Some("`load` has vanished: 0 of 100 runs report it, not about 40")
         );
-        assert!(compared(&[(80, 2), (120, 0)]).is_some_and(|it| it.contains("far rarer") && it.contains("10 times")));
+        assert!(
+            compared(&[(80, 2), (120, 0)]).is_some_and(|text| text.contains("far rarer") && text.contains("10 times"))
+        );
         assert!(compared(&[(40, 50), (960, 0)]).is_some());
         assert_eq!(compared(&[(250, 50), (750, 0)]), None, "more than half is left");
         assert_eq!(compared(&[(20, 0)]), None, "so few runs may lack it by chance");
     }
 
     #[test]
-    fn a_baseline_is_read_as_it_was_written() {
+    fn a_baseline_round_trips_and_an_invalid_one_is_rejected() {
         let baseline = shares(&[(4, 50), (6, 0)]);
         assert_eq!(FactShares::parse(&baseline.to_text("store")), Ok(("store".to_owned(), baseline.clone())));
         assert!(FactShares::parse(&baseline.to_text("store").replace("runs = 10", "runs = 3")).is_err());

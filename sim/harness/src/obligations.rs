@@ -1,7 +1,8 @@
-//! The things that a system file declares, and the evidence of runs that they have happened.
+//! Sums up which obligations a set of runs met.
 //!
-//! One run need not meet every obligation. So each run reports its [evidence](crate::evidence), and campaigns add them
-//! up. A command then names the obligations that no run has met.
+//! An obligation is something that a system file declares, such as a fault or an admin command, and that at least one
+//! run must exercise. Otherwise a pass would say nothing about it. A single run need not meet every obligation, so each
+//! run reports its [evidence](crate::evidence), and commands add it up and name the obligations that no run met.
 
 use std::collections::BTreeMap;
 
@@ -13,20 +14,21 @@ use crate::{
     evidence::{self, Row, Term},
 };
 
-/// The evidence of one run for an obligation. A text says why, with a remedy.
+/// How one run fared with an obligation, for systems that describe obligations in plain text. Each string gives the
+/// reason and a remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Evidence {
-    /// The run has met the obligation.
+    /// The run met the obligation.
     Met,
-    /// The run has not met the obligation, but another run may.
+    /// The run did not meet the obligation, but another run may.
     Lacking(String),
-    /// The run shows that the obligation cannot be met.
+    /// The run showed that the obligation cannot be met.
     Against(String),
 }
 
-/// Returns the entries of `Coverage::points_reached` that report the evidence of one run, for a system that has no
-/// [`Term`]s. `subject` names the obligation in any words, such as "the workload `lease`".
+/// Returns the entries to add to `Coverage::points_reached` to report how one run fared with an obligation. This is for
+/// systems that define no [`Term`]s: `subject` describes the obligation in free text, such as "the workload `lease`".
 pub fn marks(subject: &str, evidence: &Evidence) -> impl Iterator<Item = (String, u64)> + use<> {
     let subject = Term::of_words(subject);
     let row = match evidence {
@@ -37,31 +39,38 @@ pub fn marks(subject: &str, evidence: &Evidence) -> impl Iterator<Item = (String
     std::iter::once((row.key(), 1))
 }
 
-/// An obligation, and its state after some runs.
+/// Something that a system file declares and that at least one run must exercise, such as a fault or an admin command,
+/// together with its state after a set of runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Obligation {
-    /// The obligation in words.
+    /// The printed description, such as "the fault `kill`".
     pub subject: String,
-    /// The obligation as data.
+    /// The structured identifier.
     pub term: Term,
     pub state: State,
-    /// The number of runs that have met the obligation.
+    /// The number of runs that met the obligation.
     pub runs_met: u64,
-    /// The reason that most runs give for the state. `None` if it is met.
+    /// The reason that the most runs gave for this state, or `None` if the obligation was met.
     pub why: Option<String>,
 }
 
-/// The state of an obligation. Lists have this order.
+// RENAME State -> ObligationState
+/// Whether a set of runs exercised something that the system file declares. Reports list obligations in the order of
+/// these variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum State {
-    /// No run has met the obligation, and a run has evidence against it.
+    /// No run met the obligation, and at least one showed that it cannot be met.
     CannotBeMet,
+    /// No run met the obligation, but more seeds may.
     Unmet,
+    /// At least one run met the obligation.
     Met,
 }
 
 impl State {
+    // RENAME in_words -> label
+    /// Returns the text that reports show for this state.
     pub fn in_words(self) -> &'static str {
         match self {
             Self::CannotBeMet => "cannot be checked",
@@ -69,100 +78,144 @@ impl State {
             Self::Met => "met",
         }
     }
+
+    /// Ranks the states when runs disagree about an obligation; the highest wins. One run that met it settles the
+    /// matter, and evidence that it cannot be met outranks runs that merely missed it.
+    fn precedence(self) -> u8 {
+        match self {
+            Self::Unmet => 0,
+            Self::CannotBeMet => 1,
+            Self::Met => 2,
+        }
+    }
 }
 
 impl Obligation {
-    /// The state and the subject, as a part of one line.
+    /// Returns the state and the subject without line breaks, as in "not checked: the fault `kill`".
     pub fn title(&self) -> String {
         format!("{}: {}", self.state.in_words(), inline(&self.subject))
     }
 
-    /// Returns the state, the subject and the reason of the obligation, as one line.
+    /// Returns the title followed by the reason in parentheses, as one line.
     pub fn line(&self) -> String {
         format!("{} ({})", self.title(), inline(self.why.as_deref().unwrap_or_default()))
     }
 }
 
-/// The obligations in the evidence of some runs, in words. Those that no run has met come first.
+/// One row of evidence about an obligation. The derived order ranks the rows, and the greatest decides the obligation's
+/// state.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct RankedEvidence<'a> {
+    /// The [`ObligationState::precedence`] of `state`, which matters most.
+    precedence: u8,
+    /// The number of runs that reported this row.
+    runs: u64,
+    state: State,
+    why: String,
+    term: &'a Term,
+}
+
+// RENAME of -> from_evidence
+/// Returns the state of each obligation (something that at least one run must exercise) that the runs reported on.
+/// Those that cannot be met come first, then the unmet ones, and then the met ones.
 pub(crate) fn of(system: &AnySystem, evidence: &evidence::Evidence) -> Vec<Obligation> {
-    // The strongest evidence for each subject: that of a stronger kind, or else that of more runs.
-    let mut strongest: BTreeMap<String, (u8, u64, State, String, &Term)> = BTreeMap::new();
+    let mut strongest: BTreeMap<String, RankedEvidence<'_>> = BTreeMap::new();
     for (row, runs) in evidence.rows() {
-        let (strength, state, term, why) = match row {
-            Row::Met(subject) => (2, State::Met, subject, String::new()),
-            Row::Against(subject, why) => (1, State::CannotBeMet, subject, system.words(why)),
-            Row::Lacking(subject, why) => (0, State::Unmet, subject, system.words(why)),
+        let (state, term, why) = match row {
+            Row::Met(term) => (State::Met, term, String::new()),
+            Row::Against(term, why) => (State::CannotBeMet, term, system.words(why)),
+            Row::Lacking(term, why) => (State::Unmet, term, system.words(why)),
             _ => continue,
         };
         let subject = system.words(term);
-        let evidence = (strength, runs, state, why, term);
-        if strongest.get(&subject).is_none_or(|known| *known < evidence) {
-            strongest.insert(subject, evidence);
+        let candidate = RankedEvidence { precedence: state.precedence(), runs, state, why, term };
+        if strongest.get(&subject).is_none_or(|best| *best < candidate) {
+            strongest.insert(subject, candidate);
         }
     }
-    let obligation = |(subject, (_, runs, state, why, term))| match state {
-        State::Met => Obligation { subject, term: Term::clone(term), state, runs_met: runs, why: None },
-        _ => Obligation { subject, term: Term::clone(term), state, runs_met: 0, why: Some(why) },
-    };
-    let mut all: Vec<Obligation> = strongest.into_iter().map(obligation).collect();
-    all.sort_by_key(|obligation| obligation.state);
-    all
+
+    let mut obligations = Vec::new();
+    for (subject, RankedEvidence { runs, state, why, term, .. }) in strongest {
+        let term = term.clone();
+        obligations.push(match state {
+            State::Met => Obligation { subject, term, state, runs_met: runs, why: None },
+            State::CannotBeMet | State::Unmet => Obligation { subject, term, state, runs_met: 0, why: Some(why) },
+        });
+    }
+    obligations.sort_by_key(|obligation| obligation.state);
+    obligations
 }
 
-/// The obligations that cannot be met. They give a command the status 3.
-pub(crate) fn impossible(all: &[Obligation]) -> impl Iterator<Item = &Obligation> {
-    all.iter().filter(|obligation| obligation.state == State::CannotBeMet)
+/// Returns the obligations that a run showed to be impossible to meet. They make a command exit with status 3.
+pub(crate) fn impossible(obligations: &[Obligation]) -> impl Iterator<Item = &Obligation> {
+    obligations.iter().filter(|obligation| obligation.state == State::CannotBeMet)
 }
 
-/// Lines for the summary of some runs: the obligations that no run has met, and the count of the others. Many with the
-/// same reason share a line.
-pub(crate) fn lines(all: &[Obligation]) -> Vec<String> {
-    const APART_MAX: usize = 3;
+// RENAME lines -> summary_lines
+/// Returns summary lines that name each obligation that no run met, and count those that were met. `obligations` must
+/// be sorted as [`from_evidence`] returns them.
+pub(crate) fn lines(obligations: &[Obligation]) -> Vec<String> {
+    /// If more consecutive obligations than this are unmet for the same reason, they share one line.
+    const SEPARATE_LINES_MAX: usize = 3;
+
+    let met = obligations.iter().filter(|obligation| obligation.state == State::Met).count();
+    let not_met = &obligations[..obligations.len() - met];
+
     let mut lines = Vec::new();
-    let met = all.iter().filter(|own| own.state == State::Met).count();
-    for alike in all[..all.len() - met].chunk_by(|one, other| (one.state, &one.why) == (other.state, &other.why)) {
-        if alike.len() <= APART_MAX {
-            lines.extend(alike.iter().map(Obligation::line));
+    for group in not_met.chunk_by(|one, next| one.state == next.state && one.why == next.why) {
+        if group.len() <= SEPARATE_LINES_MAX {
+            lines.extend(group.iter().map(Obligation::line));
         } else {
-            let subject = joined(alike.iter().map(|own| &own.subject[..]));
-            lines.push(Obligation { subject, ..alike[0].clone() }.line());
+            let subject = joined(group.iter().map(|obligation| obligation.subject.as_str()));
+            lines.push(Obligation { subject, ..group[0].clone() }.line());
         }
     }
-    let asked = counted(all.len() as u64, "thing");
-    let sum = format!("tested {met} of {asked} that this system supports, such as fault types and admin commands");
-    lines.extend((!all.is_empty()).then_some(sum));
+
+    if !obligations.is_empty() {
+        let total = counted(obligations.len() as u64, "thing");
+        lines
+            .push(format!("tested {met} of {total} that this system supports, such as fault types and admin commands"));
+    }
     lines
 }
 
-/// Lists subjects. Neighbouring faults share their noun, as in "the faults `cut`, `kill`".
+// RENAME joined -> join_subjects
+/// Joins the descriptions of obligations with commas. Consecutive faults share their noun, as in "the faults `cut`,
+/// `kill`".
 pub(crate) fn joined<'a>(subjects: impl Iterator<Item = &'a str>) -> String {
-    const FAULT: &str = "the fault ";
-    let subjects = Vec::from_iter(subjects);
-    let groups = subjects.chunk_by(|one, next| one.starts_with(FAULT) && next.starts_with(FAULT));
-    let words = |group: &[&str]| match group {
-        [one] => (*one).to_owned(),
-        faults => format!("the faults {}", Vec::from_iter(faults.iter().map(|it| &it[FAULT.len()..])).join(", ")),
-    };
-    Vec::from_iter(groups.map(words)).join(", ")
+    const FAULT_PREFIX: &str = "the fault ";
+
+    let subjects: Vec<&str> = subjects.collect();
+    let mut phrases = Vec::new();
+    for group in subjects.chunk_by(|one, next| one.starts_with(FAULT_PREFIX) && next.starts_with(FAULT_PREFIX)) {
+        if let [subject] = group {
+            phrases.push((*subject).to_owned());
+        } else {
+            let faults: Vec<&str> = group.iter().map(|subject| &subject[FAULT_PREFIX.len()..]).collect();
+            phrases.push(format!("the faults {}", faults.join(", ")));
+        }
+    }
+    phrases.join(", ")
 }
 
 #[cfg(test)]
 mod tests {
     use super::{Evidence::*, *};
 
-    fn sum(runs: &[(&str, Evidence)]) -> Vec<Obligation> {
-        let mut sum = BTreeMap::from([("obligation of a failpoint".to_owned(), 1)]);
-        for (mark, count) in runs.iter().flat_map(|(subject, evidence)| marks(subject, evidence)) {
-            *sum.entry(mark).or_default() += count;
+    /// Returns the obligations after a set of runs, each of which reported on one subject.
+    fn sum_up(runs: &[(&str, Evidence)]) -> Vec<Obligation> {
+        let mut counts = BTreeMap::from([("obligation of a failpoint".to_owned(), 1)]);
+        for (key, count) in runs.iter().flat_map(|(subject, evidence)| marks(subject, evidence)) {
+            *counts.entry(key).or_default() += count;
         }
-        of(AnySystem::of::<crate::counter::Counter>(), &evidence::Evidence::of(&sum))
+        of(AnySystem::of::<crate::counter::Counter>(), &evidence::Evidence::of(&counts))
     }
 
     #[test]
-    fn one_run_meets_an_obligation_and_evidence_against_it_beats_a_lack() {
+    fn met_outranks_cannot_be_met_which_outranks_unmet() {
         let lacking = |why: &str| Lacking(why.to_owned());
         let against = |why: &str| Against(why.to_owned());
-        let all = sum(&[
+        let obligations = sum_up(&[
             ("a", against("no")),
             ("a", against("no")),
             ("a", Met),
@@ -174,16 +227,16 @@ mod tests {
             ("c", against("never")),
         ]);
         let sum_line = "tested 1 of 3 things that this system supports, such as fault types and admin commands";
-        assert_eq!(lines(&all), ["cannot be checked: c (never)", "not checked: b (frequent)", sum_line]);
-        assert_eq!((impossible(&all).count(), all[2].runs_met), (1, 1));
-        assert!(lines(&sum(&[])).is_empty());
+        assert_eq!(lines(&obligations), ["cannot be checked: c (never)", "not checked: b (frequent)", sum_line]);
+        assert_eq!((impossible(&obligations).count(), obligations[2].runs_met), (1, 1));
+        assert!(lines(&sum_up(&[])).is_empty());
     }
 
     #[test]
-    fn a_subject_may_be_any_text_and_takes_one_line() {
+    fn any_subject_is_printed_on_one_line() {
         let text = "a: \"b\", c]\n::d";
-        let all = sum(&[(text, Lacking(text.to_owned()))]);
-        assert_eq!((all[0].subject.as_str(), all[0].why.as_deref()), (text, Some(text)));
-        assert_eq!(lines(&all)[0].lines().count(), 1);
+        let obligations = sum_up(&[(text, Lacking(text.to_owned()))]);
+        assert_eq!((obligations[0].subject.as_str(), obligations[0].why.as_deref()), (text, Some(text)));
+        assert_eq!(lines(&obligations)[0].lines().count(), 1);
     }
 }

@@ -1,7 +1,8 @@
-//! The properties that programs declare about themselves, and their results over many runs.
+//! Sums up the results of the assertions that programs under test make about themselves. Each assertion declares a
+//! *property*.
 //!
-//! One run cannot show that something never happens. So each run reports its properties as evidence, campaigns
-//! add them up, and a large campaign fails if a property that must hold in some run has held in none.
+//! A single run cannot show that a `sometimes` assertion never holds. So each run reports its assertions as evidence,
+//! and campaigns add them up. A large campaign fails if a property that must hold in at least one run never did.
 
 use std::collections::BTreeMap;
 
@@ -10,29 +11,30 @@ use crate::{
     evidence::{Assertion, AssertionResult, Evidence, Row},
 };
 
-/// A property, and its results.
+/// An assertion in a program under test, with its results over one or more runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Property {
-    /// One word, such as `always` or `sometimes`.
+    /// The type of assertion in one word, such as `always` or `sometimes`.
     pub kind: String,
-    /// The message of the assertion that declares the property.
+    /// The assertion's message, which identifies it.
     pub name: String,
-    /// Whether the property must hold in some run.
+    /// Whether the property must hold in at least one run.
     pub is_needed: bool,
     /// The number of runs in which the property held.
     pub held: u64,
-    /// The number of runs that the property ended as a failure.
+    /// The number of runs that failed because of this property.
     pub failed: u64,
 }
 
 impl Property {
-    /// A property without results.
+    /// Creates a property that has neither held nor failed yet.
     pub fn new(kind: &str, name: &str, is_needed: bool) -> Self {
         Self { kind: kind.to_owned(), name: name.to_owned(), is_needed, held: 0, failed: 0 }
     }
 
-    /// Returns the rows of evidence with which one run reports the property.
+    /// Returns the evidence with which one run reports this property. A property that both held and failed in the run
+    /// counts only as failed.
     pub fn rows(&self) -> impl Iterator<Item = (Row, u64)> {
         let results = [
             (AssertionResult::Declared, true),
@@ -40,20 +42,21 @@ impl Property {
             (AssertionResult::Failed, self.failed > 0),
         ];
         let assertion = Assertion { name: self.name.clone(), kind: self.kind.clone(), is_needed: self.is_needed };
-        results.into_iter().filter(|(_, is)| *is).map(move |(result, _)| (Row::Assertion(assertion.clone(), result), 1))
+        let applicable = results.into_iter().filter(|(_, applies)| *applies);
+        applicable.map(move |(result, _)| (Row::Assertion(assertion.clone(), result), 1))
     }
 
-    /// Returns the entries of `Coverage::points_reached` with which one run reports the property.
+    /// Returns the entries to add to `Coverage::points_reached` to report this property for one run.
     pub fn marks(&self) -> impl Iterator<Item = (String, u64)> {
         self.rows().map(|(row, count)| (row.key(), count))
     }
 
-    /// Whether the property must hold in some run, and no run has reached it.
+    /// Whether the property must hold in at least one run, but no run reached it.
     pub fn is_missed(&self) -> bool {
         self.is_needed && self.held + self.failed == 0
     }
 
-    /// Returns the results of the property in words.
+    /// Describes the results for a summary, as in `held in 3 runs`.
     pub fn result(&self) -> String {
         match (self.held, self.failed) {
             (0, 0) if self.is_needed => "NEVER held".to_owned(),
@@ -64,44 +67,56 @@ impl Property {
     }
 }
 
-/// Returns the properties in the summed `Coverage::points_reached` of some runs. Those that failed or were missed come
-/// first.
-pub fn of(marks: &BTreeMap<String, u64>) -> Vec<Property> {
-    of_evidence(&Evidence::of(marks))
+/// Collects the properties from the summed `Coverage::points_reached` of a set of runs. Failed ones come first, and
+/// then missed ones.
+pub fn of(points_reached: &BTreeMap<String, u64>) -> Vec<Property> {
+    of_evidence(&Evidence::of(points_reached))
 }
 
-/// Returns the properties in the evidence of some runs. Those that failed or were missed come first.
+// RENAME of_evidence -> from_evidence
+/// Collects the programs' assertions and their results from the evidence of a set of runs. Failed ones come first, and
+/// then required ones that no run reached.
 pub(crate) fn of_evidence(evidence: &Evidence) -> Vec<Property> {
-    let mut all = BTreeMap::new();
+    let mut by_name_and_kind = BTreeMap::new();
     for (row, count) in evidence.rows() {
         let Row::Assertion(Assertion { name, kind, is_needed }, result) = row else { continue };
-        let property = all.entry((name, kind)).or_insert_with(|| Property::new(kind, name, *is_needed));
+        let property = by_name_and_kind.entry((name, kind)).or_insert_with(|| Property::new(kind, name, *is_needed));
         match result {
             AssertionResult::Held => property.held += count,
             AssertionResult::Failed => property.failed += count,
             AssertionResult::Declared => {}
         }
     }
-    let mut all: Vec<Property> = all.into_values().collect();
-    all.sort_by_key(|property| (property.failed == 0, !property.is_missed()));
-    all
+
+    let mut properties: Vec<Property> = by_name_and_kind.into_values().collect();
+    properties.sort_by_key(|property| (property.failed == 0, !property.is_missed()));
+    properties
 }
 
-/// Lines for the summary of some runs: all properties that failed or were missed, and the first others.
-pub fn lines(marks: &BTreeMap<String, u64>) -> Vec<String> {
-    lines_of_evidence(&Evidence::of(marks))
+/// Returns summary lines for the properties in a summed `Coverage::points_reached`: all that failed or were missed, and
+/// the first few others.
+pub fn lines(points_reached: &BTreeMap<String, u64>) -> Vec<String> {
+    lines_of_evidence(&Evidence::of(points_reached))
 }
 
-/// Returns the lines of [`lines`] for the evidence of some runs.
+// RENAME lines_of_evidence -> summary_lines
+/// Returns a summary line for each of the programs' assertions that failed or was required but never reached, and for
+/// the first few others.
 #[doc(hidden)]
 pub fn lines_of_evidence(evidence: &Evidence) -> Vec<String> {
+    /// The maximum number of properties to list beyond those that failed or were missed.
     const OTHERS_MAX: usize = 20;
-    let all = of_evidence(evidence);
-    let shown = all.partition_point(|property| property.failed > 0 || property.is_missed()) + OTHERS_MAX;
+
+    let properties = of_evidence(evidence);
+    let problems = properties.partition_point(|property| property.failed > 0 || property.is_missed());
+    let shown = problems + OTHERS_MAX;
+
     let line = |property: &Property| format!("{} `{}` {}", property.kind, property.name, property.result());
-    let rest = (all.len() > shown)
-        .then(|| format!("{} more did not fail; the page of a campaign lists all", all.len() - shown));
-    all.iter().take(shown).map(line).chain(rest).collect()
+    let mut lines: Vec<String> = properties.iter().take(shown).map(line).collect();
+    if properties.len() > shown {
+        lines.push(format!("{} more did not fail; the page of a campaign lists all", properties.len() - shown));
+    }
+    lines
 }
 
 #[cfg(test)]
@@ -109,14 +124,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_needed_property_that_no_run_reached_is_missed() {
-        let all = [
+    fn only_a_required_property_that_no_run_reached_is_missed() {
+        let properties = [
             Property { held: 7, ..Property::new("always", "a b", true) },
             Property::new("sometimes", "c", true),
             Property::new("unreachable", "d", false),
             Property { held: 1, failed: 1, ..Property::new("always", "e", true) },
         ];
-        let marks = all.iter().flat_map(Property::marks).collect();
+        let marks = properties.iter().flat_map(Property::marks).collect();
         let expected = [
             "always `e` FAILED in 1 run, and held in 0",
             "sometimes `c` NEVER held",

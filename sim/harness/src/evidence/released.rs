@@ -1,7 +1,10 @@
-//! Evidence in its released forms, as keys of `Coverage::points_reached`. No other file knows these keys.
+//! Converts evidence to and from its released forms, which are string keys in `Coverage::points_reached`. No other file
+//! knows the format of these keys.
 //!
-//! In an `Outcome` and in the corpora of 0.5.0, a key is a row as JSON behind a prefix. Releases up to 0.4.0 have
-//! *marks*, which are English sentences. `--json` goes on printing those.
+//! There are two forms:
+//! * An `Outcome` and a 0.5.0 corpus store a row as `evidence ` followed by its JSON.
+//! * Releases up to 0.4.0 used *legacy keys*, which are English phrases such as `judged by acknowledged`. `--json`
+//!   still prints these.
 
 use std::collections::BTreeMap;
 
@@ -10,66 +13,87 @@ use serde_json::json;
 use super::{Assertion, AssertionResult, Ending, Evidence, Row, Term};
 use crate::any::AnySystem;
 
-const PREFIX: &str = "evidence ";
-const OBLIGATION: &str = "obligation ";
-const AIM: &str = "aim ";
-const PROPERTY: &str = "property ";
-const CHECKED: &str = "judged by ";
-const GAP: &str = "not judged: ";
-const EXCUSE: &str = "excused: ";
+/// The prefix of a key in `Coverage::points_reached` whose remainder is a [`Row`] as JSON.
+const JSON_ROW_PREFIX: &str = "evidence ";
 
-const OPERATIONS: [(Ending, &str); 3] = [
+/// The prefix of the legacy key for an obligation. A JSON array of its state, its subject and the reason follows.
+const OBLIGATION_PREFIX: &str = "obligation ";
+
+/// The prefix of the legacy key for [`Row::Aim`], an attempt to hit a crash point. The aim follows as JSON.
+const AIM_PREFIX: &str = "aim ";
+
+/// The prefix of the legacy key for [`Row::Assertion`]. Four fields follow, separated by spaces: the result, the kind,
+/// `!` if the assertion must hold in some run or else `?`, and the message.
+const ASSERTION_PREFIX: &str = "property ";
+
+/// The prefix of the legacy key for [`Row::Checked`]. The name of the checker follows.
+const CHECKED_PREFIX: &str = "judged by ";
+
+/// The prefix of the legacy key for [`Row::Gap`]. A description of what the run could not check follows.
+const GAP_PREFIX: &str = "not judged: ";
+
+/// The prefix of the legacy key for [`Row::Excuse`]. A description of the event that relaxed a checker follows.
+const EXCUSE_PREFIX: &str = "excused: ";
+
+/// The legacy keys that count client operations, for each way in which an operation can end.
+const OPERATION_KEYS: [(Ending, &str); 3] = [
     (Ending::Succeeded, "operations succeeded"),
     (Ending::Failed, "operations failed"),
     (Ending::Unknown, "operations stayed unknown"),
 ];
 
-const RESULTS: [(AssertionResult, &str); 3] =
+/// The word for each result of an assertion in a legacy key.
+const ASSERTION_RESULT_WORDS: [(AssertionResult, &str); 3] =
     [(AssertionResult::Declared, "declared"), (AssertionResult::Held, "held"), (AssertionResult::Failed, "failed")];
 
-/// Phrases in the keys of earlier releases, each with the wording that the manual has for it.
-const REWORDED: [(&str, &str); 2] = [("`once = true`", "`no-redelivery = true`"), ("` judges th", "` checks th")];
+/// Phrases in the legacy keys for gaps and excuses that were reworded later, as `(old, current)`.
+const REWORDED_PHRASES: [(&str, &str); 2] =
+    [("`once = true`", "`no-redelivery = true`"), ("` judges th", "` checks th")];
 
 impl Row {
-    /// Returns the key of the row in `Coverage::points_reached`.
+    /// Returns the key under which `Coverage::points_reached` stores this row.
     pub fn key(&self) -> String {
-        format!("{PREFIX}{}", serde_json::to_string(self).expect("a row is plain data"))
+        format!("{JSON_ROW_PREFIX}{}", serde_json::to_string(self).expect("a row is plain data"))
     }
 
-    /// Reads a key. Returns `None` for the name of a failpoint or of a coverage mark.
-    fn of_key(key: &str) -> Option<Self> {
-        key.strip_prefix(PREFIX).map_or_else(|| read(key), |row| serde_json::from_str(row).ok())
+    /// Parses a key of `Coverage::points_reached`, in the JSON form or the legacy form. Returns `None` if the key is
+    /// not evidence, such as the name of a failpoint or a coverage mark.
+    fn from_key(key: &str) -> Option<Self> {
+        match key.strip_prefix(JSON_ROW_PREFIX) {
+            Some(json) => serde_json::from_str(json).ok(),
+            None => parse_legacy_key(key),
+        }
     }
 }
 
 impl Evidence {
-    /// Reads the rows among the counts of some runs, which are those of `Coverage::points_reached`.
+    /// Extracts the evidence from a `Coverage::points_reached` map, and ignores its other keys.
     pub fn of(counts: &BTreeMap<String, u64>) -> Self {
         Self::take(&mut counts.clone())
     }
 
-    /// Moves the rows out of such counts, so that only failpoints and coverage marks stay.
+    // RENAME take -> take_from_counts
+    /// Moves the evidence out of a `Coverage::points_reached` map, leaving only the failpoints and coverage marks.
     pub(crate) fn take(counts: &mut BTreeMap<String, u64>) -> Self {
         let mut evidence = Self::default();
         counts.retain(|key, count| {
-            let Some(row) = Row::of_key(key) else { return true };
+            let Some(row) = Row::from_key(key) else { return true };
             evidence.extend([(row, *count)]);
             false
         });
         evidence
     }
 
-    /// Adds the rows to the counts of a run.
+    /// Inserts the rows into a `Coverage::points_reached` map, replacing any counts that it has for them.
     pub fn write(&self, counts: &mut BTreeMap<String, u64>) {
         counts.extend(self.rows().map(|(row, count)| (row.key(), count)));
     }
 }
 
-/// Converts a mark to a row. Returns `None` if the key is no evidence.
-fn read(mark: &str) -> Option<Row> {
-    let term =
-        |words: &str| Term::of_words(&REWORDED.iter().fold(words.to_owned(), |it, (old, new)| it.replace(old, new)));
-    if let Some(fields) = mark.strip_prefix(OBLIGATION) {
+/// Converts a legacy key (the English phrase that releases up to 0.4.0 stored) to a row of evidence. Returns `None` if
+/// the key is not evidence.
+fn parse_legacy_key(key: &str) -> Option<Row> {
+    if let Some(fields) = key.strip_prefix(OBLIGATION_PREFIX) {
         let [state, subject, why] = serde_json::from_str::<[String; 3]>(fields).ok()?;
         return Some(match state.as_str() {
             "met" => Row::Met(Term::of_words(&subject)),
@@ -77,43 +101,70 @@ fn read(mark: &str) -> Option<Row> {
             _ => Row::Lacking(Term::of_words(&subject), Term::of_words(&why)),
         });
     }
-    if let Some(fields) = mark.strip_prefix(PROPERTY) {
+    if let Some(fields) = key.strip_prefix(ASSERTION_PREFIX) {
         let [result, kind, needed, name] = fields.splitn(4, ' ').collect::<Vec<_>>()[..] else { return None };
-        let (result, _) = RESULTS.into_iter().find(|(_, word)| *word == result)?;
+        let (result, _) = ASSERTION_RESULT_WORDS.into_iter().find(|(_, word)| *word == result)?;
         let assertion = Assertion { name: name.to_owned(), kind: kind.to_owned(), is_needed: needed == "!" };
         return Some(Row::Assertion(assertion, result));
     }
-    let aim = || serde_json::from_str(mark.strip_prefix(AIM)?).ok().map(Row::Aim);
-    let operations = || OPERATIONS.into_iter().find(|(_, key)| *key == mark).map(|(ending, _)| Row::Operations(ending));
-    aim()
-        .or_else(operations)
-        .or_else(|| mark.strip_prefix(CHECKED).map(|check| Row::Checked(check.to_owned())))
-        .or_else(|| mark.strip_prefix(GAP).map(|words| Row::Gap(term(words))))
-        .or_else(|| mark.strip_prefix(EXCUSE).map(|words| Row::Excuse(term(words))))
+    if let Some(json) = key.strip_prefix(AIM_PREFIX) {
+        return serde_json::from_str(json).ok().map(Row::Aim);
+    }
+    if let Some((ending, _)) = OPERATION_KEYS.into_iter().find(|(_, operation_key)| *operation_key == key) {
+        return Some(Row::Operations(ending));
+    }
+    if let Some(checker) = key.strip_prefix(CHECKED_PREFIX) {
+        return Some(Row::Checked(checker.to_owned()));
+    }
+    if let Some(text) = key.strip_prefix(GAP_PREFIX) {
+        return Some(Row::Gap(Term::of_words(&to_current_wording(text))));
+    }
+    if let Some(text) = key.strip_prefix(EXCUSE_PREFIX) {
+        return Some(Row::Excuse(Term::of_words(&to_current_wording(text))));
+    }
+    None
 }
 
-/// Returns the rows that `is_shown` accepts as marks, for `points_reached` in `--json`.
+/// Replaces the phrases that releases up to 0.4.0 used for gaps and excuses with their current wording.
+fn to_current_wording(text: &str) -> String {
+    REWORDED_PHRASES.iter().fold(text.to_owned(), |text, (old, current)| text.replace(old, current))
+}
+
+/// Replaces reworded phrases in the text of a gap or an excuse with the wording of releases up to 0.4.0.
+fn to_legacy_wording(text: String) -> String {
+    REWORDED_PHRASES.iter().fold(text, |text, (old, current)| text.replace(current, old))
+}
+
+// RENAME marks -> legacy_counts
+/// Returns the counts of the rows that `is_shown` accepts, under the English keys of releases up to 0.4.0. `--json`
+/// prints them in `points_reached`. Rows without such a key are left out.
 pub(crate) fn marks(system: &AnySystem, evidence: &Evidence, is_shown: fn(&Row) -> bool) -> BTreeMap<String, u64> {
     let shown = evidence.rows().filter(|(row, _)| is_shown(row));
-    shown.filter_map(|(row, count)| Some((mark(system, row)?, count))).collect()
+    shown.filter_map(|(row, count)| Some((legacy_key(system, row)?, count))).collect()
 }
 
-fn mark(system: &AnySystem, row: &Row) -> Option<String> {
-    let words = |term: &Term| system.backend.released_words(term).unwrap_or_else(|| term.plain_words());
-    let old_words = |term| REWORDED.iter().fold(words(term), |it, (old, new)| it.replace(new, old));
-    let obligation = |state, subject, why: String| format!("{OBLIGATION}{}", json!([state, words(subject), why]));
+/// Returns the English phrase under which releases up to 0.4.0 stored a row of evidence, or `None` if this kind of row
+/// has no such form.
+fn legacy_key(system: &AnySystem, row: &Row) -> Option<String> {
+    let describe = |term: &Term| system.backend.released_words(term).unwrap_or_else(|| term.plain_words());
+    let obligation =
+        |state, subject, why: String| format!("{OBLIGATION_PREFIX}{}", json!([state, describe(subject), why]));
+
     Some(match row {
         Row::Met(subject) => obligation("met", subject, String::new()),
-        Row::Lacking(subject, why) => obligation("lacking", subject, words(why)),
-        Row::Against(subject, why) => obligation("against", subject, words(why)),
-        Row::Gap(gap) => format!("{GAP}{}", old_words(gap)),
-        Row::Excuse(excuse) => format!("{EXCUSE}{}", old_words(excuse)),
-        Row::Checked(check) => format!("{CHECKED}{check}"),
-        Row::Operations(ending) => OPERATIONS.into_iter().find(|(own, _)| own == ending)?.1.to_owned(),
-        Row::Aim(aim) => format!("{AIM}{}", serde_json::to_string(aim).ok()?),
+        Row::Lacking(subject, why) => obligation("lacking", subject, describe(why)),
+        Row::Against(subject, why) => obligation("against", subject, describe(why)),
+        Row::Gap(gap) => format!("{GAP_PREFIX}{}", to_legacy_wording(describe(gap))),
+        Row::Excuse(excuse) => format!("{EXCUSE_PREFIX}{}", to_legacy_wording(describe(excuse))),
+        Row::Checked(checker) => format!("{CHECKED_PREFIX}{checker}"),
+        Row::Operations(ending) => {
+            let (_, key) = OPERATION_KEYS.into_iter().find(|(candidate, _)| candidate == ending)?;
+            key.to_owned()
+        }
+        Row::Aim(aim) => format!("{AIM_PREFIX}{}", serde_json::to_string(aim).ok()?),
         Row::Assertion(Assertion { name, kind, is_needed }, result) => {
-            let (_, result) = RESULTS.into_iter().find(|(own, _)| own == result)?;
-            format!("{PROPERTY}{result} {kind} {} {name}", if *is_needed { '!' } else { '?' })
+            let (_, result) = ASSERTION_RESULT_WORDS.into_iter().find(|(candidate, _)| candidate == result)?;
+            format!("{ASSERTION_PREFIX}{result} {kind} {} {name}", if *is_needed { '!' } else { '?' })
         }
         Row::Used(_)
         | Row::Needless(_)
@@ -133,7 +184,7 @@ mod tests {
     use crate::counter::Counter;
 
     #[test]
-    fn each_released_mark_is_a_row_and_prints_as_before() {
+    fn legacy_keys_round_trip_through_rows() {
         let aim = r#"aim {"is_pair":false,"situation":"start","situations":2,"subject":"a","subjects":3,"way":"kill","is_hit":true}"#;
         let keys = [
             r#"obligation ["lacking","the role `leader`","no step found its machine"]"#,

@@ -1,10 +1,17 @@
-//! Changes the texts of a result that programs have written, for a system that must keep secrets out of them.
+//! Rewrites the strings in a run's result that may contain output of the programs under test.
+//!
+//! The `installed` crate uses this to mask secrets, so that they do not reach reports or saved plans.
+// RENAME-FILE masking
 
 use super::{Assertion, Row, Term};
-use crate::{failure::SubjectKind, result::RunResult, run::Outcome};
+use crate::{
+    failure::SubjectKind,
+    result::{RunResult, Story},
+    run::Outcome,
+};
 
-/// Passes each text of an outcome that a program may have written through `change`. The data of a report and the state
-/// stay as they are.
+/// Applies `change` to each string in an outcome that may contain a program's output, for example to mask secrets. The
+/// `history` and `state` fields are left unchanged.
 pub fn change_texts(outcome: &mut Outcome, change: &dyn Fn(&str) -> String) {
     let mut result = RunResult::from(outcome.clone());
     result.change_texts(change);
@@ -12,51 +19,73 @@ pub fn change_texts(outcome: &mut Outcome, change: &dyn Fn(&str) -> String) {
 }
 
 impl RunResult {
-    /// Passes each text that a program may have written through `change`. The data of a report, the state and the notes
-    /// stay as they are.
+    /// Applies `change` to each string that may contain a program's output, for example to mask secrets. The `history`,
+    /// `state` and `notes` fields are left unchanged.
     pub fn change_texts(&mut self, change: &dyn Fn(&str) -> String) {
         let Self { verdict, failures, evidence, last_events, timeline, stats, cases, story, .. } = self;
-        if let Some(crate::result::Story { timeline, subject, lines, .. }) = story.as_deref_mut() {
-            timeline.iter_mut().chain(lines).chain([subject]).for_each(|text| *text = change(text));
+        let rewrite = |text: &mut String| *text = change(text);
+
+        if let Some(Story { timeline, subject, lines, .. }) = story.as_deref_mut() {
+            for line in timeline.iter_mut().chain(lines) {
+                rewrite(line);
+            }
+            rewrite(subject);
         }
-        let whys = stats.idle_steps.iter_mut().map(|idle| &mut idle.why);
-        let names = cases.iter_mut().flatten().map(|case| &mut case.name);
-        for text in last_events.iter_mut().chain(timeline).chain(whys).chain(names).chain([&mut verdict.detail]) {
-            *text = change(text);
+        for line in last_events.iter_mut().chain(timeline) {
+            rewrite(line);
         }
+        for idle_step in &mut stats.idle_steps {
+            rewrite(&mut idle_step.why);
+        }
+        for case in cases.iter_mut().flatten() {
+            rewrite(&mut case.name);
+        }
+
+        rewrite(&mut verdict.detail);
         change_fingerprint(&mut verdict.fingerprint, &verdict.check, change);
         for failure in failures {
             change_fingerprint(&mut failure.fingerprint, &failure.check, change);
-            // The names of tables come from the system file, which the plan contains anyway.
-            let is_table = |kind| matches!(kind, SubjectKind::Admin | SubjectKind::Invariant);
-            let subject = failure.about.subject.iter_mut().filter(|subject| !is_table(subject.kind));
-            for text in subject.map(|subject| &mut subject.name).chain([&mut failure.message, &mut failure.quoted]) {
-                *text = change(text);
+            // The names of admin tables and invariants come from the system file, which the plan contains anyway.
+            if let Some(subject) = &mut failure.about.subject
+                && !matches!(subject.kind, SubjectKind::Admin | SubjectKind::Invariant)
+            {
+                rewrite(&mut subject.name);
             }
+            rewrite(&mut failure.message);
+            rewrite(&mut failure.quoted);
         }
+
         let rows = std::mem::take(&mut evidence.0);
-        evidence.extend(rows.into_iter().map(|(row, count)| (changed(row, change), count)));
+        evidence.extend(rows.into_iter().map(|(row, count)| (change_row(row, change), count)));
     }
 }
 
+/// Applies `change` to the part of a fingerprint after the checker's name. That name comes from Reenact, so it contains
+/// no secret. A fingerprint that does not start with it is left unchanged.
 fn change_fingerprint(fingerprint: &mut String, check: &str, change: &dyn Fn(&str) -> String) {
-    // The name of the checker comes from Reenact, so it has no secret.
     if let Some(rest) = fingerprint.strip_prefix(check) {
         *fingerprint = format!("{check}{}", change(rest));
     }
 }
 
-/// Returns a row with changed texts.
-fn changed(row: Row, change: &dyn Fn(&str) -> String) -> Row {
-    let reason = |mut why: Term| {
-        why.0.iter_mut().skip(1).for_each(|name| *name = change(name));
-        why
-    };
+/// Applies `change` to the parts of an evidence row that may contain a program's output: the reason for an unmet
+/// obligation, the message of an assertion, or the fingerprint of a known failure.
+fn change_row(row: Row, change: &dyn Fn(&str) -> String) -> Row {
     match row {
-        Row::Lacking(subject, why) => Row::Lacking(subject, reason(why)),
-        Row::Against(subject, why) => Row::Against(subject, reason(why)),
-        Row::Assertion(own, result) => Row::Assertion(Assertion { name: change(&own.name), ..own }, result),
+        Row::Lacking(subject, why) => Row::Lacking(subject, change_names(why, change)),
+        Row::Against(subject, why) => Row::Against(subject, change_names(why, change)),
+        Row::Assertion(assertion, result) => {
+            Row::Assertion(Assertion { name: change(&assertion.name), ..assertion }, result)
+        }
         Row::Known(fingerprint) => Row::Known(change(&fingerprint)),
         other => other,
     }
+}
+
+/// Applies `change` to each name in a term, but not to its kind.
+fn change_names(mut term: Term, change: &dyn Fn(&str) -> String) -> Term {
+    for name in term.0.iter_mut().skip(1) {
+        *name = change(name);
+    }
+    term
 }
