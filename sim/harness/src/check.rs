@@ -1,9 +1,9 @@
-//! The checker framework: each checker tests one property on every event.
+//! The checker framework. Each checker tests one property against the events of a run.
 //!
-//! A checker has one file with its name, its property in one sentence, its source, and the topics
-//! that it subscribes to. It sees events and the state that all checkers share, never the system.
-//! A checker that has reported a violation sees no further event, so one defect gives one violation
-//! for each checker.
+//! A checker lives in its own file, along with its [`CheckSpec`]: its name, its property, the source of that property,
+//! and the topics (groups of events) that it subscribes to. It sees only events and the state that all checkers share,
+//! never the system itself. After its first violation, a checker receives no more events, so one bug causes at most one
+//! violation per checker.
 
 use std::fmt;
 
@@ -17,33 +17,38 @@ use crate::{
     verdict::{self, Class},
 };
 
-/// The answer of a checker to an event.
+/// The result of checking an event or the end of a run: `Ok` if the property still holds, or else the violation.
 pub type Judged = Result<(), Box<Violation>>;
 
-/// The site of a violation whose `order` has the edges of a cycle.
+// RENAME CYCLE -> CYCLE_SITE
+/// The [`Violation::site`] that marks a dependency cycle between transactions. The `order` field of such a violation
+/// lists the edges of the cycle.
 pub(crate) const CYCLE: &str = "cycle";
 
-/// A checker, which tests one property on the events of a run.
+/// A checker, which tests one property against the events of a run.
 pub trait Check<S: System>: Send {
-    /// Learns the names of the processes, before the first event.
+    /// Called once before the first event. The header contains the names of the processes.
     fn begin(&mut self, header: &Header) {
         let _ = header;
     }
 
-    /// Checks an event. After an error the checker sees no further event.
+    /// Checks one event. After it returns a violation, the checker receives no more events.
     fn on(&mut self, event: &Event<S>, context: &S::Context) -> Judged;
 
-    /// Checks what can only be checked at the end of the run.
+    /// Performs the checks that are only possible at the end of the run.
     fn finish(&mut self, context: &S::Context) -> Judged {
         let _ = context;
         Ok(())
     }
 
-    /// Returns how often the run has tested the property of this checker.
+    /// Returns how many times the run gave this checker something to test.
     fn reached(&self) -> u64;
 
-    /// Describes the violation that the checker has just returned, at `event` or at the end of the run. The list begins
-    /// with `reported`, completed by what the checker knows, and goes on with all else that it found wrong there.
+    /// Returns structured details for the violation that the checker just returned at `event`, or at the end of the run
+    /// if that is `None`.
+    ///
+    /// The first element must be `reported`, extended with whatever the checker knows, such as the key that is wrong.
+    /// Other problems found at the same point follow it.
     #[doc(hidden)]
     fn failures(&mut self, reported: Failure, event: Option<&Event<S>>) -> Vec<Failure> {
         let _ = event;
@@ -51,63 +56,64 @@ pub trait Check<S: System>: Send {
     }
 }
 
-/// One row of the table of checkers.
+/// Describes a checker, and creates an instance of it for each run. [`System::checks`] lists these.
 pub struct CheckSpec<S: System> {
-    /// The name in plans and reports.
+    /// The checker's name in plans and reports.
     pub name: &'static str,
-    /// The group of checkers that it belongs to.
+    /// The group of related checkers, which `list checks` shows.
     pub family: &'static str,
-    /// The class of its violations.
+    /// The verdict class of the checker's violations.
     pub class: Class,
-    /// The property in one sentence.
+    /// The property that the checker tests, in one sentence.
     pub property: &'static str,
     /// The paper, specification or upstream issue that the property comes from.
     pub source: &'static str,
-    /// The topics that it subscribes to.
+    /// The groups of events that the checker receives.
     pub topics: &'static [S::Topic],
-    /// Makes a checker for one run.
+    /// Creates the checker for one run.
     pub make: fn() -> Box<dyn Check<S>>,
 }
 
-/// A property that does not hold.
+/// A checker's report that its property does not hold.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Violation {
     /// The name of the checker.
     pub check: String,
-    /// The class.
+    /// The verdict class, such as safety or liveness.
     pub class: Class,
-    /// The rule of the checker that was broken.
+    /// The name of the broken rule. A checker can have several rules.
     pub rule: String,
-    /// The place in the code or the kind of failure, in words that do not change from run to run.
-    /// It is part of the fingerprint.
+    /// The code location or the kind of failure, in words that are the same in every run. It is part of the
+    /// fingerprint, and may be empty.
     pub site: String,
-    /// The description.
+    /// The human-readable description.
     pub detail: String,
-    /// The event that showed the violation; none at the end of the run.
+    /// The sequence number of the event that revealed the violation, or `None` if it was found at the end of the run.
     pub seq: Option<u64>,
-    /// The true time of that event.
+    /// The simulator's time at that event, which ignores the clock skew of processes.
     pub time_ns: u64,
     /// The process that the event concerns.
     pub node: Option<NodeId>,
     /// Earlier events that the violation contradicts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub contradicts: Vec<Earlier>,
-    /// Earlier operations in a valid order, into which the violating operation does not fit.
+    /// A valid order of earlier operations, into which the violating operation does not fit. For a cycle of
+    /// transactions, this holds the reason for each edge instead.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub order: Vec<String>,
 }
 
-/// An earlier event, and why a violation contradicts it.
+/// An earlier event that a violation contradicts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Earlier {
     /// The sequence number of the event.
     pub seq: u64,
-    /// The reason, such as `this write was confirmed`.
+    /// The role of the event in the contradiction, such as `this write was acknowledged`.
     pub why: String,
 }
 
 impl Violation {
-    /// A violation of a rule. [`Checks`] fills in checker, class and event.
+    /// Creates a violation of `rule`. [`Checks`] later fills in the checker, the class and the event.
     pub fn new(rule: &'static str, detail: impl Into<String>) -> Box<Violation> {
         Box::new(Violation {
             check: String::new(),
@@ -123,7 +129,8 @@ impl Violation {
         })
     }
 
-    /// Adds a site. The fingerprint ignores numbers, paths and values in it.
+    /// Sets the site, which becomes part of the fingerprint. Numbers, ids and other values that vary between runs are
+    /// masked.
     pub fn at(mut self: Box<Self>, site: &str) -> Box<Violation> {
         self.site = verdict::normal(site);
         self
@@ -141,23 +148,24 @@ impl Violation {
         self
     }
 
-    /// Adds a cycle of transactions: why T1 must come before T2, and so on. Reports draw it.
+    /// Marks the violation as a cycle of transactions, which reports draw. `reasons` says why T1 must come before T2,
+    /// why T2 must come before T3, and so on.
     pub fn in_cycle(self: Box<Self>, reasons: Vec<String>) -> Box<Violation> {
         self.at(CYCLE).without_place_in(reasons)
     }
 
-    /// Turns the violation into a note that the checker ran out of its budget.
+    /// Turns the violation into a report that the checker ran out of budget before it could decide.
     pub fn inconclusive(mut self: Box<Self>) -> Box<Violation> {
         self.class = Class::Inconclusive;
         self
     }
 
-    /// Rule and site in one line.
+    /// Returns `RULE: SITE`, or just the rule if there is no site.
     pub fn headline(&self) -> String {
         if self.site.is_empty() { self.rule.clone() } else { format!("{}: {}", self.rule, self.site) }
     }
 
-    /// Checker, rule and site, by which failures are grouped.
+    /// Returns the identifier by which failures are grouped: `CHECKER/RULE`, followed by `/SITE` if there is a site.
     pub fn fingerprint(&self) -> String {
         let mut text = format!("{}/{}", self.check, self.rule);
         if !self.site.is_empty() {
@@ -174,24 +182,28 @@ impl fmt::Display for Violation {
     }
 }
 
-/// All checkers of a run.
+/// The checkers of one run. It passes each event to the checkers that subscribe to it, and collects their violations.
 pub struct Checks<S: System> {
     context: S::Context,
-    checks: Vec<Running<S>>,
-    /// Positions in `checks`, by topic.
+    checks: Vec<RunningCheck<S>>,
+    /// For each topic, the indices in `checks` of the checkers that subscribe to it.
     subscribers: Vec<Vec<u16>>,
     violations: Vec<Violation>,
-    /// The same violations as data, each with the further failures that its checker found.
+    /// The structured form of `violations`. One violation can contribute several entries; see [`Check::failures`].
     failures: Vec<Failure>,
-    /// The names of the processes.
+    /// The name of each process, indexed by its `NodeId`.
     nodes: Vec<String>,
+    /// Whether `finish` has already run.
     finished: bool,
 }
 
-struct Running<S: System> {
+/// The instance of a checker in one run, with its bookkeeping.
+struct RunningCheck<S: System> {
     spec: &'static CheckSpec<S>,
     check: Box<dyn Check<S>>,
+    /// Whether the checker reported a violation, after which it receives no more events.
     has_reported: bool,
+    /// The number of events that the checker received.
     events: u64,
 }
 
@@ -202,46 +214,49 @@ pub struct Tally {
     pub check: String,
     /// The number of events that the checker saw.
     pub events: u64,
-    /// How often the run tested the property of the checker.
+    /// How many times the run gave the checker something to test.
     pub reached: u64,
 }
 
-/// A name that no checker has.
+/// The error for a checker name that the system does not have.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("there is no checker `{name}`; `list checks` shows them all")]
 pub struct UnknownCheck {
-    /// The name.
+    /// The unknown name.
     pub name: String,
 }
 
 impl<S: System> Checks<S> {
-    /// All checkers.
+    /// Creates all of the system's checkers.
     pub fn all(header: &Header) -> Self {
-        Self::of(header, S::checks())
+        Self::from_specs(header, S::checks())
     }
 
-    /// All checkers except those named.
+    /// Creates all checkers except the named ones. Fails if a name is unknown.
     pub fn without<N: AsRef<str>>(header: &Header, names: &[N]) -> Result<Self, UnknownCheck> {
         for name in names {
             spec::<S>(name.as_ref())?;
         }
-        Ok(Self::of(header, S::checks().iter().filter(|spec| names.iter().all(|name| name.as_ref() != spec.name))))
+        let specs = S::checks().iter().filter(|spec| names.iter().all(|name| name.as_ref() != spec.name));
+        Ok(Self::from_specs(header, specs))
     }
 
-    /// Only the checkers named.
+    /// Creates only the named checkers. Fails if a name is unknown.
     pub fn only<N: AsRef<str>>(header: &Header, names: &[N]) -> Result<Self, UnknownCheck> {
         for name in names {
             spec::<S>(name.as_ref())?;
         }
-        Ok(Self::of(header, S::checks().iter().filter(|spec| names.iter().any(|name| name.as_ref() == spec.name))))
+        let specs = S::checks().iter().filter(|spec| names.iter().any(|name| name.as_ref() == spec.name));
+        Ok(Self::from_specs(header, specs))
     }
 
-    /// Returns a set without any checker, to measure what checkers cost.
+    /// Creates an empty set, for measuring how much time the checkers cost.
     pub fn none(header: &Header) -> Self {
-        Self::of(header, [])
+        Self::from_specs(header, [])
     }
 
-    fn of(header: &Header, specs: impl IntoIterator<Item = &'static CheckSpec<S>>) -> Self {
+    /// Creates and starts the checkers in `specs`, and subscribes each one to its topics.
+    fn from_specs(header: &Header, specs: impl IntoIterator<Item = &'static CheckSpec<S>>) -> Self {
         let specs: Vec<_> = specs.into_iter().collect();
         let mut subscribers = vec![Vec::new(); S::Topic::COUNT];
         for (position, spec) in (0..).zip(&specs) {
@@ -249,28 +264,29 @@ impl<S: System> Checks<S> {
                 subscribers[topic.index()].push(position);
             }
         }
+
         let context = S::Context::new(header, &specs);
-        let running = |spec: &'static CheckSpec<S>| {
+        let start = |spec: &'static CheckSpec<S>| {
             let mut check = (spec.make)();
             check.begin(header);
-            Running { spec, check, has_reported: false, events: 0 }
+            RunningCheck { spec, check, has_reported: false, events: 0 }
         };
-        let checks = specs.into_iter().map(running).collect();
+        let checks = specs.into_iter().map(start).collect();
         let nodes = header.nodes.clone();
         Self { context, checks, subscribers, violations: Vec::new(), failures: Vec::new(), nodes, finished: false }
     }
 
-    /// Lets the checkers compare the events with the settings of their plan.
+    /// Gives the checkers access to the plan, so that they can compare events with its settings.
     #[must_use]
     pub fn with_plan(mut self, plan: &Plan<S>) -> Self {
         self.context.configure(plan);
         self
     }
 
-    /// Passes an event to the checkers that subscribe to its topic, and returns the first new
-    /// violation. [`Checks::violations`] has all of them.
+    /// Passes an event to the checkers that subscribe to its topic, and returns the first new violation.
+    /// [`Checks::violations`] returns all of them.
     pub fn on(&mut self, event: &Event<S>) -> Option<&Violation> {
-        let before = self.violations.len();
+        let violations_before = self.violations.len();
         self.context.on(event);
         for &position in &self.subscribers[S::topic(event).index()] {
             let running = &mut self.checks[usize::from(position)];
@@ -280,48 +296,54 @@ impl<S: System> Checks<S> {
             running.events += 1;
             if let Err(violation) = running.check.on(event, &self.context) {
                 running.has_reported = true;
-                let violation = complete(*violation, running.spec, Some(event));
+                let violation = fill_in_origin(*violation, running.spec, Some(event));
                 let machine = self.nodes.get(usize::from(event.node)).cloned();
-                self.failures.extend(running.check.failures(Failure::of_violation(&violation, machine), Some(event)));
+                let reported = Failure::of_violation(&violation, machine);
+                self.failures.extend(running.check.failures(reported, Some(event)));
                 self.violations.push(violation);
             }
         }
-        self.violations.get(before)
+        self.violations.get(violations_before)
     }
 
-    /// Lets each checker check the end of the run, once, and returns the first new violation. Checkers that ran out of
-    /// their budget come last.
+    /// Runs the end-of-run checks, and returns the first new violation. Real violations take precedence over checkers
+    /// that ran out of budget. Later calls do nothing.
     pub fn finish(&mut self) -> Option<&Violation> {
-        let before = self.violations.len();
-        if !std::mem::replace(&mut self.finished, true) {
-            let failures_before = self.failures.len();
-            for running in self.checks.iter_mut().filter(|running| !running.has_reported) {
-                if let Err(violation) = running.check.finish(&self.context) {
-                    running.has_reported = true;
-                    let violation = complete(*violation, running.spec, None);
-                    self.failures.extend(running.check.failures(Failure::of_violation(&violation, None), None));
-                    self.violations.push(violation);
-                }
-            }
-            self.violations[before..].sort_by_key(|violation| violation.class == Class::Inconclusive);
-            self.failures[failures_before..].sort_by_key(|failure| failure.class == Class::Inconclusive);
+        if self.finished {
+            return None;
         }
-        self.violations.get(before)
+        self.finished = true;
+
+        let violations_before = self.violations.len();
+        let failures_before = self.failures.len();
+        for running in self.checks.iter_mut().filter(|running| !running.has_reported) {
+            if let Err(violation) = running.check.finish(&self.context) {
+                running.has_reported = true;
+                let violation = fill_in_origin(*violation, running.spec, None);
+                let reported = Failure::of_violation(&violation, None);
+                self.failures.extend(running.check.failures(reported, None));
+                self.violations.push(violation);
+            }
+        }
+
+        self.violations[violations_before..].sort_by_key(|violation| violation.class == Class::Inconclusive);
+        self.failures[failures_before..].sort_by_key(|failure| failure.class == Class::Inconclusive);
+        self.violations.get(violations_before)
     }
 
-    /// All violations so far, in the order in which they were reported.
+    /// Returns all violations so far, in the order in which they were reported.
     pub fn violations(&self) -> &[Violation] {
         &self.violations
     }
 
-    /// All failures so far. The first one is that of the first violation.
+    /// Returns the structured details of all violations so far. The first element belongs to the first violation.
     pub(crate) fn failures(&self) -> &[Failure] {
         &self.failures
     }
 
     /// Returns the statistics of each checker.
     pub fn tallies(&self) -> Vec<Tally> {
-        let tally = |running: &Running<S>| Tally {
+        let tally = |running: &RunningCheck<S>| Tally {
             check: running.spec.name.to_owned(),
             events: running.events,
             reached: running.check.reached(),
@@ -329,14 +351,17 @@ impl<S: System> Checks<S> {
         self.checks.iter().map(tally).collect()
     }
 
-    /// The state that all checkers share.
+    /// Returns the state that all checkers share.
     pub fn context(&self) -> &S::Context {
         &self.context
     }
 }
 
-fn complete<S: System>(mut violation: Violation, spec: &CheckSpec<S>, event: Option<&Event<S>>) -> Violation {
+/// Fills in the fields of a violation that a checker does not set itself: the checker's name and class, and the
+/// sequence number, time and process of the event.
+fn fill_in_origin<S: System>(mut violation: Violation, spec: &CheckSpec<S>, event: Option<&Event<S>>) -> Violation {
     violation.check = spec.name.to_owned();
+    // `Safety` is the placeholder from `Violation::new`. A class that the checker chose, such as `Inconclusive`, stays.
     if violation.class == Class::Safety {
         violation.class = spec.class;
     }
@@ -348,7 +373,7 @@ fn complete<S: System>(mut violation: Violation, spec: &CheckSpec<S>, event: Opt
     violation
 }
 
-/// The row of the checker with this name.
+/// Looks up the description of a checker by name.
 pub fn spec<S: System>(name: &str) -> Result<&'static CheckSpec<S>, UnknownCheck> {
     S::checks().iter().find(|spec| spec.name == name).ok_or_else(|| UnknownCheck { name: name.to_owned() })
 }

@@ -1,9 +1,10 @@
-//! A tiny system for the tests of the harness: a counter that survives crashes.
+//! A tiny system for testing the harness: a counter that must survive crashes.
 //!
-//! The step `add` raises the counter and syncs it to a disk. The step `crash` restarts the process
-//! from that disk. With a defect, the process does not sync, and a crash loses additions.
+//! The `add` step increments the counter and syncs it to a simulated disk. The `crash` step restarts the process from
+//! that disk. If a defect is enabled, the process skips the sync, so a crash loses additions.
 //!
-//! The functions that use generic code are inlined, so that they are compiled only for the tests.
+//! The functions that instantiate the harness's generic code are `#[inline]`, so that they are compiled only in the
+//! tests that call them.
 
 use std::{
     collections::BTreeSet,
@@ -25,7 +26,7 @@ use harness::{
     verdict::Class,
 };
 
-/// A counter that survives crashes.
+/// The system that the harness's own tests run: a counter that must survive crashes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Counter;
 
@@ -57,15 +58,18 @@ failpoints::defects! {
     }
 }
 
-/// With this test defect, the process does not sync its disk.
+/// The name of the test defect that makes the process skip syncing, so that a crash loses additions.
 const FORGETS_TO_SYNC: &str = "forgets-to-sync";
 
-/// With this test defect, a run takes some real time, so that a test can disturb it.
+/// The name of the test defect that makes each run sleep for half a second of real time, so that a test can interfere
+/// with it.
 const IS_SLOW: &str = "is-slow";
 
-/// After a restart, the counter is at least as high as before.
+/// The counter's only checker. It verifies that the value after a restart is at least the value after the last
+/// addition.
 #[derive(Default)]
 struct NoLostAddition {
+    /// The counter's value after the latest addition.
     added: u64,
     restarts: u64,
 }
@@ -103,6 +107,7 @@ impl System for Counter {
         if plan.test_defects.iter().any(|defect| defect == IS_SLOW) {
             std::thread::sleep(Duration::from_millis(500));
         }
+
         let header = Header::new(vec!["node".to_owned()], "");
         let recorder = match EventRecorder::new(plan, &header, options) {
             Ok(recorder) => recorder,
@@ -110,25 +115,29 @@ impl System for Counter {
         };
         let process = Arc::new(Process {
             steps: plan.steps.clone(),
-            syncs: syncs(plan),
+            syncs: syncs_to_disk(plan),
             leaks_entropy: std::env::args().any(|argument| argument == "--leak-entropy"),
             recorder,
             state: Mutex::default(),
         });
         let runner: Arc<dyn StepRunner> = process.clone();
         process.recorder.set_runner(Arc::downgrade(&runner));
+
         process.run();
         let recorded = process.recorder.recorded();
         let state = process.state();
-        for (path, text) in
-            [(&options.record, Some(state.trace.join("\n").into_bytes())), (&options.events, recorded.file.clone())]
-        {
-            if let (Some(path), Some(text)) = (path, text) {
-                std::fs::write(path, text).expect("the test can write the file");
+
+        let trace = state.trace.join("\n").into_bytes();
+        let files = [(&options.record, Some(trace)), (&options.events, recorded.file.clone())];
+        for (path, contents) in files {
+            if let (Some(path), Some(contents)) = (path, contents) {
+                std::fs::write(path, contents).expect("the test can write the file");
             }
         }
+
         let steps = state.trace.len() as u64;
-        Outcome::new(plan, Ended { steps, trace_hash: state.hash, simulated_ns: state.now_ns, failure: None }, recorded)
+        let ended = Ended { steps, trace_hash: state.hash, simulated_ns: state.now_ns, failure: None };
+        Outcome::new(plan, ended, recorded)
     }
 
     fn scenarios() -> &'static [&'static Scenario<Self>] {
@@ -182,13 +191,14 @@ impl System for Counter {
     }
 }
 
-/// The command line of the counter.
+/// Runs the Reenact command line with the counter as its system.
 #[inline]
 pub fn main() -> ExitCode {
     crate::cli::main::<Counter>()
 }
 
-/// A plan that fails.
+/// The text of a plan that must fail, because it crashes a counter that does not sync. Campaigns run it first, to
+/// verify that they detect failures.
 pub const CANARY: &str = "reenact = 1
 scenario = \"hand-written\"
 seed = \"1\"
@@ -200,6 +210,7 @@ steps = [
 ]
 ";
 
+/// The scenario that re-enacts the defect `counter-1`.
 static CRASHES: Scenario<Counter> = Scenario {
     name: "crashes",
     doc: "Additions, and a crash in between.",
@@ -209,9 +220,10 @@ static CRASHES: Scenario<Counter> = Scenario {
         check: "no-lost-addition",
         trigger: &["restarted"],
     }],
-    generate: crashes,
+    generate: generate_crashes,
 };
 
+/// The scenario that generates random plans.
 static SWARM: Scenario<Counter> = Scenario {
     name: "swarm",
     doc: "Random plans.",
@@ -222,64 +234,76 @@ static SWARM: Scenario<Counter> = Scenario {
     },
 };
 
-fn crashes(seed: u64, options: &GenerateOptions) -> Plan<Counter> {
+/// Generates a plan for the `crashes` scenario: one addition at the start, and then two more and a crash at random
+/// times within a second.
+fn generate_crashes(seed: u64, options: &GenerateOptions) -> Plan<Counter> {
     let mut stream = Seed::new(seed).split("crashes").stream();
-    let mut at = |action| Step { when: When::At(Nanos::millis(stream.range(1..=1_000))), action };
+    let mut at_random_time = |action| Step { when: When::At(Nanos::millis(stream.range(1..=1_000))), action };
     Plan {
         history: Some("counter-1".to_owned()),
         defects: options.defects.clone(),
         trigger: vec!["restarted".to_owned()],
         steps: vec![
             Step { when: When::At(Nanos::ZERO), action: Action::Add { by: 3 } },
-            at(Action::Add { by: 1 }),
-            at(Action::Crash { down: Nanos::millis(5) }),
-            at(Action::Add { by: 2 }),
+            at_random_time(Action::Add { by: 1 }),
+            at_random_time(Action::Crash { down: Nanos::millis(5) }),
+            at_random_time(Action::Add { by: 2 }),
         ],
         ..Plan::new("crashes", seed, ())
     }
 }
 
-/// A plan that passes.
+/// Returns a plan without steps, which always passes.
 pub fn plan(seed: u64) -> Plan<Counter> {
     Plan::new(HAND_WRITTEN, seed, ())
 }
 
-fn syncs(plan: &Plan<Counter>) -> bool {
+/// Whether the process syncs each addition. It does unless the plan enables a historical defect or `forgets-to-sync`.
+fn syncs_to_disk(plan: &Plan<Counter>) -> bool {
     plan.defects.is_empty() && !plan.test_defects.iter().any(|defect| defect == FORGETS_TO_SYNC)
 }
 
-/// The simulated process, which carries out the steps.
+/// The counter's one simulated process, which executes the steps of a plan.
 struct Process {
     steps: Vec<Step<Action>>,
+    /// Whether an addition reaches the disk.
     syncs: bool,
-    /// Whether the run depends on the kernel's randomness. Workers get this option from their parent.
+    /// Whether the trace includes real randomness, which makes the run nondeterministic. Workers receive
+    /// `--leak-entropy` from their parent.
     leaks_entropy: bool,
     recorder: Arc<EventRecorder<Counter>>,
-    state: Mutex<State>,
+    state: Mutex<ProcessState>,
 }
 
+/// The mutable state of the counter's simulated process: its clock, its pending steps, its value and its trace.
 #[derive(Default)]
-struct State {
+struct ProcessState {
     now_ns: u64,
-    /// The steps whose time is known, by time.
+    /// The pending steps whose time is known, as pairs of that time in nanoseconds and the step's index.
     due: BTreeSet<(u64, usize)>,
+    /// The counter's value in memory, which a crash loses.
     memory: u64,
+    /// The last synced value, which a restart reads.
     disk: u64,
+    /// One line for each reported fact.
     trace: Vec<String>,
+    /// The rolling hash of `trace`.
     hash: u64,
 }
 
 impl Process {
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, ProcessState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Executes the plan's steps in time order, until none is pending.
     fn run(&self) {
         for (position, step) in self.steps.iter().enumerate() {
             if let When::At(at) = step.when {
                 self.state().due.insert((at.0, position));
             }
         }
+
         self.recorder.begin(0);
         loop {
             let Some((at_ns, position)) = self.state().due.pop_first() else { break };
@@ -289,11 +313,13 @@ impl Process {
         self.recorder.finish(self.stamp());
     }
 
+    /// Returns the current position in the trace and the simulated time, with which the recorder labels an event.
     fn stamp(&self) -> Stamp {
         let state = self.state();
         Stamp { step: state.trace.len() as u64, time_ns: state.now_ns }
     }
 
+    /// Appends a fact to the trace and its hash, and passes it to the recorder, which runs the checker.
     fn report(&self, fact: Fact) {
         let mut state = self.state();
         let noise = if self.leaks_entropy { RandomState::new().hash_one(0) } else { 0 };
@@ -311,6 +337,7 @@ impl StepRunner for Process {
         let now_ns = self.state().now_ns;
         self.recorder.step_done(position, action, now_ns);
         self.recorder.fault(action.kind());
+
         let fact = match action {
             Action::Add { by } => {
                 let mut state = self.state();
@@ -328,6 +355,8 @@ impl StepRunner for Process {
             }
         };
         self.report(fact);
+
+        // Schedule the steps that follow this one. Plans number their steps from 1.
         self.recorder.start_waiting_after(position, now_ns);
         for (follower, step) in self.steps.iter().enumerate() {
             if let When::After { step: earlier, wait } = step.when

@@ -1,7 +1,7 @@
-//! A failure as data: what a checker found wrong, on which machine, and after which step.
+//! A failure as structured data: what was wrong, on which machine, and after which step.
 //!
-//! Code decides on these fields. The message is only for people, and the fingerprint only groups failures and matches
-//! the entries of `known`.
+//! Code must base its decisions on these fields. The message is only for people, and the fingerprint is only for
+//! grouping failures and matching `known` entries.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,90 +10,96 @@ use crate::{
     verdict::{Class, Verdict},
 };
 
-/// One failure of a run.
+// RENAME Failure -> ReportedFailure
+/// One failure in the result of a run, as structured data. It comes from a checker's violation, or from a verdict that
+/// no checker reported, such as a system that does not start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Failure {
-    /// The class.
+    /// The verdict class, such as safety or crash.
     pub class: Class,
-    /// The checker that reported the failure, or the name that reports show instead of a checker.
+    /// The checker that reported the failure, or the label that reports show in its place.
     pub check: String,
-    /// The fingerprint, by which failures are grouped.
+    /// The identifier by which failures are grouped.
     pub fingerprint: String,
-    /// The description for people.
+    /// The human-readable description.
     pub message: String,
-    /// The output of programs about the failure, such as the last error in a log, or the lines of a state that differ.
+    /// The program output that shows the failure, such as the last error in a log, or the lines of a state that differ.
     pub quoted: String,
-    /// Whether the failure is a cycle of transactions, which the page of a report draws.
+    /// Whether the failure is a dependency cycle between transactions, which the HTML report draws.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_cycle: bool,
-    /// The subject, the machine and the step of the failure.
+    // RENAME about -> details
+    /// The rule, subject, machine, exit status and step of the failure.
     #[serde(flatten)]
     pub about: About,
 }
 
-/// The details of a failure. A field is `None` if it does not apply, or if the checker does not know it. A saved plan
-/// records these fields.
+// RENAME About -> FailureDetails
+/// The details of a failure that a saved plan records in `[recorded.failure]`. A field is `None` if it does not apply,
+/// or if the checker does not know it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct About {
-    /// The rule of the checker that was broken.
+    /// The name of the checker's rule that was broken.
     pub rule: Option<String>,
-    /// The thing that the checker found wrong.
+    /// The thing that is wrong, such as a key or a test case.
     pub subject: Option<Subject>,
-    /// The machine or the client on which the failure showed.
+    /// The machine or client on which the failure was observed.
     pub machine: Option<String>,
-    /// The table of the system file that describes this machine.
+    /// The name of the section in the system file that describes this machine.
     pub machine_kind: Option<String>,
-    /// The status with which the program or the test exited.
+    /// The exit status of the program or test.
     pub exit_status: Option<i32>,
-    /// The number of the signal that ended the program.
+    /// The number of the signal that killed the program.
     pub signal: Option<i32>,
-    /// The number of the plan's step that last took effect on the machine, or else anywhere. Steps count from 1. This
-    /// is where to start looking, not a proven cause.
+    /// The number (from 1) of the last step that took effect on the machine, or anywhere if none did there. This is
+    /// where to start looking, not a proven cause.
     pub step: Option<usize>,
 }
 
-/// The thing that a checker found wrong.
+// RENAME Subject -> FailureSubject
+/// The thing that a checker found to be wrong, such as a key with a stale value or a failing test case.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Subject {
     /// The kind of thing.
     pub kind: SubjectKind,
-    /// The name or the value that tells it from others of its kind.
+    /// The name or value that distinguishes it from others of its kind.
     pub name: String,
-    /// For a kind of line, the invariant whose answer has such lines.
+    /// For [`SubjectKind::Line`], the invariant whose output contains such lines.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub invariant: Option<String>,
 }
 
-/// The kind of a subject.
+/// The kind of thing that a failure is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum SubjectKind {
     /// A key that clients read and write.
     Key,
-    /// An element of a set, a message of a queue, or an entry of a log.
+    /// An element of a set, a message in a queue, or an entry in a log.
     Element,
-    /// The lines of a state that begin with the same word.
+    /// The lines in an invariant's output that start with the same word.
     Line,
-    /// A case of a test.
+    /// A case in the user's test suite.
     TestCase,
-    /// A file that a program misses.
+    /// A file that a program needs and cannot find.
     File,
-    /// An invariant of the system file.
+    /// An invariant in the system file: a command whose output must satisfy a property.
     Invariant,
     /// An admin command or a procedure.
     Admin,
-    /// A text that the system file calls a failure if a log contains it.
+    /// A text that must not appear in any log, according to the system file.
     Alarm,
-    /// An assertion inside of a program, or a command of a test template.
+    /// An assertion inside a program, or a command of a test template.
     Assertion,
 }
 
 impl Failure {
-    /// The failure that a checker reported on a machine.
+    // RENAME of_violation -> from_violation
+    /// Converts a checker's violation. `machine` is the name of the machine on which it was observed, if any.
     pub(crate) fn of_violation(violation: &Violation, machine: Option<String>) -> Self {
         Self {
             class: violation.class,
@@ -106,9 +112,13 @@ impl Failure {
         }
     }
 
-    /// A failure that no checker reported, such as a system that does not start. A pass has none.
+    // RENAME of_verdict -> from_verdict
+    /// Converts a verdict, which gives no structured details. Returns `None` for a pass.
     pub(crate) fn of_verdict(verdict: &Verdict) -> Option<Self> {
-        (verdict.class != Class::Pass).then(|| Self {
+        if verdict.class == Class::Pass {
+            return None;
+        }
+        Some(Self {
             class: verdict.class,
             check: verdict.check.clone(),
             fingerprint: verdict.fingerprint.clone(),
@@ -119,27 +129,29 @@ impl Failure {
         })
     }
 
-    /// Returns a further failure that the same checker found at the same event, and on the same machine.
+    // RENAME further -> sibling
+    /// Creates the failure for an additional `violation` that the same checker found at the same event. It takes its
+    /// checker, class and machine from `self`.
     #[must_use]
     pub fn further(&self, violation: &Violation) -> Self {
         let violation = Violation { check: self.check.clone(), class: self.class, ..violation.clone() };
         Self::of_violation(&violation, self.about.machine.clone())
     }
 
-    /// Names the thing that the checker found wrong.
+    /// Sets the thing that is wrong, such as a key.
     #[must_use]
     pub fn with_subject(mut self, subject: impl Into<Option<Subject>>) -> Self {
         self.about.subject = subject.into();
         self
     }
 
-    /// Adds what programs printed about the failure.
+    /// Attaches the program output that shows the failure.
     #[must_use]
     pub fn quoting(self, text: &str) -> Self {
         Self { quoted: text.to_owned(), ..self }
     }
 
-    /// Says that the failure belongs to no single machine, for example because it concerns a whole history.
+    /// Clears the machine, for a failure that belongs to no single one, such as an anomaly in a whole history.
     #[must_use]
     pub fn without_machine(mut self) -> Self {
         self.about.machine = None;
@@ -148,19 +160,19 @@ impl Failure {
 }
 
 impl Subject {
-    /// The thing of this kind with this name.
+    /// Creates a subject from its kind and its name.
     pub fn new(kind: SubjectKind, name: &str) -> Self {
         Self { kind, name: name.to_owned(), invariant: None }
     }
 
-    /// The lines in the answer of an invariant whose first word is `kind`.
+    /// Creates the subject for the lines in an invariant's output whose first word is `kind`.
     pub fn line(invariant: &str, kind: &str) -> Self {
         Self { invariant: Some(invariant.to_owned()), ..Self::new(SubjectKind::Line, kind) }
     }
 }
 
 impl SubjectKind {
-    /// Every kind, with its name in files.
+    /// Each kind, with its name in the `[recorded.failure]` table of a plan.
     pub(crate) const NAMES: [(Self, &str); 9] = [
         (Self::Key, "key"),
         (Self::Element, "element"),

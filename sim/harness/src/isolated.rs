@@ -1,5 +1,8 @@
-//! The parts that systems on the simulated Linux machine share: the faults of its disks, and the request and the answer
-//! of a run in another process, which has namespaces of its own.
+//! The types shared by the systems that run on simulated Linux machines: installed programs and storage libraries.
+//!
+//! Each of their runs takes place in an *isolated process*, which has its own Linux namespaces. The worker sends that
+//! process a [`Request`], and [`Answer`] is a ready-made response type. This module also defines the disk faults that
+//! their plans can inject.
 
 use std::fmt::Display;
 
@@ -34,30 +37,32 @@ crate::closed_list! {
     }
 }
 
-/// A request for a run in an isolated process, which has namespaces of its own. `P` is the purpose of the run.
+/// The message that asks an isolated process (a child with its own namespaces) to run a plan.
 #[derive(Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Request<P> {
+    /// The plan as TOML text.
     plan: String,
-    /// The options of the run.
+    /// The options for the run.
     pub options: RunOptions,
-    /// The purpose of the run.
+    /// The system-specific part of the request, which says what the run is for.
     pub purpose: P,
 }
 
 impl<P> Request<P> {
-    /// The request for a plan.
+    /// Creates the request to run `plan`.
     pub fn new<S: System>(plan: &Plan<S>, options: &RunOptions, purpose: P) -> Self {
         Self { plan: plan.to_string(), options: options.clone(), purpose }
     }
 
-    /// Parses the plan of the request.
+    /// Parses the request's plan.
     #[doc(hidden)]
     pub fn plan<S: System>(&self) -> Result<Plan<S>, PlanError> {
         Plan::parse(&self.plan, &Vocabulary::of::<S>())
     }
 
-    /// Parses the plan of the request and passes it to `run`. If the plan cannot be parsed, the answer has no verdict.
+    /// Parses the request's plan and passes it to `run`. If parsing fails, returns an answer with a harness error
+    /// instead.
     pub fn answer<S: System, M: Default>(&self, run: impl FnOnce(&Plan<S>) -> Answer<M>) -> Answer<M> {
         match self.plan() {
             Ok(plan) => run(&plan),
@@ -66,21 +71,26 @@ impl<P> Request<P> {
     }
 }
 
-/// The result of a run in an isolated process. That process cannot write the user's files, so the answer has their
-/// contents.
+/// The response of an isolated process to a [`Request`]. That process cannot write to the user's files, so it returns
+/// the contents of the event file and the trace for the worker to write.
 #[derive(Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Answer<M> {
-    /// The outcome.
+    /// The outcome of the run.
     pub outcome: Outcome,
+    /// The contents of the event file, if the options asked for one.
     events: Option<Vec<u8>>,
+    /// The contents of the trace file.
     trace: String,
-    /// Further results, if the purpose asks for some.
+    /// System-specific results, if the request's purpose asks for any.
     pub more: M,
 }
 
-/// JSON for a value with megabytes of text. `Value` prints with the optimised code of its own crate. `to_string` of
-/// `serde_json` is generic, and would have the optimisation of this crate: none.
+// RENAME json_with_disks -> large_value_to_json
+/// Serializes a value that contains megabytes of text, such as disk images, faster than `serde_json::to_string` would.
+///
+/// That function is generic, so it would be compiled as part of this crate, without optimisation. Printing a
+/// `serde_json::Value` runs the optimised code in `serde_json` itself.
 pub(crate) fn json_with_disks(value: &impl Serialize) -> String {
     serde_json::to_value(value).expect("the value is plain data").to_string()
 }
@@ -92,8 +102,8 @@ impl<M: Default> From<Outcome> for Answer<M> {
 }
 
 impl<M: Default> Answer<M> {
-    /// The answer of a run that has ended. `trace` has all calls, if the options ask for them. After a violation, the
-    /// outcome keeps the `state` for the command `open`.
+    /// Creates the answer for a finished run. `trace` lists all system calls, if the options ask for that. If the run
+    /// ended in a violation, the outcome also stores the result of `state`, from which the `open` command starts.
     pub fn new<S: System, T: Serialize>(
         plan: &Plan<S>,
         ended: Ended,
@@ -109,18 +119,19 @@ impl<M: Default> Answer<M> {
         Self { outcome, events, trace, more: M::default() }
     }
 
-    /// Returns the answer for a run whose isolated process or simulated machine has failed. It has no verdict.
+    /// Creates an answer with a harness error, for a run whose isolated process or simulated machine failed.
     pub fn of_broken_machine(error: impl Display) -> Self {
         Outcome::harness("machine", error.to_string()).into()
     }
 
-    /// Adds further results.
+    /// Sets the system-specific results.
     #[must_use]
     pub fn with(self, more: M) -> Self {
         Self { more, ..self }
     }
 
-    /// Writes the files that the options ask for.
+    /// Writes the event file and the trace, if the options ask for them. Returns the run's outcome, or a harness error
+    /// if a write fails.
     pub fn write_files(self, options: &RunOptions) -> Outcome {
         options.write_files(self.outcome, self.events.as_deref(), self.trace.as_bytes())
     }

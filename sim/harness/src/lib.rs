@@ -1,8 +1,8 @@
-//! The part of Reenact that works for every system under test.
+//! The part of Reenact that all systems under test share.
 //!
-//! A system implements [`System`]: its steps, knobs, events, checkers and scenarios, and a function
-//! that runs one plan. The harness does the rest: it reads and prints plans, records events, runs
-//! the checkers and shrinks plans that fail.
+//! A system implements [`System`]. It lists its steps, knobs (the settings in a plan), events, checkers and scenarios,
+//! and provides a function that runs one plan. The harness does the rest: it parses and prints plans, records events,
+//! runs the checkers, and shrinks failing plans.
 //!
 //! ```text
 //!  seed --scenario--> Plan --System::run--> events --checkers--> Verdict --shrink--> smaller Plan
@@ -10,36 +10,39 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | [`system`] | the interface between the harness and a system |
-//! | [`plan`] | a plan as a value and as TOML text |
-//! | [`scenario`] | named generators of plans |
-//! | [`generate`] | random plans from the tables of a system |
-//! | [`event`] | the events that checkers see, and the files that hold them |
+//! | [`system`] | the traits that a system under test implements |
+//! | [`plan`] | all inputs to a run, as a value and as TOML text |
+//! | [`scenario`] | named plan generators |
+//! | [`generate`] | generates random plans from a system's kinds of steps |
+//! | [`event`] | the events that checkers see, and event files |
 //! | [`check`] | the checker framework |
 //! | [`recorder`] | passes each event of a run to checkers, triggers and waiting steps |
-//! | [`trigger`] | counts the events that a run must reach to prove anything |
-//! | [`evidence`] | the record of what runs have done and checked |
-//! | [`properties`] | the assertions of programs, and their results over many runs |
-//! | [`explored`] | the crash points and the pairs that runs have hit |
-//! | [`obligations`] | the declarations of a system file, and the evidence of runs for them |
-//! | [`report`] | the page that explains a run |
-//! | [`run`] | the options of a run, and its outcome as a system returns it |
-//! | [`result`] | the result of a run, as workers send it and commands use it |
-//! | [`failure`] | a failure as data: its subject, machine, exit status and step |
-//! | [`verdict`] | classes and fingerprints of outcomes |
-//! | [`registry`] | the tables of a system as `list` shows them |
-//! | [`renamed`] | old names, which plans and event files may still have |
-//! | [`any`] | systems and plans without their types |
+//! | [`trigger`] | counts the events that a run must reach to count as a pass |
+//! | [`evidence`] | counters for what runs did and checked |
+//! | [`properties`] | sums up the results of the assertions in the programs under test |
+//! | [`explored`] | sums up which crash points and other fault targets the runs hit |
+//! | [`obligations`] | sums up which declarations of a system file the runs exercised |
+//! | [`fact_shares`] | detects events that became much rarer than in a baseline |
+//! | [`costs`] | compares the costs of the same plans on two builds |
+//! | [`cases`] | the results of the test cases in a user's test suite |
+//! | [`report`] | the HTML page that explains a run |
+//! | [`run`] | the options of a run, and the outcome that a system returns |
+//! | [`result`] | the extended outcome that workers send to commands |
+//! | [`failure`] | a failure as structured data: its subject, machine, exit status and step |
+//! | [`verdict`] | the class and the fingerprint of an outcome |
+//! | [`registry`] | the rows that the `list` command prints |
+//! | [`renamed`] | old names that may still appear in plans and event files |
+//! | [`any`] | type-erased systems and plans |
 //! | [`cli`] | the command line |
 //! | [`shrink`] | finds a smaller plan that fails in the same way |
-//! | [`isolated`] | the request and the answer of a run in another process |
-//! | [`seed`] | seeds, named splits and random streams |
+//! | [`isolated`] | the request and response for a run in an isolated process |
+//! | [`seed`] | seeds, and the named random streams derived from them |
 //! | [`losses`] | finds the smallest set of unsynced writes whose loss reproduces a failure |
-//! | [`survival`] | power losses in plans and reports |
-//! | [`counter`] | a tiny system for the tests of the harness |
+//! | [`survival`] | the types that describe power losses in plans and reports |
+//! | [`counter`] | a tiny system for testing the harness |
 //!
-//! The harness knows no store and no simulator, so a system may run in any way, as long as its runs
-//! repeat exactly.
+//! The harness depends on neither the store nor a simulator. A system may execute its plans in any way, as long as its
+//! runs are deterministic.
 
 #[doc(hidden)]
 pub mod any;
@@ -85,11 +88,11 @@ pub mod system;
 pub mod trigger;
 pub mod verdict;
 
-// For the macros.
+// The exported macros use serde through this path, so their callers need not depend on it.
 #[doc(hidden)]
 pub use serde;
 
-// The module `counter` uses the macros, which name this crate as other crates do.
+// The exported macros refer to this crate as `harness`. This alias lets the `counter` module use them, too.
 extern crate self as harness;
 
 pub use seeds as seed;

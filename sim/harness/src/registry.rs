@@ -1,4 +1,5 @@
-//! The tables of a system as `list` shows them.
+//! Builds the rows that the `list` command prints from a system's tables: its scenarios, defects, checkers, failpoints,
+//! facts, steps and knobs.
 
 use serde::Serialize;
 
@@ -9,21 +10,21 @@ use crate::{
     system::System,
 };
 
-/// One row of a list.
+/// One row in the output of the `list` command, such as a scenario or a knob.
 #[derive(Clone, Debug, Serialize)]
 pub struct Entry {
-    /// The name.
+    /// The name of the listed item.
     pub name: String,
-    /// The description, in one sentence.
+    /// A one-sentence description.
     pub doc: String,
-    /// Further properties, as key and value.
+    /// Further attributes of the item, as pairs of a label and a value.
     pub details: Vec<(String, String)>,
-    /// A line to copy.
+    /// A usage example that the user can copy: a command line, or a line for a plan.
     pub line: String,
 }
 
 impl Entry {
-    /// A row without details.
+    /// Creates a row without details.
     pub fn new(name: impl Into<String>, doc: impl Into<String>, line: impl Into<String>) -> Self {
         Self { name: name.into(), doc: doc.into().trim().to_owned(), details: Vec::new(), line: line.into() }
     }
@@ -36,50 +37,57 @@ impl Entry {
     }
 }
 
-/// A list that only one system has, such as its releases.
+/// A named list that the `list` command can print, such as `steps` or a system's releases.
 pub struct List {
-    /// The argument of the command `list`.
+    /// The argument of `list` that selects this list.
     pub name: &'static str,
-    /// Makes the rows.
+    /// Builds the rows.
     pub entries: fn() -> Vec<Entry>,
 }
 
-/// Every list of a system.
+/// Returns all lists for a system: the standard ones, followed by its own [`System::lists`].
 pub fn lists<S: System>() -> Vec<List> {
     let mut lists = vec![
-        List { name: "scenarios", entries: all_scenarios::<S> },
+        List { name: "scenarios", entries: scenario_entries::<S> },
         List { name: "defects", entries: defects::<S> },
-        List { name: "checks", entries: checks::<S> },
-        List { name: "points", entries: failpoints::<S> },
-        List { name: "marks", entries: marks::<S> },
-        List { name: "facts", entries: facts::<S> },
-        List { name: "steps", entries: steps::<S> },
-        List { name: "knobs", entries: knobs::<S> },
+        List { name: "checks", entries: checker_entries::<S> },
+        List { name: "points", entries: failpoint_entries::<S> },
+        List { name: "marks", entries: coverage_mark_entries::<S> },
+        List { name: "facts", entries: fact_entries::<S> },
+        List { name: "steps", entries: step_entries::<S> },
+        List { name: "knobs", entries: knob_entries::<S> },
     ];
     lists.extend(S::lists());
     lists
 }
 
-/// Stands for a system file in lines to copy.
+// RENAME SYSTEM_FILE -> SYSTEM_FILE_PLACEHOLDER
+/// The placeholder for the system file in the example commands that `list` prints. If the user names a file, `list`
+/// substitutes its name.
 pub(crate) const SYSTEM_FILE: &str = "SYSTEM.toml";
 
-/// The command that runs plans of the system.
-fn run<S: System>() -> String {
+/// Returns the start of an example command line that runs the system's plans, such as `cargo reenact run`.
+fn run_command<S: System>() -> String {
     if S::NEEDS_SYSTEM_FILE { format!("{} run {SYSTEM_FILE}", S::command()) } else { format!("{} run", S::command()) }
 }
 
-fn all_scenarios<S: System>() -> Vec<Entry> {
+/// Returns the rows of `list scenarios`, with the upstream issues that each scenario re-enacts.
+fn scenario_entries<S: System>() -> Vec<Entry> {
     let entry = |scenario: &'static scenario::Scenario<S>| {
-        let entry = Entry::new(scenario.name, scenario.doc, format!("{} {}", run::<S>(), scenario.name));
-        scenario.histories.iter().fold(entry, |entry, history| entry.with(history.name, history.doc))
+        let mut entry = Entry::new(scenario.name, scenario.doc, format!("{} {}", run_command::<S>(), scenario.name));
+        for history in scenario.histories {
+            entry = entry.with(history.name, history.doc);
+        }
+        entry
     };
     scenario::all::<S>().map(entry).collect()
 }
 
-/// Historic defects, with the scenario that re-enacts each and the checker that must catch it.
+/// Returns the rows of `list defects`: the historical bugs, each with the scenario that re-enacts it and the checker
+/// that must catch it.
 pub fn defects<S: System>() -> Vec<Entry> {
     let entry = |defect: &'static failpoints::Defect| {
-        let entry = Entry::new(defect.id(), defect.doc(), format!("{} --defect {}", run::<S>(), defect.id()))
+        let entry = Entry::new(defect.id(), defect.doc(), format!("{} --defect {}", run_command::<S>(), defect.id()))
             .with("upstream", defect.upstream())
             .with("mechanism", defect.mechanism());
         match scenario::of_defect::<S>(defect.id()) {
@@ -90,9 +98,10 @@ pub fn defects<S: System>() -> Vec<Entry> {
     vocabulary::defects::<S>().map(entry).collect()
 }
 
-fn checks<S: System>() -> Vec<Entry> {
+/// Returns the rows of `list checks`, each with the option that disables the checker.
+fn checker_entries<S: System>() -> Vec<Entry> {
     let entry = |check: &crate::check::CheckSpec<S>| {
-        Entry::new(check.name, check.property, format!("{} --without-check {}", run::<S>(), check.name))
+        Entry::new(check.name, check.property, format!("{} --without-check {}", run_command::<S>(), check.name))
             .with("family", check.family)
             .with("class", check.class.as_str())
             .with("source", check.source)
@@ -100,7 +109,8 @@ fn checks<S: System>() -> Vec<Entry> {
     S::checks().iter().map(entry).collect()
 }
 
-fn failpoints<S: System>() -> Vec<Entry> {
+/// Returns the rows of `list points`: the places in the system's code where a step can inject a delay or an error.
+fn failpoint_entries<S: System>() -> Vec<Entry> {
     let entry = |site: &'static failpoints::Site| {
         let line = format!("{{ at = \"1s\", do = \"failpoint\", site = \"{}\", action = \"1*yield\" }}", site.name());
         Entry::new(site.name(), site.doc(), line)
@@ -110,7 +120,8 @@ fn failpoints<S: System>() -> Vec<Entry> {
     vocabulary::sites::<S>().map(entry).collect()
 }
 
-fn marks<S: System>() -> Vec<Entry> {
+/// Returns the rows of `list marks`: the named places in the system's code that a plan can require a run to reach.
+fn coverage_mark_entries<S: System>() -> Vec<Entry> {
     let entry = |site: &'static failpoints::Site| {
         Entry::new(site.name(), site.doc(), format!("trigger = [\"{}\"]", site.name()))
             .with("component", site.component())
@@ -118,7 +129,8 @@ fn marks<S: System>() -> Vec<Entry> {
     vocabulary::marks::<S>().map(entry).collect()
 }
 
-fn facts<S: System>() -> Vec<Entry> {
+/// Returns the rows of `list facts`: the events that a step can wait for, including file operations.
+fn fact_entries<S: System>() -> Vec<Entry> {
     let entry = |fact: FactSpec| {
         let fields: Vec<String> = fact.fields.iter().map(|(name, kind)| format!("{name}: {}", kind.name())).collect();
         let line = format!("on = {{ fact = \"{}\" }}, within = \"5s\"", fact.name);
@@ -127,30 +139,40 @@ fn facts<S: System>() -> Vec<Entry> {
     S::facts().into_iter().chain(event::file_events()).map(entry).collect()
 }
 
-/// The example of a step, with the processes of the system instead of `node-1` and so on.
-fn example<S: System>(kind: &Kind) -> String {
-    let (own, line) = (S::processes(), kind.example.to_owned());
-    if own.is_empty() || own.contains(&"node-1") {
-        return line;
+/// Returns the example for a kind of step, with `node-1` to `node-3` replaced by the names of the system's own
+/// processes.
+fn step_example<S: System>(kind: &Kind) -> String {
+    let processes = S::processes();
+    let mut example = kind.example.to_owned();
+    if processes.is_empty() || processes.contains(&"node-1") {
+        return example;
     }
-    (1..=3).zip(own.iter().cycle()).fold(line, |line, (number, name)| line.replace(&format!("node-{number}"), name))
+
+    for (number, name) in (1..=3).zip(processes.iter().cycle()) {
+        example = example.replace(&format!("node-{number}"), name);
+    }
+    example
 }
 
-fn steps<S: System>() -> Vec<Entry> {
+/// Returns the rows of `list steps`: the kinds of steps, each with its fields and their defaults.
+fn step_entries<S: System>() -> Vec<Entry> {
     let entry = |kind: &Kind| {
-        kind.fields.iter().fold(Entry::new(kind.name, kind.doc, example::<S>(kind)), |entry, field| {
-            let default = match field.default.map(|text| text()) {
+        let mut entry = Entry::new(kind.name, kind.doc, step_example::<S>(kind));
+        for field in kind.fields {
+            let default = match field.default.map(|print_default| print_default()) {
                 None => "required".to_owned(),
                 Some(text) if text.is_empty() => "optional".to_owned(),
                 Some(text) => format!("default {text}"),
             };
-            entry.with(field.name, format!("{} ({default}): {}", field.unit, field.doc.trim()))
-        })
+            entry = entry.with(field.name, format!("{} ({default}): {}", field.unit, field.doc.trim()));
+        }
+        entry
     };
     S::Action::KINDS.iter().map(entry).collect()
 }
 
-fn knobs<S: System>() -> Vec<Entry> {
+/// Returns the rows of `list knobs`: the settings that a plan can change, each with its unit, default and range.
+fn knob_entries<S: System>() -> Vec<Entry> {
     let entry = |knob: &crate::plan::KnobSpec| {
         Entry::new(knob.name, knob.doc, format!("knobs = {{ \"{}\" = {} }}", knob.name, knob.default))
             .with("unit", knob.default.unit())

@@ -1,31 +1,31 @@
-//! Names that have changed since a release.
+//! Names in plans and event files that changed after a release.
 //!
-//! Plans and event files that users keep may have the old names. Reenact reads them, prints a hint,
-//! and writes the new names.
+//! Users' saved files may still contain the old names. Reenact accepts them and prints a hint, but always writes the
+//! new names.
 
 use std::fmt;
 
-/// A name that has changed.
+/// The old and new name of a plan key, step, fact or field. It displays as the hint for the user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Renamed {
-    /// The kind of thing that has this name.
+    /// The kind of thing that was renamed.
     pub kind: NameKind,
-    /// The earlier name. Nothing else of this kind may have it.
+    /// The old name. It must not be reused for anything else of this kind.
     pub old: &'static str,
-    /// The present name.
+    /// The current name.
     pub new: &'static str,
 }
 
-/// A kind of thing with a name.
+/// The kinds of names that can be renamed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NameKind {
     /// A key at the top level of a plan.
     PlanKey,
     /// A kind of step.
     Step,
-    /// A fact, in plans and event files.
+    /// A fact (an event that a process reports), in plans and event files.
     Fact,
-    /// A field of every fact in event files of version 1.
+    /// A field name in any fact, in version 1 event files.
     FactField,
 }
 

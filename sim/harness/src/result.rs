@@ -1,7 +1,7 @@
-//! The result of a run, as workers send it and commands use it.
+//! The result of a run, as workers send it to commands.
 //!
-//! A [`RunResult`] owns the failures, the evidence and the notes of its run. The released type
-//! [`Outcome`](crate::Outcome) has no fields for them, so `released` converts at the edge of the crate.
+//! A [`RunResult`] extends the released [`Outcome`] type, which cannot gain fields, with structured failures, evidence
+//! and notes. The `released` module converts between the two wherever the released API is involved.
 
 mod released;
 
@@ -20,144 +20,162 @@ use crate::{
     verdict::Verdict,
 };
 
-/// The result of a run. It contains no real time and no path, so two runs of one plan have equal results.
+/// The result of a run. It contains no real times and no host paths, so two runs of the same plan have equal results.
 ///
-/// Its JSON has all fields of an `Outcome`, and the others are optional. So `compare` reads the replies of an earlier
-/// build's workers, from which it needs only the verdict and the statistics.
+/// Its JSON has all fields of an [`Outcome`], and the additional ones are optional. This lets `compare` read replies
+/// from the workers of an earlier build, of which it needs only the verdict and the statistics.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct RunResult {
-    /// The verdict: a pass, or the first failure with its place in the trace. Change it with `set_verdict`.
+    /// A pass, or the first failure and its position in the trace. Use `set_verdict` to change it, so that `failures`
+    /// stays consistent.
     pub verdict: Verdict,
-    /// The failures. The first one is that of the verdict, and the others showed at the same event.
+    /// The run's failures as structured data. The first one matches the verdict, and any others were found at the same
+    /// event.
     #[serde(default)]
     pub failures: Vec<Failure>,
-    /// The evidence of what the run did and checked.
+    /// Counters for what the run did and checked.
     #[serde(default)]
     pub evidence: Evidence,
-    /// The needs of a kept plan's failure that this run lacked, although it passed.
+    /// For a saved failing plan that now passes, the conditions of the original failure that this run did not meet.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unmet_needs: Vec<Term>,
-    /// The cases of a team's own test, if its runner has reported them.
+    /// The results of the cases in the user's test suite, if its test runner reported them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cases: Option<Vec<TestCase>>,
-    /// The system's notes about a failing run.
+    /// System-specific data about the run, which the system needs later to shrink or explain a failure.
     #[serde(default)]
     pub notes: Notes,
-    /// How often the run reached each trigger, in the order of the plan.
+    /// How many times the run reached each of the plan's triggers, in plan order.
     pub triggers: Vec<TriggerCount>,
     /// The statistics of the run.
     pub stats: RunStats,
     /// The rolling hash of the whole trace.
     #[serde(with = "crate::verdict::hex")]
     pub trace_hash: u64,
-    /// The last events, as text.
+    /// The last events of the run, as text.
     pub last_events: Vec<String>,
     /// A short timeline of the run, as text. Empty unless a checker reported a violation.
     #[serde(default)]
     pub timeline: Vec<String>,
-    /// The data of a report, if the options asked for it.
+    /// The data for the HTML report, if the options asked for it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<Box<RunHistory>>,
-    /// The parts of a report that only a failing run with [`RunOptions::report`](crate::RunOptions) collects.
+    /// The full timeline and the events that concern the failure's subject. Only a failing run with
+    /// [`RunOptions::report`](crate::RunOptions::report) collects them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub story: Option<Box<Story>>,
-    /// The contents of the file from which the command `open` starts, if the system has that command.
+    /// The contents of the state file from which the `open` command starts, if the system has that command.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<String>,
-    /// The power losses, if the options have other choices for them.
+    /// The writes that each power loss dropped. Empty unless [`RunOptions::losses`](crate::RunOptions::losses) is set.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub losses: Vec<PowerLoss>,
 }
 
-/// The course of a failing run, and of the subject of its failure.
+/// The detailed account of a failing run for its report: the full timeline, and what happened to the failure's subject
+/// (such as the key that was lost).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Story {
-    /// The timeline from the first step on, without gaps.
+    /// The complete timeline, starting at the first step.
     pub timeline: Vec<String>,
-    /// The subject in words, such as `job 14`. Empty if the run cannot follow it.
+    /// A description of the subject, such as `job 14`. Empty if the run cannot trace it.
     pub subject: String,
-    /// The events of the subject, and the faults among them.
+    /// The events that concern the subject, interleaved with the faults between them.
     pub lines: Vec<String>,
-    /// The positions of the steps that may have caused the failure, the most likely first.
+    /// The zero-based indices of the steps that may have caused the failure, most likely first.
     pub suspects: Vec<usize>,
-    /// Whether the subject is missing, and the run suggests that it may still come.
+    /// Whether the subject is missing, but other items in the run arrived late, so it might have appeared with more
+    /// time.
     pub may_be_late: bool,
 }
 
-/// The notes of a system about a failing run, for its own later use, such as the files that the run used. Only the
-/// system knows the type.
+// RENAME Notes -> SystemNotes
+/// Data that a system attaches to a run's result for its own later use, such as the files that the run used. The
+/// harness passes it along as opaque JSON.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Notes(serde_json::Value);
 
 impl RunResult {
-    /// The result of a run that has ended.
+    /// Builds the result of a finished run from how it ended and what the recorder collected.
     pub fn new<S: System>(plan: &Plan<S>, ended: Ended, record: Record) -> Self {
         let Record { run, evidence, failures, story } = record;
-        let mut result = Self { evidence, story, ..Self::with_fields_of(Outcome::new(plan, ended, run)) };
+        let mut result = Self { evidence, story, ..Self::from_outcome_fields(Outcome::new(plan, ended, run)) };
+        // The checkers know more about their failures than the verdict does.
         if !failures.is_empty() {
             result.failures = failures;
         }
         result
     }
 
-    /// The result of a run that never began, and so has no verdict.
+    /// Creates the result of a run that could not be performed, such as one with an invalid setup. Its class is
+    /// `harness`.
     pub fn harness(check: &str, detail: impl Into<String>) -> Self {
-        Self::with_fields_of(Outcome::harness(check, detail))
+        Self::from_outcome_fields(Outcome::harness(check, detail))
     }
 
-    /// Replaces the verdict and all failures by a verdict that no checker reported.
+    /// Replaces the verdict with one that no checker reported, and resets `failures` to match it.
     pub fn set_verdict(&mut self, verdict: Verdict) {
-        self.failures = Vec::from_iter(Failure::of_verdict(&verdict));
+        self.failures = Failure::of_verdict(&verdict).into_iter().collect();
         self.verdict = verdict;
     }
 
-    /// Adds a clause to the message of the first failure.
+    // RENAME add_clause -> append_to_message
+    /// Appends a semicolon and `clause` to the verdict's detail and to the first failure's message.
     pub fn add_clause(&mut self, clause: &str) {
-        let message = self.failures.first_mut().map(|failure| &mut failure.message);
-        for text in message.into_iter().chain([&mut self.verdict.detail]) {
-            text.extend(["; ", clause]);
+        if let Some(failure) = self.failures.first_mut() {
+            failure.message.extend(["; ", clause]);
         }
+        self.verdict.detail.extend(["; ", clause]);
     }
 
-    /// Keeps the state in which the run failed.
+    // RENAME keep_state -> set_state
+    /// Stores the state in which the run failed, such as its disks, as JSON for the `open` command.
     pub fn keep_state(&mut self, state: &impl Serialize) {
         self.state = Some(crate::isolated::json_with_disks(state));
     }
 
-    /// Whether another run of the same plan has ended in the same way. Only one of the two may have a story. A run that
-    /// real time has ended has no trace, and only its failure repeats.
+    /// Whether `other`, a second run of the same plan, had the same result.
+    ///
+    /// The story is ignored, because only one of the runs may have collected it. A run that was stopped after some real
+    /// time has no trace hash, so two such runs only need the same fingerprint.
     pub(crate) fn is_repeated_by(&self, other: &Self) -> bool {
-        let plain = |result: &Self| Self { story: None, ..result.clone() };
-        let has_no_trace = self.trace_hash == 0 && other.trace_hash == 0;
-        has_no_trace && self.verdict.fingerprint == other.verdict.fingerprint || plain(self) == plain(other)
+        let both_lack_trace = self.trace_hash == 0 && other.trace_hash == 0;
+        if both_lack_trace && self.verdict.fingerprint == other.verdict.fingerprint {
+            return true;
+        }
+
+        let without_story = |result: &Self| Self { story: None, ..result.clone() };
+        without_story(self) == without_story(other)
     }
 
-    /// The details of the first failure.
+    // RENAME about -> failure_details
+    /// Returns the rule, subject, machine and step of the first failure, or `None` if there is no failure.
     pub fn about(&self) -> Option<&About> {
         self.failures.first().map(|failure| &failure.about)
     }
 
-    /// The output of programs about the first failure.
+    // RENAME quoted -> quoted_output
+    /// Returns the program output that the first failure quotes, such as the last error in a log. It may be empty.
     pub fn quoted(&self) -> &str {
         self.failures.first().map_or("", |failure| &failure.quoted)
     }
 
-    /// Whether the run reached every trigger of its plan.
+    /// Whether the run reached every trigger of its plan, which a run must do to count as a pass.
     pub fn is_armed(&self) -> bool {
         self.triggers.iter().all(|trigger| trigger.count > 0)
     }
 }
 
 impl Notes {
-    /// Stores the notes of a system.
+    /// Serializes a system's notes.
     pub fn new(notes: &impl Serialize) -> Self {
         Self(serde_json::to_value(notes).expect("notes are plain data"))
     }
 
-    /// Returns the notes with their type, or empty ones if the run has none.
+    /// Deserializes the notes, or returns the default if the run has none. Panics if they are not a `T`.
     pub fn typed<T: DeserializeOwned + Default>(&self) -> T {
         Option::<T>::deserialize(&self.0).expect("a system reads only its own notes").unwrap_or_default()
     }

@@ -1,7 +1,7 @@
-//! The options and the outcome of a run.
+//! The options for a run, and its outcome.
 //!
-//! An outcome is what [`System::run`] returns. It contains no real time and no path, so that two runs of one plan have
-//! equal outcomes. Workers and commands use a [`RunResult`](crate::result::RunResult) instead.
+//! An [`Outcome`] is what [`System::run`] returns. It contains no real times and no host paths, so that two runs of the
+//! same plan have equal outcomes. Workers and commands use the richer [`RunResult`](crate::result::RunResult).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,54 +24,56 @@ use crate::{
     verdict::{Class, Verdict},
 };
 
-/// Defects of worker processes, which only tests switch on.
+/// The names of the test defects that make a worker process itself misbehave. Tests enable them to check that the
+/// harness copes with a lost worker.
 pub const WORKER_DEFECTS: &[&str] =
     &["worker-aborts", "worker-allocates", "worker-hangs", "worker-overflows-stack", "worker-panics"];
 
-/// The name that reports show instead of a checker if a run has used up its real time. Where such a run stops depends
-/// on the host, so two of them count as equal.
+/// The [`Verdict::check`] of a run that exceeded its real-time limit. Where such a run stops depends on the host, so
+/// any two of them count as equal.
 pub const RUN_TIMEOUT: &str = "run-timeout";
 
-/// The name that reports show instead of a checker if the files of a run have used up their space on the host.
+/// The [`Verdict::check`] of a run whose files exceeded the space that they may use on the host.
 #[doc(hidden)]
 pub const DISK_SPACE: &str = "disk-space";
 
-/// The name that reports show instead of a checker if no fault of a plan did anything.
+/// The [`Verdict::check`] of a run that proves nothing, because none of its plan's faults had any effect.
 pub(crate) const FAULTS_TOOK_EFFECT: &str = "faults-took-effect";
 
-/// How a run is observed. Only `redraw` and `losses` change the run itself.
+/// Controls what a run checks and records. Only `redraw` and `losses` change what happens in the run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunOptions {
-    /// Checkers that are left out, by name.
+    /// The names of the checkers to disable.
     pub without_checks: Vec<String>,
-    /// Leaves out all checkers, to measure their cost.
+    /// Disables all checkers, to measure how much time they cost.
     pub without_any_check: bool,
-    /// Writes the logs of the processes to standard error, filtered in `tracing`'s filter language.
+    /// Writes the processes' logs to standard error, using this `tracing` filter.
     pub log: Option<String>,
-    /// The file for the whole trace: frames, disk calls, timers and facts.
+    /// The file to which the run writes its whole trace: network frames, disk calls, timers and facts.
     pub record: Option<PathBuf>,
-    /// The file for the events that checkers see.
+    /// The file to which the run writes the events that checkers see.
     pub events: Option<PathBuf>,
-    /// Collects the data of a report in [`Outcome::history`].
+    /// Collects the data for the HTML report in [`Outcome::history`].
     #[serde(default)]
     pub report: bool,
-    /// Makes the run draw other random numbers from some time on.
+    /// Switches the run to different random numbers from a given time on.
     #[serde(default)]
     pub redraw: Option<Redraw>,
-    /// Halts the run at this time after its beginning, so that a debugger can look at it.
+    /// Halts the run this many simulated nanoseconds after its beginning, so that a debugger can inspect it.
     #[serde(default)]
     pub stop_at_ns: Option<u64>,
-    /// Replaces the random choices of what power losses lose. The outcome then describes all power losses.
+    /// Overrides the random choice of which unsynced writes each power loss drops. If this is set, even to an empty
+    /// map, [`Outcome::losses`] describes all power losses.
     #[serde(default)]
     pub losses: Option<OtherLosses>,
-    /// Lets the run skip the hash of its trace, which saves time. The hash is then 0.
+    /// Allows the run to skip hashing its trace, which saves time. The hash is then 0.
     #[serde(default)]
     pub without_hash: bool,
 }
 
 impl RunOptions {
-    /// Writes the events and the trace of a run, if the options name files for them. Returns the outcome of
-    /// the run, or the reason why a file cannot be written.
+    /// Writes a run's events and trace to the files that these options name, if any. Returns `outcome`, or a harness
+    /// error if a write fails.
     pub fn write_files(&self, outcome: Outcome, events: Option<&[u8]>, trace: &[u8]) -> Outcome {
         let events = self.events.as_ref().zip(events);
         let trace = self.record.as_ref().map(|path| (path, trace));
@@ -84,118 +86,119 @@ impl RunOptions {
     }
 }
 
-/// Other random numbers than those of the plan's seed, from some time on.
+/// Makes a run diverge from its plan's seed: from a given time on, it uses different random numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Redraw {
-    /// The true time from which on the numbers differ.
+    /// The simulator's time, in nanoseconds, from which the random numbers differ.
     pub at_ns: u64,
-    /// The seed of the other random numbers.
+    /// The seed for the new random numbers.
     pub seed: u64,
 }
 
-/// How often a run reached a trigger of its plan.
+/// How many times a run reached one of its plan's triggers, which are the events that it must reach to count as a pass.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TriggerCount {
-    /// The fact or the pattern.
+    /// The trigger as the plan spells it, such as the name of a fact or a pattern.
     pub fact: String,
-    /// The number of times.
+    /// The number of times that the run reached it.
     pub count: u64,
 }
 
 /// The statistics of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunStats {
-    /// Steps of the trace.
+    /// The number of steps in the trace. These are the simulator's steps, not the plan's.
     pub steps: u64,
-    /// Events that checkers saw.
+    /// The number of events that checkers saw.
     pub events: u64,
-    /// The checkers that had at least one event to check.
+    /// The names of the checkers that had something to check.
     pub checks_reached: Vec<String>,
-    /// Client operations that succeeded.
+    /// The number of client operations that succeeded.
     pub operations_committed: u64,
-    /// How often each kind of fault took effect.
+    /// How many times each kind of fault took effect.
     pub faults_fired: BTreeMap<String, u64>,
-    /// The costs of the run, apart from simulated time.
+    /// The costs of the run that `compare` examines, other than simulated time.
     #[serde(default, skip_serializing_if = "Costs::is_empty")]
     pub costs: Costs,
-    /// The steps of the plan that did nothing.
+    /// The plan's steps that had no effect.
     #[serde(default)]
     pub idle_steps: Vec<IdleStep>,
     /// Simulated time from the first to the last step, in nanoseconds.
     pub simulated_ns: u64,
-    /// When the steps of the plan began, in nanoseconds of simulated time.
+    /// The simulated time at which the plan's steps began, in nanoseconds.
     #[serde(default)]
     pub began_ns: u64,
-    /// Everything that the run reached.
+    /// The facts, failpoints, operations and states that the run reached.
     #[serde(default, flatten)]
     pub coverage: Coverage,
-    /// The knobs that the plan sets.
+    /// The names of the knobs (settings) that the plan sets.
     #[serde(default)]
     pub knobs_set: BTreeSet<String>,
 }
 
-/// The outcome of a run.
+/// The outcome of a run, as [`System::run`] returns it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outcome {
-    /// The verdict.
+    /// Whether the run passed, and if not, why.
     pub verdict: Verdict,
-    /// How often the run reached each trigger, in the order of the plan.
+    /// How many times the run reached each of the plan's triggers, in plan order.
     pub triggers: Vec<TriggerCount>,
     /// The statistics of the run.
     pub stats: RunStats,
     /// The rolling hash of the whole trace.
     #[serde(with = "crate::verdict::hex")]
     pub trace_hash: u64,
-    /// The last events, as text.
+    /// The last events of the run, as text.
     pub last_events: Vec<String>,
     /// A short timeline of the run, as text. Empty unless a checker reported a violation.
     #[serde(default)]
     pub timeline: Vec<String>,
-    /// The data of a report, if the options asked for it.
+    /// The data for the HTML report, if the options asked for it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<Box<RunHistory>>,
-    /// The state in which the run failed, as text, if the command `open` of the system can start
-    /// from it.
+    /// The serialized state in which the run failed, if the system's `open` command can start from it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<String>,
-    /// The power losses, if the options have other choices for them.
+    /// The writes that each power loss dropped. Empty unless [`RunOptions::losses`] is set.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub losses: Vec<PowerLoss>,
 }
 
-/// How a run ended, apart from violations.
+/// How a run ended, as the simulator saw it. [`Outcome::new`] combines this with what the checkers found.
 #[derive(Clone, Debug)]
 pub struct Ended {
-    /// Steps of the trace.
+    /// The number of steps in the trace.
     pub steps: u64,
     /// The rolling hash of the trace.
     pub trace_hash: u64,
-    /// Simulated time, in nanoseconds.
+    /// The simulated duration of the run, in nanoseconds.
     pub simulated_ns: u64,
     /// Why the run ended early, if it did.
     pub failure: Option<Failure>,
 }
 
-/// A failure that no checker reports, such as a system that does not start.
+/// A reason for ending a run early that does not come from a checker, such as a system that does not start.
 #[derive(Clone, Debug)]
 pub struct Failure {
-    /// The class of the verdict.
+    /// The class of the resulting verdict.
     pub class: Class,
-    /// The name that reports show instead of a checker.
+    /// The label that reports show in place of a checker's name.
     pub check: &'static str,
-    /// The description.
+    /// The human-readable description.
     pub detail: String,
 }
 
 impl Failure {
-    /// A failure of the harness itself.
+    /// Creates a failure of class [`Class::Harness`]: a problem with the setup or with Reenact, not a bug in the
+    /// system.
     pub fn harness(check: &'static str, detail: impl Into<String>) -> Self {
         Self { class: Class::Harness, check, detail: detail.into() }
     }
 }
 
 impl Outcome {
-    /// The outcome of a run that never began.
+    /// Creates the outcome of a run that could not be performed, such as one with an invalid setup. Its class is
+    /// [`Class::Harness`].
     pub fn harness(check: &str, detail: impl Into<String>) -> Self {
         Self {
             verdict: Verdict::harness(check, detail),
@@ -210,24 +213,27 @@ impl Outcome {
         }
     }
 
-    /// The outcome of a run. A violation takes precedence over a failure, and a failure over
-    /// triggers that the run never reached, and faults that did nothing.
+    /// Builds the outcome of a finished run. The first of these that applies decides the verdict: a checker's
+    /// violation, the failure in `ended`, a trigger that the run never reached, or that no fault had any effect.
+    /// Otherwise the run passes.
     pub fn new<S: System>(plan: &Plan<S>, ended: Ended, recorded: RecordedRun) -> Self {
         let Ended { steps, trace_hash, simulated_ns, failure } = ended;
-        let missed = recorded.triggers.iter().find(|(_, count)| *count == 0).map(|(name, _)| name.clone());
-        let other =
+        let missed_trigger = recorded.triggers.iter().find(|(_, count)| *count == 0).map(|(name, _)| name.clone());
+        let verdict_at_end =
             |class, check: &str, detail: String| Verdict::new(class, check, detail, steps, simulated_ns, trace_hash);
-        let verdict = match (&recorded.violation, failure, missed) {
-            (Some(record), ..) => Verdict::of_violation(record, trace_hash),
-            (None, Some(failure), _) => other(failure.class, failure.check, failure.detail),
-            (None, None, Some(name)) => {
-                other(Class::Unarmed, "triggers-reached", format!("the run never reached `{name}`"))
-            }
-            (None, None, None) if recorded.is_idle => {
-                other(Class::Unarmed, FAULTS_TOOK_EFFECT, "no fault of the plan did anything".to_owned())
-            }
-            (None, None, None) => Verdict::pass(steps, simulated_ns, trace_hash),
+
+        let verdict = if let Some(record) = &recorded.violation {
+            Verdict::of_violation(record, trace_hash)
+        } else if let Some(failure) = failure {
+            verdict_at_end(failure.class, failure.check, failure.detail)
+        } else if let Some(name) = missed_trigger {
+            verdict_at_end(Class::Unarmed, "triggers-reached", format!("the run never reached `{name}`"))
+        } else if recorded.is_idle {
+            verdict_at_end(Class::Unarmed, FAULTS_TOOK_EFFECT, "no fault of the plan did anything".to_owned())
+        } else {
+            Verdict::pass(steps, simulated_ns, trace_hash)
         };
+
         Self {
             verdict,
             triggers: recorded.triggers.into_iter().map(|(fact, count)| TriggerCount { fact, count }).collect(),
@@ -253,19 +259,20 @@ impl Outcome {
         }
     }
 
-    /// Returns the outcome as JSON. Crates that call this function and `from_json` do not compile serde's code again.
+    /// Serializes the outcome as JSON. Using this function and `from_json` saves other crates from compiling serde's
+    /// generic code again.
     #[inline(never)]
     pub fn to_json(&self) -> String {
         serde_json::to_string(self).expect("an outcome is plain data")
     }
 
-    /// Reads an outcome. `None` if the text is incomplete.
+    /// Parses an outcome from JSON. Returns `None` if the input is truncated or otherwise invalid.
     #[inline(never)]
     pub fn from_json(bytes: &[u8]) -> Option<Self> {
         serde_json::from_str(std::str::from_utf8(bytes).ok()?).ok()
     }
 
-    /// Whether the run reached every trigger of its plan.
+    /// Whether the run reached every trigger of its plan, which a run must do to count as a pass.
     pub fn is_armed(&self) -> bool {
         self.triggers.iter().all(|trigger| trigger.count > 0)
     }

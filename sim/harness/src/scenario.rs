@@ -1,59 +1,59 @@
-//! Scenarios: named generators of plans, with the upstream issues that they re-enact.
+//! Scenarios: named generators that turn a seed into a plan.
 //!
-//! A history is one upstream issue. A scenario with histories draws one for each seed, even if no
-//! defect is switched on, because the system has to survive the same events.
+//! A scenario can re-enact upstream bugs, each described by a [`History`]. It then picks one history for each seed,
+//! even if no defect is enabled, because the correct system has to survive the same events.
 
 use crate::{plan::Plan, system::System};
 
-/// A named generator of plans.
+/// A named generator that turns a seed into a plan.
 pub struct Scenario<S: System> {
     /// The name on the command line and in plans.
     pub name: &'static str,
-    /// The description, in one sentence.
+    /// A one-sentence description.
     pub doc: &'static str,
     /// The upstream issues that the scenario re-enacts.
     pub histories: &'static [History],
-    /// Makes the plan of a seed.
+    /// Generates the plan for a seed.
     pub generate: fn(seed: u64, options: &GenerateOptions) -> Plan<S>,
 }
 
-/// One upstream issue that a scenario re-enacts.
+/// An upstream issue that a scenario re-enacts. This is unrelated to the history of client operations that checkers
+/// examine.
 #[derive(Debug)]
 pub struct History {
-    /// The name of the issue, which is also the name of its defect: `tikv-11746`.
+    /// The name of the issue, such as `tikv-11746`, which is also the name of the defect that puts the bug back in.
     pub name: &'static str,
     /// The events that lead to the failure, in one sentence.
     pub doc: &'static str,
     /// The checker that must catch the defect.
     pub check: &'static str,
-    /// Events that a run must reach to prove anything. The system without the defect reaches them,
-    /// too.
+    /// The events that a run must reach to count as a pass. The system also reaches them without the defect.
     pub trigger: &'static [&'static str],
 }
 
-/// Options for a generator.
+/// The inputs to a scenario's generator, other than the seed.
 #[derive(Clone, Debug, Default)]
 pub struct GenerateOptions {
-    /// Historic defects that are switched on. If there are any, a seed draws only their histories.
+    /// The historical bugs to enable. If there are any, the generator picks only from their histories.
     pub defects: Vec<String>,
 }
 
-/// The scenarios that run without being named: those of the system, or random plans if it has none.
+/// Returns the scenarios to run if the user names none: the system's own scenarios, or random plans if it has none.
 pub fn catalog<S: System>() -> Vec<&'static Scenario<S>> {
     if S::scenarios().is_empty() { vec![S::swarm()] } else { S::scenarios().to_vec() }
 }
 
-/// Every scenario, with the one of random plans as the last.
+/// Returns all of the system's scenarios, ending with the one that generates random plans.
 pub fn all<S: System>() -> impl Iterator<Item = &'static Scenario<S>> {
     S::scenarios().iter().copied().chain([S::swarm()])
 }
 
-/// The scenario with this name.
+/// Looks up a scenario by name.
 pub fn find<S: System>(name: &str) -> Option<&'static Scenario<S>> {
     all::<S>().find(|scenario| scenario.name == name)
 }
 
-/// The scenario that re-enacts a defect, with its history.
+/// Returns the scenario that re-enacts `defect`, and its description of the upstream issue.
 pub fn of_defect<S: System>(defect: &str) -> Option<(&'static Scenario<S>, &'static History)> {
     S::scenarios().iter().find_map(|scenario| {
         let history = scenario.histories.iter().find(|history| history.name == defect)?;

@@ -1,4 +1,7 @@
-//! Power losses in plans and reports. The crate `disks` decides which changes survive one.
+//! The types that describe power losses in plans and reports.
+//!
+//! They are re-exported from the `disks` crate, which decides which file operations survive a power loss. This module
+//! also lets a plan step have a [`DiskModel`] field.
 
 pub use disks::{DiskModel, Lost, OtherLoss, OtherLosses, PowerLoss, Survivors};
 
@@ -8,9 +11,9 @@ impl Field for DiskModel {
     const UNIT: &'static str = "disk model";
 
     fn read(spot: &Spot<'_, '_>) -> Result<Self, PlanError> {
-        let words: Vec<&str> = Self::ALL.iter().map(|model| model.as_str()).collect();
-        let word = spot.word(Self::UNIT, &words)?;
-        Ok(*Self::ALL.iter().find(|model| model.as_str() == word).expect("the word is in the list"))
+        let names: Vec<&str> = Self::ALL.iter().map(|model| model.as_str()).collect();
+        let name = spot.word(Self::UNIT, &names)?;
+        Ok(*Self::ALL.iter().find(|model| model.as_str() == name).expect("the word is in the list"))
     }
 
     fn write(&self, out: &mut String) {

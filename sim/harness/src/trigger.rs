@@ -1,12 +1,14 @@
-//! Triggers: events that a run must reach to prove anything.
+//! Triggers: events that a run must reach to count as a pass.
 //!
-//! A trigger is the name of a fact, of a pattern of several events, or of a coverage mark in the
-//! code. It shows that the run reached a dangerous state, not that the system failed. A correct
-//! system reaches it too.
+//! A trigger shows that the run reached the dangerous state that its plan is meant to test. It does not mean that the
+//! system failed, because a correct system reaches it too. A trigger names one of three things:
+//! * a fact, which is an event that a process reports about itself;
+//! * a pattern of several events, from [`System::patterns`];
+//! * a coverage mark, which is a named place in the system's code.
 //!
-//! A trigger can demand an order, as in `snapshot-sent then merge-prepared`, and a process, as in `elected on store-1`.
-//! Only events since the beginning of the steps count, because the start of a cluster has elections and snapshots of
-//! its own.
+//! A trigger can also require an order, as in `snapshot-sent then merge-prepared`, or a particular process, as in
+//! `elected on store-1`. Only events after the plan's steps begin count, because a starting cluster has elections and
+//! snapshots of its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,80 +18,91 @@ use crate::{
     system::System,
 };
 
-/// Recognises a pattern of several events.
+/// A state machine that recognises a pattern of several events, for use as a trigger.
 pub trait EventPattern<S: System>: Send {
-    /// Processes an event. Returns true each time the pattern is complete.
+    /// Processes an event. Returns `true` each time the pattern is completed.
     fn on(&mut self, event: &Event<S>) -> bool;
 }
 
-/// One row of the table of patterns.
+/// Describes a pattern of events that plans can use as a trigger. [`System::patterns`] lists these.
 pub struct PatternSpec<S: System> {
-    /// The name in plans.
+    /// The pattern's name in plans.
     pub name: &'static str,
-    /// The meaning, in one sentence.
+    /// A one-sentence description.
     pub doc: &'static str,
     /// Creates the pattern's state for one run.
     pub make: fn() -> Box<dyn EventPattern<S>>,
 }
 
-/// The word between the parts of a trigger that demands an order.
+/// The keyword between the parts of a trigger that must occur in order, as in `snapshot-sent then merge-prepared`.
 const THEN: &str = "then";
 
-/// Returns the names in a trigger, in the order that it demands.
+/// Splits a trigger at the keyword `then`, and returns its parts in the order in which they must occur.
 pub(crate) fn parts(trigger: &str) -> Vec<String> {
     let words: Vec<&str> = trigger.split_whitespace().collect();
     words.split(|word| *word == THEN).map(|name| name.join(" ")).collect()
 }
 
-/// The text between a fact and the process that must report it.
+/// The separator between a fact and the process that must report it, as in the trigger `elected on store-1`.
 pub(crate) const ON: &str = " on ";
 
-/// A process that reports nothing.
-const NOBODY: NodeId = NodeId::MAX;
+/// A process id that no event has. A trigger that requires this process never matches.
+const NO_PROCESS: NodeId = NodeId::MAX;
 
-/// Splits one part of a trigger into its name and the process that it demands.
+/// Splits one part of a trigger, such as `elected on store-1`, into the name and the required process, if any.
 pub(crate) fn name_and_node(part: &str) -> (&str, Option<&str>) {
     part.split_once(ON).map_or((part, None), |(name, node)| (name, Some(node)))
 }
 
-/// The triggers of one plan.
+/// Counts how many times a run reaches each of its plan's triggers.
 pub struct Triggers<S: System> {
-    watched: Vec<Watched<S>>,
+    states: Vec<TriggerState<S>>,
 }
 
-struct Watched<S: System> {
+/// The progress of one trigger (an event, or a sequence such as `a then b`, that a run must reach) during a run.
+struct TriggerState<S: System> {
+    /// The whole trigger, as the plan spells it.
     name: String,
+    /// How many times the trigger was reached. This stays 0 if `last` is a coverage mark, whose hits are counted
+    /// elsewhere.
     count: u64,
-    /// The events that must come before the last one.
-    before: Vec<Watch<S>>,
-    /// The number of those that have come in their order.
-    seen: usize,
-    last: Watch<S>,
-    /// The hits that the last part had when it began to count, if it is a coverage mark.
+    /// The parts that must match, in order, before `last` counts.
+    prerequisites: Vec<Matcher<S>>,
+    /// How many of the `prerequisites` have matched so far.
+    matched: usize,
+    /// The final part, each match of which counts once the prerequisites are met.
+    last: Matcher<S>,
+    /// If `last` is a coverage mark, its hit count at the time when the prerequisites were met. Only later hits count.
+    /// `None` until then.
     earlier_hits: Option<u64>,
 }
 
-enum Watch<S: System> {
+/// Recognises one part of a trigger, such as `snapshot-sent` in `snapshot-sent then merge-prepared`.
+enum Matcher<S: System> {
+    /// A pattern of several events, which the system defines.
     Pattern(Box<dyn EventPattern<S>>),
-    /// A fact, by its position in the list of facts, and the process that must report it.
+    /// A fact, by its index in [`System::facts`], and the process that must report it, if the trigger names one.
     Fact(usize, Option<NodeId>),
-    /// A coverage mark. It is no event, so the processes count it.
+    /// A coverage mark: a named place in the system's code. Reaching it produces no event, so the processes count its
+    /// hits themselves.
     Mark(String),
 }
 
-impl<S: System> Watch<S> {
+impl<S: System> Matcher<S> {
+    /// Resolves one part of a trigger to a pattern or else a fact. Any other name is taken to be a coverage mark.
     fn new(part: String, facts: &[FactSpec], nodes: &[String]) -> Self {
         if let Some(spec) = S::patterns().iter().find(|spec| spec.name == part) {
             return Self::Pattern((spec.make)());
         }
         let (name, node) = name_and_node(&part);
-        let number = |node| nodes.iter().position(|own| own == node).map_or(NOBODY, |at| at as NodeId);
+        let node_id = |node| nodes.iter().position(|name| name == node).map_or(NO_PROCESS, |index| index as NodeId);
         match facts.iter().position(|fact| fact.name == name) {
-            Some(index) => Self::Fact(index, node.map(number)),
+            Some(index) => Self::Fact(index, node.map(node_id)),
             None => Self::Mark(part),
         }
     }
 
+    /// Whether `event` completes this part of the trigger. A coverage mark never matches an event.
     #[inline]
     fn matches(&mut self, event: &Event<S>) -> bool {
         match (self, &event.body) {
@@ -97,9 +110,10 @@ impl<S: System> Watch<S> {
             (Self::Fact(index, node), Body::Node(fact)) => {
                 *index == S::fact_index(fact) && node.is_none_or(|node| node == event.node)
             }
-            // A plan names a process to describe its incident. What happens during the recovery is not part of that.
+            // A trigger that names a process describes the incident, not the recovery. So it stops matching once all
+            // faults have ended.
             (Self::Fact(_, Some(node)), Body::Simulator(SimulatorEvent::Healed {})) => {
-                *node = NOBODY;
+                *node = NO_PROCESS;
                 false
             }
             (Self::Fact(..) | Self::Mark(_), _) => false,
@@ -107,72 +121,89 @@ impl<S: System> Watch<S> {
     }
 }
 
-impl<S: System> Watched<S> {
+impl<S: System> TriggerState<S> {
+    /// Feeds an event to all parts of the trigger. Returns `true` if it matches the last part, and earlier events
+    /// already matched all prerequisites.
     #[inline]
-    fn is_reached(&mut self, event: &Event<S>) -> bool {
-        let next = self.seen;
-        // Patterns need all events, even before it is their turn.
-        for (position, watch) in self.before.iter_mut().enumerate() {
-            self.seen += usize::from(watch.matches(event) && position == next);
+    fn advance(&mut self, event: &Event<S>) -> bool {
+        let next = self.matched;
+        // Patterns keep state, so every matcher must see every event, even if its part is not the next one.
+        for (position, matcher) in self.prerequisites.iter_mut().enumerate() {
+            if matcher.matches(event) && position == next {
+                self.matched += 1;
+            }
         }
-        self.last.matches(event) && next == self.before.len()
+        self.last.matches(event) && next == self.prerequisites.len()
     }
 }
 
 impl<S: System> Triggers<S> {
-    /// Watches triggers. Each name is a pattern of the system's table, a fact or a coverage mark.
+    /// Starts counting the triggers in `names`, each of which refers to patterns, facts or coverage marks. A trigger
+    /// that requires a particular process never matches.
     pub fn new(names: &[String], facts: &[FactSpec]) -> Self {
         Self::among(names, facts, &[])
     }
 
-    /// Watches triggers that may name one of these processes.
+    // RENAME among -> with_processes
+    /// Starts counting the triggers in `names`. They may require one of the processes in `nodes`, as the trigger
+    /// `elected on store-1` does.
     pub(crate) fn among(names: &[String], facts: &[FactSpec], nodes: &[String]) -> Self {
-        let watch = |name: &String| {
-            let mut before: Vec<_> = parts(name).into_iter().map(|part| Watch::new(part, facts, nodes)).collect();
-            let last = before.pop().expect("every text has a part");
-            let earlier_hits = before.is_empty().then_some(0);
-            Watched { name: name.clone(), count: 0, before, seen: 0, last, earlier_hits }
+        let new_state = |name: &String| {
+            let mut prerequisites: Vec<_> =
+                parts(name).into_iter().map(|part| Matcher::new(part, facts, nodes)).collect();
+            let last = prerequisites.pop().expect("every text has a part");
+            let earlier_hits = prerequisites.is_empty().then_some(0);
+            TriggerState { name: name.clone(), count: 0, prerequisites, matched: 0, last, earlier_hits }
         };
-        Self { watched: names.iter().map(watch).collect() }
+        Self { states: names.iter().map(new_state).collect() }
     }
 
-    /// Forgets all that the run has reached before its steps.
+    /// Resets all progress when the plan's steps begin, so that the cluster's startup does not count. `hits` returns
+    /// the current hit count of a coverage mark.
     pub(crate) fn begin(&mut self, hits: &dyn Fn(&str) -> u64) {
-        for watched in &mut self.watched {
-            (watched.count, watched.seen, watched.earlier_hits) = (0, 0, None);
+        for trigger in &mut self.states {
+            trigger.count = 0;
+            trigger.matched = 0;
+            trigger.earlier_hits = None;
         }
         self.begin_marks(hits);
     }
 
-    /// Lets the coverage marks count whose turn has come. `hits` returns the present hits of a mark.
+    // RENAME begin_marks -> start_counting_marks
+    /// Starts counting for each trigger that ends in a coverage mark and whose earlier parts have now all matched.
+    /// `hits` returns the current hit count of a mark. Call this after each event.
     #[inline]
     pub(crate) fn begin_marks(&mut self, hits: &dyn Fn(&str) -> u64) {
-        for watched in &mut self.watched {
-            if let (Watch::Mark(name), None) = (&watched.last, watched.earlier_hits) {
-                watched.earlier_hits = (watched.seen == watched.before.len()).then(|| hits(name));
+        for trigger in &mut self.states {
+            if let (Matcher::Mark(name), None) = (&trigger.last, trigger.earlier_hits)
+                && trigger.matched == trigger.prerequisites.len()
+            {
+                trigger.earlier_hits = Some(hits(name));
             }
         }
     }
 
-    /// Counts the triggers that this event reaches.
+    /// Counts the triggers that this event completes.
     #[inline]
     pub fn on(&mut self, event: &Event<S>) {
-        for watched in &mut self.watched {
-            watched.count += u64::from(watched.is_reached(event));
+        for trigger in &mut self.states {
+            if trigger.advance(event) {
+                trigger.count += 1;
+            }
         }
     }
 
-    /// Returns for each trigger the last event that reaches it, of those that `counts` accepts. An
-    /// event is named by its position.
+    /// Replays `events`, and returns the position of the last event that completed each trigger. Only positions that
+    /// `is_eligible` accepts are considered.
     pub(crate) fn last_reached<'a>(
         mut self,
         events: impl Iterator<Item = (usize, &'a Event<S>)>,
-        counts: impl Fn(usize) -> bool,
+        is_eligible: impl Fn(usize) -> bool,
     ) -> BTreeSet<usize> {
-        let mut last = vec![None; self.watched.len()];
+        let mut last = vec![None; self.states.len()];
         for (position, event) in events {
-            for (watched, last) in self.watched.iter_mut().zip(&mut last) {
-                if watched.is_reached(event) && counts(position) {
+            for (trigger, last) in self.states.iter_mut().zip(&mut last) {
+                if trigger.advance(event) && is_eligible(position) {
                     *last = Some(position);
                 }
             }
@@ -180,14 +211,16 @@ impl<S: System> Triggers<S> {
         last.into_iter().flatten().collect()
     }
 
-    /// How often the run reached each trigger. `points` has the hits of coverage marks.
+    /// Returns each trigger with the number of times that the run reached it. `points` holds the total hit counts of
+    /// the coverage marks.
     pub fn counts(&self, points: &BTreeMap<String, u64>) -> Vec<(String, u64)> {
-        let count = |watched: &Watched<S>| match &watched.last {
-            Watch::Mark(name) => {
-                points.get(name).zip(watched.earlier_hits).map_or(0, |(all, earlier)| all.saturating_sub(earlier))
-            }
-            Watch::Pattern(_) | Watch::Fact(..) => watched.count,
+        let count = |trigger: &TriggerState<S>| match &trigger.last {
+            Matcher::Mark(name) => match (points.get(name), trigger.earlier_hits) {
+                (Some(total_hits), Some(earlier_hits)) => total_hits.saturating_sub(earlier_hits),
+                _ => 0,
+            },
+            Matcher::Pattern(_) | Matcher::Fact(..) => trigger.count,
         };
-        self.watched.iter().map(|watched| (watched.name.clone(), count(watched))).collect()
+        self.states.iter().map(|trigger| (trigger.name.clone(), count(trigger))).collect()
     }
 }

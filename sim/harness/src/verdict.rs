@@ -1,8 +1,8 @@
-//! The verdict of a run: a class, the checker that decided, and a fingerprint.
+//! The verdict of a run: its class, the checker that decided it, and a fingerprint.
 //!
-//! Failures with the same fingerprint form a group. A violation brings its own fingerprint,
-//! made of checker, rule and site. The fingerprint of any other failure is made of its text,
-//! without numbers, ids, keys and times, which change from run to run.
+//! Commands group failures by fingerprint. A checker's violation has a fingerprint made of the checker, the rule and
+//! the site. For any other failure, the fingerprint is derived from its message, by masking the numbers, ids, keys and
+//! times that change from run to run.
 
 use std::fmt;
 
@@ -10,7 +10,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::recorder::ViolationRecord;
 
-/// The class of a verdict.
+/// The maximum number of characters of a message that go into a fingerprint.
+const NORMALIZED_CHARS_MAX: usize = 120;
+
+/// The class of a verdict: a pass, a kind of bug in the system under test, or a reason why the run proves nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Class {
@@ -18,26 +21,26 @@ pub enum Class {
     Pass,
     /// The system broke a safety property.
     Safety,
-    /// The system did not converge after all faults had ended.
+    /// The system did not converge after all faults ended.
     Liveness,
-    /// A process panicked, failed, or used the host instead of its environment.
+    /// A process panicked, failed, or accessed the real host instead of its simulated environment.
     Crash,
-    /// The run passed, but never reached a trigger of its plan, or no fault of the plan did anything.
-    /// So it proves nothing.
+    /// The run found no violation, but it proves nothing. For example, it never reached one of its plan's triggers, or
+    /// none of its faults had any effect.
     Unarmed,
-    /// A checker ran out of its budget.
+    /// A checker ran out of budget before it could decide.
     Inconclusive,
-    /// The run has no verdict: its set-up is wrong, its worker process was lost, its trace does not repeat, or
-    /// Reenact has a bug.
+    /// The run says nothing about the system: its setup is wrong, its worker process was lost, it is not deterministic,
+    /// or Reenact has a bug.
     Harness,
 }
 
 impl Class {
-    /// Every class.
+    /// All classes, in declaration order.
     pub const ALL: &[Self] =
         &[Self::Pass, Self::Safety, Self::Liveness, Self::Crash, Self::Unarmed, Self::Inconclusive, Self::Harness];
 
-    /// The name in files.
+    /// Returns the name of the class in files and reports.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Pass => "pass",
@@ -50,12 +53,12 @@ impl Class {
         }
     }
 
-    /// Whether the system under test has a bug.
+    /// Whether the run found a bug in the system under test.
     pub const fn is_violation(self) -> bool {
         matches!(self, Self::Safety | Self::Liveness | Self::Crash)
     }
 
-    /// Whether the run proves nothing.
+    /// Whether the run proves nothing, because it is neither a pass nor a violation.
     pub const fn is_void(self) -> bool {
         matches!(self, Self::Unarmed | Self::Inconclusive | Self::Harness)
     }
@@ -67,16 +70,17 @@ impl fmt::Display for Class {
     }
 }
 
-/// The verdict of a run.
+/// Whether a run passed, and if not, why and at which point.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Verdict {
-    /// The class.
+    /// Whether this is a pass, a violation, or a run that proves nothing.
     pub class: Class,
-    /// The checker that reported the failure; empty for a pass.
+    /// The checker that reported the failure, or a label such as `run-timeout` if none did. Empty for a pass.
     pub check: String,
-    /// The description, beginning with the rule and the site; empty for a pass.
+    /// The human-readable description. For a checker's violation, it starts with the rule and the site. Empty for a
+    /// pass.
     pub detail: String,
-    /// The fingerprint, by which failures are grouped; empty for a pass.
+    /// The identifier by which failures are grouped. Empty for a pass.
     pub fingerprint: String,
     /// The step of the trace at which the verdict was reached.
     pub step: u64,
@@ -88,20 +92,28 @@ pub struct Verdict {
 }
 
 impl Verdict {
-    /// A pass.
+    /// Creates the verdict of a run that passed. `trace` is the hash of its trace.
     pub fn pass(step: u64, time_ns: u64, trace: u64) -> Self {
-        let empty = String::new;
-        Self { class: Class::Pass, check: empty(), detail: empty(), fingerprint: empty(), step, time_ns, trace }
+        Self {
+            class: Class::Pass,
+            check: String::new(),
+            detail: String::new(),
+            fingerprint: String::new(),
+            step,
+            time_ns,
+            trace,
+        }
     }
 
-    /// A failure that `check` reports.
+    /// Creates the verdict for a failure that is not a checker's [`Violation`](crate::check::Violation). Its
+    /// fingerprint is derived from `check` and `detail`.
     pub fn new(class: Class, check: &str, detail: impl Into<String>, step: u64, time_ns: u64, trace: u64) -> Self {
         let detail = detail.into();
         let fingerprint = fingerprint(check, &detail);
         Self { class, check: check.to_owned(), detail, fingerprint, step, time_ns, trace }
     }
 
-    /// A checker reported a violation, which brings its own fingerprint.
+    /// Creates the verdict for a checker's violation, which supplies its own fingerprint.
     pub fn of_violation(record: &ViolationRecord, trace: u64) -> Self {
         let violation = &record.violation;
         Self {
@@ -115,54 +127,41 @@ impl Verdict {
         }
     }
 
-    /// A run without a verdict and without a trace.
+    /// Creates a verdict of class [`Class::Harness`] for a run that left no trace, such as one that could not start.
     pub fn harness(check: &str, detail: impl Into<String>) -> Self {
         Self::new(Class::Harness, check, detail, 0, 0, 0)
     }
 }
 
-/// The fingerprint of a failure: the checker, and the first line of the detail without values.
+/// Derives a fingerprint from a failure's message: `check`, followed by the first line of `detail` as [`normal`] masks
+/// it.
 pub fn fingerprint(check: &str, detail: &str) -> String {
-    match normal(detail) {
-        detail if detail.is_empty() => check.to_owned(),
-        detail => format!("{check}: {detail}"),
-    }
+    let normalized = normal(detail);
+    if normalized.is_empty() { check.to_owned() } else { format!("{check}: {normalized}") }
 }
 
-/// The first line of a text without numbers, ids, paths and values in backticks, at most 120
-/// characters.
+/// Normalizes a message for use in a fingerprint. Returns at most 120 characters of its first line, with `#` in place
+/// of whatever varies between runs: numbers, ids, paths with digits, and values in backticks.
 ///
-/// A word with a digit becomes `#` as a whole, such as a hash or `k0042`. A dash ends a word, so
-/// `store-1` becomes `store-#`.
+/// A word that contains a digit, such as a hash or `k0042`, is masked as a whole. A dash ends a word, so `store-1`
+/// becomes `store-#`.
 pub fn normal(text: &str) -> String {
-    let mut normal = String::new();
-    for (position, word) in text.lines().next().unwrap_or("").split(' ').enumerate() {
-        if position > 0 {
-            normal.push(' ');
-        }
-        // A path with a digit becomes `#` as a whole, because files of one kind may have different
-        // names.
-        let bare = word.trim_matches(|c: char| !c.is_alphanumeric());
-        match bare.contains('/') && bare.contains(|c: char| c.is_ascii_digit()) {
-            true => normal.push_str(&word.replace(bare, "#")),
-            false => normal.push_str(word),
-        }
-    }
-    let normal = without_values(&normal);
-    // Lists of different lengths must give one fingerprint, so `#, #, #` becomes `#`.
-    let mut words: Vec<&str> = Vec::new();
-    for word in normal.split_whitespace() {
-        let bare = |word: &str| word.chars().all(|c| !c.is_alphabetic());
-        if bare(word) && words.last().is_some_and(|last| bare(last)) {
-            continue;
-        }
-        words.push(word);
-    }
-    words.join(" ").chars().take(120).collect::<String>().trim_end().to_owned()
+    let first_line = text.lines().next().unwrap_or("");
+    let masked = mask_values(&mask_paths(first_line));
+
+    // Lists of different lengths must give the same fingerprint, so consecutive words without letters, such as
+    // `#, #, #`, are reduced to the first.
+    let has_no_letters = |word: &str| !word.chars().any(char::is_alphabetic);
+    let mut words: Vec<&str> = masked.split_whitespace().collect();
+    words.dedup_by(|word, previous| has_no_letters(word) && has_no_letters(previous));
+
+    let truncated: String = words.join(" ").chars().take(NORMALIZED_CHARS_MAX).collect();
+    truncated.trim_end().to_owned()
 }
 
-/// The stable part of an error message such as `store: file is corrupt: checksum`: the clauses up
-/// to the first one with several words. The clauses after it may differ from run to run.
+/// Returns the stable part of a chained error message such as `store: file is corrupt: checksum`. That is the
+/// [normalized](normal) message up to and including its first clause with several words, because later clauses may
+/// differ from run to run.
 pub fn cause(text: &str) -> String {
     let mut clauses = Vec::new();
     for clause in normal(text).split(": ") {
@@ -174,53 +173,74 @@ pub fn cause(text: &str) -> String {
     clauses.join(": ")
 }
 
-fn without_values(text: &str) -> String {
-    let mut normal = String::new();
-    let mut rest = text.chars().peekable();
-    while let Some(c) = rest.next() {
+/// Replaces each path that contains a digit with a single `#`, because files of the same kind, such as snapshots, may
+/// have quite different names. Punctuation around the path is kept.
+fn mask_paths(line: &str) -> String {
+    let mask = |word: &str| {
+        let path = word.trim_matches(|c: char| !c.is_alphanumeric());
+        if path.contains('/') && path.contains(|c: char| c.is_ascii_digit()) {
+            word.replace(path, "#")
+        } else {
+            word.to_owned()
+        }
+    };
+    let words: Vec<String> = line.split(' ').map(mask).collect();
+    words.join(" ")
+}
+
+/// Replaces the values in a message with `#`: each word that contains a digit, and each text in backticks that does not
+/// look like an identifier. Identifiers are kept, without their backticks.
+fn mask_values(text: &str) -> String {
+    let mut masked = String::new();
+    let mut chars = text.chars().peekable();
+    while let Some(c) = chars.next() {
         match c {
-            // Text in backticks is a value or an identifier.
             '`' => {
-                let mut inner = String::new();
-                while let Some(next) = rest.next_if(|next| *next != c) {
-                    inner.push(next);
+                let mut quoted = String::new();
+                while let Some(next) = chars.next_if(|next| *next != '`') {
+                    quoted.push(next);
                 }
-                rest.next();
-                // An identifier is part of the message and stays.
-                let is_value = |c: char| c.is_ascii_digit() || c.is_whitespace() || c == '#';
-                match inner.contains(is_value) || inner.is_empty() {
-                    true => normal.push('#'),
-                    false => normal.push_str(&inner),
+                // Skip the closing backtick.
+                chars.next();
+
+                let indicates_value = |c: char| c.is_ascii_digit() || c.is_whitespace() || c == '#';
+                if quoted.contains(indicates_value) || quoted.is_empty() {
+                    masked.push('#');
+                } else {
+                    masked.push_str(&quoted);
                 }
             }
             c if c.is_alphanumeric() => {
                 let mut word = String::from(c);
-                while let Some(next) = rest.next_if(|next| next.is_alphanumeric() || *next == '_') {
+                while let Some(next) = chars.next_if(|next| next.is_alphanumeric() || *next == '_') {
                     word.push(next);
                 }
-                match word.contains(|c: char| c.is_ascii_digit()) {
-                    true => normal.push('#'),
-                    false => normal.push_str(&word),
+
+                if word.contains(|c: char| c.is_ascii_digit()) {
+                    masked.push('#');
+                } else {
+                    masked.push_str(&word);
                 }
             }
-            other => normal.push(other),
+            other => masked.push(other),
         }
     }
-    normal
+    masked
 }
 
-/// A hash in JSON: sixteen hexadecimal digits, because some JSON readers round large numbers.
+/// Serializes a 64-bit hash as sixteen hexadecimal digits, because some JSON readers round large numbers. Use it with
+/// `#[serde(with = "…")]`.
 pub mod hex {
     use serde::{Deserialize, Deserializer, Serializer, de::Error};
 
-    /// Writes the hash.
-    pub fn serialize<S: Serializer>(hash: &u64, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_str(&format!("{hash:016x}"))
+    /// Writes the hash as a hexadecimal string.
+    pub fn serialize<S: Serializer>(hash: &u64, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&format!("{hash:016x}"))
     }
 
-    /// Reads the hash.
-    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
-        let text = String::deserialize(from)?;
+    /// Parses the hash from a hexadecimal string.
+    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
+        let text = String::deserialize(deserializer)?;
         u64::from_str_radix(&text, 16).map_err(|_| D::Error::custom(format!("`{text}` is not a hexadecimal hash")))
     }
 }

@@ -1,17 +1,18 @@
-//! Converts between a [`RunResult`] and the released type [`Outcome`], for the released functions.
+//! Converts between [`RunResult`] and the released type [`Outcome`], for the functions that take or return the latter.
 //!
-//! An outcome has its evidence among the counts of its failpoints, and says no more about its failure than the verdict
-//! does. It has no notes.
+//! An `Outcome` stores its evidence among the failpoint counts in `points_reached`. It has no notes, and describes its
+//! failure only by the verdict, so converting to it loses information.
 
 use super::{Notes, RunResult};
 use crate::{check::CYCLE, evidence::Evidence, failure::Failure, run::Outcome};
 
 impl RunResult {
-    /// Moves the fields of an outcome into a result, and interprets none of them.
-    pub(super) fn with_fields_of(outcome: Outcome) -> Self {
+    /// Moves the fields of an outcome into a result, and derives the only failure from the verdict. Unlike
+    /// `From<Outcome>`, it neither extracts evidence from the failpoint counts nor parses the fingerprint.
+    pub(super) fn from_outcome_fields(outcome: Outcome) -> Self {
         let Outcome { verdict, triggers, stats, trace_hash, last_events, timeline, history, state, losses } = outcome;
         Self {
-            failures: Vec::from_iter(Failure::of_verdict(&verdict)),
+            failures: Failure::of_verdict(&verdict).into_iter().collect(),
             evidence: Evidence::default(),
             unmet_needs: Vec::new(),
             cases: None,
@@ -32,9 +33,10 @@ impl RunResult {
 
 impl From<Outcome> for RunResult {
     fn from(outcome: Outcome) -> Self {
-        let mut result = Self::with_fields_of(outcome);
+        let mut result = Self::from_outcome_fields(outcome);
         result.evidence = Evidence::take(&mut result.stats.coverage.points_reached);
-        // The fingerprint of a violation is `CHECKER/RULE` or `CHECKER/RULE/SITE`.
+
+        // An outcome names the broken rule only in its fingerprint: `CHECKER/RULE` or `CHECKER/RULE/SITE`.
         if let Some(failure) = result.failures.first_mut()
             && let Some(rest) = result.verdict.fingerprint.strip_prefix(&format!("{}/", failure.check))
         {
@@ -62,12 +64,12 @@ mod tests {
     use crate::evidence::Row;
 
     #[test]
-    fn an_outcome_keeps_its_evidence_and_its_failpoints_through_a_result() {
+    fn evidence_and_failpoint_counts_round_trip_through_a_result() {
         let mut outcome = Outcome::harness("transactions", "");
         outcome.verdict.fingerprint = "transactions/G1c/cycle".to_owned();
         outcome.stats.coverage.points_reached = [("a-failpoint".to_owned(), 2), (Row::Needless(3).key(), 1)].into();
         let result = RunResult::from(outcome.clone());
-        assert_eq!(Vec::from_iter(result.stats.coverage.points_reached.keys()), ["a-failpoint"]);
+        assert_eq!(result.stats.coverage.points_reached.keys().collect::<Vec<_>>(), ["a-failpoint"]);
         assert_eq!(result.evidence.count(&Row::Needless(3)), 1);
         assert_eq!(result.failures[0].about.rule.as_deref(), Some("G1c"));
         assert!(result.failures[0].is_cycle);
@@ -75,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn a_result_and_an_outcome_read_each_other_from_json() {
+    fn results_and_outcomes_can_parse_each_others_json() {
         let outcome = Outcome::harness("check", "detail");
         let result: RunResult = serde_json::from_str(&outcome.to_json()).expect("the new fields are optional");
         assert_eq!(result.verdict, outcome.verdict);
