@@ -1,7 +1,8 @@
-//! Linux's constants and structures on x86-64, under Linux's names, and the types of arguments.
+//! Linux's x86-64 constants and structures, mostly under Linux's own names, and basic types such as [`Errno`].
 //!
-//! The constants come from `linux-raw-sys`; `names.rs` lists them. The structures stand here, because their pointers
-//! lead into the memory of the program. A test compares them with those of `linux-raw-sys`.
+//! `build.rs` copies the constants that `names.rs` lists from `linux-raw-sys`. The structures are redefined here,
+//! because their pointers refer to the program's memory and must therefore be [`Ptr`]s. A test compares their layouts
+//! with those in `linux-raw-sys`.
 
 #![allow(non_upper_case_globals, reason = "Linux calls its numbers `__NR_read`")]
 
@@ -9,7 +10,7 @@ use crate::guest::{Bytes, Plain, Ptr};
 
 include!(concat!(env!("OUT_DIR"), "/abi.rs"));
 
-// These are not in `linux-raw-sys`.
+// `linux-raw-sys` lacks these constants.
 pub const ARCH_SET_GS: u32 = 0x1001;
 pub const ARCH_GET_GS: u32 = 0x1004;
 pub const ARCH_SET_CPUID: u32 = 0x1012;
@@ -37,16 +38,19 @@ pub const UDP_CORK: u32 = 1;
 pub const UDP_SEGMENT: u32 = 103;
 pub const UDP_GRO: u32 = 104;
 
+/// The number of nanoseconds in a second.
 pub const SECOND_NS: u64 = 1_000_000_000;
 
-/// The number of an error.
+/// A Linux error number, such as `EINVAL`. It is positive; a system call returns its negation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Errno(pub u16);
 
-/// The result of a call.
+/// The result of a system call: by default, its non-negative return value or an error number.
 pub type Result<T = usize> = core::result::Result<T, Errno>;
 
-/// Declares structures of the kernel.
+/// Declares `repr(C)` kernel structures that implement [`Plain`], so that they can be copied to and from the program.
+///
+/// Fields of the same type share one declaration. Padding must be spelled out as fields, or the build fails.
 macro_rules! structures {
     ($($(#[$note:meta])* struct $name:ident { $($($field:ident),+: $kind:ty;)* })*) => {$(
         $(#[$note])*
@@ -54,7 +58,7 @@ macro_rules! structures {
         #[derive(Clone, Copy, PartialEq)]
         pub struct $name { $($(pub $field: $kind,)+)* }
 
-        // SAFETY: the assertion proves that all fields are plain, and that they fill the structure.
+        // SAFETY: the assertion below checks that every field is `Plain`, and that the structure has no padding.
         unsafe impl Plain for $name {
             const HAS_POINTERS: bool = false $(|| <$kind as Plain>::HAS_POINTERS)*;
         }
@@ -69,7 +73,7 @@ structures! {
         st_dev, st_ino, st_nlink: u64; st_mode, st_uid, st_gid, __pad0: u32; st_rdev, st_size, st_blksize, st_blocks: u64;
         st_atime, st_mtime, st_ctime: Timespec; __unused: [u64; 3];
     }
-    /// Its times are `statx_timestamp`, which has the bytes of a [`Timespec`].
+    /// `struct statx`. Linux declares the times as `statx_timestamp`, whose bytes match those of a [`Timespec`].
     struct Statx {
         stx_mask, stx_blksize: u32; stx_attributes: u64; stx_nlink, stx_uid, stx_gid: u32; stx_mode, __spare0: u16;
         stx_ino, stx_size, stx_blocks, stx_attributes_mask: u64; stx_atime, stx_btime, stx_ctime, stx_mtime: Timespec;
@@ -81,8 +85,9 @@ structures! {
     }
     struct Elf64Ehdr { e_ident: [u8; 24]; e_entry, e_phoff: usize; e_shoff: [u8; 16]; e_phnum: u16; rest: [u16; 3]; }
     struct Elf64Phdr { p_type, p_flags: u32; p_offset, p_vaddr, p_paddr, p_filesz, p_memsz, p_align: usize; }
+    /// The header of the ring buffer from which a program reads Linux AIO completions. [`IoEvent`]s follow it.
     struct AioRing { id, nr, head, tail, magic, compat_features, incompat_features, header_length: u32; }
-    /// `aio_buf` includes `aio_nbytes`.
+    /// `struct iocb`: one Linux AIO request. `aio_buf` covers both the address and Linux's `aio_nbytes` field.
     struct Iocb {
         aio_data: u64; aio_key, aio_rw_flags: u32; aio_lio_opcode, aio_reqprio: u16; aio_fildes: i32; aio_buf: Bytes;
         aio_offset, aio_reserved2: i64; aio_flags: u32; aio_resfd: i32;
@@ -102,20 +107,22 @@ structures! {
     }
 
     struct Sigaction { sa_handler: usize; sa_flags: u64; sa_restorer: usize; sa_mask: u64; }
-    /// For most reasons, `details` are a process and a user, and `value` is a value or the status of a child.
+    /// `siginfo_t`. For most values of `si_code`, `details` holds the sender's PID and UID, and `value` holds either
+    /// `si_value` or a child's status.
     struct Siginfo { si_signo, si_errno: u32; si_code, __pad0: i32; details: [u32; 2]; value: u64; rest: [u64; 12]; }
-    /// The beginning of `struct sigevent`.
+    /// The leading fields of `struct sigevent`, which says how a POSIX timer notifies its process.
     struct Sigevent { sigev_value: u64; sigev_signo, sigev_notify, sigev_notify_thread_id, __pad0: u32; }
-    /// `stack_t`. Only the lower half of the flags counts.
+    /// `stack_t`: an alternate signal stack. Only the low 32 bits of `ss_flags` are meaningful; the rest is padding.
     struct Stack { ss_sp, ss_flags, ss_size: u64; }
-    /// `struct sigcontext`.
+    /// `struct sigcontext`: the registers that the kernel saves when it delivers a signal. `fault` covers the segment
+    /// selectors, `err`, `trapno`, `oldmask` and `cr2`.
     struct Registers {
         r8, r9, r10, r11, r12, r13, r14, r15, rdi, rsi, rbp, rbx, rdx, rax, rcx, rsp, rip, eflags: usize;
         fault: [usize; 5]; fpstate: Ptr<u8>; reserved: [usize; 8];
     }
-    /// `struct ucontext`.
+    /// `struct ucontext`: the registers, signal stack and signal mask that a thread resumes with after a handler.
     struct Context { uc_flags, uc_link: u64; uc_stack: Stack; registers: Registers; uc_sigmask: u64; }
-    /// `struct rt_sigframe`: the part of the stack that the kernel prepares for a handler.
+    /// `struct rt_sigframe`: the data that the kernel pushes for a signal handler. `pretcode` is the return address.
     struct Frame { pretcode: usize; uc: Context; info: Siginfo; }
 
     struct Msghdr {
@@ -123,7 +130,8 @@ structures! {
         msg_flags, __pad1: u32;
     }
     struct Mmsghdr { msg_hdr: Msghdr; msg_len, __pad0: u32; }
-    /// `struct cmsghdr` with one descriptor.
+    // RENAME Rights -> ScmRights
+    /// An `SCM_RIGHTS` control message (`struct cmsghdr`) that passes exactly one file descriptor.
     struct Rights { cmsg_len: usize; cmsg_level, cmsg_type, fd, __pad0: i32; }
     struct SockaddrIn { sin_family: u16; sin_port: [u8; 2]; sin_addr: [u8; 4]; __pad: [u8; 8]; }
     struct SockaddrIn6 { sin6_family: u16; sin6_port: [u8; 2]; sin6_flowinfo: u32; sin6_addr: [u8; 16]; sin6_scope_id: u32; }
@@ -132,7 +140,7 @@ structures! {
     struct Ucred { pid, uid, gid: u32; }
     struct Ifreq { ifr_name: [u8; IFNAMSIZ]; ifr_ifru: [u8; 24]; }
     struct Ifconf { ifc_len, __pad0: u32; ifc_req: Ptr<Ifreq>; }
-    /// As Linux 6.1 has it.
+    /// `struct tcp_info`, with the size that it has in Linux 6.1.
     struct TcpInfo {
         tcpi_state: u8; details: [u8; 7]; tcpi_rto, tcpi_ato, tcpi_snd_mss, tcpi_rcv_mss, tcpi_unacked, tcpi_sacked: u32;
         counts: [u32; 9]; tcpi_rtt, tcpi_rttvar, tcpi_snd_ssthresh, tcpi_snd_cwnd, tcpi_advmss: u32; rest: [u32; 36];
@@ -141,33 +149,37 @@ structures! {
     struct SockFprog { len: usize; filter: Ptr<SockFilter>; }
 }
 
-/// A descriptor.
+/// A file descriptor number. It does not own the file, and may be invalid or a special value such as `AT_FDCWD`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fd(pub i32);
 
 impl Fd {
-    /// Its place in a table of descriptors. A negative one lies beyond each table.
+    /// Returns the descriptor as an index into a per-descriptor table. A negative one is out of bounds for any table.
     pub fn index(self) -> usize {
         self.0 as usize
     }
 }
 
 impl Timespec {
+    // RENAME of -> from_ns
     pub fn of(ns: u64) -> Self {
         Self { tv_sec: (ns / SECOND_NS) as i64, tv_nsec: (ns % SECOND_NS) as i64 }
     }
 
+    /// Converts to nanoseconds without validation: negative fields count as zero, and the result saturates.
     pub fn ns(self) -> u64 {
         (self.tv_sec.max(0) as u64).saturating_mul(SECOND_NS).saturating_add(self.tv_nsec.max(0) as u64)
     }
 
-    /// The nanoseconds, if the time is well-formed.
+    /// Converts to nanoseconds. Fails with `EINVAL` if a field is negative, or if `tv_nsec` is a second or more.
     pub fn checked_ns(self) -> Result<u64> {
         if self.tv_sec < 0 || !(0..SECOND_NS as i64).contains(&self.tv_nsec) { Err(EINVAL) } else { Ok(self.ns()) }
     }
 }
 
 impl Timeval {
+    // RENAME of -> from_ns
+    /// Converts from nanoseconds, rounding down to whole microseconds.
     pub fn of(ns: u64) -> Self {
         let Timespec { tv_sec, tv_nsec } = Timespec::of(ns);
         Self { tv_sec, tv_usec: tv_nsec / 1000 }
@@ -179,18 +191,20 @@ impl Timeval {
 }
 
 impl Stat {
-    /// Whether the file is of a kind, such as `S_IFREG`.
-    pub fn is(&self, kind: u32) -> bool {
-        self.st_mode & S_IFMT == kind
+    /// Whether the file has the given type, such as `S_IFREG`.
+    pub fn is(&self, file_type: u32) -> bool {
+        self.st_mode & S_IFMT == file_type
     }
 }
 
 impl Stack {
+    /// The value that `sigaltstack` reports for a thread without an alternate signal stack.
     pub const NONE: Self = Self { ss_sp: 0, ss_flags: SS_DISABLE, ss_size: 0 };
 
-    /// Whether a stack pointer is on this stack.
-    pub fn holds(&self, pointer: usize) -> bool {
-        (pointer as u64).wrapping_sub(self.ss_sp).wrapping_sub(1) < self.ss_size
+    // RENAME holds -> contains
+    /// Whether a stack pointer is on this stack. Stacks grow down, so the top address counts, and the bottom does not.
+    pub fn holds(&self, stack_pointer: usize) -> bool {
+        (stack_pointer as u64).wrapping_sub(self.ss_sp).wrapping_sub(1) < self.ss_size
     }
 }
 
@@ -203,7 +217,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn structures_have_the_layout_of_linux() {
+    fn structure_layouts_match_linux() {
         macro_rules! compare {
             ($($ours:ty = $theirs:ty: $($field:ident)*;)*) => {$(
                 assert_eq!(size_of::<$ours>(), size_of::<$theirs>(), stringify!($ours));
@@ -228,13 +242,13 @@ mod tests {
             SockaddrUn = net::sockaddr_un: sun_path;
             SockFprog = ptrace::sock_fprog: filter;
         }
-        // The `ifreq` of linux-raw-sys is too large, so only its field can be compared.
+        // The `ifreq` of linux-raw-sys is too large, so compare only the field offset.
         assert_eq!(offset_of!(Ifreq, ifr_ifru), offset_of!(net::ifreq, ifr_ifru));
         assert_eq!(offset_of!(TcpInfo, tcpi_advmss), offset_of!(net::tcp_info, tcpi_advmss));
     }
 
     #[test]
-    fn a_malformed_time_is_refused() {
+    fn malformed_times_are_rejected() {
         assert_eq!(Timeval { tv_sec: 2, tv_usec: 999_999 }.timespec().checked_ns(), Ok(2_999_999_000));
         for (tv_sec, tv_usec) in [(-1, 0), (0, -1), (0, 1_000_000), (0, i64::MAX)] {
             assert_eq!(Timeval { tv_sec, tv_usec }.timespec().checked_ns(), Err(EINVAL));

@@ -1,14 +1,21 @@
-//! Puts `int3` at the entries of functions, counts the entries, and lets threads wait there.
+//! Sets `int3` breakpoints at function entries, to count the entries and to stop a thread when a plan step is waiting
+//! for that function.
 //!
-//! An entry that no step awaits takes no time and draws no number. If its breakpoint is still needed, the thread does
-//! the first instruction as a single step, and the shim then puts the breakpoint back. One that is no longer needed
-//! goes when a thread next meets it. Code with breakpoints stays writable, because two calls of `mprotect` would double
-//! the cost of an entry.
+//! The harness lists the functions in `Breakpoints::points`, and a `point` in this module is an index into that table.
+//! A *watch* is a plan step that waits for a function. When one is due, the thread yields to the harness, which may
+//! *hold* it, that is, suspend it while the other threads keep running.
+//!
+//! An entry that no step is waiting for takes no simulated time and uses no random numbers. To continue, the shim
+//! restores the original instruction. If the breakpoint is still needed, it single-steps that instruction and puts the
+//! `int3` back. An obsolete breakpoint is thus removed the next time that a thread hits it. Code with breakpoints stays
+//! writable, because two `mprotect` calls would double the cost of a hit.
 
 mod goroutines;
 mod returns;
 
-use self::{goroutines::Parked, returns::Returns};
+use core::ops::Range;
+
+use self::{goroutines::HeldGoroutines, returns::AwaitedReturns};
 use crate::{
     calls::limits::exempt,
     kernel::{
@@ -16,244 +23,322 @@ use crate::{
         processor::Key,
         schedule::LISTS_FUNCTIONS,
     },
-    patches, places,
+    patches,
     prelude::*,
-    spins::{self, TRAP},
-    stalls,
+    spins::{self, TRAP_FLAG},
+    stall_points, stalls,
 };
 
+/// The opcode of the one-byte breakpoint instruction.
 pub const INT3: u8 = 0xcc;
+
+/// The opcode of the instruction that pushes the flags register.
 const PUSHF: u8 = 0x9c;
 
-/// A mapping of a file with breakpoints.
+/// An executable mapping of a file that contains functions with breakpoints.
 #[derive(Clone, Copy)]
-struct Code {
-    at: usize,
+struct CodeMapping {
+    address: usize,
     length: usize,
-    offset: usize,
+    /// The position in the file of the mapping's first byte.
+    file_offset: usize,
+    /// The `PROT_*` flags with which the program mapped the file.
     protection: u32,
-    /// The range of the points of the file.
+    /// The start and end of this file's functions in the run's `Breakpoints::points` table.
     points: [usize; 2],
 }
 
-/// The breakpoints of a process.
-pub struct Armed {
-    code: [Code; MAPPED],
-    code_used: usize,
-    /// The generation of the model whose breakpoints the code has.
-    generation: u64,
-    /// The counted entries whose breakpoints [`prune`] has looked at.
-    pruned: usize,
-    /// The breakpoint to put back after a single step, and whether the thread made such steps before.
-    stepping: Option<(usize, bool)>,
-    parked: Parked,
-    returns: Returns,
+/// A single step over an instruction whose breakpoint is temporarily removed.
+#[derive(Clone, Copy)]
+struct StepOver {
+    /// The address at which to put the breakpoint back after the step.
+    address: usize,
+    /// Whether the CPU's trap flag was already set, in which case it must stay set after the step.
+    was_single_stepping: bool,
 }
 
-impl Armed {
+/// One process's state for function breakpoints: where they are mapped, and which threads are stopped at them.
+pub struct ProcessBreakpoints {
+    /// The mapped files that contain breakpoints. Only the first `mapping_count` entries are valid.
+    mappings: [CodeMapping; MAPPED],
+    mapping_count: usize,
+    /// The value of `Breakpoints::generation` when this process last set its breakpoints. The harness increments that
+    /// counter when more functions need one.
+    generation: u64,
+    /// How many entries of the run's log of counted function entries [`prune`] has already processed.
+    pruned_entries: usize,
+    /// The single step over a breakpoint that is in progress, if any.
+    step_over: Option<StepOver>,
+    held_goroutines: HeldGoroutines,
+    awaited_returns: AwaitedReturns,
+}
+
+impl ProcessBreakpoints {
+    /// The state of a process without breakpoints.
     pub const NONE: Self = Self {
-        code: [Code { at: 0, length: 0, offset: 0, protection: 0, points: [0; 2] }; MAPPED],
-        code_used: 0,
+        mappings: [CodeMapping { address: 0, length: 0, file_offset: 0, protection: 0, points: [0; 2] }; MAPPED],
+        mapping_count: 0,
         generation: 0,
-        pruned: 0,
-        stepping: None,
-        parked: Parked::NONE,
-        returns: Returns::NONE,
+        pruned_entries: 0,
+        step_over: None,
+        held_goroutines: HeldGoroutines::NONE,
+        awaited_returns: AwaitedReturns::NONE,
     };
 
-    /// Whether the thread is between a breakpoint and the end of its instruction.
+    /// Whether the running thread is single-stepping over an instruction whose breakpoint is temporarily removed.
     pub fn is_stepping(&self) -> bool {
-        self.stepping.is_some()
+        self.step_over.is_some()
     }
 
-    /// Whether a step waits for a return to an address.
+    /// Whether `address` has a breakpoint because a plan step is waiting for a function to return there.
     pub fn awaits_return(&self, address: usize) -> bool {
-        self.returns.has(address)
+        self.awaited_returns.contains(address)
     }
 
-    /// A range of memory gets another content. Loaders replace the end of a mapping, never its middle.
+    /// Stops tracking the code from `begin` to `end`, because the program is unmapping or replacing it.
+    ///
+    /// A mapping is either dropped or truncated. Loaders replace the end of a mapping, but never its middle.
     pub fn forget(&mut self, begin: usize, end: usize) {
-        for position in (0..self.code_used).rev() {
-            let code = &mut self.code[position];
-            if (begin..end).contains(&code.at) {
-                self.code_used -= 1;
-                self.code[position] = self.code[self.code_used];
-            } else if code.at < begin {
-                code.length = code.length.min(begin - code.at);
+        for index in (0..self.mapping_count).rev() {
+            let mapping = &mut self.mappings[index];
+            if (begin..end).contains(&mapping.address) {
+                self.mapping_count -= 1;
+                self.mappings[index] = self.mappings[self.mapping_count];
+            } else if mapping.address < begin {
+                mapping.length = mapping.length.min(begin - mapping.address);
             }
         }
     }
+
+    /// The process's mapped files that contain breakpoints.
+    fn mappings(&self) -> &[CodeMapping] {
+        &self.mappings[..self.mapping_count]
+    }
 }
 
-impl Code {
-    fn address_of(&self, task: &Task, point: usize) -> Option<usize> {
-        let at = (task.breakpoints.points[point].offset as usize).wrapping_sub(self.offset);
-        ((self.points[0]..self.points[1]).contains(&point) && at < self.length).then(|| self.at + at)
+impl CodeMapping {
+    /// The indices of this file's functions in the run's `Breakpoints::points` table.
+    fn point_range(&self) -> Range<usize> {
+        self.points[0]..self.points[1]
     }
 
-    /// Sets the breakpoints that are needed now.
-    fn arm(&self, task: &Task) {
-        let needed = (self.points[0]..self.points[1]).filter(|point| is_needed(task, *point));
-        let mut addresses = needed.filter_map(|point| self.address_of(task, point)).peekable();
-        if addresses.peek().is_some() {
-            // SAFETY: the mapping belongs to the program.
-            let _ = exempt(|| unsafe { sys!(__NR_mprotect, self.at, self.length, self.protection | PROT_WRITE) });
-            addresses.for_each(|address| put(address, INT3));
+    /// Returns the entry address of function number `point`, or `None` if it is not in this mapping.
+    fn entry_address(&self, task: &Task, point: usize) -> Option<usize> {
+        let offset = (task.breakpoints.points[point].offset as usize).wrapping_sub(self.file_offset);
+        (self.point_range().contains(&point) && offset < self.length).then(|| self.address + offset)
+    }
+
+    /// Writes `int3` at each function in this mapping that currently needs a breakpoint. If there is any, the mapping
+    /// is left writable.
+    fn set_breakpoints(&self, task: &Task) {
+        let needed = self.point_range().filter(|point| is_needed(task, *point));
+        let mut addresses = needed.filter_map(|point| self.entry_address(task, point)).peekable();
+        if addresses.peek().is_none() {
+            return;
+        }
+        // SAFETY: the mapping belongs to the program.
+        let _ = exempt(|| unsafe { sys!(__NR_mprotect, self.address, self.length, self.protection | PROT_WRITE) });
+        for address in addresses {
+            write_code_byte(address, INT3);
         }
     }
 }
 
-/// Changes a byte of the code.
-pub fn put(address: usize, byte: u8) {
-    // SAFETY: the address is in the code of the program.
+/// Overwrites one byte of the program's code, to set or remove a breakpoint. This works even if the page is read-only.
+pub fn write_code_byte(address: usize, byte: u8) {
+    // SAFETY: the address is in the program's code.
     let site = unsafe { Ptr::<u8>::at(address) };
-    // A store of the same byte would copy a page that the process shares.
+    // Skip redundant writes, because they would make the kernel copy a page that is shared with other processes.
     if site.load() != Ok(byte) && site.store(byte).is_err() {
         patches::overwrite(site, &[byte]);
     }
 }
 
+/// Whether function number `point` needs a breakpoint in this process: its entries are still being counted, a plan step
+/// is waiting for it on this machine, or a goroutine is held there.
 fn is_needed(task: &Task, point: usize) -> bool {
-    let all = &task.breakpoints;
-    all.counts(point)
-        || all.points[point].watches != 0
-            && (all.waiting(point, task.kernel.schedule.host(), task.now_ns()) != 0
-                || task.local.armed.parked.has(point))
+    let breakpoints = &task.breakpoints;
+    if breakpoints.counts(point) {
+        return true;
+    }
+    if breakpoints.points[point].watches == 0 {
+        return false;
+    }
+    let is_awaited = breakpoints.waiting(point, task.kernel.schedule.host(), task.now_ns()) != 0;
+    is_awaited || task.local.armed.held_goroutines.any_at(point)
 }
 
-/// A new private mapping of a file gets its breakpoints.
-pub fn add(task: &mut Task, (key, fd): (Key, Fd), mapping: Bytes, offset: usize, protection: u32) {
-    if task.breakpoints.hosts >> task.kernel.schedule.host() & 1 == 0 {
+/// Registers a new private, executable mapping of a file, and sets the function breakpoints that it needs. Does nothing
+/// unless breakpoints are enabled on this machine.
+///
+/// `key` identifies the file. The first time that a run maps it, the harness reads its functions through `fd`.
+pub fn add_mapping(task: &mut Task, key: Key, fd: Fd, range: Bytes, file_offset: usize, protection: u32) {
+    let is_enabled = task.breakpoints.hosts >> task.kernel.schedule.host() & 1 != 0;
+    if !is_enabled {
         return;
     }
+
     if task.breakpoints.points_of(key).is_none() {
         task.processor.question = (key, fd.0);
         turn::ask_harness(task, LISTS_FUNCTIONS);
     }
     let Some(points) = task.breakpoints.points_of(key) else { turn::full(task, Table::Breakpoints) };
-    if points[0] == points[1] {
+    let mapping = CodeMapping { address: range.at.address(), length: range.length, file_offset, protection, points };
+    if mapping.point_range().is_empty() {
         return;
     }
-    let code = Code { at: mapping.at.address(), length: mapping.length, offset, protection, points };
-    let position = task.local.armed.code_used;
-    if position == MAPPED {
+
+    let index = task.local.armed.mapping_count;
+    if index == MAPPED {
         turn::full(task, Table::Libraries);
     }
-    (task.local.armed.code[position], task.local.armed.code_used) = (code, position + 1);
-    code.arm(task);
+    task.local.armed.mappings[index] = mapping;
+    task.local.armed.mapping_count += 1;
+    mapping.set_breakpoints(task);
 }
 
-/// A thread has got the turn, so the harness may have asked for further breakpoints.
-pub fn keep_up(task: &mut Task) {
-    if task.local.armed.code_used > 0 && task.local.armed.generation != task.breakpoints.generation {
+/// Sets any function breakpoints that the harness requested since this process last ran.
+pub fn refresh(task: &mut Task) {
+    if task.local.armed.mapping_count > 0 && task.local.armed.generation != task.breakpoints.generation {
         task.local.armed.generation = task.breakpoints.generation;
-        task.local.armed.code[..task.local.armed.code_used].iter().for_each(|code| code.arm(task));
+        for mapping in task.local.armed.mappings() {
+            mapping.set_breakpoints(task);
+        }
     }
 }
 
-/// Before a fork, removes the breakpoints that other processes have finished. Each child would meet them again.
+/// Removes this process's breakpoints from functions whose entries other processes have finished counting. This runs
+/// before a `fork`, because every child would otherwise inherit the obsolete breakpoints and hit them again.
 pub fn prune(task: &mut Task) {
-    let armed = &task.local.armed;
-    if armed.code_used == 0 {
+    let state = &task.local.armed;
+    if state.mapping_count == 0 {
         return;
     }
+
     let counted = task.breakpoints.counted();
-    for point in counted[armed.pruned..].iter().map(|entered| entered.point as usize).filter(|it| !is_needed(task, *it))
-    {
-        let addresses = armed.code[..armed.code_used].iter().filter_map(|code| code.address_of(task, point));
-        addresses.for_each(|address| put(address, task.breakpoints.points[point].byte));
+    for entered in &counted[state.pruned_entries..] {
+        let point = entered.point as usize;
+        if is_needed(task, point) {
+            continue;
+        }
+        for address in state.mappings().iter().filter_map(|mapping| mapping.entry_address(task, point)) {
+            write_code_byte(address, task.breakpoints.points[point].byte);
+        }
     }
-    task.local.armed.pruned = counted.len();
+    task.local.armed.pruned_entries = counted.len();
 }
 
-fn point_at(task: &Task, address: usize) -> Option<usize> {
-    let armed = &task.local.armed;
-    let code = armed.code[..armed.code_used].iter().find(|code| address.wrapping_sub(code.at) < code.length)?;
-    let (offset, [begin, end]) = ((address - code.at + code.offset) as u32, code.points);
-    task.breakpoints.points[begin..end].binary_search_by_key(&offset, |point| point.offset).ok().map(|at| begin + at)
+/// Returns the index in `Breakpoints::points` of the function that starts at `address` in this process, if any.
+fn function_at(task: &Task, address: usize) -> Option<usize> {
+    let mappings = task.local.armed.mappings();
+    let mapping = mappings.iter().find(|mapping| address.wrapping_sub(mapping.address) < mapping.length)?;
+    let file_offset = (address - mapping.address + mapping.file_offset) as u32;
+    let points = &task.breakpoints.points[mapping.point_range()];
+    let index = points.binary_search_by_key(&file_offset, |point| point.offset).ok()?;
+    Some(mapping.points[0] + index)
 }
 
-/// The thread has met `int3`. Returns false if it is the program's own.
+/// Handles an `int3` trap at one of the shim's breakpoints: a stall point, a function entry or an awaited return
+/// address. Returns false if the `int3` is the program's own.
 pub fn on_trap(task: &mut Task) -> bool {
+    // The trap leaves `rip` just after the one-byte `int3`.
     let address = task.program().registers.rip - 1;
-    let Some(place) = places::at(task, address) else { return at_function(task, address) };
-    (task.program().registers.rip, task.is_at_place) = (address, true);
-    stalls::at_place(task, place);
-    // As on Linux, a signal that has come during the stall arrives before the instruction.
-    frames::enter(task);
+    let Some(stall_point) = stall_points::find(task, address) else { return on_function_trap(task, address) };
+
+    task.program().registers.rip = address;
+    task.is_at_stall_point = true;
+    stalls::at_stall_point(task, stall_point);
+
+    // As on Linux, a signal that arrived during the stall is delivered before the instruction executes.
+    frames::unwind_abandoned_handlers(task);
     if delivery::deliver(task).is_some() {
         return true;
     }
-    at_function(task, address);
-    if !task.local.armed.is_stepping() && places::at(task, address) == Some(place) {
-        put(address, task.places.all[place].byte);
-        if places::is_needed(task, place) {
+
+    // A stall point can also be a function entry or an awaited return address.
+    on_function_trap(task, address);
+    if !task.local.armed.is_stepping() && stall_points::find(task, address) == Some(stall_point) {
+        write_code_byte(address, task.places.all[stall_point].byte);
+        if stall_points::is_needed(task, stall_point) {
             step_over(task, address);
         }
     }
     true
 }
 
-/// Handles a breakpoint at the entry of a function or at its return. Returns false if the address has none.
-fn at_function(task: &mut Task, address: usize) -> bool {
-    let Some(point) = point_at(task, address) else { return returns::on_trap(task, address) };
+/// Handles a breakpoint at a function's entry or at an awaited return address, and prepares the thread to execute the
+/// original instruction. Returns false if `address` is neither.
+fn on_function_trap(task: &mut Task, address: usize) -> bool {
+    let Some(point) = function_at(task, address) else { return returns::on_trap(task, address) };
     task.program().registers.rip = address;
-    if goroutines::is_entry(task, point) {
-        enter(task, point);
+    let is_new_entry = goroutines::on_hit(task, point);
+    if is_new_entry {
+        on_function_entry(task, point);
     }
-    put(address, task.breakpoints.points[point].byte);
+
+    write_code_byte(address, task.breakpoints.points[point].byte);
     if is_needed(task, point) {
         step_over(task, address);
     }
     true
 }
 
-/// Lets the thread do the instruction at `address` as a single step, after which its breakpoint returns.
+/// Makes the thread execute the instruction at `address` as a single step, after which [`finish_step`] puts its
+/// breakpoint back. The caller must already have restored the original byte.
 fn step_over(task: &mut Task, address: usize) {
     let flags = &mut task.program().registers.eflags;
-    let had_steps = core::mem::replace(flags, *flags | TRAP) & TRAP != 0;
-    task.local.armed.stepping = Some((address, had_steps));
+    let was_single_stepping = *flags & TRAP_FLAG != 0;
+    *flags |= TRAP_FLAG;
+    task.local.armed.step_over = Some(StepOver { address, was_single_stepping });
 }
 
-fn enter(task: &mut Task, point: usize) {
+/// Counts an entry into function number `point`. If a plan step was waiting for this very entry, yields to the harness,
+/// and then suspends the thread or goroutine for as long as the harness asks.
+fn on_function_entry(task: &mut Task, point: usize) {
     let host = task.schedule().host();
     let at_ns = task.now_ns();
-    // A loop that waits would otherwise be ended after a number of entries that depends on real time.
+    // Cancel spin detection, which would otherwise end a loop after a number of entries that depends on real time.
     if task.breakpoints.waiting(point, host, at_ns) != 0 {
         spins::stop(task);
     }
+
     let entered = Entered { at_ns, point: point as u32, host };
-    let due = task.breakpoints.enter(entered);
-    let at_return = due & task.breakpoints.of_returns;
-    if at_return != 0 {
-        returns::expect(task, point, at_return);
+    let due_watches = task.breakpoints.enter(entered);
+    let due_at_return = due_watches & task.breakpoints.of_returns;
+    if due_at_return != 0 {
+        returns::await_return(task, point, due_at_return);
     }
-    if !task.breakpoints.announce(entered, due & !at_return) {
+    if !task.breakpoints.announce(entered, due_watches & !due_at_return) {
         return;
     }
+
     let until_ns = record::ask_for_hold(task);
-    if !goroutines::park(task, point, until_ns) {
+    if !goroutines::try_hold(task, point, until_ns) {
         waits::in_hold(task, until_ns);
     }
 }
 
-/// The first instruction of a function is done, or has caused a fault. Returns true if a single step was only for this.
-pub fn end_step(task: &mut Task) -> bool {
-    let Some((address, had_steps)) = task.local.armed.stepping.take() else { return false };
-    if !had_steps {
-        task.program().registers.eflags &= !TRAP;
-        hide_pushed_trap(task, address);
+/// Puts a breakpoint back after the thread single-stepped over its instruction, or faulted on it. Does nothing if no
+/// such step is in progress.
+///
+/// Returns true if the thread was single-stepping only for this breakpoint, so that the trap needs no further handling.
+pub fn finish_step(task: &mut Task) -> bool {
+    let Some(StepOver { address, was_single_stepping }) = task.local.armed.step_over.take() else { return false };
+    if !was_single_stepping {
+        task.program().registers.eflags &= !TRAP_FLAG;
+        hide_pushed_trap_flag(task, address);
     }
-    put(address, INT3);
-    !had_steps
+    write_code_byte(address, INT3);
+    !was_single_stepping
 }
 
-/// If the instruction at `address` was `pushf`, clears the trap flag in its result. `popf` would begin single steps.
-fn hide_pushed_trap(task: &mut Task, address: usize) {
+/// If the instruction just stepped over at `address` was `pushf`, clears the trap flag in the value that it pushed. A
+/// later `popf` would otherwise turn single-stepping back on.
+fn hide_pushed_trap_flag(task: &mut Task, address: usize) {
     let Registers { rip, rsp, .. } = task.program().registers;
     // SAFETY: both addresses are the program's: its last instruction, and the top of its stack.
-    let (code, pushed) = unsafe { (Ptr::<u8>::at(address), Ptr::<usize>::at(rsp)) };
-    if rip == address + 1 && code.load() == Ok(PUSHF) && task.has(Fix::BreakpointInstructions) {
-        let _ = pushed.load().and_then(|flags| pushed.store(flags & !TRAP));
+    let (opcode, pushed) = unsafe { (Ptr::<u8>::at(address), Ptr::<usize>::at(rsp)) };
+    if rip == address + 1 && opcode.load() == Ok(PUSHF) && task.has(Fix::BreakpointInstructions) {
+        let _ = pushed.load().and_then(|flags| pushed.store(flags & !TRAP_FLAG));
     }
 }

@@ -1,107 +1,139 @@
-//! Lets time pass for a process that neither rests nor gets anywhere.
+//! Advances simulated time for a *busy* process, which neither blocks nor makes progress.
 //!
-//! Computing takes no simulated time. A goroutine that allocates in a loop makes only the calls of its runtime, so the
-//! clock would almost stand still, and the timer that ends the loop would never ring. All rules depend only on the run
-//! so far and on the seed.
+//! Computation takes no simulated time. A goroutine that allocates in a loop causes only the Go runtime's own system
+//! calls, so the clock would almost stand still, and a timer that should end the loop would never fire. This module
+//! therefore makes such a process sleep, to stand in for the time that its computation takes. All of its rules depend
+//! only on the seed and on the run so far.
+//!
+//! `spins` handles the simpler case of a single thread that polls.
 
 use crate::{calls, prelude::*};
 
-/// The count of one process.
-pub struct Busy {
-    /// Its calls that failed or only looked, since it last rested or made a call with an effect outside.
-    calls: u64,
-    /// Its threads in a wait that stands for their computing. Such a wait is no rest.
-    computing: u32,
-    /// The reads of a clock until the next such wait, or zero.
-    reads_left: usize,
-    /// The pieces by which its heap has grown since then.
-    pieces: u64,
+/// The number of idle (failed or read-only) system calls after which a process that never blocks is slowed down.
+///
+/// It is higher than the per-thread threshold in `spins`, whose waits reset this count.
+const IDLE_CALLS_THRESHOLD: u64 = 512;
+
+/// Tracks how long a process has been running without blocking or making progress, to decide when to slow it down.
+pub struct BusyState {
+    /// The number of system calls that failed or only queried state, since the process last blocked or made a call with
+    /// an external effect.
+    idle_calls: u64,
+    /// The number of its threads that this module has put to sleep. Such a sleep stands for computation, so it does not
+    /// count as blocking.
+    throttled_threads: u32,
+    /// The number of clock reads until the next simulated computation delay, or zero if none is scheduled.
+    clock_reads_until_delay: usize,
+    /// How often the heap grew by 4 MiB or more, since the process last blocked or made progress.
+    heap_growths: u64,
 }
 
-impl Busy {
-    pub const NONE: Self = Self { calls: 0, computing: 0, reads_left: 0, pieces: 0 };
-
-    /// It is above the patience with one thread, whose waits end the count.
-    const PATIENCE: u64 = 512;
+impl BusyState {
+    /// The state of a process that just blocked or made progress.
+    pub const NONE: Self = Self { idle_calls: 0, throttled_threads: 0, clock_reads_until_delay: 0, heap_growths: 0 };
 }
 
-/// A thread has made a call. `is_idle` says that the call has failed, or has only looked.
-pub fn notice_call(task: &mut Task, is_idle: bool) {
-    match is_idle {
-        _ if calls::INWARD.has(task.number()) => {}
-        true => {
-            task.local.busy.calls += 1;
-            slow_down(task);
-        }
-        false => rest(task),
+/// Updates the process's count of idle system calls after a call, and may slow the process down. `is_idle` says that
+/// the call failed or only queried state. Any other call resets the count.
+///
+/// Calls that affect only the process's own threads or memory are ignored.
+pub fn after_call(task: &mut Task, is_idle: bool) {
+    if calls::INWARD.has(task.number()) {
+        return;
+    }
+    if is_idle {
+        task.local.busy.idle_calls += 1;
+        schedule_delay(task);
+    } else {
+        reset(task);
     }
 }
 
-/// The process makes a part of its reserved memory writable, as Go does when its heap grows.
+// RENAME notice_growth -> on_heap_growth
+/// Slows down a process that keeps growing its heap without blocking. It is called when the process makes `length`
+/// bytes of reserved memory writable, as Go does to grow its heap.
 ///
-/// With a large heap, a loop that allocates makes no other call for seconds. From 128 MiB on, each piece takes about
-/// the time that a real loop needs to fill it.
+/// With a large heap, a loop that allocates makes no other system call for seconds. So after 128 MiB, each further
+/// chunk takes about as much simulated time as a real loop would need to fill it.
 pub fn notice_growth(task: &mut Task, length: usize) {
-    const PIECE_BYTES: usize = 4 << 20;
-    const PATIENCE: u64 = 32;
-    const PIECE_NS: u64 = 20_000_000;
-    task.local.busy.pieces += u64::from(length >= PIECE_BYTES);
-    if length >= PIECE_BYTES && task.local.busy.pieces > PATIENCE {
-        wait(task, PIECE_NS);
+    /// The smallest mapping that counts as heap growth.
+    const CHUNK_BYTES: usize = 4 << 20;
+    /// The number of heap growths that take no simulated time.
+    const FREE_CHUNKS: u64 = 32;
+    /// The simulated time that each further heap growth takes.
+    const CHUNK_NS: u64 = 20_000_000;
+
+    if length < CHUNK_BYTES {
+        return;
+    }
+    task.local.busy.heap_growths += 1;
+    if task.local.busy.heap_growths > FREE_CHUNKS {
+        throttle(task, CHUNK_NS);
     }
 }
 
-/// The process has rested, or has got somewhere.
-pub fn rest(task: &mut Task) {
-    task.local.busy = Busy::NONE;
+/// Clears the counters that mark the running process as busy, because it blocked or made progress.
+pub fn reset(task: &mut Task) {
+    task.local.busy = BusyState::NONE;
 }
 
-/// The running thread begins to wait. The process rests if it was the last one that could run. A poll with a timeout
-/// of zero comes here, too, and is no rest.
-pub fn notice_wait(task: &mut Task, until_ns: u64) {
+/// Clears the process's busy counters if its last runnable thread is about to block until `until_ns`. A poll with a
+/// zero timeout also gets here, but does not count as blocking.
+pub fn on_wait(task: &mut Task, until_ns: u64) {
     let busy = &task.local.busy;
-    let has_count = busy.calls > 0 || busy.pieces > 0;
-    if has_count && busy.computing == 0 && until_ns > task.now_ns() && !task.kernel.schedule.has_ready_sibling() {
-        rest(task);
+    let is_counting = busy.idle_calls > 0 || busy.heap_growths > 0;
+    let will_block = until_ns > task.now_ns();
+    if is_counting && busy.throttled_threads == 0 && will_block && !task.kernel.schedule.has_ready_sibling() {
+        reset(task);
     }
 }
 
-/// A busy process waits once for each further call that does not get it anywhere, longer and longer.
+/// Arranges one delay for each idle system call beyond [`IDLE_CALLS_THRESHOLD`].
 ///
-/// The seed puts the wait into the call, or into one of the next reads of a clock. Go polls only while its world stands
-/// still, and its monitor thread preempts nothing if it always wakes up there.
-fn slow_down(task: &mut Task) {
-    const PLACES: usize = 16;
-    let is_owed = core::mem::take(&mut task.local.busy.reads_left) > 0;
-    if task.local.busy.calls > Busy::PATIENCE {
-        task.local.busy.reads_left = if is_owed { 0 } else { task.schedule().below(PLACES) };
-        if task.local.busy.reads_left == 0 {
-            compute(task);
+/// The seed decides whether the delay happens in this call or at one of the next clock reads. The position has to vary,
+/// because Go polls only while it has stopped the world, and its monitor thread preempts nothing if it always wakes up
+/// then.
+fn schedule_delay(task: &mut Task) {
+    /// The number of possible positions for a delay: this call, or one of the next 15 clock reads.
+    const POSITIONS: usize = 16;
+
+    // If the previous delay is still waiting for its clock read, do not postpone this one too.
+    let is_overdue = core::mem::take(&mut task.local.busy.clock_reads_until_delay) > 0;
+    if task.local.busy.idle_calls > IDLE_CALLS_THRESHOLD {
+        task.local.busy.clock_reads_until_delay = if is_overdue { 0 } else { task.schedule().below(POSITIONS) };
+        if task.local.busy.clock_reads_until_delay == 0 {
+            simulate_computation(task);
         }
     }
 }
 
-/// The thread reads a clock.
+// RENAME notice_read -> on_clock_read
+/// Counts a clock read, and makes the thread sleep if a delay for its busy process was scheduled for this read.
 pub fn notice_read(task: &mut Task) {
-    if task.local.busy.reads_left > 0 {
-        task.local.busy.reads_left -= 1;
-        if task.local.busy.reads_left == 0 {
-            compute(task);
+    if task.local.busy.clock_reads_until_delay > 0 {
+        task.local.busy.clock_reads_until_delay -= 1;
+        if task.local.busy.clock_reads_until_delay == 0 {
+            simulate_computation(task);
         }
     }
 }
 
-/// The time of the work between two calls passes. It is a wait, so other machines lose no time.
-fn compute(task: &mut Task) {
-    const GROWTH_NS: u64 = 8_000;
-    const LONGEST_NS: u64 = 1_000_000;
-    let excess = task.local.busy.calls.saturating_sub(Busy::PATIENCE);
-    wait(task, (excess * GROWTH_NS).min(LONGEST_NS));
+/// Sleeps to stand in for the computation between two system calls of a busy process. The delay grows with each idle
+/// call beyond the threshold, up to 1 ms.
+///
+/// The thread sleeps instead of just advancing the clock, so that other machines can use that time.
+fn simulate_computation(task: &mut Task) {
+    const DELAY_NS_PER_CALL: u64 = 8_000;
+    const DELAY_NS_MAX: u64 = 1_000_000;
+    let excess_calls = task.local.busy.idle_calls.saturating_sub(IDLE_CALLS_THRESHOLD);
+    throttle(task, (excess_calls * DELAY_NS_PER_CALL).min(DELAY_NS_MAX));
 }
 
-fn wait(task: &mut Task, ns: u64) {
+/// Sleeps for `ns` of simulated time, during which the process still counts as busy and not as blocked.
+fn throttle(task: &mut Task, ns: u64) {
     let until_ns = task.now_ns() + ns;
-    task.local.busy.computing += 1;
+    task.local.busy.throttled_threads += 1;
     waits::until(task, until_ns);
-    task.local.busy.computing = task.local.busy.computing.saturating_sub(1);
+    // Another thread may have reset the state in the meantime.
+    task.local.busy.throttled_threads = task.local.busy.throttled_threads.saturating_sub(1);
 }

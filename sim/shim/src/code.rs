@@ -1,65 +1,84 @@
-//! Makes `cpuid` a fault on every processor: in the program's private copy of its code, it becomes `int 0xa2`.
+//! Patches executable files as they are mapped, mainly so that `cpuid` faults and the shim can emulate it.
 //!
-//! Many processors, and most virtual ones, cannot make it a fault themselves. The harness finds the places, once for
-//! each file of a run; see `scan` of the crate `machine`. Code that a program generates stays as it is, except for that
-//! of Java's HotSpot.
+//! Many CPUs, and most virtual ones, cannot be told to fault on `cpuid`. So the shim replaces each one with `int 0xa2`
+//! in the process's private copy of the code. The harness finds the bytes to change, once per file and run; see `scan`
+//! in the `machine` crate. Its list also includes the marker instructions for `unlocks` and `go_preemption`.
+//!
+//! Code that a program generates at run time is not patched, except for that of Java's HotSpot.
+// RENAME-FILE mapped_code
 
 use crate::{breakpoints, calls::limits::exempt, kernel::schedule::SCANS, prelude::*};
 
-/// Changes a new private mapping of a file.
+/// Prepares a new private, executable mapping of the file `fd`: applies the harness's byte patches, such as those for
+/// `cpuid`, and sets function breakpoints. `protection` is the protection that the program asked for.
 #[inline(never)]
-pub fn patch(task: &mut Task, fd: Fd, mapping: Bytes, offset: usize, protection: u32) {
+pub fn patch(task: &mut Task, fd: Fd, mapping: Bytes, file_offset: usize, protection: u32) {
     let Some(stat) = real::fstat(fd).ok().filter(|stat| stat.is(S_IFREG)) else { return };
     let key = [stat.st_dev, stat.st_ino, stat.st_size, stat.st_ctime.ns()];
     if task.processor.changes_of(key).is_none() {
         task.processor.question = (key, fd.0);
         turn::ask_harness(task, SCANS);
     }
+
+    // Convert the file offsets to offsets in the mapping, and drop those that lie outside it.
     let changes = task.processor.changes_of(key).unwrap_or_default().iter();
-    let changes = changes.map(|(at, byte)| ((*at as usize).wrapping_sub(offset), *byte));
-    let mut changes = changes.filter(|(at, _)| *at < mapping.length).peekable();
-    // The whole mapping changes its rights, so it stays one mapping.
+    let changes = changes.map(|(offset, byte)| ((*offset as usize).wrapping_sub(file_offset), *byte));
+    let mut changes = changes.filter(|(offset, _)| *offset < mapping.length).peekable();
+
+    // Change the protection of the whole mapping, so that the kernel does not split it.
     // SAFETY: the mapping belongs to the program.
     let protect = |protection| exempt(|| unsafe { sys!(__NR_mprotect, mapping.at, mapping.length, protection) });
     if changes.peek().is_some() && protect(protection | PROT_WRITE).is_ok() {
-        changes.for_each(|(at, byte)| _ = mapping.at.element(at).store(byte));
+        for (offset, byte) in changes {
+            let _ = mapping.at.element(offset).store(byte);
+        }
         let _ = protect(protection);
     }
-    task.local.places.notice_code();
-    breakpoints::add(task, (key, fd), mapping, offset, protection);
+
+    task.local.places.on_code_mapped();
+    breakpoints::add_mapping(task, key, fd, mapping, file_offset, protection);
 }
 
-/// Changes the files that the kernel has mapped: the program, which begins at `entry`, and its loader at `base`.
-pub fn patch_program(task: &mut Task, entry: usize, base: usize) {
-    let loader = patch_file(task, c"/machine/proc/self/exe", |in_file| entry.wrapping_sub(in_file));
-    if let Some(path) = loader.filter(|_| base != 0) {
+/// Patches the two files that the real kernel maps during `execve`: the executable, whose entry point is at `entry`,
+/// and its dynamic loader at `loader_base`, which is zero if there is none.
+pub fn patch_program(task: &mut Task, entry: usize, loader_base: usize) {
+    let loader = patch_elf_file(task, c"/machine/proc/self/exe", |entry_in_file| entry.wrapping_sub(entry_in_file));
+    if let Some(path) = loader
+        && loader_base != 0
+    {
         task.local.started.loader = path;
-        patch_file(task, path, |_| base);
+        patch_elf_file(task, path, |_| loader_base);
     }
 }
 
-/// `shift` gets the entry in the file, and returns the distance to the addresses in memory. The result is the path of
-/// the loader.
-fn patch_file(task: &mut Task, path: impl Pathname, shift: impl Fn(usize) -> usize) -> Option<Ptr<u8>> {
+/// Applies [`patch`] to each executable segment of an ELF file that the real kernel already mapped. Returns the path of
+/// the file's dynamic loader (`PT_INTERP`), if it names one.
+///
+/// `load_bias` receives the entry point from the ELF header, and returns the difference between the addresses in memory
+/// and those in the file.
+fn patch_elf_file(task: &mut Task, path: impl Pathname, load_bias: impl Fn(usize) -> usize) -> Option<Ptr<u8>> {
     let fd = real::open(AT_FDCWD, path, O_RDONLY | O_CLOEXEC, 0).ok()?;
     witness::opened(task, fd, b"");
-    let mut head = Elf64Ehdr::ZERO;
-    let _ = real::pread(fd, head.bytes_mut(), 0);
-    let shift = shift(head.e_entry);
+    let mut header = Elf64Ehdr::ZERO;
+    let _ = real::pread(fd, header.bytes_mut(), 0);
+    let bias = load_bias(header.e_entry);
+
     let mut loader = None;
-    for index in 0..usize::from(head.e_phnum) {
+    for index in 0..usize::from(header.e_phnum) {
         let mut segment = Elf64Phdr::ZERO;
-        let _ = real::pread(fd, segment.bytes_mut(), head.e_phoff + index * Elf64Phdr::BYTES);
-        // SAFETY: the kernel has mapped the segment there for the program.
-        let at = |before: usize| unsafe { Ptr::at(shift.wrapping_add(segment.p_vaddr) - before) };
+        let _ = real::pread(fd, segment.bytes_mut(), header.e_phoff + index * Elf64Phdr::BYTES);
+        let address = bias.wrapping_add(segment.p_vaddr);
         match segment.p_type {
             PT_LOAD if segment.p_flags & PF_X != 0 => {
-                let before = segment.p_vaddr % PAGE_SIZE;
-                let mapping = Bytes { at: at(before), length: segment.p_filesz + before };
-                let writes = if segment.p_flags & PF_W != 0 { PROT_WRITE } else { 0 };
-                patch(task, fd, mapping, segment.p_offset - before, PROT_READ | PROT_EXEC | writes);
+                // The mapping starts at the page boundary before the segment.
+                let padding = segment.p_vaddr % PAGE_SIZE;
+                // SAFETY: the kernel mapped the segment at this address for the program.
+                let mapping = Bytes { at: unsafe { Ptr::at(address - padding) }, length: segment.p_filesz + padding };
+                let write_flag = if segment.p_flags & PF_W != 0 { PROT_WRITE } else { 0 };
+                patch(task, fd, mapping, segment.p_offset - padding, PROT_READ | PROT_EXEC | write_flag);
             }
-            PT_INTERP => loader = Some(at(0)),
+            // SAFETY: the kernel mapped the segment at this address for the program.
+            PT_INTERP => loader = Some(unsafe { Ptr::at(address) }),
             _ => {}
         }
     }

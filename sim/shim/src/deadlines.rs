@@ -1,7 +1,9 @@
-//! Breaks two assumptions about waits: that others are done when a sleep ends, and that a wake-up has a reason.
+//! Breaks two common assumptions about waits: that other threads have finished when a sleep ends, and that every
+//! wake-up has a cause.
 //!
-//! When a thread begins a timed wait, the other threads of its host may stall until just after its deadline. As with
-//! delays, the chance falls with each such wait of the thread, so a loop that polls soon gets its answer.
+//! When a thread starts a timed wait, the other threads on its machine may stall until just after its deadline. As with
+//! `delays`, the chance falls with each similar wait of that thread, so a polling loop soon sees what it is waiting
+//! for. This module also makes new threads start late, and futex waits return spuriously.
 
 use crate::{
     kernel::{
@@ -14,78 +16,99 @@ use crate::{
     stalls,
 };
 
-/// Runtimes make many shorter waits, and ordinary stalls outlast those.
-const SHORTEST_NS: u64 = 900_000;
+/// The shortest timed wait for which other threads are stalled past its deadline. Language runtimes make many shorter
+/// waits, and ordinary stalls already outlast those.
+const WAIT_NS_MIN: u64 = 900_000;
 
-/// The time that the waiting thread gets after its deadline, unless its wait was shorter. In this time, Python can take
-/// the interpreter from a stalled thread.
+/// How long other threads stay stalled after a timed wait expires, so that the waiting thread runs first. It is capped
+/// at the length of the wait. This is long enough for Python to take the interpreter lock from a stalled thread.
 const MARGIN_NS: u64 = 6_000_000;
 
-/// The chance in percent at a thread's first wait of a kind.
-const PERCENT: u64 = 75;
+/// The chance, in percent, that a thread's first wait of a given kind is chosen for a stall or a spurious wake-up. The
+/// chance falls for later waits of that kind.
+const FIRST_WAIT_PERCENT: u64 = 75;
 
-/// One in so many seeds has spurious wake-ups.
-const SPURIOUS_ONE_IN: u64 = 3;
+/// Futex waits can return spuriously only in runs whose seed is a multiple of this number.
+const SPURIOUS_SEEDS_ONE_IN: u64 = 3;
 
-/// A new thread or process is about to make its first call. It may stall, or a short job would be done before its
-/// parent begins to wait for it.
-pub fn begin_late(task: &mut Task) {
+/// Stalls a new thread or process before its first system call, with a chance of two in three. Otherwise a short job
+/// would always finish before its parent starts to wait for it.
+pub fn maybe_start_late(task: &mut Task) {
     let seed = mix(!task.kernel.settings.seed, task.thread().tid.into());
     let mut random = Random::new(seed);
-    if task.delays.longest_ns >= SHORTEST_NS && !random.one_in(3) && task.delays.keeps(seed, seed) {
-        let (now_ns, calls, drawn_ns) =
-            (task.now_ns(), task.kernel.schedule.calls, random.below(task.stalls.longest_ns));
-        let lasting_ns = task.stalls.shorten(drawn_ns, now_ns, calls);
-        stalls::stall(task, Entry { lasting_ns, ..stalls::entry(task, Moment::Start, 0) });
-        outlast(task, stalls::entry(task, Moment::Start, 0));
+    if task.delays.longest_ns >= WAIT_NS_MIN && !random.one_in(3) && task.delays.keeps(seed, seed) {
+        let now_ns = task.now_ns();
+        let calls = task.kernel.schedule.calls;
+        let chosen_ns = random.below(task.stalls.longest_ns);
+        let lasting_ns = task.stalls.shorten(chosen_ns, now_ns, calls);
+        stalls::stall(task, Entry { lasting_ns, ..stalls::log_entry(task, Moment::Start, 0) });
+        maybe_stall_past_deadline(task, stalls::log_entry(task, Moment::Start, 0));
     }
 }
 
-/// The running thread begins a wait that ends at a time.
-pub fn notice_wait(task: &mut Task, until_ns: u64) {
-    let (now_ns, present) = (task.now_ns(), task.delays.deadline);
+/// Decides whether other threads on this machine should stall past the deadline of the wait that the running thread is
+/// starting. If so, stores that deadline for [`maybe_stall_past_deadline`].
+pub fn on_timed_wait(task: &mut Task, until_ns: u64) {
+    let now_ns = task.now_ns();
     let wait_ns = until_ns.saturating_sub(now_ns);
-    let is_busy = present.has_stalled && now_ns < present.until_ns;
-    if !(SHORTEST_NS..=task.delays.longest_ns).contains(&wait_ns) || is_busy || !stalls::are_on(task) {
+    // Only one deadline is tracked at a time. Keep it while a thread is stalled for it.
+    let current = task.delays.deadline;
+    let is_current_in_use = current.has_stalled && now_ns < current.until_ns;
+    if !(WAIT_NS_MIN..=task.delays.longest_ns).contains(&wait_ns) || is_current_in_use || !stalls::are_on(task) {
         return;
     }
-    if let Some(seed) = draw(task, number_of_wait(task.number(), wait_ns.ilog2())) {
-        let (tid, host) = (task.thread().tid, task.kernel.schedule.host());
-        let until_ns = until_ns + MARGIN_NS.min(wait_ns);
-        task.delays.deadline =
-            Deadline { seed, at_ns: now_ns + wait_ns, until_ns, wait_ns, tid, host, has_stalled: false };
+
+    // Waits are of the same kind if they use the same system call, and have about the same length.
+    if let Some(seed) = choose_wait(task, number_of_wait(task.number(), wait_ns.ilog2())) {
+        task.delays.deadline = Deadline {
+            seed,
+            at_ns: now_ns + wait_ns,
+            until_ns: until_ns + MARGIN_NS.min(wait_ns),
+            wait_ns,
+            tid: task.thread().tid,
+            host: task.kernel.schedule.host(),
+            has_stalled: false,
+        };
     }
 }
 
-/// Lets the running thread stall until after the deadline of another one, if the seed has chosen that.
-pub fn outlast(task: &mut Task, here: Entry) {
+/// Stalls the running thread until just after another thread's timed wait expires, if [`on_timed_wait`] chose such a
+/// wait on this machine and the seed selects this point. `here` describes where the running thread is.
+pub fn maybe_stall_past_deadline(task: &mut Task, here: Entry) {
     let Deadline { seed, at_ns, until_ns, wait_ns, tid, host, .. } = task.delays.deadline;
     if here.at_ns >= at_ns || here.host != host || here.tid == tid {
         return;
     }
-    let of_thread = mix(seed, here.tid.into());
-    // Mostly a thread stalls at once. Otherwise it gets a part of its work done, or all of it.
-    let one_in = if Random::new(of_thread).one_in(4) { 8 } else { 1 };
-    if Random::new(mix(of_thread, here.at_ns)).one_in(one_in) && task.delays.keeps(seed, of_thread) {
+
+    // Most threads stall at their first opportunity. One in four gets some or all of its work done first.
+    let thread_seed = mix(seed, here.tid.into());
+    let one_in = if Random::new(thread_seed).one_in(4) { 8 } else { 1 };
+    if Random::new(mix(thread_seed, here.at_ns)).one_in(one_in) && task.delays.keeps(seed, thread_seed) {
         task.delays.deadline.has_stalled = true;
         stalls::stall(task, Entry { lasting_ns: until_ns - here.at_ns, outlasted_ns: wait_ns, ..here });
     }
 }
 
-/// Whether the running thread's wait for a futex ends at once. Linux allows that, and so do condition variables.
+/// Decides whether the running thread's futex wait returns immediately without a wake-up, and logs it if so. Both Linux
+/// and condition variables allow such spurious wake-ups, so programs must tolerate them.
 pub fn wakes_spuriously(task: &mut Task) -> bool {
-    if !stalls::are_on(task) || !task.kernel.settings.seed.is_multiple_of(SPURIOUS_ONE_IN) {
+    if !stalls::are_on(task) || !task.kernel.settings.seed.is_multiple_of(SPURIOUS_SEEDS_ONE_IN) {
         return false;
     }
-    let is_drawn = draw(task, number_of_wait(__NR_futex, 0)).is_some_and(|it| task.delays.keeps(it, it));
-    if is_drawn {
-        stalls::stall(task, stalls::entry(task, Moment::SpuriousWakeUp, 0));
+    let is_chosen = choose_wait(task, number_of_wait(__NR_futex, 0)).is_some_and(|seed| task.delays.keeps(seed, seed));
+    if is_chosen {
+        // A stall of length zero puts the wake-up in the stall log.
+        stalls::stall(task, stalls::log_entry(task, Moment::SpuriousWakeUp, 0));
     }
-    is_drawn
+    is_chosen
 }
 
-/// Counts a wait of a kind. Returns a seed if it is chosen.
-fn draw(task: &mut Task, number: usize) -> Option<u64> {
-    let (seed, thread) = (task.kernel.settings.seed, (task.schedule().holder, task.thread().tid));
-    task.delays.choose(seed, thread, number, PERCENT).map(|mut random| random.draw())
+/// Counts one wait of the given kind for the running thread, and decides whether to perturb it. The chance falls as the
+/// count grows. If the wait is chosen, returns a seed for further decisions about it.
+fn choose_wait(task: &mut Task, wait_kind: usize) -> Option<u64> {
+    let seed = task.kernel.settings.seed;
+    let slot = task.schedule().holder;
+    let tid = task.thread().tid;
+    let mut random = task.delays.choose(seed, (slot, tid), wait_kind, FIRST_WAIT_PERCENT)?;
+    Some(random.draw())
 }

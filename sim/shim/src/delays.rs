@@ -1,7 +1,7 @@
-//! Keeps a thread in a call that has ended, as a busy host does. The kernel model's `delays` draws the times.
+//! Delays a thread at the end of a system call, as an overloaded machine would. `kernel::delays` chooses the lengths.
 //!
-//! With `switches`, another thread may also get the turn at each wake-up, and after each unlock of a mutex. Many races
-//! lie between an unlock and the next lock, where a program makes no system call.
+//! If `Delays::switches` is set, another thread may also run after each futex wake-up and each mutex unlock. Many races
+//! lie between an unlock and the next lock, where the program makes no system call.
 
 use core::arch::naked_asm;
 
@@ -14,8 +14,9 @@ use crate::{
     prelude::*,
 };
 
-/// Other threads cannot see the effects of these calls, and programs make many of them.
-const UNSEEN: [usize; 9] = [
+/// The system calls after which a thread is never delayed. Other threads cannot observe their effects, and programs
+/// make many of them.
+const NEVER_DELAYED_CALLS: [usize; 9] = [
     __NR_mmap,
     __NR_munmap,
     __NR_mprotect,
@@ -27,43 +28,55 @@ const UNSEEN: [usize; 9] = [
     __NR_arch_prctl,
 ];
 
-/// The running thread has ended a call.
+/// Delays the running thread after a system call, if the seed chooses that. Otherwise, if the call was a futex wake-up,
+/// the thread may yield so that the woken thread runs first.
 pub fn after_call(task: &mut Task, result: Result) {
     let call = task.number();
-    let delay_ns = if UNSEEN.contains(&call) { 0 } else { draw(task, call) };
+    let delay_ns = if NEVER_DELAYED_CALLS.contains(&call) { 0 } else { choose_delay(task, call) };
+    let woke_a_thread = call == __NR_futex && matches!(result, Ok(1..));
     if delay_ns > 0 {
         waits::until(task, task.now_ns() + delay_ns);
-    } else if call == __NR_futex && matches!(result, Ok(1..)) && switches(task) && task.schedule().below(2) == 0 {
-        // The thread has woken another one, which runs first.
+    } else if woke_a_thread && allows_extra_switches(task) && task.schedule().below(2) == 0 {
         let schedule = task.schedule();
         schedule.set_state(schedule.holder, State::Yielded);
         turn::pass(task);
     }
 }
 
-/// Whether the running thread may give away the turn at wake-ups and unlocks.
-pub fn switches(task: &Task) -> bool {
-    task.delays.switches && !is_spared(task)
+/// Whether this run may switch away from the running thread after futex wake-ups and mutex unlocks.
+pub fn allows_extra_switches(task: &Task) -> bool {
+    task.delays.switches && !is_machine_exempt(task)
 }
 
-/// The running thread is about to unlock a mutex. It still has the lock, so it waits on its way back to the caller.
+/// Decides whether a thread that is entering `pthread_mutex_unlock` should be delayed or yield after the unlock.
+///
+/// The thread still holds the mutex, so it must not sleep yet. Instead, this pushes a fake return address, which makes
+/// the function return through [`sleep_and_return`].
 pub fn at_unlock(task: &mut Task) {
-    const SECOND_NS: u64 = 1_000_000_000;
-    // SAFETY: the address is the program's stack pointer, at the entry of a function. Nothing uses the bytes below it.
-    let top = unsafe { Ptr::<usize>::at(task.program().registers.rsp) };
-    let delay_ns = top.load().map_or(0, |caller| draw(task, number_of_unlock(caller)));
-    if delay_ns == 0 && !(task.schedule().has_ready_sibling() && task.schedule().below(2) == 0) {
-        return;
+    // SAFETY: this is the program's stack pointer at a function entry, so nothing uses the bytes below it.
+    let stack_top = unsafe { Ptr::<usize>::at(task.program().registers.rsp) };
+    let delay_ns = stack_top.load().map_or(0, |return_address| choose_delay(task, number_of_unlock(return_address)));
+    if delay_ns == 0 {
+        let yields = task.schedule().has_ready_sibling() && task.schedule().below(2) == 0;
+        if !yields {
+            return;
+        }
     }
-    let time = [delay_ns / SECOND_NS, (delay_ns % SECOND_NS).max(1)].map(|part| part as usize);
-    let frame = [sleep_and_return as *const () as usize, time[0], time[1], 0];
-    let below = top.element(frame.len().wrapping_neg());
-    if below.cast().store(frame).is_ok() {
-        task.program().registers.rsp = below.address();
+
+    // Without a delay, sleeping for one nanosecond lets another thread run.
+    let seconds = (delay_ns / SECOND_NS) as usize;
+    let nanoseconds = (delay_ns % SECOND_NS).max(1) as usize;
+    let frame = [sleep_and_return as *const () as usize, seconds, nanoseconds, 0];
+    let new_top = stack_top.element(frame.len().wrapping_neg());
+    if new_top.cast().store(frame).is_ok() {
+        task.program().registers.rsp = new_top.address();
     }
 }
 
-/// A function returns here. The stack has a `struct timespec`, a free word, and the address of its caller.
+/// The trampoline through which a delayed `pthread_mutex_unlock` returns. It makes an intercepted `nanosleep` call, and
+/// then returns to the real caller with `rax` preserved.
+///
+/// On entry, the stack holds a `struct timespec`, a spare word for saving `rax`, and the real return address.
 #[unsafe(link_section = ".text_gate")]
 #[unsafe(naked)]
 unsafe extern "C" fn sleep_and_return() {
@@ -77,35 +90,32 @@ unsafe extern "C" fn sleep_and_return() {
     )
 }
 
-/// Whether the host of the running thread gets no delays.
-pub fn is_spared(task: &Task) -> bool {
+/// Whether the running thread's simulated machine is exempt from injected delays, stalls and extra thread switches.
+pub fn is_machine_exempt(task: &Task) -> bool {
     task.delays.spared_hosts >> task.kernel.schedule.host() & 1 != 0
 }
 
-/// Returns the delay of the running thread at a call, or zero.
-fn draw(task: &mut Task, call: usize) -> u64 {
-    if task.delays.longest_ns == 0 || is_spared(task) {
+/// Chooses how many nanoseconds to delay the running thread after `call`, and records the delay. Returns zero for none.
+/// `call` is a system call number, or a pseudo-number for a mutex unlock.
+fn choose_delay(task: &mut Task, call: usize) -> u64 {
+    if task.delays.longest_ns == 0 || is_machine_exempt(task) {
         return 0;
     }
-    let (seed, thread) = (task.kernel.settings.seed, (task.schedule().holder, task.thread().tid));
-    let delay_ns = task.delays.draw(seed, thread, call);
+    let seed = task.kernel.settings.seed;
+    let slot = task.schedule().holder;
+    let tid = task.thread().tid;
+    let delay_ns = task.delays.draw(seed, (slot, tid), call);
     if delay_ns > 0 {
-        note(task, call, delay_ns);
+        record_delay(task, call, delay_ns);
     }
     delay_ns
 }
 
-fn note(task: &mut Task, call: usize, delay_ns: u64) {
-    let (mut numbers, name) = ([0_u8; 48], thread_name());
-    real::format(&mut numbers, format_args!("{call} {delay_ns} "));
-    let [numbers, name] = [&numbers[..], &name].map(|text| text.split(|byte| *byte == 0).next().unwrap_or_default());
+/// Tells the harness about an injected delay, with a note that gives the call number, the length and the thread's name.
+fn record_delay(task: &mut Task, call: usize, delay_ns: u64) {
+    let padded_name = real::thread_name();
+    let name = real::until_nul(&padded_name);
+    let mut buffer = [0_u8; 48];
+    let numbers = real::format(&mut buffer, format_args!("{call} {delay_ns} ")).to_bytes();
     record::push_as_is(task, Kind::Note, [0; 3], &[DELAYED.as_bytes(), numbers, name]);
-}
-
-/// The name of the running thread, filled with zeroes.
-pub fn thread_name() -> [u8; 16] {
-    let mut name = [0; 16];
-    // SAFETY: the call writes at most 16 bytes.
-    let _ = unsafe { sys!(__NR_prctl, PR_GET_NAME, lend(&raw mut name)) };
-    name
 }

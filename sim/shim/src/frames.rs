@@ -1,11 +1,12 @@
-//! Runs the handlers of the program, each on the stack that the program chose.
+//! Runs the program's signal handlers on the stacks that the program expects, and keeps the shim's per-thread state.
 //!
-//! The real kernel would run them on the stack of the shim. The runtime of Go, for example, looks at the stack to find
-//! its thread. So the shim makes the frame of a handler itself, as the kernel does.
+//! The real kernel would run those handlers on the shim's signal stack. That would break the Go runtime, for example,
+//! which looks at the stack to identify the thread. So the shim builds each signal frame itself, as the kernel does.
 //!
-//! A signal that ends a wait has its handler run inside of the call. The shim then keeps the call on its own stack,
-//! lends the rest of this stack to the calls of the handler, and goes on when the handler returns. If the handler
-//! leaves by a jump, the call never goes on. That is sound because nothing in the shim has a destructor.
+//! When a signal interrupts a system call, its handler runs *nested* inside that call. The call's frames stay on the
+//! shim's stack, the handler's own system calls use the space below them, and the call resumes when the handler
+//! returns. If the handler leaves with `longjmp` instead, the call never resumes. That is sound because nothing in the
+//! shim has a destructor.
 
 use core::{
     arch::{asm, naked_asm},
@@ -17,238 +18,327 @@ use core::{
 use crate::{
     kernel::stalls::Entry,
     prelude::*,
-    start::{JUMP_BYTES, STACK_BYTES, STACKS},
+    start::{FAST_STACK_BYTES, STACK_BYTES, STACKS},
 };
 
-/// A function may use so many bytes below the stack pointer.
+/// The size of the x86-64 red zone: the bytes below the stack pointer that a function may use without reserving them.
 pub const RED_ZONE: usize = 128;
 
-/// The room for floating-point registers in a frame. It is the same on every processor.
-const FLOATING_BYTES: usize = 3072;
+/// The minimum space that a signal frame reserves for floating-point registers. It is fixed, so that the frame has the
+/// same address on every CPU.
+const FPSTATE_RESERVED_BYTES: usize = 3072;
 
-/// The memory of a thread at the low end of its stack.
+/// The shim's private state for one thread. It is stored at the low end of that thread's shim stack.
 #[repr(C)]
-pub struct Own {
-    /// The first context of a new thread.
+pub struct ThreadState {
+    // RENAME birth -> initial_context
+    /// The registers with which a new thread starts running the program after `clone`.
     pub birth: Context,
-    /// The last handler that runs inside of a call.
-    inner: *const Inner,
-    /// The end of the stack for calls that come by a jump.
-    jump_stack: usize,
-    /// The reads of clocks since its last call.
+    /// The innermost signal handler that is running inside one of this thread's system calls, or null.
+    innermost_handler: *const NestedHandler,
+    /// The initial stack pointer for this thread's next patched (fast-path) system call.
+    fast_stack_top: usize,
+    // RENAME reads -> clock_reads_since_syscall
+    /// The number of times that the thread read a clock since its last system call.
     pub reads: u64,
-    /// The same for the counter of cycles and the number of the processor.
+    // RENAME counts -> cpu_reads_since_syscall
+    /// The number of times that the thread read the cycle counter or the CPU number since its last system call.
     pub counts: u64,
-    /// Whether it has made a thread since its last wait, and therefore does not stall.
-    pub hurries: bool,
-    /// Whether it has made no call yet, as far as `stalls` has seen.
+    /// Whether the thread is exempt from stalls before instructions, because it is spawning threads or processes. This
+    /// may be set at `clone`, and is cleared when the thread next blocks.
+    pub skips_stalls: bool,
+    /// Whether the thread has yet to make its first system call, before which it may stall. It is set only in runs with
+    /// stalls.
     pub is_new: bool,
-    /// The stall that begins once it has given up Python's interpreter, unless its length is zero.
-    pub owed: Entry,
+    /// A stall that starts once the thread has released Python's global interpreter lock. There is none if its
+    /// `lasting_ns` is zero.
+    pub deferred_stall: Entry,
 }
 
-/// A handler that runs inside of a call. It lies in the part of the stack that [`run`] keeps.
+/// Describes one of the program's signal handlers that is running inside an interrupted system call, and the state to
+/// restore when it ends. These form a linked list per thread, and each lives in a stack frame of [`run_handler`].
 #[derive(Clone, Copy)]
-struct Inner {
-    frame: usize,
-    /// The alternate stack of the program, if the handler runs there.
-    alternate: Option<Stack>,
-    /// The stack pointer of the shim in this call.
-    shim: usize,
-    /// The handler, the signal stack of the shim, and its stack for jumps, before this call.
-    outer: *const Inner,
-    signal_stack: Stack,
-    jump_stack: usize,
+struct NestedHandler {
+    /// The address of the handler's signal frame on the program's stack.
+    frame_address: usize,
+    /// The program's alternate signal stack, if the handler runs on it.
+    alternate_stack: Option<Stack>,
+    /// The shim's stack pointer in the interrupted call, from which [`leave_handler`] resumes it.
+    shim_stack_pointer: usize,
+    /// The handler inside which the interrupted call was made, or null.
+    outer: *const NestedHandler,
+    /// The shim's signal stack from before the interrupted call.
+    outer_signal_stack: Stack,
+    /// The top of the shim's fast-path stack from before the interrupted call.
+    outer_fast_stack_top: usize,
 }
 
-/// The end of the running thread's stack for calls that come by a jump; see `patches`.
-pub static JUMP_STACK: AtomicUsize = AtomicUsize::new(0);
+/// The stack pointer to which the assembly in `patches` switches when the running thread makes a patched system call.
+pub static FAST_STACK_TOP: AtomicUsize = AtomicUsize::new(0);
 
-/// Only the thread that has the turn makes calls.
-pub fn use_jump_stack(task: &mut Task) {
-    JUMP_STACK.store(running(task).jump_stack, Relaxed);
+/// Points [`FAST_STACK_TOP`] to the running thread's stack for patched system calls. One global is enough, because only
+/// one thread runs at a time.
+pub fn activate_fast_stack(task: &mut Task) {
+    FAST_STACK_TOP.store(running(task).fast_stack_top, Relaxed);
 }
 
-/// A thread begins. Its stack may have belonged to another one.
+// RENAME begin_thread -> reset_thread_state
+/// Resets the [`ThreadState`] on shim stack number `stack` for a new thread. An earlier thread may have used the stack.
 pub fn begin_thread(task: &mut Task, stack: u32) {
-    let own = task.own(stack);
-    (own.inner, own.jump_stack) = (null(), signal_stack(stack).ss_sp as usize);
-    (own.reads, own.counts) = (0, 0);
-    (own.hurries, own.is_new, own.owed.lasting_ns) = (false, false, 0);
+    let state = task.own(stack);
+    state.innermost_handler = null();
+    // The fast-path stack lies directly below the signal stack.
+    state.fast_stack_top = signal_stack(stack).ss_sp as usize;
+    state.reads = 0;
+    state.counts = 0;
+    state.skips_stalls = false;
+    state.is_new = false;
+    state.deferred_stall.lasting_ns = 0;
 }
 
-/// The memory of the running thread.
-pub fn running<'a>(task: &'a mut Task) -> &'a mut Own {
+// RENAME running -> thread_state
+/// Returns the shim's private state for the running thread.
+pub fn running<'a>(task: &'a mut Task) -> &'a mut ThreadState {
     let stack = task.thread().stack;
     task.own(stack)
 }
 
-/// The shim's signal stack with this number. While a handler runs, the kernel forgets the setting, so another one can
-/// take its place.
+/// Returns the stack on which the shim's own signal handlers run, for the thread that uses shim stack number `number`.
+///
+/// `SS_AUTODISARM` makes the kernel clear the setting while a handler runs, so that [`run_handler`] can replace it.
 pub fn signal_stack(number: u32) -> Stack {
-    let begin = STACKS + number as usize * STACK_BYTES + JUMP_BYTES;
-    Stack { ss_sp: begin as u64, ss_flags: SS_AUTODISARM, ss_size: (STACK_BYTES - JUMP_BYTES) as u64 }
+    let begin = STACKS + number as usize * STACK_BYTES + FAST_STACK_BYTES;
+    Stack { ss_sp: begin as u64, ss_flags: SS_AUTODISARM, ss_size: (STACK_BYTES - FAST_STACK_BYTES) as u64 }
 }
 
-/// The signal stack that the program has set.
+/// Returns the alternate signal stack that the program set for the running thread with `sigaltstack`.
 pub fn alternate_stack(task: &mut Task) -> Stack {
     let [ss_sp, ss_flags, ss_size] = task.thread().signal_stack;
     Stack { ss_sp, ss_flags, ss_size }
 }
 
-/// Calls a handler with the stack pointer `frame`. Returns when [`leave_handler`] gets the value of `shim`.
+/// Switches to the program's stack at `frame`, and jumps to its signal `handler` with the first three arguments.
+///
+/// It first pushes the callee-saved registers, and stores the shim's stack pointer in `*saved_rsp`. It returns when
+/// [`leave_handler`] is called with that value.
 #[unsafe(naked)]
-unsafe extern "C" fn enter_handler(rdi: usize, rsi: usize, rdx: usize, shim: *mut usize, frame: usize, handler: usize) {
+unsafe extern "C" fn enter_handler(
+    rdi: usize,
+    rsi: usize,
+    rdx: usize,
+    saved_rsp: *mut usize,
+    frame: usize,
+    handler: usize,
+) {
     naked_asm!("push rbx; push rbp; push r12; push r13; push r14; push r15", "mov [rcx], rsp", "mov rsp, r8", "jmp r9")
 }
 
+/// Abandons the current stack, and returns from the [`enter_handler`] call that stored `saved_rsp`. This resumes the
+/// system call that the program's signal handler interrupted.
 #[unsafe(naked)]
-unsafe extern "C" fn leave_handler(shim: usize) -> ! {
+unsafe extern "C" fn leave_handler(saved_rsp: usize) -> ! {
     naked_asm!("mov rsp, rdi", "pop r15; pop r14; pop r13; pop r12; pop rbp; pop rbx", "ret")
 }
 
-/// Returns from a handler if the program names no such place. This code is not exempt.
+/// The return address for a signal handler that the program installed without `SA_RESTORER`. It calls `rt_sigreturn`
+/// from outside the shim's exempt code, so that the call is intercepted.
 #[unsafe(link_section = ".text_gate")]
 #[unsafe(naked)]
-unsafe extern "C" fn restorer() {
+unsafe extern "C" fn default_restorer() {
     naked_asm!(".byte 0x48, 0xc7, 0xc0; .int {}", "syscall", const __NR_rt_sigreturn)
 }
 
-/// Puts the frame of a handler on the stack of the program. Returns its place, and the alternate stack if it is there.
-/// As on Linux, the process ends if the stack has no room.
-fn push(task: &mut Task, action: &Sigaction, info: &Siginfo, blocked: u64) -> (Ptr<Frame>, Option<Stack>) {
-    let (alternate, mut uc) = (alternate_stack(task), *task.program());
-    let is_alternate = alternate.holds(uc.registers.rsp);
-    let moves = action.sa_flags & SA_ONSTACK != 0 && alternate.ss_size != 0 && !is_alternate;
-    let top = if moves { (alternate.ss_sp + alternate.ss_size) as usize } else { uc.registers.rsp - RED_ZONE };
-    // The state of floating-point registers comes first, at a multiple of 64.
-    let from = floating(&uc);
-    let to = (top - from.length.max(FLOATING_BYTES)) & !63;
-    // SAFETY: the addresses come from the program's stack pointer, or from its alternate stack.
-    let (to, frame) = unsafe { (Ptr::at(to), Ptr::at(((to - Frame::BYTES) & !15) - 8)) };
-    uc.registers.fpstate = if from.length == 0 { Ptr::NULL } else { to };
-    (uc.uc_stack, uc.uc_sigmask, uc.uc_link) = (alternate, blocked, 0);
-    let pretcode = if action.sa_flags & SA_RESTORER != 0 { action.sa_restorer } else { restorer as *const () as usize };
-    if copy(from, to).and_then(|()| frame.store(Frame { pretcode, uc, info: *info })).is_err() {
+/// Builds a signal frame on the program's stack, or on its alternate stack if `action` asks for that. `blocked` is the
+/// signal mask to restore after the handler.
+///
+/// Returns the frame's address, along with the alternate stack if the frame is on it. As on Linux, the process dies of
+/// `SIGSEGV` if the frame does not fit.
+fn push_frame(task: &mut Task, action: &Sigaction, info: &Siginfo, blocked: u64) -> (Ptr<Frame>, Option<Stack>) {
+    let alternate = alternate_stack(task);
+    let mut uc = *task.program();
+    let is_on_alternate = alternate.holds(uc.registers.rsp);
+    let switches_stack = action.sa_flags & SA_ONSTACK != 0 && alternate.ss_size != 0 && !is_on_alternate;
+    let top = if switches_stack { (alternate.ss_sp + alternate.ss_size) as usize } else { uc.registers.rsp - RED_ZONE };
+
+    // The floating-point state goes on top, aligned to 64 bytes. The frame below it is aligned as after a `call`.
+    let fpstate = saved_fpstate(&uc);
+    let fpstate_address = (top - fpstate.length.max(FPSTATE_RESERVED_BYTES)) & !63;
+    let frame_address = ((fpstate_address - Frame::BYTES) & !15) - 8;
+    // SAFETY: both addresses derive from the program's stack pointer or its alternate stack.
+    let (fpstate_copy, frame) = unsafe { (Ptr::at(fpstate_address), Ptr::at(frame_address)) };
+
+    uc.registers.fpstate = if fpstate.length == 0 { Ptr::NULL } else { fpstate_copy };
+    uc.uc_stack = alternate;
+    uc.uc_sigmask = blocked;
+    uc.uc_link = 0;
+    let has_restorer = action.sa_flags & SA_RESTORER != 0;
+    let pretcode = if has_restorer { action.sa_restorer } else { default_restorer as *const () as usize };
+    if copy_bytes(fpstate, fpstate_copy).and_then(|()| frame.store(Frame { pretcode, uc, info: *info })).is_err() {
         delivery::die(task, SIGSEGV);
     }
-    (frame, (moves || is_alternate).then_some(alternate))
+    (frame, (switches_stack || is_on_alternate).then_some(alternate))
 }
 
-/// The saved floating-point registers. The real kernel or [`push`] put them on a stack, where no reference leads.
-fn floating(context: &Context) -> Bytes {
+/// Returns the memory range that holds the floating-point registers saved with `context`. It is empty if there are
+/// none.
+///
+/// The real kernel or [`push_frame`] stored them on a stack, where no Rust reference aliases them.
+fn saved_fpstate(context: &Context) -> Bytes {
+    /// The magic number that marks extended (`xsave`) state. The total size follows it.
     const FP_XSTATE_MAGIC1: u32 = 0x4650_5853;
-    /// The size of `struct _fpstate`, and the place of its `sw_reserved`.
-    const BYTES: usize = 512;
-    const SW_RESERVED: usize = 464;
+    /// The size of `struct _fpstate`, which is all that is saved without extended state.
+    const LEGACY_BYTES: usize = 512;
+    /// The offset in `struct _fpstate` of `sw_reserved`, which starts with the magic number.
+    const SW_RESERVED_OFFSET: usize = 464;
+
     let at = context.registers.fpstate;
-    let length = match (!at.is_null()).then(|| at.field::<[u32; 2]>(SW_RESERVED).load()) {
-        None => 0,
-        Some(Ok([FP_XSTATE_MAGIC1, extended_size])) => extended_size as usize,
-        Some(_) => BYTES,
+    if at.is_null() {
+        return Bytes { at, length: 0 };
+    }
+    let length = match at.field::<[u32; 2]>(SW_RESERVED_OFFSET).load() {
+        Ok([FP_XSTATE_MAGIC1, extended_size]) => extended_size as usize,
+        _ => LEGACY_BYTES,
     };
     Bytes { at, length }
 }
 
-fn copy(from: Bytes, to: Ptr<u8>) -> Result<()> {
+/// Copies a byte range to another address through a small buffer. Fails with `EFAULT` if either side is inaccessible.
+fn copy_bytes(from: Bytes, to: Ptr<u8>) -> Result<()> {
     let mut buffer = [0; 512];
-    from.pieces(buffer.len()).enumerate().try_for_each(|(index, piece)| {
-        piece.at.read(&mut buffer[..piece.length])?;
-        to.element(index * buffer.len()).write(&buffer[..piece.length])
-    })
+    for (index, chunk) in from.pieces(buffer.len()).enumerate() {
+        chunk.at.read(&mut buffer[..chunk.length])?;
+        to.element(index * buffer.len()).write(&buffer[..chunk.length])?;
+    }
+    Ok(())
 }
 
-fn arguments(signal: u32, frame: Ptr<Frame>) -> [usize; 3] {
+/// Returns a signal handler's three arguments: the signal, and pointers to the `siginfo` and `ucontext` in `frame`.
+fn handler_arguments(signal: u32, frame: Ptr<Frame>) -> [usize; 3] {
     [signal as usize, frame.address() + offset_of!(Frame, info), frame.address() + offset_of!(Frame, uc)]
 }
 
-/// The program goes on with a handler, because one of its instructions caused a fault. `blocked` is the mask after the
-/// handler.
-pub fn begin(task: &mut Task, signal: u32, action: &Sigaction, info: &Siginfo, blocked: u64) {
-    let (frame, _) = push(task, action, info, blocked);
+/// Pushes a signal frame and changes the program's registers, so that it continues in its handler for a fault when the
+/// shim returns. `blocked` is the signal mask to restore after the handler.
+pub fn redirect_to_handler(task: &mut Task, signal: u32, action: &Sigaction, info: &Siginfo, blocked: u64) {
+    let (frame, _) = push_frame(task, action, info, blocked);
     let registers = &mut task.program().registers;
-    [registers.rdi, registers.rsi, registers.rdx] = arguments(signal, frame);
-    (registers.rsp, registers.rip, registers.rax) = (frame.address(), action.sa_handler, 0);
+    [registers.rdi, registers.rsi, registers.rdx] = handler_arguments(signal, frame);
+    registers.rsp = frame.address();
+    registers.rip = action.sa_handler;
+    registers.rax = 0;
+    // Like Linux, clear the trap, direction and resume flags.
     registers.eflags &= !(1 << X86_EFLAGS_TF_BIT | 1 << X86_EFLAGS_DF_BIT | 1 << X86_EFLAGS_RF_BIT);
 }
 
-/// Runs a handler inside of a call, and returns when the handler does.
-pub fn run(task: &mut Task, signal: u32, action: &Sigaction, info: &Siginfo, blocked: u64) {
-    /// The frames of the next functions.
-    const ROOM: usize = 1024;
-    let interrupted = Result::<()>::Err(EINTR).word();
-    let result = (!task.is_at_place).then(|| core::mem::replace(&mut task.program().registers.rax, interrupted));
-    let (frame, alternate) = push(task, action, info, blocked);
-    // This call keeps its part of the stack on which it is.
-    let pointer: usize;
-    // SAFETY: the instruction only reads a register.
-    unsafe { asm!("mov {}, rsp", out(reg) pointer, options(nomem, preserves_flags)) };
-    let (here, whole) = ((pointer - ROOM) & !63, signal_stack(task.thread().stack));
-    // SAFETY: the call sets no stack.
-    let before = unsafe { real::sigaltstack(None) };
-    let signal_stack = if whole.holds(here) { task.program().uc_stack } else { before };
-    let own = running(task);
-    let (outer, jump_stack) = (own.inner, own.jump_stack);
-    let mut inner = Inner { frame: frame.address(), alternate, shim: 0, outer, signal_stack, jump_stack };
-    let inner = &raw mut inner;
-    if whole.holds(here) {
-        // SAFETY: this part of the signal stack lies below all frames that are in use.
-        unsafe { real::sigaltstack(Some(&Stack { ss_size: here as u64 - whole.ss_sp, ..whole })) };
+/// Runs one of the program's signal handlers nested inside the current system call or trap, and returns when the
+/// handler does. `blocked` is the signal mask to restore after the handler.
+///
+/// If the handler leaves with `longjmp`, this function never returns; see [`unwind_abandoned_handlers`].
+pub fn run_handler(task: &mut Task, signal: u32, action: &Sigaction, info: &Siginfo, blocked: u64) {
+    /// The stack space that is kept free below this function's frame, for the functions that it calls.
+    const CALLEE_STACK_BYTES: usize = 1024;
+
+    // The handler sees the system call as interrupted. At a stall point there is no call, so `rax` must stay intact.
+    let saved_rax = if task.is_at_stall_point {
+        None
     } else {
-        own.jump_stack = here;
+        Some(core::mem::replace(&mut task.program().registers.rax, Result::<()>::Err(EINTR).word()))
+    };
+    let (frame, alternate_stack) = push_frame(task, action, info, blocked);
+
+    // Find out which of the shim's two stacks this call is on, and how much of it is in use.
+    let stack_pointer: usize;
+    // SAFETY: the instruction only reads a register.
+    unsafe { asm!("mov {}, rsp", out(reg) stack_pointer, options(nomem, preserves_flags)) };
+    let free_top = (stack_pointer - CALLEE_STACK_BYTES) & !63;
+    let full_signal_stack = signal_stack(task.thread().stack);
+    let is_on_signal_stack = full_signal_stack.holds(free_top);
+    // SAFETY: the call does not set a new stack.
+    let current_signal_stack = unsafe { real::sigaltstack(None) };
+    // On the signal stack, `SS_AUTODISARM` has moved the setting from the kernel into the saved context.
+    let outer_signal_stack = if is_on_signal_stack { task.program().uc_stack } else { current_signal_stack };
+
+    let state = running(task);
+    let outer = state.innermost_handler;
+    let outer_fast_stack_top = state.fast_stack_top;
+    let mut nested = NestedHandler {
+        frame_address: frame.address(),
+        alternate_stack,
+        shim_stack_pointer: 0,
+        outer,
+        outer_signal_stack,
+        outer_fast_stack_top,
+    };
+    let nested = &raw mut nested;
+
+    // Shrink that stack, so that the handler's system calls do not overwrite the frames of this one.
+    if is_on_signal_stack {
+        let ss_size = free_top as u64 - full_signal_stack.ss_sp;
+        // SAFETY: this part of the signal stack lies below all frames that are in use.
+        unsafe { real::sigaltstack(Some(&Stack { ss_size, ..full_signal_stack })) };
+    } else {
+        state.fast_stack_top = free_top;
     }
-    own.inner = inner;
-    use_jump_stack(task);
-    let mask = real::sigprocmask(SIG_UNBLOCK, bit(INTERRUPT));
-    let [rdi, rsi, rdx] = arguments(signal, frame);
-    // SAFETY: the program has named the handler, which returns through `finish`. The task is borrowed until then.
-    unsafe { enter_handler(rdi, rsi, rdx, &raw mut (*inner).shim, frame.address(), action.sa_handler) };
-    // A call that came by a jump has no `rt_sigreturn` that would open the signal again.
-    real::sigprocmask(SIG_SETMASK, mask);
-    // SAFETY: it was the signal stack when this function began.
-    unsafe { real::sigaltstack(Some(&before)) };
-    (running(task).inner, running(task).jump_stack) = (outer, jump_stack);
-    use_jump_stack(task);
-    take_back(task, frame);
-    if let Some(result) = result {
-        task.program().registers.rax = result;
+    state.innermost_handler = nested;
+    activate_fast_stack(task);
+
+    let real_mask = real::sigprocmask(SIG_UNBLOCK, bit(INTERRUPT));
+    let [rdi, rsi, rdx] = handler_arguments(signal, frame);
+    // SAFETY: the program chose the handler, which returns here through `sigreturn`. The task is borrowed until then.
+    unsafe { enter_handler(rdi, rsi, rdx, &raw mut (*nested).shim_stack_pointer, frame.address(), action.sa_handler) };
+
+    // Restore the real mask explicitly. A fast-path call has no real `rt_sigreturn` that would unblock `INTERRUPT`.
+    real::sigprocmask(SIG_SETMASK, real_mask);
+    // SAFETY: this was the signal stack when this function started.
+    unsafe { real::sigaltstack(Some(&current_signal_stack)) };
+    running(task).innermost_handler = outer;
+    running(task).fast_stack_top = outer_fast_stack_top;
+    activate_fast_stack(task);
+    restore_from_frame(task, frame);
+    if let Some(rax) = saved_rax {
+        task.program().registers.rax = rax;
     }
 }
 
-/// The handlers that run inside of calls of this thread, from the last one on.
-fn inner_handlers(task: &mut Task) -> impl Iterator<Item = Inner> + use<> {
-    // SAFETY: `run` keeps the part of the stack with an `Inner` for as long as the list leads to it.
-    let read = |inner: *const Inner| unsafe { inner.as_ref().copied() };
-    core::iter::successors(read(running(task).inner), move |inner| read(inner.outer))
+/// Iterates over the signal handlers that are running inside this thread's system calls, innermost first.
+fn nested_handlers(task: &mut Task) -> impl Iterator<Item = NestedHandler> + use<> {
+    // SAFETY: `run_handler` protects the stack frame that holds a `NestedHandler` for as long as it is in the list.
+    let read = |handler: *const NestedHandler| unsafe { handler.as_ref().copied() };
+    core::iter::successors(read(running(task).innermost_handler), move |handler| read(handler.outer))
 }
 
-/// The program makes a call. If it has left a handler by a jump, the shim gets back this part of its stack.
-pub fn enter(task: &mut Task) {
-    for inner in inner_handlers(task) {
-        let pointer = task.program().registers.rsp;
-        // The handler has taken its place of return from the stack when it makes its last call.
-        let is_above = pointer > inner.frame + 8;
-        let has_left = match inner.alternate {
-            Some(stack) => is_above || !stack.holds(pointer),
-            None => is_above && !alternate_stack(task).holds(pointer),
+/// Detects signal handlers that the program left with `longjmp`, and reclaims the shim stack space of the system calls
+/// that they interrupted. This runs at the start of each system call, and before signals are delivered at a trap.
+pub fn unwind_abandoned_handlers(task: &mut Task) {
+    for handler in nested_handlers(task) {
+        let stack_pointer = task.program().registers.rsp;
+        // A handler that returns normally pops its 8-byte return address before it calls `rt_sigreturn`.
+        let is_above_frame = stack_pointer > handler.frame_address + 8;
+        let is_abandoned = match handler.alternate_stack {
+            Some(stack) => is_above_frame || !stack.holds(stack_pointer),
+            None => is_above_frame && !alternate_stack(task).holds(stack_pointer),
         };
-        if !has_left {
+        if !is_abandoned {
             return;
         }
-        (running(task).inner, running(task).jump_stack) = (inner.outer, inner.jump_stack);
-        if task.program().uc_stack.ss_size == 0 {
-            // This call came by a jump.
-            // SAFETY: it was the signal stack before the handler, whose frames never go on.
-            unsafe { real::sigaltstack(Some(&inner.signal_stack)) };
+
+        running(task).innermost_handler = handler.outer;
+        running(task).fast_stack_top = handler.outer_fast_stack_top;
+        let is_fast_path = task.program().uc_stack.ss_size == 0;
+        if is_fast_path {
+            // SAFETY: this was the signal stack before the handler ran, and the frames on it never resume.
+            unsafe { real::sigaltstack(Some(&handler.outer_signal_stack)) };
         } else {
-            task.program().uc_stack = inner.signal_stack;
+            // The real kernel installs this stack when the shim's own signal handler returns.
+            task.program().uc_stack = handler.outer_signal_stack;
         }
-        use_jump_stack(task);
+        activate_fast_stack(task);
     }
 }
 
-/// The handler may have changed where the program goes on. Returns the context that it has left.
-fn take_back(task: &mut Task, frame: Ptr<Frame>) -> Context {
+/// Restores the program's general registers and signal mask from a signal frame, which the handler may have modified.
+/// Returns the context that was stored in the frame.
+fn restore_from_frame(task: &mut Task, frame: Ptr<Frame>) -> Context {
     let Ok(Frame { uc, .. }) = frame.load() else { delivery::die(task, SIGSEGV) };
     let registers = &mut task.program().registers;
     *registers = Registers { fpstate: registers.fpstate, ..uc.registers };
@@ -256,17 +346,23 @@ fn take_back(task: &mut Task, frame: Ptr<Frame>) -> Context {
     uc
 }
 
-/// Answers `rt_sigreturn`: a handler returns.
-pub fn finish(task: &mut Task) {
-    let frame = task.program().registers.rsp - 8;
-    if let Some(inner) = inner_handlers(task).find(|inner| inner.frame == frame) {
-        // SAFETY: that call waits in `enter_handler`, and the task of this one never goes on.
-        unsafe { leave_handler(inner.shim) };
+/// Handles the program's `rt_sigreturn` call, which ends one of its signal handlers.
+///
+/// If the handler was nested in a system call, this resumes that call and does not return. Otherwise it restores the
+/// registers from the signal frame.
+pub fn sigreturn(task: &mut Task) {
+    // The handler popped its return address, which is the first word of the frame.
+    let frame_address = task.program().registers.rsp - 8;
+    if let Some(handler) = nested_handlers(task).find(|handler| handler.frame_address == frame_address) {
+        // SAFETY: the interrupted call is suspended in `enter_handler`, and the current task is never used again.
+        unsafe { leave_handler(handler.shim_stack_pointer) };
     }
-    // SAFETY: the address comes from the program's stack pointer.
-    let saved = take_back(task, unsafe { Ptr::at(frame) });
-    let to = floating(task.program());
-    if copy(floating(&saved).split(to.length).0, to.at).is_err() {
+
+    // SAFETY: the address derives from the program's stack pointer.
+    let saved = restore_from_frame(task, unsafe { Ptr::at(frame_address) });
+    let destination = saved_fpstate(task.program());
+    let (source, _) = saved_fpstate(&saved).split(destination.length);
+    if copy_bytes(source, destination.at).is_err() {
         delivery::die(task, SIGSEGV);
     }
 }

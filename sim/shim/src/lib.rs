@@ -1,45 +1,62 @@
-//! The shim: a small piece of code in every program of a simulated machine.
+//! The shim: a small piece of code that runs inside every program on a simulated machine, and takes the kernel's place.
 //!
-//! It asks the real kernel to send each system call of the program back as a signal (*syscall user dispatch*). The
-//! handler answers from the [kernel model](kernel), or does the call and writes it down. It uses neither libc nor the
-//! allocator, because the program may be in the middle of both.
+//! The shim asks the real kernel to turn each of the program's system calls into a signal (*syscall user dispatch*).
+//! Its signal handler then either answers the call from the [kernel model](kernel), or forwards it to the real kernel
+//! and records its effects. The shim uses neither libc nor an allocator, because it may have interrupted the program
+//! inside either of them.
 //!
-//! `build.rs` compiles this crate into [`IMAGE`], which the machine puts into each program. Other crates use only the
-//! image, the kernel model and [`CALLS`].
+//! `build.rs` compiles this crate a second time, into [`IMAGE`], which the `machine` crate loads into each program.
+//! Other crates use only the image, the kernel model and [`CALLS`].
+//!
+//! # Terms
+//!
+//! * The **program** is the code under test. A *call* without further qualification is a system call.
+//! * The **harness** is the process that controls the simulation from outside.
+//! * The **turn** is the right to run. One thread in the whole simulation holds it at a time, and the others sleep.
+//! * A thread's **slot** is its index in the kernel model's thread table.
+//! * In identifiers, **`host`** means a simulated machine. In comments, "the host" is the real computer.
+//!
+//! # Modules
 //!
 //! | module | contents |
 //! |---|---|
-//! | `calls` | the table of system calls, and one file for each family of them |
-//! | `task` | the context of a call: the only way to the model and to the memory of the shim |
-//! | `prelude` | the names that most files use |
-//! | `abi` | Linux's constants and structures |
-//! | `arguments` | decodes the registers of a call into the parameters of its handler |
-//! | `guest` | the memory of the program |
-//! | `real` | calls of the real kernel |
-//! | `record` | writes down operations on the disk, and output |
+//! | **System calls** | |
+//! | `calls` | the system call table, and one file of handlers per family of calls |
+//! | `task` | the context of a call, which is the only way to reach the kernel model and the shim's state |
+//! | `arguments` | decodes a call's registers into the parameters of its handler |
+//! | `guest` | reads and writes the program's memory |
+//! | `real` | makes system calls to the real kernel |
+//! | `record` | records file operations and output for the harness |
+//! | `call_log` | lists the host files that programs use, and writes the transcript of calls |
+//! | **Interception** | |
+//! | `start` | sets up the shim before a program's first instruction |
+//! | `traps` | the shim's own signal handlers |
+//! | `patches` | speeds up frequent calls from libc and Go by replacing them with jumps |
+//! | `vdso` | the clocks that programs read without a system call |
+//! | `cpu` | emulates `rdtsc` and `cpuid` |
+//! | `mapped_code` | patches code as it is mapped, for example so that `cpuid` faults |
+//! | `seccomp` | kills a program that bypasses the shim |
+//! | **Signals** | |
+//! | `delivery` | delivers signals to the program |
+//! | `frames` | runs the program's signal handlers |
+//! | **Scheduling** | |
 //! | `turn` | passes the turn from thread to thread |
-//! | `waits` | lets a call wait |
-//! | `spins` | finds threads that wait in a loop |
-//! | `unlocks` | does so after a fixed number of rounds, if the loop has a mutex |
-//! | `computing` | lets the goroutines of a test take turns while they only compute |
-//! | `busy` | lets time pass for a process that neither rests nor gets anywhere |
-//! | `delays` | keeps a thread in a call, as a busy host does |
-//! | `stalls` | keeps a thread in front of an instruction |
-//! | `places` | sets the breakpoints for that |
-//! | `interpreter` | lets a thread of Python stall between two bytecodes |
-//! | `deadlines` | lets threads stall until the timed wait of another one is over, and wakes threads spuriously |
-//! | `witness` | notes used files, and writes the transcript |
-//! | `start` | the beginning of a program |
-//! | `traps` | the signal handlers of the shim |
-//! | `patches` | makes frequent calls of the C library and of Go fast |
-//! | `vdso` | clocks that programs read without a call |
-//! | `processor` | instructions that tell about the real processor |
-//! | `code` | makes `cpuid` a fault |
-//! | `breakpoints` | stops threads at the entries of functions |
-//! | `fence` | ends programs whose calls pass by the shim |
-//! | `delivery` | lets signals arrive |
-//! | `frames` | runs the signal handlers of the program |
-//! | `runtime` | functions that compiled code expects |
+//! | `waits` | blocks a call in simulated time |
+//! | `spins` | detects threads that busy-wait, and lets others run |
+//! | `unlocks` | detects busy-wait loops that use a mutex, by counting unlocks |
+//! | `go_preemption` | advances time while a test's goroutines only compute, so that Go preempts them |
+//! | `busy` | advances time for a process that neither blocks nor makes progress |
+//! | **Faults** | |
+//! | `breakpoints` | counts function entries, and holds threads there |
+//! | `delays` | delays a thread at the end of a call, as a busy machine does |
+//! | `stalls` | stalls a thread just before an instruction |
+//! | `stall_points` | sets the breakpoints at which threads stall |
+//! | `python_gil` | stalls a Python thread between two bytecodes |
+//! | `deadlines` | stalls threads until another thread's timeout expires, and injects spurious wake-ups |
+//! | **Support** | |
+//! | `abi` | Linux's constants and structures |
+//! | `prelude` | the names that most files import |
+//! | `runtime` | `memcpy`, the panic handler and other functions that compiled code needs |
 
 #![doc(hidden)]
 #![cfg_attr(not(test), no_std)]
@@ -52,24 +69,24 @@ mod breakpoints;
 mod busy;
 mod calls;
 mod code;
-mod computing;
+mod cpu;
 mod deadlines;
 mod delays;
 mod delivery;
-mod fence;
 mod frames;
+mod go_preemption;
 mod guest;
-mod interpreter;
 #[deny(unsafe_code)]
 pub mod kernel;
 mod patches;
-mod places;
 mod prelude;
-mod processor;
+mod python_gil;
 mod real;
 mod record;
 mod runtime;
+mod seccomp;
 mod spins;
+mod stall_points;
 mod stalls;
 mod start;
 mod task;
@@ -82,6 +99,6 @@ mod witness;
 
 pub use calls::{CALLS, Call, Support};
 
-/// The shim, as it lies in the memory of every program, at the address [`kernel::SHIM`].
+/// The compiled shim as a flat memory image. Every simulated program maps it at the address [`kernel::SHIM`].
 #[cfg(not(image))]
 pub const IMAGE: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/image"));

@@ -1,9 +1,15 @@
-//! Makes frequent calls fast.
+//! Speeds up frequent system calls by replacing their `syscall` instructions with jumps into the shim: the *fast path*.
 //!
-//! A call that comes back as a signal costs more than two microseconds. Once a process has made some, the shim replaces
-//! each further instruction by a jump into its own code. It needs five bytes, so it does this only where a comparison
-//! of the result follows, as in most C libraries and in Go's package `syscall`. No comparison follows the three most
-//! frequent calls of Go's runtime. There, the jump replaces the instruction that loads the number of the call.
+//! Intercepting a call through a signal costs more than two microseconds. Once a process has made enough such calls,
+//! the shim patches each call site that it sees with a jump to a small generated *stub*, which enters the shim
+//! directly.
+//!
+//! A jump needs five bytes, but `syscall` has only two. So the shim patches a site only if a comparison of the result
+//! follows, which it moves into the stub. That is the case in most C libraries and in Go's `syscall` package. No
+//! comparison follows the Go runtime's three most frequent calls, so there the jump replaces the instruction that loads
+//! the call number.
+//!
+//! Other modules use [`divert`] and [`overwrite`] for their own patches.
 
 use core::arch::naked_asm;
 
@@ -12,13 +18,16 @@ use crate::{
     prelude::*,
 };
 
-/// The registers of the program at a call that came by a jump, from r15 to rsp in the order of [`jump`]. Such a call
-/// changes only rax, rcx and r11.
-type Saved = [usize; 14];
+/// The program's registers as [`fast_path_entry`] pushes them for a patched system call, from r15 up to rsp. The call
+/// clobbers only rax, rcx and r11, like a real `syscall`.
+type SavedRegisters = [usize; 14];
 
-/// The stubs jump here. The program goes on at the address in rcx. Its stack may be full, so the shim uses its own.
+/// The entry point for patched system calls. Stubs jump here with the call number in rax and the return address in rcx.
+///
+/// It switches to the shim's fast-path stack, because the program's may be full. It then saves the registers, clears
+/// the trap flag, and calls [`handle_fast_call`]. Calls that are not marked as fast go to [`slow_path`] instead.
 #[unsafe(naked)]
-unsafe extern "C" fn jump() {
+unsafe extern "C" fn fast_path_entry() {
     naked_asm!(
         "cmp rax, {numbers}",
         "jae {slow}",
@@ -52,48 +61,60 @@ unsafe extern "C" fn jump() {
         "pop rsp",
         "jmp rcx",
         numbers = const NUMBERS,
-        slow = sym slow,
+        slow = sym slow_path,
         fast = sym calls::FAST,
-        stack = sym frames::JUMP_STACK,
-        answer = sym answer,
+        stack = sym frames::FAST_STACK_TOP,
+        answer = sym handle_fast_call,
     )
 }
 
-/// The kernel sends other calls back from here, as from the program.
+/// Handles a call from a patched site that cannot use the fast path. It executes `syscall` outside the shim's exempt
+/// code, so the call is intercepted through a signal as usual, and then returns to the address in rcx.
 #[unsafe(link_section = ".text_gate")]
 #[unsafe(naked)]
-unsafe extern "C" fn slow() {
+unsafe extern "C" fn slow_path() {
     naked_asm!("lea rsp, [rsp - 128]", "push rcx", "syscall", "pop rcx", "lea rsp, [rsp + 128]", "jmp rcx")
 }
 
-/// Answers a call that came by a jump.
-unsafe extern "C" fn answer(saved: &Saved, rax: usize) -> usize {
+/// Handles system call number `rax`, which entered the shim through a patched jump. Returns the call's raw result.
+unsafe extern "C" fn handle_fast_call(saved: &SavedRegisters, rax: usize) -> usize {
     let [r15, r14, r13, r12, rbp, rbx, r9, r8, r10, rdx, rsi, rdi, rip, rsp] = *saved;
     let registers =
         Registers { r15, r14, r13, r12, rbp, rbx, r9, r8, r10, rdx, rsi, rdi, rip, rsp, rax, ..Plain::ZERO };
-    // Its stack has no size, which marks a jump; see `frames::enter`.
+    // The empty `uc_stack` tells `frames::unwind_abandoned_handlers` that this call took the fast path.
     let mut context = Context { registers, ..Plain::ZERO };
-    // SAFETY: the program has jumped here, so the thread has the turn, as in `traps`.
+    // SAFETY: the program jumped here, and its code runs only while it holds the turn; see `traps`.
     let task = &mut unsafe { Task::enter(Some(&mut context)) };
-    frames::enter(task);
+    frames::unwind_abandoned_handlers(task);
     calls::answer(task)
 }
 
+/// The encoding of the `syscall` instruction.
 const SYSCALL: [u8; 2] = [0x0f, 0x05];
-const JUMP: u8 = 0xe9;
+
+/// The opcode of `jmp` with a 32-bit relative target.
+const JUMP_OPCODE: u8 = 0xe9;
+
+/// The length of a `jmp` instruction with a 32-bit relative target.
 const JUMP_BYTES: usize = 5;
 
+/// The space reserved for each stub, the generated code that a patched instruction jumps to.
 const STUB_BYTES: usize = 64;
-const STUBS: usize = 1024;
 
-/// The position of the replaced comparison in a stub.
-const COMPARISON: usize = 20;
+/// The number of stubs that fit in one [`StubArea`].
+const STUBS_PER_AREA: usize = 1024;
 
-/// A process gets patches after so many signals. A patch costs as much as several, so it would slow a short command.
-const SIGNALS_MAX: u8 = 200;
+/// The offset in a system call stub of the `cmp` instruction that was moved there from the patched site.
+const COMPARISON_OFFSET: usize = 20;
 
-/// The code in front of `mov eax, NUMBER; syscall` in Go's runtime. The bytes of that `mov` alone could also be the end
-/// of a longer instruction.
+/// The number of patchable system calls that a process makes through signals before the shim starts to patch them. A
+/// patch costs as much as several signals, so patching at once would slow down short-lived commands.
+const SIGNALS_BEFORE_PATCHING: u8 = 200;
+
+/// The Go runtime's most frequent system calls, each with the code that precedes its `mov eax, NUMBER; syscall`.
+///
+/// The shim patches that `mov` only if the preceding code matches, because the same five bytes could also be the end of
+/// a longer instruction.
 const GO_CALLS: [(usize, [u8; 10]); 3] = [
     // The end of `mov [rsp + 8], rax`; mov rdi, rsp; mov esi, 0
     (__NR_nanosleep, [0x24, 0x08, 0x48, 0x89, 0xe7, 0xbe, 0, 0, 0, 0]),
@@ -103,71 +124,90 @@ const GO_CALLS: [(usize, [u8; 10]); 3] = [
     (__NR_epoll_pwait, [0x54, 0x24, 0x1c, 0x49, 0xc7, 0xc0, 0, 0, 0, 0]),
 ];
 
-/// The patches of a process.
+/// A process's code patching state: the memory for its stubs, and the count that decides when patching starts.
 pub struct Patches {
-    areas: [Area; 8],
-    /// The signals that a patch could have saved.
-    signals: u8,
+    areas: [StubArea; 8],
+    /// The number of patchable calls that arrived as signals, up to [`SIGNALS_BEFORE_PATCHING`].
+    signal_count: u8,
 }
 
 impl Patches {
-    pub const NONE: Self = Self { areas: [Area { begin: 0, used: 0 }; 8], signals: 0 };
+    /// The state of a process that has no patches yet.
+    pub const NONE: Self = Self { areas: [StubArea { begin: 0, stub_count: 0 }; 8], signal_count: 0 };
 }
 
-/// A place for stubs that a short jump reaches. Programs and libraries are far from each other.
+/// An executable mapping that holds stubs. A stub must be within reach of a 32-bit jump from its patched site, and a
+/// program is far away from its libraries, so a process needs several areas.
 #[derive(Clone, Copy)]
-struct Area {
+struct StubArea {
+    /// The address of the mapping, or zero if this entry is unused.
     begin: usize,
-    used: usize,
+    /// The number of stubs allocated in this area so far.
+    stub_count: usize,
 }
 
-/// A short jump reaches less far than this, with a margin for the size of an area.
-const FAR: usize = 0x7000_0000;
+/// The maximum distance between a patched site and the start of its stub area. This is the 2 GiB range of a 32-bit
+/// jump, less a margin for the area's size.
+const JUMP_DISTANCE_MAX: usize = 0x7000_0000;
 
-impl Area {
+impl StubArea {
+    /// Whether this area is mapped, has space for another stub, and is within jump range of the address `near`.
     fn has_room_near(&self, near: usize) -> bool {
-        self.begin != 0 && self.begin.abs_diff(near) < FAR && self.used < STUBS
+        self.begin != 0 && self.begin.abs_diff(near) < JUMP_DISTANCE_MAX && self.stub_count < STUBS_PER_AREA
     }
 }
 
-/// Finds or maps an area with room for a stub.
-fn area_near(areas: &mut [Area], near: usize) -> Option<&mut Area> {
+/// Returns an area with space for a stub within jump range of the address `near`, and maps a new one if necessary.
+fn area_near(areas: &mut [StubArea], near: usize) -> Option<&mut StubArea> {
     if let Some(position) = areas.iter().position(|area| area.has_room_near(near)) {
         return Some(&mut areas[position]);
     }
-    let full = areas.iter().rfind(|area| area.used == STUBS && area.begin.abs_diff(near) < FAR).map(|area| area.begin);
+
+    let last_full =
+        areas.iter().rfind(|area| area.stub_count == STUBS_PER_AREA && area.begin.abs_diff(near) < JUMP_DISTANCE_MAX);
+    let hint = match last_full {
+        Some(full) => full.begin - STUB_BYTES * STUBS_PER_AREA,
+        None => {
+            // Keep some distance: the heap grows upwards from the end of a program, and other mappings grow downwards.
+            let address = if near < 1 << 32 { near + (1 << 30) } else { near - (1 << 28) };
+            address / PAGE_SIZE * PAGE_SIZE
+        }
+    };
+
     let area = areas.iter_mut().find(|area| area.begin == 0)?;
-    // Heaps grow upwards behind a program, and other mappings downwards.
-    let wanted = if near < 1 << 32 { near + (1 << 30) } else { near - (1 << 28) } / PAGE_SIZE * PAGE_SIZE;
-    let wanted = full.map_or(wanted, |begin| begin - STUB_BYTES * STUBS);
-    let place = real::map_anonymous(wanted, STUB_BYTES * STUBS, PROT_READ | PROT_WRITE | PROT_EXEC, MAP_PRIVATE);
-    area.begin = place.ok().filter(|place| near.abs_diff(*place) < FAR)?;
+    let mapped =
+        real::map_anonymous(hint, STUB_BYTES * STUBS_PER_AREA, PROT_READ | PROT_WRITE | PROT_EXEC, MAP_PRIVATE);
+    area.begin = mapped.ok().filter(|begin| near.abs_diff(*begin) < JUMP_DISTANCE_MAX)?;
     Some(area)
 }
 
-/// Makes room for a stub.
-fn new_stub(areas: &mut [Area], near: usize) -> Option<Ptr<u8>> {
+/// Reserves space for one stub within jump range of the address `near`, and returns its address.
+fn allocate_stub(areas: &mut [StubArea], near: usize) -> Option<Ptr<u8>> {
     let area = area_near(areas, near)?;
-    area.used += 1;
-    // SAFETY: the shim makes no reference to an area, and a stub has room for its instructions.
-    Some(unsafe { Ptr::at(area.begin + (area.used - 1) * STUB_BYTES) })
+    area.stub_count += 1;
+    // SAFETY: the shim never creates a reference into an area, and every stub's code fits in `STUB_BYTES`.
+    Some(unsafe { Ptr::at(area.begin + (area.stub_count - 1) * STUB_BYTES) })
 }
 
-/// The place of the instruction that made the call.
-fn site(task: &mut Task) -> Ptr<u8> {
+/// Returns the address of the `syscall` instruction that made the current call, which must have arrived as a signal.
+fn syscall_site(task: &mut Task) -> Ptr<u8> {
     // SAFETY: the address comes from the program's instruction pointer.
     unsafe { Ptr::at(task.program().registers.rip.wrapping_sub(SYSCALL.len())) }
 }
 
-/// The instruction that jumps from one place to another.
-fn jump_from(from: Ptr<u8>, to: Ptr<u8>) -> [u8; JUMP_BYTES] {
+/// Encodes a `jmp` instruction that is located at `from` and jumps to `to`.
+fn encode_jump(from: Ptr<u8>, to: Ptr<u8>) -> [u8; JUMP_BYTES] {
     let [a, b, c, d] = (to.address().wrapping_sub(from.address() + JUMP_BYTES) as u32).to_le_bytes();
-    [JUMP, a, b, c, d]
+    [JUMP_OPCODE, a, b, c, d]
 }
 
-/// Replaces the instruction of this call, if it can and if that pays.
-pub fn patch(task: &mut Task) -> Option<()> {
-    let site = calls::FAST.has(task.number()).then(|| site(task))?;
+/// Patches the site of the current system call to use the fast path, if that is possible and worthwhile. Returns `None`
+/// if it left the site unchanged.
+pub fn patch_call_site(task: &mut Task) -> Option<()> {
+    if !calls::FAST.has(task.number()) {
+        return None;
+    }
+    let site = syscall_site(task);
     let code: [u8; 8] = site.cast().load().ok()?;
     let (instruction, comparison) = code.split_at(SYSCALL.len());
     if instruction != SYSCALL {
@@ -177,75 +217,93 @@ pub fn patch(task: &mut Task) -> Option<()> {
     if !matches!(comparison, [0x48, 0x3d, 0 | 1, 0xf0, 0xff, 0xff]) {
         return patch_go(task, site);
     }
-    // The area comes with the first call, before the program's own mappings can take its place.
+
+    // Map the area on the first call, before the program's own mappings can occupy its addresses.
     area_near(&mut task.local.patches.areas, site.address())?;
-    let signals = &mut task.local.patches.signals;
-    if *signals < SIGNALS_MAX {
-        *signals += 1;
+    if task.local.patches.signal_count < SIGNALS_BEFORE_PATCHING {
+        task.local.patches.signal_count += 1;
         return None;
     }
-    // mov r11, jump; lea rcx, [rip + 3]; jmp r11
-    let target = (jump as *const () as usize).to_le_bytes();
+
+    // mov r11, fast_path_entry; lea rcx, [rip + 3]; jmp r11
+    let target = (fast_path_entry as *const () as usize).to_le_bytes();
     let parts = [&[0x49, 0xbb], &target[..], &[0x48, 0x8d, 0x0d, 3, 0, 0, 0, 0x41, 0xff, 0xe3], comparison];
     divert(task, site, code.len(), &parts)
 }
 
-/// Replaces `mov eax, NUMBER` in front of one of the [`GO_CALLS`]. The instruction `syscall` stays, so threads that
-/// wait in it go on as before, and signal handlers see the same place.
+/// If the `syscall` at `site` is one of the [`GO_CALLS`], replaces the `mov eax, NUMBER` before it with a jump to the
+/// fast path.
+///
+/// The `syscall` instruction stays, so threads that are blocked in it resume normally, and signal handlers see the same
+/// address as before.
 fn patch_go(task: &mut Task, site: Ptr<u8>) -> Option<()> {
-    let (number, known) = GO_CALLS.iter().find(|(number, _)| *number == task.number())?;
+    let (number, prefix) = GO_CALLS.iter().find(|(number, _)| *number == task.number())?;
     let [a, b, c, d] = (*number as u32).to_le_bytes();
     let load = [0xb8, a, b, c, d];
-    let first = site.element((known.len() + load.len()).wrapping_neg());
-    let replaced = first.element(known.len());
-    let is_go = first.cast().load() == Ok(*known) && replaced.cast().load() == Ok(load);
-    // A new area would move the later mappings of the program.
+    let prefix_site = site.element((prefix.len() + load.len()).wrapping_neg());
+    let replaced = prefix_site.element(prefix.len());
+    let is_go = prefix_site.cast().load() == Ok(*prefix) && replaced.cast().load() == Ok(load);
+    // Use only an existing area, because mapping a new one would shift the addresses of the program's later mappings.
     if !is_go || !task.local.patches.areas.iter().any(|area| area.has_room_near(replaced.address())) {
         return None;
     }
-    // mov eax, NUMBER; mov r11, jump; mov rcx, behind; jmp r11
-    let [target, behind] = [jump as *const () as usize, site.address() + SYSCALL.len()].map(usize::to_le_bytes);
-    divert(task, replaced, load.len(), &[&load, &[0x49, 0xbb], &target, &[0x48, 0xb9], &behind, &[0x41, 0xff, 0xe3]])
+
+    // mov eax, NUMBER; mov r11, fast_path_entry; mov rcx, resume; jmp r11
+    let target = (fast_path_entry as *const () as usize).to_le_bytes();
+    let resume = (site.address() + SYSCALL.len()).to_le_bytes();
+    divert(task, replaced, load.len(), &[&load, &[0x49, 0xbb], &target, &[0x48, 0xb9], &resume, &[0x41, 0xff, 0xe3]])
 }
 
-/// Lets a stub with these parts run in place of so many bytes of the program.
+/// Replaces `length` bytes of the program's code at `site` with a jump to a new stub. The stub runs the machine code in
+/// `parts`, and then jumps back to just after the replaced bytes. Returns `None` if the patch could not be applied.
 pub fn divert(task: &mut Task, site: Ptr<u8>, length: usize, parts: &[&[u8]]) -> Option<()> {
-    let stub = new_stub(&mut task.local.patches.areas, site.address())?;
+    let stub = allocate_stub(&mut task.local.patches.areas, site.address())?;
     let mut end = stub;
     for part in parts {
         end.write(part).ok()?;
         end = end.element(part.len());
     }
-    end.write(&jump_from(end, site.element(length))).ok()?;
-    overwrite(site, &jump_from(site, stub))
+    end.write(&encode_jump(end, site.element(length))).ok()?;
+    overwrite(site, &encode_jump(site, stub))
 }
 
-/// Changes a few bytes of the code of the program. They may lie in two pages, and each keeps its protection.
+/// Overwrites a few bytes of the program's code, making read-only pages writable for the duration. The bytes may span
+/// two pages, and each keeps its protection. Returns `None` on failure.
 pub fn overwrite(site: Ptr<u8>, code: &[u8]) -> Option<()> {
-    // No call tells the protection. A page with code that the shim has read is readable and executable, and a write of
-    // the same byte shows the rest.
+    // No system call reports a page's protection. These pages hold code that the shim has read, so they are readable
+    // and executable. To find out whether they are also writable, try to write back an unchanged byte.
     let is_read_only = |byte: &Ptr<u8>| byte.load().and_then(|same| byte.store(same)).is_err();
-    let last = Some(site.element(code.len() - 1)).filter(|last| page_of(*last) != page_of(site));
-    let read_only = [Some(site), last].map(|byte| byte.filter(is_read_only));
-    let protect = |more| {
-        // SAFETY: the page has code of the program.
-        let one = |byte| unsafe { sys!(__NR_mprotect, page_of(byte), PAGE_SIZE, PROT_READ | PROT_EXEC | more) };
-        read_only.into_iter().flatten().try_for_each(|byte| calls::limits::exempt(|| one(byte)).map(drop))
-    };
-    let written = protect(PROT_WRITE).and_then(|()| site.write(code));
-    protect(0).and(written).ok()
+    let last_byte = site.element(code.len() - 1);
+    let on_second_page = (page_start(last_byte) != page_start(site)).then_some(last_byte);
+    let read_only = [Some(site), on_second_page].map(|byte| byte.filter(is_read_only));
+
+    let written = protect_pages(read_only, PROT_READ | PROT_EXEC | PROT_WRITE).and_then(|()| site.write(code));
+    let restored = protect_pages(read_only, PROT_READ | PROT_EXEC);
+    restored.and(written).ok()
 }
 
-fn page_of(byte: Ptr<u8>) -> usize {
+/// Sets the protection of the pages that contain the given bytes of the program's code. Stops at the first error.
+fn protect_pages(bytes: [Option<Ptr<u8>>; 2], protection: u32) -> Result<()> {
+    for byte in bytes.into_iter().flatten() {
+        // SAFETY: the page holds the program's code.
+        calls::limits::exempt(|| unsafe { sys!(__NR_mprotect, page_start(byte), PAGE_SIZE, protection) })?;
+    }
+    Ok(())
+}
+
+fn page_start(byte: Ptr<u8>) -> usize {
     byte.address() / PAGE_SIZE * PAGE_SIZE
 }
 
-/// A call that came as a signal ends. If a jump has replaced it since, the thread goes on in the stub.
-pub fn go_behind(task: &mut Task) {
-    let site = site(task);
-    let Ok([JUMP, distance @ ..]) = site.cast::<[u8; JUMP_BYTES]>().load() else { return };
+/// Corrects the return address of a call that arrived as a signal, if its site was patched while the call ran.
+///
+/// The original return address is then in the middle of the new jump, so the thread resumes at the stub's copy of the
+/// comparison instead.
+pub fn resume_in_stub_if_patched(task: &mut Task) {
+    let site = syscall_site(task);
+    let Ok([JUMP_OPCODE, distance @ ..]) = site.cast::<[u8; JUMP_BYTES]>().load() else { return };
     let stub = (site.address() + JUMP_BYTES).wrapping_add_signed(i32::from_le_bytes(distance) as isize);
-    if task.local.patches.areas.iter().any(|area| stub.wrapping_sub(area.begin) < area.used * STUB_BYTES) {
-        task.program().registers.rip = stub + COMPARISON;
+    if task.local.patches.areas.iter().any(|area| stub.wrapping_sub(area.begin) < area.stub_count * STUB_BYTES) {
+        task.program().registers.rip = stub + COMPARISON_OFFSET;
     }
 }

@@ -1,4 +1,4 @@
-//! The names that most files of the shim use.
+//! The names that most of the shim's files need. They import these with `use crate::prelude::*`.
 
 pub(crate) use crate::{
     abi::*,

@@ -1,8 +1,9 @@
-//! Calls of the real kernel. The kernel does not send them back, because the code of the shim is exempt.
+//! Makes system calls to the real kernel. They are not intercepted, because the shim's own code is exempt from syscall
+//! user dispatch.
 //!
-//! [`sys!`] makes any call, and is unsafe: a call can write to an address, unmap it, or run code there. The functions
-//! here and in `typed` fix the call and the types of its arguments, and most of them are safe. The shim's own memory
-//! goes to the kernel through [`lend`].
+//! [`sys!`] can make any call, and is unsafe, because a call can write to an address, unmap it, or run code there. The
+//! wrappers here and in `typed` each make one specific call with typed arguments, so most of them are safe. To pass the
+//! shim's own memory to the kernel, use [`lend`].
 
 mod typed;
 
@@ -11,7 +12,7 @@ use core::{arch::asm, ffi::CStr, fmt};
 pub use self::typed::*;
 use crate::prelude::*;
 
-/// Makes a real call, as in `sys!(__NR_close, fd)`. It is as unsafe as [`call`].
+/// Makes a system call to the real kernel, as in `sys!(__NR_close, fd)`. The safety rules of [`call`] apply.
 macro_rules! sys {
     ($number:expr $(, $argument:expr)*) => {
         $crate::real::call($number, [$($crate::arguments::Word::word($argument)),*])
@@ -19,29 +20,33 @@ macro_rules! sys {
 }
 pub(crate) use sys;
 
-/// The function behind [`sys!`].
+/// Makes system call `number` to the real kernel, and retries it on `EINTR`. Missing arguments are zero. Most callers
+/// use the [`sys!`] macro, which also converts the arguments.
 ///
 /// # Safety
 ///
-/// The call changes, maps and unmaps only memory of the program, or memory that the caller may use in this way.
+/// The call must write, map or unmap only the program's memory, or memory that the caller may use in that way.
 #[inline(always)]
-pub unsafe fn call<const N: usize>(number: usize, given: [usize; N]) -> Result {
-    let [a, b, c, d, e, f] = core::array::from_fn(|index| given.get(index).copied().unwrap_or(0));
+pub unsafe fn call<const N: usize>(number: usize, arguments: [usize; N]) -> Result {
+    let [a, b, c, d, e, f] = core::array::from_fn(|index| arguments.get(index).copied().unwrap_or(0));
     loop {
         let result;
-        // SAFETY: the caller vouches for the call. The instruction changes no other register, and uses no stack.
+        // SAFETY: the caller guarantees that the call is sound. `syscall` clobbers only the listed registers, and does
+        // not use the stack.
         unsafe {
             asm!("syscall", inlateout("rax") number => result, in("rdi") a, in("rsi") b, in("rdx") c, in("r10") d,
             in("r8") e, in("r9") f, out("rcx") _, out("r11") _, options(nostack));
         }
-        // The signal of the harness comes at a moment of real time, and makes even a `poll` fail that does not wait.
+        // The harness's `INTERRUPT` signal arrives at an arbitrary real time, and can fail even a `poll` that does not
+        // block. Retry, so that it cannot affect the run.
         if decode(result) != Err(EINTR) {
             return decode(result);
         }
     }
 }
 
-/// Tells errors from other results.
+// RENAME decode -> decode_result
+/// Converts a system call's raw return value into a `Result`. Values from -4095 to -1 are errors.
 pub fn decode(result: usize) -> Result {
     const MAX_ERRNO: usize = 4095;
     match result.wrapping_neg() {
@@ -50,39 +55,44 @@ pub fn decode(result: usize) -> Result {
     }
 }
 
-/// A pointer to memory of the shim, for calls and for code that expects memory of the program.
+/// Wraps a pointer to the shim's own memory in a [`Ptr`], so that it can be passed to a real system call, or to code
+/// that expects the program's memory.
 ///
 /// # Safety
 ///
-/// Its users stay within the value, and end before it does. They write only if `pointer` may, and only valid values.
-/// Lend a variable: a temporary value ends with the `unsafe` block.
+/// The result must be used only within the bounds and the lifetime of the value. It may be written through only if
+/// `pointer` may, and only with valid values. Lend a variable, because a temporary is dropped at the end of the
+/// `unsafe` block.
 pub unsafe fn lend<T>(pointer: *const T) -> Ptr<T> {
-    // SAFETY: the caller promises it.
+    // SAFETY: the caller guarantees that the pointer is used only within the value's bounds and lifetime.
     unsafe { Ptr::at(pointer as usize) }
 }
 
-/// The same for bytes.
+/// Wraps a byte slice in the shim's own memory in a [`Bytes`], for code that expects a range of the program's memory.
 ///
 /// # Safety
 ///
-/// As for [`lend`].
+/// The rules of [`lend`] apply to the whole slice.
 pub unsafe fn lend_bytes(bytes: *const [u8]) -> Bytes {
-    // SAFETY: the caller promises it.
+    // SAFETY: the caller upholds the rules of `lend`.
     Bytes { at: unsafe { lend(bytes.cast()) }, length: bytes.len() }
 }
 
-/// Returns the value that a call writes.
+// RENAME fetch -> call_with_output
+/// Runs a system call that has an output parameter. `call` receives a pointer to a zeroed `T`, which is returned if the
+/// call succeeds.
 ///
 /// # Safety
 ///
-/// The call writes no more than a `T` to the pointer.
+/// `call` must write at most one `T` through the pointer.
 pub unsafe fn fetch<T: Plain>(call: impl FnOnce(Ptr<T>) -> Result) -> Result<T> {
     let mut value = T::ZERO;
-    // SAFETY: the caller promises it, and all bytes are a valid `T`.
+    // SAFETY: the caller guarantees that `call` stays within `value`, and every bit pattern is a valid `T`.
     call(unsafe { lend(&raw mut value) }).map(|_| value)
 }
 
-/// The descriptor that a call returns.
+// RENAME descriptor -> to_fd
+/// Converts the return value of a call such as `openat` into a file descriptor.
 pub fn descriptor(result: usize) -> Fd {
     Fd(result as i32)
 }
@@ -92,8 +102,9 @@ pub fn open(directory: Fd, path: impl Pathname, flags: u32, mode: u32) -> Result
     unsafe { sys!(__NR_openat, directory, path, flags, mode) }.map(descriptor)
 }
 
+/// Closes a descriptor, ignoring errors.
 pub fn close(fd: Fd) {
-    // SAFETY: the call takes numbers, and touches no memory.
+    // SAFETY: the call takes only integers, and accesses no memory.
     let _ = unsafe { sys!(__NR_close, fd) };
 }
 
@@ -107,74 +118,82 @@ pub fn stat(directory: Fd, path: impl Pathname, flags: u32) -> Result<Stat> {
     unsafe { fetch(|stat| sys!(__NR_newfstatat, directory, path, stat, flags)) }
 }
 
-/// The flags of an open file, such as `O_NONBLOCK`.
+// RENAME status -> status_flags
+/// Returns the status flags of an open file (`F_GETFL`), such as `O_NONBLOCK`.
 pub fn status(fd: Fd) -> Result<u32> {
-    // SAFETY: this command takes numbers, and touches no memory.
+    // SAFETY: this command takes only integers, and accesses no memory.
     unsafe { sys!(__NR_fcntl, fd, F_GETFL) }.map(|flags| flags as u32)
 }
 
+// RENAME set_status -> set_status_flags
+/// Sets the status flags of an open file (`F_SETFL`), ignoring errors.
 pub fn set_status(fd: Fd, flags: u32) {
-    // SAFETY: this command takes numbers, and touches no memory.
+    // SAFETY: this command takes only integers, and accesses no memory.
     let _ = unsafe { sys!(__NR_fcntl, fd, F_SETFL, flags) };
 }
 
-/// Whether calls on a descriptor wait.
+// RENAME blocks -> is_blocking
+/// Whether a descriptor is open and in blocking mode, that is, without `O_NONBLOCK`.
 pub fn blocks(fd: Fd) -> bool {
     status(fd).is_ok_and(|flags| flags & O_NONBLOCK == 0)
 }
 
+// RENAME position -> file_offset
+/// Returns the current offset of an open file.
 pub fn position(fd: Fd) -> Result {
     lseek(fd, 0, SEEK_CUR)
 }
 
 pub fn read(fd: Fd, buffer: &mut [u8]) -> Result {
-    // SAFETY: the call writes at most as many bytes as the buffer has.
+    // SAFETY: the call writes at most `buffer.len()` bytes.
     unsafe { sys!(__NR_read, fd, lend(buffer.as_mut_ptr()), buffer.len()) }
 }
 
 pub fn pread(fd: Fd, buffer: &mut [u8], offset: usize) -> Result {
-    // SAFETY: the call writes at most as many bytes as the buffer has.
+    // SAFETY: the call writes at most `buffer.len()` bytes.
     unsafe { sys!(__NR_pread64, fd, lend(buffer.as_mut_ptr()), buffer.len(), offset) }
 }
 
+/// Writes the shim's own bytes with a single `write` call, ignoring errors and short writes.
 pub fn write(fd: Fd, bytes: &[u8]) {
-    // SAFETY: the call gets the length, and only reads.
+    // SAFETY: the call only reads, and stays within the slice's length.
     let _ = write_from(fd, unsafe { lend(bytes.as_ptr()) }, bytes.len());
 }
 
 pub fn getdents(fd: Fd, buffer: &mut [u8]) -> Result {
-    // SAFETY: the call writes at most as many bytes as the buffer has.
+    // SAFETY: the call writes at most `buffer.len()` bytes.
     unsafe { sys!(__NR_getdents64, fd, lend(buffer.as_mut_ptr()), buffer.len()) }
 }
 
-/// The target of a link, which is empty if there is none.
+/// Reads the target of a symlink into `buffer`, and returns it. The result is empty on any error.
 pub fn readlink<'a>(path: &CStr, buffer: &'a mut [u8]) -> &'a [u8] {
-    // SAFETY: the call writes at most as many bytes as the buffer has.
+    // SAFETY: the call writes at most `buffer.len()` bytes.
     let length = unsafe { sys!(__NR_readlink, path, lend(buffer.as_mut_ptr()), buffer.len()) };
     &buffer[..length.unwrap_or(0)]
 }
 
-/// Polls one descriptor. A negative time stands for ever.
+/// Polls one descriptor in real time. Returns 1 if it is ready, and 0 on timeout. A negative timeout waits forever.
 pub fn poll(fd: Fd, events: u16, timeout_ms: i32) -> Result {
     let mut poll = Pollfd { fd: fd.0, events, revents: 0 };
-    // SAFETY: the call gets one structure.
+    // SAFETY: the count is 1, so the call accesses only this structure.
     poll_all(unsafe { lend(&raw mut poll) }, 1, timeout_ms)
 }
 
-/// Maps new memory, at `wanted` if it is free. Returns its address.
-pub fn map_anonymous(wanted: usize, length: usize, protection: u32, flags: u32) -> Result {
+/// Maps anonymous memory, and returns its address. The kernel uses the address `hint` if that range is free.
+pub fn map_anonymous(hint: usize, length: usize, protection: u32, flags: u32) -> Result {
     // SAFETY: without `MAP_FIXED`, the call replaces no memory.
-    unsafe { sys!(__NR_mmap, wanted, length, protection, flags & !MAP_FIXED | MAP_ANONYMOUS, Fd(-1), 0) }
+    unsafe { sys!(__NR_mmap, hint, length, protection, flags & !MAP_FIXED | MAP_ANONYMOUS, Fd(-1), 0) }
 }
 
+/// Reads a socket option at level `SOL_SOCKET`.
 pub fn getsockopt<T: Plain>(fd: Fd, option: u32) -> Result<T> {
     let mut length = T::BYTES as u32;
-    // SAFETY: the call gets the length.
+    // SAFETY: the call writes at most `length` bytes, which is the size of a `T`.
     unsafe { fetch(|value| sys!(__NR_getsockopt, fd, SOL_SOCKET, option, value, lend(&raw mut length))) }
 }
 
 pub fn sendmsg(fd: Fd, message: &Msghdr, flags: u32) -> Result {
-    // SAFETY: the call only reads the structure, and the memory that it names.
+    // SAFETY: the call only reads the structure, and the buffers that it points to.
     unsafe { sys!(__NR_sendmsg, fd, lend(message), flags) }
 }
 
@@ -183,17 +202,18 @@ pub fn recvmsg(fd: Fd, message: &mut Msghdr, flags: u32) -> Result {
     recvmsg_at(fd, unsafe { lend(&raw mut *message) }, flags)
 }
 
-/// Sends ranges on a connected socket.
+/// Sends the concatenation of `parts` on a connected socket. Returns the number of bytes sent.
 pub fn send(fd: Fd, parts: &[Bytes], flags: u32) -> Result {
-    if let [one] = parts {
-        return sendto(fd, one.at, one.length, flags);
+    if let [part] = parts {
+        return sendto(fd, part.at, part.length, flags);
     }
     // SAFETY: the call only reads the array.
     let msg_iov = unsafe { lend(parts.as_ptr()) };
     sendmsg(fd, &Msghdr { msg_iov, msg_iovlen: parts.len(), ..Plain::ZERO }, flags)
 }
 
-/// Receives into ranges. Returns the number of bytes, and the flags of the message.
+/// Receives data from a socket into `parts`, and control messages into `msg_control`. Returns the number of bytes
+/// received and the message's flags.
 pub fn receive(fd: Fd, parts: &[Bytes], msg_control: Bytes, flags: u32) -> Result<(usize, u32)> {
     // SAFETY: the call only reads the array.
     let msg_iov = unsafe { lend(parts.as_ptr()) };
@@ -201,7 +221,7 @@ pub fn receive(fd: Fd, parts: &[Bytes], msg_control: Bytes, flags: u32) -> Resul
     recvmsg(fd, &mut message, flags).map(|count| (count, message.msg_flags))
 }
 
-/// The same for the buffers of a call. Returns the number of bytes.
+/// Receives data from a socket directly into the buffers that the program passed. Returns the number of bytes received.
 pub fn receive_into(fd: Fd, buffers: Buffers, flags: u32) -> Result {
     match buffers {
         Buffers::One(bytes) => recvfrom(fd, bytes.at, bytes.length, flags, Ptr::NULL, Ptr::NULL),
@@ -221,79 +241,94 @@ pub fn gettid() -> u32 {
     unsafe { sys!(__NR_gettid) }.word() as u32
 }
 
-/// The name of this thread, with zero bytes behind it.
+/// Returns the calling thread's name, padded with NUL bytes.
 pub fn thread_name() -> [u8; 16] {
     // SAFETY: the call writes 16 bytes.
     unsafe { fetch(|name| sys!(__NR_prctl, PR_GET_NAME, name)) }.unwrap_or_default()
 }
 
-/// Sends a signal to this thread.
+/// Sends a real signal to the calling thread.
 pub fn raise(signal: u32) {
     let _ = tgkill(getpid() as i32, gettid() as i32, signal);
 }
 
+/// Changes the calling thread's real signal mask, and returns the previous one. The mask that the program sees is
+/// separate, and lives in the kernel model.
 pub fn sigprocmask(how: u32, set: u64) -> u64 {
-    // SAFETY: the call reads one set, and writes the one before.
-    unsafe { fetch(|before| sys!(__NR_rt_sigprocmask, how, lend(&set), before, u64::BYTES)) }.unwrap_or(0)
+    // SAFETY: the call reads one signal set, and writes one.
+    unsafe { fetch(|old| sys!(__NR_rt_sigprocmask, how, lend(&set), old, u64::BYTES)) }.unwrap_or(0)
 }
 
-/// Sets the action of a signal, if there is a new one. Returns the one before.
+/// Returns the real kernel's current action for a signal, and replaces it if `new` is given.
 ///
 /// # Safety
 ///
-/// A new handler is `SIG_DFL`, `SIG_IGN`, or a function that can run wherever the signal is not blocked.
+/// A new handler must be `SIG_DFL`, `SIG_IGN`, or a function that is safe to run wherever the signal is not blocked.
 pub unsafe fn sigaction(signal: u32, new: Option<&Sigaction>) -> Sigaction {
-    // SAFETY: the call reads one structure, and writes one. The caller vouches for the handler.
-    let before = unsafe {
+    // SAFETY: the call reads one structure, and writes one. The caller guarantees that the handler is sound.
+    let previous = unsafe {
         fetch(|old| sys!(__NR_rt_sigaction, signal, new.map_or(Ptr::NULL, |new| lend(new)), old, u64::BYTES))
     };
-    before.unwrap_or(Plain::ZERO)
+    previous.unwrap_or(Plain::ZERO)
 }
 
-/// Sets the stack of the shim's handlers, if there is a new one. Returns the one before.
+/// Returns the real signal stack, on which the shim's handlers run, and replaces it if `new` is given. Exits the
+/// process if the call fails.
 ///
 /// # Safety
 ///
-/// The kernel may write to a new stack whenever a signal arrives.
+/// A new stack must be memory that the kernel may overwrite whenever a signal arrives.
 pub unsafe fn sigaltstack(new: Option<&Stack>) -> Stack {
-    // SAFETY: the call reads one structure, and writes one. The caller vouches for the stack.
-    let before = unsafe { fetch(|old| sys!(__NR_sigaltstack, new.map_or(Ptr::NULL, |new| lend(new)), old)) };
-    before.unwrap_or_else(|_| fail(format_args!("the shim cannot set a signal stack")))
+    // SAFETY: the call reads one structure, and writes one. The caller guarantees that the stack is unused.
+    let previous = unsafe { fetch(|old| sys!(__NR_sigaltstack, new.map_or(Ptr::NULL, |new| lend(new)), old)) };
+    previous.unwrap_or_else(|_| fail(format_args!("the shim cannot set a signal stack")))
 }
 
-/// Takes a signal that the real kernel holds, without a handler.
+/// Dequeues one signal in `set` that is pending in the real kernel, without running a handler. Fails immediately with
+/// `EAGAIN` if there is none.
 pub fn take_signal(set: u64) -> Result<Siginfo> {
     // SAFETY: the call reads the set and the time, and writes a `siginfo`.
     unsafe { fetch(|info| sys!(__NR_rt_sigtimedwait, lend(&set), info, lend(&Timespec::ZERO), u64::BYTES)) }
 }
 
-/// The exit status of a program whose run ended early. The kernel model has the reason.
-pub const FAILED: u32 = 125;
+/// The exit status of a process that the shim terminates, either because the shim failed or because the run ended
+/// early. In the second case, the kernel model holds the reason.
+pub const FAILURE_STATUS: u32 = 125;
 
 pub fn exit_group(status: u32) -> ! {
     loop {
-        // SAFETY: no code of the process runs afterwards.
+        // SAFETY: the process runs no more code afterwards.
         let _ = unsafe { sys!(__NR_exit_group, status) };
     }
 }
 
-/// Ends the process because the shim itself cannot go on.
+/// Prints `problem` to stderr and exits the process. Use it for fatal errors in the shim itself.
 pub fn fail(problem: fmt::Arguments<'_>) -> ! {
     write(STDERR_FILENO, format(&mut [0; 512], format_args!("{problem}\n")).to_bytes());
-    exit_group(FAILED)
+    exit_group(FAILURE_STATUS)
 }
 
-/// Writes a text into a buffer, as far as it fits.
+/// Formats `text` into `buffer` as a C string, truncating it if necessary. This replaces `format!`, which allocates.
 pub fn format<'a>(buffer: &'a mut [u8], text: fmt::Arguments<'_>) -> &'a CStr {
-    struct Rest<'a>(core::slice::IterMut<'a, u8>);
-    impl fmt::Write for Rest<'_> {
+    /// Writes to the unused part of a buffer, and silently drops whatever does not fit.
+    struct TruncatingWriter<'a>(core::slice::IterMut<'a, u8>);
+    impl fmt::Write for TruncatingWriter<'_> {
         fn write_str(&mut self, text: &str) -> fmt::Result {
-            text.bytes().zip(&mut self.0).for_each(|(byte, place)| *place = byte);
+            for (byte, destination) in text.bytes().zip(&mut self.0) {
+                *destination = byte;
+            }
             Ok(())
         }
     }
+
     buffer.fill(0);
-    let room = buffer.len() - 1;
-    let _ = fmt::write(&mut Rest(buffer[..room].iter_mut()), text);
+    // Leave the last byte as the terminating NUL.
+    let capacity = buffer.len() - 1;
+    let _ = fmt::write(&mut TruncatingWriter(buffer[..capacity].iter_mut()), text);
     CStr::from_bytes_until_nul(buffer).unwrap_or_default()
+}
+
+/// Returns the part of a NUL-padded string before its first NUL, or all of it if there is none.
+pub fn until_nul(padded: &[u8]) -> &[u8] {
+    padded.split(|byte| *byte == 0).next().unwrap_or_default()
 }

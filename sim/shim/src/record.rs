@@ -1,4 +1,7 @@
-//! Writes down operations on the disk, and output, and keeps the model's part of each file.
+//! Appends to the *record*, the ordered log of file operations, program output and notes that the harness reads.
+//!
+//! The harness uses the record to decide what a power loss leaves on the disk, and to trigger plan steps. This module
+//! also maintains the kernel model's metadata for files on the simulated disk, and applies injected disk faults.
 
 use crate::{
     calls::maps,
@@ -10,13 +13,18 @@ use crate::{
     prelude::*,
 };
 
-/// Adds an entry to the record, behind all changes through memory.
+/// Appends an entry to the record that the harness reads. Its payload is the concatenation of `parts`, and [`Kind`]
+/// documents the meaning of `words`.
+///
+/// It first records the process's writes through shared memory mappings, so that they come before the new entry.
 pub fn push(task: &mut Task, kind: Kind, words: [u64; 3], parts: &[&[u8]]) {
     maps::record_changes(task);
     push_as_is(task, kind, words, parts);
 }
 
-/// Adds an entry to the record.
+// RENAME push_as_is -> push_without_mmap_check
+/// Appends an entry to the record that the harness reads, without first recording writes through shared memory mappings
+/// as [`push`] does. Its payload is the concatenation of `parts`.
 pub fn push_as_is(task: &mut Task, kind: Kind, words: [u64; 3], parts: &[&[u8]]) {
     let mut payload = reserve(task, kind, words, parts.iter().map(|part| part.len()).sum());
     for part in parts {
@@ -24,49 +32,67 @@ pub fn push_as_is(task: &mut Task, kind: Kind, words: [u64; 3], parts: &[&[u8]])
     }
 }
 
-/// The same as [`push_as_is`] for bytes of the program. A call with many entries looks for changes through memory once.
+// RENAME push_from -> push_from_program
+/// Appends an entry to the record, with a payload copied from ranges of the program's memory. If a range is unreadable,
+/// it removes the entry again and fails with `EFAULT`.
+///
+/// It does not look for writes through shared memory mappings, so that a call with many entries can do that just once.
 pub fn push_from(task: &mut Task, kind: Kind, words: [u64; 3], parts: &[Bytes]) -> Result<()> {
-    let before = task.kernel.recorded;
+    let previous_length = task.kernel.recorded;
     let mut payload = reserve(task, kind, words, parts.iter().map(|part| part.length).sum());
-    let copy = |part: &Bytes| part.at.read(payload.split_off_mut(..part.length).expect("it is reserved"));
-    parts.iter().try_for_each(copy).inspect_err(|_| task.kernel.recorded = before)
+    for part in parts {
+        let destination = payload.split_off_mut(..part.length).expect("it is reserved");
+        if let Err(error) = part.at.read(destination) {
+            task.kernel.recorded = previous_length;
+            return Err(error);
+        }
+    }
+    Ok(())
 }
 
-/// Writes the head of an entry. Returns the place of its payload.
-fn reserve<'a>(task: &'a mut Task, kind: Kind, [a, b, c]: [u64; 3], bytes: usize) -> &'a mut [u8] {
+/// Appends the header of a new entry to the record, and returns the space for its payload, which the caller fills. Ends
+/// the run if the record is full.
+fn reserve<'a>(task: &'a mut Task, kind: Kind, [a, b, c]: [u64; 3], payload_bytes: usize) -> &'a mut [u8] {
+    // The header has the thread's index in the low 16 bits, and the process's index above them.
     let thread = task.schedule().holder | task.schedule().process() << 16;
     let now_ns = task.now_ns();
     task.kernel.notice_entry(kind);
-    let Some(at) = task.kernel.reserve(bytes) else { turn::full(task, Table::Record) };
-    let (head, payload) = task.record[at..].split_at_mut(size_of::<Head>());
-    // SAFETY: the slice has the size of a head.
-    unsafe {
-        head.as_mut_ptr().cast::<Head>().write_unaligned(Head { kind, thread, now_ns, a, b, c, bytes: bytes as u64 })
-    };
-    &mut payload[..bytes]
+    let Some(offset) = task.kernel.reserve(payload_bytes) else { turn::full(task, Table::Record) };
+
+    let header = Head { kind, thread, now_ns, a, b, c, bytes: payload_bytes as u64 };
+    let (header_space, payload) = task.record[offset..].split_at_mut(size_of::<Head>());
+    // SAFETY: the slice has the size of a `Head`, and the write needs no alignment.
+    unsafe { header_space.as_mut_ptr().cast::<Head>().write_unaligned(header) };
+    &mut payload[..payload_bytes]
 }
 
-/// Whether a file is on the simulated disk.
+/// Whether the file that `stat` describes is on the simulated disk. `stat` must come from the real kernel.
 pub fn is_on_disk(task: &Task, stat: &Stat) -> bool {
     stat.st_dev == task.kernel.settings.disk
 }
 
-/// The description of a file, if there is one on the simulated disk.
+/// Returns the result of a real `stat` call if it succeeded and the file is on the simulated disk.
 pub fn on_disk(task: &Task, stat: Result<Stat>) -> Option<Stat> {
     stat.ok().filter(|stat| is_on_disk(task, stat))
 }
 
-/// Whether a file belongs to the machine itself, and has this inode.
+// RENAME is_special -> is_system_file
+/// Whether `stat` describes the file with this inode on the simulated machine's own system file system. This identifies
+/// the files that the shim emulates, such as `/dev/urandom`, whose inodes are in `Settings`.
 pub fn is_special(task: &Task, stat: &Stat, inode: u64) -> bool {
     stat.st_dev == task.kernel.settings.system && stat.st_ino == inode
 }
 
-/// Whether a file is the notes that all programs of a cluster share.
+// RENAME is_notes_of_cluster -> is_cluster_notes_file
+/// Whether `stat` describes a cluster's notes file. All programs in the cluster share this file, and whatever they
+/// write to it becomes a note for the harness. Always false outside a cluster.
 pub fn is_notes_of_cluster(task: &Task, stat: &Stat) -> bool {
     task.kernel.settings.cluster && is_special(task, stat, task.kernel.settings.notes)
 }
 
-/// The model's part of a file.
+// RENAME file -> file_metadata
+/// Returns the kernel model's size and timestamps for a file on the simulated disk, for updating. Ends the run if the
+/// inode number is too large for the table.
 pub fn file<'a>(task: &'a mut Task, inode: u64) -> &'a mut File {
     if task.files.get(inode).is_none() {
         turn::full(task, Table::Files);
@@ -74,31 +100,36 @@ pub fn file<'a>(task: &'a mut Task, inode: u64) -> &'a mut File {
     task.files.get_mut(inode).expect("the table has room")
 }
 
-/// A file changed now.
+/// Sets a file's simulated ctime to the current time, and its mtime too if `has_new_contents`. In runs where syncs take
+/// time, it also marks the file as dirty.
 pub fn touch(task: &mut Task, inode: u64, has_new_contents: bool) {
     let now_ns = task.clock().wall_ns(task.now_ns());
-    let file = file(task, inode);
-    file.changed_ns = now_ns;
+    let metadata = file(task, inode);
+    metadata.changed_ns = now_ns;
     if has_new_contents {
-        file.modified_ns = now_ns;
+        metadata.modified_ns = now_ns;
     }
     task.files.set_dirty(inode, task.kernel.pace.sync_ns > 0);
 }
 
-/// A file has got another length.
+/// Records that a file on the simulated disk was truncated or extended to `length`, and updates its size in the model.
+/// The caller resizes the real file.
 pub fn resize(task: &mut Task, inode: u64, length: u64) {
     maps::note_change(task, inode, length as usize..usize::MAX);
     push(task, Kind::Length, [inode, length, 0], &[]);
     file(task, inode).size = length;
 }
 
-/// Waits as long as a sync takes. One that has nothing to write waits only for a disk that stands still.
+/// Sleeps for the simulated duration of a sync. If there is nothing to write (`has_work` is false), it sleeps only
+/// while a fault has stalled the machine's disk.
 pub fn wait_for_sync(task: &mut Task, has_work: bool) {
     let until_ns = task.kernel.sync_end_ns(has_work);
     waits::until(task, until_ns);
 }
 
-/// Gives the harness the turn if it watches the call that has just ended. It may keep the thread in this call.
+// RENAME report -> report_if_watched
+/// Yields to the harness if the system call that just ended did something that it watches for, such as a file
+/// operation. The harness can then inject a fault at this exact point, or keep the thread suspended in the call.
 pub fn report(task: &mut Task) {
     if core::mem::take(&mut task.kernel.pace.has_news) {
         let until_ns = ask_for_hold(task);
@@ -106,29 +137,37 @@ pub fn report(task: &mut Task) {
     }
 }
 
-/// Gives the harness the turn at once. Returns the time until which a step holds this thread, or zero.
+// RENAME ask_for_hold -> yield_to_harness
+/// Lets the harness run immediately, before any other thread. Returns the simulated time until which a plan's `hold`
+/// step wants this thread suspended, or zero if none does. The caller must perform that wait.
 pub fn ask_for_hold(task: &mut Task) -> u64 {
-    let thread = task.thread().tid;
-    let now_ns = task.now_ns();
-    (task.kernel.pace.reporter, task.kernel.schedule.harness_ns) = (thread, now_ns);
+    let tid = task.thread().tid;
+    task.kernel.pace.reporter = tid;
+    task.kernel.schedule.harness_ns = task.now_ns();
     turn::pass(task);
-    task.kernel.pace.take_hold(thread)
+    task.kernel.pace.take_hold(tid)
 }
 
-/// A fault may affect a call on a file of the simulated disk.
+// RENAME meet_faults -> apply_disk_faults
+/// Applies any injected disk fault that is due for this kind of `call`, a write or a sync, on a file on the simulated
+/// disk. Depending on the fault, it fails with `EIO` or `ENOSPC`, or sleeps.
 pub fn meet_faults(task: &mut Task, inode: u64, call: Affected) -> Result<()> {
     meet_faults_among(task, inode, |effect| effect.affects() == call)
 }
 
-/// A fault with one of some effects may affect a call on a file of the simulated disk.
-pub fn meet_faults_among(task: &mut Task, inode: u64, is_possible: impl Fn(Effect) -> bool) -> Result<()> {
-    const STALL_NS: u64 = 200_000_000;
-    let Some(effect) = task.kernel.disk_fault_among(is_possible) else { return Ok(()) };
+// RENAME meet_faults_among -> apply_matching_disk_faults
+/// Applies and records an injected disk fault, if one is due whose effect `is_applicable` accepts. Depending on the
+/// fault, it fails with `EIO` or `ENOSPC`, or sleeps.
+pub fn meet_faults_among(task: &mut Task, inode: u64, is_applicable: impl Fn(Effect) -> bool) -> Result<()> {
+    /// The extra simulated time that a sync takes under a `SyncStalls` fault.
+    const SYNC_STALL_NS: u64 = 200_000_000;
+
+    let Some(effect) = task.kernel.disk_fault_among(is_applicable) else { return Ok(()) };
     push(task, Kind::Fault, [inode, effect as u64, 0], &[]);
     match effect {
         Effect::WriteFails | Effect::SyncFails => return Err(EIO),
         Effect::DiskIsFull => return Err(ENOSPC),
-        Effect::SyncStalls => waits::until(task, task.now_ns() + STALL_NS),
+        Effect::SyncStalls => waits::until(task, task.now_ns() + SYNC_STALL_NS),
     }
     Ok(())
 }

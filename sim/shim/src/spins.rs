@@ -1,16 +1,21 @@
-//! Finds threads that wait in a loop, such as those that want a spin lock.
+//! Detects threads that busy-wait, for example on a spin lock, and lets other threads run.
 //!
-//! A thread whose loop has no calls would keep the turn forever. The harness notices that no call comes, and sends a
-//! signal. The thread then runs step by step. If all registers and the near part of the stack
-//! return to the same values, and still do so each time after more work, the loop waits for another
-//! thread, and others get the turn. A thread that computes just goes on. The only thread of a process
-//! never waits for another one, so it just goes on, too.
+//! Threads normally switch only at system calls, so a loop without any would run forever. The harness notices when no
+//! call arrives, and sends the thread a signal. The shim then single-steps the thread:
 //!
-//! The moment of the signal is real time, so it must change nothing in the run. The thread may hold
-//! a lock in one part of the loop. Therefore the seed chooses the instruction at which others get
-//! the turn. The number of finished rounds still depends on real time. It matters only to a program
-//! that changes more than its registers in each round. Loops with a mutex often do, so `unlocks`
-//! ends those.
+//! 1. It looks for a state that repeats, by comparing the registers and the top of the stack. If none does, the thread
+//!    is computing, and simply continues.
+//! 2. It lets the thread run at full speed a few times, and checks after each period that the same state still recurs.
+//! 3. It traces one full cycle of the loop, and makes the thread yield at one of those instructions.
+//!
+//! A thread is left alone if there is no other thread that it could be waiting for.
+//!
+//! The signal arrives at an arbitrary real time, which must not affect the run. The thread may hold a lock in part of
+//! the loop, so the seed chooses the instruction at which it yields. The number of completed iterations still depends
+//! on real time, but that matters only if each iteration changes more than the registers. Loops that use a mutex often
+//! do, so `unlocks` handles those.
+//!
+//! [`after_call`] covers loops that do make system calls, but only ones that fail or query state.
 
 use crate::{
     busy, calls,
@@ -18,264 +23,339 @@ use crate::{
     kernel::{schedule::State, trace::mix},
     prelude::*,
     stalls,
-    task::Local,
+    task::ProcessState,
 };
 
-/// The flag of the processor that stops a program after each instruction.
-pub const TRAP: usize = 1 << X86_EFLAGS_TF_BIT;
+/// The bit in `eflags` that turns on single-stepping: while it is set, the CPU traps after every instruction.
+pub const TRAP_FLAG: usize = 1 << X86_EFLAGS_TF_BIT;
 
-/// The longest loop, in instructions. A thread that takes messages out of a ring buffer and puts
-/// them back has the same registers again only after some rounds.
-pub const STEPS_MAX: usize = 2_000;
+/// The maximum number of instructions after which a busy-wait loop must repeat its state to be detected.
+///
+/// That can take several iterations, for example if a thread takes messages from a ring buffer and puts them back.
+pub const LOOP_INSTRUCTIONS_MAX: usize = 2_000;
 
-/// The periods of work after which a loop that waits must still have the same registers. A loop
-/// whose progress is in memory alone has ended by then. One period is not enough: on a virtual
-/// machine, the time of the processor also contains time in which another machine used it.
-const PERIODS: u32 = 3;
+/// The number of periods at full speed after which a loop must still repeat the same state to count as busy-waiting.
+///
+/// A loop whose progress shows only in memory has finished by then. One period is not enough, because on a virtual
+/// machine, a thread's CPU time also includes time that was stolen by other virtual machines.
+const CONFIRMATION_PERIODS: u32 = 3;
 
-/// The shortest period of work, in nanoseconds of the processor.
-const PERIOD_NS: u64 = 1_500_000;
+/// The real CPU time for which a thread must run without single-stepping to complete one of the
+/// [`CONFIRMATION_PERIODS`] that confirm a busy-wait loop.
+const PERIOD_CPU_NS: u64 = 1_500_000;
 
-/// The part of the stack that must be the same, too, because loops keep some of their variables
-/// there. It begins below the stack pointer, where a function may use memory.
-const STACK_BYTES: usize = 4096;
+/// The number of stack bytes that a [`Snapshot`] covers, because loops keep some of their variables on the stack. The
+/// range starts at the red zone, below the stack pointer.
+const HASHED_STACK_BYTES: usize = 4096;
 
-/// The state of a thread at one instruction.
+/// A thread's registers and the top of its stack at one instruction. If the same snapshot recurs, the thread may be
+/// busy-waiting.
 #[derive(PartialEq)]
-pub struct Moment {
+pub struct Snapshot {
     registers: Registers,
-    /// The hash of the near part of the stack.
-    stack: u64,
+    /// A hash of the [`HASHED_STACK_BYTES`] at the top of the stack.
+    stack_hash: u64,
 }
 
-impl Moment {
-    /// The state of the thread that has the turn.
-    pub fn of(task: &mut Task) -> Self {
-        let registers = comparable(task);
-        Self { registers, stack: hash_stack(&registers) }
+impl Snapshot {
+    /// Takes a snapshot of the running thread's registers and stack.
+    pub fn capture(task: &mut Task) -> Self {
+        let registers = comparable_registers(task);
+        Self { registers, stack_hash: hash_stack(&registers) }
     }
 
-    /// Whether the thread is in the same state again.
-    fn is(&self, registers: &Registers) -> bool {
-        self.registers == *registers && self.stack == hash_stack(registers)
+    /// Whether a thread with these registers is back in the snapshot's state. The stack is hashed only if the registers
+    /// are equal.
+    fn matches(&self, registers: &Registers) -> bool {
+        self.registers == *registers && self.stack_hash == hash_stack(registers)
     }
 }
 
-/// The thread that runs step by step.
-pub struct Stepping {
+/// The progress of checking, by single-stepping, whether the running thread is in a busy-wait loop.
+pub struct SpinDetector {
+    /// The number of single steps left before the search for a repeating state gives up.
     steps_left: usize,
-    /// The first step.
-    first: Option<Moment>,
-    /// A state that has come back.
-    repeated: Option<Moment>,
-    /// The periods of work since then.
+    /// The thread's state when the harness last interrupted it. If this recurs, it becomes `repeated`.
+    first: Option<Snapshot>,
+    /// A state that the thread has returned to at least once.
+    repeated: Option<Snapshot>,
+    /// The number of periods that the thread ran at full speed since `repeated` was found.
     periods: u32,
-    /// The time of the processor when the thread last went on without steps. One step takes as long
-    /// as thousands of instructions, so time with steps is no work.
-    released_ns: u64,
-    /// The number of known instructions of the loop.
-    known: usize,
-    /// The steps after which the thread gives away the turn.
-    passes_after: Option<usize>,
-    /// The value of [`counted`] at the first step.
-    counted: i64,
-    /// The sum of the hashes of the addresses in the present round.
-    round: u64,
+    /// The thread's real CPU time when it last resumed at full speed. Time spent single-stepping does not count towards
+    /// a period, because one step takes as long as thousands of instructions.
+    resumed_at_cpu_ns: u64,
+    /// The number of instruction addresses in `ProcessState::loop_trace`. It is zero until the loop is confirmed.
+    traced_count: usize,
+    /// The number of single steps left until the thread yields, once that has been decided.
+    steps_until_yield: Option<usize>,
+    /// The value of [`instrumented_count`] when single-stepping started.
+    instrumented_count: i64,
+    /// The sum of the hashes of the instruction addresses stepped since `first`. After a full cycle, it identifies the
+    /// loop regardless of where the cycle started.
+    cycle_hash: u64,
 }
 
-impl Stepping {
+impl SpinDetector {
+    /// The state in which no check is in progress.
     pub const IDLE: Self = Self {
         steps_left: 0,
         first: None,
         repeated: None,
         periods: 0,
-        released_ns: 0,
-        known: 0,
-        passes_after: None,
-        counted: 0,
-        round: 0,
+        resumed_at_cpu_ns: 0,
+        traced_count: 0,
+        steps_until_yield: None,
+        instrumented_count: 0,
+        cycle_hash: 0,
     };
 }
 
-/// A number that changes with the counters of `unlocks` and `computing`. Real time must not end a loop that has one.
-fn counted(local: &Local) -> i64 {
-    local.unlocks.count() + local.computing.count()
+/// Returns the number of mutex unlocks plus the number of Go function entries that this process has counted.
+///
+/// If a loop changes this value, `unlocks` or `go_preemption` counts its iterations. Spin detection, which depends on
+/// real time, must then leave the loop alone.
+fn instrumented_count(process: &ProcessState) -> i64 {
+    process.unlocks.count() + process.go_entries.count()
 }
 
-/// The time of the processor that this thread has used.
-fn processor_ns() -> u64 {
+/// Returns the real CPU time that the calling thread has used.
+fn thread_cpu_ns() -> u64 {
     // SAFETY: the call writes a `struct timespec`.
     unsafe { real::fetch(|time| sys!(__NR_clock_gettime, CLOCK_THREAD_CPUTIME_ID, time)) }.map_or(0, Timespec::ns)
 }
 
-/// The registers without the marks of single steps and faults, and without the place of the floating-point state.
-fn comparable(task: &mut Task) -> Registers {
+/// Returns the program's registers, with the parts that depend on how it was interrupted zeroed: the trap and resume
+/// flags, the fault details, and the address of the saved floating-point state.
+fn comparable_registers(task: &mut Task) -> Registers {
     let registers = task.program().registers;
-    let eflags = registers.eflags & !(TRAP | 1 << X86_EFLAGS_RF_BIT);
+    let eflags = registers.eflags & !(TRAP_FLAG | 1 << X86_EFLAGS_RF_BIT);
     Registers { eflags, fault: Plain::ZERO, fpstate: Ptr::NULL, reserved: Plain::ZERO, ..registers }
 }
 
-/// A stack may end within the part. The bytes behind the end then count as zero.
+/// Hashes the top [`HASHED_STACK_BYTES`] of the program's stack. If the stack is smaller, the missing bytes count as
+/// zero.
 fn hash_stack(registers: &Registers) -> u64 {
-    let mut words = [0; STACK_BYTES / 8];
-    // SAFETY: the call reads both ranges, and writes to the first one. The second is on the program's stack.
+    let mut words = [0; HASHED_STACK_BYTES / 8];
+    // SAFETY: the call reads from the program's stack, and writes only to `words`.
     let _ = unsafe {
-        let here = lend_bytes(&raw mut *words.bytes_mut());
-        let there = Bytes { at: Ptr::at(registers.rsp - RED_ZONE), length: STACK_BYTES };
-        sys!(__NR_process_vm_readv, real::getpid(), lend(&here), 1, lend(&there), 1, 0)
+        let destination = lend_bytes(&raw mut *words.bytes_mut());
+        let source = Bytes { at: Ptr::at(registers.rsp - RED_ZONE), length: HASHED_STACK_BYTES };
+        sys!(__NR_process_vm_readv, real::getpid(), lend(&destination), 1, lend(&source), 1, 0)
     };
     words.into_iter().fold(0, mix)
 }
 
-/// Whether another thread could end a loop of the running one: a thread of the same process, or in a cluster one that
-/// sends a signal.
-fn has_other_threads(task: &Task) -> bool {
-    let (schedule, is_cluster) = (&task.kernel.schedule, task.kernel.settings.cluster);
-    let threads = schedule.threads[..schedule.threads_used as usize].iter();
-    let lives = |state| !matches!(state, State::Free | State::Ended);
-    threads.filter(|thread| (is_cluster || thread.process == schedule.process()) && lives(thread.state)).count() > 1
+/// Hashes one instruction address. The sum of these hashes over a loop's instructions identifies the loop.
+fn hash_address(address: usize) -> u64 {
+    mix(0, address as u64)
 }
 
-/// The harness has seen no call for a while.
+/// Whether a live thread exists that could end the running thread's busy-wait. That is another thread in the same
+/// process or, in a cluster, any other thread, because it could send a signal.
+fn has_other_threads(task: &Task) -> bool {
+    let schedule = &task.kernel.schedule;
+    let is_cluster = task.kernel.settings.cluster;
+    let threads = schedule.threads[..schedule.threads_used as usize].iter();
+    let live_threads = threads.filter(|thread| !matches!(thread.state, State::Free | State::Ended));
+    live_threads.filter(|thread| is_cluster || thread.process == schedule.process()).count() > 1
+}
+
+/// Handles the signal that the harness sends when the running thread has made no system call for a while. It starts
+/// single-stepping the thread, to find out whether it is busy-waiting.
 pub fn on_interrupt(task: &mut Task) {
-    // Only the message for a stuck thread uses it, so it changes nothing in the run.
+    // This address depends on real time, but only the error message for a stuck thread uses it.
     task.kernel.end_details[0] = task.program().registers.rip as u64;
+
+    // The harness can declare that a long-running loop counts as waiting, whatever its registers show.
     if task.kernel.schedule.overdue == Some(task.kernel.schedule.holder) {
         stop(task);
-        task.program().registers.eflags |= TRAP;
-        pass_after(task, 1);
-    } else if has_other_threads(task) && task.local.stepping.known == 0 {
-        let (now, is_released) = (Moment::of(task), task.program().registers.eflags & TRAP == 0);
-        let counted = counted(&task.local);
-        let state = &mut task.local.stepping;
-        if core::mem::replace(&mut state.counted, counted) != counted {
-            state.repeated = None;
-        }
-        state.periods += u32::from(is_released && processor_ns() - state.released_ns > PERIOD_NS);
-        (state.steps_left, state.first, state.round) = (STEPS_MAX, Some(now), 0);
-        task.program().registers.eflags |= TRAP;
+        task.program().registers.eflags |= TRAP_FLAG;
+        yield_after_steps(task, 1);
+        return;
     }
+    if !has_other_threads(task) || task.local.spin_detector.traced_count > 0 {
+        return;
+    }
+
+    let snapshot = Snapshot::capture(task);
+    let was_at_full_speed = task.program().registers.eflags & TRAP_FLAG == 0;
+    let count = instrumented_count(&task.local);
+    let detector = &mut task.local.spin_detector;
+    if detector.instrumented_count != count {
+        detector.instrumented_count = count;
+        detector.repeated = None;
+    }
+    if was_at_full_speed && thread_cpu_ns() - detector.resumed_at_cpu_ns > PERIOD_CPU_NS {
+        detector.periods += 1;
+    }
+    detector.steps_left = LOOP_INSTRUCTIONS_MAX;
+    detector.first = Some(snapshot);
+    detector.cycle_hash = 0;
+    task.program().registers.eflags |= TRAP_FLAG;
 }
 
-/// The thread has executed one instruction.
+/// Advances the check for a busy-wait loop after the thread single-stepped one instruction. The thread then keeps
+/// stepping, resumes at full speed, or yields to other threads.
 pub fn on_step(task: &mut Task) {
-    let (now, counted, local) = (comparable(task), counted(&task.local), &mut *task.local);
-    let state = &mut local.stepping;
-    state.steps_left = state.steps_left.saturating_sub(1);
-    state.round = state.round.wrapping_add(mix(0, now.rip as u64));
-    if let Some(steps) = state.passes_after {
-        pass_after(task, steps - 1);
-    } else if state.counted != counted {
+    let registers = comparable_registers(task);
+    let count = instrumented_count(&task.local);
+    let process = &mut *task.local;
+    let detector = &mut process.spin_detector;
+    detector.steps_left = detector.steps_left.saturating_sub(1);
+    detector.cycle_hash = detector.cycle_hash.wrapping_add(hash_address(registers.rip));
+
+    if let Some(steps) = detector.steps_until_yield {
+        yield_after_steps(task, steps - 1);
+    } else if detector.instrumented_count != count {
+        // `unlocks` or `go_preemption` is responsible for this loop.
         stop(task);
-    } else if state.repeated.as_ref().is_some_and(|repeated| repeated.is(&now)) {
-        if state.known > 0 {
-            let round = &local.round[..state.known];
-            local.waiting_loop = round.iter().fold(0, |sum: u64, rip| sum.wrapping_add(mix(0, *rip as u64)));
-            let steps = task.kernel.schedule.choose_in_loop(round);
-            pass_after(task, steps);
-        } else if state.periods >= PERIODS {
-            (local.round[0], state.known) = (now.rip, 1);
+    } else if detector.repeated.as_ref().is_some_and(|repeated| repeated.matches(&registers)) {
+        if detector.traced_count > 0 {
+            yield_in_traced_loop(task);
+        } else if detector.periods >= CONFIRMATION_PERIODS {
+            start_trace(process, registers.rip);
         } else {
-            release(task);
+            resume_at_full_speed(task);
         }
-    } else if state.known == STEPS_MAX {
+    } else if detector.traced_count == LOOP_INSTRUCTIONS_MAX {
+        // The traced state did not recur, so the thread left the loop.
         stop(task);
-    } else if state.known > 0 {
-        local.round[state.known] = now.rip;
-        state.known += 1;
-    } else if state.first.as_ref().is_some_and(|first| first.is(&now)) {
-        // The loop does not pass the older state any more.
-        (state.repeated, state.periods) = (state.first.take(), 0);
-        if state.round == local.waiting_loop {
-            // The same instructions have waited before, so they need no further periods.
-            (local.round[0], state.known) = (now.rip, 1);
+    } else if detector.traced_count > 0 {
+        process.loop_trace[detector.traced_count] = registers.rip;
+        detector.traced_count += 1;
+    } else if detector.first.as_ref().is_some_and(|first| first.matches(&registers)) {
+        // The thread completed a cycle without passing through any earlier repeated state, so confirmation starts over.
+        detector.repeated = detector.first.take();
+        detector.periods = 0;
+        if detector.cycle_hash == process.last_spin_hash {
+            // These instructions were confirmed as a busy-wait loop before, so skip the confirmation periods.
+            start_trace(process, registers.rip);
         } else {
-            release(task);
+            resume_at_full_speed(task);
         }
-    } else if state.steps_left == 0 {
+    } else if detector.steps_left == 0 {
         stop(task);
     }
 }
 
-/// The thread waits in a loop, and is at the same place in each run. The seed chooses the instruction at which it gives
-/// away the turn.
-pub fn pass_soon(task: &mut Task) {
-    /// The loop may hold a lock in one part, so the choice covers a whole round of most loops.
-    const STEPS: usize = 256;
+/// Starts to record the instruction addresses of a confirmed busy-wait loop, beginning with the one at `rip`.
+fn start_trace(process: &mut ProcessState, rip: usize) {
+    process.loop_trace[0] = rip;
+    process.spin_detector.traced_count = 1;
+}
+
+/// Lets the seed choose one instruction in the fully traced busy-wait loop, and makes the thread yield when it gets
+/// there. Also remembers the loop, so that it is confirmed faster next time.
+fn yield_in_traced_loop(task: &mut Task) {
+    let process = &mut *task.local;
+    let trace = &process.loop_trace[..process.spin_detector.traced_count];
+    process.last_spin_hash = trace.iter().map(|rip| hash_address(*rip)).fold(0, u64::wrapping_add);
+    let steps = task.kernel.schedule.choose_in_loop(trace);
+    yield_after_steps(task, steps);
+}
+
+/// Makes a busy-waiting thread yield after a number of instructions that the seed chooses, unless no other thread
+/// exists. The caller must have stopped the thread at a point that does not depend on real time.
+pub fn yield_soon(task: &mut Task) {
+    /// The loop may hold a lock part of the time, so the choice must span a whole iteration. This covers most loops.
+    const STEPS_MAX: usize = 256;
+
     if has_other_threads(task) {
-        let steps = 1 + task.schedule().below(STEPS);
-        task.program().registers.eflags |= TRAP;
-        pass_after(task, steps);
+        let steps = 1 + task.schedule().below(STEPS_MAX);
+        task.program().registers.eflags |= TRAP_FLAG;
+        yield_after_steps(task, steps);
     }
 }
 
-/// Lets the thread go on without steps.
-fn release(task: &mut Task) {
-    task.local.stepping.released_ns = processor_ns();
-    task.program().registers.eflags &= !TRAP;
+/// Turns off single-stepping but keeps the detector's state, so that the next interrupt can check whether the thread is
+/// still in the same loop.
+fn resume_at_full_speed(task: &mut Task) {
+    task.local.spin_detector.resumed_at_cpu_ns = thread_cpu_ns();
+    task.program().registers.eflags &= !TRAP_FLAG;
 }
 
-/// Gives away the turn after some more steps.
-fn pass_after(task: &mut Task, steps: usize) {
-    task.local.stepping.passes_after = Some(steps);
-    if steps == 0 {
-        stop(task);
-        task.kernel.spins += 1;
-        stalls::notice_spin(task);
-        witness::spins(task);
-        task.schedule().spin();
-        turn::pass(task);
-        // The runtime of Go ends such loops by a signal.
-        frames::enter(task);
-        if delivery::deliver(task).is_none() {
-            follow_again(task);
-        }
+/// Makes a busy-waiting thread yield to other threads after `steps` more single steps, or immediately if that is zero.
+fn yield_after_steps(task: &mut Task, steps: usize) {
+    task.local.spin_detector.steps_until_yield = Some(steps);
+    if steps > 0 {
+        return;
+    }
+
+    stop(task);
+    task.kernel.spins += 1;
+    stalls::on_spin(task);
+    witness::transcribe_spin(task);
+    task.schedule().spin();
+    turn::pass(task);
+
+    // The Go runtime ends such loops with a signal.
+    frames::unwind_abandoned_handlers(task);
+    if delivery::deliver(task).is_none() {
+        retrace_loop(task);
     }
 }
 
-/// The thread goes on in a loop that waits. One more round with the same state shows that it still does. That needs no
-/// real time, and draws the same number as a new search would.
-fn follow_again(task: &mut Task) {
-    let (now, counted) = (Moment::of(task), counted(&task.local));
-    task.local.round[0] = now.registers.rip;
-    task.local.stepping = Stepping { repeated: Some(now), known: 1, counted, ..Stepping::IDLE };
-    task.program().registers.eflags |= TRAP;
-}
-
-/// The thread reads a clock, so its loop changes the run in each round. Its next step is its last.
-pub fn forget(task: &mut Task) {
-    if task.local.stepping.first.is_some() || task.local.stepping.repeated.is_some() {
-        task.local.stepping = Stepping::IDLE;
-    }
-}
-
-/// The thread makes a call, so it does not wait in a loop without calls.
-pub fn stop(task: &mut Task) {
-    task.local.stepping = Stepping::IDLE;
-    task.program().registers.eflags &= !TRAP;
-}
-
-/// A thread has made a call. Calls that fail, and those that only look, do not get it anywhere.
+/// Single-steps one more cycle of a busy-wait loop after the thread resumes from yielding. If its state repeats, it is
+/// still waiting, and yields again.
 ///
-/// A call takes little simulated time, so each second of a loop of such calls would be a million of them. After some
-/// hundred in a row, the thread waits for a change, longer and longer.
+/// This avoids the real-time cost of a fresh detection, and consumes the same random number as that would.
+fn retrace_loop(task: &mut Task) {
+    let snapshot = Snapshot::capture(task);
+    let instrumented_count = instrumented_count(&task.local);
+    task.local.loop_trace[0] = snapshot.registers.rip;
+    task.local.spin_detector =
+        SpinDetector { repeated: Some(snapshot), traced_count: 1, instrumented_count, ..SpinDetector::IDLE };
+    task.program().registers.eflags |= TRAP_FLAG;
+}
+
+// RENAME forget -> abandon_detection
+/// Abandons the check for a busy-wait loop because the thread read a clock, the cycle counter or the CPU number. Such a
+/// loop affects the run in every iteration, so real time must not end it.
+///
+/// The vDSO has no access to the program's flags, so this leaves the trap flag set. The next single step clears it.
+pub fn forget(task: &mut Task) {
+    if task.local.spin_detector.first.is_some() || task.local.spin_detector.repeated.is_some() {
+        task.local.spin_detector = SpinDetector::IDLE;
+    }
+}
+
+// RENAME stop -> stop_stepping
+/// Cancels any check for a busy-wait loop, and turns off single-stepping. This is called when the thread does something
+/// that the simulation counts, such as a system call.
+pub fn stop(task: &mut Task) {
+    task.local.spin_detector = SpinDetector::IDLE;
+    task.program().registers.eflags &= !TRAP_FLAG;
+}
+
+// RENAME notice_call -> after_call
+/// Counts the running thread's consecutive *idle* system calls, which fail or only query state, and makes a thread that
+/// keeps polling this way block for a while.
+///
+/// A call takes little simulated time, so one simulated second of polling would need a million of them. After every few
+/// hundred idle calls, the thread therefore waits for something to change, with a timeout that grows each time.
 pub fn notice_call(task: &mut Task, result: Result) {
-    /// The calls in a row after which a thread waits.
-    const PATIENCE: u32 = 500;
-    /// The first wait. Each one is twice as long as the one before, up to a tenth of a second.
-    const FIRST_NS: u64 = 100_000;
-    const DOUBLINGS: u32 = 10;
-    let idle_calls = if result.is_ok() && !calls::LOOKS.has(task.number()) { 0 } else { task.thread().idle_calls + 1 };
+    /// The number of consecutive idle system calls after which a polling thread is made to wait.
+    const IDLE_CALLS_PER_WAIT: u32 = 500;
+    /// The timeout of a polling thread's first forced wait. Each further one is twice as long.
+    const FIRST_WAIT_NS: u64 = 100_000;
+    /// The maximum number of times that the timeout doubles, which caps it at about a tenth of a second.
+    const DOUBLINGS_MAX: u32 = 10;
+
+    let is_idle = result.is_err() || calls::LOOKS.has(task.number());
+    let idle_calls = if is_idle { task.thread().idle_calls + 1 } else { 0 };
     task.thread().idle_calls = idle_calls;
     let schedule = task.schedule();
     schedule.idle_spins[schedule.holder as usize] = 0;
-    if idle_calls != 0 && idle_calls.is_multiple_of(PATIENCE) {
-        let until_ns = task.now_ns() + (FIRST_NS << (idle_calls / PATIENCE - 1).min(DOUBLINGS));
-        // A signal arrives at the end of the call in any case.
+
+    if idle_calls != 0 && idle_calls.is_multiple_of(IDLE_CALLS_PER_WAIT) {
+        let doublings = (idle_calls / IDLE_CALLS_PER_WAIT - 1).min(DOUBLINGS_MAX);
+        let until_ns = task.now_ns() + (FIRST_WAIT_NS << doublings);
+        // Ignore `EINTR`: the signal would have been delivered at the end of this call anyway.
         let _ = waits::change(task, until_ns, Signals::Restart);
+        // Waiting cleared the count, but the next timeout depends on it.
         task.thread().idle_calls = idle_calls;
-        busy::rest(task);
+        busy::reset(task);
     } else {
-        busy::notice_call(task, idle_calls > 0);
+        busy::after_call(task, idle_calls > 0);
     }
 }

@@ -1,182 +1,230 @@
-//! Lets threads stall in front of instructions. The kernel model's `stalls` chooses the places and the times.
+//! Stalls threads just before chosen instructions, to expose races.
 //!
-//! A stall is a wait for a simulated time. Linux may stop a thread anywhere, so each such run can really happen. Time
-//! passes during a stall, so a thread that spins on a lock of the stalled one cannot keep it from going on.
+//! `kernel::stalls` chooses the instructions, called *stall points*, and the length of each stall. `stall_points` sets
+//! their breakpoints. This module runs when a thread hits one, and also before and after each system call.
+//!
+//! A stall is a sleep in simulated time. Linux may preempt a thread at any instruction, so every resulting run could
+//! really happen. Time keeps passing during a stall, so a thread that spins on a lock cannot keep the stalled lock
+//! holder from resuming.
 
 use crate::{
-    deadlines, delays, interpreter,
+    deadlines, delays,
     kernel::{
         places::{Kind, Operand, Place},
         random::Random,
         stalls::{Entry, Moment},
         trace::mix,
     },
-    places,
     prelude::*,
-    spins,
+    python_gil, spins, stall_points,
 };
 
-/// The stall in front of an exit lasts as long as so many of the longest others, so that their threads get somewhere.
-const EXIT_STALLS: u64 = 3;
+/// A stall just before a process exits lasts this many times as long as the longest ordinary stall, so that the other
+/// threads make progress even if they stall too.
+const EXIT_STALL_FACTOR: u64 = 3;
 
-/// Finding a loop that waits without calls costs as much as so many hits.
+/// The cost of detecting one busy-wait loop by single-stepping, in breakpoint hits. If a thread spins while another is
+/// stalled, this is charged to the budget that limits stalls.
 const HITS_PER_SPIN: u64 = 256;
 
-/// Only so many stalls get the name of their thread, which costs a call.
-const NAMED_MAX: u64 = 64;
+/// Only this many stalls per run are logged with their thread's name, because reading the name costs a system call.
+const NAMED_STALLS_MAX: u64 = 64;
 
-/// Whether the running thread can stall. A child of `vfork` cannot, because it uses the memory of its parent.
+// RENAME are_on -> are_enabled
+/// Whether the running thread can be stalled. It cannot if stalls are off for the run or for its machine, or if it is a
+/// `vfork` child, which runs in its parent's memory.
 pub fn are_on(task: &Task) -> bool {
-    task.stalls.longest_ns != 0 && !delays::is_spared(task) && task.owns_memory()
+    task.stalls.longest_ns != 0 && !delays::is_machine_exempt(task) && task.owns_memory()
 }
 
-/// The thread is about to make a call.
-///
-/// If a thread stalled while it makes others, each of them would end before the next one begins. So it may hurry until
-/// its next wait, though mostly not if the private places are left out anyway. And no place lies between the end of
-/// `main` and that of the process, so threads stall there.
+/// Applies the stall rules for the system call that the running thread is about to make. The thread may stall before
+/// its very first call and before `exit_group`, and `clone` may exempt it from stalls until it next blocks.
 #[allow(non_upper_case_globals)]
 pub fn before_call(task: &mut Task) {
-    let thread = mix(task.kernel.settings.seed, task.thread().tid.into());
-    let is_drawn = !Random::new(thread).one_in(3);
+    let thread_seed = mix(task.kernel.settings.seed, task.thread().tid.into());
+    // This selects two threads in three.
+    let is_selected = !Random::new(thread_seed).one_in(3);
     if core::mem::take(&mut frames::running(task).is_new) {
-        deadlines::begin_late(task);
+        deadlines::maybe_start_late(task);
     }
+
     match task.number() {
-        __NR_clone | __NR_clone3 => frames::running(task).hurries = is_drawn != task.stalls.is_aimed,
-        __NR_exit_group if is_drawn && has_sibling(task) && task.delays.keeps(thread, thread) => {
-            stall(task, Entry { lasting_ns: EXIT_STALLS * task.stalls.longest_ns, ..entry(task, Moment::Exit, 0) });
+        // If a thread stalled while it spawned others, each of them would finish before the next one started. So most
+        // threads skip their stalls here. If the run already omits the stall points that touch only private memory,
+        // the odds are reversed.
+        __NR_clone | __NR_clone3 => frames::running(task).skips_stalls = is_selected != task.stalls.is_aimed,
+        // There is no stall point between the end of `main` and the exit of the process, so stall here instead.
+        __NR_exit_group if is_selected && has_sibling(task) && task.delays.keeps(thread_seed, thread_seed) => {
+            let lasting_ns = EXIT_STALL_FACTOR * task.stalls.longest_ns;
+            stall(task, Entry { lasting_ns, ..log_entry(task, Moment::Exit, 0) });
         }
         _ => {}
     }
 }
 
-/// The thread has ended a call.
+/// Applies the stall rules after a system call. It starts any stall that is due here, begins a new round of stall
+/// points when the last one is paid for, and updates this process's breakpoints.
 pub fn after_call(task: &mut Task) {
     if task.thread().idle_calls > 0 {
-        charge_waiting(task, 1);
+        charge_for_polling(task, 1);
     }
-    interpreter::after_call(task);
-    go_on(task, entry(task, Moment::Call, task.number()));
-    end_recording(task);
+    python_gil::after_call(task);
+    pass_through(task, log_entry(task, Moment::Call, task.number()));
+    end_recording_if_done(task);
+
     if task.local.places.may_race() {
-        let (seed, calls) = (task.kernel.settings.seed, task.kernel.schedule.calls);
+        let seed = task.kernel.settings.seed;
+        let calls = task.kernel.schedule.calls;
         task.stalls.renew(seed, calls, task.sharing.is_on);
-        places::keep_up(task);
-        // The thread that stalls may belong to another process.
+        stall_points::refresh(task);
+        // The stalled thread may be in another process, in which case it could not set these breakpoints here.
         if task.stalls.is_stalling(task.now_ns()) {
-            places::watch_pauses(task);
+            stall_points::trap_pauses(task);
         }
     }
 }
 
-/// The thread has waited in a loop without calls.
-pub fn notice_spin(task: &mut Task) {
-    charge_waiting(task, HITS_PER_SPIN);
+/// Charges the stall budget for detecting a busy-wait loop, if another thread is currently stalled.
+pub fn on_spin(task: &mut Task) {
+    charge_for_polling(task, HITS_PER_SPIN);
 }
 
-/// Threads that poll while another one stalls are a cost of that stall, and must not pay for further ones.
-fn charge_waiting(task: &mut Task, hits: u64) {
+/// Charges the cost of `hits` breakpoint hits to the stall budget, if a thread is currently stalled.
+///
+/// The budget grows with the number of system calls. But polling for a stalled thread is a cost of that stall, so it
+/// must not earn further stalls.
+fn charge_for_polling(task: &mut Task, hits: u64) {
     if task.stalls.is_stalling(task.now_ns()) {
         task.stalls.charge(hits, task.sharing.is_on);
     }
 }
 
-/// The thread has met the breakpoint of a place.
-pub fn at_place(task: &mut Task, position: usize) {
-    // Real time must not end a loop that has a place, because its hits are counted.
+/// Handles a breakpoint hit at the stall point with this index in `Places::all`: counts the hit, and usually stalls the
+/// thread before it executes the instruction.
+pub fn at_stall_point(task: &mut Task, index: usize) {
+    // Hits are counted, so spin detection, which depends on real time, must not end a loop that contains a stall point.
     spins::stop(task);
     task.breakpoints.progress += 1;
-    if task.places.all[position].kind == Kind::Pause {
+    if task.places.all[index].kind == Kind::Pause {
         return at_pause(task);
     }
     if !are_on(task) {
         return;
     }
+    // The process's other threads may have exited.
     task.local.places.has_threads = task.local.places.has_threads && has_sibling(task);
-    if !places::is_needed(task, position) {
+    if !stall_points::is_needed(task, index) {
         return;
     }
-    let drawn_ns = task.stalls.hit(&mut task.places.all[position], task.sharing.is_on);
-    let Place { key, kind, hits, operand, .. } = task.places.all[position];
-    if task.sharing.is_on && kind != Kind::Interpreter {
-        let (tid, address) = (task.thread().tid, address_of(operand, &task.program().registers));
-        task.sharing.note((position, kind), tid, address);
+
+    let chosen_ns = task.stalls.hit(&mut task.places.all[index], task.sharing.is_on);
+    let Place { key, kind, hits, operand, .. } = task.places.all[index];
+    let is_python = kind == Kind::Interpreter;
+    if task.sharing.is_on && !is_python {
+        let tid = task.thread().tid;
+        let address = effective_address(operand, &task.program().registers);
+        task.sharing.note((index, kind), tid, address);
     }
-    let here = entry(task, Moment::Place, position);
-    let of_place = mix(task.kernel.settings.seed, key.into());
-    let of_hit = mix(of_place, hits.into());
-    let is_wanted =
-        if kind == Kind::Interpreter { interpreter::is_due(task, of_hit) } else { !frames::running(task).hurries };
-    if is_wanted && task.delays.keeps(of_place, of_hit) {
-        let (now_ns, calls) = (task.now_ns(), task.kernel.schedule.calls);
-        let here = Entry { lasting_ns: task.stalls.shorten(drawn_ns, now_ns, calls), ..here };
-        if kind == Kind::Interpreter {
-            interpreter::hand_over(task, here);
+
+    let here = log_entry(task, Moment::Place, index);
+    let point_seed = mix(task.kernel.settings.seed, key.into());
+    let hit_seed = mix(point_seed, hits.into());
+    let should_stall =
+        if is_python { python_gil::should_switch(task, hit_seed) } else { !frames::running(task).skips_stalls };
+    // `keeps` is false for the stalls that `shrink` removed from the plan.
+    if should_stall && task.delays.keeps(point_seed, hit_seed) {
+        let now_ns = task.now_ns();
+        let calls = task.kernel.schedule.calls;
+        let entry = Entry { lasting_ns: task.stalls.shorten(chosen_ns, now_ns, calls), ..here };
+        if is_python {
+            python_gil::force_switch(task, entry);
         } else {
-            stall(task, here);
-            deadlines::outlast(task, entry(task, Moment::Place, position));
+            stall(task, entry);
+            deadlines::maybe_stall_past_deadline(task, log_entry(task, Moment::Place, index));
         }
     } else {
-        go_on(task, here);
+        pass_through(task, here);
     }
-    end_recording(task);
-    places::keep_up(task);
+
+    end_recording_if_done(task);
+    stall_points::refresh(task);
 }
 
-/// The thread probably waits in a loop for one that stalls, so it lets time pass. `spins` would need milliseconds of
-/// real time for that, and misses a loop that counts its rounds or has thousands of instructions.
+/// Handles a breakpoint at a `pause` instruction. The thread is probably spinning on a stalled thread, so it sleeps to
+/// let that stall end.
+///
+/// `spins` would need milliseconds of real time to detect the loop, and misses loops that count their iterations or
+/// have thousands of instructions.
 fn at_pause(task: &mut Task) {
-    /// The stalled thread gets a head start. It may not get the turn at once, so the watch outlasts its stall.
+    /// How much longer than the stall the spinning thread sleeps, so that the stalled thread resumes first.
     const HEAD_START_NS: u64 = 10_000;
-    const WATCH_NS: u64 = 200_000;
-    let (now_ns, until_ns) = (task.now_ns(), task.stalls.until_ns);
-    task.local.places.watches_pauses &= now_ns < until_ns + WATCH_NS;
-    if task.local.places.watches_pauses {
-        charge_waiting(task, 1);
-        let left_ns = until_ns.saturating_sub(now_ns).min(task.stalls.longest_ns.max(WATCH_NS));
-        waits::until(task, now_ns + left_ns + HEAD_START_NS);
+    /// How long `pause` breakpoints stay active after a stall ends, because the stalled thread may not run at once.
+    const GRACE_NS: u64 = 200_000;
+
+    let now_ns = task.now_ns();
+    let stall_end_ns = task.stalls.until_ns;
+    if now_ns >= stall_end_ns + GRACE_NS {
+        task.local.places.traps_pauses = false;
+    }
+    if task.local.places.traps_pauses {
+        charge_for_polling(task, 1);
+        let sleep_ns = stall_end_ns.saturating_sub(now_ns).min(task.stalls.longest_ns.max(GRACE_NS));
+        waits::until(task, now_ns + sleep_ns + HEAD_START_NS);
     }
 }
 
-fn address_of(Operand { displacement, base, index, scale, .. }: Operand, registers: &Registers) -> usize {
+/// Computes the address that an instruction's memory operand refers to: `base + index * scale + displacement`.
+fn effective_address(Operand { displacement, base, index, scale, .. }: Operand, registers: &Registers) -> usize {
     let Registers { rax, rcx, rdx, rbx, rsp, rbp, rsi, rdi, r8, r9, r10, r11, r12, r13, r14, r15, rip, .. } =
         *registers;
-    let all = [rax, rcx, rdx, rbx, rsp, rbp, rsi, rdi, r8, r9, r10, r11, r12, r13, r14, r15, 0, rip];
-    let indexed = all[usize::from(index)].wrapping_mul(scale.into());
-    all[usize::from(base)].wrapping_add(indexed).wrapping_add_signed(displacement as isize)
+    // These are in x86 encoding order, followed by the values for `NO_REGISTER` and `INSTRUCTION`.
+    let values = [rax, rcx, rdx, rbx, rsp, rbp, rsi, rdi, r8, r9, r10, r11, r12, r13, r14, r15, 0, rip];
+    let scaled_index = values[usize::from(index)].wrapping_mul(scale.into());
+    values[usize::from(base)].wrapping_add(scaled_index).wrapping_add_signed(displacement as isize)
 }
 
-/// Ends a recording run that has seen enough.
-fn end_recording(task: &mut Task) {
+/// Ends the run if its only purpose is to record which stall points access shared memory, and it has recorded enough.
+fn end_recording_if_done(task: &mut Task) {
     if task.sharing.is_done(task.kernel.schedule.calls) {
         turn::stop(task, End::TooLong, [0; 3]);
     }
 }
 
-/// Returns an entry for the running thread, without a stall.
-pub fn entry(task: &Task, moment: Moment, subject: usize) -> Entry {
+/// Builds an entry for the stall log that says where the running thread is now, with a stall length of zero.
+///
+/// `subject` is a stall point's index for `Moment::Place`, a system call number for `Moment::Call`, and otherwise zero.
+pub fn log_entry(task: &Task, moment: Moment, subject: usize) -> Entry {
     let schedule = &task.kernel.schedule;
-    let (at_ns, tid, host) = (schedule.now_ns, schedule.threads[schedule.holder as usize].tid, schedule.host());
-    Entry { at_ns, lasting_ns: 0, outlasted_ns: 0, subject: subject as u32, tid, host, moment, name: [0; 16] }
+    Entry {
+        at_ns: schedule.now_ns,
+        lasting_ns: 0,
+        outlasted_ns: 0,
+        subject: subject as u32,
+        tid: schedule.threads[schedule.holder as usize].tid,
+        host: schedule.host(),
+        moment,
+        name: [0; 16],
+    }
 }
 
-/// Notes a stall, and waits until its end.
+/// Logs the stall that `entry` describes, and puts the running thread to sleep until it ends.
 pub fn stall(task: &mut Task, mut entry: Entry) {
-    if task.stalls.count < NAMED_MAX {
-        entry.name = delays::thread_name();
+    if task.stalls.count < NAMED_STALLS_MAX {
+        entry.name = real::thread_name();
     }
     task.stalls.begin(entry);
-    places::watch_pauses(task);
+    stall_points::trap_pauses(task);
     waits::until(task, entry.at_ns + entry.lasting_ns);
 }
 
-/// The thread has no stall of its own here.
-fn go_on(task: &mut Task, here: Entry) {
+/// Handles a system call or stall point for which no ordinary stall was chosen. If another thread is stalled, this logs
+/// what the running thread did meanwhile. The thread may still stall to outlast another thread's timeout.
+fn pass_through(task: &mut Task, here: Entry) {
     task.stalls.pass(here);
-    deadlines::outlast(task, here);
+    deadlines::maybe_stall_past_deadline(task, here);
 }
 
+/// Whether the running process has another live thread.
 fn has_sibling(task: &Task) -> bool {
     task.kernel.schedule.siblings().next().is_some()
 }

@@ -1,30 +1,34 @@
-//! The beginning of a program: [`start`] runs before its first instruction.
+//! Sets up the shim in a new program, and defines the shim's memory layout.
 //!
-//! The harness stops each new program there, and lets it map the shim; see `inject` of the crate `machine`. In a
-//! program with a loader, this is the first instruction of the loader.
+//! The harness stops each new program before its first instruction, and makes it map the shim and jump to it; see
+//! `inject` in the `machine` crate. [`start`] then runs. In a dynamically linked program, this happens before the first
+//! instruction of the dynamic loader.
 
 use core::arch::naked_asm;
 
 use crate::{
-    calls, code, fence,
+    calls, code, cpu,
     kernel::{Layout, processor::OLD_FEATURES, schedule::THREADS},
     prelude::*,
-    processor, traps, vdso,
+    seccomp, traps, vdso,
 };
 
-/// The place of the shim's stacks, two for each thread. This memory belongs to one process.
+/// The address of the shim's own stacks, which are private to each process. Every thread has a block of [`STACK_BYTES`]
+/// here, so that the shim can handle calls without using the program's stack.
 pub const STACKS: usize = 0x6702_0000_0000;
 
-/// The size of both stacks of a thread.
+/// The size of one thread's block of shim stack memory. It holds the fast-path stack, and the signal stack above that.
 pub const STACK_BYTES: usize = 1 << 17;
 
-/// The lower part, for calls that come by a jump. The other part is for signals.
-pub const JUMP_BYTES: usize = STACK_BYTES / 2;
+/// The size of a thread's fast-path stack, on which the shim handles the system calls that `patches` replaced with
+/// jumps. It is the lower half of the thread's block of [`STACK_BYTES`].
+pub const FAST_STACK_BYTES: usize = STACK_BYTES / 2;
 
-/// The first byte of the image.
+/// The shim's entry point, at the first byte of the image. It calls [`start`], zeroes the registers as a new program
+/// expects, and jumps to the program's first instruction.
 ///
-/// The harness puts the program's first instruction into r12, and whether it started the program into r13. The
-/// descriptor of the shim's file is in r8. A program begins with registers that are zero.
+/// On entry, r12 holds the address of that instruction, r13 says whether the harness started this process directly, and
+/// r8 holds the descriptor from which the image was mapped.
 #[allow(dead_code, reason = "the harness jumps here")]
 #[cfg_attr(image, unsafe(no_mangle))]
 #[unsafe(link_section = ".text.enter")]
@@ -43,94 +47,124 @@ unsafe extern "C" fn reenact_enter() {
     )
 }
 
-/// `stack` begins with the number of arguments. `file` is the descriptor of the shim's file.
-unsafe extern "C" fn start(stack: Ptr<usize>, file: i32, is_first: bool) {
-    real::close(Fd(file));
-    // SAFETY: this is the first code of the program.
-    if let Err(Errno(number)) = unsafe { map() } {
+/// Initialises the shim in a new program, and turns on system call interception.
+///
+/// `stack` is the initial stack pointer, which points to `argc`. `image_fd` is the descriptor from which the shim was
+/// mapped. `is_first` is true if the harness started this process, and false after a simulated program's `execve`.
+unsafe extern "C" fn start(stack: Ptr<usize>, image_fd: i32, is_first: bool) {
+    real::close(Fd(image_fd));
+    // SAFETY: the program has not run yet, so nothing uses these addresses.
+    if let Err(Errno(number)) = unsafe { map_model_and_stacks() } {
         real::fail(format_args!("the shim cannot map the memory of a simulated machine: error {number}"));
     }
-    // SAFETY: the model is mapped now. The thread has kept the turn through `execve`, or the harness waits for it.
+    // SAFETY: the model is mapped. Either this thread kept the turn through `execve`, or the harness is waiting for it.
     let task = &mut unsafe { Task::enter(None) };
     if task.kernel.size != size_of::<Layout>() as u64 {
         real::fail(format_args!("the shim and the harness come from different builds"));
     }
-    begin_program(task);
-    let [entry, base] = describe(task, stack).expect("the kernel made the stack");
-    code::patch_program(task, entry, base);
+
+    apply_execve_to_model(task);
+    let LoadAddresses { entry, loader_base } = rewrite_auxv(task, stack).expect("the kernel made the stack");
+    code::patch_program(task, entry, loader_base);
     if is_first {
-        fence::install();
-        crate::calls::limits::begin(task);
+        seccomp::install();
+        calls::limits::begin(task);
     }
+
     traps::install(task);
-    processor::hide();
+    cpu::trap_instructions();
     turn::arm(task);
 }
 
-/// Maps the kernel model and the stacks. No program uses their addresses.
+/// Maps the shared kernel model and the shim's stacks at their fixed addresses, which no program uses.
 ///
 /// # Safety
 ///
-/// The process has not used them yet.
-unsafe fn map() -> Result {
+/// Nothing in the process may be using those addresses yet, because the new mappings replace whatever is there.
+unsafe fn map_model_and_stacks() -> Result {
     let protection = PROT_READ | PROT_WRITE;
     let flags = MAP_FIXED | MAP_NORESERVE;
     let fd = real::open(AT_FDCWD, c"/machine/shared", O_RDWR | O_CLOEXEC, 0)?;
-    // SAFETY: the range is reserved for the model, and the caller promises that it is unused.
+    // SAFETY: the range is reserved for the model, and the caller guarantees that it is unused.
     unsafe { sys!(__NR_mmap, ADDRESS, size_of::<Layout>(), protection, MAP_SHARED | flags, fd, 0) }?;
     real::close(fd);
-    // SAFETY: the same holds for the stacks.
+    // SAFETY: the range is reserved for the stacks, and the caller guarantees that it is unused.
     unsafe {
         sys!(__NR_mmap, STACKS, THREADS * STACK_BYTES, protection, MAP_PRIVATE | MAP_ANONYMOUS | flags, Fd(-1), 0)
     }
 }
 
-/// A process has one thread when a program begins.
-fn begin_program(task: &mut Task) {
+/// Updates the kernel model for a process that starts a new program. As on Linux, its other threads end, its signal
+/// handlers are reset, and a parent that is blocked in `vfork` resumes.
+fn apply_execve_to_model(task: &mut Task) {
     let holder = task.schedule().holder;
     let process = task.schedule().process();
     task.schedule().end_threads(process, Some(holder));
-    (task.process().caught, task.local.owner) = (0, process);
-    // An ignored signal stays ignored. The real kernel cannot tell that of faults, whose handlers are the shim's.
+    task.process().caught = 0;
+    task.local.owner = process;
+
+    // Ignored signals stay ignored. The real kernel cannot track that for fault signals, because the shim handles them.
     let ignored = task.process().ignored & FAULTS;
     for signal in (1..=_NSIG).filter(|signal| ignored & bit(*signal) != 0) {
         task.local.actions[signal as usize].sa_handler = SIG_IGN;
     }
+
     let pid = task.process().pid;
     let thread = task.thread();
-    (thread.tid, thread.exit_word, thread.robust_list, thread.signal_stack) = (pid, 0, 0, [0, SS_DISABLE, 0]);
+    thread.tid = pid;
+    thread.exit_word = 0;
+    thread.robust_list = 0;
+    thread.signal_stack = [0, SS_DISABLE, 0];
     task.schedule().release_parent(process);
-    // `execve` has closed descriptors.
+
+    // `execve` closed the close-on-exec descriptors, which other threads may be waiting for.
     task.schedule().changed();
     calls::net::closed(task);
     calls::net::closes_many(task);
 }
 
-/// Changes the values with which the kernel describes itself. They follow the arguments and the environment. Returns
-/// the first instruction of the program, and the place of its loader.
-fn describe(task: &mut Task, stack: Ptr<usize>) -> Result<[usize; 2]> {
-    let mut at = stack.element(stack.load()? + 2);
-    let mut entry = 0;
-    let mut base = 0;
-    while at.load()? != 0 {
-        at = at.element(1);
+/// The addresses at which the real kernel loaded a new program, according to the auxiliary vector.
+struct LoadAddresses {
+    /// The program's entry point (`AT_ENTRY`).
+    entry: usize,
+    /// The base address of the dynamic loader (`AT_BASE`), or zero for a statically linked program.
+    loader_base: usize,
+}
+
+/// Replaces the host-dependent and random entries in a new program's auxiliary vector with simulated ones. `stack` is
+/// the initial stack pointer. Returns the load addresses that it finds in the vector.
+fn rewrite_auxv(task: &mut Task, stack: Ptr<usize>) -> Result<LoadAddresses> {
+    // Skip `argc`, the arguments and their terminating null, and then the environment.
+    let mut cursor = stack.element(stack.load()? + 2);
+    while cursor.load()? != 0 {
+        cursor = cursor.element(1);
     }
+
+    let mut entry = 0;
+    let mut loader_base = 0;
     loop {
-        let kind = at.element(1);
-        let value = at.element(2);
+        // The cursor points to the word just before the next entry.
+        let kind = cursor.element(1);
+        let value = cursor.element(2);
         match kind.load()? {
-            AT_NULL => return Ok([entry, base]),
+            AT_NULL => return Ok(LoadAddresses { entry, loader_base }),
             AT_ENTRY => entry = value.load()?,
-            AT_BASE => base = value.load()?,
+            AT_BASE => loader_base = value.load()?,
             AT_EXECFN => task.local.started.program = value.cast().load()?,
             AT_RANDOM => Bytes { at: value.cast().load()?, length: 16 }.fill(|bytes| task.kernel.random.fill(bytes))?,
-            other => fixed_value(other).map_or(Ok(()), |fixed| value.store(fixed))?,
+            other => {
+                if let Some(fixed) = fixed_value(other) {
+                    value.store(fixed)?;
+                }
+            }
         }
-        at = value;
+        cursor = value;
     }
 }
 
-/// The value of this kind that programs get in place of the real kernel's.
+// RENAME fixed_value -> fixed_auxv_value
+/// Returns the host-independent value that programs see for an auxiliary vector entry, such as `AT_HWCAP`. Returns
+/// `None` if that kind of entry has no fixed replacement.
 pub fn fixed_value(kind: usize) -> Option<usize> {
     match kind {
         AT_SYSINFO_EHDR => Some(vdso::image as *const () as usize),
@@ -141,23 +175,26 @@ pub fn fixed_value(kind: usize) -> Option<usize> {
     }
 }
 
-/// Whether an address lies in the range with the shim's image, the model and the stacks.
+/// Whether an address is in the range that is reserved for the shim's image, the kernel model and the shim's stacks.
 pub fn is_reserved(address: usize) -> bool {
     (SHIM..STACKS + THREADS * STACK_BYTES).contains(&address)
 }
 
-/// Whether an address is in the shim's code.
-pub fn is_own(address: usize) -> bool {
-    address.wrapping_sub(SHIM) < own_bytes()
+/// Whether an instruction address is in the shim's own code. This excludes the `.text_gate` section, whose code counts
+/// as the program's so that its system calls are intercepted.
+pub fn is_shim_code(address: usize) -> bool {
+    address.wrapping_sub(SHIM) < exempt_code_bytes()
 }
 
-/// The bytes with which the image, the stacks and the model count towards a limit of the process.
+/// Returns how many bytes the shim's own mappings count towards a resource limit: the image and the stacks for
+/// `RLIMIT_DATA`, the kernel model as well for `RLIMIT_AS`, and nothing for other limits.
 pub fn mapped_bytes(resource: u32) -> usize {
     unsafe extern "C" {
-        /// `image.ld` defines it.
+        /// The end of the image, defined by `image.ld`.
         static reenact_end: u8;
     }
-    let private = (&raw const reenact_end as usize - SHIM).next_multiple_of(PAGE_SIZE) + THREADS * STACK_BYTES;
+    let image_bytes = (&raw const reenact_end as usize - SHIM).next_multiple_of(PAGE_SIZE);
+    let private = image_bytes + THREADS * STACK_BYTES;
     match resource {
         RLIMIT_DATA => private,
         RLIMIT_AS => private + size_of::<Layout>().next_multiple_of(PAGE_SIZE),
@@ -165,10 +202,10 @@ pub fn mapped_bytes(resource: u32) -> usize {
     }
 }
 
-/// The length of the shim's code. The kernel does not send back calls from there.
-pub fn own_bytes() -> usize {
+/// Returns the length of the code at [`SHIM`] whose system calls go to the real kernel instead of being intercepted.
+pub fn exempt_code_bytes() -> usize {
     unsafe extern "C" {
-        /// `image.ld` defines it.
+        /// The end of the exempt code, defined by `image.ld`.
         static reenact_own_end: u8;
     }
     &raw const reenact_own_end as usize - SHIM

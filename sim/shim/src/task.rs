@@ -1,15 +1,21 @@
-//! The context of the thread that has the turn: the only way to the model, and to the memory of the shim.
+//! Defines [`Task`], the context of the running thread. It is the only way to reach the kernel model and the shim's
+//! own state.
 //!
-//! Each entry into the shim makes one [`Task`], and passes it down. All references to the model borrow from it. Other
-//! code can run in the middle of a call in four ways, and none of them meets such a reference:
+//! Each entry into the shim creates one task and passes it down. Every reference to the model borrows from that task,
+//! so the borrow checker rules out aliasing. Other code can run in the middle of a system call in four ways, and none
+//! of them conflicts with such a reference:
 //!
-//! * **Other threads, processes and the harness** run after `turn` has passed the turn. That takes `&mut Task`.
-//! * **A signal handler of the program** makes calls with tasks of their own. `frames::run` takes `&mut Task`, too.
-//! * **A fault of the shim** makes no task if it was a copy. Otherwise the process ends, and the call never goes on.
-//! * **The signal of the harness**, and the trap after a single step, return without a task if the shim was running.
+//! * **Other threads, other processes and the harness** run only after this thread passes on the turn (the right to
+//!   run). The functions in `turn` that do so take `&mut Task`.
+//! * **The program's signal handlers** make system calls, which create their own tasks. `frames::run_handler` also
+//!   takes `&mut Task`.
+//! * **A fault inside the shim** creates no task if it happened while copying the program's memory. Any other fault
+//!   kills the process, so the interrupted call never resumes.
+//! * **The harness's `INTERRUPT` signal and single-step traps** return without creating a task if they interrupted the
+//!   shim.
 //!
-//! One access lies outside of these rules. While a program runs, the harness reads some numbers of the schedule to
-//! see whether it makes progress. It writes nothing, and an old value does no harm.
+//! There is one exception to these rules. While a program runs, the harness reads a few counters in the schedule to see
+//! whether it is making progress. The harness writes nothing then, and a stale value does no harm.
 
 use core::{
     cell::UnsafeCell,
@@ -19,11 +25,11 @@ use core::{
 };
 
 use crate::{
-    breakpoints::Armed,
-    busy::Busy,
+    breakpoints::ProcessBreakpoints,
+    busy::BusyState,
     calls::{aio::Contexts, lookups::Started, maps::Mappings, shared::Regions},
-    computing::Computing,
-    frames::Own,
+    frames::ThreadState,
+    go_preemption::EntryCounter,
     kernel::{
         Files, Kernel, Layout, RECORD_BYTES, Shared,
         breakpoints::Breakpoints,
@@ -48,247 +54,313 @@ use crate::{
         user::{Identity, Users},
     },
     patches::Patches,
-    places,
     prelude::*,
-    spins::{STEPS_MAX, Stepping},
+    spins::{LOOP_INSTRUCTIONS_MAX, SpinDetector},
+    stall_points::ProcessStallPoints,
     start::{STACK_BYTES, STACKS},
-    unlocks::Unlocks,
+    unlocks::UnlockCounter,
 };
 
-/// The thread that has the turn, inside of the shim.
+/// The context of the one running thread while it is inside the shim, for example to handle a system call.
+///
+/// It holds the call's number and arguments, and grants access to the kernel model. Each [`ModelField`] dereferences to
+/// the field of the same name in [`Layout`] or [`Shared`], which all simulated processes share.
 pub struct Task<'a> {
-    pub kernel: Part<Kernel, { offset_of!(Shared, kernel) }>,
-    pub files: Part<Files, { offset_of!(Shared, files) }>,
-    pub net: Part<Net, { offset_of!(Shared, net) }>,
-    pub users: Part<Users, { offset_of!(Shared, users) }>,
-    pub nameless: Part<Nameless, { offset_of!(Shared, nameless) }>,
-    pub calls: Part<[Entry; ENTRIES], { offset_of!(Shared, calls) }>,
-    pub record: Part<[u8; RECORD_BYTES], { offset_of!(Shared, record) }>,
-    pub processor: Part<Processor, { offset_of!(Shared, processor) }>,
-    pub outside: Part<Outside, { offset_of!(Shared, outside) }>,
-    pub used: Part<Used, { offset_of!(Shared, used) }>,
-    pub transcript: Part<Transcript, { offset_of!(Shared, transcript) }>,
-    pub breakpoints: Part<Breakpoints, { offset_of!(Layout, breakpoints) }>,
-    pub lookups: Part<Lookups, { offset_of!(Layout, lookups) }>,
-    pub pages: Part<Pages, { offset_of!(Layout, pages) }>,
-    pub crash: Part<Crash, { offset_of!(Layout, crash) }>,
-    pub delays: Part<Delays, { offset_of!(Layout, delays) }>,
-    pub extents: Part<Extents, { offset_of!(Layout, extents) }>,
-    pub stalls: Part<Stalls, { offset_of!(Layout, stalls) }>,
-    pub places: Part<Places, { offset_of!(Layout, places) }>,
-    pub sharing: Part<Sharing, { offset_of!(Layout, sharing) }>,
-    pub local: Private,
-    /// Whether the program has entered at a place, where `rax` is no result of a call.
-    pub is_at_place: bool,
-    /// The call, as the program made it.
+    /// The core of the model: the run's settings, the scheduler and the disk faults.
+    pub kernel: ModelField<Kernel, { offset_of!(Shared, kernel) }>,
+    /// The simulated sizes and timestamps of the files on the simulated disk.
+    pub files: ModelField<Files, { offset_of!(Shared, files) }>,
+    /// The network sockets, and each machine's clock.
+    pub net: ModelField<Net, { offset_of!(Shared, net) }>,
+    /// The credentials of processes, and the owners of files.
+    pub users: ModelField<Users, { offset_of!(Shared, users) }>,
+    /// The inode numbers and owners of pipes and sockets.
+    pub nameless: ModelField<Nameless, { offset_of!(Shared, nameless) }>,
+    /// The trace of system calls and their results, which is used to compare runs.
+    pub calls: ModelField<[Entry; ENTRIES], { offset_of!(Shared, calls) }>,
+    /// The buffer in which the shim records file operations and output for the harness.
+    pub record: ModelField<[u8; RECORD_BYTES], { offset_of!(Shared, record) }>,
+    /// The simulated CPU's features, and the code patches that the harness computed for each mapped file.
+    pub processor: ModelField<Processor, { offset_of!(Shared, processor) }>,
+    /// The synthetic inode numbers and resource limits that programs see instead of the host's.
+    pub outside: ModelField<Outside, { offset_of!(Shared, outside) }>,
+    /// The list of host files that programs opened or executed.
+    pub used: ModelField<Used, { offset_of!(Shared, used) }>,
+    /// The optional text log of every system call and its data.
+    pub transcript: ModelField<Transcript, { offset_of!(Shared, transcript) }>,
+    /// The functions that have breakpoints in this run, and the plan steps that wait for them.
+    pub breakpoints: ModelField<Breakpoints, { offset_of!(Layout, breakpoints) }>,
+    /// The host paths that programs looked up, on which a cached result depends.
+    pub lookups: ModelField<Lookups, { offset_of!(Layout, lookups) }>,
+    /// The shim's request to the harness about the changed pages of a mapped file, and the response.
+    pub pages: ModelField<Pages, { offset_of!(Layout, pages) }>,
+    /// The registers from which the harness unwinds a crashed or blocked thread, and the function name that it finds.
+    pub crash: ModelField<Crash, { offset_of!(Layout, crash) }>,
+    /// The settings and counters for delays after system calls.
+    pub delays: ModelField<Delays, { offset_of!(Layout, delays) }>,
+    /// The file ranges that are allocated but not written.
+    pub extents: ModelField<Extents, { offset_of!(Layout, extents) }>,
+    /// The settings, budget and log for thread stalls.
+    pub stalls: ModelField<Stalls, { offset_of!(Layout, stalls) }>,
+    /// The table of all stall points, the instructions before which a thread can stall.
+    pub places: ModelField<Places, { offset_of!(Layout, places) }>,
+    /// The memory accesses that a recording run collects, to learn which stall points touch shared memory.
+    pub sharing: ModelField<Sharing, { offset_of!(Layout, sharing) }>,
+    /// The shim's private state for this process.
+    pub local: ProcessStateRef,
+    /// Whether the thread entered the shim at a stall point's breakpoint. If so, `rax` holds a live value of the
+    /// program's, and must not be overwritten with a system call result.
+    pub is_at_stall_point: bool,
+    /// The number of the system call that is being handled.
     number: usize,
+    /// The raw arguments of the system call that is being handled.
     arguments: [usize; 6],
-    program: Option<&'a mut Context>,
+    /// The program's saved registers, or `None` if the shim was entered by a plain function call, as in the vDSO.
+    context: Option<&'a mut Context>,
 }
 
-/// The memory of the shim in one process. `fork` copies it, and a child of `vfork` uses that of its parent.
-pub struct Local {
-    /// The process that it describes, as a position.
+/// The shim's private state for one process. `fork` copies it, and a `vfork` child shares its parent's.
+pub struct ProcessState {
+    /// The index in the model's process table of the process that this state describes. In a `vfork` child, this is
+    /// still the parent.
     pub owner: u32,
-    /// The signal handlers as the program has set them.
+    /// The signal actions that the program set, indexed by signal number.
     pub actions: [Sigaction; _NSIG as usize + 1],
-    /// For each descriptor: zero if unknown, one if it has no socket with an address, or its slot and two.
+    // RENAME sockets -> socket_slots
+    /// Caches which simulated network socket each descriptor refers to. An entry is 0 if it is not known yet, 1 if the
+    /// descriptor is not a network socket, and otherwise the socket's index in the model plus 2.
     pub sockets: [u16; DESCRIPTORS],
-    /// The lower half of the inode of each such socket.
+    // RENAME inodes -> socket_inodes
+    /// The low 32 bits of the inode number for each descriptor in `socket_slots`. A mismatch shows that the model has
+    /// reused the cached slot for another socket.
     pub inodes: [u32; DESCRIPTORS],
-    /// For each descriptor: zero, or its timer and one.
+    // RENAME timers -> timer_slots
+    /// For each descriptor that is a timerfd, the index of its timer in the model plus 1. Other entries are zero.
     pub timers: [u16; DESCRIPTORS],
-    /// Whether the process has ever had a descriptor with a timer.
+    /// Whether the process has ever had a timerfd. If not, the shim need not search `timer_slots`.
     pub has_timers: bool,
-    /// The epoll instances that no other process has, as bits of the descriptors below 64.
+    // RENAME own_epolls -> private_epolls
+    /// A bitmap of the descriptors below 64 that are epoll instances which no other process shares.
     pub own_epolls: u64,
+    /// The process's shared mappings of files on the simulated disk, which the shim checks for writes.
     pub mappings: Mappings,
+    /// The process's shared memory ranges, which identify a futex across processes.
     pub regions: Regions,
+    // RENAME contexts -> aio_contexts
+    /// The Linux AIO contexts that the process created with `io_setup`.
     pub contexts: Contexts,
+    /// The stubs that patched instructions in the program's code jump to.
     pub patches: Patches,
-    pub stepping: Stepping,
-    /// The sum of the hashes of the addresses in the last loop that has waited.
-    pub waiting_loop: u64,
-    pub unlocks: Unlocks,
-    pub computing: Computing,
-    pub armed: Armed,
-    pub places: places::Own,
+    /// The progress of the current check for a busy-wait loop.
+    pub spin_detector: SpinDetector,
+    /// A hash of the instruction addresses in the most recently confirmed busy-wait loop. It lets `spins` confirm the
+    /// same loop faster next time.
+    pub last_spin_hash: u64,
+    /// Counts calls to `pthread_mutex_unlock`, to detect busy-wait loops that use a mutex.
+    pub unlocks: UnlockCounter,
+    /// Counts Go function entries, to advance time while goroutines only compute.
+    pub go_entries: EntryCounter,
+    // RENAME armed -> breakpoints
+    /// The state of the function breakpoints in this process's code.
+    pub armed: ProcessBreakpoints,
+    // RENAME places -> stall_points
+    /// The state of the breakpoints at which this process's threads can stall.
+    pub places: ProcessStallPoints,
+    /// The paths of the program and its dynamic loader, kept until the first system call records them as lookups.
     pub started: Started,
-    /// The addresses of the known instructions of a loop, from the repeated registers on.
-    pub round: [usize; STEPS_MAX],
-    pub busy: Busy,
-    /// The number of calls at the last read of a clock, and the reads since then.
+    /// The instruction addresses of a busy-wait loop in execution order, as `spins` traces them by single-stepping. The
+    /// first entry is the instruction at which the thread's state repeats.
+    pub loop_trace: [usize; LOOP_INSTRUCTIONS_MAX],
+    /// Tracks whether the process keeps running without blocking or making progress.
+    pub busy: BusyState,
+    /// The simulation's total system call count at this process's last clock read, and the number of further reads
+    /// since that count changed. Long series of reads take more simulated time.
     pub clock_reads: (u64, u64),
 }
 
 impl<'a> Task<'a> {
-    /// Enters the shim. `program` has the registers of the program, unless it called the shim as a function.
+    /// Creates the task for a thread that just entered the shim. `context` holds the program's saved registers, or is
+    /// `None` if the shim was entered by a plain function call.
     ///
     /// # Safety
     ///
-    /// The model is mapped, and this thread has the turn. Each other task of this thread is inside of `frames::run`, or
-    /// never goes on.
-    pub unsafe fn enter(program: Option<&'a mut Context>) -> Self {
-        let (number, arguments) = program.as_ref().map_or((0, [0; 6]), |Context { registers, .. }| {
+    /// The kernel model must be mapped, and this thread must hold the turn (the exclusive right to run). Any other task
+    /// of this thread must be suspended in `frames::run_handler`, or never be used again.
+    pub unsafe fn enter(context: Option<&'a mut Context>) -> Self {
+        let (number, arguments) = context.as_ref().map_or((0, [0; 6]), |Context { registers, .. }| {
             (registers.rax, [registers.rdi, registers.rsi, registers.rdx, registers.r10, registers.r8, registers.r9])
         });
-        let kernel = Part::NEW;
-        let files = Part::NEW;
-        let net = Part::NEW;
-        let users = Part::NEW;
-        let calls = Part::NEW;
-        let record = Part::NEW;
-        let processor = Part::NEW;
-        let outside = Part::NEW;
-        let nameless = Part::NEW;
-        let local = Private(PhantomData);
         Self {
-            kernel,
-            files,
-            net,
-            users,
-            calls,
-            record,
-            processor,
-            outside,
-            nameless,
-            used: Part::NEW,
-            transcript: Part::NEW,
-            breakpoints: Part::NEW,
-            lookups: Part::NEW,
-            pages: Part::NEW,
-            crash: Part::NEW,
-            delays: Part::NEW,
-            extents: Part::NEW,
-            stalls: Part::NEW,
-            places: Part::NEW,
-            sharing: Part::NEW,
-            local,
-            is_at_place: false,
+            kernel: ModelField::NEW,
+            files: ModelField::NEW,
+            net: ModelField::NEW,
+            users: ModelField::NEW,
+            calls: ModelField::NEW,
+            record: ModelField::NEW,
+            processor: ModelField::NEW,
+            outside: ModelField::NEW,
+            nameless: ModelField::NEW,
+            used: ModelField::NEW,
+            transcript: ModelField::NEW,
+            breakpoints: ModelField::NEW,
+            lookups: ModelField::NEW,
+            pages: ModelField::NEW,
+            crash: ModelField::NEW,
+            delays: ModelField::NEW,
+            extents: ModelField::NEW,
+            stalls: ModelField::NEW,
+            places: ModelField::NEW,
+            sharing: ModelField::NEW,
+            local: ProcessStateRef(PhantomData),
+            is_at_stall_point: false,
             number,
             arguments,
-            program,
+            context,
         }
     }
 
-    /// The registers with which the program goes on.
+    // RENAME program -> context
+    /// Returns the saved registers and signal state with which the program will resume.
+    ///
+    /// Panics if the shim was entered by a plain function call, as in the vDSO.
     pub fn program(&mut self) -> &mut Context {
-        self.program.as_mut().expect("the program entered by a call or a signal")
+        self.context.as_mut().expect("the program entered by a call or a signal")
     }
 
-    /// The registers of the program, unless it called the shim as a function.
+    /// Returns a copy of the program's saved registers, or `None` if the shim was entered by a plain function call.
     pub fn registers(&self) -> Option<Registers> {
-        self.program.as_ref().map(|context| context.registers)
+        self.context.as_ref().map(|context| context.registers)
     }
 
-    /// Its `rip`, `rsp` and `rbp`, from which its stack can be read.
-    pub fn place(&self) -> Option<[u64; 3]> {
-        let registers = &self.program.as_ref()?.registers;
+    /// Returns the program's `rip`, `rsp` and `rbp`, from which the harness can unwind its stack. Returns `None` if the
+    /// shim was entered by a plain function call.
+    pub fn unwind_registers(&self) -> Option<[u64; 3]> {
+        let registers = &self.context.as_ref()?.registers;
         Some([registers.rip as u64, registers.rsp as u64, registers.rbp as u64])
     }
 
-    /// The number of the call.
+    /// The number of the system call that is being handled.
     pub fn number(&self) -> usize {
         self.number
     }
 
-    /// The registers with its arguments.
+    /// The six raw arguments of the system call that is being handled.
     pub fn arguments(&self) -> [usize; 6] {
         self.arguments
     }
 
-    /// Takes another call for that of the program. Returns the one before.
+    /// Replaces the number and arguments of the current system call, so that one handler can run another. Returns the
+    /// previous ones, which the caller restores afterwards.
     ///
     /// # Safety
     ///
-    /// Handlers trust the arguments. So each address among them comes from the program, or from [`lend`].
+    /// Handlers trust their arguments, so every address among them must come from the program or from [`lend`].
     pub unsafe fn replace_call(&mut self, (number, arguments): (usize, [usize; 6])) -> (usize, [usize; 6]) {
         (replace(&mut self.number, number), replace(&mut self.arguments, arguments))
     }
 
-    /// Lets the real kernel do the call as the program made it.
+    /// Passes the current system call to the real kernel with its arguments unchanged, and returns the result.
     pub fn forward(&mut self) -> Result {
         // SAFETY: the program chose the call and its addresses, and the shim does not defend itself against the
-        // program. For another call, the caller of `replace_call` vouches.
+        // program. If the call was replaced, the caller of `replace_call` guarantees that its addresses are valid.
         unsafe { real::call(self.number, self.arguments) }
     }
 
+    /// The model's scheduler, which holds all threads and processes and the simulated time.
     pub fn schedule(&mut self) -> &mut Schedule {
         &mut self.kernel.schedule
     }
 
-    /// Whether the version of the kernel has a fix.
+    // RENAME has -> has_fix
+    /// Whether this run's version of the simulated kernel includes `fix`. Plans that were saved with an older version
+    /// keep the old behaviour, so that they still replay.
     pub fn has(&self, fix: Fix) -> bool {
         self.kernel.schedule.has(fix)
     }
 
+    /// The global simulated time. Programs see their machine's [`Task::clock`] instead, which may differ.
     pub fn now_ns(&self) -> u64 {
         self.kernel.schedule.now_ns
     }
 
+    /// The model's entry for the running thread.
     pub fn thread(&mut self) -> &mut Thread {
         self.schedule().running()
     }
 
+    /// The model's entry for the running process.
     pub fn process(&mut self) -> &mut Process {
         let schedule = self.schedule();
         &mut schedule.processes[schedule.process() as usize]
     }
 
+    /// The simulated user and group IDs of the running process.
     pub fn identity(&mut self) -> &mut Identity {
         &mut self.users.identities[self.kernel.schedule.process() as usize]
     }
 
-    /// The clock of the host.
+    /// The clock of the simulated machine on which this thread runs.
     pub fn clock(&self) -> &Clock {
         &self.net.clocks[self.kernel.schedule.host() as usize]
     }
 
-    /// Whether [`Local`] describes this process.
+    /// Whether `self.local` describes the running process. It does not in a `vfork` child, which runs in its parent's
+    /// memory.
     pub fn owns_memory(&self) -> bool {
         self.local.owner == self.kernel.schedule.process()
     }
 
-    /// The memory of the thread that uses a stack of the shim.
-    pub fn own(&mut self, stack: u32) -> &mut Own {
+    // RENAME own -> thread_state
+    /// Returns the shim's private state for the thread that uses shim stack number `stack`.
+    pub fn own(&mut self, stack: u32) -> &mut ThreadState {
         assert!((stack as usize) < THREADS, "each thread has one stack");
-        // SAFETY: `start` mapped the stacks, zeroes are valid, and only a task reaches their low ends.
-        unsafe { &mut *((STACKS + stack as usize * STACK_BYTES) as *mut Own) }
+        // SAFETY: `start` mapped the stacks, and all zeroes are a valid `ThreadState`. The state is at the low end of
+        // the stack, which is accessed only through a task.
+        unsafe { &mut *((STACKS + stack as usize * STACK_BYTES) as *mut ThreadState) }
     }
 }
 
-/// The right to the field of the [`Layout`] at an offset. Only a task has one, so the borrow checker sees each use.
-pub struct Part<T, const OFFSET: usize>(PhantomData<*mut T>);
+/// A zero-sized handle that dereferences to the `T` at byte `OFFSET` of the shared kernel model ([`Layout`]).
+///
+/// Only a [`Task`] holds these handles, one per field, so the borrow checker sees every access to the model.
+pub struct ModelField<T, const OFFSET: usize>(PhantomData<*mut T>);
 
-impl<T, const OFFSET: usize> Part<T, OFFSET> {
+impl<T, const OFFSET: usize> ModelField<T, OFFSET> {
+    /// Creates the handle. This is private so that only [`Task::enter`] can grant access to the model.
     const NEW: Self = Self(PhantomData);
 }
 
-impl<T, const OFFSET: usize> Deref for Part<T, OFFSET> {
+impl<T, const OFFSET: usize> Deref for ModelField<T, OFFSET> {
     type Target = T;
 
     fn deref(&self) -> &T {
-        // SAFETY: see `Task::enter`, and the head of this file.
+        // SAFETY: `Task::enter` requires that the model is mapped, and that only this task uses it; see the module
+        // comment.
         unsafe { &*((ADDRESS + OFFSET) as *const T) }
     }
 }
 
-impl<T, const OFFSET: usize> DerefMut for Part<T, OFFSET> {
+impl<T, const OFFSET: usize> DerefMut for ModelField<T, OFFSET> {
     fn deref_mut(&mut self) -> &mut T {
-        // SAFETY: see `Task::enter`, and the head of this file.
+        // SAFETY: `Task::enter` requires that the model is mapped, and that only this task uses it; see the module
+        // comment.
         unsafe { &mut *((ADDRESS + OFFSET) as *mut T) }
     }
 }
 
-/// The same for [`Local`].
-pub struct Private(PhantomData<*mut Local>);
+/// A zero-sized handle that dereferences to this process's [`ProcessState`]. Only a [`Task`] holds one, so the borrow
+/// checker sees every access.
+pub struct ProcessStateRef(PhantomData<*mut ProcessState>);
 
-struct Guarded(UnsafeCell<Local>);
+/// A wrapper that allows the mutable [`ProcessState`] to be stored in a `static` without a lock.
+struct ProcessStateCell(UnsafeCell<ProcessState>);
 
-// SAFETY: only `Private` reaches the contents, and only the thread that has the turn uses one.
-unsafe impl Sync for Guarded {}
+// SAFETY: only the thread that holds the turn accesses the contents, through `ProcessStateRef` or
+// `is_stepping_over_breakpoint`.
+unsafe impl Sync for ProcessStateCell {}
 
-static LOCAL: Guarded = Guarded(UnsafeCell::new(Local {
+/// The shim's private state for this process. Access it through [`Task::local`].
+static PROCESS_STATE: ProcessStateCell = ProcessStateCell(UnsafeCell::new(ProcessState {
     owner: 0,
     actions: Plain::ZERO,
     sockets: Plain::ZERO,
@@ -300,36 +372,38 @@ static LOCAL: Guarded = Guarded(UnsafeCell::new(Local {
     regions: Regions::NONE,
     contexts: Contexts::NONE,
     patches: Patches::NONE,
-    stepping: Stepping::IDLE,
-    waiting_loop: 0,
-    unlocks: Unlocks::NONE,
-    computing: Computing::NONE,
-    armed: Armed::NONE,
-    places: places::Own::NONE,
+    spin_detector: SpinDetector::IDLE,
+    last_spin_hash: 0,
+    unlocks: UnlockCounter::NONE,
+    go_entries: EntryCounter::NONE,
+    armed: ProcessBreakpoints::NONE,
+    places: ProcessStallPoints::NONE,
     started: Started::NONE,
-    round: Plain::ZERO,
-    busy: Busy::NONE,
+    loop_trace: Plain::ZERO,
+    busy: BusyState::NONE,
     clock_reads: (0, 0),
 }));
 
-/// Whether the thread that has the turn is doing the single step behind a breakpoint. It then has no task.
-pub fn is_stepping() -> bool {
-    // SAFETY: only the thread that has the turn uses the memory, and the reference ends at once.
-    unsafe { (*LOCAL.0.get()).armed.is_stepping() }
+/// Whether the running thread is single-stepping over an instruction whose breakpoint is temporarily removed.
+///
+/// The trap handler calls this to decide whether it may create a [`Task`]: a thread has none during that step.
+pub fn is_stepping_over_breakpoint() -> bool {
+    // SAFETY: only the thread that holds the turn uses the state, and the reference is dropped immediately.
+    unsafe { (*PROCESS_STATE.0.get()).armed.is_stepping() }
 }
 
-impl Deref for Private {
-    type Target = Local;
+impl Deref for ProcessStateRef {
+    type Target = ProcessState;
 
-    fn deref(&self) -> &Local {
-        // SAFETY: see `Task::enter`, and the head of this file.
-        unsafe { &*LOCAL.0.get() }
+    fn deref(&self) -> &ProcessState {
+        // SAFETY: `Task::enter` requires that only this task uses the state; see the module comment.
+        unsafe { &*PROCESS_STATE.0.get() }
     }
 }
 
-impl DerefMut for Private {
-    fn deref_mut(&mut self) -> &mut Local {
-        // SAFETY: see `Task::enter`, and the head of this file.
-        unsafe { &mut *LOCAL.0.get() }
+impl DerefMut for ProcessStateRef {
+    fn deref_mut(&mut self) -> &mut ProcessState {
+        // SAFETY: `Task::enter` requires that only this task uses the state; see the module comment.
+        unsafe { &mut *PROCESS_STATE.0.get() }
     }
 }

@@ -1,125 +1,157 @@
-//! The signal handlers of the shim: for calls, for faults, for breakpoints, and for loops without calls.
+//! The shim's real signal handlers, through which system calls, faults, breakpoints and the harness's interrupts enter
+//! the shim.
 //!
-//! The real kernel always blocks the other signals, so they arrive only between two calls of the thread that has the
-//! turn; see `delivery`.
+//! All other signals are permanently blocked in the real kernel. The shim delivers them itself, so they reach the
+//! program only between two system calls of the running thread; see `delivery`.
 //!
-//! Code of the program runs only while its thread has the turn, and while each call of the thread is inside of
-//! `frames::run`. So a handler that has interrupted the program may make a [`Task`].
+//! The program's code runs only while its thread holds the turn (the exclusive right to run), and while any unfinished
+//! call of that thread is suspended in `frames::run_handler`. A handler that interrupted the program's code may
+//! therefore create a [`Task`].
 
 use core::arch::{asm, naked_asm};
 
-use crate::{breakpoints, calls, computing, guest, patches, prelude::*, processor, spins, start, task, unlocks};
+use crate::{breakpoints, calls, cpu, go_preemption, guest, patches, prelude::*, spins, start, task, unlocks};
 
-type Handler = unsafe extern "C" fn(u32, &Siginfo, &mut Context);
+/// The signature of a signal handler that is installed with `SA_SIGINFO`.
+type SignalHandler = unsafe extern "C" fn(u32, &Siginfo, &mut Context);
 
-/// Installs the handlers and the signal stack of the first thread.
+/// Installs the shim's signal handlers in a new program, sets up the first thread's shim stacks, and blocks all other
+/// signals in the real kernel.
 pub fn install(task: &mut Task) {
     let stack = task.thread().stack;
     frames::begin_thread(task, stack);
-    frames::use_jump_stack(task);
-    // SAFETY: this part of the thread's stack serves only for signals.
+    frames::activate_fast_stack(task);
+    // SAFETY: this part of the thread's shim stack is used only for signals.
     unsafe { real::sigaltstack(Some(&frames::signal_stack(stack))) };
-    let faults = [SIGILL, SIGBUS, SIGFPE, SIGSEGV].map(|signal| (signal, on_fault as Handler));
-    for (signal, handler) in
-        [(SIGSYS, on_call as Handler), (SIGTRAP, on_loop), (INTERRUPT, on_loop)].into_iter().chain(faults)
-    {
+
+    let handlers: [(u32, SignalHandler); 7] = [
+        (SIGSYS, on_syscall),
+        (SIGTRAP, on_trap_or_interrupt),
+        (INTERRUPT, on_trap_or_interrupt),
+        (SIGILL, on_fault),
+        (SIGBUS, on_fault),
+        (SIGFPE, on_fault),
+        (SIGSEGV, on_fault),
+    ];
+    for (signal, handler) in handlers {
         let action = Sigaction {
             sa_handler: handler as usize,
             sa_flags: SA_SIGINFO | SA_RESTORER | SA_ONSTACK | SA_NODEFER,
             sa_restorer: return_from_signal as *const () as usize,
-            // The harness must not interrupt a real call: some then fail.
+            // Also block the harness's interrupt inside the shim, because it would make some real calls fail.
             sa_mask: !FAULTS | bit(INTERRUPT),
         };
-        // SAFETY: each handler has the signature for `SA_SIGINFO`. It makes a task only as the head of `task` allows.
+        // SAFETY: each handler has the `SA_SIGINFO` signature, and creates a task only where the module comment of
+        // `task` allows it.
         unsafe { real::sigaction(signal, Some(&action)) };
     }
     real::sigprocmask(SIG_SETMASK, !FAULTS);
 }
 
-/// The program made a system call.
-unsafe extern "C" fn on_call(_: u32, _: &Siginfo, context: &mut Context) {
-    // SAFETY: the kernel sends back only calls of the program.
+/// Handles `SIGSYS`, which the real kernel raises instead of executing one of the program's system calls. Runs the
+/// simulated call, and puts its result in the program's `rax`.
+unsafe extern "C" fn on_syscall(_: u32, _: &Siginfo, context: &mut Context) {
+    // SAFETY: the kernel intercepts only the program's calls, so the program's code was running.
     let task = &mut unsafe { Task::enter(Some(context)) };
-    frames::enter(task);
+    frames::unwind_abandoned_handlers(task);
     if task.number() == __NR_rt_sigreturn {
-        frames::finish(task);
+        frames::sigreturn(task);
         delivery::deliver(task);
         return;
     }
+
     if task.kernel.settings.fast {
-        patches::patch(task);
+        patches::patch_call_site(task);
     }
     task.program().registers.rax = calls::answer(task);
-    patches::go_behind(task);
+    patches::resume_in_stub_if_patched(task);
 }
 
-/// An instruction caused a fault.
+/// Handles `SIGILL`, `SIGBUS`, `SIGFPE` and `SIGSEGV`.
+///
+/// The shim causes some of these faults on purpose, to emulate an instruction such as `rdtsc` or to run one of its
+/// counters. Genuine faults are passed on to the program.
 unsafe extern "C" fn on_fault(signal: u32, info: &Siginfo, context: &mut Context) {
-    if guest::end_copy(&mut context.registers) {
+    if guest::recover_from_copy_fault(&mut context.registers) {
         return;
     }
-    let is_own = start::is_own(context.registers.rip);
-    // SAFETY: the instruction is the program's. Or it is a bug of the shim, whose task then never goes on.
+    let is_in_shim = start::is_shim_code(context.registers.rip);
+    // SAFETY: either the program's code was running, or the shim has a bug, and its interrupted task never resumes.
     let task = &mut unsafe { Task::enter(Some(context)) };
-    if is_own {
+    if is_in_shim {
         delivery::die(task, signal);
     }
-    // The kernel gives this reason for forbidden instructions.
+
+    // Linux reports `SI_KERNEL` for instructions that user code is not allowed to execute.
     let is_forbidden = info.si_code == SI_KERNEL;
-    // The end of a single step puts the breakpoint back over the instruction. It cannot wait until the instruction is
-    // emulated, because other threads may run by then.
-    let is_visible = task.has(Fix::BreakpointInstructions) || !task.local.armed.is_stepping();
-    let emulated = if is_forbidden && is_visible { processor::instruction(task) } else { None };
-    breakpoints::end_step(task);
-    match emulated {
-        Some(instruction) => processor::answer(task, instruction),
-        None if is_forbidden && (unlocks::answer(task) || computing::answer(task)) => {}
-        None => delivery::on_fault(task, signal, info),
+    // Decode the instruction first, because finishing a single step puts the breakpoint back over it. The step cannot
+    // be finished after the emulation, because other threads may have run by then.
+    let may_emulate = task.has(Fix::BreakpointInstructions) || !task.local.armed.is_stepping();
+    let emulated = if is_forbidden && may_emulate { cpu::emulated_instruction(task) } else { None };
+    breakpoints::finish_step(task);
+    if let Some(instruction) = emulated {
+        cpu::emulate(task, instruction);
+        return;
+    }
+
+    let is_handled = is_forbidden && (unlocks::handle_fault(task) || go_preemption::handle_fault(task));
+    if !is_handled {
+        delivery::on_fault(task, signal, info);
     }
 }
 
-/// The harness has seen no call for a while, or the thread has met a breakpoint or made a single step.
+/// Handles `SIGTRAP`, from a breakpoint or a single step, and `INTERRUPT`, which the harness sends to a thread that has
+/// made no system call for a while.
 ///
-/// The kernel gives the reason `SI_KERNEL` for `int3` and `int 3`, and `TRAP_BRKPT` for `icebp`. A single step has
-/// another one.
-unsafe extern "C" fn on_loop(signal: u32, info: &Siginfo, context: &mut Context) {
-    // The thread sleeps without the turn, answers a call, or reads a clock.
-    if start::is_own(context.registers.rip) {
-        if signal == SIGTRAP && task::is_stepping() {
-            // SAFETY: the step was a call of the vDSO, which has not made its task yet.
-            breakpoints::end_step(&mut unsafe { Task::enter(Some(context)) });
+/// For `SIGTRAP`, Linux sets `si_code` to `SI_KERNEL` after `int3` and `int 3`, to `TRAP_BRKPT` after `icebp`, and to
+/// another value after a single step.
+unsafe extern "C" fn on_trap_or_interrupt(signal: u32, info: &Siginfo, context: &mut Context) {
+    // Inside the shim, the thread may be waiting for the turn, handling a system call, or reading a clock.
+    if start::is_shim_code(context.registers.rip) {
+        if signal == SIGTRAP && task::is_stepping_over_breakpoint() {
+            // SAFETY: the stepped instruction was a call into the vDSO, which has not created its task yet.
+            breakpoints::finish_step(&mut unsafe { Task::enter(Some(context)) });
         }
         return;
     }
-    // SAFETY: the program was running.
+
+    // SAFETY: the program's code was running.
     let task = &mut unsafe { Task::enter(Some(context)) };
-    match signal {
-        INTERRUPT if task.local.armed.is_stepping() => {}
-        INTERRUPT => spins::on_interrupt(task),
-        _ if info.si_code == SI_KERNEL && breakpoints::on_trap(task) => {}
-        _ if matches!(info.si_code, SI_KERNEL | TRAP_BRKPT) => {
-            // The instruction is the program's own. It may be the first one of a function with a breakpoint.
-            breakpoints::end_step(task);
+    if signal == INTERRUPT {
+        if !task.local.armed.is_stepping() {
+            spins::on_interrupt(task);
+        }
+    } else if matches!(info.si_code, SI_KERNEL | TRAP_BRKPT) {
+        let is_shim_breakpoint = info.si_code == SI_KERNEL && breakpoints::on_trap(task);
+        if !is_shim_breakpoint {
+            // The program's own instruction trapped. The thread may have been stepping over it, if it is the first
+            // instruction of a function with a breakpoint.
+            breakpoints::finish_step(task);
             delivery::on_fault(task, signal, info);
         }
-        _ if breakpoints::end_step(task) => {}
-        _ => spins::on_step(task),
+    } else {
+        let was_only_for_breakpoint = breakpoints::finish_step(task);
+        if !was_only_for_breakpoint {
+            spins::on_step(task);
+        }
     }
 }
 
-/// Returns from a handler of the shim. The unwinder of the C compiler knows a signal frame by the long form of
-/// `mov rax`.
+/// The `sa_restorer` for the shim's own signal handlers, which makes the real `rt_sigreturn` call.
+///
+/// The `mov rax` is spelled out in its long encoding, because the C compiler's unwinder recognises a signal frame by
+/// these bytes.
 #[unsafe(naked)]
 unsafe extern "C" fn return_from_signal() {
     naked_asm!(".byte 0x48, 0xc7, 0xc0; .int {}", "syscall", "ud2", const __NR_rt_sigreturn)
 }
 
-/// Continues the program at a saved place.
+/// Leaves the shim and resumes the program with the registers in `context`, by means of a real `rt_sigreturn`.
 ///
 /// # Safety
 ///
-/// The context is a copy of one that the kernel made, and the thread has no task that goes on.
+/// `context` must be a copy of a context that the kernel created, and none of this thread's tasks may be used again.
 pub unsafe fn resume(context: *const Context) -> ! {
-    // SAFETY: the call expects the context at the stack pointer.
+    // SAFETY: `rt_sigreturn` expects the context at the stack pointer, and the caller guarantees that it is valid.
     unsafe { asm!("mov rsp, {}", "jmp {}", in(reg) context, sym return_from_signal, options(noreturn)) }
 }

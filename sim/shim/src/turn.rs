@@ -1,4 +1,9 @@
-//! Passes the turn. A thread without the turn sleeps on a futex of the real kernel.
+//! Passes the *turn* between threads. The turn is the right to run, and only one simulated thread holds it at a time.
+//!
+//! This is what makes runs deterministic: the kernel model's scheduler uses the seed to choose the next holder, and all
+//! other threads sleep on futexes in the real kernel. The harness takes turns in the same way.
+//!
+//! This module also hands control to the harness, either to serve a request or to end the run early.
 
 use core::sync::atomic::{
     AtomicU32,
@@ -15,157 +20,199 @@ use crate::{
     start,
 };
 
-/// The part of a thread that others may read.
+/// The value of `Schedule::leaving_thread` when no thread is in the middle of exiting.
+const NO_THREAD: u32 = u32::MAX;
+
+// RENAME shared -> shared_thread
+/// Returns the atomic words of the thread at index `slot`, such as the futex on which it sleeps. Unlike the rest of the
+/// kernel model, any thread may access them at any time.
 pub fn shared(slot: u32) -> &'static SharedThread {
-    // SAFETY: `start` maps the memory before all else. The fields are atomic, and no task has a right to them.
+    // SAFETY: `start` maps the model before anything else runs. The fields are atomic, and no task borrows them.
     unsafe { &(*(ADDRESS as *const Shared)).turns[slot as usize] }
 }
 
-/// Gives the turn to the thread that the seed chooses, and returns when it comes back.
+/// Lets the scheduler choose which thread runs next, and sleeps until this thread may run again. Returns immediately if
+/// the scheduler chooses this thread.
 pub fn pass(task: &mut Task) {
-    let (me, next) = (task.schedule().holder, next(task));
-    if next != me {
-        if let Some(place) = task.place() {
-            task.crash.waits[me as usize] = (place, task.number());
-        }
-        // SAFETY: the task waits next.
-        unsafe { hand_to(task, next) };
-        wait(task, me);
+    let current = task.schedule().holder;
+    let next = next(task);
+    if next == current {
+        return;
     }
+
+    // If a test hangs, the harness uses these registers to show where each thread is blocked.
+    if let Some(registers) = task.unwind_registers() {
+        task.crash.waits[current as usize] = (registers, task.number());
+    }
+    // SAFETY: the task is only used for `wait` afterwards.
+    unsafe { hand_to(task, next) };
+    wait(task, current);
 }
 
-/// Chooses the next thread. If there is none, the run ends.
+// RENAME next -> choose_next
+/// Asks the scheduler for the thread that runs next, and returns its index. If no thread can ever run again, ends the
+/// run with a deadlock.
 pub fn next(task: &mut Task) -> u32 {
     task.schedule().next_thread().unwrap_or_else(|| stop(task, End::Deadlock, [0; 3]))
 }
 
-/// Makes another thread go on.
+/// Gives the turn (the exclusive right to run) to the thread at index `next`, and wakes it. Does not sleep.
 ///
 /// # Safety
 ///
-/// The caller uses the task for nothing but [`wait`] afterwards.
+/// The other thread owns the kernel model from then on, so the caller must not use `task` again except to [`wait`].
 pub unsafe fn hand_to(task: &mut Task, next: u32) {
     task.schedule().switches += 1;
     task.schedule().holder = next;
     wake(next, TURN);
 }
 
-fn wake(slot: u32, value: u32) {
-    shared(slot).go.store(value, Release);
+/// Wakes the thread at index `slot` from its sleep on a real futex. `reason` is [`TURN`], which lets it run, or a
+/// request code if the thread is the harness.
+fn wake(slot: u32, reason: u32) {
+    shared(slot).go.store(reason, Release);
     futex(&shared(slot).go, FUTEX_WAKE, 1);
 }
 
+/// Makes a real `futex` call without a timeout, ignoring errors.
 fn futex(word: &AtomicU32, operation: u32, value: u32) {
-    // SAFETY: the word is atomic, and the call gets no other address.
+    // SAFETY: the word is atomic, and it is the only address that the call receives.
     let _ = unsafe { sys!(__NR_futex, lend(word.as_ptr()), operation, value) };
 }
 
-/// Tells the harness that this thread changes its program, and waits until the harness follows it.
+// RENAME announce_program -> announce_execve
+/// Tells the harness that this thread is about to call `execve`, and waits until the harness has attached to it with
+/// `ptrace`, so that it can load the shim into the new program.
 pub fn announce_program(task: &mut Task) {
-    let me = task.schedule().holder;
-    // The harness must not interrupt a program before the shim is there.
-    shared(me).selector.store(SYSCALL_DISPATCH_FILTER_ALLOW, Relaxed);
+    let current = task.schedule().holder;
+    // This also keeps the harness from interrupting the new program before it has the shim's signal handlers.
+    shared(current).selector.store(SYSCALL_DISPATCH_FILTER_ALLOW, Relaxed);
     ask_harness(task, EXECUTES);
 }
 
-/// Waits until the harness has done a request, such as [`EXECUTES`]. No other thread runs, and no time passes.
+/// Sends the harness a request, such as [`EXECUTES`], and sleeps until it has been served. No other thread runs in the
+/// meantime, and no simulated time passes.
 pub fn ask_harness(task: &mut Task, request: u32) {
-    let me = task.schedule().holder;
+    let current = task.schedule().holder;
     wake(HARNESS, request);
-    wait(task, me);
+    wait(task, current);
 }
 
-/// The process gives the turn away, and then ends by `end`. A single machine stops with its first program.
-pub fn leave(task: &mut Task, end: impl FnOnce() -> u32) -> ! {
+// RENAME leave -> exit_process
+/// Marks the running process as exited in the model, lets the next thread run, and then exits for real.
+///
+/// `finish` runs last. It either kills the process itself or returns the exit status. Outside a cluster, the exit of
+/// the first process ends the run, so the harness runs next.
+pub fn leave(task: &mut Task, finish: impl FnOnce() -> u32) -> ! {
     let process = task.schedule().process();
     task.schedule().end_process(process);
     if process != 0 || task.kernel.settings.cluster {
         let next = next(task);
-        // SAFETY: this function holds the task until the process has ended.
+        // SAFETY: this function never returns, and does not use the task again.
         unsafe { hand_to(task, next) };
     } else {
         wake(HARNESS, TURN);
     }
-    real::exit_group(end())
+    real::exit_group(finish())
 }
 
-/// Sleeps until a thread without a task has the turn. It calls [`arrive`] next.
+/// Sleeps on a real futex until the calling thread, at index `slot`, is allowed to run.
+///
+/// A new thread uses this instead of [`wait`], because it has no [`Task`] yet. It must call [`on_acquired`] next.
 pub fn sleep(slot: u32) {
     while shared(slot).go.swap(0, Acquire) == 0 {
         futex(&shared(slot).go, FUTEX_WAIT, 0);
     }
 }
 
-/// Sleeps until this thread has the turn.
+/// Sleeps until the calling thread, at index `slot`, receives the turn (the exclusive right to run), and then prepares
+/// it to run.
 pub fn wait(task: &mut Task, slot: u32) {
     sleep(slot);
     arrive(task);
 }
 
-/// This thread has got the turn.
+// RENAME arrive -> on_acquired
+/// Prepares a thread that just received the turn (the exclusive right to run). It selects the thread's fast-path stack,
+/// waits for any exiting thread or process to be gone, and sets any breakpoints that the harness added meanwhile.
 pub fn arrive(task: &mut Task) {
-    frames::use_jump_stack(task);
+    frames::activate_fast_stack(task);
     wait_for_leaving(task);
-    breakpoints::keep_up(task);
+    breakpoints::refresh(task);
 }
 
-/// The thread or process that gave away the turn by ending must be gone: its memory and its locks belong to others now.
+// RENAME wait_for_leaving -> wait_for_pending_exit
+/// Waits in real time until the thread or process that just exited in the model is also gone in the real kernel.
+///
+/// Until then it still holds its memory and locks, which the model already treats as available to others.
 pub fn wait_for_leaving(task: &mut Task) {
     let schedule = task.schedule();
-    if schedule.leaving_thread != u32::MAX {
+    if schedule.leaving_thread != NO_THREAD {
+        // The real kernel clears this word when the thread is gone.
         let alive = &shared(schedule.leaving_thread).alive;
         while let value @ 1.. = alive.load(Acquire) {
             futex(alive, FUTEX_WAIT, value);
         }
         schedule.set_state(schedule.leaving_thread, State::Free);
-        schedule.leaving_thread = u32::MAX;
+        schedule.leaving_thread = NO_THREAD;
     }
-    let pid @ 1.. = core::mem::take(&mut schedule.leaving_process) else { return };
-    // The harness ends the connections of the process.
+
+    let pid = core::mem::take(&mut schedule.leaving_process);
+    if pid == 0 {
+        return;
+    }
+    // Tell the harness to close the process's connections.
     task.net.has_closed = true;
-    if let Ok(process) = real::pidfd_open(pid, 0).map(real::descriptor) {
-        while real::poll(process, POLLIN, -1).is_err() {}
-        real::close(process);
+    if let Ok(pidfd) = real::pidfd_open(pid, 0).map(real::descriptor) {
+        while real::poll(pidfd, POLLIN, -1).is_err() {}
+        real::close(pidfd);
     }
 }
 
-/// Ends the whole run because a table is full.
+// RENAME full -> table_full
+/// Ends the whole run early, because one of the simulation's fixed-size tables has no space left.
 pub fn full(task: &mut Task, table: Table) -> ! {
     stop(task, End::Full, [table as u64, 0, 0])
 }
 
-/// Ends the whole run because the machine cannot do the call with these arguments.
+/// Ends the whole run early, because the simulation does not support the current system call with these arguments.
+/// `details` are the two values to report along with the call's number.
 pub fn unsupported(task: &mut Task, details: [usize; 2]) -> ! {
     stop(task, End::Unsupported, [task.number(), details[0], details[1]].map(|word| word as u64))
 }
 
-/// Ends the whole run early.
+// RENAME stop -> end_run
+/// Ends the whole run early: stores the reason in the kernel model, and wakes the harness, which reports it.
 pub fn stop(task: &mut Task, reason: End, details: [u64; 3]) -> ! {
     task.kernel.end(reason, details);
     let is_cluster = task.kernel.settings.cluster;
-    // The thread stays the holder, so that the harness can name its program.
+    // Leave `Schedule::holder` unchanged, so that the harness can name this thread's program.
     wake(HARNESS, TURN);
     if is_cluster {
-        // The harness ends everything.
+        // Wait for the harness to kill all processes.
         loop {
             let _ = real::pause();
         }
     }
-    // All processes of the machine, apart from the first one, which is the harness.
+    // This kills every other process in the PID namespace except the first, which is the harness.
     let _ = real::kill(-1, SIGKILL);
-    real::exit_group(real::FAILED)
+    real::exit_group(real::FAILURE_STATUS)
 }
 
-/// Asks the real kernel to send back all calls of this thread that do not come from the shim.
+// RENAME arm -> enable_syscall_dispatch
+/// Turns on syscall user dispatch for the calling thread, so that the real kernel raises `SIGSYS` for every system call
+/// from outside the shim. Exits the process if the kernel does not support that.
 pub fn arm(task: &mut Task) {
     let selector = &shared(task.schedule().holder).selector;
     selector.store(SYSCALL_DISPATCH_FILTER_BLOCK, Relaxed);
-    // SAFETY: the kernel only reads the byte, which stays for as long as the process. It only compares the range.
-    let armed = unsafe {
+    let exempt_bytes = start::exempt_code_bytes();
+    // SAFETY: the kernel only reads the selector byte, which lives as long as the process. It never accesses the exempt
+    // range, but only compares instruction addresses with it.
+    let result = unsafe {
         let selector = lend(selector.as_ptr());
-        sys!(__NR_prctl, PR_SET_SYSCALL_USER_DISPATCH, PR_SYS_DISPATCH_ON, SHIM, start::own_bytes(), selector)
+        sys!(__NR_prctl, PR_SET_SYSCALL_USER_DISPATCH, PR_SYS_DISPATCH_ON, SHIM, exempt_bytes, selector)
     };
-    if armed.is_err() {
+    if result.is_err() {
         real::fail(format_args!("this kernel has no syscall user dispatch: Linux 5.12 or newer is needed"));
     }
 }

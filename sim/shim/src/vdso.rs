@@ -1,8 +1,8 @@
-//! The functions that a kernel maps into each program (*vDSO*), mainly clocks.
+//! Replaces the vDSO, the small library that Linux maps into each program, mainly for reading clocks.
 //!
-//! Programs call them without a system call, so nothing would be sent back. They get this image in place of the
-//! kernel's. Its functions are the handlers of the calls with the same names. If a function is missing here, the C
-//! library makes a system call.
+//! vDSO functions make no system call, so the shim could not intercept the real ones. `start` therefore points programs
+//! to the [`image`] in this file instead. Its functions run the handlers for the system calls of the same names. If a
+//! function is missing here, libc falls back to a system call.
 
 use core::arch::naked_asm;
 
@@ -11,19 +11,22 @@ use crate::{
     prelude::*,
 };
 
+/// Defines a vDSO entry point for each of the given system call handlers.
 macro_rules! functions {
     ($($family:ident::$name:ident($($parameter:ident: $kind:ty),*);)*) => {$(
-        /// Linux's vDSO accepts a stack that is not aligned to 16 bytes, and old Go runtimes rely on that. The handler
-        /// needs the alignment. A caller that follows the ABI jumps straight to it, and gets no extra stack frame.
+        /// A vDSO entry point, which aligns the stack if necessary and then runs the system call's handler.
+        ///
+        /// Linux's vDSO accepts a stack that is not 16-byte aligned, and old Go runtimes rely on that, but the handler
+        /// needs the alignment. If the stack is already aligned, this jumps to the handler without an extra frame.
         #[unsafe(naked)]
         unsafe extern "C" fn $name() {
             unsafe extern "C" fn handler($($parameter: $kind),*) -> usize {
-                // SAFETY: the program calls this, so the thread has the turn, as in `traps`.
+                // SAFETY: only the program calls this, and its code runs only while it holds the turn; see `traps`.
                 let task = &mut unsafe { Task::enter(None) };
                 let result = $family::$name(task, $($parameter),*).word();
                 if time::misses_signal(task) {
-                    // SAFETY: the task does not go on.
-                    unsafe { let_signals_arrive() };
+                    // SAFETY: the system call creates another task, but this one is not used again.
+                    unsafe { deliver_pending_signals() };
                 }
                 result
             }
@@ -43,10 +46,11 @@ macro_rules! functions {
     )*};
 }
 
-/// Makes a call without an effect, as the program would. Only a call has the registers that a handler needs.
+/// Makes a dummy `getpid` call that the shim intercepts like one of the program's, so that pending signals are
+/// delivered. A vDSO function cannot deliver them itself, because it lacks the saved registers for a signal frame.
 #[unsafe(link_section = ".text_gate")]
 #[unsafe(naked)]
-unsafe extern "C" fn let_signals_arrive() {
+unsafe extern "C" fn deliver_pending_signals() {
     naked_asm!("mov eax, {}", "syscall", "ret", const __NR_getpid)
 }
 
@@ -58,8 +62,11 @@ functions! {
     system::getcpu(cpu: Ptr<u32>, node: Ptr<u32>);
 }
 
-/// No code, but a library in the format ELF, with one table of symbols. Their values count from its beginning. Symbols
-/// need no versions, but the runtime of Go wants a list of versions, which may be empty.
+/// The replacement vDSO: a minimal ELF shared library whose symbol table points to the functions in this file. It is
+/// data, and must never be called.
+///
+/// Symbol values are offsets from the start of the library. The symbols need no versions, but the Go runtime requires a
+/// version table, which may be empty.
 #[unsafe(link_section = ".rodata.vdso")]
 #[unsafe(naked)]
 pub unsafe extern "C" fn image() {
@@ -70,20 +77,22 @@ pub unsafe extern "C" fn image() {
         ".balign 4096",
         "2: .byte 0x7f, 0x45, 0x4c, 0x46, 2, 1, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0",
         ".short 3, 62; .int 1; .quad 0, 64, 0; .int 0; .short 64, 56, 2, 64, 0, 0",
-        // The segment, and the list of tables.
+        // The program headers (`PT_LOAD` and `PT_DYNAMIC`), followed by the dynamic section.
         ".int 1, 5; .quad 0, 0, 0, 30f - 2b, 30f - 2b, 4096",
         ".int 2, 4; .quad 3f - 2b, 3f - 2b, 0, 128, 128, 8",
         "3: .quad 4, 4f - 2b, 5, 20f - 2b, 6, 5f - 2b",
         ".quad 10, 30f - 20f, 11, 24, 14, 1, 0x6ffffffc, 6f - 2b, 0, 0",
-        // All symbols have the same place in the table of hashes, and form one chain.
+        // The hash table has a single bucket, so all symbols form one chain.
         "4: .int 1, 6, 1, 0, 2, 3, 4, 5, 0",
         ".balign 8",
+        // The symbol table.
         "5: .quad 0, 0, 0",
         "reenact_function 21f, {clock_gettime}",
         "reenact_function 22f, {gettimeofday}",
         "reenact_function 23f, {time}",
         "reenact_function 24f, {clock_getres}",
         "reenact_function 25f, {getcpu}",
+        // The version table, followed by the string table.
         "6: .short 1, 1, 0, 0; .int 0, 0, 0",
         "20: .byte 0; .asciz \"linux-vdso.so.1\"",
         "21: .asciz \"__vdso_clock_gettime\"",

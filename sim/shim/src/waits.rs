@@ -1,4 +1,9 @@
-//! Lets a call wait in the model. A real call must never wait, because no other thread has the turn then.
+//! Blocks a thread in simulated time, and converts timeouts into simulated deadlines.
+//!
+//! A real system call must never block, because no other thread can run until this one passes on the turn (the right to
+//! run). Handlers therefore try the non-blocking form of a call, wait here until something changes, and try again.
+//!
+//! Every `until_ns` is a deadline in global simulated time, or [`NEVER`].
 
 use crate::{
     busy,
@@ -11,58 +16,83 @@ use crate::{
     prelude::*,
 };
 
-const CHANGE: Wait = Wait { kind: WaitKind::Change, bits: 0, key: Key::NONE };
-pub const TIME: Wait = Wait { kind: WaitKind::Time, ..CHANGE };
+/// The condition for a wait that ends whenever a pipe, lock, child process or similar object on the machine changes.
+const ANY_CHANGE: Wait = Wait { kind: WaitKind::Change, bits: 0, key: Key::NONE };
 
-/// Whether a call goes on after a signal whose handler asks for it.
+// RENAME TIME -> SLEEP
+/// The condition for a plain sleep, which waits for no event other than its deadline.
+pub const TIME: Wait = Wait { kind: WaitKind::Time, ..ANY_CHANGE };
+
+// RENAME Signals -> OnSignal
+/// Says how a blocking system call behaves after one of the program's signal handlers interrupts it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Signals {
-    /// It does.
+    /// The call continues if the handler was installed with `SA_RESTART`, and otherwise fails with `EINTR`.
     Restart,
-    /// It fails with EINTR.
+    // RENAME End -> Interrupt
+    /// The call always fails with `EINTR`.
     End,
 }
 
 impl Signals {
-    /// The manual: calls with a limit of time do not go on.
+    // RENAME with_limit -> for_deadline
+    /// Returns the behaviour for a call that can be restarted only if it has no timeout, as `signal(7)` specifies.
     pub fn with_limit(until_ns: u64) -> Self {
         if until_ns == NEVER { Self::Restart } else { Self::End }
     }
 }
 
-/// Waits. If a signal came, lets it arrive. Returns `Ok` if there is a reason to look again.
-pub fn wait(task: &mut Task, wait: Wait, until_ns: u64, signals: Signals) -> Result<()> {
-    let arrive = if signals == Signals::Restart { delivery::deliver_before_restart } else { delivery::deliver };
-    let deliver = |task: &mut Task| match arrive(task) {
-        Some(restarts) if !restarts || signals == Signals::End => Err(EINTR),
-        _ => Ok(()),
-    };
-    // The mask that lasts as long as the call may let a signal through.
-    deliver(task)?;
-    busy::notice_wait(task, until_ns);
-    frames::running(task).hurries = false;
-    if signals == Signals::End {
-        deadlines::notice_wait(task, until_ns);
+/// Blocks the running thread until it is woken for `condition`, the deadline passes or a signal arrives. Other threads
+/// run in the meantime.
+///
+/// Fails with `ETIMEDOUT` at the deadline, and with `EINTR` if a signal handler ran and the call must not restart. `Ok`
+/// means only that the caller should check its condition again.
+pub fn wait(task: &mut Task, condition: Wait, until_ns: u64, on_signal: Signals) -> Result<()> {
+    // A temporary signal mask, such as that of `ppoll`, may have unblocked a pending signal.
+    deliver_signals(task, on_signal)?;
+
+    busy::on_wait(task, until_ns);
+    frames::running(task).skips_stalls = false;
+    if on_signal == Signals::End {
+        deadlines::on_timed_wait(task, until_ns);
     }
-    task.schedule().wait(wait, until_ns);
+    task.schedule().wait(condition, until_ns);
     turn::pass(task);
-    match (task.thread().interrupted, task.thread().timed_out) {
-        (true, _) => deliver(task),
-        (_, true) => Err(ETIMEDOUT),
+
+    if task.thread().interrupted {
+        deliver_signals(task, on_signal)
+    } else if task.thread().timed_out {
+        Err(ETIMEDOUT)
+    } else {
+        Ok(())
+    }
+}
+
+/// Delivers pending signals during a blocking call. Fails with `EINTR` if a handler ran and the call must not restart.
+fn deliver_signals(task: &mut Task, on_signal: Signals) -> Result<()> {
+    let handler_allows_restart = match on_signal {
+        Signals::Restart => delivery::deliver_before_restart(task),
+        Signals::End => delivery::deliver(task),
+    };
+    match handler_allows_restart {
+        Some(allows_restart) if !allows_restart || on_signal == Signals::End => Err(EINTR),
         _ => Ok(()),
     }
 }
 
-/// Waits until a time, or until a step ends the hold. No signal interrupts that.
+// RENAME in_hold -> until_hold_ends
+/// Suspends the running thread for a plan's `hold` step, until `until_ns` or until another step releases the machine's
+/// holds. Signals do not interrupt this wait.
 pub fn in_hold(task: &mut Task, until_ns: u64) {
-    let releases = task.kernel.releases();
-    while task.now_ns() < until_ns && task.kernel.releases() == releases {
+    let releases_at_start = task.kernel.releases();
+    while task.now_ns() < until_ns && task.kernel.releases() == releases_at_start {
         task.schedule().wait(HELD, until_ns);
         turn::pass(task);
     }
 }
 
-/// Waits until a time, as for a disk. No signal interrupts that.
+/// Sleeps until the simulated time `until_ns` while other threads run. Like a wait for a disk, it cannot be interrupted
+/// by signals.
 pub fn until(task: &mut Task, until_ns: u64) {
     while task.now_ns() < until_ns {
         task.schedule().wait(TIME, until_ns);
@@ -70,83 +100,111 @@ pub fn until(task: &mut Task, until_ns: u64) {
     }
 }
 
-/// Waits until something changes. Fails with `EAGAIN` if the time is over first.
-pub fn change(task: &mut Task, until_ns: u64, signals: Signals) -> Result<()> {
-    change_of(task, Key::NONE, until_ns, signals)
+// RENAME change -> for_change
+/// Blocks until a pipe, lock, child process or similar object on this machine changes, so that the caller can retry its
+/// operation. Fails with `EAGAIN` at the deadline, or with `EINTR` after a signal handler.
+pub fn change(task: &mut Task, until_ns: u64, on_signal: Signals) -> Result<()> {
+    change_of(task, Key::NONE, until_ns, on_signal)
 }
 
-/// The same for one socket, if the key names one. Other changes then cost the thread nothing.
-pub fn change_of(task: &mut Task, key: Key, until_ns: u64, signals: Signals) -> Result<()> {
-    let result = wait(task, Wait { key, ..CHANGE }, until_ns, signals);
-    // Signals and timers may make a descriptor ready.
+// RENAME change_of -> for_change_on
+/// Blocks until the socket that `key` identifies changes, which avoids wake-ups for unrelated changes. With
+/// `Key::NONE`, any change on this machine ends the wait.
+///
+/// Fails with `EAGAIN` at the deadline, or with `EINTR` after a signal handler.
+pub fn change_of(task: &mut Task, key: Key, until_ns: u64, on_signal: Signals) -> Result<()> {
+    let result = wait(task, Wait { key, ..ANY_CHANGE }, until_ns, on_signal);
+    // A signal or a timer may have made a descriptor ready in the meantime.
     prepare(task);
     result.map_err(|error| if error == ETIMEDOUT { EAGAIN } else { error })
 }
 
-/// Makes descriptors ready whose signal or time has come.
+// RENAME prepare -> refresh_descriptors
+/// Fires the simulated timers that are due, and passes pending signals and expirations to the real kernel, so that the
+/// process's signalfds and timerfds become readable.
 pub fn prepare(task: &mut Task) {
     task.schedule().ring();
     delivery::adopt(task, !FAULTS);
     timers::fill_descriptors(task);
 }
 
-/// Waits until a descriptor is ready for `POLLIN` or `POLLOUT`, unless it belongs to a file or does not block.
+/// Blocks until `fd` is ready for `event`, which is `POLLIN` or `POLLOUT`, so that a real read or write will not block.
+///
+/// Returns immediately for a regular file or a non-blocking descriptor. Fails with `EAGAIN` at the deadline, or with
+/// `EINTR` after a signal handler.
 pub fn until_ready(task: &mut Task, fd: Fd, event: u16, until_ns: u64) -> Result<()> {
-    // The real call fails at once if the descriptor is only for the other direction.
+    // If the descriptor is open only for the other direction, the real call fails at once, so do not wait.
     let other_direction = if event == POLLIN { O_WRONLY } else { O_RDONLY };
-    let waits = |flags| flags & O_NONBLOCK == 0 && flags & O_ACCMODE != other_direction;
-    while real::poll(fd, event, 0) == Ok(0) && real::status(fd).is_ok_and(waits) {
+    let would_block = |flags| flags & O_NONBLOCK == 0 && flags & O_ACCMODE != other_direction;
+    while real::poll(fd, event, 0) == Ok(0) && real::status(fd).is_ok_and(would_block) {
         let key = net::key(task, fd);
         change_of(task, key, until_ns, Signals::with_limit(until_ns))?;
     }
     Ok(())
 }
 
-/// Repeats a call that does not block, while its result is one of `busy` and the time is not over.
+/// Emulates a blocking system call by repeating the non-blocking `attempt` whenever something on this machine changes.
+///
+/// It retries while the result is one of `would_block`. `limits` gives the deadline and the reaction to signals. At the
+/// deadline, it returns the result of one last attempt.
 pub fn retry(
     task: &mut Task,
     limits: (u64, Signals),
-    busy: &[Result],
+    would_block: &[Result],
     attempt: impl FnMut(&mut Task) -> Result,
 ) -> Result {
-    retry_for(task, Key::NONE, limits, busy, attempt)
+    retry_for(task, Key::NONE, limits, would_block, attempt)
 }
 
-/// The same with the key of [`change_of`].
+// RENAME retry_for -> retry_on
+/// Emulates a blocking system call by repeating the non-blocking `attempt` whenever the socket that `key` identifies
+/// changes. With `Key::NONE`, it retries after any change on this machine.
+///
+/// It retries while the result is one of `would_block`. At the deadline, it returns the result of one last attempt.
 pub fn retry_for(
     task: &mut Task,
     key: Key,
-    (until_ns, signals): (u64, Signals),
-    busy: &[Result],
+    (until_ns, on_signal): (u64, Signals),
+    would_block: &[Result],
     mut attempt: impl FnMut(&mut Task) -> Result,
 ) -> Result {
     loop {
         let result = attempt(task);
-        if !busy.contains(&result) {
+        if !would_block.contains(&result) {
             return result;
         }
-        match change_of(task, key, until_ns, signals) {
+        match change_of(task, key, until_ns, on_signal) {
             Err(EAGAIN) => return attempt(task),
             other => other?,
         }
     }
 }
 
-/// The limits of [`retry`] for a call that waits for ever.
+// RENAME FOR_EVER -> NO_TIMEOUT
+/// The `limits` argument of [`retry`] for a call that has no timeout, and restarts after an `SA_RESTART` handler.
 pub const FOR_EVER: (u64, Signals) = (NEVER, Signals::Restart);
 
-/// The simulated time after some nanoseconds of the host's clock, which may be fast or slow.
+// RENAME after -> deadline_after
+/// Returns the global simulated time at which `ns` nanoseconds will have passed on this machine's clock, which may run
+/// fast or slow. [`NEVER`] stays `NEVER`.
 pub fn after(task: &Task, ns: u64) -> u64 {
     let clock = task.clock();
-    if ns == NEVER { NEVER } else { clock.at_monotonic_ns(clock.monotonic_ns(task.now_ns()).saturating_add(ns)) }
+    if ns == NEVER {
+        return NEVER;
+    }
+    let monotonic_ns = clock.monotonic_ns(task.now_ns()).saturating_add(ns);
+    clock.at_monotonic_ns(monotonic_ns)
 }
 
-/// The end of a wait that lasts as long as the program says, or for ever.
+// RENAME after_timeout -> deadline_from_timeout
+/// Reads a relative timeout from the program, and returns the global simulated time at which it expires. A null pointer
+/// means [`NEVER`].
 pub fn after_timeout(task: &Task, timeout: Ptr<Timespec>) -> Result<u64> {
     Ok(after(task, timeout.load_optional()?.map_or(NEVER, Timespec::ns)))
 }
 
-/// The simulated time at which the monotonic clock, or the one on the wall, shows a time.
+// RENAME at -> deadline_at
+/// Returns the global simulated time at which this machine's wall clock (if `is_wall`) or monotonic clock reads `ns`.
 pub fn at(task: &Task, ns: u64, is_wall: bool) -> u64 {
     if is_wall { task.clock().at_wall_ns(ns) } else { task.clock().at_monotonic_ns(ns) }
 }

@@ -1,8 +1,9 @@
-//! Holds a goroutine, and lets the others go on.
+//! Holds (suspends) one goroutine at a function entry while the others keep running.
 //!
-//! Go has one processor here, so a thread that stands still stops all goroutines. But most functions begin with a check
-//! of the stack, which is also where the runtime preempts. The shim asks for that as the runtime does, by one word. The
-//! goroutine yields and later begins the function again. That repeats until the hold ends.
+//! Go sees a single CPU here, so blocking the thread would stop all goroutines. But most Go functions start with a
+//! stack check, which is also where the runtime preempts goroutines. The shim requests preemption the way the runtime
+//! does, by overwriting the goroutine's stack guard. The goroutine yields, later restarts the function, and hits the
+//! breakpoint again. This repeats in *rounds* until the hold ends.
 
 use core::arch::asm;
 
@@ -12,102 +13,139 @@ use crate::{
     spins,
 };
 
-/// The place of `stackguard0` in a goroutine, and its value `stackPreempt`.
-const GUARD: usize = 16;
-const PREEMPT: usize = -1314_isize as usize;
+/// The offset of `stackguard0` in the Go runtime's `g` structure, which describes a goroutine.
+const STACK_GUARD_OFFSET: usize = 16;
 
-/// A hold has about so many rounds, each within these bounds. Other goroutines run between two rounds.
-const ROUNDS: u64 = 64;
-const ROUND_NS: [u64; 2] = [20_000, 1_000_000];
+/// Go's `stackPreempt`: a stack guard value that fails every stack check, and makes the goroutine yield.
+const STACK_PREEMPT: usize = -1314_isize as usize;
 
-/// The longest round of a hold that lasts for seconds. Each round costs two signals.
-const LONG_ROUND_NS: u64 = 4_000_000;
+/// The target number of rounds for holding a goroutine. In each round its thread sleeps, and then the goroutine yields
+/// so that others can run.
+const ROUNDS_PER_HOLD: u64 = 64;
 
-/// The held goroutines of a process. Each step holds at most one.
-pub struct Parked([Held; WATCHES]);
+/// The shortest time that a held goroutine's thread sleeps before it lets other goroutines run.
+const ROUND_NS_MIN: u64 = 20_000;
 
+/// The longest time that a held goroutine's thread sleeps before it lets other goroutines run, except in long holds.
+const ROUND_NS_MAX: u64 = 1_000_000;
+
+/// The time that a held goroutine's thread sleeps per round if the hold lasts for seconds. It exceeds [`ROUND_NS_MAX`]
+/// because each round costs two real signals.
+const LONG_HOLD_ROUND_NS: u64 = 4_000_000;
+
+/// The goroutines in this process that plan steps have suspended at a function entry. Each step holds at most one.
+pub struct HeldGoroutines([Hold; WATCHES]);
+
+/// The suspension of one goroutine at a function entry.
 #[derive(Clone, Copy)]
-struct Held {
-    /// Its address, or zero if the place is free.
+struct Hold {
+    /// The address of the goroutine's `g` structure, or zero if this entry is unused.
     goroutine: usize,
+    /// The function at which the goroutine is held, as an index into `Breakpoints::points`.
     point: usize,
+    /// The simulated time at which the hold ends.
     until_ns: u64,
+    /// How long the thread sleeps each time that the goroutine hits the breakpoint again.
     round_ns: u64,
-    /// The value of `Kernel::releases` when the hold began.
-    releases: u32,
+    /// The value of `Kernel::releases` when the hold started. It changes if a plan step ends the machine's holds early.
+    releases_at_start: u32,
 }
 
-impl Held {
+impl Hold {
+    /// Whether the goroutine may continue, because the hold expired or a plan step released it.
     fn is_over(&self, task: &Task) -> bool {
-        task.now_ns() >= self.until_ns || task.kernel.releases() != self.releases
+        task.now_ns() >= self.until_ns || task.kernel.releases() != self.releases_at_start
     }
 }
 
-impl Parked {
-    pub const NONE: Self = Self([Held { goroutine: 0, point: 0, until_ns: 0, round_ns: 0, releases: 0 }; WATCHES]);
+impl HeldGoroutines {
+    /// The state in which no goroutine is held.
+    pub const NONE: Self =
+        Self([Hold { goroutine: 0, point: 0, until_ns: 0, round_ns: 0, releases_at_start: 0 }; WATCHES]);
 
-    /// Whether a goroutine is held at this function.
-    pub fn has(&self, point: usize) -> bool {
-        self.0.iter().any(|held| held.goroutine != 0 && held.point == point)
+    /// Whether any goroutine is held at the entry of function number `point`.
+    pub fn any_at(&self, point: usize) -> bool {
+        self.0.iter().any(|hold| hold.goroutine != 0 && hold.point == point)
     }
 }
 
-/// The goroutine that is at a function which checks its stack.
-pub fn running(task: &mut Task, point: usize) -> Option<usize> {
-    let found = match task.breakpoints.points[point].goroutine {
+/// Returns the address of the running goroutine's `g` structure, for a thread that is entering or leaving function
+/// number `point`. Returns `None` unless that is a Go function with a stack check.
+pub fn current(task: &mut Task, point: usize) -> Option<usize> {
+    let goroutine = match task.breakpoints.points[point].goroutine {
         Goroutine::None => 0,
         Goroutine::Register => task.program().registers.r14,
         Goroutine::Local => {
             let found;
-            // SAFETY: the first instruction of the function reads the same word.
+            // SAFETY: the function's own first instruction reads the same thread-local word.
             unsafe { asm!("mov {}, fs:[-8]", out(reg) found, options(nostack, readonly, preserves_flags)) };
             found
         }
     };
-    Some(found).filter(|found| *found != 0)
+    (goroutine != 0).then_some(goroutine)
 }
 
-fn guard(goroutine: usize) -> Ptr<usize> {
+/// Returns a pointer to a goroutine's `stackguard0`, which its functions compare with the stack pointer on entry.
+fn stack_guard(goroutine: usize) -> Ptr<usize> {
     // SAFETY: the address comes from the program.
-    unsafe { Ptr::at(goroutine.wrapping_add(GUARD)) }
+    unsafe { Ptr::at(goroutine.wrapping_add(STACK_GUARD_OFFSET)) }
 }
 
-/// Whether a thread at a breakpoint makes a new entry. A goroutine comes again while it is held, and after each check
-/// that fails because the stack must grow.
-pub fn is_entry(task: &mut Task, point: usize) -> bool {
-    let Some(goroutine) = running(task, point) else { return true };
-    let lowest = task.program().registers.rsp.wrapping_sub(task.breakpoints.points[point].frame as usize);
-    let comes_again = guard(goroutine).load().is_ok_and(|guard| lowest <= guard);
-    let place = task.local.armed.parked.0.iter().position(|held| held.goroutine == goroutine && held.point == point);
-    match place.filter(|_| !comes_again) {
-        Some(place) if task.local.armed.parked.0[place].is_over(task) => {
-            task.local.armed.parked.0[place].goroutine = 0;
-        }
-        Some(place) => give_way(task, place),
-        None => return !comes_again,
+/// Handles the Go-specific part of a breakpoint hit at function number `point`. Returns whether the hit counts as a new
+/// call of the function, which it always does outside Go.
+///
+/// One Go call can hit the breakpoint repeatedly, because the function restarts after each failed stack check: when the
+/// stack must grow, and while the goroutine is held. For a held goroutine, this also continues or ends the hold.
+pub fn on_hit(task: &mut Task, point: usize) -> bool {
+    let Some(goroutine) = current(task, point) else { return true };
+    let frame_bottom = task.program().registers.rsp.wrapping_sub(task.breakpoints.points[point].frame as usize);
+    let will_restart = stack_guard(goroutine).load().is_ok_and(|guard| frame_bottom <= guard);
+    if will_restart {
+        return false;
+    }
+
+    let holds = &task.local.armed.held_goroutines.0;
+    let Some(index) = holds.iter().position(|hold| hold.goroutine == goroutine && hold.point == point) else {
+        return true;
+    };
+    if holds[index].is_over(task) {
+        task.local.armed.held_goroutines.0[index].goroutine = 0;
+    } else {
+        sleep_and_preempt(task, index);
     }
     false
 }
 
-/// Holds the goroutine at a function until a time. Returns false if only its thread can wait.
-pub fn park(task: &mut Task, point: usize, until_ns: u64) -> bool {
-    let free = task.local.armed.parked.0.iter().position(|held| held.goroutine == 0);
-    let Some((goroutine, place)) = running(task, point).zip(free).filter(|_| until_ns > task.now_ns()) else {
+/// Starts to hold the running goroutine at the entry of function number `point` until `until_ns`.
+///
+/// Returns false if the function has no Go stack check, the table is full or the time has passed. The caller then has
+/// to suspend the whole thread instead.
+pub fn try_hold(task: &mut Task, point: usize, until_ns: u64) -> bool {
+    let Some(goroutine) = current(task, point) else { return false };
+    let Some(index) = task.local.armed.held_goroutines.0.iter().position(|hold| hold.goroutine == 0) else {
         return false;
     };
-    let lasting_ns = until_ns - task.now_ns();
-    let is_long = lasting_ns / LONG_ROUND_NS > 8 * ROUNDS && task.has(Fix::LongHolds);
-    let round_ns = if is_long { LONG_ROUND_NS } else { (lasting_ns / ROUNDS).clamp(ROUND_NS[0], ROUND_NS[1]) };
-    task.local.armed.parked.0[place] = Held { goroutine, point, until_ns, round_ns, releases: task.kernel.releases() };
-    let _ = guard(goroutine).store(PREEMPT);
+    if until_ns <= task.now_ns() {
+        return false;
+    }
+
+    let duration_ns = until_ns - task.now_ns();
+    let is_long = duration_ns / LONG_HOLD_ROUND_NS > 8 * ROUNDS_PER_HOLD && task.has(Fix::LongHolds);
+    let round_ns =
+        if is_long { LONG_HOLD_ROUND_NS } else { (duration_ns / ROUNDS_PER_HOLD).clamp(ROUND_NS_MIN, ROUND_NS_MAX) };
+    let releases_at_start = task.kernel.releases();
+    task.local.armed.held_goroutines.0[index] = Hold { goroutine, point, until_ns, round_ns, releases_at_start };
+    let _ = stack_guard(goroutine).store(STACK_PREEMPT);
     true
 }
 
-/// One round of a hold: a little time passes, and the runtime then preempts the goroutine.
-fn give_way(task: &mut Task, place: usize) {
-    let Held { goroutine, until_ns, round_ns, .. } = task.local.armed.parked.0[place];
+/// Keeps the held goroutine at `index` suspended for one more round: sleeps for a short simulated time, and then makes
+/// the Go runtime preempt it, so that other goroutines can run.
+fn sleep_and_preempt(task: &mut Task, index: usize) {
+    let Hold { goroutine, until_ns, round_ns, .. } = task.local.armed.held_goroutines.0[index];
     spins::stop(task);
+    // Show the harness that the thread is not stuck.
     task.breakpoints.progress += 1;
     waits::until(task, until_ns.min(task.now_ns() + round_ns));
-    let _ = guard(goroutine).store(PREEMPT);
+    let _ = stack_guard(goroutine).store(STACK_PREEMPT);
 }

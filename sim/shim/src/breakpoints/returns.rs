@@ -1,115 +1,150 @@
-//! Stops a thread when a function returns.
+//! Stops a thread when a function returns, for plan steps that wait for the end of a call.
 //!
-//! At the awaited entry, the shim puts a breakpoint at the return address. It does not change the stack, which the
-//! unwinders of C++ and Go read. Other threads that meet the breakpoint step over it.
+//! When the awaited call starts, the shim sets a breakpoint at its return address. It does not modify the stack,
+//! because the C++ and Go unwinders read it. Other threads that hit the breakpoint step over it.
 
-use super::{INT3, goroutines, put, step_over};
-use crate::{kernel::breakpoints::Entered, places, prelude::*, spins};
+use super::{INT3, goroutines, step_over, write_code_byte};
+use crate::{kernel::breakpoints::Entered, prelude::*, spins, stall_points};
 
-/// The most calls of a process whose returns steps wait for.
-const CALLS: usize = 16;
+/// The maximum number of function returns that plan steps can be waiting for in one process. Further ones are ignored.
+const AWAITED_RETURNS_MAX: usize = 16;
 
+/// The encoding of the `syscall` instruction.
 const SYSCALL: [u8; 2] = [0x0f, 0x05];
 
-/// The awaited returns of a process.
-pub struct Returns([Option<Call>; CALLS]);
+/// The function calls in this process whose returns plan steps are waiting for.
+pub struct AwaitedReturns([Option<AwaitedReturn>; AWAITED_RETURNS_MAX]);
 
+/// A function call in progress that has a breakpoint at its return address, because a plan step waits for its return.
 #[derive(Clone, Copy)]
-struct Call {
-    /// The return address, and the byte that `int3` replaces there.
+struct AwaitedReturn {
+    /// The return address.
     address: usize,
-    byte: u8,
+    /// The byte of code that `int3` replaced at the return address.
+    original_byte: u8,
+    /// The called function, as an index into `Breakpoints::points`.
     point: usize,
     caller: Caller,
-    /// The watches that wait for this return, as bits.
+    /// The plan steps that wait for this return, as a bit set of their watch numbers.
     watches: u64,
 }
 
+/// Identifies the thread or goroutine that made an awaited call, to tell its return from others to the same address.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Caller {
-    /// A thread, with its stack pointer after the return.
-    Thread { id: u32, stack: usize },
-    /// A goroutine changes its thread, and its stack moves.
+    /// A thread, with the stack pointer that it will have after the return.
+    Thread { tid: u32, stack_pointer: usize },
+    /// The address of a goroutine's `g` structure. A goroutine can change threads, and its stack can move.
     Goroutine(usize),
 }
 
-impl Returns {
-    pub const NONE: Self = Self([None; CALLS]);
+impl AwaitedReturns {
+    /// The state in which no return is awaited.
+    pub const NONE: Self = Self([None; AWAITED_RETURNS_MAX]);
 
-    pub fn has(&self, address: usize) -> bool {
-        self.at(address).is_some()
+    /// Whether any awaited call returns to `address`.
+    pub fn contains(&self, address: usize) -> bool {
+        self.find(address).is_some()
     }
 
-    fn at(&self, address: usize) -> Option<Call> {
-        self.0.iter().flatten().copied().find(|call| call.address == address)
+    /// Returns the first awaited call that returns to `address`.
+    fn find(&self, address: usize) -> Option<AwaitedReturn> {
+        self.0.iter().flatten().copied().find(|awaited| awaited.address == address)
     }
 }
 
-fn caller(task: &mut Task, point: usize, stack: usize) -> Caller {
-    goroutines::running(task, point).map_or(Caller::Thread { id: task.thread().tid, stack }, Caller::Goroutine)
+/// Identifies the running goroutine or thread as the caller of function number `point`. `stack_pointer` is the stack
+/// pointer after the return.
+fn current_caller(task: &mut Task, point: usize, stack_pointer: usize) -> Caller {
+    match goroutines::current(task, point) {
+        Some(goroutine) => Caller::Goroutine(goroutine),
+        None => Caller::Thread { tid: task.thread().tid, stack_pointer },
+    }
 }
 
-/// The thread is at the entry of a function, and these watches wait for its return.
-pub fn expect(task: &mut Task, point: usize, watches: u64) {
-    forget_late(task);
-    let stack = task.program().registers.rsp;
-    // SAFETY: at the entry of a function, the top of the program's stack has an address in its code.
-    let Ok(address) = unsafe { Ptr::<usize>::at(stack) }.load() else { return };
+/// Sets a breakpoint at the return address of function number `point`, which the thread is just entering. `watches` is
+/// the bit set of plan steps to notify when the call returns.
+///
+/// Does nothing if the table is full, or if the return address cannot take a breakpoint.
+pub fn await_return(task: &mut Task, point: usize, watches: u64) {
+    remove_expired(task);
+    let stack_pointer = task.program().registers.rsp;
+    // SAFETY: this is the program's stack pointer. At a function's entry, it points to the return address.
+    let Ok(address) = unsafe { Ptr::<usize>::at(stack_pointer) }.load() else { return };
     // SAFETY: the address comes from the program.
     let Ok(code) = unsafe { Ptr::<[u8; 2]>::at(address) }.load() else { return };
-    let of_place = places::at(task, address).map_or(code[0], |place| task.places.all[place].byte);
-    let byte = task.local.armed.returns.at(address).map_or(of_place, |other| other.byte);
-    let caller = caller(task, point, stack + size_of::<usize>());
-    // No single step can pass the instructions that the shim answers.
-    if byte != INT3
-        && [byte, code[1]] != SYSCALL
-        && let Some(free) = task.local.armed.returns.0.iter_mut().find(|call| call.is_none())
-    {
-        *free = Some(Call { address, byte, point, caller, watches });
-        put(address, INT3);
+
+    // The address may already have a breakpoint, for another awaited return or for a stall point.
+    let original_byte = if let Some(other) = task.local.armed.awaited_returns.find(address) {
+        other.original_byte
+    } else if let Some(stall_point) = stall_points::find(task, address) {
+        task.places.all[stall_point].byte
+    } else {
+        code[0]
+    };
+    let caller = current_caller(task, point, stack_pointer + size_of::<usize>());
+
+    // The shim cannot single-step over instructions that trap into the shim themselves.
+    if original_byte == INT3 || [original_byte, code[1]] == SYSCALL {
+        return;
+    }
+    if let Some(free) = task.local.armed.awaited_returns.0.iter_mut().find(|entry| entry.is_none()) {
+        *free = Some(AwaitedReturn { address, original_byte, point, caller, watches });
+        write_code_byte(address, INT3);
     }
 }
 
-/// Removes the breakpoints of the returns that no step waits for any more.
-fn forget_late(task: &mut Task) {
-    for place in 0..CALLS {
-        let is_late = |call: &Call| task.breakpoints.in_time(call.watches, task.now_ns()) == 0;
-        let Some(call) = task.local.armed.returns.0[place].filter(is_late) else { continue };
-        task.local.armed.returns.0[place] = None;
-        if task.local.armed.returns.at(call.address).is_none() {
-            put(call.address, call.byte);
+/// Forgets the awaited returns whose plan steps have all timed out, and removes the breakpoints that only they needed.
+fn remove_expired(task: &mut Task) {
+    for index in 0..AWAITED_RETURNS_MAX {
+        let Some(awaited) = task.local.armed.awaited_returns.0[index] else { continue };
+        if task.breakpoints.in_time(awaited.watches, task.now_ns()) != 0 {
+            continue;
+        }
+        task.local.armed.awaited_returns.0[index] = None;
+        if !task.local.armed.awaited_returns.contains(awaited.address) {
+            write_code_byte(awaited.address, awaited.original_byte);
         }
     }
 }
 
-/// The thread has met `int3` at an address that is no entry. Returns false if it is the program's own.
+/// Handles an `int3` trap at `address` if an awaited call returns there, and reports the return if this thread or
+/// goroutine made that call. Returns false if no awaited call returns to `address`.
 pub fn on_trap(task: &mut Task, address: usize) -> bool {
-    let Some(Call { byte, .. }) = task.local.armed.returns.at(address) else { return false };
+    let Some(AwaitedReturn { original_byte, .. }) = task.local.armed.awaited_returns.find(address) else {
+        return false;
+    };
     task.program().registers.rip = address;
-    forget_late(task);
-    let stack = task.program().registers.rsp;
-    for place in 0..CALLS {
-        let Some(call) = task.local.armed.returns.0[place].filter(|call| call.address == address) else { continue };
-        if call.caller == caller(task, call.point, stack) {
-            task.local.armed.returns.0[place] = None;
-            if task.local.armed.returns.at(address).is_none() {
-                put(address, byte);
-            }
-            report(task, call);
+    remove_expired(task);
+
+    let stack_pointer = task.program().registers.rsp;
+    for index in 0..AWAITED_RETURNS_MAX {
+        let Some(awaited) = task.local.armed.awaited_returns.0[index] else { continue };
+        if awaited.address != address || awaited.caller != current_caller(task, awaited.point, stack_pointer) {
+            continue;
         }
+        task.local.armed.awaited_returns.0[index] = None;
+        if !task.local.armed.awaited_returns.contains(address) {
+            write_code_byte(address, original_byte);
+        }
+        report_return(task, awaited);
     }
-    if task.local.armed.returns.at(address).is_some() {
-        put(address, byte);
+
+    // Keep the breakpoint if other calls are still expected to return here.
+    if task.local.armed.awaited_returns.contains(address) {
+        write_code_byte(address, original_byte);
         step_over(task, address);
     }
     true
 }
 
-/// Gives the harness the turn. Go checks no stack here, so a hold stops the thread with all its goroutines.
-fn report(task: &mut Task, call: Call) {
+/// Tells the harness that an awaited call returned, and then suspends the thread for as long as the harness asks.
+///
+/// Go has no stack check at a return address, so this blocks the whole thread, with all of its goroutines.
+fn report_return(task: &mut Task, awaited: AwaitedReturn) {
     spins::stop(task);
-    let returned = Entered { at_ns: task.now_ns(), point: call.point as u32, host: task.schedule().host() };
-    let watches = task.breakpoints.in_time(call.watches, returned.at_ns);
+    let returned = Entered { at_ns: task.now_ns(), point: awaited.point as u32, host: task.schedule().host() };
+    let watches = task.breakpoints.in_time(awaited.watches, returned.at_ns);
     if task.breakpoints.announce(returned, watches) {
         let until_ns = record::ask_for_hold(task);
         waits::in_hold(task, until_ns);

@@ -1,21 +1,26 @@
-//! Real calls that are safe with all values of their parameters. Each has the name and the order of its manual page.
+//! Safe wrappers for the real system calls that are sound for any values of their parameters.
+//!
+//! Each wrapper takes its parameters in the order of the man page, but may omit trailing ones. It is named after its
+//! call, with a suffix if the parent module has a more convenient wrapper of that name.
 
 use core::ffi::CStr;
 
 use crate::prelude::*;
 
-/// Declares functions that pass on their parameters. Further registers are zero. The word `unsafe` marks the promise
-/// that no value of these types lets the call change or unmap memory of the shim.
+/// Declares safe functions that pass their parameters straight to a real system call. Omitted arguments are zero.
+///
+/// By writing `unsafe`, the user of the macro asserts that no values of these types can make the call modify or unmap
+/// the shim's memory.
 macro_rules! typed {
     (unsafe { $($number:ident: fn $name:ident($($parameter:ident: $kind:ty),*);)* }) => {$(
         pub fn $name($($parameter: $kind),*) -> Result {
-            // SAFETY: each table gives the reason for its calls.
+            // SAFETY: each invocation of this macro explains why its calls are sound.
             unsafe { sys!($number $(, $parameter)*) }
         }
     )*};
 }
 
-// SAFETY: these calls take numbers, and touch no memory.
+// SAFETY: these calls take only integers, and access no memory.
 typed!(unsafe {
     __NR_dup: fn dup(fd: Fd);
     __NR_dup3: fn dup3(from: Fd, to: Fd, flags: u32);
@@ -35,18 +40,19 @@ typed!(unsafe {
     __NR_tgkill: fn tgkill(pid: i32, tid: i32, signal: u32);
 });
 
-// SAFETY: these calls only read their texts, up to the zero byte.
+// SAFETY: these calls only read their strings, up to the NUL byte.
 typed!(unsafe {
     __NR_memfd_create: fn memfd_create(name: &CStr, flags: u32);
     __NR_symlink: fn symlink(target: &CStr, path: &CStr);
     __NR_unlink: fn unlink(path: &CStr);
 });
 
-// SAFETY: these calls read and write only through a `Ptr`, as its own functions do, and keep no address.
+// SAFETY: these calls access memory only through a `Ptr`, which is as safe as `Ptr`'s own methods, or read a path. The
+// kernel retains none of the addresses.
 typed!(unsafe {
-    __NR_epoll_wait: fn epoll_wait(fd: Fd, events: Ptr<u8>, most: i32, timeout_ms: i32);
-    __NR_poll: fn poll_all(all: Ptr<Pollfd>, count: u32, timeout_ms: i32);
-    __NR_recvfrom: fn recvfrom(fd: Fd, at: Ptr<u8>, length: usize, flags: u32, sender: Ptr<u8>, room: Ptr<u32>);
+    __NR_epoll_wait: fn epoll_wait(fd: Fd, events: Ptr<u8>, max_events: i32, timeout_ms: i32);
+    __NR_poll: fn poll_all(fds: Ptr<Pollfd>, count: u32, timeout_ms: i32);
+    __NR_recvfrom: fn recvfrom(fd: Fd, at: Ptr<u8>, length: usize, flags: u32, addr: Ptr<u8>, addrlen: Ptr<u32>);
     __NR_recvmsg: fn recvmsg_at(fd: Fd, message: Ptr<Msghdr>, flags: u32);
     __NR_rt_sigqueueinfo: fn rt_sigqueueinfo(pid: i32, signal: u32, info: Ptr<Siginfo>);
     __NR_rt_tgsigqueueinfo: fn rt_tgsigqueueinfo(pid: i32, tid: i32, signal: u32, info: Ptr<Siginfo>);

@@ -1,0 +1,220 @@
+//! Sets and removes the breakpoints at which threads stall.
+//!
+//! A *stall point* is an instruction before which a thread can stall. The kernel model calls it a `Place`, and selects
+//! a different subset of them, a [`Choice`], for each round of stalls. This module writes `int3` over the selected
+//! ones, and `stalls` decides what happens at a hit.
+//!
+//! A process gets no breakpoints while it is single-threaded and shares no memory. An obsolete breakpoint is removed
+//! the next time that a thread hits it.
+//!
+//! These breakpoints can coincide with those in `breakpoints`. Only a `pause` instruction can be both a stall point and
+//! a function entry, but a plan step can wait for a return to any stall point.
+
+use crate::{
+    breakpoints::{INT3, write_code_byte},
+    calls::limits::exempt,
+    kernel::{
+        places::{Choice, Kind, Mapping, Mappings, Place},
+        schedule::LISTS_PLACES,
+    },
+    prelude::*,
+};
+
+/// Checking this many stall points costs about as much real time as one system call. The cost of updating breakpoints
+/// is measured in calls, and postpones the next round of stalls.
+const CHECKS_PER_CALL: usize = 500;
+
+/// Setting or removing this many breakpoints costs about as much real time as one system call. The cost of updating
+/// breakpoints is measured in calls, and postpones the next round of stalls.
+const WRITES_PER_CALL: usize = 20;
+
+/// One process's state for stall points, the instructions before which its threads can stall: where they are mapped,
+/// and which of them have breakpoints.
+pub struct ProcessStallPoints {
+    /// The process's code mappings that contain stall points, as the harness last listed them.
+    mappings: Mappings,
+    /// Whether `mappings` is up to date, that is, the process has mapped no code since the harness listed them.
+    are_mappings_current: bool,
+    /// The selection of stall points for which this process last set its breakpoints.
+    applied_choice: Choice,
+    /// Whether every `pause` instruction has a breakpoint, to catch threads that spin while another thread is stalled.
+    pub traps_pauses: bool,
+    /// Whether the process may have more than one thread.
+    pub has_threads: bool,
+    /// Whether the process has mapped writable memory that it may share with other processes.
+    pub shares_memory: bool,
+}
+
+impl ProcessStallPoints {
+    /// The state of a new, single-threaded program without breakpoints.
+    pub const NONE: Self = Self {
+        mappings: Mappings::NONE,
+        are_mappings_current: false,
+        applied_choice: Choice::NONE,
+        traps_pauses: false,
+        has_threads: false,
+        shares_memory: false,
+    };
+
+    /// Whether another thread or process may access this process's memory, so that stalls could expose a race.
+    pub fn may_race(&self) -> bool {
+        self.has_threads || self.shares_memory
+    }
+
+    /// Notes that the process mapped new code, so that the next [`refresh`] asks the harness for its stall points.
+    pub fn on_code_mapped(&mut self) {
+        self.are_mappings_current = false;
+    }
+
+    // RENAME notice_thread -> on_thread_created
+    /// Notes that the process created a thread. If it was single-threaded, the next [`refresh`] sets all breakpoints
+    /// again, because some may have been removed in the meantime.
+    pub fn notice_thread(&mut self) {
+        if !self.has_threads {
+            self.has_threads = true;
+            // Rounds count from 1, so this differs from any current choice.
+            self.applied_choice.round = 0;
+        }
+    }
+
+    /// Stops tracking the stall points from `begin` to `end`, because the program is unmapping or replacing that code.
+    /// Any mapping that overlaps the range is truncated at `begin`.
+    pub fn forget(&mut self, begin: usize, end: usize) {
+        for Mapping { addresses: [mapping_begin, mapping_end], .. } in &mut self.mappings.all[..self.mappings.used] {
+            if begin < *mapping_end && *mapping_begin < end {
+                *mapping_end = begin.max(*mapping_begin);
+            }
+        }
+    }
+
+    /// Whether an address is inside CPython's runtime state, which contains the global interpreter lock.
+    pub fn is_in_python_runtime(&self, address: usize) -> bool {
+        let [begin, end] = self.mappings.interpreter;
+        (begin..end).contains(&address)
+    }
+
+    /// The process's code mappings that contain stall points.
+    fn mappings(&self) -> &[Mapping] {
+        &self.mappings.all[..self.mappings.used]
+    }
+}
+
+/// Returns the address in this process of one of `mapping`'s stall points, or `None` if that part is not mapped.
+fn address_in(mapping: &Mapping, stall_point: &Place) -> Option<usize> {
+    let [begin, end] = mapping.addresses;
+    let address = begin + stall_point.offset as usize - mapping.offset;
+    (address < end).then_some(address)
+}
+
+/// Updates this process's breakpoints to match the stall points that are currently selected, if the selection or the
+/// mapped code changed. The cost of the update postpones the next round of stalls.
+pub fn refresh(task: &mut Task) {
+    let choice = task.stalls.choice;
+    if !task.local.places.are_mappings_current {
+        reload_mappings(task);
+    } else if task.local.places.applied_choice == choice {
+        return;
+    }
+
+    let previous_choice = core::mem::replace(&mut task.local.places.applied_choice, choice);
+    let mut checks = 0;
+    let mut writes = 0;
+    for mapping in task.local.places.mappings() {
+        let [first, end] = mapping.places;
+        for stall_point in &task.places.all[first..end] {
+            let Some(address) = address_in(mapping, stall_point) else { continue };
+            let was_written = if choice.needs(stall_point) {
+                replace_byte(task, address, stall_point.byte, INT3)
+            } else if previous_choice.has(stall_point) {
+                replace_byte(task, address, INT3, stall_point.byte)
+            } else {
+                false
+            };
+            writes += usize::from(was_written);
+        }
+        checks += end - first;
+    }
+    task.stalls.pay((checks / CHECKS_PER_CALL + writes / WRITES_PER_CALL) as u64);
+}
+
+/// Changes the code byte at `address` from `old` to `new`, and returns true. Returns false without changing it if it is
+/// not `old`, or if a plan step needs a breakpoint there to wait for a function's return.
+fn replace_byte(task: &Task, address: usize, old: u8, new: u8) -> bool {
+    // SAFETY: the address is in the program's code.
+    let is_old = unsafe { Ptr::<u8>::at(address) }.load() == Ok(old);
+    if !is_old || task.local.armed.awaits_return(address) {
+        return false;
+    }
+    write_code_byte(address, new);
+    true
+}
+
+/// Sets a breakpoint on every known `pause` instruction in this process, unless that is already done. While one thread
+/// is stalled, these catch other threads that spin waiting for it.
+pub fn trap_pauses(task: &mut Task) {
+    if task.local.places.traps_pauses {
+        return;
+    }
+    task.local.places.traps_pauses = true;
+    for mapping in task.local.places.mappings() {
+        let [first, end] = mapping.pauses;
+        for address in task.places.all[first..end].iter().filter_map(|pause| address_in(mapping, pause)) {
+            write_code_byte(address, INT3);
+        }
+    }
+}
+
+/// Asks the harness which of this process's mappings contain stall points, and makes them writable. They stay writable,
+/// so that setting a breakpoint needs no `mprotect` call.
+fn reload_mappings(task: &mut Task) {
+    turn::ask_harness(task, LISTS_PLACES);
+    let listed = task.places.answer;
+    let new_mappings = &listed.all[..listed.used];
+
+    // A mapping drops off the list if its file was deleted. Remove its breakpoints, or the shim would mistake them for
+    // the program's own.
+    for old in task.local.places.mappings() {
+        if !new_mappings.iter().any(|new| new.addresses == old.addresses) {
+            remove_breakpoints(task, old);
+        }
+    }
+
+    task.local.places.mappings = listed;
+    task.local.places.are_mappings_current = true;
+    task.local.places.traps_pauses = false;
+    for &Mapping { addresses: [begin, end], .. } in new_mappings {
+        // SAFETY: the mapping belongs to the program.
+        let _ = exempt(|| unsafe { sys!(__NR_mprotect, begin, end - begin, PROT_READ | PROT_WRITE | PROT_EXEC) });
+    }
+}
+
+/// Restores the original code at all of a mapping's stall points, including its `pause` instructions.
+fn remove_breakpoints(task: &Task, mapping: &Mapping) {
+    for [first, end] in [mapping.places, mapping.pauses] {
+        for stall_point in &task.places.all[first..end] {
+            if let Some(address) = address_in(mapping, stall_point) {
+                replace_byte(task, address, INT3, stall_point.byte);
+            }
+        }
+    }
+}
+
+/// Returns the index in `Places::all` of the stall point or `pause` instruction at `address` in this process, if any.
+pub fn find(task: &Task, address: usize) -> Option<usize> {
+    let mappings = task.local.places.mappings();
+    let mapping = mappings.iter().find(|mapping| (mapping.addresses[0]..mapping.addresses[1]).contains(&address))?;
+    let file_offset = (address - mapping.addresses[0] + mapping.offset) as u32;
+    [mapping.places, mapping.pauses].into_iter().find_map(|[first, end]| {
+        let index = task.places.all[first..end].binary_search_by_key(&file_offset, |point| point.offset).ok()?;
+        Some(first + index)
+    })
+}
+
+/// Whether the stall point at `index` in `Places::all` still needs its breakpoint in this process.
+pub fn is_needed(task: &Task, index: usize) -> bool {
+    let stall_point = &task.places.all[index];
+    if stall_point.kind == Kind::Pause {
+        return task.local.places.traps_pauses;
+    }
+    task.stalls.longest_ns != 0 && task.local.places.may_race() && task.stalls.choice.needs(stall_point)
+}
